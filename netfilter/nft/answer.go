@@ -34,7 +34,7 @@ func (w *wanted) answers(s netfilter.Spread) elements {
 
 // toAnswer translates to who has the share that a connection draws.
 func toAnswer(f family, answers string) string {
-	return fmt.Sprintf("meta l4proto %s dnat %s to numgen random mod %d . %[2]s daddr . meta l4proto . th dport map @%[4]s", ported, f, shares, answers)
+	return fmt.Sprintf("meta l4proto %s dnat %s to numgen random mod %d . %[2]s daddr . %[4]s . th dport map @%s", trackedProtocol.of, f, shares, trackedProtocol.field, answers)
 }
 
 func answersMap(spread string) string { return spread + "-answers" }

@@ -2,6 +2,7 @@ package nft_test
 
 import (
 	"fmt"
+	"net"
 	"net/netip"
 	"testing"
 
@@ -58,7 +59,7 @@ func TestCallers(t *testing.T) {
 			t.Errorf("%s is seen as %s", c.src, seen)
 		}
 	}
-	if _, err := l.dial("tcp", pods[2], 0, vip+":443"); err == nil {
+	if _, err := l.dialBy(net.Dialer{Timeout: silence}, "tcp", pods[2], 0, vip+":443"); err == nil {
 		t.Errorf("%s gets to the port by TCP", pods[2])
 	}
 	if counts := l.counted(tableName); counts["nobody"] != 1 || counts["refused"] < 3 || counts["midway"] != 0 {

@@ -7,14 +7,13 @@ import (
 	"maps"
 	"os"
 	"regexp"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft"
@@ -203,22 +202,19 @@ func (l *lab) counted(table string) map[string]uint64 {
 // way when its sender goes on.
 func (l *lab) expect(want map[string]uint64) {
 	l.t.Helper()
-	var got map[string]uint64
-	for end := time.Now().Add(patience); time.Now().Before(end); runtime.Gosched() {
-		if got = l.counted(tableName); maps.Equal(got, want) {
-			return
+	await.Until(l.t, func() error {
+		got := l.counted(tableName)
+		if maps.Equal(got, want) {
+			return nil
 		}
-	}
-	for name := range want {
-		if n, there := got[name]; !there || n != want[name] {
-			l.t.Errorf("%s counted %d packets (%t), want %d", name, n, there, want[name])
+		err := fmt.Errorf("counted are %v, want %v", got, want)
+		for name, n := range got {
+			if most, known := want[name]; !known || n > most { // no counter goes back
+				l.t.Fatal(err)
+			}
 		}
-	}
-	for name := range got {
-		if _, known := want[name]; !known {
-			l.t.Errorf("counter %s was not asked for", name)
-		}
-	}
+		return err
+	})
 }
 
 // random is what ipset makes up anew for every set; members come in its order.

@@ -185,6 +185,20 @@ func setMark(what string, m netfilter.Masked) string {
 // port. Others are looked up without: what they carry there is something else.
 const ported = "{ tcp, udp, sctp }"
 
+// protocolField is the field of a key that has the protocol, in packets of some protocols.
+type protocolField struct{ of, field string }
+
+// trackedProtocol does for both families where a rule acts on connections only.
+var trackedProtocol = protocolField{ported, "ct protocol"}
+
+// protocolFields name the protocol in a key of ranges. "meta l4proto" cannot stand there: nft 1.0.6 has the kernel swap
+// its one byte, which Linux 7.3 refuses. IPv6's own field may name an extension header, and nft takes no constant in a
+// key, so each protocol has a rule that makes its number of that field.
+var protocolFields = map[family][]protocolField{
+	ipv4: {{ported, "ip protocol"}},
+	ipv6: {{"tcp", "ip6 nexthdr & 0 | 6"}, {"udp", "ip6 nexthdr & 0 | 17"}, {"sctp", "ip6 nexthdr & 0 | 132"}},
+}
+
 // classify is a look-up of the source's class, and with it of the destination. The
 // class travels in the packet's priority: net/ipv4/ip_forward.c overwrites that for
 // the packets that it forwards, so nobody misses what was in it. Where that is turned off
@@ -204,16 +218,18 @@ func (w *wanted) classify(r netfilter.Rule, a netfilter.Classify) ([]line, error
 	if w.inbound[a.By] {
 		classed, ranged = ranged, classed
 	}
-	use, look, done := "vmap", "", ""
+	use, look, done, fields := "vmap", "", "", protocolFields[w.family]
 	if a.To == nil {
-		use, look, done = "map", "ct mark set ", " "+unclass
+		use, look, done, fields = "map", "ct mark set ", " "+unclass, []protocolField{trackedProtocol}
 	}
 	texts := []string{
 		first + " meta priority set " + unclassed,
 		fmt.Sprintf("%s meta priority set %s %s map @%s", match, w.family, classed, sourcesMap(a.By)),
-		fmt.Sprintf("%s meta priority != 0 meta l4proto %s %smeta priority . %s %s . meta l4proto . th dport %s @%s%s", match, ported, look, w.family, ranged, use, portsMap(a.By), done),
-		fmt.Sprintf("%s meta priority != 0 meta l4proto != %s %smeta priority . %s %s %s @%s%s", match, ported, look, w.family, ranged, use, hostsMap(a.By), done),
 	}
+	for _, p := range fields {
+		texts = append(texts, fmt.Sprintf("%s meta priority != 0 meta l4proto %s %smeta priority . %s %s . %s . th dport %s @%s%s", match, p.of, look, w.family, ranged, p.field, use, portsMap(a.By), done))
+	}
+	texts = append(texts, fmt.Sprintf("%s meta priority != 0 meta l4proto != %s %smeta priority . %s %s %s @%s%s", match, ported, look, w.family, ranged, use, hostsMap(a.By), done))
 	var lines []line
 	for i, text := range texts {
 		why := ""

@@ -1,7 +1,10 @@
 package nft_test
 
 import (
+	"errors"
+	"net"
 	"net/netip"
+	"syscall"
 	"testing"
 
 	nf "github.com/sallyport/sallyport/netfilter"
@@ -190,4 +193,26 @@ func TestAConnectionKeepsItsWay(t *testing.T) {
 		born[i].must("b")
 	}
 	l.via("out", "udp", pods[1], servers[0]+":443")
+}
+
+// IPv6's header names the extension header, not the protocol behind it.
+func TestAnExtensionHeaderChangesNoWay(t *testing.T) {
+	l := newLab(t)
+	v6 := steering(map[string]int{pods6[0]: 0}, []nf.Target{target(markB, server6+"/128", udp(443, 443)), target(markC, server6+"/128", tcp(443, 443))})
+	v6.IPv6 = true
+	l.apply(v6)
+	extended := net.Dialer{Control: func(_, _ string, c syscall.RawConn) (err error) {
+		const padding = "\x00\x00\x01\x04\x00\x00\x00\x00" // RFC 8200, 4.2
+		failed := c.Control(func(fd uintptr) {
+			err = syscall.SetsockoptString(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_DSTOPTS, padding)
+		})
+		return errors.Join(failed, err)
+	}}
+	for network, way := range map[string]string{"udp": "b", "tcp": "c"} {
+		c, err := l.dialBy(extended, network, pods6[0], 0, "["+server6+"]:443")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.must(way)
+	}
 }

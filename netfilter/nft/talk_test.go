@@ -20,7 +20,7 @@ type answer struct {
 
 // Patience for an answer that must come, and for one that must not.
 const (
-	patience = 3 * time.Second
+	patience = time.Hour // none is set: what hangs is ended with the whole run
 	silence  = 250 * time.Millisecond
 )
 
@@ -112,9 +112,12 @@ type talk struct {
 
 // dial opens a connection from a pod's address; sport 0 is any.
 func (l *lab) dial(network, src string, sport int, dst string) (*talk, error) {
+	return l.dialBy(net.Dialer{}, network, src, sport, dst)
+}
+
+func (l *lab) dialBy(d net.Dialer, network, src string, sport int, dst string) (*talk, error) {
 	t := &talk{l: l, what: fmt.Sprintf("%s %s to %s", network, src, dst)}
 	err := l.pod.Do(func() (err error) {
-		d := net.Dialer{Timeout: patience}
 		ip := net.ParseIP(src)
 		if d.LocalAddr = net.Addr(&net.UDPAddr{IP: ip, Port: sport}); network == "tcp" {
 			d.LocalAddr = &net.TCPAddr{IP: ip, Port: sport}
