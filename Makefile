@@ -2,8 +2,8 @@
 GO        ?= go
 BIN       := bin
 # What the programs and their tests run, and the packages of Debian that have it.
-PACKAGES  := iptables ipset nftables iproute2 conntrack iputils-ping procps
-COMMANDS  := iptables-nft iptables-legacy ipset nft ip conntrack ping sysctl
+PACKAGES  := iptables ipset nftables iproute2 conntrack iputils-ping procps ethtool
+COMMANDS  := iptables-nft iptables-legacy ipset nft ip conntrack ping sysctl ethtool
 # What a cluster of the tests runs besides.
 PACKAGES_E2E := gcc libc6-dev prometheus chromium fonts-dejavu-core containerd runc containernetworking-plugins debootstrap util-linux
 COMMANDS_E2E := gcc prometheus promtool chromium containerd runc /usr/lib/cni/bridge debootstrap nsenter
@@ -57,7 +57,7 @@ scenarios: root deps-e2e build ## Run scenarios on a real cluster (SCENARIOS=Tes
 test-all: root deps-e2e build ## Run the longer checks: races, fuzzing, chaos, other CNIs, … (AREA=cni for one)
 	$(BIN)/checks area $(AREA)
 
-touched: ## Name the longer checks that the change since BASE is worth (BASE=HEAD^1)
+touched: $(if $(WITHIN),build) ## Name the longer checks that the change since BASE is worth (BASE=HEAD^1)
 	@$(GO) run ./checks touched $(if $(BASE),--base $(BASE)) $(if $(WITHIN),--within $(WITHIN))
 
 breaks: root deps build ## Break each promise on purpose, and see the tests go red (BREAK=quorum for one)

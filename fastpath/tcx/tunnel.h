@@ -1,5 +1,5 @@
 /* The tunnel between nodes and gateways: VXLAN-GPE, for each family over its own. Packets may come and go past its
- * device, but for large ones over IPv6: there UDP must have a sum, and each segment another. */
+ * device, but for large ones that leave over IPv6: there UDP must have a sum, and each segment another. */
 
 /* The tunnel as tcx.Device has it. */
 const volatile struct {
@@ -88,12 +88,35 @@ static __always_inline __u8 congestion_of(struct __sk_buff *skb)
 	return (is_ipv6(skb) ? *second >> 4 : *second) & 3;
 }
 
-/* Tells whether a packet came by the tunnel and can be opened here. A large one, which the network card or the kernel
- * put together, would keep its marks of a tunnel, and is left to the tunnel's device. So is one that tells of
- * congestion on the way, which is to be told inside. */
+/* BPF_F_ADJ_ROOM_DECAP_L4_UDP, which older headers lack: a large packet loses its marks of a tunnel. */
+#define DECAPSULATED (1ull << 10)
+
+/* Tells whether the kernel knows that flag. It refuses an unknown one before it looks at the length, which here is more
+ * than any packet has (bpf_skb_adjust_room, net/core/filter.c). */
+static __always_inline bool opens_large(struct __sk_buff *skb)
+{
+	return bpf_skb_adjust_room(skb, -(1 << 30), BPF_ADJ_ROOM_MAC, DECAPSULATED) == -EFAULT;
+}
+
+/* Tells whether a large packet of the tunnel is one segment of TCP. The kernel may also put whole tunnel packets
+ * together, each with its headers (rx-udp-gro-forwarding). */
+static __always_inline bool is_one_segment(struct __sk_buff *skb)
+{
+	if (is_ipv6(skb)) {
+		struct ipv6hdr *ip = bytes_at(skb, ON_WIRE_V6);
+		return (void *)(ip + 1) <= end_of(skb) && ip->nexthdr == IPPROTO_TCP &&
+		       ON_WIRE_V6 + sizeof(*ip) + bpf_ntohs(ip->payload_len) == skb->len;
+	}
+	struct iphdr *ip = bytes_at(skb, ON_WIRE);
+	return (void *)(ip + 1) <= end_of(skb) && ip->protocol == IPPROTO_TCP && ON_WIRE + bpf_ntohs(ip->tot_len) == skb->len;
+}
+
+/* Tells whether a packet came by the tunnel and can be opened here. Others are left to the tunnel's device, as is one
+ * that tells of congestion on the way, which is to be told inside. */
 static __always_inline bool came_on_wire(struct __sk_buff *skb, struct ends *ends)
 {
-	return skb->pkt_type == PACKET_HOST && !skb->gso_size && on_wire(skb, false, ends) && congestion_of(skb) != 3;
+	return skb->pkt_type == PACKET_HOST && (!skb->gso_size || (is_one_segment(skb) && opens_large(skb))) &&
+	       on_wire(skb, false, ends) && congestion_of(skb) != 3;
 }
 
 /* Tells whether an end is this node's own. */
@@ -107,7 +130,7 @@ static __always_inline bool is_local(struct __sk_buff *skb, const struct address
  * what is to leave as if it had been received (bpf_skb_get_tunnel_key, net/core/filter.c). */
 static __always_inline bool in_device(struct __sk_buff *skb, bool leaves, struct ends *ends)
 {
-	struct bpf_tunnel_key key;
+	struct bpf_tunnel_key key = {}; /* Linux 7.3 wants it written before, of who lacks CAP_PERFMON */
 	struct address local, remote;
 	bool v6 = is_ipv6(skb);
 	if (bpf_skb_get_tunnel_key(skb, &key, sizeof(key), v6 ? BPF_F_TUNINFO_IPV6 : 0) || key.tunnel_id != tunnel.vni)
@@ -282,5 +305,5 @@ static __always_inline int wrap(struct __sk_buff *skb, const struct packet *p, c
 static __always_inline bool unwrap(struct __sk_buff *skb, const struct packet *p)
 {
 	__s32 around = p->v6 ? AROUND_V6 : AROUND;
-	return !bpf_skb_adjust_room(skb, -around, BPF_ADJ_ROOM_MAC, BPF_F_ADJ_ROOM_FIXED_GSO);
+	return !bpf_skb_adjust_room(skb, -around, BPF_ADJ_ROOM_MAC, BPF_F_ADJ_ROOM_FIXED_GSO | (skb->gso_size ? DECAPSULATED : 0));
 }

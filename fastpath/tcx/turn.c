@@ -32,7 +32,7 @@ static __always_inline struct end *open_end(const struct address *a)
 SEC("tcx/egress")
 int sally_turn(struct __sk_buff *skb)
 {
-	struct bpf_tunnel_key key;
+	struct bpf_tunnel_key key = {}; /* as in tunnel.h */
 	struct address far, near;
 	/* The kernel tells the ends as if it had been received (bpf_skb_get_tunnel_key, net/core/filter.c). */
 	if (skb->protocol == bpf_htons(ETH_P_IPV6)) {

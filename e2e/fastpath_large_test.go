@@ -1,0 +1,74 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+)
+
+// countLarge counts the tunnel's large packets that a host's netfilter sees.
+const countLarge = `table inet large {
+	chain in {
+		type filter hook input priority 0
+		udp dport 4793 meta length > 3000 counter
+	}
+}`
+
+// Between veths a large packet stays whole, and nobody makes or checks its sums. Here the links do as network cards do: they
+// cut it into segments with sums, which the next host puts together again.
+func TestLargePacketsThatAreCutAndPutTogether(t *testing.T) {
+	t.Parallel()
+	w := startFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families)
+	nodes := []string{"n1", "n2"}
+	run := func(host, command string) string {
+		t.Helper()
+		said, err := w.Exec(host, "sh", "-ec", command)
+		w.must(err)
+		return said
+	}
+	for _, n := range nodes {
+		run(n, "ethtool -K eth0 tx off gro on; nft '"+countLarge+"'")
+		run(lab.Switch, "ethtool -K "+n+" tx off")
+	}
+	filtered := func(node string) (size int64) {
+		_, after, _ := strings.Cut(run(node, "nft list table inet large"), " bytes ")
+		_, err := fmt.Sscan(after, &size)
+		w.must(err)
+		return size
+	}
+	kernel, _ := os.ReadFile("/sys/kernel/btf/vmlinux")
+	opens := bytes.Contains(kernel, []byte("BPF_F_ADJ_ROOM_DECAP_L4_UDP"))
+	for _, f := range families {
+		w.seenEventually(selected(2), f.partner, f.vip)
+		stream := w.startContent(selected(2), f.partner)
+		w.passesBeside(1)
+		w.goesBeside(2)
+		for _, n := range nodes {
+			w.await(func() error {
+				sent, before := stream.same.Load(), filtered(n)
+				stream.goesOn()
+				if seen, sent := filtered(n)-before, stream.same.Load()-sent; opens && seen > sent/10 {
+					return fmt.Errorf("%s: netfilter on %s saw %d of %d bytes", f.name, n, seen, sent)
+				}
+				return nil
+			})
+		}
+		stream.stop()
+	}
+	// TCP would make up for what is lost, with small packets.
+	for _, host := range append(nodes, selected(2), lab.PartnerHost) {
+		if said := run(host, "nstat -as '*CsumErrors' '*InHdrErrors' '*Truncated*' | grep -v '^#' || true"); said != "" {
+			t.Errorf("%s got damaged packets: %s", host, said)
+		}
+	}
+	for _, n := range nodes {
+		if said := run(n, "cat /sys/class/net/eth0/statistics/tx_dropped"); said != "0\n" {
+			t.Errorf("packets that %s could not send: %s", n, said)
+		}
+	}
+	w.noLeak()
+}
