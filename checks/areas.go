@@ -29,7 +29,7 @@ type area struct {
 	Packages []string `json:"packages"`
 	Files    []string `json:"files"`
 
-	uses []string // the packages, and what they import
+	uses []string // the packages, and those of ours that they import
 }
 
 func readAreas() (all []area, err error) {
@@ -40,7 +40,7 @@ func readAreas() (all []area, err error) {
 		if len(a.Packages) == 0 {
 			continue
 		}
-		uses, err := output("go", append([]string{"list", "-deps"}, a.Packages...)...)
+		uses, err := output("go", append([]string{"list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.ImportPath}}{{end}}"}, a.Packages...)...)
 		if err != nil {
 			return nil, fmt.Errorf("area %s: %w", a.Name, err)
 		}
@@ -90,7 +90,12 @@ func (c change) touches(a area) bool {
 			}
 		}
 	}
-	return slices.ContainsFunc(c.packages, func(p string) bool { return slices.Contains(a.uses, p) })
+	return len(c.within(a)) > 0
+}
+
+// within returns the changed packages that are the area's own. Its minutes do not count on others, such as the labs.
+func (c change) within(a area) []string {
+	return slices.DeleteFunc(slices.Clone(c.packages), func(p string) bool { return !slices.Contains(a.uses, p) })
 }
 
 func touchedCommand() *cobra.Command {
@@ -117,7 +122,7 @@ func touchedCommand() *cobra.Command {
 					continue
 				}
 				began := time.Now()
-				errs = append(errs, a.run(changed.packages))
+				errs = append(errs, a.run(changed.within(a)))
 				within -= max(took, time.Since(began))
 			}
 			return errors.Join(errs...)
@@ -150,7 +155,7 @@ func areaCommand() *cobra.Command {
 				if i < 0 {
 					return fmt.Errorf("no area %q: there are %s", name, strings.Join(known, ", "))
 				}
-				errs = append(errs, all[i].run(nil))
+				errs = append(errs, all[i].run(all[i].uses))
 			}
 			return errors.Join(errs...)
 		},

@@ -1,9 +1,10 @@
 # What `make test` leaves out, by area. `make test-all` runs all of it, AREA=cni one; `make touched`
 # names the areas that a change touches: those whose packages, or anything that these import, or whose
-# files it changes. Minutes are those of 2 cores with everything compiled. TOUCHED has the changed packages.
+# files it changes. Minutes are those of 2 cores with everything compiled. TOUCHED has those of the
+# area's own packages that changed, or all of them.
 - name: races
   proves: no data race in the packages that the change touches
-  run: CGO_ENABLED=1 go test -race -vet=off '-skip=^TestTimeGrowsAsTheInputDoes$' ${TOUCHED:-$(go list ./... | grep -Ev '/(e2e|charts)')}
+  run: CGO_ENABLED=1 bin/checks test -race -vet=off '-skip=^TestTimeGrowsAsTheInputDoes$' $TOUCHED
   minutes: 4
   packages: [./cmd/..., ./agent/..., ./allowlist/..., ./audit/..., ./cluster/..., ./election/..., ./flows/..., ./gateway, ./host/..., ./proxy/...]
 - name: breaks
@@ -60,7 +61,7 @@
   files: [docs, charts, README.md, Dockerfile]
 - name: scale
   proves: 20,000 pods in the API server cost agents and gateways what they should
-  run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) go test -vet=off -count=1 -run '^TestMany' ./e2e/kube
+  run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) bin/checks test -vet=off -count=1 -run '^TestMany' ./e2e/kube
   minutes: 3
   packages: [./cluster/kube, ./cluster/objects]
   files: [e2e/kube]

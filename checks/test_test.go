@@ -103,6 +103,22 @@ func TestEveryFolderHasAnArea(t *testing.T) {
 	}
 }
 
+func TestAnAreaIsGivenOnlyItsOwnPackages(t *testing.T) {
+	t.Chdir("..")
+	areas, err := readAreas()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := changeOf([]string{"charts/program_test.go", "e2e/main_test.go", "gateway/replica.go"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	races := areas[slices.IndexFunc(areas, func(a area) bool { return a.Name == "races" })]
+	if got := c.within(races); !slices.Equal(got, []string{"github.com/sallyport/sallyport/gateway"}) {
+		t.Errorf("the race detector is given %v", got)
+	}
+}
+
 // A patch that no longer applies asks nothing of the tests.
 func TestEveryBreakApplies(t *testing.T) {
 	t.Chdir("..")
