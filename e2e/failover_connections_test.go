@@ -3,8 +3,11 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -131,12 +134,16 @@ func TestConnectionsSurviveTheHolder(t *testing.T) {
 		u.ask() // answered
 		talks, seen = append(talks, u), append(seen, u.ask())
 		w.ping(selected(j), "4711")
+		w.talk(selected(j), clash+3).ask() // and never again, so that no packet gives it an ordinary timeout
 	}
 	if asking[0].Source() == asking[1].Source() || seen[0] == seen[1] {
 		t.Fatalf("no clash to test: seen as %s and %s", asking[0].Source(), seen[0])
 	}
 	before := w.inStep(holder, rest...)
-	if want := 2 * (3 + 1); len(before) < want {
+	maps.DeleteFunc(before, func(tuple conntrack.Tuple, _ conntrack.Entry) bool { // those of the lab's last test may end at any time
+		return tuple.ICMPID != 4711 && (tuple.SrcPort < clash || tuple.SrcPort > clash+3)
+	})
+	if want := 2 * (4 + 1); len(before) < want {
 		t.Fatalf("%d connections, want at least %d", len(before), want)
 	}
 
@@ -163,10 +170,15 @@ func TestConnectionsSurviveTheHolder(t *testing.T) {
 		if now, ok := after[tuple]; !ok || now.Reply != e.Reply {
 			t.Errorf("%s was seen as %s, now there is %t %s", tuple, e.Reply, ok, now.Reply)
 		}
-		if now := after[tuple]; now.Timeout > 5*24*time.Hour || tuple.Protocol != unix.IPPROTO_TCP && now.Timeout > 10*time.Minute {
-			t.Errorf("%s has a standby's timeout on its holder: %s", tuple, now.Timeout)
-		}
 	}
+	w.await(func() error { // a new holder leaves its table alone for the first second
+		for tuple, e := range w.kept(heir) {
+			if e.Timeout > 5*24*time.Hour || tuple.Protocol != unix.IPPROTO_TCP && e.Timeout > 10*time.Minute {
+				return fmt.Errorf("%s has a standby's timeout on its holder: %s", tuple, e.Timeout)
+			}
+		}
+		return nil
+	})
 	for _, s := range slices.Concat(asking, pushed) {
 		if s.Stop(); s.Broken() != nil {
 			t.Errorf("a connection broke: %v", s.Broken())
@@ -174,6 +186,37 @@ func TestConnectionsSurviveTheHolder(t *testing.T) {
 	}
 	w.noLeak()
 	w.oneHolder()
+}
+
+// A gateway that starts removes the connections of pods that it does not know. Its first view may be an old one,
+// and come after the holder's snapshot.
+func TestAStandbyHasTheConnectionsOfPodsThatItsFirstViewLacks(t *testing.T) {
+	t.Parallel()
+	w := start(t, lab.Options{})
+	holder := w.holder()
+	standby, old := w.Others(holder)[0], t.TempDir()
+	w.must(os.CopyFS(old, os.DirFS(w.Manifests.Dir)))
+	_, err := w.AddPod(lab.PodSpec{Name: "new", Node: holder, Annotations: map[string]string{lab.RoutesAnnotation: "payments"}})
+	w.must(err)
+	w.seenEventually("new", partner, theVIP)
+	_, err = w.StartListening("new", partner)
+	w.must(err)
+
+	w.must(w.gateway(standby).Stop())
+	unfinished, err := os.Create(filepath.Join(old, "unfinished.yaml")) // the first view waits for it
+	w.must(err)
+	_, err = w.StartGateway(standby, "--source", "dir:"+old, "--state-dir", t.TempDir())
+	w.must(err)
+	w.await(func() error {
+		if s := w.status(lab.Gateway, standby); len(s.VIPs) == 0 || s.VIPs[0].Replication == nil || !s.VIPs[0].Replication.InStep {
+			return errors.New("the snapshot has not come")
+		}
+		return nil
+	})
+	w.must(unfinished.Close())
+	w.await(w.ready(lab.Gateway, standby))
+	w.inStep(holder, standby)
+	w.must(w.gateway(standby).Stop()) // before its folders go
 }
 
 // TestADeletedPodsConnectionsEndEverywhere, and a deleted route's.

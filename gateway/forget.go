@@ -73,9 +73,14 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	switch {
 	case urgent || due && time.Since(s.swept) >= sweepApart:
 		s.swept, s.waits = time.Now(), false
-		if _, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		removed, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 			return e.Zone == s.zone && (s.standing.Ended(s.ended, e.Pod()) || gone(snat.RouteOf(e.Mark)) || former(e.VIP()) || shut(e) || left != nil && left(e))
-		}); err != nil {
+		})
+		// The first view may be a saved one: what it does not know may be newer than it, and not over.
+		if s.ended == nil && removed > 0 && s.mirror != nil {
+			s.mirror.Compare()
+		}
+		if err != nil {
 			return err
 		}
 		// Without an entry none of them gets another lease.

@@ -253,3 +253,11 @@ func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 func (m *Mirror) End(over []netip.Addr, now cluster.Standing, before, plan cluster.Plan) {
 	m.ended.note(over, now, before, plan)
 }
+
+// Compare has this kernel's connections compared with their holders' again: some were removed that a holder may
+// still have, and would not tell of a second time.
+func (m *Mirror) Compare() {
+	for _, p := range m.parts {
+		p.compare()
+	}
+}

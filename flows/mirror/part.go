@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -28,6 +29,7 @@ type part struct {
 
 	mu        sync.Mutex
 	following *stream.Following // while another holds
+	interrupt func()            // ends its stream
 	bytes     uint64            // of earlier streams
 	snapshots uint64
 	failing   string         // why the last stream ended
@@ -258,9 +260,11 @@ func (p *part) follow(ctx context.Context, r role) {
 					p.mirror.audit.Settled(ctx, p.scope.VIP)
 				},
 			}
-			p.set(s)
-			err = s.Run(ctx)
-			p.set(nil)
+			once, interrupt := context.WithCancel(ctx)
+			p.set(s, interrupt)
+			err = cmp.Or(s.Run(once), stream.ErrRenew)
+			p.set(nil, nil)
+			interrupt()
 			p.mu.Lock()
 			p.bytes += s.Bytes()
 			p.have, p.exact = s.Position()
@@ -276,10 +280,20 @@ func (p *part) follow(ctx context.Context, r role) {
 	}
 }
 
-func (p *part) set(s *stream.Following) {
+func (p *part) set(s *stream.Following, interrupt func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.following = s
+	p.following, p.interrupt = s, interrupt
+}
+
+// compare has a standby begin its stream anew, with a snapshot.
+func (p *part) compare() {
+	p.telling.miss()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.interrupt != nil {
+		p.interrupt()
+	}
 }
 
 // inStep notes that this kernel has the holder's connections, and tells whether they are yet to be
