@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -31,7 +32,8 @@ type firewall struct {
 	dropping map[bool]bool // by family, whether there was a policy of DROP at the last look
 
 	mu      sync.Mutex
-	wanted  map[bool]bool // by family, IPv6 or not, whether the table lets anything through
+	wanted  map[bool]bool         // by family, IPv6 or not, whether the table lets anything through
+	vips    map[bool][]netip.Addr // by family
 	problem string
 	losses  [len(lostAt)]loss
 }
@@ -89,7 +91,7 @@ func (l *loss) see(total, passed uint64, now time.Time) {
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	return &firewall{
 		accepts: accepts, applier: applier, log: log,
-		changed: make(chan struct{}, 1), wanted: map[bool]bool{}, dropping: map[bool]bool{},
+		changed: make(chan struct{}, 1), wanted: map[bool]bool{}, vips: map[bool][]netip.Addr{}, dropping: map[bool]bool{},
 	}
 }
 
@@ -99,9 +101,10 @@ func (w *firewall) want(table netfilter.Table) {
 		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, marks) }) // a partner may call any pod
 	w.mu.Lock()
 	before, known := w.wanted[table.IPv6]
-	w.wanted[table.IPv6] = some
+	same := known && before == some && slices.Equal(w.vips[table.IPv6], table.VIPs)
+	w.wanted[table.IPv6], w.vips[table.IPv6] = some, table.VIPs
 	w.mu.Unlock()
-	if known && before == some {
+	if same {
 		return
 	}
 	select {
@@ -131,11 +134,11 @@ func (w *firewall) run(ctx context.Context) error {
 
 func (w *firewall) keep(ctx context.Context) {
 	w.mu.Lock()
-	wanted := maps.Clone(w.wanted)
+	wanted, vips := maps.Clone(w.wanted), maps.Clone(w.vips)
 	w.mu.Unlock()
 	var problem string
 	for ipv6, some := range wanted {
-		err := w.accept(ipv6, some)
+		err := w.accept(ipv6, some, vips[ipv6])
 		if some { // the other program of this host may need it when this one does not
 			err = errors.Join(err, w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6)))
 		}
@@ -158,12 +161,12 @@ func (w *firewall) keep(ctx context.Context) {
 
 // accept has the accept rules kept where a policy is DROP, or was, or may have been before this program's
 // start: to start iptables takes a hundred times what a look at the kernel does.
-func (w *firewall) accept(ipv6, some bool) error {
+func (w *firewall) accept(ipv6, some bool, vips []netip.Addr) error {
 	drops, err := hostfirewall.Drops(ipv6)
 	if before, looked := w.dropping[ipv6]; err == nil && looked && !before && !drops {
 		return nil
 	}
-	if err = errors.Join(err, w.accepts.Keep(ipv6, some)); err == nil {
+	if err = errors.Join(err, w.accepts.Keep(ipv6, some, vips...)); err == nil {
 		w.dropping[ipv6] = drops
 	}
 	return err

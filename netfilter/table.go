@@ -22,6 +22,9 @@ type Table struct {
 	// counted reads zero rather than missing.
 	Counters []string
 	Chains   []Chain
+	// VIPs are those that the program itself asks for names or pings, by the addresses that nodes reach. They are
+	// for the host's own firewall, and no part of the kernel's table.
+	VIPs []netip.Addr
 }
 
 // Set is a set of single addresses.

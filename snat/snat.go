@@ -147,7 +147,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 	source.Rules = slices.Concat(back.keep, source.Rules)
 
 	return nf.Table{
-		Name: TableName, IPv6: v6,
+		Name: TableName, IPv6: v6, VIPs: insides,
 		Sets: append([]nf.Set{
 			{Name: peers, Addrs: plan.Peers}, {Name: ours, Addrs: cluster.SortedAddrs(addrs)}, {Name: ends, Addrs: cluster.SortedAddrs(insides)},
 		}, back.sets...),

@@ -166,7 +166,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 	ways = append(ways, back.chains...)
 
 	return nf.Table{
-		Name: TableName, IPv6: v6,
+		Name: TableName, IPv6: v6, VIPs: insides,
 		Sets: append([]nf.Set{
 			// A cloud provider may list a VIP as an address of the node that holds it.
 			{Name: peers, Addrs: slices.DeleteFunc(slices.Clone(plan.Peers), func(a netip.Addr) bool { return slices.Contains(insides, a) })},

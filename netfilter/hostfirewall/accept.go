@@ -3,6 +3,7 @@ package hostfirewall
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"slices"
@@ -31,43 +32,48 @@ const comment = "--comment sally_"
 // rules by hook. No pod can pretend to be what they match: marks of connections are written
 // by our tables only, and end at a pod's border; and of what comes to the tunnel's port or goes there, or
 // pings the VIP, our tables keep from tracking only what they let through.
-func (a Accepts) rules(ipv6 bool) map[netfilter.Hook][][]string {
+func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]string {
 	admitted := []string{"-m", "connmark", "!", "--mark", fmt.Sprintf("0/%#x", a.Tunnel.Marks.Mask)}
 	untracked := []string{"-m", "conntrack", "--ctstate", "UNTRACKED"}
 	ping := func(kind string) []string {
 		if ipv6 {
-			return append([]string{"-p", "icmpv6", "--icmpv6-type", kind}, untracked...)
+			return []string{"-p", "icmpv6", "--icmpv6-type", kind}
 		}
-		return append([]string{"-p", "icmp", "--icmp-type", kind}, untracked...)
+		return []string{"-p", "icmp", "--icmp-type", kind}
 	}
 	tunnelled := append([]string{"-p", "udp", "--dport", strconv.Itoa(int(a.Tunnel.Port))}, untracked...)
 	names := strconv.Itoa(int(a.Names))
-	return map[netfilter.Hook][][]string{
+	rules := map[netfilter.Hook][][]string{
 		netfilter.ForwardFilter: {
 			append([]string{"-i", a.Tunnel.Device}, admitted...),
 			append([]string{"-o", a.Tunnel.Device}, admitted...),
 		},
 		netfilter.InputFilter: {
 			tunnelled,
-			ping("echo-request"),
+			append(ping("echo-request"), untracked...),
 			append([]string{"-p", "tcp", "--dport", names}, untracked...),
 			{"-p", "udp", "--dport", names, "-m", "conntrack", "--ctorigdstport", "53"},
 		},
 		netfilter.OutputFilter: {
 			tunnelled,
-			ping("echo-reply"),
+			append(ping("echo-reply"), untracked...),
 			append([]string{"-p", "tcp", "--sport", names}, untracked...),
-			{"-p", "tcp", "--dport", names}, // who asks the VIP is tracked
 		},
 	}
+	for _, vip := range vips { // who asks a VIP is tracked
+		to := []string{"-d", netip.PrefixFrom(vip, vip.BitLen()).String()}
+		rules[netfilter.OutputFilter] = append(rules[netfilter.OutputFilter],
+			slices.Concat(to, []string{"-p", "tcp", "--dport", names}), slices.Concat(to, ping("echo-request")))
+	}
+	return rules
 }
 
 // Keep puts the rules where they belong, in each variant of iptables that drops by policy,
-// and takes them away where it does not, or where nothing is to be let through.
-func (a Accepts) Keep(ipv6, wanted bool) error {
+// and takes them away where it does not, or where nothing is to be let through. The host itself may ask the VIPs.
+func (a Accepts) Keep(ipv6, wanted bool, vips ...netip.Addr) error {
 	var rules map[netfilter.Hook][][]string
 	if wanted {
-		rules = a.rules(ipv6)
+		rules = a.rules(ipv6, vips)
 	}
 	return eachProgram(ipv6, func(p *iptables.IPTables) error { return keepAll(p, "--comment "+a.Table, rules) })
 }
@@ -155,7 +161,11 @@ func keep(p *iptables.IPTables, chain, mark string, want [][]string) error {
 			behind = true
 		}
 	}
-	if len(old) == len(want) && !behind {
+	// iptables lists rules in words of its own. All that changes in ours is the VIP, with which they begin.
+	same := func(line string, rule []string) bool {
+		return strings.HasPrefix(line, "-A "+chain+" -d "+rule[1]+" ") == (rule[0] == "-d")
+	}
+	if slices.EqualFunc(old, want, same) && !behind {
 		return nil
 	}
 	for _, rule := range want {

@@ -3,6 +3,7 @@ package hostfirewall
 import (
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
@@ -132,9 +133,9 @@ func (r *router) answered(from string, tries int) bool {
 	return answered
 }
 
-func (r *router) keep(wanted bool) {
+func (r *router) keep(wanted bool, vips ...netip.Addr) {
 	r.t.Helper()
-	if err := r.own.Do(func() error { return r.accepts.Keep(r.ipv6, wanted) }); err != nil {
+	if err := r.own.Do(func() error { return r.accepts.Keep(r.ipv6, wanted, vips...) }); err != nil {
 		r.t.Fatal(err)
 	}
 }

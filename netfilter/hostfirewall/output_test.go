@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft"
 )
@@ -92,6 +95,45 @@ func TestTheTunnelsPacketsLeaveAHostWhosePolicyIsDrop(t *testing.T) {
 			}
 			if left := r.run(r.own, r.rules("-save")); strings.Contains(left, "sally") {
 				t.Errorf("after the clean-up there is left:\n%s", left)
+			}
+		})
+	}
+}
+
+// Agents ask the VIPs for partners' names, and ping them to find the way's MTU.
+func TestAHostWhosePolicyIsDropAsksTheVIPsAndNobodyElse(t *testing.T) {
+	for _, n := range []network{byIPv4, byIPv6} {
+		t.Run(n.family, func(t *testing.T) {
+			r, vip := newRouter(t, n), netip.MustParseAddr(n.partner)
+			r.accepts.Names = 7966
+			program := r.program(modern)
+			if r.ipv6 { // no host would find its neighbours
+				r.run(r.own, program+" -A OUTPUT -p icmpv6 ! --icmpv6-type echo-request -j ACCEPT")
+			}
+			r.run(r.own, program+" -P OUTPUT DROP")
+			reaches := func() (byTCP, byPing bool) {
+				_, errPing := r.own.Run("ping", "-c1", "-W0.2", n.partner)
+				err := r.own.Do(func() error {
+					_, err := net.DialTimeout("tcp", net.JoinHostPort(n.partner, "7966"), 200*time.Millisecond)
+					return err
+				})
+				return errors.Is(err, unix.ECONNREFUSED), errPing == nil // nobody listens there
+			}
+			r.keep(true, vip)
+			await.Until(t, func() error {
+				if byTCP, byPing := reaches(); !byTCP || !byPing {
+					return fmt.Errorf("the VIP is reached by TCP: %t, by ping: %t", byTCP, byPing)
+				}
+				return nil
+			})
+			handles := "nft -as list table " + r.family + " filter 2>/dev/null"
+			before := r.run(r.own, handles)
+			if r.keep(true, vip); r.run(r.own, handles) != before {
+				t.Error("rules that are as wanted are made anew")
+			}
+			r.keep(true, vip.Next())
+			if byTCP, byPing := reaches(); byTCP || byPing {
+				t.Errorf("what is no VIP any more is reached by TCP: %t, by ping: %t", byTCP, byPing)
 			}
 		})
 	}
