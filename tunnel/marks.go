@@ -112,6 +112,9 @@ func (c Config) Up(local netip.Addr, ways []Way) Plan {
 			Route{Table: w.Table, Dst: netip.PrefixFrom(w.Inside, w.Inside.BitLen())})
 		p.Rules = append(p.Rules, c.claim(w, w.Table)...)
 	}
+	if len(ways) > fewVIPs {
+		p.Shortcut = c.shortcut(p.IPv6, p.FirstTable)
+	}
 	p.sort()
 	return p
 }

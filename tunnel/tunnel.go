@@ -64,6 +64,9 @@ type Plan struct {
 
 	Rules  []Rule
 	Routes []Route
+	// Shortcut leads packets without a mark past the Rules. It only saves time, and is left out where it would lead
+	// them past another's rule, too.
+	Shortcut []Rule
 }
 
 // Rule sends packets whose mark has Value under Mask to Table.
@@ -77,6 +80,9 @@ type Rule struct {
 	To netip.Addr
 	// From is the device whose packets skip the VIPs' tables: they go on at the main table.
 	From string
+	// Past is the priority at which packets go on, past the rules in between. A rule without a Mask does nothing:
+	// it is where they arrive.
+	Past int
 }
 
 // Route is one entry of one of our tables.
@@ -103,7 +109,7 @@ func (c Config) Validate() error {
 	if c.VNI == 0 || c.VNI >= 1<<24 {
 		errs = append(errs, fmt.Errorf("--tunnel-vni %d: give a number from 1 to 16777215", c.VNI))
 	}
-	if c.RulePriority < 1 || c.RulePriority > 32765 {
+	if c.RulePriority < 1 || c.RulePriority > lastPriority {
 		errs = append(errs, fmt.Errorf("--rule-priority %d: give a number from 1 to 32765, before the main table", c.RulePriority))
 	}
 	if last := int64(c.TableBase) + int64(c.Marks.Down()); c.TableBase < 256 || last >= 1<<32 {

@@ -39,8 +39,8 @@ func (a *Applier) Clashes() ([]cluster.Problem, error) {
 	}
 	down, mask := a.cfg.TableBase+a.cfg.Marks.Down(), a.cfg.Marks.Mask
 	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
-	for _, r := range rules { // callbacks have more, where there are some
-		if r.protocol == Protocol && down < r.Table && r.Table <= down+a.cfg.Marks.Down() {
+	for _, r := range rules { // callbacks and the ways out have more, where there are some
+		if r.protocol == Protocol && (r.Table == first || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {
 			last, priorities = max(last, r.Table), append(priorities, r.Priority)
 		}
 	}

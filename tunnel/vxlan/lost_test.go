@@ -103,7 +103,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 	// The gateway's rule of the ways out, which package wayout takes away behind the last of them.
 	four, plan = cfg.Downward(ipv4.one, nil), cfg.Downward(s.one, nil)
 	apply()
-	way, out := fmt.Sprintf("default dev eth0 table %d proto 83", cfg.TableBase), fmt.Sprintf("pref %d iif sally0 lookup %d proto 83", cfg.RulePriority, cfg.TableBase)
+	way, out := fmt.Sprintf("default dev eth0 table %d proto 83", cfg.TableBase), fmt.Sprintf("pref %d iif sally0 lookup %d proto 83", cfg.Unmarked(), cfg.TableBase)
 	ip(family + "route add " + way)
 	ip(family + "rule add " + out)
 	ip(family + "rule del " + out)

@@ -43,6 +43,7 @@ func (a *Applier) Pending(plan tunnel.Plan, to netip.Addr) (tunnel.Pending, erro
 			out.Device = append(out.Device, fmt.Sprintf("device %s lacks the address %s/32", dev.name, plan.Local))
 		}
 	}
+	plan.Shortcut = nil // packets arrive without it
 	add, _, err := a.diffRules(plan)
 	if err != nil {
 		return out, err

@@ -81,17 +81,30 @@ func decodeRule(b []byte) listedRule {
 			r.odd = true
 		}
 	}
-	action := uint8(unix.FR_ACT_TO_TBL)
-	if r.From != "" {
-		action = unix.FR_ACT_GOTO
-		r.odd = r.odd || skipsTo != mainRule
+	if r.From == "" {
+		r.Past = skipsTo
 	}
-	r.odd = r.odd || h.Type != action || h.Dst_len != 0 && int(h.Dst_len) != r.To.BitLen()
+	action, target := actionOf(r.Rule)
+	r.odd = r.odd || h.Type != action || skipsTo != target || h.Dst_len != 0 && int(h.Dst_len) != r.To.BitLen()
 	return r
 }
 
 // mainRule is the priority of the kernel's rule for the main table.
 const mainRule = 32766
+
+// actionOf returns what a rule does, and the priority that it skips to. The table of a rule that looks nothing up
+// only tells whose it is.
+func actionOf(r tunnel.Rule) (action uint8, target int) {
+	switch {
+	case r.From != "":
+		return unix.FR_ACT_GOTO, mainRule
+	case r.Past != 0:
+		return unix.FR_ACT_GOTO, r.Past
+	case r.Mask == 0:
+		return unix.FR_ACT_NOP, 0
+	}
+	return unix.FR_ACT_TO_TBL, 0
+}
 
 func ruleString(r tunnel.Rule) string {
 	command, to := "ip", ""
@@ -103,13 +116,17 @@ func ruleString(r tunnel.Rule) string {
 	}
 	from := ""
 	if r.From != "" {
-		from = fmt.Sprintf("iif %s goto %d ", r.From, mainRule)
+		from = fmt.Sprintf("iif %s ", r.From)
+	}
+	if _, target := actionOf(r); target != 0 {
+		from += fmt.Sprintf("goto %d ", target)
 	}
 	return fmt.Sprintf("%s rule %d: %sfwmark %#x/%#x %slookup %d", command, r.Priority, to, r.Value, r.Mask, from, r.Table)
 }
 
 func addRule(r tunnel.Rule) request {
-	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(r.IPv6), Type: unix.FR_ACT_TO_TBL}}
+	action, target := actionOf(r)
+	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(r.IPv6), Type: action}}
 	attrs := []*nl.RtAttr{
 		attr(unix.FRA_PRIORITY, u32(r.Priority)),
 		attr(unix.FRA_FWMARK, nl.Uint32Attr(r.Value)),
@@ -121,9 +138,11 @@ func addRule(r tunnel.Rule) request {
 		msg.Dst_len = uint8(r.To.BitLen())
 		attrs = append(attrs, attr(unix.FRA_DST, r.To.AsSlice()))
 	}
-	if r.From != "" { // its table only tells whose it is
-		msg.Type = unix.FR_ACT_GOTO
-		attrs = append(attrs, attr(unix.FRA_IIFNAME, nl.ZeroTerminated(r.From)), attr(unix.FRA_GOTO, u32(mainRule)))
+	if r.From != "" {
+		attrs = append(attrs, attr(unix.FRA_IIFNAME, nl.ZeroTerminated(r.From)))
+	}
+	if target != 0 {
+		attrs = append(attrs, attr(unix.FRA_GOTO, u32(target)))
 	}
 	return request{
 		typ: unix.RTM_NEWRULE, flags: unix.NLM_F_CREATE | unix.NLM_F_EXCL,

@@ -160,14 +160,22 @@ func withCure(err error) error {
 	return err
 }
 
+// barsShortcut reports whether the shortcut would lead packets past a rule that may be for them.
+func (a *Applier) barsShortcut(r listedRule) bool {
+	return a.cfg.Skips(r.Priority) && (r.protocol != Protocol || r.Mask == 0)
+}
+
 func (a *Applier) diffRules(plan tunnel.Plan) (add, drop []request, err error) {
-	list, err := a.conn.rules(familyOf(plan.IPv6))
+	list, err := a.conn.allRules(familyOf(plan.IPv6))
 	if err != nil {
 		return nil, nil, err
 	}
+	if !slices.ContainsFunc(list, a.barsShortcut) {
+		plan.Rules = slices.Concat(plan.Rules, plan.Shortcut)
+	}
 	settled := make(map[tunnel.Rule]bool, len(plan.Rules))
 	for _, r := range list {
-		if r.Table < plan.FirstTable || r.Table > plan.LastTable {
+		if r.protocol != Protocol || r.Table < plan.FirstTable || r.Table > plan.LastTable {
 			continue
 		}
 		if !r.odd && slices.Contains(plan.Rules, r.Rule) && !settled[r.Rule] {

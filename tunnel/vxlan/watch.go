@@ -15,7 +15,8 @@ import (
 const watchRoom = 1 << 20
 
 // Watch calls moved when an interface has another MTU than before: ours follows the underlay's
-// at the next Apply, and until then large packets are lost. It calls mend, with its name, when
+// at the next Apply, and until then large packets are lost. It does so, too, for a new ip rule
+// that the shortcut must not lead past. It calls mend, with its name, when
 // somebody else took away what is ours: systemd-networkd does it to every ip rule at its restart.
 // It returns when ctx is done.
 func (a *Applier) Watch(ctx context.Context, moved func(), mend func(what string)) error {
@@ -70,6 +71,10 @@ func (w *watch) heard(m syscall.NetlinkMessage) {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
 		if len(m.Data) >= unix.SizeofIfInfomsg && m.Data[0] == unix.AF_UNSPEC { // a bridge tells of its ports apart
 			w.link(decodeLink(m.Data), m.Header.Type == unix.RTM_DELLINK)
+		}
+	case unix.RTM_NEWRULE:
+		if len(m.Data) >= unix.SizeofRtMsg && w.applier.barsShortcut(decodeRule(m.Data)) {
+			w.moved()
 		}
 	case unix.RTM_DELADDR, unix.RTM_DELRULE, unix.RTM_DELROUTE, unix.RTM_NEWROUTE:
 		if what := w.applier.lost(m); what != "" {

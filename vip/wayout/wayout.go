@@ -58,7 +58,7 @@ func (t *Table) Close() { t.kernel.Close() }
 // it removes.
 func (t *Table) Apply(v6 bool, ways []Way) error {
 	rule := netlink.NewRule()
-	rule.Family, rule.IifName, rule.Table, rule.Priority, rule.Protocol = familyOf(v6), t.cfg.Device, t.cfg.TableBase, t.cfg.RulePriority, vxlan.Protocol
+	rule.Family, rule.IifName, rule.Table, rule.Priority, rule.Protocol = familyOf(v6), t.cfg.Device, t.cfg.TableBase, t.cfg.Unmarked(), vxlan.Protocol
 	have, err := t.routes(v6)
 	if err != nil {
 		return err
