@@ -24,7 +24,7 @@ import (
 const (
 	path = "/names"
 	// hold is how long a request waits for news.
-	hold = 30 * time.Second
+	hold = 10 * time.Second
 	// Silence is for how long an agent that follows is not heard at most.
 	Silence = 3 * hold
 	// mostWaiting requests, of which one host has a few: an agent, a gateway, and questions for names of wildcards.
