@@ -35,13 +35,11 @@ func admission(family, kind, icmp, errors string, at netip.Addr, vips []netip.Ad
 	}
 	set wrong {
 		type ADDRESS . inet_proto . inet_service
-		size 65535
 		flags dynamic
 		counter
 	}
 	set resets {
 		type ADDRESS . inet_proto . inet_service
-		size 65535
 		flags dynamic
 		counter
 	}

@@ -61,7 +61,9 @@ func (t table) replace(tx *knftables.Transaction, room int, addrs []netip.Addr, 
 	tx.Add(&knftables.Set{
 		Family: t.family, Table: TableName, Name: held, Type: t.of.Set,
 		Flags: []knftables.SetFlag{knftables.DynamicFlag, knftables.TimeoutFlag},
-		Size:  knftables.PtrTo[uint64](65535),
+		// What has expired takes room until the kernel collects it. More room is not free: the kernel makes two buckets
+		// for each place, and walks through all of them whenever the agent looks.
+		Size: knftables.PtrTo(uint64(min(1024*max(1, room), 65535))),
 		// Without a timeout of the set's own, an element added without one would stay forever.
 		Timeout: knftables.PtrTo(max(longest, time.Second).Round(time.Second)),
 	})
