@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
@@ -96,12 +97,10 @@ func TestIdleTunnelsTakeLittleMemory(t *testing.T) {
 	t.Parallel()
 	l := crowd(t)
 	p, err := l.StartProxy(selected(1), "payments", map[string]string{"legacy": "secret"})
-	if err == nil {
-		err = lab.Await(time.Minute, p.Ready)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
+	await.Until(t, p.Ready)
 	before := memory(t, p.Pid)
 	const tunnels, most = 2000, 64 << 20
 	var all [tunnels]tunnelled
@@ -154,12 +153,10 @@ func BenchmarkProxyBesideSquid(b *testing.B) {
 		b.Fatal(err)
 	}
 	ours, err := l.StartProxy(selected(1), "payments", map[string]string{"legacy": "secret"})
-	if err == nil {
-		err = lab.Await(time.Minute, ours.Ready)
-	}
 	if err != nil {
 		b.Fatal(err)
 	}
+	await.Until(b, ours.Ready)
 	dir, squid := b.TempDir(), netip.AddrPortFrom(pod.Addr, 3129)
 	for _, d := range []string{dir, filepath.Dir(dir)} { // it runs as a user of its own
 		if err := os.Chmod(d, 0o777); err != nil {

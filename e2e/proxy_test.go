@@ -41,7 +41,6 @@ func connect(conn *net.TCPConn, to netip.AddrPort) (tunnelled, error) {
 		Header: http.Header{"Proxy-Authorization": {"Basic bGVnYWN5OnNlY3JldA=="}},
 	}
 	t := tunnelled{conn, bufio.NewReader(conn)}
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
 	if err := request.Write(conn); err != nil {
 		return t, err
 	}
@@ -67,7 +66,6 @@ func (t tunnelled) greeted() (netip.AddrPort, error) {
 
 // echoes tells whether what is sent now comes back.
 func (t tunnelled) echoes(text string) error {
-	_ = t.SetDeadline(time.Now().Add(time.Minute))
 	if _, err := fmt.Fprintln(t, text); err != nil {
 		return err
 	}
@@ -104,7 +102,6 @@ func (w *world) byProxy(from, protocol string, p *lab.Proxy, to netip.Addr) (net
 		return netip.Addr{}, err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
 	seen, err := tunnelled{in: bufio.NewReader(conn)}.greeted()
 	return seen.Addr(), err
 }

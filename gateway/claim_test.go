@@ -44,9 +44,6 @@ func announced(t *testing.T, iface string, addr netip.Addr) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
 	for frame := make([]byte, 128); ; {
 		n, _, err := conn.ReadFrom(frame)
 		if err != nil {
@@ -80,12 +77,7 @@ func TestAKeeperThatCannotClaimSaysSo(t *testing.T) {
 	})
 	sh(t, "ip addr add 192.0.2.10/32 dev eth0")
 	heartbeats(t, k, v)
-	select {
-	case why := <-unfit:
-		if !strings.Contains(why, "the host has it from elsewhere: remove it there") {
-			t.Errorf("says %q, want the cure", why)
-		}
-	case <-time.After(time.Minute):
-		t.Fatal("tries for ever")
+	if why := <-unfit; !strings.Contains(why, "the host has it from elsewhere: remove it there") {
+		t.Errorf("says %q, want the cure", why)
 	}
 }

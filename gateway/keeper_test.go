@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"os/exec"
@@ -12,6 +13,7 @@ import (
 
 	handle "github.com/vishvananda/netns"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/vip"
@@ -31,12 +33,12 @@ func sh(t *testing.T, command string) string {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
+	await.Until(t, func() error {
+		if !ok() {
+			return errors.New(what)
 		}
-		<-time.After(time.Millisecond)
-	}
+		return nil
+	})
 }
 
 // keep runs a keeper on a host of its own, with a real fence and real addresses.

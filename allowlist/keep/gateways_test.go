@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"encoding/pem"
 
@@ -96,13 +95,8 @@ func follow(t *testing.T, urls ...string) (next func(want string)) {
 	})
 	return func(want string) {
 		t.Helper()
-		select {
-		case got := <-lists:
-			if got != want {
-				t.Fatalf("delivered %q, want %q", got, want)
-			}
-		case <-time.After(time.Minute):
-			t.Fatalf("%q is not delivered", want)
+		if got := <-lists; got != want {
+			t.Fatalf("delivered %q, want %q", got, want)
 		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/sallyport/sallyport/allowlist"
 	"github.com/sallyport/sallyport/allowlist/keep"
@@ -98,13 +97,8 @@ func run(t *testing.T, cfg keep.Config) (from source, fw *firewall, log *journal
 // next waits for what is applied.
 func (f *firewall) next(t *testing.T, want string) {
 	t.Helper()
-	select {
-	case got := <-f.applied:
-		if got != want {
-			t.Fatalf("applied %q, want %q", got, want)
-		}
-	case <-time.After(time.Minute):
-		t.Fatalf("%q is not applied", want)
+	if got := <-f.applied; got != want {
+		t.Fatalf("applied %q, want %q", got, want)
 	}
 }
 

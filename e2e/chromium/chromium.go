@@ -10,11 +10,12 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // Command makes a program ready to be started, where the browser is to be: as
@@ -38,6 +39,7 @@ func need(t testing.TB) string {
 
 // Page is the one that a browser shows.
 type Page struct {
+	t   testing.TB
 	ctx context.Context
 
 	mu         sync.Mutex
@@ -59,7 +61,7 @@ func Open(t testing.TB, command Command, url string) *Page {
 	t.Cleanup(stop)
 	ctx, end := chromedp.NewContext(ctx)
 	t.Cleanup(end)
-	p := &Page{ctx: ctx}
+	p := &Page{t: t, ctx: ctx}
 	said := chromedp.Console(ctx)
 	go func() {
 		for m, err := range said {
@@ -91,21 +93,17 @@ func (p *Page) Eval(expression string, value any) error {
 // Await returns when a JavaScript expression is true. The library's own way needs a page that lets texts
 // be run as scripts.
 func (p *Page) Await(expression string) error {
-	const patience = 60 * time.Second // on a busy machine
-	deadline := time.Now().Add(patience)
-	for {
+	await.Until(p.t, func() error {
 		var is bool
 		err := p.Eval("!!("+expression+")", &is)
-		if err == nil && is {
+		if err == nil && is || p.ctx.Err() != nil {
 			return nil
 		}
-		if p.ctx.Err() != nil || time.Now().After(deadline) {
-			var text string
-			_ = p.Eval("document.body ? document.body.innerText : ''", &text)
-			return fmt.Errorf("never true: %s (%w); the page says: %s", expression, errors.Join(err, p.ctx.Err()), text)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+		var text string
+		_ = p.Eval("document.body ? document.body.innerText : ''", &text)
+		return errors.Join(fmt.Errorf("not true: %s; the page says %q", expression, text), err)
+	})
+	return p.ctx.Err()
 }
 
 // Resize gives the page's view a size in pixels of CSS.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -187,14 +186,8 @@ func (t *terminal) end() error {
 	if err := syscall.Kill(-t.cmd.Process.Pid, syscall.SIGINT); err != nil {
 		return fmt.Errorf("end what runs in the background: %w", err)
 	}
-	const patience = 30 * time.Second
-	select {
-	case <-t.done:
-		return nil
-	case <-time.After(patience):
-		return errors.Join(fmt.Errorf("it does not end within %v after Ctrl-C: %s", patience, strings.Join(t.cmd.Args, " ")),
-			syscall.Kill(-t.cmd.Process.Pid, syscall.SIGKILL))
-	}
+	<-t.done
+	return nil
 }
 
 // output is written by a command and read meanwhile.

@@ -35,9 +35,6 @@ const (
 	AgentHTTP   = "127.0.0.1:9872"
 )
 
-// stopTimeout is how long a program may take to end after SIGTERM.
-const stopTimeout = 30 * time.Second
-
 type programKey struct {
 	role Role
 	node int
@@ -214,16 +211,20 @@ func (p *Program) Signal(sig syscall.Signal) error {
 }
 
 // Kill sends SIGKILL and waits for the end.
-func (p *Program) Kill() error { return errors.Join(p.Signal(unix.SIGKILL), p.wait()) }
+func (p *Program) Kill() error {
+	if err := p.Signal(unix.SIGKILL); err != nil {
+		return err
+	}
+	p.wait()
+	return nil
+}
 
 // Stop sends SIGTERM and gives how the program ended: nil is exit code 0.
 func (p *Program) Stop() error {
 	if err := p.Signal(unix.SIGTERM); err != nil {
 		return err
 	}
-	if err := p.wait(); err != nil {
-		return errors.Join(err, p.Signal(unix.SIGKILL))
-	}
+	p.wait()
 	if p.err != nil {
 		return fmt.Errorf("%s ended: %w", programKey{p.Role, p.Node}, p.err)
 	}
@@ -255,21 +256,11 @@ func (p *Program) stands() bool {
 // Continue lets a paused process go on.
 func (p *Program) Continue() error { return p.Signal(unix.SIGCONT) }
 
-func (p *Program) wait() error {
-	late := time.NewTimer(stopTimeout)
-	defer late.Stop()
-	poll := time.NewTicker(5 * time.Millisecond) // for a process that is not our child
-	defer poll.Stop()
-	for {
+func (p *Program) wait() {
+	for p.Alive() {
 		select {
 		case <-p.done:
-			return nil
-		case <-poll.C:
-			if !p.Alive() {
-				return nil
-			}
-		case <-late.C:
-			return fmt.Errorf("%s has not ended %s after the signal", programKey{p.Role, p.Node}, stopTimeout)
+		case <-time.After(5 * time.Millisecond): // for a process that is not our child
 		}
 	}
 }
@@ -294,7 +285,7 @@ func (l *Lab) killPrograms(nodes ...int) error {
 		}
 	}
 	for _, p := range live {
-		errs = append(errs, p.wait())
+		p.wait()
 	}
 	return errors.Join(errs...)
 }

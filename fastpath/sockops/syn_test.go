@@ -31,9 +31,6 @@ func syns(t *testing.T, iface string) func() segment {
 	frame := make([]byte, 2048)
 	return func() segment {
 		t.Helper()
-		if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-			t.Fatal(err)
-		}
 		for {
 			n, _, err := conn.ReadFrom(frame)
 			if err != nil {

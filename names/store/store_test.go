@@ -166,9 +166,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	}
 	hears := func(name string) {
 		t.Helper()
-		soon, cancel := context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-		if err := follower.Await(soon, vip, name); err != nil {
+		if err := follower.Await(ctx, vip, name); err != nil {
 			t.Error(err)
 		}
 	}

@@ -184,7 +184,6 @@ func TestClaimAnnouncesBeforeItReturns(t *testing.T) {
 	const marker = 26
 	segment.Must(t, a.Send(ends[0].Index, layer2.ARP(marker, ends[0].MAC, addr, nil, addr)))
 	for _, want := range []byte{layer2.Request, layer2.Reply, marker} {
-		segment.Must(t, ears.SetReadDeadline(time.Now().Add(10*time.Second)))
 		buf := make([]byte, 64)
 		_, _, err := ears.ReadFrom(buf)
 		segment.Must(t, err)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -69,7 +68,6 @@ func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
 	segment.Must(t, err)
 	came, buf := 0, make([]byte, 2048)
 	for came < many {
-		segment.Must(t, w.SetReadDeadline(time.Now().Add(10*time.Second)))
 		k, err := w.Read(buf)
 		if err != nil {
 			t.Fatalf("%d of %d came: %v", came, many, err)

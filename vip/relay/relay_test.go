@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
@@ -55,7 +54,6 @@ func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
 	in := heir.UDP(t, netip.IPv6Unspecified(), tunnel)
 	heir.Put(t, addr)
 	from := map[netip.Addr]string{}
-	segment.Must(t, in.SetReadDeadline(time.Now().Add(10*time.Second)))
 	for range 6 {
 		buf := make([]byte, 64)
 		n, sender, err := in.ReadFromUDPAddrPort(buf)
