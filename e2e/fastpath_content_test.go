@@ -54,7 +54,7 @@ func TestWhatGoesBesideNetfilterArrivesAsItWas(t *testing.T) {
 	w.oneHolder()
 }
 
-// IPv6 has its own VIP, and its packets take the tunnel's device.
+// IPv6 has its own VIP, and its large packets leave by the tunnel's device.
 func TestIPv6GoesBesideNetfilter(t *testing.T) {
 	t.Parallel()
 	w := startFor(t, lab.Options{GatewayArgs: unhurried}, families)
