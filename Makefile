@@ -15,7 +15,7 @@ FUZZTIME  ?= 10s
 # Which scenarios of e2e/k8s are run, as a pattern of go test.
 SCENARIOS ?= ^TestInstallToUninstall$$
 # How many labs stand at a time.
-LABS      ?= 6
+LABS      ?= 8
 # All targets compile alike, so that what one has compiled is there for the next.
 export GOFLAGS ?= -trimpath
 export CGO_ENABLED ?= 0
@@ -39,7 +39,7 @@ test: COMMANDS += chromium prometheus promtool
 test: root deps build ## Run all tests that need no Kubernetes (root: they make network namespaces)
 	@$(GO) run ./released/build || echo "upgrades from releases are not tested"
 	$(GO) list -test -export $(UNITS) ./e2e > /dev/null
-	$(BIN)/checks test -vet=off $(UNITS)
+	$(BIN)/checks test -vet=off -p=4 $(UNITS)
 	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test -vet=off -count=1 -parallel=$(LABS) ./e2e
 	@echo "not run: what needs Kubernetes (make e2e), and the longer checks (make test-all; make touched names those that a change is worth)"
 

@@ -7,6 +7,13 @@
   run: CGO_ENABLED=1 bin/checks test -race -vet=off '-skip=^TestTimeGrowsAsTheInputDoes$' $TOUCHED
   minutes: 4
   packages: [./cmd/..., ./agent/..., ./allowlist/..., ./audit/..., ./cluster/..., ./election/..., ./flows/..., ./gateway, ./host/..., ./proxy/...]
+- name: slowpath
+  proves: the tests of packets pass with --fast-path=false, too
+  run: >-
+    SALLYPORT_FAST_PATH=false SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=8
+    "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/path_*test.go e2e/families_test.go | cut -c6- | paste -sd'|'))$" ./e2e
+  minutes: 2
+  packages: [./steer, ./snat, ./netfilter/..., ./tunnel/..., ./fastpath/...]
 - name: breaks
   proves: the tests go red for each promise that is broken on purpose
   run: make breaks
