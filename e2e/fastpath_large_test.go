@@ -10,11 +10,11 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// countLarge counts the tunnel's large packets that a host's netfilter sees.
+// countLarge counts the large packets that a host's netfilter sees.
 const countLarge = `table inet large {
 	chain in {
 		type filter hook input priority 0
-		udp dport 4793 meta length > 3000 counter
+		meta length > 3000 counter
 	}
 }`
 
@@ -30,8 +30,9 @@ func TestLargePacketsThatAreCutAndPutTogether(t *testing.T) {
 		w.must(err)
 		return said
 	}
+	run(lab.PartnerHost, "nft '"+countLarge+"'")
 	for _, n := range nodes {
-		run(n, "ethtool -K eth0 tx off gro on; nft '"+countLarge+"'")
+		run(n, "ethtool -K eth0 tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off gro on; nft '"+countLarge+"'")
 		run(lab.Switch, "ethtool -K "+n+" tx off")
 	}
 	filtered := func(node string) (size int64) {
@@ -47,16 +48,22 @@ func TestLargePacketsThatAreCutAndPutTogether(t *testing.T) {
 		stream := w.startContent(selected(2), f.partner)
 		w.passesBeside(1)
 		w.goesBeside(2)
-		for _, n := range nodes {
+		sees := func(host string, most bool) {
 			w.await(func() error {
-				sent, before := stream.same.Load(), filtered(n)
+				sent, before := stream.same.Load(), filtered(host)
 				stream.goesOn()
-				if seen, sent := filtered(n)-before, stream.same.Load()-sent; opens && seen > sent/10 {
-					return fmt.Errorf("%s: netfilter on %s saw %d of %d bytes", f.name, n, seen, sent)
+				if seen, sent := filtered(host)-before, stream.same.Load()-sent; opens && (most && seen < sent/2 || !most && seen > sent/10) {
+					return fmt.Errorf("%s: netfilter on %s saw %d of %d bytes in large packets", f.name, host, seen, sent)
 				}
 				return nil
 			})
 		}
+		sees(lab.PartnerHost, true) // what had kept its marks of a tunnel would be cut once more
+		sees("n1", false)
+		sees("n2", false)
+		run("n1", "ethtool -K eth0 tx off") // now it is cut, with sums that the partner checks
+		sees(lab.PartnerHost, false)
+		run("n1", "ethtool -K eth0 tx on")
 		stream.stop()
 	}
 	// TCP would make up for what is lost, with small packets.
