@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -132,13 +133,13 @@ func (w *Following) step(ctx context.Context, standby *flows.Standby, m flows.Me
 	if err != nil {
 		return err
 	}
-	// What is not wanted any more must not be done half: a sweep can be long.
-	for len(changes) > 0 && ctx.Err() == nil {
-		n := min(len(changes), flows.MaxChanges)
-		if err := w.Table.Apply(changes[:n]); err != nil {
+	for some := range slices.Chunk(changes, flows.MaxChanges) {
+		if err := ctx.Err(); err != nil { // a sweep can be long
 			return err
 		}
-		changes = changes[n:]
+		if err := w.Table.Apply(some); err != nil {
+			return err
+		}
 	}
-	return ctx.Err()
+	return nil
 }

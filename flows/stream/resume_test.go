@@ -1,11 +1,13 @@
 package stream_test
 
 import (
+	"context"
 	"maps"
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/flows"
+	"github.com/sallyport/sallyport/flows/stream"
 )
 
 // Standbys that were in step with the last holder go on with the next one without a snapshot, for
@@ -23,6 +25,11 @@ func TestWhoHasTheSameNeedsNoSnapshot(t *testing.T) {
 	last.change(flows.Delete, 1)
 	await.Until(t, heir.equals(last))
 	await.Until(t, third.equals(last))
+	for _, name := range []string{"heir", "third"} { // a table has a batch before its position says so
+		if err := last.feed.Await(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+	}
 	last.server.Retire(vip)
 
 	next := hold(t, r, 2)
@@ -51,5 +58,34 @@ func TestWhoHasTheSameNeedsNoSnapshot(t *testing.T) {
 		if got := next.feed.Feedback().Snapshots - before; (got == 0) != exact {
 			t.Errorf("%s: %d snapshots", name, got)
 		}
+	}
+}
+
+// ending is a table that ends its stream when a connection ends.
+type ending struct {
+	stream.Table
+	end func()
+}
+
+func (e ending) Apply(changes []flows.Change) error {
+	if changes[0].Op == flows.Delete {
+		e.end()
+	}
+	return e.Table.Apply(changes)
+}
+
+// A hand-over ends the streams at any moment, and a table that is not exact then costs a snapshot.
+func TestAMessageThatWasTakenWholeCountsThoughTheStreamEnds(t *testing.T) {
+	r := ring(t, "a")
+	h := hold(t, r, 1)
+	h.change(flows.Put, 1)
+	ctx, end := context.WithCancel(t.Context())
+	defer end()
+	w := follower(h, "third", 1, r)
+	w.Table = ending{w.Table, end}
+	w.InStep = func(bool) { h.change(flows.Delete, 1) }
+	_ = w.Run(ctx) // its last answer may find the connection closed
+	if at, exact := w.Position(); !exact || at != h.feed.Position() {
+		t.Errorf("the standby is at %v, exact %t, the holder at %v", at, exact, h.feed.Position())
 	}
 }
