@@ -3,6 +3,7 @@ package lab
 import (
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 )
 
@@ -11,12 +12,24 @@ import (
 // on their way out reaches nobody. The time returned is that of the last moment at
 // which a frame could pass.
 func (l *Lab) PowerCut(j int) (time.Time, error) {
+	at, err := l.Halt(j)
+	return at, errors.Join(err, l.killPrograms(j))
+}
+
+// Halt is a PowerCut for who measures the failover: the programs stand still, and end with the lab. While a program
+// ends, the kernel holds its lock of all interfaces for each BPF link (tcx_link_release). In a lab that is the heir's
+// kernel too, and its claim would wait.
+func (l *Lab) Halt(j int) (time.Time, error) {
 	var errs []error
 	for _, port := range l.ports(j) {
 		errs = append(errs, l.setPort(port, portDisabled))
 	}
 	at := time.Now()
-	errs = append(errs, l.killPrograms(j))
+	for _, p := range l.running() {
+		if p.Node == j {
+			errs = append(errs, p.Signal(syscall.SIGSTOP))
+		}
+	}
 	l.Options.Log.Info("power cut", "node", NodeName(j))
 	return at, errors.Join(errs...)
 }

@@ -109,16 +109,19 @@ func (b *bench) crashAmong(ctx context.Context, r *bereft) (err error) {
 	if !now.VIPs[0].Held || now.VIPs[0].Term != before.VIPs[0].Term {
 		return fmt.Errorf("there was an election before anything had happened: %v", now.VIPs[0].Transitions)
 	}
-	at, err := w.PowerCut(holder)
-	if err != nil {
-		return err
-	}
-	heir, err := w.holder()
+	at, err := w.Halt(holder)
 	if err != nil {
 		return err
 	}
 	after := time.Now()
 	if _, err := s.served(ctx, after); err != nil {
+		return err
+	}
+	if _, err := w.PowerCut(holder); err != nil { // or who asks its gateway would wait
+		return err
+	}
+	heir, err := w.holder()
+	if err != nil {
 		return err
 	}
 	for stream, lost := range map[*probed]*int{s.asking: &r.askedLost, s.pushed: &r.pushLost} {

@@ -65,7 +65,7 @@ var blows = []blow{
 	{
 		name: "crash", title: "crash of the node",
 		strike: func(w *world, s side, holder int) (time.Time, error) {
-			at, err := w.PowerCut(holder)
+			at, err := w.Halt(holder)
 			return at, errors.Join(err, s.lose(holder))
 		},
 	},
