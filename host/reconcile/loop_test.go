@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -97,10 +98,10 @@ func TestFailureIsRetriedWithBackoff(t *testing.T) {
 // TestMendsAreAtOnceUntilTheyAreAFight has another program undo each run.
 func TestMendsAreAtOnceUntilTheyAreAFight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fighting := true
+		var peace atomic.Bool
 		var l *Loop
 		l, runs := start(t, func(int) error {
-			if fighting {
+			if !peace.Load() {
 				go l.Mend("ip rule 95")
 			}
 			return nil
@@ -116,7 +117,7 @@ func TestMendsAreAtOnceUntilTheyAreAFight(t *testing.T) {
 		if most := mendsAtOnce + 6 + int(time.Minute/mendsFarApart); len(*runs) > most || l.Undone() != "ip rule 95" {
 			t.Errorf("%d runs in the first minute, want %d at the most; %q is named", len(*runs), most, l.Undone())
 		}
-		fighting = false
+		peace.Store(true)
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
 		before := len(*runs)
