@@ -189,7 +189,7 @@ func TestClaimAnnouncesBeforeItReturns(t *testing.T) {
 		segment.Must(t, err)
 		op, sender, target := buf[21], net.HardwareAddr(buf[22:28]).String(), net.HardwareAddr(buf[32:38]).String()
 		if op != want || netip.AddrFrom4([4]byte(buf[28:32])) != addr || sender != a.MAC {
-			t.Errorf("heard operation %d of %s, want %d of %s", op, sender, want, a.MAC)
+			t.Fatalf("heard operation %d of %s, want %d of %s", op, sender, want, a.MAC)
 		}
 		if want == layer2.Reply && target != a.MAC {
 			t.Errorf("the reply is for %s: Linux takes it for gratuitous when it is for its sender", target)
