@@ -32,7 +32,8 @@ func (l *Lab) RoutePod(name string) error {
 			return fmt.Errorf("route to pod %s: %w", name, err)
 		}
 	}
-	return nil
+	_, err = l.Exec(name, "ip", "neighbour", "flush", "dev", "eth0") // or it sends to the bridge's MAC for half a minute
+	return err
 }
 
 // PodPort is the pod's interface on its node.
