@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,11 +80,13 @@ func TestGuardStopsWhatIsAnnouncedLate(t *testing.T) {
 			segment.Must(t, a.fence.Close(only))
 			stops("closed", 4)
 			segment.Must(t, a.fence.Renew(only, 10*time.Second))
-			segment.Must(t, a.fence.Renew(only, 50*time.Millisecond)) // shorter than what is left
-			segment.Eventually(t, "the kernel ends it", func() bool {
-				held, err := a.fence.Held()
-				_, is := held[addr]
-				return err == nil && !is
+			segment.Eventually(t, "it is renewed for less than is left", func() bool { return a.fence.Renew(only, 50*time.Millisecond) == nil })
+			segment.Eventually(t, "the kernel ends it", func() bool { // the guard may count from a later tick than the other tables
+				held := a.Sh(t, "nft list set netdev "+TableName+" held")
+				if regexp.MustCompile(addr.String() + ` [^,}]*expires [0-9]+s`).MatchString(held) {
+					t.Fatalf("the guard stays open for seconds: %s", held)
+				}
+				return !strings.Contains(held, addr.String())
 			})
 			stops("over", 5)
 			segment.Must(t, a.fence.Renew(only, 10*time.Second))

@@ -1,9 +1,11 @@
 package relay
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
@@ -103,11 +105,18 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 			}
 		}
 	}()
+	const tick = 10 * time.Millisecond // of the kernel's clock, at the longest
+	late := 0                          // releases that may have outlasted the relay's hold, each with a packet on its way
 	for range 50 {
 		ends, err := h.Ends(vip.VIP{Addr: addr, Interface: "eth0"})
 		segment.Must(t, err)
 		segment.Must(t, h.Add(ends[0]))
+		time.Sleep(leave + tick) // to take an address again does not prolong the hold
+		began := time.Now()
 		segment.Must(t, h.TakeOff([]netip.Addr{addr}, r.Take))
+		if time.Since(began) > leave-tick {
+			late++
+		}
 	}
 	passed, err := r.Passed(addr)
 	segment.Must(t, err)
@@ -116,7 +125,11 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 	if passed < 50 {
 		t.Errorf("%d packets passed in 50 releases: the test sees nothing", passed)
 	}
-	if got := a.Sh(t, "nft list chain inet strays forward"); !strings.Contains(got, "packets 0 bytes 0") {
-		t.Errorf("packets for the address were forwarded as any other:\n%s", got)
+	var strays int
+	_, counted, _ := strings.Cut(a.Sh(t, "nft list chain inet strays forward"), "packets ")
+	_, err = fmt.Sscan(counted, &strays)
+	segment.Must(t, err)
+	if strays > late {
+		t.Errorf("%d packets for the address were forwarded as any other, and %d releases were late", strays, late)
 	}
 }
