@@ -4,7 +4,8 @@
 # area's own packages that changed, or all of them.
 - name: races
   proves: no data race in the packages that the change touches
-  run: CGO_ENABLED=1 bin/checks test -race -vet=off '-skip=^TestTimeGrowsAsTheInputDoes$' $TOUCHED
+  # The detector multiplies the processor time that these two measure.
+  run: CGO_ENABLED=1 bin/checks test -race -vet=off '-skip=^(TestTimeGrowsAsTheInputDoes|TestATenantCostsOthersNothing)$' $TOUCHED
   minutes: 4
   packages: [./cmd/..., ./agent/..., ./allowlist/..., ./audit/..., ./cluster/..., ./election/..., ./flows/..., ./gateway, ./host/..., ./proxy/...]
 - name: slowpath
