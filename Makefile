@@ -39,15 +39,15 @@ test: COMMANDS += chromium prometheus promtool
 test: root deps build ## Run all tests that need no Kubernetes (root: they make network namespaces)
 	@$(GO) run ./released/build || echo "upgrades from releases are not tested"
 	$(GO) list -test -export $(UNITS) ./e2e > /dev/null
-	$(BIN)/checks test -vet=off -p=4 $(UNITS)
-	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test -vet=off -count=1 -parallel=$(LABS) ./e2e
-	@echo "not run: what needs Kubernetes (make e2e), and the longer checks (make test-all; make touched names those that a change is worth)"
+	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test \
+	  '--not-run=what needs Kubernetes (make e2e), and the longer checks (make test-all, make touched)' \
+	  -vet=off -p=4 $(UNITS) -- -vet=off -count=1 -parallel=$(LABS) ./e2e
 
-# Where the programs of the test cluster are; they are built once, in some 7 minutes on 2 cores.
+# Where the programs of the test cluster are; they are downloaded by micromamba, or else built, once.
 KUBERNETES = programs=$$($(BIN)/cluster bin $(if $(NEIGHBOURS),--neighbours)) && \
 	export SALLYPORT_CLUSTER_BIN=$$programs HELM=$$programs/helm SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport
 
-e2e: root deps-e2e build ## Run the tests that need Kubernetes (builds it first, once)
+e2e: root deps-e2e build ## Run the tests that need Kubernetes (gets it first, once)
 	@$(KUBERNETES) && $(BIN)/checks test -vet=off -count=1 -p=1 '-skip=^TestMany' ./charts/... ./e2e/kube
 	@$(MAKE) --no-print-directory scenarios
 
@@ -63,7 +63,7 @@ touched: $(if $(WITHIN),build) ## Name the longer checks that the change since B
 breaks: root deps build ## Break each promise on purpose, and see the tests go red (BREAK=quorum for one)
 	$(BIN)/checks breaks $(BREAK)
 
-helm: $(if $(NEIGHBOURS),deps-e2e) build ## Build Helm, with the other programs of the test cluster, and print where it is
+helm: $(if $(NEIGHBOURS),deps-e2e) build ## Get Helm, with the other programs of the test cluster, and print where it is
 	@programs=$$($(BIN)/cluster bin $(if $(NEIGHBOURS),--neighbours)) && echo $$programs/helm
 
 cluster: root deps-e2e build ## Leave a Kubernetes cluster running to play with, until Ctrl-C

@@ -32,8 +32,9 @@ type results struct {
 	out      io.Writer // what go test prints without -v: packages, and what failed tests have said
 	progress func()    // told whenever a test begins, ends, or says something
 
-	mu      sync.Mutex // of what follows, for who tells how far it is
+	mu      sync.Mutex // guards the fields below, which the progress report reads
 	passed  int
+	skipped []string // tests and subtests, each with the reason that it gave
 	failed  []failure
 	broken  []string // packages that failed without a failed test: not built, or ended early
 	running map[[2]string]*test
@@ -43,11 +44,12 @@ type results struct {
 type test struct {
 	began time.Time
 	said  strings.Builder
-	// waited has what it has waited for, without the numbers, which may change for ever.
+	last  string // its last line that is not go test's own
+	// waited has the reasons that it gave for waiting, without their numbers, which may change for ever.
 	waited map[string]bool
 }
 
-// waitsAnew tells whether it says that it waits for something else than before.
+// waitsAnew reports whether the line gives a reason for waiting that the test has not given before.
 func (t *test) waitsAnew(said string) bool {
 	what := strings.Map(func(r rune) rune {
 		if unicode.IsDigit(r) {
@@ -88,13 +90,13 @@ func (r *results) follow(events io.Reader) error {
 	}
 }
 
-// waits is what package await says of a test that waits for long.
+// waits marks the lines that package await prints for a test that waits for long.
 const waits = " waits for "
 
-// tellEvery is how often whoever waits hears how far the tests are.
+// tellEvery is how often the progress is printed.
 const tellEvery = time.Minute
 
-// tell says how many tests are done and which run, until what it returns is called.
+// tell prints how many tests are done and which run, at each tick until stop is called.
 func (r *results) tell(due *time.Ticker) (stop func()) {
 	done := make(chan struct{})
 	go func() {
@@ -153,16 +155,22 @@ func (r *results) ofTest(e event) {
 	}
 	if e.Action == "output" {
 		t.said.WriteString(e.Output)
+		if line := strings.TrimSpace(e.Output); !strings.HasPrefix(line, "--- ") && !strings.HasPrefix(line, "=== ") {
+			t.last = line
+		}
 		waiting := strings.Contains(e.Output, waits)
 		if waiting {
 			fmt.Fprint(r.out, e.Output)
 		}
-		if !waiting || t.waitsAnew(e.Output) { // what it says may be that it builds what it needs
+		if !waiting || t.waitsAnew(e.Output) { // other output is progress: the test may be building its programs
 			r.progress()
 		}
 		return
 	}
 	r.progress()
+	if e.Action == "skip" {
+		r.skipped = append(r.skipped, e.Test+": "+t.last)
+	}
 	if sub {
 		return
 	}
@@ -171,8 +179,10 @@ func (r *results) ofTest(e event) {
 		t.began = time.Time{} // it waits for its turn
 	case "cont":
 		t.began = e.Time
-	case "pass", "skip":
+	case "pass":
 		r.passed++
+		delete(r.running, id)
+	case "skip":
 		delete(r.running, id)
 	case "fail":
 		r.failed = append(r.failed, failure{e.Package, name, t.began, e.Time})

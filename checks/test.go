@@ -17,22 +17,26 @@ import (
 	"github.com/sallyport/sallyport/e2e/witness"
 )
 
-// errRed ends the program with status 1 when everything has been said already.
+// errRed ends the program with status 1 and no message: the failures are printed already.
 var errRed = errors.New("tests failed")
 
 // noProgress is how long nothing may begin, end or say anything before the tests are taken for hung. How long
 // they take as a whole is not limited.
 var noProgress = 10 * time.Minute
 
-// explains is the standstill that may make a test fail whose gateways have the default timing: their
-// lease ends with it.
-const explains = 70 * time.Millisecond
+// leaseEndingStandstill is long enough to end a lease of the default timing, and so to fail a test without a fault.
+const leaseEndingStandstill = 70 * time.Millisecond
+
+// notRunFlag is followed by a text for the last line: what these tests leave out.
+const notRunFlag = "--not-run="
 
 func testCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "test GO-TEST-ARGUMENTS...", Short: "Run go test until it is done, or nothing has moved for ten minutes",
-		Long: `Runs go test without its time limit. A failed test is run a second time only where the machine stood
-still while it ran, as a thread of the highest priority saw; the last line counts these.`,
+		Use:   "test [--not-run=TEXT] GO-TEST-ARGUMENTS... [-- GO-TEST-ARGUMENTS...]...",
+		Short: "Run go test until it is done, or nothing has moved for ten minutes",
+		Long: `Runs go test without its time limit, once for each group of arguments. A failed test is run a second
+time only where the machine stood still while it ran, as a thread of the highest priority saw. The last
+line counts these and the skipped tests, and ends in the text of --not-run.`,
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w, err := witness.Start()
@@ -52,18 +56,48 @@ still while it ran, as a thread of the highest priority saw; the last line count
 	}
 }
 
-// runTests is told how long the machine stood still at the longest in a span.
-func runTests(ctx context.Context, out io.Writer, args []string, stoodStill func(from, to time.Time) time.Duration) error {
+// standstill returns the longest time for which the machine stood still within a span.
+type standstill func(from, to time.Time) time.Duration
+
+// runTests runs go test for each group of arguments, up to the first that is red, and sums them up in the last line.
+func runTests(ctx context.Context, out io.Writer, args []string, stoodStill standstill) error {
+	var sum tally
+	if len(args) > 0 && strings.HasPrefix(args[0], notRunFlag) {
+		sum.notRun, args = strings.TrimPrefix(args[0], notRunFlag), args[1:]
+	}
+	for more := true; more && len(sum.red) == 0; {
+		group := args
+		i := slices.Index(args, "--")
+		if more = i >= 0; more {
+			group, args = args[:i], args[i+1:]
+		}
+		if err := sum.run(ctx, out, group, stoodStill); err != nil {
+			return err
+		}
+	}
+	return sum.print(out)
+}
+
+// tally is the outcome of all runs of go test.
+type tally struct {
+	passed, secondTries int
+	skipped, red        []string
+	notRun              string
+}
+
+// run runs go test, and once more each failed test during which the machine stood still.
+func (t *tally) run(ctx context.Context, out io.Writer, args []string, stoodStill standstill) error {
 	r, err := goTest(ctx, out, args)
 	if err != nil {
 		return err
 	}
-	red := slices.Clone(r.broken)
-	var second int
+	t.passed += r.passed
+	t.skipped = append(t.skipped, r.skipped...)
+	t.red = append(t.red, r.broken...)
 	for _, f := range r.failed {
 		still := stoodStill(f.from, f.to)
-		if still < explains {
-			red = append(red, f.pkg+" "+f.test)
+		if still < leaseEndingStandstill {
+			t.red = append(t.red, f.pkg+" "+f.test)
 			continue
 		}
 		fmt.Fprintf(out, "%s %s: the machine stood still for %v while it ran; a second try\n", f.pkg, f.test, still.Round(time.Millisecond))
@@ -72,27 +106,40 @@ func runTests(ctx context.Context, out io.Writer, args []string, stoodStill func
 			return err
 		}
 		if len(again.failed)+len(again.broken) > 0 {
-			red = append(red, f.pkg+" "+f.test+" (twice)")
+			t.red = append(t.red, f.pkg+" "+f.test+" (twice)")
 			continue
 		}
-		second++
+		t.passed++
+		t.secondTries++
 	}
-	fmt.Fprintf(out, "%d tests passed, %d of them at a second try after a standstill of the machine\n", r.passed+second, second)
-	if len(red) > 0 {
-		fmt.Fprintf(out, "%d failed:\n  %s\n", len(red), strings.Join(red, "\n  "))
+	return nil
+}
+
+func (t *tally) print(out io.Writer) error {
+	if len(t.skipped) > 0 {
+		fmt.Fprintf(out, "skipped:\n  %s\n", strings.Join(t.skipped, "\n  "))
+	}
+	line := fmt.Sprintf("%d tests passed, %d of them at a second try after a standstill of the machine; %d skipped",
+		t.passed, t.secondTries, len(t.skipped))
+	if t.notRun != "" {
+		line += "; not run: " + t.notRun
+	}
+	fmt.Fprintln(out, line)
+	if len(t.red) > 0 {
+		fmt.Fprintf(out, "%d failed:\n  %s\n", len(t.red), strings.Join(t.red, "\n  "))
 		return errRed
 	}
 	return nil
 }
 
-// flagsOf are the arguments without the packages, and without what chooses tests.
+// flagsOf returns the arguments without the packages and without the flags that choose tests.
 func flagsOf(args []string) []string {
 	return slices.DeleteFunc(slices.Clone(args), func(a string) bool {
 		return !strings.HasPrefix(a, "-") || strings.HasPrefix(a, "-run") || strings.HasPrefix(a, "-count") || strings.HasPrefix(a, "-skip")
 	})
 }
 
-// goTest runs go test once. Tests that hang say what they were doing.
+// goTest runs go test once. Tests that hang are ended, and print their goroutines.
 func goTest(ctx context.Context, out io.Writer, args []string) (*results, error) {
 	c := exec.Command("go", append([]string{"test", "-json", "-timeout=0"}, args...)...)
 	c.Stderr = os.Stderr

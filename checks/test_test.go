@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -58,6 +59,25 @@ func TestGood(t *testing.T) {}
 				t.Errorf("%q is not said:\n%s", c.says, out.String())
 			}
 		})
+	}
+}
+
+func TestTheLastLineSumsUpAllRuns(t *testing.T) {
+	module(t, `func TestOnce(t *testing.T) { if os.Mkdir("tried", 0o700) == nil { t.Error("the first time") } }
+func TestGood(t *testing.T) { t.Run("part", func(t *testing.T) { t.Skip("needs a moon") }) }
+func TestSkipped(t *testing.T) { t.Skip("needs a sun") }`)
+	var out strings.Builder
+	args := []string{"--not-run=the stars", "-count=1", "-run=Once", "./...", "--", "-count=1", "-skip=Once", "./..."}
+	if err := runTests(t.Context(), &out, args, always); err != nil {
+		t.Fatalf("%v\n%s", err, out.String())
+	}
+	want := regexp.MustCompile(`skipped:
+  TestGood/part: .*needs a moon
+  TestSkipped: .*needs a sun
+2 tests passed, 1 of them at a second try after a standstill of the machine; 2 skipped; not run: the stars
+$`)
+	if !want.MatchString(out.String()) {
+		t.Errorf("it does not end in\n%s\nbut says\n%s", want, out.String())
 	}
 }
 
