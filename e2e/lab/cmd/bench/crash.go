@@ -23,8 +23,8 @@ const (
 	newComers = 2000 // connections a second
 )
 
-// bereft is what crashes among many connections were like.
-type bereft struct {
+// crashes are the figures of the section.
+type crashes struct {
 	echo, asking, pushed trials
 	trials               int
 	askedLost, pushLost  int // a stream of each in a trial
@@ -36,7 +36,7 @@ type bereft struct {
 
 // crash ends the holder's node among many connections, in a lab for each trial.
 func (b *bench) crash(ctx context.Context) (string, error) {
-	var r bereft
+	var r crashes
 	for n := range b.trials {
 		if err := b.crashAmong(ctx, &r); err != nil {
 			return "", fmt.Errorf("trial %d: %w", n+1, err)
@@ -47,7 +47,7 @@ func (b *bench) crash(ctx context.Context) (string, error) {
 	return crashText(r), nil
 }
 
-func (b *bench) crashAmong(ctx context.Context, r *bereft) (err error) {
+func (b *bench) crashAmong(ctx context.Context, r *crashes) (err error) {
 	w, err := b.up("c", lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}})
 	if err != nil {
 		return err
@@ -286,7 +286,7 @@ func (t *talk) stop() {
 	t.running.Wait()
 }
 
-func crashText(r bereft) string {
+func crashText(r crashes) string {
 	lost := r.askedLost + r.pushLost + r.idleLost + r.silenced
 	verdict("connections lost that were established", float64(lost), 0, lost == 0, "%.0f")
 	return table([][]string{

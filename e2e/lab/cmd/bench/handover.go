@@ -288,7 +288,10 @@ func (t trials) spread() string {
 }
 
 func handoverText(all ...*handed) string {
-	rows := [][]string{{"", "moves", "datagrams lost", "connections lost", "new ones failed", "packets waited, ms", "echo's longest gap, ms", "stream's stall, ms", "slowest new connection, ms", standstillsTitle}}
+	rows := [][]string{{
+		"", "moves", "datagrams lost", "connections lost", "new ones failed", "packets waited, ms",
+		"echo's longest gap, ms", "stream's stall, ms", "slowest new connection, ms", standstillsTitle,
+	}}
 	for _, h := range all {
 		if h.moves == 0 {
 			continue

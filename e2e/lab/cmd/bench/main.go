@@ -32,6 +32,7 @@ func run() int {
 // bench is one run of the command.
 type bench struct {
 	binary, prefix, out string
+	beside              string // another build of the program, to compare with
 	trials              int
 	duration, rest      time.Duration
 	handovers           int
@@ -53,6 +54,7 @@ var sections = []section{
 	{"path", "what a packet costs on it", (*bench).path},
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
 	{"crash", "a crash among 50,000 connections", (*bench).crash},
+	{"young", "how old a connection must be to survive a crash", (*bench).young},
 	{"scale", "5,000 pods and 1,000 routes", (*bench).scale},
 }
 
@@ -89,6 +91,7 @@ func newCommand() *cobra.Command {
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
 	f.StringVar(&b.out, "out", "docs/benchmarks.md", "document to write to; - prints")
 	f.StringVar(&b.binary, "binary", "bin/sallyport", "the sallyport program")
+	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of throughput and path; go run ./released/build prints a release's")
 	f.StringVar(&b.prefix, "prefix", "spb", "first part of the names of all namespaces")
 	c.AddCommand(spinCommand(), instrumentCommand())
 	return c

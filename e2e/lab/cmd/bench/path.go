@@ -33,7 +33,7 @@ var byHand = way{name: "by-hand", title: "the design's path made by hand", suffi
 
 // called has a partner call a pod. The columns are the same from the caller's end.
 var called = way{name: "callback", title: "sallyport, a partner calls a pod", suffix: "k", make: func(w *world) error {
-	spec := route(w.Options.VIPs[0], w.partner()) + fmt.Sprintf("callbacks: [{from: [%s/32], ports: [{port: %d}, {port: %[2]d, protocol: UDP}]}]", w.partner(), pathPort)
+	spec := w.routeToPartner() + fmt.Sprintf("callbacks: [{from: [%s/32], ports: [{port: %d}, {port: %[2]d, protocol: UDP}]}]", w.partner(), pathPort)
 	if err := w.Manifests.WriteRoute("payments", spec); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ type stretch struct {
 // path measures what a packet costs: the time of one send, which holds all that the
 // kernel does with it and nothing that other work on the machine does.
 func (b *bench) path(ctx context.Context) (_ string, err error) {
-	measured := append(slices.Insert(slices.Clone(ways), 2, byHand), called, manyVIPs)
+	measured := append(slices.Insert(b.ways(), 2, byHand), called, manyVIPs)
 	results := map[string]*stretch{}
 	defer func() {
 		for _, s := range results {

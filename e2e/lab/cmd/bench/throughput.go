@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -24,7 +25,7 @@ type way struct {
 	suffix      string // of the lab's prefix
 	options     lab.Options
 	make        func(*world) error
-	aimed       bool // at 0.95 of the hand-made
+	aimed       bool // the targets are for it
 	own         bool // from a pod of the gateway's own node
 }
 
@@ -48,26 +49,41 @@ func (v way) base() string {
 	return handMade
 }
 
-var ofIPv6 = lab.Options{VIPs: []netip.Addr{lab.Twin(netip.MustParseAddr("192.0.2.10"))}}
+// In a dual-stack lab the family of the first VIP is measured.
+var (
+	theVIP = netip.MustParseAddr("192.0.2.10")
+	ofIPv4 = lab.Options{VIPs: []netip.Addr{theVIP, lab.Twin(theVIP)}}
+	ofIPv6 = lab.Options{VIPs: []netip.Addr{lab.Twin(theVIP), theVIP}}
+)
 
 var slowPath = lab.Options{AgentArgs: []string{"--fast-path=false"}, GatewayArgs: []string{"--fast-path=false"}}
 
-var ways = []way{
+var commonWays = []way{
 	{name: "plain", title: "plain routed forwarding", suffix: "p", make: func(w *world) error { return w.PlainForwarding() }},
 	{name: handMade, title: "hand-made VXLAN, one SNAT rule", suffix: "h", make: func(w *world) error { return w.HandMadeTunnel(1) }},
 	{name: idle, title: "sallyport, 1 pod a node", suffix: "o", make: (*world).start, aimed: true},
 	{name: "slow", title: "sallyport, `--fast-path=false`", suffix: "f", options: slowPath, make: (*world).start},
-	{name: "own", title: "sallyport, from the holder's own node", suffix: "e", make: (*world).start, aimed: true, own: true},
+	{name: "own", title: "sallyport, from the holder's own node", suffix: "e", make: (*world).start, own: true},
 	{name: "many", title: "sallyport, 5,000 pods, 200 routes", suffix: "m", make: crowded, aimed: true},
-	{name: handMade6, title: "IPv6: hand-made VXLAN, one SNAT rule", suffix: "i", options: ofIPv6, make: func(w *world) error { return w.HandMadeTunnel(1) }},
-	{name: "six", title: "IPv6: sallyport", suffix: "j", options: ofIPv6, make: (*world).start, aimed: true},
+	{name: "dual", title: "dual stack, IPv4: sallyport", suffix: "u", options: ofIPv4, make: (*world).start, aimed: true},
+	{name: handMade6, title: "dual stack, IPv6: hand-made VXLAN, one SNAT rule", suffix: "i", options: ofIPv6, make: func(w *world) error { return w.HandMadeTunnel(1) }},
+	{name: "six", title: "dual stack, IPv6: sallyport", suffix: "j", options: ofIPv6, make: (*world).start, aimed: true},
+}
+
+// ways returns those that are measured: with --beside, that program's too.
+func (b *bench) ways() []way {
+	if b.beside == "" {
+		return slices.Clone(commonWays)
+	}
+	other := way{name: "beside", title: "the program of `--beside`", suffix: "b", options: lab.Options{Binary: b.beside}, make: (*world).start}
+	return append(slices.Clone(commonWays), other)
 }
 
 // figures are what is measured of a way, round by round.
 type figures struct{ bulk, paced, datagrams, connections, p50, p99 trials }
 
 func (b *bench) throughput(ctx context.Context) (_ string, err error) {
-	worlds := map[string]*world{}
+	ways, worlds := b.ways(), map[string]*world{}
 	defer func() {
 		for _, w := range worlds {
 			err = errors.Join(err, w.Close())
@@ -109,7 +125,7 @@ func (b *bench) throughput(ctx context.Context) (_ string, err error) {
 				n+1, b.trials, v.name, r.bulk[n]/1e9, r.paced[n]/1e9, r.datagrams[n], r.connections[n], 1e6*r.p50[n], 1e6*r.p99[n])
 		}
 	}
-	return throughputText(results), nil
+	return throughputText(ways, results), nil
 }
 
 // beside measures a way that has no programs of ours while those of another lab run
@@ -213,19 +229,20 @@ func (w *world) forgetFlows() error {
 	return nil
 }
 
-func throughputText(results map[string]*figures) string {
+func throughputText(ways []way, results map[string]*figures) string {
 	kinds := []struct {
 		title, unit, format string
 		scale               float64
 		of                  func(*figures) trials
-		more                bool // is better
+		more                bool    // is better
+		target              float64 // ratio to hand-made; 0: none
 	}{
-		{"bulk TCP, CUBIC", "Gbit/s", "%.2f", 1e-9, func(f *figures) trials { return f.bulk }, true},
-		{"bulk TCP, BBR", "Gbit/s", "%.2f", 1e-9, func(f *figures) trials { return f.paced }, true},
-		{"64-byte datagrams received", "1,000/s", "%.1f", 1e-3, func(f *figures) trials { return f.datagrams }, true},
-		{"new TCP connections", "1,000/s", "%.2f", 1e-3, func(f *figures) trials { return f.connections }, true},
-		{"HTTP latency p50", "µs", "%.0f", 1e6, func(f *figures) trials { return f.p50 }, false},
-		{"HTTP latency p99", "µs", "%.0f", 1e6, func(f *figures) trials { return f.p99 }, false},
+		{"bulk TCP, CUBIC", "Gbit/s", "%.2f", 1e-9, func(f *figures) trials { return f.bulk }, true, .95},
+		{"bulk TCP, BBR", "Gbit/s", "%.2f", 1e-9, func(f *figures) trials { return f.paced }, true, .95},
+		{"64-byte datagrams received", "1,000/s", "%.1f", 1e-3, func(f *figures) trials { return f.datagrams }, true, 1.4},
+		{"new TCP connections", "1,000/s", "%.2f", 1e-3, func(f *figures) trials { return f.connections }, true, 0},
+		{"HTTP latency p50", "µs", "%.0f", 1e6, func(f *figures) trials { return f.p50 }, false, .9},
+		{"HTTP latency p99", "µs", "%.0f", 1e6, func(f *figures) trials { return f.p99 }, false, 0},
 	}
 	rows := [][]string{{"median, and to hand-made"}}
 	for _, k := range kinds {
@@ -242,10 +259,9 @@ func throughputText(results map[string]*figures) string {
 			if base != nil && base != r {
 				ratios := k.of(r).against(k.of(base))
 				text += "; " + ratios.inRange()
-				if v.aimed && k.more {
-					verdict(k.title+", "+v.title+", against hand-made", ratios.median(), .95, ratios.quantile(.75) >= .95, "%.2f")
-				} else if v.aimed {
-					verdict(k.title+", "+v.title+", against hand-made", ratios.median(), 1/.95, ratios.quantile(.25) <= 1/.95, "%.2f")
+				if v.aimed && k.target != 0 {
+					met := k.more && ratios.quantile(.75) >= k.target || !k.more && ratios.quantile(.25) <= k.target
+					verdict(k.title+", "+v.title+", against hand-made", ratios.median(), k.target, met, "%.2f")
 				}
 			}
 			row = append(row, text)

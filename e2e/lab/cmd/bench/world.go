@@ -1,12 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -18,9 +21,19 @@ import (
 // patience is how long anything that is not measured may take.
 const patience = 30 * time.Second
 
-// route lets the first pod of each node leave by the VIP.
+// route returns the spec of a route to one address.
 func route(vip, to netip.Addr) string {
 	return fmt.Sprintf("vip: %q\nnamespaceSelector: {}\ndestinations: [{cidr: %q}]\n", vip, netip.PrefixFrom(to, to.BitLen()))
+}
+
+// routeToPartner returns the spec of the route that is measured. It has both families where the first two VIPs differ in theirs.
+func (w *world) routeToPartner() string {
+	vips := w.Options.VIPs
+	if len(vips) == 1 || vips[0].Is6() == vips[1].Is6() {
+		return route(vips[0], w.partner())
+	}
+	return fmt.Sprintf("vips: [%q, %q]\nnamespaceSelector: {}\ndestinations: [{cidr: %s/32}, {cidr: \"%s/128\"}]\n",
+		vips[0], vips[1], lab.PartnerAddr, lab.Twin(lab.PartnerAddr))
 }
 
 // world is a lab in which something is measured: pod-j-1 is selected.
@@ -41,9 +54,16 @@ func (w *world) client(holder int) string {
 // Close ends the probe before its lab, and tells what went wrong with either.
 func (w *world) Close() error { return errors.Join(w.probe.close(), w.Lab.Close()) }
 
-// up builds a lab with the route and no program running.
+// up builds a lab with the route and no program running. Its cluster is dual stack only where a VIP is of IPv6.
 func (b *bench) up(suffix string, o lab.Options) (*world, error) {
-	o.Prefix, o.Binary = b.prefix+suffix, b.binary
+	o.Prefix, o.Binary = b.prefix+suffix, cmp.Or(o.Binary, b.binary)
+	o.IPv4Only = !slices.ContainsFunc(o.VIPs, netip.Addr.Is6)
+	// A released program has the scripts that it needs beside it.
+	folder, err := filepath.Abs(filepath.Dir(o.Binary))
+	if err != nil {
+		return nil, err
+	}
+	o.Env = append(o.Env, "PATH="+folder+":"+os.Getenv("PATH"))
 	if o.PodsPerNode == 0 {
 		o.PodsPerNode = 1
 	}
@@ -52,7 +72,7 @@ func (b *bench) up(suffix string, o lab.Options) (*world, error) {
 		return nil, err
 	}
 	w := &world{Lab: l}
-	errs := []error{w.Manifests.WriteRoute("payments", route(l.Options.VIPs[0], w.partner()))}
+	errs := []error{w.Manifests.WriteRoute("payments", w.routeToPartner())}
 	for _, p := range w.Pods() {
 		errs = append(errs, w.Annotate(p.Name, "payments"))
 	}
