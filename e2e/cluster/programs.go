@@ -26,16 +26,22 @@ const modulePath = "github.com/sallyport/sallyport"
 // names that the multi-call program is called by.
 var names = []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "kubectl", "etcd"}
 
-// Programs gives the folder with the Kubernetes programs, etcd and helm. They are
-// built once for each version of the module that names them; that takes some
-// minutes, whose progress goes to the writer. A build that was broken off leaves
-// nothing that a later one would take for whole.
+// Programs returns the folder with the Kubernetes programs, etcd and helm. They are installed from conda-forge where
+// micromamba is there, and else built once for each version of the module that names them. That takes some minutes,
+// whose progress goes to the writer. A build that was broken off leaves nothing that a later one would take for whole.
 func Programs(ctx context.Context, progress io.Writer) (string, error) {
 	if dir := os.Getenv(ProgramsEnv); dir != "" {
 		if _, err := os.Stat(filepath.Join(dir, "kube-apiserver")); err != nil {
 			return "", fmt.Errorf("%s: %w (give the folder that `cluster bin` prints, or nothing)", ProgramsEnv, err)
 		}
 		return dir, nil
+	}
+	if _, err := exec.LookPath("micromamba"); err == nil {
+		dir, err := prebuilt(ctx, progress)
+		if err == nil {
+			return dir, nil
+		}
+		_, _ = fmt.Fprintln(progress, err)
 	}
 	module, err := sourceDir("programs")
 	if err != nil {
@@ -46,7 +52,7 @@ func Programs(ctx context.Context, progress io.Writer) (string, error) {
 		return "", err
 	}
 	return cached("cluster-"+sum, func(dir string) error {
-		_, _ = fmt.Fprintln(progress, "building the Kubernetes programs, once: about 6 minutes on 2 cores")
+		_, _ = fmt.Fprintln(progress, "building the Kubernetes programs, once: 6 to 12 minutes on 2 cores; with micromamba in the PATH they are downloaded instead")
 		return build(ctx, module, dir, progress)
 	})
 }
