@@ -69,9 +69,10 @@ func (w *world) inStep(holder int, nodes ...int) map[conntrack.Tuple]conntrack.E
 
 // talk is a pod's UDP socket that asks the partner's echo.
 type talk struct {
-	w    *world
-	pod  string
-	conn *net.UDPConn
+	w     *world
+	pod   string
+	conn  *net.UDPConn
+	asked int
 }
 
 func (w *world) talk(pod string, port int) *talk {
@@ -87,18 +88,25 @@ func (w *world) talk(pod string, port int) *talk {
 	return t
 }
 
-// ask asks until there is an answer, which says whom the partner saw.
+// ask asks until its last question is answered, so that none is still on its way, and returns whom the partner saw.
 func (t *talk) ask() (seen string) {
 	t.w.t.Helper()
+	wait := 200 * time.Millisecond
 	t.w.await(func() error {
-		if _, err := t.conn.Write([]byte("?")); err != nil {
+		t.asked++
+		question := fmt.Sprintf("%d?", t.asked)
+		if _, err := t.conn.Write([]byte(question)); err != nil {
 			return err
 		}
-		_ = t.conn.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
-		buf := make([]byte, 256)
-		n, err := t.conn.Read(buf)
-		seen = strings.TrimPrefix(string(buf[:n]), "?")
-		return err
+		_ = t.conn.SetReadDeadline(time.Now().Add(wait))
+		for buf := make([]byte, 256); ; {
+			n, err := t.conn.Read(buf)
+			var isLast bool
+			if seen, isLast = strings.CutPrefix(string(buf[:n]), question); isLast || err != nil {
+				return err
+			}
+			wait *= 2 // the answer to an earlier question came late
+		}
 	})
 	return seen
 }
