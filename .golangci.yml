@@ -8,6 +8,7 @@ linters:
     - errorlint
     - forbidigo
     - gocritic
+    - lll
     - misspell
     - nolintlint
     - predeclared
@@ -93,6 +94,8 @@ linters:
         - (io.ReadCloser).Close
         - (*github.com/sallyport/sallyport/vip/fence.Fence).Stop
         - (*github.com/sallyport/sallyport/vip/relay.Relay).Stop
+    lll:
+      line-length: 199
     misspell:
       ignore-rules: [prefered, destinatons] # a field of x/sys/unix; a typo that a test makes
     staticcheck:
@@ -120,6 +123,8 @@ linters:
         linters: [unparam, revive, errcheck, forbidigo]
       - path: e2e/
         linters: [errcheck]
+      - source: "// \\+kubebuilder:" # a marker cannot be broken
+        linters: [lll]
 formatters:
   enable: [gofmt, goimports]
   settings:

@@ -87,7 +87,8 @@ func TestAProxyIsAnOrdinarySelectedPod(t *testing.T) {
 		t.Errorf("callers outside are answered in the families of %s", policy)
 	}
 	if rules := text(find(t, objects, "ClusterRole", "egress-sallyport-proxy"), "rules"); rules !=
-		"[map[apiGroups:[sallyport.dev] resources:[egressroutes] verbs:[list watch]] map[apiGroups:[] resources:[nodes] verbs:[list watch]] map[apiGroups:[] resourceNames:[sally] resources:[namespaces] verbs:[list watch]]]" {
+		"[map[apiGroups:[sallyport.dev] resources:[egressroutes] verbs:[list watch]] map[apiGroups:[] resources:[nodes] verbs:[list watch]] "+
+			"map[apiGroups:[] resourceNames:[sally] resources:[namespaces] verbs:[list watch]]]" {
 		t.Errorf("its account may %s", rules)
 	}
 	find(t, objects, "PodDisruptionBudget", name)

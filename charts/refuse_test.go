@@ -125,11 +125,14 @@ func TestRefusals(t *testing.T) {
 		{"an uninstall without time", []string{"--set", "uninstall.timeoutSeconds=59"}, []string{"/uninstall/timeoutSeconds", "minimum"}},
 		{"nodes that are absent at once", []string{"--set", "uninstall.absentAfterSeconds=0"}, []string{"/uninstall/absentAfterSeconds", "minimum"}},
 		{"a proxy without a name", []string{"--set-json", `proxies=[{"x":1,"expose":{"x":1}}]`}, []string{"/proxies/0", "'name', 'route'", "'x' not allowed"}},
-		{"a proxy of which nothing is right", []string{"--set-json", `proxies=[{"name":"A","route":"a b","forwards":{"1":"db"},"replicas":0,"tunnels":0,"idle":"1d","drainSeconds":-1,"expose":{"port":0}}]`}, []string{"/proxies/0/forwards/1", "'db'"}},
+		{"a proxy of which nothing is right", []string{"--set-json",
+			`proxies=[{"name":"A","route":"a b","forwards":{"1":"db"},"replicas":0,"tunnels":0,"idle":"1d","drainSeconds":-1,"expose":{"port":0}}]`},
+			[]string{"/proxies/0/forwards/1", "'db'"}},
 		{"a proxy's port beyond", []string{"--set-json", `proxies=[{"name":"a","route":"a","users":"a","expose":{"port":65536}}]`}, []string{"/proxies/0/expose/port", "maximum"}},
 		{"an unknown value", []string{"--set", "gateways.replicas=3"}, []string{"'gateways' not allowed"}},
 		{"an unknown value further in", []string{"--set", "gateway.vip=192.0.2.10"}, []string{"/gateway", "'vip' not allowed"}},
-		{"an unknown value in every part", []string{"--set", "gateway.audit.x=1,agent.x=1,agent.cni.x=1,image.x=1,gossip.x=1,tunnel.x=1,kernel.x=1,cluster.x=1,http.x=1,allowlist.x=1,crds.x=1,uninstall.x=1,podMonitor.x=1,alerts.x=1,grafanaDashboard.x=1,replication.x=1,names.x=1"}, []string{"'x' not allowed"}},
+		{"an unknown value in every part", []string{"--set", "gateway.audit.x=1,agent.x=1,agent.cni.x=1,image.x=1,gossip.x=1,tunnel.x=1,kernel.x=1," +
+			"cluster.x=1,http.x=1,allowlist.x=1,crds.x=1,uninstall.x=1,podMonitor.x=1,alerts.x=1,grafanaDashboard.x=1,replication.x=1,names.x=1"}, []string{"'x' not allowed"}},
 	}
 	var mu sync.Mutex
 	var said []string

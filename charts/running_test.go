@@ -50,7 +50,8 @@ func hooksAppliedAsPlainObjectsUninstallNothing(r release) {
 	if _, err := r.Helm(t.Context(), "uninstall", "egress", "-n", r.namespace, "--no-hooks"); err != nil {
 		t.Fatal(err)
 	}
-	objects, err := r.Helm(t.Context(), "template", "egress", chart, "-n", r.namespace, "--dry-run=server", "--kube-version", "1.34", "--set", "gateway.vips={192.0.2.10},crds.install=false,fullnameOverride="+r.namespace)
+	objects, err := r.Helm(t.Context(), "template", "egress", chart, "-n", r.namespace, "--dry-run=server", "--kube-version", "1.34",
+		"--set", "gateway.vips={192.0.2.10},crds.install=false,fullnameOverride="+r.namespace)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/released"
 	question "github.com/sallyport/sallyport/steer/ask"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -151,7 +152,7 @@ func TestPartnersCallBack(t *testing.T) {
 // An agent of a release without callbacks refuses them: its node is named.
 func TestANodeThatTakesNoCallbacksIsNamed(t *testing.T) {
 	t.Parallel()
-	old := releasedProgram(t)
+	old := released.Program(t)
 	w := newWorld(t, lab.Options{IPv4Only: true, GatewayNodes: []int{1}, GatewayArgs: unhurried})
 	w.called(families[:1], 2, 3)
 	for j, program := range []string{binary, old, binary} {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/released"
 )
 
 // callIn begins a connection that asks, and one in which the pod talks.
@@ -44,7 +45,7 @@ func TestCallbacksOutliveAnUpgrade(t *testing.T) {
 // hears a partner, until it is upgraded.
 func TestAGatewayThatKnowsNoCallbacksIsNamed(t *testing.T) {
 	t.Parallel()
-	old := releasedProgram(t)
+	old := released.Program(t)
 	w := newWorld(t, lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", "wan"}}) // which both know
 	_, err := w.Serve(unselected(2))
 	w.must(err)

@@ -246,7 +246,8 @@ func TestAHandOverIsRefused(t *testing.T) {
 		t.Errorf("of an unknown VIP: %v %s", err, said)
 	}
 	// Who asks from elsewhere, or by way of a browser, is not heard.
-	if said, err := w.Exec(lab.NodeName(holder), "curl", "-s", "-X", "POST", "http://"+lab.GatewayHTTP+"/handover?vip="+theVIP.String()); err == nil && !strings.Contains(said, "run sallyport handover") {
+	url := "http://" + lab.GatewayHTTP + "/handover?vip=" + theVIP.String()
+	if said, err := w.Exec(lab.NodeName(holder), "curl", "-s", "-X", "POST", url); err == nil && !strings.Contains(said, "run sallyport handover") {
 		t.Errorf("without the header: %s", said)
 	}
 	w.must(w.gateway(third).Pause())

@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -86,6 +87,15 @@ var faults = []fault{
 		two:  true,
 	},
 	{
+		name: "another MAC on the holder's interface",
+		do: func(w *world, holder int) []int {
+			w.changeMAC(holder, lab.SpareMAC(holder))
+			return w.Options.GatewayNodes
+		},
+		mend: func(w *world, holder int) { w.changeMAC(holder, lab.NodeMAC(holder)) },
+		from: everyNode,
+	},
+	{
 		name: "partition, the holder alone",
 		do: func(w *world, holder int) []int {
 			w.must(w.Partition([]int{holder}, w.Others(holder)))
@@ -136,6 +146,20 @@ var faults = []fault{
 		},
 		from: everyNode,
 	},
+}
+
+// changeMAC gives a node another MAC, and waits until that is announced for the VIP, or another node holds it.
+func (w *world) changeMAC(j int, hw net.HardwareAddr) {
+	w.t.Helper()
+	before := len(w.arp.Utterances(theVIP))
+	w.must(w.SetMAC(j, hw))
+	w.await(func() error {
+		announced := func(u lab.Utterance) bool { return u.Announced && u.MAC == hw.String() }
+		if slices.ContainsFunc(w.arp.Utterances(theVIP)[before:], announced) || w.holderOf(theVIP) != j {
+			return nil
+		}
+		return fmt.Errorf("n%d does not announce %s", j, hw)
+	})
 }
 
 func (w *world) gateway(j int) *lab.Program {

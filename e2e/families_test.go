@@ -38,6 +38,7 @@ func startFor(t *testing.T, o lab.Options, sides []side) *world {
 	if len(sides) == 1 && sides[0].vip == theVIP {
 		return start(t, o)
 	}
+	o.Everyday = true
 	w := prepareFor(t, o, sides)
 	w.begin()
 	return w

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/released"
 	"github.com/sallyport/sallyport/steer"
 )
 
@@ -267,7 +268,8 @@ func TestAPartnerByItsName(t *testing.T) {
 	// NodeLocal DNSCache has an address of its own on each node, which is exempt from tracking.
 	cache, six := netip.MustParseAddr("169.254.20.10"), lab.Twin(w.NodeIP(3))
 	_, err := w.Exec(lab.NodeName(3), "sh", "-c", fmt.Sprintf(`ip addr add %[1]s/32 dev lo && nft '
-		table ip cache { chain in { type filter hook prerouting priority raw; ip daddr %[1]s udp dport 53 notrack; }; chain out { type filter hook output priority raw; ip saddr %[1]s udp sport 53 notrack; }; }'`, cache))
+		table ip cache { chain in { type filter hook prerouting priority raw; ip daddr %[1]s udp dport 53 notrack; }
+			chain out { type filter hook output priority raw; ip saddr %[1]s udp sport 53 notrack; }; }'`, cache))
 	w.must(err)
 	for _, server := range []netip.Addr{cache, six} {
 		w.must(z.Serve(w.Lab, lab.NodeName(3), netip.AddrPortFrom(server, 53)))
@@ -396,7 +398,7 @@ func TestNoPacketToAPartnersNewAddressWithAWrongSource(t *testing.T) {
 // TestAnAgentThatKnowsNoHostsIsNamed until one that does is on its node.
 func TestAnAgentThatKnowsNoHostsIsNamed(t *testing.T) {
 	t.Parallel()
-	old := releasedProgram(t)
+	old := released.Program(t)
 	w, z := hosts(t, lab.Options{IPv4Only: true}, byHost)
 	z.Set(theHost, partner.String())
 	w.begin()

@@ -102,9 +102,10 @@ func (w *world) prepare() {
 	}
 }
 
-// start gives a lab in which everything runs; one of a common kind may have stood for other tests.
+// start returns an everyday lab in which everything runs. One of a common kind comes from the pool.
 func start(t *testing.T, o lab.Options) *world {
 	t.Helper()
+	o.Everyday = true
 	if o = calm(o); common(o) && os.Geteuid() == 0 {
 		return borrow(t, o)
 	}
@@ -277,6 +278,7 @@ func (w *world) startTrafficAs(vip, to netip.Addr, nodes ...int) *traffic {
 	w.t.Helper()
 	tr := &traffic{as: vip}
 	for _, j := range nodes {
+		to := w.dialled(j, to)
 		e, err := w.StartEcho(selected(j), to, pace)
 		w.must(err)
 		c, err := w.StartConnects(selected(j), to, 2*pace)
@@ -287,6 +289,16 @@ func (w *world) startTrafficAs(vip, to netip.Addr, nodes ...int) *traffic {
 	}
 	w.flowsAgain(tr, time.Now())
 	return tr
+}
+
+// dialled returns the address by which node j's pods reach another: in an everyday lab those of every second node
+// dial the partner's Service.
+func (w *world) dialled(j int, to netip.Addr) netip.Addr {
+	service, has := map[netip.Addr]netip.Addr{partner: lab.PartnerService, partner6: lab.Twin(lab.PartnerService)}[to]
+	if has && w.Options.Everyday && j%2 == 0 {
+		return service
+	}
+	return to
 }
 
 // flowsAgain waits until every client has had an answer to something asked after

@@ -160,8 +160,9 @@ var ailments = []ailment{
 		finding: doctor.Finding{Check: "mtu", Severity: doctor.Error, Object: cluster.ObjectOf("way to 192.0.2.10"), Found: "packets of 1400 bytes come back, of the tunnel's 1500 bytes not"},
 	},
 	{
-		name:    "another user of the mark",
-		fault:   sh("n2", "nft 'add table ip foreign; add chain ip foreign pre { type filter hook prerouting priority 0; }; flush chain ip foreign pre; add rule ip foreign pre meta mark set mark or 0x100'"),
+		name: "another user of the mark",
+		fault: sh("n2", "nft 'add table ip foreign; add chain ip foreign pre { type filter hook prerouting priority 0; }; "+
+			"flush chain ip foreign pre; add rule ip foreign pre meta mark set mark or 0x100'"),
 		mend:    sh("n2", "nft delete table ip foreign"),
 		finding: problem(doctor.Warning, "nftables table ip foreign, chain pre", "bits 0x100 of the mark"),
 		suffers: true, // the agent's answers to the gateway go astray
@@ -169,7 +170,8 @@ var ailments = []ailment{
 	{
 		name: "a masquerade before ours",
 		fault: func(w *tracer) error {
-			err := othersChanged(true, sh("n2", "nft 'add table ip foreign; add chain ip foreign post { type nat hook postrouting priority 50; }; flush chain ip foreign post; add rule ip foreign post oifname sally0 masquerade'"))(w)
+			err := othersChanged(true, sh("n2", "nft 'add table ip foreign; add chain ip foreign post { type nat hook postrouting priority 50; }; "+
+				"flush chain ip foreign post; add rule ip foreign post oifname sally0 masquerade'"))(w)
 			w.awaitSilent(selected(sickNode), lab.PublicAddr)
 			return err
 		},
@@ -293,10 +295,11 @@ var ailments = []ailment{
 		finding: doctor.Finding{Check: "conntrack", Severity: doctor.Warning, Object: cluster.ObjectOf("Pod address 10.244.2.10"), Found: "sends ESP to 198.51.100.77 by a VIP, and nothing comes back"},
 	},
 	{
-		name:    "an audited route without accounting",
-		fault:   func(w *tracer) error { return w.Manifests.WriteRoute("payments", traceable+"audit: true\n") },
-		mend:    sh("n1", "sysctl -w net.netfilter.nf_conntrack_acct=1"),
-		finding: doctor.Finding{Check: "accounting", Severity: doctor.Warning, Object: cluster.ObjectOf("sysctl net.netfilter.nf_conntrack_acct"), Found: "is 0, so the audit of payments has no packets and bytes"},
+		name:  "an audited route without accounting",
+		fault: func(w *tracer) error { return w.Manifests.WriteRoute("payments", traceable+"audit: true\n") },
+		mend:  sh("n1", "sysctl -w net.netfilter.nf_conntrack_acct=1"),
+		finding: doctor.Finding{Check: "accounting", Severity: doctor.Warning, Object: cluster.ObjectOf("sysctl net.netfilter.nf_conntrack_acct"),
+			Found: "is 0, so the audit of payments has no packets and bytes"},
 	},
 	{
 		name:  "the audit log's disk hangs",

@@ -12,22 +12,8 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/guide"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/released"
 )
-
-// releasedProgram is that of the newest release.
-func releasedProgram(t *testing.T) string {
-	t.Helper()
-	cmd := exec.Command("go", "run", "github.com/sallyport/sallyport/released/build")
-	var said strings.Builder
-	cmd.Stderr = &said
-	out, err := cmd.Output()
-	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-	_, program, found := strings.Cut(lines[len(lines)-1], " ")
-	if err != nil || !found {
-		t.Skipf("there is no released program to upgrade from: %v: %s", err, said.String())
-	}
-	return program
-}
 
 // exchange restarts a program as that of another version.
 func (w *world) exchange(role lab.Role, j int, program string) {
@@ -45,7 +31,7 @@ func (w *world) exchange(role lab.Role, j int, program string) {
 // make new ones. In each mixture one gateway holds the VIP, and the others follow it.
 func TestUpgradesFromTheReleaseBreakNothing(t *testing.T) {
 	t.Parallel()
-	old := releasedProgram(t)
+	old := released.Program(t)
 	w := newWorld(t, lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", "wan"}}) // which both know
 	nodes := w.Options.GatewayNodes
 	for _, role := range []lab.Role{lab.Gateway, lab.Agent} {

@@ -17,9 +17,8 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// standing is a lab whose programs run: the next test that wants one of its kind has it at once, if the last one
-// left nothing on its hosts.
-type standing struct {
+// pooled is a running lab that tests use one after the other, as long as each leaves its hosts as they were.
+type pooled struct {
 	*lab.Lab
 	free   func() // its prefix
 	kind   lab.Options
@@ -28,36 +27,36 @@ type standing struct {
 	first  []lab.HostState
 }
 
-// mostIdle is how many stand and wait: each costs its heartbeats.
+// mostIdle limits the labs that wait for a test: their heartbeats take processor time.
 const mostIdle = 3
 
 var idle struct {
 	sync.Mutex
-	labs []*standing
+	labs []*pooled
 }
 
 // kinds are the options that several tests have in common. To look whether a lab is as it was costs a quarter of a
 // new one.
 var kinds = []lab.Options{
-	{GatewayArgs: unhurried},
-	{GatewayArgs: hurried},
+	{GatewayArgs: unhurried, Everyday: true},
+	{GatewayArgs: hurried, Everyday: true},
 	fourNodes,
 }
 
 // fourNodes have gateways on three: the fourth's pods lose nothing with any of them.
-var fourNodes = lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: unhurried}
+var fourNodes = lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: unhurried, Everyday: true}
 
-// common tells whether labs of the options stand for several tests.
+// common reports whether labs with these options are pooled.
 func common(o lab.Options) bool {
 	return slices.ContainsFunc(kinds, func(kind lab.Options) bool { return reflect.DeepEqual(kind, o) })
 }
 
-// borrow gives the test a lab that stands, and takes it back.
+// borrow lends the test a pooled lab until its end.
 func borrow(t *testing.T, kind lab.Options) *world {
 	t.Helper()
 	idle.Lock()
-	var s *standing
-	if i := slices.IndexFunc(idle.labs, func(s *standing) bool { return reflect.DeepEqual(s.kind, kind) }); i >= 0 {
+	var s *pooled
+	if i := slices.IndexFunc(idle.labs, func(s *pooled) bool { return reflect.DeepEqual(s.kind, kind) }); i >= 0 {
 		s = idle.labs[i]
 		idle.labs = slices.Delete(idle.labs, i, i+1)
 	}
@@ -82,8 +81,8 @@ func borrow(t *testing.T, kind lab.Options) *world {
 	return w
 }
 
-// erect makes a lab, and notes what it is like.
-func erect(t *testing.T, kind lab.Options) *standing {
+// erect starts a lab and records the state of its hosts.
+func erect(t *testing.T, kind lab.Options) *pooled {
 	t.Helper()
 	prefix, free := lab.TakePrefix("spe")
 	o := kind
@@ -93,7 +92,7 @@ func erect(t *testing.T, kind lab.Options) *standing {
 		free()
 		t.Fatal(err)
 	}
-	s := &standing{Lab: l, free: free, kind: kind}
+	s := &pooled{Lab: l, free: free, kind: kind}
 	well := false
 	defer func() {
 		if !well {
@@ -116,29 +115,29 @@ func erect(t *testing.T, kind lab.Options) *standing {
 }
 
 // settle waits until all programs have brought the manifests to their kernels.
-func (s *standing) settle(w *world) {
+func (s *pooled) settle(w *world) {
 	for j := 1; j <= w.Options.Nodes; j++ {
 		w.seenEventually(selected(j), partner, theVIP)
 	}
 }
 
-// passing is what differs and makes no difference: the numbers that routes get in their order, and whether the
+// incidental matches what may differ between equal hosts: the numbers that routes get in their order, and whether the
 // socket that made a table is open.
-var passing = regexp.MustCompile(`\b\d+:\d+\b| # progname \w+|(?m)^\s*flags( owner)?\s*$`)
+var incidental = regexp.MustCompile(`\b\d+:\d+\b| # progname \w+|(?m)^\s*flags( owner)?\s*$`)
 
-// alike is a listing without what passes, and without the order in which tables, rules and routes were made. The
+// alike returns a listing without what is incidental, and without the order in which tables, rules and routes were made. The
 // first hand-over leaves a table for the next.
 func alike(listing lab.Section) string {
 	entry := "\n"
 	if strings.HasPrefix(listing.Title, "nft ") {
 		entry = "\ntable "
 	}
-	all := strings.Split("\n"+passing.ReplaceAllString(listing.Text, ""), entry)
+	all := strings.Split("\n"+incidental.ReplaceAllString(listing.Text, ""), entry)
 	slices.Sort(all)
 	return strings.Join(slices.DeleteFunc(all, func(t string) bool { return strings.HasPrefix(t, "netdev sally_relay") }), entry)
 }
 
-func (s *standing) state() ([]lab.HostState, error) {
+func (s *pooled) state() ([]lab.HostState, error) {
 	hosts := []string{lab.Router, lab.PartnerHost}
 	for j := 1; j <= s.Options.Nodes; j++ {
 		hosts = append(hosts, lab.NodeName(j))
@@ -157,8 +156,8 @@ func (s *standing) state() ([]lab.HostState, error) {
 	return all, g.Wait()
 }
 
-// isAsItWas gives a lab back what it had, and says what it has not.
-func (s *standing) isAsItWas(t *testing.T) bool {
+// isAsItWas restores the lab's pods, manifests and programs, and reports whether its hosts are as at the start.
+func (s *pooled) isAsItWas(t *testing.T) bool {
 	whole, err := s.Again(s.begun)
 	if err != nil {
 		t.Errorf("have the lab as it was: %v", err)
@@ -199,8 +198,8 @@ func (w *world) holds(j int) error {
 	return errors.New("the VIP is to go back: " + said)
 }
 
-// differs tells what is on the hosts that was not, or is not that was.
-func (s *standing) differs() error {
+// differs returns an error with the first difference between the hosts now and at the start.
+func (s *pooled) differs() error {
 	now, err := s.state()
 	if err != nil {
 		return err
@@ -214,10 +213,10 @@ func (s *standing) differs() error {
 }
 
 // wait puts the lab aside for the next test, in the place of the one that has waited longest if there are enough.
-func (s *standing) wait(t *testing.T) {
+func (s *pooled) wait(t *testing.T) {
 	idle.Lock()
 	idle.labs = append(idle.labs, s)
-	var oldest *standing
+	var oldest *pooled
 	if len(idle.labs) > mostIdle {
 		oldest, idle.labs = idle.labs[0], idle.labs[1:]
 	}
@@ -227,18 +226,18 @@ func (s *standing) wait(t *testing.T) {
 	}
 }
 
-func (s *standing) remove(t *testing.T) {
+func (s *pooled) remove(t *testing.T) {
 	if err := s.close(); err != nil {
 		t.Errorf("remove the lab: %v", err)
 	}
 }
 
-func (s *standing) close() error {
+func (s *pooled) close() error {
 	defer s.free()
 	return s.Close()
 }
 
-// takeDown removes the labs that stand when no test is left.
+// takeDown removes the pooled labs when no test is left.
 func takeDown() error {
 	idle.Lock()
 	defer idle.Unlock()

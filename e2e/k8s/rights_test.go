@@ -215,7 +215,8 @@ subjects: [{kind: ServiceAccount, name: uninstall, namespace: s}]
 		{"a verb that is not used", strings.ReplaceAll(exact, `"watch"`, `"list"`), "never used: " + gateway + ": watch pods in the whole cluster"},
 		{"a name that is not used", strings.ReplaceAll(exact, `"delete"`, `"get"`), "never used: " + uninstall + ": delete daemonsets.apps agent in namespace s"},
 		{"a call refused", exact + audit("s:gateway", "get", "", "secrets", "s", "key", 403), "refused: " + gateway + ": get secrets key in namespace s"},
-		{"another name", exact + audit("s:uninstall", "delete", "apps", "daemonsets", "s", "gateway", 200), "not granted by a role of ours: " + uninstall + ": delete daemonsets.apps gateway in namespace s"},
+		{"another name", exact + audit("s:uninstall", "delete", "apps", "daemonsets", "s", "gateway", 200),
+			"not granted by a role of ours: " + uninstall + ": delete daemonsets.apps gateway in namespace s"},
 		{"another namespace", exact + audit("s:uninstall", "get", "apps", "daemonsets", "t", "agent", 200), "not granted by a role of ours: " + uninstall + ": get daemonsets.apps agent in namespace t"},
 		{"wider than needed", strings.ReplaceAll(exact, `"namespace":"b"`, `"namespace":"a"`), "used in one namespace only: " + gateway + ": create events.events.k8s.io in the whole cluster"},
 	} {
@@ -236,7 +237,8 @@ subjects: [{kind: ServiceAccount, name: uninstall, namespace: s}]
 func (w *world) rights() {
 	w.t.Helper()
 	failed := w.t.Failed()
-	chart, err := w.API.Helm(w.ctx, "template", "sallyport", "../../charts/sallyport", "--kube-version", "1.31", "--namespace", namespace, "--set", "gateway.vips={"+theVIP.String()+"},gossip.existingSecret=any")
+	chart, err := w.API.Helm(w.ctx, "template", "sallyport", "../../charts/sallyport", "--kube-version", "1.31", "--namespace", namespace,
+		"--set", "gateway.vips={"+theVIP.String()+"},gossip.existingSecret=any")
 	w.must(err)
 	grants, err := granted(chart)
 	w.must(err)

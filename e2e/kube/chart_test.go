@@ -12,7 +12,8 @@ import (
 
 // The Prometheus operator finds both programs by the chart's PodMonitor, and no other pod.
 func TestThePodMonitorFindsGatewaysAndAgents(t *testing.T) {
-	text, err := server.Helm(t.Context(), "template", "sallyport", chartFolder, "--kube-version", "1.31", "--set", "gateway.vips={192.0.2.10},gossip.existingSecret=any,podMonitor.enabled=true,http.expose=true")
+	text, err := server.Helm(t.Context(), "template", "sallyport", chartFolder, "--kube-version", "1.31",
+		"--set", "gateway.vips={192.0.2.10},gossip.existingSecret=any,podMonitor.enabled=true,http.expose=true")
 	must(t, err)
 	type object struct {
 		Kind     string

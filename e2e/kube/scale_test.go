@@ -31,7 +31,10 @@ func fill(t *testing.T, api core, pods, nodes int) {
 		g.Go(func() error {
 			p := pod(fmt.Sprintf("app-%d-7c9f8d6b5-%05d", i%500, i), fmt.Sprintf("n%d", i%nodes))
 			yes := true
-			p.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: fmt.Sprintf("app-%d-7c9f8d6b5", i%500), UID: "6f1c0f0e-58a2-4a08-9a50-6d2f0c1b7a11", Controller: &yes}}
+			p.OwnerReferences = []metav1.OwnerReference{{
+				APIVersion: "apps/v1", Kind: "ReplicaSet", Name: fmt.Sprintf("app-%d-7c9f8d6b5", i%500),
+				UID: "6f1c0f0e-58a2-4a08-9a50-6d2f0c1b7a11", Controller: &yes,
+			}}
 			p.Labels = map[string]string{"app": fmt.Sprintf("app-%d", i%500), "tier": "web", "pod-template-hash": fmt.Sprint(i % 500)}
 			p.Annotations = map[string]string{"checksum/config": strings.Repeat("0123456789abcdef", 4), "prometheus.io/scrape": "true"}
 			p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "JAVA_OPTS", Value: strings.Repeat("-Dsome.property=value ", 20)}}

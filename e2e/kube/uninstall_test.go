@@ -51,7 +51,8 @@ func (l *leaving) do(input string, args ...string) string {
 func (l *leaving) pod(node, status string) {
 	l.t.Helper()
 	l.do(fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: cleanup-%s, labels: {app: cleanup}}, spec: {containers: [{name: c, image: none}],
-		affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: In, values: [%s]}]}]}}}}}`, node, node), "create", "-f", "-")
+		affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: In, values: [%s]}]}]}}}}}`,
+		node, node), "create", "-f", "-")
 	l.status(node, status)
 }
 

@@ -78,7 +78,7 @@ func (l *Lab) WatchARP(every time.Duration) (*ARPWatch, error) {
 	}
 	w := &ARPWatch{vips: l.Options.VIPs, quit: make(chan struct{}), nodes: map[string]int{}}
 	for j := 1; j <= l.Options.Nodes; j++ {
-		w.nodes[NodeMAC(j).String()] = j
+		w.nodes[NodeMAC(j).String()], w.nodes[SpareMAC(j).String()] = j, j
 	}
 	if w.frames, err = openFrames(m.NS, "eth0", unix.ETH_P_ARP); err != nil {
 		return nil, err

@@ -72,6 +72,9 @@ type Options struct {
 	// BareNodes leaves the nodes without a network for pods, which a CNI then makes:
 	// no bridge, no masquerade, no routes to the other nodes' pods.
 	BareNodes bool
+	// Everyday gives the nodes what ordinary clusters have and is in Sallyport's way: a FORWARD policy of DROP, a
+	// PartnerService, and pods with a smaller MTU than the tunnel's.
+	Everyday bool
 	// RPFilter of the nodes' interfaces, as net.ipv4.conf.*.rp_filter; default 2,
 	// loose, which is what systemd sets. -1 turns it off.
 	RPFilter int

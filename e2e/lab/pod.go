@@ -109,6 +109,11 @@ func (l *Lab) wirePod(node *machine, pod *Pod) error {
 	if err := node.veth(podPort(pod.Addr), mac(pod.Node, 0x100|octet), cni.Attrs().Index, m, "eth0", mac(pod.Node, 0x200|octet)); err != nil {
 		return err
 	}
+	if l.Options.Everyday {
+		if err := errors.Join(node.setMTU(podPort(pod.Addr), everydayPodMTU), m.setMTU("eth0", everydayPodMTU)); err != nil {
+			return err
+		}
+	}
 	return errors.Join(
 		m.up("eth0", netip.PrefixFrom(pod.Addr, 24)),
 		m.route(netip.Prefix{}, host(PodCIDR(pod.Node), 1)),

@@ -152,6 +152,9 @@ func (l *Lab) buildNode(j int) error {
 	if !l.Options.MasqueradeLate {
 		errs = append(errs, l.Masquerade(j))
 	}
+	if l.Options.Everyday {
+		errs = append(errs, n.addEverydayRules(), n.setMTU("cni0", everydayPodMTU))
+	}
 	return errors.Join(errs...)
 }
 

@@ -13,6 +13,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/sallyport/sallyport/released"
 )
 
 func main() {
@@ -25,7 +27,7 @@ func main() {
 func run() error {
 	top, err := output(exec.Command("git", "rev-parse", "--show-toplevel"))
 	if err != nil {
-		return fmt.Errorf("%w: they are built from the history, so run it in a clone of the repository", err)
+		return fmt.Errorf("%s: run it in a clone of the repository: %w", released.NoHistory, err)
 	}
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -85,7 +87,7 @@ func named(file string) (path, name string, err error) {
 // build leaves the whole program or none.
 func build(top, version, commit, source, program string) error {
 	if _, err := output(exec.Command("git", "-C", top, "cat-file", "-e", commit+"^{commit}")); err != nil {
-		return fmt.Errorf("the history here does not go back to release %s (commit %s): run git fetch --unshallow", version, commit)
+		return fmt.Errorf("%s: run git fetch --unshallow for release %s (commit %s)", released.NoHistory, version, commit)
 	}
 	if err := os.MkdirAll(filepath.Dir(program), 0o755); err != nil {
 		return err
