@@ -1,0 +1,82 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/names"
+	"github.com/sallyport/sallyport/snat"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
+)
+
+func (r *Replica) reconcile(ctx context.Context) error {
+	if _, ok := r.view.Snapshot(); !ok {
+		return nil
+	}
+	first, err := r.applied.Run(ctx, r.applyView)
+	last := r.applied.Last()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.outcome = outcome{done: true, plan: r.plan, problems: r.problems, err: last.Error}
+	if first {
+		r.log.Info("translation is in place", "pods", len(r.plan.Pods), "routes", len(r.plan.Routes), "netfilter", r.filter.Name,
+			"took_ms", int64(last.Seconds*1000))
+	}
+	return err
+}
+
+func (r *Replica) applyView(ctx context.Context) error {
+	snap, _ := r.view.Snapshot()
+	known := make([]netip.Addr, 0, len(r.cfg.VIPs))
+	for _, v := range r.cfg.VIPs {
+		known = append(known, v.Addr)
+	}
+	snap.Internal = append(slices.Clone(snap.Internal), r.cfg.Internal...)
+	r.names.Want(snap.Routes)
+	snap.Names = r.names.Take()
+	plan, problems := cluster.Build(snap, known)
+	problems = append(problems, plan.SparePorts(r.cfg.SNAT.Tunnel.Port, r.cfg.SNAT.NamesPort)...)
+	own := cluster.OwnNode("gateway", r.cfg.NodeName, r.cfg.NodeIP, snap.Nodes, plan.Peers)
+	r.lodgers.learn(snap.Nodes, vip.Addrs(r.cfg.VIPs))
+	r.watch.changed()
+	problems = cluster.SortProblems(slices.Concat(problems, own, cluster.MisplacedVIPs(snap, r.lodgers.lodges), cluster.ServiceDestinations(snap), names.Problems(plan.Routes, r.names.Entries())))
+	r.mu.Lock()
+	r.plan, r.problems = plan, problems
+	r.admit(snap, plan)
+	r.mu.Unlock()
+	if r.mirror != nil {
+		r.mirror.Recorder().Learn(plan, snap.Pods...)
+	}
+	families := host.Families{Four: r.want(false, snap, plan), Six: r.want(true, snap, plan)}
+	r.mu.Lock()
+	r.wanted = &wanted{view: snap, own: own, notes: sync.OnceValue(func() []cluster.Problem { return cluster.Notes(snap) }), Families: families}
+	r.mu.Unlock()
+	// One pod without a way must not keep the others from their rules.
+	if err := errors.Join(r.leadOut(plan), r.kernel.Apply(ctx, families, r.watch.translated)); err != nil {
+		return err
+	}
+	r.names.Applied()
+	r.fast.apply(plan, r.nodeEnd(true), time.Now())
+	return r.sweeper.follow(snap.Pods, plan)
+}
+
+// want is what one address family is to have in the kernel; nil: nothing, for no VIP is of it.
+func (r *Replica) want(v6 bool, snap cluster.Snapshot, plan cluster.Plan) *host.Wanted {
+	part, ways := plan.Of(v6), tunnel.OfFamily(v6, r.cfg.ways)
+	if len(ways) == 0 {
+		return nil
+	}
+	down := r.cfg.SNAT.Tunnel.Downward(snap.End(r.cfg.NodeName, r.cfg.NodeIP, v6), part.Nodes(), ways...)
+	down.MTU = r.podMTU(part, down.Local)
+	for _, w := range ways {
+		r.cfg.SNAT.Tunnel.Callbacks(&down, w, part.Called(w.VIP))
+	}
+	return &host.Wanted{Tunnel: down, Table: snat.Table(r.cfg.SNAT, v6, part, ways)}
+}

@@ -1,0 +1,44 @@
+package gateway
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/election/gossip"
+)
+
+// reloadKeys takes changes of the key file while running.
+func (r *Replica) reloadKeys(ctx context.Context) error {
+	last, err := gossip.LoadKeys(r.cfg.KeyFile)
+	if err != nil {
+		return err
+	}
+	ticker := time.NewTicker(5 * time.Second)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+		keys, err := gossip.LoadKeys(r.cfg.KeyFile)
+		if err != nil {
+			r.log.Error("the gossip keys in use stay", "error", err)
+			continue
+		}
+		if slices.EqualFunc(keys, last, slices.Equal[[]byte]) {
+			continue
+		}
+		if err := r.gossip.SetKeys(keys); err != nil {
+			r.log.Error("the gossip keys in use stay", "error", err)
+			continue
+		}
+		last = keys
+		if r.mirror != nil {
+			if err := r.mirror.SetKeys(keys); err != nil {
+				r.log.Error("the keys of replicated connections in use stay", "error", err)
+			}
+		}
+	}
+}

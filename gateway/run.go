@@ -1,0 +1,154 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sallyport/sallyport/flows/mirror"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// Run serves until the context ends. It returns when the VIPs are released and
+// everything it started has ended.
+func (r *Replica) Run(ctx context.Context) error {
+	all := r.watch.moving()
+	defer r.host.Close()
+	defer r.fence.Stop()
+	defer r.relay.Stop()
+	defer r.announcer.Close()
+	defer r.out.table.Close()
+	defer r.fast.loop.Close()
+	// Nothing is held yet, and other hosts' packets may pass here.
+	var err error
+	priority.Ordinary(func() { err = r.fence.Install(ctx, all, r.lease) })
+	if err != nil {
+		return err
+	}
+	stale, err := r.host.Reap(all)
+	if err != nil {
+		return fmt.Errorf("remove VIPs that an earlier run left on this host: %w", err)
+	}
+	if len(stale) > 0 {
+		r.log.Warn("removed VIPs that an earlier run left on this host", "vips", stale)
+	}
+	if err := r.relay.Remove(); err != nil {
+		return err
+	}
+	// What was begun ends when nothing is left to hand over.
+	stopped, ctx := ctx, context.WithoutCancel(ctx)
+	ctx, leave := context.WithCancel(ctx)
+	defer leave()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		defer leave()
+		select {
+		case <-ctx.Done():
+		case <-stopped.Done():
+			r.leave(ctx)
+		}
+		return nil
+	})
+	// Gossip and keeper outlive the election, which says farewell through them.
+	after, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	g.Go(func() error {
+		err, port := r.gossip.Run(after), r.cfg.Gossip.Bind.Port()
+		return host.PortTaken(host.PortTaken(err, "udp", port), "tcp", port)
+	})
+	if r.cfg.Peers != nil {
+		g.Go(func() error { return r.cfg.Peers.Run(ctx, r.gossip.SetPeers) })
+	}
+	g.Go(func() error { return r.keeper.run(after) })
+	g.Go(func() error { return r.announcer.Follow(after) })
+	g.Go(func() error { return r.host.WatchGone(after, vip.Addrs(r.watch.holdable()), r.log, r.keeper.present) })
+	g.Go(func() error {
+		defer end()
+		return r.electorate.run(ctx)
+	})
+	watched, unwatch := context.WithCancel(ctx)
+	defer unwatch()
+	defer context.AfterFunc(stopped, unwatch)()
+	g.Go(func() error { return r.watch.run(watched) })
+	g.Go(func() error { return r.view.Run(ctx) })
+	g.Go(func() error { return r.tunnel.Watch(ctx, r.loop.Kick, r.loop.Mend) })
+	g.Go(func() (err error) {
+		priority.Ordinary(func() { err = r.filter.Watch(ctx, r.loop.Mend) })
+		return err
+	})
+	g.Go(func() (err error) {
+		priority.NotRealTime(func() { err = r.loop.Run(ctx) })
+		return err
+	})
+	g.Go(func() error { return r.conflicts.run(ctx) })
+	g.Go(func() error {
+		priority.Collect(after)
+		return nil
+	})
+	g.Go(func() error {
+		r.electorate.follow(ctx, func() {
+			r.watch.changed() // whose address a VIP is may show by who holds it
+			r.page.Changed()
+		})
+		return nil
+	})
+	g.Go(func() error {
+		priority.Ordinary(func() { r.census.run(ctx) })
+		return nil
+	})
+	g.Go(func() error {
+		priority.Ordinary(func() { r.unsteered.run(ctx) })
+		return nil
+	})
+	g.Go(func() (err error) {
+		priority.Ordinary(func() { err = r.names.Run(ctx, r.tendNames) })
+		return err
+	})
+	if r.mirror != nil {
+		g.Go(func() error { return host.PortTaken(r.mirror.Run(ctx), "tcp", r.cfg.FlowsPort) })
+	} else {
+		g.Go(func() error { return mirror.Alone(ctx, r.cfg.Gossip.Name, r.electorate, r.scopes(), r.log) })
+	}
+	g.Go(func() error { return r.reloadKeys(ctx) })
+	g.Go(func() error { return host.KeepsNodeIP(ctx, r.host, r.cfg.NodeIP, r.log) })
+	if r.cfg.Reporter != nil {
+		g.Go(func() error {
+			r.cfg.Reporter.Run(ctx, r.sight)
+			return nil
+		})
+	}
+	g.Go(func() (err error) {
+		priority.Ordinary(func() { err = r.clash.Run(ctx) })
+		return err
+	})
+	g.Go(func() (err error) {
+		priority.Ordinary(func() { err = r.filter.Run(ctx) })
+		return err
+	})
+	if r.cfg.Allowlist != "" {
+		g.Go(func() error {
+			return host.ServeOnly(ctx, "--allowlist-listen", r.cfg.Allowlist, r.Handlers(), r.log)
+		})
+	}
+	g.Go(func() error { return host.Serve(ctx, r.cfg.HTTP, r.cfg.TokenFile, r, r.metrics, r.log) })
+	return g.Wait()
+}
+
+// guard starts a program, which at the priority of the election would take the processor
+// from packets for tens of milliseconds.
+func (r *Replica) guard(ctx context.Context, iface string) (err error) {
+	priority.Ordinary(func() { err = r.fence.Guard(ctx, iface) })
+	return err
+}
+
+// putUpFence makes a fence that somebody removed anew, closed.
+func (r *Replica) putUpFence(ctx context.Context) error {
+	if err := r.fence.Mend(ctx); err != nil {
+		return err
+	}
+	r.watch.guardAll(ctx)
+	return nil
+}
