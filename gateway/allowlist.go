@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// admit makes known what partners must admit. The caller has the lock.
-func (r *Replica) admit(snap cluster.Snapshot, plan cluster.Plan) {
+// publishAllowlist updates the list of addresses that partners must admit. The caller holds r.mu.
+func (r *Replica) publishAllowlist(snap cluster.Snapshot, plan cluster.Plan) {
 	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Doubtful()}
 	for _, route := range plan.Routes {
 		entry := allowlist.Entry{Name: route.Name, Addresses: route.VIPs()}
@@ -29,8 +29,8 @@ func (r *Replica) admit(snap cluster.Snapshot, plan cluster.Plan) {
 	r.allowlist.Changed()
 }
 
-// admits is what partners must admit; false as long as this replica does not know.
-func (r *Replica) admits() (allowlist.List, bool) {
+// currentAllowlist returns the addresses that partners must admit, or false before the first view.
+func (r *Replica) currentAllowlist() (allowlist.List, bool) {
 	r.mu.Lock()
 	admitted := r.admitted
 	r.mu.Unlock()
@@ -46,7 +46,7 @@ func (r *Replica) admits() (allowlist.List, bool) {
 	return list, true
 }
 
-// Handlers are what it serves besides what every program does.
+// Handlers returns the HTTP handlers that a gateway serves in addition to those of every program.
 func (r *Replica) Handlers() map[string]http.Handler {
 	return map[string]http.Handler{"GET " + endpoint.Path: r.allowlist}
 }

@@ -44,12 +44,13 @@ func (r *Replica) applyView(ctx context.Context) error {
 	plan, problems := cluster.Build(snap, known)
 	problems = append(problems, plan.SparePorts(r.cfg.SNAT.Tunnel.Port, r.cfg.SNAT.NamesPort)...)
 	own := cluster.OwnNode("gateway", r.cfg.NodeName, r.cfg.NodeIP, snap.Nodes, plan.Peers)
-	r.lodgers.learn(snap.Nodes, vip.Addrs(r.cfg.VIPs))
+	r.listings.learn(snap.Nodes, vip.Addrs(r.cfg.VIPs))
 	r.watch.changed()
-	problems = cluster.SortProblems(slices.Concat(problems, own, cluster.MisplacedVIPs(snap, r.lodgers.lodges), cluster.ServiceDestinations(snap), names.Problems(plan.Routes, r.names.Entries())))
+	problems = cluster.SortProblems(slices.Concat(problems, own, cluster.MisplacedVIPs(snap, r.listings.wasHeldOn),
+		cluster.ServiceDestinations(snap), names.Problems(plan.Routes, r.names.Entries())))
 	r.mu.Lock()
 	r.plan, r.problems = plan, problems
-	r.admit(snap, plan)
+	r.publishAllowlist(snap, plan)
 	r.mu.Unlock()
 	if r.mirror != nil {
 		r.mirror.Recorder().Learn(plan, snap.Pods...)
@@ -58,8 +59,8 @@ func (r *Replica) applyView(ctx context.Context) error {
 	r.mu.Lock()
 	r.wanted = &wanted{view: snap, own: own, notes: sync.OnceValue(func() []cluster.Problem { return cluster.Notes(snap) }), Families: families}
 	r.mu.Unlock()
-	// One pod without a way must not keep the others from their rules.
-	if err := errors.Join(r.leadOut(plan), r.kernel.Apply(ctx, families, r.watch.translated)); err != nil {
+	// One pod without a route must not keep the others from getting their rules.
+	if err := errors.Join(r.applyWaysOut(plan), r.kernel.Apply(ctx, families, r.watch.translated)); err != nil {
 		return err
 	}
 	r.names.Applied()
@@ -67,16 +68,16 @@ func (r *Replica) applyView(ctx context.Context) error {
 	return r.sweeper.follow(snap.Pods, plan)
 }
 
-// want is what one address family is to have in the kernel; nil: nothing, for no VIP is of it.
+// want returns the desired kernel state of one address family, or nil if no VIP is of that family.
 func (r *Replica) want(v6 bool, snap cluster.Snapshot, plan cluster.Plan) *host.Wanted {
-	part, ways := plan.Of(v6), tunnel.OfFamily(v6, r.cfg.ways)
+	familyPlan, ways := plan.Of(v6), tunnel.OfFamily(v6, r.cfg.ways)
 	if len(ways) == 0 {
 		return nil
 	}
-	down := r.cfg.SNAT.Tunnel.Downward(snap.End(r.cfg.NodeName, r.cfg.NodeIP, v6), part.Nodes(), ways...)
-	down.MTU = r.podMTU(part, down.Local)
+	down := r.cfg.SNAT.Tunnel.Downward(snap.End(r.cfg.NodeName, r.cfg.NodeIP, v6), familyPlan.Nodes(), ways...)
+	down.MTU = r.podMTU(familyPlan, down.Local)
 	for _, w := range ways {
-		r.cfg.SNAT.Tunnel.Callbacks(&down, w, part.Called(w.VIP))
+		r.cfg.SNAT.Tunnel.Callbacks(&down, w, familyPlan.Called(w.VIP))
 	}
-	return &host.Wanted{Tunnel: down, Table: snat.Table(r.cfg.SNAT, v6, part, ways)}
+	return &host.Wanted{Tunnel: down, Table: snat.Table(r.cfg.SNAT, v6, familyPlan, ways)}
 }

@@ -3,60 +3,59 @@ package gateway
 import "time"
 
 const (
-	claimFirst = 50 * time.Millisecond
-	claimMost  = time.Second
-	// claimPatience is how long a holder tries before it lets another: the VIP has been
-	// silent for that long already.
+	claimRetryMin = 50 * time.Millisecond
+	claimRetryMax = time.Second
+	// claimPatience is how long a holder retries before it leaves the VIP to another gateway. The VIP is silent for all
+	// that time.
 	claimPatience = time.Second
-	barFirst      = 2 * time.Second
-	barMost       = time.Minute
+	barMin        = 2 * time.Second
+	barMax        = time.Minute
 )
 
-// attempts are the claims of one VIP that failed in a row, over as many leases as it
-// takes. All times are of one clock that never goes back.
+// attempts tracks the consecutive failed claims of one VIP, across leases. All times are of one monotonic clock.
 type attempts struct {
-	begun time.Duration // of this lease's first failure
-	next  time.Duration // not before
+	begun time.Duration // time of the first failure in this lease
+	next  time.Duration // earliest time of the next try
 	pause time.Duration // between the last try and the next; 0: none failed on this lease
-	bar   time.Duration // how long this replica stood back the last time
+	bar   time.Duration // how long this replica was barred the last time
 }
 
-// due tells whether to try now.
+// due reports whether to try now.
 func (a *attempts) due(now time.Duration) bool { return a.pause == 0 || now >= a.next }
 
-// fail notes a try that failed. When patience is at its end, it says for how long this
-// replica is to stand back, each time longer; else 0.
+// fail records a failed try. Once claimPatience has run out, it returns how long to bar this replica from the VIP,
+// longer each time. Before that it returns 0.
 func (a *attempts) fail(now time.Duration) (bar time.Duration) {
 	if a.pause == 0 {
-		a.begun, a.pause = now, claimFirst
+		a.begun, a.pause = now, claimRetryMin
 	} else {
-		a.pause = min(2*a.pause, claimMost)
+		a.pause = min(2*a.pause, claimRetryMax)
 	}
 	a.next = now + a.pause
-	return a.patience(now)
+	return a.barIfOverdue(now)
 }
 
-// hang notes that a try has not returned since. It answers as fail does.
+// hang records that a try which began at since has not returned. Its result is like that of fail.
 func (a *attempts) hang(now, since time.Duration) (bar time.Duration) {
 	if a.pause == 0 {
-		a.begun, a.pause = since, claimFirst
+		a.begun, a.pause = since, claimRetryMin
 	}
-	return a.patience(now)
+	return a.barIfOverdue(now)
 }
 
-func (a *attempts) patience(now time.Duration) time.Duration {
+func (a *attempts) barIfOverdue(now time.Duration) time.Duration {
 	if now-a.begun < claimPatience {
 		return 0
 	}
 	return a.giveUp(now)
 }
 
-// giveUp is for how long to stand back.
+// giveUp returns how long to bar this replica from the VIP.
 func (a *attempts) giveUp(now time.Duration) time.Duration {
-	a.begun = now // said once, though the lease may take a moment to end
-	a.bar = min(max(barFirst, 2*a.bar), barMost)
+	a.begun = now // report only once, though the lease may take a moment to end
+	a.bar = min(max(barMin, 2*a.bar), barMax)
 	return a.bar
 }
 
-// over ends a lease: the next one begins with a try at once.
-func (a *attempts) over() { a.pause = 0 }
+// endLease resets the retry pause, so that the next lease begins with an immediate try.
+func (a *attempts) endLease() { a.pause = 0 }

@@ -19,7 +19,7 @@ func (a *attempts) lease(from, lasts time.Duration) (tried []time.Duration, back
 			back[now-from] = bar
 		}
 	}
-	a.over()
+	a.endLease()
 	return tried, back
 }
 

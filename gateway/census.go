@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	// counting is how often connections are counted: it reads the whole table.
-	counting = 15 * time.Second
-	// calmAfter is how long a change of holder lasts, connections that are taken over included.
-	calmAfter = time.Second
-	// worst is how many destinations of each VIP are told of.
-	worst = 10
+	// countEvery is how often connections are counted. Each count reads the whole conntrack table.
+	countEvery = 15 * time.Second
+	// holderChangeTakes is how long a change of holder lasts, including the takeover of connections.
+	holderChangeTakes = time.Second
+	// worstDestinations is how many destinations are reported per VIP.
+	worstDestinations = 10
 )
 
 // census counts the connections and the source ports of the VIPs, whether this
@@ -33,7 +33,7 @@ const (
 type census struct {
 	snat   snat.Config
 	states func() []election.Status
-	// used is told which addresses outside have connections.
+	// used is called with the outside addresses that have connections.
 	used func(map[netip.Addr]bool)
 	log  *slog.Logger
 
@@ -45,23 +45,23 @@ type census struct {
 	silent      map[partner]silence
 }
 
-// partner that a route's pods connect to.
+// partner is a destination that a route's pods connect to through a VIP.
 type partner struct {
 	route uint16
 	vip   netip.Addr
 	to    snat.Destination
 }
 
-// silence of a partner.
+// silence describes a partner that does not answer.
 type silence struct {
 	tried  int  // TCP connections, none of which was answered
-	lasted bool // since the count before: one alone may have caught a connection on its way
+	lasted bool // also silent at the previous count; a single count may catch a handshake in progress
 }
 
 // routeUse is what the connections of one route use.
 type routeUse struct {
 	connections int
-	fullest     *snat.PortUse // the VIP's ports towards the route's destination that has most of them; nil: none has any
+	fullest     *snat.PortUse // port use towards the route's fullest destination; nil if no port is in use
 }
 
 func newCensus(cfg snat.Config, states func() []election.Status, used func(map[netip.Addr]bool), log *slog.Logger) *census {
@@ -70,13 +70,13 @@ func newCensus(cfg snat.Config, states func() []election.Status, used func(map[n
 
 // run counts until the context ends.
 func (c *census) run(ctx context.Context) {
-	ticker := time.NewTicker(counting)
+	ticker := time.NewTicker(countEvery)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(c.disturbs(boottime.Now())):
+		case <-time.After(c.delay(boottime.Now())):
 		}
 		if err := c.count(boottime.Now()); err != nil {
 			c.log.Warn("connections are not counted", "error", err)
@@ -89,11 +89,10 @@ func (c *census) run(ctx context.Context) {
 	}
 }
 
-// disturbs is for how long reading the table, which holds up packets, would still be amid a change of
-// holder.
-func (c *census) disturbs(now time.Duration) (wait time.Duration) {
+// delay returns how long to wait until no change of holder is in progress. Reading the table holds up packets.
+func (c *census) delay(now time.Duration) (wait time.Duration) {
 	for _, s := range c.states() {
-		wait = max(wait, s.Since+calmAfter-now)
+		wait = max(wait, s.Since+holderChangeTakes-now)
 	}
 	return wait
 }
@@ -103,7 +102,7 @@ func (c *census) count(now time.Duration) error {
 	flows, answered := map[partner]int{}, map[partner]bool{}
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		if e.Zone == c.snat.Zone {
-			var to snat.Destination // of a callback none: it takes no source port of the VIP
+			var to snat.Destination // zero for a callback, which takes no source port of the VIP
 			if !e.Callback() {
 				to = snat.Destination{Addr: e.Reply.Src, Port: e.Reply.SrcPort, Protocol: e.Reply.Protocol}
 				ports.Add(e.VIP(), to, e.Reply.DstPort)
@@ -120,7 +119,7 @@ func (c *census) count(now time.Duration) error {
 	}
 	uses := map[netip.Addr][]snat.PortUse{}
 	for vip := range connections {
-		uses[vip] = ports.Worst(vip, worst)
+		uses[vip] = ports.Worst(vip, worstDestinations)
 	}
 	routes, used := map[uint16]routeUse{}, map[netip.Addr]bool{}
 	for f, n := range flows {
@@ -146,7 +145,7 @@ func (c *census) count(now time.Duration) error {
 	return nil
 }
 
-// notes are the partners of which nothing comes back.
+// notes reports the partners that do not answer.
 func (c *census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -164,8 +163,7 @@ func (c *census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem)
 	return cluster.SortProblems(notes)
 }
 
-// describe adds what was counted last to the VIPs and routes of a status, the latter in
-// the order of the plan's.
+// describe adds the last count to the VIPs and routes of a status. Routes must be in the same order as planned.
 func (c *census) describe(vips []inspect.VIP, routes []host.Route, planned []cluster.PlannedRoute) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

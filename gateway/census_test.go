@@ -59,7 +59,7 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 	}
 	// More destinations than are told of, each with less than the fullest: it is none of these
 	// whatever the order they are met in.
-	for i := range worst {
+	for i := range worstDestinations {
 		insert(zone, 9, second, 6000+2*uint16(i), fmt.Sprintf("203.0.113.%d:443", 100+i))
 	}
 	insert(zone+1, 7, first, 5008, bank) // the host's own
@@ -100,8 +100,8 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 		if vips[0].Connections != inSecond || vips[1].Connections != inFirst {
 			t.Errorf("%s the VIPs have %d and %d connections, want %d and %d", when, vips[1].Connections, vips[0].Connections, inFirst, inSecond)
 		}
-		if len(ofSecond) > 0 && len(vips[0].Ports) != worst {
-			t.Errorf("%s %s has %d destinations, want the %d fullest", when, second, len(vips[0].Ports), worst)
+		if len(ofSecond) > 0 && len(vips[0].Ports) != worstDestinations {
+			t.Errorf("%s %s has %d destinations, want the %d fullest", when, second, len(vips[0].Ports), worstDestinations)
 		}
 	}
 	expect("before it counted", 0, 0, nil, nil, make([]host.Route, 3))
@@ -141,7 +141,7 @@ func TestCensusWaitsWhileAVIPMoves(t *testing.T) {
 		census *census
 		want   time.Duration
 	}{{at(), 0}, {at(0, now-time.Minute), 0}, {at(now-300*time.Millisecond, 0), 700 * time.Millisecond}} {
-		if got := c.census.disturbs(now); got != c.want {
+		if got := c.census.delay(now); got != c.want {
 			t.Errorf("it waits for %v, want %v", got, c.want)
 		}
 	}
@@ -173,7 +173,7 @@ func TestCensusNotesPartnersThatDoNotAnswer(t *testing.T) {
 	planned := []cluster.PlannedRoute{{ID: 7, Name: "payments"}}
 	for count, want := range []string{"[]", "[EgressRoute payments: nothing comes back from 203.0.113.5:443/tcp, to which there are 2 connections: " +
 		"the partner is away, or it, or a firewall on the way, does not let 192.0.2.10 in]"} {
-		if err := c.count(time.Duration(count) * counting); err != nil {
+		if err := c.count(time.Duration(count) * countEvery); err != nil {
 			t.Fatal(err)
 		}
 		if got := fmt.Sprint(c.notes(planned)); got != want {

@@ -24,45 +24,45 @@ type Config struct {
 	NodeIP   netip.Addr // the node's tunnel end
 	VIPs     []vip.VIP
 	Replicas int // how many gateways there are meant to be, the same on all of them
-	// Members names all gateways where that is known: then nobody else has a vote.
+	// Members names all gateways, if they are known beforehand. No other gateway then has a vote.
 	Members []string
 	Timing  string
-	// Priority is how the process gets before others.
+	// Priority is how the process is scheduled ahead of others.
 	Priority priority.Way
 	Gossip   gossip.Config
-	Peers    Peers  // where the gossip's other members are found besides its Join; nil: nowhere
-	KeyFile  string // read again every few seconds: keys are changed while running
+	Peers    Peers  // finds gossip members in addition to Gossip.Join; may be nil
+	KeyFile  string // reloaded every few seconds, so that keys can be rotated while running
 	SNAT     snat.Config
 	// Internal are ranges that no route takes, besides those of nodes, pods and VIPs.
 	Internal  []netip.Prefix
 	Netfilter string
 	HTTP      string
-	TokenFile string // lets who has its token see on HTTP what this host may; "": nobody
+	TokenFile string // holds the token that other hosts must give on HTTP; "": they get all but the status page
 	StateDir  string
-	Reporter  Reporter // nil: nobody is told
-	// Allowlist is where what partners must admit is served to them; "": on HTTP only.
+	Reporter  Reporter // may be nil
+	// Allowlist is the address of a separate listener for the allowlist; "": it is served on HTTP only.
 	Allowlist string
-	// FlowsPort is where connections are replicated, the same on all; 0: they are not.
+	// FlowsPort is the port for replicating connections, the same on all gateways; 0 turns replication off.
 	FlowsPort uint16
-	// Audit of connections, which rests on their replication; nil: there is none.
+	// Audit configures the audit log of connections, which needs replication; nil turns it off.
 	Audit *recorder.Config
 	// HandoverTimeout is how long a VIP waits for a successor before it is released.
 	HandoverTimeout time.Duration
-	FastPath        fastpath.Mode // established connections go beside netfilter, where the kernel can
+	FastPath        fastpath.Mode // whether established connections bypass netfilter where the kernel allows it
 	// Resolver finds the addresses of partners' names.
 	Resolver lookup.Resolver
 
-	ways []tunnel.Way // of the VIPs, once their marks are claimed
+	ways []tunnel.Way // one for each VIP; set by reserveMarks
 }
 
 // Peers finds the hosts of all gateways.
 type Peers interface {
 	Run(ctx context.Context, set func([]netip.Addr)) error
-	// Problems are why they are not found now.
+	// Problems returns the reasons why the hosts cannot be found at present.
 	Problems() []cluster.Problem
 }
 
-// evenReplicas is what an even number of replicas means.
+// evenReplicas returns the warning about an even number of replicas.
 func evenReplicas(n int) string {
 	if n == 2 {
 		return "--replicas 2 cannot survive the loss of either gateway: a quorum is both. Run 3 to survive one"

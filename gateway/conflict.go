@@ -17,16 +17,15 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// conflictFor is how long a claim of another host is named after it was last seen.
-const conflictFor = time.Minute
+// conflictReportFor is how long another host's claim is reported after it was last seen.
+const conflictReportFor = time.Minute
 
-// conflicts are claims of other hosts to a VIP while this replica holds it. They are
-// never our own replicas': their claims begin when our lease has ended, and what they
-// said before is not counted.
+// conflicts tracks other hosts' claims to a VIP while this replica holds it. Our own replicas cause none: they claim
+// only after our lease has ended, and late frames of the previous holder are not counted.
 type conflicts struct {
 	host *layer2.Host
 	vips []vip.VIP
-	// since tells since when this replica holds the VIP of an address, if it does.
+	// since reports whether this replica holds the VIP of an address, and since when.
 	since func(addr netip.Addr) (since time.Duration, held bool)
 	now   func() time.Duration // CLOCK_BOOTTIME
 	// defend announces the VIP.
@@ -46,7 +45,7 @@ func (c *conflicts) run(ctx context.Context) error {
 	for _, v := range c.vips {
 		ears, err := c.host.ListenConflicts(v)
 		if err != nil {
-			// Everything else works without.
+			// The rest of the gateway works without this listener.
 			c.log.Error("nobody watches for other owners of the VIP", "vip", v.Addr, "error", err)
 			continue
 		}
@@ -98,7 +97,7 @@ func (c *conflicts) judge(v vip.VIP, found layer2.Conflict, since time.Duration)
 	return foreign, announce
 }
 
-// count is how often another host was seen to claim the VIP.
+// count returns how often another host was seen to claim the VIP.
 func (c *conflicts) count(vip netip.Addr) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,7 +110,7 @@ func (c *conflicts) problems() []cluster.Problem {
 	var problems []cluster.Problem
 	for _, key := range slices.Sorted(maps.Keys(c.seen)) {
 		found := c.seen[key]
-		if time.Since(found.At) > conflictFor {
+		if time.Since(found.At) > conflictReportFor {
 			delete(c.seen, key)
 			continue
 		}

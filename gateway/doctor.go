@@ -14,7 +14,7 @@ func (r *Replica) Doctor(ctx context.Context) doctor.Host {
 	return out
 }
 
-// audits are the routes whose connections are recorded here.
+// audits returns the names of the routes whose connections are recorded here.
 func (r *Replica) audits() (names []string) {
 	if r.cfg.Audit == nil {
 		return nil

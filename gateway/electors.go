@@ -8,15 +8,15 @@ import (
 	"github.com/sallyport/sallyport/election/gossip"
 )
 
-// electors are those whose votes count, where it is known beforehand: by name, or by
-// address. The votes of anybody else do not: more voters than --replicas could elect
-// two holders. The zero value knows nobody, and takes the first that meet.
+// electors are the members whose votes count, by name or by address, if they are known beforehand. Other votes are
+// ignored: more voters than --replicas could elect two holders. The zero value accepts every sender, so the first
+// members to meet become the voters.
 type electors struct {
 	names []string
 	addrs map[netip.Addr]bool
 }
 
-// has tells whether the sender of a message is one of them.
+// has reports whether the sender of a message is an elector.
 func (e electors) has(m gossip.Message) bool {
 	switch {
 	case e.names != nil:
@@ -27,7 +27,7 @@ func (e electors) has(m gossip.Message) bool {
 	return true
 }
 
-// flag is where they come from.
+// flag returns the command-line flag that the electors come from.
 func (e electors) flag() string {
 	if e.names != nil {
 		return "--members"
@@ -35,9 +35,8 @@ func (e electors) flag() string {
 	return "--join"
 }
 
-// electors are named by --members, or else known by their addresses where --join,
-// with this member's own, gives all of them as addresses. A pod keeps its name when
-// it moves, a host its address.
+// electors returns the electors by name from --members. Without that flag it returns them by address, if --join and
+// this member's own address list all of them. A pod keeps its name when it moves; a host keeps its address.
 func (c Config) electors() (electors, error) {
 	if len(c.Members) > 0 {
 		names := slices.Compact(slices.Sorted(slices.Values(c.Members)))
@@ -57,7 +56,7 @@ func (c Config) electors() (electors, error) {
 		if err != nil {
 			withPort, err := netip.ParseAddrPort(j)
 			if err != nil {
-				return electors{}, nil // a host name: who it is may change
+				return electors{}, nil // a host name, whose address may change
 			}
 			addr = withPort.Addr()
 		}

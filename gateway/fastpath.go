@@ -21,7 +21,7 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 )
 
-// fastPath carries established connections beside netfilter on a gateway.
+// fastPath lets established connections bypass netfilter on a gateway.
 type fastPath struct {
 	mode  fastpath.Mode
 	local netip.Addr
@@ -32,18 +32,18 @@ type fastPath struct {
 	log   *slog.Logger
 	loop  *fastpath.Loop
 
-	turn   *fastpath.Turn
-	pass   *tcx.Pass    // nil: not possible here
-	path   *tcx.Gateway // nil: off, or not possible here
-	looked time.Time    // when the interfaces were
+	turn     *fastpath.Turn
+	pass     *tcx.Pass    // nil: not possible here
+	path     *tcx.Gateway // nil: off, or not possible here
+	listedAt time.Time    // when the interfaces were last listed
 
 	mu     sync.Mutex
 	plan   cluster.Plan
-	local6 netip.Addr // where this node has its IPv6 tunnel end
+	local6 netip.Addr // this node's IPv6 tunnel end
 }
 
-// lookEvery is how long the interfaces of a host that stays as it is are not listed.
-const lookEvery = 10 * time.Second
+// relistEvery is the least time between two listings of the interfaces while the fast path works.
+const relistEvery = 10 * time.Second
 
 func newFastPath(cfg Config, vips []vip.VIP, tables *fence.Fence, log *slog.Logger) *fastPath {
 	f := &fastPath{
@@ -61,7 +61,8 @@ func newFastPath(cfg Config, vips []vip.VIP, tables *fence.Fence, log *slog.Logg
 	return f
 }
 
-// apply comes after the rules. What a view ends that tracking does not forget, it ends here.
+// apply runs after the rules are applied. It ends the fast-path connections that the new plan forbids although their
+// conntrack entries stay.
 func (f *fastPath) apply(plan cluster.Plan, local6 netip.Addr, now time.Time) {
 	err := f.openPass()
 	if err == nil {
@@ -73,20 +74,20 @@ func (f *fastPath) apply(plan cluster.Plan, local6 netip.Addr, now time.Time) {
 		return
 	}
 	f.mu.Lock()
-	less := !slices.Equal(f.plan.Peers, plan.Peers) || !maps.Equal(audited(f.plan), audited(plan))
+	restricted := !slices.Equal(f.plan.Peers, plan.Peers) || !maps.Equal(audited(f.plan), audited(plan))
 	f.plan, f.local6 = plan, local6
 	f.mu.Unlock()
-	if err == nil && (!f.loop.Works() || now.Sub(f.looked) >= lookEvery) {
+	if err == nil && (!f.loop.Works() || now.Sub(f.listedAt) >= relistEvery) {
 		err = f.open()
-		f.looked = now
+		f.listedAt = now
 	}
-	if err == nil && less {
+	if err == nil && restricted {
 		err = f.end(func(netip.Addr, uint16) bool { return false })
 	}
 	f.loop.Note(err)
 }
 
-// openPass makes what the fence opens for the programs.
+// openPass creates the pass, through which the fence tells the BPF programs until when a VIP is open.
 func (f *fastPath) openPass() (err error) {
 	if f.pass != nil {
 		return nil
@@ -109,7 +110,7 @@ func audited(plan cluster.Plan) map[uint16]bool {
 	return ids
 }
 
-// open the path anew when the interfaces are others.
+// open loads the programs, and replaces them when the interfaces have changed.
 func (f *fastPath) open() error {
 	err := f.mode.Barred()
 	var front tcx.Front
@@ -148,12 +149,12 @@ func (p programs) LetNext() error {
 	if err != nil {
 		return err
 	}
-	return p.owner.let(p.Gateway, seen)
+	return p.owner.offload(p.Gateway, seen)
 }
 
-// let a connection go if tracking has it, and a pod of another node and a route that is not audited: what
-// is audited is counted by the kernel's entry, which does not see what goes beside it.
-func (f *fastPath) let(p *tcx.Gateway, seen tcx.Seen) error {
+// offload moves a connection to the fast path if conntrack knows it, its pod is on another node, and its route is not
+// audited. The audit reads the counters of the conntrack entry, which miss the packets on the fast path.
+func (f *fastPath) offload(p *tcx.Gateway, seen tcx.Seen) error {
 	t := conntrack.Tuple{Src: seen.Partner.Addr(), SrcPort: seen.Partner.Port(), Dst: seen.VIP.Addr(), DstPort: seen.VIP.Port(), Protocol: seen.Protocol}
 	e, err := conntrack.Find(t, f.cfg.Zone)
 	if err != nil {
@@ -166,16 +167,16 @@ func (f *fastPath) let(p *tcx.Gateway, seen tcx.Seen) error {
 	f.mu.Lock()
 	node, ok := f.plan.NodeOf(e.Original.Src)
 	route := snat.RouteOf(e.Mark)
-	goes := f.counted(route) && node != f.local && node != f.local6
+	allowed := f.allows(route) && node != f.local && node != f.local6
 	f.mu.Unlock()
-	if !ok || !goes {
+	if !ok || !allowed {
 		return nil
 	}
 	counter, free := f.loop.Counter(route)
 	if !free {
 		return nil
 	}
-	if t.Protocol == unix.IPPROTO_TCP { // tracking must not judge the windows of what it does not see
+	if t.Protocol == unix.IPPROTO_TCP { // conntrack will miss packets, so it must stop checking TCP windows
 		if err := conntrack.Update(conntrack.Entry{Original: e.Original, Zone: e.Zone}); err != nil {
 			return err
 		}
@@ -186,21 +187,21 @@ func (f *fastPath) let(p *tcx.Gateway, seen tcx.Seen) error {
 	})
 }
 
-// counted says whether a route's connections may go beside netfilter.
-func (f *fastPath) counted(id uint16) bool {
+// allows reports whether a route's connections may take the fast path.
+func (f *fastPath) allows(id uint16) bool {
 	i := slices.IndexFunc(f.plan.Routes, func(r cluster.PlannedRoute) bool { return r.ID == id })
 	return i >= 0 && !f.plan.Routes[i].Audit
 }
 
-// end the connections that are over, those of routes that are audited or gone, and those of nodes that are
-// none of the cluster any more.
+// end removes connections from the fast path: those for which over is true, those of audited or deleted routes, and
+// those of nodes that have left the cluster.
 func (f *fastPath) end(over func(pod netip.Addr, route uint16) bool) error {
 	if f.path == nil {
 		return nil
 	}
 	ids := f.loop.Routes()
 	f.mu.Lock()
-	maps.DeleteFunc(ids, func(_ int, id uint16) bool { return !f.counted(id) })
+	maps.DeleteFunc(ids, func(_ int, id uint16) bool { return !f.allows(id) })
 	peers := f.plan.Peers
 	f.mu.Unlock()
 	return f.path.End(func(c tcx.Known) bool {
@@ -210,14 +211,14 @@ func (f *fastPath) end(over func(pod netip.Addr, route uint16) bool) error {
 	})
 }
 
-// describe adds what went beside netfilter to what passed it.
+// describe adds the fast path's state to a status, and its packet counts to those of netfilter.
 func (f *fastPath) describe(s *host.Status, routes []cluster.PlannedRoute) {
 	if f.mode == fastpath.Off {
 		return
 	}
 	counts := f.loop.Describe(s)
 	for i, r := range routes {
-		if !f.counted(r.ID) {
+		if !f.allows(r.ID) {
 			s.FastPath.Aside = append(s.FastPath.Aside, host.Aside{Where: "route " + r.Name, Why: "it is audited"})
 		}
 		c, sent := counts[r.ID], &s.Routes[i].Sent

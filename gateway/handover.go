@@ -22,51 +22,51 @@ const (
 	offerEvery = 20 * time.Millisecond
 	// prepareTimeout is how long an heir may take to catch up before packets wait.
 	prepareTimeout = 500 * time.Millisecond
-	// pauseTimeout is how long packets wait for the heir to catch up at most, before the VIP is taken
-	// back. What waited until then is lost: it is queued for a neighbour, which this host is not to
-	// itself. It must leave an election room in the 3 s after which the kernel gives the queue up (three
-	// probes, retrans_time apart: neigh_timer_handler, net/core/neighbour.c).
+	// pauseTimeout is the longest that packets wait for the heir to catch up, before this gateway takes the VIP back.
+	// The waiting packets are then lost: they are queued for a neighbour, and a host is not its own neighbour. The
+	// timeout must leave room for an election within the 3 s after which the kernel drops the queue (three probes,
+	// retrans_time apart: neigh_timer_handler, net/core/neighbour.c).
 	pauseTimeout = 2 * time.Second
-	// quietFor is for how long no packet comes here when the segment has moved, and
-	// lingerTimeout how long that may take: as long as the VIP is announced often.
+	// quietFor is how long the relay must be idle before the segment counts as having learnt the new holder.
+	// lingerTimeout limits the wait for that to the period in which the VIP is announced frequently.
 	quietFor      = 300 * time.Millisecond
 	lingerTimeout = 3 * time.Second
 )
 
-// errAlone is a VIP that nobody else could hold.
+// errAlone means that no other gateway could hold the VIP.
 var errAlone = errors.New("no other gateway is heard")
 
-// handovers are the VIPs that are being handed over.
+// handovers tracks the VIPs that are being handed over.
 type handovers struct {
-	mu    sync.Mutex
-	under map[netip.Addr]bool
-	// lingering are those that went, for which packets may still come here.
+	mu     sync.Mutex
+	active map[netip.Addr]bool
+	// lingering counts the relays that stay up after a hand-over, because packets may still arrive here.
 	lingering sync.WaitGroup
 }
 
 func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.under[addr] {
+	if h.active[addr] {
 		return nil, false
 	}
-	if h.under == nil {
-		h.under = map[netip.Addr]bool{}
+	if h.active == nil {
+		h.active = map[netip.Addr]bool{}
 	}
-	h.under[addr] = true
+	h.active[addr] = true
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		delete(h.under, addr)
+		delete(h.active, addr)
 	}, true
 }
 
-// HandOver gives a VIP that is held here to another gateway, named by its own name or
-// its node's, or to any that is fit, and returns when it holds it.
+// HandOver gives a VIP that is held here to another gateway, and returns when that gateway holds it. The argument to is
+// the name of a gateway or of its node; "" means any gateway that is fit.
 //
-// Until the heir has all connections but the latest, nothing changes. Then the address
-// is taken off, and packets wait at the relay; the heir gets the rest of the connections;
-// the fence closes; the heir is elected, and announces itself, and has the packets.
+// Nothing changes until the heir has all connections but the latest. Then the address is removed and packets wait at
+// the relay; the heir gets the remaining connections; the fence closes; the heir is elected, announces itself, and
+// receives the waiting packets.
 func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
 	done := host.Handover{VIP: addr, From: r.cfg.Gossip.Name}
 	fail := func(err error) (host.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
@@ -80,7 +80,7 @@ func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (hos
 		}
 		return fail(fmt.Errorf("%s holds it: ask there", holder))
 	}
-	to, err := r.named(to)
+	to, err := r.resolveGateway(to)
 	if err != nil {
 		return fail(err)
 	}
@@ -98,11 +98,11 @@ func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (hos
 		defer func() { go r.linger(addr) }()
 	}
 	for {
-		heir, err := r.heir(ctx, v, to)
+		heir, err := r.awaitHeir(ctx, v, to)
 		if err != nil {
 			return fail(err)
 		}
-		began, err := r.pass(ctx, v, heir)
+		began, err := r.transfer(ctx, v, heir)
 		if err == nil {
 			done.To, err = r.electorate.awaitHolder(ctx, addr)
 			done.Milliseconds = float64(time.Since(began).Microseconds()) / 1000
@@ -119,15 +119,14 @@ func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (hos
 	}
 }
 
-// putUpRelay starts a program, which must not be put before the packets that are on
-// their way meanwhile.
+// putUpRelay runs an external program, at ordinary priority so that it does not delay packets in flight.
 func (r *Replica) putUpRelay(ctx context.Context, addr netip.Addr) (err error) {
-	priority.Ordinary(func() { err = r.relay.Up(ctx, addr, r.others()) })
+	priority.Ordinary(func() { err = r.relay.Up(ctx, addr, r.otherGatewayAddrs()) })
 	return err
 }
 
-// named finds the gateway that is called so or runs on the node of that name.
-func (r *Replica) named(to string) (string, error) {
+// resolveGateway returns the name of the gateway that has the given name or runs on the node of that name.
+func (r *Replica) resolveGateway(to string) (string, error) {
 	if to == "" {
 		return "", nil
 	}
@@ -153,8 +152,8 @@ func (r *Replica) named(to string) (string, error) {
 	return "", fmt.Errorf("no gateway is called %s or runs on a node of that name: there are %s", to, strings.Join(names, ", "))
 }
 
-// others are all addresses of the nodes of the other gateways.
-func (r *Replica) others() []netip.Addr {
+// otherGatewayAddrs returns all addresses of the other gateways' nodes.
+func (r *Replica) otherGatewayAddrs() []netip.Addr {
 	var addrs []netip.Addr
 	snap, _ := r.view.Snapshot()
 	for _, m := range r.gossip.Members() {
@@ -171,8 +170,8 @@ func (r *Replica) others() []netip.Addr {
 	return addrs
 }
 
-// heir waits for a gateway that would take the VIP, and has its connections.
-func (r *Replica) heir(ctx context.Context, v vip.VIP, to string) (string, error) {
+// awaitHeir waits for a gateway that is willing to take the VIP and has its connections.
+func (r *Replica) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, error) {
 	for {
 		r.electorate.offer(v.Addr)
 		select {
@@ -209,10 +208,10 @@ func (r *Replica) heir(ctx context.Context, v vip.VIP, to string) (string, error
 	}
 }
 
-// pass is what happens while packets wait, since the instant that it gives, and the moment before.
-// When it fails the VIP is held as before, or lost meanwhile.
-func (r *Replica) pass(ctx context.Context, v vip.VIP, heir string) (since time.Time, err error) {
-	// What the heir lags behind by now need not be waited for by packets.
+// transfer lets the heir catch up, withdraws the address, and gives up the lease. It returns the time at which packets
+// began to wait. After an error the VIP is held as before, unless it was lost in the meantime.
+func (r *Replica) transfer(ctx context.Context, v vip.VIP, heir string) (since time.Time, err error) {
+	// Let the heir work off its present backlog before packets have to wait.
 	before, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	if err := r.mirror.Finish(before, v.Addr, heir); err != nil {
@@ -220,7 +219,7 @@ func (r *Replica) pass(ctx context.Context, v vip.VIP, heir string) (since time.
 	}
 	ctx, cancel = context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
-	r.electorate.offer(v.Addr) // what was said before may be too long ago by the time that it counts
+	r.electorate.offer(v.Addr) // the heir's earlier acceptance may be too old by the time it is needed
 	since = time.Now()
 	err = r.keeper.withdraw(v)
 	if err == nil {
@@ -235,7 +234,7 @@ func (r *Replica) pass(ctx context.Context, v vip.VIP, heir string) (since time.
 	return since, err
 }
 
-// linger keeps the relay until the segment has moved.
+// linger keeps the relay up until the segment has learnt the new holder.
 func (r *Replica) linger(addr netip.Addr) {
 	defer r.handovers.lingering.Done()
 	tick := time.NewTicker(quietFor)
@@ -253,8 +252,8 @@ func (r *Replica) linger(addr netip.Addr) {
 	}
 }
 
-// leave hands over all that is held, and waits until nothing comes here any more. What
-// nobody takes in time is released by who called.
+// leave hands over all held VIPs, and waits until no more packets arrive for them. The caller releases the VIPs that no
+// gateway takes in time.
 func (r *Replica) leave(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, s := range r.electorate.states() {

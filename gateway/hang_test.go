@@ -158,7 +158,7 @@ func serve(t *testing.T, k *keeper) (stop context.CancelFunc) {
 func (k *keeper) idle() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, p := range k.posts {
+	for _, p := range k.states {
 		if p.busy {
 			return false
 		}
@@ -197,16 +197,16 @@ func TestAClaimThatHangsHoldsUpNothingElse(t *testing.T) {
 	beat(1020)
 	eventually(t, "the VIP is left to another", func() bool {
 		why := gaveUp.of(one)
-		return len(why) == 1 && why[0] == "2s "+hangs
+		return len(why) == 1 && why[0] == "2s "+hangReason
 	})
-	if why := k.failures()[one.Addr.String()]; why != hangs {
-		t.Errorf("says of the VIP %q, want %q", why, hangs)
+	if why := k.failures()[one.Addr.String()]; why != hangReason {
+		t.Errorf("says of the VIP %q, want %q", why, hangReason)
 	}
 	// It is elected again, and still hangs: for longer now.
 	k.lease(one, 0)
 	eventually(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
 	beat(5000)
-	eventually(t, "the VIP is left to another at once", func() bool { return len(gaveUp.of(one)) == 2 && gaveUp.of(one)[1] == "4s "+hangs })
+	eventually(t, "the VIP is left to another at once", func() bool { return len(gaveUp.of(one)) == 2 && gaveUp.of(one)[1] == "4s "+hangReason })
 	if why := gaveUp.of(two); len(why) != 0 {
 		t.Errorf("the other VIP was given up: %q", why)
 	}
@@ -339,11 +339,11 @@ func group(t *testing.T, timing election.Timing) (names []string, kernels map[st
 		if err != nil {
 			t.Fatal(err)
 		}
-		fit := make(chan standing, 1)
-		fit <- standing{vip: one.Addr.String(), ok: true}
+		fit := make(chan eligibility, 1)
+		fit <- eligibility{vip: one.Addr.String(), ok: true}
 		e := &electorate{
 			messenger: plug{net, name}, keeper: k, id: name, now: boottime.Now, log: log, vips: map[string]vip.VIP{one.Addr.String(): one},
-			standing: fit, turns: make(chan func()), ended: make(chan struct{}), electors: electors{names: names},
+			eligibility: fit, turns: make(chan func()), ended: make(chan struct{}), electors: electors{names: names},
 			machine: m, transitions: map[string]map[string]uint64{}, chronicle: election.NewChronicle([]string{one.Addr.String()}, 10, time.Now()),
 			records: map[string]*election.Record{}, strangers: map[string]time.Time{},
 		}

@@ -15,11 +15,11 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 )
 
-// opener opens the kernel for addresses, until an instant of CLOCK_BOOTTIME at most.
+// opener opens the fence for addresses, at most until an instant of CLOCK_BOOTTIME.
 type opener interface {
 	RenewUntil(addrs []netip.Addr, until time.Duration) error
 	Close(addrs []netip.Addr) error
-	// Ajar says whether packets may go past its tables while they are open.
+	// Ajar sets whether packets may bypass the fence's tables on the fast path while the fence is open.
 	Ajar(addrs []netip.Addr, may bool) error
 }
 
@@ -31,55 +31,54 @@ type claimer interface {
 
 // keeper carries leases into the kernel: fence, address, announcement.
 //
-// The fence is renewed by who renews the lease, in the same turn: were it another
-// goroutine, and that one hung, the VIP would be silent here while the lease kept it
-// from everybody else. Addresses are put on and taken off apart, for each VIP by itself.
+// The election's goroutine renews the fence in the same turn as the lease. If another goroutine did that and hung, the
+// VIP would be silent here while the lease kept it from all other gateways. Addresses are added and removed in the
+// background, in one goroutine per VIP.
 type keeper struct {
 	fence   opener
 	claimer claimer
 	now     func() time.Duration // CLOCK_BOOTTIME
 	log     *slog.Logger
-	// claimed is called in a goroutine of its own after each claim; nil for nobody.
-	claimed func(ctx context.Context, v vip.VIP)
-	// unfit is told that the VIP cannot be held here and why, and for how long another
-	// is to be let; nil for nobody.
+	// onClaim is called in a goroutine of its own after each successful claim. It may be nil.
+	onClaim func(ctx context.Context, v vip.VIP)
+	// unfit is called when the VIP cannot be held here, with the reason and how long to leave the VIP to other
+	// gateways. It may be nil.
 	unfit func(v vip.VIP, why string, pause time.Duration)
-	// mend puts up a fence that somebody removed; nil if nobody can.
+	// mend reinstalls the fence after another program removed it. It may be nil.
 	mend func(ctx context.Context) error
 
-	mu    sync.Mutex
-	posts map[string]*post
-	wake  chan struct{}
-	jobs  sync.WaitGroup
-	// mending, and not again before remend.
-	mending bool
-	remend  time.Duration
+	mu     sync.Mutex
+	states map[string]*vipState
+	wake   chan struct{}
+	jobs   sync.WaitGroup
+	// mending is true while mend runs. The next call must wait until nextMend.
+	mending  bool
+	nextMend time.Duration
 
-	// opening is held while the fence is told anything, so that no release that was
-	// under way closes what a new lease has opened.
-	opening sync.Mutex
+	// fenceMu is held while the fence is opened or closed, so that a release in progress cannot close what a new lease
+	// has opened.
+	fenceMu sync.Mutex
 }
 
 func newKeeper(f opener, c claimer, now func() time.Duration, log *slog.Logger) *keeper {
-	return &keeper{fence: f, claimer: c, now: now, log: log, posts: map[string]*post{}, wake: make(chan struct{}, 1)}
+	return &keeper{fence: f, claimer: c, now: now, log: log, states: map[string]*vipState{}, wake: make(chan struct{}, 1)}
 }
 
-// lease sets how long the VIP may be held; 0 is not at all. When it returns from a 0
-// the VIP is silent: the other members may be told. When it hangs, in a kernel that
-// does, so does the election, and the lease ends.
+// lease sets until when the VIP may be held; 0 ends the lease. When a call with 0 returns, the VIP is silent and the
+// other members may be told. If the kernel hangs, this call and the election hang too, and so the lease runs out.
 func (k *keeper) lease(v vip.VIP, until time.Duration) {
-	defer k.rouse()
-	k.opening.Lock()
-	defer k.opening.Unlock()
+	defer k.kick()
+	k.fenceMu.Lock()
+	defer k.fenceMu.Unlock()
 	k.mu.Lock()
-	p := k.posts[v.Addr.String()]
+	p := k.states[v.Addr.String()]
 	if p == nil {
-		p = &post{vip: v}
-		k.posts[v.Addr.String()] = p
+		p = &vipState{vip: v}
+		k.states[v.Addr.String()] = p
 	}
 	p.until = until
 	if until == 0 {
-		p.opened = 0
+		p.openUntil = 0
 	}
 	k.mu.Unlock()
 	if until == 0 {
@@ -92,18 +91,18 @@ func (k *keeper) lease(v vip.VIP, until time.Duration) {
 	k.open(p, until)
 }
 
-// open lets the VIP speak until its lease ends.
-func (k *keeper) open(p *post, until time.Duration) {
+// open opens the fence for the VIP until its lease ends.
+func (k *keeper) open(p *vipState, until time.Duration) {
 	err := k.fence.RenewUntil(p.vip.Addrs(), until)
 	k.mu.Lock()
-	fresh := p.renewed(until, err)
+	fresh := p.noteRenewal(until, err)
 	k.mu.Unlock()
 	if fresh {
 		k.log.Error("the fence is not renewed, the VIP falls silent", "vip", p.vip.Addr, "error", err)
 	}
 }
 
-// close silences the VIP. Should the kernel refuse, it ends with the lease.
+// close silences the VIP. If the kernel refuses, the fence still closes when the lease ends.
 func (k *keeper) close(v vip.VIP) {
 	if err := k.fence.Close(v.Addrs()); err != nil {
 		k.log.Error("the fence is not closed at once, it ends with the lease", "vip", v.Addr, "error", err)
@@ -116,34 +115,34 @@ func (k *keeper) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			k.mu.Lock()
-			for _, p := range k.posts {
+			for _, p := range k.states {
 				p.until = 0
 			}
 			k.mu.Unlock()
-			for k.settle(ctx) {
-				<-k.wake // comes when anything is done
+			for k.reconcile(ctx) {
+				<-k.wake // every job wakes the loop when it ends
 			}
 			k.jobs.Wait()
 			return nil
 		case <-k.wake:
-			k.settle(ctx)
+			k.reconcile(ctx)
 		}
 	}
 }
 
-// settle makes the kernel follow the leases, and gives up those that it does not
-// follow. It tells whether anything is under way.
-func (k *keeper) settle(ctx context.Context) (under bool) {
+// reconcile starts the claims and releases that the leases call for, and gives up the leases that the kernel does not
+// follow. It reports whether a claim or release is in progress.
+func (k *keeper) reconcile(ctx context.Context) (busy bool) {
 	var told []func()
 	k.mu.Lock()
 	now := k.now()
-	for _, name := range slices.Sorted(maps.Keys(k.posts)) {
-		p := k.posts[name]
-		if errors.Is(p.refused, fence.ErrNotTaken) && k.mend != nil && !k.mending && now >= k.remend {
-			k.mending, k.remend = true, now+claimPatience
-			k.jobs.Go(func() { k.putUp(ctx) })
+	for _, name := range slices.Sorted(maps.Keys(k.states)) {
+		p := k.states[name]
+		if errors.Is(p.renewErr, fence.ErrNotTaken) && k.mend != nil && !k.mending && now >= k.nextMend {
+			k.mending, k.nextMend = true, now+claimPatience
+			k.jobs.Go(func() { k.mendFence(ctx) })
 		}
-		if why, pause := p.hopeless(now); pause > 0 && k.unfit != nil {
+		if why, pause := p.mustYield(now); pause > 0 && k.unfit != nil {
 			told = append(told, func() { k.unfit(p.vip, why, pause) })
 		}
 		switch {
@@ -151,76 +150,77 @@ func (k *keeper) settle(ctx context.Context) (under bool) {
 		case p.wantsClaim(now):
 			p.begin(now)
 			k.jobs.Go(func() { k.claim(ctx, p) })
-		case p.until <= now && p.held:
+		case p.until <= now && p.claimed:
 			off := p.withdrawn
 			p.begin(now)
 			k.jobs.Go(func() { k.release(p, off) })
 		}
-		under = under || p.busy
+		busy = busy || p.busy
 	}
 	k.mu.Unlock()
 	for _, tell := range told {
 		tell()
 	}
-	return under
+	return busy
 }
 
-func (k *keeper) claim(ctx context.Context, p *post) {
-	defer k.rouse()
+func (k *keeper) claim(ctx context.Context, p *vipState) {
+	defer k.kick()
 	err := k.claimer.Claim(p.vip)
 	if err == nil {
 		err = k.fence.Ajar(p.vip.Addrs(), true)
 	}
 	k.mu.Lock()
-	fresh, after, pause := p.claimed(k.now(), err)
+	fresh, recovered, pause := p.noteClaim(k.now(), err)
 	k.mu.Unlock()
 	switch {
 	case fresh:
 		k.log.Error("claim failed, it is tried again", "vip", p.vip.Addr, "error", err)
-	case after:
+	case recovered:
 		k.log.Info("claimed after all", "vip", p.vip.Addr)
 	}
 	if pause > 0 && k.unfit != nil {
 		k.unfit(p.vip, err.Error(), pause)
 	}
-	if err == nil && k.claimed != nil {
-		go k.claimed(ctx, p.vip)
+	if err == nil && k.onClaim != nil {
+		go k.onClaim(ctx, p.vip)
 	}
 }
 
-// release gives up what is leased no more. Its address may be off already.
-func (k *keeper) release(p *post, off bool) {
-	defer k.rouse()
-	k.opening.Lock()
+// release closes the fence and removes the address of a VIP whose lease has ended, unless a new lease has come in the
+// meantime. If off is set, the address was withdrawn already.
+func (k *keeper) release(p *vipState, off bool) {
+	defer k.kick()
+	k.fenceMu.Lock()
 	k.mu.Lock()
-	again := p.until > k.now()
+	leased := p.until > k.now()
 	k.mu.Unlock()
-	if !again {
+	if !leased {
 		k.close(p.vip)
 	}
-	k.opening.Unlock()
+	k.fenceMu.Unlock()
 	var err error
-	if !again && !off {
+	if !leased && !off {
 		err = errors.Join(k.fence.Ajar(p.vip.Addrs(), false), k.claimer.Release(p.vip))
 	}
 	k.mu.Lock()
-	p.busy, p.held, p.again, p.failed = false, again, again, ""
+	p.busy, p.claimed, p.reclaim, p.failed = false, leased, leased, ""
 	k.mu.Unlock()
 	if err != nil {
 		k.log.Error("release failed", "vip", p.vip.Addr, "error", err)
 	}
 }
 
-// putUp makes the fence anew, and opens it for what is leased.
-func (k *keeper) putUp(ctx context.Context) {
-	defer k.rouse()
+// mendFence reinstalls the fence and opens it for the leased VIPs.
+func (k *keeper) mendFence(ctx context.Context) {
+	defer k.kick()
 	err := k.mend(ctx)
-	k.opening.Lock()
-	defer k.opening.Unlock()
+	k.fenceMu.Lock()
+	defer k.fenceMu.Unlock()
 	k.mu.Lock()
 	k.mending = false
-	leased := map[*post]time.Duration{}
-	for _, p := range k.posts {
+	leased := map[*vipState]time.Duration{}
+	for _, p := range k.states {
 		if p.until > k.now() {
 			leased[p] = p.until
 		}
@@ -236,11 +236,10 @@ func (k *keeper) putUp(ctx context.Context) {
 	k.log.Warn("the fence was removed by somebody, and is up again")
 }
 
-// withdraw takes the address of a VIP off that is held on: what comes for it waits, and
-// what is under way still leaves.
+// withdraw removes the address of a VIP but keeps its lease: incoming packets wait, and packets in flight still leave.
 func (k *keeper) withdraw(v vip.VIP) error {
 	k.mu.Lock()
-	p := k.posts[v.Addr.String()]
+	p := k.states[v.Addr.String()]
 	if p == nil || p.busy {
 		k.mu.Unlock()
 		return fmt.Errorf("withdraw %s: it is just being claimed or released", v.Addr)
@@ -248,7 +247,7 @@ func (k *keeper) withdraw(v vip.VIP) error {
 	p.begin(k.now())
 	p.withdrawn = true
 	k.mu.Unlock()
-	defer k.rouse()
+	defer k.kick()
 	err := errors.Join(k.fence.Ajar(v.Addrs(), false), k.claimer.Release(v))
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -259,26 +258,26 @@ func (k *keeper) withdraw(v vip.VIP) error {
 // restore puts the address of a VIP back if it is still held.
 func (k *keeper) restore(v vip.VIP) {
 	k.mu.Lock()
-	if p := k.posts[v.Addr.String()]; p != nil {
-		p.again = true
+	if p := k.states[v.Addr.String()]; p != nil {
+		p.reclaim = true
 	}
 	k.mu.Unlock()
-	k.rouse()
+	k.kick()
 }
 
-func (k *keeper) rouse() {
+func (k *keeper) kick() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
 	}
 }
 
-// failures are the VIPs that are leased but not in place, with the reason.
+// failures returns the reason for each VIP that is leased but not in place.
 func (k *keeper) failures() map[string]string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	failed := map[string]string{}
-	for name, p := range k.posts {
+	for name, p := range k.states {
 		if why := p.trouble(k.now()); why != "" {
 			failed[name] = why
 		}

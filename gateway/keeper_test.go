@@ -169,7 +169,7 @@ func TestAnAddressThatIsTakenOffIsPutBack(t *testing.T) {
 	looks := make(chan int, 64)
 	go func() {
 		done <- h.WatchGone(ctx, v.Addrs(), k.log, func(present []netip.Addr) {
-			k.present(present)
+			k.reclaimMissing(present)
 			looks <- len(present)
 		})
 	}()
@@ -185,7 +185,7 @@ func TestAnAddressThatIsTakenOffIsPutBack(t *testing.T) {
 	for <-looks > 0 { // until none is there
 	}
 	k.mu.Lock()
-	again := k.posts[v.Addr.String()].again
+	again := k.states[v.Addr.String()].reclaim
 	k.mu.Unlock()
 	if again || has(t, v.Addr) || has(t, v.Via) {
 		t.Error("what was withdrawn is put back")
@@ -200,10 +200,10 @@ func TestAnAddressThatIsTakenOffIsPutBack(t *testing.T) {
 
 // Whoever takes an address off whenever it comes fills no log.
 func TestAFightForAnAddressIsToldNowAndThen(t *testing.T) {
-	p, told := &post{}, 0
+	p, told := &vipState{}, 0
 	const begun = time.Hour
 	for now := begun; now < begun+time.Minute; now += 100 * time.Millisecond {
-		if p.complains(now) {
+		if p.shouldWarn(now) {
 			told++
 		}
 	}
@@ -226,7 +226,7 @@ func (r *released) Release(v vip.VIP) error {
 func (k *keeper) holds(v vip.VIP) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.posts[v.Addr.String()].held
+	return k.states[v.Addr.String()].claimed
 }
 
 // Who hands over has a VIP's addresses off before the lease ends: while its heir takes it there is

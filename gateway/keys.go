@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/election/gossip"
 )
 
-// reloadKeys takes changes of the key file while running.
+// reloadKeys polls the key file and passes changed keys to the gossip and to replication.
 func (r *Replica) reloadKeys(ctx context.Context) error {
 	last, err := gossip.LoadKeys(r.cfg.KeyFile)
 	if err != nil {

@@ -30,31 +30,31 @@ type messenger interface {
 // electorate feeds the election machine with time and messages, and carries out
 // what comes back.
 type electorate struct {
-	messenger messenger
-	keeper    *keeper
-	id        string
-	now       func() time.Duration
-	log       *slog.Logger
-	vips      map[string]vip.VIP
-	standing  <-chan standing // changes of what this replica may stand for
-	turns     chan func()     // asked for by others
-	ended     chan struct{}   // closed when nobody takes them any more
-	electors  electors
+	messenger   messenger
+	keeper      *keeper
+	id          string
+	now         func() time.Duration
+	log         *slog.Logger
+	vips        map[string]vip.VIP
+	eligibility <-chan eligibility // changes in which VIPs this replica may hold
+	turns       chan func()        // turns that other goroutines ask for
+	ended       chan struct{}      // closed when run has returned and takes no more turns
+	electors    electors
 
 	mu          sync.Mutex
-	news        chan struct{} // closed when some VIP has another holder or term
+	changed     chan struct{} // closed when the holder or term of a VIP changes
 	machine     *election.Machine
 	transitions map[string]map[string]uint64 // by VIP and reason
 	chronicle   *election.Chronicle
 	records     map[string]*election.Record
-	metrics     *host.Metrics        // nil: nobody counts
+	metrics     *host.Metrics        // may be nil
 	span        time.Duration        // of a lease
-	turned      time.Duration        // the last turn of the loop
-	strangers   map[string]time.Time // uninvited members, when last heard
+	lastTurn    time.Duration        // when the loop last took a turn
+	strangers   map[string]time.Time // when each member without a vote was last heard
 }
 
-// standing says whether this replica may hold a VIP now, and if not, why.
-type standing struct {
+// eligibility says whether this replica may hold a VIP now, and if not, why.
+type eligibility struct {
 	vip    string
 	ok     bool
 	reason string
@@ -78,7 +78,7 @@ func (e *electorate) run(ctx context.Context) error {
 		case m := <-e.messenger.Messages():
 			message, err := wire.Decode(m.Payload)
 			if !e.electors.has(m) {
-				e.uninvited(m)
+				e.noteStranger(m)
 				continue
 			}
 			if err != nil || message.From != m.From {
@@ -88,7 +88,7 @@ func (e *electorate) run(ctx context.Context) error {
 			e.do(func(now time.Duration) election.Ready { return e.machine.Step(now, message) })
 		case turn := <-e.turns:
 			turn()
-		case s := <-e.standing:
+		case s := <-e.eligibility:
 			e.do(func(now time.Duration) election.Ready { return e.machine.SetEligible(now, s.vip, s.ok, s.reason) })
 		}
 		e.mu.Lock()
@@ -98,11 +98,11 @@ func (e *electorate) run(ctx context.Context) error {
 	}
 }
 
-// do makes one turn.
+// do steps the machine once and carries out the result.
 func (e *electorate) do(turn func(now time.Duration) election.Ready) {
 	e.mu.Lock()
 	now := e.now()
-	e.turned = now
+	e.lastTurn = now
 	ready := turn(now)
 	for _, t := range ready.Transitions {
 		if e.transitions[t.VIP] == nil {
@@ -118,12 +118,12 @@ func (e *electorate) do(turn func(now time.Duration) election.Ready) {
 		}
 	}
 	e.mu.Unlock()
-	// Before the messages: some say that a VIP was let go.
+	// Apply the leases before sending: some messages say that a VIP was released.
 	for _, l := range ready.Leases {
 		e.keeper.lease(e.vips[l.VIP], l.Until)
 	}
 	if len(ready.Transitions) > 0 {
-		e.tell()
+		e.notifyChanged()
 	}
 	e.send(ready.Send)
 	for _, t := range ready.Transitions {
@@ -131,7 +131,7 @@ func (e *electorate) do(turn func(now time.Duration) election.Ready) {
 	}
 }
 
-// record of a VIP.
+// record returns the record of a VIP, and creates it on first use.
 func (e *electorate) record(vip string) *election.Record {
 	if e.records[vip] == nil {
 		e.records[vip] = election.NewRecord(e.now())
@@ -170,7 +170,7 @@ func (e *electorate) resign() {
 	e.do(func(now time.Duration) election.Ready { return e.machine.ResignAll(now, "stopped") })
 }
 
-// status of every VIP, the transitions counted, and when the loop last turned.
+// status returns the state of every VIP, the transition counts, and when the loop last took a turn.
 func (e *electorate) status() ([]election.Status, map[string]map[string]uint64, time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -181,44 +181,43 @@ func (e *electorate) status() ([]election.Status, map[string]map[string]uint64, 
 			counts[name][reason] = n
 		}
 	}
-	return e.machine.Status(), counts, e.turned
+	return e.machine.Status(), counts, e.lastTurn
 }
 
-// spells of a VIP that this member saw.
+// spells returns the history of a VIP's holders as this member saw it.
 func (e *electorate) spells(addr netip.Addr) []election.Spell {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.chronicle.Of(addr.String())
 }
 
-// states of all VIPs.
 func (e *electorate) states() []election.Status {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.machine.Status()
 }
 
-// Changed is closed when some VIP has another holder or term than now. Whoever depends on who
-// holds a VIP learns of it here, and asks State.
+// Changed returns a channel that is closed when the holder or term of any VIP next changes. Callers then read the new
+// state with State.
 func (e *electorate) Changed() <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.news == nil {
-		e.news = make(chan struct{})
+	if e.changed == nil {
+		e.changed = make(chan struct{})
 	}
-	return e.news
+	return e.changed
 }
 
-func (e *electorate) tell() {
+func (e *electorate) notifyChanged() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.news != nil {
-		close(e.news)
-		e.news = nil
+	if e.changed != nil {
+		close(e.changed)
+		e.changed = nil
 	}
 }
 
-// follow calls once, and again after each change, until the context ends.
+// follow runs call once, and again after each change, until the context ends.
 func (e *electorate) follow(ctx context.Context, call func()) {
 	for {
 		changed := e.Changed()
@@ -231,7 +230,7 @@ func (e *electorate) follow(ctx context.Context, call func()) {
 	}
 }
 
-// State of one VIP as the election has it now.
+// State returns the current election state of one VIP.
 func (e *electorate) State(addr netip.Addr) election.Status {
 	for _, s := range e.states() {
 		if s.VIP == addr.String() {
@@ -246,8 +245,8 @@ func (e *electorate) offer(addr netip.Addr) {
 	e.ask(func(now time.Duration) election.Ready { return e.machine.Offer(now, addr.String()) })
 }
 
-// handOver lets go of the VIP in favour of another, as soon as that one says that it would hold
-// it. When it returns, the VIP is silent here.
+// handOver gives the VIP up in favour of heir, as soon as heir has accepted an offer. When it returns nil, the VIP is
+// silent here.
 func (e *electorate) handOver(ctx context.Context, addr netip.Addr, heir string) error {
 	for {
 		err := errors.New("the election has ended")
@@ -258,7 +257,7 @@ func (e *electorate) handOver(ctx context.Context, addr netip.Addr, heir string)
 		if err == nil || ctx.Err() != nil || e.State(addr).Role != election.Holder {
 			return err
 		}
-		// It said so too long ago, or its answer was lost, and packets wait already.
+		// The heir's acceptance is too old or was lost, and packets are already waiting: offer again.
 		e.offer(addr)
 		select {
 		case <-ctx.Done():
@@ -274,8 +273,8 @@ func (e *electorate) bar(addr netip.Addr, reason string) {
 	})
 }
 
-// ask has the loop take a turn, and returns when it is carried out, or never will be. Two
-// turns at a time could carry out their leases in the wrong order.
+// ask runs a turn on the loop's goroutine, and returns when the turn is done or the loop has ended. Concurrent turns
+// could apply their leases in the wrong order.
 func (e *electorate) ask(turn func(now time.Duration) election.Ready) {
 	done := make(chan struct{})
 	select {
@@ -285,7 +284,7 @@ func (e *electorate) ask(turn func(now time.Duration) election.Ready) {
 	}
 }
 
-// awaitHolder waits until somebody else is seen to hold.
+// awaitHolder waits until the VIP has a holder again, and returns its name.
 func (e *electorate) awaitHolder(ctx context.Context, addr netip.Addr) (string, error) {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -301,8 +300,8 @@ func (e *electorate) awaitHolder(ctx context.Context, addr netip.Addr) (string, 
 	}
 }
 
-// since tells since when this replica holds the VIP of the address, if its lease lasts now.
-func (e *electorate) since(addr netip.Addr) (since time.Duration, held bool) {
+// heldSince reports whether this replica has a valid lease on the address's VIP, and since when it holds it.
+func (e *electorate) heldSince(addr netip.Addr) (since time.Duration, held bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, s := range e.machine.Status() {
@@ -313,22 +312,22 @@ func (e *electorate) since(addr netip.Addr) (since time.Duration, held bool) {
 	return 0, false
 }
 
-// uninvited notes a member that has no vote.
-func (e *electorate) uninvited(m gossip.Message) {
+// noteStranger records a message from a member that has no vote.
+func (e *electorate) noteStranger(m gossip.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.strangers[m.From+" at "+m.Addr.String()] = time.Now()
 }
 
-// strangerFor is how long a member without a vote is named after it was last heard.
-const strangerFor = 10 * time.Second
+// strangerReportFor is how long a member without a vote is reported after it was last heard.
+const strangerReportFor = 10 * time.Second
 
 func (e *electorate) problems() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	problems := e.machine.Problems()
 	for _, name := range slices.Sorted(maps.Keys(e.strangers)) {
-		if time.Since(e.strangers[name]) > strangerFor {
+		if time.Since(e.strangers[name]) > strangerReportFor {
 			delete(e.strangers, name)
 			continue
 		}

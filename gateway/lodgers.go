@@ -10,24 +10,24 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// lodgers tells VIPs that are a Node's own address from those that a Node has listed because a gateway on it held them:
-// cloud providers list whatever they find on a host's interfaces.
-type lodgers struct {
-	// holds tells whether a gateway on the node holds the VIP now.
+// nodeListings distinguishes a VIP that is a Node's own address from one that the Node lists only because a gateway on
+// it held the VIP: cloud providers list whatever they find on a host's interfaces.
+type nodeListings struct {
+	// holds reports whether a gateway on the node holds the VIP now.
 	holds func(vip netip.Addr, n cluster.Node) bool
 
-	mu     sync.Mutex
-	nodes  map[netip.Addr]cluster.Node // that list a VIP
-	lodged map[lodging]bool            // seen
+	mu    sync.Mutex
+	nodes map[netip.Addr]cluster.Node // the Node that lists each VIP
+	held  map[listing]bool            // a gateway on the node was seen to hold the VIP
 }
 
-type lodging struct {
+type listing struct {
 	vip  netip.Addr
 	node string
 }
 
-// learn takes the Nodes of a view.
-func (l *lodgers) learn(nodes []cluster.Node, vips []netip.Addr) {
+// learn records which Nodes of a view list a VIP.
+func (l *nodeListings) learn(nodes []cluster.Node, vips []netip.Addr) {
 	listed := map[netip.Addr]cluster.Node{}
 	for _, n := range nodes {
 		for _, a := range n.Addrs {
@@ -41,32 +41,32 @@ func (l *lodgers) learn(nodes []cluster.Node, vips []netip.Addr) {
 	l.nodes = listed
 }
 
-// owner is the Node whose own address the VIP is; "" for none.
-func (l *lodgers) owner(vip netip.Addr) string {
+// owner returns the Node whose own address the VIP is, or "".
+func (l *nodeListings) owner(vip netip.Addr) string {
 	l.mu.Lock()
 	n, listed := l.nodes[vip]
 	l.mu.Unlock()
-	if !listed || l.lodges(vip, n.Name) {
+	if !listed || l.wasHeldOn(vip, n.Name) {
 		return ""
 	}
 	return n.Name
 }
 
-// lodges tells whether a gateway on the node was seen to hold the VIP.
-func (l *lodgers) lodges(vip netip.Addr, node string) bool {
+// wasHeldOn reports whether a gateway on the node was seen to hold the VIP.
+func (l *nodeListings) wasHeldOn(vip netip.Addr, node string) bool {
 	l.mu.Lock()
-	n, seen := l.nodes[vip], l.lodged[lodging{vip, node}]
+	n, seen := l.nodes[vip], l.held[listing{vip, node}]
 	l.mu.Unlock()
 	if seen || n.Name != node || !l.holds(vip, n) {
 		return seen
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lodged[lodging{vip, node}] = true
+	l.held[listing{vip, node}] = true
 	return true
 }
 
-func (l *lodgers) problems() (problems []cluster.Problem) {
+func (l *nodeListings) problems() (problems []cluster.Problem) {
 	l.mu.Lock()
 	listed := slices.SortedFunc(maps.Keys(l.nodes), netip.Addr.Compare)
 	l.mu.Unlock()
@@ -85,7 +85,7 @@ func ofNode(node string) string {
 	return "an address of Node " + node + ", which would be off the network if a gateway held it, so none does"
 }
 
-// holdsOn implements lodgers.holds.
+// holdsOn implements nodeListings.holds.
 func (r *Replica) holdsOn(vip netip.Addr, n cluster.Node) bool {
 	holder := r.electorate.State(vip).Holder
 	if holder == r.cfg.Gossip.Name {
@@ -99,9 +99,10 @@ func (r *Replica) holdsOn(vip netip.Addr, n cluster.Node) bool {
 	return false
 }
 
-// foreign tells why an address is another host's own, by the view or by the word of the gateway there; "": it is not.
+// foreign returns why an address is another host's own, according to the view or to the gateway on that host. It
+// returns "" if the address is not.
 func (r *Replica) foreign(addr netip.Addr) string {
-	if node := r.lodgers.owner(addr); node != "" && node != r.cfg.NodeName {
+	if node := r.listings.owner(addr); node != "" && node != r.cfg.NodeName {
 		return ofNode(node)
 	}
 	if owner := r.electorate.State(addr).Owner; owner != "" {

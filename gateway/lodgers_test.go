@@ -31,11 +31,11 @@ func TestGatewaysKeepOffANodesOwnAddress(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := &Replica{cfg: Config{NodeName: "n1", Gossip: gossip.Config{Name: "a"}}, electorate: &electorate{machine: machine}}
-			r.lodgers = &lodgers{holds: func(netip.Addr, cluster.Node) bool { return c.held }, lodged: map[lodging]bool{}}
-			r.lodgers.learn([]cluster.Node{{Name: "n3", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.3")}}, {Name: c.node, Addrs: []netip.Addr{addr}}}, []netip.Addr{addr})
+			r.listings = &nodeListings{holds: func(netip.Addr, cluster.Node) bool { return c.held }, held: map[listing]bool{}}
+			r.listings.learn([]cluster.Node{{Name: "n3", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.3")}}, {Name: c.node, Addrs: []netip.Addr{addr}}}, []netip.Addr{addr})
 			spared := map[netip.Addr]bool{}
 			w := &watch{
-				resolved: map[string]vip.VIP{addr.String(): {Addr: addr}}, translates: map[bool]bool{false: true}, log: slog.New(slog.DiscardHandler),
+				resolved: map[string]vip.VIP{addr.String(): {Addr: addr}}, rulesApplied: map[bool]bool{false: true}, log: slog.New(slog.DiscardHandler),
 				foreign: r.foreign, spare: func(netip.Addr, bool) error { return nil },
 			}
 			s := w.judge(addr.String(), "")

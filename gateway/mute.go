@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
-// mute names settings with which this host's kernel would not say where a VIP is.
-func (r *Replica) mute() (problems []cluster.Problem) {
+// muteProblems reports the sysctls that would keep this host's kernel from answering ARP for a VIP.
+func (r *Replica) muteProblems() (problems []cluster.Problem) {
 	for _, v := range r.watch.holdable() {
 		setting, err := r.host.Mute(v)
 		name, value, _ := strings.Cut(setting, " ")

@@ -14,8 +14,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// tendNames asks for the names of a VIP while this replica holds it, and follows its holder while another does. The VIP
-// of another group of gateways is theirs.
+// tendNames resolves the partner names of a VIP while this replica holds it, and copies them from the holder otherwise.
+// It ignores the VIPs of other gateway groups.
 func (r *Replica) tendNames(ctx context.Context, addr netip.Addr) {
 	i := slices.IndexFunc(r.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr })
 	if i < 0 {
@@ -36,7 +36,7 @@ func (r *Replica) tendNames(ctx context.Context, addr netip.Addr) {
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(serveAgain):
+			case <-time.After(listenRetryAfter):
 			}
 		}
 	}()
@@ -66,16 +66,16 @@ func (r *Replica) tendNames(ctx context.Context, addr netip.Addr) {
 	}
 }
 
-// serveAgain is when a port is tried again that another program had.
-const serveAgain = 10 * time.Second
+// listenRetryAfter is the pause before another try at a port that was in use.
+const listenRetryAfter = 10 * time.Second
 
-// nodeEnd is this node's address of a family, as others know it.
+// nodeEnd returns this node's address of a family, as other nodes know it.
 func (r *Replica) nodeEnd(v6 bool) netip.Addr {
 	snap, _ := r.view.Snapshot()
 	return snap.End(r.cfg.NodeName, r.cfg.NodeIP, v6)
 }
 
-// followers are the agents that were told names, by VIP, and when last.
+// followers records, by VIP, when each agent last fetched the names.
 type followers struct {
 	mu sync.Mutex
 	at map[netip.Addr]map[netip.Addr]time.Time
@@ -99,9 +99,9 @@ func (f *followers) silent(vip netip.Addr, node []netip.Addr) bool {
 	return !slices.ContainsFunc(node, func(a netip.Addr) bool { return time.Since(f.at[vip][a]) < endpoint.Silence })
 }
 
-// untold names the nodes whose agents do not follow the names of a VIP that this replica holds: their pods reach a partner
-// as the node.
-func (r *Replica) untold(plan cluster.Plan) (problems []cluster.Problem) {
+// followerProblems reports the nodes whose agents do not follow the names of a VIP that this replica holds. Their pods
+// reach the partner with the node's address.
+func (r *Replica) followerProblems(plan cluster.Plan) (problems []cluster.Problem) {
 	snap, _ := r.view.Snapshot()
 	addrs := map[string][]netip.Addr{}
 	for _, n := range snap.Nodes {

@@ -8,17 +8,17 @@ import (
 	"github.com/sallyport/sallyport/inspect/page"
 )
 
-// spellsKept of each VIP, for the page: some weeks of a cluster that is well, and of one
-// that is not enough to see what is wrong.
+// spellsKept is how many spells of each VIP the status page shows: some weeks of a healthy cluster, and enough of an
+// unhealthy one to see what is wrong.
 const spellsKept = 64
 
-// Page is the status page and what keeps it current.
+// Page returns the handlers of the status page and of the event stream that keeps it current.
 func (r *Replica) Page() (document, events http.HandlerFunc) {
 	return r.page.Document, r.page.Events
 }
 
-// see is what the page shows. No packet and no heartbeat waits for it.
-func (r *Replica) see(ctx context.Context) (v page.View) {
+// pageView returns what the page shows. It runs at ordinary priority, so that it delays no packet or heartbeat.
+func (r *Replica) pageView(ctx context.Context) (v page.View) {
 	priority.Ordinary(func() {
 		snap, _ := r.view.Snapshot()
 		nodes := make([]string, 0, len(snap.Nodes))

@@ -8,104 +8,104 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 )
 
-// post is one VIP of a keeper. All times are of CLOCK_BOOTTIME.
-type post struct {
-	vip    vip.VIP
-	until  time.Duration // of the lease; 0: there is none
-	opened time.Duration // until when the fence lets it speak
+// vipState is the keeper's state of one VIP. All times are of CLOCK_BOOTTIME.
+type vipState struct {
+	vip       vip.VIP
+	until     time.Duration // end of the lease; 0: no lease
+	openUntil time.Duration // when the fence closes
 
-	refused  error // why the fence is not renewed; nil: it is
-	deadline time.Duration
-	refusals attempts
+	renewErr      error // why renewing the fence fails; nil while it works
+	yieldAt       time.Duration
+	renewFailures attempts
 
-	held  bool // its address is in place, or half: it is to be taken off after the lease
-	again bool // its address is to be put back
-	// withdrawn is its address on purpose, while it is held.
+	claimed bool // the address is in place, perhaps partly, and must be removed after the lease
+	reclaim bool // the address must be put back
+	// withdrawn is true while the address is off on purpose although the VIP is held.
 	withdrawn bool
-	hush      time.Duration // until when nobody is told again that its address was taken off
-	// busy with its address since began.
-	busy   bool
-	began  time.Duration
-	failed string    // why the last claim failed
-	tries  *attempts // nil: it did not
+	warnAfter time.Duration // no further warning about a removed address before this time
+	// busy is true while the address is being added or removed.
+	busy      bool
+	busySince time.Duration
+	failed    string    // why the last claim failed
+	tries     *attempts // nil unless the last claim failed or hangs
 }
 
-// renewed notes what became of a renewal, and tells whether it is a new trouble.
-func (p *post) renewed(until time.Duration, err error) (fresh bool) {
+// noteRenewal records the result of a fence renewal, and reports whether it is the first failure in a row.
+func (p *vipState) noteRenewal(until time.Duration, err error) (fresh bool) {
 	switch {
 	case err == nil:
-		// Behind a fence that was shut the address may have been taken off.
-		p.again = p.again || p.held && p.refused != nil
-		p.opened, p.refused, p.refusals = until, nil, attempts{}
+		// While the fence was closed, the agent may have removed the address.
+		p.reclaim = p.reclaim || p.claimed && p.renewErr != nil
+		p.openUntil, p.renewErr, p.renewFailures = until, nil, attempts{}
 	case errors.Is(err, fence.ErrTooLate): // the lease is as good as over
-	case p.refused == nil:
-		// From the end of this lease on it could be another's.
-		p.refused, p.deadline = err, until
+	case p.renewErr == nil:
+		// From the end of this lease on, another gateway could hold the VIP.
+		p.renewErr, p.yieldAt = err, until
 		return true
 	default:
-		p.refused = err
+		p.renewErr = err
 	}
 	return false
 }
 
-// hopeless tells why and for how long another replica is to be let: the lease goes on,
-// and the kernel does not follow.
-func (p *post) hopeless(now time.Duration) (why string, pause time.Duration) {
+// mustYield returns why and for how long to leave the VIP to another replica, if the lease goes on but the kernel does
+// not follow it. Otherwise pause is 0.
+func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration) {
 	if p.until <= now {
-		p.refused = nil
+		p.renewErr = nil
 		if p.tries != nil {
-			p.tries.over()
+			p.tries.endLease()
 		}
 		return "", 0
 	}
-	if p.refused != nil && now >= p.deadline {
-		p.deadline = now + claimPatience // said once, though the lease may take a moment to end
-		return p.refused.Error(), p.refusals.giveUp(now)
+	if p.renewErr != nil && now >= p.yieldAt {
+		p.yieldAt = now + claimPatience // report only once, though the lease may take a moment to end
+		return p.renewErr.Error(), p.renewFailures.giveUp(now)
 	}
-	if p.busy && now-p.began >= claimPatience {
+	if p.busy && now-p.busySince >= claimPatience {
 		if p.tries == nil {
 			p.tries = &attempts{}
 		}
-		return hangs, p.tries.hang(now, p.began)
+		return hangReason, p.tries.hang(now, p.busySince)
 	}
 	return "", 0
 }
 
-const hangs = "the kernel has not answered for a second to have its address put on or taken off (rtnetlink): look into the kernel's log of this host"
+const hangReason = "the kernel has not answered for a second to have its address put on or taken off (rtnetlink): look into the kernel's log of this host"
 
-// wantsClaim tells whether its address is to be put in place now. Without the fence
-// open it is not: it would not be heard.
-func (p *post) wantsClaim(now time.Duration) bool {
-	if p.until <= now || p.opened <= now {
+// wantsClaim reports whether the address should be put in place now. That needs an open fence, which would otherwise
+// drop the announcement.
+func (p *vipState) wantsClaim(now time.Duration) bool {
+	if p.until <= now || p.openUntil <= now {
 		return false
 	}
-	return !p.held || p.again || p.tries != nil && p.tries.due(now)
+	return !p.claimed || p.reclaim || p.tries != nil && p.tries.due(now)
 }
 
-// complains tells whether to say now that somebody took its address off: of who does so again and
-// again, once in vip.DefendInterval.
-func (p *post) complains(now time.Duration) bool {
-	if now < p.hush {
+// shouldWarn reports whether to log now that another program removed the address. It returns true at most once per
+// vip.DefendInterval.
+func (p *vipState) shouldWarn(now time.Duration) bool {
+	if now < p.warnAfter {
 		return false
 	}
-	p.hush = now + vip.DefendInterval
+	p.warnAfter = now + vip.DefendInterval
 	return true
 }
 
-// begin makes it busy with its address. Held even when it fails half way: what was
-// done must be undone.
-func (p *post) begin(now time.Duration) {
-	p.busy, p.began, p.held, p.again, p.withdrawn = true, now, true, false, false
+// begin marks the start of a change to the address. The VIP counts as claimed even if the change fails half way, so
+// that the part that succeeded is undone later.
+func (p *vipState) begin(now time.Duration) {
+	p.busy, p.busySince, p.claimed, p.reclaim, p.withdrawn = true, now, true, false, false
 }
 
-// claimed notes what became of a claim: whether it is a new trouble, or none after
-// one, and how long to stand back.
-func (p *post) claimed(now time.Duration, err error) (fresh, after bool, pause time.Duration) {
+// noteClaim records the result of a claim. It returns whether the error is a new one, whether the claim succeeded after
+// failures, and how long to leave the VIP to other replicas.
+func (p *vipState) noteClaim(now time.Duration, err error) (fresh, recovered bool, pause time.Duration) {
 	p.busy = false
 	if err == nil {
-		after = p.tries != nil
+		recovered = p.tries != nil
 		p.tries, p.failed = nil, ""
-		return false, after, 0
+		return false, recovered, 0
 	}
 	fresh = p.failed != err.Error()
 	p.failed = err.Error()
@@ -115,15 +115,15 @@ func (p *post) claimed(now time.Duration, err error) (fresh, after bool, pause t
 	return fresh, false, p.tries.fail(now)
 }
 
-// trouble is why it is leased and not in place.
-func (p *post) trouble(now time.Duration) string {
+// trouble returns why the VIP is leased but not in place, or "".
+func (p *vipState) trouble(now time.Duration) string {
 	switch {
-	case p.refused != nil:
-		return p.refused.Error()
+	case p.renewErr != nil:
+		return p.renewErr.Error()
 	case p.failed != "":
 		return p.failed
-	case p.until > now && p.busy && now-p.began >= claimPatience:
-		return hangs
+	case p.until > now && p.busy && now-p.busySince >= claimPatience:
+		return hangReason
 	}
 	return ""
 }

@@ -5,20 +5,19 @@ import (
 	"slices"
 )
 
-// present is told which of the VIPs' addresses the host has. Of a VIP that is held what is missing
-// is put back: a network manager, or somebody's ip addr flush, took it off, or the agent did while
-// the fence was shut.
-func (k *keeper) present(addrs []netip.Addr) {
+// reclaimMissing is given the VIP addresses that the host has, and puts back those missing from a held VIP. A network
+// manager or an "ip addr flush" may have removed them, or the agent while the fence was closed.
+func (k *keeper) reclaimMissing(addrs []netip.Addr) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, p := range k.posts {
+	for _, p := range k.states {
 		missing := slices.DeleteFunc(p.vip.Addrs(), func(a netip.Addr) bool { return slices.Contains(addrs, a) })
-		if len(missing) == 0 || !p.held || p.withdrawn || p.until <= k.now() {
+		if len(missing) == 0 || !p.claimed || p.withdrawn || p.until <= k.now() {
 			continue
 		}
-		p.again = true
-		k.rouse()
-		if p.busy || !p.complains(k.now()) { // busy: it may be on its way
+		p.reclaim = true
+		k.kick()
+		if p.busy || !p.shouldWarn(k.now()) { // while busy, the address may be just being added
 			continue
 		}
 		k.log.Warn("somebody took the address of a VIP that is held here off, it is put back", "vip", p.vip.Addr, "addresses", missing)

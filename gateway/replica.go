@@ -62,30 +62,30 @@ type Replica struct {
 	keeper     *keeper
 	electorate *electorate
 	watch      *watch
-	lodgers    *lodgers
+	listings   *nodeListings
 	out        wayOut
 	conflicts  *conflicts
 
-	mu       sync.Mutex
-	plan     cluster.Plan
-	problems []cluster.Problem
-	admitted *allowlist.List // nil before the first view
-	outcome  outcome
-	wanted   *wanted // nil before the first view
-	narrow   int     // the MTU of pods, once it was seen to be less than the tunnel's
+	mu        sync.Mutex
+	plan      cluster.Plan
+	problems  []cluster.Problem
+	admitted  *allowlist.List // nil before the first view
+	outcome   outcome
+	wanted    *wanted // nil before the first view
+	narrowMTU int     // the pods' MTU as last seen, if it is below the tunnel's; otherwise 0
 
-	allowlist *endpoint.Endpoint
-	page      *page.Page
-	mirror    *mirror.Mirror // nil: connections are not replicated
-	sweeper   *sweeper
-	census    *census
-	fast      *fastPath
-	unsteered *unsteered
-	names     *store.Store
-	followers followers
+	allowlist  *endpoint.Endpoint
+	page       *page.Page
+	mirror     *mirror.Mirror // nil: connections are not replicated
+	sweeper    *sweeper
+	census     *census
+	fast       *fastPath
+	agentProbe *agentProbe
+	names      *store.Store
+	followers  followers
 }
 
-// New starts nothing, but for the process's priority.
+// New builds a replica and raises the priority of the process. It starts nothing.
 func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) (*Replica, error) {
 	timing, ok := election.Profiles[cfg.Timing]
 	if !ok {
@@ -104,7 +104,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	if r.tunnel, err = vxlan.New(cfg.SNAT.Tunnel, log); err != nil {
 		return nil, err
 	}
-	if err := cfg.claimWays(ctx, r.tunnel); err != nil {
+	if err := cfg.reserveMarks(ctx, r.tunnel); err != nil {
 		return nil, err
 	}
 	r.cfg = cfg
@@ -113,8 +113,8 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	}
 	r.kernel = &host.Carrier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.Downward(netip.Addr{}, nil)}
 	r.clash = host.NewClashes(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
-	r.allowlist = endpoint.New(r.admits)
-	r.page = page.New(r.see)
+	r.allowlist = endpoint.New(r.currentAllowlist)
+	r.page = page.New(r.pageView)
 	r.loop = reconcile.New("gateway", log, r.reconcile)
 	r.view = host.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
 	r.names = store.New(store.Config{File: filepath.Join(cfg.StateDir, "gateway-names.json"), Admits: true, Changed: r.loop.Kick, Log: log})
@@ -143,12 +143,12 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	if err != nil {
 		return nil, err
 	}
-	r.lodgers = &lodgers{holds: r.holdsOn, lodged: map[lodging]bool{}}
+	r.listings = &nodeListings{holds: r.holdsOn, held: map[listing]bool{}}
 	r.watch.foreign, r.watch.spare = r.foreign, r.fence.Spare
 	r.keeper.unfit, r.keeper.mend = r.watch.bar, r.putUpFence
 	r.electorate = &electorate{
 		messenger: r.gossip, keeper: r.keeper, now: boottime.Now, log: log, vips: r.watch.vips(),
-		standing: r.watch.changes, turns: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
+		eligibility: r.watch.changes, turns: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
 		id: cfg.Gossip.Name, electors: electors, strangers: map[string]time.Time{},
 		chronicle: election.NewChronicle(names, spellsKept, r.started),
 		records:   map[string]*election.Record{}, metrics: metrics, span: timing.Span(),
@@ -173,12 +173,12 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	r.fast = newFastPath(cfg, r.watch.holdable(), r.fence, log)
 	r.sweeper = &sweeper{zone: cfg.SNAT.Zone, vips: vip.Addrs(cfg.VIPs), mirror: r.mirror, fast: r.fast, again: r.loop.Kick}
 	r.conflicts = &conflicts{
-		host: r.host, vips: r.watch.holdable(), since: r.electorate.since, now: boottime.Now, defend: r.announcer.Defend, log: log,
+		host: r.host, vips: r.watch.holdable(), since: r.electorate.heldSince, now: boottime.Now, defend: r.announcer.Defend, log: log,
 		seen: map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
 	}
-	r.keeper.claimed = r.conflicts.probe
-	r.unsteered = &unsteered{
-		tunnel: cfg.SNAT.Tunnel, node: cfg.NodeName, local: cfg.NodeIP, states: r.electorate.states, vips: r.electorate.vips, view: r.placed, log: log,
+	r.keeper.onClaim = r.conflicts.probe
+	r.agentProbe = &agentProbe{
+		tunnel: cfg.SNAT.Tunnel, node: cfg.NodeName, local: cfg.NodeIP, states: r.electorate.states, vips: r.electorate.vips, view: r.planAndView, log: log,
 	}
 	for _, name := range names {
 		r.electorate.record(name)

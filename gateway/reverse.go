@@ -8,17 +8,16 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// strangers are how many nodes and destinations are asked about: those of one kind fare alike.
-const strangers = 50
+// rpFilterSamples limits how many nodes, and how many partners, are checked per VIP: those of one kind fare alike.
+const rpFilterSamples = 50
 
-// strict names interfaces whose reverse-path filter drops what comes to a VIP: the tunnel's packets
-// where answers to packets with our mark are looked up with it (src_valid_mark), and the answers of
-// partners that are routed by another interface.
-func (r *Replica) strict(vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
+// rpFilterProblems reports the interfaces whose reverse-path filter drops packets to a VIP. That hits tunnel packets if
+// the reverse lookup uses our mark (src_valid_mark), and the replies of partners that are routed by another interface.
+func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
 	marks := r.cfg.SNAT.Tunnel.Marks
 	var problems []cluster.Problem
 	named := map[string]bool{}
-	look := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
+	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
 		if named[iface] || iface == "" || from == r.cfg.NodeIP || !from.Is4() || !end.Is4() {
 			return
 		}
@@ -37,20 +36,20 @@ func (r *Replica) strict(vips map[string]vip.VIP, plan cluster.Plan) []cluster.P
 		if v.Via.IsValid() {
 			inside = v.ViaInterface
 		}
-		for _, node := range plan.Peers[:min(len(plan.Peers), strangers)] {
-			look(inside, node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
+		for _, node := range plan.Peers[:min(len(plan.Peers), rpFilterSamples)] {
+			check(inside, node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
 		}
 		asked := 0
-		// What partners send goes on to a pod: only so does the kernel take the ways out into account.
+		// Check partners' packets with a pod as their destination: only then does the kernel consult the way-out table.
 		partner := func(within netip.Prefix, pod netip.Addr, mark uint32) {
-			if asked++; asked > strangers {
+			if asked++; asked > rpFilterSamples {
 				return
 			}
 			from := within.Addr()
 			if !within.IsSingleIP() {
 				from = from.Next()
 			}
-			look(v.Interface, from, v.Addr, pod, mark, "partner")
+			check(v.Interface, from, v.Addr, pod, mark, "partner")
 		}
 		for _, c := range plan.Callbacks {
 			for _, from := range c.From {

@@ -33,7 +33,7 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 		t.Fatal(err)
 	}
 	defer applier.Close()
-	if err := cfg.claimWays(t.Context(), applier); err != nil {
+	if err := cfg.reserveMarks(t.Context(), applier); err != nil {
 		t.Fatal(err)
 	}
 	r := &Replica{cfg: cfg, tunnel: applier}
@@ -49,7 +49,7 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 	named := func(when string, want bool) {
 		t.Helper()
 		for what, p := range map[string]cluster.Plan{"destination": route, "caller": call} {
-			found := r.strict(map[string]vip.VIP{v.Addr.String(): v}, p)
+			found := r.rpFilterProblems(map[string]vip.VIP{v.Addr.String(): v}, p)
 			if got := len(found) == 1 && strings.Contains(found[0].Message, "to VIP 198.51.100.10 is dropped"); got != want || !want && len(found) > 0 {
 				t.Errorf("%s, %s: %v", what, when, found)
 			}

@@ -15,14 +15,14 @@ import (
 // Run serves until the context ends. It returns when the VIPs are released and
 // everything it started has ended.
 func (r *Replica) Run(ctx context.Context) error {
-	all := r.watch.moving()
+	all := r.watch.floating()
 	defer r.host.Close()
 	defer r.fence.Stop()
 	defer r.relay.Stop()
 	defer r.announcer.Close()
 	defer r.out.table.Close()
 	defer r.fast.loop.Close()
-	// Nothing is held yet, and other hosts' packets may pass here.
+	// Install the fence at ordinary priority: no VIP is held yet, and other hosts' packets may be passing through.
 	var err error
 	priority.Ordinary(func() { err = r.fence.Install(ctx, all, r.lease) })
 	if err != nil {
@@ -38,7 +38,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	if err := r.relay.Remove(); err != nil {
 		return err
 	}
-	// What was begun ends when nothing is left to hand over.
+	// The tasks outlive the caller's context: they end once no VIP is left to hand over.
 	stopped, ctx := ctx, context.WithoutCancel(ctx)
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
@@ -52,7 +52,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		return nil
 	})
-	// Gossip and keeper outlive the election, which says farewell through them.
+	// Gossip and keeper outlive the election, which needs both to resign.
 	after, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	g.Go(func() error {
@@ -64,7 +64,9 @@ func (r *Replica) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { return r.keeper.run(after) })
 	g.Go(func() error { return r.announcer.Follow(after) })
-	g.Go(func() error { return r.host.WatchGone(after, vip.Addrs(r.watch.holdable()), r.log, r.keeper.present) })
+	g.Go(func() error {
+		return r.host.WatchGone(after, vip.Addrs(r.watch.holdable()), r.log, r.keeper.reclaimMissing)
+	})
 	g.Go(func() error {
 		defer end()
 		return r.electorate.run(ctx)
@@ -90,7 +92,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	})
 	g.Go(func() error {
 		r.electorate.follow(ctx, func() {
-			r.watch.changed() // whose address a VIP is may show by who holds it
+			r.watch.changed() // a new holder may reveal whether a VIP is a Node's own address
 			r.page.Changed()
 		})
 		return nil
@@ -100,7 +102,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		priority.Ordinary(func() { r.unsteered.run(ctx) })
+		priority.Ordinary(func() { r.agentProbe.run(ctx) })
 		return nil
 	})
 	g.Go(func() (err error) {
@@ -137,14 +139,14 @@ func (r *Replica) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// guard starts a program, which at the priority of the election would take the processor
-// from packets for tens of milliseconds.
+// guard extends the fence to the announcements on an interface. That runs an external program, which at the election's
+// priority would take the processor from packets for tens of milliseconds.
 func (r *Replica) guard(ctx context.Context, iface string) (err error) {
 	priority.Ordinary(func() { err = r.fence.Guard(ctx, iface) })
 	return err
 }
 
-// putUpFence makes a fence that somebody removed anew, closed.
+// putUpFence reinstalls the fence, closed, after another program removed it.
 func (r *Replica) putUpFence(ctx context.Context) error {
 	if err := r.fence.Mend(ctx); err != nil {
 		return err

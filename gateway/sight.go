@@ -13,13 +13,13 @@ import (
 	"github.com/sallyport/sallyport/inspect/report"
 )
 
-// Reporter tells people what the replica sees, whenever it likes to look, and
-// whether it succeeds or not. It returns when its context ends.
+// Reporter publishes the replica's state for people to read. Run calls sight whenever it likes, keeps its failures to
+// itself, and returns when its context ends.
 type Reporter interface {
 	Run(ctx context.Context, sight func() report.Sight)
 }
 
-// outcome is the last view that was brought to the kernel, or failed to be.
+// outcome is the result of the last attempt to apply a view.
 type outcome struct {
 	done     bool
 	plan     cluster.Plan
@@ -27,7 +27,7 @@ type outcome struct {
 	err      string
 }
 
-// sight is what this replica sees now.
+// sight returns this replica's current state for the Reporter.
 func (r *Replica) sight() report.Sight {
 	r.mu.Lock()
 	last := r.outcome
@@ -39,12 +39,12 @@ func (r *Replica) sight() report.Sight {
 	return report.Sight{
 		Name: r.cfg.Gossip.Name, Node: r.cfg.NodeName,
 		Applied: last.done, Plan: last.plan, ApplyError: last.err, VIPs: vips,
-		Problems: slices.Concat(last.problems, r.unsteered.problems(last.plan), r.untold(last.plan), forgotten(last.plan, vips)),
+		Problems: slices.Concat(last.problems, r.agentProbe.problems(last.plan), r.followerProblems(last.plan), callbackProblems(last.plan, vips)),
 	}
 }
 
-// forgotten names the gateways whose release does not know callbacks.
-func forgotten(plan cluster.Plan, vips []inspect.VIP) (problems []cluster.Problem) {
+// callbackProblems reports the gateways whose release does not support callbacks.
+func callbackProblems(plan cluster.Plan, vips []inspect.VIP) (problems []cluster.Problem) {
 	for _, v := range vips {
 		if v.Replication == nil {
 			continue
@@ -63,7 +63,7 @@ func forgotten(plan cluster.Plan, vips []inspect.VIP) (problems []cluster.Proble
 	return problems
 }
 
-// vips are the one record of each VIP that all who tell of it are given.
+// vips returns the state of each VIP. Status, trace and the Reporter all use it.
 func (r *Replica) vips() (all []inspect.VIP) {
 	conflicts, unclaimed := r.conflicts.problems(), r.keeper.failures()
 	now, boot := time.Now(), boottime.Now()

@@ -15,8 +15,7 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// Fenced is the reason of packets that the fence dropped: they came for a VIP whose
-// lease had ended on this host.
+// Fenced is the drop reason for packets that the fence dropped: they came for a VIP whose lease had ended on this host.
 const Fenced = "fenced"
 
 // Status implements host.Program.
@@ -55,7 +54,7 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	s.VIPs = r.vips()
 	for i := range s.VIPs {
 		if v := &s.VIPs[i]; v.Holder == "" {
-			v.Since = time.Time{} // it is a holder's in the JSON of all releases
+			v.Since = time.Time{} // in the JSON of every release, Since refers to a holder
 		}
 	}
 	r.census.describe(s.VIPs, s.Routes, plan.Routes)
@@ -63,31 +62,31 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	if r.mirror != nil {
 		r.mirror.Describe(s.VIPs)
 		s.Problems = append(s.Problems, r.mirror.Problems()...)
-		s.Problems = append(s.Problems, forgotten(plan, s.VIPs)...)
+		s.Problems = append(s.Problems, callbackProblems(plan, s.VIPs)...)
 		s.Audit = r.mirror.Recorder().Describe()
 		s.Problems = append(s.Problems, r.mirror.Recorder().Problems()...)
 	}
 	s.Names = r.names.Entries()
 	s.Problems = append(s.Problems, r.names.Problems()...)
-	s.Problems = append(s.Problems, r.untold(plan)...)
+	s.Problems = append(s.Problems, r.followerProblems(plan)...)
 	s.Problems = append(s.Problems, unaudited(r.cfg, plan)...)
-	s.Problems = append(s.Problems, r.unsteered.problems(plan)...)
+	s.Problems = append(s.Problems, r.agentProbe.problems(plan)...)
 	s.Problems = append(s.Problems, host.TokenProblems(r.cfg.TokenFile)...)
 	s.Problems = append(s.Problems, host.Exposed(r.cfg.KeyFile, r.cfg.TokenFile)...)
-	if r.cfg.Peers != nil { // it may have the view's own
+	if r.cfg.Peers != nil { // its problems may duplicate the view's
 		s.Problems = cluster.SortProblems(append(s.Problems, r.cfg.Peers.Problems()...))
 	}
 	s.Problems = append(s.Problems, r.filter.Problems()...)
 	s.Problems = append(s.Problems, host.Undone(r.loop.Undone())...)
 	s.Problems = append(s.Problems, r.tunnel.Check()...)
-	s.Problems = append(s.Problems, r.strict(r.electorate.vips, plan)...)
+	s.Problems = append(s.Problems, r.rpFilterProblems(r.electorate.vips, plan)...)
 	s.Problems = append(s.Problems, r.clash.Problems()...)
 	s.Problems = append(s.Problems, host.Obstacles(s.Program, s.VIPs)...)
 	s.Problems = append(s.Problems, r.watch.problems()...)
-	s.Problems = append(s.Problems, r.lodgers.problems()...)
-	s.Problems = append(s.Problems, r.mute()...)
+	s.Problems = append(s.Problems, r.listings.problems()...)
+	s.Problems = append(s.Problems, r.muteProblems()...)
 	s.Problems = append(s.Problems, r.out.problems()...)
-	s.Problems = append(s.Problems, host.LeftBehind(r.host, r.watch.moving())...)
+	s.Problems = append(s.Problems, host.LeftBehind(r.host, r.watch.floating())...)
 	s.Problems = append(s.Problems, r.conflicts.problems()...)
 	for _, p := range r.gossip.Problems() {
 		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.Object{Name: p.Object}, Reason: cluster.Reason(p.Reason), Message: p.Message})
@@ -103,25 +102,26 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	return s
 }
 
-// stuck is a turn of the election loop that took far too long.
-const stuck = 10 * time.Second
+// stuckAfter is how long the election loop may go without a turn before the gateway is unhealthy.
+const stuckAfter = 10 * time.Second
 
 // Healthy implements host.Program.
 func (r *Replica) Healthy() error {
-	if _, _, turned := r.electorate.status(); turned != 0 && boottime.Now()-turned > stuck {
+	if _, _, turned := r.electorate.status(); turned != 0 && boottime.Now()-turned > stuckAfter {
 		return fmt.Errorf("the election has not moved for %v", boottime.Now()-turned)
 	}
 	return nil
 }
 
-// followTimeout is how long after its start a gateway may be unready for want of the holders' connections: a holder that
-// cannot be followed must not stop an upgrade.
+// followTimeout is how long after its start a gateway stays unready while it lacks the holders' connections. A holder
+// that cannot be followed must not block an upgrade.
 const followTimeout = 30 * time.Second
 
-// Ready implements host.Program: rules are in the kernel, and the replicas agree on who holds what. A VIP
-// that too few of them have is none's fault here: they are given another list one after the other, each when
-// the one before is ready. Whoever restarts them so must not come to the last that has the connections before
-// another has them: some releases of Kubernetes pass over minReadySeconds.
+// Ready implements host.Program: the rules are in the kernel, and the replicas agree on who holds what.
+//
+// A VIP that too few replicas are configured with needs no holder: a new VIP list is rolled out to one replica at a
+// time, each after the previous one is ready. A standby must also have the holders' connections, or such a rollout
+// could restart the last gateway that has them: some releases of Kubernetes ignore minReadySeconds.
 func (r *Replica) Ready() error {
 	if err := r.applied.Ready(); err != nil {
 		return err
@@ -143,5 +143,5 @@ func (r *Replica) Ready() error {
 	return nil
 }
 
-// incarnation tells this life of the process from others; never zero.
+// incarnation returns a number that distinguishes this run of the process from others. It is never zero.
 func incarnation() uint64 { return rand.Uint64() | 1 }

@@ -26,7 +26,10 @@ func TestAStandbyIsReadyOnceItFollowed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, now := range []time.Duration{time.Minute, time.Minute + time.Second} {
-		machine.Step(now, election.Message{From: "b", Incarnation: 2, Replicas: 3, Timing: timing, Voters: []string{"a", "b"}, VIPs: []string{name}, Entries: []election.Entry{{Kind: election.Heartbeat, VIP: name, Term: 1, Sent: now}}})
+		machine.Step(now, election.Message{
+			From: "b", Incarnation: 2, Replicas: 3, Timing: timing, Voters: []string{"a", "b"}, VIPs: []string{name},
+			Entries: []election.Entry{{Kind: election.Heartbeat, VIP: name, Term: 1, Sent: now}},
+		})
 	}
 	r := &Replica{
 		cfg: Config{Gossip: gossip.Config{Name: "a"}}, applied: host.NewApplied(host.NewMetrics()), started: time.Now(),

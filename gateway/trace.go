@@ -13,11 +13,11 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// wanted is what the kernel is to have.
+// wanted is the desired kernel state, with the view that it comes from.
 type wanted struct {
 	view cluster.Snapshot
 	own  []cluster.Problem // of this gateway's node itself
-	// notes are made once, when somebody asks: it takes a look at every pod.
+	// notes is computed once, on demand, because it visits every pod.
 	notes func() []cluster.Problem
 	host.Families
 }
@@ -49,9 +49,9 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 		return answer
 	}
 	out.Refuse(want.own)
-	r.claim(out, r.cfg.VIPs[i])
+	r.traceVIP(out, r.cfg.VIPs[i])
 	if out.Call != nil {
-		r.callee(ctx, out, q.Packet.Dst, want)
+		r.traceCallback(ctx, out, q.Packet.Dst, want)
 		return answer
 	}
 	about := []netip.Addr{out.View.Addr}
@@ -68,7 +68,7 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 	if out.View.Addr.IsValid() {
 		kernel := host.Kernel{Filter: r.filter, Tunnel: r.tunnel, Zone: r.cfg.SNAT.Zone, Want: want.Of(q.Packet.Dst)}
 		kernel.Look(ctx, &out.Common, q.Packet, about, out.View.Addr, cfg.Marks.Value(cfg.Marks.Down()))
-		for _, p := range slices.Concat(r.strict(r.electorate.vips, plan), r.mute(), host.Obstacles("gateway", nil)) {
+		for _, p := range slices.Concat(r.rpFilterProblems(r.electorate.vips, plan), r.muteProblems(), host.Obstacles("gateway", nil)) {
 			out.Settings = append(out.Settings, p.Object.String()+" "+p.Message)
 		}
 	}
@@ -82,8 +82,8 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 	return answer
 }
 
-// callee is what this host's kernel lacks on the way from the VIP to the pods that answer.
-func (r *Replica) callee(ctx context.Context, out *trace.Gateway, vip netip.Addr, want *wanted) {
+// traceCallback adds what this host's kernel lacks on the path from the VIP to the pods that answer a callback.
+func (r *Replica) traceCallback(ctx context.Context, out *trace.Gateway, vip netip.Addr, want *wanted) {
 	wanted := want.Of(vip)
 	about := []netip.Addr{vip}
 	for _, pod := range out.Call.Pods {
@@ -102,8 +102,8 @@ func (r *Replica) callee(ctx context.Context, out *trace.Gateway, vip netip.Addr
 	}
 }
 
-// claim is who holds the VIP, and what this host's kernel has of it.
-func (r *Replica) claim(out *trace.Gateway, v vip.VIP) {
+// traceVIP adds who holds the VIP, and the state of its fence and addresses on this host.
+func (r *Replica) traceVIP(out *trace.Gateway, v vip.VIP) {
 	out.Inside = v.Inside()
 	for _, seen := range r.vips() {
 		if seen.Addr == v.Addr {

@@ -2,7 +2,7 @@ package gateway
 
 import "github.com/sallyport/sallyport/cluster"
 
-// unaudited are routes that ask for a record where none is kept.
+// unaudited reports the routes that ask for an audit although this gateway keeps no audit log.
 func unaudited(cfg Config, plan cluster.Plan) (problems []cluster.Problem) {
 	for _, r := range plan.Routes {
 		if r.Audit && cfg.Audit == nil {

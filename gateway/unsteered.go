@@ -19,32 +19,33 @@ import (
 )
 
 const (
-	// askEvery is how often nodes are asked that are new, or that steered nothing.
+	// askEvery is how often to ask nodes that are new or were found to steer nothing.
 	askEvery = 3 * time.Second
-	// askAgain is when a node is asked that was silent. The agents of older releases count the question
-	// among what they refuse, which is not to look like something that lasts.
-	askAgain = 15 * time.Minute
+	// askSilentEvery is how often to ask a node that showed no fault. Agents of older releases count the probe as a
+	// refused packet, and that should not look like a lasting problem.
+	askSilentEvery = 15 * time.Minute
 )
 
-// unsteered looks whether there is an agent on the nodes with pods of the VIPs that this replica
-// holds, whether it steers the address families of those VIPs, and whether who calls a VIP gets to its pods.
-type unsteered struct {
+// agentProbe checks the nodes that have pods of the VIPs that this replica holds: whether they run an agent, whether it
+// steers the address families of those VIPs, and whether callbacks reach their pods.
+type agentProbe struct {
 	tunnel tunnel.Config
 	node   string
 	local  netip.Addr
 	states func() []election.Status
 	vips   map[string]vip.VIP
-	// view gives the plan, and the cluster that it is of.
+	// view returns the plan and the snapshot that it was built from.
 	view func() (cluster.Plan, cluster.Snapshot)
 	log  *slog.Logger
 
-	later map[question]time.Time // when it is asked again
+	nextAsk map[question]time.Time // when each question is due again
 
-	mu      sync.Mutex
-	without map[question]time.Time // those answered by a node that lacks what it is asked for, and since when
+	mu     sync.Mutex
+	faulty map[question]time.Time // the questions that found a fault, and since when
 }
 
-// question is whether a node steers a family, or with a route and its VIP whether its pods can be called there.
+// question asks whether a node steers an address family or, if route and vip are set, whether callbacks to that VIP
+// reach the node's pods.
 type question struct {
 	node  string
 	v6    bool
@@ -53,36 +54,36 @@ type question struct {
 }
 
 // run asks until the context ends.
-func (u *unsteered) run(ctx context.Context) {
+func (p *agentProbe) run(ctx context.Context) {
 	ticker := time.NewTicker(askEvery)
 	defer ticker.Stop()
-	u.later = map[question]time.Time{}
+	p.nextAsk = map[question]time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			u.look(ctx)
+			p.probe(ctx)
 		}
 	}
 }
 
-func (u *unsteered) look(ctx context.Context) {
-	plan, snap := u.view()
+func (p *agentProbe) probe(ctx context.Context) {
+	plan, snap := p.view()
 	var mu sync.Mutex
-	without := map[question]time.Time{}
+	faulty := map[question]time.Time{}
 	var asking sync.WaitGroup
 	room := make(chan struct{}, 16)
-	for q := range u.concern(plan, snap) {
-		from, to := snap.End(u.node, u.local, q.v6), snap.End(q.node, netip.Addr{}, q.v6)
+	for q := range p.questions(plan, snap) {
+		from, to := snap.End(p.node, p.local, q.v6), snap.End(q.node, netip.Addr{}, q.v6)
 		if !from.IsValid() || !to.IsValid() {
 			continue
 		}
 		mu.Lock()
-		wait := time.Now().Before(u.later[q])
-		since, lacking := u.without[q]
+		wait := time.Now().Before(p.nextAsk[q])
+		since, lacking := p.faulty[q]
 		if wait && lacking {
-			without[q] = since
+			faulty[q] = since
 		}
 		mu.Unlock()
 		if wait {
@@ -91,9 +92,9 @@ func (u *unsteered) look(ctx context.Context) {
 		room <- struct{}{}
 		asking.Go(func() {
 			defer func() { <-room }()
-			is, err := u.ask(ctx, q, from, to)
+			is, err := p.ask(ctx, q, from, to)
 			if err != nil {
-				u.log.Debug("whether an agent is on a node is not known", "node", q.node, "ipv6", q.v6, "error", err)
+				p.log.Debug("whether an agent is on a node is not known", "node", q.node, "ipv6", q.v6, "error", err)
 				return
 			}
 			now := time.Now()
@@ -104,36 +105,36 @@ func (u *unsteered) look(ctx context.Context) {
 			defer mu.Unlock()
 			switch {
 			case !is:
-				u.later[q] = now.Add(askAgain)
+				p.nextAsk[q] = now.Add(askSilentEvery)
 				return
-			case q.vip.IsValid(): // an old agent counts the question, too; a node that starts is ready soon
-				u.later[q] = now.Add(min(now.Sub(since), time.Minute))
+			case q.vip.IsValid(): // back off: an old agent counts this probe too, but a starting node is ready soon
+				p.nextAsk[q] = now.Add(min(now.Sub(since), time.Minute))
 			}
-			without[q] = since
+			faulty[q] = since
 		})
 	}
 	asking.Wait()
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for q := range without {
-		_, known := u.without[q]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for q := range faulty {
+		_, known := p.faulty[q]
 		switch {
 		case known:
 		case q.vip.IsValid():
-			u.log.Warn("a node takes no callbacks", "node", q.node, "vip", q.vip)
+			p.log.Warn("a node takes no callbacks", "node", q.node, "vip", q.vip)
 		default:
-			u.log.Warn("no agent steers the selected pods of a node: they leave as their node", "node", q.node, "ipv6", q.v6)
+			p.log.Warn("no agent steers the selected pods of a node: they leave as their node", "node", q.node, "ipv6", q.v6)
 		}
 	}
-	u.without = without
+	p.faulty = faulty
 }
 
-// concern are the nodes that have pods whose VIP is held here, or that are called there.
-func (u *unsteered) concern(plan cluster.Plan, snap cluster.Snapshot) map[question]bool {
+// questions returns the questions for the nodes with pods that send by a VIP held here, or answer its callbacks.
+func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) map[question]bool {
 	held := map[netip.Addr]bool{}
-	for _, s := range u.states() {
+	for _, s := range p.states() {
 		if s.Role == election.Holder {
-			held[u.vips[s.VIP].Addr] = true
+			held[p.vips[s.VIP].Addr] = true
 		}
 	}
 	questions := map[question]bool{}
@@ -141,9 +142,9 @@ func (u *unsteered) concern(plan cluster.Plan, snap cluster.Snapshot) map[questi
 		return questions
 	}
 	for _, v6 := range []bool{false, true} {
-		part := plan.Of(v6)
-		for _, p := range part.Pods {
-			if q := (question{node: p.Node, v6: v6}); !questions[q] && slices.ContainsFunc(p.Routes, func(r int) bool { return held[part.Routes[r].VIP] }) {
+		familyPlan := plan.Of(v6)
+		for _, pod := range familyPlan.Pods {
+			if q := (question{node: pod.Node, v6: v6}); !questions[q] && slices.ContainsFunc(pod.Routes, func(r int) bool { return held[familyPlan.Routes[r].VIP] }) {
 				questions[q] = true
 			}
 		}
@@ -159,25 +160,26 @@ func (u *unsteered) concern(plan cluster.Plan, snap cluster.Snapshot) map[questi
 	for i := 0; i < len(snap.Pods) && len(called) > 0; i++ {
 		for _, a := range snap.Pods[i].Addrs {
 			for _, c := range called[a] {
-				questions[question{snap.Pods[i].Node, u.inside(c.VIP).Is6(), c.Route, c.VIP}] = true
+				questions[question{snap.Pods[i].Node, p.inside(c.VIP).Is6(), c.Route, c.VIP}] = true
 			}
 		}
 	}
 	return questions
 }
 
-// inside is the tunnel end that moves with the VIP.
-func (u *unsteered) inside(addr netip.Addr) netip.Addr { return u.vips[addr.String()].Inside() }
+// inside returns the tunnel end that moves with the VIP.
+func (p *agentProbe) inside(addr netip.Addr) netip.Addr { return p.vips[addr.String()].Inside() }
 
-// ask a node, or look on this one: it would take a tunnel packet of its own for a forged one.
-func (u *unsteered) ask(ctx context.Context, q question, from, to netip.Addr) (bool, error) {
+// ask reports whether the node lacks what the question is about. The local node is checked directly, because it would
+// take its own tunnel packet for a forged one.
+func (p *agentProbe) ask(ctx context.Context, q question, from, to netip.Addr) (bool, error) {
 	switch {
-	case q.vip.IsValid() && q.node == u.node: // its pods are called without the tunnel
+	case q.vip.IsValid() && q.node == p.node: // its pods are called without the tunnel
 		return false, nil
 	case q.vip.IsValid():
-		return ask.Deaf(ctx, u.tunnel, u.inside(q.vip), from, to)
-	case q.node != u.node:
-		return ask.Unsteered(ctx, u.tunnel, from, to)
+		return ask.Deaf(ctx, p.tunnel, p.inside(q.vip), from, to)
+	case q.node != p.node:
+		return ask.Unsteered(ctx, p.tunnel, from, to)
 	}
 	family := nftables.TableFamilyIPv4
 	if q.v6 {
@@ -187,18 +189,18 @@ func (u *unsteered) ask(ctx context.Context, q question, from, to netip.Addr) (b
 	return !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == steer.TableName }), err
 }
 
-func (u *unsteered) problems(plan cluster.Plan) []cluster.Problem {
-	u.mu.Lock()
-	defer u.mu.Unlock()
+func (p *agentProbe) problems(plan cluster.Plan) []cluster.Problem {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	nodes := map[bool]map[string]bool{false: {}, true: {}}
 	deaf := map[question][]string{}
-	for q := range u.without {
+	for q := range p.faulty {
 		if q.vip.IsValid() {
 			of := question{route: q.route, vip: q.vip}
 			deaf[of] = append(deaf[of], q.node)
 			continue
 		}
-		if _, both := u.without[question{node: q.node}]; !q.v6 || !both { // or else the one says it of both
+		if _, both := p.faulty[question{node: q.node}]; !q.v6 || !both { // if both families fail, the IPv4 problem covers both
 			nodes[q.v6][q.node] = true
 		}
 	}
@@ -214,8 +216,8 @@ func (u *unsteered) problems(plan cluster.Plan) []cluster.Problem {
 	return cluster.SortProblems(found)
 }
 
-// placed is the plan with the cluster that it is of.
-func (r *Replica) placed() (cluster.Plan, cluster.Snapshot) {
+// planAndView returns the plan and the snapshot that it was built from.
+func (r *Replica) planAndView() (cluster.Plan, cluster.Snapshot) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.wanted == nil {

@@ -69,9 +69,9 @@ func BenchmarkView(b *testing.B) {
 	defer close(views)
 	r.view = host.NewView(views, b.TempDir(), "gateway", func() { delivered <- struct{}{} }, log)
 	r.loop = reconcile.New("gateway", log, nil)
-	r.allowlist = endpoint.New(r.admits)
+	r.allowlist = endpoint.New(r.currentAllowlist)
 	r.watch = &watch{kick: make(chan struct{}, 1)}
-	r.lodgers = &lodgers{holds: func(netip.Addr, cluster.Node) bool { return false }, lodged: map[lodging]bool{}}
+	r.listings = &nodeListings{holds: func(netip.Addr, cluster.Node) bool { return false }, held: map[listing]bool{}}
 	if err := ns.Do(func() (err error) {
 		if r.filter, err = host.OpenFilter(b.Context(), host.NFTables, snat.TableName, tunnel.DefaultConfig(), 0, log); err != nil {
 			return err

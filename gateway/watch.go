@@ -18,38 +18,38 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// watch follows whether this host can hold each VIP: an interface whose subnet
-// holds the address, with a link, and the translation in the kernel. Without that, what
-// comes out of the tunnel would leave as the host's own pods do, with its address.
+// watch follows whether this host can hold each VIP. That takes an interface that has a link and whose subnet contains
+// the address, and the translation rules in the kernel. Without the rules, packets from the tunnel would leave with the
+// host's address, like those of its own pods.
 type watch struct {
 	host    *layer2.Host
-	changes chan standing
+	changes chan eligibility
 	log     *slog.Logger
-	// guard has the fence stop what is announced on an interface.
-	guard     func(ctx context.Context, iface string) error
-	unguarded sync.Once // said
+	// guard extends the fence to the announcements on an interface.
+	guard         func(ctx context.Context, iface string) error
+	warnUnguarded sync.Once // logs a failure of guard only once
 
-	resolved map[string]vip.VIP // fixed from the start
-	wrong    []cluster.Problem  // VIPs that cannot be held here
-	own      []netip.Addr       // those of their addresses that are this host's own
-	routers  []netip.Addr       // of this host
-	// foreign tells why an address is another host's own, "" when it is not; nil: nobody knows.
+	resolved      map[string]vip.VIP // fixed from the start
+	misconfigured []cluster.Problem  // VIPs that cannot be held here
+	own           []netip.Addr       // VIP addresses that are this host's own
+	routers       []netip.Addr       // of this host
+	// foreign returns why an address is another host's own, or "" if it is not. It may be nil.
 	foreign func(addr netip.Addr) string
-	// spare has the fence leave an address alone that is another host's own.
+	// spare exempts another host's own address from the fence, or ends the exemption.
 	spare func(addr netip.Addr, spared bool) error
 
-	kick chan struct{} // something below has changed
-	mu   sync.Mutex
-	up   map[string]string // interface to what is wrong with it, "" for up
-	// unfit are VIPs that could not be claimed here, and why, while another is let.
+	kick      chan struct{} // signals a change of the fields below
+	mu        sync.Mutex
+	linkFault map[string]string // what is wrong with each interface; "" if it is up
+	// unfit has the reason for each VIP that could not be claimed here and is left to other gateways for a while.
 	unfit map[string]string
-	// translates says of IPv6, and of IPv4, whether the rules have been brought into the kernel.
-	translates map[bool]bool
+	// rulesApplied says whether the translation rules are in the kernel, for IPv6 (true) and IPv4 (false).
+	rulesApplied map[bool]bool
 }
 
 func newWatch(h *layer2.Host, vips []vip.VIP, guard func(context.Context, string) error, log *slog.Logger) *watch {
-	w := &watch{host: h, guard: guard, changes: make(chan standing), log: log, resolved: map[string]vip.VIP{}, up: map[string]string{},
-		kick: make(chan struct{}, 1), unfit: map[string]string{}, translates: map[bool]bool{}}
+	w := &watch{host: h, guard: guard, changes: make(chan eligibility), log: log, resolved: map[string]vip.VIP{}, linkFault: map[string]string{},
+		kick: make(chan struct{}, 1), unfit: map[string]string{}, rulesApplied: map[bool]bool{}}
 	seen, err := h.Interfaces()
 	routers, noRouters := h.Routers()
 	own, notOwn := h.Own(vip.Addrs(vips))
@@ -64,10 +64,10 @@ func newWatch(h *layer2.Host, vips []vip.VIP, guard func(context.Context, string
 			resolved, err = vip.Resolve(v, seen)
 		}
 		if err == nil {
-			err = taken(v, own, routers)
+			err = checkUnused(v, own, routers)
 		}
 		if err != nil {
-			w.wrong = append(w.wrong, cluster.Problem{
+			w.misconfigured = append(w.misconfigured, cluster.Problem{
 				Object: vipObject(v.Addr), Field: "--vip", Reason: cluster.Misconfigured,
 				Message: err.Error() + "; this replica does not stand for it",
 			})
@@ -81,8 +81,8 @@ func newWatch(h *layer2.Host, vips []vip.VIP, guard func(context.Context, string
 	return w
 }
 
-// taken says what of this host's surroundings the VIP already is.
-func taken(v vip.VIP, own, routers []netip.Addr) error {
+// checkUnused returns an error if an address of the VIP is this host's own or its router's.
+func checkUnused(v vip.VIP, own, routers []netip.Addr) error {
 	for _, a := range v.Addrs() {
 		switch {
 		case slices.Contains(own, a):
@@ -94,7 +94,7 @@ func taken(v vip.VIP, own, routers []netip.Addr) error {
 	return nil
 }
 
-// ownVIPs are the VIPs that are this host's own addresses, by name.
+// ownVIPs returns the names of the VIPs that are this host's own addresses.
 func (w *watch) ownVIPs() (names []string) {
 	for name, v := range w.resolved {
 		if slices.Contains(w.own, v.Addr) {
@@ -105,9 +105,9 @@ func (w *watch) ownVIPs() (names []string) {
 	return names
 }
 
-// moving are the addresses that are neither this host's own nor its router's: only these are fenced, and removed when an
-// earlier run left them.
-func (w *watch) moving() []netip.Addr {
+// floating returns the VIP addresses that are neither this host's own nor its router's. Only these are fenced, and
+// removed when an earlier run left them behind.
+func (w *watch) floating() []netip.Addr {
 	var all []vip.VIP
 	for _, v := range w.resolved {
 		all = append(all, v)
@@ -117,7 +117,7 @@ func (w *watch) moving() []netip.Addr {
 
 func (w *watch) vips() map[string]vip.VIP { return w.resolved }
 
-// holdable are the VIPs that have an interface here.
+// holdable returns the VIPs that have an interface here.
 func (w *watch) holdable() []vip.VIP {
 	var vips []vip.VIP
 	for _, name := range slices.Sorted(maps.Keys(w.resolved)) {
@@ -128,13 +128,13 @@ func (w *watch) holdable() []vip.VIP {
 	return vips
 }
 
-func (w *watch) problems() []cluster.Problem { return slices.Clone(w.wrong) }
+func (w *watch) problems() []cluster.Problem { return slices.Clone(w.misconfigured) }
 
-// run tells the election of every change until the context ends. A replica stands
-// for nothing before its links are known.
+// run sends every change of eligibility to the election until the context ends. A replica is not eligible before the
+// state of its links is known.
 func (w *watch) run(ctx context.Context) error {
 	barred := map[cluster.Object]string{}
-	for _, p := range w.wrong {
+	for _, p := range w.misconfigured {
 		barred[p.Object] = p.Message
 	}
 	var interfaces []string
@@ -142,28 +142,28 @@ func (w *watch) run(ctx context.Context) error {
 		for _, name := range []string{v.Interface, v.ViaInterface} {
 			if name != "" && !slices.Contains(interfaces, name) {
 				interfaces = append(interfaces, name)
-				w.up[name] = "its state is not known yet"
+				w.linkFault[name] = "its state is not known yet"
 			}
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return w.host.Watch(ctx, interfaces, func(name string, up bool, reason string) {
-			// Before the election may give anything: an interface that is up may be another one than before.
+			// Guard before the election can grant a VIP: the interface may have been recreated since it was last up.
 			if up {
 				w.guardOne(ctx, name)
 			}
 			w.mu.Lock()
-			w.up[name] = ""
+			w.linkFault[name] = ""
 			if !up {
-				w.up[name] = reason
+				w.linkFault[name] = reason
 			}
 			w.mu.Unlock()
 			w.changed()
 		})
 	})
 	g.Go(func() error {
-		last, spared := map[string]standing{}, map[netip.Addr]bool{}
+		last, spared := map[string]eligibility{}, map[netip.Addr]bool{}
 		for {
 			w.spareForeign(spared)
 			for _, name := range slices.Sorted(maps.Keys(w.resolved)) {
@@ -189,12 +189,12 @@ func (w *watch) run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// spareForeign has the fence follow whose addresses the VIPs are.
+// spareForeign keeps the fence's exemptions equal to the VIP addresses that belong to other hosts.
 func (w *watch) spareForeign(spared map[netip.Addr]bool) {
 	if w.foreign == nil {
 		return
 	}
-	for _, a := range w.moving() {
+	for _, a := range w.floating() {
 		now := w.foreign(a) != ""
 		if now == spared[a] {
 			continue
@@ -209,19 +209,19 @@ func (w *watch) spareForeign(spared map[netip.Addr]bool) {
 
 func (w *watch) guardOne(ctx context.Context, iface string) {
 	if err := w.guard(ctx, iface); err != nil && ctx.Err() == nil {
-		w.unguarded.Do(func() {
+		w.warnUnguarded.Do(func() {
 			w.log.Warn("a gateway that is stopped at the wrong moment may announce a VIP late, once", "error", err)
 		})
 	}
 }
 
-// guardAll guards the interfaces that are there, after the fence was made anew.
+// guardAll guards all interfaces that are up, after the fence was reinstalled.
 func (w *watch) guardAll(ctx context.Context) {
 	w.mu.Lock()
-	up := maps.Clone(w.up)
+	faults := maps.Clone(w.linkFault)
 	w.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(up)) {
-		if up[name] == "" {
+	for _, name := range slices.Sorted(maps.Keys(faults)) {
+		if faults[name] == "" {
 			w.guardOne(ctx, name)
 		}
 	}
@@ -234,32 +234,32 @@ func (w *watch) changed() {
 	}
 }
 
-// bar keeps this replica from standing for the VIP for a while.
+// bar makes this replica ineligible for the VIP for the length of the pause.
 func (w *watch) bar(v vip.VIP, why string, pause time.Duration) {
 	name := v.Addr.String()
-	w.set(name, why)
+	w.setUnfit(name, why)
 	w.log.Warn("another is let hold the VIP", "vip", name, "for", pause.String(), "because", why)
-	time.AfterFunc(pause, func() { w.set(name, "") })
+	time.AfterFunc(pause, func() { w.setUnfit(name, "") })
 }
 
-// translated says that a family's rules are in the kernel, where they stay.
+// translated records that a family's rules are in the kernel. They stay there from then on.
 func (w *watch) translated(v6 bool) {
 	w.mu.Lock()
-	w.translates[v6] = true
+	w.rulesApplied[v6] = true
 	w.mu.Unlock()
 	w.changed()
 }
 
-func (w *watch) set(name, why string) {
+func (w *watch) setUnfit(name, why string) {
 	w.mu.Lock()
 	w.unfit[name] = why
 	w.mu.Unlock()
 	w.changed()
 }
 
-func (w *watch) judge(name, barred string) standing {
+func (w *watch) judge(name, barred string) eligibility {
 	if barred != "" {
-		return standing{vip: name, reason: barred}
+		return eligibility{vip: name, reason: barred}
 	}
 	v := w.resolved[name]
 	for _, a := range v.Addrs() {
@@ -267,18 +267,18 @@ func (w *watch) judge(name, barred string) standing {
 			break
 		}
 		if why := w.foreign(a); why != "" {
-			return standing{vip: name, reason: a.String() + " is " + why}
+			return eligibility{vip: name, reason: a.String() + " is " + why}
 		}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.translates[v.Addr.Is6()] {
-		return standing{vip: name, reason: "the translation is not in the kernel yet: there was no view, or it could not be applied"}
+	if !w.rulesApplied[v.Addr.Is6()] {
+		return eligibility{vip: name, reason: "the translation is not in the kernel yet: there was no view, or it could not be applied"}
 	}
 	for _, iface := range []string{v.Interface, v.ViaInterface} {
-		if iface != "" && w.up[iface] != "" {
-			return standing{vip: name, reason: iface + ": " + w.up[iface]}
+		if iface != "" && w.linkFault[iface] != "" {
+			return eligibility{vip: name, reason: iface + ": " + w.linkFault[iface]}
 		}
 	}
-	return standing{vip: name, ok: w.unfit[name] == "", reason: w.unfit[name]}
+	return eligibility{vip: name, ok: w.unfit[name] == "", reason: w.unfit[name]}
 }

@@ -14,32 +14,32 @@ import (
 	"github.com/sallyport/sallyport/vip/wayout"
 )
 
-// wayOut has what leaves as a VIP leave by the VIP's interface.
+// wayOut makes packets with a VIP as their source leave by the VIP's interface.
 type wayOut struct {
 	table *wayout.Table
 
-	routes    []cluster.PlannedRoute // that it was done for last
+	routes    []cluster.PlannedRoute // as of the last successful apply
 	callbacks []cluster.PlannedCallback
 	done      time.Time
-	ruled     int // the address families that have the ip rule since
+	ruled     int // how many address families had the ip rule then
 
 	mu     sync.Mutex
 	ways   []wayout.Way // in the kernel
 	strays []wayout.Stray
 }
 
-// leadAgain is how soon the kernel is asked again for its ways to what has not changed: of hundreds of routes that takes
-// milliseconds, and a plan comes with every pod.
-const leadAgain = 10 * time.Second
+// wayOutRefreshAfter is how long the kernel's routes to unchanged destinations are not looked up again. With hundreds
+// of routes the lookups take milliseconds, and every pod change brings a new plan.
+const wayOutRefreshAfter = 10 * time.Second
 
-// leadOut brings the ways of a plan into the kernel.
-func (r *Replica) leadOut(plan cluster.Plan) error {
+// applyWaysOut brings the ways out of a plan into the kernel.
+func (r *Replica) applyWaysOut(plan cluster.Plan) error {
 	same := slices.EqualFunc(plan.Routes, r.out.routes, func(a, b cluster.PlannedRoute) bool {
 		return a.VIP == b.VIP && a.Second == b.Second && slices.EqualFunc(a.Destinations, b.Destinations, func(a, b cluster.Destination) bool {
 			return a.CIDR == b.CIDR && len(a.Except) == len(b.Except)
 		})
 	}) && cluster.SameConsent(plan.Callbacks, r.out.callbacks)
-	if same && time.Since(r.out.done) < leadAgain && r.out.table.Ruled() == r.out.ruled {
+	if same && time.Since(r.out.done) < wayOutRefreshAfter && r.out.table.Ruled() == r.out.ruled {
 		return nil
 	}
 	seen, err := r.host.Interfaces()
@@ -49,10 +49,11 @@ func (r *Replica) leadOut(plan cluster.Plan) error {
 	var ways []wayout.Way
 	var strays []wayout.Stray
 	for _, v6 := range []bool{false, true} {
-		if v6 && len(tunnel.OfFamily(true, r.cfg.ways)) == 0 && !r.out.done.IsZero() { // what an earlier run left is gone
+		// Without IPv6 VIPs, only the first apply has work to do: it removes what an earlier run left.
+		if v6 && len(tunnel.OfFamily(true, r.cfg.ways)) == 0 && !r.out.done.IsZero() {
 			continue
 		}
-		led, stray, errFamily := r.leadFamilyOut(v6, plan.Of(v6), seen)
+		led, stray, errFamily := r.applyFamilyWaysOut(v6, plan.Of(v6), seen)
 		ways, strays, err = append(ways, led...), append(strays, stray...), errors.Join(err, errFamily)
 	}
 	r.out.mu.Lock()
@@ -64,8 +65,8 @@ func (r *Replica) leadOut(plan cluster.Plan) error {
 	return err
 }
 
-// leadFamilyOut does it for the plan's part of one address family.
-func (r *Replica) leadFamilyOut(v6 bool, plan cluster.Plan, seen []vip.Interface) ([]wayout.Way, []wayout.Stray, error) {
+// applyFamilyWaysOut is applyWaysOut for one address family.
+func (r *Replica) applyFamilyWaysOut(v6 bool, plan cluster.Plan, seen []vip.Interface) ([]wayout.Way, []wayout.Stray, error) {
 	routers, err := r.out.table.Routers(v6)
 	if err != nil {
 		return nil, nil, err
@@ -87,7 +88,7 @@ func (r *Replica) leadFamilyOut(v6 bool, plan cluster.Plan, seen []vip.Interface
 	asked := map[netip.Addr]string{}
 	h.Leaves = func(to netip.Addr) string {
 		if _, is := asked[to]; !is {
-			way, _ := r.tunnel.Lookup(to, 0) // none is a stray
+			way, _ := r.tunnel.Lookup(to, 0) // a destination without a route is reported as a stray
 			asked[to] = way.Device
 		}
 		return asked[to]
@@ -96,7 +97,7 @@ func (r *Replica) leadFamilyOut(v6 bool, plan cluster.Plan, seen []vip.Interface
 	return ways, strays, r.out.table.Apply(v6, ways)
 }
 
-// to is the interface that packets to an address are led out by, "" where the host's own routes do it.
+// to returns the interface that the way-out table sends packets for dst by, or "" if the host's own routes apply.
 func (o *wayOut) to(dst netip.Addr) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

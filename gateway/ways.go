@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// claimWays takes the marks that the VIPs have on this host, which all else here goes by.
-func (c *Config) claimWays(ctx context.Context, host *vxlan.Applier) error {
+// reserveMarks reserves the VIPs' marks on this host, and sets the ways that the rest of the gateway relies on.
+func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 	cfg := &c.SNAT.Tunnel
 	_, err := host.Claim(ctx, cfg.Marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
 		cfg.Marks = m
@@ -24,7 +24,7 @@ func (c *Config) claimWays(ctx context.Context, host *vxlan.Applier) error {
 	return nil
 }
 
-// scopes are where the VIPs' connections are.
+// scopes returns the conntrack scope of each VIP's connections.
 func (r *Replica) scopes() (scopes []conntrack.Scope) {
 	for _, v := range r.cfg.VIPs {
 		scopes = append(scopes, conntrack.Scope{VIP: v.Addr, Zone: r.cfg.SNAT.Zone})
