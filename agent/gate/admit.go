@@ -18,15 +18,15 @@ import (
 // Newcomer is a pod that is about to start, as a container runtime names it.
 type Newcomer struct{ Namespace, Name, UID string }
 
-// Admit returns once the pod may start; the error says why it has to be tried again.
+// Admit returns nil once the pod may start, or an error that says why the runtime must try again.
 func (l Link) Admit(pod Newcomer) error {
 	mark := Mark(l.Mark)
 	if mark.Check() == nil {
 		return nil
 	}
-	if l.lonely() {
-		if view, err := lastview.Restore(l.View); err == nil && !steered(view, pod) {
-			return l.inForce()
+	if l.agentOverdue() {
+		if view, err := lastview.Restore(l.View); err == nil && !maybeSteered(view, pod) {
+			return l.checkCurrent()
 		}
 	}
 	wait, err := time.ParseDuration(l.Wait)
@@ -36,44 +36,44 @@ func (l Link) Admit(pod Newcomer) error {
 	if err := mark.Await(wait); err != nil {
 		return err
 	}
-	return l.inForce()
+	return l.checkCurrent()
 }
 
-// inForce says whether the list that this is in is still a copy of the node's: what the plugins
-// before this one made for the pod may be of the network before the boot.
-func (l Link) inForce() error {
+// checkCurrent returns an error if our list is no longer a copy of the node's. The earlier plugins may then have given
+// the pod the network from before the boot.
+func (l Link) checkCurrent() error {
 	if l.File == "" {
 		return nil
 	}
 	dir := filepath.Dir(l.File)
-	source, err := first(dir)
+	source, err := firstList(dir)
 	if err != nil {
 		return err
 	}
-	text, _ := plainfile.Read(filepath.Join(dir, source), mostList) // none is another
-	if _, now, err := follow(text, l); err != nil || now.Sum != l.Sum {
+	text, _ := plainfile.Read(filepath.Join(dir, source), mostList) // an unreadable list counts as a different one
+	if _, now, err := appendLink(text, l); err != nil || now.Sum != l.Sum {
 		return fmt.Errorf("the node has another network since the boot, that of %s", filepath.Join(dir, source))
 	}
 	return nil
 }
 
-// lonely says that no agent has come for so long that there may be none any more.
-func (l Link) lonely() bool {
+// agentOverdue reports whether the boot is so long ago that the node may have no agent any more.
+func (l Link) agentOverdue() bool {
 	patience, err := time.ParseDuration(l.Patience)
 	var up unix.Timespec
 	return err == nil && unix.ClockGettime(unix.CLOCK_BOOTTIME, &up) == nil && time.Duration(up.Nano()) > patience
 }
 
-// steered says whether the pod may be one that leaves by a VIP or not at all.
-func steered(view cluster.Snapshot, pod Newcomer) bool {
+// maybeSteered reports whether the pod may be one that must leave by a VIP or not at all.
+func maybeSteered(view cluster.Snapshot, pod Newcomer) bool {
 	at := slices.IndexFunc(view.Namespaces, func(n cluster.Namespace) bool { return n.Name == pod.Namespace })
 	if !slices.ContainsFunc(view.Routes, func(r cluster.Route) bool {
-		// Of a namespace that is newer than the view the labels are not known.
+		// The labels of a namespace that is newer than the view are unknown.
 		return !r.FailOpen && (at < 0 || r.NamespaceSelector.Matches(view.Namespaces[at].Labels))
 	}) {
 		return false
 	}
-	// A pod that was there before the boot is the same one.
+	// The saved view can only decide about a pod that existed before the boot.
 	known := slices.IndexFunc(view.Pods, func(p cluster.Pod) bool {
 		return p.UID == pod.UID && p.Namespace == pod.Namespace && p.Name == pod.Name && len(p.Addrs) > 0
 	})
@@ -85,8 +85,11 @@ func steered(view cluster.Snapshot, pod Newcomer) bool {
 	return len(plan.Pods) > 0
 }
 
-// Cure is what to do about a pod that waits in vain.
+// Cure returns advice for an operator whose pod keeps waiting.
 func (l Link) Cure() string {
-	return fmt.Sprintf("If it stays so look at the node's agent of Sallyport: `kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=%[1]s`. "+
-		"Where there is to be none any more, clean the node: `kubectl -n kube-system debug node/%[1]s --profile=sysadmin --image=busybox -- rm %[2]s`", l.Node, path.Join("/host", cmp.Or(l.File, path.Join(UsualConfDir, File))))
+	return fmt.Sprintf("If it stays so look at the node's agent of Sallyport: "+
+		"`kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=%[1]s`. "+
+		"Where there is to be none any more, clean the node: "+
+		"`kubectl -n kube-system debug node/%[1]s --profile=sysadmin --image=busybox -- rm %[2]s`",
+		l.Node, path.Join("/host", cmp.Or(l.File, path.Join(UsualConfDir, File))))
 }

@@ -50,7 +50,7 @@ func TestWhoHasToWaitForAnAgentThatDoesNotCome(t *testing.T) {
 		{"a route that fails open", nobody, Newcomer{"shop", "paying", "u-paying"}, false},
 		{"no route", cluster.Snapshot{}, Newcomer{"shop", "a", "u1"}, false},
 	} {
-		if got := steered(c.view, c.pod); got != c.want {
+		if got := maybeSteered(c.view, c.pod); got != c.want {
 			t.Errorf("%s: waits is %t", c.name, got)
 		}
 	}
@@ -86,7 +86,7 @@ func TestWhoWaitedComesAgainWhenTheNetworkIsAnother(t *testing.T) {
 	c := host(t)
 	run(t, c, func(g *Gate, _ func(time.Duration)) { open(t, g) })
 	before, _ := linkIn([]byte(read(t, filepath.Join(c.ConfDir, File))))
-	if err := before.inForce(); err != nil {
+	if err := before.checkCurrent(); err != nil {
 		t.Errorf("the same list: %v", err)
 	}
 	source := filepath.Join(c.ConfDir, before.Source)
@@ -100,7 +100,7 @@ func TestWhoWaitedComesAgainWhenTheNetworkIsAnother(t *testing.T) {
 		"a list that is half there": func() { write(t, source, theirs[:50]) },
 	} {
 		change()
-		if before.inForce() == nil {
+		if before.checkCurrent() == nil {
 			t.Errorf("%s is taken for the same", name)
 		}
 		os.Remove(filepath.Join(c.ConfDir, "05-other.conflist"))
@@ -111,7 +111,7 @@ func TestWhoWaitedComesAgainWhenTheNetworkIsAnother(t *testing.T) {
 	if err := os.Remove(before.File); err != nil {
 		t.Fatal(err)
 	}
-	if err := before.inForce(); err != nil {
+	if err := before.checkCurrent(); err != nil {
 		t.Errorf("without ours: %v", err)
 	}
 }

@@ -17,23 +17,23 @@ type Link struct {
 	Type string `json:"type"`
 	// Mark is the file that says that the node's rules are in place.
 	Mark string `json:"mark"`
-	// Wait is how long a pod's start waits for it before it is put off.
+	// Wait is how long the plugin waits for the mark before it tells the runtime to try again later.
 	Wait string `json:"wait"`
-	// Patience is how long after a boot it waits for every pod. From then on those start that
-	// View, the view that the agent saved last, shows to be steered by nobody.
+	// Patience is how long after a boot every pod has to wait. After that a pod may start if no route steers it
+	// according to View, the file with the agent's last saved view.
 	Patience string `json:"patience,omitempty"`
 	View     string `json:"view,omitempty"`
-	// File is the one that this is written in, and Node the node's name.
+	// File is the path of the configuration that contains this link, and Node the node's name.
 	File string `json:"file,omitempty"`
 	Node string `json:"node,omitempty"`
-	// Source is the file that the rest is a copy of, and Sum what it said. Where they
-	// are so still, what others have chained behind us since stays.
+	// Source is the file that the rest of the configuration was copied from, and Sum the hash of its content. While
+	// both are unchanged our file is not rewritten, so plugins that others chained after ours stay.
 	Source string `json:"source"`
 	Sum    string `json:"sum"`
 }
 
-// chain is a network configuration list of the CNI (its specification, section 1), in
-// the order and the words that it was written in.
+// chain is a network configuration list (CNI specification, section 1). It keeps the order of the fields and the text
+// of their values.
 type chain struct {
 	fields  []field
 	plugins []json.RawMessage
@@ -60,7 +60,7 @@ func parse(text []byte) (chain, error) {
 		if err != nil {
 			return c, fmt.Errorf("it is no JSON: %w", err)
 		}
-		f := field{key: key.(string)} // the decoder takes nothing else for a key
+		f := field{key: key.(string)} // the decoder accepts only strings as keys
 		if err := d.Decode(&f.value); err != nil {
 			return c, fmt.Errorf("it is no JSON: %w", err)
 		}
@@ -96,11 +96,11 @@ func typeOf(plugin json.RawMessage) string {
 	var p struct {
 		Type string `json:"type"`
 	}
-	_ = json.Unmarshal(plugin, &p) // what is none has no type
+	_ = json.Unmarshal(plugin, &p) // an invalid plugin has no type
 	return p.Type
 }
 
-// text writes the chain, with every value as it was.
+// text encodes the chain, with every value as it was read.
 func (c chain) text() []byte {
 	var b bytes.Buffer
 	b.WriteString("{\n")
@@ -128,8 +128,8 @@ func bytesOf(all []json.RawMessage) [][]byte {
 	return out
 }
 
-// without our plugin, which somebody may have copied.
-func (c chain) without() chain {
+// withoutOurs returns the chain without our plugin, which another program may have copied into it.
+func (c chain) withoutOurs() chain {
 	out := chain{fields: c.fields}
 	for _, p := range c.plugins {
 		if typeOf(p) != Plugin {
@@ -139,13 +139,13 @@ func (c chain) without() chain {
 	return out
 }
 
-// follow gives the list in the text with our plugin as its last.
-func follow(text []byte, l Link) ([]byte, Link, error) {
+// appendLink returns the list in text with our plugin as its last, and the link with Type and Sum filled in.
+func appendLink(text []byte, l Link) ([]byte, Link, error) {
 	c, err := parse(text)
 	if err != nil {
 		return nil, l, err
 	}
-	if c = c.without(); len(c.plugins) == 0 {
+	if c = c.withoutOurs(); len(c.plugins) == 0 {
 		return nil, l, errors.New("it lists no plugins but ours")
 	}
 	l.Type, l.Sum = Plugin, fmt.Sprintf("%x", sha256.Sum256(c.text()))
@@ -157,7 +157,7 @@ func follow(text []byte, l Link) ([]byte, Link, error) {
 	return c.text(), l, nil
 }
 
-// linkIn finds our plugin's part in the text; false where it has none.
+// linkIn returns our plugin's part of the list in text, or false if there is none.
 func linkIn(text []byte) (Link, bool) {
 	var l Link
 	c, err := parse(text)

@@ -14,8 +14,8 @@ const theirs = `{"cniVersion": "1.0.0", "future": {"b": 1, "a": 1e2}, "name": "c
 
 var link = Link{Mark: "/run/m", Wait: "1s", Source: "10-cluster.conflist"}
 
-func TestFollowKeepsEveryWordAndComesLast(t *testing.T) {
-	text, l, err := follow([]byte(theirs), link)
+func TestAppendLinkKeepsEveryWordAndComesLast(t *testing.T) {
+	text, l, err := appendLink([]byte(theirs), link)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,25 +45,25 @@ func TestFollowKeepsEveryWordAndComesLast(t *testing.T) {
 
 // Another program that copies the first configuration copies ours into its own: the
 // two must come to rest.
-func TestFollowOfACopyOfOursIsOurs(t *testing.T) {
-	first, l, err := follow([]byte(theirs), link)
+func TestAppendLinkOfACopyOfOursIsOurs(t *testing.T) {
+	first, l, err := appendLink([]byte(theirs), link)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, m, err := follow(first, link)
+	again, m, err := appendLink(first, link)
 	if err != nil || string(again) != string(first) || m != l {
 		t.Errorf("%v, %+v:\n%s", err, m, again)
 	}
 	moved := strings.Replace(string(first), `{"type": "bridge"`, strings.TrimSpace(`{"type":"sallyport-cni","wait":"9s"}, {"type": "bridge"`), 1)
-	if again, m, err = follow([]byte(moved), link); err != nil || string(again) != string(first) || m != l {
+	if again, m, err = appendLink([]byte(moved), link); err != nil || string(again) != string(first) || m != l {
 		t.Errorf("%v, %+v:\n%s", err, m, again)
 	}
-	if _, m, err = follow([]byte(strings.Replace(theirs, "portmap", "tuning", 1)), link); err != nil || m.Sum == l.Sum {
+	if _, m, err = appendLink([]byte(strings.Replace(theirs, "portmap", "tuning", 1)), link); err != nil || m.Sum == l.Sum {
 		t.Errorf("%v: a change is not seen", err)
 	}
 }
 
-func TestFollowRefuses(t *testing.T) {
+func TestAppendLinkRefuses(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                  "no JSON",
 		"[]":                                "no JSON object",
@@ -78,18 +78,18 @@ func TestFollowRefuses(t *testing.T) {
 		`{"plugins": [1], "plugins": [{}]}`: "twice",
 		`{"plugins": [{"type": "sallyport-cni"}]}`: "no plugins but ours",
 	} {
-		if out, _, err := follow([]byte(text), link); err == nil || !strings.Contains(err.Error(), want) {
+		if out, _, err := appendLink([]byte(text), link); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q\n%s", text, err, want, out)
 		}
 	}
 }
 
 // Whatever is accepted says the same afterwards, with one plugin more.
-func FuzzFollow(f *testing.F) {
+func FuzzAppendLink(f *testing.F) {
 	f.Add([]byte(theirs))
 	f.Add([]byte(`{"a\u0062":"\ud800","plugins":[{"type":"x"},{"type":"sallyport-cni","sum":1}]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		out, l, err := follow(text, link)
+		out, l, err := appendLink(text, link)
 		if err != nil {
 			return
 		}
@@ -114,7 +114,7 @@ func FuzzFollow(f *testing.F) {
 		if !reflect.DeepEqual(before, after) {
 			t.Fatalf("%v became %v", before, after)
 		}
-		if again, m, err := follow(out, link); err != nil || string(again) != string(out) || m != l {
+		if again, m, err := appendLink(out, link); err != nil || string(again) != string(out) || m != l {
 			t.Fatalf("%v: once more it is\n%s\nand was\n%s", err, again, out)
 		}
 	})

@@ -1,8 +1,9 @@
-// Package gate lets no pod of a node start, since a boot, before the node's rules are
-// in place: what it sent would go past them. It is a plugin behind those of the node's
-// CNI, in a configuration of our own that is a copy of theirs and stands before it:
-// theirs is not touched, and however often their installer writes it anew, also at a
-// boot before our agent runs, ours is in force.
+// Package gate keeps a node's pods from starting after a boot until the node's rules are in place, because their
+// packets would bypass the rules.
+//
+// The gate is a plugin chained after those of the node's CNI, in a copy of the CNI's configuration that sorts before
+// the original. The original is never touched, so the copy stays in force however often the CNI's installer rewrites
+// its file, even at a boot before our agent runs.
 package gate
 
 import (
@@ -23,44 +24,43 @@ import (
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
-// File is our configuration, of all that are in a folder the first by name: container
-// runtimes take that one.
+// File is the name of our configuration. It sorts first in the folder, and container runtimes use the first file.
 const File = "00-00-sallyport.conflist"
 
 // UsualConfDir is where most hosts have the CNI's configuration.
 const UsualConfDir = "/etc/cni/net.d"
 
-// mostList is how many bytes a list of plugins may have.
+// mostList is the size limit of a configuration list, in bytes.
 const mostList = 1 << 20
 
 const (
-	// look is how often the folder is looked at.
-	look = 2 * time.Second
-	// rest is the longest time between two looks while somebody takes ours away.
-	rest = time.Minute
-	// wait is how long the plugin waits for the mark. A container runtime holds a lock
-	// meanwhile, and a kubelet doubts one that does not answer for half a minute.
-	wait = 8 * time.Second
-	// patience is how long after a boot the plugin waits for an agent on behalf of pods that
-	// need none: longer than an image takes to be pulled.
-	patience = 5 * time.Minute
+	// checkEvery is how often the configuration folder is checked.
+	checkEvery = 2 * time.Second
+	// maxCheckBackoff is the longest time between two checks while another program keeps removing our file.
+	maxCheckBackoff = time.Minute
+	// markTimeout is how long the plugin waits for the mark. The container runtime holds a lock meanwhile, and the
+	// kubelet doubts a runtime that does not answer for half a minute.
+	markTimeout = 8 * time.Second
+	// agentTimeout is how long after a boot even pods that need no agent wait for one. It is longer than an image pull
+	// takes.
+	agentTimeout = 5 * time.Minute
 )
 
 // Config of a gate.
 type Config struct {
 	// ConfDir and BinDir are the CNI's folders on the host. Without them there is no gate.
 	ConfDir, BinDir string
-	// Off takes away what an earlier run has installed.
+	// Off removes what an earlier run has installed.
 	Off bool
-	// Program is the plugin, to be copied.
+	// Program is the path of the plugin's binary, which is copied to BinDir.
 	Program string
 	// RunDir is where the mark is.
 	RunDir string
-	// Node is its name, and View the file that the agent saves its view in.
+	// Node is the node's name, and View the file that the agent saves its view in.
 	Node, View string
 }
 
-// Validate joins all that is wrong.
+// Validate returns all errors of the configuration, joined.
 func (c Config) Validate() error {
 	var errs []error
 	if (c.ConfDir == "") != (c.BinDir == "") {
@@ -79,22 +79,22 @@ type Gate struct {
 	cfg    Config
 	mark   Mark
 	log    *slog.Logger
-	closed bool          // since the boot, when New looked
+	closed bool          // New found the gate installed and not opened since the boot
 	opened chan struct{} // closed by Open
 	again  chan struct{} // wakes Run
 
-	files  sync.Mutex // who writes into the folders
-	copied bool       // the plugin, by this run
+	files  sync.Mutex // held while writing into the folders
+	copied bool       // this run has copied the plugin
 
 	mu      sync.Mutex
-	wanted  bool // a route fails closed
+	needed  bool // a route fails closed, so the gate must be installed
 	problem error
 }
 
-// New starts nothing.
+// New builds a gate. It starts nothing.
 func New(cfg Config, log *slog.Logger) *Gate {
 	g := &Gate{cfg: cfg, mark: markIn(cfg.RunDir), log: log, opened: make(chan struct{}), again: make(chan struct{}, 1)}
-	if g.none() {
+	if g.disabled() {
 		return g
 	}
 	text, err := plainfile.Read(g.file(), mostList)
@@ -103,11 +103,11 @@ func New(cfg Config, log *slog.Logger) *Gate {
 	return g
 }
 
-func (g *Gate) none() bool   { return g.cfg.ConfDir == "" }
-func (g *Gate) file() string { return filepath.Join(g.cfg.ConfDir, File) }
+func (g *Gate) disabled() bool { return g.cfg.ConfDir == "" }
+func (g *Gate) file() string   { return filepath.Join(g.cfg.ConfDir, File) }
 
-// Closed says that no pod has come in since the boot but those that nothing steers, and
-// none will before Open.
+// Closed reports whether the gate has been closed since the boot: only pods that no route steers can have started, and
+// that stays so until Open.
 func (g *Gate) Closed() bool { return g.closed && !g.isOpen() }
 
 func (g *Gate) isOpen() bool {
@@ -119,20 +119,20 @@ func (g *Gate) isOpen() bool {
 	}
 }
 
-// Open lets pods in, from now on until the next boot. After that they wait again if a route
-// of the view fails closed. It is not to be called by two at a time.
+// Open lets pods start from now until the next boot. After that boot they wait again, if a route of the view fails
+// closed. Open must not be called concurrently.
 func (g *Gate) Open(view cluster.Snapshot) error {
-	wanted := slices.ContainsFunc(view.Routes, func(r cluster.Route) bool { return !r.FailOpen })
+	needed := slices.ContainsFunc(view.Routes, func(r cluster.Route) bool { return !r.FailOpen })
 	g.mu.Lock()
-	changed := wanted != g.wanted
-	g.wanted = wanted
+	changed := needed != g.needed
+	g.needed = needed
 	g.mu.Unlock()
 	if !g.isOpen() {
-		if !g.none() {
+		if !g.disabled() {
 			if _, err := os.Stat(g.file()); err == nil && !g.cfg.Off {
-				// Who is let in next must not get the network that the node had before its boot.
-				_, err := g.settle(true)
-				g.say(err)
+				// Refresh our copy first: the next pod must not get the network that the node had before its boot.
+				_, err := g.reconcile(true)
+				g.setProblem(err)
 			}
 			if err := g.mark.Set(); err != nil {
 				return err
@@ -150,25 +150,25 @@ func (g *Gate) Open(view cluster.Snapshot) error {
 	return nil
 }
 
-// Run keeps the gate as it is wanted until the context ends, and leaves it there.
+// Run installs, refreshes or removes the gate as needed until the context ends, and then leaves it as it is.
 func (g *Gate) Run(ctx context.Context) error {
-	if g.none() {
+	if g.disabled() {
 		return nil
 	}
 	if g.cfg.Off {
-		g.say(Remove(g.cfg.ConfDir, g.cfg.BinDir, g.cfg.RunDir))
+		g.setProblem(Remove(g.cfg.ConfDir, g.cfg.BinDir, g.cfg.RunDir))
 		return nil
 	}
-	for next, before := look, false; ctx.Err() == nil; {
-		changed, err := g.settle(g.isOpen())
+	for next, before := checkEvery, false; ctx.Err() == nil; {
+		changed, err := g.reconcile(g.isOpen())
 		if !changed || !before {
-			next = look
+			next = checkEvery
 		} else {
-			next = min(2*next, rest)
+			next = min(2*next, maxCheckBackoff)
 			err = errors.Join(err, fmt.Errorf("%s was there and is not: another program takes it away (Cilium does, unless cni.exclusive=false)", g.file()))
 		}
 		before = changed
-		g.say(err)
+		g.setProblem(err)
 		select {
 		case <-ctx.Done():
 		case <-g.again:
@@ -179,13 +179,13 @@ func (g *Gate) Run(ctx context.Context) error {
 	return nil
 }
 
-// settle brings the folders after what is wanted, and tells whether ours was not there.
-func (g *Gate) settle(open bool) (changed bool, err error) {
+// reconcile installs, refreshes or removes our files as needed, and reports whether it had to write our configuration.
+func (g *Gate) reconcile(open bool) (changed bool, err error) {
 	g.files.Lock()
 	defer g.files.Unlock()
 	if !open {
-		// What never worked here shuts nobody out. What did is kept, also where there is nothing
-		// to copy, such as before the CNI has installed itself.
+		// Before Open, only refresh an existing gate: an agent that never worked here must not block pods. Keep that
+		// gate even if there is nothing to copy, such as before the CNI has installed itself.
 		if _, err := os.Stat(g.file()); err != nil {
 			return false, nil
 		}
@@ -195,16 +195,16 @@ func (g *Gate) settle(open bool) (changed bool, err error) {
 		return g.install()
 	}
 	g.mu.Lock()
-	wanted := g.wanted
+	needed := g.needed
 	g.mu.Unlock()
-	if !wanted {
+	if !needed {
 		return false, remove(g.file())
 	}
 	return g.install()
 }
 
-// say keeps what is wrong, and logs it once.
-func (g *Gate) say(err error) {
+// setProblem records the current error, or nil, and logs each change once.
+func (g *Gate) setProblem(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
@@ -216,7 +216,7 @@ func (g *Gate) say(err error) {
 	g.problem = err
 }
 
-// Problems are why pods would not wait after a boot.
+// Problems returns the reasons why pods would not wait after a boot.
 func (g *Gate) Problems() []cluster.Problem {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -229,14 +229,14 @@ func (g *Gate) Problems() []cluster.Problem {
 	}}
 }
 
-// install brings both folders after what is wanted, and tells whether ours was not there.
+// install brings the plugin and our configuration up to date, and reports whether it had to write the configuration.
 func (g *Gate) install() (changed bool, err error) {
 	source, err := g.source()
 	if err != nil {
-		// Ours would keep a network in force that is no more, or let no pod start.
+		// Our copy would keep an obsolete network in force, or let no pod start.
 		return false, errors.Join(err, remove(g.file()))
 	}
-	if err := g.program(); err != nil {
+	if err := g.copyPlugin(); err != nil {
 		return false, err
 	}
 	path := filepath.Join(g.cfg.ConfDir, source)
@@ -244,8 +244,8 @@ func (g *Gate) install() (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	want, link, err := follow(theirs, Link{
-		Mark: string(g.mark), Wait: wait.String(), Patience: patience.String(), View: g.cfg.View, File: g.file(), Node: g.cfg.Node, Source: source,
+	want, link, err := appendLink(theirs, Link{
+		Mark: string(g.mark), Wait: markTimeout.String(), Patience: agentTimeout.String(), View: g.cfg.View, File: g.file(), Node: g.cfg.Node, Source: source,
 	})
 	if err != nil {
 		return false, fmt.Errorf("put our plugin behind those of %s: %w: correct that file", path, err)
@@ -258,26 +258,26 @@ func (g *Gate) install() (changed bool, err error) {
 			return false, nil
 		}
 	}
-	if err := place(g.file(), 0o644, want); err != nil {
+	if err := writeAtomically(g.file(), 0o644, want); err != nil {
 		return false, err
 	}
 	g.log.Info("pods wait for this node's rules after a reboot", "cni_configuration", g.file(), "copied_from", source)
 	return true, nil
 }
 
-// source is the list that ours is to be a copy of. One of its plugins at least is in our folder:
-// a container runtime that has them elsewhere does not find ours either, and starts no pod.
+// source returns the name of the configuration list to copy. At least one of its plugins must be in BinDir: a container
+// runtime that has its plugins elsewhere would not find ours, and would start no pod.
 func (g *Gate) source() (string, error) {
-	source, err := first(g.cfg.ConfDir)
+	source, err := firstList(g.cfg.ConfDir)
 	if err != nil {
 		return "", err
 	}
 	path := filepath.Join(g.cfg.ConfDir, source)
 	text, _ := plainfile.Read(path, mostList)
-	list, _ := parse(text) // install says what is wrong with it
+	list, _ := parse(text) // install reports a parse error
 	var types []string
-	for _, p := range list.without().plugins {
-		// What a link leads to may be in the node's root only.
+	for _, p := range list.withoutOurs().plugins {
+		// Lstat, because the target of a symlink may exist only in the node's root file system.
 		if _, err := os.Lstat(filepath.Join(g.cfg.BinDir, typeOf(p))); err == nil {
 			return source, nil
 		}
@@ -289,8 +289,8 @@ func (g *Gate) source() (string, error) {
 	return "", fmt.Errorf("%s has none of the plugins of %s (%s): give agent.cni.binDir as the container runtime has it", g.cfg.BinDir, path, strings.Join(types, ", "))
 }
 
-// program copies the plugin to where the container runtime starts it.
-func (g *Gate) program() error {
+// copyPlugin copies the plugin to the folder that the container runtime starts it from.
+func (g *Gate) copyPlugin() error {
 	to := filepath.Join(g.cfg.BinDir, Plugin)
 	if _, err := os.Stat(to); err == nil && g.copied {
 		return nil
@@ -300,7 +300,7 @@ func (g *Gate) program() error {
 		return err
 	}
 	if there, err := os.ReadFile(to); err != nil || !bytes.Equal(there, ours) {
-		if err := place(to, 0o755, ours); err != nil {
+		if err := writeAtomically(to, 0o755, ours); err != nil {
 			return err
 		}
 	}
@@ -308,8 +308,8 @@ func (g *Gate) program() error {
 	return nil
 }
 
-// first is the list that a container runtime would use without ours.
-func first(dir string) (string, error) {
+// firstList returns the name of the configuration list that a container runtime would use without ours.
+func firstList(dir string) (string, error) {
 	entries, err := os.ReadDir(dir) // sorted
 	if err != nil {
 		return "", err
@@ -330,7 +330,7 @@ func first(dir string) (string, error) {
 	return "", fmt.Errorf("no network configuration is in %s: give agent.cni.confDir and agent.cni.binDir as the container runtime has them, or install a CNI", dir)
 }
 
-// Remove takes a gate away, whatever version made it: first out of the way of pods.
+// Remove uninstalls a gate of any version. The mark goes last, so that no pod waits for it in the meantime.
 func Remove(confDir, binDir, runDir string) error {
 	if err := errors.Join(remove(filepath.Join(confDir, File)), remove(filepath.Join(binDir, Plugin))); err != nil {
 		return fmt.Errorf("remove our plugin from the CNI: %w", err)
@@ -338,7 +338,7 @@ func Remove(confDir, binDir, runDir string) error {
 	return markIn(runDir).clear()
 }
 
-// Absent is nil where nothing shows that a gate stands on this host.
+// Absent returns an error if a file shows that a gate is installed on this host.
 func Absent(confDir, runDir string) error {
 	for _, file := range []string{filepath.Join(confDir, File), string(markIn(runDir))} {
 		if _, err := os.Lstat(file); err == nil {

@@ -111,24 +111,24 @@ func TestAGateIsInstalledWhenItIsOpenAndFollowsTheCNI(t *testing.T) {
 
 		chained := strings.Replace(read(t, ours), "\n  ],", `,{"type": "mesh"}],`, 1)
 		write(t, ours, chained)
-		pass(look)
+		pass(checkEvery)
 		if read(t, ours) != chained {
 			t.Error("what another program has chained behind ours was taken away")
 		}
 		write(t, filepath.Join(c.ConfDir, "10-cluster.conflist"), theirs[:50])
-		pass(look)
+		pass(checkEvery)
 		if problems := g.Problems(); len(problems) != 1 || !strings.Contains(problems[0].Message, "10-cluster.conflist") || read(t, ours) != chained {
 			t.Errorf("half written: %v", problems)
 		}
 		write(t, filepath.Join(c.ConfDir, "10-cluster.conflist"), strings.Replace(theirs, "portmap", "bandwidth", 1))
-		pass(2 * look)
+		pass(2 * checkEvery)
 		if got := read(t, ours); len(g.Problems()) != 0 || !strings.Contains(got, "bandwidth") || strings.Contains(got, "portmap") {
 			t.Errorf("%v\n%s", g.Problems(), got)
 		}
 		if err := os.Remove(filepath.Join(c.BinDir, Plugin)); err != nil {
 			t.Fatal(err)
 		}
-		pass(look)
+		pass(checkEvery)
 		if got := names(t, c.BinDir); got != "bridge "+Plugin {
 			t.Errorf("the plugin was not put back: %q", got)
 		}
@@ -136,19 +136,19 @@ func TestAGateIsInstalledWhenItIsOpenAndFollowsTheCNI(t *testing.T) {
 		if err := os.Rename(filepath.Join(c.ConfDir, "10-cluster.conflist"), filepath.Join(c.ConfDir, "10-cluster.conf")); err != nil {
 			t.Fatal(err)
 		}
-		pass(look)
+		pass(checkEvery)
 		if problems := g.Problems(); len(problems) != 1 || !strings.Contains(problems[0].Message, "make it a .conflist") || names(t, c.ConfDir) != "10-cluster.conf" {
 			t.Errorf("no list: %v, %s", problems, names(t, c.ConfDir))
 		}
 		if err := os.Remove(filepath.Join(c.ConfDir, "10-cluster.conf")); err != nil {
 			t.Fatal(err)
 		}
-		pass(look)
+		pass(checkEvery)
 		if problems := g.Problems(); len(problems) != 1 || !strings.Contains(problems[0].Message, "agent.cni.confDir") {
 			t.Errorf("no network: %v", problems)
 		}
 		write(t, filepath.Join(c.ConfDir, "00-00-a.conflist"), theirs)
-		pass(look)
+		pass(checkEvery)
 		if problems := g.Problems(); len(problems) != 1 || !strings.Contains(problems[0].Message, "rename it") {
 			t.Errorf("a name before ours: %v", problems)
 		}
@@ -169,7 +169,7 @@ func TestTwoThatTakeEachOthersPlaceAreNamed(t *testing.T) {
 		if problems := g.Problems(); len(problems) != 1 || !strings.Contains(problems[0].Message, "cni.exclusive=false") || writes < 50 || writes > 100 {
 			t.Errorf("%d times in an hour, %v", writes, problems)
 		}
-		pass(2 * rest)
+		pass(2 * maxCheckBackoff)
 		if problems := g.Problems(); len(problems) != 0 {
 			t.Errorf("it has ended: %v", problems)
 		}
@@ -185,7 +185,7 @@ func TestAFolderWithoutTheCNIsPluginsIsNotTheRuntimes(t *testing.T) {
 		if err := os.Remove(bridge); err != nil {
 			t.Fatal(err)
 		}
-		pass(look)
+		pass(checkEvery)
 		if problems := g.Problems(); len(problems) != 1 || !strings.Contains(problems[0].Message, "agent.cni.binDir") || names(t, c.ConfDir) != "10-cluster.conflist" {
 			t.Errorf("%v, with %s", problems, names(t, c.ConfDir))
 		}
@@ -193,7 +193,7 @@ func TestAFolderWithoutTheCNIsPluginsIsNotTheRuntimes(t *testing.T) {
 		if err := os.Symlink("/none/cni", filepath.Join(c.BinDir, "portmap")); err != nil {
 			t.Fatal(err)
 		}
-		pass(look)
+		pass(checkEvery)
 		if _, err := os.Stat(ours); err != nil || len(g.Problems()) != 0 {
 			t.Errorf("%v, %v", err, g.Problems())
 		}
@@ -342,7 +342,7 @@ func TestAClosedGateFollowsTheCNIAndOpensWithItsNewestList(t *testing.T) {
 	reboot()
 	run(t, c, func(g *Gate, pass func(time.Duration)) {
 		write(t, source, strings.Replace(theirs, "portmap", "bandwidth", 1))
-		pass(look)
+		pass(checkEvery)
 		if !strings.Contains(read(t, ours), "bandwidth") {
 			t.Error("a closed gate keeps the old list")
 		}
@@ -354,7 +354,7 @@ func TestAClosedGateFollowsTheCNIAndOpensWithItsNewestList(t *testing.T) {
 			t.Errorf("without a CNI there is %q, and closed is %t: the next one's pods would not wait", got, g.Closed())
 		}
 		write(t, filepath.Join(c.ConfDir, "05-other.conf"), "{}")
-		pass(look)
+		pass(checkEvery)
 		if got := names(t, c.ConfDir); got != File+" 05-other.conf" {
 			t.Errorf("beside what is no list there is %q", got)
 		}

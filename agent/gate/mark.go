@@ -10,25 +10,24 @@ import (
 	"time"
 )
 
-// Mark is a file that says that the node's rules are in the kernel, since this boot.
+// Mark is the path of a file that says that the node's rules have been put into the kernel since this boot.
 type Mark string
 
-// RunDir is where the mark is. A boot empties it; where it does not, the mark says of
-// which boot it is.
+// RunDir is the folder of the mark. A boot usually empties it; in case it does not, the mark contains the boot ID.
 const RunDir = "/run/sallyport"
 
 func markIn(dir string) Mark { return Mark(filepath.Join(dir, "steering")) }
 
 const bootID = "/proc/sys/kernel/random/boot_id"
 
-// Set the mark.
+// Set writes the mark for this boot.
 func (m Mark) Set() error {
 	boot, err := os.ReadFile(bootID)
 	if err == nil {
 		err = os.MkdirAll(filepath.Dir(string(m)), 0o755)
 	}
 	if err == nil {
-		err = place(string(m), 0o644, boot)
+		err = writeAtomically(string(m), 0o644, boot)
 	}
 	if err != nil {
 		return fmt.Errorf("say to the CNI that the node's rules are in place: %w", err)
@@ -36,7 +35,7 @@ func (m Mark) Set() error {
 	return nil
 }
 
-// Check is nil when the mark is of this boot.
+// Check returns nil if the mark is of this boot.
 func (m Mark) Check() error {
 	boot, err := os.ReadFile(bootID)
 	if err != nil {
@@ -49,12 +48,12 @@ func (m Mark) Check() error {
 	return err
 }
 
-// tick is how often Await looks.
-const tick = 100 * time.Millisecond
+// pollEvery is how often Await checks the mark.
+const pollEvery = 100 * time.Millisecond
 
-// Await the mark; the error is that of the last look.
+// Await waits for the mark. On a timeout it returns the error of the last check.
 func (m Mark) Await(wait time.Duration) error {
-	for end := time.Now().Add(wait); ; time.Sleep(tick) {
+	for end := time.Now().Add(wait); ; time.Sleep(pollEvery) {
 		if err := m.Check(); err == nil || time.Now().After(end) {
 			return err
 		}
@@ -66,6 +65,6 @@ func (m Mark) clear() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	_ = os.Remove(filepath.Dir(string(m))) // where it is a mount, or has more in it, it stays
+	_ = os.Remove(filepath.Dir(string(m))) // the folder stays if it is a mount point or not empty
 	return err
 }

@@ -8,11 +8,10 @@ import (
 	"path/filepath"
 )
 
-// place puts a file into its folder, or in the place of another, in one step: who has
-// the old one open or running keeps it. The name meanwhile is none that a container
-// runtime reads.
-func place(file string, mode fs.FileMode, text []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(file), temporary(file))
+// writeAtomically creates or replaces a file in one step. A process that has the old file open or is running it keeps
+// the old one. Container runtimes ignore the temporary name.
+func writeAtomically(file string, mode fs.FileMode, text []byte) error {
+	tmp, err := os.CreateTemp(filepath.Dir(file), tempPattern(file))
 	if err != nil {
 		return fmt.Errorf("write %s: %w", file, err)
 	}
@@ -29,11 +28,11 @@ func place(file string, mode fs.FileMode, text []byte) error {
 	return nil
 }
 
-func temporary(file string) string { return "." + filepath.Base(file) + ".*" }
+func tempPattern(file string) string { return "." + filepath.Base(file) + ".*" }
 
-// remove a file, and what an interrupted place of it left.
+// remove deletes a file, and the temporary files that an interrupted write of it left.
 func remove(file string) error {
-	left, err := filepath.Glob(filepath.Join(filepath.Dir(file), temporary(file)))
+	left, err := filepath.Glob(filepath.Join(filepath.Dir(file), tempPattern(file)))
 	errs := []error{err}
 	for _, path := range append(left, file) {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
