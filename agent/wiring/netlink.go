@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport/sallyport/internal/listed"
 )
 
-// events of the kernel. A channel is closed when its socket has lost some.
+// events are the netlink subscriptions. A channel is closed when its socket has lost events.
 type events struct {
 	links      chan netlink.LinkUpdate
 	routes     chan netlink.RouteUpdate
@@ -25,23 +25,23 @@ type events struct {
 	err error
 }
 
-// room in the sockets for a burst of pods.
-const room = 1 << 20
+// receiveBuffer is the size of each socket's buffer, enough for a burst of pods.
+const receiveBuffer = 1 << 20
 
 func subscribe() (*events, error) {
 	e := &events{
 		links: make(chan netlink.LinkUpdate, 64), routes: make(chan netlink.RouteUpdate, 64),
 		neighbours: make(chan netlink.NeighUpdate, 64), done: make(chan struct{}),
 	}
-	if err := netlink.LinkSubscribeWithOptions(e.links, e.done, netlink.LinkSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: room}); err != nil {
+	if err := netlink.LinkSubscribeWithOptions(e.links, e.done, netlink.LinkSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: receiveBuffer}); err != nil {
 		close(e.done)
 		return nil, fmt.Errorf("listen for changes of interfaces: %w", err)
 	}
-	if err := netlink.RouteSubscribeWithOptions(e.routes, e.done, netlink.RouteSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: room}); err != nil {
+	if err := netlink.RouteSubscribeWithOptions(e.routes, e.done, netlink.RouteSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: receiveBuffer}); err != nil {
 		close(e.done)
 		return nil, fmt.Errorf("listen for changes of routes: %w", err)
 	}
-	if err := netlink.NeighSubscribeWithOptions(e.neighbours, e.done, netlink.NeighSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: room}); err != nil {
+	if err := netlink.NeighSubscribeWithOptions(e.neighbours, e.done, netlink.NeighSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: receiveBuffer}); err != nil {
 		close(e.done)
 		return nil, fmt.Errorf("listen for changes of neighbours: %w", err)
 	}
@@ -60,7 +60,7 @@ func (e *events) lost() error {
 	return fmt.Errorf("the kernel's events ended: %w", e.err)
 }
 
-// close ends the subscriptions, each of which may be about to send.
+// close ends the subscriptions and drains their channels, because each may be about to send.
 func (e *events) close() {
 	close(e.done)
 	for range e.links {
@@ -71,7 +71,7 @@ func (e *events) close() {
 	}
 }
 
-func read() (*tables, error) {
+func readTables() (*tables, error) {
 	t := newTables()
 	links, err := listed.Whole(netlink.LinkList)
 	if err != nil {
@@ -101,9 +101,9 @@ func read() (*tables, error) {
 	return t, nil
 }
 
-// ask makes the kernel resolve addresses that lie in the range of a bridge: the
-// answer brings the neighbour entry and the bridge's.
-func ask(addrs []netip.Addr) error {
+// resolve makes the kernel resolve the addresses that lie in the range of a bridge. The reply creates both the
+// neighbour entry and the bridge's forwarding entry.
+func resolve(addrs []netip.Addr) error {
 	links, err := listed.Whole(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("list interfaces: %w", err)

@@ -9,21 +9,21 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// tables are what the kernel has that leads from an address to an interface.
+// tables is a copy of the kernel's tables that lead from an address to an interface.
 type tables struct {
 	live       map[int]bool
 	bridges    map[int]bool
 	routes     map[netip.Addr]int
-	neighbours map[onLink]string // hardware addresses
-	ports      map[learned]int   // a bridge's forwarding database
+	neighbours map[neighbourKey]string // hardware addresses
+	ports      map[fdbKey]int          // a bridge's forwarding database
 }
 
-type onLink struct {
+type neighbourKey struct {
 	addr netip.Addr
 	link int
 }
 
-type learned struct {
+type fdbKey struct {
 	bridge int
 	mac    string
 }
@@ -31,33 +31,33 @@ type learned struct {
 func newTables() *tables {
 	return &tables{
 		live: map[int]bool{}, bridges: map[int]bool{}, routes: map[netip.Addr]int{},
-		neighbours: map[onLink]string{}, ports: map[learned]int{},
+		neighbours: map[neighbourKey]string{}, ports: map[fdbKey]int{},
 	}
 }
 
-// home of an address; false where the network does not know one.
+// home returns the interface that an address is behind, or false if the tables show none.
 func (t *tables) home(a netip.Addr) (cluster.Home, bool) {
 	if link, routed := t.routes[a]; routed && t.live[link] {
 		return cluster.Home{Interface: link, Routed: true}, true
 	}
 	for bridge := range t.bridges {
-		mac, resolved := t.neighbours[onLink{a, bridge}]
+		mac, resolved := t.neighbours[neighbourKey{a, bridge}]
 		if !resolved {
 			continue
 		}
-		if port, known := t.ports[learned{bridge, mac}]; known && t.live[port] {
+		if port, known := t.ports[fdbKey{bridge, mac}]; known && t.live[port] {
 			return cluster.Home{Interface: port}, true
 		}
 	}
 	return cluster.Home{}, false
 }
 
-// link takes a change of an interface, and tells whether one is gone.
+// link applies an interface event, and reports whether the interface was deleted.
 func (t *tables) link(u netlink.LinkUpdate) bool {
 	index := int(u.Index)
 	if u.Header.Type == unix.RTM_DELLINK {
 		if u.Family == unix.AF_BRIDGE {
-			return false // it left its bridge; that it is gone is told apart
+			return false // it only left its bridge; a deletion comes as a separate event
 		}
 		delete(t.live, index)
 		delete(t.bridges, index)
@@ -74,7 +74,7 @@ func (t *tables) add(index int, kind string) {
 	}
 }
 
-// route takes a route to one address on an interface of this node.
+// route applies a route event. Only host routes without a gateway in the main table count.
 func (t *tables) route(change uint16, r netlink.Route) {
 	if r.Dst == nil || r.Table != unix.RT_TABLE_MAIN || r.Type != unix.RTN_UNICAST || r.LinkIndex == 0 || len(r.Gw) > 0 {
 		return
@@ -92,14 +92,14 @@ func (t *tables) route(change uint16, r netlink.Route) {
 	}
 }
 
-// neighbour takes an entry of the neighbour table, or of a bridge's forwarding database.
+// neighbour applies an event of the neighbour table, or of a bridge's forwarding database.
 func (t *tables) neighbour(change uint16, n netlink.Neigh) {
 	const unresolved = netlink.NUD_INCOMPLETE | netlink.NUD_FAILED
 	there := change == unix.RTM_NEWNEIGH && n.State&unresolved == 0 && len(n.HardwareAddr) == 6
 	if n.Family == unix.AF_BRIDGE {
-		at := learned{n.MasterIndex, string(n.HardwareAddr)}
+		at := fdbKey{n.MasterIndex, string(n.HardwareAddr)}
 		switch {
-		case n.MasterIndex == 0: // a device's own filter, no bridge's
+		case n.MasterIndex == 0: // an entry of a device's own address filter, not of a bridge
 		case there:
 			t.ports[at] = n.LinkIndex
 		case t.ports[at] == n.LinkIndex:
@@ -111,7 +111,7 @@ func (t *tables) neighbour(change uint16, n netlink.Neigh) {
 	if !ok {
 		return
 	}
-	at := onLink{addr.Unmap(), n.LinkIndex}
+	at := neighbourKey{addr.Unmap(), n.LinkIndex}
 	if there {
 		t.neighbours[at] = string(n.HardwareAddr)
 	} else {

@@ -1,6 +1,6 @@
-// Package wiring follows, over netlink, which interface of the node each pod's
-// address is behind: that of a route of its own (Calico, ptp), or the bridge's port
-// that its neighbour entry leads to (bridge, flannel). It tells at once when that ends.
+// Package wiring follows, over netlink, which interface of the node each pod's address is behind: the interface of its
+// host route (Calico, ptp), or the bridge port that its neighbour entry leads to (bridge, flannel). It reports at once
+// when that changes.
 package wiring
 
 import (
@@ -21,22 +21,22 @@ type Watch struct {
 
 	mu     sync.Mutex
 	tables *tables                     // nil before the first complete reading
-	round  uint64                      // of Follow, the first is 1
+	round  uint64                      // counts the calls of Follow, from 1
 	follow map[netip.Addr]uint64       // the last round that named the address
-	behind map[netip.Addr]cluster.Home // of those followed
+	behind map[netip.Addr]cluster.Home // the home of each followed address that has one
 }
 
-// retry is how long a reading that went wrong waits for the next.
-const retry = 500 * time.Millisecond
+// retryAfter is the pause after a failed read of the kernel's tables or events.
+const retryAfter = 500 * time.Millisecond
 
-// New starts nothing. Changed is called, without delay, when something has changed
-// for an address that is followed.
+// New builds a watch and starts nothing. The watch calls changed, without delay, when something changes for a followed
+// address.
 func New(changed func(), log *slog.Logger) *Watch {
 	return &Watch{log: log, changed: changed, follow: map[netip.Addr]uint64{}, behind: map[netip.Addr]cluster.Home{}}
 }
 
-// Follow replaces the addresses of interest, and gives what the network says of them
-// now. An address of a bridge's own range that the bridge does not know is asked for.
+// Follow replaces the addresses of interest, and returns what the network says of them now. It has the kernel resolve a
+// new address that is in a bridge's range but unknown to the bridge.
 func (w *Watch) Follow(addrs []netip.Addr) cluster.Network {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -67,7 +67,7 @@ func (w *Watch) Follow(addrs []netip.Addr) cluster.Network {
 		})
 	}
 	if len(silent) > 0 {
-		if err := ask(silent); err != nil {
+		if err := resolve(silent); err != nil {
 			w.log.Warn("pods' addresses are not asked for: the end of a pod that is silent is not seen before the API shows it", "error", err)
 		}
 	}
@@ -77,8 +77,8 @@ func (w *Watch) Follow(addrs []netip.Addr) cluster.Network {
 	return cluster.Network{Behind: maps.Clone(w.behind), Interfaces: maps.Clone(w.tables.live)}
 }
 
-// look brings behind up to date and tells whether anything changed.
-func (w *Watch) look() bool {
+// refresh brings behind up to date and reports whether it changed.
+func (w *Watch) refresh() bool {
 	now := make(map[netip.Addr]cluster.Home, len(w.follow))
 	if w.tables != nil {
 		for a := range w.follow {
@@ -97,25 +97,25 @@ func (w *Watch) look() bool {
 // Run serves until the context ends. After the kernel lost events everything is read anew.
 func (w *Watch) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if err := w.once(ctx); err != nil && ctx.Err() == nil {
+		if err := w.readAndFollow(ctx); err != nil && ctx.Err() == nil {
 			w.log.Warn("the node's interfaces and routes are read anew", "error", err)
 			select {
 			case <-ctx.Done():
-			case <-time.After(retry):
+			case <-time.After(retryAfter):
 			}
 		}
 	}
 	return nil
 }
 
-func (w *Watch) once(ctx context.Context) error {
-	// Before reading: what changes meanwhile is heard, and applied to what was read.
+func (w *Watch) readAndFollow(ctx context.Context) error {
+	// Subscribe before reading, so that changes during the read are applied to its result.
 	events, err := subscribe()
 	if err != nil {
 		return err
 	}
 	defer events.close()
-	fresh, err := read()
+	fresh, err := readTables()
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (w *Watch) once(ctx context.Context) error {
 		again := w.tables == nil
 		w.tables = fresh
 		if again {
-			w.follow = map[netip.Addr]uint64{} // those that are not known are asked for
+			w.follow = map[netip.Addr]uint64{} // makes the next Follow resolve the unknown addresses
 		}
 		return true
 	})
@@ -150,11 +150,11 @@ func (w *Watch) once(ctx context.Context) error {
 	}
 }
 
-// apply a change, which says whether it matters whatever the homes are.
+// apply runs change under the lock. It calls w.changed if a home has changed, or if change returns true.
 func (w *Watch) apply(change func() bool) {
 	w.mu.Lock()
 	matters := change()
-	matters = w.look() || matters
+	matters = w.refresh() || matters
 	w.mu.Unlock()
 	if matters {
 		w.changed()
