@@ -42,23 +42,23 @@ type Config struct {
 	VIPs []vip.VIP
 	// Internal are ranges that no route takes, besides those of nodes, pods and VIPs.
 	Internal []netip.Prefix
-	// PodRanges that pods of this node send from; none: those of the Node object.
+	// PodRanges are the ranges that this node's pods send from. If it is empty, those of the Node object apply.
 	PodRanges []netip.Prefix
 	Tunnel    tunnel.Config
 	Netfilter string // host.Auto, host.NFTables or host.IPTables
 	HTTP      string // address of the HTTP endpoint
-	TokenFile string // lets who has its token see there what this host may; "": everybody
+	TokenFile string // holds the token that other hosts must give on HTTP; "": they need none
 	StateDir  string
-	Teller    Teller // nil: nobody is told
+	Teller    Teller // may be nil
 	Retry     Retry
-	FastPath  fastpath.Mode // established connections go beside netfilter, where the kernel can
+	FastPath  fastpath.Mode // whether established connections bypass netfilter where the kernel allows it
 	Gate      gate.Config
 	Names     Names
 }
 
-// Teller tells people what happens to their pods, whether it succeeds or not.
+// Teller publishes events about pods for their owners to read. It keeps its failures to itself.
 type Teller interface {
-	// Tell returns at once.
+	// Tell does not block.
 	Tell(events []report.Event)
 	Run(ctx context.Context)
 }
@@ -78,29 +78,29 @@ type Agent struct {
 	kernel *host.Carrier
 	clash  *host.Clashes
 	host   *layer2.Host
-	fence  *fence.Fence // of a gateway on this host, only read
+	fence  *fence.Fence // the fence of a gateway on this host; the agent only reads it
 	reaper *layer2.Reaper
 	gate   *gate.Gate
-	names  *answers
+	names  *nameService
 
 	mu       sync.Mutex
 	plan     cluster.Plan
 	problems []cluster.Problem
 	wanted   *wanted // nil before the first view
 
-	marks   tunnel.Marks // with the slots that VIPs have
-	former  former
-	unheld  *unheld
-	wiring  *wiring.Watch
-	retry   retry
-	fast    *fastPath
-	probed  probed
-	tenancy cluster.Tenancy
-	before  memory // of the last apply that succeeded
-	told    []report.Event
+	marks    tunnel.Marks // with the slots that VIPs have
+	former   formerVIPs
+	vipProbe *vipProbe
+	wiring   *wiring.Watch
+	retry    retrier
+	fast     *fastPath
+	probed   pathCache
+	tenancy  cluster.Tenancy
+	sweep    sweepState // what forget needs to know of earlier views
+	told     []report.Event
 }
 
-// New starts nothing.
+// New builds an agent. It starts nothing.
 func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) (*Agent, error) {
 	if err := cfg.Retry.Check(); err != nil {
 		return nil, err
@@ -118,9 +118,9 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	a.kernel = &host.Carrier{Tunnel: a.tunnel, Filter: a.filter, Port: cfg.Tunnel.Port, Tables: cfg.Tunnel.Up(netip.Addr{}, nil)}
 	a.clash = host.NewClashes(cfg.Tunnel.Marks, 0, a.tunnel, log)
 	a.loop = reconcile.New("agent", log, a.reconcile)
-	a.unheld = newUnheld(a.loop.Kick)
+	a.vipProbe = newVIPProbe(a.loop.Kick)
 	a.wiring = wiring.New(a.loop.Kick, log)
-	a.retry = retry{Retry: cfg.Retry, node: cfg.NodeName, log: log}
+	a.retry = retrier{Retry: cfg.Retry, node: cfg.NodeName, log: log}
 	a.fast = newFastPath(cfg, log)
 	a.view = host.NewView(source, cfg.StateDir, "agent", a.loop.Kick, log)
 	if a.host, err = layer2.Open(); err != nil {
@@ -129,10 +129,10 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	if a.fence, err = fence.New(a.host); err != nil {
 		return nil, err
 	}
-	a.reaper = layer2.NewReaper(a.host, a.fence, a.moving, log)
+	a.reaper = layer2.NewReaper(a.host, a.fence, a.floating, log)
 	cfg.Gate.Node, cfg.Gate.View = cfg.NodeName, a.view.File()
 	a.gate = gate.New(cfg.Gate, log)
-	a.names = newAnswers(cfg, a.end, a.loop.Kick, log)
+	a.names = newNameService(cfg, a.end, a.loop.Kick, log)
 	return a, nil
 }
 
@@ -152,8 +152,8 @@ func (a *Agent) Run(ctx context.Context) error {
 		})
 	}
 	g.Go(func() error { return a.wiring.Run(ctx) })
-	g.Go(func() error { return a.unheld.Run(ctx) })
-	g.Go(func() error { return a.probeWays(ctx) })
+	g.Go(func() error { return a.vipProbe.Run(ctx) })
+	g.Go(func() error { return a.probePaths(ctx) })
 	g.Go(func() error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Mend) })
 	g.Go(func() error { return a.filter.Watch(ctx, a.loop.Mend) })
 	g.Go(func() error { return a.view.Run(ctx) })
@@ -170,7 +170,7 @@ func (a *Agent) Run(ctx context.Context) error {
 
 func (a *Agent) reconcile(ctx context.Context) error {
 	if _, ok := a.view.Snapshot(); !ok {
-		return nil // an interface changed before the source spoke: nothing is in place yet
+		return nil // an interface changed before the first view: there is nothing to apply yet
 	}
 	first, err := a.applied.Run(ctx, a.applyView)
 	if first {
@@ -190,21 +190,21 @@ func (a *Agent) applyView(ctx context.Context) error {
 	a.names.Want(snap.Routes)
 	local.Names = a.names.Take()
 	plan, problems := cluster.Build(local, nil)
-	vips, err := a.waysOf(plan)
+	vips, err := a.neededVIPs(plan)
 	if err != nil {
 		return err
 	}
-	cfg, ways, err := a.claimed(ctx, a.remotes(vips))
+	cfg, ways, err := a.reserveMarks(ctx, a.remotes(vips))
 	if err != nil {
 		return err
 	}
-	a.unheld.mark(ways, plan.VIPs)
+	a.vipProbe.mark(ways, plan.VIPs)
 	var families host.Families
-	var held, held6 []cluster.Problem
-	families.Four, held = a.want(cfg, false, snap, local.Pods, plan, ways)
-	families.Six, held6 = a.want(cfg, true, snap, local.Pods, plan, ways)
+	var problems4, problems6 []cluster.Problem
+	families.Four, problems4 = a.want(cfg, false, snap, local.Pods, plan, ways)
+	families.Six, problems6 = a.want(cfg, true, snap, local.Pods, plan, ways)
 	own := cluster.OwnNode("agent", a.cfg.NodeName, a.cfg.NodeIP, snap.Nodes, plan.Peers)
-	problems = cluster.SortProblems(slices.Concat(problems, held, held6, own))
+	problems = cluster.SortProblems(slices.Concat(problems, problems4, problems6, own))
 	a.mu.Lock()
 	a.plan, a.problems = plan, problems
 	a.wanted = &wanted{view: local, own: own, ways: ways, Families: families}
@@ -220,30 +220,31 @@ func (a *Agent) applyView(ctx context.Context) error {
 	}
 	a.tell(local.Pods, plan, problems)
 	if !live {
-		// A route may be newer than the saved view. Nor has the kubelet any pods to start
-		// while it does not hear the API server.
+		// Keep the gate as it is: a route may be newer than the saved view. Besides, the kubelet has no pods to start
+		// while it cannot reach the API server.
 		return nil
 	}
 	return a.gate.Open(snap)
 }
 
-// want is what one address family is to have in the kernel; nil: nothing. A node is ready for IPv4
+// want returns the desired kernel state of one address family, or nil if the family needs none. IPv4 is set up even
 // before there are routes.
 func (a *Agent) want(cfg tunnel.Config, v6 bool, snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way) (*host.Wanted, []cluster.Problem) {
-	part, ways, end := plan.Of(v6), tunnel.OfFamily(v6, ways), snap.End(a.cfg.NodeName, a.cfg.NodeIP, v6)
-	if v6 && !plan.Has(true) && len(ways) == 0 || !end.IsValid() && len(part.Pods) == 0 {
+	familyPlan, ways, end := plan.Of(v6), tunnel.OfFamily(v6, ways), snap.End(a.cfg.NodeName, a.cfg.NodeIP, v6)
+	if v6 && !plan.Has(true) && len(ways) == 0 || !end.IsValid() && len(familyPlan.Pods) == 0 {
 		return nil, nil
 	}
 	hold, problems := cluster.NewHold(snap, a.cfg.NodeName, v6, pods, a.cfg.PodRanges)
-	table := steer.Table(cfg, v6, part, hold, ways)
+	table := steer.Table(cfg, v6, familyPlan, hold, ways)
 	if end.IsValid() {
-		steer.Questions{Zone: a.cfg.Names.Zone, At: netip.AddrPortFrom(end, a.cfg.Names.Port)}.Into(&table, part, hold)
+		steer.Questions{Zone: a.cfg.Names.Zone, At: netip.AddrPortFrom(end, a.cfg.Names.Port)}.Into(&table, familyPlan, hold)
 	}
 	return &host.Wanted{Tunnel: cfg.Up(end, ways), Table: table}, problems
 }
 
-// claimed is the tunnel with the marks that VIPs have on this host, and the ways that come of it.
-func (a *Agent) claimed(ctx context.Context, ends []tunnel.Remote) (cfg tunnel.Config, ways []tunnel.Way, err error) {
+// reserveMarks reserves the VIPs' marks on this host. It returns the tunnel configuration with those marks, and the
+// resulting ways.
+func (a *Agent) reserveMarks(ctx context.Context, ends []tunnel.Remote) (cfg tunnel.Config, ways []tunnel.Way, err error) {
 	cfg = a.cfg.Tunnel
 	a.marks, err = a.tunnel.Claim(ctx, a.marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
 		cfg.Marks = m
@@ -253,7 +254,7 @@ func (a *Agent) claimed(ctx context.Context, ends []tunnel.Remote) (cfg tunnel.C
 	return cfg, ways, err
 }
 
-// local is the part of the view that concerns this node.
+// local returns the part of the view that concerns this node.
 func (a *Agent) local(snap cluster.Snapshot) cluster.Snapshot {
 	local := snap
 	local.Internal = append(slices.Clone(snap.Internal), a.cfg.Internal...)
@@ -284,7 +285,7 @@ func (a *Agent) remotes(vips []netip.Addr) []tunnel.Remote {
 	return ends
 }
 
-// inside is the address that a VIP's tunnel packets go to.
+// inside returns the address that a VIP's tunnel packets go to.
 func (a *Agent) inside(addr netip.Addr) netip.Addr {
 	for _, v := range a.cfg.VIPs {
 		if v.Addr == addr {
@@ -294,14 +295,14 @@ func (a *Agent) inside(addr netip.Addr) netip.Addr {
 	return addr
 }
 
-// end is this node's address of a family; the zero Addr while it has none.
+// end returns this node's address of a family, or the zero Addr if it has none.
 func (a *Agent) end(v6 bool) netip.Addr {
 	snap, _ := a.view.Snapshot()
 	return snap.End(a.cfg.NodeName, a.cfg.NodeIP, v6)
 }
 
-// moving are the addresses that a gateway on this host may have.
-func (a *Agent) moving() []netip.Addr {
+// floating returns the addresses that a gateway on this host may claim.
+func (a *Agent) floating() []netip.Addr {
 	a.mu.Lock()
 	vips := a.plan.VIPs
 	a.mu.Unlock()
@@ -344,14 +345,14 @@ func (a *Agent) Status(ctx context.Context) host.Status {
 	s.Problems = append(s.Problems, a.filter.Problems()...)
 	s.Problems = append(s.Problems, host.Undone(a.loop.Undone())...)
 	s.Problems = append(s.Problems, a.tunnel.Check()...)
-	s.Problems = append(s.Problems, a.ledAway()...)
+	s.Problems = append(s.Problems, a.routingProblems()...)
 	s.Problems = append(s.Problems, doctor.Narrows(a.probed.get())...)
-	s.Notes = slices.Concat(doctor.Notes(byIPVS(), a.probed.get()), a.filter.Notes())
+	s.Notes = slices.Concat(doctor.Notes(usesIPVS(), a.probed.get()), a.filter.Notes())
 	s.Problems = append(s.Problems, host.TokenProblems(a.cfg.TokenFile)...)
 	s.Problems = append(s.Problems, host.Exposed(a.cfg.TokenFile)...)
 	s.Problems = append(s.Problems, a.clash.Problems()...)
 	s.Problems = append(s.Problems, host.Obstacles(s.Program, s.VIPs)...)
-	s.Problems = append(s.Problems, host.LeftBehind(a.host, a.moving())...)
+	s.Problems = append(s.Problems, host.LeftBehind(a.host, a.floating())...)
 	a.retry.describe(&s)
 	a.fast.describe(&s)
 	s.Problems = append(s.Problems, a.gate.Problems()...)

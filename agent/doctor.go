@@ -11,15 +11,15 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Doctor implements host.Program. The way to each VIP is probed.
+// Doctor implements host.Program. It also probes the path to each VIP.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := host.Examined(ctx, a.clash, a.filter, a.Status)
 	out.Paths, out.Kernel.Unanswered = a.paths(ctx)
 	return out
 }
 
-// path probes the way of the tunnel's packets to its other end. That there is no tunnel is
-// told by others.
+// path probes the path of tunnel packets to a remote end. It returns false if the tunnel device is missing, which other
+// checks report.
 func (a *Agent) path(ctx context.Context, to netip.Addr) (p doctor.Path, ok bool) {
 	device, err := net.InterfaceByName(a.cfg.Tunnel.Device)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// fastPath carries established connections beside netfilter on a pod's node.
+// fastPath lets established connections bypass netfilter on a pod's node.
 type fastPath struct {
 	mode  fastpath.Mode
 	local netip.Addr
@@ -24,29 +24,29 @@ type fastPath struct {
 	log   *slog.Logger
 	loop  *fastpath.Loop
 
-	local6 netip.Addr // where this node has its IPv6 tunnel end
-	path   *tcx.Path  // nil: off, or not possible here
-	state  tcx.State  // applied last
-	index  int        // of the tunnel's device then
-	looked time.Time  // when
+	local6   netip.Addr // this node's IPv6 tunnel end
+	path     *tcx.Path  // nil: off, or not possible here
+	state    tcx.State  // applied last
+	index    int        // of the tunnel's device at the last apply
+	listedAt time.Time  // time of the last apply
 }
 
 func newFastPath(cfg Config, log *slog.Logger) *fastPath {
 	return &fastPath{mode: cfg.FastPath, local: cfg.NodeIP, cfg: cfg.Tunnel, log: log, loop: fastpath.New(cfg.NodeName, cfg.FastPath, log)}
 }
 
-// apply comes after the rules: what it takes away is judged anew by them.
+// apply runs after the rules are applied, so that the new rules judge the connections that it takes off the fast path.
 func (f *fastPath) apply(plan cluster.Plan, tenancy *cluster.Tenancy, ways []tunnel.Way, local6 netip.Addr) {
 	if f.mode != fastpath.Off {
 		if f.local6 != local6 {
-			f.local6, f.looked = local6, time.Time{}
+			f.local6, f.listedAt = local6, time.Time{}
 		}
-		f.set(beside(plan, tenancy.Homes(), ways), time.Now())
+		f.set(fastPathState(plan, tenancy.Homes(), ways), time.Now())
 	}
 }
 
-// beside is what the fast path is about in a view.
-func beside(plan cluster.Plan, homes map[netip.Addr]cluster.Home, ways []tunnel.Way) tcx.State {
+// fastPathState returns the part of a view that the fast path needs.
+func fastPathState(plan cluster.Plan, homes map[netip.Addr]cluster.Home, ways []tunnel.Way) tcx.State {
 	s := tcx.State{Homes: map[netip.Addr]int{}, Peers: plan.Peers}
 	for _, p := range plan.Pods {
 		s.Homes[p.Addr] = homes[p.Addr].Interface // 0: not known
@@ -57,24 +57,24 @@ func beside(plan cluster.Plan, homes map[netip.Addr]cluster.Home, ways []tunnel.
 	return s
 }
 
-// lookEvery is how long a node that stays as it is goes without its interfaces being listed:
-// most views differ in pods of other nodes only.
-const lookEvery = 10 * time.Second
+// relistEvery is the least time between two listings of the interfaces while nothing changes on this node. Most views
+// differ only in the pods of other nodes.
+const relistEvery = 10 * time.Second
 
 func (f *fastPath) set(s tcx.State, now time.Time) {
 	device, err := netlink.LinkByName(f.cfg.Device)
-	if err == nil && f.loop.Works() && device.Attrs().Index == f.index && s.Equal(f.state) && now.Sub(f.looked) < lookEvery {
+	if err == nil && f.loop.Works() && device.Attrs().Index == f.index && s.Equal(f.state) && now.Sub(f.listedAt) < relistEvery {
 		return
 	}
 	err = f.open()
 	if err == nil {
 		err = f.path.Apply(s)
-		f.state, f.index, f.looked = s, f.path.Device().Index, now
+		f.state, f.index, f.listedAt = s, f.path.Device().Index, now
 	}
 	f.loop.Note(err)
 }
 
-// open the path anew when the device is another.
+// open loads the programs, and replaces them when the device has changed.
 func (f *fastPath) open() error {
 	if err := f.mode.Barred(); err != nil {
 		f.loop.Close()
@@ -96,18 +96,18 @@ func (f *fastPath) open() error {
 	if err != nil {
 		return err
 	}
-	f.loop.Counter(all)
+	f.loop.Counter(nodeRoute)
 	f.log.Info("established connections go beside netfilter", "device", f.cfg.Device, "past_the_device", d.Underlay != 0)
 	return nil
 }
 
-// all connections of a node are counted together, as if they were one route's.
-const all = 0
+// nodeRoute is the route ID under which all connections of the node are counted together.
+const nodeRoute = 0
 
 type programs struct{ *tcx.Path }
 
-// LetNext has connection tracking judge no windows before it lets a connection go: tracking does not
-// see every packet of it any more.
+// LetNext moves the next long-lived connection to the fast path. It first turns off conntrack's TCP window checks for
+// the connection, because conntrack will miss packets from then on.
 func (p programs) LetNext() error {
 	flow, err := p.Long()
 	if err != nil {

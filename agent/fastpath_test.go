@@ -57,10 +57,10 @@ func TestTheFastPathLooksWhenSomethingChanged(t *testing.T) {
 		looks bool
 	}{
 		{"the same view", first, 0, "", false},
-		{"a view more", first, lookEvery - 1, "", false},
+		{"a view more", first, relistEvery - 1, "", false},
 		{"another pod", more, 0, "", true},
 		{"another VIP", tcx.State{Homes: first.Homes}, 0, "", true},
-		{"a look is due", first, lookEvery, "", true},
+		{"a look is due", first, relistEvery, "", true},
 		{"a new device", first, 0, "ip link del sally0; " + tunnelUp, true},
 	} {
 		begin := time.Now()
@@ -74,6 +74,6 @@ func TestTheFastPathLooksWhenSomethingChanged(t *testing.T) {
 			t.Errorf("%s: looked %t, want %t; works %t", c.what, looked, c.looks, f.loop.Works())
 		}
 		run("tc qdisc del dev pod root")
-		f.looked = time.Time{}
+		f.listedAt = time.Time{}
 	}
 }

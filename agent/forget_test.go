@@ -32,14 +32,14 @@ func TestAConnectionIsOverWithItsPod(t *testing.T) {
 		{"a callback after a start", partner, db, true, false},
 		{"a callback after a start, to no pod", partner, web, true, true},
 	} {
-		var m memory
+		var m sweepState
 		if !c.started {
 			m.follow(pods(web, db), cluster.Plan{})
 			m.ended = cluster.Standing{}
 		}
 		m.follow(pods(db), cluster.Plan{})
 		original := conntrack.Tuple{Src: c.from, Dst: c.to, Protocol: 17}
-		if got := m.overFor(&conntrack.Entry{Original: original, Reply: original.Inverse()}); got != c.want {
+		if got := m.podGone(&conntrack.Entry{Original: original, Reply: original.Inverse()}); got != c.want {
 			t.Errorf("%s: over %t", c.name, got)
 		}
 	}

@@ -23,7 +23,7 @@ func TestFormerVIPs(t *testing.T) {
 		{"one of two is gone", "a=1 b=1 > a=2 b=2 > a=2", "1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var f former
+			var f formerVIPs
 			for _, view := range strings.Split(c.views, ">") {
 				var plan cluster.Plan
 				for _, r := range strings.Fields(view) {

@@ -17,19 +17,19 @@ import (
 	"github.com/sallyport/sallyport/names/store"
 )
 
-// Names of partners, which the agent answers its node's pods.
+// Names configures how the agent answers its pods' DNS queries for partners' names.
 type Names struct {
-	Port     uint16 // of this node for its pods' questions, and of VIPs for the list
-	Zone     uint16 // of connection tracking for these questions
+	Port     uint16 // the port for pods' queries on this node, and for the list of names on the VIPs
+	Zone     uint16 // the conntrack zone of the queries
 	Resolver lookup.Resolver
 }
 
-// answers follow the names at the VIPs, and answer pods from them.
-type answers struct {
+// nameService copies the partners' names from the VIPs' holders, and answers pods' DNS queries from them.
+type nameService struct {
 	*store.Store
 	server *answer.Server
 	port   uint16
-	// end is this node's address of a family; the zero Addr where it has none.
+	// end returns this node's address of a family, or the zero Addr if it has none.
 	end func(v6 bool) netip.Addr
 	log *slog.Logger
 
@@ -40,8 +40,8 @@ type answers struct {
 	failed  map[bool]error // why pods are not answered, by family
 }
 
-func newAnswers(cfg Config, end func(v6 bool) netip.Addr, changed func(), log *slog.Logger) *answers {
-	a := &answers{
+func newNameService(cfg Config, end func(v6 bool) netip.Addr, changed func(), log *slog.Logger) *nameService {
+	a := &nameService{
 		port: cfg.Names.Port, end: end, log: log, clients: map[netip.Addr]*endpoint.Client{}, failed: map[bool]error{},
 		Store: store.New(store.Config{File: filepath.Join(cfg.StateDir, "agent-names.json"), Changed: changed, Log: log}),
 	}
@@ -49,18 +49,19 @@ func newAnswers(cfg Config, end func(v6 bool) netip.Addr, changed func(), log *s
 	return a
 }
 
-// applied says that a plan is in the kernel, with the names that were taken for it. Known are the node's pods.
-func (a *answers) applied(plan cluster.Plan, known []netip.Addr) {
+// applied records that a plan is in the kernel, with the names that were taken for it. The addresses in known are those
+// of the node's pods.
+func (a *nameService) applied(plan cluster.Plan, known []netip.Addr) {
 	a.server.Learn(plan, known)
 	a.Applied()
 }
 
-// run follows and answers until the context ends. Inside is the address that moves with a VIP.
-func (a *answers) run(ctx context.Context, inside func(vip netip.Addr) netip.Addr) error {
+// run follows the holders and answers queries until the context ends. The function inside returns a VIP's tunnel end.
+func (a *nameService) run(ctx context.Context, inside func(vip netip.Addr) netip.Addr) error {
 	var all sync.WaitGroup
 	defer all.Wait()
 	return a.Run(ctx, func(one context.Context, vip netip.Addr) {
-		a.begin.Do(func() { // no port is taken where no route has a host
+		a.begin.Do(func() { // listen only once a route has a host name
 			all.Go(func() { a.serve(ctx, false) })
 			all.Go(func() { a.serve(ctx, true) })
 		})
@@ -74,10 +75,10 @@ func (a *answers) run(ctx context.Context, inside func(vip netip.Addr) netip.Add
 	})
 }
 
-// serveAgain is when a port is tried again that another program had.
-const serveAgain = 10 * time.Second
+// listenRetryAfter is the pause before another try at a port that was in use.
+const listenRetryAfter = 10 * time.Second
 
-func (a *answers) serve(ctx context.Context, v6 bool) {
+func (a *nameService) serve(ctx context.Context, v6 bool) {
 	for ctx.Err() == nil {
 		if end := a.end(v6); end.IsValid() {
 			a.fail(v6, nil)
@@ -90,19 +91,20 @@ func (a *answers) serve(ctx context.Context, v6 bool) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(serveAgain):
+		case <-time.After(listenRetryAfter):
 		}
 	}
 }
 
-func (a *answers) fail(v6 bool, err error) {
+func (a *nameService) fail(v6 bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.failed[v6] = err
 }
 
-// ask has the VIP's holder look for a name of a wildcard, and hear once in a while that pods still ask for it.
-func (a *answers) ask(ctx context.Context, vip netip.Addr, name string) error {
+// ask has the VIP's holder resolve a name that matches a wildcard, and waits for the result. For a known name it only
+// reminds the holder now and then that pods still use it.
+func (a *nameService) ask(ctx context.Context, vip netip.Addr, name string) error {
 	if known, news := a.Asked(vip, name); known && !news {
 		return a.Await(ctx, vip, name)
 	}
@@ -118,7 +120,7 @@ func (a *answers) ask(ctx context.Context, vip netip.Addr, name string) error {
 	return a.Await(ctx, vip, name)
 }
 
-func (a *answers) problems() []cluster.Problem {
+func (a *nameService) problems() []cluster.Problem {
 	problems := a.Problems()
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -18,7 +18,7 @@ func TestATakenNamesPortIsForgottenOnceFree(t *testing.T) {
 	}
 	cfg := Config{StateDir: t.TempDir()}
 	cfg.Names.Port = other.LocalAddr().(*net.UDPAddr).AddrPort().Port()
-	a := newAnswers(cfg, func(bool) netip.Addr { return home }, func() {}, slog.New(slog.DiscardHandler))
+	a := newNameService(cfg, func(bool) netip.Addr { return home }, func() {}, slog.New(slog.DiscardHandler))
 
 	serve := func(problems int) {
 		ctx, stop := context.WithCancel(t.Context())

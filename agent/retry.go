@@ -11,16 +11,16 @@ import (
 	"github.com/sallyport/sallyport/steer"
 )
 
-// Retry lets connections try again soon what a moving VIP lost. It ends with the agent:
-// connections that are begun then wait as long as they did before there was one.
+// Retry makes connections retransmit sooner what was lost while a VIP moved. It ends with the agent: connections opened
+// after that have the kernel's ordinary timeouts.
 type Retry struct {
 	sockops.Waits
 	CGroup string // where the node's cgroup v2 is mounted
 }
 
-// retry does it. Nothing else depends on it: what it cannot do is a problem, and that
-// is all.
-type retry struct {
+// retrier implements Retry with a sock_ops program. Nothing else depends on it, so its failures are only reported as
+// problems.
+type retrier struct {
 	Retry
 	node string
 	log  *slog.Logger
@@ -28,10 +28,10 @@ type retry struct {
 	program *sockops.Program // nil: off, or not possible here
 
 	mu     sync.Mutex
-	failed error // why it is not possible, or what the last view came to
+	failed error // the error of attaching the program, or of the last apply
 }
 
-func (r *retry) attach() {
+func (r *retrier) attach() {
 	if r.Waits == (sockops.Waits{}) {
 		return
 	}
@@ -44,7 +44,7 @@ func (r *retry) attach() {
 	r.log.Info("connections of routes try again sooner", "syn", r.SYN.String(), "request", r.Request.String())
 }
 
-func (r *retry) note(err error) {
+func (r *retrier) note(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil && (r.failed == nil || r.failed.Error() != err.Error()) {
@@ -53,13 +53,13 @@ func (r *retry) note(err error) {
 	r.failed = err
 }
 
-func (r *retry) apply(plan cluster.Plan) {
+func (r *retrier) apply(plan cluster.Plan) {
 	if r.program != nil {
 		r.note(r.program.Apply(steer.NewRetries(plan)))
 	}
 }
 
-func (r *retry) describe(s *host.Status) {
+func (r *retrier) describe(s *host.Status) {
 	flag := "--syn-retry"
 	if r.SYN == 0 {
 		flag = "--request-retry"
@@ -93,8 +93,8 @@ func (r *retry) describe(s *host.Status) {
 	}
 }
 
-func (r *retry) close() {
+func (r *retrier) close() {
 	if r.program != nil {
-		_ = r.program.Close() // the kernel does it at the end of the process in any case
+		_ = r.program.Close() // the kernel detaches it anyway when the process ends
 	}
 }

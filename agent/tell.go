@@ -5,7 +5,7 @@ import (
 	"github.com/sallyport/sallyport/inspect/report"
 )
 
-// tell the events that are new since the last apply that succeeded.
+// tell passes to the Teller the events that are new since the last successful apply.
 func (a *Agent) tell(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) {
 	if a.cfg.Teller == nil {
 		return
@@ -15,8 +15,7 @@ func (a *Agent) tell(pods []cluster.Pod, plan cluster.Plan, problems []cluster.P
 	a.told = now
 }
 
-// toldBefore are the events of the saved view: an agent that starts anew has no news
-// about pods that it steered before.
+// toldBefore returns the events of the saved view, so that a restarted agent does not repeat them.
 func (a *Agent) toldBefore() []report.Event {
 	saved, ok := a.view.Saved()
 	if a.cfg.Teller == nil || !ok {

@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// tenants gives the node's pods with the addresses that they still live behind.
+// tenants returns the node's pods, each with only the addresses that are still its own according to the node's network.
 func (a *Agent) tenants(pods []cluster.Pod) []cluster.Pod {
 	network := a.wiring.Follow(cluster.AddrsOf(pods))
 	network.Closed = a.gate.Closed()

@@ -14,9 +14,9 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// wanted is what the kernel is to have.
+// wanted is the desired kernel state, with the view that it comes from.
 type wanted struct {
-	view cluster.Snapshot  // of this node, its pods with the addresses that they live behind
+	view cluster.Snapshot  // this node's part, with the pods as tenants returns them
 	own  []cluster.Problem // of this node itself
 	ways []tunnel.Way
 	host.Families
@@ -38,12 +38,12 @@ func (a *Agent) Trace(ctx context.Context, q trace.Question, _ netip.Addr) host.
 	if out.View = cluster.Explain(want.view, q.Namespace, q.Pod, q.Packet); !out.View.Found {
 		snap, _ := a.view.Snapshot()
 		if i := slices.IndexFunc(snap.Pods, func(p cluster.Pod) bool { return p.Namespace == q.Namespace && p.Name == q.Pod }); i >= 0 {
-			out.View.Found, out.View.Node = true, snap.Pods[i].Node // another's
+			out.View.Found, out.View.Node = true, snap.Pods[i].Node // the pod is on another node
 		}
 		return answer
 	}
 	out.Refuse(want.own)
-	out.Endpoint, out.IPVS = host.Endpoint(q.Packet), byIPVS()
+	out.Endpoint, out.IPVS = host.Endpoint(q.Packet), usesIPVS()
 	out.Left = len(out.View.Addrs) == 0 && a.listed(q)
 	vip := out.View.VIP
 	if !vip.IsValid() {
@@ -68,13 +68,14 @@ func (a *Agent) Trace(ctx context.Context, q trace.Question, _ netip.Addr) host.
 	return answer
 }
 
-// byIPVS tells whether kube-proxy leads this node's Services by IPVS.
-func byIPVS() bool {
+// usesIPVS reports whether kube-proxy runs in IPVS mode on this node.
+func usesIPVS() bool {
 	_, err := net.InterfaceByName(doctor.IPVS)
 	return err == nil
 }
 
-// listed says whether the source has an address of the pod, be it nobody's at present.
+// listed reports whether the view lists an address for the pod, even one that the node's network says is no longer its
+// own.
 func (a *Agent) listed(q trace.Question) bool {
 	snap, _ := a.view.Snapshot()
 	return slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool {

@@ -11,29 +11,31 @@ import (
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
-// unanswered is what the node's pods send by VIPs in vain. Of what never arrives at a gateway, only the node can tell.
-type unanswered struct {
+// unansweredFlows collects the flows that the node's pods send by VIPs and that get no reply. Only the node can see
+// traffic that never arrives at a gateway.
+type unansweredFlows struct {
 	mask uint32 // of VIPs' marks
-	// portless are the flows without ports. A second pod's with the same partner is one: its gateway cannot tell
-	// their answers apart, and the kernel drops it.
+	// portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up
+	// here: the gateway cannot tell the two pods' replies apart, and its kernel drops the flow.
 	portless []doctor.Portless
-	tried    map[uint32]int // connections of TCP by mark; datagrams may want no answer
+	tried    map[uint32]int // unanswered TCP connections by mark; datagrams may need no reply
 	answered map[uint32]bool
 }
 
 const (
-	// answerWithin is when a connection that is on its way has its answer.
+	// answerWithin is how long a new connection may wait for a reply before it counts as unanswered.
 	answerWithin = 2 * time.Second
-	// lately is for how long the kernel keeps a connection that nobody answers.
-	lately = 2 * time.Minute
+	// answerCountsFor is how long an answered connection may be idle and still show that its VIP works. The kernel
+	// keeps an unanswered connection for the same time.
+	answerCountsFor = 2 * time.Minute
 )
 
-func newUnanswered(mask uint32) *unanswered {
-	return &unanswered{mask: mask, tried: map[uint32]int{}, answered: map[uint32]bool{}}
+func newUnansweredFlows(mask uint32) *unansweredFlows {
+	return &unansweredFlows{mask: mask, tried: map[uint32]int{}, answered: map[uint32]bool{}}
 }
 
-// read the connection-tracking table. One that cannot be read is told by others.
-func (u *unanswered) read() {
+// read scans the conntrack table. It ignores errors, because other checks report an unreadable table.
+func (u *unansweredFlows) read() {
 	timeouts, err := conntrack.ReadTimeouts()
 	if err != nil {
 		return
@@ -44,17 +46,17 @@ func (u *unanswered) read() {
 	})
 }
 
-// add an entry, of which the last packet passed so long ago.
-func (u *unanswered) add(e *conntrack.Entry, ago time.Duration) {
+// add counts an entry that has been idle for the duration ago.
+func (u *unansweredFlows) add(e *conntrack.Entry, ago time.Duration) {
 	mark, answered := e.Mark&u.mask, e.Status&conntrack.SeenReply != 0
 	switch o := e.Original; {
 	case e.Zone != 0 || mark == 0:
 	case o.Protocol == unix.IPPROTO_TCP && answered:
-		u.answered[mark] = u.answered[mark] || ago < lately
+		u.answered[mark] = u.answered[mark] || ago < answerCountsFor
 	case o.Protocol == unix.IPPROTO_TCP && ago > answerWithin:
 		u.tried[mark]++
-	case !answered && !slices.Contains(ported, o.Protocol):
-		name, known := portless[o.Protocol]
+	case !answered && !slices.Contains(protocolsWithPorts, o.Protocol):
+		name, known := portlessNames[o.Protocol]
 		if !known {
 			name = fmt.Sprintf("protocol %d", o.Protocol)
 		}
@@ -62,8 +64,8 @@ func (u *unanswered) add(e *conntrack.Entry, ago time.Duration) {
 	}
 }
 
-// by a mark's VIP, how many connections were tried; 0 where one is answered.
-func (u *unanswered) by(mark uint32) int {
+// count returns the number of unanswered connections through the mark's VIP, or 0 if any was answered recently.
+func (u *unansweredFlows) count(mark uint32) int {
 	if u.answered[mark] {
 		return 0
 	}
@@ -71,6 +73,6 @@ func (u *unanswered) by(mark uint32) int {
 }
 
 var (
-	portless = map[uint8]string{unix.IPPROTO_ESP: "ESP", unix.IPPROTO_AH: "AH", unix.IPPROTO_GRE: "GRE", unix.IPPROTO_IPIP: "IP in IP", unix.IPPROTO_IPV6: "IPv6 in IP"}
-	ported   = []uint8{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP, unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6}
+	portlessNames      = map[uint8]string{unix.IPPROTO_ESP: "ESP", unix.IPPROTO_AH: "AH", unix.IPPROTO_GRE: "GRE", unix.IPPROTO_IPIP: "IP in IP", unix.IPPROTO_IPV6: "IPv6 in IP"}
+	protocolsWithPorts = []uint8{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP, unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6}
 )

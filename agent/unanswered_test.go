@@ -34,11 +34,11 @@ func TestUnansweredConnectionsOfAVIP(t *testing.T) {
 		{"another VIP is well", []entry{tried, answered(other, time.Second)}, 1},
 		{"past all VIPs", []entry{{protocol: unix.IPPROTO_TCP, ago: 10 * time.Second}}, 0},
 	} {
-		u := newUnanswered(0xf00)
+		u := newUnansweredFlows(0xf00)
 		for _, e := range c.all {
 			u.add(&conntrack.Entry{Original: conntrack.Tuple{Protocol: e.protocol}, Mark: e.mark, Status: e.status}, e.ago)
 		}
-		if got := u.by(vip); got != c.want {
+		if got := u.count(vip); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}

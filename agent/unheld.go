@@ -12,81 +12,82 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// unheld finds the former VIPs that no gateway has any more: they answer no ping, and one of a
-// route does. Their connections would wait for ever.
-type unheld struct {
+// vipProbe finds the former VIPs that no gateway holds any more: they answer no ping, while a current VIP does. Their
+// connections would otherwise wait for ever.
+type vipProbe struct {
 	answers func(ctx context.Context, addr netip.Addr) bool
 	changed func()
 
-	mu           sync.Mutex
-	former, held []netip.Addr       // where tunnel packets for VIPs go
-	silent       map[netip.Addr]int // looks at which a former one gave no answer
+	mu              sync.Mutex
+	former, current []netip.Addr       // tunnel ends of the former and of the current VIPs
+	misses          map[netip.Addr]int // consecutive probes that each former VIP did not answer
 }
 
 const (
-	// silenceEvery is how often former VIPs are asked.
-	silenceEvery = 10 * time.Second
-	// silences are enough to tell a VIP that is gone from one that changes its holder.
-	silences = 3
+	// pingEvery is how often former VIPs are pinged.
+	pingEvery = 10 * time.Second
+	// goneAfterMisses unanswered probes tell a VIP that is gone from one that is changing its holder.
+	goneAfterMisses = 3
 )
 
-func newUnheld(changed func()) *unheld {
-	return &unheld{changed: changed, silent: map[netip.Addr]int{}, answers: func(ctx context.Context, addr netip.Addr) bool {
+func newVIPProbe(changed func()) *vipProbe {
+	return &vipProbe{changed: changed, misses: map[netip.Addr]int{}, answers: func(ctx context.Context, addr netip.Addr) bool {
 		const small = 84
 		size, err := ping.Largest(ctx, addr, small)
-		return err != nil || size > 0 // who cannot ask knows nothing
+		return err != nil || size > 0 // a ping that cannot be sent proves nothing
 	}}
 }
 
-// mark takes in the ways that there are now, and says of each whether its VIP is gone.
-func (u *unheld) mark(ways []tunnel.Way, vips []netip.Addr) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.former, u.held = nil, nil
+// mark records the current ways, and sets Gone in those whose VIP is gone.
+func (p *vipProbe) mark(ways []tunnel.Way, vips []netip.Addr) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.former, p.current = nil, nil
 	for i, w := range ways {
 		if slices.Contains(vips, w.VIP) {
-			u.held = append(u.held, w.Inside)
+			p.current = append(p.current, w.Inside)
 			continue
 		}
-		u.former = append(u.former, w.Inside)
-		ways[i].Gone = u.silent[w.Inside] >= silences
+		p.former = append(p.former, w.Inside)
+		ways[i].Gone = p.misses[w.Inside] >= goneAfterMisses
 	}
-	maps.DeleteFunc(u.silent, func(a netip.Addr, _ int) bool { return !slices.Contains(u.former, a) })
+	maps.DeleteFunc(p.misses, func(a netip.Addr, _ int) bool { return !slices.Contains(p.former, a) })
 }
 
-func (u *unheld) Run(ctx context.Context) error {
-	every := time.NewTicker(silenceEvery)
+func (p *vipProbe) Run(ctx context.Context) error {
+	every := time.NewTicker(pingEvery)
 	defer every.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-every.C:
-			u.look(ctx)
+			p.probe(ctx)
 		}
 	}
 }
 
-func (u *unheld) look(ctx context.Context) {
-	u.mu.Lock()
-	former, held := u.former, u.held
-	u.mu.Unlock()
-	reached := func(a netip.Addr) bool { return u.answers(ctx, a) }
-	if len(former) == 0 || !slices.ContainsFunc(held, reached) { // pings may be lost on the way
+func (p *vipProbe) probe(ctx context.Context) {
+	p.mu.Lock()
+	former, current := p.former, p.current
+	p.mu.Unlock()
+	reached := func(a netip.Addr) bool { return p.answers(ctx, a) }
+	// If no current VIP answers, the network may be dropping pings.
+	if len(former) == 0 || !slices.ContainsFunc(current, reached) {
 		return
 	}
-	news := false
+	changed := false
 	for _, addr := range former {
 		answered := reached(addr)
-		u.mu.Lock()
-		before := u.silent[addr]
-		if u.silent[addr]++; answered {
-			u.silent[addr] = 0
+		p.mu.Lock()
+		before := p.misses[addr]
+		if p.misses[addr]++; answered {
+			p.misses[addr] = 0
 		}
-		news = news || (before >= silences) != (u.silent[addr] >= silences)
-		u.mu.Unlock()
+		changed = changed || (before >= goneAfterMisses) != (p.misses[addr] >= goneAfterMisses)
+		p.mu.Unlock()
 	}
-	if news && ctx.Err() == nil {
-		u.changed()
+	if changed && ctx.Err() == nil {
+		p.changed()
 	}
 }

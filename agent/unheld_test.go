@@ -11,10 +11,10 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// TestUnheld asks a former VIP time after time: each letter is a look at which the former one (f)
+// TestVIPProbe asks a former VIP time after time: each letter is a look at which the former one (f)
 // or the one of a route (r) answers.
-func TestUnheld(t *testing.T) {
-	former, held := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11")
+func TestVIPProbe(t *testing.T) {
+	former, current := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11")
 	for _, c := range []struct {
 		looks string
 		gone  bool
@@ -31,23 +31,23 @@ func TestUnheld(t *testing.T) {
 		t.Run(c.looks, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				looks, told := strings.Fields(c.looks), 0
-				u := newUnheld(func() { told++ })
+				u := newVIPProbe(func() { told++ })
 				begun := time.Now()
 				u.answers = func(_ context.Context, a netip.Addr) bool {
-					now := looks[time.Since(begun)/silenceEvery-1]
-					return a == former && strings.Contains(now, "f") || a == held && strings.Contains(now, "r")
+					now := looks[time.Since(begun)/pingEvery-1]
+					return a == former && strings.Contains(now, "f") || a == current && strings.Contains(now, "r")
 				}
 				ways := func() []tunnel.Way {
-					return []tunnel.Way{{Remote: tunnel.Remote{VIP: former, Inside: former}}, {Remote: tunnel.Remote{VIP: held, Inside: held}}}
+					return []tunnel.Way{{Remote: tunnel.Remote{VIP: former, Inside: former}}, {Remote: tunnel.Remote{VIP: current, Inside: current}}}
 				}
-				u.mark(ways(), []netip.Addr{held})
-				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(len(looks))*silenceEvery+time.Second)
+				u.mark(ways(), []netip.Addr{current})
+				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(len(looks))*pingEvery+time.Second)
 				defer cancel()
 				if err := u.Run(ctx); err != nil {
 					t.Fatal(err)
 				}
 				now := ways()
-				u.mark(now, []netip.Addr{held})
+				u.mark(now, []netip.Addr{current})
 				if now[0].Gone != c.gone || now[1].Gone || told != c.told {
 					t.Errorf("gone: %t and %t, told %d times; want %t, false and %d", now[0].Gone, now[1].Gone, told, c.gone, c.told)
 				}

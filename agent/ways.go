@@ -13,29 +13,29 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// probeEvery is how often the ways to the VIPs are probed for status.
+// probeEvery is how often the paths to the VIPs are probed for the status.
 const probeEvery = 5 * time.Minute
 
-// probed are the ways to VIPs as they were found last.
-type probed struct {
+// pathCache has the result of the last probe of the paths to the VIPs.
+type pathCache struct {
 	mu    sync.Mutex
 	paths []doctor.Path
 }
 
-func (p *probed) get() []doctor.Path {
+func (p *pathCache) get() []doctor.Path {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.paths
 }
 
-func (p *probed) set(paths []doctor.Path) {
+func (p *pathCache) set(paths []doctor.Path) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.paths = paths
 }
 
-// probeWays looks from time to time: what lies between the hosts tells nobody of its MTU.
-func (a *Agent) probeWays(ctx context.Context) error {
+// probePaths probes periodically, because the network between the hosts does not announce its MTU.
+func (a *Agent) probePaths(ctx context.Context) error {
 	every := time.NewTicker(probeEvery)
 	defer every.Stop()
 	for {
@@ -48,7 +48,7 @@ func (a *Agent) probeWays(ctx context.Context) error {
 	}
 }
 
-// paths probes the way to each VIP, and finds what pods send there in vain.
+// paths probes the path to each VIP, and finds the pods' flows that get no reply.
 func (a *Agent) paths(ctx context.Context) (paths []doctor.Path, portless []doctor.Portless) {
 	a.mu.Lock()
 	want := a.wanted
@@ -56,20 +56,21 @@ func (a *Agent) paths(ctx context.Context) (paths []doctor.Path, portless []doct
 	if want == nil {
 		return nil, nil
 	}
-	vain := newUnanswered(a.cfg.Tunnel.Marks.Mask)
-	vain.read()
+	flows := newUnansweredFlows(a.cfg.Tunnel.Marks.Mask)
+	flows.read()
 	for _, w := range want.ways {
 		if p, ok := a.path(ctx, w.Inside); ok {
-			p.Unanswered = vain.by(w.Mark)
+			p.Unanswered = flows.count(w.Mark)
 			paths = append(paths, p)
 		}
 	}
 	a.probed.set(paths)
-	return paths, vain.portless
+	return paths, flows.portless
 }
 
-// ledAway are the VIPs whose packets the kernel leads past the tunnel, where they are dropped.
-func (a *Agent) ledAway() (problems []cluster.Problem) {
+// routingProblems reports the VIPs whose packets the kernel routes to another device than the tunnel, where they are
+// dropped.
+func (a *Agent) routingProblems() (problems []cluster.Problem) {
 	a.mu.Lock()
 	want, routes := a.wanted, a.plan.Routes
 	a.mu.Unlock()
@@ -83,7 +84,7 @@ func (a *Agent) ledAway() (problems []cluster.Problem) {
 			continue
 		}
 		way, err := a.tunnel.Lookup(to, w.Mark)
-		if err != nil || way.Device == device { // that a table or the device is missing is told by others
+		if err != nil || way.Device == device { // other checks report a missing table or device
 			continue
 		}
 		problems = append(problems, cluster.Problem{
@@ -95,7 +96,7 @@ func (a *Agent) ledAway() (problems []cluster.Problem) {
 	return problems
 }
 
-// destination is an address that a route leads to by the VIP.
+// destination returns a sample destination of a route that uses the way's VIP, or the zero Addr.
 func destination(routes []cluster.PlannedRoute, w tunnel.Way) netip.Addr {
 	for _, r := range routes {
 		if !slices.Contains(r.VIPs(), w.VIP) {
