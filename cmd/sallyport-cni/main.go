@@ -1,5 +1,5 @@
-// Sallyport-cni is a CNI plugin that comes after all others: it lets no pod start
-// before the rules of its node are in place, and changes nothing. Package gate installs it.
+// Sallyport-cni is a CNI plugin that is chained after all others. It lets no pod start before the rules of its node are
+// in place, and changes nothing. Package gate installs it.
 package main
 
 import (
@@ -18,14 +18,14 @@ import (
 // release is set by the linker.
 var release = "devel"
 
-// Only a new pod has to wait. A node that waits for its agent is Ready all the same:
-// the agent itself needs no CNI, and needs the node.
+// Only ADD waits. STATUS must succeed so that the node is Ready while it waits for its agent: the agent needs no CNI,
+// but it needs the node.
 func main() {
-	skel.PluginMainFuncs(skel.CNIFuncs{Add: add, Del: pass, Check: pass, GC: pass, Status: pass}, version.All,
+	skel.PluginMainFuncs(skel.CNIFuncs{Add: add, Del: noop, Check: noop, GC: noop, Status: noop}, version.All,
 		"CNI plugin "+gate.Plugin+" "+release)
 }
 
-func pass(*skel.CmdArgs) error { return nil }
+func noop(*skel.CmdArgs) error { return nil }
 
 func add(args *skel.CmdArgs) error {
 	var conf types.PluginConf
@@ -34,7 +34,8 @@ func add(args *skel.CmdArgs) error {
 		return types.NewError(types.ErrDecodingFailure, "sallyport: read the configuration: "+err.Error(), "")
 	}
 	if _, err := time.ParseDuration(link.Wait); err != nil || link.Mark == "" {
-		return types.NewError(types.ErrInvalidNetworkConfig, "sallyport: the configuration has no mark or no wait: it is written by Sallyport's agent, delete "+gate.File+" to have it written anew", "")
+		return types.NewError(types.ErrInvalidNetworkConfig, "sallyport: the configuration has no mark or no wait: "+
+			"it is written by Sallyport's agent, delete "+gate.File+" to have it written anew", "")
 	}
 	if err := version.ParsePrevResult(&conf); err != nil {
 		return types.NewError(types.ErrDecodingFailure, "sallyport: read what the plugins before made: "+err.Error(), "")
@@ -50,7 +51,7 @@ func add(args *skel.CmdArgs) error {
 	return types.PrintResult(conf.PrevResult, conf.CNIVersion)
 }
 
-// argument is one of those that the container runtime adds, KEY=VALUE;KEY=VALUE.
+// argument returns one of the container runtime's arguments, which come as KEY=VALUE;KEY=VALUE.
 func argument(args *skel.CmdArgs, key string) string {
 	for one := range strings.SplitSeq(args.Args, ";") {
 		if value, is := strings.CutPrefix(one, key+"="); is {

@@ -96,7 +96,8 @@ func TestAPodIsPutOffWithoutTheMark(t *testing.T) {
 	for _, mark := range []string{there + "-not", old} {
 		got, ok := ask(t, "ADD", conf("1.0.0", mark, "150ms", `, "node": "n1", "file": "/net.d/00-00-sallyport.conflist", "prevResult": `+made("1.0.0")))
 		message := fmt.Sprint(got["msg"])
-		if ok || got["code"] != 11.0 || !strings.Contains(message, "component=agent --field-selector spec.nodeName=n1`") || !strings.Contains(message, "kubectl -n kube-system debug node/n1 --profile=sysadmin --image=busybox -- rm /host/net.d/00-00-sallyport.conflist`") {
+		if ok || got["code"] != 11.0 || !strings.Contains(message, "component=agent --field-selector spec.nodeName=n1`") ||
+			!strings.Contains(message, "kubectl -n kube-system debug node/n1 --profile=sysadmin --image=busybox -- rm /host/net.d/00-00-sallyport.conflist`") {
 			t.Errorf("%s: %t, %v", mark, ok, got)
 		}
 	}
