@@ -7,7 +7,7 @@ import (
 )
 
 // creating asks for an entry as insertion does, but with what is given.
-func creating(put func(*Entry, *request)) asking {
+func creating(put func(*Entry, *request)) buildFunc {
 	return func(e *Entry, r *request, seq uint32) error {
 		e.begin(r, newEntry, unix.NLM_F_CREATE|unix.NLM_F_EXCL, seq)
 		put(e, r)
@@ -52,10 +52,10 @@ func (l *Listener) ShrinkBuffer() error {
 // Together is for how long events gather while few connections begin.
 const Together = calm * time.Millisecond
 
-// Reading tells whether the table is being read by this process.
+// Reading reports whether this process is dumping the table.
 func Reading() bool {
-	if reading.TryLock() {
-		reading.Unlock()
+	if dumpMu.TryLock() {
+		dumpMu.Unlock()
 		return false
 	}
 	return true

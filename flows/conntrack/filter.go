@@ -10,21 +10,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Interest says which events of its zone a listener is for. The kernel drops others
-// where they are made: they wake nobody, and are not read.
+// Interest selects which events of its zone a listener receives. The kernel drops the others at their source, so they
+// cost no wake-up and no read.
 type Interest uint8
 
 const (
-	// Everything is all of them.
+	// Everything selects all events.
 	Everything Interest = iota
-	// Changes are those that a Scope makes a Change of. The birth of an entry is
-	// none, for nothing is told of a connection that was not answered.
+	// Changes selects the events that Scope.Change needs. New events are not among them, because a connection is not
+	// replicated until it is answered.
 	Changes
 )
 
-// groups are NFNLGRP_CONNTRACK_NEW, _UPDATE and _DESTROY, one bit each
-// (include/uapi/linux/netfilter/nfnetlink.h). An event of which no socket hears is not
-// even made.
+// groups returns the bits for NFNLGRP_CONNTRACK_NEW, _UPDATE and _DESTROY (include/uapi/linux/netfilter/nfnetlink.h).
+// The kernel does not even build an event that no socket subscribes to.
 func (i Interest) groups() uint32 {
 	if i == Changes {
 		return 1<<1 | 1<<2
@@ -32,18 +31,18 @@ func (i Interest) groups() uint32 {
 	return 1<<0 | 1<<1 | 1<<2
 }
 
-// Extensions of the kernel's filter language: A becomes where the attribute X begins, of
-// those from A on, or of those in the one at A; 0: there is none (include/uapi/linux/filter.h,
+// Extensions of classic BPF that set A to the offset of the netlink attribute of type X, or to 0 if there is none.
+// extAttribute searches from offset A on, extNested inside the attribute at A (include/uapi/linux/filter.h,
 // SKF_AD_NLATTR and SKF_AD_NLATTR_NEST).
 const (
 	extAttribute = 12
 	extNested    = 16
 )
 
-// filter is what the kernel asks about each event.
+// filter returns the socket filter that the kernel runs on each event.
 func filter(zone uint16, what Interest) []bpf.Instruction {
 	const attributes = unix.NLMSG_HDRLEN + nfgenmsgLen
-	pass, refuse := bpf.RetConstant{Val: math.MaxUint32}, bpf.RetConstant{}
+	accept, drop := bpf.RetConstant{Val: math.MaxUint32}, bpf.RetConstant{}
 	isNot := func(value uint32, skip uint8) bpf.Instruction {
 		return bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: value, SkipTrue: skip}
 	}
@@ -53,43 +52,43 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 	start := bpf.LoadConstant{Dst: bpf.RegA, Val: attributes}
 
 	program := slices.Concat([]bpf.Instruction{start}, find(ctaZone, extAttribute), []bpf.Instruction{
-		isNot(0, 1), bpf.Jump{Skip: 2}, // zone 0 is told by no attribute, and A is 0
+		isNot(0, 1), bpf.Jump{Skip: 2}, // zone 0 has no attribute, and A is 0 then
 		bpf.TAX{}, bpf.LoadIndirect{Off: attrHeader, Size: 2},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(zone), SkipTrue: 1}, refuse,
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(zone), SkipTrue: 1}, drop,
 	})
 	if what == Everything {
-		return append(program, pass)
+		return append(program, accept)
 	}
-	deleted := uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, deleteEntry))) // as the filter reads it
+	deleted := uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, deleteEntry))) // BPF loads are big-endian
 	isDeleted := bpf.LoadAbsolute{Off: 4, Size: 2}
-	// What this process asked for is told of if it is an end.
+	// Of the changes that this process requested, only deletions are accepted.
 	program = slices.Concat(program, ifOwn(3), []bpf.Instruction{
-		isDeleted, bpf.JumpIf{Cond: bpf.JumpEqual, Val: deleted, SkipTrue: 1}, refuse,
+		isDeleted, bpf.JumpIf{Cond: bpf.JumpEqual, Val: deleted, SkipTrue: 1}, drop,
 	})
-	// What has no state is not of TCP, or came by another way than from state to state.
+	// An event without a TCP state is accepted: it is not TCP, or not caused by a change of state.
 	program = slices.Concat(program, []bpf.Instruction{start},
-		find(ctaProtoInfo, extAttribute), []bpf.Instruction{isNot(0, 1), pass},
-		find(ctaProtoInfoTCP, extNested), []bpf.Instruction{isNot(0, 1), pass},
-		find(ctaTCPState, extNested), []bpf.Instruction{isNot(0, 1), pass})
+		find(ctaProtoInfo, extAttribute), []bpf.Instruction{isNot(0, 1), accept},
+		find(ctaProtoInfoTCP, extNested), []bpf.Instruction{isNot(0, 1), accept},
+		find(ctaTCPState, extNested), []bpf.Instruction{isNot(0, 1), accept})
 	return append(program,
 		bpf.TAX{}, bpf.LoadIndirect{Off: attrHeader, Size: 1}, bpf.TAX{},
 		isDeleted, isNot(deleted, 4),
-		// The rest is as Scope.Change has it: the end of what was told of and has not closed,
+		// The rest matches Scope.Change. Accept the deletion of a replicated connection that has not closed,
 		bpf.TXA{},
 		bpf.JumpIf{Cond: bpf.JumpLessThan, Val: uint32(TCPEstablished), SkipTrue: 1},
 		bpf.JumpIf{Cond: bpf.JumpLessOrEqual, Val: uint32(tcpLastAck), SkipTrue: 6},
-		refuse,
-		// and of what lives its opening, the first FIN and the close.
+		drop,
+		// and three updates: established, the first FIN and the close.
 		bpf.TXA{},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(TCPEstablished), SkipTrue: 3},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(tcpFinWait), SkipTrue: 2},
 		bpf.JumpIf{Cond: bpf.JumpGreaterOrEqual, Val: uint32(tcpTimeWait), SkipTrue: 1},
-		refuse,
-		pass,
+		drop,
+		accept,
 	)
 }
 
-// attach makes the kernel ask the filter about each datagram for the socket.
+// attach installs the filter on the socket.
 func attach(fd int, program []bpf.Instruction) error {
 	raw, err := bpf.Assemble(program)
 	if err != nil {

@@ -6,8 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Find reads the one entry of a zone whose answers have a tuple. errors.Is(err, fs.ErrNotExist)
-// tells that there is none.
+// Find returns the entry of a zone that has the given reply tuple. If there is none, the error matches fs.ErrNotExist.
 func Find(reply Tuple, zone uint16) (found Entry, err error) {
 	var r request
 	r.begin(getEntries, unix.NLM_F_ACK, 1, reply.family())

@@ -18,30 +18,29 @@ const (
 	tcpClose    uint8 = 8
 )
 
-// Over tells of a TCP entry that both sides have ended the connection, or one has.
+// Over reports whether a TCP connection has ended: both sides have closed it, or one has reset it.
 func (e *Entry) Over() bool { return e.TCPState == tcpTimeWait || e.TCPState == tcpClose }
 
-// Broken tells of a TCP entry that a reset ended the connection.
+// Broken reports whether a reset ended a TCP connection.
 func (e *Entry) Broken() bool { return e.TCPState == tcpClose }
 
-// Scope is where the flows of one VIP are: entries of the zone whose mark has Mark's
-// value, and that left as the VIP or came to it. No other entry is read or changed.
+// Scope selects the entries of one VIP: those in Zone that match Mark, and that were translated to the VIP or came to
+// it. Its methods read and change no other entry.
 type Scope struct {
 	VIP  netip.Addr
 	Zone uint16
 	Mark Mark
 }
 
-// Has tells whether the entry is one of the scope's.
+// Has reports whether the entry belongs to the scope.
 func (s Scope) Has(e *Entry) bool {
 	return e.Zone == s.Zone && e.VIP() == s.VIP && e.Mark&s.Mark.Mask == s.Mark.Value
 }
 
-// Flow is the entry as other hosts are told of it; false when there is nothing to be
-// told: only connections of TCP, UDP and ICMP echo that both sides have spoken in,
-// and that neither has ended, would suffer from being forgotten.
+// Flow converts an entry to the flow that is replicated, and reports whether it needs replicating. Only TCP, UDP and
+// ICMP echo connections do, once both sides have sent and until they end. No other would suffer from being forgotten.
 func (s Scope) Flow(e *Entry) (flows.Flow, bool) {
-	f, ours := s.read(e)
+	f, ours := s.candidate(e)
 	ours = ours && e.Status&SeenReply != 0
 	if e.Original.Protocol == unix.IPPROTO_TCP {
 		return f, ours && e.TCPState >= TCPEstablished && e.TCPState <= tcpLastAck
@@ -49,20 +48,20 @@ func (s Scope) Flow(e *Entry) (flows.Flow, bool) {
 	return f, ours
 }
 
-// read gives every entry of the scope that could ever be a Flow.
-func (s Scope) read(e *Entry) (flows.Flow, bool) {
+// candidate converts an entry to a flow, and reports whether the entry is in the scope and could ever need replicating.
+func (s Scope) candidate(e *Entry) (flows.Flow, bool) {
 	t := e.Original
 	f := flows.Flow{
 		Key:    flows.Key{Src: t.Src, Dst: t.Dst, SrcPort: t.SrcPort, DstPort: t.DstPort, Protocol: t.Protocol},
 		Port:   e.Reply.DstPort,
 		Status: uint8(e.Status & (SeenReply | Assured)), State: e.TCPState, Mark: e.Mark,
 	}
-	called := e.Callback()
+	callback := e.Callback()
 	switch {
-	case called:
+	case callback:
 		f.To = netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
 	case e.Reply.Src != t.Dst || e.Reply.SrcPort != t.DstPort:
-		return f, false // a Service of the host led it elsewhere: it was not ours
+		return f, false // a Service on this host changed the destination: the entry is not ours
 	}
 	if !s.Has(e) {
 		return f, false
@@ -71,36 +70,36 @@ func (s Scope) read(e *Entry) (flows.Flow, bool) {
 	case unix.IPPROTO_TCP, unix.IPPROTO_UDP:
 		return f, true
 	case unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6:
-		if called {
+		if callback {
 			return f, false
 		}
 		f.SrcPort, f.DstPort, f.Port = t.ICMPID, uint16(t.ICMPType)<<8|uint16(t.ICMPCode), e.Reply.ICMPID
-		_, echo := echoed[[2]uint8{t.Protocol, t.ICMPType}]
+		_, echo := echoInverse[[2]uint8{t.Protocol, t.ICMPType}]
 		return f, echo
 	}
 	return f, false
 }
 
-// Change is what an event means to other hosts; false for nothing.
+// Change converts an event to the change that is replicated. It returns false if the standbys need none.
 //
-// Of a TCP connection its opening, the first FIN and its close are told. What comes between
-// the last two a standby that takes over learns from packets, and until then its
-// timeout is as short. The end of an entry is told of what had not closed. What this process
-// changes of an entry, its timeout for one, is its own host's.
+// For TCP, three events are replicated: the connection is established, the first FIN, and the close. A standby that
+// takes over learns the states between the last two from packets, and until then its timeout is just as short. A
+// Destroyed event is replicated only if the connection had not closed. Updates that this process requested, such as a
+// new timeout, stay local.
 func (s Scope) Change(ev *Event) (flows.Change, bool) {
 	e := &ev.Entry
 	switch {
 	case ev.Kind == Updated && ev.Asked:
 		return flows.Change{}, false
 	case ev.Kind == Destroyed && !e.Over() || ev.Kind != Destroyed && e.Over():
-		f, ours := s.read(e)
-		return flows.Change{Op: flows.Delete, Flow: f}, ours && e.Status&SeenReply != 0 // nobody was told of others
+		f, ours := s.candidate(e)
+		return flows.Change{Op: flows.Delete, Flow: f}, ours && e.Status&SeenReply != 0 // unanswered ones were never replicated
 	case ev.Kind == Destroyed || e.TCPState > tcpFinWait:
 		return flows.Change{}, false
 	}
 	opened := e.TCPState == TCPEstablished
 	if ev.Kind == Updated && e.Original.Protocol == unix.IPPROTO_TCP && e.TCPState == 0 && e.Status&SeenReply != 0 {
-		// Answered without a change of state is what was picked up in the middle: it was
+		// A reply without a change of state means that conntrack picked the connection up in the middle: the entry was
 		// established from its first packet on.
 		e.TCPState = TCPEstablished
 	}
@@ -108,7 +107,7 @@ func (s Scope) Change(ev *Event) (flows.Change, bool) {
 	return flows.Change{Op: flows.Put, Flow: f, Opened: opened}, there
 }
 
-// Entry is the flow as an entry of this host, whose bits of the mark are its own.
+// Entry converts a flow to an entry for this host. The scope's bits of the mark get this host's value.
 func (s Scope) Entry(f flows.Flow) Entry {
 	e := Entry{
 		Original: Tuple{Src: f.Src, Dst: f.Dst, Protocol: f.Protocol, SrcPort: f.SrcPort, DstPort: f.DstPort},
@@ -132,12 +131,12 @@ func (s Scope) Entry(f flows.Flow) Entry {
 	return e
 }
 
-// Flows are those of the scope that this host's kernel has.
+// Flows returns the scope's flows in this host's kernel.
 func (s Scope) Flows() ([]flows.Flow, error) { return s.dump(s.Flow) }
 
-// Table is every entry of the scope that could be a Flow: what a standby compares
-// with its holder's, and ends what the holder does not have.
-func (s Scope) Table() ([]flows.Flow, error) { return s.dump(s.read) }
+// Table returns every entry of the scope that could ever be a Flow. A standby compares these with the holder's
+// snapshot, and deletes those that the holder does not have.
+func (s Scope) Table() ([]flows.Flow, error) { return s.dump(s.candidate) }
 
 func (s Scope) dump(pick func(*Entry) (flows.Flow, bool)) ([]flows.Flow, error) {
 	var found []flows.Flow
@@ -150,8 +149,8 @@ func (s Scope) dump(pick func(*Entry) (flows.Flow, bool)) ([]flows.Flow, error) 
 	return found, err
 }
 
-// Restore makes the scope's entries ordinary ones of a host that their packets pass
-// from now on, and says how many it had to change.
+// Restore prepares the scope's entries for a host that forwards their packets from now on (see Timeouts.Restored), and
+// returns how many it had to change.
 func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
 	return s.revise(w, func(e *Entry) (Entry, bool) {
 		changed, must := t.Restored(*e)
@@ -159,8 +158,8 @@ func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
 	})
 }
 
-// Keep makes the scope's flows entries of a host that their packets do not pass any more, as
-// Apply would, and says how many it had to change.
+// Keep gives the scope's flows a standby's timeouts, as Apply would, on a host that no longer forwards their packets.
+// It returns how many it had to change.
 func (s Scope) Keep(w *Writer, t Timeouts) (int, error) {
 	return s.revise(w, func(e *Entry) (Entry, bool) {
 		_, is := s.Flow(e)
@@ -183,8 +182,8 @@ func (s Scope) revise(w *Writer, change func(*Entry) (Entry, bool)) (int, error)
 	return len(changed), w.Update(changed)
 }
 
-// Apply makes changes that another host tells of. The entries last for as long as
-// given: their packets pass elsewhere.
+// Apply writes changes from another host to the kernel. last returns each entry's timeout, which no packet will refresh
+// here.
 func (s Scope) Apply(w *Writer, changes []flows.Change, last func(Entry) time.Duration) error {
 	put, ended := w.put[:0], w.ended[:0]
 	for _, c := range changes {
@@ -204,8 +203,8 @@ func (s Scope) Apply(w *Writer, changes []flows.Change, last func(Entry) time.Du
 	return w.Put(put)
 }
 
-// Adopt makes changes of connections whose packets pass here from now on, and which may
-// have ended: nothing that is there gives way to them.
+// Adopt writes changes for connections whose packets pass through this host from now on. Those connections may have
+// ended, so an entry that clashes with one of them stays.
 func (s Scope) Adopt(w *Writer, changes []flows.Change, t Timeouts) error {
 	var add, ended []Entry
 	for _, c := range changes {

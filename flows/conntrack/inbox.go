@@ -6,50 +6,49 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inbox takes many datagrams of the kernel by one system call, recvmmsg(2), and leaves no
-// garbage: each event is a datagram.
+// inbox receives many datagrams with one recvmmsg(2), without allocating. Each event is a datagram of its own.
 type inbox struct {
-	headers []received
+	headers []mmsghdr
 	from    []unix.RawSockaddrNetlink
-	parts   []unix.Iovec
-	room    []byte
+	iovecs  []unix.Iovec
+	buf     []byte
 }
 
-// received is struct mmsghdr.
-type received struct {
+// mmsghdr is struct mmsghdr of recvmmsg(2).
+type mmsghdr struct {
 	header unix.Msghdr
 	size   uint32
 }
 
 const (
-	// inboxes is how many are taken at a time.
-	inboxes = 64
-	// eventRoom is more than an event takes, some hundred bytes (ctnetlink_nlmsg_size).
-	eventRoom = 4 << 10
+	// inboxSlots is how many datagrams one call receives at most.
+	inboxSlots = 64
+	// slotSize is well above the size of an event, which is some hundred bytes (ctnetlink_nlmsg_size).
+	slotSize = 4 << 10
 )
 
 func newInbox() *inbox {
 	in := &inbox{
-		headers: make([]received, inboxes), from: make([]unix.RawSockaddrNetlink, inboxes),
-		parts: make([]unix.Iovec, inboxes), room: make([]byte, inboxes*eventRoom),
+		headers: make([]mmsghdr, inboxSlots), from: make([]unix.RawSockaddrNetlink, inboxSlots),
+		iovecs: make([]unix.Iovec, inboxSlots), buf: make([]byte, inboxSlots*slotSize),
 	}
 	for i := range in.headers {
-		in.parts[i].Base = &in.room[i*eventRoom]
-		in.parts[i].SetLen(eventRoom)
+		in.iovecs[i].Base = &in.buf[i*slotSize]
+		in.iovecs[i].SetLen(slotSize)
 		h := &in.headers[i].header
-		h.Name, h.Iov = (*byte)(unsafe.Pointer(&in.from[i])), &in.parts[i]
+		h.Name, h.Iov = (*byte)(unsafe.Pointer(&in.from[i])), &in.iovecs[i]
 		h.SetIovlen(1)
 	}
 	return in
 }
 
-// receive takes what there is, and says how many datagrams; EAGAIN: none.
+// receive reads the waiting datagrams and returns their number, or EAGAIN if there are none.
 func (in *inbox) receive(fd int) (int, error) {
 	for i := range in.headers {
 		in.headers[i].header.Namelen = unix.SizeofSockaddrNetlink
 	}
 	for {
-		n, _, err := unix.Syscall6(unix.SYS_RECVMMSG, uintptr(fd), uintptr(unsafe.Pointer(&in.headers[0])), inboxes, unix.MSG_DONTWAIT, 0, 0)
+		n, _, err := unix.Syscall6(unix.SYS_RECVMMSG, uintptr(fd), uintptr(unsafe.Pointer(&in.headers[0])), inboxSlots, unix.MSG_DONTWAIT, 0, 0)
 		switch err {
 		case 0:
 			return int(n), nil
@@ -60,11 +59,11 @@ func (in *inbox) receive(fd int) (int, error) {
 	}
 }
 
-// datagram is the ith of the last call's; empty if it is not the kernel's, for any process
+// datagram returns the ith datagram of the last receive. It returns nil unless the kernel sent it, since any process
 // may send to a netlink socket.
 func (in *inbox) datagram(i int) []byte {
 	if in.from[i].Pid != 0 {
 		return nil
 	}
-	return in.room[i*eventRoom:][:min(in.headers[i].size, eventRoom)]
+	return in.buf[i*slotSize:][:min(in.headers[i].size, slotSize)]
 }

@@ -19,28 +19,24 @@ const (
 	ctaNATMaxPort = 2
 )
 
-// liberal are SACK_PERM and BE_LIBERAL (include/uapi/linux/netfilter/nf_conntrack_tcp.h),
-// beLiberal is the latter alone.
-// An entry of another host comes without the windows and their scale, and conntrack
-// would call every packet invalid that lies beyond what it guesses of them.
+// liberal is the TCP flags SACK_PERM and BE_LIBERAL (include/uapi/linux/netfilter/nf_conntrack_tcp.h), and beLiberal is
+// the latter alone. An entry from another host comes without the windows and their scale, so conntrack would guess them
+// and call every packet beyond its guess invalid.
 const (
 	liberal   = 0x02 | beLiberal
 	beLiberal = 0x08
 )
 
-// Insert creates an entry that Dump or a Listener gave on another host, with its
-// translation. The connection then goes on here, whichever side speaks first.
-// errors.Is(err, fs.ErrExist) tells that there is such an entry already.
+// Insert creates an entry, with its translation, that Dump or a Listener returned on another host. The connection then
+// continues here, whichever side sends first. If the entry exists already, the error matches fs.ErrExist.
 func Insert(e Entry) error { return execute(e, (*Entry).insertion, "create") }
 
-// Update changes timeout, status, TCP state and mark of the entry with e's original
-// tuple and zone; what is zero in e stays as it is, but for a connection of TCP, which
-// is not judged by its windows any more. The status can only grow, and the translation
-// cannot change. errors.Is(err, fs.ErrNotExist) tells that there is no
-// such entry.
+// Update sets the timeout, status, TCP state and mark of the entry with e's original tuple and zone. Fields that are
+// zero in e stay unchanged, but a TCP entry always becomes liberal: its windows are no longer checked. Status bits can
+// only be added, and the translation cannot change. If there is no such entry, the error matches fs.ErrNotExist.
 func Update(e Entry) error { return execute(e, (*Entry).update, "update") }
 
-// insertion asks for the entry to be created.
+// insertion builds the request that creates the entry.
 func (e *Entry) insertion(r *request, seq uint32) error {
 	if e.Timeout < time.Second {
 		return fmt.Errorf("its timeout is %s, give it one of a second or more", e.Timeout)
@@ -53,7 +49,7 @@ func (e *Entry) insertion(r *request, seq uint32) error {
 	// packets leave as they came.
 	untranslated.put(r, ctaTupleReply)
 	if e.Reply != untranslated {
-		e.putSourceNAT(r) // of a callback too: left to itself, the kernel may choose another port
+		e.putSourceNAT(r) // for a callback too, or the kernel may choose another port
 	}
 	if e.Reply.Src != untranslated.Src || e.Reply.SrcPort != untranslated.SrcPort {
 		r.putNAT(ctaNATDst, e.Reply.Src, e.Reply.SrcPort)
@@ -62,7 +58,7 @@ func (e *Entry) insertion(r *request, seq uint32) error {
 	return nil
 }
 
-// update asks for the entry to be changed: as an insertion, it is IPCTNL_MSG_CT_NEW.
+// update builds the request that changes the entry. Like an insertion, it is an IPCTNL_MSG_CT_NEW.
 func (e *Entry) update(r *request, seq uint32) error {
 	e.begin(r, newEntry, 0, seq)
 	e.putState(r, liberal)
@@ -70,13 +66,13 @@ func (e *Entry) update(r *request, seq uint32) error {
 	return nil
 }
 
-// putState puts what may change in the life of an entry.
+// putState appends the attributes that may change during the life of an entry.
 func (e *Entry) putState(r *request, tcpFlags byte) {
 	if e.Timeout != 0 {
 		r.put32(ctaTimeout, uint32(e.Timeout/time.Second))
 	}
 	if e.Status != 0 {
-		// Without CONFIRMED the kernel says EBUSY. The bits of translation are its own.
+		// Without CONFIRMED the kernel returns EBUSY. It sets the NAT bits itself.
 		r.put32(ctaStatus, e.Status&(SeenReply|Assured)|confirmed)
 	}
 	if e.Mark != 0 {
@@ -97,7 +93,7 @@ func (e *Entry) putState(r *request, tcpFlags byte) {
 	}
 }
 
-// putSourceNAT asks for exactly the source that the reply is sent to.
+// putSourceNAT requests a source translation to exactly the destination of the reply tuple.
 func (e *Entry) putSourceNAT(r *request) {
 	port := e.Reply.DstPort
 	if e.Reply.icmp() {
@@ -106,7 +102,7 @@ func (e *Entry) putSourceNAT(r *request) {
 	r.putNAT(ctaNATSrc, e.Reply.Dst, port)
 }
 
-// putNAT asks for a range of one address and one port, or one id of ICMP.
+// putNAT appends a NAT range of one address and one port, or one ICMP id.
 func (r *request) putNAT(side uint16, addr netip.Addr, port uint16) {
 	nat := r.nest(side)
 	r.putAddr(addr, ctaNATMinIPv4, ctaNATMinIPv6)

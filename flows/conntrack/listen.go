@@ -20,67 +20,68 @@ const (
 	New EventKind = iota + 1
 	Updated
 	Destroyed
-	// Lost is no entry's: the kernel had more to tell than the listener had read, and
-	// dropped the rest. What the listener knows is to be compared with a new Dump.
+	// Lost belongs to no entry: the socket's buffer overflowed and the kernel dropped events. The receiver must
+	// resynchronize by a new Dump.
 	Lost
 )
 
-// Event is one change of the table. An entry that was updated or destroyed has its
-// tuples, zone, status and mark; timeout and TCP state are zero when the kernel
-// does not tell them.
+// Event is one change of the table. An Updated or Destroyed event has the entry's tuples, zone, status and mark. Its
+// timeout and TCP state are zero when the kernel omits them.
 type Event struct {
 	Kind  EventKind
-	Asked bool // this process asked for it
+	Asked bool // this process requested the change
 	Entry Entry
 }
 
-// Listener receives the events of one zone, as far as they are of Interest. To miss nothing, Listen first, then Dump,
-// then Run: what happens meanwhile waits in the socket. Repeating it over the dump
-// ends in the truth, because the events of an entry are in order.
+// Listener receives the events of one zone that match an Interest. To miss nothing, call Listen, then Dump, then Run:
+// events wait in the socket meanwhile. Replaying them over the dump gives the true state, because the events of an
+// entry are in order.
 //
-// With net.netfilter.nf_conntrack_events=2, the kernel's default, an entry born before
-// the first listener has no events, not even of its end (nf_conntrack_ecache.c): keep
-// a listener open always, and compare dumps as long as older entries live.
+// With net.netfilter.nf_conntrack_events=2, the kernel's default, an entry created before the first listener has no
+// events, not even for its end (nf_conntrack_ecache.c). So keep a listener open always, and compare dumps as long as
+// older entries live.
 //
-// The runtime's poller must not know of the socket: the kernel would wake it at every
-// event, on the processor that forwards the packet, whether anybody reads or not.
+// The socket must stay out of the Go runtime's poller: the kernel would wake the poller for every event, on the
+// processor that forwards the packet, even while no goroutine reads.
 type Listener struct {
-	fd    int
-	ended *os.File // becomes readable when Run is to end
-	end   int      // its descriptor
-	once  sync.Once
-	// turn has what events are handed on to, while Run lasts. Whoever takes it may read.
-	turn     chan func([]Event)
-	inbox    *inbox
-	batch    []Event
-	pace     pace
-	together atomic.Int64 // milliseconds for which events are to gather now
+	fd       int
+	stopFile *os.File // becomes readable when Run is to end
+	stopFD   int      // the descriptor of stopFile
+	once     sync.Once
+	// turn carries Run's callback while Run lasts, and acts as a lock: only the goroutine that took the callback may
+	// read the socket.
+	turn         chan func([]Event)
+	inbox        *inbox
+	batch        []Event
+	pace         pace
+	gatherMillis atomic.Int64 // how long Run lets events gather before it reads again
 }
 
 const (
-	// receiveBuffer is room for the events of about a second of ten thousand new
-	// connections, while the listener waits for a processor. Memory it takes only then.
+	// receiveBuffer has room for about a second of events at ten thousand new connections a second, in case the
+	// listener has to wait for a processor. It takes memory only then.
 	receiveBuffer = 32 << 20
 
-	never = -1
+	noTimeout = -1
 
-	// atATime is how many events are handed on at a time, at most: about those that gather while many connections begin.
-	atATime = 1024
+	// maxBatch is the number of events at which a batch is passed on: about as many as gather while many connections
+	// begin.
+	maxBatch = 1024
 )
 
-// Listen subscribes to the events. The listener is to be closed, after Run has returned.
+// Listen subscribes to the events. The caller must close the listener after Run has returned.
 func Listen(zone uint16, what Interest) (*Listener, error) {
 	fd, err := bind(what.groups(), receiveBuffer, filter(zone, what)...)
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to connection-tracking events: %w", err)
 	}
-	end, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
+	stopFD, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
 		_ = unix.Close(fd)
 		return nil, fmt.Errorf("make a descriptor that ends the subscription to connection-tracking events: %w", err)
 	}
 	return &Listener{
-		fd: fd, end: end, ended: os.NewFile(uintptr(end), "eventfd"), turn: make(chan func([]Event), 1), inbox: newInbox(),
+		fd: fd, stopFD: stopFD, stopFile: os.NewFile(uintptr(stopFD), "eventfd"), turn: make(chan func([]Event), 1), inbox: newInbox(),
 	}, nil
 }
 
@@ -88,19 +89,18 @@ func Listen(zone uint16, what Interest) (*Listener, error) {
 func (l *Listener) Close() {
 	l.once.Do(func() {
 		_ = unix.Close(l.fd)
-		_ = l.ended.Close()
+		_ = l.stopFile.Close()
 	})
 }
 
-// Run hands on events until the context ends, some at a time, which are the callee's
-// until it returns. It calls each for one batch after the other; while each takes its time, events
-// gather in the socket's buffer, and are Lost when that is full. The kernel never waits.
+// Run calls each with one batch of events after another until the context ends. A batch is valid only during the call.
+// Meanwhile events queue in the socket's buffer, and are Lost when it is full: the kernel never waits.
 func (l *Listener) Run(ctx context.Context, each func([]Event)) error {
-	defer context.AfterFunc(ctx, func() { _, _ = l.ended.Write([]byte{7: 1}) })() // eight bytes, not all zero
+	defer context.AfterFunc(ctx, func() { _, _ = l.stopFile.Write([]byte{7: 1}) })() // eight bytes, not all zero
 	l.turn <- each
 	defer func() { <-l.turn }()
 	for {
-		if err := wait(never, l.end, l.fd); err != nil {
+		if err := wait(noTimeout, l.stopFD, l.fd); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -109,19 +109,19 @@ func (l *Listener) Run(ctx context.Context, each func([]Event)) error {
 		if err := l.Flush(ctx); err != nil && ctx.Err() == nil {
 			return err
 		}
-		if err := wait(int(l.together.Load()), l.end); err != nil { // one that comes alone has been read at once
+		if err := wait(int(l.gatherMillis.Load()), l.stopFD); err != nil { // only after the read, so that a lone event is not delayed
 			return err
 		}
 	}
 }
 
-// Flush returns when everything that had happened before the call has been handed on, to
-// what Run was given. The caller does it: Run may be less urgent, and wait for a processor.
+// Flush returns once every event from before the call has been passed to Run's callback. It reads on the caller's
+// goroutine, because Run may have a lower priority and be waiting for a processor.
 func (l *Listener) Flush(ctx context.Context) error {
 	select {
 	case each := <-l.turn:
 		defer func() { l.turn <- each }()
-		defer func() { l.together.Store(l.pace.together(time.Now())) }()
+		defer func() { l.gatherMillis.Store(l.pace.together(time.Now())) }()
 		for more := true; more && ctx.Err() == nil; {
 			var err error
 			if more, err = l.read(); err != nil {
@@ -143,7 +143,7 @@ func (l *Listener) Flush(ctx context.Context) error {
 	return nil
 }
 
-// wait until one of the descriptors is readable or the time is over.
+// wait blocks until one of the descriptors is readable or the timeout expires.
 func wait(milliseconds int, fds ...int) error {
 	polled := make([]unix.PollFd, 0, 3)
 	for _, fd := range fds {
@@ -160,10 +160,10 @@ func wait(milliseconds int, fds ...int) error {
 	}
 }
 
-// read makes a batch of what the socket has; more tells that there may be more.
+// read fills l.batch from the socket. more reports whether the socket may have further events.
 func (l *Listener) read() (more bool, err error) {
 	l.batch = l.batch[:0]
-	for len(l.batch) < atATime {
+	for len(l.batch) < maxBatch {
 		n, err := l.inbox.receive(l.fd)
 		switch {
 		case errors.Is(err, unix.EAGAIN):
@@ -175,7 +175,7 @@ func (l *Listener) read() (more bool, err error) {
 			return false, fmt.Errorf("receive connection-tracking events: %w", err)
 		}
 		for i := range n {
-			if err := messages(l.inbox.datagram(i), l.take); err != nil {
+			if err := messages(l.inbox.datagram(i), l.appendEvent); err != nil {
 				return false, fmt.Errorf("read a connection-tracking event: %w", err)
 			}
 		}
@@ -183,7 +183,7 @@ func (l *Listener) read() (more bool, err error) {
 	return true, nil
 }
 
-func (l *Listener) take(h header, body []byte) error {
+func (l *Listener) appendEvent(h header, body []byte) error {
 	kind, ok := kindOf(h.kind, h.flags)
 	if !ok {
 		return nil

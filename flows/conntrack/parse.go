@@ -42,7 +42,7 @@ const (
 
 var errShort = errors.New("connection-tracking message is cut short")
 
-// parse reads one message behind its netlink header.
+// parse decodes the body of one message, which follows the netlink header.
 func parse(m []byte) (Entry, error) {
 	if len(m) < nfgenmsgLen {
 		return Entry{}, errShort

@@ -10,21 +10,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The sockets of one process have netlink ports of one range, so that a Listener knows what
-// its own process asked for: an event has the port of the socket that did.
+// All sockets of a process bind to netlink ports of one range. An event carries the port of the socket that requested
+// the change, so a Listener can recognize the changes of its own process.
 const (
-	ownPorts = 1 << 6 // sockets at the same time; further ones are not known as its own
+	ownPorts = 1 << 6 // the size of the range; further concurrent sockets are not recognized
 	ownRange = 3 << 30
 )
 
 var lastPort atomic.Uint32
 
-// firstPort has the process asked for once, and not at each event.
+// firstPort is computed once, to save a getpid for each event.
 var firstPort = ownRange | uint32(os.Getpid())*ownPorts
 
 func isOwn(port uint32) bool { return port&^(ownPorts-1) == firstPort }
 
-// bindOwn binds a netlink socket to a port of the range that is free, or to any.
+// bindOwn binds a netlink socket to a free port of the range, or to any port if the range is full.
 func bindOwn(fd int, groups uint32) error {
 	for range ownPorts {
 		err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups, Pid: firstPort | lastPort.Add(1)%ownPorts})
@@ -35,10 +35,10 @@ func bindOwn(fd int, groups uint32) error {
 	return unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups})
 }
 
-// ifOwn goes on with the next instruction if this process asked for what the event tells, and
-// otherwise skips as many.
+// ifOwn returns BPF instructions that fall through if this process requested the event's change, and otherwise jump
+// over skip instructions.
 func ifOwn(skip uint8) []bpf.Instruction {
-	read := func(port uint32) uint32 { // as the filter reads what is in the host's order
+	read := func(port uint32) uint32 { // BPF loads are big-endian, but the header is in host order
 		return binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, port))
 	}
 	return []bpf.Instruction{

@@ -6,18 +6,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// request builds netlink messages, one behind the other in one buffer that is used again:
-// at ten thousand new connections a second, whatever is allocated for each has its price
-// in the collector's work.
+// request builds consecutive netlink messages in one reusable buffer. At ten thousand new connections a second, an
+// allocation for each would keep the garbage collector busy.
 type request struct {
-	b     []byte
-	begun int // where the last message begins
+	b         []byte
+	lastStart int // where the last message begins
 }
 
-// begin a message behind those that there are, with the header that all of nfnetlink's have.
+// begin appends the netlink and nfnetlink headers of a new message.
 func (r *request) begin(kind, flags uint16, seq uint32, family uint8) {
-	r.begun = len(r.b)
-	r.b = append(r.b, 0, 0, 0, 0) // its length, as end finds it
+	r.lastStart = len(r.b)
+	r.b = append(r.b, 0, 0, 0, 0) // the length, which end fills in
 	r.b = binary.NativeEndian.AppendUint16(r.b, kind)
 	r.b = binary.NativeEndian.AppendUint16(r.b, flags|unix.NLM_F_REQUEST)
 	r.b = binary.NativeEndian.AppendUint32(r.b, seq)
@@ -26,16 +25,16 @@ func (r *request) begin(kind, flags uint16, seq uint32, family uint8) {
 }
 
 func (r *request) end() {
-	binary.NativeEndian.PutUint32(r.b[r.begun:], uint32(len(r.b)-r.begun))
+	binary.NativeEndian.PutUint32(r.b[r.lastStart:], uint32(len(r.b)-r.lastStart))
 }
 
-// acknowledged asks for an answer to the last message.
-func (r *request) acknowledged() {
-	flags := r.b[r.begun+6:]
+// askForAck sets NLM_F_ACK on the last message.
+func (r *request) askForAck() {
+	flags := r.b[r.lastStart+6:]
 	binary.NativeEndian.PutUint16(flags, binary.NativeEndian.Uint16(flags)|unix.NLM_F_ACK)
 }
 
-// nest opens an attribute that is made of the attributes up to close.
+// nest opens a nested attribute, which contains all attributes until close.
 func (r *request) nest(kind uint16) (at int) {
 	at = len(r.b)
 	r.head(kind|unix.NLA_F_NESTED, 0)
@@ -52,7 +51,7 @@ func (r *request) head(kind uint16, size int) {
 func (r *request) put8(kind uint16, values ...byte) {
 	r.head(kind, len(values))
 	r.b = append(r.b, values...)
-	for len(r.b)%4 != 0 { // netlink pads, and messages and attributes begin at fours
+	for len(r.b)%4 != 0 { // netlink aligns messages and attributes to four bytes
 		r.b = append(r.b, 0)
 	}
 }

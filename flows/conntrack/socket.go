@@ -11,14 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socket is a netlink socket that reads into one buffer again and again.
+// socket is a netlink socket that reuses one receive buffer.
 type socket struct {
 	file *os.File
 	raw  syscall.RawConn
 	buf  []byte
 }
 
-// openSocket is for requests and their answers.
+// openSocket opens a socket for requests and their answers.
 func openSocket(receiveBuffer int) (*socket, error) {
 	fd, err := bind(0, receiveBuffer)
 	if err != nil {
@@ -32,9 +32,8 @@ func openSocket(receiveBuffer int) (*socket, error) {
 	return s, nil
 }
 
-// bind makes a socket that hears what the filter lets pass of the groups, and never waits.
-// With a receive buffer beyond net.core.rmem_max it needs CAP_NET_ADMIN over the host, and
-// makes do with that where it has it not.
+// bind opens a non-blocking socket that receives those messages of the groups that the filter accepts. A receive buffer
+// beyond net.core.rmem_max needs CAP_NET_ADMIN on the host; without it, bind settles for rmem_max.
 func bind(groups uint32, receiveBuffer int, filter ...bpf.Instruction) (fd int, err error) {
 	fd, err = unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_NETFILTER)
 	if err != nil {
@@ -56,14 +55,14 @@ func bind(groups uint32, receiveBuffer int, filter ...bpf.Instruction) (fd int, 
 			return -1, fmt.Errorf("enlarge the buffer of a netlink socket: %w", err)
 		}
 	}
-	// An error is told without the message that it answers.
+	// Keep the kernel from echoing the request in each error.
 	_ = unix.SetsockoptInt(fd, unix.SOL_NETLINK, unix.NETLINK_CAP_ACK, 1)
 	return fd, nil
 }
 
 func (s *socket) close() { _ = s.file.Close() }
 
-// receive waits for a datagram of the kernel. It is valid until the next call.
+// receive waits for a datagram from the kernel. The result is valid until the next call.
 func (s *socket) receive() (b []byte, err error) {
 	var inner error
 	err = s.raw.Read(func(fd uintptr) bool {
@@ -76,7 +75,7 @@ func (s *socket) receive() (b []byte, err error) {
 	return b, err
 }
 
-// receive takes a datagram of the kernel, which begins buf; EAGAIN: there is none.
+// receive reads a datagram from the kernel into buf. It returns EAGAIN if there is none.
 func receive(fd int, buf []byte) ([]byte, error) {
 	for {
 		n, from, err := unix.Recvfrom(fd, buf, 0)
@@ -108,7 +107,7 @@ func (s *socket) send(b []byte) error {
 type header struct {
 	kind, flags uint16
 	seq         uint32
-	port        uint32 // in an event, the socket of who asked for it; 0: packets did
+	port        uint32 // in an event, the socket that requested the change; 0 if a packet caused it
 }
 
 // messages walks the messages of a datagram.

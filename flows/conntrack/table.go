@@ -1,6 +1,5 @@
-// Package conntrack reads the kernel's connection-tracking table, hears of its
-// changes, and creates, updates and removes entries, over nfnetlink
-// (include/uapi/linux/netfilter/nfnetlink_conntrack.h).
+// Package conntrack dumps the kernel's connection-tracking table, listens to its events, and creates, updates and
+// deletes entries, over nfnetlink (include/uapi/linux/netfilter/nfnetlink_conntrack.h).
 package conntrack
 
 import (
@@ -32,29 +31,29 @@ type Entry struct {
 	Status          uint32
 	Mark            uint32
 	Zone            uint16
-	Timeout         time.Duration // what is left of it, in whole seconds
+	Timeout         time.Duration // the time left, in whole seconds
 	TCPState        uint8
 
-	// Sent and Received are counted since this host has the entry; zero unless Counted,
-	// which takes net.netfilter.nf_conntrack_acct. Only a Dump and a destroyed entry's
-	// event have them.
+	// Sent and Received count from when this host created the entry. They are zero unless Counted, which requires
+	// net.netfilter.nf_conntrack_acct. Only a Dump and a Destroyed event carry them.
 	Sent, Received Counters
 	Counted        bool
 
 	id      uint32 // CTA_ID: guards against deleting a successor of the same tuple
-	liberal bool   // as a Dump told: its windows are not judged
+	liberal bool   // from a Dump: conntrack does not check the TCP windows
 }
 
 // Counters of one direction.
 type Counters struct{ Packets, Bytes uint64 }
 
-// Callback tells of an entry that came to a VIP and was led to a pod: its destination is translated, and the
-// caller is kept. A connection that left as a VIP has another source, and also another destination if a Service led it.
+// Callback reports whether the connection came to a VIP and was forwarded to a pod: its destination address is
+// translated and its source address is not. An outgoing connection has a translated source, and a translated
+// destination too if it went through a Service.
 func (e *Entry) Callback() bool {
 	return e.Reply.Src != e.Original.Dst && e.Reply.Dst == e.Original.Src
 }
 
-// VIP that a gateway's entry came to, or left as.
+// VIP returns the VIP of a gateway's entry: the original destination of a callback, otherwise the translated source.
 func (e *Entry) VIP() netip.Addr {
 	if e.Callback() {
 		return e.Original.Dst
@@ -62,7 +61,7 @@ func (e *Entry) VIP() netip.Addr {
 	return e.Reply.Dst
 }
 
-// Pod whose connection a gateway's entry is.
+// Pod returns the pod's address in a gateway's entry.
 func (e *Entry) Pod() netip.Addr {
 	if e.Callback() {
 		return e.Reply.Src
@@ -70,7 +69,7 @@ func (e *Entry) Pod() netip.Addr {
 	return e.Original.Src
 }
 
-// ID tells an entry from another of the same tuple, before it or after.
+// ID returns the kernel's id, which distinguishes the entry from earlier and later ones with the same tuple.
 func (e *Entry) ID() uint32 { return e.id }
 
 const (
@@ -97,8 +96,8 @@ const (
 // limits nothing.
 type Mark struct{ Value, Mask uint32 }
 
-// Dump reads the entries of both address families for which keep is true. The kernel sees to
-// the mark, keep to everything else.
+// Dump returns the entries of both address families that match mark and for which keep returns true. The kernel filters
+// by mark.
 func Dump(mark Mark, keep func(*Entry) bool) ([]Entry, error) {
 	var r request
 	r.begin(getEntries, unix.NLM_F_DUMP, 1, unix.AF_UNSPEC)
@@ -120,17 +119,17 @@ func Dump(mark Mark, keep func(*Entry) bool) ([]Entry, error) {
 	return entries, nil
 }
 
-// reading is held by who reads the table. The kernel walks all buckets of the host's, of
-// every namespace, with the processor's softirqs held up (ctnetlink_dump_table): 9 ms for the
-// 262,144 of a host with more than 4 GB, and no packet passes there. Two at a time
-// would hold up two processors, or one for twice as long.
-var reading sync.Mutex
+// dumpMu serializes dumps. For a dump the kernel walks all of the host's buckets, those of every namespace, with the
+// processor's softirqs disabled (ctnetlink_dump_table). That takes 9 ms for the 262,144 buckets of a host with more
+// than 4 GB, during which that processor forwards no packet. Two dumps at once would block two processors, or one for
+// twice as long.
+var dumpMu sync.Mutex
 
-// dump asks and reads the answers, all into one buffer: a table of some hundred
-// thousand entries leaves no garbage.
+// dump sends the request and calls each for every entry of the answer. It reuses one buffer, so that a table of some
+// hundred thousand entries leaves no garbage.
 func dump(request []byte, each func(body []byte) error) error {
-	reading.Lock()
-	defer reading.Unlock()
+	dumpMu.Lock()
+	defer dumpMu.Unlock()
 	sock, err := openSocket(1 << 20)
 	if err != nil {
 		return err
@@ -166,8 +165,8 @@ func dump(request []byte, each func(body []byte) error) error {
 	return nil
 }
 
-// Delete removes an entry. One that is gone already is no error. An entry that Dump or
-// a Listener gave on this host is told from a successor with the same tuple.
+// Delete removes an entry. One that is gone already is no error. If e came from Dump or a Listener on this host, its id
+// protects a successor with the same tuple.
 func Delete(e Entry) error {
 	if err := execute(e, (*Entry).deletion, "delete"); !errors.Is(err, unix.ENOENT) {
 		return err
@@ -184,8 +183,8 @@ func (e *Entry) deletion(r *request, seq uint32) error {
 	return nil
 }
 
-// rival asks for whatever has the entry's translated tuple to be deleted.
-func (e *Entry) rival(r *request, seq uint32) error {
+// deletionByReply builds a request to delete whichever entry has e's reply tuple.
+func (e *Entry) deletionByReply(r *request, seq uint32) error {
 	r.begin(deleteEntry, 0, seq, e.Original.family())
 	e.Reply.put(r, ctaTupleReply)
 	e.putZone(r)
@@ -193,7 +192,7 @@ func (e *Entry) rival(r *request, seq uint32) error {
 	return nil
 }
 
-// begin a message about the entry, which it names by tuple and zone.
+// begin starts a message that identifies the entry by its original tuple and zone.
 func (e *Entry) begin(r *request, message, flags uint16, seq uint32) {
 	r.begin(message, flags, seq, e.Original.family())
 	e.Original.put(r, ctaTupleOrig)
@@ -206,7 +205,7 @@ func (e *Entry) putZone(r *request) {
 	}
 }
 
-// Forget deletes the entries for which match is true and says how many those were.
+// Forget deletes the entries for which match returns true, and returns their number.
 func Forget(mark Mark, match func(*Entry) bool) (int, error) {
 	entries, err := Dump(mark, match)
 	if err != nil || len(entries) == 0 {

@@ -41,13 +41,13 @@ func ReadTimeouts() (Timeouts, error) {
 	return t, nil
 }
 
-// Counting tells whether this host's kernel counts what its connections carry.
+// Counting reports whether this host's kernel counts the packets and bytes of its connections.
 func Counting() bool {
 	text, err := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_acct")
 	return err == nil && strings.TrimSpace(string(text)) == "1"
 }
 
-// Normal is how long the kernel keeps the entry on a host that its packets pass.
+// Normal returns the entry's timeout on a host that forwards its packets.
 func (t Timeouts) Normal(e Entry) time.Duration {
 	switch e.Original.Protocol {
 	case unix.IPPROTO_TCP:
@@ -66,18 +66,17 @@ func (t Timeouts) Normal(e Entry) time.Duration {
 	return t.udp
 }
 
-// StandbyLast is how long an entry stays on a host that its packets do not pass.
-// Its end is told; this is for when nobody is left to tell it.
+// StandbyLast is the least timeout of an entry on a standby, which sees none of its packets. The holder reports the end
+// of the connection, so the timeout matters only when no holder is left.
 const StandbyLast = 24 * time.Hour
 
-// Standby is the longer of that and what is normal.
+// Standby returns the entry's timeout on a standby: StandbyLast, or the normal timeout if that is longer.
 func (t Timeouts) Standby(e Entry) time.Duration { return max(StandbyLast, t.Normal(e)) }
 
-// Restored is the update that makes an entry of a standby an ordinary one of a host
-// that its packets pass from now on; false when it is one. Windows that were
-// followed here before are of long ago, and conntrack would call what lies beyond
-// them invalid (nf_conntrack_proto_tcp.c, tcp_in_window): a TCP entry is made liberal,
-// and no other connection of the host is.
+// Restored returns the update that a standby's entry needs when this host begins to forward its packets, or false if it
+// needs none. The timeout is cut to the normal one, and a TCP entry is made liberal: windows that were tracked here
+// earlier are stale, and conntrack would call packets beyond them invalid (nf_conntrack_proto_tcp.c, tcp_in_window).
+// The host's other connections stay strict.
 func (t Timeouts) Restored(e Entry) (Entry, bool) {
 	changed := Entry{Original: e.Original, Zone: e.Zone}
 	if normal := t.Normal(e); e.Timeout > normal {
@@ -86,8 +85,8 @@ func (t Timeouts) Restored(e Entry) (Entry, bool) {
 	return changed, changed.Timeout > 0 || e.Original.Protocol == unix.IPPROTO_TCP && !e.liberal
 }
 
-// Kept is the update that makes an entry of a host that its packets passed one of a standby; false
-// when it is one, whose time has hardly run.
+// Kept returns the update that turns a former holder's entry into a standby's, or false if it is one already and has
+// used up no more than an hour of its timeout.
 func (t Timeouts) Kept(e Entry) (Entry, bool) {
 	last := t.Standby(e)
 	return Entry{Original: e.Original, Zone: e.Zone, Timeout: last},

@@ -17,20 +17,20 @@ type Tuple struct {
 	ICMPType, ICMPCode uint8
 }
 
-// echoed are the types of ICMP that come in pairs, as the kernel inverts them
-// (nf_conntrack_proto_icmp.c, nf_conntrack_proto_icmpv6.c), for echo.
-var echoed = map[[2]uint8]uint8{
+// echoInverse maps an ICMP echo request's protocol and type to the reply's type and back, as the kernel inverts them
+// (nf_conntrack_proto_icmp.c, nf_conntrack_proto_icmpv6.c).
+var echoInverse = map[[2]uint8]uint8{
 	{unix.IPPROTO_ICMP, 8}:     0,
 	{unix.IPPROTO_ICMP, 0}:     8,
 	{unix.IPPROTO_ICMPV6, 128}: 129,
 	{unix.IPPROTO_ICMPV6, 129}: 128,
 }
 
-// Inverse is the tuple of the answer to an untranslated packet.
+// Inverse returns the tuple of the answer to an untranslated packet.
 func (t Tuple) Inverse() Tuple {
 	t.Src, t.Dst = t.Dst, t.Src
 	t.SrcPort, t.DstPort = t.DstPort, t.SrcPort
-	if kind, ok := echoed[[2]uint8{t.Protocol, t.ICMPType}]; ok {
+	if kind, ok := echoInverse[[2]uint8{t.Protocol, t.ICMPType}]; ok {
 		t.ICMPType = kind
 	}
 	return t
@@ -55,7 +55,7 @@ func (t Tuple) family() uint8 {
 	return unix.AF_INET
 }
 
-// put the tuple as CTA_TUPLE_ORIG or CTA_TUPLE_REPLY.
+// put appends the tuple as CTA_TUPLE_ORIG or CTA_TUPLE_REPLY.
 func (t *Tuple) put(r *request, kind uint16) {
 	tuple := r.nest(kind)
 	ip := r.nest(ctaTupleIP)

@@ -10,22 +10,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Writer makes many changes of the table at a time, a hundred for one system call.
-// It is for one goroutine at a time.
+// Writer changes the table in bulk, about a hundred entries for each system call. It is not safe for concurrent use.
 type Writer struct {
 	sock *socket
 	seq  uint32
 	once sync.Once
 
-	request    request // what each call uses again
+	request    request // this and the slices below are reused by every call
 	put, ended []Entry
 }
 
-// atOnce is how many changes are asked for before the answers are read: fewer than
-// whose refusals fill the socket's buffer.
-const atOnce = 128
+// requestsPerSend is how many requests are sent before the answers are read. The socket's buffer must have room for an
+// error for each.
+const requestsPerSend = 128
 
-// NewWriter opens a writer, which is to be closed.
+// NewWriter opens a Writer, which the caller must close.
 func NewWriter() (*Writer, error) {
 	sock, err := openSocket(1 << 20)
 	if err != nil {
@@ -34,13 +33,12 @@ func NewWriter() (*Writer, error) {
 	return &Writer{sock: sock}, nil
 }
 
-// Close ends it.
+// Close closes the writer's socket.
 func (w *Writer) Close() { w.once.Do(w.sock.close) }
 
-// Put makes entries be there as given: it creates them as Insert does, and updates
-// those that are there. An entry that has the translated tuple of a given one gives
-// way to it: of two connections that were mapped to one tuple, one has ended.
-// Entries that the kernel refuses are in the error; the others are put.
+// Put creates the entries as Insert does, and updates those that exist. It deletes any other entry that has the
+// translated tuple of a given one: if two connections were mapped to one tuple, one of them has ended. The error lists
+// the entries that the kernel refused; the others are written.
 func (w *Writer) Put(entries []Entry) error {
 	refused, err := w.each(entries, (*Entry).insertion)
 	exist, errs := sift(entries, refused, unix.EEXIST, "create")
@@ -53,7 +51,7 @@ func (w *Writer) Put(entries []Entry) error {
 	if len(clashing) == 0 || err != nil {
 		return errors.Join(append(errs, err)...)
 	}
-	if _, err = w.each(clashing, (*Entry).rival); err != nil {
+	if _, err = w.each(clashing, (*Entry).deletionByReply); err != nil {
 		return errors.Join(append(errs, err)...)
 	}
 	refused, err = w.each(clashing, (*Entry).insertion)
@@ -61,7 +59,7 @@ func (w *Writer) Put(entries []Entry) error {
 	return errors.Join(append(append(errs, more...), err)...)
 }
 
-// Add makes entries be there, unless their tuple is taken on either side.
+// Add creates the entries, but skips those whose original or reply tuple is taken.
 func (w *Writer) Add(entries []Entry) error {
 	refused, err := w.each(entries, (*Entry).insertion)
 	_, errs := sift(entries, refused, unix.EEXIST, "create")
@@ -82,18 +80,17 @@ func (w *Writer) Delete(entries []Entry) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// ErrClosed tells that a Writer cannot be used any more.
+// ErrClosed means that the Writer is closed.
 var ErrClosed = errors.New("the netlink socket is closed")
 
-func broken(err error) error {
+func socketError(err error) error {
 	if errors.Is(err, os.ErrClosed) {
 		err = ErrClosed
 	}
 	return fmt.Errorf("change tracked connections: %w", err)
 }
 
-// sift picks the entries that were refused for the expected reason; all others are
-// errors.
+// sift returns the entries that were refused with the expected errno, and an error for each other refusal.
 func sift(entries []Entry, refused map[int]error, expected unix.Errno, doing string) (as []Entry, errs []error) {
 	if len(refused) == 0 {
 		return nil, nil
@@ -110,24 +107,24 @@ func sift(entries []Entry, refused map[int]error, expected unix.Errno, doing str
 	return as, errs
 }
 
-// asking is how a message about an entry is built; an error leaves it out.
-type asking func(e *Entry, r *request, seq uint32) error
+// buildFunc appends the request for one entry. If it returns an error, the entry is left out.
+type buildFunc func(e *Entry, r *request, seq uint32) error
 
-// each asks for something of each entry and gives what was refused, by index.
-func (w *Writer) each(entries []Entry, ask asking) (refused map[int]error, err error) {
+// each sends a request for each entry, and returns the refusals by index.
+func (w *Writer) each(entries []Entry, build buildFunc) (refused map[int]error, err error) {
 	refuse := func(i int, err error) {
 		if refused == nil {
 			refused = map[int]error{}
 		}
 		refused[i] = err
 	}
-	for begin := 0; begin < len(entries); begin += atOnce {
-		end := min(begin+atOnce, len(entries))
+	for begin := 0; begin < len(entries); begin += requestsPerSend {
+		end := min(begin+requestsPerSend, len(entries))
 		first, until := w.seq+1, uint32(0)
 		w.request.b = w.request.b[:0]
 		for i := begin; i < end; i++ {
 			w.seq++
-			if err := ask(&entries[i], &w.request, w.seq); err != nil {
+			if err := build(&entries[i], &w.request, w.seq); err != nil {
 				refuse(i, err)
 				continue
 			}
@@ -136,26 +133,26 @@ func (w *Writer) each(entries []Entry, ask asking) (refused map[int]error, err e
 		if len(w.request.b) == 0 {
 			continue
 		}
-		// Refusals come anyway, the answer to the last one tells that it is all.
-		w.request.acknowledged()
+		// The kernel always reports errors. The acknowledgement of the last request marks the end of them.
+		w.request.askForAck()
 		if err := w.sock.send(w.request.b); err != nil {
-			return refused, broken(err)
+			return refused, socketError(err)
 		}
 		if err := w.answers(first, until, func(seq uint32, err error) { refuse(begin+int(seq-first), err) }); err != nil {
-			return refused, broken(err)
+			return refused, socketError(err)
 		}
 	}
 	return refused, nil
 }
 
-// execute asks for something of one entry, and gives the answer.
-func execute(e Entry, ask asking, doing string) error {
+// execute sends the request for one entry, and returns the kernel's answer.
+func execute(e Entry, build buildFunc, doing string) error {
 	w, err := NewWriter()
 	if err != nil {
 		return err
 	}
 	defer w.Close()
-	refused, err := w.each([]Entry{e}, ask)
+	refused, err := w.each([]Entry{e}, build)
 	if err == nil && refused[0] != nil {
 		err = e.wrap(doing, refused[0])
 	}
@@ -166,7 +163,7 @@ func (e *Entry) wrap(doing string, err error) error {
 	return fmt.Errorf("%s tracked connection %s in zone %d: %w", doing, e.Original, e.Zone, err)
 }
 
-// answers reads refusals up to the answer to the message until.
+// answers reads the refusals, and returns after the answer to the message numbered until.
 func (w *Writer) answers(first, until uint32, refuse func(seq uint32, err error)) error {
 	for done := false; !done; {
 		b, err := w.sock.receive()
