@@ -10,11 +10,11 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
-// Alone sees to the connections of VIPs that move where none are replicated, until the context
-// ends. Those of a VIP that went elsewhere are removed. They live on there, and should the VIP come
-// back, their windows here would be of long ago: conntrack would call their packets invalid
-// (nf_conntrack_proto_tcp.c, tcp_in_window), where it picks up one that it does not know. Those of a
-// VIP that came are made liberal: it may have been elsewhere unheard of here.
+// Alone cleans up conntrack entries after a VIP moves, for gateways that do not replicate connections. It runs until
+// the context ends. When a VIP goes elsewhere, Alone deletes its entries: the connections live on there, so their TCP
+// windows here would be stale if the VIP came back. Conntrack would then call their packets invalid
+// (nf_conntrack_proto_tcp.c, tcp_in_window), whereas it picks up a connection that it does not know. When a VIP
+// arrives, Alone makes its entries liberal, because the VIP may have been elsewhere without this gateway's knowledge.
 func Alone(ctx context.Context, name string, holds Holds, scopes []conntrack.Scope, log *slog.Logger) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, s := range scopes {
@@ -24,7 +24,7 @@ func Alone(ctx context.Context, name string, holds Holds, scopes []conntrack.Sco
 				changed := holds.Changed()
 				if now := holds.State(s.VIP); now.Holder != "" && (now.Holder != last.Holder || now.Term != last.Term) {
 					last = now
-					follow(ctx, s, now.Holder == name, log)
+					afterMove(ctx, s, now.Holder == name, log)
 				}
 				select {
 				case <-ctx.Done():
@@ -37,7 +37,7 @@ func Alone(ctx context.Context, name string, holds Holds, scopes []conntrack.Sco
 	return g.Wait()
 }
 
-func follow(ctx context.Context, s conntrack.Scope, here bool, log *slog.Logger) {
+func afterMove(ctx context.Context, s conntrack.Scope, here bool, log *slog.Logger) {
 	var n int
 	var err error
 	if here {
@@ -60,8 +60,8 @@ func restoreNow(ctx context.Context, s conntrack.Scope) (int, error) {
 	return restore(ctx, s, timeouts)
 }
 
-// restore makes a standby's entries those of a holder, until the context ends, and says how
-// many it had to change.
+// restore gives a standby's entries the timeouts of a holder and makes them liberal. It returns how many it had to
+// change, and stops early if the context ends.
 func restore(ctx context.Context, s conntrack.Scope, t conntrack.Timeouts) (int, error) {
 	w, err := conntrack.NewWriter()
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package mirror keeps the connections of every VIP in the kernels of all gateways: of a VIP
-// that this one holds it tells the others, of any other it follows the holder.
+// Package mirror keeps the connections of every VIP in the kernels of all gateways. A gateway publishes the connections
+// of the VIPs that it holds, and follows the holder of each other VIP.
 package mirror
 
 import (
@@ -28,41 +28,41 @@ import (
 // Holds says who holds the VIPs.
 type Holds interface {
 	State(vip netip.Addr) election.Status
-	// Changed is closed when any VIP has another holder or term than now.
+	// Changed returns a channel that is closed when the holder or term of any VIP changes.
 	Changed() <-chan struct{}
 }
 
 // Config of a Mirror.
 type Config struct {
 	Name string         // this gateway's
-	At   netip.AddrPort // where it tells others; they have the same port
-	Keys [][]byte       // those of the gossip
-	Zone uint16         // of connection tracking, that the connections are in
-	Ways []tunnel.Way   // of the VIPs
-	Mask uint32         // of the marks of the ways
+	At   netip.AddrPort // where it listens for standbys; all gateways use the same port
+	Keys [][]byte       // the gossip keys
+	Zone uint16         // the conntrack zone of the connections
+	Ways []tunnel.Way   // one for each VIP
+	Mask uint32         // the mask of the ways' marks
 
 	Holds   Holds
 	Members func() []gossip.Member
-	// Lag is told how late each standby's kernel had a change.
+	// Lag is called with the time that each batch of changes took to reach a standby's kernel.
 	Lag func(time.Duration)
-	// Recorder hears of connections, and of holders; nil: nothing is recorded.
+	// Recorder configures the audit log of connections and holders; nil: nothing is recorded.
 	Recorder *recorder.Config
 }
 
-// Mirror is one gateway's part in the connections of all VIPs.
+// Mirror replicates the connections of all VIPs on one gateway.
 type Mirror struct {
 	Config
 	log *slog.Logger
 
-	ring     *stream.Ring
-	server   *stream.Server
-	timeouts conntrack.Timeouts
-	ended    ended
-	audit    *recorder.Recorder // nil: nothing is recorded
+	ring       *stream.Ring
+	server     *stream.Server
+	timeouts   conntrack.Timeouts
+	tombstones tombstones
+	audit      *recorder.Recorder // nil: nothing is recorded
 
-	parts    []*part
-	byVIP    map[netip.Addr]*part
-	overruns atomic.Uint64
+	replicators []*replicator
+	byVIP       map[netip.Addr]*replicator
+	overruns    atomic.Uint64
 
 	listener atomic.Pointer[conntrack.Listener]
 }
@@ -81,26 +81,26 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	m := &Mirror{
 		Config: cfg, log: log, ring: ring, timeouts: timeouts,
 		server: stream.NewServer(ring, func() time.Duration { return time.Since(began) }, log),
-		byVIP:  map[netip.Addr]*part{},
+		byVIP:  map[netip.Addr]*replicator{},
 	}
 	m.server.Lag = cfg.Lag
 	if cfg.Recorder != nil {
 		m.audit = recorder.New(*cfg.Recorder, m.Zone, m.listener.Load, log)
 	}
 	for _, w := range cfg.Ways {
-		p := &part{
-			mirror: m, again: make(chan struct{}, 1), log: log.With("vip", w.VIP.String()),
+		p := &replicator{
+			mirror: m, reelected: make(chan struct{}, 1), log: log.With("vip", w.VIP.String()),
 			scope: conntrack.Scope{VIP: w.VIP, Zone: m.Zone, Mark: conntrack.Mark{Value: w.Mark, Mask: cfg.Mask}},
 		}
-		m.parts, m.byVIP[w.VIP] = append(m.parts, p), p
+		m.replicators, m.byVIP[w.VIP] = append(m.replicators, p), p
 	}
 	return m, nil
 }
 
 // Run serves until the context ends.
 func (m *Mirror) Run(ctx context.Context) error {
-	// Before anything is written: the kernel tells the end of an entry only if somebody
-	// listened when it was made.
+	// Listen before any entry is written: the kernel reports the end of an entry only if a listener existed when the
+	// entry was created.
 	interest := conntrack.Changes
 	if m.audit != nil {
 		interest = conntrack.Everything
@@ -113,7 +113,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 	m.listener.Store(listener)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		priority.Ordinary(func() { err = listener.Run(ctx, m.events) })
+		priority.Ordinary(func() { err = listener.Run(ctx, m.dispatch) })
 		return err
 	})
 	if m.audit != nil {
@@ -123,40 +123,40 @@ func (m *Mirror) Run(ctx context.Context) error {
 		})
 	}
 	g.Go(func() error { return m.server.Run(ctx, m.At) })
-	for _, p := range m.parts {
+	for _, p := range m.replicators {
 		g.Go(func() error { return p.run(ctx) })
 	}
 	return g.Wait()
 }
 
-// events are the kernel's; it never waits for a standby.
-func (m *Mirror) events(batch []conntrack.Event) {
+// dispatch passes a batch of kernel events to the audit and to the publishers. It never waits for a standby.
+func (m *Mirror) dispatch(batch []conntrack.Event) {
 	m.audit.Hear(batch)
 	for i := range batch {
 		ev := &batch[i]
 		if ev.Kind == conntrack.New {
-			continue // the audit's; where nothing is audited it is not even heard
+			continue // only the audit needs these, and only it subscribes to them
 		}
 		if ev.Kind == conntrack.Lost {
 			m.overruns.Add(1)
-			for _, p := range m.parts {
-				p.telling.miss()
+			for _, p := range m.replicators {
+				p.publisher.markLost()
 			}
 			continue
 		}
 		if p := m.byVIP[ev.Entry.VIP()]; p != nil {
 			if c, ok := p.scope.Change(ev); ok {
-				p.telling.note(c, ev.Asked)
+				p.publisher.add(c, ev.Asked)
 			}
 		}
 	}
 	now := boottime.Now()
-	for _, p := range m.parts {
-		p.telling.tell(now)
+	for _, p := range m.replicators {
+		p.publisher.publish(now)
 	}
 }
 
-// address of a member's stream server.
+// address returns the address of a member's stream server.
 func (m *Mirror) address(name string) (netip.AddrPort, error) {
 	for _, member := range m.Members() {
 		if member.Name == name && !member.Self {
@@ -166,22 +166,21 @@ func (m *Mirror) address(name string) (netip.AddrPort, error) {
 	return netip.AddrPort{}, fmt.Errorf("the address of gateway %s is not known yet", name)
 }
 
-// nearlyInStep is how far behind a standby may be when packets begin to wait for it.
-const nearlyInStep = 100 * time.Millisecond
+// maxHandOverLag is how far a standby may lag when a hand-over begins to queue packets for it.
+const maxHandOverLag = 100 * time.Millisecond
 
-// Lack is what keeps a standby from going on with a VIP's connections, "" for nothing.
-// A nil mirror's need none.
+// Lack returns why a standby cannot take over a VIP's connections, or "" if it can. A nil Mirror returns "".
 func (m *Mirror) Lack(addr netip.Addr, standby string) string {
 	if m == nil {
 		return ""
 	}
-	if f := m.byVIP[addr].telling.feed.Load(); f != nil {
+	if f := m.byVIP[addr].publisher.feed.Load(); f != nil {
 		for _, s := range f.Feedback().Standbys {
 			switch {
 			case s.Name != standby:
 			case !s.Complete:
 				return "is catching up with the connections"
-			case s.Lag > nearlyInStep:
+			case s.Lag > maxHandOverLag:
 				return fmt.Sprintf("lags by %v", s.Lag.Round(time.Millisecond))
 			default:
 				return ""
@@ -191,13 +190,12 @@ func (m *Mirror) Lack(addr netip.Addr, standby string) string {
 	return "does not follow the connections"
 }
 
-// Finish returns when a standby has every connection that there is: packets have
-// stopped to make any.
+// Finish waits until a standby has every connection of the VIP. Call it after packets have stopped creating any.
 func (m *Mirror) Finish(ctx context.Context, addr netip.Addr, standby string) error {
 	if m == nil {
 		return nil
 	}
-	feed := m.byVIP[addr].telling.feed.Load()
+	feed := m.byVIP[addr].publisher.feed.Load()
 	if feed == nil {
 		return fmt.Errorf("the connections of %s are not told to %s", addr, standby)
 	}
@@ -207,7 +205,7 @@ func (m *Mirror) Finish(ctx context.Context, addr netip.Addr, standby string) er
 	return feed.Await(ctx, standby)
 }
 
-// flush returns when all that the kernel has told is noted.
+// flush returns once every event that the kernel has sent so far is dispatched.
 func (m *Mirror) flush(ctx context.Context) (err error) {
 	listener := m.listener.Load()
 	if listener == nil {
@@ -217,7 +215,7 @@ func (m *Mirror) flush(ctx context.Context) (err error) {
 	return err
 }
 
-// Describe adds what is known of the replication to the VIPs of a status.
+// Describe adds the state of replication to the VIPs of a status.
 func (m *Mirror) Describe(vips []inspect.VIP) {
 	for i := range vips {
 		if p := m.byVIP[vips[i].Addr]; p != nil {
@@ -228,11 +226,11 @@ func (m *Mirror) Describe(vips []inspect.VIP) {
 	}
 }
 
-// Problems name what keeps a standby from being one.
+// Problems returns a problem for each VIP whose connections do not reach this gateway's kernel.
 func (m *Mirror) Problems() []cluster.Problem {
 	var problems []cluster.Problem
-	for _, p := range m.parts {
-		if text := p.trouble(); text != "" {
+	for _, p := range m.replicators {
+		if text := p.problem(); text != "" {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindVIP.Named(p.scope.VIP.String()), Reason: cluster.Unreadable,
 				Message: text + "; should this gateway take the VIP over, connections in which the partner speaks first would be lost",
@@ -242,22 +240,22 @@ func (m *Mirror) Problems() []cluster.Problem {
 	return problems
 }
 
-// SetKeys takes others than those of the start.
+// SetKeys replaces the gossip keys.
 func (m *Mirror) SetKeys(keys [][]byte) error { return m.ring.Set(keys) }
 
-// Recorder of the connections; nil: nothing is recorded.
+// Recorder returns the audit recorder, or nil if nothing is recorded.
 func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 
-// End takes what is over since the view before: addresses whose pod is gone, and routes and callbacks that
-// are no more. When it returns, nothing that has ended is taken over any more, and what was has been.
+// End records what has gone since the previous view: the addresses of deleted pods, routes and callbacks. When it
+// returns, no write of their connections to the kernel is in progress, and none will follow.
 func (m *Mirror) End(over []netip.Addr, now cluster.Standing, before, plan cluster.Plan) {
-	m.ended.note(over, now, before, plan)
+	m.tombstones.update(over, now, before, plan)
 }
 
-// Compare has this kernel's connections compared with their holders' again: some were removed that a holder may
-// still have, and would not tell of a second time.
+// Compare resynchronizes the connections of every VIP by a snapshot. Call it after deleting entries that a holder may
+// still have, because the holder would not send them again.
 func (m *Mirror) Compare() {
-	for _, p := range m.parts {
-		p.compare()
+	for _, p := range m.replicators {
+		p.resync()
 	}
 }

@@ -9,57 +9,57 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
-// table is this kernel's, as a standby's stream needs it.
-type table struct {
-	part   *part
-	writer *conntrack.Writer
+// standbyTable is this kernel's conntrack table as a stream.Table.
+type standbyTable struct {
+	replicator *replicator
+	writer     *conntrack.Writer
 }
 
-func (t *table) Flows() ([]flows.Flow, error) { return t.part.scope.Table() }
+func (t *standbyTable) Flows() ([]flows.Flow, error) { return t.replicator.scope.Table() }
 
-func (t *table) Live() ([]flows.Flow, error) { return t.part.scope.Flows() }
+func (t *standbyTable) Live() ([]flows.Flow, error) { return t.replicator.scope.Flows() }
 
-// Apply takes over what this replica's own view does not forbid. What the kernel
-// refuses, being full, must not cost the rest.
-func (t *table) Apply(changes []flows.Change) error {
-	m := t.part.mirror
-	m.ended.mu.RLock()
-	defer m.ended.mu.RUnlock()
+// Apply writes the changes to the kernel, but deletes the flows that this gateway's view knows to be gone. If the
+// kernel refuses entries, as when its table is full, Apply records that and lets the stream go on.
+func (t *standbyTable) Apply(changes []flows.Change) error {
+	m := t.replicator.mirror
+	m.tombstones.mu.RLock()
+	defer m.tombstones.mu.RUnlock()
 	for i := range changes {
-		if changes[i].Op != flows.Delete && m.ended.has(changes[i].Flow) {
+		if changes[i].Op != flows.Delete && m.tombstones.has(changes[i].Flow) {
 			changes[i].Op = flows.Delete
 		}
 	}
-	err := t.part.scope.Apply(t.writer, changes, m.timeouts.Standby)
+	err := t.replicator.scope.Apply(t.writer, changes, m.timeouts.Standby)
 	if errors.Is(err, conntrack.ErrClosed) {
 		return err
 	}
 	if err != nil {
-		t.part.refuse(len(changes), err)
+		t.replicator.refuse(len(changes), err)
 	}
 	return nil
 }
 
-// held is this kernel's table, as a holder's streams need it.
-type held struct{ part *part }
+// holderTable is this kernel's conntrack table as a stream.Kernel.
+type holderTable struct{ replicator *replicator }
 
-func (h held) Flows() ([]flows.Flow, error) { return h.part.scope.Flows() }
+func (h holderTable) Flows() ([]flows.Flow, error) { return h.replicator.scope.Flows() }
 
-func (h held) Flush(ctx context.Context) error { return h.part.mirror.flush(ctx) }
+func (h holderTable) Flush(ctx context.Context) error { return h.replicator.mirror.flush(ctx) }
 
-// Adopt does as Apply does, for connections whose packets pass here.
-func (h held) Adopt(changes []flows.Change) error {
-	m := h.part.mirror
-	m.ended.mu.RLock()
-	defer m.ended.mu.RUnlock()
-	changes = slices.DeleteFunc(changes, func(c flows.Change) bool { return c.Op != flows.Delete && m.ended.has(c.Flow) })
+// Adopt is like standbyTable.Apply, for connections whose packets pass through this gateway.
+func (h holderTable) Adopt(changes []flows.Change) error {
+	m := h.replicator.mirror
+	m.tombstones.mu.RLock()
+	defer m.tombstones.mu.RUnlock()
+	changes = slices.DeleteFunc(changes, func(c flows.Change) bool { return c.Op != flows.Delete && m.tombstones.has(c.Flow) })
 	w, err := conntrack.NewWriter()
 	if err != nil {
 		return err
 	}
 	defer w.Close()
-	if err := h.part.scope.Adopt(w, changes, m.timeouts); err != nil {
-		h.part.refuse(len(changes), err)
+	if err := h.replicator.scope.Adopt(w, changes, m.timeouts); err != nil {
+		h.replicator.refuse(len(changes), err)
 	}
 	return nil
 }

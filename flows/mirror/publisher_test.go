@@ -29,47 +29,47 @@ func TestTellingFromTheMomentThatTheVIPCame(t *testing.T) {
 		Src: netip.MustParseAddr("10.244.1.10"), Dst: netip.MustParseAddr("203.0.113.5"), SrcPort: 1, DstPort: 443, Protocol: 6,
 	}}}
 	for _, c := range []struct {
-		name  string
-		say   func(*telling)
-		stray bool
-		told  uint64 // batches
+		name     string
+		say      func(*publisher)
+		diverged bool
+		told     uint64 // batches
 	}{
-		{"nothing", func(*telling) {}, false, 0},
-		{"what it was asked for", func(p *telling) { p.note(change, true); p.tell(came - 1) }, false, 0},
-		{"something since", func(p *telling) { p.note(change, false); p.tell(came + 1) }, false, 1},
-		{"something before", func(p *telling) { p.note(change, false); p.tell(came - 1) }, true, 0},
-		{"something long before", func(p *telling) {
+		{"nothing", func(*publisher) {}, false, 0},
+		{"what it was asked for", func(p *publisher) { p.add(change, true); p.publish(came - 1) }, false, 0},
+		{"something since", func(p *publisher) { p.add(change, false); p.publish(came + 1) }, false, 1},
+		{"something before", func(p *publisher) { p.add(change, false); p.publish(came - 1) }, true, 0},
+		{"something long before", func(p *publisher) {
 			for _, at := range []time.Duration{came - 5*time.Second, came + 1} {
-				p.note(change, false)
-				p.tell(at)
+				p.add(change, false)
+				p.publish(at)
 			}
 		}, true, 1},
-		{"more than was heard", (*telling).miss, true, 0},
-		{"something before it agreed with the holder", func(p *telling) {
-			p.note(change, false)
-			p.tell(came - 1)
-			p.miss()
-			p.agree()
+		{"more than was heard", (*publisher).markLost, true, 0},
+		{"something before it agreed with the holder", func(p *publisher) {
+			p.add(change, false)
+			p.publish(came - 1)
+			p.markLost()
+			p.markInStep()
 		}, false, 0},
 	} {
-		var p telling
+		var p publisher
 		c.say(&p)
 		server := stream.NewServer(ring, func() time.Duration { return 0 }, slog.New(slog.DiscardHandler))
-		f := p.begin(came, func(stray bool) *stream.Feed {
-			if stray != c.stray {
-				t.Errorf("the kernel said %s: another table %t", c.name, stray)
+		f := p.begin(came, func(diverged bool) *stream.Feed {
+			if diverged != c.diverged {
+				t.Errorf("the kernel said %s: another table %t", c.name, diverged)
 			}
-			return server.Lead("192.0.2.10", 2, flows.Position{Term: 1, Seq: 1}, !stray, noKernel{})
+			return server.Lead("192.0.2.10", 2, flows.Position{Term: 1, Seq: 1}, !diverged, noKernel{})
 		})
 		if got := f.Position().Seq; got != c.told {
 			t.Errorf("the kernel said %s: %d changes are told", c.name, got)
 		}
-		p.note(change, true) // of a holder everything counts
-		p.tell(came + 2)
+		p.add(change, true) // of a holder everything counts
+		p.publish(came + 2)
 		if got := f.Position().Seq; got != c.told+1 {
 			t.Errorf("the kernel said %s: %d changes are told after one more", c.name, got)
 		}
-		if p.end(); p.astray() {
+		if p.end(); p.hasDiverged() {
 			t.Errorf("the kernel said %s: who has told everything has another table", c.name)
 		}
 	}

@@ -1,0 +1,369 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/flows"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/flows/stream"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/inspect"
+)
+
+// replicator replicates one VIP's connections on this gateway: it publishes them as the holder, or follows the holder
+// as a standby.
+type replicator struct {
+	mirror *Mirror
+	scope  conntrack.Scope
+	log    *slog.Logger
+
+	publisher publisher
+	reelected chan struct{} // signals that this gateway was elected again, in a newer term
+
+	mu           sync.Mutex
+	following    *stream.Following // the current stream, while another gateway holds the VIP
+	interrupt    func()            // ends that stream
+	bytes        uint64            // of earlier streams
+	snapshots    uint64
+	streamError  string         // why the last stream ended; "" while in step
+	failingSince time.Time      // since when streamError has been set
+	have         flows.Position // this kernel's position in the holders' streams
+	exact        bool           // this kernel has nothing beyond that position
+	whole        bool           // this kernel had all flows of the last holder
+	lacking      bool           // this kernel refused some flows
+	keptAt       time.Time      // when all entries last got a standby's timeouts; zero: they are a holder's
+	refused      uint64         // entries that this kernel did not take
+	refusal      string         // the last reason
+	refusedAt    time.Time
+}
+
+// role names the holder of a VIP, which decides whether this gateway publishes or follows.
+type role struct {
+	holder string
+	term   uint64
+	since  time.Duration // CLOCK_BOOTTIME
+}
+
+// run follows the election until the context ends.
+func (p *replicator) run(ctx context.Context) error {
+	var now role
+	adrift := false // this gateway held the VIP, and knows no holder now
+	end := func() {}
+	defer func() { end() }()
+	// The election signals its changes, but not the expiry of a lease, which needs polling.
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for {
+		changed := p.mirror.Holds.Changed()
+		s := p.mirror.Holds.State(p.scope.VIP)
+		elected := role{s.Holder, s.Term, s.Since}
+		switch feed := p.publisher.feed.Load(); {
+		case elected.holder == "" || elected.holder == p.mirror.Name && s.Role != election.Holder:
+			// This gateway knows no holder now.
+			if now.holder == p.mirror.Name && !adrift {
+				adrift = true
+				p.mirror.audit.Adrift(p.scope.VIP)
+			}
+		case elected.holder != now.holder:
+			end()
+			end, now, adrift = p.begin(ctx, elected), elected, false
+		case elected.term > now.term && feed != nil:
+			feed.Raise(elected.term)
+			now = elected
+			select {
+			case p.reelected <- struct{}{}:
+			default:
+			}
+		}
+		if adrift && elected.holder == p.mirror.Name && s.Role == election.Holder {
+			adrift = false
+			p.mirror.audit.Holds(p.scope.VIP, elected.holder)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-ticker.C:
+		}
+	}
+}
+
+// begin starts the goroutines of a role. end stops them, and returns when they are gone.
+func (p *replicator) begin(ctx context.Context, r role) (end func()) {
+	p.mirror.audit.Holds(p.scope.VIP, r.holder)
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	if r.holder == p.mirror.Name {
+		wait := time.Duration(0)
+		if p.clearKept() { // no hurry: a standby's entries are liberal already, only their timeouts are too long
+			wait = restoreDelay
+		}
+		// Events are published from here on; snapshots cover the earlier ones.
+		have, exact := p.position()
+		feed := p.publisher.begin(r.since, func(diverged bool) *stream.Feed {
+			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, have, exact && !diverged, holderTable{p})
+		})
+		running.Go(func() {
+			for pause(ctx, wait) {
+				next := time.Now().Add(restoreDelay)
+				priority.Ordinary(func() { p.takeOver(ctx) })
+				select {
+				case <-ctx.Done():
+					return
+				case <-p.reelected: // another gateway may have held the VIP meanwhile, unnoticed here
+					wait = time.Until(next)
+				}
+			}
+		})
+		return func() {
+			// The position must include all events so far. A busy machine gets a second to read them.
+			flushCtx, cancelFlush := context.WithTimeout(ctx, time.Second)
+			err := holderTable{p}.Flush(flushCtx)
+			cancelFlush()
+			p.publisher.end()
+			p.mirror.server.Retire(p.scope.VIP.String())
+			cancel()
+			running.Wait()
+			b, have := feed.Feedback(), feed.Position()
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.have, p.exact = have, err == nil
+			p.bytes, p.snapshots = p.bytes+b.Bytes, p.snapshots+b.Snapshots
+		}
+	}
+	running.Go(func() { priority.Ordinary(func() { p.follow(ctx, r) }) })
+	return func() {
+		p.mu.Lock()
+		p.whole = p.whole && (p.streamError == "" || time.Since(p.failingSince) < problemWindow)
+		p.mu.Unlock()
+		cancel()
+		running.Wait()
+	}
+}
+
+// position returns this kernel's position in the holders' streams, and whether it has nothing beyond that.
+func (p *replicator) position() (have flows.Position, exact bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.have, p.exact && !p.lacking
+}
+
+// clearKept marks the entries as a holder's, and reports whether they were a standby's until now.
+func (p *replicator) clearKept() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	keptAt := p.keptAt
+	p.keptAt = time.Time{}
+	return !keptAt.IsZero()
+}
+
+// takeOver gives the VIP's entries the timeouts of a holder, and makes them liberal.
+func (p *replicator) takeOver(ctx context.Context) {
+	began := time.Now()
+	switch n, err := restore(ctx, p.scope, p.mirror.timeouts); {
+	case err == nil:
+		p.log.Info("connections taken over", "changed", n, "took_ms", time.Since(began).Milliseconds())
+	case ctx.Err() == nil:
+		p.log.Error("not all connections taken over have ordinary timeouts", "error", err)
+	}
+}
+
+// keep gives the VIP's entries the long timeouts of a standby. A stream that resumes needs it, because no snapshot does
+// that.
+func (p *replicator) keep(ctx context.Context) {
+	w, err := conntrack.NewWriter()
+	n := 0
+	if err == nil {
+		defer w.Close()
+		defer context.AfterFunc(ctx, w.Close)()
+		n, err = p.scope.Keep(w, p.mirror.timeouts)
+	}
+	switch {
+	case err == nil:
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.keptAt = time.Now()
+		p.log.Debug("connections kept for another holder", "changed", n)
+	case ctx.Err() == nil:
+		p.log.Error("not all connections that went elsewhere are kept here for as long as they live there", "error", err)
+	}
+}
+
+// followDelay and restoreDelay keep two things out of the moment in which the packets queued for a VIP are released:
+// the TLS handshake with a new holder, and the dump of the kernel's table, which holds up packets for milliseconds on
+// any gateway. restoreDelay also spaces the dumps when elections follow each other.
+const (
+	followDelay  = 50 * time.Millisecond
+	restoreDelay = time.Second
+	// keepAgainAfter is the age at which a resumed stream renews the entries' timeouts. It is less than they last.
+	keepAgainAfter = 6 * time.Hour
+)
+
+// pause waits for d. It returns false if the context ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+const (
+	minRetryDelay = 50 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
+)
+
+// follow runs one stream from the holder after another, with backoff, until the role ends.
+func (p *replicator) follow(ctx context.Context, r role) {
+	w, err := conntrack.NewWriter()
+	if err != nil {
+		p.log.Error("connections are not replicated to this gateway", "error", err)
+		return
+	}
+	defer w.Close()
+	retry := minRetryDelay
+	p.mu.Lock()
+	whole := p.whole && !p.lacking
+	p.exact, p.lacking = p.exact && !p.lacking, false
+	p.streamError, p.failingSince, p.whole = "the first snapshot has not arrived", time.Now(), false
+	p.mu.Unlock()
+	pause(ctx, followDelay)
+	var keeping sync.WaitGroup
+	defer keeping.Wait()
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.streamError = ""
+	}()
+	for ctx.Err() == nil {
+		at, err := p.mirror.address(r.holder)
+		if err == nil {
+			have, exact := p.position()
+			s := &stream.Following{
+				Ring: p.mirror.ring, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at,
+				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: whole, InStep: func(snapshot bool) {
+					retry = minRetryDelay
+					if p.inStep(r.holder, snapshot) {
+						keeping.Go(func() {
+							if pause(ctx, restoreDelay) {
+								priority.Ordinary(func() { p.keep(ctx) })
+							}
+						})
+					}
+					p.mirror.audit.Settled(ctx, p.scope.VIP)
+				},
+			}
+			streamCtx, interrupt := context.WithCancel(ctx)
+			p.setStream(s, interrupt)
+			err = cmp.Or(s.Run(streamCtx), stream.ErrRenew)
+			p.setStream(nil, nil)
+			interrupt()
+			p.mu.Lock()
+			p.bytes += s.Bytes()
+			p.have, p.exact = s.Position()
+			p.mu.Unlock()
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		p.failed(r.holder, err)
+		p.mirror.audit.Unsettled(p.scope.VIP)
+		pause(ctx, retry)
+		retry = min(2*retry, maxRetryDelay)
+	}
+}
+
+func (p *replicator) setStream(s *stream.Following, interrupt func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.following, p.interrupt = s, interrupt
+}
+
+// resync forces a snapshot: a holder sends one to each standby, and a standby restarts its stream.
+func (p *replicator) resync() {
+	p.publisher.markLost()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.interrupt != nil {
+		p.interrupt()
+	}
+}
+
+// inStep records that this kernel has the holder's connections, and reports whether the entries still need a standby's
+// timeouts.
+func (p *replicator) inStep(holder string, snapshot bool) (keep bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.log.Info("in step with the holder's connections", "holder", holder, "snapshot", snapshot, "took_ms", time.Since(p.failingSince).Milliseconds())
+	p.streamError, p.whole = "", true
+	if snapshot {
+		p.keptAt = time.Now()
+		p.publisher.markInStep()
+	}
+	return time.Since(p.keptAt) > keepAgainAfter
+}
+
+func (p *replicator) failed(holder string, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.streamError == "" {
+		p.failingSince = time.Now()
+	}
+	p.streamError = err.Error()
+	p.log.Debug("the stream of connections is begun anew", "holder", holder, "error", err)
+}
+
+// problemWindow is how long a stream may be down before that is a problem, and how long a refusal by the kernel remains
+// one.
+const problemWindow = 10 * time.Second
+
+func (p *replicator) problem() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.streamError != "" && time.Since(p.failingSince) > problemWindow:
+		return "its connections are not replicated to this gateway: " + p.streamError
+	case !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow:
+		return fmt.Sprintf("this kernel refused %d of its connections, the last one: %s", p.refused, p.refusal)
+	}
+	return ""
+}
+
+func (p *replicator) refuse(n int, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.refused += uint64(n)
+	p.lacking = true
+	p.refusal, _, _ = strings.Cut(err.Error(), "\n")
+	if time.Since(p.refusedAt) > problemWindow {
+		p.log.Warn("the kernel refuses replicated connections", "error", p.refusal)
+	}
+	p.refusedAt = time.Now()
+}
+
+func (p *replicator) replication() inspect.Replication {
+	p.mu.Lock()
+	r := inspect.Replication{Bytes: p.bytes, Snapshots: p.snapshots, Refused: p.refused}
+	if p.following != nil {
+		r.InStep, r.Bytes, r.WithoutCallbacks = p.following.Synced(), r.Bytes+p.following.Bytes(), p.following.WithoutCallbacks()
+	}
+	p.mu.Unlock()
+	if f := p.publisher.feed.Load(); f != nil {
+		b := f.Feedback()
+		r.Bytes, r.Snapshots = r.Bytes+b.Bytes, r.Snapshots+b.Snapshots
+		for _, s := range b.Standbys {
+			r.Standbys = append(r.Standbys, inspect.Standby{Name: s.Name, InStep: s.Complete, LagSeconds: s.Lag.Seconds(), Callbacks: s.Callbacks})
+		}
+		slices.SortFunc(r.Standbys, func(a, b inspect.Standby) int { return strings.Compare(a.Name, b.Name) })
+	}
+	return r
+}

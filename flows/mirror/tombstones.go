@@ -1,0 +1,73 @@
+package mirror
+
+import (
+	"net/netip"
+	"sync"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows"
+	"github.com/sallyport/sallyport/snat"
+)
+
+// tombstones records what this gateway's view knows to be gone: routes, callbacks, and the addresses of deleted pods
+// that no other pod has taken. A holder with an older view may still send their connections.
+type tombstones struct {
+	mu      sync.RWMutex // read-locked while replicated connections are written to the kernel
+	addrs   map[netip.Addr]bool
+	routes  map[uint16]bool
+	former  map[callbackPort]cluster.PlannedCallback // the callbacks as they were before they last changed
+	current []cluster.PlannedCallback
+}
+
+// callbackPort is the address, port and protocol that callers connect to.
+type callbackPort struct {
+	at       netip.AddrPort
+	protocol cluster.Protocol
+}
+
+func (t *tombstones) has(f flows.Flow) bool {
+	return t.addrs[f.Pod()] || t.routes[snat.RouteOf(f.Mark)] || f.Callback() && t.refuses(f)
+}
+
+// refuses reports whether the caller of a callback was admitted once and no longer is. It does not refuse a callback
+// that this view never knew, which may be newer than the view.
+func (t *tombstones) refuses(f flows.Flow) bool {
+	at := callbackPort{netip.AddrPortFrom(f.Dst, f.DstPort), cluster.Protocol(f.Protocol)}
+	was, is := t.former[at]
+	answers := func(callbacks ...cluster.PlannedCallback) bool {
+		return cluster.Answering(callbacks, at.protocol, f.Src, at.at) != ""
+	}
+	return is && answers(was) && !answers(t.current...)
+}
+
+// update records what has gone since the previous view. When it returns, no write of such a connection to the kernel is
+// in progress, and none will follow.
+func (t *tombstones) update(over []netip.Addr, now cluster.Standing, before, plan cluster.Plan) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.addrs == nil {
+		t.addrs, t.routes, t.former = map[netip.Addr]bool{}, map[uint16]bool{}, map[callbackPort]cluster.PlannedCallback{}
+	}
+	for _, addr := range over {
+		if _, has := now[addr]; !has {
+			t.addrs[addr] = true
+		}
+	}
+	for addr := range t.addrs {
+		if _, has := now[addr]; has {
+			delete(t.addrs, addr)
+		}
+	}
+	for _, r := range before.Routes {
+		t.routes[r.ID] = true
+	}
+	for _, r := range plan.Routes {
+		delete(t.routes, r.ID)
+	}
+	if !cluster.SameConsent(before.Callbacks, plan.Callbacks) {
+		for _, c := range before.Callbacks {
+			t.former[callbackPort{netip.AddrPortFrom(c.VIP, c.Port), c.Protocol}] = c
+		}
+	}
+	t.current = plan.Callbacks
+}
