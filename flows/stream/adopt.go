@@ -9,11 +9,10 @@ import (
 	"github.com/sallyport/sallyport/flows"
 )
 
-// uploading is how long a standby whose table is wanted may be silent, while other
-// standbys wait for it.
-const uploading = 2 * time.Second
+// uploadTimeout is how long a standby may be silent while it uploads its table. Other standbys wait meanwhile.
+const uploadTimeout = 2 * time.Second
 
-// adopt asks the standby for its table, if that has what the holder's has not.
+// adopt asks the standby for its table and merges it, if it has flows that the holder's lacks.
 func (st *stream) adopt(ctx context.Context, have flows.Position, log *slog.Logger) error {
 	f, began := st.feed, time.Now()
 	f.adopting.Lock()
@@ -21,7 +20,7 @@ func (st *stream) adopt(ctx context.Context, have flows.Position, log *slog.Logg
 	f.mu.Lock()
 	lacks, term := f.log.Lacks(have, f.now()), f.log.Term
 	f.mu.Unlock()
-	if !lacks || !f.turn(ctx) {
+	if !lacks || !f.waitToDump(ctx) {
 		return nil
 	}
 	own, err := f.kernel.Flows()
@@ -35,13 +34,13 @@ func (st *stream) adopt(ctx context.Context, have flows.Position, log *slog.Logg
 		return err
 	}
 	f.mu.Lock()
-	adoption := f.log.Adopt(have, st.known(own)) // what it does not know has not ended there
+	adoption := f.log.Adopt(have, st.supported(own)) // an older standby lacks callbacks although they have not ended
 	f.mu.Unlock()
-	changed, err := st.take(adoption)
+	changed, err := st.receiveTable(adoption)
 	log.Info("a standby's table was newer", "vip", f.vip, "standby", st.name, "changed", changed, "took_ms", time.Since(began).Milliseconds())
 	if changed > 0 {
-		// The end of what gave way would be taken for that of what has its place, and
-		// who follows already is told of nothing that began so.
+		// Every standby needs a snapshot now. It would mistake the delete event of a replaced entry for the end of the
+		// replacement, and the adopted entries cause no events at all.
 		err = errors.Join(err, f.kernel.Flush(ctx))
 		f.Reset()
 	}
@@ -54,11 +53,11 @@ func (st *stream) adopt(ctx context.Context, have flows.Position, log *slog.Logg
 	return nil
 }
 
-// take has the kernel adopt what the standby sends.
-func (st *stream) take(adoption *flows.Adoption) (changed int, err error) {
+// receiveTable applies the table that the standby sends to the kernel.
+func (st *stream) receiveTable(adoption *flows.Adoption) (changed int, err error) {
 	f := st.feed
 	for {
-		m, err := st.conn.receive(uploading)
+		m, err := st.conn.receive(uploadTimeout)
 		if err != nil {
 			return changed, err
 		}
@@ -84,23 +83,23 @@ func (st *stream) take(adoption *flows.Adoption) (changed int, err error) {
 	}
 }
 
-// sendFlows sends a table in parts.
+// sendFlows sends a table as Snapshot messages.
 func (c *conn) sendFlows(term uint64, all []flows.Flow) error {
-	part := make([]flows.Change, 0, flows.MaxChanges)
+	chunk := make([]flows.Change, 0, flows.MaxChanges)
 	for len(all) > 0 {
-		part = part[:0]
+		chunk = chunk[:0]
 		for _, flow := range all[:min(len(all), flows.MaxChanges)] {
-			part = append(part, flows.Change{Op: flows.Put, Flow: flow})
+			chunk = append(chunk, flows.Change{Op: flows.Put, Flow: flow})
 		}
-		all = all[len(part):]
-		if err := c.send(flows.Message{Kind: flows.Snapshot, Term: term, Changes: part}); err != nil {
+		all = all[len(chunk):]
+		if err := c.send(flows.Message{Kind: flows.Snapshot, Term: term, Changes: chunk}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// upload gives the holder that asks what this standby's table has.
+// upload answers the holder's Ask with this standby's table.
 func (w *Following) upload(c *conn, ask flows.Message) error {
 	all, err := w.Table.Live()
 	if err != nil {

@@ -13,29 +13,29 @@ import (
 )
 
 const (
-	// handshake is how long the other end may take to prove that it has a key.
-	handshake = 5 * time.Second
-	// beat is how often a holder says that it is there.
-	beat = time.Second
-	// silence of the other end, after which the stream is given up. A process that is
-	// stopped for less goes on where it was.
-	silence = 15 * time.Second
+	// handshakeTimeout is how long the other end may take to prove that it has a key.
+	handshakeTimeout = 5 * time.Second
+	// beatEvery is how often an idle holder sends a Beat.
+	beatEvery = time.Second
+	// silenceTimeout is how long the other end may be silent before the stream is closed. A process that is paused for
+	// a shorter time keeps its streams.
+	silenceTimeout = 15 * time.Second
 )
 
-// conn frames messages: each has its length in four bytes before it.
+// conn frames messages: each is preceded by its length, in four bytes.
 type conn struct {
 	*tls.Conn
 	in, out []byte
 	decoder flows.Decoder
-	bytes   *atomic.Uint64 // both ways; nil: not counted
+	bytes   *atomic.Uint64 // counts both directions; may be nil
 }
 
 func (c *conn) send(m flows.Message) error { return c.sendFrame(flows.Encode(m)) }
 
-// sendFrame waits while the other end does not read, and no longer than silence.
+// sendFrame blocks while the other end does not read, for at most silenceTimeout.
 func (c *conn) sendFrame(frame []byte) error {
 	c.out = append(binary.BigEndian.AppendUint32(c.out[:0], uint32(len(frame))), frame...)
-	if err := c.SetWriteDeadline(time.Now().Add(silence)); err != nil {
+	if err := c.SetWriteDeadline(time.Now().Add(silenceTimeout)); err != nil {
 		return err
 	}
 	n, err := c.Write(c.out)
@@ -45,7 +45,7 @@ func (c *conn) sendFrame(frame []byte) error {
 	return err
 }
 
-// receive gives a message that is valid until the next one.
+// receive returns the next message, which is valid until the next call.
 func (c *conn) receive(within time.Duration) (flows.Message, error) {
 	if err := c.SetReadDeadline(time.Now().Add(within)); err != nil {
 		return flows.Message{}, err
@@ -71,9 +71,8 @@ func (c *conn) receive(within time.Duration) (flows.Message, error) {
 	return c.decoder.Decode(c.in)
 }
 
-// wrap limits what the kernel buffers for an end that does not read: it is to be
-// noticed here.
-func wrap(raw net.Conn) net.Conn {
+// limitWriteBuffer keeps the socket's send buffer small, so that the sender notices a peer that does not read.
+func limitWriteBuffer(raw net.Conn) net.Conn {
 	if tcp, ok := raw.(*net.TCPConn); ok {
 		_ = tcp.SetWriteBuffer(256 << 10)
 	}

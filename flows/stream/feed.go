@@ -10,50 +10,50 @@ import (
 	"github.com/sallyport/sallyport/flows"
 )
 
-// Feed is what this member tells about one VIP for as long as it holds it.
+// Feed sends the changes of one VIP to its standbys while this member holds the VIP.
 type Feed struct {
 	vip     string
 	kernel  Kernel
 	observe func(lag time.Duration)
 	now     func() time.Duration
 
-	mu      sync.Mutex
-	log     *flows.Log
-	news    chan struct{} // closed when there is a new batch, or the end
-	heard   chan struct{} // closed when a standby has acknowledged something, or at the end
-	ended   bool
-	streams map[*stream]bool
-	due     time.Duration // when the kernel's table may be read next
+	mu       sync.Mutex
+	log      *flows.Log
+	wakeup   chan struct{} // closed when there is a new batch, on Reset, and when the feed ends
+	heard    chan struct{} // closed when a standby has answered, and when the feed ends
+	ended    bool
+	streams  map[*stream]bool
+	nextDump time.Duration // when the kernel's table may be read next
 
-	adopting sync.Mutex // one table at a time; taken before mu
+	adopting sync.Mutex // serializes adoptions; lock it before mu
 
 	bytes     atomic.Uint64
 	snapshots atomic.Uint64
 }
 
-// kept is how many bytes wait for a standby that lags before it gets a snapshot
-// instead: some hundred thousand connections.
-const kept = 8 << 20
+// maxLogBytes is how many bytes are queued for a standby that lags before it gets a snapshot instead. That is some
+// hundred thousand connections.
+const maxLogBytes = 8 << 20
 
-// Kernel is where a holder's flows are.
+// Kernel is the holder's conntrack table.
 type Kernel interface {
-	// Flows are all that there are, those that were not added yet too.
+	// Flows returns all flows, including those whose events have not been added to the Feed yet.
 	Flows() ([]flows.Flow, error)
-	// Flush returns when everything that had happened before the call has been added.
+	// Flush returns once every event from before the call has been added to the Feed.
 	Flush(ctx context.Context) error
-	// Adopt makes changes that a standby's table calls for; what clashes with a connection
-	// that is there gives way to it. That something begins so is not added.
+	// Adopt applies changes from a standby's table. It skips a flow that clashes with an existing entry. The entries
+	// that it creates are not added to the Feed.
 	Adopt(changes []flows.Change) error
 }
 
 func newFeed(vip string, term uint64, kernel Kernel, now func() time.Duration, observe func(time.Duration)) *Feed {
 	return &Feed{
-		vip: vip, kernel: kernel, now: now, observe: observe, due: now() + readSoon,
-		log: flows.NewLog(term, kept, now()), news: make(chan struct{}), heard: make(chan struct{}), streams: map[*stream]bool{},
+		vip: vip, kernel: kernel, now: now, observe: observe, nextDump: now() + firstDumpDelay,
+		log: flows.NewLog(term, maxLogBytes, now()), wakeup: make(chan struct{}), heard: make(chan struct{}), streams: map[*stream]bool{},
 	}
 }
 
-// Add tells the standbys of changes. It never waits for any of them.
+// Add queues changes for the standbys. It never waits for a standby.
 func (f *Feed) Add(changes ...flows.Change) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,16 +66,16 @@ func (f *Feed) Add(changes ...flows.Change) {
 	}
 }
 
-// Raise goes on in a newer term, in which this member holds again. Nobody has held
-// between for those who still follow: they would follow him. Those who did follow
-// another come anew, and say so.
+// Raise continues the feed in a newer term, in which this member holds the VIP again. The standbys that still follow
+// have seen no other holder in between, or they would follow that one. Those that did follow another reconnect, and
+// state their position.
 func (f *Feed) Raise(term uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.log.Raise(term, f.now())
 }
 
-// Position of the kernel's flows, for when this member follows another.
+// Position returns the position of the kernel's table, which this member needs when it follows another holder.
 func (f *Feed) Position() flows.Position {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,7 +88,7 @@ func (f *Feed) term() uint64 {
 	return f.log.Term
 }
 
-// Reset says that changes were missed: every standby gets a snapshot.
+// Reset records that changes were missed: every standby gets a snapshot.
 func (f *Feed) Reset() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -96,20 +96,19 @@ func (f *Feed) Reset() {
 	f.wake()
 }
 
-// Reading the kernel's table holds up packets for milliseconds, and so does the standby's
-// comparison with its own: not in the moment in which those that waited for a VIP are let
-// go, and for one standby after the other.
+// Dumping the kernel's table holds up packets for milliseconds, and so does the standby's dump of its own. So dumps
+// stay out of the moment in which the packets queued for a VIP are released, and standbys take turns.
 const (
-	readSoon  = 100 * time.Millisecond
-	readApart = 100 * time.Millisecond
+	firstDumpDelay  = 100 * time.Millisecond
+	minDumpInterval = 100 * time.Millisecond
 )
 
-// turn waits until the kernel's table may be read for one more standby; false when the context
-// ends before.
-func (f *Feed) turn(ctx context.Context) bool {
+// waitToDump waits until the kernel's table may be dumped for one more standby. It returns false if the context ends
+// first.
+func (f *Feed) waitToDump(ctx context.Context) bool {
 	f.mu.Lock()
-	at := max(f.due, f.now())
-	f.due = at + readApart
+	at := max(f.nextDump, f.now())
+	f.nextDump = at + minDumpInterval
 	f.mu.Unlock()
 	select {
 	case <-ctx.Done():
@@ -120,11 +119,11 @@ func (f *Feed) turn(ctx context.Context) bool {
 }
 
 func (f *Feed) wake() {
-	close(f.news)
-	f.news = make(chan struct{})
+	close(f.wakeup)
+	f.wakeup = make(chan struct{})
 }
 
-// end makes the streams end.
+// end closes all streams of the feed.
 func (f *Feed) end() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -139,26 +138,26 @@ func (f *Feed) end() {
 	}
 }
 
-// Standby is how one of them does.
+// Standby is the state of one standby's stream.
 type Standby struct {
 	Name     string
 	Lag      time.Duration
 	CaughtUp bool
-	// Callbacks tells that its release knows them: they are told to no other.
+	// Callbacks says that the standby's release supports callbacks. Other standbys are not sent any.
 	Callbacks bool
-	// Complete tells that it lacks nothing but what it lags by.
+	// Complete says that the standby has its snapshot, and lacks only the changes of the last Lag.
 	Complete bool
 }
 
-// Feedback of a feed.
+// Feedback is the state and the counters of a Feed.
 type Feedback struct {
 	Standbys  []Standby
-	Bytes     uint64 // both ways
+	Bytes     uint64 // in both directions
 	Snapshots uint64
 	Kept      int // bytes that wait for a standby
 }
 
-// Feedback as of now.
+// Feedback returns the current state of the feed.
 func (f *Feed) Feedback() Feedback {
 	f.mu.Lock()
 	defer f.mu.Unlock()

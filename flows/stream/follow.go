@@ -17,13 +17,13 @@ import (
 
 // Table is where a standby keeps the flows of a VIP.
 type Table interface {
-	// Flows are all that could be replicated, Live those that are.
+	// Flows returns every entry that could become a replicated flow. Live returns only those that are one now.
 	Flows() ([]flows.Flow, error)
 	Live() ([]flows.Flow, error)
 	Apply(changes []flows.Change) error
 }
 
-// Following is a standby's part in one VIP.
+// Following is a standby's end of one stream of a VIP.
 type Following struct {
 	Ring  *Ring
 	Name  string // of this member
@@ -31,45 +31,43 @@ type Following struct {
 	Term  uint64         // the holder's; an earlier one is refused
 	At    netip.AddrPort // where the holder listens
 	Table Table
-	// Have is what the table has by now, and Exact that it has nothing else. Whole is that it
-	// lacked nothing of its last holder's.
+	// Have is the table's position, and Exact says that the table has nothing beyond it. Whole says that the table had
+	// all flows of the last holder.
 	Have         flows.Position
 	Exact, Whole bool
-	// InStep is called when the table has what the holder has, as told by a snapshot or as it
-	// was before; nil for nobody.
+	// InStep, if not nil, is called when the table has caught up with the holder's, by a snapshot or by resuming.
 	InStep func(snapshot bool)
 
-	bytes  atomic.Uint64
-	synced atomic.Bool
-	old    atomic.Bool // the holder is of a release without callbacks
-	mu     sync.Mutex  // of Have and Exact, which go on with the stream
+	bytes     atomic.Uint64
+	synced    atomic.Bool
+	oldHolder atomic.Bool // the holder's release does not support callbacks
+	mu        sync.Mutex  // guards Have and Exact, which advance with the stream
 }
 
-// renew is how long a stream lasts at most: the snapshot of the next one sets right
-// whatever may have gone astray, and renews the timeouts of what had no news for so
-// long. It is to be less than an entry lasts on a standby.
-const renew = 6 * time.Hour
+// maxStreamAge is how long a stream lasts at most. The next stream's snapshot repairs any drift, and renews the
+// timeouts of entries that had no event for so long. It must be shorter than an entry's timeout on a standby.
+const maxStreamAge = 6 * time.Hour
 
-// ErrRenew ends a stream that has lasted long enough.
+// ErrRenew is returned by Run when the stream has reached its maximum age. The caller starts a new one.
 var ErrRenew = errors.New("the stream is begun anew")
 
-// Bytes of both directions so far.
+// Bytes returns how many bytes were sent and received so far.
 func (w *Following) Bytes() uint64 { return w.bytes.Load() }
 
-// Synced tells that the table has everything that the holder sent.
+// Synced reports whether the table has everything that the holder sent.
 func (w *Following) Synced() bool { return w.synced.Load() }
 
-// WithoutCallbacks tells that the holder's release does not know them.
-func (w *Following) WithoutCallbacks() bool { return w.old.Load() }
+// WithoutCallbacks reports whether the holder's release lacks support for callbacks.
+func (w *Following) WithoutCallbacks() bool { return w.oldHolder.Load() }
 
-// Position is what Have and Exact are by now, for the next stream.
+// Position returns the current Have and Exact, for the next stream.
 func (w *Following) Position() (have flows.Position, exact bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.Have, w.Exact
 }
 
-func (w *Following) note(have flows.Position, exact bool) {
+func (w *Following) setPosition(have flows.Position, exact bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.Have, w.Exact = have, exact
@@ -78,35 +76,35 @@ func (w *Following) note(have flows.Position, exact bool) {
 // Run follows one stream until it or the context ends.
 func (w *Following) Run(ctx context.Context) error {
 	defer w.synced.Store(false)
-	raw, err := (&net.Dialer{Timeout: handshake}).DialContext(ctx, "tcp", w.At.String())
+	raw, err := (&net.Dialer{Timeout: handshakeTimeout}).DialContext(ctx, "tcp", w.At.String())
 	if err != nil {
 		return fmt.Errorf("follow VIP %s: %w", w.VIP, err)
 	}
 	defer raw.Close()
-	quiet := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	defer quiet()
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	defer stop()
 	config, changed := w.Ring.current()
 	c := &conn{Conn: tls.Client(raw, config), bytes: &w.bytes}
-	greeting, cancel := context.WithTimeout(ctx, handshake)
+	handshakeCtx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	if err := c.HandshakeContext(greeting); err != nil {
+	if err := c.HandshakeContext(handshakeCtx); err != nil {
 		return fmt.Errorf("follow VIP %s at %s: %w", w.VIP, w.At, err)
 	}
-	w.old.Store(c.ConnectionState().NegotiatedProtocol != callbacks)
+	w.oldHolder.Store(c.ConnectionState().NegotiatedProtocol != alpnCallbacks)
 	if err := c.send(flows.Message{Kind: flows.Hello, Term: w.Term, Seq: flows.KnowsCallbacks, Name: w.Name, VIP: w.VIP, Have: w.Have, Exact: w.Exact}); err != nil {
 		return fmt.Errorf("follow VIP %s at %s: %w", w.VIP, w.At, err)
 	}
 	standby, began := flows.NewStandby(w.Term, w.Have, w.Exact), time.Now()
 	for ctx.Err() == nil {
-		m, err := c.receive(silence)
+		m, err := c.receive(silenceTimeout)
 		switch {
 		case err != nil:
 		case m.Kind == flows.Ask:
 			err = w.upload(c, m)
 		default:
-			w.note(standby.Position(), false) // while it is done
+			w.setPosition(standby.Position(), false) // not exact while the changes are applied
 			if err = w.step(ctx, standby, m); err == nil {
-				w.note(standby.Position(), standby.Exact())
+				w.setPosition(standby.Position(), standby.Exact())
 				err = c.send(standby.Answer(m))
 			}
 		}
@@ -121,7 +119,7 @@ func (w *Following) Run(ctx context.Context) error {
 		if synced := standby.Synced(); synced != w.synced.Swap(synced) && synced && w.InStep != nil {
 			w.InStep(m.Kind != flows.Resume)
 		}
-		if standby.Synced() && time.Since(began) > renew {
+		if standby.Synced() && time.Since(began) > maxStreamAge {
 			return ErrRenew
 		}
 	}

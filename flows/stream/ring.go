@@ -1,5 +1,5 @@
-// Package stream carries the flows' streams between the gateways, over TCP,
-// encrypted, each end sure that the other has the gossip key.
+// Package stream carries the replication streams of package flows between gateways, over TLS. Each end proves that it
+// has a gossip key.
 package stream
 
 import (
@@ -16,10 +16,9 @@ import (
 	"time"
 )
 
-// Ring is the gossip's key ring as TLS has use for it. Whoever has a gossip key can
-// derive the private key of a certificate from it, and nobody else can; so TLS 1.3
-// with certificates on both ends, each known beforehand, proves the key to both, and
-// gives forward secrecy and protection from replay that need no care here.
+// Ring turns the gossip keys into TLS credentials. A certificate's private key is derived from a gossip key, so only
+// those who have the gossip key can get it. TLS 1.3 with a pinned certificate at each end thus proves the key in both
+// directions, and also provides forward secrecy and replay protection.
 type Ring struct {
 	mu       sync.Mutex
 	own      tls.Certificate
@@ -27,20 +26,19 @@ type Ring struct {
 	changed  chan struct{}
 }
 
-// derivation keeps the key from ever being any other use's of the same secret.
-const derivation = "sallyport flows stream, version 1"
+// hkdfInfo separates the derived key from every other use of the same secret.
+const hkdfInfo = "sallyport flows stream, version 1"
 
-// callbacks is what both ends say in the handshake if they know callbacks (ALPN). Release 0.1.0 says nothing there.
-const callbacks = "callbacks"
+// alpnCallbacks is the ALPN protocol that an end offers if it supports callbacks. Release 0.1.0 offers none.
+const alpnCallbacks = "callbacks"
 
-// NewRing takes keys as gossip.LoadKeys gives them: the first is shown, all are
-// accepted.
+// NewRing takes keys as gossip.LoadKeys returns them. It presents the first key and accepts all.
 func NewRing(keys [][]byte) (*Ring, error) {
 	r := &Ring{}
 	return r, r.Set(keys)
 }
 
-// Set replaces the keys while running; streams begun before end, and begin anew.
+// Set replaces the keys at run time. Existing streams end, and the standbys reconnect.
 func (r *Ring) Set(keys [][]byte) error {
 	if len(keys) == 0 {
 		return errors.New("change the keys of the flows' streams: there is none")
@@ -48,7 +46,7 @@ func (r *Ring) Set(keys [][]byte) error {
 	var accepted []ed25519.PublicKey
 	var own tls.Certificate
 	for i, key := range keys {
-		seed, err := hkdf.Key(sha256.New, key, nil, derivation, ed25519.SeedSize)
+		seed, err := hkdf.Key(sha256.New, key, nil, hkdfInfo, ed25519.SeedSize)
 		if err != nil {
 			return fmt.Errorf("derive a key of the flows' streams: %w", err)
 		}
@@ -58,7 +56,7 @@ func (r *Ring) Set(keys [][]byte) error {
 		if i > 0 {
 			continue
 		}
-		// Nothing in it is looked at but the key. Signing by ed25519 needs no randomness.
+		// Peers check only the certificate's key. Signing with ed25519 needs no randomness.
 		template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}
 		der, err := x509.CreateCertificate(nil, template, template, public, private)
 		if err != nil {
@@ -76,7 +74,7 @@ func (r *Ring) Set(keys [][]byte) error {
 	return nil
 }
 
-// current are the settings for either end, and what is closed when they change.
+// current returns the TLS configuration for either end, and a channel that is closed when the keys change.
 func (r *Ring) current() (*tls.Config, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,9 +84,9 @@ func (r *Ring) current() (*tls.Config, <-chan struct{}) {
 		Certificates:           []tls.Certificate{r.own},
 		ClientAuth:             tls.RequireAnyClientCert,
 		SessionTicketsDisabled: true,
-		NextProtos:             []string{callbacks},
-		// No authority vouches for anybody and names mean nothing: VerifyConnection, which
-		// is called on both ends, looks at the key.
+		NextProtos:             []string{alpnCallbacks},
+		// There is no certificate authority, and names mean nothing. VerifyConnection checks the key instead, on both
+		// ends.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 1 {
@@ -98,9 +96,9 @@ func (r *Ring) current() (*tls.Config, <-chan struct{}) {
 					}
 				}
 			}
-			return errStranger
+			return errWrongKey
 		},
 	}, r.changed
 }
 
-var errStranger = errors.New("the other end has another gossip key: give all gateways the same --gossip-key-file")
+var errWrongKey = errors.New("the other end has another gossip key: give all gateways the same --gossip-key-file")

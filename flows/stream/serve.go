@@ -22,8 +22,8 @@ type Server struct {
 	ring *Ring
 	now  func() time.Duration
 	log  *slog.Logger
-	// Lag is called with the time from each batch's oldest change until a standby's
-	// kernel had it; nil for nobody.
+	// Lag, if not nil, is called for each batch and standby with the time from the batch's oldest change until the
+	// standby's kernel had it.
 	Lag func(time.Duration)
 
 	mu    sync.Mutex
@@ -31,25 +31,25 @@ type Server struct {
 }
 
 const (
-	// callers have not proven yet that they have a key; there are more places than VIPs and gateways.
-	callers, callersOfOne = 1024, 128
-	// handshakes are made at a time, each on a thread of its own: the others wait for their turn.
-	handshakes, handshakesOfOne = 32, 8
-	// refusedEvery is how often refusals are logged.
-	refusedEvery = time.Minute
+	// These limit the connections that have not proven a key yet. They allow for more than all VIPs and gateways need.
+	maxUnproven, maxUnprovenPerAddr = 1024, 128
+	// These limit concurrent handshakes, each of which occupies a thread. Further connections wait.
+	maxHandshakes, maxHandshakesPerAddr = 32, 8
+	// logRefusalEvery is how often refused connections are logged.
+	logRefusalEvery = time.Minute
 )
 
-// NewServer starts nothing. now is a clock that only grows.
+// NewServer starts nothing. now must be a monotonic clock.
 func NewServer(ring *Ring, now func() time.Duration, log *slog.Logger) *Server {
 	return &Server{ring: ring, now: now, log: log, feeds: map[string]*Feed{}}
 }
 
-// Lead begins to tell of a VIP that this member holds in a term. What is added to the
-// Feed from here on, with a snapshot read later, is everything.
+// Lead begins to serve a VIP that this member holds in term. The caller must add every change from now on to the Feed;
+// a snapshot covers the earlier ones.
 //
-// have is what this member's kernel has of the holders before it, and exact that it has nothing
-// else. A standby that has more is asked for it first; then standbys end what this member does not
-// have. One that has the same goes on without a snapshot.
+// have is the position of this member's kernel in the streams of earlier holders, and exact says that it has nothing
+// else. A standby at a later position is first asked for its table; after that, standbys delete the flows that this
+// member does not have. A standby at the same position resumes without a snapshot.
 func (s *Server) Lead(vip string, term uint64, have flows.Position, exact bool, kernel Kernel) *Feed {
 	f := newFeed(vip, term, kernel, s.now, func(lag time.Duration) {
 		if s.Lag != nil {
@@ -79,20 +79,20 @@ func (s *Server) Retire(vip string) {
 func (s *Server) Run(ctx context.Context, at netip.AddrPort) error {
 	listener, err := net.Listen("tcp", at.String())
 	if err != nil {
-		cure := ""
+		hint := ""
 		switch {
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			cure = " (no interface of this host has that address: give one that `ip address` shows as --node-ip)"
+			hint = " (no interface of this host has that address: give one that `ip address` shows as --node-ip)"
 		case errors.Is(err, syscall.EADDRINUSE):
-			cure = " (another program has the port: give all gateways another --flows-port)"
+			hint = " (another program has the port: give all gateways another --flows-port)"
 		}
-		return fmt.Errorf("listen for standbys on %s: %w%s", at, err, cure)
+		return fmt.Errorf("listen for standbys on %s: %w%s", at, err, hint)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = listener.Close() })
 	defer stop()
 	var streams sync.WaitGroup
 	defer streams.Wait()
-	waiting, greeted := places.New(callers, callersOfOne), places.New(handshakes, handshakesOfOne)
+	waiting, handshaking := places.New(maxUnproven, maxUnprovenPerAddr), places.New(maxHandshakes, maxHandshakesPerAddr)
 	var refused time.Time
 	for {
 		raw, err := listener.Accept()
@@ -103,7 +103,7 @@ func (s *Server) Run(ctx context.Context, at netip.AddrPort) error {
 			return nil
 		}
 		if err != nil {
-			// Out of descriptors, for one: others are freed meanwhile.
+			// For example, the process is out of file descriptors. Some may be freed during the pause.
 			s.log.Warn("a standby is not heard", "error", err)
 			select {
 			case <-ctx.Done():
@@ -116,7 +116,7 @@ func (s *Server) Run(ctx context.Context, at netip.AddrPort) error {
 		leave := waiting.Take(from)
 		if leave == nil {
 			_ = raw.Close()
-			if time.Since(refused) > refusedEvery {
+			if time.Since(refused) > logRefusalEvery {
 				refused = time.Now()
 				s.log.Warn("connections for standbys are refused: too many have not proven that they have a gossip key", "from", from.Unmap().String())
 			}
@@ -125,9 +125,9 @@ func (s *Server) Run(ctx context.Context, at netip.AddrPort) error {
 		streams.Go(func() {
 			defer raw.Close()
 			defer leave()
-			greeting, cancel := context.WithTimeout(ctx, handshake)
+			handshakeCtx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 			defer cancel()
-			turn := greeted.Wait(greeting, from)
+			turn := handshaking.Wait(handshakeCtx, from)
 			if turn == nil {
 				return
 			}
@@ -141,32 +141,32 @@ func (s *Server) Run(ctx context.Context, at netip.AddrPort) error {
 	}
 }
 
-// apart is how long after a snapshot was begun another may be: a kernel that has more
-// to tell than is read must not be kept busy by that, too.
-const apart = time.Second
+// minSnapshotInterval is the least time between the starts of two snapshots for one standby. A kernel that already
+// overruns the event socket must not be kept busy with dumps as well.
+const minSnapshotInterval = time.Second
 
-// stream is one standby's.
+// stream is the holder's end of one standby's connection.
 type stream struct {
 	name      string
-	callbacks bool // the standby knows them
+	callbacks bool // the standby supports callbacks
 	conn      *conn
 	feed      *Feed
 	cursor    *flows.Cursor
 }
 
-// serve calls proven when the other end has shown that it has a key.
+// serve runs one standby's stream until it ends. It calls proven once the other end has shown that it has a key.
 func (s *Server) serve(ctx context.Context, raw net.Conn, proven func()) error {
 	config, changed := s.ring.current()
-	c := &conn{Conn: tls.Server(wrap(raw), config)}
-	quiet := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	defer quiet()
-	greeting, cancel := context.WithTimeout(ctx, handshake)
+	c := &conn{Conn: tls.Server(limitWriteBuffer(raw), config)}
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	defer stop()
+	handshakeCtx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	if err := c.HandshakeContext(greeting); err != nil {
+	if err := c.HandshakeContext(handshakeCtx); err != nil {
 		return fmt.Errorf("handshake: %w", err)
 	}
 	proven()
-	hello, err := c.receive(handshake)
+	hello, err := c.receive(handshakeTimeout)
 	if err != nil {
 		return err
 	}
@@ -195,13 +195,14 @@ func (s *Server) serve(ctx context.Context, raw net.Conn, proven func()) error {
 		}
 	}
 	heard := make(chan error, 1)
-	go priority.Ordinary(func() { heard <- st.listen() })
-	err = st.talk(ctx, changed)
+	go priority.Ordinary(func() { heard <- st.readAcks() })
+	err = st.sendLoop(ctx, changed)
 	_ = raw.Close()
 	return errors.Join(err, <-heard)
 }
 
-// open takes the standby among those who are told; opening is for one that needs no snapshot.
+// open adds the standby to the feed. opening is a Resume message if the standby needs no snapshot. ok is false if the
+// feed has ended.
 func (st *stream) open(hello flows.Message) (opening flows.Message, ok bool) {
 	f := st.feed
 	f.mu.Lock()
@@ -223,29 +224,29 @@ func (st *stream) close() {
 	delete(st.feed.streams, st)
 }
 
-// talk sends snapshot and batches until the stream ends.
-func (st *stream) talk(ctx context.Context, changed <-chan struct{}) error {
+// sendLoop sends snapshots and batches until the stream ends.
+func (st *stream) sendLoop(ctx context.Context, changed <-chan struct{}) error {
 	f := st.feed
-	pulse := time.NewTicker(beat)
+	pulse := time.NewTicker(beatEvery)
 	defer pulse.Stop()
-	var last time.Time // snapshot
+	var last time.Time // when the last snapshot began
 	for {
 		f.mu.Lock()
-		lost, news, ended, term := st.cursor.Lost(), f.news, f.ended, f.log.Term
+		lost, wakeup, ended, term := st.cursor.Lost(), f.wakeup, f.ended, f.log.Term
 		batch, have := st.cursor.Next()
 		f.mu.Unlock()
 		var err error
 		switch {
 		case ended:
 			return nil
-		case lost && time.Since(last) < apart:
+		case lost && time.Since(last) < minSnapshotInterval:
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(apart - time.Since(last)):
+			case <-time.After(minSnapshotInterval - time.Since(last)):
 			}
 		case lost:
-			if !f.turn(ctx) {
+			if !f.waitToDump(ctx) {
 				return nil
 			}
 			last = time.Now()
@@ -261,7 +262,7 @@ func (st *stream) talk(ctx context.Context, changed <-chan struct{}) error {
 				return nil
 			case <-changed:
 				return errors.New("the gossip keys have changed")
-			case <-news:
+			case <-wakeup:
 			case <-pulse.C:
 				err = st.conn.send(flows.Message{Kind: flows.Beat, Term: term})
 			}
@@ -272,7 +273,7 @@ func (st *stream) talk(ctx context.Context, changed <-chan struct{}) error {
 	}
 }
 
-// snapshot sends all that the kernel has. What happens meanwhile waits in the log.
+// snapshot sends all flows of the kernel. Changes that happen meanwhile wait in the log.
 func (st *stream) snapshot(ctx context.Context) error {
 	f := st.feed
 	f.mu.Lock()
@@ -292,29 +293,29 @@ func (st *stream) snapshot(ctx context.Context) error {
 		return err
 	}
 	f.snapshots.Add(1)
-	if err := st.conn.sendFlows(begin.Term, st.known(all)); err != nil {
+	if err := st.conn.sendFlows(begin.Term, st.supported(all)); err != nil {
 		return err
 	}
-	// Its term may be older than that of what comes next, never newer.
+	// The snapshot's term may be older than that of the next message, but never newer.
 	end.Term = begin.Term
 	return st.conn.send(end)
 }
 
-// known are the flows that the standby knows of, or could.
-func (st *stream) known(all []flows.Flow) []flows.Flow {
+// supported removes the callbacks from all if the standby does not support them.
+func (st *stream) supported(all []flows.Flow) []flows.Flow {
 	if st.callbacks {
 		return all
 	}
 	return flows.Outgoing(all)
 }
 
-// listen takes acknowledgements until the stream ends.
-func (st *stream) listen() error {
+// readAcks processes the standby's answers until the stream ends.
+func (st *stream) readAcks() error {
 	f := st.feed
 	for {
-		m, err := st.conn.receive(silence)
+		m, err := st.conn.receive(silenceTimeout)
 		if err != nil {
-			_ = st.conn.NetConn().Close() // talk may be waiting for a standby that hears nothing
+			_ = st.conn.NetConn().Close() // sendLoop may be blocked on a standby that does not read
 			return err
 		}
 		f.mu.Lock()
