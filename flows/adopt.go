@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// Position is up to where a table has what holders told: everything before the holder
-// of Term, and of that one all up to batch Seq.
+// Position says how far a table has followed the holders' streams: it has everything from before Term, and the batches
+// of Term up to Seq.
 type Position struct{ Term, Seq uint64 }
 
-// After tells whether a table with p has what one with q lacks.
+// After reports whether p is later than q, so that a table at p has changes that one at q lacks.
 func (p Position) After(q Position) bool {
 	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Seq, q.Seq)) > 0
 }
 
-// Position of the holder's own table, as others will see it.
+// Position returns the position of the holder's own table, which counts the pending changes as one batch.
 func (l *Log) Position() Position {
 	p := Position{Term: l.Term, Seq: l.next() - 1}
 	if len(l.pending) > 0 {
@@ -26,11 +26,11 @@ func (l *Log) Position() Position {
 }
 
 const (
-	// recent is how long after an election what a standby has not can have ended for
-	// that. Later, entries of either table may be gone for want of packets alone.
-	recent = 10 * time.Second
-	// crowd is how many may be told of before none is told from the others.
-	crowd = 1 << 16
+	// adoptWindow is how long after an election a flow that is missing from a standby's table is taken to have ended.
+	// Later, either table may have lost entries merely because they saw no packets.
+	adoptWindow = 10 * time.Second
+	// maxTouched is the most flows in Log.touched. Beyond it, the Log stops tracking which flows had events.
+	maxTouched = 1 << 16
 )
 
 // Raise begins a newer term of the same holder.
@@ -38,88 +38,89 @@ func (l *Log) Raise(term uint64, now time.Duration) {
 	if term <= l.Term {
 		return
 	}
-	l.own = append(l.own, l.Term)
-	// One that is forgotten costs no more than a table that is asked for in vain.
-	if n := len(l.own); n > 256 {
-		l.own = slices.Clone(l.own[n-128:])
+	l.ownTerms = append(l.ownTerms, l.Term)
+	// Forgetting a term costs at most one needless request for a standby's table.
+	if n := len(l.ownTerms); n > 256 {
+		l.ownTerms = slices.Clone(l.ownTerms[n-128:])
 	}
-	l.Term, l.renewed, l.news = term, now, newNews()
-	l.cutOff() // the batches are of the earlier term
+	l.Term, l.termBegan, l.touched = term, now, newKeySet()
+	l.forbidResume() // the batches are of the earlier term
 }
 
-// note what the kernel tells of: there its own word is the latest.
-func (l *Log) note(now time.Duration, k Key) {
-	if l.news == nil {
+// touch records that the kernel reported an event for k. For such a flow the holder's table is newer than any
+// standby's.
+func (l *Log) touch(now time.Duration, k Key) {
+	if l.touched == nil {
 		return
 	}
-	if l.owed[k] {
-		delete(l.owed, k)
+	if l.ownDeletes[k] {
+		delete(l.ownDeletes, k)
 		return
 	}
-	l.news.add(k)
-	if len(l.news.sums) > crowd || now-l.renewed > recent {
-		l.news = nil
+	l.touched.add(k)
+	if len(l.touched.hashes) > maxTouched || now-l.termBegan > adoptWindow {
+		l.touched = nil
 	}
 }
 
-// Lacks tells whether a standby's table has what the holder's has not: another held
-// whom the holder did not follow to the end, or never heard of. Where neither knows
-// what it has, as after a start of all, either may.
+// Lacks reports whether a standby's table has flows that the holder's lacks. That happens when the holder did not
+// follow an earlier holder to the end, or never heard of it. If neither has a position, as after a restart of all
+// gateways, either table may have more.
 func (l *Log) Lacks(standby Position, now time.Duration) bool {
-	late := l.news == nil || now-l.renewed > recent
+	late := l.touched == nil || now-l.termBegan > adoptWindow
 	switch {
 	case standby == (Position{}):
-		return l.Have == standby && len(l.own) == 0 && !late
+		return l.Have == standby && len(l.ownTerms) == 0 && !late
 	case standby.Term == l.Have.Term:
-		return standby.Seq > l.Have.Seq && !late // of a tail most has ended by then, unheard of there
+		return standby.Seq > l.Have.Seq && !late // later, most missed flows have ended, and the standby does not know
 	}
-	return standby.Term > l.Have.Term && standby.Term != l.Term && !slices.Contains(l.own, standby.Term)
+	return standby.Term > l.Have.Term && standby.Term != l.Term && !slices.Contains(l.ownTerms, standby.Term)
 }
 
-// Adoption takes a standby's newer table into the holder's. What the holder's kernel told
-// of since its election stays as it is there.
+// Adoption merges a standby's newer table into the holder's. It leaves alone the flows for which the holder's kernel
+// has reported an event since the election.
 type Adoption struct {
-	log    *Log
-	from   Position
-	before map[Key]Flow // what the holder has and the standby has not shown
+	log       *Log
+	from      Position
+	unmatched map[Key]Flow // the holder's flows that the standby has not listed so far
 }
 
-// Adopt begins one. table is the holder's, of which all that could be told must have been
-// added: what began here and nobody was told of would be taken for ended elsewhere.
+// Adopt begins an Adoption. table is the holder's, and all its events must have been added first. Otherwise a flow that
+// began here would be mistaken for one that ended elsewhere.
 func (l *Log) Adopt(from Position, table []Flow) *Adoption {
-	l.cutOff()
-	l.owed = map[Key]bool{}
-	a := &Adoption{log: l, from: from, before: make(map[Key]Flow, len(table))}
+	l.forbidResume()
+	l.ownDeletes = map[Key]bool{}
+	a := &Adoption{log: l, from: from, unmatched: make(map[Key]Flow, len(table))}
 	for _, f := range table {
-		a.before[f.Key] = f
+		a.unmatched[f.Key] = f
 	}
 	return a
 }
 
-// Step takes the next message of the standby's snapshot, and gives what to change;
-// done tells that it was the last one.
+// Step takes the next message of the standby's snapshot and returns the changes to apply. done reports whether it was
+// the last message.
 func (a *Adoption) Step(now time.Duration, m Message) (changes []Change, done bool, err error) {
 	switch m.Kind {
 	case Snapshot:
 		for _, c := range m.Changes {
-			own, there := a.before[c.Flow.Key]
-			delete(a.before, c.Flow.Key)
+			own, there := a.unmatched[c.Flow.Key]
+			delete(a.unmatched, c.Flow.Key)
 			switch {
-			case a.log.news.has(c.Flow.Key) || there && own.translatedAs(c.Flow):
-			case there && a.log.news != nil:
+			case a.log.touched.has(c.Flow.Key) || there && own.translatedAs(c.Flow):
+			case there && a.log.touched != nil:
 				changes = append(changes, Change{Op: Replace, Flow: c.Flow})
-				a.log.owed[c.Flow.Key] = true
+				a.log.ownDeletes[c.Flow.Key] = true
 			case !there:
 				changes = append(changes, Change{Op: Put, Flow: c.Flow})
 			}
 		}
 		return changes, false, nil
 	case End:
-		if a.log.news != nil && now-a.log.renewed <= recent {
-			for k, f := range a.before {
-				if !a.log.news.has(k) {
+		if a.log.touched != nil && now-a.log.termBegan <= adoptWindow {
+			for k, f := range a.unmatched {
+				if !a.log.touched.has(k) {
 					changes = append(changes, Change{Op: Delete, Flow: f})
-					a.log.owed[k] = true
+					a.log.ownDeletes[k] = true
 				}
 			}
 			slices.SortFunc(changes, func(a, b Change) int { return a.Flow.Compare(b.Flow.Key) })
@@ -131,10 +132,10 @@ func (a *Adoption) Step(now time.Duration, m Message) (changes []Change, done bo
 	return nil, false, fmt.Errorf("a message of kind %d came where a standby's table was due", m.Kind)
 }
 
-// Done notes that the holder's kernel has it, and that all that it told of that was added.
+// Done ends the adoption. Call it once the holder's kernel has the changes and their events have been added.
 func (a *Adoption) Done() {
 	if a.from.After(a.log.Have) {
 		a.log.Have = a.from
 	}
-	a.log.owed = nil
+	a.log.ownDeletes = nil
 }

@@ -10,28 +10,28 @@ import (
 	"slices"
 )
 
-// A message is version, kind, packing, term, seq and a body: the names of a Hello, or
-// changes. The body is packed where that makes it shorter.
+// A message consists of version, kind, packing, term, seq and a body, which has the fields of a Hello or a list of
+// changes. The body is compressed if that makes it shorter.
 const (
 	headLen = 3 + 8 + 8
 	plain   = 0
 	deflate = 1
-	// worthPacking is a body of several flows: one alone only gets longer.
-	worthPacking = 128
-	// maxBody is what MaxChanges flows of IPv6 take.
+	// minPackedBody is the smallest body worth compressing, several flows long. A single flow would only grow.
+	minPackedBody = 128
+	// maxBody is the size of MaxChanges IPv6 callbacks, the largest kind of change.
 	maxBody = MaxChanges * (2 + 2*16 + 4 + 8 + 16 + 2)
 )
 
-// packer is what packing needs besides the result. Its writer is large, above a
-// megabyte, and made only for what is packed.
+// packer has the reusable buffers for encoding. Its flate.Writer takes over a megabyte, so it is created only when a
+// message is compressed.
 type packer struct {
 	plain  []byte
 	packed bytes.Buffer
 	w      *flate.Writer
 }
 
-// packers are those at rest. A sync.Pool is emptied by every second collection of
-// garbage, and a new writer is what brings the next one about.
+// packers is the free list. A sync.Pool would be emptied by every second garbage collection, and allocating a new
+// writer would trigger the next one.
 var packers = make(chan *packer, 2)
 
 func takePacker() *packer {
@@ -43,7 +43,7 @@ func takePacker() *packer {
 	}
 }
 
-func (p *packer) rest() {
+func (p *packer) putBack() {
 	select {
 	case packers <- p:
 	default:
@@ -65,16 +65,16 @@ func (p *packer) reset(head []byte) {
 	p.w = w
 }
 
-// Encode gives the bytes of a message. Equal messages have equal bytes.
+// Encode returns the bytes of a message. Equal messages have equal bytes.
 func Encode(m Message) []byte {
 	p := takePacker()
-	defer p.rest()
+	defer p.putBack()
 	p.plain = m.appendTo(p.plain[:0])
-	if len(p.plain)-headLen < worthPacking || m.Kind == Hello {
+	if len(p.plain)-headLen < minPackedBody || m.Kind == Hello {
 		return bytes.Clone(p.plain)
 	}
 	p.reset(p.plain[:headLen])
-	_, _ = p.w.Write(p.plain[headLen:]) // into memory
+	_, _ = p.w.Write(p.plain[headLen:]) // writing to memory cannot fail
 	_ = p.w.Close()
 	if p.packed.Len() >= len(p.plain) {
 		return bytes.Clone(p.plain)
@@ -113,11 +113,10 @@ type Decoder struct {
 	body    bytes.Buffer
 }
 
-// Decode refuses what no Encode gives.
+// Decode parses a message, and refuses a malformed one.
 func Decode(b []byte) (Message, error) { return new(Decoder).Decode(b) }
 
-// Decode is as the function Decode; what the message has of changes is valid until the
-// next one.
+// Decode is like the function Decode, but the message's Changes are valid only until the next call.
 func (d *Decoder) Decode(b []byte) (Message, error) {
 	switch {
 	case len(b) < headLen:
@@ -180,7 +179,7 @@ func (d *Decoder) unpack(packing byte, body []byte) ([]byte, error) {
 			return nil, fmt.Errorf("unpack message: %w", err)
 		}
 		d.body.Reset()
-		// What is longer is cut, and is then a message of too many flows.
+		// A longer body is truncated, and Decode then refuses it.
 		if _, err := d.body.ReadFrom(io.LimitReader(d.inflate, maxBody+1)); err != nil {
 			return nil, fmt.Errorf("unpack message: %w", err)
 		}
@@ -189,11 +188,12 @@ func (d *Decoder) unpack(packing byte, body []byte) ([]byte, error) {
 	return nil, errKind
 }
 
-// withoutCallbacks is the frame of a batch for a standby that does not know them. It may be told of the end of one that it never had.
+// withoutCallbacks re-encodes a batch for a standby that does not support callbacks. A Delete does not say whether it
+// is of a callback, so the standby may get one for a flow that it never had.
 func withoutCallbacks(frame []byte) []byte {
 	m, err := Decode(frame)
 	if err != nil {
-		panic(err) // Encode gave it
+		panic(err) // the frame came from Encode
 	}
 	m.Changes = slices.DeleteFunc(m.Changes, func(c Change) bool { return c.Flow.Callback() })
 	return Encode(m)
@@ -201,20 +201,20 @@ func withoutCallbacks(frame []byte) []byte {
 
 // Bits of a change's first byte, beside its op.
 const (
-	ofIPv6     = 0x80
-	ofCallback = 0x40
+	flagIPv6     = 0x80
+	flagCallback = 0x40
 )
 
-// appendChange writes op and family in one byte, then protocol, addresses, ports,
-// and, of what has not ended, translation and state.
+// appendChange writes op and flags in one byte, then protocol, addresses and ports. Except for a Delete, translation,
+// state and mark follow.
 func appendChange(out []byte, c *Change) []byte {
 	f := &c.Flow
-	kind, called := byte(c.Op), c.Op != Delete && f.Callback()
+	kind, callback := byte(c.Op), c.Op != Delete && f.Callback()
 	if f.Src.Is6() {
-		kind |= ofIPv6
+		kind |= flagIPv6
 	}
-	if called {
-		kind |= ofCallback
+	if callback {
+		kind |= flagCallback
 	}
 	out = append(out, kind, f.Protocol)
 	out = appendAddr(appendAddr(out, f.Src), f.Dst)
@@ -226,7 +226,7 @@ func appendChange(out []byte, c *Change) []byte {
 	out = binary.BigEndian.AppendUint16(out, f.Port)
 	out = append(out, f.State, f.Status)
 	out = binary.BigEndian.AppendUint32(out, f.Mark)
-	if called {
+	if callback {
 		out = binary.BigEndian.AppendUint16(appendAddr(out, f.To.Addr()), f.To.Port())
 	}
 	return out
@@ -242,18 +242,18 @@ func appendAddr(out []byte, a netip.Addr) []byte {
 }
 
 func cutChange(b []byte) (Change, []byte, error) {
-	op, called, addr := Op(b[0]&^(ofIPv6|ofCallback)), b[0]&ofCallback != 0, 4
-	if b[0]&ofIPv6 != 0 {
+	op, callback, addr := Op(b[0]&^(flagIPv6|flagCallback)), b[0]&flagCallback != 0, 4
+	if b[0]&flagIPv6 != 0 {
 		addr = 16
 	}
 	size := 2 + 2*addr + 4
 	if op != Delete {
 		size += 8
 	}
-	if called {
+	if callback {
 		size += addr + 2
 	}
-	if op < Put || op > Replace || op == Delete && called {
+	if op < Put || op > Replace || op == Delete && callback {
 		return Change{}, nil, errFlow
 	}
 	if len(b) < size {
@@ -269,7 +269,7 @@ func cutChange(b []byte) (Change, []byte, error) {
 		c.Flow.Port, c.Flow.State, c.Flow.Status = binary.BigEndian.Uint16(ports[4:]), ports[6], ports[7]
 		c.Flow.Mark = binary.BigEndian.Uint32(ports[8:])
 	}
-	if called {
+	if callback {
 		to, _ := netip.AddrFromSlice(ports[12 : 12+addr])
 		c.Flow.To = netip.AddrPortFrom(to, binary.BigEndian.Uint16(ports[12+addr:]))
 	}

@@ -1,6 +1,5 @@
-// Package flows says how the holder of a VIP tells the other replicas which
-// connections there are, so that each of them has them all in its kernel and any of
-// them can go on with them. It is pure: it holds no socket and reads no clock.
+// Package flows is the protocol by which the holder of a VIP replicates its connections to the other gateways, so that
+// each has them all in its kernel and can take them over. It is pure: it opens no socket and reads no clock.
 //
 // There is one stream for each VIP and each standby. It begins with a snapshot of
 // the VIP's connections and goes on with batches of what changed since the snapshot
@@ -15,10 +14,10 @@ import (
 	"slices"
 )
 
-// Key names a connection by the first packet it had, as the pod sent it, or the caller of a callback.
+// Key identifies a connection by its first packet, as the pod sent it or, in a callback, the caller.
 type Key struct {
 	Src, Dst netip.Addr
-	// SrcPort and DstPort of an ICMP echo are its id, and its type and code.
+	// For an ICMP echo, SrcPort is its id and DstPort its type and code.
 	SrcPort, DstPort uint16
 	Protocol         uint8
 }
@@ -33,23 +32,23 @@ func (k Key) Compare(other Key) int {
 		cmp.Compare(k.SrcPort, other.SrcPort), cmp.Compare(k.DstPort, other.DstPort))
 }
 
-// Flow is a connection that was given the VIP as its source, or a callback: one that came to
-// the VIP and was led to a pod.
+// Flow is a connection whose source was translated to the VIP, or a callback: a connection that came to the VIP and was
+// forwarded to a pod.
 type Flow struct {
 	Key
-	// Port that the other side sees, or the id of an ICMP echo: where two pods use one
-	// port towards one partner it is not the pod's own, nor always the caller's own in a callback.
+	// Port is the translated source port, or the id of an ICMP echo. It differs from the pod's own port when two pods
+	// use the same port towards one partner. In a callback it may differ from the caller's port.
 	Port   uint16
 	State  uint8 // of a TCP connection, as conntrack numbers them
 	Status uint8 // conntrack's bits for "answered" and "assured"
 	Mark   uint32
-	To     netip.AddrPort // the pod that answers a callback; the zero AddrPort of any other connection
+	To     netip.AddrPort // the pod that answers a callback; zero for any other connection
 }
 
-// Callback tells of a connection that came in.
+// Callback reports whether the connection came in from outside.
 func (f *Flow) Callback() bool { return f.To.IsValid() }
 
-// Pod whose connection it is.
+// Pod returns the address of the connection's pod.
 func (f *Flow) Pod() netip.Addr {
 	if f.Callback() {
 		return f.To.Addr()
@@ -57,10 +56,11 @@ func (f *Flow) Pod() netip.Addr {
 	return f.Src
 }
 
-// translatedAs tells of two flows of one Key whether they have one translation, which cannot be changed.
+// translatedAs reports whether two flows with the same Key have the same translation. The kernel cannot change the
+// translation of an entry.
 func (f *Flow) translatedAs(other Flow) bool { return f.Port == other.Port && f.To == other.To }
 
-// Outgoing are the flows without the callbacks, for gateways that do not know these.
+// Outgoing removes the callbacks from all, in place, for gateways whose release does not support them.
 func Outgoing(all []Flow) []Flow {
 	return slices.DeleteFunc(all, func(f Flow) bool { return f.Callback() })
 }
@@ -70,10 +70,10 @@ type Op uint8
 
 // Ops.
 const (
-	Put    Op = iota + 1 // it is there, as given
-	Delete               // it has ended; only its Key counts
-	// Replace is a Put of a flow whose Key was another's just before: what is there
-	// has another translation, and a translation cannot be changed.
+	Put    Op = iota + 1 // the flow exists, as given
+	Delete               // the flow has ended; only its Key counts
+	// Replace is a Put of a flow that reuses the Key of an earlier one. The existing entry must be deleted first,
+	// because its translation differs and cannot be changed.
 	Replace
 )
 
@@ -81,15 +81,15 @@ const (
 type Change struct {
 	Op   Op
 	Flow Flow
-	// Opened tells of a Put that nobody can have heard of the flow before. It is not sent.
+	// Opened marks a Put that is the first event of its flow, so no standby can know the flow yet. It is not sent.
 	Opened bool
 }
 
-// after is what remains to be told of two changes of one flow; nothing, with no Op, if it has ended
-// and was untold.
-func (c Change) after(earlier Change, untold bool) Change {
+// coalesce merges c with an earlier change of the same flow. The result has no Op if the flow opened and ended before
+// any standby could learn of it; unseen says that no snapshot can contain the flow.
+func (c Change) coalesce(earlier Change, unseen bool) Change {
 	switch {
-	case c.Op == Delete && earlier.Op == Put && earlier.Opened && untold:
+	case c.Op == Delete && earlier.Op == Put && earlier.Opened && unseen:
 		return Change{Flow: c.Flow}
 	case c.Op == Put && earlier.Op == Put:
 		c.Opened = earlier.Opened

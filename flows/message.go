@@ -5,48 +5,48 @@ import "errors"
 // Kind of a message.
 type Kind uint8
 
-// Kinds. The first two come from the standby, which also gives an End back when it has
-// the snapshot or needs none, and a Beat to be heard. Asked, it sends a snapshot of its own first.
+// The kinds of message. A standby sends Hello and Ack. It also answers with End once it has the snapshot or needs none,
+// and with Beat as a sign of life. After an Ask, it first sends a snapshot of its own.
 const (
-	Hello    Kind = iota + 1 // who follows which VIP, from which term on
-	Ack                      // the own kernel has all up to batch Seq
+	Hello    Kind = iota + 1 // names the standby, the VIP and the oldest term that it accepts
+	Ack                      // the standby's kernel has every batch up to Seq
 	Begin                    // a snapshot begins; batch Seq will follow it
-	Snapshot                 // a part of it
-	End                      // it is complete
+	Snapshot                 // some flows of the snapshot
+	End                      // the snapshot is complete
 	Changes                  // batch Seq
-	Beat                     // the sender is there and has nothing to say
-	Merge                    // as End, of a standby that may lack what has not ended
-	Ask                      // the standby's table is newer: the holder wants it first
-	Resume                   // the standby's table is what the holder's was: batch Seq follows
+	Beat                     // the sender is alive and has nothing to send
+	Merge                    // like End, from a standby whose table may lack live flows
+	Ask                      // the holder asks for the standby's table, which is newer
+	Resume                   // the standby needs no snapshot; batch Seq follows
 )
 
-// KnowsCallbacks is Seq of a Hello or an Ask whose sender knows callbacks. Release 0.1.0 sends 0 there, and passes over
-// what it is sent; callbacks themselves it refuses, with the whole stream.
+// KnowsCallbacks is the bit in the Seq of a Hello or an Ask that says that the sender supports callbacks. Release 0.1.0
+// sends 0 there and ignores the value that it receives, but it ends the whole stream when it receives a callback.
 const KnowsCallbacks = 1
 
-// Message is all that is ever said.
+// Message is the unit of a stream, in both directions.
 type Message struct {
 	Kind    Kind
 	Term    uint64
-	Seq     uint64   // of a batch; in a Hello or an Ask what the sender knows, a bit each
+	Seq     uint64   // a batch number; in a Hello or an Ask, the sender's feature bits
 	Name    string   // in a Hello, the standby's name
 	VIP     string   // in a Hello
-	Have    Position // in a Hello, of the standby's table
-	Exact   bool     // in a Hello: the table has all up to there, and nothing else
+	Have    Position // in a Hello, the position of the standby's table
+	Exact   bool     // in a Hello: the table has everything up to Have, and nothing else
 	Changes []Change
 }
 
 const (
-	// Version of the messages; a Hello of another is refused.
+	// Version is the version of the protocol. Decode refuses a message of any other.
 	Version = 3
-	// MaxChanges in one message.
+	// MaxChanges is the most changes in one message.
 	MaxChanges = 512
-	// MaxFrame is the size of a message in bytes, the longest there can be.
+	// MaxFrame is the largest size of a message, in bytes.
 	MaxFrame = 64 << 10
 	maxName  = 255
 )
 
-// Knows tells whether the sender of a Hello or an Ask knows something.
+// Knows reports whether the sender of a Hello or an Ask supports a feature, such as KnowsCallbacks.
 func (m *Message) Knows(what uint64) bool { return m.Seq&what != 0 }
 
 // Errors of Decode.

@@ -6,16 +6,15 @@ import (
 	"slices"
 )
 
-// Standby is the receiving end of one stream: it turns messages into changes of its
-// own table.
+// Standby is the receiving end of one stream: it turns messages into changes to the local table.
 type Standby struct {
-	term   uint64
-	have   Position // before the stream
-	exact  bool
-	phase  phase
-	next   uint64
-	end    uint64       // the first batch of which the snapshot has nothing
-	before map[Key]Flow // in the own table and not in the snapshot so far
+	term      uint64
+	have      Position // the table's position before the stream
+	exact     bool
+	phase     phase
+	next      uint64
+	end       uint64       // the first batch that is wholly newer than the snapshot
+	unmatched map[Key]Flow // local flows that the snapshot has not listed so far
 }
 
 type phase uint8
@@ -26,22 +25,22 @@ const (
 	streaming
 )
 
-// ErrStale is a stream of a term that is over: another member has held the VIP since.
+// ErrStale means that the stream's term is over: another member has held the VIP since.
 var ErrStale = errors.New("the stream is of an earlier holder")
 
-// NewStandby listens to the holder of a term, or of a later one. have and exact are what an
-// earlier one's Position and Exact were at last.
+// NewStandby returns a Standby that accepts the holder of term or of a later one. have and exact are the last Position
+// and Exact of the previous Standby.
 func NewStandby(term uint64, have Position, exact bool) *Standby {
 	return &Standby{term: term, have: have, exact: exact}
 }
 
-// Observe notes the newest term that is known from elsewhere.
+// Observe records a term that was learned outside the stream. Messages of older terms are then refused.
 func (s *Standby) Observe(term uint64) { s.term = max(s.term, term) }
 
-// Synced tells that the own table has everything up to the last batch taken.
+// Synced reports whether the local table has everything up to the last batch received.
 func (s *Standby) Synced() bool { return s.phase == streaming }
 
-// Position up to which the own table has everything.
+// Position returns the position up to which the local table has everything.
 func (s *Standby) Position() Position {
 	if s.phase != streaming {
 		return s.have
@@ -49,12 +48,12 @@ func (s *Standby) Position() Position {
 	return Position{Term: s.term, Seq: s.next - 1}
 }
 
-// Exact tells that the own table has nothing else than what its Position says.
+// Exact reports whether the local table has nothing beyond its Position.
 func (s *Standby) Exact() bool {
 	return s.phase == fresh && s.exact || s.phase == streaming && s.next >= s.end
 }
 
-// Answer tells the holder what the own table has, once it has it.
+// Answer returns the reply to m. Send it only after the changes of m are in the local table.
 func (s *Standby) Answer(m Message) Message {
 	switch m.Kind {
 	case End:
@@ -67,9 +66,8 @@ func (s *Standby) Answer(m Message) Message {
 	return Message{Kind: Beat, Term: s.term} // a sign of life
 }
 
-// Step takes the next message of the stream and gives what to change. table is the
-// own table, read when a snapshot begins. After an error the stream is to be begun
-// anew.
+// Step takes the next message of the stream and returns the changes to apply. It calls table to read the local table
+// when a snapshot begins. After an error the caller must start a new stream.
 func (s *Standby) Step(m Message, table func() ([]Flow, error)) ([]Change, error) {
 	if m.Term < s.term {
 		return nil, fmt.Errorf("term %d, and term %d is known: %w", m.Term, s.term, ErrStale)
@@ -81,9 +79,9 @@ func (s *Standby) Step(m Message, table func() ([]Flow, error)) ([]Change, error
 		if err != nil {
 			return nil, err
 		}
-		s.phase, s.next, s.before = reading, m.Seq, make(map[Key]Flow, len(own))
+		s.phase, s.next, s.unmatched = reading, m.Seq, make(map[Key]Flow, len(own))
 		for _, f := range own {
-			s.before[f.Key] = f
+			s.unmatched[f.Key] = f
 		}
 		return nil, nil
 	case m.Kind == Snapshot && s.phase == reading:
@@ -105,26 +103,27 @@ func (s *Standby) Step(m Message, table func() ([]Flow, error)) ([]Change, error
 	return nil, fmt.Errorf("a message of kind %d came out of its turn", m.Kind)
 }
 
-// compare keeps the own table's other flows for the end.
+// compare marks each flow of the snapshot as Put or Replace, and leaves the local flows that it does not list for
+// sweep.
 func (s *Standby) compare(flows []Change) []Change {
 	for i, c := range flows {
-		own, there := s.before[c.Flow.Key]
+		own, there := s.unmatched[c.Flow.Key]
 		flows[i].Op = Put
 		if there && !own.translatedAs(c.Flow) {
 			flows[i].Op = Replace
 		}
-		delete(s.before, c.Flow.Key)
+		delete(s.unmatched, c.Flow.Key)
 	}
 	return flows
 }
 
-// sweep ends what the holder does not have.
+// sweep returns a Delete for each local flow that the snapshot did not list.
 func (s *Standby) sweep() []Change {
-	ended := make([]Change, 0, len(s.before))
-	for _, f := range s.before {
+	ended := make([]Change, 0, len(s.unmatched))
+	for _, f := range s.unmatched {
 		ended = append(ended, Change{Op: Delete, Flow: f})
 	}
-	s.before = nil
+	s.unmatched = nil
 	slices.SortFunc(ended, func(a, b Change) int { return a.Flow.Compare(b.Flow.Key) })
 	return ended
 }
