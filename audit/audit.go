@@ -1,7 +1,6 @@
-// Package audit answers which pod had which port of a VIP at a time: it follows the
-// connections of the routes that ask for it, makes a Record of each, and looks a
-// question up among records. It is pure: the caller brings what the kernel tells, what
-// the view says, and the time.
+// Package audit answers which pod had which port of a VIP at a given time. It tracks the connections of audited routes,
+// makes a Record of each, and searches the records. It is pure: the caller supplies the kernel's events, the view and
+// the time.
 package audit
 
 import (
@@ -12,15 +11,15 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Key names a connection by what its pod sends, whoever began it. It has no pointers:
-// the memory of a few hundred thousand of them is not searched for any.
+// Key identifies a connection by the packets that its pod sends, whichever side opened it. It has no pointers, so the
+// garbage collector need not scan a few hundred thousand keys.
 type Key struct {
 	Src, Dst         [16]byte
-	SrcPort, DstPort uint16 // of an ICMP echo its id, and its type and code
+	SrcPort, DstPort uint16 // for an ICMP echo: its id, and its type and code
 	Protocol         uint8
 }
 
-// KeyOf a connection.
+// KeyOf returns the Key of a connection.
 func KeyOf(src, dst netip.Addr, srcPort, dstPort uint16, protocol uint8) Key {
 	return Key{Src: src.As16(), Dst: dst.As16(), SrcPort: srcPort, DstPort: dstPort, Protocol: protocol}
 }
@@ -30,31 +29,31 @@ func (k Key) dst() netip.Addr { return netip.AddrFrom16(k.Dst).Unmap() }
 
 // What happened to a connection.
 const (
-	Began   Kind = iota + 1 // its first packet was translated, or another gateway told of it
-	Closed                  // both sides of a TCP connection have said so, or one has broken it off
-	Gone                    // the kernel has forgotten it
-	Present                 // it is there
+	Began   Kind = iota + 1 // its first packet was translated, or it was replicated from another gateway
+	Closed                  // both sides of a TCP connection have closed it, or one has reset it
+	Gone                    // the kernel has deleted its entry
+	Present                 // a dump of the table listed it
 )
 
 // Kind of a Sighting.
 type Kind uint8
 
-// Sighting is what the kernel tells of a connection.
+// Sighting is one report of the kernel about a connection: an event, or an entry of a dump.
 type Sighting struct {
 	Key
 	Kind  Kind
-	ID    uint32 // tells it from an earlier one with the same key
+	ID    uint32 // distinguishes the connection from an earlier one with the same key
 	VIP   netip.Addr
-	Port  uint16 // that the partner sees
+	Port  uint16 // the VIP's port, as the partner sees it
 	Route uint16
-	// Callback of a connection that the partner began, from the port Caller. The pod sees
-	// another one where two callers' connections would be alike.
+	// Callback says that the partner opened the connection, from the port Caller. The pod sees another port if two
+	// callers' connections would otherwise have the same tuple.
 	Callback bool
 	Caller   uint16
-	Reset    bool // of a connection that has closed: broken off, not ended
-	Over     bool // it has closed
-	Replied  bool // who did not begin it has answered
-	// Expired of what is Gone: no packet came for too long. Otherwise something removed it.
+	Reset    bool // the connection was closed by a reset
+	Over     bool // the connection has closed
+	Replied  bool // the side that did not open the connection has answered
+	// Expired says that a Gone connection timed out. Otherwise something deleted it.
 	Expired        bool
 	Counted        bool // Sent and Received are known
 	Sent, Received Traffic
@@ -63,16 +62,16 @@ type Sighting struct {
 // Traffic in one direction: what the pod sent, or received.
 type Traffic struct{ Packets, Bytes uint64 }
 
-// Pod is whose a connection is.
+// Pod identifies the pod of a connection.
 type Pod struct{ Namespace, Name, UID, Node string }
 
-// Directory says whose an address is and what a route is called, as of one view.
+// Directory maps addresses to pods and route ids to routes, as of one view.
 type Directory struct {
-	// Pods are all of the view: partners may call one that no route selects.
+	// Pods lists all pods of the view, because partners may call a pod that no route selects.
 	Pods []cluster.Pod
 
 	selected []cluster.PlannedPod // sorted by address
-	called   map[netip.Addr]Pod   // of Pods, from when one of them is asked for
+	byAddr   map[netip.Addr]Pod   // an index of Pods, built on first use
 	routes   map[uint16]route
 }
 
@@ -81,8 +80,8 @@ type route struct {
 	audit, gone bool
 }
 
-// NewDirectory of a plan. Routes that the one before had and this one has not are kept, as
-// gone: their connections end later than they do.
+// NewDirectory returns the Directory of a plan. It keeps the routes that only before has, marked as gone, because their
+// connections outlive them.
 func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
 	d := &Directory{selected: plan.Pods, routes: map[uint16]route{}}
 	if before != nil {
@@ -100,7 +99,7 @@ func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
 	return d
 }
 
-// Concerns tells whether the route's connections are, or were, to be recorded.
+// Concerns reports whether the route is audited, or once was.
 func (d *Directory) Concerns(route uint16) bool {
 	if d == nil || len(d.routes) == 0 {
 		return false
@@ -109,7 +108,7 @@ func (d *Directory) Concerns(route uint16) bool {
 	return ok
 }
 
-// pod that has the address. It is for the goroutine of the one Book.
+// pod returns the pod that has the address. Only the Book's goroutine may call it, because it builds byAddr.
 func (d *Directory) pod(addr netip.Addr, callback bool) (_ Pod, known bool) {
 	i, found := slices.BinarySearchFunc(d.selected, addr, func(p cluster.PlannedPod, a netip.Addr) int { return p.Addr.Compare(a) })
 	if found {
@@ -119,25 +118,25 @@ func (d *Directory) pod(addr netip.Addr, callback bool) (_ Pod, known bool) {
 	if !callback {
 		return Pod{}, false
 	}
-	if d.called == nil {
-		d.called = make(map[netip.Addr]Pod, len(d.Pods))
+	if d.byAddr == nil {
+		d.byAddr = make(map[netip.Addr]Pod, len(d.Pods))
 		for i := range d.Pods {
 			p := &d.Pods[i]
 			for _, a := range p.Addrs {
-				if _, taken := d.called[a]; !p.Ended && !p.HostNetwork && !(taken && p.Terminating) {
-					d.called[a] = Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Node: p.Node}
+				if _, taken := d.byAddr[a]; !p.Ended && !p.HostNetwork && !(taken && p.Terminating) {
+					d.byAddr[a] = Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Node: p.Node}
 				}
 			}
 		}
 	}
-	p, known := d.called[addr]
+	p, known := d.byAddr[addr]
 	return p, known
 }
 
-// protocols are spelt as people do; others are their number.
+// protocols has the usual names. Other protocols are written as their number.
 var protocols = map[uint8]string{1: "icmp", 6: "tcp", 17: "udp", 58: "icmpv6", 132: "sctp"}
 
-// Protocol number of a name.
+// Protocol returns the number of a protocol's name.
 func Protocol(name string) (uint8, bool) {
 	for number, n := range protocols {
 		if n == strings.ToLower(name) {

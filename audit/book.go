@@ -5,86 +5,87 @@ import (
 	"time"
 )
 
-// Book follows connections from their beginning until the kernel forgets them, and makes
-// a Record of each, once. It is for one goroutine.
+// Book tracks connections from their start until the kernel deletes them, and makes one end Record of each. It is not
+// safe for concurrent use.
 type Book struct {
-	// Gateway that keeps it.
+	// Gateway is the name of the gateway that keeps the book.
 	Gateway string
 	// Starts asks for a Record at the beginning, too.
 	Starts bool
-	// Counting kernels know at a connection's very end how much it carried: then a Record
-	// waits for that. Otherwise there is nothing to wait for when it has closed.
+	// Counting says that the kernel counts traffic. It reports the counters only when it deletes the entry, so the
+	// Record waits for that. Otherwise the Record is made as soon as the connection closes.
 	Counting bool
 
-	open  map[Key]entry
-	vips  map[netip.Addr]*part
-	pods  map[[16]byte]*owner // by address in the directory, as far as asked for
-	of    *Directory
-	view  int // its number
-	found int64
+	open      map[Key]entry
+	vips      map[netip.Addr]*vipState
+	pods      map[[16]byte]*owner // a cache of lookups in directory, by address
+	directory *Directory
+	view      int // increases whenever directory changes
+	found     int64
 }
 
-// part that this gateway has in a VIP.
-type part struct {
+// vipState is this gateway's relation to one VIP.
+type vipState struct {
 	vip  netip.Addr
 	held bool
-	// adrift: it was held, and who has it now is not known. What ends meanwhile is this
-	// gateway's to write only if nobody else had the VIP.
+	// adrift says that this gateway held the VIP and does not know who holds it now. It records the connections that
+	// end meanwhile only if it turns out that no other gateway had the VIP.
 	adrift  bool
-	ends    []end
-	settled bool // it follows the holder, and knows all connections there were
+	ends    []deferredEnd
+	settled bool // this gateway follows the holder, and knows all existing connections
 }
 
-// end that was told while the VIP was adrift.
-type end struct {
+// deferredEnd is the end of a connection that was reported while the VIP was adrift.
+type deferredEnd struct {
 	seen Sighting
 	at   time.Time
 }
 
 // entry is what is remembered of a connection.
 type entry struct {
-	pod     *owner
-	part    *part
-	began   int64 // Unix nanoseconds; 0: before this gateway knew
-	closed  int64 // likewise; 0: it has not
-	id      uint32
-	route   uint16
-	port    uint16
-	caller  uint16 // of a callback
-	called  bool   // it is one
-	reset   bool
-	whole   bool // its packets passed here since it began, so counters have all of them
-	written bool
+	pod      *owner
+	state    *vipState
+	began    int64 // Unix nanoseconds; 0: before this gateway knew
+	closed   int64 // Unix nanoseconds; 0: still open
+	id       uint32
+	route    uint16
+	port     uint16
+	caller   uint16 // the partner's port, in a callback
+	callback bool
+	reset    bool
+	whole    bool // all its packets passed through this gateway, so the counters are complete
+	written  bool
 }
 
-// Len is how many connections are followed.
+// Len returns how many connections are tracked.
 func (b *Book) Len() int { return len(b.open) }
 
-// Found is how many connections were found whose beginning nobody has told by now.
+// Found returns how many connections were discovered without a Began sighting so far.
 func (b *Book) Found() int64 { return b.found }
 
-// Holder notes who holds the VIP, and appends that, and what ended while nobody knew.
+// Holder records who holds the VIP. It appends the records of the connections that ended while the VIP was adrift, and
+// a HolderEvent unless this gateway merely got the VIP back.
 func (b *Book) Holder(out []Record, vip netip.Addr, holder string, at time.Time, d *Directory) []Record {
-	p := b.part(vip)
+	p := b.stateOf(vip)
 	held, again := holder == b.Gateway, p.adrift && holder == b.Gateway
 	if (p.held || p.adrift) && !held {
 		for k, e := range b.open {
-			if e.part == p && e.whole {
+			if e.state == p && e.whole {
 				e.whole = false
 				b.open[k] = e
 			}
 		}
 	}
-	*p = part{vip: vip, held: held, ends: p.ends}
-	out = b.late(out, p, d)
-	if again { // nobody had it meanwhile
+	*p = vipState{vip: vip, held: held, ends: p.ends}
+	out = b.replayEnds(out, p, d)
+	if again { // no other gateway had the VIP meanwhile
 		return out
 	}
 	return append(out, Record{Time: at, Event: HolderEvent, Gateway: b.Gateway, VIP: vip, Holder: holder})
 }
 
-// late sees what ended while the VIP was adrift.
-func (b *Book) late(out []Record, p *part, d *Directory) []Record {
+// replayEnds processes the ends that were deferred while the VIP was adrift.
+func (b *Book) replayEnds(out []Record, p *vipState, d *Directory) []Record {
 	ends := p.ends
 	p.ends = nil
 	for i := range ends {
@@ -95,29 +96,29 @@ func (b *Book) late(out []Record, p *part, d *Directory) []Record {
 	return out
 }
 
-// Adrift notes that this gateway no longer holds the VIP, and knows nobody who does.
+// Adrift records that this gateway no longer holds the VIP, and knows no other holder.
 func (b *Book) Adrift(vip netip.Addr) {
-	p := b.part(vip)
+	p := b.stateOf(vip)
 	p.adrift, p.held = p.adrift || p.held, false
 }
 
-// Settled notes whether all connections of the VIP are known that another holder has:
-// then what turns up from here on begins now.
-func (b *Book) Settled(vip netip.Addr, settled bool) { b.part(vip).settled = settled }
+// Settled records whether this gateway knows all connections that the VIP's holder has. If so, a connection that
+// appears from now on has just begun.
+func (b *Book) Settled(vip netip.Addr, settled bool) { b.stateOf(vip).settled = settled }
 
-func (b *Book) part(vip netip.Addr) *part {
+func (b *Book) stateOf(vip netip.Addr) *vipState {
 	p := b.vips[vip]
 	if p == nil {
 		if b.vips == nil {
-			b.vips = map[netip.Addr]*part{}
+			b.vips = map[netip.Addr]*vipState{}
 		}
-		p = &part{vip: vip}
+		p = &vipState{vip: vip}
 		b.vips[vip] = p
 	}
 	return p
 }
 
-// See appends what a sighting is on record for.
+// See processes a sighting, and appends the records that it causes.
 func (b *Book) See(out []Record, s *Sighting, at time.Time, d *Directory) []Record {
 	if !d.routes[s.Route].audit {
 		delete(b.open, s.Key)
@@ -127,7 +128,7 @@ func (b *Book) See(out []Record, s *Sighting, at time.Time, d *Directory) []Reco
 	same := known && e.id == s.ID
 	switch s.Kind {
 	case Began:
-		if same { // a comparison has found it before its event was read
+		if same { // Compare found the connection before its event was read
 			b.found--
 			if e.began == 0 {
 				e.began = at.UnixNano()
@@ -136,11 +137,11 @@ func (b *Book) See(out []Record, s *Sighting, at time.Time, d *Directory) []Reco
 			return out
 		}
 		if known {
-			out = b.lapsed(out, s.Key, e, at, d)
+			out = b.appendUnobserved(out, s.Key, e, at, d)
 		}
 		e = b.enter(s, d)
-		held := e.part.held
-		if e.whole = held; held || e.part.settled {
+		held := e.state.held
+		if e.whole = held; held || e.state.settled {
 			e.began = at.UnixNano()
 		}
 		if b.Starts && held {
@@ -150,7 +151,7 @@ func (b *Book) See(out []Record, s *Sighting, at time.Time, d *Directory) []Reco
 	case Closed:
 		if !same {
 			if known {
-				out = b.lapsed(out, s.Key, e, at, d)
+				out = b.appendUnobserved(out, s.Key, e, at, d)
 			}
 			b.found++
 			e = b.enter(s, d)
@@ -160,7 +161,7 @@ func (b *Book) See(out []Record, s *Sighting, at time.Time, d *Directory) []Reco
 		}
 		if !b.Counting && !e.written {
 			e.written = true
-			out = b.ended(out, s, &e, at, d, "")
+			out = b.appendEnd(out, s, &e, at, d, "")
 		}
 	case Gone:
 		return b.gone(out, s, e, same, at, d)
@@ -171,20 +172,20 @@ func (b *Book) See(out []Record, s *Sighting, at time.Time, d *Directory) []Reco
 	return out
 }
 
-// gone ends a connection; e is what is known of it if it is the same.
+// gone processes a Gone sighting. If same is true, e is the book's entry for that connection.
 func (b *Book) gone(out []Record, s *Sighting, e entry, same bool, at time.Time, d *Directory) []Record {
-	p := e.part
+	p := e.state
 	if !same {
-		p = b.part(s.VIP)
+		p = b.stateOf(s.VIP)
 	}
 	switch {
 	case same && p.adrift:
-		p.ends = append(p.ends, end{*s, at})
+		p.ends = append(p.ends, deferredEnd{*s, at})
 		return out
 	case same:
 		delete(b.open, s.Key)
 	case !p.held:
-		return out // a standby's copy, or the heir's
+		return out // this gateway had only a copy; the holder records the end
 	default:
 		b.found++
 		e = b.enter(s, d)
@@ -198,28 +199,29 @@ func (b *Book) gone(out []Record, s *Sighting, e entry, same bool, at time.Time,
 		return out
 	case e.closed != 0:
 	case !p.held && s.Replied:
-		return out // the holder was told of it, and has it on record, or will
+		return out // the connection was replicated, so the holder records it
 	case !p.held:
 		reason = Moved
-	case e.pod.Name != "" && !b.has(s.Key, &e, d):
+	case e.pod.Name != "" && !b.podHasAddr(s.Key, &e, d):
 		reason = PodGone
 	case d.routes[e.route].gone:
 		reason = RouteGone
 	case s.Expired:
 		reason = Timeout
 	}
-	return b.ended(out, s, &e, at, d, reason)
+	return b.appendEnd(out, s, &e, at, d, reason)
 }
 
 func (b *Book) enter(s *Sighting, d *Directory) entry {
 	if b.open == nil {
 		b.open = map[Key]entry{}
 	}
-	return entry{pod: b.whose(s.Key, s.Callback, d), part: b.part(s.VIP), id: s.ID, route: s.Route, port: s.Port, called: s.Callback, caller: s.Caller}
+	return entry{pod: b.ownerOf(s.Key, s.Callback, d), state: b.stateOf(s.VIP), id: s.ID, route: s.Route, port: s.Port, callback: s.Callback, caller: s.Caller}
 }
 
-// ended appends the record of an end. What has closed did so then, for that reason.
-func (b *Book) ended(out []Record, s *Sighting, e *entry, at time.Time, d *Directory, reason Reason) []Record {
+// appendEnd appends an end record. If the connection has closed, the time and reason of the close override at and
+// reason.
+func (b *Book) appendEnd(out []Record, s *Sighting, e *entry, at time.Time, d *Directory, reason Reason) []Record {
 	out = append(out, Record{Event: EndEvent, Time: at, Reason: reason})
 	r := &out[len(out)-1]
 	b.describe(r, s.Key, e, d)
@@ -235,14 +237,14 @@ func (b *Book) ended(out []Record, s *Sighting, e *entry, at time.Time, d *Direc
 	return out
 }
 
-// describe the connection in its record.
+// describe fills in the record's fields that identify the connection.
 func (b *Book) describe(r *Record, k Key, e *entry, d *Directory) {
 	r.Gateway, r.Route, r.Pod = b.Gateway, d.routes[e.route].name, e.pod.Pod
 	r.Source, r.SourcePort = k.src(), k.SrcPort
-	r.VIP, r.Port = e.part.vip, e.port
+	r.VIP, r.Port = e.state.vip, e.port
 	r.Destination, r.DestinationPort = k.dst(), k.DstPort
 	r.Protocol, r.TakenOver = ProtocolName(k.Protocol), !e.whole
-	if r.Callback = e.called; e.called {
+	if r.Callback = e.callback; e.callback {
 		r.DestinationPort = e.caller
 	}
 	if k.Protocol == 1 || k.Protocol == 58 {

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Missing is a connection that was not Present.
+// Missing is a connection that the book has and a dump of the table did not list.
 type Missing struct {
 	key Key
 	id  uint32
 }
 
-// Compare takes what is there for what the book should have. What it lacks is entered:
-// the first time, what has closed by then was an earlier run's to write. What it has too
-// much is missing, unless it is told to be gone yet.
+// Compare reconciles the book with a dump of the table. It enters the connections that the book lacks. If first is
+// true, it does not record those that have closed already: that was an earlier run's job. It returns the connections
+// that only the book has, whose Gone sightings may still be on their way; see Miss.
 func (b *Book) Compare(out []Record, present []Sighting, first bool, at time.Time, d *Directory) ([]Record, []Missing) {
 	there := make(map[Key]bool, len(present))
 	for i := range present {
@@ -28,7 +28,7 @@ func (b *Book) Compare(out []Record, present []Sighting, first bool, at time.Tim
 			continue
 		}
 		if known {
-			out = b.lapsed(out, s.Key, e, at, d)
+			out = b.appendUnobserved(out, s.Key, e, at, d)
 		}
 		e = b.enter(s, d)
 		b.found++
@@ -36,7 +36,7 @@ func (b *Book) Compare(out []Record, present []Sighting, first bool, at time.Tim
 			e.closed, e.reset, e.written = at.UnixNano(), s.Reset, first
 			if !b.Counting && !e.written {
 				e.written = true
-				out = b.ended(out, s, &e, at, d, "")
+				out = b.appendEnd(out, s, &e, at, d, "")
 			}
 		}
 		b.open[s.Key] = e
@@ -50,40 +50,41 @@ func (b *Book) Compare(out []Record, present []Sighting, first bool, at time.Tim
 	return out, missing
 }
 
-// Miss ends what is missing still, when all was read that was told before.
+// Miss ends the missing connections that the book still has. Call it after all events from before the dump were seen.
 func (b *Book) Miss(out []Record, missing []Missing, at time.Time, d *Directory) []Record {
 	for _, m := range missing {
 		e, known := b.open[m.key]
-		// Of an end that was told while the VIP was adrift, Holder decides.
-		if known && e.id == m.id && !e.part.adrift {
+		// While the VIP is adrift, Holder decides about the ends.
+		if known && e.id == m.id && !e.state.adrift {
 			delete(b.open, m.key)
-			out = b.lapsed(out, m.key, e, at, d)
+			out = b.appendUnobserved(out, m.key, e, at, d)
 		}
 	}
 	return out
 }
 
-// lapsed appends the end, which nobody told, of a connection that is followed no more.
-func (b *Book) lapsed(out []Record, k Key, e entry, at time.Time, d *Directory) []Record {
-	if e.written || e.closed == 0 && !e.part.held {
+// appendUnobserved appends the end record of a connection whose end the kernel's events did not show, if this gateway
+// is the one to record it.
+func (b *Book) appendUnobserved(out []Record, k Key, e entry, at time.Time, d *Directory) []Record {
+	if e.written || e.closed == 0 && !e.state.held {
 		return out
 	}
-	return b.ended(out, &Sighting{Key: k}, &e, at, d, Unobserved)
+	return b.appendEnd(out, &Sighting{Key: k}, &e, at, d, Unobserved)
 }
 
-// Stop appends what would be lost with the book: what has closed, and what goes on
-// without anybody who follows it.
+// Stop appends the records that would be lost with the book: those of closed connections, and of open ones whose VIP no
+// other gateway has taken over.
 func (b *Book) Stop(out []Record, at time.Time, d *Directory) []Record {
 	for _, p := range b.vips {
-		if p.adrift { // nobody was known to hold it
+		if p.adrift { // no other holder became known
 			p.held, p.adrift = true, false
-			out = b.late(out, p, d)
+			out = b.replayEnds(out, p, d)
 		}
 	}
 	first := len(out)
 	for k, e := range b.open {
-		if !e.written && (e.closed != 0 || e.part.held) {
-			out = b.ended(out, &Sighting{Key: k}, &e, at, d, Stopped)
+		if !e.written && (e.closed != 0 || e.state.held) {
+			out = b.appendEnd(out, &Sighting{Key: k}, &e, at, d, Stopped)
 		}
 	}
 	slices.SortFunc(out[first:], func(x, y Record) int {

@@ -1,22 +1,22 @@
 package audit
 
-// owner of a connection, as of a view.
+// owner is the pod of a connection, as of one view.
 type owner struct {
 	Pod
 	view int
 }
 
-// whose a connection is by the directory. Connections of one pod share it.
-func (b *Book) whose(k Key, callback bool, d *Directory) *owner {
-	if b.of != d {
-		b.of, b.pods = d, map[[16]byte]*owner{}
+// ownerOf looks up the pod of a connection in the directory. The connections of one pod share the result.
+func (b *Book) ownerOf(k Key, callback bool, d *Directory) *owner {
+	if b.directory != d {
+		b.directory, b.pods = d, map[[16]byte]*owner{}
 		b.view++
 	}
 	p := b.pods[k.Src]
 	if p == nil {
 		pod, known := d.pod(k.src(), callback)
 		if !known {
-			return &nobody // of whom there may be any number
+			return &unknownOwner // not cached: there may be any number of unknown addresses
 		}
 		p = &owner{pod, b.view}
 		b.pods[k.Src] = p
@@ -24,9 +24,9 @@ func (b *Book) whose(k Key, callback bool, d *Directory) *owner {
 	return p
 }
 
-var nobody owner
+var unknownOwner owner
 
-// has tells whether the pod still has the connection's address.
-func (b *Book) has(k Key, e *entry, d *Directory) bool {
-	return b.of == d && e.pod.view == b.view || b.whose(k, e.called, d).Pod == e.pod.Pod
+// podHasAddr reports whether the connection's pod still has its address.
+func (b *Book) podHasAddr(k Key, e *entry, d *Directory) bool {
+	return b.directory == d && e.pod.view == b.view || b.ownerOf(k, e.callback, d).Pod == e.pod.Pod
 }

@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// Event that a Record is of.
+// Event is the type of a Record.
 type Event string
 
 // Events.
 const (
 	StartEvent  Event = "start"  // of a connection
 	EndEvent    Event = "end"    // of a connection
-	HolderEvent Event = "holder" // of a VIP is known to this gateway from here on
+	HolderEvent Event = "holder" // this gateway has learned who holds a VIP
 	LostEvent   Event = "lost"   // records are missing
 )
 
-// Reason of a connection's end.
+// Reason says why a connection ended.
 type Reason string
 
 // Reasons.
@@ -30,46 +30,46 @@ const (
 	Timeout    Reason = "timeout"    // no packet for as long as the kernel waits
 	PodGone    Reason = "pod_gone"   // its pod was deleted
 	RouteGone  Reason = "route_gone" // its route was deleted
-	Moved      Reason = "moved"      // another gateway holds the VIP: what follows is on record there
+	Moved      Reason = "moved"      // another gateway holds the VIP, and records the rest
 	Removed    Reason = "removed"    // by hand, or by a kernel whose table was full
-	Stopped    Reason = "stopped"    // this gateway has, and no other took the VIP: it may go on
-	Unobserved Reason = "unobserved" // it has ended by then; events were lost
+	Stopped    Reason = "stopped"    // this gateway stopped and no other took the VIP: the connection may go on
+	Unobserved Reason = "unobserved" // it ended before the record's time; events were lost
 )
 
-// Record is one line.
+// Record is one line of the audit log.
 type Record struct {
-	Time    time.Time // of what happened
+	Time    time.Time // when the event happened
 	Event   Event
-	Gateway string // that wrote it
+	Gateway string // the gateway that wrote the record
 
 	Route           string
-	Pod             Pod // zero where nobody knew
+	Pod             Pod // zero if the pod is not known
 	Source          netip.Addr
 	SourcePort      uint16
 	VIP             netip.Addr
-	Port            uint16 // of the VIP; of ICMP the id of the echo
+	Port            uint16 // the VIP's port; for ICMP, the id of the echo
 	Destination     netip.Addr
 	DestinationPort uint16
 	Protocol        string
-	// Callback of a connection that the partner began. Source is the pod here, too, and
-	// Destination the partner: so who reads older records only understands these.
+	// Callback says that the partner opened the connection. Source is still the pod and Destination the partner, so
+	// that a reader written for older records understands these too.
 	Callback bool
 	Start    time.Time // zero: before this gateway knew of it
-	Answered bool      // by who did not begin it
-	// TakenOver: counted is what passed since this gateway holds the VIP.
+	Answered bool      // the side that did not open the connection has answered
+	// TakenOver says that the counters cover only the time since this gateway took the VIP.
 	TakenOver      bool
 	Counted        bool // Sent and Received are known
 	Sent, Received Traffic
 	Reason         Reason
 
 	Holder string // of a HolderEvent
-	// Lost is how many lines are missing, of a LostEvent, and Cause why; nil: not known,
-	// and few if any.
+	// In a LostEvent, Lost is how many lines are missing and Cause says why. A nil Lost means an unknown number, few if
+	// any.
 	Lost  *uint64
 	Cause string
 }
 
-// ProtocolName is how records spell a protocol.
+// ProtocolName returns the name that records use for a protocol.
 func ProtocolName(number uint8) string {
 	if name := protocols[number]; name != "" {
 		return name
@@ -77,8 +77,8 @@ func ProtocolName(number uint8) string {
 	return strconv.Itoa(int(number))
 }
 
-// Append the record as one line of JSON. Connections come by the ten thousand in a
-// second, and encoding/json would be the most of what one costs.
+// Append appends the record to b as one line of JSON. It avoids encoding/json, which would be most of the cost of a
+// connection, at ten thousand connections a second.
 func (r *Record) Append(b []byte) []byte {
 	b = append(b, `{"time":"`...)
 	b = appendTime(b, r.Time)
@@ -151,9 +151,9 @@ func (r *Record) Append(b []byte) []byte {
 	return b
 }
 
-// appendTime to the millisecond, in UTC.
+// appendTime appends t in UTC, to the millisecond.
 func appendTime(b []byte, t time.Time) []byte {
-	// RFC3339 is formatted faster than any layout of one's own.
+	// The time package formats RFC3339 faster than any custom layout.
 	b = t.UTC().AppendFormat(b, time.RFC3339)
 	b = appendThousandths(b[:len(b)-len("Z")], int64(t.Nanosecond()/1e6))
 	return append(b, 'Z')
@@ -167,7 +167,7 @@ func appendText(b []byte, name, text string) []byte {
 	b = append(append(append(b, `,"`...), name...), `":`...)
 	for i := range len(text) {
 		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
-			quoted, _ := json.Marshal(text) // of a string it always succeeds
+			quoted, _ := json.Marshal(text) // cannot fail for a string
 			return append(b, quoted...)
 		}
 	}
@@ -184,7 +184,7 @@ func appendNumber(b []byte, name string, n uint64) []byte {
 	return strconv.AppendUint(b, n, 10)
 }
 
-// line is a Record as it is read.
+// line is the JSON form of a Record, for Parse.
 type line struct {
 	Time            time.Time  `json:"time"`
 	Event           Event      `json:"event"`
@@ -215,7 +215,7 @@ type line struct {
 	Cause           string     `json:"cause"`
 }
 
-// Parse reads a line. Fields that it does not know are a later version's, and passed over.
+// Parse decodes a line. It ignores unknown fields, which a later version may have written.
 func Parse(text []byte) (Record, error) {
 	var l line
 	if err := json.Unmarshal(text, &l); err != nil {

@@ -87,7 +87,10 @@ func TestUnknownIsNotZero(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	r := Record{Time: began, Event: EndEvent, Pod: Pod{"shop", "web", "u", "n1"}, Source: podAddr, VIP: theVIP, Port: 9, Destination: partner, Protocol: "tcp", Start: began, Counted: true, Reason: Reset}
+	r := Record{
+		Time: began, Event: EndEvent, Pod: Pod{"shop", "web", "u", "n1"}, Source: podAddr, VIP: theVIP, Port: 9,
+		Destination: partner, Protocol: "tcp", Start: began, Counted: true, Reason: Reset,
+	}
 	f.Add(r.Append(nil))
 	f.Add([]byte(`{"time":"2026-11-21T14:00:00.000Z","event":"lost","gateway":"a","lost":null,"cause":"x"}`))
 	f.Add([]byte(`{"time":"2026-11-21T14:00:00Z","event":"end","port":70000}`))

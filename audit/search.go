@@ -8,27 +8,26 @@ import (
 	"time"
 )
 
-// Question is who had a port of a VIP.
+// Question asks who had a port of a VIP at a given time.
 type Question struct {
 	At       time.Time
 	Port     uint16
 	VIP      netip.Addr // zero: any
 	Protocol string     // "": any
-	// Partner at the other end; zero: any. Its Port 0 is any port.
+	// Partner is the other end; zero: any. Port 0 matches any port.
 	Partner netip.AddrPort
-	// Within is how far the clock of who asks may be off from the gateways'.
+	// Within is how far the asker's clock may differ from the gateways'.
 	Within time.Duration
 }
 
-// Answer to it.
+// Answer is the result of a Search.
 type Answer struct {
-	// Found are the connections that had the port then: their ends, or the starts of those
-	// whose end is not on record. Of those that began before their gateway knew, nothing
-	// says that they had begun by then.
+	// Found has the connections that had the port at that time: their end records, or their start records if no end is
+	// on record. A connection whose start is unknown is included, although it may have begun later.
 	Found []Record
-	// Holders are who held the VIPs then, as the last record before says.
+	// Holders has, for each gateway and VIP, the last holder record up to that time.
 	Holders []Record
-	// Lost are the records of a loss from that time on, in which an answer may be.
+	// Lost has the loss records from that time on. The answer may be among the lines that they stand for.
 	Lost []Record
 }
 
@@ -42,7 +41,7 @@ type Search struct {
 	lost    []Record
 }
 
-// NewSearch for the answer to a question.
+// NewSearch returns a Search for the answer to q.
 func NewSearch(q Question) *Search {
 	return &Search{q: q, hint: appendNumber(nil, "port", uint64(q.Port))[1:], holders: map[[2]string]Record{}}
 }
@@ -52,12 +51,12 @@ var (
 	lostHint   = []byte(`"event":"lost"`)
 )
 
-// Concerns tells at a glance whether a line as Append writes it can matter.
+// Concerns reports, without parsing, whether a line that Append wrote can matter to the search.
 func (s *Search) Concerns(text []byte) bool {
 	return bytes.Contains(text, s.hint) || bytes.Contains(text, holderHint) || bytes.Contains(text, lostHint)
 }
 
-// Add a record.
+// Add keeps the record if it bears on the question.
 func (s *Search) Add(r Record) {
 	if s.q.VIP.IsValid() && r.VIP.IsValid() && r.VIP != s.q.VIP {
 		return
@@ -76,7 +75,7 @@ func (s *Search) Add(r Record) {
 		}
 		return
 	}
-	if r.Port != s.q.Port || s.q.Protocol != "" && r.Protocol != s.q.Protocol || !s.q.with(&r) {
+	if r.Port != s.q.Port || s.q.Protocol != "" && r.Protocol != s.q.Protocol || !s.q.matchesPartner(&r) {
 		return
 	}
 	switch {
@@ -87,25 +86,25 @@ func (s *Search) Add(r Record) {
 	}
 }
 
-// with tells whether the record's partner is the one that is asked about.
-func (q *Question) with(r *Record) bool {
+// matchesPartner reports whether the record's partner is the one that is asked about.
+func (q *Question) matchesPartner(r *Record) bool {
 	return !q.Partner.IsValid() || r.Destination == q.Partner.Addr() && (q.Partner.Port() == 0 || q.Partner.Port() == r.DestinationPort)
 }
 
-// Answer is what was found by now.
+// Answer returns what was found so far.
 func (s *Search) Answer() Answer {
 	a := Answer{Lost: slices.Clone(s.lost)}
 	since := s.q.At.Add(-s.q.Within)
 	for _, end := range s.ends {
 		goesOn := end.Reason == Stopped && !slices.ContainsFunc(s.ends, func(later Record) bool {
-			return same(end, later) && later.Time.After(end.Time)
+			return sameConnection(end, later) && later.Time.After(end.Time)
 		})
 		if goesOn || !end.Time.Before(since) {
 			a.Found = append(a.Found, end)
 		}
 	}
 	for _, start := range s.starts {
-		if !slices.ContainsFunc(s.ends, func(end Record) bool { return same(start, end) && !end.Time.Before(start.Time) }) {
+		if !slices.ContainsFunc(s.ends, func(end Record) bool { return sameConnection(start, end) && !end.Time.Before(start.Time) }) {
 			a.Found = append(a.Found, start)
 		}
 	}
@@ -122,8 +121,8 @@ func (s *Search) Answer() Answer {
 	return a
 }
 
-// same tells whether two records can be of one connection.
-func same(x, y Record) bool {
+// sameConnection reports whether two records can belong to one connection.
+func sameConnection(x, y Record) bool {
 	return x.VIP == y.VIP && x.Protocol == y.Protocol && x.Source == y.Source && x.SourcePort == y.SourcePort &&
 		x.Destination == y.Destination && x.DestinationPort == y.DestinationPort
 }

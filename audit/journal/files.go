@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// stamp is after the name of a full file.
-const stamp = "20060102T150405.000000000Z"
+// suffixLayout formats the time at the end of a rotated file's name.
+const suffixLayout = "20060102T150405.000000000Z"
 
-// full are the files beside the one that is written, the oldest first.
-func full(path string) ([]string, error) {
+// rotatedFiles returns the rotated files of the journal at path, the oldest first.
+func rotatedFiles(path string) ([]string, error) {
 	entries, err := os.ReadDir(filepath.Dir(path))
 	if err != nil {
 		return nil, fmt.Errorf("list the audit logs: %w", err)
@@ -23,7 +23,7 @@ func full(path string) ([]string, error) {
 	for _, e := range entries {
 		base := filepath.Base(path) + "."
 		if name := e.Name(); len(name) > len(base) && name[:len(base)] == base && e.Type().IsRegular() {
-			if _, err := time.Parse(stamp, name[len(base):]); err == nil {
+			if _, err := time.Parse(suffixLayout, name[len(base):]); err == nil {
 				names = append(names, filepath.Join(filepath.Dir(path), name))
 			}
 		}
@@ -32,14 +32,14 @@ func full(path string) ([]string, error) {
 	return names, nil
 }
 
-// prune removes the oldest files, so that a whole piece still fits in.
+// prune removes the rotated files that are too old, and the oldest ones until a full current file fits within cfg.Keep.
 func prune(cfg Config, now time.Time) error {
-	names, err := full(cfg.Path)
+	names, err := rotatedFiles(cfg.Path)
 	if err != nil {
 		return err
 	}
 	var errs []error
-	left := cfg.Keep - cfg.Keep/pieces
+	left := cfg.Keep - cfg.Keep/filesPerKeep
 	for _, name := range slices.Backward(names) {
 		info, err := os.Stat(name)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -1,6 +1,5 @@
-// Package journal keeps audit records in files, or hands them to the standard output,
-// and reads them again. A disk that is full or gone costs records, which are counted,
-// and nothing else.
+// Package journal writes audit records to rotated files or to the standard output, and reads them back. If the disk is
+// full or gone, records are lost and counted, and nothing else is affected.
 package journal
 
 import (
@@ -21,20 +20,20 @@ const Stdout = "-"
 
 // Config of a journal.
 type Config struct {
-	// Path of the file that is written. Full ones are beside it, their names have the time after it.
+	// Path is the file that is written. Rotated files lie beside it, with the time appended to the name.
 	Path string
 	// Keep is how many bytes all files have together, at most.
 	Keep int64
 	// For is how long a file is kept after its last record; 0: until there is no room.
 	For time.Duration
-	// Gateway that writes.
+	// Gateway is the name of the gateway that writes.
 	Gateway string
 }
 
-// LeastKeep is the least of Config.Keep.
+// LeastKeep is the smallest valid Config.Keep.
 const LeastKeep = 1 << 20
 
-// Validate names what is wrong.
+// Validate returns all errors of the configuration.
 func (c Config) Validate() error {
 	var errs []error
 	if c.Path != Stdout && !filepath.IsAbs(c.Path) {
@@ -50,26 +49,25 @@ func (c Config) Validate() error {
 }
 
 const (
-	// pieces that the files are of what is kept.
-	pieces = 8
-	// gathered are so many bytes before they are written without being asked for.
-	gathered = 64 << 10
+	// filesPerKeep divides Config.Keep: a file is rotated at that fraction of it.
+	filesPerKeep = 8
+	// flushBytes is the size of the buffer at which Add flushes it.
+	flushBytes = 64 << 10
 )
 
-// Journal is for one goroutine, but for State.
+// Journal writes the audit log. Only State is safe for concurrent use.
 //
-// What it has written survives the end of the program, and of a full file also the
-// host's. The file that is being written is left to the kernel to bring to the disk,
-// within half a minute or so: syncing it would make everybody wait who shares the
+// Written records survive a crash of the program, and those in rotated files a crash of the host too. The current file
+// is left to the kernel's writeback, which takes half a minute or so. Syncing it would stall all others that share the
 // disk, such as the etcd of a control plane.
 type Journal struct {
-	cfg  Config
-	file *os.File
-	size int64
-	day  string // that the file has records of
-	buf  []byte
-	n    int    // lines in buf
-	owed uint64 // lost lines that are not on record yet
+	cfg        Config
+	file       *os.File
+	size       int64
+	day        string // the day of the file's records
+	buf        []byte
+	n          int    // lines in buf
+	unreported uint64 // lost lines that no LostEvent reports yet
 
 	mu    sync.Mutex
 	state State
@@ -78,56 +76,56 @@ type Journal struct {
 // State of a journal.
 type State struct {
 	Lines uint64 // written
-	Lost  uint64 // that could not be
+	Lost  uint64 // lines that could not be written
 	Error string // why the last write failed, "" when it did not
-	// Since is when the write began that has not returned yet; zero: there is none.
+	// Since is when the write in progress began; zero if there is none.
 	Since time.Time
 }
 
-// New touches nothing.
+// New returns a Journal. It opens no file yet.
 func New(cfg Config) *Journal { return &Journal{cfg: cfg} }
 
-// State as of now.
+// State returns the current state.
 func (j *Journal) State() State {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.state
 }
 
-// Add a record, and write when many have gathered.
+// Add buffers a record, and flushes the buffer when it is full.
 func (j *Journal) Add(r *audit.Record, now time.Time) {
 	j.buf = r.Append(j.buf)
 	j.n++
-	if len(j.buf) >= gathered {
+	if len(j.buf) >= flushBytes {
 		j.Flush(now)
 	}
 }
 
-// Flush writes what has gathered. What cannot be written is lost. Once a day it looks for what is too old, also where there is
-// nothing to write.
+// Flush writes the buffered records; those that cannot be written are lost. Once a day it removes the files that are
+// too old, even if there is nothing to write.
 func (j *Journal) Flush(now time.Time) {
-	j.busy(now)
-	defer j.busy(time.Time{})
-	if len(j.buf) == 0 && j.owed == 0 && (j.day == day(now) || !j.exists()) {
+	j.setBusySince(now)
+	defer j.setBusySince(time.Time{})
+	if len(j.buf) == 0 && j.unreported == 0 && (j.day == day(now) || !j.exists()) {
 		return
 	}
 	out, lines := j.buf, j.n
-	if j.owed > 0 {
-		lost := j.owed
+	if j.unreported > 0 {
+		lost := j.unreported
 		r := audit.Record{Time: now, Event: audit.LostEvent, Gateway: j.cfg.Gateway, Lost: &lost, Cause: "they could not be written"}
 		out, lines = append(r.Append(nil), j.buf...), j.n+1
 	}
 	written, err := j.write(out, now)
 	kept := bytes.Count(out[:written], []byte("\n"))
 	lost := uint64(lines - kept)
-	if j.owed > 0 {
+	if j.unreported > 0 {
 		if kept > 0 {
-			j.owed = 0
+			j.unreported = 0
 		} else {
-			lost-- // the line that said so
+			lost-- // the LostEvent line itself does not count
 		}
 	}
-	j.owed += lost
+	j.unreported += lost
 	j.buf, j.n = j.buf[:0], 0
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -137,19 +135,19 @@ func (j *Journal) Flush(now time.Time) {
 	}
 }
 
-func (j *Journal) busy(since time.Time) {
+func (j *Journal) setBusySince(since time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.state.Since = since
 }
 
-// write says how much of whole lines has been written.
+// write returns how many bytes of complete lines it wrote.
 func (j *Journal) write(b []byte, now time.Time) (int, error) {
 	if j.cfg.Path == Stdout {
 		n, err := os.Stdout.Write(b)
 		return bytes.LastIndexByte(b[:n], '\n') + 1, err
 	}
-	if err := j.ready(int64(len(b)), now); err != nil {
+	if err := j.prepare(int64(len(b)), now); err != nil {
 		j.Close()
 		return 0, err
 	}
@@ -164,9 +162,9 @@ func (j *Journal) write(b []byte, now time.Time) (int, error) {
 	return whole, err
 }
 
-// ready has the file open that the path names, with room for more.
-func (j *Journal) ready(more int64, now time.Time) error {
-	if j.file != nil && !j.named() { // moved or removed by somebody
+// prepare makes sure that the open file is the one at the path, is today's, and has room for more bytes.
+func (j *Journal) prepare(more int64, now time.Time) error {
+	if j.file != nil && !j.stillAtPath() { // moved or removed by somebody
 		j.Close()
 	}
 	if j.file == nil {
@@ -176,7 +174,7 @@ func (j *Journal) ready(more int64, now time.Time) error {
 	}
 	today := day(now)
 	var err error
-	if j.size > 0 && (j.size+more > j.cfg.Keep/pieces || j.day != today) {
+	if j.size > 0 && (j.size+more > j.cfg.Keep/filesPerKeep || j.day != today) {
 		err = j.rotate(now)
 	} else if j.day != today {
 		err = prune(j.cfg, now)
@@ -198,7 +196,7 @@ func (j *Journal) exists() bool {
 	return err == nil
 }
 
-func (j *Journal) named() bool {
+func (j *Journal) stillAtPath() bool {
 	here, err := j.file.Stat()
 	there, err2 := os.Stat(j.cfg.Path)
 	return err == nil && err2 == nil && os.SameFile(here, there)
@@ -224,14 +222,14 @@ func (j *Journal) open(now time.Time) error {
 		return fmt.Errorf("open the audit log %s: %w", j.cfg.Path, err)
 	}
 	j.file, j.size, j.day = f, info.Size(), day(info.ModTime())
-	if err := j.mend(); err != nil {
+	if err := j.endLastLine(); err != nil {
 		return err
 	}
 	return prune(j.cfg, now)
 }
 
-// mend ends a line that a host's sudden end cut short.
-func (j *Journal) mend() error {
+// endLastLine terminates a line that a crash of the host cut short.
+func (j *Journal) endLastLine() error {
 	if j.size == 0 {
 		return nil
 	}
@@ -254,13 +252,13 @@ func (j *Journal) rotate(now time.Time) error {
 		return fmt.Errorf("bring the audit log to the disk: %w", err)
 	}
 	j.Close()
-	if err := os.Rename(j.cfg.Path, j.cfg.Path+"."+now.UTC().Format(stamp)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Rename(j.cfg.Path, j.cfg.Path+"."+now.UTC().Format(suffixLayout)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("put a full audit log aside: %w", err)
 	}
 	return j.open(now)
 }
 
-// Close the file. The next write opens it again.
+// Close closes the file. The next write opens it again.
 func (j *Journal) Close() {
 	if j.file != nil {
 		_ = j.file.Close()
@@ -268,7 +266,7 @@ func (j *Journal) Close() {
 	}
 }
 
-// End writes what has gathered, and brings it to the disk.
+// End flushes the buffer, syncs the file and closes it.
 func (j *Journal) End(now time.Time) {
 	j.Flush(now)
 	if j.file != nil {

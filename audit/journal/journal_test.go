@@ -59,7 +59,7 @@ func TestRecordsAreFoundOverRotatedFiles(t *testing.T) {
 		}
 	}
 	j.End(now)
-	files, err := full(path)
+	files, err := rotatedFiles(path)
 	if err != nil || len(files) < 2 {
 		t.Fatalf("full files %v, %v; want some", files, err)
 	}
@@ -119,7 +119,7 @@ func TestOldFilesGoByAge(t *testing.T) {
 		j.Flush(now)
 		touched(t, path, now)
 	}
-	files, err := full(path)
+	files, err := rotatedFiles(path)
 	if err != nil || len(files) != 1 {
 		t.Errorf("full files %v, %v; want yesterday's alone", files, err)
 	}
@@ -145,7 +145,7 @@ func TestOldFilesGoWithoutNewRecords(t *testing.T) {
 		for day := range 4 {
 			j.Flush(noon.AddDate(0, 0, day))
 		}
-		if files, err := full(path); err != nil || len(files) > 0 || size(t, path) > 0 {
+		if files, err := rotatedFiles(path); err != nil || len(files) > 0 || size(t, path) > 0 {
 			t.Errorf("started anew %t: full files %v, %v, and %d bytes", again, files, err, size(t, path))
 		}
 	}
@@ -229,7 +229,7 @@ func TestDamageIsSaidAndPassedOver(t *testing.T) {
 	j.Close()
 	f, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0)
 	if err == nil {
-		_, err = fmt.Fprintf(f, "%s\n%s", strings.Repeat("x", 3*longest), `{"time":"2026-11-21T12:00:00.000Z","event":"end","port":3,`)
+		_, err = fmt.Fprintf(f, "%s\n%s", strings.Repeat("x", 3*maxLineBytes), `{"time":"2026-11-21T12:00:00.000Z","event":"end","port":3,`)
 		f.Close()
 	}
 	if err != nil {
@@ -297,7 +297,7 @@ func TestAFileIsReadOnce(t *testing.T) {
 	j, path := testJournal(t)
 	j.Add(record(1, noon), noon)
 	j.End(noon)
-	if err := os.Link(path, path+"."+noon.Format(stamp)); err != nil {
+	if err := os.Link(path, path+"."+noon.Format(suffixLayout)); err != nil {
 		t.Fatal(err)
 	}
 	if a, looked := asked(t, path, 1, noon); len(a.Found) != 1 || len(looked) != 1 {

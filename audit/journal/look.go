@@ -13,35 +13,35 @@ import (
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
-// Looked is what was read of one file.
+// Looked summarizes one file that was read.
 type Looked struct {
 	File    string    `json:"file"`
-	Gateway string    `json:"gateway"` // that wrote it, by its first record
+	Gateway string    `json:"gateway"` // the writer, according to the first record
 	From    time.Time `json:"from,omitzero"`
 	To      time.Time `json:"to,omitzero"`
 	Lines   int       `json:"lines"`
-	// Damaged lines are no records.
+	// Damaged counts the lines that are not valid records.
 	Damaged int `json:"damaged"`
 }
 
-// Look has the search read a journal: the file of that path and the full ones beside it.
-// What cannot be read is in the error; the rest is read.
+// Look feeds a journal to the search: the file at path, and the rotated files beside it. It reads all that it can, and
+// the error names the rest.
 func Look(s *audit.Search, path string) ([]Looked, error) {
-	// This one first: should it be put aside meanwhile, it is among the others, too. It may be a pipe, as
-	// a shell makes one of <(COMMAND).
+	// Open the current file first: if it is rotated meanwhile, it is also listed among the others, and is not missed.
+	// It may be a pipe, such as a shell makes for <(COMMAND).
 	current, err := os.Open(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the audit log: %w", err)
 	}
-	names, listed := full(path)
+	names, listErr := rotatedFiles(path)
 	if current == nil && len(names) == 0 {
-		return nil, errors.Join(fmt.Errorf("read the audit log: %w", err), listed)
+		return nil, errors.Join(fmt.Errorf("read the audit log: %w", err), listErr)
 	}
 	var all []Looked
-	errs := []error{listed}
+	errs := []error{listErr}
 	read := func(f *os.File, name string) {
 		defer f.Close()
-		looked, err := look(s, f)
+		looked, err := scan(s, f)
 		looked.File = name
 		if err != nil {
 			errs = append(errs, fmt.Errorf("read %s: %w", name, err))
@@ -51,10 +51,10 @@ func Look(s *audit.Search, path string) ([]Looked, error) {
 	for _, name := range names {
 		f, err := plainfile.Open(name)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // it was too old
+		case errors.Is(err, fs.ErrNotExist): // pruned meanwhile
 		case err != nil:
 			errs = append(errs, fmt.Errorf("read an audit log: %w", err))
-		case current != nil && same(f, current):
+		case current != nil && sameFile(f, current):
 			_ = f.Close()
 		default:
 			read(f, name)
@@ -66,22 +66,22 @@ func Look(s *audit.Search, path string) ([]Looked, error) {
 	return all, errors.Join(errs...)
 }
 
-func same(a, b *os.File) bool {
+func sameFile(a, b *os.File) bool {
 	x, err := a.Stat()
 	y, err2 := b.Stat()
 	return err == nil && err2 == nil && os.SameFile(x, y)
 }
 
-// longest line that is a record's; longer ones are damage.
-const longest = 64 << 10
+// maxLineBytes is the length above which a line counts as damaged.
+const maxLineBytes = 64 << 10
 
-func look(s *audit.Search, f io.Reader) (Looked, error) {
+func scan(s *audit.Search, f io.Reader) (Looked, error) {
 	var l Looked
-	r := bufio.NewReaderSize(f, longest)
+	r := bufio.NewReaderSize(f, maxLineBytes)
 	var last []byte
 	for {
 		line, err := r.ReadSlice('\n')
-		if errors.Is(err, io.EOF) && len(line) > 0 { // it is being written, or a host's end cut it short
+		if errors.Is(err, io.EOF) && len(line) > 0 { // the line is being written, or a crash cut it short
 			l.Damaged++
 		}
 		if errors.Is(err, io.EOF) {

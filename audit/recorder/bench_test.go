@@ -49,7 +49,7 @@ func benchmarkAudit(b *testing.B, starts bool) {
 		}})
 	}
 	var records []audit.Record
-	var spare []told
+	var spare []item
 	pass := func(n int) {
 		events = events[:0]
 		for i := n; i < n+batch; i++ {

@@ -12,17 +12,17 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// Hear takes the events of audited routes.
+// Hear queues the events of audited routes. It never waits for the disk.
 func (a *Recorder) Hear(batch []conntrack.Event) {
 	if a == nil {
 		return
 	}
-	d, t, some := a.directory.Load(), told{at: time.Now()}, false
+	d, t, some := a.directory.Load(), item{at: time.Now()}, false
 	a.queue.mu.Lock()
 	for i := range batch {
 		ev := &batch[i]
 		if ev.Kind == conntrack.Lost {
-			a.queue.gaps.left, a.queue.gaps.overrun, some = true, true, true
+			a.queue.gaps.dropped, a.queue.gaps.overrun, some = true, true, true
 			continue
 		}
 		if !d.Concerns(snat.RouteOf(ev.Entry.Mark)) {
@@ -36,11 +36,11 @@ func (a *Recorder) Hear(batch []conntrack.Event) {
 	}
 	a.queue.mu.Unlock()
 	if some {
-		a.rouse()
+		a.wakeUp()
 	}
 }
 
-// sighting of an event; false for one that says nothing new.
+// sighting converts an event. It returns false if the event does not matter to the audit.
 func sighting(ev *conntrack.Event) (audit.Sighting, bool) {
 	e := &ev.Entry
 	pods, partners := &e.Original, &e.Reply // what each side sends
@@ -74,37 +74,37 @@ func sighting(ev *conntrack.Event) (audit.Sighting, bool) {
 	return s, true
 }
 
-// Holds notes who holds a VIP.
+// Holds records who holds a VIP.
 func (a *Recorder) Holds(vip netip.Addr, holder string) {
 	if a != nil {
-		a.queue.note(told{at: time.Now(), what: holding, vip: vip, holder: holder})
-		a.rouse()
+		a.queue.add(item{at: time.Now(), kind: holding, vip: vip, holder: holder})
+		a.wakeUp()
 	}
 }
 
-// Adrift notes that it is nobody's, as far as is known, and was this gateway's.
+// Adrift records that this gateway no longer holds the VIP, and knows no other holder.
 func (a *Recorder) Adrift(vip netip.Addr) {
 	if a != nil {
-		a.queue.note(told{at: time.Now(), what: drifting, vip: vip})
+		a.queue.add(item{at: time.Now(), kind: drifting, vip: vip})
 	}
 }
 
-// Settled notes that this kernel has all connections that the holder has: not before their
-// events are heard. It waits for nobody.
+// Settled records that this kernel has all of the holder's connections. It returns at once, and takes effect after the
+// events of those connections have been queued.
 func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
 	if a == nil {
 		return
 	}
 	go func() {
 		if a.listener().Flush(ctx) == nil {
-			a.queue.note(told{at: time.Now(), what: inStep, vip: vip})
+			a.queue.add(item{at: time.Now(), kind: inStep, vip: vip})
 		}
 	}()
 }
 
-// Unsettled notes that it does not any more.
+// Unsettled records that this kernel may lack connections of the holder again.
 func (a *Recorder) Unsettled(vip netip.Addr) {
 	if a != nil {
-		a.queue.note(told{at: time.Now(), what: outOfStep, vip: vip})
+		a.queue.add(item{at: time.Now(), kind: outOfStep, vip: vip})
 	}
 }

@@ -8,75 +8,75 @@ import (
 	"github.com/sallyport/sallyport/audit"
 )
 
-// told is one thing to take down: a sighting, or what the election says of a VIP.
-type told struct {
+// item is one element of the queue: a sighting, or a change in the state of a VIP.
+type item struct {
 	at     time.Time
-	what   note
+	kind   itemKind
 	seen   audit.Sighting
 	vip    netip.Addr
 	holder string
 }
 
-// note is what told is about, besides sightings.
-type note uint8
+// itemKind says what an item reports.
+type itemKind uint8
 
 const (
-	sighted   note = iota
-	holding        // who holds the VIP
-	drifting       // this gateway no more, and nobody is known to
-	inStep         // all its connections are known that the holder has
-	outOfStep      // no more
+	sighted   itemKind = iota
+	holding            // the VIP has a holder
+	drifting           // this gateway lost the VIP, and knows no other holder
+	inStep             // this gateway knows all of the holder's connections
+	outOfStep          // it may lack some again
 )
 
-// queue is what is to be taken down yet. Who puts something in never waits.
+// queue buffers items for the goroutine that writes. Adding an item never waits for that goroutine.
 type queue struct {
-	most int // sightings; of others there are few
+	limit int // the length at which sightings are dropped; other items are few, and never dropped
 
 	mu      sync.Mutex
-	waiting []told
+	waiting []item
 	gaps    gaps
 }
 
-// gaps are what the kernel's table is to be looked at for.
+// gaps are the reasons to compare the book with the kernel's table.
 type gaps struct {
-	began   uint64 // connections whose beginning was left out since the last look
-	left    bool   // something was left out
-	overrun bool   // by the kernel
-	fresh   bool   // there are routes whose connections of before are to be looked up
+	began     uint64 // Began sightings that were dropped since the last comparison
+	dropped   bool   // an event was dropped
+	overrun   bool   // the kernel dropped events
+	newRoutes bool   // a route has become audited, and its existing connections must be looked up
 }
 
-func (g gaps) and(o gaps) gaps {
-	return gaps{g.began + o.began, g.left || o.left, g.overrun || o.overrun, g.fresh || o.fresh}
+func (g gaps) merge(o gaps) gaps {
+	return gaps{g.began + o.began, g.dropped || o.dropped, g.overrun || o.overrun, g.newRoutes || o.newRoutes}
 }
 
-// put keeps what was told, if there is room. The caller has locked.
-func (q *queue) put(t *told) {
-	if len(q.waiting) < q.most || t.what != sighted {
+// put appends an item, or drops a sighting if the queue is full. The caller must have locked q.mu.
+func (q *queue) put(t *item) {
+	if len(q.waiting) < q.limit || t.kind != sighted {
 		q.waiting = append(q.waiting, *t)
 		return
 	}
-	q.gaps.left = true
+	q.gaps.dropped = true
 	if t.seen.Kind == audit.Began {
 		q.gaps.began++
 	}
 }
 
-// note keeps what the election says.
-func (q *queue) note(t told) {
+// add is put for a caller that has not locked q.mu.
+func (q *queue) add(t item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.put(&t)
 }
 
-// owe notes what is to be looked up.
-func (q *queue) owe(g gaps) {
+// addGaps records reasons for a comparison.
+func (q *queue) addGaps(g gaps) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.gaps = q.gaps.and(g)
+	q.gaps = q.gaps.merge(g)
 }
 
-// owed takes that.
-func (q *queue) owed() gaps {
+// takeGaps returns the recorded gaps, and clears them.
+func (q *queue) takeGaps() gaps {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	g := q.gaps
@@ -87,11 +87,11 @@ func (q *queue) owed() gaps {
 func (q *queue) incomplete() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.gaps.fresh || q.gaps.left
+	return q.gaps.newRoutes || q.gaps.dropped
 }
 
-// take what waits, and leave an empty one in its place.
-func (q *queue) take(empty []told) []told {
+// take returns the waiting items, and reuses empty as the queue's buffer.
+func (q *queue) take(empty []item) []item {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	all := q.waiting

@@ -1,5 +1,5 @@
-// Package recorder keeps a gateway's record of the connections of audited routes: what the kernel
-// tells of them, written down by package audit into a journal.
+// Package recorder keeps a gateway's audit log: it passes the kernel's events of audited routes through package audit,
+// and writes the records to a journal.
 package recorder
 
 import (
@@ -26,8 +26,9 @@ type Config struct {
 	Queue  int  // how many sightings wait for the disk at most
 }
 
-// Recorder writes down what the kernel tells of connections. It never makes who hears it wait: what it
-// has no time for is left out, and what came of that is looked up in the kernel.
+// Recorder writes the audit records of connections. It never blocks the goroutine that reads the kernel's events: when
+// it falls behind it drops events, and later recovers what it can from the kernel's table. All methods except Run do
+// nothing on a nil Recorder.
 type Recorder struct {
 	cfg      Config
 	log      *slog.Logger
@@ -35,29 +36,28 @@ type Recorder struct {
 	listener func() *conntrack.Listener
 	book     audit.Book
 	journal  *journal.Journal
-	found    int64 // by the book, and accounted for
+	found    int64 // how much of book.Found is accounted for
 
 	directory atomic.Pointer[audit.Directory]
 	queue     queue
 	wake      chan struct{}
 
 	mu       sync.Mutex
-	lost     uint64 // connections that are on no record
-	overruns uint64 // as often something was left out
+	lost     uint64 // connections that have no record
+	overruns uint64 // how many LostEvents compare has made
 }
 
-// New starts nothing. The listener is who hears the kernel, nil before anybody does.
+// New starts nothing. listener returns the listener of the kernel's events, or nil while there is none yet.
 func New(cfg Config, zone uint16, listener func() *conntrack.Listener, log *slog.Logger) *Recorder {
 	return &Recorder{
 		cfg: cfg, log: log, zone: zone, listener: listener, journal: journal.New(cfg.Config),
-		queue: queue{most: cfg.Queue}, wake: make(chan struct{}, 1),
+		queue: queue{limit: cfg.Queue}, wake: make(chan struct{}, 1),
 		book: audit.Book{Gateway: cfg.Gateway, Starts: cfg.Starts, Counting: conntrack.Counting()},
 	}
 }
 
-// Learn takes what a plan says of pods and routes, before the kernel has it: whatever
-// the plan admits is on record, and what it ends has it as the reason. Pods are all of the
-// view. A nil Recorder does nothing, here and below.
+// Learn takes the pods and routes of a plan. Call it before the plan reaches the kernel, so that every connection that
+// the plan admits is recorded, and every one that it ends gets the right reason. pods are all pods of the view.
 func (a *Recorder) Learn(plan cluster.Plan, pods ...cluster.Pod) {
 	if a != nil {
 		before := a.directory.Load()
@@ -65,13 +65,13 @@ func (a *Recorder) Learn(plan cluster.Plan, pods ...cluster.Pod) {
 		d.Pods = pods
 		a.directory.Store(d)
 		if slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return r.Audit && !before.Concerns(r.ID) }) {
-			a.queue.owe(gaps{fresh: true})
-			a.rouse()
+			a.queue.addGaps(gaps{newRoutes: true})
+			a.wakeUp()
 		}
 	}
 }
 
-func (a *Recorder) rouse() {
+func (a *Recorder) wakeUp() {
 	select {
 	case a.wake <- struct{}{}:
 	default:
@@ -79,39 +79,39 @@ func (a *Recorder) rouse() {
 }
 
 const (
-	// gather is for how long sightings gather.
-	gather = 50 * time.Millisecond
-	// flushed is how often records are written.
-	flushed = time.Second
-	// lookup is the least time between two readings of the whole table.
-	lookup = 5 * time.Second
+	// gatherFor is how long sightings gather before they are processed.
+	gatherFor = 50 * time.Millisecond
+	// flushEvery is how often records are written.
+	flushEvery = time.Second
+	// minDumpInterval is the least time between two dumps of the kernel's table.
+	minDumpInterval = 5 * time.Second
 )
 
-// auditPatience is how long a stopping gateway waits for a disk that does not answer.
-const auditPatience = 2 * time.Second
+// stopTimeout is how long a stopping gateway waits for a disk that does not answer.
+const stopTimeout = 2 * time.Second
 
-// Run returns when all is written, or the disk does not answer.
+// Run records until the context ends. It then returns once everything is written, or after stopTimeout.
 func (a *Recorder) Run(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		priority.Ordinary(func() { a.keep(ctx) })
+		priority.Ordinary(func() { a.loop(ctx) })
 	}()
 	<-ctx.Done()
 	select {
 	case <-done:
-	case <-time.After(auditPatience):
+	case <-time.After(stopTimeout):
 		a.log.Error("the audit log cannot be written: its last records are lost", "path", a.cfg.Path)
 	}
 }
 
-// keep takes down until the context ends, then what is left.
-func (a *Recorder) keep(ctx context.Context) {
-	ticker := time.NewTicker(flushed)
+// loop records the queued items until the context ends, and then those that are left.
+func (a *Recorder) loop(ctx context.Context) {
+	ticker := time.NewTicker(flushEvery)
 	defer ticker.Stop()
-	var looked time.Time
+	var compared time.Time
 	var records []audit.Record
-	var spare []told
+	var spare []item
 	for {
 		select {
 		case <-ctx.Done():
@@ -124,28 +124,28 @@ func (a *Recorder) keep(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				continue
-			case <-time.After(gather):
+			case <-time.After(gatherFor):
 			}
 		case <-ticker.C:
-			a.book.Counting = conntrack.Counting() // the doctor may have asked for it meanwhile
+			a.book.Counting = conntrack.Counting() // accounting may have been switched on since, as doctor advises
 			a.journal.Flush(time.Now())
 		}
 		records = a.drain(records[:0], &spare)
 		a.write(records)
-		if a.queue.incomplete() && time.Since(looked) >= lookup {
-			a.write(a.look(ctx, records[:0], &spare))
-			looked = time.Now()
+		if a.queue.incomplete() && time.Since(compared) >= minDumpInterval {
+			a.write(a.compare(ctx, records[:0], &spare))
+			compared = time.Now()
 		}
 	}
 }
 
-// drain takes down what waits.
-func (a *Recorder) drain(out []audit.Record, spare *[]told) []audit.Record {
+// drain passes the queued items to the book, and appends the resulting records.
+func (a *Recorder) drain(out []audit.Record, spare *[]item) []audit.Record {
 	all := a.queue.take(*spare)
 	*spare = all
 	d := a.directory.Load()
 	for i := range all {
-		switch t := &all[i]; t.what {
+		switch t := &all[i]; t.kind {
 		case sighted:
 			out = a.book.See(out, &t.seen, t.at, d)
 		case holding:
@@ -153,10 +153,10 @@ func (a *Recorder) drain(out []audit.Record, spare *[]told) []audit.Record {
 		case drifting:
 			a.book.Adrift(t.vip)
 		default:
-			a.book.Settled(t.vip, t.what == inStep)
+			a.book.Settled(t.vip, t.kind == inStep)
 		}
 	}
-	if cap(*spare) > 1<<14 { // a crowd's memory is not kept for the quiet that follows
+	if cap(*spare) > 1<<14 { // free the buffer after a burst
 		*spare = nil
 	}
 	return out
@@ -169,7 +169,7 @@ func (a *Recorder) write(records []audit.Record) {
 	}
 }
 
-// Describe is what a status says of it; nil: there is none.
+// Describe returns the recorder's counters for a status, or nil for a nil Recorder.
 func (a *Recorder) Describe() *host.Audit {
 	if a == nil {
 		return nil
@@ -180,23 +180,25 @@ func (a *Recorder) Describe() *host.Audit {
 	return &host.Audit{Lines: s.Lines, Unwritten: s.Lost, Missing: a.lost, Gaps: a.overruns, Error: s.Error}
 }
 
-// slowest is how long a write may take: a full file is brought to the disk, which others use, too.
-const slowest = 5 * time.Second
+// slowWriteAfter is how long a write may take before it is a problem. It allows for syncing a full file to a shared
+// disk.
+const slowWriteAfter = 5 * time.Second
 
-// Problems are what keeps it from writing.
+// Problems returns what keeps the recorder from writing.
 func (a *Recorder) Problems() []cluster.Problem {
 	if a == nil {
 		return nil
 	}
-	var said string
+	var message string
 	switch s := a.journal.State(); {
-	case !s.Since.IsZero() && time.Since(s.Since) > slowest:
-		said = fmt.Sprintf("a write has not returned for %v: records wait for it, as far as --audit-queue has room, and nothing else does; see to the disk, or give --audit-log another path",
+	case !s.Since.IsZero() && time.Since(s.Since) > slowWriteAfter:
+		message = fmt.Sprintf("a write has not returned for %v: records wait for it, as far as --audit-queue has room, and nothing else does; "+
+			"see to the disk, or give --audit-log another path",
 			time.Since(s.Since).Round(time.Second))
 	case s.Error != "":
-		said = s.Error + ": records are lost until it can be written, and nothing else is; make room, or give --audit-log another path"
+		message = s.Error + ": records are lost until it can be written, and nothing else is; make room, or give --audit-log another path"
 	default:
 		return nil
 	}
-	return []cluster.Problem{{Object: cluster.Object{Name: "audit log " + a.cfg.Path}, Reason: cluster.Unreadable, Message: said}}
+	return []cluster.Problem{{Object: cluster.Object{Name: "audit log " + a.cfg.Path}, Reason: cluster.Unreadable, Message: message}}
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
-// look compares the book with the kernel's table. What began and was forgotten while
-// something was left out is on no record, and counted.
-func (a *Recorder) look(ctx context.Context, out []audit.Record, spare *[]told) []audit.Record {
-	owed := a.queue.owed()
+// compare reconciles the book with a dump of the kernel's table. A connection that began and vanished while events were
+// dropped has no record; compare counts those in a LostEvent.
+func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]item) []audit.Record {
+	gap := a.queue.takeGaps()
 	d := a.directory.Load()
 	var present []audit.Sighting
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
@@ -25,31 +25,31 @@ func (a *Recorder) look(ctx context.Context, out []audit.Record, spare *[]told) 
 	})
 	if err != nil {
 		a.log.Warn("the record of connections is incomplete for now", "error", err)
-		a.queue.owe(owed)
+		a.queue.addGaps(gap)
 		return out
 	}
-	out, missing := a.book.Compare(out, present, owed.fresh, time.Now(), d)
-	// What the kernel has told by now comes before what is missing, and before counting.
+	out, missing := a.book.Compare(out, present, gap.newRoutes, time.Now(), d)
+	// Process the events so far first: they may explain the missing connections, and they change the count.
 	if listener := a.listener(); listener != nil && listener.Flush(ctx) == nil {
 		out = a.drain(out, spare)
 		out = a.book.Miss(out, missing, time.Now(), d)
 	}
 	found := a.book.Found() - a.found
-	if owed.overrun || owed.fresh { // what is found may have begun long ago, and says nothing of what was left out
+	if gap.overrun || gap.newRoutes { // the found connections may be old, and say nothing about the dropped events
 		a.found += found
 	}
-	if !owed.overrun && owed.began == 0 {
+	if !gap.overrun && gap.began == 0 {
 		return out
 	}
 	r := audit.Record{Time: time.Now(), Event: audit.LostEvent, Gateway: a.cfg.Gateway, Cause: "the kernel told more than was read"}
 	switch {
-	case owed.overrun:
-	case owed.fresh:
+	case gap.overrun:
+	case gap.newRoutes:
 		r.Cause = "more connections than were written down in time"
 	default:
-		// Of what was left out since, some may be found already: it counts the next time.
-		n := uint64(max(0, int64(owed.began)-found))
-		a.found += int64(owed.began - n)
+		// found may include connections that were dropped after this comparison began. They count the next time.
+		n := uint64(max(0, int64(gap.began)-found))
+		a.found += int64(gap.began - n)
 		r.Lost, r.Cause = &n, "more connections than were written down in time"
 		if n == 0 {
 			return out
