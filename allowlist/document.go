@@ -15,15 +15,15 @@ import (
 // formatVersion is raised whenever an older reader would misunderstand.
 const formatVersion = 1
 
-// mostAddresses is how many addresses a list has at most: what a set of ipset holds by default.
-const mostAddresses = 65536
+// maxAddresses is the most addresses in a list: the default capacity of an ipset.
+const maxAddresses = 65536
 
 type document struct {
 	Format int `json:"format"`
 	List
 }
 
-// Encode gives a list as JSON, the same for equal lists.
+// Encode returns a list as JSON. Equal lists have equal bytes.
 func Encode(l List) []byte {
 	l.Entries = slices.Clone(l.Entries)
 	slices.SortFunc(l.Entries, func(a, b Entry) int { return cmp.Compare(a.Name, b.Name) })
@@ -35,12 +35,12 @@ func Encode(l List) []byte {
 	}
 	text, err := json.MarshalIndent(document{formatVersion, l}, "", "  ")
 	if err != nil {
-		panic(err) // no type in it can be refused
+		panic(err) // every type in a document can be marshalled
 	}
 	return append(text, '\n')
 }
 
-// Decode reads what Encode gave. It takes no list in part, and none that opens more than
+// Decode parses the output of Encode. It accepts a list whole or not at all, and refuses one that has anything but
 // single addresses of hosts.
 func Decode(text []byte) (List, error) {
 	var d document
@@ -55,7 +55,7 @@ func Decode(text []byte) (List, error) {
 	}
 	names, n := map[string]bool{}, 0
 	for _, e := range d.Entries {
-		if !sound(e.Name) {
+		if !validName(e.Name) {
 			return List{}, fmt.Errorf("%q is no name of a Kubernetes object", e.Name)
 		}
 		if names[e.Name] {
@@ -70,15 +70,15 @@ func Decode(text []byte) (List, error) {
 		n += len(e.Addresses)
 	}
 	switch {
-	case n > mostAddresses:
-		return List{}, fmt.Errorf("a list of %d addresses, more than the %d that are taken", n, mostAddresses)
+	case n > maxAddresses:
+		return List{}, fmt.Errorf("a list of %d addresses, more than the %d that are taken", n, maxAddresses)
 	case d.Empty && n > 0:
 		return List{}, fmt.Errorf("a list of %d addresses that says it is empty", n)
 	}
 	return d.List, nil
 }
 
-// Admissible is an error where an address cannot be one host's.
+// Admissible returns an error if a cannot be the address of a single, reachable host.
 func Admissible(a netip.Addr) error {
 	if !a.IsValid() || !a.IsGlobalUnicast() || a.Zone() != "" || a.Is4In6() {
 		return fmt.Errorf("%s is not the address of a host that others reach", a)
@@ -86,27 +86,27 @@ func Admissible(a netip.Addr) error {
 	return nil
 }
 
-// sound is a name as the API server takes it: it needs no quoting beyond quotes.
-func sound(name string) bool {
+// validName reports whether name has the length and characters of a Kubernetes object's name, which need no escaping.
+func validName(name string) bool {
 	return name != "" && len(name) <= 253 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-.") == ""
 }
 
-const seal = "sallyport-allowlist %d crc32c %08x\n"
+const sealHeader = "sallyport-allowlist %d crc32c %08x\n"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Seal is a list for a disk.
+// Seal encodes a list for the disk, behind a header with a checksum.
 func Seal(l List) []byte {
 	body := Encode(l)
-	return append(fmt.Appendf(nil, seal, formatVersion, crc32.Checksum(body, castagnoli)), body...)
+	return append(fmt.Appendf(nil, sealHeader, formatVersion, crc32.Checksum(body, castagnoli)), body...)
 }
 
-// Unseal reads what Seal gave, and nothing that was damaged meanwhile.
+// Unseal parses the output of Seal, and refuses it if it is damaged.
 func Unseal(text []byte) (List, error) {
 	head, body, found := bytes.Cut(text, []byte("\n"))
 	var version int
 	var sum uint32
-	if n, err := fmt.Sscanf(string(head)+"\n", seal, &version, &sum); !found || n != 2 || err != nil {
+	if n, err := fmt.Sscanf(string(head)+"\n", sealHeader, &version, &sum); !found || n != 2 || err != nil {
 		return List{}, errors.New("not a saved list, or cut short")
 	}
 	if got := crc32.Checksum(body, castagnoli); got != sum {

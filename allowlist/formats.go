@@ -10,25 +10,25 @@ import (
 
 // Formats that Print knows.
 const (
-	Text  = "text"  // an address and, behind a tab, for whom, in each line
+	Text  = "text"  // one line for each address: the address, a tab, and the names of its entries
 	JSON  = "json"  // what Decode reads
 	NFT   = "nft"   // for nft -f
 	IPSet = "ipset" // for ipset restore
 	Salt  = "salt"  // a pillar
 )
 
-// Formats are all that Print knows.
+// Formats lists all formats that Print knows.
 var Formats = []string{Text, JSON, NFT, IPSet, Salt}
 
-// DefaultNFT and DefaultIPSet are the sets of the texts when nothing else is asked for.
+// DefaultNFT and DefaultIPSet are the sets that Print fills unless it is given others.
 var (
 	DefaultNFT   = Sets{"inet", "allowlist", Mark}
 	DefaultIPSet = Sets{Name: Mark}
 )
 
-// Print gives the list in a format. Sets are those of nft and ipset; the zero value is
-// their default. A list without addresses that does not mean it is given as JSON only,
-// which says so: whoever takes a text for a firewall would lock everybody out.
+// Print returns the list in a format. sets applies to nft and ipset, and its zero value selects the default. A list
+// without addresses that is not marked Empty is printed only as JSON, which shows the missing mark. Loading any other
+// format of it into a firewall would lock everybody out.
 func Print(l List, format string, sets Sets) ([]byte, error) {
 	if err := l.Nothing(); err != nil && format != JSON {
 		return nil, err
@@ -48,28 +48,28 @@ func Print(l List, format string, sets Sets) ([]byte, error) {
 				sets = DefaultIPSet
 			}
 		}
-		head(&b, l)
+		writeHeader(&b, l)
 		for _, s := range sets.Pair() {
 			b.WriteString(s.Restore(false, s.Of(l.Addresses())))
 		}
 	case Salt:
-		head(&b, l)
-		salt(&b, l)
+		writeHeader(&b, l)
+		writeSalt(&b, l)
 	default:
 		return nil, fmt.Errorf("format %s: choose one of %s", format, strings.Join(Formats, ", "))
 	}
 	return []byte(b.String()), nil
 }
 
-func head(b *strings.Builder, l List) {
+func writeHeader(b *strings.Builder, l List) {
 	fmt.Fprintf(b, "# Sallyport's list of %s\n", l.Kind)
 	if l.Doubt != "" {
 		fmt.Fprintf(b, "# It may be old: %s\n", plain.Text(strings.Join(strings.Fields(l.Doubt), " ")))
 	}
 }
 
-// salt is YAML. Names are quoted: a route may be named null, or 1e3.
-func salt(b *strings.Builder, l List) {
+// writeSalt writes the list as YAML. Names are quoted, because a route may be named null or 1e3.
+func writeSalt(b *strings.Builder, l List) {
 	fmt.Fprintf(b, "sallyport:\n  allowlist:\n    %s:", l.Kind)
 	if len(l.Entries) == 0 {
 		b.WriteString(" {}\n")

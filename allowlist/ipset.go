@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// ipset fills another set and swaps the two, since a restore is no transaction.
+// ipset returns commands that fill a second set and swap the two, since `ipset restore` is not a transaction.
 func (s Set) ipset(exists bool, want []Address) string {
 	var b strings.Builder
 	name := s.Full()
@@ -15,7 +15,7 @@ func (s Set) ipset(exists bool, want []Address) string {
 	if !exists {
 		fmt.Fprintf(&b, "create %s %s comment -exist\n", name, s.kernelType())
 	}
-	// One that a restore cut short left behind is used.
+	// Reuse a set that an interrupted restore left behind.
 	fmt.Fprintf(&b, "create %s %s comment -exist\nflush %s\n", next, s.kernelType(), next)
 	for _, a := range want {
 		fmt.Fprintf(&b, "add %s %s comment %q\n", next, a.Addr, s.comment(a))
@@ -30,8 +30,8 @@ var (
 	ipsetComment = regexp.MustCompile(` comment "([^"]*)"`)
 )
 
-// parseIPSet reads what ipset(8) saves. A set is ours when it has room for comments, and
-// each element has one of ours.
+// parseIPSet parses the output of `ipset save`. A set is ours if it has the comment option and every element's comment
+// begins with Mark.
 func parseIPSet(s Set, text []byte) (Found, error) {
 	var f Found
 	for line := range strings.Lines(string(text)) {
@@ -56,7 +56,7 @@ func parseIPSet(s Set, text []byte) (Found, error) {
 		}
 	}
 	if !f.Exists {
-		return Found{}, errNoSuchListing
+		return Found{}, errSetNotListed
 	}
 	return f, nil
 }

@@ -1,7 +1,6 @@
-// Package allowlist is about the addresses that a firewall outside of the cluster must
-// admit: the VIPs of the routes, or the addresses of the nodes. It decides what a list
-// says in each format, what of another's word is believed, and what a firewall's set
-// lacks. It is pure.
+// Package allowlist describes the addresses that a firewall outside the cluster must admit: the VIPs of the routes, or
+// the addresses of the nodes. It prints a list in each format, decides whether to trust a received list, and computes
+// the changes that a firewall's set needs. It is pure.
 package allowlist
 
 import (
@@ -12,19 +11,19 @@ import (
 	"strings"
 )
 
-// Kind is what a list has addresses of.
+// Kind says whose addresses a list has.
 type Kind string
 
 // The kinds.
 const (
-	Routes Kind = "routes" // by which VIP each route's pods leave
+	Routes Kind = "routes" // the VIPs that each route's pods leave with
 	Nodes  Kind = "nodes"
 )
 
-// List as one source gave it.
+// List is an allowlist as one source reported it.
 type List struct {
 	Kind Kind `json:"kind"`
-	// Doubt says why the source may not know what is so now, "" when it does.
+	// Doubt says why the list may be out of date; "" if the source is sure of it.
 	Doubt string `json:"doubt,omitempty"`
 	// Empty says that there is nothing to admit, and that this is no mistake.
 	Empty   bool    `json:"empty,omitempty"`
@@ -35,17 +34,17 @@ type List struct {
 type Entry struct {
 	Name      string       `json:"name"`
 	Addresses []netip.Addr `json:"addresses"`
-	// Hosts are the partners' names that a route has, with their addresses: what these see comes from Addresses.
+	// Hosts maps a route's partner host names to their addresses. Those partners see traffic from Addresses.
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 }
 
-// Address to be admitted, and for whom.
+// Address is an address to admit, with the entries that have it.
 type Address struct {
 	netip.Addr
 	Names []string // of entries, sorted
 }
 
-// Addresses are all of the list's, each once, sorted.
+// Addresses returns the list's addresses, sorted and without duplicates.
 func (l List) Addresses() []Address {
 	names := map[netip.Addr][]string{}
 	for _, e := range l.Entries {
@@ -61,8 +60,8 @@ func (l List) Addresses() []Address {
 	return all
 }
 
-// Only is the list with the entries of these names, all of them when none are given.
-// The error names those that are missing.
+// Only returns the list with only the named entries, or all entries if names is empty. The error lists the names that
+// are missing; the result is valid even then.
 func (l List) Only(names []string) (List, error) {
 	if len(names) == 0 {
 		return l, nil
@@ -85,8 +84,8 @@ func (l List) Only(names []string) (List, error) {
 	return l, fmt.Errorf("the list of %s has no %s: correct the name, or ask for it no longer", l.Kind, strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
 }
 
-// Within is the list with the addresses inside of the ranges, all of them when none are
-// given. The error names those outside.
+// Within returns the list with only the addresses inside the ranges, or all addresses if ranges is empty. The error
+// lists those outside; the result is valid even then.
 func (l List) Within(ranges []netip.Prefix) (List, error) {
 	if len(ranges) == 0 {
 		return l, nil
@@ -111,8 +110,7 @@ func (l List) Within(ranges []netip.Prefix) (List, error) {
 	return l, fmt.Errorf("not admitted, as they lie outside of the ranges that may be: %s: if they are right, widen --within", strings.Join(outside, ", "))
 }
 
-// Nothing says why the list has no address though that is not meant; nil if it has one,
-// or means it.
+// Nothing returns an error if the list has no address and is not marked Empty.
 func (l List) Nothing() error {
 	if l.Empty || slices.ContainsFunc(l.Entries, func(e Entry) bool { return len(e.Addresses) > 0 }) {
 		return nil
@@ -120,7 +118,7 @@ func (l List) Nothing() error {
 	return fmt.Errorf("the list of %s has no address, and nothing says that this is meant", l.Kind)
 }
 
-// Believe gives the list to go by: the one that came, or with an error the one before.
+// Believe returns the list to use: came if it can be trusted, otherwise before and the reason.
 func Believe(before *List, came List) (*List, error) {
 	var why error
 	switch {

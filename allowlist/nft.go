@@ -11,7 +11,7 @@ import (
 
 func sortAddrs(all []netip.Addr) { slices.SortFunc(all, netip.Addr.Compare) }
 
-// nft is one transaction.
+// nft returns a script that replaces the set's elements in one transaction.
 func (s Set) nft(exists bool, want []Address) string {
 	var b strings.Builder
 	at := fmt.Sprintf("%s %s %s", s.Family, s.Table, s.Full())
@@ -61,10 +61,10 @@ func parseNFT(s Set, text []byte) (Found, error) {
 		}
 		return f, nil
 	}
-	return Found{}, errNoSuchListing
+	return Found{}, errSetNotListed
 }
 
-// nftElement is an address, or an object that has it with what else is said of it.
+// nftElement parses an element, which is a bare address or an object with the address and its comment.
 func nftElement(raw json.RawMessage) (netip.Addr, string, error) {
 	var plain string
 	if json.Unmarshal(raw, &plain) == nil {

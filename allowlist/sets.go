@@ -12,17 +12,16 @@ import (
 
 // Sets are a pair of a firewall's sets, one for each version of IP: NAME4 and NAME6.
 type Sets struct {
-	// Family and Table are nftables'; "" for ipset.
+	// Family and Table name the nftables table; both are "" for ipset.
 	Family, Table string
 	Name          string
 }
 
-// Mark is how a set of ours is known: the comment of one of nftables, the begin of every
-// element's in one of ipset.
+// Mark identifies our sets. In nftables it is the set's comment; in ipset it begins every element's comment.
 const Mark = "sallyport"
 
 var (
-	// A name of ipset has 31 characters (IPSET_MAXNAMELEN), of which two are ours.
+	// An ipset name has at most 31 characters (IPSET_MAXNAMELEN), and we append two: the IP version and "~".
 	setName   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,28}$`)
 	tableName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`)
 )
@@ -57,7 +56,7 @@ type Set struct {
 	Version int // of IP
 }
 
-// Pair are the sets that can be: a table of one family has one.
+// Pair returns the sets for IPv4 and IPv6, or only one of them for a table of family ip or ip6.
 func (s Sets) Pair() []Set {
 	switch s.Family {
 	case "ip":
@@ -68,12 +67,12 @@ func (s Sets) Pair() []Set {
 	return []Set{{s, 4}, {s, 6}}
 }
 
-// Full is the set's own name.
+// Full returns the set's name in the kernel, which ends in the IP version.
 func (s Set) Full() string { return fmt.Sprintf("%s%d", s.Name, s.Version) }
 
 func (s Set) String() string { return strings.TrimSuffix(s.Sets.String(), s.Name) + s.Full() }
 
-// Of are the addresses that belong into the set.
+// Of returns the addresses of the set's IP version.
 func (s Set) Of(all []Address) []Address {
 	var some []Address
 	for _, a := range all {
@@ -87,11 +86,11 @@ func (s Set) Of(all []Address) []Address {
 // Found is a set as the kernel has it.
 type Found struct {
 	Exists bool
-	// Type is what it holds, as nft and ipset call it.
+	// Type is the type of the elements, as nft or ipset names it.
 	Type string
-	// Ours: this program made it, or filled it.
+	// Ours says that this program created or filled the set.
 	Ours bool
-	// Addresses with their comments. Odd are elements that are no single address.
+	// Addresses maps each address to its comment. Odd has the elements that are not single addresses.
 	Addresses map[netip.Addr]string
 	Odd       []string
 }
@@ -102,8 +101,8 @@ type Change struct {
 	Added, Removed []netip.Addr
 }
 
-// Compare says what has to change for the set to hold these addresses and nothing else.
-// It refuses to change a set that is another's, unless that is to be adopted.
+// Compare returns the change after which the set has exactly the addresses in want. It refuses to change a set that is
+// not ours, unless adopt is true.
 func (s Set) Compare(f Found, want []Address, adopt bool) (Change, error) {
 	if f.Exists && f.Type != s.kernelType() {
 		return Change{}, fmt.Errorf("%s holds %s, and would have to hold %s: give another name, or delete it", s, f.Type, s.kernelType())
@@ -131,8 +130,7 @@ func (s Set) Compare(f Found, want []Address, adopt bool) (Change, error) {
 	return c, nil
 }
 
-// Restore is the text for `nft -f` or `ipset restore` that replaces what the set holds, in
-// one step.
+// Restore returns the input for `nft -f` or `ipset restore` that replaces the set's elements atomically.
 func (s Set) Restore(exists bool, want []Address) string {
 	if s.Table == "" {
 		return s.ipset(exists, want)
@@ -140,7 +138,7 @@ func (s Set) Restore(exists bool, want []Address) string {
 	return s.nft(exists, want)
 }
 
-// Program that takes the text.
+// Program returns the command that reads the text from Restore.
 func (s Sets) Program() []string {
 	if s.Table == "" {
 		return []string{"ipset", "restore"}
@@ -148,7 +146,7 @@ func (s Sets) Program() []string {
 	return []string{"nft", "-f", "-"}
 }
 
-// Listing is the command that shows the set.
+// Listing returns the command that prints the set.
 func (s Set) Listing() []string {
 	if s.Table == "" {
 		return []string{"ipset", "save", s.Full()}
@@ -156,7 +154,7 @@ func (s Set) Listing() []string {
 	return []string{"nft", "-j", "list", "set", s.Family, s.Table, s.Full()}
 }
 
-// Parse reads what the command printed.
+// Parse parses the output of the Listing command.
 func (s Set) Parse(text []byte) (Found, error) {
 	parse := parseNFT
 	if s.Table == "" {
@@ -181,14 +179,14 @@ func (s Set) kernelType() string {
 	return "ipv6_addr"
 }
 
-// comment of an element: for whom it is.
+// comment returns an element's comment, which names the entries that have the address.
 func (s Set) comment(a Address) string {
 	text := strings.Join(a.Names, ",")
 	if s.Table == "" {
 		text = Mark + " " + text
 	}
 	// nftables takes 128 characters (NFTNL_UDATA_COMMENT_MAXLEN), ipset 255.
-	return strings.ReplaceAll(plain.Brief(text, 120), `"`, "'") // neither knows another way to have one
+	return strings.ReplaceAll(plain.Brief(text, 120), `"`, "'") // neither can escape a double quote
 }
 
-var errNoSuchListing = errors.New("there is no such set in what was listed")
+var errSetNotListed = errors.New("there is no such set in what was listed")

@@ -107,7 +107,8 @@ func TestParseListings(t *testing.T) {
 		{"nft, another type", nft4, nft(`"type": ["ipv4_addr", "inet_service"]`), Found{true, "[ipv4_addr inet_service]", false, map[netip.Addr]string{}, nil}},
 		{"ipset", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536 comment bucketsize 12 initval 0x55b66176\nadd partners4 192.0.2.10 comment \"sallyport payments\"\n",
 			Found{true, "hash:ip family inet", true, map[netip.Addr]string{a: "sallyport payments"}, nil}},
-		{"ipset, another's comment", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536 comment\nadd partners4 192.0.2.10 comment \"sallyport payments\"\nadd partners4 192.0.2.11 comment \"bob\"\n",
+		{"ipset, another's comment", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536 comment\n" +
+			"add partners4 192.0.2.10 comment \"sallyport payments\"\nadd partners4 192.0.2.11 comment \"bob\"\n",
 			Found{true, "hash:ip family inet", false, map[netip.Addr]string{a: "sallyport payments", b: "bob"}, nil}},
 		{"ipset, without comments", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536\nadd partners4 192.0.2.10 timeout 5\n",
 			Found{true, "hash:ip family inet", false, map[netip.Addr]string{a: ""}, nil}},

@@ -1,5 +1,4 @@
-// Package endpoint serves a list over HTTP, with an ETag, and holds a request back until
-// the list is another one.
+// Package endpoint serves a list over HTTP, with an ETag and long polling: a request can wait until the list changes.
 package endpoint
 
 import (
@@ -21,15 +20,15 @@ import (
 )
 
 const (
-	// Path is where the list is.
+	// Path is the URL path of the list.
 	Path = "/allowlist"
-	// longestWait is how long a request is held back, mostWaiting how many are.
-	longestWait = 5 * time.Minute
-	mostWaiting = 512
-	// mostOfOneAddress leaves some to the others.
-	mostOfOneAddress = 128
-	// readTimeout is how long a client may take to read an answer.
-	readTimeout = 30 * time.Second
+	// maxWait is how long a request may wait, and maxWaiting how many may wait at once.
+	maxWait    = 5 * time.Minute
+	maxWaiting = 512
+	// maxWaitingPerAddr keeps one client from taking all places.
+	maxWaitingPerAddr = 128
+	// writeTimeout is how long a client may take to read an answer.
+	writeTimeout = 30 * time.Second
 )
 
 // Endpoint is an http.Handler of GET /allowlist.
@@ -41,12 +40,12 @@ type Endpoint struct {
 	changed chan struct{}
 }
 
-// New serves what current gives; false: there is no list yet.
+// New returns an Endpoint that serves the list from current, which returns false while there is no list yet.
 func New(current func() (allowlist.List, bool)) *Endpoint {
-	return &Endpoint{current: current, waiting: places.New(mostWaiting, mostOfOneAddress), changed: make(chan struct{})}
+	return &Endpoint{current: current, waiting: places.New(maxWaiting, maxWaitingPerAddr), changed: make(chan struct{})}
 }
 
-// Changed has all who wait look again.
+// Changed makes all waiting requests check the list again.
 func (e *Endpoint) Changed() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -60,7 +59,7 @@ func (e *Endpoint) next() <-chan struct{} {
 	return e.changed
 }
 
-// query is what is asked for.
+// query is the parameters of a request.
 type query struct {
 	format string
 	names  []string
@@ -103,7 +102,7 @@ func parse(r *http.Request) (q query, err error) {
 		if err != nil || seconds < 0 {
 			return q, fmt.Errorf("wait=%s: give seconds, such as 30", wait)
 		}
-		q.wait = min(time.Duration(seconds)*time.Second, longestWait)
+		q.wait = min(time.Duration(seconds)*time.Second, maxWait)
 	}
 	return q, nil
 }
@@ -137,7 +136,7 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			leave := e.waiting.Take(from.Addr())
 			if leave == nil {
 				w.Header().Set("Retry-After", "1")
-				http.Error(w, fmt.Sprintf("%d requests wait already, or %d from your address: ask another gateway", mostWaiting, mostOfOneAddress), http.StatusServiceUnavailable)
+				http.Error(w, fmt.Sprintf("%d requests wait already, or %d from your address: ask another gateway", maxWaiting, maxWaitingPerAddr), http.StatusServiceUnavailable)
 				return
 			}
 			waits = true
@@ -148,7 +147,7 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			continue
 		case <-ctx.Done():
 		}
-		// What is doubted changes without a word.
+		// Check once more: the list's Doubt changes without a call of Changed.
 		if body, _, err := e.body(q); err == nil && etag(body) != tag {
 			answer(w, q.format, etag(body), body)
 			return
@@ -185,17 +184,17 @@ func answer(w http.ResponseWriter, format, tag string, body []byte) {
 	w.Header().Set("Content-Type", kind)
 	w.Header().Set("ETag", tag)
 	w.Header().Set("Cache-Control", "no-cache")
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(readTimeout)) // where there are none, as in tests
-	_, _ = w.Write(body)                                                            // the client went away
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only where deadlines are not supported, as in tests
+	_, _ = w.Write(body)                                                             // fails only if the client went away
 }
 
-// etag is the same on every gateway that says the same.
+// etag depends only on the body, so all gateways with the same list return the same tag.
 func etag(body []byte) string {
 	sum := sha256.Sum256(body)
 	return fmt.Sprintf(`"%x"`, sum[:16])
 }
 
-// matches reads If-None-Match (RFC 9110, 13.1.2).
+// matches reports whether an If-None-Match header matches tag (RFC 9110, 13.1.2).
 func matches(header, tag string) bool {
 	for known := range strings.SplitSeq(header, ",") {
 		known = strings.TrimPrefix(strings.TrimSpace(known), "W/")

@@ -138,7 +138,7 @@ func TestARequestWaitsForTheNextList(t *testing.T) {
 		if w := b.ask("?wait=60", tag); w.Code != 304 || time.Since(began) != time.Minute {
 			t.Errorf("without a change: %d after %v", w.Code, time.Since(began))
 		}
-		if w := b.ask("?wait=99999", tag); w.Code != 304 || time.Since(began) != time.Minute+longestWait {
+		if w := b.ask("?wait=99999", tag); w.Code != 304 || time.Since(began) != time.Minute+maxWait {
 			t.Errorf("the longest: %d after %v", w.Code, time.Since(began))
 		}
 	})
@@ -161,7 +161,7 @@ func TestNoMoreWaitThanCan(t *testing.T) {
 		tag := b.ask("", "").Header().Get("ETag")
 		var all sync.WaitGroup
 		wait := func(client string) {
-			for range mostOfOneAddress {
+			for range maxWaitingPerAddr {
 				all.Go(func() {
 					if w := b.askFrom(client, "?wait=60", tag); w.Code != 304 {
 						t.Errorf("one of those that may wait: %d", w.Code)
@@ -173,7 +173,7 @@ func TestNoMoreWaitThanCan(t *testing.T) {
 				t.Errorf("one too many of %s: %d %s", client, w.Code, w.Body)
 			}
 		}
-		for i := range mostWaiting / mostOfOneAddress {
+		for i := range maxWaiting / maxWaitingPerAddr {
 			wait(fmt.Sprintf("198.51.100.%d:5", i))
 		}
 		if w := b.ask("?wait=60", tag); w.Code != 503 {

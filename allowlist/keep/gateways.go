@@ -19,29 +19,29 @@ import (
 )
 
 const (
-	// holdFor is how long a gateway may hold a request back when nothing changes.
-	holdFor = 20 * time.Second
-	// answerTimeout is what its answer may take besides.
+	// longPollWait is how long a gateway may delay its answer while the list does not change.
+	longPollWait = 20 * time.Second
+	// answerTimeout is how long an answer may take beyond that wait.
 	answerTimeout = 5 * time.Second
 	// askEvery is the least time between two requests.
 	askEvery = 100 * time.Millisecond
-	// longestPause is the longest pause when no gateway answers.
-	longestPause = 5 * time.Second
-	// largestAnswer is how many bytes of one are read.
-	largestAnswer = 16 << 20
+	// maxBackoff is the longest pause when no gateway answers.
+	maxBackoff = 5 * time.Second
+	// maxAnswerBytes is how much of an answer is read.
+	maxAnswerBytes = 16 << 20
 )
 
-// Gateways of one cluster, asked for their list from outside of it: one of them holds the request
-// back until the list is another one, and the next is asked when it has no answer.
+// Gateways gets the list from the gateways of one cluster, over HTTP. It long-polls one gateway, and moves to the next
+// when that one fails or doubts its list.
 type Gateways struct {
 	urls   []string
 	client *http.Client
 	log    *slog.Logger
-	failed map[string]string // what was said of a URL, as long as it is so
+	failed map[string]string // the error last logged for each URL that is failing
 }
 
-// NewGateways takes the gateways' URLs, such as http://192.0.2.1:9873, and, where they are https
-// of an authority that the host does not know, the file with its certificate.
+// NewGateways takes the gateways' URLs, such as http://192.0.2.1:9873. caFile, if not empty, has the certificate of the
+// authority to trust for https instead of the host's.
 func NewGateways(urls []string, caFile string, log *slog.Logger) (*Gateways, error) {
 	g := &Gateways{log: log, failed: map[string]string{}}
 	var errs []error
@@ -60,12 +60,12 @@ func NewGateways(urls []string, caFile string, log *slog.Logger) (*Gateways, err
 		errs = append(errs, errors.New("--url is missing: give the address of each gateway, such as http://192.0.2.1:9873"))
 	}
 	t := http.DefaultTransport.(*http.Transport).Clone()
-	// A gateway whose host died does not say so.
+	// Keep-alives detect a gateway whose host died during a long poll.
 	t.DialContext = (&net.Dialer{Timeout: 3 * time.Second, KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3,
 	}}).DialContext
 	if caFile != "" {
-		pem, err := plainfile.Named(caFile, largestAnswer)
+		pem, err := plainfile.Named(caFile, maxAnswerBytes)
 		roots := x509.NewCertPool()
 		switch {
 		case err != nil:
@@ -79,7 +79,8 @@ func NewGateways(urls []string, caFile string, log *slog.Logger) (*Gateways, err
 	return g, errors.Join(errs...)
 }
 
-// Fetch asks once: one gateway after the other until one is sure of its list.
+// Fetch gets the list once. It asks one gateway after another until one is sure of its list, and otherwise returns the
+// first doubted list.
 func (g *Gateways) Fetch(ctx context.Context) (allowlist.List, error) {
 	var doubtful *allowlist.List
 	var errs []error
@@ -100,33 +101,33 @@ func (g *Gateways) Fetch(ctx context.Context) (allowlist.List, error) {
 	return allowlist.List{}, errors.Join(errs...)
 }
 
-// Run delivers the list, and again when it is another one, until the context ends.
+// Run calls deliver with the list, and again whenever the list changes, until the context ends.
 func (g *Gateways) Run(ctx context.Context, deliver func(allowlist.List)) error {
 	defer g.client.CloseIdleConnections()
-	tag, doubt, fruitless := "", "", 0
+	tag, doubt, failures := "", "", 0
 	wait := time.Duration(0) // a gateway that was not asked yet answers at once
 	for i := 0; ; {
 		began := time.Now()
-		list, now, err := g.get(ctx, g.urls[i], tag, wait)
+		list, newTag, err := g.get(ctx, g.urls[i], tag, wait)
 		if ctx.Err() != nil {
 			return nil
 		}
-		g.say(g.urls[i], err)
+		g.logChange(g.urls[i], err)
 		if list != nil {
-			tag, doubt = now, list.Doubt
+			tag, doubt = newTag, list.Doubt
 			deliver(*list)
 		}
 		pause := askEvery
 		switch {
 		case err == nil && doubt == "":
 			if list == nil && wait > 0 && time.Since(began) < time.Second {
-				pause = time.Second // it does not wait
+				pause = time.Second // the server does not support long polling
 			}
-			wait, fruitless = holdFor, 0
-		default: // the next may know better
+			wait, failures = longPollWait, 0
+		default: // the next gateway may have a better answer
 			i, wait = (i+1)%len(g.urls), 0
-			if fruitless++; fruitless%len(g.urls) == 0 {
-				pause = min(askEvery<<min(fruitless/len(g.urls), 10), longestPause)
+			if failures++; failures%len(g.urls) == 0 {
+				pause = min(askEvery<<min(failures/len(g.urls), 10), maxBackoff)
 			}
 		}
 		select {
@@ -137,8 +138,8 @@ func (g *Gateways) Run(ctx context.Context, deliver func(allowlist.List)) error 
 	}
 }
 
-// say once what became of a gateway.
-func (g *Gateways) say(u string, err error) {
+// logChange logs a gateway's failure or recovery, once for each change.
+func (g *Gateways) logChange(u string, err error) {
 	before := g.failed[u]
 	switch {
 	case err == nil && before != "":
@@ -150,7 +151,7 @@ func (g *Gateways) say(u string, err error) {
 	}
 }
 
-// get asks one gateway; a list of nil is the one known by its tag.
+// get asks one gateway, and returns its list and ETag. The list is nil if it still matches tag.
 func (g *Gateways) get(ctx context.Context, u, tag string, wait time.Duration) (*allowlist.List, string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, wait+answerTimeout, fmt.Errorf("no answer within %v", wait+answerTimeout))
 	defer cancel()
@@ -165,18 +166,18 @@ func (g *Gateways) get(ctx context.Context, u, tag string, wait time.Duration) (
 			err = cause
 		}
 		var where *url.Error
-		if errors.As(err, &where) { // the URL with the query is in it
+		if errors.As(err, &where) { // unwrap it: its text repeats the URL, with the query
 			err = where.Err
 		}
-		return nil, "", fmt.Errorf("ask %s for its list: %w", u, plain(err))
+		return nil, "", fmt.Errorf("ask %s for its list: %w", u, withoutAddrs(err))
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNotModified && tag != "" {
 		return nil, tag, nil
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, largestAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
 	if err != nil {
-		return nil, "", fmt.Errorf("read the list of %s: %w", u, plain(err))
+		return nil, "", fmt.Errorf("read the list of %s: %w", u, withoutAddrs(err))
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, "", fmt.Errorf("%s answers %s: %.200q", u, resp.Status, body)
@@ -188,8 +189,9 @@ func (g *Gateways) get(ctx context.Context, u, tag string, wait time.Duration) (
 	return &list, resp.Header.Get("ETag"), nil
 }
 
-// plain is the error without the ports of one attempt, so that the next is no other error.
-func plain(err error) error {
+// withoutAddrs strips the addresses from a network error. The local port differs with each attempt, which would make a
+// repeated error look new.
+func withoutAddrs(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) {
 		return op.Err

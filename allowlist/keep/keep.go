@@ -1,5 +1,5 @@
-// Package keep holds a firewall's sets at the last list that is to be believed, over
-// restarts too, while the cluster comes and goes.
+// Package keep keeps a firewall's sets equal to the last trusted list, across restarts and while the cluster is
+// unreachable.
 package keep
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
-// Source delivers a list, and again when it is another one, until its context ends.
+// Source delivers a list, and again whenever the list changes, until its context ends.
 type Source interface {
 	Run(ctx context.Context, deliver func(allowlist.List)) error
 }
@@ -30,22 +30,22 @@ type Source interface {
 // Firewall is what is kept equal to the list.
 type Firewall interface {
 	Apply(ctx context.Context, all []allowlist.Address) (added, removed []netip.Addr, err error)
-	// Watch calls changed when others may have changed it.
+	// Watch calls changed when another program may have changed the firewall.
 	Watch(ctx context.Context, changed func()) error
 }
 
 // Config of a Keeper.
 type Config struct {
 	Kind allowlist.Kind
-	// File has the last list that was believed, whole.
+	// File stores the last trusted list, before Names and Within filter it.
 	File string
-	// Names of the entries that matter; none: all.
+	// Names selects the entries to admit; empty: all.
 	Names []string
 	// Within are the ranges that an address must lie in; none: any.
 	Within []netip.Prefix
 }
 
-// Keeper keeps one firewall.
+// Keeper keeps one firewall equal to the list from a Source.
 type Keeper struct {
 	cfg      Config
 	source   Source
@@ -54,23 +54,23 @@ type Keeper struct {
 	loop     *reconcile.Loop
 
 	mu      sync.Mutex
-	believe *allowlist.List
+	trusted *allowlist.List
 	unsaved bool
-	said    map[string]string // what is amiss now, by what it is about
+	logged  map[string]string // the text of the last error, by log message
 }
 
-// lookEvery is how often the sets are looked at: ipset tells nobody of changes.
-const lookEvery = 10 * time.Second
+// resyncEvery is how often the sets are checked, because ipset announces no changes.
+const resyncEvery = 10 * time.Second
 
 // New starts nothing.
 func New(cfg Config, source Source, firewall Firewall, log *slog.Logger) *Keeper {
-	k := &Keeper{cfg: cfg, source: source, firewall: firewall, log: log, said: map[string]string{}}
+	k := &Keeper{cfg: cfg, source: source, firewall: firewall, log: log, logged: map[string]string{}}
 	k.loop = reconcile.New("allowlist", log, k.apply)
-	k.loop.Resync = lookEvery
+	k.loop.Resync = resyncEvery
 	return k
 }
 
-// Run keeps it until the context ends, and leaves it as it is then.
+// Run keeps the firewall up to date until the context ends, and leaves the sets in place then.
 func (k *Keeper) Run(ctx context.Context) error {
 	if err := os.MkdirAll(filepath.Dir(k.cfg.File), 0o755); err != nil {
 		return fmt.Errorf("make the folder of the saved list: %w", err)
@@ -83,8 +83,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// restore takes the saved list: what a restart finds is what it left, be the cluster
-// there or not.
+// restore loads the saved list, so that a restart continues with it even if the cluster is unreachable.
 func (k *Keeper) restore() {
 	text, err := plainfile.Read(k.cfg.File, lastview.Most)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -102,31 +101,31 @@ func (k *Keeper) restore() {
 		k.log.Error("the saved list cannot be used", "file", k.cfg.File, "error", err)
 		return
 	}
-	k.believe = &list
+	k.trusted = &list
 	k.log.Info("the saved list is in force", "file", k.cfg.File, "entries", len(list.Entries))
 	k.loop.Kick()
 }
 
-// deliver takes what the source says, if that is to be believed.
+// deliver accepts a list from the source, if it can be trusted.
 func (k *Keeper) deliver(came allowlist.List) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	list, err := allowlist.Believe(k.believe, came)
-	k.say("what came is not believed, the list before stays in force", err)
+	list, err := allowlist.Believe(k.trusted, came)
+	k.logChange("what came is not believed, the list before stays in force", err)
 	if err == nil {
-		k.believe, k.unsaved = list, true
+		k.trusted, k.unsaved = list, true
 	}
 	k.loop.Kick()
 }
 
-// say once that something is amiss, and that it is no longer. The caller has the lock.
-func (k *Keeper) say(what string, err error) {
+// logChange logs an error once, and again when it changes or clears. The caller must have locked k.mu.
+func (k *Keeper) logChange(what string, err error) {
 	now := ""
 	if err != nil {
 		now = err.Error()
 	}
-	before := k.said[what]
-	k.said[what] = now
+	before := k.logged[what]
+	k.logged[what] = now
 	switch now {
 	case before:
 	case "":
@@ -136,10 +135,10 @@ func (k *Keeper) say(what string, err error) {
 	}
 }
 
-// apply brings the list to the disk and into the kernel.
+// apply saves the list to the disk, and writes it to the firewall.
 func (k *Keeper) apply(ctx context.Context) error {
 	k.mu.Lock()
-	list, unsaved := k.believe, k.unsaved
+	list, unsaved := k.trusted, k.unsaved
 	k.unsaved = false
 	k.mu.Unlock()
 	if list == nil {
@@ -154,16 +153,16 @@ func (k *Keeper) apply(ctx context.Context) error {
 			k.mu.Unlock()
 		}
 	}
-	part, missing := list.Only(k.cfg.Names)
-	part, outside := part.Within(k.cfg.Within)
-	nothing := part.Nothing()
+	selected, missing := list.Only(k.cfg.Names)
+	selected, outside := selected.Within(k.cfg.Within)
+	nothing := selected.Nothing()
 	k.mu.Lock()
-	k.say("some of the entries asked for are not there", missing)
-	k.say("some addresses are not taken", outside)
-	k.say("the sets stay as they are", nothing)
+	k.logChange("some of the entries asked for are not there", missing)
+	k.logChange("some addresses are not taken", outside)
+	k.logChange("the sets stay as they are", nothing)
 	k.mu.Unlock()
 	if nothing == nil {
-		added, removed, err := k.firewall.Apply(ctx, part.Addresses())
+		added, removed, err := k.firewall.Apply(ctx, selected.Addresses())
 		if len(added)+len(removed) > 0 {
 			k.log.Info("the sets have changed", "added", added, "removed", removed)
 		}

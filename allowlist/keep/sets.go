@@ -13,27 +13,27 @@ import (
 	"github.com/sallyport/sallyport/allowlist"
 )
 
-// Sets of this host.
+// Sets is a Firewall made of this host's nftables or ipset sets.
 type Sets struct {
 	sets  allowlist.Sets
 	adopt bool
 }
 
-// NewSets takes the sets and whether those of others may be taken over.
+// NewSets returns the Firewall for sets. adopt allows it to take over sets that are not ours.
 func NewSets(sets allowlist.Sets, adopt bool) (*Sets, error) {
-	if program := sets.Program()[0]; !have(program) {
+	if program := sets.Program()[0]; !installed(program) {
 		return nil, fmt.Errorf("%s is not on this host: install the package of that name", program)
 	}
 	return &Sets{sets, adopt}, nil
 }
 
-func have(program string) bool {
+func installed(program string) bool {
 	_, err := exec.LookPath(program)
 	return err == nil
 }
 
-// Apply makes each set equal to the addresses of its version of IP, in one step. A set
-// that it cannot change does not keep the other from it.
+// Apply makes each set equal to the addresses of its IP version, atomically. An error in one set does not keep the
+// other from being changed.
 func (f *Sets) Apply(ctx context.Context, all []allowlist.Address) (added, removed []netip.Addr, err error) {
 	var errs []error
 	for _, s := range f.sets.Pair() {
@@ -48,7 +48,7 @@ func (f *Sets) Apply(ctx context.Context, all []allowlist.Address) (added, remov
 }
 
 func (f *Sets) apply(ctx context.Context, s allowlist.Set, want []allowlist.Address) (allowlist.Change, error) {
-	found, err := look(ctx, s)
+	found, err := readSet(ctx, s)
 	if err != nil {
 		return allowlist.Change{}, err
 	}
@@ -62,7 +62,7 @@ func (f *Sets) apply(ctx context.Context, s allowlist.Set, want []allowlist.Addr
 	return c, nil
 }
 
-func look(ctx context.Context, s allowlist.Set) (allowlist.Found, error) {
+func readSet(ctx context.Context, s allowlist.Set) (allowlist.Found, error) {
 	out, err := run(ctx, s.Listing(), "")
 	switch {
 	case err == nil:
@@ -77,10 +77,10 @@ func run(ctx context.Context, args []string, input string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	cmd.Stdin = strings.NewReader(input)
-	var out, said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &said
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(said.String()))
+		return nil, fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
 	}
 	return out.Bytes(), nil
 }

@@ -113,7 +113,8 @@ func TestSetsOfOthersAreLeftAlone(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "partners4") || !strings.Contains(err.Error(), "--adopt") || len(added) != 1 {
 			t.Errorf("%v, %v", added, err)
 		}
-		if four, six := sh(t, fmt.Sprintf(k.list, 4)), sh(t, fmt.Sprintf(k.list, 6)); !strings.Contains(four, "192.0.2.99") || strings.Contains(four, "192.0.2.10 ") || !strings.Contains(six, "2001:db8::1") {
+		if four, six := sh(t, fmt.Sprintf(k.list, 4)), sh(t, fmt.Sprintf(k.list, 6)); !strings.Contains(four, "192.0.2.99") ||
+			strings.Contains(four, "192.0.2.10 ") || !strings.Contains(six, "2001:db8::1") {
 			t.Errorf("%s%s", four, six)
 		}
 		if f, err = keep.NewSets(k.sets, true); err != nil {
@@ -165,7 +166,9 @@ func TestALeftoverOfIPSetIsUsed(t *testing.T) {
 // What the formats print is what the programs take.
 func TestThePrintedTextsAreTaken(t *testing.T) {
 	netns.Test(t)
-	l := allowlist.List{Kind: allowlist.Routes, Doubt: "it is\nold", Entries: []allowlist.Entry{{Name: "payments", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("2001:db8::1")}}}}
+	l := allowlist.List{Kind: allowlist.Routes, Doubt: "it is\nold", Entries: []allowlist.Entry{
+		{Name: "payments", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("2001:db8::1")}},
+	}}
 	for format, show := range map[string]string{allowlist.NFT: "nft list ruleset", allowlist.IPSet: "ipset list"} {
 		sets := allowlist.DefaultNFT
 		if format == allowlist.IPSet {

@@ -11,14 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gatherFor is how long changes are gathered: loading a firewall anew is many messages.
+// gatherFor is how long changes are gathered, because reloading a firewall sends many messages.
 const gatherFor = 200 * time.Millisecond
 
-// takesAway are the messages of nf_tables after which a set may hold less, or more.
-var takesAway = []uint16{unix.NFT_MSG_DELTABLE, unix.NFT_MSG_DELSET, unix.NFT_MSG_NEWSETELEM, unix.NFT_MSG_DELSETELEM}
+// setChanges are the nf_tables messages after which a set's elements may differ.
+var setChanges = []uint16{unix.NFT_MSG_DELTABLE, unix.NFT_MSG_DELSET, unix.NFT_MSG_NEWSETELEM, unix.NFT_MSG_DELSETELEM}
 
-// Watch calls changed soon after somebody changed sets of nftables on this host, until the
-// context ends. ipset tells nobody of changes: there it only waits.
+// Watch calls changed soon after any nftables set on this host changes, until the context ends. ipset announces no
+// changes, so for ipset Watch only waits.
 func (f *Sets) Watch(ctx context.Context, changed func()) error {
 	if f.sets.Table == "" {
 		<-ctx.Done()
@@ -34,13 +34,13 @@ func (f *Sets) Watch(ctx context.Context, changed func()) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errors.Is(err, unix.ENOBUFS): // some were lost
+		case errors.Is(err, unix.ENOBUFS): // messages were lost
 		case err != nil:
 			return fmt.Errorf("listen for changes of nftables: %w", err)
 		}
 		relevant := err != nil
 		for _, m := range messages {
-			relevant = relevant || slices.Contains(takesAway, m.Header.Type&0xff)
+			relevant = relevant || slices.Contains(setChanges, m.Header.Type&0xff)
 		}
 		if !relevant {
 			continue
