@@ -1,0 +1,231 @@
+package manifest
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	kjson "sigs.k8s.io/json"
+
+	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/objects"
+)
+
+// key identifies an object among all files.
+type key struct{ kind, namespace, name string }
+
+// about is the object as a Problem names it.
+func (k key) about() cluster.Object {
+	name := k.name
+	if k.namespace != "" || strings.Contains(k.name, "/") { // a workload's, which may have no namespace yet
+		name = k.namespace + "/" + k.name
+	}
+	return cluster.Object{Kind: cluster.Kind(k.kind), Name: name}
+}
+
+// object is one of *cluster.Route, *cluster.Pod, *cluster.Namespace, *cluster.Node, *objects.Called, *objects.Endpoints.
+type object struct {
+	key
+	line  int    // of the document it is in; 0: not known
+	path  string // in the document: "", or "items[3]." in a List
+	value any
+}
+
+type header struct {
+	metav1.TypeMeta `json:",inline"`
+	Metadata        struct {
+		Name      string `json:"name"`
+		Namespace string `json:"namespace"`
+	} `json:"metadata"`
+	Items []json.RawMessage `json:"items"`
+}
+
+// document reads one object or a List of them.
+func (p *parser) document(d *document, raw []byte) {
+	if bytes.Equal(bytes.TrimSpace(raw), []byte("null")) {
+		return
+	}
+	var h header
+	if err := kjson.UnmarshalCaseSensitivePreserveInts(raw, &h); err != nil {
+		if !p.passes(d.text) {
+			p.refuse(d, "", key{}, "", cluster.Invalid, fmt.Sprintf("not an API object (%v): write apiVersion, kind and metadata", err))
+		}
+		return
+	}
+	item, isList := strings.CutSuffix(h.Kind, "List")
+	if !isList || p.mixed != ours && h.Items == nil && foreign(h) && foreign(header{TypeMeta: metav1.TypeMeta{Kind: item, APIVersion: h.APIVersion}}) {
+		p.object(d, "", h, raw)
+		return
+	}
+	if h.Items == nil && !hasItems(raw) {
+		p.refuse(d, "", key{}, "", cluster.Invalid, "a "+h.Kind+" without items: write them in a list named items")
+	}
+	for i, raw := range h.Items {
+		path := fmt.Sprintf("items[%d].", i)
+		var ih header
+		if err := kjson.UnmarshalCaseSensitivePreserveInts(raw, &ih); err != nil {
+			p.refuse(d, path, key{}, "", cluster.Invalid, fmt.Sprintf("not an API object (%v): write apiVersion, kind and metadata", err))
+			continue
+		}
+		if ih.Kind == "" { // as the API server lists them
+			ih.Kind, ih.APIVersion = item, h.APIVersion
+		}
+		p.object(d, path, ih, raw)
+	}
+}
+
+// hasItems tells a List whose items are null, which are none, from one that has none.
+func hasItems(raw []byte) bool {
+	var list map[string]json.RawMessage
+	_ = kjson.UnmarshalCaseSensitivePreserveInts(raw, &list) // it was read before
+	_, has := list["items"]
+	return has
+}
+
+var versions = map[string]string{
+	v1alpha1.Kind: v1alpha1.GroupVersion.String(), "Pod": "v1", "Namespace": "v1", "Node": "v1",
+	"Service": "v1", "EndpointSlice": discoveryv1.SchemeGroupVersion.String(),
+}
+
+// kindsRead are the kinds, for messages.
+const kindsRead = "EgressRoute, Pod, Namespace, Node, Service or EndpointSlice"
+
+// object reads the object at the path of a document.
+func (p *parser) object(d *document, path string, h header, raw []byte) {
+	k := key{h.Kind, h.Metadata.Namespace, h.Metadata.Name}
+	refuse := func(field, format string, args ...any) {
+		p.refuse(d, path, k, field, cluster.Invalid, fmt.Sprintf(format, args...))
+	}
+	if h.Kind == "Service" && h.APIVersion == "v1" && !called(raw) {
+		return // as most of a cluster are
+	}
+	if p.mixed != ours && foreign(h) {
+		p.workload(d, path, k, raw)
+		return
+	}
+	made := raw
+	if k.kind == "Pod" { // its commands may have the like
+		made = []byte(k.namespace + " " + k.name)
+	}
+	if p.mixed == through && unrendered(made) {
+		return
+	}
+	want, known := versions[h.Kind]
+	switch {
+	case h.Kind == "":
+		refuse("kind", "there is no kind: write "+kindsRead)
+		return
+	case !known:
+		refuse("kind", "%s is no kind that is read here: write %s, or move it out of this folder", h.Kind, kindsRead)
+		return
+	case h.APIVersion != want:
+		refuse("apiVersion", "%q is not the version of %s: write %s", h.APIVersion, h.Kind, want)
+		return
+	case k.name == "":
+		refuse("metadata.name", "there is no name: write metadata.name")
+		return
+	}
+	if k.kind == "Pod" || k.kind == "Service" || k.kind == "EndpointSlice" {
+		if k.namespace == "" {
+			k.namespace = metav1.NamespaceDefault
+		}
+	} else if k.namespace != "" {
+		k.namespace = ""
+		refuse("metadata.namespace", "%s belongs to no namespace: remove metadata.namespace", h.Kind)
+		return
+	}
+	if errs := validation.IsDNS1123Subdomain(k.name); len(errs) > 0 {
+		refuse("metadata.name", "%q is not a name: write lower-case letters, digits, - and . only, with a letter or digit at both ends", k.name)
+		return
+	}
+	value, unknown, errs := p.value(k, raw)
+	for _, err := range unknown {
+		at, cure := quoted(err.Error()), "correct its name or remove it"
+		if meant := meantField(kinds[k.kind], at); meant != "" {
+			cure = "write " + meant + ", or remove it"
+		}
+		p.problem(d, path, k, at, cluster.Invalid, err.Error()+": "+cure)
+	}
+	for _, err := range errs {
+		p.problem(d, path, k, err.Field, cluster.Invalid, objects.Detail(err))
+	}
+	if s, is := value.(*objects.Called); is && s.Name == "" { // it is not of our class, be it any more
+		return
+	}
+	// A route with a field that is not understood could take more than its author
+	// meant. Pods come from newer API servers, too.
+	if len(errs) > 0 || len(unknown) > 0 && k.kind == v1alpha1.Kind {
+		p.refused = append(p.refused, k)
+		return
+	}
+	p.objects = append(p.objects, object{key: k, line: d.line, path: path, value: value})
+}
+
+// value decodes strictly: unknown are the fields that the kind has not got.
+func (p *parser) value(k key, raw []byte) (value any, unknown []error, errs field.ErrorList) {
+	decode := func(into any) bool {
+		var err error
+		if unknown, err = kjson.UnmarshalStrict(raw, into); err != nil {
+			errs = field.ErrorList{wrongType(reflect.TypeOf(into), raw, err)}
+		}
+		return err == nil
+	}
+	switch k.kind {
+	case v1alpha1.Kind:
+		var o v1alpha1.EgressRoute
+		if decode(&o) {
+			var r cluster.Route
+			r, errs = objects.Route(&o)
+			value = &r
+		}
+	case "Pod":
+		var o corev1.Pod
+		if decode(&o) {
+			o.Namespace = k.namespace
+			var pod cluster.Pod
+			pod, errs = objects.Pod(&o)
+			p.Pod(&pod)
+			value = &pod
+		}
+	case "Namespace":
+		var o corev1.Namespace
+		if decode(&o) {
+			var ns cluster.Namespace
+			ns, errs = objects.Namespace(&o)
+			value = &ns
+		}
+	case "Node":
+		var o corev1.Node
+		if decode(&o) {
+			var n cluster.Node
+			n, errs = objects.Node(&o)
+			value = &n
+		}
+	case "Service":
+		var o corev1.Service
+		if decode(&o) {
+			o.Namespace = k.namespace
+			s, ours, wrong := objects.Service(&o)
+			if value, errs = &s, wrong; !ours && o.DeletionTimestamp == nil {
+				errs = field.ErrorList{field.Forbidden(field.NewPath("spec", "loadBalancerClass"),
+					"only a Service of type: LoadBalancer and loadBalancerClass: "+v1alpha1.LoadBalancerClass+" answers at VIPs: write both, or take the annotation "+v1alpha1.RoutesAnnotation+" off")}
+			}
+		}
+	case "EndpointSlice":
+		var o discoveryv1.EndpointSlice
+		if decode(&o) {
+			o.Namespace = k.namespace
+			e := objects.EndpointSlice(&o)
+			value = &e
+		}
+	}
+	return value, unknown, errs
+}
