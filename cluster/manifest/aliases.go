@@ -6,18 +6,18 @@ import (
 	yamlv3 "go.yaml.in/yaml/v3"
 )
 
-// repeated is how many bytes the document's aliases stand for, or more than may be: a few that
-// repeat one long text, or each other, would take all memory.
-func (d *document) repeated() int {
-	if bytes.IndexByte(d.text, '&') < 0 || bytes.IndexByte(d.text, '*') < 0 || d.look().root == nil {
+// aliasBytes returns how many bytes the document's aliases expand to, at most MostRepeated+1. A few aliases that repeat
+// one long text, or each other, could take all memory.
+func (d *document) aliasBytes() int {
+	if bytes.IndexByte(d.text, '&') < 0 || bytes.IndexByte(d.text, '*') < 0 || d.parsed().root == nil {
 		return 0
 	}
-	sizes := map[*yamlv3.Node]int{} // of what has an anchor
+	sizes := map[*yamlv3.Node]int{} // of the nodes with an anchor
 	repeated := 0
 	var size func(n *yamlv3.Node) int
 	size = func(n *yamlv3.Node) int {
 		if n.Kind == yamlv3.AliasNode {
-			stands := sizes[n.Alias] // what it is in itself has none yet: that is refused as no YAML
+			stands := sizes[n.Alias] // 0 for an alias inside its own anchor, which the YAML decoder refuses later
 			repeated = min(repeated+stands, MostRepeated+1)
 			return stands
 		}
@@ -30,6 +30,6 @@ func (d *document) repeated() int {
 		}
 		return all
 	}
-	size(d.look().root)
+	size(d.parsed().root)
 	return repeated
 }

@@ -65,7 +65,8 @@ func TestAFolderHasTheServicesThatAnswerAtVIPs(t *testing.T) {
 }
 
 func TestCheckJudgesServicesThatAnswerAtVIPs(t *testing.T) {
-	others := strings.NewReplacer("sallyport.dev/egress-routes", "metallb.io/pool", "sallyport.dev/vip", "metallb.io/metallb", "port: 443", "port: https", "spec:", "spec:\n  another: field").Replace(hooks)
+	others := strings.NewReplacer("sallyport.dev/egress-routes", "metallb.io/pool", "sallyport.dev/vip", "metallb.io/metallb",
+		"port: 443", "port: https", "spec:", "spec:\n  another: field").Replace(hooks)
 	for _, test := range []struct{ name, text, want string }{
 		{"well", hooks, ""},
 		{"well, with pods", hooks + "---\n" + hooksPods, "7: Service shop/hooks: spec.ports[port=443]: no pod of its own address is ready"}, // for there is no such Pod

@@ -29,26 +29,27 @@ func Load(paths ...string) (cluster.Snapshot, error) {
 // Stdin among the paths of Check is the standard input.
 const Stdin = "-"
 
-// Checked is what Check found.
+// Checked is the result of Check.
 type Checked struct {
 	Problems []cluster.Problem
-	Notes    []cluster.Problem // of what may be meant
-	Objects  int               // that routes have to do with
+	Notes    []cluster.Problem // findings that may be intended
+	Objects  int               // how many objects of our kinds were read
 }
 
-// Check reads files and folders once and finds everything that is wrong with the
-// objects in them, each by itself and all together. Others' objects may be among them: of
-// those it judges the templates that they have for pods. Nodes, Namespaces and ready pods are only
-// missed where there are any, and so are routes by all but pods: they are often kept apart from the cluster's state.
-// Each folder may be for another cluster: what another has too is no duplicate.
+// Check reads files and folders once and finds everything that is wrong with the objects in them, alone and in
+// combination. Of other programs' objects it checks only the pod templates.
 //
-// Resolve finds the addresses of a route's host; nil: nobody is asked.
+// Manifests are often kept apart from the cluster's state. So a missing Node, Namespace or ready pod is reported only
+// if the files have at least one of that sort. The same goes for a missing route, unless a plain pod names it. Each
+// folder may be for another cluster, so the same object in two folders is not a duplicate.
+//
+// resolve returns the addresses of a route's host; if it is nil, no names are resolved.
 func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
 	r, err := load(paths, stdin)
 	if err != nil {
 		return Checked{}, err
 	}
-	r.apart = true
+	r.perFolder = true
 	snap := r.snapshot()
 	notes := cluster.Notes(snap)
 	if resolve != nil {
@@ -71,27 +72,27 @@ func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.A
 	r.locate(found)
 	r.locate(notes)
 	return Checked{
-		Problems: cluster.SortProblems(r.workloads(found)), Notes: notes,
+		Problems: cluster.SortProblems(r.attributeToWorkloads(found)), Notes: notes,
 		Objects: len(snap.Routes) + len(snap.Pods) + len(snap.Namespaces) + len(snap.Nodes) + len(snap.Services),
 	}, nil
 }
 
-// read is what files said once, and their texts, which say in which line.
-type read struct {
+// loaded is the result of reading files once. It keeps their texts to find the lines of problems.
+type loaded struct {
 	*store
 	texts map[string][]byte
 }
 
-func load(paths []string, stdin io.Reader) (read, error) {
-	r, in := read{newStore(), map[string][]byte{}}, objects.NewIntern()
+func load(paths []string, stdin io.Reader) (loaded, error) {
+	r, in := loaded{newStore(), map[string][]byte{}}, objects.NewIntern()
 	var errs []error
-	put := func(m mixed, file string, text []byte) {
+	put := func(m origin, file string, text []byte) {
 		r.texts[file] = text
 		r.put(file, parseAs(m, file, text, in))
 	}
 	one := func(name string, text []byte, err error) {
 		if errs = append(errs, err); err == nil {
-			put(named, name, text)
+			put(namedFile, name, text)
 		}
 	}
 	for _, path := range paths {
@@ -114,15 +115,15 @@ func load(paths []string, stdin io.Reader) (read, error) {
 				err = fmt.Errorf("%s: no .yaml, .yml or .json file in it", path)
 			}
 			errs = append(errs, err)
-			parts := patches(files)
+			isPatch := patches(files)
 			for _, file := range files {
-				if parts[file] {
+				if isPatch[file] {
 					continue
 				}
 				if text, err := plainfile.Read(file, MostFile); err != nil {
 					r.unreadable(file, err)
 				} else {
-					put(through, file, text)
+					put(checkedFolder, file, text)
 				}
 			}
 		}
@@ -130,7 +131,7 @@ func load(paths []string, stdin io.Reader) (read, error) {
 	return r, errors.Join(errs...)
 }
 
-// list gives the manifests of a folder and its sub-folders.
+// list returns the manifests of a folder and its sub-folders.
 func list(dir string) ([]string, error) {
 	var files []string
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -155,7 +156,7 @@ func isDir(path string, d fs.DirEntry) bool {
 	return err == nil && info.IsDir()
 }
 
-// hidden names are editors' and tools' own: "..data" of a mounted ConfigMap,
+// hidden reports whether the name is one that editors and tools use for themselves: "..data" of a mounted ConfigMap,
 // ".routes.yaml.swp" of an editor.
 func hidden(name string) bool { return strings.HasPrefix(name, ".") }
 
@@ -167,16 +168,16 @@ func isManifest(name string) bool {
 	return false
 }
 
-// locate says in which file and line the objects of problems are.
-func (r read) locate(found []cluster.Problem) {
-	owners := map[cluster.Object]owner{}
-	for k, o := range r.owners() {
-		owners[k.about()] = o
+// locate fills in the file and line of the problems that have none.
+func (r loaded) locate(found []cluster.Problem) {
+	locations := map[cluster.Object]location{}
+	for k, o := range r.locations() {
+		locations[k.clusterObject()] = o
 	}
 	parsed := map[string][]*document{}
 	for i := range found {
 		p := &found[i]
-		o, ok := owners[p.Object]
+		o, ok := locations[p.Object]
 		if p.File != "" || !ok {
 			continue
 		}

@@ -94,7 +94,9 @@ func TestCheckOfRoutesAlone(t *testing.T) {
 		t.Errorf("a sound route: %v", found)
 	}
 	write(t, b, strings.Replace(routeYAML, "payments", "kyc", 1))
-	if found, err = Check([]string{a, b}, nil, nil); err != nil || len(found.Problems) != 1 || !strings.HasPrefix(found.Problems[0].String(), a+":9: EgressRoute payments: spec.destinations[0].cidr: 203.0.113.0/24 matches packets that 203.0.113.0/24 of EgressRoute kyc (the first by name)") {
+	if found, err = Check([]string{a, b}, nil, nil); err != nil || len(found.Problems) != 1 ||
+		!strings.HasPrefix(found.Problems[0].String(), a+":9: EgressRoute payments: spec.destinations[0].cidr: "+
+			"203.0.113.0/24 matches packets that 203.0.113.0/24 of EgressRoute kyc (the first by name)") {
 		t.Errorf("two routes for the same, no pods: %v, %v", found, err)
 	}
 	write(t, b, strings.NewReplacer("payments", "kyc", "{}", "{matchLabels: {team: a}}").Replace(routeYAML))

@@ -13,13 +13,13 @@ import (
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
-// stamp tells whether a file has changed without reading it.
+// stamp shows whether a file has changed, without reading it.
 type stamp struct {
 	size     int64
 	inode    uint64
 	modified int64
 	changed  int64 // ctime: it cannot be set back
-	unknown  bool  // the file cannot be looked at
+	unknown  bool  // stat failed
 }
 
 func stampOf(info fs.FileInfo, err error) stamp {
@@ -33,33 +33,33 @@ func stampOf(info fs.FileInfo, err error) stamp {
 	return st
 }
 
-// stamps of one file.
-type stamps struct {
-	last  stamp // at the last look
-	since time.Time
-	looks int    // that found it waiting
-	read  stamp  // when it was read
-	hash  uint64 // of what was read
-	fault string // why it could not be read
+// fileState is what the polls remember of one file.
+type fileState struct {
+	last      stamp // at the last poll
+	since     time.Time
+	polls     int    // how many polls found it waiting to be read
+	read      stamp  // when it was read
+	hash      uint64 // of what was read
+	readError string // why it could not be read
 }
 
 var seed = maphash.MakeSeed()
 
-// examine a file, and read it if it changed and is the same as at the last look.
+// examine reads a file if it has changed and its writer seems to be done.
 func (s *Source) examine(path string, now time.Time) {
 	at := stampOf(os.Stat(path))
 	if at.unknown {
-		if _, err := os.Lstat(path); os.IsNotExist(err) { // it went after the folder was listed
+		if _, err := os.Lstat(path); os.IsNotExist(err) { // it was deleted after the folder was listed
 			return
 		}
 	}
 	delete(s.missing.paths, path)
-	f := s.stamps[path]
+	f := s.states[path]
 	if f == nil {
-		f = &stamps{}
-		s.stamps[path] = f
+		f = &fileState{}
+		s.states[path] = f
 	}
-	if at == f.read && f.fault == "" {
+	if at == f.read && f.readError == "" {
 		delete(s.waiting, path)
 		return
 	}
@@ -68,45 +68,47 @@ func (s *Source) examine(path string, now time.Time) {
 		f.last, f.since = at, now
 	}
 	if !s.waiting[path] {
-		f.looks = 0
+		f.polls = 0
 	}
 	s.waiting[path] = true
-	// One that is written all the time is read between two writers. One that has not changed for as long as from
-	// look to look is read at once: a gateway that starts is to have its view as soon as it can.
-	if f.looks++; !same && f.looks < wholeLook && now.UnixNano()-max(at.modified, at.changed) < int64(s.every) {
+	// A file that has just changed waits for the next poll, with two exceptions. A file that changes all the time is
+	// read after fullScanEvery polls, between two writers. A file whose last change is older than pollEvery is read at
+	// once, so that a starting gateway gets its view as soon as possible.
+	if f.polls++; !same && f.polls < fullScanEvery && now.UnixNano()-max(at.modified, at.changed) < int64(s.pollEvery) {
 		return
 	}
-	text, err := readWhole(path, same, now.Sub(f.since) >= s.patience)
+	text, err := readWhole(path, same, now.Sub(f.since) >= s.writerTimeout)
 	if errors.Is(err, errWriting) || same && stampOf(os.Stat(path)) != at {
 		return
 	}
 	delete(s.waiting, path)
 	f.read = at
-	s.take(path, f, text, err)
+	s.update(path, f, text, err)
 }
 
-// take what was read, if it is something new.
-func (s *Source) take(path string, f *stamps, text []byte, err error) {
+// update stores the text or the read error of a file, if it differs from the last one.
+func (s *Source) update(path string, f *fileState, text []byte, err error) {
 	if err != nil {
-		if f.fault != err.Error() {
-			f.fault, s.changed = err.Error(), true
+		if f.readError != err.Error() {
+			f.readError, s.changed = err.Error(), true
 			s.unreadable(path, err)
 		}
 		return
 	}
 	hash := maphash.Bytes(seed, text)
-	if _, known := s.files[path]; known && f.fault == "" && f.hash == hash {
+	if _, known := s.files[path]; known && f.readError == "" && f.hash == hash {
 		return
 	}
-	f.hash, f.fault, s.changed = hash, "", true
+	f.hash, f.readError, s.changed = hash, "", true
 	s.put(path, parse(path, text, s.intern))
 }
 
 var errWriting = errors.New("somebody is writing the file")
 
-// readWhole reads no half of a file. The kernel gives a lease of it (fcntl(2)) only while nobody has it
-// open for writing, and who opens it then waits until we have read. Where there are no leases, a file
-// that stayed the same is taken for whole; one that is open, but idle, always is.
+// readWhole reads a file, or returns errWriting if it may be half written. The kernel grants a read lease (fcntl(2))
+// only while nobody has the file open for writing, and a writer that opens it then waits until we have read. On a file
+// system without leases, a file counts as complete if it is the same as at the last poll. An idle file is always read,
+// even if it is open for writing.
 func readWhole(path string, same, idle bool) ([]byte, error) {
 	f, err := plainfile.Open(path)
 	if err != nil {

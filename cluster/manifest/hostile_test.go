@@ -91,7 +91,7 @@ func TestCheckReadsAPipeThatIsNamed(t *testing.T) {
 
 func TestASourceThatIsStuckSaysSo(t *testing.T) {
 	s := New(t.TempDir(), nil)
-	s.slow = time.Millisecond
+	s.slowAfter = time.Millisecond
 	if problems := s.Problems(); len(problems) != 0 {
 		t.Fatal(problems)
 	}

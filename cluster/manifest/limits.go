@@ -1,9 +1,8 @@
 package manifest
 
-// What is read of the files that somebody else may fill. A cluster's pods as `kubectl get -o yaml` writes
-// them have some 5 KB each.
+// Limits on the files, which somebody else may write. A pod as `kubectl get -o yaml` prints it has some 5 KB.
 const (
 	MostFile     = 128 << 20 // bytes of one file
-	MostRepeated = 8 << 20   // bytes that the aliases of one document stand for
-	MostNamed    = 50        // problems of one kind's objects in a file
+	MostRepeated = 8 << 20   // bytes that the aliases of one document expand to
+	MostNamed    = 50        // problems listed for each kind of object in a file
 )

@@ -22,16 +22,17 @@ import (
 // key identifies an object among all files.
 type key struct{ kind, namespace, name string }
 
-// about is the object as a Problem names it.
-func (k key) about() cluster.Object {
+// clusterObject returns the object as a Problem names it.
+func (k key) clusterObject() cluster.Object {
 	name := k.name
-	if k.namespace != "" || strings.Contains(k.name, "/") { // a workload's, which may have no namespace yet
+	if k.namespace != "" || strings.Contains(k.name, "/") { // a workload's pod template, which may have no namespace yet
 		name = k.namespace + "/" + k.name
 	}
 	return cluster.Object{Kind: cluster.Kind(k.kind), Name: name}
 }
 
-// object is one of *cluster.Route, *cluster.Pod, *cluster.Namespace, *cluster.Node, *objects.Called, *objects.Endpoints.
+// object is one decoded object. Its value is a *cluster.Route, *cluster.Pod, *cluster.Namespace, *cluster.Node,
+// *objects.Called or *objects.Endpoints.
 type object struct {
 	key
 	line  int    // of the document it is in; 0: not known
@@ -55,13 +56,13 @@ func (p *parser) document(d *document, raw []byte) {
 	}
 	var h header
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(raw, &h); err != nil {
-		if !p.passes(d.text) {
+		if !p.ignorable(d.text) {
 			p.refuse(d, "", key{}, "", cluster.Invalid, fmt.Sprintf("not an API object (%v): write apiVersion, kind and metadata", err))
 		}
 		return
 	}
 	item, isList := strings.CutSuffix(h.Kind, "List")
-	if !isList || p.mixed != ours && h.Items == nil && foreign(h) && foreign(header{TypeMeta: metav1.TypeMeta{Kind: item, APIVersion: h.APIVersion}}) {
+	if !isList || p.origin != sourceFolder && h.Items == nil && foreign(h) && foreign(header{TypeMeta: metav1.TypeMeta{Kind: item, APIVersion: h.APIVersion}}) {
 		p.object(d, "", h, raw)
 		return
 	}
@@ -75,17 +76,17 @@ func (p *parser) document(d *document, raw []byte) {
 			p.refuse(d, path, key{}, "", cluster.Invalid, fmt.Sprintf("not an API object (%v): write apiVersion, kind and metadata", err))
 			continue
 		}
-		if ih.Kind == "" { // as the API server lists them
+		if ih.Kind == "" { // the API server omits the kind of a list's items
 			ih.Kind, ih.APIVersion = item, h.APIVersion
 		}
 		p.object(d, path, ih, raw)
 	}
 }
 
-// hasItems tells a List whose items are null, which are none, from one that has none.
+// hasItems reports whether the List has the field items. "items: null" is a valid empty list.
 func hasItems(raw []byte) bool {
 	var list map[string]json.RawMessage
-	_ = kjson.UnmarshalCaseSensitivePreserveInts(raw, &list) // it was read before
+	_ = kjson.UnmarshalCaseSensitivePreserveInts(raw, &list) // it has been decoded once already
 	_, has := list["items"]
 	return has
 }
@@ -95,7 +96,7 @@ var versions = map[string]string{
 	"Service": "v1", "EndpointSlice": discoveryv1.SchemeGroupVersion.String(),
 }
 
-// kindsRead are the kinds, for messages.
+// kindsRead lists the supported kinds, for messages.
 const kindsRead = "EgressRoute, Pod, Namespace, Node, Service or EndpointSlice"
 
 // object reads the object at the path of a document.
@@ -104,18 +105,18 @@ func (p *parser) object(d *document, path string, h header, raw []byte) {
 	refuse := func(field, format string, args ...any) {
 		p.refuse(d, path, k, field, cluster.Invalid, fmt.Sprintf(format, args...))
 	}
-	if h.Kind == "Service" && h.APIVersion == "v1" && !called(raw) {
-		return // as most of a cluster are
+	if h.Kind == "Service" && h.APIVersion == "v1" && !asksForVIP(raw) {
+		return // most Services have nothing to do with us
 	}
-	if p.mixed != ours && foreign(h) {
+	if p.origin != sourceFolder && foreign(h) {
 		p.workload(d, path, k, raw)
 		return
 	}
-	made := raw
-	if k.kind == "Pod" { // its commands may have the like
-		made = []byte(k.namespace + " " + k.name)
+	templated := raw
+	if k.kind == "Pod" { // a pod's commands may contain "${" or "{{" without being a template
+		templated = []byte(k.namespace + " " + k.name)
 	}
-	if p.mixed == through && unrendered(made) {
+	if p.origin == checkedFolder && unrendered(templated) {
 		return
 	}
 	want, known := versions[h.Kind]
@@ -148,8 +149,8 @@ func (p *parser) object(d *document, path string, h header, raw []byte) {
 	}
 	value, unknown, errs := p.value(k, raw)
 	for _, err := range unknown {
-		at, cure := quoted(err.Error()), "correct its name or remove it"
-		if meant := meantField(kinds[k.kind], at); meant != "" {
+		at, cure := quotedField(err.Error()), "correct its name or remove it"
+		if meant := suggestField(kinds[k.kind], at); meant != "" {
 			cure = "write " + meant + ", or remove it"
 		}
 		p.problem(d, path, k, at, cluster.Invalid, err.Error()+": "+cure)
@@ -157,11 +158,11 @@ func (p *parser) object(d *document, path string, h header, raw []byte) {
 	for _, err := range errs {
 		p.problem(d, path, k, err.Field, cluster.Invalid, objects.Detail(err))
 	}
-	if s, is := value.(*objects.Called); is && s.Name == "" { // it is not of our class, be it any more
+	if s, is := value.(*objects.Called); is && s.Name == "" { // the Service is not, or no longer, of our class
 		return
 	}
-	// A route with a field that is not understood could take more than its author
-	// meant. Pods come from newer API servers, too.
+	// A route with an unknown field could take more traffic than its author meant. Other kinds are kept: pods may come
+	// from a newer API server.
 	if len(errs) > 0 || len(unknown) > 0 && k.kind == v1alpha1.Kind {
 		p.refused = append(p.refused, k)
 		return
@@ -169,7 +170,7 @@ func (p *parser) object(d *document, path string, h header, raw []byte) {
 	p.objects = append(p.objects, object{key: k, line: d.line, path: path, value: value})
 }
 
-// value decodes strictly: unknown are the fields that the kind has not got.
+// value decodes the object strictly. unknown has an error for each field that the kind does not have.
 func (p *parser) value(k key, raw []byte) (value any, unknown []error, errs field.ErrorList) {
 	decode := func(into any) bool {
 		var err error

@@ -15,12 +15,11 @@ import (
 	"github.com/sallyport/sallyport/cluster/objects"
 )
 
-// contents are what one file says.
+// contents are the result of parsing one file.
 type contents struct {
 	objects  []object
 	problems []cluster.Problem
-	// refused are the objects that are in the file but cannot be used; one without
-	// a name could be any.
+	// refused are the objects that are in the file but cannot be used. A key without a name could be any object.
 	refused []key
 	blank   bool // nothing but white space
 }
@@ -29,48 +28,48 @@ type contents struct {
 type parser struct {
 	path string
 	objects.Intern
-	mixed mixed
-	named map[string]int // problems by kind
+	origin       origin
+	problemCount map[string]int // by kind of object
 	contents
 }
 
-// parse reads a file of a folder that is ours alone: whatever is not understood is refused.
+// parse reads a file of a source folder, which has only our manifests: it refuses whatever it does not understand.
 func parse(path string, text []byte, in objects.Intern) contents {
-	return parseAs(ours, path, text, in)
+	return parseAs(sourceFolder, path, text, in)
 }
 
-func parseAs(m mixed, path string, text []byte, in objects.Intern) contents {
-	p := parser{path: path, Intern: in, mixed: m, named: map[string]int{}}
+func parseAs(m origin, path string, text []byte, in objects.Intern) contents {
+	p := parser{path: path, Intern: in, origin: m, problemCount: map[string]int{}}
 	p.blank = len(bytes.TrimSpace(text)) == 0
 	p.read(text)
-	p.more()
+	p.reportOmitted()
 	return p.contents
 }
 
 func (p *parser) read(text []byte) {
 	if isUTF16(text) {
-		if !p.passes(bytes.ReplaceAll(text, []byte{0}, nil)) {
+		if !p.ignorable(bytes.ReplaceAll(text, []byte{0}, nil)) {
 			p.refuse(&document{line: 1}, "", key{}, "", cluster.Unreadable, "the text is UTF-16: save it as UTF-8")
 		}
 		return
 	}
 	if bytes.IndexByte(text, '\n') < 0 {
-		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // a line break, too (YAML 1.2.2, section 5.4)
+		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // CR alone is a line break too (YAML 1.2.2, section 5.4)
 	}
 	if strings.EqualFold(filepath.Ext(p.path), ".json") {
-		p.json(bytes.TrimPrefix(text, byteOrder))
+		p.json(bytes.TrimPrefix(text, byteOrderMark))
 		return
 	}
 	for _, d := range split(text) {
-		if d.repeated() > MostRepeated {
-			if !p.passes(d.text) {
+		if d.aliasBytes() > MostRepeated {
+			if !p.ignorable(d.text) {
 				p.refuse(d, "", key{}, "", cluster.Invalid, fmt.Sprintf("its aliases (*NAME) stand for more than %d bytes: use fewer of them", MostRepeated))
 			}
 			continue
 		}
 		raw, err := yaml.YAMLToJSONStrict(d.text)
 		if err != nil {
-			if !p.passes(d.text) {
+			if !p.ignorable(d.text) {
 				p.unreadable(d, err)
 			}
 			continue
@@ -80,8 +79,8 @@ func (p *parser) read(text []byte) {
 }
 
 func (p *parser) json(text []byte) {
-	if line := notUTF8(text); line > 0 { // a decoder would put another character there
-		if !p.passes(text) {
+	if line := notUTF8(text); line > 0 { // the decoder would silently substitute U+FFFD
+		if !p.ignorable(text) {
 			p.refuse(&document{line: line}, "", key{}, "", cluster.Unreadable, "the text is not UTF-8: save it as UTF-8")
 		}
 		return
@@ -98,7 +97,7 @@ func (p *parser) json(text []byte) {
 		start += int64(len(text[start:]) - len(bytes.TrimLeft(text[start:], " \t\r\n")))
 		line, counted = line+bytes.Count(text[counted:start], []byte("\n")), int(start)
 		d := &document{text: text[start:decoder.InputOffset()], line: line}
-		if err != nil && p.passes(text) {
+		if err != nil && p.ignorable(text) {
 			return
 		}
 		if err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
-// patches are those of the files that a kustomization beside one of them names as patches. Each has a part of
-// an object only.
+// patches returns the paths that the kustomizations in the files' folders name as patches. A patch has only part of an
+// object.
 func patches(files []string) map[string]bool {
 	named, seen := map[string]bool{}, map[string]bool{}
 	for _, file := range files {
@@ -34,7 +34,7 @@ func patches(files []string) map[string]bool {
 }
 
 func (d *document) patches() (paths []string) {
-	if d.repeated() > MostRepeated {
+	if d.aliasBytes() > MostRepeated {
 		return nil
 	}
 	type patch struct {
@@ -45,7 +45,7 @@ func (d *document) patches() (paths []string) {
 		JSON    []patch  `json:"patchesJson6902"`
 		Merged  []string `json:"patchesStrategicMerge"`
 	}
-	_ = yaml.Unmarshal(d.text, &k) // what is wrong in it kustomize tells
+	_ = yaml.Unmarshal(d.text, &k) // errors in it are for kustomize to report
 	for _, p := range append(k.Patches, k.JSON...) {
 		paths = append(paths, p.Path)
 	}

@@ -9,12 +9,12 @@ import (
 
 func (p *parser) unreadable(d *document, err error) {
 	p.refused = append(p.refused, key{})
-	if p.enough("") {
+	if p.countProblem("") {
 		return
 	}
-	line, what := cause(d.text)
+	line, what := diagnoseText(d.text)
 	if line == 0 {
-		line, what = mistake(d.text, err)
+		line, what = locateYAMLError(d.text, err)
 	}
 	p.problems = append(p.problems, cluster.Problem{
 		Object: cluster.Object{Name: p.path}, File: p.path, Line: d.line + line - 1, Reason: cluster.Unreadable,
@@ -28,20 +28,20 @@ func (p *parser) refuse(d *document, path string, k key, field string, reason cl
 }
 
 func (p *parser) problem(d *document, path string, k key, field string, reason cluster.Reason, message string) {
-	if p.enough(k.kind) {
+	if p.countProblem(k.kind) {
 		return
 	}
 	about := cluster.Object{Name: p.path}
 	if k.name != "" && k.kind != "" {
-		about = k.about()
+		about = k.clusterObject()
 	}
 	if field == "[]" || field == "<nil>" || field == `""` {
 		field = ""
 	}
 	line := d.lineOf(path + field)
-	what := unseen(d.at(line))
-	if look := d.look(); what == "" && look.misplacedAt > 0 {
-		line, what = d.line+look.misplacedAt-1, look.misplaced
+	what := describeInvisible(d.textOfLine(line))
+	if parsed := d.parsed(); what == "" && parsed.fakeSpaceLine > 0 {
+		line, what = d.line+parsed.fakeSpaceLine-1, parsed.fakeSpaceHint
 	}
 	if what != "" {
 		message = what + " (" + message + ")"
@@ -51,18 +51,19 @@ func (p *parser) problem(d *document, path string, k key, field string, reason c
 	})
 }
 
-// enough counts a problem of an object of the kind, and says whether it is one too many to be named.
-func (p *parser) enough(kind string) bool {
+// countProblem counts a problem of an object of the kind, and reports whether it is beyond MostNamed and must be
+// omitted.
+func (p *parser) countProblem(kind string) bool {
 	if _, known := versions[kind]; !known {
 		kind = "other object"
 	}
-	p.named[kind]++
-	return p.named[kind] > MostNamed
+	p.problemCount[kind]++
+	return p.problemCount[kind] > MostNamed
 }
 
-// more says how many problems are not named.
-func (p *parser) more() {
-	for kind, problems := range p.named {
+// reportOmitted adds a Problem that says how many were omitted, for each kind.
+func (p *parser) reportOmitted() {
+	for kind, problems := range p.problemCount {
 		if left := problems - MostNamed; left > 0 {
 			p.problems = append(p.problems, cluster.Problem{
 				Object: cluster.Object{Name: p.path}, File: p.path, Reason: cluster.Invalid,
@@ -72,8 +73,8 @@ func (p *parser) more() {
 	}
 }
 
-// quoted is the field that a strict decoder's error names.
-func quoted(message string) string {
+// quotedField returns the field that a strict decoder's error names.
+func quotedField(message string) string {
 	if _, rest, ok := strings.Cut(message, `"`); ok {
 		name, _, _ := strings.Cut(rest, `"`)
 		return name

@@ -12,8 +12,8 @@ import (
 // Resolved is the reason of a note about which addresses a host has.
 const Resolved cluster.Reason = "Resolved"
 
-// resolveAll gives the view the addresses that its routes' hosts have here. A name that has none here may have some in the
-// cluster, so that it is worth a note only.
+// resolveAll resolves the routes' host names on this machine and stores the addresses in the Snapshot. A name that does
+// not resolve here may resolve in the cluster, so a failure is only a note.
 func resolveAll(snap *cluster.Snapshot, resolve func(name string) ([]netip.Addr, error)) (notes []cluster.Problem) {
 	type answer struct {
 		addrs []netip.Addr
@@ -42,7 +42,7 @@ func resolveAll(snap *cluster.Snapshot, resolve func(name string) ([]netip.Addr,
 				snap.Names[r.VIP] = map[string][]netip.Addr{}
 			}
 			snap.Names[r.VIP][d.Host] = a.addrs
-			says := fmt.Sprintf("%s is %s by this host's DNS", d.Host, listed(a.addrs))
+			says := fmt.Sprintf("%s is %s by this host's DNS", d.Host, describeAddrs(a.addrs))
 			if a.err != nil {
 				says = fmt.Sprintf("no address here: %s", a.err)
 			}
@@ -52,7 +52,7 @@ func resolveAll(snap *cluster.Snapshot, resolve func(name string) ([]netip.Addr,
 	return notes
 }
 
-func listed(addrs []netip.Addr) string {
+func describeAddrs(addrs []netip.Addr) string {
 	const most = 5
 	texts := make([]string, 0, most+1)
 	for _, a := range addrs[:min(most, len(addrs))] {

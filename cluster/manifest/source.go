@@ -13,61 +13,61 @@ import (
 	"github.com/sallyport/sallyport/cluster/objects"
 )
 
-// Source follows a folder by looking at it again and again: network file systems, overlays and
-// folders that links lead into tell nobody of changes.
+// Source follows a folder by polling it: network file systems, overlays and folders behind symbolic links send no
+// change notifications.
 type Source struct {
 	dir string
 	log *slog.Logger
-	// every is the time between two looks.
-	every time.Duration
-	// patience is how long a file may be open for writing, with nothing written, before it is read all
-	// the same, and how long the first view waits for files.
-	patience time.Duration
-	// slow is how long a look may take before Problems tells of it.
-	slow time.Duration
+	// pollEvery is the time between two polls.
+	pollEvery time.Duration
+	// writerTimeout is how long a file may be open for writing, with nothing written, before it is read anyway. It is
+	// also how long the first view waits for files.
+	writerTimeout time.Duration
+	// slowAfter is how long a poll may take before Problems reports it.
+	slowAfter time.Duration
 
 	*store
-	intern  objects.Intern
-	root    fs.FileInfo // the folder that is followed; nil while it is away
-	content uint64      // of a folder that is back, at the last look
-	folders map[string]*folder
-	stamps  map[string]*stamps
-	waiting map[string]bool // files that changed and are not read yet
-	missing deletions
-	looks   int
-	began   time.Time
-	changed bool // since the last view
-	passed  bool // the first view may be given
+	intern     objects.Intern
+	root       fs.FileInfo // the followed folder; nil while it cannot be read
+	refillHash uint64      // of the files' names and stamps at the last poll, while the folder is being refilled
+	folders    map[string]*folder
+	states     map[string]*fileState
+	waiting    map[string]bool // files that changed and are not read yet
+	missing    deletions
+	polls      int
+	began      time.Time
+	changed    bool // since the last view
+	ready      bool // the first view may be delivered
 
-	// absent is the folder that was not there yet: no view tells of it.
+	// absent is set if the folder cannot be read before the first view: there is no view yet to carry the Problem.
 	absent atomic.Pointer[cluster.Problem]
-	// busy is since when it has been at work; nil: it waits for the next look.
-	busy atomic.Pointer[time.Time]
+	// busySince is when the current poll began; nil between polls.
+	busySince atomic.Pointer[time.Time]
 }
 
-// New gives a source of the folder.
+// New returns a source of the folder.
 func New(dir string, log *slog.Logger) *Source {
 	return &Source{
-		dir: filepath.Clean(dir), log: log, every: 100 * time.Millisecond, patience: 10 * time.Second, slow: 10 * time.Second,
+		dir: filepath.Clean(dir), log: log, pollEvery: 100 * time.Millisecond, writerTimeout: 10 * time.Second, slowAfter: 10 * time.Second,
 		store: newStore(), intern: objects.NewIntern(),
-		folders: map[string]*folder{}, stamps: map[string]*stamps{}, waiting: map[string]bool{}, missing: deletions{paths: map[string]bool{}},
+		folders: map[string]*folder{}, states: map[string]*fileState{}, waiting: map[string]bool{}, missing: deletions{paths: map[string]bool{}},
 	}
 }
 
 // Run delivers the whole view, first when all files were read and then whenever it changed, until
 // the context ends. The folder need not exist yet; until it does, nothing is delivered.
 func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error {
-	next := time.NewTicker(s.every)
+	next := time.NewTicker(s.pollEvery)
 	defer next.Stop()
 	for {
 		now := time.Now()
-		s.busy.Store(&now)
-		s.look(now)
-		if s.changed && s.passed {
+		s.busySince.Store(&now)
+		s.poll(now)
+		if s.changed && s.ready {
 			s.changed = false
 			deliver(s.view())
 		}
-		s.busy.Store(nil)
+		s.busySince.Store(nil)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -76,12 +76,12 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 	}
 }
 
-// Problems is what keeps the first view, or a newer one, from being given.
+// Problems returns what keeps the first view, or a newer one, from being delivered.
 func (s *Source) Problems() []cluster.Problem {
 	if p := s.absent.Load(); p != nil {
 		return []cluster.Problem{*p}
 	}
-	if since := s.busy.Load(); since != nil && time.Since(*since) > s.slow {
+	if since := s.busySince.Load(); since != nil && time.Since(*since) > s.slowAfter {
 		return []cluster.Problem{{
 			Object: cluster.Object{Name: s.dir}, File: s.dir, Reason: cluster.Unreadable,
 			Message: fmt.Sprintf("reading the folder has gone on since %s: see whether its file system answers, and how large its files are; what was read before stays in force",
@@ -91,7 +91,7 @@ func (s *Source) Problems() []cluster.Problem {
 	return nil
 }
 
-// view is the snapshot with the folders' problems.
+// view returns the snapshot with the folders' problems added.
 func (s *Source) view() cluster.Snapshot {
 	snap := s.snapshot()
 	for _, f := range s.folders {

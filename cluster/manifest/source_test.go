@@ -62,7 +62,7 @@ func start(t *testing.T, dir string, change ...func(*Source)) *running {
 	before := goleak.IgnoreCurrent()
 	r := &running{t: t, dir: dir, seen: make(chan cluster.Snapshot, 1000)}
 	s := New(dir, slog.New(slog.NewTextHandler(io.Discard, nil)))
-	s.every = 5 * time.Millisecond
+	s.pollEvery = 5 * time.Millisecond
 	for _, c := range change {
 		c(s)
 	}
@@ -79,14 +79,14 @@ func start(t *testing.T, dir string, change ...func(*Source)) *running {
 	return r
 }
 
-// stepped is a source that looks when the test says so: nothing else is done between two looks.
-func stepped(t *testing.T, dir string) (s *Source, look func(what string, holds func(cluster.Snapshot) bool)) {
+// stepped returns a source that polls only when the test says so: nothing else happens between two polls.
+func stepped(t *testing.T, dir string) (s *Source, poll func(what string, holds func(cluster.Snapshot) bool)) {
 	s = New(dir, slog.New(slog.DiscardHandler))
-	s.every = time.Hour // no file is older
-	s.look(time.Now())
+	s.pollEvery = time.Hour // no file is older
+	s.poll(time.Now())
 	return s, func(what string, holds func(cluster.Snapshot) bool) {
 		t.Helper()
-		s.look(time.Now())
+		s.poll(time.Now())
 		if v := s.view(); !holds(v) {
 			t.Fatalf("%s: pods %q, problems %v", what, podNames(v), v.Problems)
 		}
@@ -216,7 +216,8 @@ func TestSourceKeepsWhatABrokenFileSaid(t *testing.T) {
 		{"one pod broken, the other gone", strings.Replace(podYAML("a", "x"), "{ip: x}", "{ip: one}", 1), []string{"a"}, "Pod shop/a: status.podIPs[0].ip"},
 		{"kind misspelt", strings.Replace(two, "kind: Pod", "kind: Pood", 1), []string{"a", "b"}, "f.yaml:2: Pood shop/a: kind: Pood is no kind"},
 		{"a list of nothing", "[]", []string{"a", "b"}, "not an API object"},
-		{"unknown field of a pod", strings.Replace(two, "nodeName: n1", "nodeName: n1, nodName: n2", 1), []string{"a", "b"}, `f.yaml:4: Pod shop/a: spec.nodName: unknown field "spec.nodName": write nodeName, or remove it`},
+		{"unknown field of a pod", strings.Replace(two, "nodeName: n1", "nodeName: n1, nodName: n2", 1), []string{"a", "b"},
+			`f.yaml:4: Pod shop/a: spec.nodName: unknown field "spec.nodName": write nodeName, or remove it`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -275,13 +276,13 @@ func TestSourceWaitsForTheWriter(t *testing.T) {
 	r.until("the whole file", pods("a", "b", "c", "marker4"), without("b"))
 }
 
-// Nothing may come between the changes of one file, however long a look falls between them.
+// Nothing may come between the changes of one file, wherever a poll falls between them.
 func TestSourceKeepsAFileThatAnEditorReplaces(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "f.yaml")
 	write(t, file, podYAML("a", "10.244.1.10"))
-	_, look := stepped(t, dir)
-	look("the start", pods("a"))
+	_, poll := stepped(t, dir)
+	poll("the start", pods("a"))
 	before := "a"
 	for i := range 5 { // as vim saves: move away, write anew, remove the old one
 		was := pods("a", before)
@@ -289,17 +290,17 @@ func TestSourceKeepsAFileThatAnEditorReplaces(t *testing.T) {
 			was = pods("a")
 		}
 		must(t, os.Rename(file, file+"~"))
-		look("moved away", was)
+		poll("moved away", was)
 		before = fmt.Sprintf("v%d", i)
 		write(t, file, podYAML("a", "10.244.1.10")+"---\n"+podYAML(before, "10.244.1.11"))
-		look("written anew", was)
+		poll("written anew", was)
 		must(t, os.Remove(file+"~"))
-		look("the new version", pods("a", before))
+		poll("the new version", pods("a", before))
 	}
 	write(t, filepath.Join(dir, "tmp"), podYAML("a", "10.244.1.10"))
 	must(t, os.Rename(filepath.Join(dir, "tmp"), file))
-	look("replaced", pods("a", before))
-	look("an atomic replacement", pods("a"))
+	poll("replaced", pods("a", before))
+	poll("an atomic replacement", pods("a"))
 }
 
 func TestSourceKeepsEverythingWhenTheFolderVanishes(t *testing.T) {
@@ -315,23 +316,23 @@ func TestSourceKeepsEverythingWhenTheFolderVanishes(t *testing.T) {
 			fill(t, dir, 20)
 			write(t, filepath.Join(dir, "deeper", "one.yaml"), podYAML("deep", "10.244.1.10"))
 			all := func(s cluster.Snapshot) bool { return len(s.Pods) == 21 }
-			_, look := stepped(t, dir)
-			look("the start", all)
+			_, poll := stepped(t, dir)
+			poll("the start", all)
 			for i := range 5 { // in the middle of its removal
 				must(t, os.Remove(filepath.Join(dir, fmt.Sprintf("p%d.yaml", i+1))))
-				look("some files are gone", all)
+				poll("some files are gone", all)
 			}
 			must(t, c.vanish(dir))
-			look("the problem", both(all, problem("put it back; what was read from it before (21 files) stays in force")))
-			look("it stays away", all)
+			poll("the problem", both(all, problem("put it back; what was read from it before (21 files) stays in force")))
+			poll("it stays away", all)
 			fill(t, dir+".new", 19)
 			must(t, os.Rename(dir+".new", dir))
-			look("the folder is back", all)
-			look("it is the same as before", both(all, sound))
-			look("what is new in it", func(s cluster.Snapshot) bool { return len(s.Pods) == 19 })
+			poll("the folder is back", all)
+			poll("it is the same as before", both(all, sound))
+			poll("what is new in it", func(s cluster.Snapshot) bool { return len(s.Pods) == 19 })
 			write(t, filepath.Join(dir, "new.yaml"), podYAML("new", "10.244.1.11"))
-			look("a new file", sound)
-			look("it is followed again", func(s cluster.Snapshot) bool { return len(s.Pods) == 20 })
+			poll("a new file", sound)
+			poll("it is followed again", func(s cluster.Snapshot) bool { return len(s.Pods) == 20 })
 		})
 	}
 }
@@ -340,12 +341,12 @@ func TestSourceKeepsEverythingWhenTheFolderVanishes(t *testing.T) {
 // too long.
 func TestSourceWaitsForTheLastDeletion(t *testing.T) {
 	dir := t.TempDir()
-	fill(t, dir, 2*wholeLook)
+	fill(t, dir, 2*fullScanEvery)
 	left := func(n int) func(cluster.Snapshot) bool {
 		return func(s cluster.Snapshot) bool { return len(s.Pods) == n }
 	}
-	_, look := stepped(t, dir)
-	look("the start", left(2*wholeLook))
+	_, poll := stepped(t, dir)
+	poll("the start", left(2*fullScanEvery))
 	gone := 0
 	remove := func() {
 		t.Helper()
@@ -353,14 +354,14 @@ func TestSourceWaitsForTheLastDeletion(t *testing.T) {
 		gone++
 	}
 	remove()
-	look("one is gone", left(2*wholeLook))
-	look("no other is", left(2*wholeLook-1))
-	for range wholeLook {
+	poll("one is gone", left(2*fullScanEvery))
+	poll("no other is", left(2*fullScanEvery-1))
+	for range fullScanEvery {
 		remove()
-		look("on and on", left(2*wholeLook-1))
+		poll("on and on", left(2*fullScanEvery-1))
 	}
 	remove()
-	look("for too long", left(2*wholeLook-gone))
+	poll("for too long", left(2*fullScanEvery-gone))
 }
 
 func TestSourceWaitsUntilNobodyFillsTheFolder(t *testing.T) {
@@ -368,19 +369,19 @@ func TestSourceWaitsUntilNobodyFillsTheFolder(t *testing.T) {
 	file := func(name string) string { return filepath.Join(dir, name+".yaml") }
 	write(t, file("a"), podYAML("a", "10.244.1.10"))
 	write(t, file("b"), podYAML("b", "10.244.1.11"))
-	_, look := stepped(t, dir)
-	look("the start", pods("a", "b"))
+	_, poll := stepped(t, dir)
+	poll("the start", pods("a", "b"))
 	must(t, os.RemoveAll(dir))
 	away := both(pods("a", "b"), problem("put it back"))
-	look("no folder", away)
+	poll("no folder", away)
 	must(t, os.Mkdir(dir, 0o755))
-	look("an empty folder", away)
-	look("a folder that stays empty", away)
+	poll("an empty folder", away)
+	poll("a folder that stays empty", away)
 	write(t, file("a"), podYAML("a", "10.244.1.10"))
-	look("the first file", away)
+	poll("the first file", away)
 	write(t, file("b"), podYAML("b", "10.244.1.11"))
-	look("the second file", away)
-	look("the same as before", both(pods("a", "b"), sound))
+	poll("the second file", away)
+	poll("the same as before", both(pods("a", "b"), sound))
 }
 
 func TestSourceWaitsForTheFolder(t *testing.T) {
@@ -439,7 +440,7 @@ func TestSourceSeesWhatChangesBehindLinks(t *testing.T) {
 
 func TestSourceReadsAFileThatIsNeverClosed(t *testing.T) {
 	dir := t.TempDir()
-	r := start(t, dir, func(s *Source) { s.patience = 100 * time.Millisecond })
+	r := start(t, dir, func(s *Source) { s.writerTimeout = 100 * time.Millisecond })
 	r.until("the start", pods())
 	f, err := os.Create(r.path("a.yaml"))
 	must(t, err)
@@ -449,18 +450,18 @@ func TestSourceReadsAFileThatIsNeverClosed(t *testing.T) {
 	r.until("the file", pods("a"))
 }
 
-// Where somebody writes at every look, no two looks find the same.
+// If somebody writes at every poll, no two polls find the same.
 func TestSourceReadsAFileThatIsWrittenAllTheTime(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a.yaml")
 	write(t, file, podYAML("p0", "10.244.1.10"))
 	s, _ := stepped(t, dir)
 	for i := 1; len(s.view().Pods) == 0; i++ {
-		if i > wholeLook {
+		if i > fullScanEvery {
 			t.Fatalf("not read after %d looks", i)
 		}
 		write(t, file, podYAML(fmt.Sprintf("p%d", i), "10.244.1.10")+strings.Repeat("#", i))
-		s.look(time.Now())
+		s.poll(time.Now())
 	}
 }
 
@@ -468,9 +469,9 @@ func TestSourceReadsAtOnceWhatHasLongBeenTheSame(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "a.yaml"), podYAML("a", "10.244.1.10"))
 	s := New(dir, slog.New(slog.DiscardHandler))
-	s.every = time.Nanosecond // every file is older
-	s.look(time.Now().Add(time.Second))
-	if v := s.view(); !s.passed || !pods("a")(v) {
-		t.Errorf("after one look: pods %q, passed %t", podNames(v), s.passed)
+	s.pollEvery = time.Nanosecond // every file is older
+	s.poll(time.Now().Add(time.Second))
+	if v := s.view(); !s.ready || !pods("a")(v) {
+		t.Errorf("after one look: pods %q, passed %t", podNames(v), s.ready)
 	}
 }

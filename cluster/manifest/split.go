@@ -2,8 +2,8 @@ package manifest
 
 import "bytes"
 
-// split cuts at the document markers of YAML 1.2.2, section 9.1. A document ended
-// by "..." must not hide those behind it.
+// split cuts the text at the document markers of YAML 1.2.2, section 9.1. A document ended by "..." must not hide the
+// ones after it.
 func split(text []byte) []*document {
 	var all []*document
 	start, startLine, line := 0, 1, 1
@@ -18,10 +18,10 @@ func split(text []byte) []*document {
 			next = at + n + 1
 		}
 		switch {
-		case marks(text[at:next], "---"):
+		case isMarker(text[at:next], "---"):
 			flush(at)
 			start, startLine = at, line
-		case marks(text[at:next], "..."):
+		case isMarker(text[at:next], "..."):
 			flush(at)
 			start, startLine = next, line+1
 		}
@@ -31,15 +31,15 @@ func split(text []byte) []*document {
 	return all
 }
 
-// byteOrder may begin a file and, in files put together, any document (YAML 1.2.2, section 5.2).
-var byteOrder = []byte("\xef\xbb\xbf")
+// byteOrderMark may begin a file and, in concatenated files, any document (YAML 1.2.2, section 5.2).
+var byteOrderMark = []byte("\xef\xbb\xbf")
 
-func marks(line []byte, marker string) bool {
-	rest, ok := bytes.CutPrefix(bytes.TrimPrefix(line, byteOrder), []byte(marker))
+func isMarker(line []byte, marker string) bool {
+	rest, ok := bytes.CutPrefix(bytes.TrimPrefix(line, byteOrderMark), []byte(marker))
 	return ok && (len(rest) == 0 || bytes.IndexByte([]byte(" \t\r\n"), rest[0]) >= 0)
 }
 
-// hasContent tells a document from white space, comments and directives.
+// hasContent reports whether d has more than white space, comments and directives.
 func hasContent(d []byte) bool {
 	for line := range bytes.Lines(d) {
 		line = bytes.TrimSpace(line)

@@ -11,33 +11,33 @@ import (
 	"github.com/sallyport/sallyport/cluster/objects"
 )
 
-// store holds what every file says, and last said while it was sound.
+// store holds the objects of every file. For a broken file it keeps the last valid ones.
 type store struct {
-	files  map[string]*file
-	sorted []*file     // by path
-	times  map[key]int // how many objects have the key
-	double int         // keys that more than one has
-	apart  bool        // what two folders have is no duplicate
+	files      map[string]*file
+	sorted     []*file     // by path
+	copies     map[key]int // how many objects have the key
+	duplicates int         // how many keys have more than one object
+	perFolder  bool        // the same object in two folders is not a duplicate
 }
 
-// file is what one file says.
+// file is the contents of the file at path.
 type file struct {
 	path string
 	contents
 }
 
-// owner is where an object was read.
-type owner struct {
+// location is where an object was read.
+type location struct {
 	file string
 	line int
 	path string // as in object
 }
 
 func newStore() *store {
-	return &store{files: map[string]*file{}, times: map[key]int{}}
+	return &store{files: map[string]*file{}, copies: map[key]int{}}
 }
 
-// put takes what a file says now.
+// put replaces a file's contents. An object that the new contents refuse keeps its earlier version.
 func (s *store) put(path string, c contents) {
 	f, existed := s.files[path]
 	if !existed {
@@ -66,24 +66,24 @@ func (s *store) find(path string) (at int, found bool) {
 	return slices.BinarySearchFunc(s.sorted, path, func(f *file, path string) int { return strings.Compare(f.path, path) })
 }
 
-// count objects that come or go.
+// count adds by, 1 or -1, to the number of copies of each object.
 func (s *store) count(objects []object, by int) {
 	for _, o := range objects {
-		before := s.times[o.key]
+		before := s.copies[o.key]
 		now := before + by
-		if s.times[o.key] = now; now == 0 {
-			delete(s.times, o.key)
+		if s.copies[o.key] = now; now == 0 {
+			delete(s.copies, o.key)
 		}
 		switch {
 		case before == 1 && now == 2:
-			s.double++
+			s.duplicates++
 		case before == 2 && now == 1:
-			s.double--
+			s.duplicates--
 		}
 	}
 }
 
-// unreadable notes that a file cannot be read and keeps what it said.
+// unreadable records that a file cannot be read, and keeps its objects.
 func (s *store) unreadable(path string, err error) {
 	message := fmt.Sprintf("%v: correct that, or delete it", err)
 	if f := s.files[path]; f != nil && len(f.objects) > 0 {
@@ -94,8 +94,7 @@ func (s *store) unreadable(path string, err error) {
 	}}})
 }
 
-// kept are the earlier objects that the new contents refuse, and so might still
-// hold in another form.
+// kept returns the earlier objects that stay in force: those that c lacks but may have among its refused objects.
 func kept(before []object, c contents) []object {
 	now := make(map[key]bool, len(c.objects))
 	for _, o := range c.objects {
@@ -112,14 +111,15 @@ func kept(before []object, c contents) []object {
 	return out
 }
 
-// refused are the keys of refused objects. A misspelt kind, "" here, or a missing name hide which
-// object it is; a namespace may be missing on either side.
-type refused map[key]bool
+// refusedKeys is a set of keys of refused objects, which may be incomplete. A misspelt kind is stored as "", and an
+// object without a name as the zero key. The namespace may be missing from the refused key or from the one compared
+// with it.
+type refusedKeys map[key]bool
 
 const anyNamespace = "*"
 
-func refusedOf(keys []key) refused {
-	r := make(refused, 2*len(keys))
+func refusedOf(keys []key) refusedKeys {
+	r := make(refusedKeys, 2*len(keys))
 	for _, k := range keys {
 		if _, known := versions[k.kind]; !known {
 			k.kind = ""
@@ -132,8 +132,8 @@ func refusedOf(keys []key) refused {
 	return r
 }
 
-// mayBe says whether one of them could be the known object.
-func (r refused) mayBe(known key) bool {
+// mayBe reports whether one of the refused objects could be the known object.
+func (r refusedKeys) mayBe(known key) bool {
 	namespace := cmp.Or(known.namespace, anyNamespace)
 	for _, kind := range []string{known.kind, ""} {
 		if r[key{kind, namespace, known.name}] || r[key{kind, "", known.name}] {
@@ -154,8 +154,7 @@ func (s *store) remove(path string) {
 	s.sorted = slices.Delete(s.sorted, at, at+1)
 }
 
-// snapshot is what all files say together. Where two have the same object, the
-// first path wins.
+// snapshot combines the objects of all files. If two files have the same object, the first path wins.
 func (s *store) snapshot() cluster.Snapshot {
 	var snap cluster.Snapshot
 	pods := 0
@@ -163,25 +162,25 @@ func (s *store) snapshot() cluster.Snapshot {
 		pods += len(f.objects)
 	}
 	snap.Pods = make([]cluster.Pod, 0, pods)
-	owners := map[key]owner{} // of what is there more than once
+	locations := map[key]location{} // only of duplicates
 	var services []objects.Called
 	var endpoints []objects.Endpoints
 	for _, f := range s.sorted {
 		snap.Problems = append(snap.Problems, f.problems...)
 		for _, o := range f.objects {
-			if s.double > 0 && s.times[o.key] > 1 {
-				first, taken := owners[o.key]
-				elsewhere := s.apart && filepath.Dir(first.file) != filepath.Dir(f.path)
+			if s.duplicates > 0 && s.copies[o.key] > 1 {
+				first, taken := locations[o.key]
+				elsewhere := s.perFolder && filepath.Dir(first.file) != filepath.Dir(f.path)
 				if !taken || elsewhere {
-					owners[o.key] = owner{f.path, o.line, o.path}
+					locations[o.key] = location{f.path, o.line, o.path}
 				}
 				if taken && elsewhere {
 					continue
 				}
 				if taken {
 					snap.Problems = append(snap.Problems, cluster.Problem{
-						Object: o.about(), File: f.path, Line: o.line, Reason: cluster.Duplicate,
-						Message: fmt.Sprintf("is also in %s, which is used: remove one of the two, or give it a name of its own", at(first)),
+						Object: o.clusterObject(), File: f.path, Line: o.line, Reason: cluster.Duplicate,
+						Message: fmt.Sprintf("is also in %s, which is used: remove one of the two, or give it a name of its own", describeLocation(first)),
 					})
 					continue
 				}
@@ -203,27 +202,27 @@ func (s *store) snapshot() cluster.Snapshot {
 		}
 	}
 	snap.Services = objects.Services(services, endpoints)
-	if len(snap.Nodes) > 0 { // or else it is not known whether they are on Nodes
+	if len(snap.Nodes) > 0 { // without Nodes it is not known whether the API servers are on Nodes
 		snap.APIServers = objects.APIServers(endpoints)
 	}
 	snap.Problems = cluster.SortProblems(snap.Problems)
 	return snap
 }
 
-// owners are where each object that is used was read.
-func (s *store) owners() map[key]owner {
-	owners := make(map[key]owner, len(s.times))
+// locations returns where each object in use was read.
+func (s *store) locations() map[key]location {
+	locations := make(map[key]location, len(s.copies))
 	for _, f := range s.sorted {
 		for _, o := range f.objects {
-			if _, taken := owners[o.key]; !taken {
-				owners[o.key] = owner{f.path, o.line, o.path}
+			if _, taken := locations[o.key]; !taken {
+				locations[o.key] = location{f.path, o.line, o.path}
 			}
 		}
 	}
-	return owners
+	return locations
 }
 
-func at(o owner) string {
+func describeLocation(o location) string {
 	if o.line > 0 {
 		return fmt.Sprintf("%s:%d", o.file, o.line)
 	}

@@ -45,8 +45,8 @@ func TestStoreIsWhatItsFilesSay(t *testing.T) {
 				}
 				names[p.Name] = true
 			}
-			if !maps.Equal(s.owners(), fresh.owners()) {
-				t.Fatalf("owners change by change:\n%v\nat once:\n%v", s.owners(), fresh.owners())
+			if !maps.Equal(s.locations(), fresh.locations()) {
+				t.Fatalf("owners change by change:\n%v\nat once:\n%v", s.locations(), fresh.locations())
 			}
 		}
 	})

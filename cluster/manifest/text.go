@@ -17,7 +17,7 @@ func isUTF16(text []byte) bool {
 	return bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) || bytes.IndexByte(text, 0) >= 0
 }
 
-// notUTF8 is the line of the first byte that is no UTF-8; 0: all is.
+// notUTF8 returns the number of the first line that is not valid UTF-8, or 0.
 func notUTF8(text []byte) int {
 	line := 0
 	for l := range bytes.Lines(text) {
@@ -29,13 +29,13 @@ func notUTF8(text []byte) int {
 	return 0
 }
 
-// cause finds why a text is no YAML where YAML's own words do not tell, or tell of another
-// line: the line in the text, 0 for none, and what to do.
-func cause(text []byte) (line int, what string) {
+// diagnoseText looks for the mistakes that the YAML parser explains badly or places on the wrong line. It returns the
+// line in the text and the remedy, or 0 if it finds none.
+func diagnoseText(text []byte) (line int, what string) {
 	if line = notUTF8(text); line > 0 {
 		return line, "the text is not UTF-8, which a letter of this line shows: save it as UTF-8"
 	}
-	if line, what = misplaced(text); line > 0 {
+	if line, what = findFakeSpace(text); line > 0 {
 		return line, what
 	}
 	for l := range bytes.Lines(text) {
@@ -51,12 +51,11 @@ func cause(text []byte) (line int, what string) {
 	return 0, ""
 }
 
-// misplaced finds the first character that only looks like a space and stands where YAML wants
-// one.
-func misplaced(text []byte) (line int, what string) {
+// findFakeSpace finds the first character that only looks like a space and stands where YAML needs a real one.
+func findFakeSpace(text []byte) (line int, what string) {
 	for l := range bytes.Lines(text) {
 		line++
-		if what = unseen(structure(l)); what != "" {
+		if what = describeInvisible(beforeValue(l)); what != "" {
 			return line, what
 		}
 	}
@@ -65,20 +64,19 @@ func misplaced(text []byte) (line int, what string) {
 
 var yamlLine = regexp.MustCompile(`line (\d+): `)
 
-// mostSought is how long a text may be in which the true line of a mistake is looked for.
-const mostSought = 64 << 10
+// maxSearchBytes is the size of the largest text that locateYAMLError searches for the true line.
+const maxSearchBytes = 64 << 10
 
-// mistake says in YAML's words what is wrong, and finds the line. The one that they name is
-// often where the surrounding mapping begins: the first line with which the text has the mistake
-// is the true one.
-func mistake(text []byte, err error) (line int, what string) {
+// locateYAMLError returns the line of a YAML error, and a message in the parser's words. The parser often names the
+// line where the enclosing mapping begins, so this searches for the fewest leading lines that give the same error.
+func locateYAMLError(text []byte, err error) (line int, what string) {
 	words := func(err error) string {
 		said := strings.TrimPrefix(err.Error(), "yaml: ")
 		return strings.Join(strings.Fields(yamlLine.ReplaceAllString(said, "")), " ")
 	}
 	what = words(err)
-	// The structure is sound, or the text too long to be parsed again and again.
-	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil && (strings.Contains(what, "unmarshal errors") || len(text) > mostSought) {
+	// Use the parser's line if the syntax is valid, or if the text is too long to parse repeatedly.
+	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil && (strings.Contains(what, "unmarshal errors") || len(text) > maxSearchBytes) {
 		line, _ = strconv.Atoi(m[1])
 	} else {
 		ends := []int{0}
@@ -93,8 +91,8 @@ func mistake(text []byte, err error) (line int, what string) {
 	return line, fmt.Sprintf("not YAML (%s): correct it", strings.TrimPrefix(what, "unmarshal errors: "))
 }
 
-// structure is what a line of YAML has before its value.
-func structure(line []byte) []byte {
+// beforeValue returns the part of a YAML line before its value: indentation, key, colon and spaces.
+func beforeValue(line []byte) []byte {
 	name, value, found := bytes.Cut(line, []byte(":"))
 	if !found || bytes.ContainsAny(name, `"'`) {
 		return line[:len(line)-len(bytes.TrimLeftFunc(line, unicode.IsSpace))]
@@ -102,10 +100,10 @@ func structure(line []byte) []byte {
 	return line[:len(name)+1+len(value)-len(bytes.TrimLeftFunc(value, unicode.IsSpace))]
 }
 
-// unseen names a character in a line of YAML that looks like a space, or like nothing, and is
-// none to it. Web pages and word processors write them.
-func unseen(line []byte) string {
-	code, _, _ := bytes.Cut(bytes.TrimPrefix(line, byteOrder), []byte(" #"))
+// describeInvisible returns a message if the line has a character that looks like a space, or like nothing, but is not
+// white space to YAML. Web pages and word processors insert such characters.
+func describeInvisible(line []byte) string {
+	code, _, _ := bytes.Cut(bytes.TrimPrefix(line, byteOrderMark), []byte(" #"))
 	if bytes.HasPrefix(bytes.TrimSpace(code), []byte("#")) {
 		return ""
 	}

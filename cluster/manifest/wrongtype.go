@@ -12,20 +12,21 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// wrongType says what a decoder's error means to somebody who writes YAML: where the first
-// value is that does not fit, and what to write there.
+// wrongType turns a decoder's error into one for the author of the YAML: which value is the first of the wrong type,
+// and what to write there.
 func wrongType(of reflect.Type, raw []byte, err error) *field.Error {
 	var v any
 	if kjson.UnmarshalCaseSensitivePreserveInts(raw, &v) == nil {
-		if at, what := misfit(of, v, ""); what != "" {
+		if at, what := findMismatch(of, v, ""); what != "" {
 			return &field.Error{Type: field.ErrorTypeTypeInvalid, Field: at, Detail: what}
 		}
 	}
 	return &field.Error{Type: field.ErrorTypeTypeInvalid, Detail: err.Error() + ": correct it"}
 }
 
-// misfit finds the first value that its type does not take.
-func misfit(t reflect.Type, v any, path string) (at, what string) {
+// findMismatch returns the path of the first value in v that does not fit its type, and a message. what is "" if all
+// fit.
+func findMismatch(t reflect.Type, v any, path string) (at, what string) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
@@ -55,7 +56,7 @@ func misfit(t reflect.Type, v any, path string) (at, what string) {
 				if !known {
 					continue
 				}
-				if at, what = misfit(of, m[name], strings.TrimPrefix(path+"."+name, ".")); what != "" {
+				if at, what = findMismatch(of, m[name], strings.TrimPrefix(path+"."+name, ".")); what != "" {
 					return at, what
 				}
 			}
@@ -65,7 +66,7 @@ func misfit(t reflect.Type, v any, path string) (at, what string) {
 	case reflect.Slice:
 		if list, ok := v.([]any); ok {
 			for i, one := range list {
-				if at, what = misfit(t.Elem(), one, fmt.Sprintf("%s[%d]", path, i)); what != "" {
+				if at, what = findMismatch(t.Elem(), one, fmt.Sprintf("%s[%d]", path, i)); what != "" {
 					return at, what
 				}
 			}
@@ -89,7 +90,7 @@ func misfit(t reflect.Type, v any, path string) (at, what string) {
 		wants = "a number is"
 	}
 	cure := "correct it"
-	if text := meantValue(t, v); text != "" {
+	if text := suggestValue(t, v); text != "" {
 		cure = "write " + text
 	}
 	return path, fmt.Sprintf("is %s where %s wanted: %s", kindOf(v), wants, cure)
@@ -109,22 +110,22 @@ func kindOf(v any) string {
 	return "a number"
 }
 
-// meantValue spells a lone value as its type wants it: an address as "cidr: ADDRESS", for the
-// first field that takes such a value. "": no way is known.
-func meantValue(t reflect.Type, v any) string {
+// suggestValue returns how to write a scalar so that it fits the type, or "" if it knows no way. For a struct it uses
+// the first field that accepts the value: an address becomes "cidr: ADDRESS".
+func suggestValue(t reflect.Type, v any) string {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 	switch text := fmt.Sprint(v); {
 	case kindOf(v) != "a text" && kindOf(v) != "a number":
 	case t.Kind() == reflect.Slice:
-		if one := meantValue(t.Elem(), v); one != "" {
+		if one := suggestValue(t.Elem(), v); one != "" {
 			return "- " + one
 		}
 	case t.Kind() == reflect.Struct:
 		for f := range t.Fields() {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if _, what := misfit(f.Type, v, ""); name != "" && what == "" {
+			if _, what := findMismatch(f.Type, v, ""); name != "" && what == "" {
 				return name + ": " + text
 			}
 		}

@@ -12,38 +12,39 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// folder is one that is followed.
+// folder is the state of the followed folder or of one below it.
 type folder struct {
-	listed  stamp    // as it was then
+	listed  stamp    // the folder's stamp when it was last listed
 	files   []string // paths, sorted
 	folders []string
 	problem cluster.Problem
 }
 
-// wholeLook is how many looks there are for one at every file. The others cost a system call for each
-// folder: a file that comes, goes or is replaced changes its folder.
-const wholeLook = 10
+// fullScanEvery is the number of polls from one that checks every file to the next. The polls in between cost one
+// system call for each folder: creating, deleting or replacing a file changes its folder's stamp.
+const fullScanEvery = 10
 
-func (s *Source) look(now time.Time) {
+func (s *Source) poll(now time.Time) {
 	if s.began.IsZero() {
 		s.began = now
 	}
 	if !s.present() {
 		return
 	}
-	s.looks++
+	s.polls++
 	s.missing.more = false
-	if err := s.scan(s.dir, s.looks%wholeLook == 0, now); err != nil {
-		s.away(err)
+	if err := s.scan(s.dir, s.polls%fullScanEvery == 0, now); err != nil {
+		s.markUnreadable(err)
 		return
 	}
 	s.deleteMissing()
-	if !s.passed && (len(s.waiting) == 0 || now.Sub(s.began) >= s.patience) {
-		s.passed, s.changed = true, true
+	if !s.ready && (len(s.waiting) == 0 || now.Sub(s.began) >= s.writerTimeout) {
+		s.ready, s.changed = true, true
 	}
 }
 
-// present says whether the folder is there. One that is back is followed again when nobody fills it.
+// present reports whether the folder can be scanned. A folder that has come back is scanned only once its files have
+// stopped changing.
 func (s *Source) present() bool {
 	info, err := os.Stat(s.dir)
 	switch {
@@ -54,14 +55,14 @@ func (s *Source) present() bool {
 		err = fmt.Errorf("%s was replaced", s.dir)
 	}
 	if err != nil {
-		s.away(err)
+		s.markUnreadable(err)
 		return false
 	}
 	if s.root != nil {
 		return true
 	}
 	if top := s.folders[s.dir]; top != nil {
-		if !s.filled() {
+		if !s.refilled() {
 			return false
 		}
 		top.problem, s.changed = cluster.Problem{}, true
@@ -72,9 +73,9 @@ func (s *Source) present() bool {
 	return true
 }
 
-// away keeps everything while the folder cannot be read.
-func (s *Source) away(err error) {
-	s.root, s.content = nil, 0
+// markUnreadable records that the folder cannot be read. All its objects stay in force.
+func (s *Source) markUnreadable(err error) {
+	s.root, s.refillHash = nil, 0
 	top := s.folders[s.dir]
 	if top == nil {
 		top = &folder{}
@@ -83,7 +84,7 @@ func (s *Source) away(err error) {
 	if top.problem != (cluster.Problem{}) {
 		return
 	}
-	if !s.passed {
+	if !s.ready {
 		s.absent.Store(&cluster.Problem{
 			Object: cluster.Object{Name: s.dir}, File: s.dir, Reason: cluster.Unreadable,
 			Message: fmt.Sprintf("the folder cannot be read (%v): make it, or correct --source", err),
@@ -97,11 +98,12 @@ func (s *Source) away(err error) {
 	s.changed = true
 }
 
-// filled says whether two looks found the same in the folder, and not nothing where there was something.
-func (s *Source) filled() bool {
+// refilled reports whether two polls in a row found the same files in the folder. An empty folder does not count if it
+// had files before.
+func (s *Source) refilled() bool {
 	files, err := list(s.dir)
 	if err != nil || len(files) == 0 && len(s.files) > 0 {
-		s.content = 0
+		s.refillHash = 0
 		return false
 	}
 	var h maphash.Hash
@@ -110,37 +112,37 @@ func (s *Source) filled() bool {
 		maphash.WriteComparable(&h, f)
 		maphash.WriteComparable(&h, stampOf(os.Stat(f)))
 	}
-	before := s.content
-	s.content = h.Sum64()
-	return s.content == before
+	before := s.refillHash
+	s.refillHash = h.Sum64()
+	return s.refillHash == before
 }
 
-// scan looks at a folder and all below it; the error is that this folder cannot be read.
-func (s *Source) scan(dir string, whole bool, now time.Time) error {
+// scan checks a folder and everything below it. It returns an error only if dir itself cannot be read.
+func (s *Source) scan(dir string, full bool, now time.Time) error {
 	f := s.folders[dir]
 	if f == nil {
 		f = &folder{}
 		s.folders[dir] = f
 	}
-	// The stamp comes before the names: what happens in between is then seen twice and not missed.
+	// Take the stamp before the listing: a change in between is then seen twice rather than missed.
 	at := stampOf(os.Stat(dir))
-	changed := whole || at != f.listed
+	changed := full || at != f.listed
 	if changed {
 		entries, err := os.ReadDir(dir)
 		if dir != s.dir {
-			if os.IsNotExist(err) { // the folder above tells at the next look
+			if os.IsNotExist(err) { // the next poll sees the deletion in the parent folder
 				return nil
 			}
-			s.readable(dir, f, err)
+			s.setFolderError(dir, f, err)
 		}
 		if err != nil {
 			return err
 		}
 		f.listed = at
-		s.names(dir, f, entries)
+		s.updateEntries(dir, f, entries)
 	}
 	for _, path := range f.folders {
-		_ = s.scan(path, whole, now) // its Problem says so
+		_ = s.scan(path, full, now) // the sub-folder's Problem reports the error
 	}
 	for _, path := range f.files {
 		if changed || s.waiting[path] {
@@ -150,8 +152,8 @@ func (s *Source) scan(dir string, whole bool, now time.Time) error {
 	return nil
 }
 
-// readable notes that a folder can be read, or why not.
-func (s *Source) readable(dir string, f *folder, err error) {
+// setFolderError sets the folder's Problem, or clears it if err is nil.
+func (s *Source) setFolderError(dir string, f *folder, err error) {
 	var p cluster.Problem
 	if err != nil {
 		p = cluster.Problem{
@@ -164,8 +166,8 @@ func (s *Source) readable(dir string, f *folder, err error) {
 	}
 }
 
-// names takes what is in a folder now.
-func (s *Source) names(dir string, f *folder, entries []fs.DirEntry) {
+// updateEntries stores a folder's new listing, and marks the files that are gone as missing.
+func (s *Source) updateEntries(dir string, f *folder, entries []fs.DirEntry) {
 	before := *f
 	f.files, f.folders = nil, nil
 	for _, e := range entries {
@@ -180,48 +182,48 @@ func (s *Source) names(dir string, f *folder, entries []fs.DirEntry) {
 	}
 	for _, path := range before.files {
 		if _, is := slices.BinarySearch(f.files, path); !is {
-			s.missing.add(path, s.looks)
+			s.missing.add(path, s.polls)
 		}
 	}
 	for _, path := range before.folders {
 		if _, is := slices.BinarySearch(f.folders, path); !is {
-			s.leave(path)
+			s.dropFolder(path)
 		}
 	}
 }
 
-// leave a folder that is gone.
-func (s *Source) leave(dir string) {
+// dropFolder forgets a folder that is gone, and marks its files as missing.
+func (s *Source) dropFolder(dir string) {
 	f := s.folders[dir]
 	for _, path := range f.files {
-		s.missing.add(path, s.looks)
+		s.missing.add(path, s.polls)
 	}
 	for _, path := range f.folders {
-		s.leave(path)
+		s.dropFolder(path)
 	}
 	s.changed = s.changed || f.problem != (cluster.Problem{})
 	delete(s.folders, dir)
 }
 
-// deletions are the files that are gone. They are taken as deleted when a look finds no more of them:
-// who removes the whole folder begins with its files.
+// deletions are the files that are gone. They count as deleted only when a poll finds no further ones: removing the
+// whole folder begins with its files, and must not remove their objects.
 type deletions struct {
 	paths map[string]bool
-	first int  // look that found one
-	more  bool // at this look
+	first int  // the poll that found the first of them
+	more  bool // the current poll found some
 }
 
-func (d *deletions) add(path string, look int) {
+func (d *deletions) add(path string, poll int) {
 	if len(d.paths) == 0 {
-		d.first = look
+		d.first = poll
 	}
 	d.paths[path], d.more = true, true
 }
 
-// deleteMissing waits no longer than from one whole look to the next: where pods come and go all the
-// time, so do their files.
+// deleteMissing removes the objects of the missing files. It waits at most fullScanEvery polls for the deletions to
+// stop: with constant pod churn they never do.
 func (s *Source) deleteMissing() {
-	if s.missing.more && s.looks-s.missing.first < wholeLook {
+	if s.missing.more && s.polls-s.missing.first < fullScanEvery {
 		return
 	}
 	for path := range s.missing.paths {
@@ -229,7 +231,7 @@ func (s *Source) deleteMissing() {
 			s.remove(path)
 			s.changed = true
 		}
-		delete(s.stamps, path)
+		delete(s.states, path)
 		delete(s.waiting, path)
 	}
 	clear(s.missing.paths)

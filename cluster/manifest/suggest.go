@@ -19,8 +19,8 @@ var kinds = map[string]reflect.Type{
 	"Service": reflect.TypeFor[corev1.Service](), "EndpointSlice": reflect.TypeFor[discoveryv1.EndpointSlice](),
 }
 
-// meantField is what the last name of a path, which its object has not, was meant to be.
-func meantField(of reflect.Type, path string) string {
+// suggestField returns the known field that is spelt most like the unknown last element of the path, or "".
+func suggestField(of reflect.Type, path string) string {
 	names := strings.Split(path, ".")
 	last := len(names) - 1
 	for _, name := range names[:last] {
@@ -39,7 +39,7 @@ func meantField(of reflect.Type, path string) string {
 	return spelling.Nearest(names[last], known)
 }
 
-// fields are those of an object in JSON, of a list those of its elements.
+// fields returns the JSON fields of a struct type or, for a slice, of its elements.
 func fields(of reflect.Type) map[string]reflect.Type {
 	for of.Kind() == reflect.Pointer || of.Kind() == reflect.Slice {
 		of = of.Elem()

@@ -9,46 +9,45 @@ import (
 	yamlv3 "go.yaml.in/yaml/v3"
 )
 
-// document is one of a file's, beginning at a line of it.
+// document is one YAML or JSON document of a file. line is where it begins.
 type document struct {
-	text []byte
-	line int
-	seen *look
+	text  []byte
+	line  int
+	cache *parsedDocument
 }
 
-// look is what each problem asks of its document. A document may have thousands of them.
-type look struct {
+// parsedDocument caches what is needed to locate a problem in a document, which may have thousands of problems.
+type parsedDocument struct {
 	root  *yamlv3.Node // nil: it cannot be parsed
 	lines [][]byte
-	// The first character that only looks like a space.
-	misplacedAt int
-	misplaced   string
+	// The line of the first character that only looks like a space, and the message about it.
+	fakeSpaceLine int
+	fakeSpaceHint string
 }
 
-func (d *document) look() *look {
-	if d.seen == nil {
-		d.seen = &look{lines: slices.Collect(bytes.Lines(d.text))}
-		d.seen.misplacedAt, d.seen.misplaced = misplaced(d.text)
+func (d *document) parsed() *parsedDocument {
+	if d.cache == nil {
+		d.cache = &parsedDocument{lines: slices.Collect(bytes.Lines(d.text))}
+		d.cache.fakeSpaceLine, d.cache.fakeSpaceHint = findFakeSpace(d.text)
 		var root yamlv3.Node
 		if err := yamlv3.Unmarshal(d.text, &root); err == nil && len(root.Content) > 0 {
-			d.seen.root = root.Content[0]
+			d.cache.root = root.Content[0]
 		}
 	}
-	return d.seen
+	return d.cache
 }
 
-// at is a line of the file that the document is in.
-func (d *document) at(line int) []byte {
-	if lines := d.look().lines; d.line <= line && line < d.line+len(lines) {
+// textOfLine returns a line by its number in the file, or nil if it is outside the document.
+func (d *document) textOfLine(line int) []byte {
+	if lines := d.parsed().lines; d.line <= line && line < d.line+len(lines) {
 		return lines[line-d.line]
 	}
 	return nil
 }
 
-// lineOf finds the line in the file of a field such as spec.ports[0].port, or of
-// the nearest thing around it.
+// lineOf returns the line in the file of a field such as spec.ports[0].port, or of its nearest parent that exists.
 func (d *document) lineOf(path string) int {
-	node := d.look().root
+	node := d.parsed().root
 	if node == nil {
 		return d.line
 	}
@@ -74,7 +73,7 @@ func (d *document) lineOf(path string) int {
 	return d.line + line - 1
 }
 
-// child also gives the line of the child's key.
+// child returns a node's child by key or index, and the line of its key.
 func child(n *yamlv3.Node, step string) (*yamlv3.Node, int) {
 	if n.Kind == yamlv3.AliasNode {
 		n = n.Alias

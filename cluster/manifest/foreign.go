@@ -18,25 +18,25 @@ import (
 	"github.com/sallyport/sallyport/internal/spelling"
 )
 
-// mixed says whether others' texts may be among ours.
-type mixed int
+// origin is how a file was found. It decides whether other programs' manifests are tolerated in the file.
+type origin int
 
 const (
-	ours    mixed = iota // a folder that hosts read: what is not understood might have been a route
-	named                // what somebody named to be checked: manifests of all kinds
-	through              // found on the way through a folder: anything
+	sourceFolder  origin = iota // in the folder of --source: anything not understood might have been a route
+	namedFile                   // given to check by name: manifests of any kind
+	checkedFolder               // found in a folder given to check: any content
 )
 
-// mentions finds what shows that a text would be ours, were it readable.
-var mentions = regexp.MustCompile(`sallyport\.dev/|(?m)^[\s"-]*kind"?:\s*"?(EgressRoute|Pod|Namespace|Node)\b`)
+// mentionsOurs matches the signs that an unparsable text was meant for us.
+var mentionsOurs = regexp.MustCompile(`sallyport\.dev/|(?m)^[\s"-]*kind"?:\s*"?(EgressRoute|Pod|Namespace|Node)\b`)
 
-// passes tells whether a text that cannot be read is somebody else's, or a template, which
-// is read once it is rendered.
-func (p *parser) passes(text []byte) bool {
-	return p.mixed == through && (!mentions.Match(text) || unrendered(text))
+// ignorable reports whether an unparsable text may be skipped: it was found in a checked folder, and is either another
+// program's or a template, which can be read only after rendering.
+func (p *parser) ignorable(text []byte) bool {
+	return p.origin == checkedFolder && (!mentionsOurs.Match(text) || unrendered(text))
 }
 
-// unrendered tells a text that a template makes, or that Flux puts variables into.
+// unrendered reports whether the text has template actions, or variables for Flux to substitute.
 func unrendered(text []byte) bool {
 	return bytes.Contains(text, []byte("{{")) || bytes.Contains(text, []byte("${"))
 }
@@ -48,7 +48,7 @@ var (
 
 func init() { utilruntime.Must(corev1.AddToScheme(core)) }
 
-// foreign tells objects that are not for us from ours, be they misspelt.
+// foreign reports whether the object is another program's. An object that looks like a misspelt one of ours is not.
 func foreign(h header) bool {
 	switch {
 	case strings.HasPrefix(h.APIVersion, v1alpha1.Group+"/"), h.Kind == v1alpha1.Kind, h.Kind == "EndpointSlice" && h.APIVersion == versions[h.Kind]:
@@ -61,8 +61,8 @@ func foreign(h header) bool {
 	return strings.Contains(h.APIVersion, "/") || spelling.Nearest(h.Kind, kindsOfOurs) == ""
 }
 
-// called tells a Service that is to answer at VIPs from others, be its class misspelt or forgotten.
-func called(raw []byte) bool {
+// asksForVIP reports whether a Service is meant to answer at VIPs, even if its class is misspelt or missing.
+func asksForVIP(raw []byte) bool {
 	var s struct {
 		Metadata struct {
 			Annotations map[string]any `json:"annotations"`
@@ -79,7 +79,7 @@ func called(raw []byte) bool {
 	return annotated || strings.HasPrefix(class, v1alpha1.Group+"/")
 }
 
-// podTemplate is what routes look at.
+// podTemplate has the fields of a pod template that matter to routes.
 type podTemplate struct {
 	Metadata struct {
 		Labels      map[string]string `json:"labels"`
@@ -91,7 +91,7 @@ type podTemplate struct {
 	} `json:"spec"`
 }
 
-// workload reads the template that an object of any kind has for its pods, if it has one.
+// workload reads the pod template of an object of any kind, if it has one.
 func (p *parser) workload(d *document, path string, k key, raw []byte) {
 	var o struct {
 		Template podTemplate `json:"template"`
@@ -105,27 +105,28 @@ func (p *parser) workload(d *document, path string, k key, raw []byte) {
 		} `json:"spec"`
 	}
 	if k.name == "" || kjson.UnmarshalCaseSensitivePreserveInts(raw, &o) != nil {
-		return // another kind's template
+		return // no name, or not a pod template
 	}
 	for at, t := range map[string]podTemplate{"template.": o.Template, "spec.template.": o.Spec.Template, "spec.jobTemplate.spec.template.": o.Spec.JobTemplate.Spec.Template} {
 		if len(t.Spec.Containers) == 0 {
 			continue
 		}
-		// So named, it is no other pod's, and another cluster's workload of the same name is judged, too.
+		// This name cannot clash with a real pod's, or with that of the same workload in another cluster's file, so
+		// both are checked.
 		name := fmt.Sprintf("%s/%s/%s:%d", k.kind, k.name, p.path, d.line)
 		pod := cluster.Pod{Namespace: k.namespace, Name: name, Labels: t.Metadata.Labels, HostNetwork: t.Spec.HostNetwork}
 		pod.Annotation, pod.Annotated = t.Metadata.Annotations[v1alpha1.RoutesAnnotation]
-		if p.mixed == through && unrendered([]byte(pod.Annotation)) {
+		if p.origin == checkedFolder && unrendered([]byte(pod.Annotation)) {
 			continue
 		}
 		p.objects = append(p.objects, object{key: key{"Pod", pod.Namespace, pod.Name}, line: d.line, path: path + at, value: &pod})
 	}
 }
 
-// workloads gives the problems of workloads' templates the workload as their object. What
-// depends on a namespace that is not in the manifests, or chosen when they are applied,
-// is no problem of theirs.
-func (s *store) workloads(found []cluster.Problem) []cluster.Problem {
+// attributeToWorkloads makes the problems of pod templates name their workload. It drops the problems that are due to a
+// namespace that is not in the manifests, or is chosen only when they are applied. If the manifests have no routes, it
+// keeps UnknownRoute only for plain pods.
+func (s *store) attributeToWorkloads(found []cluster.Problem) []cluster.Problem {
 	templates := map[cluster.Object]object{}
 	known, routes := map[string]bool{}, false
 	for _, f := range s.sorted {
@@ -133,7 +134,7 @@ func (s *store) workloads(found []cluster.Problem) []cluster.Problem {
 			switch o.value.(type) {
 			case *cluster.Pod:
 				if strings.Contains(o.name, "/") {
-					templates[o.about()] = o
+					templates[o.clusterObject()] = o
 				}
 			case *cluster.Namespace:
 				known[o.name] = true
@@ -152,7 +153,7 @@ func (s *store) workloads(found []cluster.Problem) []cluster.Problem {
 			if !known[o.namespace] && (p.Reason == cluster.UnknownNamespace || p.Reason == cluster.NotAllowed) {
 				continue
 			}
-			p.Object, p.Field = key{name[0], o.namespace, name[1]}.about(), o.path+p.Field
+			p.Object, p.Field = key{name[0], o.namespace, name[1]}.clusterObject(), o.path+p.Field
 		}
 		if p.Reason == cluster.UnknownRoute && !routes && p.Object.Kind != cluster.KindPod {
 			continue

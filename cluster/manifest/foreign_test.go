@@ -33,7 +33,8 @@ func TestCheckReadsARepository(t *testing.T) {
 	write("values.yaml", "metadata: text\nkind: []\n")
 	write("node.yaml", "apiVersion: longhorn.io/v1beta2\nkind: Node\nmetadata: {name: n1, namespace: longhorn-system}\n")
 	write("router.yaml", "apiVersion: network.operator.openshift.io/v1\nkind: EgressRouter\nmetadata: {name: a}\n")
-	write("applications.yaml", "apiVersion: argoproj.io/v1alpha1\nkind: ApplicationSet\nmetadata: {name: a}\nspec: {template: {metadata: {annotations: {sallyport.dev/egress-routes: none}}, spec: {project: a}}}\n")
+	write("applications.yaml", "apiVersion: argoproj.io/v1alpha1\nkind: ApplicationSet\nmetadata: {name: a}\n"+
+		"spec: {template: {metadata: {annotations: {sallyport.dev/egress-routes: none}}, spec: {project: a}}}\n")
 	write("allowed.yaml", "apiVersion: example.com/v1\nkind: AllowList\nmetadata: {name: a}\n")
 	write("tsconfig.json", "{\n  // of another\n  \"a\": 1,\n}\n")
 	write("package.json", `["a"]`)
