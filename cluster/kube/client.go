@@ -24,13 +24,12 @@ type Client struct {
 	core   *rest.RESTClient // pods, namespaces, nodes, Services
 	slices *rest.RESTClient // EndpointSlices
 	routes *rest.RESTClient // EgressRoutes
-	// troubles are shared by all that follow something, so that each is said once.
+	// troubles is shared by all watches, so that each failure is logged once.
 	troubles *troubles
 }
 
-// Connect prepares for the API server of a kubeconfig file or, without one, of the
-// cluster that this pod is in. It does not talk to it yet. userAgent is how the API
-// server's logs name this program.
+// Connect returns a client for the API server of the kubeconfig file or, without one, of the cluster that this pod is
+// in. It sends no request yet. userAgent names this program in the API server's logs.
 func Connect(kubeconfig, userAgent string, log *slog.Logger) (*Client, error) {
 	var config *rest.Config
 	var err error
@@ -48,15 +47,15 @@ func Connect(kubeconfig, userAgent string, log *slog.Logger) (*Client, error) {
 	return connect(config, userAgent, log)
 }
 
-// quieten is for the whole process, as the library's logger is, which those who speak meanwhile read.
-var quieten sync.Once
+// redirectKlog sets client-go's logger only once: the logger is global, and running clients read it.
+var redirectKlog sync.Once
 
 func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, error) {
 	config.UserAgent = userAgent
 	// A handful of watches, and one write per change of a route's status.
 	config.QPS, config.Burst = 20, 40
-	// The library reports every attempt of every watch; what matters is said once, by us.
-	quieten.Do(func() { klog.SetSlogLogger(slog.New(demoted{log.Handler()})) })
+	// client-go logs every attempt of every watch. That goes to debug level; troubles logs each failure once.
+	redirectKlog.Do(func() { klog.SetSlogLogger(slog.New(debugLog{log.Handler()})) })
 
 	c := &Client{config: config, troubles: newTroubles(config.Host, log)}
 	var err error
@@ -72,15 +71,15 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 	return c, nil
 }
 
-// Config is for other clients of the same API server.
+// Config returns a copy of the configuration, for other clients of the same API server.
 func (c *Client) Config() *rest.Config { return rest.CopyConfig(c.config) }
 
-// Routes is a client of EgressRoutes.
+// Routes returns the REST client of EgressRoutes.
 func (c *Client) Routes() rest.Interface { return c.routes }
 
-// known are the kinds that are read. The scheme of a complete client set would cost
-// every agent megabytes for kinds that it never meets.
-var known = func() *runtime.Scheme {
+// scheme has only the API groups that are read. The scheme of a complete client set would cost every agent megabytes
+// for kinds that it never sees.
+var scheme = func() *runtime.Scheme {
 	s := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{corev1.AddToScheme, discoveryv1.AddToScheme, v1alpha1.AddToScheme} {
 		if err := add(s); err != nil {
@@ -95,7 +94,7 @@ func (c *Client) group(gv schema.GroupVersion, path, contentType string) (*rest.
 	config.GroupVersion, config.APIPath = &gv, path
 	config.ContentType = contentType
 	config.AcceptContentTypes = contentType + "," + runtime.ContentTypeJSON
-	config.NegotiatedSerializer = serializer.NewCodecFactory(known).WithoutConversion()
+	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
 	client, err := rest.RESTClientFor(config)
 	if err != nil {
 		return nil, fmt.Errorf("prepare a client of %s: %w", gv, err)

@@ -1,8 +1,6 @@
-// Package kube is the source `kube`: routes, pods, namespaces and nodes as the
-// Kubernetes API has them, followed by one watch each; and the addresses of the
-// other gateways, by a watch of their pods.
+// Package kube is the source `kube`. It follows routes, pods, namespaces and nodes in the Kubernetes API, with one
+// watch each, and finds the other gateways' addresses by watching their pods.
 //
-// What the API server does not say never takes anything away: while it cannot be
-// reached, or refuses, all that it said before stays in force, and a Problem names
-// the cure.
+// A failure of the API server never removes anything: while it is unreachable or refuses requests, the objects read
+// before stay in force, and a Problem names the remedy.
 package kube

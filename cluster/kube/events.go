@@ -21,17 +21,16 @@ import (
 	"github.com/sallyport/sallyport/inspect/report"
 )
 
-// Limits of events: a few a second, the newest if there are too many to keep.
+// Limits on events: a few are posted each second, and a full queue drops the oldest.
 const (
-	eventsPerSecond, eventsBurst = 5, 25
-	eventsKept                   = 1000
-	eventTimeout                 = 10 * time.Second
-	eventPause, eventPauseMost   = time.Second, 30 * time.Second
+	eventsPerSecond, eventsBurst  = 5, 25
+	maxQueuedEvents               = 1000
+	eventTimeout                  = 10 * time.Second
+	eventBackoff, maxEventBackoff = time.Second, 30 * time.Second
 )
 
-// Events are told to the API server, in a goroutine of their own. An event's name
-// comes from what it says, so that telling it again, after a restart or when the
-// answer was lost, changes nothing for as long as the API server keeps the first.
+// Events posts events to the API server from its own goroutine. An event's name is a hash of its content, so posting it
+// again, after a restart or a lost response, changes nothing while the API server still has the first.
 type Events struct {
 	client               rest.Interface
 	controller, instance string
@@ -44,7 +43,7 @@ type Events struct {
 	wake    chan struct{}
 }
 
-// NewEvents starts nothing. Program and node name who tells them.
+// NewEvents starts nothing. program and node identify the reporter in each event.
 func NewEvents(c *Client, program, node string, log *slog.Logger) *Events {
 	return &Events{
 		client: c.Routes(), controller: v1alpha1.Group + "/" + program, instance: node, log: log,
@@ -52,11 +51,12 @@ func NewEvents(c *Client, program, node string, log *slog.Logger) *Events {
 	}
 }
 
-// Tell takes events and returns at once.
-func (e *Events) Tell(events []report.Event) { e.tell(events, "") }
+// Tell queues the events and returns at once.
+func (e *Events) Tell(events []report.Event) { e.enqueue(events, "") }
 
-// tell takes events that the occasion tells apart from others of the same words.
-func (e *Events) tell(events []report.Event, occasion string) {
+// enqueue queues the events. occasion is hashed into their names, to distinguish them from earlier events with the same
+// text.
+func (e *Events) enqueue(events []report.Event, occasion string) {
 	if len(events) == 0 {
 		return
 	}
@@ -65,7 +65,7 @@ func (e *Events) tell(events []report.Event, occasion string) {
 	for _, event := range events {
 		e.queue = append(e.queue, e.event(event, occasion, now))
 	}
-	if over := len(e.queue) - eventsKept; over > 0 {
+	if over := len(e.queue) - maxQueuedEvents; over > 0 {
 		e.queue = append([]eventsv1.Event(nil), e.queue[over:]...)
 		e.dropped += over
 	}
@@ -76,7 +76,7 @@ func (e *Events) tell(events []report.Event, occasion string) {
 	}
 }
 
-// event of the API. Events on objects without a namespace live in "default".
+// event converts to an API Event. Events on objects without a namespace live in "default".
 func (e *Events) event(event report.Event, occasion string, now metav1.MicroTime) eventsv1.Event {
 	o := event.Object
 	h := fnv.New64a()
@@ -86,7 +86,7 @@ func (e *Events) event(event report.Event, occasion string, now metav1.MicroTime
 	out := eventsv1.Event{
 		TypeMeta: metav1.TypeMeta{APIVersion: eventsv1.SchemeGroupVersion.String(), Kind: "Event"},
 		ObjectMeta: metav1.ObjectMeta{
-			// Names have 253 characters at most, and objects may have as long ones.
+			// An event's name may have 253 characters, and the object's name alone may be that long.
 			Name:      fmt.Sprintf("%.230s.%016x", o.Name, h.Sum64()),
 			Namespace: o.Namespace,
 		},
@@ -108,9 +108,9 @@ func (e *Events) event(event report.Event, occasion string, now metav1.MicroTime
 	return out
 }
 
-// Run tells until the context ends; what is not told by then never is.
+// Run posts the queued events until the context ends. Events still queued then are lost.
 func (e *Events) Run(ctx context.Context) {
-	pause := eventPause
+	pause := eventBackoff
 	for {
 		event, ok := e.first()
 		if !ok {
@@ -127,7 +127,7 @@ func (e *Events) Run(ctx context.Context) {
 		err := e.post(ctx, event)
 		if err == nil {
 			e.done(event)
-			pause = eventPause
+			pause = eventBackoff
 			continue
 		}
 		e.log.Warn("events are not told, will be retried", "retry_in_ms", pause.Milliseconds(), "error", err)
@@ -136,7 +136,7 @@ func (e *Events) Run(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
-		pause = min(2*pause, eventPauseMost)
+		pause = min(2*pause, maxEventBackoff)
 	}
 }
 
@@ -162,7 +162,7 @@ func (e *Events) done(event eventsv1.Event) {
 	}
 }
 
-// post one event. The error is one to try again after.
+// post sends one event. It returns only an error that is worth a retry.
 func (e *Events) post(ctx context.Context, event eventsv1.Event) error {
 	body, err := json.Marshal(event)
 	if err != nil {

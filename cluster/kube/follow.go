@@ -23,8 +23,8 @@ type resource struct {
 	fields    string // field selector
 	labels    string // label selector
 	example   runtime.Object
-	// spared is told that this account may not read it, where the rest does without; nil: it does not.
-	spared func()
+	// onForbidden, if set, is called when this account may not list the resource. It is for optional resources.
+	onForbidden func()
 }
 
 // follow keeps the store equal to the resource until the context ends.
@@ -36,11 +36,11 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 	outer := &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			list, err := inner.ListWithContext(ctx, o)
-			if err != nil && ctx.Err() == nil && !gone(err) {
-				troubles.met(key, r.plural, err)
+			if err != nil && ctx.Err() == nil && !watchExpired(err) {
+				troubles.addError(key, r.plural, err)
 			}
-			if r.spared != nil && apierrors.IsForbidden(err) {
-				r.spared()
+			if r.onForbidden != nil && apierrors.IsForbidden(err) {
+				r.onForbidden()
 			}
 			return list, err
 		},
@@ -48,28 +48,28 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 			w, err := inner.WatchWithContext(ctx, o)
 			switch {
 			case err == nil:
-				troubles.over(key)
+				troubles.clear(key)
 			case o.SendInitialEvents != nil:
-				// Whatever it is, the reflector asks for a plain list next. It must not know of a
-				// refused connection or a full server: it would wait for that to pass, and
-				// not hear the context end (watchList in client-go's reflector.go).
+				// After any other error the reflector falls back to a plain list. So hide a refused connection and a
+				// 429 from it: it would wait for those to pass without noticing that the context ended (watchList in
+				// client-go's reflector.go).
 				if utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err) {
 					err = errors.New(err.Error())
 				}
-			case ctx.Err() == nil && !gone(err):
-				troubles.met(key, r.plural, err)
+			case ctx.Err() == nil && !watchExpired(err):
+				troubles.addError(key, r.plural, err)
 			}
 			return w, err
 		},
 	}
-	// The library's own longest pause is a minute: new pods would wait as long for
-	// their route when the API server is back.
+	// client-go's default backoff reaches a minute: new pods would wait that long for their route after the API server
+	// is back.
 	backoff := wait.Backoff{Duration: 500 * time.Millisecond, Factor: 2, Steps: 10, Cap: 10 * time.Second, Jitter: 0.5}
 	cache.NewReflectorWithOptions(outer, r.example, store, cache.ReflectorOptions{
 		Name: r.plural, TypeDescription: r.plural, Backoff: &backoff,
 	}).RunWithContext(ctx)
 }
 
-// gone is the error of a watch from a point that the server no longer knows; the
-// reflector reads all again.
-func gone(err error) bool { return apierrors.IsResourceExpired(err) || apierrors.IsGone(err) }
+// watchExpired reports whether the server no longer has the resourceVersion that was asked for. The reflector then
+// lists everything again.
+func watchExpired(err error) bool { return apierrors.IsResourceExpired(err) || apierrors.IsGone(err) }

@@ -35,14 +35,14 @@ func NewForwarder(config *rest.Config) (*Forwarder, error) {
 	return &Forwarder{config: config, server: server}, nil
 }
 
-// Get asks the HTTP server on a port of the pod's loopback.
+// Get sends a GET request to a port of the pod's loopback, and returns the body of the response.
 func (f *Forwarder) Get(ctx context.Context, namespace, pod string, port int, path string) ([]byte, error) {
 	conn, err := f.Dial(ctx, namespace, pod, port)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	body, err := ask(conn, path)
+	body, err := httpGet(conn, path)
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -52,7 +52,7 @@ func (f *Forwarder) Get(ctx context.Context, namespace, pod string, port int, pa
 	return body, nil
 }
 
-func ask(conn io.ReadWriter, path string) ([]byte, error) {
+func httpGet(conn io.ReadWriter, path string) ([]byte, error) {
 	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", path); err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (f *Forwarder) Dial(ctx context.Context, namespace, pod string, port int) (
 		err  error
 	}
 	done := make(chan attempt)
-	go func() { // client-go's dialers know no context
+	go func() { // client-go's dialers take no context
 		conn, err := f.dial(namespace, pod, port)
 		select {
 		case done <- attempt{conn, err}:
@@ -104,7 +104,7 @@ func (f *Forwarder) dial(namespace, pod string, port int) (*podConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := toPort(session, port)
+	conn, err := openStreams(session, port)
 	if err != nil {
 		session.Close()
 		return nil, err
@@ -112,8 +112,8 @@ func (f *Forwarder) dial(namespace, pod string, port int) (*podConn, error) {
 	return conn, nil
 }
 
-// open asks by WebSocket, and then by SPDY: older API servers know no other way, and the
-// WebSocket library has no proxies that speak TLS.
+// open tries WebSocket first and falls back to SPDY: older API servers support only SPDY, and the WebSocket library
+// does not support HTTPS proxies.
 func (f *Forwarder) open(pod *url.URL) (httpstream.Connection, error) {
 	webSocket, err := portforward.NewSPDYOverWebsocketDialerForStreaming(pod, f.config)
 	if err != nil {
@@ -128,15 +128,15 @@ func (f *Forwarder) open(pod *url.URL) (httpstream.Connection, error) {
 		spdy.NewDialerForStreaming(upgrader, &http.Client{Transport: transport}, http.MethodPost, pod),
 		func(err error) bool { return errors.As(err, &refused) || httpstream.IsHTTPSProxyError(err) })
 	session, _, err := dialer.Dial(portforward.PortForwardProtocolV1Name)
-	// Only the WebSocket's refusal is one that package apierrors knows.
+	// Package apierrors recognises only the error of the WebSocket attempt, so prefer that one.
 	if status := apierrors.APIStatus(nil); err != nil && refused != nil && errors.As(refused.Cause, &status) {
 		return nil, refused.Cause
 	}
 	return session, err
 }
 
-// toPort begins the two streams of a connection.
-func toPort(session httpstream.Connection, port int) (*podConn, error) {
+// openStreams opens the error stream and the data stream of a connection to the port.
+func openStreams(session httpstream.Connection, port int) (*podConn, error) {
 	stream := func(kind string) (httpstream.Stream, error) {
 		headers := http.Header{}
 		headers.Set(corev1.StreamType, kind)
@@ -161,9 +161,9 @@ func toPort(session httpstream.Connection, port int) (*podConn, error) {
 // podConn is a connection to a port of a pod, the only one of its session.
 type podConn struct {
 	httpstream.Stream
-	problem io.Reader // the kubelet's words when it cannot go on
+	problem io.Reader // the error stream, on which the kubelet says why it gave up
 	session httpstream.Connection
-	unwatch func() bool // the context, which ends the session
+	unwatch func() bool // stops the context from closing the session
 }
 
 func (c *podConn) Read(p []byte) (int, error) {

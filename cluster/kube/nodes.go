@@ -25,7 +25,7 @@ type Nodes struct {
 	log    *slog.Logger
 }
 
-// NewNodes takes the types of addresses that count: InternalIP, ExternalIP.
+// NewNodes returns a Nodes that lists the addresses of the given types: InternalIP, ExternalIP or both.
 func NewNodes(client *Client, types []string, log *slog.Logger) (*Nodes, error) {
 	n := &Nodes{client: client, kick: make(chan struct{}, 1), log: log}
 	for _, t := range types {
@@ -65,7 +65,7 @@ func (n *Nodes) entry(node *corev1.Node) (allowlist.Entry, field.ErrorList) {
 	return e, errs
 }
 
-// Fetch asks once.
+// Fetch lists the nodes once.
 func (n *Nodes) Fetch(ctx context.Context) (allowlist.List, error) {
 	var nodes corev1.NodeList
 	if err := get(n.client.core, "nodes", "").Do(ctx).Into(&nodes); err != nil {
@@ -75,14 +75,13 @@ func (n *Nodes) Fetch(ctx context.Context) (allowlist.List, error) {
 	list := allowlist.List{Kind: allowlist.Nodes}
 	for i := range nodes.Items {
 		e, errs := n.entry(&nodes.Items[i])
-		n.say(errs, e.Name)
+		n.logErrors(errs, e.Name)
 		list.Entries = append(list.Entries, e)
 	}
 	return list, nil
 }
 
-// Run delivers the list, and again when it is another one, until the context ends. What
-// keeps it from that is logged.
+// Run delivers the list, and again after each change, until the context ends. It logs failures.
 func (n *Nodes) Run(ctx context.Context, deliver func(allowlist.List)) error {
 	nodes := resource{client: n.client.core, plural: "nodes", example: &corev1.Node{}}
 	var reflector sync.WaitGroup
@@ -113,7 +112,7 @@ func (n *Nodes) Run(ctx context.Context, deliver func(allowlist.List)) error {
 	}
 }
 
-func (n *Nodes) say(errs field.ErrorList, node string) {
+func (n *Nodes) logErrors(errs field.ErrorList, node string) {
 	for _, err := range errs {
 		n.log.Warn("an address of a node is not taken", "node", node, "problem", err.Error())
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 )
 
-// Outside finds the API server as kubectl does: the kubeconfig file given, else those
-// of KUBECONFIG, else ~/.kube/config; with a context of it, else the current one.
+// Outside returns a client for the API server that kubectl would use: that of the given kubeconfig file, else of
+// KUBECONFIG, else of ~/.kube/config. An empty context means the current one.
 func Outside(kubeconfig, context, userAgent string, log *slog.Logger) (*Client, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = kubeconfig
@@ -28,7 +28,7 @@ func Outside(kubeconfig, context, userAgent string, log *slog.Logger) (*Client, 
 	return connect(config, userAgent, log)
 }
 
-// Pods with the labels of a selector, in one namespace or, with "", in all.
+// Pods lists the pods that match the label selector in the namespace, or in all namespaces if it is "".
 func (c *Client) Pods(ctx context.Context, namespace, labels string) ([]corev1.Pod, error) {
 	var list corev1.PodList
 	if err := get(c.core, "pods", namespace).Param("labelSelector", labels).Do(ctx).Into(&list); err != nil {
@@ -37,8 +37,8 @@ func (c *Client) Pods(ctx context.Context, namespace, labels string) ([]corev1.P
 	return list.Items, nil
 }
 
-// ReleaseNamespace is that of the Helm release that the CRD is of; "" where the CRD names none, is not there, or is
-// not for this account to read.
+// ReleaseNamespace returns the namespace of the Helm release that owns the CRD. It returns "" if the CRD names no
+// release, does not exist, or may not be read by this account.
 func (c *Client) ReleaseNamespace(ctx context.Context) (string, error) {
 	crd := v1alpha1.Plural + "." + v1alpha1.Group
 	text, err := c.core.Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).
@@ -56,7 +56,7 @@ func (c *Client) ReleaseNamespace(ctx context.Context) (string, error) {
 	return read.Annotations["meta.helm.sh/release-namespace"], nil
 }
 
-// Pod gives one pod; nil when there is none.
+// Pod returns the named pod, or nil if there is none.
 func (c *Client) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
 	var pod corev1.Pod
 	err := get(c.core, "pods", namespace).Name(name).Do(ctx).Into(&pod)
@@ -71,7 +71,7 @@ func (c *Client) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, 
 	return &pod, nil
 }
 
-// EgressRoutes of the cluster.
+// EgressRoutes lists the cluster's EgressRoutes.
 func (c *Client) EgressRoutes(ctx context.Context) ([]v1alpha1.EgressRoute, error) {
 	var list v1alpha1.EgressRouteList
 	if err := get(c.routes, v1alpha1.Plural, "").Do(ctx).Into(&list); err != nil {

@@ -26,11 +26,11 @@ import (
 type Peers struct {
 	client              *Client
 	namespace, selector string
-	file                string // the last known ones
+	file                string // where the last known addresses are saved
 	log                 *slog.Logger
 }
 
-// NewPeers reads "kube:NAMESPACE/LABELSELECTOR", an entry of --join.
+// NewPeers parses "kube:NAMESPACE/LABELSELECTOR", an entry of --join.
 func NewPeers(client *Client, join, stateDir string, log *slog.Logger) (*Peers, error) {
 	namespace, selector, ok := strings.Cut(strings.TrimPrefix(join, Join), "/")
 	if !ok || namespace == "" || selector == "" {
@@ -44,14 +44,13 @@ func NewPeers(client *Client, join, stateDir string, log *slog.Logger) (*Peers, 
 	}, nil
 }
 
-// Join is how an entry of --join begins that is for Peers.
+// Join is the prefix of the --join entries that Peers resolves.
 const Join = "kube:"
 
-// Problems are why something of the API server is not followed now.
+// Problems returns why resources cannot be followed at present.
 func (p *Peers) Problems() []cluster.Problem { return p.client.troubles.problems() }
 
-// Run tells set the addresses whenever they change, first those that an earlier run
-// has saved, until the context ends.
+// Run calls set with the addresses that an earlier run saved, and then whenever they change, until the context ends.
 func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 	last, err := p.saved()
 	if err != nil {
@@ -83,14 +82,14 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		each, _, _ := hosts.values()
 		now := cluster.SortedAddrs(slices.Concat(each...))
 		if len(now) == 0 {
-			// It is no news: this gateway's own pod is one of them.
-			p.client.troubles.note(noPeers, cluster.Problem{
+			// An empty list cannot be right: this gateway's own pod belongs in it.
+			p.client.troubles.add(noPeers, cluster.Problem{
 				Object: cluster.Object{Name: "--join " + Join + p.namespace + "/" + p.selector}, Field: "--join", Reason: cluster.Misconfigured,
 				Message: "no pod on a node has these labels in this namespace: correct it, or look into the gateways' pods; the addresses known before stay",
 			})
 			continue
 		}
-		p.client.troubles.over(noPeers)
+		p.client.troubles.clear(noPeers)
 		if slices.Equal(now, last) {
 			continue
 		}
@@ -103,7 +102,7 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 	}
 }
 
-// hostOf is the address of the pod's node; none when it has ended or is on none yet.
+// hostOf returns the address of the pod's node, or none if the pod has ended or has no node yet.
 func hostOf(obj any) ([]netip.Addr, field.ErrorList) {
 	status := &obj.(*corev1.Pod).Status
 	if status.Phase == corev1.PodSucceeded || status.Phase == corev1.PodFailed || status.HostIP == "" {

@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// servicesEvery is how often the ranges of Services are asked for: a cluster gets another one once in years.
+	// servicesEvery is how often the Service ranges are fetched. A cluster gets a new range once in years.
 	servicesEvery = time.Hour
 	servicesRetry = 10 * time.Second
 )
 
-// followServices keeps the ranges of the cluster's Services until the context ends. They only explain what is wrong, so that
-// nothing waits for them, and who may not read them does without.
+// followServices polls the cluster's Service ranges until the context ends. They are used only to explain problems, so
+// no view waits for them, and an account that may not read them does without.
 func (s *Source) followServices(ctx context.Context) {
 	for {
 		wait := servicesEvery
 		switch ranges, err := s.client.serviceRanges(ctx); {
 		case err == nil:
-			if before := s.services.Swap(&ranges); before == nil || !slices.Equal(*before, ranges) {
+			if before := s.serviceRanges.Swap(&ranges); before == nil || !slices.Equal(*before, ranges) {
 				s.changed()
 			}
 		case !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err):
@@ -43,18 +43,18 @@ func (s *Source) followServices(ctx context.Context) {
 	}
 }
 
-// followAPIServers keeps where the API server's own Service leads, until the context ends. Of that, too, nothing waits, and
-// who may not read it does without.
+// followAPIServers follows the endpoints of the API server's own Service until the context ends. No view waits for
+// them, and an account that may not read them does without.
 func (s *Source) followAPIServers(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	follow(ctx, resource{
 		client: s.client.slices, plural: "endpointslices", namespace: metav1.NamespaceDefault, labels: discoveryv1.LabelServiceName + "=" + objects.APIServer,
-		example: &discoveryv1.EndpointSlice{}, spared: stop,
+		example: &discoveryv1.EndpointSlice{}, onForbidden: stop,
 	}, s.apiServers, newTroubles(s.client.troubles.server, slog.New(slog.DiscardHandler)))
 }
 
-// serviceRanges are what the API server gives Services addresses of. It tells since Kubernetes 1.33.
+// serviceRanges returns the ranges of the cluster's ServiceCIDRs, which the API serves since Kubernetes 1.33.
 func (c *Client) serviceRanges(ctx context.Context) ([]netip.Prefix, error) {
 	text, err := c.routes.Get().AbsPath("/apis/networking.k8s.io/v1/servicecidrs").Do(ctx).Raw()
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// gatherFor is how long the source gathers what belongs to one change: a pod and its namespace.
+	// gatherFor is how long the source waits for events that belong to one change, such as a pod and its namespace.
 	gatherFor = 2 * time.Millisecond
 	// viewsApart is the least time between two views: many pods come and go at once, and
 	// a view of thousands of pods takes milliseconds to make and to carry out.
@@ -30,20 +30,20 @@ const (
 type Source struct {
 	client *Client
 	node   string
-	// own is the only namespace that is read, and no pods are; nil: all of both.
-	own  *string
-	kick chan struct{}
+	// onlyNamespace, if set, is the only namespace that is read, and no pods are read.
+	onlyNamespace *string
+	kick          chan struct{}
 
-	routes     *table[cluster.Route]
-	pods       *table[cluster.Pod]
-	namespaces *table[cluster.Namespace]
-	nodes      *table[cluster.Node]
-	services   atomic.Pointer[[]netip.Prefix] // ranges of their addresses; nil: not known
-	apiServers *table[objects.Endpoints]
-	called     *called // nil for an agent
+	routes           *table[cluster.Route]
+	pods             *table[cluster.Pod]
+	namespaces       *table[cluster.Namespace]
+	nodes            *table[cluster.Node]
+	serviceRanges    atomic.Pointer[[]netip.Prefix] // nil: not known
+	apiServers       *table[objects.Endpoints]
+	callbackServices *callbackServices // nil for an agent
 }
 
-// NewSource gives a source of all pods or, with a node's name, of that node's.
+// NewSource returns a source of the named node's pods, or of all pods if node is "".
 func NewSource(client *Client, node string) *Source {
 	s := &Source{client: client, node: node, kick: make(chan struct{}, 1)}
 	shared := objects.NewIntern()
@@ -65,20 +65,21 @@ func NewSource(client *Client, node string) *Source {
 		return objects.EndpointSlice(obj.(*discoveryv1.EndpointSlice)), nil
 	})
 	if node == "" {
-		s.called = newCalled(client, s.changed)
+		s.callbackServices = newCallbackServices(client, s.changed)
 	}
 	return s
 }
 
-// NewProxySource gives one for a proxy in the namespace, whose account has a right to that, routes and nodes.
+// NewProxySource returns a source for a proxy in the namespace. It reads only what the proxy's account may read: that
+// namespace, routes and nodes.
 func NewProxySource(client *Client, namespace string) *Source {
 	s := NewSource(client, "none")
-	s.own = &namespace
+	s.onlyNamespace = &namespace
 	return s
 }
 
-// Problems are why something of the API server is not followed now. They are apart from
-// the view's: an API server that is away changes nothing in the view.
+// Problems returns why resources cannot be followed at present. They are kept apart from the view's Problems, so that
+// an unreachable API server does not change the view.
 func (s *Source) Problems() []cluster.Problem { return s.client.troubles.problems() }
 
 // Run delivers the whole view, first when all kinds have been read and then soon
@@ -93,24 +94,24 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 	routes := resource{client: s.client.routes, plural: v1alpha1.Plural, example: &v1alpha1.EgressRoute{}}
 	pods.example, namespaces.example, nodes.example = &corev1.Pod{}, &corev1.Namespace{}, &corev1.Node{}
 	switch {
-	case s.own != nil:
-		namespaces.fields = fields.OneTermEqualSelector("metadata.name", *s.own).String()
-		namespaces.spared = s.namespaces.spare
-		s.pods.spare()
+	case s.onlyNamespace != nil:
+		namespaces.fields = fields.OneTermEqualSelector("metadata.name", *s.onlyNamespace).String()
+		namespaces.onForbidden = s.namespaces.markRead
+		s.pods.markRead()
 	case s.node != "":
 		pods.fields = fields.OneTermEqualSelector("spec.nodeName", s.node).String()
 	default:
 		reflectors.Go(func() { s.followServices(ctx) })
 		reflectors.Go(func() { s.followAPIServers(ctx) })
 	}
-	if s.own == nil {
+	if s.onlyNamespace == nil {
 		reflectors.Go(func() { follow(ctx, pods, s.pods, s.client.troubles) })
 	}
 	reflectors.Go(func() { follow(ctx, namespaces, s.namespaces, s.client.troubles) })
 	reflectors.Go(func() { follow(ctx, nodes, s.nodes, s.client.troubles) })
 	reflectors.Go(func() { follow(ctx, routes, s.routes, s.client.troubles) })
-	if s.called != nil {
-		reflectors.Go(func() { s.called.run(ctx) })
+	if s.callbackServices != nil {
+		reflectors.Go(func() { s.callbackServices.run(ctx) })
 	}
 
 	pause := time.NewTimer(0)
@@ -119,7 +120,7 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-pause.C: // the last view is long enough ago
+		case <-pause.C: // viewsApart has passed since the last view
 		}
 		select {
 		case <-ctx.Done():
@@ -132,7 +133,7 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 			return nil
 		case <-pause.C:
 		}
-		select { // what happened meanwhile is in this view
+		select { // this view includes the changes that came meanwhile
 		case <-s.kick:
 		default:
 		}
@@ -150,13 +151,13 @@ func (s *Source) changed() {
 	}
 }
 
-// Troubles that there is none at all of something there must be.
+// Keys in troubles for a list that is empty but cannot be.
 const (
 	noNodes = "no nodes"
 	noPeers = "no peers"
 )
 
-// view is all tables together; false as long as they are not to be believed.
+// view combines all tables into a Snapshot. It returns false while they are incomplete or implausible.
 func (s *Source) view() (cluster.Snapshot, bool) {
 	routes, problems, routesRead := s.routes.values()
 	pods, podProblems, podsRead := s.pods.values()
@@ -166,16 +167,16 @@ func (s *Source) view() (cluster.Snapshot, bool) {
 		return cluster.Snapshot{}, false
 	}
 	if len(nodes) == 0 && len(nodeProblems) == 0 {
-		// This program runs on one. It is an API server whose store was emptied, or
-		// another cluster's; taking its word would let every pod out.
-		s.client.troubles.note(noNodes, cluster.Problem{
+		// This program runs on a node, so there must be one. The API server's store was emptied, or it is another
+		// cluster's; trusting it would let every pod out unsteered.
+		s.client.troubles.add(noNodes, cluster.Problem{
 			Object: cluster.Object{Name: "API server " + s.client.troubles.server}, Reason: cluster.Unreadable,
 			Message: "it knows no node at all, so what it says is not taken: is it the right cluster, is its store being restored? What was read before stays in force",
 		})
 		return cluster.Snapshot{}, false
 	}
-	s.client.troubles.over(noNodes)
-	services, serviceProblems, servicesRead := s.called.values(routes)
+	s.client.troubles.clear(noNodes)
+	services, serviceProblems, servicesRead := s.callbackServices.values(routes)
 	if !servicesRead {
 		return cluster.Snapshot{}, false
 	}
@@ -183,7 +184,7 @@ func (s *Source) view() (cluster.Snapshot, bool) {
 	view := cluster.Snapshot{
 		Routes: routes, Pods: pods, Namespaces: namespaces, Nodes: nodes, Services: services, Problems: cluster.SortProblems(problems),
 	}
-	if ranges := s.services.Load(); ranges != nil {
+	if ranges := s.serviceRanges.Load(); ranges != nil {
 		view.ServiceRanges = *ranges
 	}
 	servers, _, _ := s.apiServers.values()

@@ -24,59 +24,56 @@ import (
 	"github.com/sallyport/sallyport/inspect/report"
 )
 
-// Limits of writing. Each route is looked at once a second, so that it is written
-// no more often, and what comes and goes in between is never written at all.
+// Limits on status writes. Each route is checked once a second, so it is written no more often, and a state that comes
+// and goes in between is never written.
 const (
 	statusEvery = time.Second
-	// statusChanges a second are written at most; of those that change a number of
-	// pods only statusCounts, so that pods that come and go cost the API server little.
-	statusChanges, statusCounts = 50, 10
-	// statusTimeout of one write.
+	// Writes that change only the number of pods have a lower limit, so that pod churn costs the API server little.
+	changesPerSecond, countsPerSecond = 50, 10
+	// statusTimeout limits one write.
 	statusTimeout = 10 * time.Second
-	// statusPause after a failure is doubled up to statusPauseMost.
-	statusPause, statusPauseMost = time.Second, 30 * time.Second
-	// refusedPause is how long a route rests whose status the API server refuses.
-	refusedPause = time.Minute
+	// statusBackoff is the wait after a failure. It doubles up to maxStatusBackoff.
+	statusBackoff, maxStatusBackoff = time.Second, 30 * time.Second
+	// refusedRetryAfter is how long a route is skipped after the API server refused its status.
+	refusedRetryAfter = time.Minute
 )
 
-// Status writes what a gateway replica sees into the status of EgressRoutes, and
-// tells of transitions in events.
+// Status writes what a gateway replica sees into the status of EgressRoutes, and records transitions as events.
 //
-// It is a goroutine of its own that asks for the newest state whenever it can write,
-// so that nothing waits for it and nothing queues up while the API server is gone.
-// Each write carries the resourceVersion that it was decided on: a replica that lost
-// the VIP meanwhile, or that comes late, is refused by the API server and decides
-// anew. (Server-side apply would not refuse it: all replicas are one field manager.)
+// It runs in its own goroutine and fetches the newest state whenever it can write, so that nothing waits for it and
+// nothing queues up while the API server is gone. Each write carries the resourceVersion that it is based on: the API
+// server refuses a replica that is late or has lost the VIP meanwhile, and the replica decides again. (Server-side
+// apply would not refuse it: all replicas are one field manager.)
 type Status struct {
 	client   rest.Interface
 	routes   *table[*v1alpha1.EgressRoute]
 	troubles *troubles
 	events   *Events
-	services *answers
+	services *serviceStatus
 	log      *slog.Logger
 
 	changes, counts flowcontrol.RateLimiter
-	rests           map[types.UID]time.Time // routes not to be written before
+	notBefore       map[types.UID]time.Time // when a refused route may be written again
 	written         map[types.UID]time.Time
 }
 
 // NewStatus starts nothing; Run also runs the events.
 func NewStatus(c *Client, events *Events, log *slog.Logger) *Status {
 	return &Status{
-		client: c.Routes(), events: events, services: newAnswers(c, events, log), log: log, troubles: c.troubles,
+		client: c.Routes(), events: events, services: newServiceStatus(c, events, log), log: log, troubles: c.troubles,
 		routes: newTable(v1alpha1.Kind, func() {}, func(obj any) (*v1alpha1.EgressRoute, field.ErrorList) {
 			r := obj.(*v1alpha1.EgressRoute)
 			r.ManagedFields = nil // often the larger part
 			return r, nil
 		}),
-		changes: flowcontrol.NewTokenBucketRateLimiter(statusChanges, statusChanges),
-		counts:  flowcontrol.NewTokenBucketRateLimiter(statusCounts, statusCounts),
-		rests:   map[types.UID]time.Time{}, written: map[types.UID]time.Time{},
+		changes:   flowcontrol.NewTokenBucketRateLimiter(changesPerSecond, changesPerSecond),
+		counts:    flowcontrol.NewTokenBucketRateLimiter(countsPerSecond, countsPerSecond),
+		notBefore: map[types.UID]time.Time{}, written: map[types.UID]time.Time{},
 	}
 }
 
-// Run writes and tells until the context ends.
-func (s *Status) Run(ctx context.Context, sight func() report.Sight) {
+// Run writes statuses and posts events until the context ends. observe returns the replica's current state.
+func (s *Status) Run(ctx context.Context, observe func() report.Sight) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	others.Go(func() {
@@ -84,13 +81,13 @@ func (s *Status) Run(ctx context.Context, sight func() report.Sight) {
 	})
 	others.Go(func() { s.events.Run(ctx) })
 	others.Go(func() { s.services.run(ctx) })
-	others.Go(func() { s.repeat(ctx, func() error { return s.services.round(ctx, sight) }) })
-	s.repeat(ctx, func() error { return s.round(ctx, sight) })
+	others.Go(func() { s.repeat(ctx, func() error { return s.services.round(ctx, observe) }) })
+	s.repeat(ctx, func() error { return s.round(ctx, observe) })
 }
 
-// repeat rounds until the context ends, and waits longer after those that fail.
+// repeat calls round every statusEvery until the context ends, and backs off after a failure.
 func (s *Status) repeat(ctx context.Context, round func() error) {
-	timer, pause := time.NewTimer(0), statusPause
+	timer, pause := time.NewTimer(0), statusBackoff
 	defer timer.Stop()
 	for {
 		select {
@@ -101,18 +98,18 @@ func (s *Status) repeat(ctx context.Context, round func() error) {
 		wait := statusEvery
 		if err := round(); err != nil && ctx.Err() == nil {
 			wait = pause
-			pause = min(2*pause, statusPauseMost)
+			pause = min(2*pause, maxStatusBackoff)
 			s.log.Warn("a status is not written, will be retried", "retry_in_ms", wait.Milliseconds(), "error", err)
 		} else {
-			pause = statusPause
+			pause = statusBackoff
 		}
 		timer.Reset(wait)
 	}
 }
 
-// round writes what differs: transitions first, then the counts that waited longest.
-// The error is one that all routes would meet.
-func (s *Status) round(ctx context.Context, sight func() report.Sight) error {
+// round writes the statuses that differ: transitions first, then the pod counts that have waited longest. It returns
+// only an error that would hit every route.
+func (s *Status) round(ctx context.Context, observe func() report.Sight) error {
 	all, _, read := s.routes.values()
 	if !read {
 		return nil
@@ -123,22 +120,22 @@ func (s *Status) round(ctx context.Context, sight func() report.Sight) error {
 	for _, r := range all {
 		seen[r.UID] = true
 		if len(r.Spec.Callbacks) > 0 {
-			s.services.wanted()
+			s.services.needCallbacks()
 		}
-		if now.Before(s.rests[r.UID]) {
+		if now.Before(s.notBefore[r.UID]) {
 			continue
 		}
 		objects[r.Name] = r
-		routes = append(routes, reported(r))
+		routes = append(routes, toReport(r))
 	}
-	for _, times := range []map[types.UID]time.Time{s.rests, s.written} {
+	for _, times := range []map[types.UID]time.Time{s.notBefore, s.written} {
 		for uid := range times {
 			if !seen[uid] {
 				delete(times, uid)
 			}
 		}
 	}
-	changes := report.Changes(sight(), routes, now.UTC().Truncate(time.Second))
+	changes := report.Changes(observe(), routes, now.UTC().Truncate(time.Second))
 	slices.SortStableFunc(changes, func(a, b report.Change) int {
 		switch {
 		case b.Count && !a.Count:
@@ -157,8 +154,8 @@ func (s *Status) round(ctx context.Context, sight func() report.Sight) error {
 		case !s.counts.TryAccept():
 			return nil // the next round has a newer count
 		}
-		// A round may last: what was another's meanwhile is not ours to say any more.
-		if !sight().Writes(change.Route, time.Now()) {
+		// A round can take long, and another replica may have become the route's writer meanwhile.
+		if !observe().Writes(change.Route, time.Now()) {
 			continue
 		}
 		if err := s.write(ctx, objects[change.Route.Name], change); err != nil {
@@ -168,7 +165,7 @@ func (s *Status) round(ctx context.Context, sight func() report.Sight) error {
 	return nil
 }
 
-// write one status. The error is one that the other routes would meet as well.
+// write patches one route's status. It returns only an error that would hit the other routes too.
 func (s *Status) write(ctx context.Context, r *v1alpha1.EgressRoute, change report.Change) error {
 	body, err := json.Marshal(patchOf(r, change.Status))
 	if err != nil {
@@ -183,12 +180,12 @@ func (s *Status) write(ctx context.Context, r *v1alpha1.EgressRoute, change repo
 	switch {
 	case err == nil:
 		s.written[r.UID] = now
-		s.events.tell(change.Events, after.ResourceVersion)
-	case apierrors.IsConflict(err) || apierrors.IsNotFound(err): // the watch brings what is there now
+		s.events.enqueue(change.Events, after.ResourceVersion)
+	case apierrors.IsConflict(err) || apierrors.IsNotFound(err): // the watch delivers the current version
 		s.log.Debug("the route changed meanwhile, its status is decided anew", "route", r.Name, "error", err)
 	case apierrors.IsInvalid(err) || apierrors.IsBadRequest(err):
 		s.log.Error("the API server refuses a status: are the CRD and this program of one version?", "route", r.Name, "error", err)
-		s.rests[r.UID] = now.Add(refusedPause)
+		s.notBefore[r.UID] = now.Add(refusedRetryAfter)
 	case apierrors.IsForbidden(err):
 		return fmt.Errorf("write the status of EgressRoute %s: %w: allow this account to patch egressroutes/status", r.Name, err)
 	default:
@@ -197,8 +194,8 @@ func (s *Status) write(ctx context.Context, r *v1alpha1.EgressRoute, change repo
 	return nil
 }
 
-// reported is the route in the words of the package report.
-func reported(r *v1alpha1.EgressRoute) report.Route {
+// toReport converts the route to the type of package report.
+func toReport(r *v1alpha1.EgressRoute) report.Route {
 	out := report.Route{
 		Name: r.Name, UID: string(r.UID), Generation: r.Generation,
 		Status: report.Status{Holder: r.Status.Holder, Pods: int(r.Status.Pods), ObservedGeneration: r.Status.ObservedGeneration},
@@ -229,7 +226,7 @@ func reported(r *v1alpha1.EgressRoute) report.Route {
 	return out
 }
 
-// patch of a status, as RFC 7386 merges it: what is empty must be written too.
+// patch is a JSON merge patch (RFC 7386) of a status. Empty fields must be sent too, or their old values would stay.
 type patch struct {
 	Metadata struct {
 		UID             types.UID `json:"uid"`
@@ -243,7 +240,7 @@ type patch struct {
 	} `json:"status"`
 }
 
-// patchOf keeps the conditions that others have put there.
+// patchOf returns the patch that sets the status. It keeps the conditions that others have added.
 func patchOf(r *v1alpha1.EgressRoute, to report.Status) patch {
 	var p patch
 	p.Metadata.UID, p.Metadata.ResourceVersion = r.UID, r.ResourceVersion

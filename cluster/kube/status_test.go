@@ -13,7 +13,7 @@ func TestAReportedRouteHasTheVIPsOfItsSpec(t *testing.T) {
 		"[192.0.2.10 2001:db8:2::10]": {VIPs: []v1alpha1.VIP{"2001:DB8:2:0::10", "192.0.2.10"}},
 		"[]":                          {VIP: "partner"},
 	} {
-		if got := fmt.Sprint(reported(&v1alpha1.EgressRoute{Spec: spec}).VIPs); got != want {
+		if got := fmt.Sprint(toReport(&v1alpha1.EgressRoute{Spec: spec}).VIPs); got != want {
 			t.Errorf("%+v has %s, want %s", spec, got, want)
 		}
 	}

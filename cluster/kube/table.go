@@ -12,38 +12,38 @@ import (
 	"github.com/sallyport/sallyport/cluster/objects"
 )
 
-// table is what the API server last said of one kind, each object as the value
-// that is used of it. A reflector writes to it: in a shared informer's store the old
-// form of an object is gone before anybody could see that the new one is refused.
+// table holds the objects of one kind as the API server last sent them, each converted to a T. A reflector writes to it
+// directly. A shared informer would not do: its store drops an object's old version before anyone can see that the new
+// one is invalid.
 type table[T any] struct {
 	kind    string
 	convert func(obj any) (T, field.ErrorList)
 	changed func()
-	// matters are the values whose changes are any; nil: all.
-	matters func(T) bool
+	// relevant reports whether an update or deletion of the value calls changed; nil: all do.
+	relevant func(T) bool
 
 	mu sync.Mutex
-	// rows lie side by side: all of them are gone through for every view.
-	rows []row[T]
-	at   map[cache.ObjectName]int // index in rows
+	// rows is a slice because every view iterates over all of them.
+	rows  []row[T]
+	index map[cache.ObjectName]int // in rows
 	// read says that all objects have been read once.
 	read bool
 }
 
-// row is one object. The errors say why its present form cannot be used.
+// row is one object. errors say why its current version cannot be used.
 type row[T any] struct {
 	key    cache.ObjectName
 	value  T
-	sound  bool // the value is one that was valid, now or before
+	valid  bool // value comes from a valid version, the current or an earlier one
 	errors field.ErrorList
 }
 
 func newTable[T any](kind string, changed func(), convert func(obj any) (T, field.ErrorList)) *table[T] {
-	return &table[T]{kind: kind, convert: convert, changed: changed, at: map[cache.ObjectName]int{}}
+	return &table[T]{kind: kind, convert: convert, changed: changed, index: map[cache.ObjectName]int{}}
 }
 
-// Transformer lets a reflector convert each object as it arrives, so that the first
-// reading of many does not hold all of them in full.
+// Transformer lets a reflector convert each object as it arrives, so that the initial list does not keep all the full
+// objects in memory.
 func (t *table[T]) Transformer() cache.TransformFunc {
 	return func(obj any) (any, error) {
 		if r, ok := obj.(row[T]); ok {
@@ -54,14 +54,14 @@ func (t *table[T]) Transformer() cache.TransformFunc {
 			return nil, err
 		}
 		value, errs := t.convert(obj)
-		return row[T]{key: key, value: value, sound: len(errs) == 0, errors: errs}, nil
+		return row[T]{key: key, value: value, valid: len(errs) == 0, errors: errs}, nil
 	}
 }
 
 // Replace implements cache.ReflectorStore.
 func (t *table[T]) Replace(all []any, _ string) error {
 	transform := t.Transformer()
-	rows, at := make([]row[T], 0, len(all)), make(map[cache.ObjectName]int, len(all))
+	rows, index := make([]row[T], 0, len(all)), make(map[cache.ObjectName]int, len(all))
 	t.mu.Lock()
 	unchanged := t.read && len(all) == len(t.rows)
 	for _, obj := range all {
@@ -70,12 +70,12 @@ func (t *table[T]) Replace(all []any, _ string) error {
 			t.mu.Unlock()
 			return fmt.Errorf("read a list of %s: %w", t.kind, err)
 		}
-		now, same := t.taken(r.(row[T]))
+		now, same := t.merge(r.(row[T]))
 		unchanged = unchanged && same
-		at[now.key] = len(rows)
+		index[now.key] = len(rows)
 		rows = append(rows, now)
 	}
-	t.rows, t.at, t.read = rows, at, true
+	t.rows, t.index, t.read = rows, index, true
 	t.mu.Unlock()
 	if !unchanged {
 		t.changed()
@@ -83,17 +83,16 @@ func (t *table[T]) Replace(all []any, _ string) error {
 	return nil
 }
 
-// taken is what a row is in the table; what is refused stays what it was. Much of what
-// happens to objects changes nothing that is used of them: a node's heartbeat, a
-// route's status.
-func (t *table[T]) taken(r row[T]) (_ row[T], same bool) {
-	i, existed := t.at[r.key]
+// merge returns the row to store for r, and whether it is the same as the stored one. An invalid version keeps the last
+// valid value. Many updates change nothing that we use: a node's heartbeat, a route's status.
+func (t *table[T]) merge(r row[T]) (_ row[T], same bool) {
+	i, existed := t.index[r.key]
 	if !existed {
 		return r, false
 	}
 	before := t.rows[i]
-	if !r.sound && before.sound {
-		r.value, r.sound = before.value, true
+	if !r.valid && before.valid {
+		r.value, r.valid = before.value, true
 	}
 	if reflect.DeepEqual(before, r) {
 		return before, true
@@ -111,16 +110,16 @@ func (t *table[T]) Update(obj any) error {
 		return fmt.Errorf("read a %s: %w", t.kind, err)
 	}
 	t.mu.Lock()
-	now, same := t.taken(r.(row[T]))
-	if i, existed := t.at[now.key]; existed {
+	now, same := t.merge(r.(row[T]))
+	if i, existed := t.index[now.key]; existed {
 		t.rows[i] = now
 	} else {
-		t.at[now.key] = len(t.rows)
+		t.index[now.key] = len(t.rows)
 		t.rows = append(t.rows, now)
 	}
 	t.mu.Unlock()
 	if !same {
-		t.change(now.value)
+		t.notify(now.value)
 	}
 	return nil
 }
@@ -133,28 +132,28 @@ func (t *table[T]) Delete(obj any) error {
 	}
 	var value T
 	t.mu.Lock()
-	if i, existed := t.at[key]; existed { // the last one takes its place
+	if i, existed := t.index[key]; existed { // the last row takes its place
 		value = t.rows[i].value
 		last := len(t.rows) - 1
 		t.rows[i] = t.rows[last]
-		t.at[t.rows[i].key] = i
+		t.index[t.rows[i].key] = i
 		t.rows[last] = row[T]{}
 		t.rows = t.rows[:last]
-		delete(t.at, key)
+		delete(t.index, key)
 	}
 	t.mu.Unlock()
-	t.change(value)
+	t.notify(value)
 	return nil
 }
 
-func (t *table[T]) change(value T) {
-	if t.matters == nil || t.matters(value) {
+func (t *table[T]) notify(value T) {
+	if t.relevant == nil || t.relevant(value) {
 		t.changed()
 	}
 }
 
-// spare takes what was read until now for all there is.
-func (t *table[T]) spare() {
+// markRead treats the table as complete with the rows that it has, so that no view waits for it.
+func (t *table[T]) markRead() {
 	t.mu.Lock()
 	was := t.read
 	t.read = true
@@ -164,11 +163,11 @@ func (t *table[T]) spare() {
 	}
 }
 
-// value of an object; the zero T where there is none.
+// value returns the object's value, or the zero T if there is none.
 func (t *table[T]) value(key cache.ObjectName) (value T) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if i, there := t.at[key]; there {
+	if i, there := t.index[key]; there {
 		value = t.rows[i].value
 	}
 	return value
@@ -177,8 +176,8 @@ func (t *table[T]) value(key cache.ObjectName) (value T) {
 // Resync implements cache.ReflectorStore.
 func (t *table[T]) Resync() error { return nil }
 
-// values are the usable ones, and what is wrong with those that are not; false
-// before all objects have been read once.
+// values returns the usable values and the Problems of the invalid objects. The bool is false until all objects have
+// been read once.
 func (t *table[T]) values() ([]T, []cluster.Problem, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -186,7 +185,7 @@ func (t *table[T]) values() ([]T, []cluster.Problem, bool) {
 	var problems []cluster.Problem
 	for i := range t.rows {
 		r := &t.rows[i]
-		if r.sound {
+		if r.valid {
 			values = append(values, r.value)
 		}
 		for _, err := range r.errors {

@@ -15,52 +15,52 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// troubles are what keeps resources from being followed now. Each is said once, and
-// once that it is over.
+// troubles records why resources cannot be followed at present. It logs each failure once when it begins and once when
+// it ends.
 type troubles struct {
-	server string // how to name it
+	server string // the API server's name in messages
 	log    *slog.Logger
 
-	mu  sync.Mutex
-	now map[string]cluster.Problem // by what is followed
+	mu      sync.Mutex
+	current map[string]cluster.Problem // by watch
 }
 
 func newTroubles(server string, log *slog.Logger) *troubles {
-	return &troubles{server: server, log: log, now: map[string]cluster.Problem{}}
+	return &troubles{server: server, log: log, current: map[string]cluster.Problem{}}
 }
 
-// met enters why what is followed is not to be had.
-func (t *troubles) met(followed, resource string, err error) {
+// addError records that the watch named followed failed with err.
+func (t *troubles) addError(followed, resource string, err error) {
 	object, message := t.explain(resource, err)
-	t.note(followed, cluster.Problem{
+	t.add(followed, cluster.Problem{
 		Object: cluster.Object{Name: object}, Reason: cluster.Unreadable,
 		Message: message + "; what was read before stays in force",
 	})
 }
 
-func (t *troubles) note(followed string, p cluster.Problem) {
+func (t *troubles) add(followed string, p cluster.Problem) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	said := false
-	for _, other := range t.now {
-		said = said || other == p
+	logged := false
+	for _, other := range t.current {
+		logged = logged || other == p
 	}
-	t.now[followed] = p
-	if !said {
+	t.current[followed] = p
+	if !logged {
 		t.log.Error("the API server does not give all that is needed", "object", p.Object, "message", p.Message)
 	}
 }
 
-// over enters that it is to be had.
-func (t *troubles) over(followed string) {
+// clear records that the watch named followed works again.
+func (t *troubles) clear(followed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p, was := t.now[followed]
-	delete(t.now, followed)
+	p, was := t.current[followed]
+	delete(t.current, followed)
 	if !was {
 		return
 	}
-	for _, other := range t.now {
+	for _, other := range t.current {
 		if other == p {
 			return
 		}
@@ -71,15 +71,15 @@ func (t *troubles) over(followed string) {
 func (t *troubles) problems() []cluster.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	problems := make([]cluster.Problem, 0, len(t.now))
-	for _, p := range t.now {
+	problems := make([]cluster.Problem, 0, len(t.current))
+	for _, p := range t.current {
 		problems = append(problems, p)
 	}
 	return cluster.SortProblems(problems)
 }
 
-// explain says what an error means and what to do. The text is the same for every
-// attempt: ports and durations in it would make each another problem.
+// explain returns what an error means and what to do. The text must be the same for every attempt: with ports or
+// durations in it, each attempt would count as a new problem.
 func (t *troubles) explain(resource string, err error) (object, message string) {
 	server, kind := "API server "+t.server, "API resource "+resource
 	var unknown x509.UnknownAuthorityError

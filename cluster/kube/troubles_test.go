@@ -42,7 +42,7 @@ func TestErrorsAreExplained(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			troubles := newTroubles("S", slog.New(slog.DiscardHandler))
-			troubles.met("one", c.resource, c.err)
+			troubles.addError("one", c.resource, c.err)
 			p := troubles.problems()
 			if len(p) != 1 || p[0].Object.String() != c.object || !strings.Contains(p[0].Message, c.message) || !strings.Contains(p[0].Message, "stays in force") {
 				t.Errorf("problems %+v", p)
@@ -64,23 +64,23 @@ func TestATroubleIsSaidOnce(t *testing.T) {
 		}
 		return strings.Join(levels, " ")
 	}
-	troubles.over("pods") // never met
-	troubles.met("pods", "pods", dial(1, syscall.ECONNREFUSED))
-	troubles.met("pods", "pods", dial(2, syscall.ECONNREFUSED))
-	troubles.met("nodes", "nodes", dial(3, syscall.ECONNREFUSED))
+	troubles.clear("pods") // it never failed
+	troubles.addError("pods", "pods", dial(1, syscall.ECONNREFUSED))
+	troubles.addError("pods", "pods", dial(2, syscall.ECONNREFUSED))
+	troubles.addError("nodes", "nodes", dial(3, syscall.ECONNREFUSED))
 	if got := lines(); got != "ERROR" || len(troubles.problems()) != 1 {
 		t.Errorf("lines %q, problems %+v", got, troubles.problems())
 	}
-	troubles.met("nodes", "nodes", dial(4, syscall.EHOSTUNREACH))
+	troubles.addError("nodes", "nodes", dial(4, syscall.EHOSTUNREACH))
 	if got := lines(); got != "ERROR" || len(troubles.problems()) != 2 {
 		t.Errorf("lines %q, problems %+v", got, troubles.problems())
 	}
-	troubles.met("nodes", "nodes", dial(5, syscall.ECONNREFUSED))
-	troubles.over("pods")
+	troubles.addError("nodes", "nodes", dial(5, syscall.ECONNREFUSED))
+	troubles.clear("pods")
 	if got := lines(); got != "" {
 		t.Errorf("lines %q while one is left", got)
 	}
-	troubles.over("nodes")
+	troubles.clear("nodes")
 	if got := lines(); got != "INFO" || len(troubles.problems()) != 0 {
 		t.Errorf("lines %q, problems %+v", got, troubles.problems())
 	}

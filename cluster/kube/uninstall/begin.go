@@ -10,33 +10,34 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// waits is a label that no node has. The chart's cleaning pods ask for it, so that there are
-// none before an uninstall has begun.
-const waits = "sallyport.dev/uninstall"
+// gateLabel is a label that no node has. The chart's cleaning pods have it in their nodeSelector, so that none runs
+// before an uninstall has begun.
+const gateLabel = "sallyport.dev/uninstall"
 
-// errPlain is of a release whose hooks were applied as if they were some of its objects.
-var errPlain = errors.New("nothing is uninstalled")
+// errNotHook means that the release's hooks were applied as ordinary objects.
+var errNotHook = errors.New("nothing is uninstalled")
 
-// meant looks whether this is an uninstall. The ConfigMap is a hook of after one: where it is
-// there already, somebody has applied all that `helm template` prints.
-func (u *Uninstall) meant(ctx context.Context) error {
+// checkIsHook returns errNotHook if this Job was not started by an uninstall. The ConfigMap is a post-delete hook: if
+// it exists already, somebody has applied the whole output of `helm template`.
+func (u *Uninstall) checkIsHook(ctx context.Context) error {
 	err := u.core.Get().Namespace(u.cfg.Namespace).Resource("configmaps").Name(u.cfg.Cleanup).Do(ctx).Error()
 	switch {
 	case err == nil:
 		return fmt.Errorf("%w: this Job is a hook, and was applied as one of the release's own objects: leave hooks out, by `helm template --no-hooks` or uninstall.hooks=false. "+
-			"If it is to be uninstalled, delete ConfigMap %s and start this Job again", errPlain, u.cfg.Cleanup)
-	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err): // older charts have neither it nor the right
+			"If it is to be uninstalled, delete ConfigMap %s and start this Job again", errNotHook, u.cfg.Cleanup)
+	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err): // older charts have neither the ConfigMap nor the right to read it
 		return nil
 	}
 	return fmt.Errorf("read ConfigMap %s: %w", u.cfg.Cleanup, err)
 }
 
-// begin gives the cleaning pods their nodes, if they have to wait for that.
+// begin removes gateLabel from the DaemonSet's nodeSelector, which starts the cleaning pods. It reports whether the
+// label was already gone.
 func (u *Uninstall) begin(ctx context.Context, set *appsv1.DaemonSet) (begun bool, err error) {
-	if set.Spec.Template.Spec.NodeSelector[waits] == "" {
+	if set.Spec.Template.Spec.NodeSelector[gateLabel] == "" {
 		return true, nil
 	}
-	patch := fmt.Appendf(nil, `{"spec":{"template":{"spec":{"nodeSelector":{%q:null}}}}}`, waits)
+	patch := fmt.Appendf(nil, `{"spec":{"template":{"spec":{"nodeSelector":{%q:null}}}}}`, gateLabel)
 	err = u.apps.Patch(types.MergePatchType).Namespace(u.cfg.Namespace).Resource("daemonsets").Name(u.cfg.Cleanup).Body(patch).Do(ctx).Error()
 	if err != nil {
 		return false, fmt.Errorf("let DaemonSet %s begin: %w", u.cfg.Cleanup, err)

@@ -12,12 +12,12 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 )
 
-// withdraw takes the VIPs out of the status of the Services that have answered at them. Where
-// another release serves some of these, its gateways write them anew.
-func (u *Uninstall) withdraw(ctx context.Context) error {
+// clearServiceStatus removes the VIPs from the status of all Services of our class. If another release serves some of
+// them, its gateways write the status again.
+func (u *Uninstall) clearServiceStatus(ctx context.Context) error {
 	var services corev1.ServiceList
 	err := u.core.Get().Resource("services").Param("fieldSelector", "spec.type=LoadBalancer").Do(ctx).Into(&services)
-	if apierrors.IsForbidden(err) { // older charts have not the right
+	if apierrors.IsForbidden(err) { // older charts do not grant this right
 		return nil
 	}
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package uninstall takes gateways and agents off a cluster before their release
-// goes: it deletes both and waits until the pods of a DaemonSet, which clean a node
-// before they are ready, are so on every node that answers.
+// Package uninstall takes gateways and agents off a cluster before their release is deleted. It deletes both workloads,
+// and waits until the pods of a cleaning DaemonSet are ready on every node that answers. Such a pod becomes ready once
+// it has cleaned its node.
 package uninstall
 
 import (
@@ -27,12 +27,12 @@ type Config struct {
 	Namespace string
 	Gateway   string // StatefulSet
 	Agent     string // DaemonSet
-	Cleanup   string // DaemonSet, already made
-	// Timeout is how long the nodes have.
+	Cleanup   string // DaemonSet of the cleaning pods; it must exist already
+	// Timeout is how long the nodes may take to become clean.
 	Timeout time.Duration
 	// AbsentAfter is how long a node that is not ready is waited for.
 	AbsentAfter time.Duration
-	// Interval between two looks; 0 is a second.
+	// Interval is the time between two polls; 0 means a second.
 	Interval time.Duration
 }
 
@@ -56,7 +56,7 @@ func New(api *rest.Config, cfg Config, log *slog.Logger) (*Uninstall, error) {
 	u := &Uninstall{cfg: cfg, log: log}
 	for client, config := range map[**rest.RESTClient]*rest.Config{&u.apps: apps, &u.core: core} {
 		config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
-		config.QPS = -1 // some requests each Interval, one after the other
+		config.QPS = -1 // no rate limit: there are only a few sequential requests each Interval
 		var err error
 		if *client, err = rest.RESTClientFor(config); err != nil {
 			return nil, fmt.Errorf("prepare a client of the API server: %w", err)
@@ -65,8 +65,8 @@ func New(api *rest.Config, cfg Config, log *slog.Logger) (*Uninstall, error) {
 	return u, nil
 }
 
-// Run returns nil once every node is clean but those that do not answer, which it
-// names. An API server that does not answer for a moment is asked again.
+// Run returns nil once every node is clean, except those that are not ready, which it logs. It retries if the API
+// server fails for a moment.
 func (u *Uninstall) Run(ctx context.Context) error {
 	begin := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, u.cfg.Timeout)
@@ -78,20 +78,20 @@ func (u *Uninstall) Run(ctx context.Context) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	var now progress
-	var said map[string]bool
-	var wrong error
+	var logged map[string]bool
+	var lastErr error
 	for {
-		done, err := u.look(ctx, &now, time.Since(begin) >= u.cfg.AbsentAfter)
-		if done { // no gateway would write them again
-			err = u.withdraw(ctx)
+		done, err := u.step(ctx, &now, time.Since(begin) >= u.cfg.AbsentAfter)
+		if done { // no gateway is left to write the Services' status again
+			err = u.clearServiceStatus(ctx)
 			done = err == nil
 		}
 		for _, node := range slices.Sorted(maps.Keys(now.clean)) {
-			if !said[node] {
+			if !logged[node] {
 				u.log.Info("node is clean", "node", node)
 			}
 		}
-		said = maps.Clone(now.clean)
+		logged = maps.Clone(now.clean)
 		if done {
 			for _, node := range now.absent {
 				u.log.Warn("node is not ready and was left as it is; clean it when it is back: see Uninstall in docs/operations.md", "node", node)
@@ -99,23 +99,24 @@ func (u *Uninstall) Run(ctx context.Context) error {
 			u.log.Info("uninstalled", "clean", len(now.clean), "absent", len(now.absent))
 			return nil
 		}
-		if apierrors.IsForbidden(err) || errors.Is(err, errPlain) {
+		if apierrors.IsForbidden(err) || errors.Is(err, errNotHook) {
 			return err
 		}
 		if ctx.Err() == nil {
-			wrong = err
+			lastErr = err
 		}
 		select {
 		case <-ctx.Done():
-			return errors.Join(wrong, now.late(u.cfg.Timeout))
+			return errors.Join(lastErr, now.timeoutError(u.cfg.Timeout))
 		case <-tick.C:
 		}
 	}
 }
 
-// look deletes what is there to delete, and counts the nodes.
-func (u *Uninstall) look(ctx context.Context, p *progress, patient bool) (done bool, err error) {
-	if err := u.meant(ctx); err != nil {
+// step deletes the workloads if they still exist, updates p, and reports whether all nodes are done. With skipAbsent it
+// no longer waits for nodes that are not ready.
+func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (done bool, err error) {
+	if err := u.checkIsHook(ctx); err != nil {
 		return false, err
 	}
 	if err := errors.Join(u.remove(ctx, "statefulsets", u.cfg.Gateway), u.remove(ctx, "daemonsets", u.cfg.Agent)); err != nil {
@@ -141,8 +142,8 @@ func (u *Uninstall) look(ctx context.Context, p *progress, patient bool) (done b
 		return false, fmt.Errorf("list the pods of DaemonSet %s: %w", u.cfg.Cleanup, err)
 	}
 	p.count(pods.Items)
-	if patient {
-		if err := u.leave(ctx, p); err != nil {
+	if skipAbsent {
+		if err := u.dropAbsent(ctx, p); err != nil {
 			return false, err
 		}
 	}
@@ -163,8 +164,8 @@ func (u *Uninstall) remove(ctx context.Context, resource, name string) error {
 	return nil
 }
 
-// leave takes the nodes that are not ready from those that are waited for.
-func (u *Uninstall) leave(ctx context.Context, p *progress) error {
+// dropAbsent moves the nodes that are deleted or not ready from p.waiting to p.absent.
+func (u *Uninstall) dropAbsent(ctx context.Context, p *progress) error {
 	for _, node := range slices.Sorted(maps.Keys(p.waiting)) {
 		var n corev1.Node
 		err := u.core.Get().Resource("nodes").Name(node).Do(ctx).Into(&n)
@@ -183,7 +184,7 @@ func (u *Uninstall) leave(ctx context.Context, p *progress) error {
 	return nil
 }
 
-// progress is how far the nodes are.
+// progress is the state of the cleaning on each node.
 type progress struct {
 	clean   map[string]bool
 	waiting map[string]string // node → why
@@ -201,7 +202,7 @@ func (p *progress) count(pods []corev1.Pod) {
 	}
 }
 
-func (p *progress) late(timeout time.Duration) error {
+func (p *progress) timeoutError(timeout time.Duration) error {
 	if len(p.waiting) == 0 {
 		return fmt.Errorf("not every node has a cleaning pod after %v: is the controller manager running?", timeout)
 	}
@@ -212,7 +213,7 @@ func (p *progress) late(timeout time.Duration) error {
 	return errors.New(text)
 }
 
-// nodeOf is the node that the pod is for, also before it is there.
+// nodeOf returns the node that a DaemonSet's pod is meant for, even before the pod is scheduled.
 func nodeOf(pod corev1.Pod) string {
 	if pod.Spec.NodeName != "" {
 		return pod.Spec.NodeName
@@ -229,7 +230,7 @@ func nodeOf(pod corev1.Pod) string {
 	return ""
 }
 
-// unready is why the pod has not cleaned its node, "" when it has.
+// unready returns why the pod has not cleaned its node, or "" if it has.
 func unready(pod corev1.Pod) string {
 	why := []string{"its cleaning pod has not started"}
 	for _, c := range pod.Status.Conditions {

@@ -30,14 +30,14 @@ func TestARefusalIsToldWithinEveryHour(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		events := NewEvents(client, "gateway", "n1", slog.New(slog.DiscardHandler))
-		a := newAnswers(client, events, slog.New(slog.DiscardHandler))
+		a := newServiceStatus(client, events, slog.New(slog.DiscardHandler))
 		class := v1alpha1.LoadBalancerClass
 		if err := a.services.Replace([]any{&corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "hooks", UID: "u"}, Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, LoadBalancerClass: &class},
 		}}, ""); err != nil {
 			t.Fatal(err)
 		}
-		sight := func() report.Sight {
+		observe := func() report.Sight {
 			return report.Sight{
 				Applied: true, VIPs: []inspect.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: "a", Held: true}},
 				Problems: []cluster.Problem{{Object: cluster.KindService.Named("shop/hooks"), Reason: cluster.NotAllowed, Message: "use port 443"}},
@@ -45,7 +45,7 @@ func TestARefusalIsToldWithinEveryHour(t *testing.T) {
 		}
 		kept, told := map[string]time.Time{}, 0 // by name, as the API server does
 		for began := time.Now(); time.Since(began) < 6*time.Hour; time.Sleep(time.Minute) {
-			if err := a.round(t.Context(), sight); err != nil {
+			if err := a.round(t.Context(), observe); err != nil {
 				t.Fatal(err)
 			}
 			maps.DeleteFunc(kept, func(_ string, at time.Time) bool { return time.Since(at) >= time.Hour })

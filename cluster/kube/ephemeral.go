@@ -13,17 +13,16 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ReportFile is where a container of RunBeside leaves what it has to say: the kubelet
-// brings it to the pod's status.
+// ReportFile is where a container of RunBeside writes its result. The kubelet copies the file into the pod's status.
 const ReportFile = corev1.TerminationMessagePathDefault
 
-// besidePatience is how long such a container may take, its image being pulled first.
-const besidePatience = 2 * time.Minute
+// ephemeralTimeout is how long a container of RunBeside may take, including the image pull.
+const ephemeralTimeout = 2 * time.Minute
 
-// RunBeside runs the image with the arguments in the pod's network namespace, as an
-// ephemeral container without any privilege, and gives what it left in ReportFile.
+// RunBeside runs the image with the arguments in the pod's network namespace, as an unprivileged ephemeral container,
+// and returns what it wrote to ReportFile.
 func (c *Client) RunBeside(ctx context.Context, namespace, pod, image string, args []string) (string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, besidePatience, fmt.Errorf("not within %v", besidePatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, ephemeralTimeout, fmt.Errorf("not within %v", ephemeralTimeout))
 	defer cancel()
 	no, yes, nobody := false, true, int64(65534)
 	name := fmt.Sprintf("sallyport-probe-%08x", rand.Uint32())

@@ -19,32 +19,33 @@ import (
 	"github.com/sallyport/sallyport/inspect/report"
 )
 
-// tellAgain is when what still stands on a Service is told anew: the API server keeps events for an hour.
-const tellAgain = 50 * time.Minute
+// repeatEventsEvery is how often the events of a Service's lasting problems are posted again: the API server keeps
+// events for an hour.
+const repeatEventsEvery = 50 * time.Minute
 
-// answers writes into the status of Services at which VIPs they answer, and tells on them what is wrong. It does
-// so as Status does for EgressRoutes.
-type answers struct {
-	client *Client
-	events *Events
-	log    *slog.Logger
-	wanted func() // a route has callbacks
-	begin  chan struct{}
+// serviceStatus writes into each Service's status the VIPs that it answers at, and posts its problems as events. It
+// works as Status does for EgressRoutes.
+type serviceStatus struct {
+	client        *Client
+	events        *Events
+	log           *slog.Logger
+	needCallbacks func() // closes needed; called when a route has callbacks
+	needed        chan struct{}
 
-	services *table[*service] // nil: of another class
-	told     []report.Event
-	occasion string // that they were told on, the same for all gateways
+	services   *table[*service] // a Service of another class is nil
+	lastEvents []report.Event
+	occasion   string // the period of repeatEventsEvery that lastEvents were posted in; the same on all gateways
 }
 
-// service is what the status is decided on.
+// service is the part of a Service that its status is computed from.
 type service struct {
 	report.Service
 	resourceVersion string
 }
 
-func newAnswers(client *Client, events *Events, log *slog.Logger) *answers {
-	a := &answers{client: client, events: events, log: log, begin: make(chan struct{})}
-	a.wanted = sync.OnceFunc(func() { close(a.begin) })
+func newServiceStatus(client *Client, events *Events, log *slog.Logger) *serviceStatus {
+	a := &serviceStatus{client: client, events: events, log: log, needed: make(chan struct{})}
+	a.needCallbacks = sync.OnceFunc(func() { close(a.needed) })
 	a.services = newTable(string(cluster.KindService), func() {}, func(obj any) (*service, field.ErrorList) {
 		s := obj.(*corev1.Service)
 		if _, ours, _ := objects.Service(s); !ours {
@@ -54,7 +55,7 @@ func newAnswers(client *Client, events *Events, log *slog.Logger) *answers {
 		for _, in := range s.Status.LoadBalancer.Ingress {
 			addr, err := netip.ParseAddr(in.IP)
 			if err != nil || in.IPMode == nil || *in.IPMode != corev1.LoadBalancerIPModeProxy {
-				addr = netip.Addr{} // not as we write it
+				addr = netip.Addr{} // not in the form that we write
 			}
 			out.VIPs = append(out.VIPs, addr)
 		}
@@ -63,12 +64,14 @@ func newAnswers(client *Client, events *Events, log *slog.Logger) *answers {
 	return a
 }
 
-// run follows the Services until the context ends, also while no route has callbacks: the last may have gone while no
-// gateway ran, and their status would say for ever that they answer.
-func (a *answers) run(ctx context.Context) { followLoadBalancers(ctx, a.client, a.services, a.begin) }
+// run follows the Services until the context ends, even while no route has callbacks. The last such route may have been
+// deleted while no gateway ran, and the Services' status would then list the VIPs for ever.
+func (a *serviceStatus) run(ctx context.Context) {
+	followLoadBalancers(ctx, a.client, a.services, a.needed)
+}
 
-// round writes what differs. The error is one that all Services would meet.
-func (a *answers) round(ctx context.Context, sight func() report.Sight) error {
+// round writes the statuses that differ. It returns only an error that would hit every Service.
+func (a *serviceStatus) round(ctx context.Context, observe func() report.Sight) error {
 	all, _, read := a.services.values()
 	if !read {
 		return nil
@@ -84,12 +87,12 @@ func (a *answers) round(ctx context.Context, sight func() report.Sight) error {
 	if len(services) == 0 {
 		return nil
 	}
-	changes, events := report.Services(sight(), services)
-	if now := time.Now().UTC().Truncate(tellAgain).String(); now != a.occasion {
-		a.told, a.occasion = nil, now
+	changes, events := report.Services(observe(), services)
+	if now := time.Now().UTC().Truncate(repeatEventsEvery).String(); now != a.occasion {
+		a.lastEvents, a.occasion = nil, now
 	}
-	a.events.tell(report.Fresh(a.told, events), a.occasion)
-	a.told = events
+	a.events.enqueue(report.Fresh(a.lastEvents, events), a.occasion)
+	a.lastEvents = events
 	for _, change := range changes {
 		if err := a.write(ctx, change, versions[change.Service.UID]); err != nil {
 			return err
@@ -98,9 +101,9 @@ func (a *answers) round(ctx context.Context, sight func() report.Sight) error {
 	return nil
 }
 
-func (a *answers) write(ctx context.Context, change report.Answers, version string) error {
+func (a *serviceStatus) write(ctx context.Context, change report.Answers, version string) error {
 	s := change.Service
-	// With ipMode VIP, the default, kube-proxy would take the address for each node's own.
+	// With ipMode VIP, the default, kube-proxy would treat the address as local on every node.
 	proxy := corev1.LoadBalancerIPModeProxy
 	ingress := []corev1.LoadBalancerIngress{}
 	for _, vip := range change.VIPs {
@@ -118,7 +121,7 @@ func (a *answers) write(ctx context.Context, change report.Answers, version stri
 	err = a.client.core.Patch(types.MergePatchType).Namespace(s.Namespace).Resource("services").Name(s.Name).SubResource("status").
 		Body(body).MaxRetries(0).Do(ctx).Error()
 	switch {
-	case apierrors.IsConflict(err) || apierrors.IsNotFound(err): // the watch brings what is there now
+	case apierrors.IsConflict(err) || apierrors.IsNotFound(err): // the watch delivers the current version
 		a.log.Debug("the Service changed meanwhile, its status is decided anew", "service", s.Namespace+"/"+s.Name, "error", err)
 	case apierrors.IsForbidden(err):
 		return fmt.Errorf("write the status of Service %s/%s: %w: allow this account to patch services/status", s.Namespace, s.Name, err)

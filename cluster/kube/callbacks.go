@@ -16,20 +16,20 @@ import (
 	"github.com/sallyport/sallyport/cluster/objects"
 )
 
-// called are the Services that answer at VIPs, and the ready pods behind them. The pods are followed from the first
-// route with callbacks on.
-type called struct {
-	client *Client
-	wanted func() // begins to follow them
-	begin  chan struct{}
+// callbackServices follows the Services that answer at VIPs, and their ready pods. It begins to follow the pods only
+// when the first route with callbacks appears.
+type callbackServices struct {
+	client        *Client
+	needCallbacks func() // closes needed, which starts the watch of EndpointSlices
+	needed        chan struct{}
 
-	services *table[*objects.Called] // nil: of another class
+	services *table[*objects.Called] // a Service of another class is nil
 	slices   *table[objects.Endpoints]
 }
 
-func newCalled(client *Client, changed func()) *called {
-	c := &called{client: client, begin: make(chan struct{})}
-	c.wanted = sync.OnceFunc(func() { close(c.begin) })
+func newCallbackServices(client *Client, changed func()) *callbackServices {
+	c := &callbackServices{client: client, needed: make(chan struct{})}
+	c.needCallbacks = sync.OnceFunc(func() { close(c.needed) })
 	c.services = newTable(string(cluster.KindService), changed, func(obj any) (*objects.Called, field.ErrorList) {
 		s, ours, errs := objects.Service(obj.(*corev1.Service))
 		if !ours {
@@ -40,60 +40,61 @@ func newCalled(client *Client, changed func()) *called {
 	c.slices = newTable("EndpointSlice", changed, func(obj any) (objects.Endpoints, field.ErrorList) {
 		return objects.EndpointSlice(obj.(*discoveryv1.EndpointSlice)), nil
 	})
-	c.slices.matters = func(e objects.Endpoints) bool {
+	c.slices.relevant = func(e objects.Endpoints) bool {
 		return c.services.value(cache.NewObjectName(e.Namespace, e.Service)) != nil
 	}
 	return c
 }
 
-// run until the context ends.
-func (c *called) run(ctx context.Context) {
+// run follows Services and EndpointSlices until the context ends.
+func (c *callbackServices) run(ctx context.Context) {
 	var pods sync.WaitGroup
 	defer pods.Wait()
 	pods.Go(func() {
 		select {
 		case <-ctx.Done():
-		case <-c.begin:
+		case <-c.needed:
 			follow(ctx, resource{
-				client: c.client.slices, plural: "endpointslices", example: &discoveryv1.EndpointSlice{}, spared: c.slices.spare,
+				client: c.client.slices, plural: "endpointslices", example: &discoveryv1.EndpointSlice{}, onForbidden: c.slices.markRead,
 			}, c.slices, c.client.troubles)
 		}
 	})
-	followLoadBalancers(ctx, c.client, c.services, c.begin)
+	followLoadBalancers(ctx, c.client, c.services, c.needed)
 }
 
-// followLoadBalancers follows the Services that may be of our class until the context ends. Who may not read them does
-// without, and nobody hears of that before callbacks are wanted.
-func followLoadBalancers[T any](ctx context.Context, client *Client, services *table[T], wanted <-chan struct{}) {
+// followLoadBalancers follows the Services of type LoadBalancer until the context ends. An account that may not read
+// them does without. Failures are reported only once needed is closed, that is, once a route has callbacks.
+func followLoadBalancers[T any](ctx context.Context, client *Client, services *table[T], needed <-chan struct{}) {
 	r := resource{
 		client: client.core, plural: "services", example: &corev1.Service{},
 		fields: fields.OneTermEqualSelector("spec.type", string(corev1.ServiceTypeLoadBalancer)).String(),
 	}
-	unasked, stop := context.WithCancel(ctx)
-	r.spared = stop
+	quiet, stop := context.WithCancel(ctx)
+	r.onForbidden = stop
 	go func() {
 		defer stop()
 		select {
-		case <-unasked.Done():
-		case <-wanted:
+		case <-quiet.Done():
+		case <-needed:
 		}
 	}()
-	follow(unasked, r, services, newTroubles(client.troubles.server, slog.New(slog.DiscardHandler)))
+	follow(quiet, r, services, newTroubles(client.troubles.server, slog.New(slog.DiscardHandler)))
 	select {
 	case <-ctx.Done():
-	case <-wanted:
-		r.spared = services.spare
+	case <-needed:
+		r.onForbidden = services.markRead
 		follow(ctx, r, services, client.troubles)
 	}
 }
 
-// values are none as long as no route has callbacks, and not to be believed until all have been read.
-func (c *called) values(routes []cluster.Route) ([]cluster.Service, []cluster.Problem, bool) {
+// values returns the Services with their ready pods, or none until a route has had callbacks. From then on, the bool is
+// false until all Services and EndpointSlices have been read.
+func (c *callbackServices) values(routes []cluster.Route) ([]cluster.Service, []cluster.Problem, bool) {
 	if c == nil {
 		return nil, nil, true
 	}
 	if slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 }) {
-		c.wanted()
+		c.needCallbacks()
 	}
 	services, problems, read := c.services.values()
 	var ours []objects.Called
@@ -103,7 +104,7 @@ func (c *called) values(routes []cluster.Route) ([]cluster.Service, []cluster.Pr
 		}
 	}
 	select {
-	case <-c.begin:
+	case <-c.needed:
 	default:
 		return nil, unanswered(ours), true
 	}
@@ -111,7 +112,7 @@ func (c *called) values(routes []cluster.Route) ([]cluster.Service, []cluster.Pr
 	return objects.Services(ours, endpoints), problems, read && readSlices
 }
 
-// unanswered says of Services of our class why nobody reaches them, where no route lets anybody call.
+// unanswered returns a Problem for each Service of our class, for the case that no route has callbacks.
 func unanswered(services []objects.Called) (problems []cluster.Problem) {
 	for _, s := range services {
 		problems = append(problems, cluster.Problem{
