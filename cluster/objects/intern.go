@@ -8,26 +8,26 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Intern keeps one copy of what thousands of pods have in common. It forgets all
-// when it has grown: sharing again costs little, keeping what no pod has any more
-// would cost memory for ever. It is for one goroutine.
+// Intern keeps one copy of the strings and label sets that thousands of pods have in common. It drops everything when
+// it is full: interning again is cheap, while entries that no pod uses any more would stay for ever. It is not safe for
+// concurrent use.
 type Intern struct {
 	strings map[string]string
 	labels  map[string]map[string]string
-	bytes   *int // of the keys of both
+	bytes   *int // total size of the keys of both maps
 }
 
-// internMost is how many bytes are kept to share: those of some 50,000 usual pods.
-const internMost = 8 << 20
+// maxInternBytes is the size at which an Intern is full: enough for some 50,000 typical pods.
+const maxInternBytes = 8 << 20
 
-// NewIntern knows nothing yet.
+// NewIntern returns an empty Intern.
 func NewIntern() Intern {
 	return Intern{strings: map[string]string{}, labels: map[string]map[string]string{}, bytes: new(int)}
 }
 
-// grow makes room for so many bytes more.
+// grow accounts for n more bytes, and first empties the maps if they would not fit.
 func (in Intern) grow(n int) {
-	if *in.bytes+n > internMost {
+	if *in.bytes+n > maxInternBytes {
 		clear(in.strings)
 		clear(in.labels)
 		*in.bytes = 0
@@ -44,7 +44,7 @@ func (in Intern) string(s string) string {
 	return s
 }
 
-// Pod makes the pod share what other pods have too.
+// Pod replaces the pod's namespace, node, annotation and labels by shared copies.
 func (in Intern) Pod(p *cluster.Pod) {
 	p.Namespace, p.Node, p.Annotation = in.string(p.Namespace), in.string(p.Node), in.string(p.Annotation)
 	p.Labels = in.labelSet(p.Labels)
@@ -54,20 +54,20 @@ func (in Intern) labelSet(labels map[string]string) map[string]string {
 	if len(labels) == 0 {
 		return nil
 	}
-	// Appending a quoted string makes just the room that it takes: for many labels that would
-	// copy the text once for each.
-	spelled := make([]byte, 0, 2*labelBytes(labels)+8*len(labels))
+	// strconv.AppendQuote grows its buffer by just what it needs. Without spare capacity it would copy the key once for
+	// each label.
+	key := make([]byte, 0, 2*labelBytes(labels)+8*len(labels))
 	for _, k := range slices.Sorted(maps.Keys(labels)) {
-		spelled = strconv.AppendQuote(strconv.AppendQuote(spelled, k), labels[k])
+		key = strconv.AppendQuote(strconv.AppendQuote(key, k), labels[k])
 	}
-	if shared, ok := in.labels[string(spelled)]; ok {
+	if shared, ok := in.labels[string(key)]; ok {
 		return shared
 	}
-	in.grow(len(spelled))
+	in.grow(len(key))
 	shared := make(map[string]string, len(labels))
 	for k, v := range labels {
 		shared[in.string(k)] = in.string(v)
 	}
-	in.labels[string(spelled)] = shared
+	in.labels[string(key)] = shared
 	return shared
 }

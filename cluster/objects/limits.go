@@ -11,20 +11,20 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Whoever may make pods in one namespace must not cost all gateways their time and memory. These
-// limits of a pod and of a namespace are far above what they have; Kubernetes itself admits 1.5 MB of labels.
+// Limits of one pod or namespace. A user who may create pods in one namespace must not be able to use up every
+// gateway's time and memory. The limits are far above real use; Kubernetes itself admits 1.5 MB of labels.
 const (
 	MostLabelBytes      = 64 << 10
 	MostAnnotationBytes = 4 << 10 // of the annotation that names routes
 	MostAnnotationNames = 64
 )
 
-// MostPieces is how many pieces a route's destinations may be cut into. Each is an element of a set in the
-// kernel of every host, where 16,000 take 2 s and ten times as many a minute. The API takes larger
-// routes, so that none that is stored there is refused by it.
+// MostPieces is how many pieces a route's destinations may be cut into. Each piece is a set element in the kernel of
+// every host, where 16,000 take 2 s and ten times as many take a minute. The API's validation accepts larger routes, so
+// that it never refuses a route that is already stored.
 const MostPieces = 16 << 10
 
-// tooManyPieces says that a route's destinations are cut into more.
+// tooManyPieces returns an error if the destinations are cut into more than MostPieces.
 func tooManyPieces(all []cluster.Destination) field.ErrorList {
 	if pieces(all) <= MostPieces {
 		return nil
@@ -33,8 +33,8 @@ func tooManyPieces(all []cluster.Destination) field.ErrorList {
 		"exceptions and ports cut the destinations into more than %d pieces, as a destination with 9 exceptions and 10 ports is in 100: name fewer", MostPieces))}
 }
 
-// pieces are, of each destination, the ranges that exceptions and other destinations cut it into, for each
-// of its ports.
+// pieces counts, for each destination, the ranges that exceptions and other destinations cut it into, times its ports.
+// It returns the sum.
 func pieces(all []cluster.Destination) (n int) {
 	for _, whole := range all {
 		ranges := 0
@@ -50,7 +50,7 @@ func pieces(all []cluster.Destination) (n int) {
 	return n
 }
 
-// tooLarge says what of an object is above a limit, without repeating it, and takes it off.
+// tooLarge clears the labels or the annotation if they exceed a limit, and returns errors that do not quote them.
 func tooLarge(labels *map[string]string, annotation *string) (errs field.ErrorList) {
 	if n := labelBytes(*labels); n > MostLabelBytes {
 		*labels = nil

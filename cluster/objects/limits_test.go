@@ -117,7 +117,7 @@ func TestInternKeepsAFewMegabytesAtMost(t *testing.T) {
 	for s := range in.strings {
 		kept += len(s)
 	}
-	if kept > internMost || len(in.strings) == 0 {
-		t.Errorf("%d bytes are kept, want at most %d, and some", kept, internMost)
+	if kept > maxInternBytes || len(in.strings) == 0 {
+		t.Errorf("%d bytes are kept, want at most %d, and some", kept, maxInternBytes)
 	}
 }

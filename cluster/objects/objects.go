@@ -1,5 +1,5 @@
-// Package objects turns API objects into what the gateway package decides by. All
-// sources share it, so that a manifest and the API server mean the same.
+// Package objects converts API objects to the types of package cluster. All sources share it, so that an object means
+// the same in a manifest and in the API server.
 package objects
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Route of a valid EgressRoute; otherwise the errors say what is wrong with it.
+// Route converts an EgressRoute, or returns the errors that make it invalid.
 func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 	if errs := v1alpha1.Validate(r); len(errs) > 0 {
 		return cluster.Route{}, errs
@@ -66,7 +66,7 @@ func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 	return route, nil
 }
 
-// vips of a valid spec: the IPv4 one first, where there are two.
+// vips returns the VIPs of a valid spec. Of two, the IPv4 one is first.
 func vips(s v1alpha1.EgressRouteSpec) (first, second netip.Addr) {
 	if len(s.VIPs) == 0 {
 		return netip.MustParseAddr(s.VIP), second
@@ -110,7 +110,7 @@ func port(p v1alpha1.Port) cluster.Port {
 	return out
 }
 
-// Pod of an API object.
+// Pod converts an API Pod.
 func Pod(p *corev1.Pod) (cluster.Pod, field.ErrorList) {
 	pod := cluster.Pod{
 		Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Labels: p.Labels,
@@ -130,7 +130,7 @@ func Pod(p *corev1.Pod) (cluster.Pod, field.ErrorList) {
 	return pod, errs
 }
 
-// Namespace of an API object.
+// Namespace converts an API Namespace.
 func Namespace(n *corev1.Namespace) (cluster.Namespace, field.ErrorList) {
 	ns := cluster.Namespace{Name: n.Name, Labels: n.Labels}
 	if n.Labels[corev1.LabelMetadataName] != n.Name {
@@ -146,7 +146,7 @@ func Namespace(n *corev1.Namespace) (cluster.Namespace, field.ErrorList) {
 	return ns, errs
 }
 
-// Node of an API object: internal addresses first, the others of its own after them.
+// Node converts an API Node. Its internal addresses come before its external ones.
 func Node(n *corev1.Node) (cluster.Node, field.ErrorList) {
 	node := cluster.Node{Name: n.Name}
 	var errs field.ErrorList
@@ -190,7 +190,7 @@ func appendAddr(addrs []netip.Addr, errs field.ErrorList, path *field.Path, s st
 	return append(addrs, a), errs
 }
 
-// Detail of a field's error, without the field, which a Problem has of its own.
+// Detail returns the text of an error without the field's name, which a Problem carries separately.
 func Detail(err *field.Error) string {
 	if err.Field == "" || err.Field == "[]" || err.Type == field.ErrorTypeTypeInvalid {
 		return err.Detail

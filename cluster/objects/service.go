@@ -13,13 +13,13 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Called is a Service of our class, whose pods are in Endpoints.
+// Called is a Service of our load balancer class. Its pods are listed separately, in Endpoints.
 type Called struct {
 	cluster.Service
-	names []string // of its ports, by which Endpoints know them
+	names []string // the names of its ports, by which Endpoints refer to them
 }
 
-// Service of an API object; false when it is not of our class.
+// Service converts an API Service. It returns false if the Service is not of our class or is being deleted.
 func Service(s *corev1.Service) (Called, bool, field.ErrorList) {
 	class := s.Spec.LoadBalancerClass
 	if s.Spec.Type != corev1.ServiceTypeLoadBalancer || class == nil || *class != v1alpha1.LoadBalancerClass || s.DeletionTimestamp != nil {
@@ -31,7 +31,7 @@ func Service(s *corev1.Service) (Called, bool, field.ErrorList) {
 	if s.CreationTimestamp.IsZero() {
 		out.Created = s.CreationTimestamp.Time
 	}
-	labels := map[string]string(nil) // nobody selects Services
+	labels := map[string]string(nil) // no selector looks at a Service's labels
 	errs := tooLarge(&labels, &out.Annotation)
 	for i, text := range s.Spec.LoadBalancerSourceRanges {
 		p, err := netip.ParsePrefix(text)
@@ -57,7 +57,7 @@ var protocols = map[corev1.Protocol]cluster.Protocol{
 	"": cluster.TCP, corev1.ProtocolTCP: cluster.TCP, corev1.ProtocolUDP: cluster.UDP, corev1.ProtocolSCTP: cluster.SCTP,
 }
 
-// Endpoints are some of the ready pods behind a Service.
+// Endpoints are the ready pods in one EndpointSlice of a Service.
 type Endpoints struct {
 	Namespace, Service string
 	Ports              []EndpointPort
@@ -71,7 +71,7 @@ type EndpointPort struct {
 	Port     uint16
 }
 
-// EndpointSlice of an API object.
+// EndpointSlice converts an API EndpointSlice.
 func EndpointSlice(s *discoveryv1.EndpointSlice) Endpoints {
 	out := Endpoints{Namespace: s.Namespace, Service: s.Labels[discoveryv1.LabelServiceName]}
 	for _, p := range s.Ports {
@@ -92,7 +92,7 @@ func EndpointSlice(s *discoveryv1.EndpointSlice) Endpoints {
 			continue
 		}
 		for _, text := range e.Addresses {
-			if a, err := netip.ParseAddr(text); err == nil { // or a host name, which is no pod
+			if a, err := netip.ParseAddr(text); err == nil { // otherwise it is a host name, not a pod
 				out.Addrs = append(out.Addrs, a.Unmap())
 			}
 		}
@@ -100,10 +100,10 @@ func EndpointSlice(s *discoveryv1.EndpointSlice) Endpoints {
 	return out
 }
 
-// APIServer is the name of its Service, which every cluster has in the namespace default.
+// APIServer is the name of the API server's own Service, which every cluster has in the namespace default.
 const APIServer = "kubernetes"
 
-// APIServers are where that Service leads.
+// APIServers returns the endpoints of the API server's own Service, sorted.
 func APIServers(endpoints []Endpoints) []netip.AddrPort {
 	var servers []netip.AddrPort
 	for _, e := range endpoints {
@@ -120,7 +120,7 @@ func APIServers(endpoints []Endpoints) []netip.AddrPort {
 	return servers
 }
 
-// Services with the pods that are ready to answer for them.
+// Services returns the Services with each port's ready pods filled in from the endpoints.
 func Services(called []Called, endpoints []Endpoints) []cluster.Service {
 	type name struct{ namespace, name string }
 	of := make(map[name][]Endpoints, len(called))

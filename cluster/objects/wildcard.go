@@ -10,16 +10,17 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 )
 
-// tooWide says which hosts would take all names of a registry, such as *.co.uk. The API server does not know these.
+// tooWide returns an error for each wildcard host directly under a public suffix, such as *.co.uk. The API server
+// cannot check this: it has no list of public suffixes.
 func tooWide(all []v1alpha1.Destination) (errs field.ErrorList) {
 	for i, d := range all {
-		behind, wild := strings.CutPrefix(d.Host, "*.")
+		domain, wild := strings.CutPrefix(d.Host, "*.")
 		if !wild {
 			continue
 		}
-		if suffix, public := publicsuffix.PublicSuffix(behind); public && suffix == behind {
+		if suffix, public := publicsuffix.PublicSuffix(domain); public && suffix == domain {
 			errs = append(errs, field.Invalid(field.NewPath("spec", "destinations").Index(i).Child("host"), d.Host,
-				fmt.Sprintf("would take everybody's names: under %s anyone can register one; write the partner's own, such as *.partner.%[1]s", behind)))
+				fmt.Sprintf("would take everybody's names: under %s anyone can register one; write the partner's own, such as *.partner.%[1]s", domain)))
 		}
 	}
 	return errs
