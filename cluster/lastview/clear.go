@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 )
 
-// Clear removes what gateway and agent saved in the folder, whatever version did, and
-// the folder when nothing else is in it.
+// Clear removes the files that any version of gateway and agent saved in the folder, and the folder if it is then
+// empty.
 func Clear(dir string) error {
 	var errs []error
 	for _, pattern := range []string{"agent-*.json", "gateway-*.json", ".agent-*.json.*", ".gateway-*.json.*"} {
@@ -23,7 +23,7 @@ func Clear(dir string) error {
 	}
 	left, err := os.ReadDir(dir)
 	if err == nil && len(left) == 0 {
-		_ = os.Remove(dir) // where it is a mount it stays
+		_ = os.Remove(dir) // a mount point stays
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		errs = append(errs, err)

@@ -17,7 +17,7 @@ import (
 // half understood.
 const version = 1
 
-// Most is how many bytes a saved view may have.
+// Most is the largest size of a saved view, in bytes.
 const Most = 1 << 30
 
 const header = "sallyport-view %d crc32c %08x\n"

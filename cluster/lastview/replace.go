@@ -7,14 +7,14 @@ import (
 	"path/filepath"
 )
 
-// Replace writes a file anew from parts. Whatever happens meanwhile, the file holds
-// the old contents or the new.
+// Replace atomically replaces the file by the concatenated parts. Whatever happens meanwhile, the file has either the
+// old contents or the new.
 func Replace(file string, parts ...[]byte) error {
 	tmp, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*")
 	if err != nil {
 		return fmt.Errorf("save %s: %w", file, err)
 	}
-	defer os.Remove(tmp.Name()) // gone already when all went well
+	defer os.Remove(tmp.Name()) // already renamed if all went well
 	for _, part := range parts {
 		if err == nil {
 			_, err = tmp.Write(part)
