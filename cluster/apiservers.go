@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// takesAPIServers names the API servers that the route's pods would call by the VIP because a range has their addresses.
-// Those of Nodes are among its exceptions by now. Whoever writes such an address alone means it.
-func takesAPIServers(r *Route, i int, d Destination, servers []netip.AddrPort, found *problems) {
+// reportAPIServers adds a Problem if destination d, the i-th of the route, covers API servers: the route's pods would
+// reach them from the VIP. API servers on Nodes are already among d's exceptions. An API server that the route also
+// lists as a single address is taken to be intended.
+func reportAPIServers(r *Route, i int, d Destination, servers []netip.AddrPort, found *problems) {
 	var taken []string
 	for _, server := range servers {
 		addr := server.Addr()

@@ -10,18 +10,16 @@ import (
 	"strings"
 )
 
-// Build derives the Plan of a Snapshot, and the Problems: the Snapshot's own and
-// those found on the way, sorted. Known are the VIPs that gateways are configured
-// to hold; nil when that is not for the caller to judge. Build changes nothing in
-// the Snapshot, but the Plan may share parts of it.
+// Build derives the Plan of a Snapshot, and the Problems, sorted: the Snapshot's own and those that Build finds. known
+// lists the VIPs that gateways are configured to hold; nil skips that check. Build changes nothing in the Snapshot, but
+// the Plan may share memory with it.
 //
-// A route whose VIP nobody holds is planned all the same: its pods' packets must
-// not leave with another source.
+// A route whose VIP nobody holds is planned all the same: its pods' packets must not leave with another source.
 func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	found := problems(slices.Clone(s.Problems))
 	routes := byPrecedence(s.resolved(), &found)
 	nodes := nodesOf(s.Nodes, &found)
-	foreignLabels(routes, s.Pods, &found)
+	reportForeignLabels(routes, s.Pods, &found)
 
 	var plan Plan
 	for _, n := range nodes {
@@ -40,16 +38,16 @@ func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	plan.VIPs = SortedAddrs(plan.VIPs)
 
 	sel := newSelection(routes, s.Namespaces, &found)
-	claims := sel.claims(s.Pods, newForeign(nodes, plan.VIPs, known))
+	addrs := sel.podAddrs(s.Pods, newNonPodAddrs(nodes, plan.VIPs, known))
 	own := reservedRanges(nodes, plan.VIPs, known, s.Internal)
-	plan.Routes = planRoutes(routes, own, outside(claims, own), s.APIServers, &found)
-	settle(&plan, sel, claims, nodes)
+	plan.Routes = planRoutes(routes, own, unreserved(addrs, own), s.APIServers, &found)
+	assignAddrs(&plan, sel, addrs, nodes)
 	plan.Callbacks = sel.callbacks(s.Services, &plan)
 	sel.overlaps()
 	return plan, SortProblems(found)
 }
 
-// vipField is where the route's author has written the VIP.
+// vipField returns the field of the spec in which the VIP is written.
 func (r *Route) vipField() string {
 	if r.Second.IsValid() {
 		return "spec.vips"
@@ -57,7 +55,7 @@ func (r *Route) vipField() string {
 	return "spec.vip"
 }
 
-// byPrecedence sorts the older first, then by name.
+// byPrecedence returns the routes sorted by age, oldest first, then by name. Of two with one name it keeps the first.
 func byPrecedence(all []Route, found *problems) []*Route {
 	routes := make([]*Route, len(all))
 	for i := range all {
@@ -76,7 +74,7 @@ func byPrecedence(all []Route, found *problems) []*Route {
 		if c := strings.Compare(a.Name, b.Name); c != 0 {
 			return c
 		}
-		return strings.Compare(a.spelled(), b.spelled())
+		return strings.Compare(a.sortKey(), b.sortKey())
 	})
 	seen := make(map[string]bool, len(routes))
 	return slices.DeleteFunc(routes, func(r *Route) bool {
@@ -89,8 +87,8 @@ func byPrecedence(all []Route, found *problems) []*Route {
 	})
 }
 
-// spelled is the route as text, to order two that have one name.
-func (r *Route) spelled() string {
+// sortKey returns the route as text, to order two routes that have the same name.
+func (r *Route) sortKey() string {
 	pods := ""
 	if r.PodSelector != nil {
 		pods = fmt.Sprint(*r.PodSelector)
@@ -122,8 +120,8 @@ func nodesOf(all []Node, found *problems) map[string]*Node {
 	return nodes
 }
 
-// end is the node's tunnel end in the family of addr; the zero Addr if it has none.
-func (n *Node) end(addr netip.Addr) netip.Addr {
+// tunnelEnd returns the node's tunnel end in the family of addr, or the zero Addr if it has none.
+func (n *Node) tunnelEnd(addr netip.Addr) netip.Addr {
 	if n != nil {
 		for _, a := range n.Addrs {
 			if a.Is4() == addr.Is4() {
@@ -134,8 +132,8 @@ func (n *Node) end(addr netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// End is the node's tunnel end in a family: the one given, if it is of that, or else the node's first
-// address; the zero Addr if it has none.
+// End returns the node's tunnel end in one address family: given, if it is of that family, or else the node's first
+// address of the family. It returns the zero Addr if there is none.
 func (s Snapshot) End(node string, given netip.Addr, v6 bool) netip.Addr {
 	if given.IsValid() && given.Is6() == v6 {
 		return given
@@ -152,15 +150,15 @@ func (s Snapshot) End(node string, given netip.Addr, v6 bool) netip.Addr {
 
 // planRoutes gives the routes their IDs and keeps their destinations clear of the
 // cluster's own addresses.
-func planRoutes(routes []*Route, own reserved, pods []claim, apiServers []netip.AddrPort, found *problems) []PlannedRoute {
+func planRoutes(routes []*Route, own reserved, pods []podAddr, apiServers []netip.AddrPort, found *problems) []PlannedRoute {
 	planned := make([]PlannedRoute, 0, len(routes))
 	taken := make(map[uint16]bool, len(routes))
 	for _, r := range routes {
 		p := PlannedRoute{Name: r.Name, ID: routeID(r.Name, taken), Generation: r.Generation, VIP: r.VIP, Second: r.Second, Hosts: r.hosts, FailOpen: r.FailOpen, Exclusive: r.Exclusive, Audit: r.Audit}
 		for i, d := range r.Destinations {
-			if d, ok := own.clear(r, i, d, pods, found); ok {
+			if d, ok := own.subtractFrom(r, i, d, pods, found); ok {
 				p.Destinations = append(p.Destinations, d)
-				takesAPIServers(r, i, d, apiServers, found)
+				reportAPIServers(r, i, d, apiServers, found)
 			}
 		}
 		planned = append(planned, p)
@@ -170,9 +168,8 @@ func planRoutes(routes []*Route, own reserved, pods []claim, apiServers []netip.
 
 const lastRouteID = 65535
 
-// routeID comes from the name, so that it does not change with the other routes
-// unless two fall on one: then the one of lower precedence gives way. Beyond 65535
-// routes IDs are shared: they serve counting only.
+// routeID hashes the name, so that a route's ID does not depend on the other routes. If two collide, the route of lower
+// precedence takes the next free ID. Beyond 65535 routes IDs are shared: they are used only for counting.
 func routeID(name string, taken map[uint16]bool) uint16 {
 	h := fnv.New32a()
 	h.Write([]byte(name))

@@ -6,19 +6,19 @@ import (
 	"strings"
 )
 
-// Call is how a view decides about connections from outside to a port of a VIP.
+// Call explains how a view treats connections from outside to a port of a VIP.
 type Call struct {
-	Routes []string       `json:"routes,omitempty"` // whose VIP it is
-	From   []netip.Prefix `json:"from,omitempty"`   // whom these let call at the port
-	// Service answers, "" when none does; it may let fewer call.
+	Routes []string       `json:"routes,omitempty"` // the routes that have the VIP
+	From   []netip.Prefix `json:"from,omitempty"`   // the callers that those routes allow at the port
+	// Service is the Service that answers, or "". It may admit fewer callers than From.
 	Service  string           `json:"service,omitempty"`
 	Admitted []netip.Prefix   `json:"admitted,omitempty"`
-	Pods     []netip.AddrPort `json:"pods,omitempty"` // that are ready
-	// Refused are the Services that would answer at the port, with what keeps them from it.
+	Pods     []netip.AddrPort `json:"pods,omitempty"` // the Service's ready pods
+	// Refused lists the Problems of the other Services that ask for the port.
 	Refused []string `json:"refused,omitempty"`
 }
 
-// ExplainCall says who answers at the port of the VIP, and why others do not.
+// ExplainCall explains which Service answers at the port of the VIP, and why others do not.
 func ExplainCall(s Snapshot, to Packet) (out Call) {
 	plan, problems := Build(s, nil)
 	for i := range s.Routes {
@@ -28,7 +28,7 @@ func ExplainCall(s Snapshot, to Packet) (out Call) {
 		}
 	}
 	slices.Sort(out.Routes)
-	out.From = slices.DeleteFunc(tidy(out.From), func(p netip.Prefix) bool { return p.Addr().Is6() != to.Dst.Is6() })
+	out.From = slices.DeleteFunc(normalize(out.From), func(p netip.Prefix) bool { return p.Addr().Is6() != to.Dst.Is6() })
 	for _, c := range plan.Callbacks {
 		if c.VIP == to.Dst && c.Protocol == to.Protocol && c.Port == to.Port {
 			out.Service, out.Admitted, out.Pods = c.Service, c.From, c.Pods
@@ -48,7 +48,7 @@ func ExplainCall(s Snapshot, to Packet) (out Call) {
 	return out
 }
 
-// wants says whether the Service would answer at the port of one of the routes.
+// wants reports whether the Service has the packet's port and names one of the routes.
 func (s *Service) wants(to Packet, routes []string) bool {
 	return slices.ContainsFunc(s.Ports, func(p ServicePort) bool { return p.Protocol == to.Protocol && p.Port == to.Port }) &&
 		slices.ContainsFunc(strings.Split(s.Annotation, ","), func(name string) bool { return slices.Contains(routes, strings.TrimSpace(name)) })

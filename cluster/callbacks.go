@@ -10,27 +10,27 @@ import (
 	"time"
 )
 
-// Callback is a route's consent: who may connect to its VIPs, and at which ports.
+// Callback is a route's consent to inbound connections: which callers may connect to its VIPs, and at which ports.
 type Callback struct {
 	From  []netip.Prefix
 	Ports []Port
 }
 
-// Service asks to be reached by the VIPs of routes.
+// Service is a Kubernetes Service that asks to be reachable at the VIPs of routes.
 type Service struct {
 	Namespace, Name, UID string
 	Created              time.Time
 	Annotation           string         // names of routes
-	Sources              []netip.Prefix // that it admits itself; none: whomever the route does
+	Sources              []netip.Prefix // the callers that it admits; none: all that the route admits
 	Ports                []ServicePort
-	NodePorts            bool // it has some: whoever reaches a node gets to it
+	NodePorts            bool // it has node ports, so anyone who reaches a node reaches it
 }
 
 // ServicePort is one port of a Service.
 type ServicePort struct {
 	Protocol Protocol
 	Port     uint16
-	Pods     []netip.AddrPort // that are ready
+	Pods     []netip.AddrPort // the ready pods
 }
 
 // PlannedCallback is a port of a VIP that a Service answers at.
@@ -40,13 +40,13 @@ type PlannedCallback struct {
 	Port     uint16
 	Route    uint16           // the ID of the route that consents; see By
 	From     []netip.Prefix   // sorted, none inside another
-	Pods     []netip.AddrPort // sorted; none: nobody is ready
+	Pods     []netip.AddrPort // sorted; none: no pod is ready
 	Service  string           // namespace/name
 
-	others map[netip.Prefix]uint16 // those of From that another route of the VIP consents to, with its ID
+	others map[netip.Prefix]uint16 // the ranges of From that another route of the VIP consents to, with that route's ID
 }
 
-// By is the ID of the route that consents to a range of From.
+// By returns the ID of the route that consents to a range of From.
 func (c PlannedCallback) By(from netip.Prefix) uint16 { return cmp.Or(c.others[from], c.Route) }
 
 // admit adds the callers of another route.
@@ -59,10 +59,10 @@ func (c *PlannedCallback) admit(from []netip.Prefix, route uint16) {
 			c.others[p] = route
 		}
 	}
-	c.From = tidy(slices.Concat(c.From, from))
+	c.From = normalize(slices.Concat(c.From, from))
 }
 
-// Answering is the Service that a caller reaches at a port of a VIP; "": none.
+// Answering returns the Service that the caller reaches at a port of a VIP, or "" if there is none.
 func Answering(callbacks []PlannedCallback, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
 	for _, c := range callbacks {
 		if c.Port == at.Port() && c.VIP == at.Addr() && c.Protocol == protocol {
@@ -75,14 +75,15 @@ func Answering(callbacks []PlannedCallback, protocol Protocol, caller netip.Addr
 	return ""
 }
 
-// SameConsent tells whether the callbacks of two plans are for the same callers and Services, whichever pods are ready.
+// SameConsent reports whether two plans' callbacks have the same ports, callers and Services. It ignores which pods are
+// ready.
 func SameConsent(before, now []PlannedCallback) bool {
 	return slices.EqualFunc(before, now, func(a, b PlannedCallback) bool {
 		return a.VIP == b.VIP && a.Protocol == b.Protocol && a.Port == b.Port && a.Service == b.Service && slices.Equal(a.From, b.From)
 	})
 }
 
-// Called are the pods that answer at ports of the VIP, with the tunnel end of each one's node.
+// Called yields the pods that answer at ports of the VIP, each with the tunnel end of its node.
 func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 	var called []netip.Addr
 	for _, c := range p.Callbacks {
@@ -101,7 +102,8 @@ func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 	}
 }
 
-// SparePorts takes back what Services have of our own ports at VIPs: the tunnel's, and that where nodes are told names.
+// SparePorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each: the
+// tunnel's UDP port, and the TCP port at which nodes ask for the addresses of host names.
 func (p *Plan) SparePorts(tunnel, names uint16) []Problem {
 	var found problems
 	p.Callbacks = slices.DeleteFunc(p.Callbacks, func(c PlannedCallback) bool {
@@ -123,14 +125,15 @@ func (p *Plan) SparePorts(tunnel, names uint16) []Problem {
 // Reasons of Problems of Services.
 const (
 	PortTaken  Reason = "PortTaken"  // another Service has the port of the VIP
-	NodePorts  Reason = "NodePorts"  // a Service is reached past the list of callers
-	NoReadyPod Reason = "NoReadyPod" // nobody is there to answer
-	Unreached  Reason = "Unreached"  // a node does not let callers to its pods
+	NodePorts  Reason = "NodePorts"  // node ports bypass the list of callers
+	NoReadyPod Reason = "NoReadyPod" // no pod is ready to answer
+	Unreached  Reason = "Unreached"  // a node does not let callers reach its pods
 )
 
 func serviceObject(s *Service) Object { return KindService.Named(s.Namespace + "/" + s.Name) }
 
-// callbacks are what the Services get of the routes' VIPs: the older first, then by name.
+// callbacks assigns the ports of the routes' VIPs to the Services. The oldest Service goes first; namespace and name
+// break ties.
 func (sel *selection) callbacks(services []Service, plan *Plan) []PlannedCallback {
 	ordered := make([]*Service, len(services))
 	for i := range services {
@@ -139,7 +142,7 @@ func (sel *selection) callbacks(services []Service, plan *Plan) []PlannedCallbac
 	slices.SortFunc(ordered, func(a, b *Service) int {
 		return cmp.Or(a.Created.Compare(b.Created), strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), strings.Compare(a.UID, b.UID))
 	})
-	taken := map[door]*PlannedCallback{}
+	taken := map[vipPort]*PlannedCallback{}
 	for _, s := range ordered {
 		ns := sel.namespace(s.Namespace)
 		routes, wrong := sel.resolve(ns, sel.annotation(s.Annotation))
@@ -151,7 +154,7 @@ func (sel *selection) callbacks(services []Service, plan *Plan) []PlannedCallbac
 		}
 		for _, i := range routes {
 			for _, p := range s.Ports {
-				sel.open(s, i, p, plan, taken)
+				sel.openPort(s, i, p, plan, taken)
 			}
 		}
 	}
@@ -165,15 +168,15 @@ func (sel *selection) callbacks(services []Service, plan *Plan) []PlannedCallbac
 	return planned
 }
 
-// door is what one Service can have of a VIP.
-type door struct {
+// vipPort is a port of a VIP. Only one Service can have it.
+type vipPort struct {
 	vip      netip.Addr
 	protocol Protocol
 	port     uint16
 }
 
-// open gives a port of the route's VIPs to the Service, as far as the route consents.
-func (sel *selection) open(s *Service, route int, p ServicePort, plan *Plan, taken map[door]*PlannedCallback) {
+// openPort gives a port of the route's VIPs to the Service, for the callers that the route consents to.
+func (sel *selection) openPort(s *Service, route int, p ServicePort, plan *Plan, taken map[vipPort]*PlannedCallback) {
 	r := sel.routes[route]
 	report := func(reason Reason, format string, args ...any) {
 		sel.found.add(serviceObject(s), fmt.Sprintf("spec.ports[port=%d]", p.Port), reason, format, args...)
@@ -181,11 +184,11 @@ func (sel *selection) open(s *Service, route int, p ServicePort, plan *Plan, tak
 	from := r.callers(p.Protocol, p.Port)
 	if len(from) == 0 {
 		report(NotAllowed, "%s has no callback on port %d/%s: add it to its spec.callbacks, or use a port that is there%s",
-			routeObject(r.Name), p.Port, p.Protocol, r.calledAt())
+			routeObject(r.Name), p.Port, p.Protocol, r.describeCallbackPorts())
 		return
 	}
 	if s.Sources != nil {
-		if from = meet(from, tidy(slices.Clone(s.Sources))); len(from) == 0 {
+		if from = intersect(from, normalize(slices.Clone(s.Sources))); len(from) == 0 {
 			report(NotAllowed, "nobody is in both its spec.loadBalancerSourceRanges and the callbacks of %s: make them agree", routeObject(r.Name))
 			return
 		}
@@ -196,7 +199,7 @@ func (sel *selection) open(s *Service, route int, p ServicePort, plan *Plan, tak
 		if len(callers) == 0 {
 			continue
 		}
-		at := door{vip, p.Protocol, p.Port}
+		at := vipPort{vip, p.Protocol, p.Port}
 		if other := taken[at]; other != nil {
 			if other.Service == name {
 				other.admit(callers, id)
@@ -228,18 +231,18 @@ func (sel *selection) open(s *Service, route int, p ServicePort, plan *Plan, tak
 	}
 }
 
-// callers may connect to the port, sorted.
+// callers returns the ranges that may connect to the port, sorted.
 func (r *Route) callers(protocol Protocol, port uint16) (from []netip.Prefix) {
 	for _, c := range r.Callbacks {
 		if slices.ContainsFunc(c.Ports, func(p Port) bool { return p.Protocol == protocol && p.First <= port && port <= p.Last }) {
 			from = append(from, c.From...)
 		}
 	}
-	return tidy(from)
+	return normalize(from)
 }
 
-// calledAt are the ports that are there, for a message.
-func (r *Route) calledAt() string {
+// describeCallbackPorts lists the ports of the route's callbacks, for a message.
+func (r *Route) describeCallbackPorts() string {
 	var ports []string
 	for _, c := range r.Callbacks {
 		for _, p := range c.Ports {
@@ -251,14 +254,14 @@ func (r *Route) calledAt() string {
 	if len(ports) == 0 {
 		return ""
 	}
-	if more := len(ports) - named; more > 0 {
-		ports = append(ports[:named], "others")
+	if more := len(ports) - maxNamed; more > 0 {
+		ports = append(ports[:maxNamed], "others")
 	}
 	return " (" + strings.Join(ports, ", ") + ")"
 }
 
-// meet are the ranges that both have; each is sorted, none inside another of its own.
-func meet(a, b []netip.Prefix) (both []netip.Prefix) {
+// intersect returns the ranges that lie in both a and b, normalized.
+func intersect(a, b []netip.Prefix) (both []netip.Prefix) {
 	for _, p := range a {
 		for _, q := range b {
 			switch {
@@ -269,5 +272,5 @@ func meet(a, b []netip.Prefix) (both []netip.Prefix) {
 			}
 		}
 	}
-	return tidy(both)
+	return normalize(both)
 }

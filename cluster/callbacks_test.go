@@ -62,7 +62,8 @@ func TestCallbacks(t *testing.T) {
 			s.Annotation = "payments,settlement"
 			s.Ports[0].Pods = at("10.244.1.1:8443", "[2001:db8:244::1]:8443")
 		})},
-			want: "192.0.2.10:443 tcp from [192.88.99.0/24 by settlement 198.51.0.0/16 by settlement 203.0.113.0/24] to [10.244.1.1:8443]\n[2001:db8:2::10]:443 tcp from [2001:db8:7::/48] to [[2001:db8:244::1]:8443]"},
+			want: "192.0.2.10:443 tcp from [192.88.99.0/24 by settlement 198.51.0.0/16 by settlement 203.0.113.0/24] to [10.244.1.1:8443]\n" +
+				"[2001:db8:2::10]:443 tcp from [2001:db8:7::/48] to [[2001:db8:244::1]:8443]"},
 		{name: "its own sources", services: []Service{hooks(func(s *Service) { s.Sources = ranges("198.51.100.128/25", "0.0.0.0/8") })},
 			want: "192.0.2.10:443 tcp from [198.51.100.128/25] to [10.244.1.1:8443 10.244.1.2:8443]"},
 		{name: "sources that the route does not admit", services: []Service{hooks(func(s *Service) { s.Sources = ranges("10.0.0.0/8") })},
@@ -72,7 +73,8 @@ func TestCallbacks(t *testing.T) {
 		{name: "another namespace", services: []Service{hooks(func(s *Service) { s.Namespace = "other" })},
 			problems: []string{"Service other/hooks: metadata.annotations[sallyport.dev/egress-routes]: EgressRoute payments does not admit namespace other"}},
 		{name: "no such route", services: []Service{hooks(func(s *Service) { s.Annotation = "paymnts" })}, problems: []string{"there is no EgressRoute paymnts"}},
-		{name: "no route", services: []Service{hooks(func(s *Service) { s.Annotation = "" })}, problems: []string{"Service shop/hooks: metadata.annotations[sallyport.dev/egress-routes]: it names no EgressRoute"}},
+		{name: "no route", services: []Service{hooks(func(s *Service) { s.Annotation = "" })},
+			problems: []string{"Service shop/hooks: metadata.annotations[sallyport.dev/egress-routes]: it names no EgressRoute"}},
 		{name: "taken by an older one", services: []Service{
 			hooks(func(s *Service) {
 				s.Name, s.Created = "billing", time.Unix(2, 0)

@@ -9,16 +9,15 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Classifier turns the plan's pods and routes into the look-up that agents and
-// gateways share; value is what a hit on a route yields. Pods with the same routes
-// share a class.
+// Classifier turns the plan's pods and routes into the look-up that agents and gateways share. value returns the result
+// of a match on a route. Pods with the same routes share a class.
 func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
 	c := netfilter.Classifier{Name: name, Sources: make([]netfilter.Source, len(plan.Pods))}
-	classOf, shared := map[string]int{}, map[list]int{}
+	classOf, shared := map[string]int{}, map[sliceID]int{}
 	for i := range plan.Pods {
 		pod := &plan.Pods[i]
-		very := list{&pod.Routes[0], len(pod.Routes)}
-		if class, known := shared[very]; known {
+		id := sliceID{&pod.Routes[0], len(pod.Routes)}
+		if class, known := shared[id]; known {
 			c.Sources[i] = netfilter.Source{Addr: pod.Addr, Class: class}
 			continue
 		}
@@ -37,13 +36,14 @@ func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilt
 			}
 			c.Classes = append(c.Classes, targets)
 		}
-		c.Sources[i], shared[very] = netfilter.Source{Addr: pod.Addr, Class: class}, class
+		c.Sources[i], shared[id] = netfilter.Source{Addr: pod.Addr, Class: class}, class
 	}
 	return c
 }
 
-// list tells a slice that pods share from others like it.
-type list struct {
+// sliceID identifies a slice by its memory. Pods that share one slice of routes are classified without comparing its
+// elements.
+type sliceID struct {
 	first *int
 	size  int
 }
@@ -62,7 +62,7 @@ func targetsOf(r PlannedRoute, value uint32) []netfilter.Target {
 	return targets
 }
 
-// SortedAddrs returns the addresses sorted and without doubles.
+// SortedAddrs returns the addresses sorted and without duplicates.
 func SortedAddrs(addrs []netip.Addr) []netip.Addr {
 	sorted := slices.Clone(addrs)
 	if !slices.IsSortedFunc(sorted, netip.Addr.Compare) {

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Packet is a first packet of a connection, as far as routes look at it.
+// Packet is the first packet of a connection, reduced to the fields that routes match on.
 type Packet struct {
 	Dst      netip.Addr
 	Protocol Protocol
@@ -35,33 +35,33 @@ type Explanation struct {
 	HostNetwork bool         `json:"hostNetwork,omitempty"`
 	Ended       bool         `json:"ended,omitempty"`
 	Disputed    bool         `json:"disputed,omitempty"` // see PlannedPod
-	// Route takes the packet, "" when none does; Addr is the pod's address that it is of.
+	// Route is the route that takes the packet, or "". Addr is the pod's address in the packet's family.
 	Route string     `json:"route,omitempty"`
 	VIP   netip.Addr `json:"vip,omitzero"`
 	Addr  netip.Addr `json:"addr,omitzero"`
-	// Chances are the routes that the pod names or that choose it, and those that would
-	// take the packet, by precedence, then the names of routes that there are not.
+	// Chances lists, by precedence, the routes that the pod names, that select it, or whose destinations match the
+	// packet. Routes that are named but do not exist come last.
 	Chances []Chance `json:"chances,omitempty"`
 }
 
-// Chance is what one route makes of the packet.
+// Chance explains why one route does or does not take the packet.
 type Chance struct {
 	Route string `json:"route"`
-	// By is what selects the pod: its annotation, its namespace's, or podSelector; "" nothing.
+	// By says what selects the pod: its annotation, its namespace's, or podSelector. It is "" if nothing does.
 	By      string `json:"by,omitempty"`
 	Exists  bool   `json:"exists"`
-	Admits  bool   `json:"admits"`            // the pod's namespace
-	Refuses string `json:"refuses,omitempty"` // why the destination is not the route's, "" where it is
+	Admits  bool   `json:"admits"`            // the route admits the pod's namespace
+	Refuses string `json:"refuses,omitempty"` // why no destination of the route matches; "" if one does
 }
 
-// What a Chance comes by.
+// Values of Chance.By.
 const (
 	ByAnnotation = "the pod's annotation"
 	ByNamespace  = "its namespace's annotation"
 	BySelector   = "podSelector"
 )
 
-// Explain says which route takes the packet of the pod, and why each other does not.
+// Explain explains which route takes the pod's packet, and why the others do not.
 func Explain(s Snapshot, namespace, name string, packet Packet) Explanation {
 	i := slices.IndexFunc(s.Pods, func(p Pod) bool { return p.Namespace == namespace && p.Name == name })
 	if i < 0 {
@@ -86,7 +86,7 @@ func Explain(s Snapshot, namespace, name string, packet Packet) Explanation {
 	return out
 }
 
-// RouteOf is the route that takes the pod's packet, as the kernel's look-up decides.
+// RouteOf returns the route that takes the pod's packet, decided in the same way as by the kernel's look-up.
 func (p Plan) RouteOf(pod PlannedPod, packet Packet) (PlannedRoute, bool) {
 	var targets []netfilter.Target
 	for _, r := range pod.Routes {
@@ -113,9 +113,9 @@ func chances(s Snapshot, pod *Pod, packet Packet) []Chance {
 	by, names := "", []string(nil)
 	switch {
 	case pod.Annotated:
-		by, names = ByAnnotation, sel.named[sel.annotation(pod.Annotation)]
+		by, names = ByAnnotation, sel.annotationNames[sel.annotation(pod.Annotation)]
 	case ns.Annotated:
-		by, names = ByNamespace, sel.named[sel.annotation(ns.Annotation)]
+		by, names = ByNamespace, sel.annotationNames[sel.annotation(ns.Annotation)]
 	}
 	chosen := sel.chosen[sel.choice(pod.Labels)]
 	var out []Chance
@@ -147,10 +147,10 @@ func vipsOf(routes []*Route) []netip.Addr {
 	return vips
 }
 
-// refusal is why the route does not take the packet, of all its destinations the one
-// that comes nearest; "" when it does.
+// refusal returns why the route does not take the packet, or "" if it does. The reason is that of the destination that
+// comes closest to matching.
 func refusal(r *Route, own reserved, packet Packet) string {
-	if in, reserved := own.around(packet.Dst); reserved {
+	if in, reserved := own.containing(packet.Dst); reserved {
 		return fmt.Sprintf("%s lies in %s (%s), which no route may take", packet.Dst, in.what, in.Prefix)
 	}
 	var ranges, ports []string

@@ -6,9 +6,9 @@ import (
 	"sort"
 )
 
-// Of is the plan's part of one address family: what makes rules and routes is given no
-// other. The routes keep their indexes; what is not of the family they neither take nor have
-// as their VIP. Destinations without a VIP are shut.
+// Of returns the plan reduced to one address family; rules and kernel routes are always made from such a plan. The
+// routes keep their indexes, but lose the VIP and the destinations of the other family. Packets to the destinations of
+// a route that is left without a VIP are blocked.
 func (p Plan) Of(v6 bool) Plan {
 	p.Pods = ofFamily(v6, p.Pods, func(p *PlannedPod) netip.Addr { return p.Addr })
 	p.Members = ofFamily(v6, p.Members, func(m *Member) netip.Addr { return m.Addr })
@@ -18,7 +18,7 @@ func (p Plan) Of(v6 bool) Plan {
 	p.Routes = slices.Clone(p.Routes)
 	for i := range p.Routes {
 		r := &p.Routes[i]
-		r.VIP, r.Second = ofTwo(v6, r.VIP, r.Second), netip.Addr{}
+		r.VIP, r.Second = vipOfFamily(v6, r.VIP, r.Second), netip.Addr{}
 		if slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.CIDR.Addr().Is6() != v6 }) {
 			r.Destinations = slices.DeleteFunc(slices.Clone(r.Destinations), func(d Destination) bool { return d.CIDR.Addr().Is6() != v6 })
 		}
@@ -26,26 +26,26 @@ func (p Plan) Of(v6 bool) Plan {
 	return p
 }
 
-// Has tells whether any route has to do with the family.
+// Has reports whether any route applies to the address family.
 func (p Plan) Has(v6 bool) bool {
-	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool { return len(r.Hosts) > 0 || concerns(v6, r.VIP, r.Second, r.Destinations) })
+	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool { return len(r.Hosts) > 0 || usesFamily(v6, r.VIP, r.Second, r.Destinations) })
 }
 
-// VIPs of the route, one or two.
-func (r *Route) VIPs() []netip.Addr { return both(r.VIP, r.Second) }
+// VIPs returns the route's one or two VIPs.
+func (r *Route) VIPs() []netip.Addr { return vipList(r.VIP, r.Second) }
 
-// VIPs of the route, one or two.
-func (r PlannedRoute) VIPs() []netip.Addr { return both(r.VIP, r.Second) }
+// VIPs returns the route's one or two VIPs.
+func (r PlannedRoute) VIPs() []netip.Addr { return vipList(r.VIP, r.Second) }
 
-func both(first, second netip.Addr) []netip.Addr {
+func vipList(first, second netip.Addr) []netip.Addr {
 	if second.IsValid() {
 		return []netip.Addr{first, second}
 	}
 	return []netip.Addr{first}
 }
 
-// ofTwo is the VIP of the family; the zero Addr when there is none.
-func ofTwo(v6 bool, first, second netip.Addr) netip.Addr {
+// vipOfFamily returns the VIP of the address family, or the zero Addr if there is none.
+func vipOfFamily(v6 bool, first, second netip.Addr) netip.Addr {
 	switch {
 	case first.IsValid() && first.Is6() == v6:
 		return first
@@ -55,10 +55,10 @@ func ofTwo(v6 bool, first, second netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// concerns tells whether a route takes or shuts anything of the family. By a host it does: pods ask for its
-// addresses by either.
-func concerns(v6 bool, first, second netip.Addr, destinations []Destination) bool {
-	return ofTwo(v6, first, second).IsValid() ||
+// usesFamily reports whether a route steers or blocks any traffic of the address family. A route with a host name
+// always does: pods may look the name up over either family.
+func usesFamily(v6 bool, first, second netip.Addr, destinations []Destination) bool {
+	return vipOfFamily(v6, first, second).IsValid() ||
 		slices.ContainsFunc(destinations, func(d Destination) bool { return d.Host != "" || d.CIDR.Addr().Is6() == v6 })
 }
 
@@ -66,7 +66,7 @@ func addrsOfFamily(v6 bool, sorted []netip.Addr) []netip.Addr {
 	return ofFamily(v6, sorted, func(a *netip.Addr) netip.Addr { return *a })
 }
 
-// ofFamily cuts what is sorted by address, where IPv4 comes first.
+// ofFamily returns one family's elements of a slice that is sorted by address, so that IPv4 comes first.
 func ofFamily[T any](v6 bool, sorted []T, addr func(*T) netip.Addr) []T {
 	first := sort.Search(len(sorted), func(i int) bool { return addr(&sorted[i]).Is6() })
 	if v6 {

@@ -10,13 +10,13 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Hold is whose packets to the routes' destinations a node holds back: what comes
-// from the ranges of its pods and from no pod that is known.
+// Hold says from which sources a node holds back packets to the routes' destinations: from the addresses in its pod
+// ranges that belong to no known pod.
 type Hold struct {
 	Ranges []netip.Prefix // sorted, none inside another
 	Known  []netip.Addr   // sorted
-	// Told are the namespaces of the node's pods whose packets are counted apart where
-	// they are dropped, at most ToldMost, by name.
+	// Told lists the namespaces of the node's pods whose dropped packets get a counter of their own. It has at most
+	// ToldMost entries, sorted by name.
 	Told []Resident
 }
 
@@ -26,12 +26,12 @@ type Resident struct {
 	Addrs     []netip.Addr // sorted
 }
 
-// ToldMost bounds what a packet meets that is dropped anyway, and what is told of it.
+// ToldMost limits the namespaces in Hold.Told. Each costs a counter, and a rule that dropped packets must pass.
 const ToldMost = 20
 
-// NewHold is that of one node and one address family; pods are those on the node. Ranges that are given replace
-// those that the Node object has of the family. A pod outside every range is a Problem: what another pod
-// sends from there before it is known is not held back.
+// NewHold returns the Hold of one node and address family; pods are the pods on that node. If ranges has any of the
+// family, they replace those of the Node object. A pod outside every range is a Problem: the first packets of a new pod
+// there would not be held back.
 func NewHold(s Snapshot, node string, v6 bool, pods []Pod, ranges []netip.Prefix) (Hold, []Problem) {
 	var found problems
 	var h Hold
@@ -48,19 +48,19 @@ func NewHold(s Snapshot, node string, v6 bool, pods []Pod, ranges []netip.Prefix
 			take(n.PodCIDRs)
 		}
 	}
-	h.Ranges = tidy(h.Ranges)
+	h.Ranges = normalize(h.Ranges)
 	h.Known = addrsOfFamily(v6, SortedAddrs(AddrsOf(pods)))
 	h.Told = residents(v6, pods)
-	if slices.ContainsFunc(s.Routes, func(r Route) bool { return !r.FailOpen && concerns(v6, r.VIP, r.Second, r.Destinations) }) {
+	if slices.ContainsFunc(s.Routes, func(r Route) bool { return !r.FailOpen && usesFamily(v6, r.VIP, r.Second, r.Destinations) }) {
 		h.report(node, &found)
 	}
 	return h, found
 }
 
-// residents are the namespaces with the most addresses.
+// residents returns the ToldMost namespaces with the most addresses, sorted by name.
 func residents(v6 bool, pods []Pod) []Resident {
 	of := map[string][]netip.Addr{}
-	for len(pods) > 0 { // those of a namespace are often side by side
+	for len(pods) > 0 { // the pods of a namespace are often adjacent
 		n := 1
 		for n < len(pods) && pods[n].Namespace == pods[0].Namespace {
 			n++
@@ -100,30 +100,31 @@ func (h Hold) report(node string, found *problems) {
 		}
 		found.add(nodeObject(node), "spec.podCIDRs", Misconfigured,
 			"%s lies outside the node's pod range %s, so the first packets of new pods there cannot be held back: give the agent --pod-cidr with all ranges that pods of this node have",
-			some(outside), strings.Join(ranges, ","))
+			describeAddrs(outside), strings.Join(ranges, ","))
 	}
 }
 
-// some of the pods' addresses, for a message.
-func some(addrs []netip.Addr) string {
+// describeAddrs names the first address and counts the others, for a message.
+func describeAddrs(addrs []netip.Addr) string {
 	if len(addrs) == 1 {
 		return fmt.Sprintf("pod address %s", addrs[0])
 	}
 	return fmt.Sprintf("pod address %s (with %d others)", addrs[0], len(addrs)-1)
 }
 
-// Held finds the packets that must wait until their pod is known: any to a
-// destination of a route that fails closed.
+// Held returns a classifier for the packets that must wait until their pod is known: all those to a destination of a
+// route that fails closed.
 func Held(name string, plan Plan, value uint32) netfilter.Classifier {
-	return everybody(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
+	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
 }
 
-// Exclusive finds the packets that only a route of the pod's own may take.
+// Exclusive returns a classifier for the packets to destinations of exclusive routes. Such a packet may leave only by
+// one of its pod's own routes.
 func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
-	return everybody(name, plan, value, func(r PlannedRoute) bool { return r.Exclusive })
+	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return r.Exclusive })
 }
 
-// Takes tells whether any route takes packets to the destination.
+// Takes reports whether any route takes packets to the destination.
 func (p Plan) Takes(dst netip.Addr, protocol Protocol, port uint16) bool {
 	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d Destination) bool {
@@ -136,7 +137,7 @@ func (p Plan) Takes(dst netip.Addr, protocol Protocol, port uint16) bool {
 	})
 }
 
-func everybody(name string, plan Plan, value uint32, applies func(PlannedRoute) bool) netfilter.Classifier {
+func forAnySource(name string, plan Plan, value uint32, applies func(PlannedRoute) bool) netfilter.Classifier {
 	c := netfilter.Classifier{Name: name}
 	for _, r := range plan.Routes {
 		if applies(r) {

@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// foreignLabels reports podSelectors that ask for labels of something else, as policies of other projects
-// do: such a route selects nothing.
-func foreignLabels(routes []*Route, pods []Pod, found *problems) {
+// reportForeignLabels adds a Problem for each podSelector that requires a label which is not a pod label, as the
+// policies of other projects do. Such a route selects nothing.
+func reportForeignLabels(routes []*Route, pods []Pod, found *problems) {
 	for _, r := range routes {
 		if r.PodSelector == nil {
 			continue
 		}
-		for _, key := range r.PodSelector.required() {
-			field, cure := elsewhere(key)
+		for _, key := range r.PodSelector.requiredKeys() {
+			field, cure := labelOrigin(key)
 			if cure == "" || slices.ContainsFunc(pods, func(p Pod) bool { _, has := p.Labels[key]; return has }) {
 				continue
 			}
@@ -22,8 +22,8 @@ func foreignLabels(routes []*Route, pods []Pod, found *problems) {
 	}
 }
 
-// elsewhere is what a label is of, where it is none of pods, and what to write instead.
-func elsewhere(key string) (of, cure string) {
+// labelOrigin returns where a label comes from and what to write instead, or "" if it may be an ordinary pod label.
+func labelOrigin(key string) (of, cure string) {
 	const byNamespace = "take it out, and select the namespace by namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: NAME}}"
 	switch {
 	case key == "io.kubernetes.pod.namespace":
@@ -38,8 +38,8 @@ func elsewhere(key string) (of, cure string) {
 	return "", ""
 }
 
-// required are the labels that a pod must have to be selected, sorted.
-func (s Selector) required() []string {
+// requiredKeys returns the keys of the labels that a pod must have to be selected, sorted.
+func (s Selector) requiredKeys() []string {
 	var keys []string
 	for key := range s.MatchLabels {
 		keys = append(keys, key)

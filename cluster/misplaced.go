@@ -6,15 +6,16 @@ import (
 	"slices"
 )
 
-// MisplacedVIPs are the routes whose VIP belongs to something else in the cluster. Lodges tells of an address of a Node
-// whether the Node has it only because a gateway on it held the VIP: cloud providers list whatever they find.
-func MisplacedVIPs(s Snapshot, lodges func(vip netip.Addr, node string) bool) []Problem {
+// MisplacedVIPs returns Problems for the routes whose VIP is a Node's address or lies in a pod range. heldThere reports
+// whether a Node lists the address only because a gateway on it held the VIP: cloud providers list every address that
+// they find on a node.
+func MisplacedVIPs(s Snapshot, heldThere func(vip netip.Addr, node string) bool) []Problem {
 	var found problems
 	wrong := map[netip.Addr][]string{} // many routes have one VIP
 	for _, r := range s.Routes {
 		for _, vip := range r.VIPs() {
 			if _, judged := wrong[vip]; !judged {
-				wrong[vip] = misplaced(s.Nodes, vip, lodges)
+				wrong[vip] = misplaced(s.Nodes, vip, heldThere)
 			}
 			for _, message := range wrong[vip] {
 				found.add(routeObject(r.Name), r.vipField(), Misconfigured, "%s", message)
@@ -24,8 +25,9 @@ func MisplacedVIPs(s Snapshot, lodges func(vip netip.Addr, node string) bool) []
 	return found
 }
 
-// ServiceDestinations are the routes to addresses of Services: packets are judged where they go, which is behind the Service,
-// so that such a route takes none. A wider range is as good as any.
+// ServiceDestinations returns Problems for the destinations that lie within a Service range. Packets are classified
+// after the Service's destination NAT, so such a destination matches nothing. A range wider than the Service range is
+// fine.
 func ServiceDestinations(s Snapshot) []Problem {
 	var found problems
 	for _, r := range s.resolved() {
@@ -39,10 +41,10 @@ func ServiceDestinations(s Snapshot) []Problem {
 	return found
 }
 
-func misplaced(nodes []Node, vip netip.Addr, lodges func(vip netip.Addr, node string) bool) (messages []string) {
+func misplaced(nodes []Node, vip netip.Addr, heldThere func(vip netip.Addr, node string) bool) (messages []string) {
 	for i := range nodes {
 		n := &nodes[i]
-		if slices.Contains(n.Addrs, vip) && !lodges(vip, n.Name) {
+		if slices.Contains(n.Addrs, vip) && !heldThere(vip, n.Name) {
 			messages = append(messages, fmt.Sprintf("%s is an address of Node %s, which would be off the network if a gateway held it, so none does: "+
 				"choose an address of the gateways' segment that no host has", vip, n.Name))
 		}

@@ -11,13 +11,13 @@ func TestAVIPThatBelongsToSomethingElseIsNamed(t *testing.T) {
 		{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}},
 		{Name: "n2", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("192.0.2.32")}},
 	}
-	lodges := func(vip netip.Addr, node string) bool {
+	heldThere := func(vip netip.Addr, node string) bool {
 		return vip == netip.MustParseAddr("192.0.2.32") && node == "n2"
 	}
 	for vip, want := range map[string]string{
 		"192.0.2.10": "", "192.0.2.2": "192.0.2.2 is an address of Node n2", "192.0.2.32": "", "10.244.1.7": "in the pod range of Node n1 (10.244.1.0/24)",
 	} {
-		found := MisplacedVIPs(Snapshot{Routes: []Route{{Name: "payments", VIP: netip.MustParseAddr(vip)}}, Nodes: nodes}, lodges)
+		found := MisplacedVIPs(Snapshot{Routes: []Route{{Name: "payments", VIP: netip.MustParseAddr(vip)}}, Nodes: nodes}, heldThere)
 		switch {
 		case want == "" && len(found) > 0:
 			t.Errorf("%s: %v", vip, found)

@@ -2,22 +2,20 @@ package cluster
 
 import "slices"
 
-// Empty tells whether the source saw nothing at all: no cluster is like that, an
-// unmounted folder is.
+// Empty reports whether the source saw nothing at all. No real cluster looks like that, but an unmounted folder does.
 func (s Snapshot) Empty() bool {
 	return len(s.Routes) == 0 && len(s.Pods) == 0 && len(s.Namespaces) == 0 && len(s.Nodes) == 0
 }
 
-// Doubtful tells whether the source could not read everything: what is missing then
-// may be in what it could not read.
+// Doubtful reports whether the source could not read everything. A missing object may then be in a file that was not
+// read.
 func (s Snapshot) Doubtful() bool {
 	return slices.ContainsFunc(s.Problems, func(p Problem) bool {
 		return p.File != "" && (p.Reason == Unreadable || p.Reason == Invalid)
 	})
 }
 
-// Refused is the part of an older view that the source has, by name, in a form that
-// is not valid.
+// Refused returns the objects of the older view whose current version s reports as invalid.
 func (s Snapshot) Refused(older Snapshot) Snapshot {
 	refused := map[Object]bool{}
 	for _, p := range s.Problems {
@@ -26,21 +24,21 @@ func (s Snapshot) Refused(older Snapshot) Snapshot {
 		}
 	}
 	return Snapshot{
-		Routes:   only(older.Routes, func(r *Route) bool { return refused[routeObject(r.Name)] }),
-		Pods:     only(older.Pods, func(p *Pod) bool { return refused[podObject(p)] }),
-		Nodes:    only(older.Nodes, func(n *Node) bool { return refused[nodeObject(n.Name)] }),
-		Services: only(older.Services, func(s *Service) bool { return refused[serviceObject(s)] }),
+		Routes:   filter(older.Routes, func(r *Route) bool { return refused[routeObject(r.Name)] }),
+		Pods:     filter(older.Pods, func(p *Pod) bool { return refused[podObject(p)] }),
+		Nodes:    filter(older.Nodes, func(n *Node) bool { return refused[nodeObject(n.Name)] }),
+		Services: filter(older.Services, func(s *Service) bool { return refused[serviceObject(s)] }),
 	}
 }
 
-func only[T any](all []T, is func(*T) bool) []T {
-	var some []T
+func filter[T any](all []T, keep func(*T) bool) []T {
+	var kept []T
 	for i := range all {
-		if is(&all[i]) {
-			some = append(some, all[i])
+		if keep(&all[i]) {
+			kept = append(kept, all[i])
 		}
 	}
-	return some
+	return kept
 }
 
 // WithMissing adds the objects that only the older view has.

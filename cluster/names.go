@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// Names are the addresses that partners' host names stand for. Each VIP has its own: its holder asks for them.
+// Names maps partners' host names to their addresses, for each VIP: every VIP's holder resolves the names itself.
 type Names map[netip.Addr]map[string][]netip.Addr
 
-// HostTakes tells whether a destination's host is the name, or "*." with what stands behind the name's first label.
+// HostTakes reports whether a destination's host matches the name. A leading "*" matches exactly one label.
 func HostTakes(host, name string) bool {
 	suffix, wild := strings.CutPrefix(host, "*")
 	if !wild {
@@ -21,7 +21,7 @@ func HostTakes(host, name string) bool {
 	return found && first != "" && !strings.Contains(first, ".")
 }
 
-// resolved are the routes with addresses in place of their hosts.
+// resolved returns the routes with each host name replaced by its addresses.
 func (s Snapshot) resolved() []Route {
 	has := func(r Route) bool {
 		return slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.Host != "" })
@@ -38,7 +38,7 @@ func (s Snapshot) resolved() []Route {
 		written := r.Destinations
 		r.Destinations = nil
 		for n, d := range written {
-			d.nth = n + 1
+			d.position = n + 1
 			if d.Host == "" {
 				r.Destinations = append(r.Destinations, d)
 				continue
@@ -53,7 +53,7 @@ func (s Snapshot) resolved() []Route {
 	return routes
 }
 
-// of are the addresses of all names that the host takes, sorted.
+// of returns the addresses of all names that the host matches, sorted.
 func (n Names) of(vip netip.Addr, host string) []netip.Addr {
 	names := n[vip]
 	if !strings.HasPrefix(host, "*") {
@@ -68,10 +68,10 @@ func (n Names) of(vip netip.Addr, host string) []netip.Addr {
 	return SortedAddrs(all)
 }
 
-// field is where the route's author has written the destination, the i-th of those there are.
+// field returns the field of the spec in which the destination is written. i is its index in Route.Destinations.
 func (d Destination) field(i int) string {
-	if d.nth > 0 {
-		i = d.nth - 1
+	if d.position > 0 {
+		i = d.position - 1
 	}
 	if d.Host != "" {
 		return fmt.Sprintf("spec.destinations[%d].host", i)
@@ -79,7 +79,7 @@ func (d Destination) field(i int) string {
 	return fmt.Sprintf("spec.destinations[%d].cidr", i)
 }
 
-// text is the range, or of a host the address with the name.
+// text returns the destination for a message: the range, or a host's address and name.
 func (d Destination) text() string {
 	switch {
 	case d.Host == "":

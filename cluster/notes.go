@@ -9,11 +9,11 @@ import (
 // OneFamily is the reason of a note about what a route does to one address family only.
 const OneFamily Reason = "OneFamily"
 
-// Unanswered is the reason of a gateway's note about a partner of which nothing comes back.
+// Unanswered is the reason of a gateway's note about a partner that never answers.
 const Unanswered Reason = "Unanswered"
 
-// Notes say what the author of a route may not expect, of its address families and of whom it selects. They are no
-// problems: each of it may be meant. The view is to have the pods of all nodes.
+// Notes returns what may surprise the author of a route, about its address families and its selectors. Notes are not
+// errors: each case may be intended. The Snapshot must have the pods of all nodes.
 func Notes(s Snapshot) []Problem {
 	var found problems
 	dual := s.dualStack()
@@ -28,7 +28,7 @@ func Notes(s Snapshot) []Problem {
 			}
 			v6 := d.CIDR.Addr().Is6()
 			takes[v6] = true
-			if !ofTwo(v6, r.VIP, r.Second).IsValid() {
+			if !vipOfFamily(v6, r.VIP, r.Second).IsValid() {
 				shut = append(shut, d.CIDR.String())
 			}
 		}
@@ -46,20 +46,22 @@ func Notes(s Snapshot) []Problem {
 				has, lacks = lacks, has
 			}
 			found.add(routeObject(r.Name), "spec.destinations", OneFamily,
-				"only %s ranges, and the cluster's pods have %s too: a partner that has an %[2]s address is reached there as the pod's node; add its %[2]s range, which is shut where the route has no %[2]s VIP", has, lacks)
+				"only %s ranges, and the cluster's pods have %s too: a partner that has an %[2]s address is reached there as the pod's node; "+
+					"add its %[2]s range, which is shut where the route has no %[2]s VIP", has, lacks)
 		}
 	}
-	s.unselecting(&found)
+	s.noteUnmatchedSelectors(&found)
 	return SortProblems(found)
 }
 
-// unselecting notes selectors that select nothing. Routes are often made before their pods.
-func (s Snapshot) unselecting(found *problems) {
+// noteUnmatchedSelectors adds a note for each selector that selects nothing. It is only a note because routes are often
+// created before their pods.
+func (s Snapshot) noteUnmatchedSelectors(found *problems) {
 	if len(s.Pods) == 0 {
 		return
 	}
-	var told problems // by Build
-	sel := newSelection(byPrecedence(s.Routes, &told), s.Namespaces, &told)
+	var ignored problems // Build reports these
+	sel := newSelection(byPrecedence(s.Routes, &ignored), s.Namespaces, &ignored)
 	selects := make([]bool, len(sel.routes))
 	for i := range s.Pods {
 		ns, choice := sel.namespace(s.Pods[i].Namespace), sel.choice(s.Pods[i].Labels)
@@ -80,15 +82,15 @@ func (s Snapshot) unselecting(found *problems) {
 	}
 }
 
-// dualStack tells whether pods have addresses of both families.
+// dualStack reports whether pods have addresses of both families.
 func (s Snapshot) dualStack() bool {
 	return slices.ContainsFunc(s.Nodes, func(n Node) bool {
-		return mixed(n.PodCIDRs, netip.Prefix.Addr)
+		return bothFamilies(n.PodCIDRs, netip.Prefix.Addr)
 	}) || slices.ContainsFunc(s.Pods, func(p Pod) bool {
-		return !p.HostNetwork && mixed(p.Addrs, func(a netip.Addr) netip.Addr { return a })
+		return !p.HostNetwork && bothFamilies(p.Addrs, func(a netip.Addr) netip.Addr { return a })
 	})
 }
 
-func mixed[T any](all []T, addr func(T) netip.Addr) bool {
+func bothFamilies[T any](all []T, addr func(T) netip.Addr) bool {
 	return len(all) > 1 && slices.ContainsFunc(all[1:], func(t T) bool { return addr(t).Is6() != addr(all[0]).Is6() })
 }

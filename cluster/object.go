@@ -6,10 +6,11 @@ import (
 	"strings"
 )
 
-// Object is what a Problem is about, of the cluster or of a host. One without a Kind is named whole, such as a file by its path.
+// Object is the thing in the cluster or on a host that a Problem is about. Without a Kind, Name alone identifies it,
+// such as the path of a file.
 type Object struct {
 	Kind Kind
-	Name string // of a pod NAMESPACE/NAME
+	Name string // NAMESPACE/NAME for a pod or Service
 }
 
 // Kind of an Object.
@@ -30,10 +31,10 @@ const (
 
 var kinds = []Kind{KindRoute, KindPod, KindNamespace, KindNode, KindGateway, KindVIP, KindService, KindSysctl, KindInterface}
 
-// Named is the object of the kind with the name.
+// Named returns the Object of this kind with the name.
 func (k Kind) Named(name string) Object { return Object{k, name} }
 
-// ObjectOf is the object that has this text.
+// ObjectOf parses the text that Object.String returns.
 func ObjectOf(text string) Object {
 	if kind, name, ok := strings.Cut(text, " "); ok && slices.Contains(kinds, Kind(kind)) {
 		return Object{Kind(kind), name}
@@ -49,16 +50,16 @@ func (o Object) String() string {
 	return string(o.Kind) + " " + o.Name
 }
 
-// MarshalText keeps an object one text in JSON, as releases have it.
+// MarshalText encodes the object as one string, the form that released versions use in JSON.
 func (o Object) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 
-// UnmarshalText takes any text, so that an object of a kind that only another release knows is read whole.
+// UnmarshalText accepts any text. If the kind is known only to another release, the whole text becomes the Name.
 func (o *Object) UnmarshalText(text []byte) error {
 	*o = ObjectOf(string(text))
 	return nil
 }
 
-// compare orders objects as their texts are, which it makes only where it must: there may be thousands.
+// compare orders objects by their String, but builds the strings only where it must: there may be thousands.
 func (o Object) compare(other Object) int {
 	if o.Kind == "" || other.Kind == "" {
 		return strings.Compare(o.String(), other.String())

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Overlaps are the Problems of routes that match the same packets and that one pod
-// could have, were it to name both: for checking routes without the pods.
+// Overlaps returns Problems for the routes that match the same packets and that one pod could have together. It is for
+// checking routes when the pods are not known.
 func Overlaps(all []Route) []Problem {
 	var found problems
 	routes := byPrecedence(all, &problems{})
@@ -18,43 +18,43 @@ func Overlaps(all []Route) []Problem {
 		every[i] = i
 	}
 	o := newOverlaps(routes)
-	o.among(every, func(i, j int) bool { return !exclude(routes[i].NamespaceSelector, routes[j].NamespaceSelector) })
+	o.compare(every, func(i, j int) bool { return !disjoint(routes[i].NamespaceSelector, routes[j].NamespaceSelector) })
 	o.report(&found)
 	return SortProblems(found)
 }
 
-// overlaps reports the routes that match the same packets of one pod.
+// overlaps adds Problems for the routes that match the same packets of one pod.
 func (s *selection) overlaps() {
 	o := newOverlaps(s.routes)
-	for _, key := range slices.Sorted(maps.Keys(s.sets)) { // which winners are found first depends on it
-		o.among(s.sets[key].all, func(int, int) bool { return true })
+	for _, key := range slices.Sorted(maps.Keys(s.sets)) { // the order decides which winners are found first
+		o.compare(s.sets[key].all, func(int, int) bool { return true })
 	}
 	o.report(s.found)
 }
 
 const (
-	// named is how many winners one Problem names.
-	named = 3
-	// MostCompared is how many destinations, of those within one, are looked at for winners over it: a
-	// thousand routes for everything are half a million pairs.
+	// maxNamed is how many items a message lists by name.
+	maxNamed = 3
+	// MostCompared limits how many of the destinations inside a range are compared with it. Without a limit, a thousand
+	// routes to 0.0.0.0/0 would make half a million pairs.
 	MostCompared = 1000
 )
 
 type overlaps struct {
-	routes []*Route
-	all    []target // sorted: what lies within a range follows it
-	of     [][]int  // the targets of each route
-	won    [][]int  // over each target, by some more than are named at most
+	routes  []*Route
+	all     []target // sorted by prefix, so the ranges inside a range follow it
+	byRoute [][]int  // for each route, the indexes of its targets
+	winners [][]int  // for each target, the targets that win over it; at most maxNamed+1
 }
 
 // target is a destination of a route.
 type target struct {
 	*Destination
-	route, nth int
+	route, index int
 }
 
 func newOverlaps(routes []*Route) *overlaps {
-	o := &overlaps{routes: routes, of: make([][]int, len(routes))}
+	o := &overlaps{routes: routes, byRoute: make([][]int, len(routes))}
 	for i, r := range routes {
 		for n := range r.Destinations {
 			o.all = append(o.all, target{&r.Destinations[n], i, n})
@@ -62,51 +62,51 @@ func newOverlaps(routes []*Route) *overlaps {
 	}
 	slices.SortStableFunc(o.all, func(a, b target) int { return comparePrefix(a.CIDR, b.CIDR) })
 	for i, t := range o.all {
-		o.of[t.route] = append(o.of[t.route], i)
+		o.byRoute[t.route] = append(o.byRoute[t.route], i)
 	}
-	o.won = make([][]int, len(o.all))
+	o.winners = make([][]int, len(o.all))
 	return o
 }
 
-// among compares the destinations of some routes, where the two routes go together.
-func (o *overlaps) among(routes []int, together func(i, j int) bool) {
+// compare finds the overlaps among the routes' destinations. It skips two routes for which together is false.
+func (o *overlaps) compare(routes []int, together func(i, j int) bool) {
 	if len(routes) < 2 {
 		return
 	}
 	var here []int
 	for _, r := range routes {
-		here = append(here, o.of[r]...)
+		here = append(here, o.byRoute[r]...)
 	}
 	slices.Sort(here)
-	same := 0 // the first with the same range
+	same := 0 // index of the first target with the same range
 	for n, loser := range here {
 		l := o.all[loser]
 		if o.all[here[same]].CIDR != l.CIDR {
 			same = n
 		}
-		// A longer prefix wins, so that only what lies within the range can.
+		// The longer prefix wins, so only a target inside the range can win over it.
 		for _, winner := range here[same:min(len(here), same+MostCompared)] {
 			w := o.all[winner]
-			if !l.CIDR.Contains(w.CIDR.Addr()) || len(o.won[loser]) > named {
+			if !l.CIDR.Contains(w.CIDR.Addr()) || len(o.winners[loser]) > maxNamed {
 				break
 			}
-			if w.route != l.route && together(w.route, l.route) && o.why(w, l) != "" && !slices.Contains(o.won[loser], winner) {
-				o.won[loser] = append(o.won[loser], winner)
+			if w.route != l.route && together(w.route, l.route) && o.why(w, l) != "" && !slices.Contains(o.winners[loser], winner) {
+				o.winners[loser] = append(o.winners[loser], winner)
 			}
 		}
 	}
 }
 
-// why w takes packets that l matches too; "": it takes none.
+// why returns why w takes packets that l matches too, or "" if it takes none.
 func (o *overlaps) why(w, l target) string {
 	why := o.precedence(w, l)
-	if why == "" || !portsMeet(w.Ports, l.Ports) || exhausted(w.CIDR, tidy(slices.Concat(w.Except, l.Except))) {
+	if why == "" || !portsMeet(w.Ports, l.Ports) || exhausted(w.CIDR, normalize(slices.Concat(w.Except, l.Except))) {
 		return ""
 	}
 	return why
 }
 
-// precedence is why w comes before l; "": it does not.
+// precedence returns why w has precedence over l, or "" if it has not.
 func (o *overlaps) precedence(w, l target) string {
 	switch {
 	case w.CIDR.Bits() > l.CIDR.Bits():
@@ -136,27 +136,27 @@ func portsMeet(a, b []Port) bool {
 }
 
 func (o *overlaps) report(found *problems) {
-	for loser, winners := range o.won {
+	for loser, winners := range o.winners {
 		if len(winners) == 0 {
 			continue
 		}
 		slices.SortFunc(winners, func(a, b int) int {
-			return cmp.Or(o.all[a].route-o.all[b].route, o.all[a].nth-o.all[b].nth)
+			return cmp.Or(o.all[a].route-o.all[b].route, o.all[a].index-o.all[b].index)
 		})
 		l := o.all[loser]
 		var parts []string
-		for _, winner := range winners[:min(named, len(winners))] {
+		for _, winner := range winners[:min(maxNamed, len(winners))] {
 			w := o.all[winner]
 			parts = append(parts, fmt.Sprintf("%s of EgressRoute %s (%s)", w.text(), o.routes[w.route].Name, o.why(w, l)))
 		}
-		if len(winners) > named {
+		if len(winners) > maxNamed {
 			parts = append(parts, "others")
 		}
 		cure := "add the winner's range to except, or narrow one of them"
 		if l.Host != "" {
 			cure = "the partners share an address; have one VIP for both, or other ports"
 		}
-		found.add(routeObject(o.routes[l.route].Name), l.field(l.nth), Overlap,
+		found.add(routeObject(o.routes[l.route].Name), l.field(l.index), Overlap,
 			"%s matches packets that %s matches too and wins for pods with both routes: %s", l.text(), strings.Join(parts, ", "), cure)
 	}
 }

@@ -5,9 +5,8 @@ import (
 	"slices"
 )
 
-// OwnNode is what keeps others from taking the tunnel packets of the program on a host
-// that calls itself node and sends from addr; none where the view has it so. Peers are
-// those of the plan.
+// OwnNode checks that the view has a Node called node with the address addr, from which the program sends its tunnel
+// packets. It returns a Problem if not: other hosts accept tunnel packets only from peers, the plan's Peers.
 func OwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.Addr) []Problem {
 	var found problems
 	with := func(n Node) bool { return slices.Contains(n.Addrs, addr) }

@@ -10,8 +10,8 @@ import (
 type Plan struct {
 	Routes []PlannedRoute // by precedence: the older first, then by name
 	Pods   []PlannedPod   // selected pods with an address, sorted by address
-	// Members are all pods of the view that have an address of their own, selected
-	// or not: where replies for a connection born under an earlier plan go.
+	// Members are all pods of the view that have an address of their own, selected or not. Replies need them on
+	// connections that were opened under an earlier plan.
 	Members []Member
 	// Peers are all node addresses, sorted: only these may be the outer source of a tunnel packet.
 	Peers []netip.Addr
@@ -21,7 +21,7 @@ type Plan struct {
 	Callbacks []PlannedCallback
 }
 
-// NodeOf gives the tunnel's end of the node that a member pod is on.
+// NodeOf returns the tunnel end of the node that a member pod is on.
 func (p *Plan) NodeOf(pod netip.Addr) (netip.Addr, bool) {
 	i, known := slices.BinarySearchFunc(p.Members, pod, func(m Member, a netip.Addr) int { return m.Addr.Compare(a) })
 	if !known {
@@ -39,7 +39,7 @@ type PlannedRoute struct {
 	VIP          netip.Addr
 	Second       netip.Addr // the IPv6 one of a route that has two; see Plan.Of
 	Destinations []Destination
-	Hosts        []string // whose addresses are among them
+	Hosts        []string // the host names whose addresses are among Destinations
 	FailOpen     bool     // see Route
 	Exclusive    bool
 	Audit        bool
@@ -54,10 +54,9 @@ type PlannedPod struct {
 	UID       string
 	Node      string
 	Routes    []int // indexes into Plan.Routes, ascending, never empty
-	// Disputed: two live pods with different routes, or on different nodes, have
-	// this address, and nothing tells whose a packet is. Nodes steer what either
-	// pod's routes take, so that it cannot leave with another source; gateways
-	// refuse it (see Plan.Admitted), so that no pod gets what only the other may.
+	// Disputed means that two live pods with different routes, or on different nodes, have this address, so a packet's
+	// sender is unknown. Nodes steer by the routes of both pods, so that no packet leaves with another source. Gateways
+	// refuse the address (see Plan.Admitted), so that neither pod gets the other's access.
 	Disputed bool
 }
 
@@ -67,7 +66,7 @@ type Member struct {
 	Node netip.Addr
 }
 
-// Nodes are the members' addresses, in their order, with the tunnel end of each one's node.
+// Nodes yields the members' addresses in order, each with the tunnel end of its node.
 func (p Plan) Nodes() iter.Seq2[netip.Addr, netip.Addr] {
 	return func(yield func(addr, node netip.Addr) bool) {
 		for _, m := range p.Members {
@@ -78,7 +77,7 @@ func (p Plan) Nodes() iter.Seq2[netip.Addr, netip.Addr] {
 	}
 }
 
-// Admitted is the plan without the disputed addresses: what a gateway translates.
+// Admitted returns the plan without the disputed addresses. A gateway translates only these pods.
 func (p Plan) Admitted() Plan {
 	disputed := func(pod PlannedPod) bool { return pod.Disputed }
 	if slices.ContainsFunc(p.Pods, disputed) {
@@ -87,7 +86,7 @@ func (p Plan) Admitted() Plan {
 	return p
 }
 
-// Rerouted are the addresses that have other routes than in the plan before.
+// Rerouted returns the addresses of selected pods that are new, or have other routes than in the plan before.
 func (p Plan) Rerouted(before Plan) []netip.Addr {
 	named := slices.EqualFunc(p.Routes, before.Routes, func(a, b PlannedRoute) bool { return a.Name == b.Name })
 	same := func(a, b PlannedPod) bool {

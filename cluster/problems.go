@@ -13,7 +13,7 @@ func (ps *problems) add(object Object, field string, reason Reason, format strin
 	*ps = append(*ps, Problem{Object: object, Field: field, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
-// SortProblems returns the problems sorted and without doubles.
+// SortProblems returns the problems sorted and without duplicates.
 func SortProblems(ps []Problem) []Problem {
 	slices.SortFunc(ps, func(a, b Problem) int {
 		return cmp.Or(
@@ -26,7 +26,7 @@ func SortProblems(ps []Problem) []Problem {
 
 const annotation = "sallyport.dev/egress-routes"
 
-// annotationField is the field of a Problem with the annotation.
+// annotationField is the Field of a Problem about the annotation.
 const annotationField = "metadata.annotations[" + annotation + "]"
 
 func routeObject(name string) Object     { return Object{KindRoute, name} }

@@ -52,13 +52,13 @@ func reservedRanges(nodes map[string]*Node, vips, known []netip.Addr, internal [
 	return outermost(all, func(r reservedRange) netip.Prefix { return r.Prefix })
 }
 
-// covers says whether all of inner lies in outer.
+// covers reports whether all of inner lies in outer.
 func covers(outer, inner netip.Prefix) bool {
 	return outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
 }
 
-// around is the range that addr lies in.
-func (r reserved) around(addr netip.Addr) (reservedRange, bool) {
+// containing returns the range that addr lies in.
+func (r reserved) containing(addr netip.Addr) (reservedRange, bool) {
 	i := sort.Search(len(r), func(i int) bool { return addr.Less(r[i].Addr()) })
 	if i > 0 && r[i-1].Contains(addr) {
 		return r[i-1], true
@@ -66,17 +66,17 @@ func (r reserved) around(addr netip.Addr) (reservedRange, bool) {
 	return reservedRange{}, false
 }
 
-// clear takes the reserved ranges out of destination i of the route; false when
-// nothing of it is left. Pods are those outside every range.
-func (r reserved) clear(route *Route, i int, d Destination, pods []claim, found *problems) (Destination, bool) {
+// subtractFrom adds the reserved ranges to the exceptions of d, the i-th destination of the route. It returns false if
+// nothing of d is left. pods are the pod addresses outside every reserved range.
+func (r reserved) subtractFrom(route *Route, i int, d Destination, pods []podAddr, found *problems) (Destination, bool) {
 	problem := func(reason Reason, format string, args ...any) {
 		found.add(routeObject(route.Name), d.field(i), reason, format, args...)
 	}
-	if in, ok := r.around(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
+	if in, ok := r.containing(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
 		problem(Misconfigured, "%s lies in %s (%s), which no route may take: remove it", d.text(), in.what, in.Prefix)
 		return d, false
 	}
-	d.Except = tidy(d.Except)
+	d.Except = normalize(d.Except)
 	first := sort.Search(len(r), func(i int) bool { return !r[i].Addr().Less(d.CIDR.Addr()) })
 	var added []netip.Prefix
 	for _, in := range r[first:] {
@@ -86,7 +86,7 @@ func (r reserved) clear(route *Route, i int, d Destination, pods []claim, found 
 		added = append(added, in.Prefix)
 	}
 	if len(added) > 0 {
-		d.Except = tidy(append(added, d.Except...))
+		d.Except = normalize(append(added, d.Except...))
 	}
 	if exhausted(d.CIDR, d.Except) {
 		problem(Misconfigured, "nothing is left of %s without its exceptions and the cluster's own addresses: remove it, or shorten except", d.text())
@@ -99,8 +99,8 @@ func (r reserved) clear(route *Route, i int, d Destination, pods []claim, found 
 	return d, true
 }
 
-// tidy sorts ranges and drops those inside others.
-func tidy(ps []netip.Prefix) []netip.Prefix {
+// normalize returns the ranges sorted, and without those that lie inside others.
+func normalize(ps []netip.Prefix) []netip.Prefix {
 	done := true
 	for i := 1; i < len(ps); i++ {
 		done = done && ps[i-1].Addr().Less(ps[i].Addr()) && !covers(ps[i-1], ps[i])
@@ -122,7 +122,7 @@ func outermost[T any](sorted []T, prefix func(T) netip.Prefix) []T {
 	return kept
 }
 
-// exhausted says whether tidy exceptions leave nothing of the range.
+// exhausted reports whether the exceptions, which must be normalized, leave nothing of the range.
 func exhausted(whole netip.Prefix, except []netip.Prefix) bool {
 	next := whole.Addr()
 	for _, e := range except {
@@ -151,27 +151,27 @@ func lastAddr(p netip.Prefix) netip.Addr {
 	return addr
 }
 
-// outside are the claims, sorted by address, that lie in none of the ranges.
-func outside(claims []claim, own reserved) []claim {
-	var out []claim
-	for _, c := range claims {
-		if _, in := own.around(c.addr); !in {
+// unreserved returns the pod addresses that lie in no reserved range, in their order.
+func unreserved(addrs []podAddr, own reserved) []podAddr {
+	var out []podAddr
+	for _, c := range addrs {
+		if _, in := own.containing(c.addr); !in {
 			out = append(out, c)
 		}
 	}
 	return out
 }
 
-// firstInside finds the lowest claim that the destination takes, leaping over each
-// exception: thousands of pods may lie in one.
-func firstInside(d Destination, claims []claim) *claim {
-	i := sort.Search(len(claims), func(i int) bool { return !claims[i].addr.Less(d.CIDR.Addr()) })
-	for i < len(claims) && d.CIDR.Contains(claims[i].addr) {
-		e := sort.Search(len(d.Except), func(e int) bool { return claims[i].addr.Less(d.Except[e].Addr()) })
-		if e == 0 || !d.Except[e-1].Contains(claims[i].addr) {
-			return &claims[i]
+// firstInside returns the lowest of the sorted addresses that the destination takes, or nil. It skips each exception in
+// one step: thousands of pods may lie in one.
+func firstInside(d Destination, addrs []podAddr) *podAddr {
+	i := sort.Search(len(addrs), func(i int) bool { return !addrs[i].addr.Less(d.CIDR.Addr()) })
+	for i < len(addrs) && d.CIDR.Contains(addrs[i].addr) {
+		e := sort.Search(len(d.Except), func(e int) bool { return addrs[i].addr.Less(d.Except[e].Addr()) })
+		if e == 0 || !d.Except[e-1].Contains(addrs[i].addr) {
+			return &addrs[i]
 		}
-		rest := claims[i:]
+		rest := addrs[i:]
 		i += sort.Search(len(rest), func(j int) bool { return !d.Except[e-1].Contains(rest[j].addr) })
 	}
 	return nil

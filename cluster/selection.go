@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// selection finds the routes of pods. Pods with the same namespace, annotation and
-// values of the labels that routes look at share a class, which is judged once.
+// selection finds the routes of pods. Pods share a class if they have the same namespace, the same annotation and the
+// same values of the labels that routes select by. Each class is evaluated once.
 type selection struct {
 	routes []*Route
 	byName map[string]int
@@ -22,11 +22,11 @@ type selection struct {
 	choices    map[string]int32 // values of those keys → index into chosen
 	chosen     [][]int          // routes whose podSelector matches, ascending
 
-	namespaces  map[string]*namespace
-	annotations map[string]int32 // value → index into named
-	named       [][]string
-	classes     map[classKey]*class
-	sets        map[string]*routeSet
+	namespaces      map[string]*namespace
+	annotations     map[string]int32 // value → index into annotationNames
+	annotationNames [][]string
+	classes         map[classKey]*class
+	sets            map[string]*routeSet
 
 	values []byte // scratch
 }
@@ -35,7 +35,7 @@ type namespace struct {
 	Namespace
 	index  int32
 	known  bool
-	admits []uint8 // by route: not judged yet, yes, no
+	admits []uint8 // by route: 0 not evaluated yet, 1 yes, 2 no
 }
 
 type classKey struct{ namespace, annotation, choice int32 }
@@ -53,8 +53,7 @@ type wrongName struct {
 	reason Reason
 }
 
-// routeSet is a set of routes that some pod has, and those of them that have to do with each
-// address family.
+// routeSet is a set of routes that some pod has, with the subsets that apply to each address family.
 type routeSet struct {
 	all    []int
 	v4, v6 []int
@@ -109,7 +108,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 func (s *selection) addNamespace(n Namespace) {
 	if other := s.namespaces[n.Name]; other != nil {
 		s.found.add(namespaceObject(n.Name), "", Duplicate, "there are two Namespaces %s, only one is used: remove one", n.Name)
-		if other.spelled() > n.spelled() {
+		if other.sortKey() > n.sortKey() {
 			other.Namespace = n
 		}
 		return
@@ -117,8 +116,8 @@ func (s *selection) addNamespace(n Namespace) {
 	s.namespaces[n.Name] = &namespace{Namespace: n, index: int32(len(s.namespaces)), known: true}
 }
 
-// spelled orders two namespaces that have one name.
-func (n Namespace) spelled() string {
+// sortKey returns the namespace as text, to order two namespaces that have the same name.
+func (n Namespace) sortKey() string {
 	var b strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
 		b.WriteString(strconv.Quote(key) + strconv.Quote(n.Labels[key]))
@@ -126,8 +125,8 @@ func (n Namespace) spelled() string {
 	return b.String() + strconv.FormatBool(n.Annotated) + n.Annotation
 }
 
-// namespace of a pod. Of one that is not in the view nothing is known, so only a
-// route for every namespace admits it.
+// namespace returns the named namespace. One that is not in the view has no known labels, so only a route for every
+// namespace admits it.
 func (s *selection) namespace(name string) *namespace {
 	ns := s.namespaces[name]
 	if ns == nil {
@@ -137,7 +136,7 @@ func (s *selection) namespace(name string) *namespace {
 	return ns
 }
 
-// admitted says whether the route admits the namespace's pods.
+// admitted reports whether the route admits the namespace's pods.
 func (s *selection) admitted(ns *namespace, route int) bool {
 	const yes, no = 1, 2
 	if ns.admits == nil {
@@ -152,7 +151,7 @@ func (s *selection) admitted(ns *namespace, route int) bool {
 	return ns.admits[route] == yes
 }
 
-// annotation gives the names in a value of the annotation an index.
+// annotation parses a value of the annotation, once, and returns its index into annotationNames.
 func (s *selection) annotation(value string) int32 {
 	i, ok := s.annotations[value]
 	if !ok {
@@ -162,16 +161,16 @@ func (s *selection) annotation(value string) int32 {
 				names = append(names, name)
 			}
 		}
-		i = int32(len(s.named))
-		s.named = append(s.named, names)
+		i = int32(len(s.annotationNames))
+		s.annotationNames = append(s.annotationNames, names)
 		s.annotations[value] = i
 	}
 	return i
 }
 
-// resolve gives the routes that an annotation names and that admit the namespace.
+// resolve returns the routes that an annotation names and that admit the namespace, and the names that cannot be used.
 func (s *selection) resolve(ns *namespace, annotation int32) (routes []int, wrong []wrongName) {
-	for _, name := range s.named[annotation] {
+	for _, name := range s.annotationNames[annotation] {
 		i, ok := s.byName[name]
 		switch {
 		case !ok:
@@ -200,8 +199,8 @@ func (s *selection) report(object Object, namespace string, w wrongName) {
 	}
 }
 
-// choice gives the routes whose podSelector matches the labels an index, found
-// by the values of the labels that any podSelector looks at.
+// choice returns the index into chosen of the routes whose podSelector matches the labels. The result is cached by the
+// values of the labels that any podSelector looks at.
 func (s *selection) choice(labels map[string]string) int32 {
 	s.values = s.values[:0]
 	for _, key := range s.keys {
@@ -235,7 +234,6 @@ func (s *selection) choice(labels map[string]string) int32 {
 	return i
 }
 
-// class of a pod.
 func (s *selection) class(p *Pod) *class {
 	ns := s.namespace(p.Namespace)
 	key := classKey{namespace: ns.index, annotation: noAnnotation, choice: s.choice(p.Labels)}
@@ -263,7 +261,7 @@ func (s *selection) class(p *Pod) *class {
 	return c
 }
 
-// set shares one routeSet among all that have the same routes.
+// set returns the routeSet of the routes. All classes with the same routes share it.
 func (s *selection) set(routes []int) *routeSet {
 	slices.Sort(routes)
 	routes = slices.Compact(routes)
@@ -275,10 +273,10 @@ func (s *selection) set(routes []int) *routeSet {
 	if set == nil {
 		set = &routeSet{all: routes}
 		for _, r := range routes {
-			if route := s.routes[r]; len(route.hosts) > 0 || concerns(false, route.VIP, route.Second, route.Destinations) {
+			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(false, route.VIP, route.Second, route.Destinations) {
 				set.v4 = append(set.v4, r)
 			}
-			if route := s.routes[r]; len(route.hosts) > 0 || concerns(true, route.VIP, route.Second, route.Destinations) {
+			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(true, route.VIP, route.Second, route.Destinations) {
 				set.v6 = append(set.v6, r)
 			}
 		}

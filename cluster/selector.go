@@ -5,14 +5,13 @@ import (
 	"slices"
 )
 
-// Matches says whether the labels are of those that the selector selects.
+// Matches reports whether the selector selects an object with these labels.
 func (s Selector) Matches(labels map[string]string) bool { return compile(s).matches(labels) }
 
-// Empty says whether the selector selects everything without looking.
+// Empty reports whether the selector has no terms, and so selects everything.
 func (s Selector) Empty() bool { return len(s.MatchLabels) == 0 && len(s.Expressions) == 0 }
 
-// matcher is a Selector without maps: going through a map costs more than the
-// comparison, and a Build compares often.
+// matcher is a Selector without maps: iterating over a map costs more than the comparison, and Build compares often.
 type matcher struct {
 	labels      []label
 	expressions []Requirement
@@ -59,8 +58,8 @@ func (r Requirement) matches(labels map[string]string) bool {
 	return false
 }
 
-// exclude says whether the selectors can be seen to select nothing in common.
-func exclude(a, b Selector) bool {
+// disjoint reports whether the selectors require different values of one label, so that nothing matches both.
+func disjoint(a, b Selector) bool {
 	for key, value := range a.MatchLabels {
 		if other, ok := b.MatchLabels[key]; ok && other != value {
 			return true

@@ -10,24 +10,23 @@ import (
 	"time"
 )
 
-// Snapshot is the cluster as one source saw it at one moment. Sources build it
-// from API objects; nothing in it has been judged yet beyond being well formed.
+// Snapshot is the cluster as one source saw it at one moment. Sources build it from API objects, and check only that
+// each object is well formed.
 type Snapshot struct {
 	Routes     []Route
 	Pods       []Pod
 	Namespaces []Namespace
 	Nodes      []Node
-	// Internal are further ranges that no route takes: what the nodes' pod ranges
-	// do not show, such as the Service range.
+	// Internal are further ranges that no route takes, beyond the nodes' pod ranges: for example the Service range.
 	Internal []netip.Prefix
-	// ServiceRanges are those that Services have their addresses of, as far as they are known.
+	// ServiceRanges are the ranges of the Services' cluster IPs, as far as they are known.
 	ServiceRanges []netip.Prefix `json:"-"`
-	// APIServers are where the Service of the cluster's API server leads, as far as it is known.
+	// APIServers are the endpoints of the API server's own Service, as far as they are known.
 	APIServers []netip.AddrPort `json:"-"`
-	// Services ask to be reached by VIPs. They are left out of what is saved where there are none, so
-	// that an older version reads that.
+	// Services are those that ask to be reachable at VIPs. The saved view omits the field if it is empty, so that an
+	// older version can read the view.
 	Services []Service `json:",omitempty"`
-	// Names are saved by who asks for them.
+	// Names are not in the saved view: the code that resolves them saves them.
 	Names Names `json:"-"`
 	// Problems the source met while reading objects: files that do not parse,
 	// objects that the API type's validation refuses.
@@ -40,35 +39,35 @@ type Route struct {
 	Generation int64
 	Created    time.Time // zero when the source knows none: such routes are the youngest
 	VIP        netip.Addr
-	// Second is the VIP of the other family, where the route has both: the IPv6 one. It is left
-	// out of what is saved unless it is set, so that an older version reads that.
+	// Second is the IPv6 VIP of a route that has both families. The saved view omits the field if it is unset, so that
+	// an older version can read the view.
 	Second            netip.Addr `json:",omitzero"`
 	NamespaceSelector Selector
 	PodSelector       *Selector // nil: pods opt in by annotation only
 	Destinations      []Destination
-	// FailOpen lets the first packets of pods that nobody knows yet go: failClosed is
-	// false. So named because what an older version saved must read as the default.
+	// FailOpen lets the first packets of pods that are not known yet pass: spec.failClosed is false. The sense is
+	// inverted so that a view saved by an older version, without the field, reads as the default.
 	FailOpen bool
-	// Exclusive keeps everybody else's packets from the destinations.
+	// Exclusive blocks the destinations for the pods that have no route to them.
 	Exclusive bool
-	// Audit asks for a record of the route's connections. It is left out of what is saved
-	// unless it is set, so that an older version reads that.
+	// Audit asks for a record of the route's connections. The saved view omits the field if it is false, so that an
+	// older version can read the view.
 	Audit bool `json:",omitempty"`
 	// Callbacks say who may connect to the VIPs.
 	Callbacks []Callback `json:",omitempty"`
 
-	hosts []string // of the destinations, once there are addresses in their place
+	hosts []string // the destinations' host names, set when Snapshot.resolved replaces them by addresses
 }
 
-// Destination is one address range of a route, less its exceptions, on certain ports; or a host, "*." in front for any
-// label, until its addresses are known.
+// Destination is one address range of a route, less its exceptions, on certain ports. Until it is resolved it may have
+// a Host in place of the range; a leading "*." matches any one label.
 type Destination struct {
 	CIDR   netip.Prefix
 	Except []netip.Prefix
 	Ports  []Port // none: every protocol and port
 	Host   string `json:",omitempty"`
 
-	nth int // among those that the route's author has written, from 1; 0: where it stands
+	position int // in spec.destinations, from 1; 0: the same as in Route.Destinations
 }
 
 // Port is an inclusive range of one transport protocol.
@@ -88,14 +87,14 @@ const (
 	SCTP Protocol = 132
 )
 
-// Pod is a pod that has been scheduled; one without addresses yet has none.
+// Pod is a pod that has been scheduled. It may have no addresses yet.
 type Pod struct {
 	Namespace   string
 	Name        string
 	UID         string
 	Labels      map[string]string
 	Annotation  string // value of sallyport.dev/egress-routes
-	Annotated   bool   // the annotation is present, be it empty: then the namespace's default does not apply
+	Annotated   bool   // the annotation is present, even if empty: the namespace's default does not apply
 	Node        string
 	Addrs       []netip.Addr
 	HostNetwork bool
@@ -114,7 +113,7 @@ type Namespace struct {
 	Annotated  bool
 }
 
-// Node is a node of the cluster: pods behind it, a tunnel end on it.
+// Node is a node of the cluster. It has pods and a tunnel end.
 type Node struct {
 	Name string
 	// Addrs are all addresses the node sends from; the first of each family is
@@ -147,8 +146,8 @@ const (
 	DoesNotExist Operator = "DoesNotExist"
 )
 
-// Problem is something that keeps part of the configuration from taking effect.
-// It names the object and the cure; everything else goes on.
+// Problem is something that keeps part of the configuration from taking effect. It names the object and the remedy. The
+// rest of the configuration still applies.
 type Problem struct {
 	Object  Object `json:"object"`
 	File    string `json:"file,omitempty"`
@@ -171,7 +170,7 @@ const (
 	HostNetwork      Reason = "HostNetwork"      // a pod on its node's network cannot be steered
 	Overlap          Reason = "Overlap"          // two routes of one pod match the same packets
 	UnknownVIP       Reason = "UnknownVIP"       // no gateway is configured to hold the route's VIP
-	UnknownNode      Reason = "UnknownNode"      // a pod's node, or a program's own, has no such address: others refuse what comes from there
+	UnknownNode      Reason = "UnknownNode"      // a pod's node, or a program's own, is unknown or lacks the address: other hosts refuse its packets
 	UnknownNamespace Reason = "UnknownNamespace" // a pod's namespace is not in the view
 	NoAgent          Reason = "NoAgent"          // selected pods are on a node that steers nothing
 	NotResolved      Reason = "NotResolved"      // DNS gives no address for a host of a route

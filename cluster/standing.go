@@ -7,37 +7,38 @@ import (
 	"strings"
 )
 
-// Standing is which pods each address belongs to. What an address was allowed ends
-// with its pods: the next pod with the address starts anew.
+// Standing maps each address to the pods that own it. An address's permissions end with its owner: the next pod with
+// the address inherits nothing.
 type Standing map[netip.Addr]Owner
 
-// Owner is the pod that an address belongs to, or the pods; the zero Owner is nobody.
+// Owner is the pod, or the pods, that an address belongs to. The zero Owner is nobody.
 type Owner struct {
 	namespace, name, uid string
-	among                string // all of them, where there are several
+	among                string // all owners, if there are several
 }
 
 func (o Owner) String() string { return o.namespace + "/" + o.name + "/" + o.uid }
 
-// StandingOf the pods that live on the pod network. Where one has the address of others that
-// are being deleted, it is that one's: their going ends nothing of its own.
+// StandingOf returns the owners of the addresses on the pod network. If a live pod has the same address as terminating
+// pods, the live pod alone owns it, so that their deletion does not end its connections.
 func StandingOf(pods []Pod) Standing { return standingOf(pods, nil) }
 
-// standingOf is that of some addresses only, or of all where none are given.
+// standingOf is StandingOf for the addresses in only, or for all if only is nil.
 func standingOf(pods []Pod, only map[netip.Addr]bool) Standing {
 	size := len(pods)
 	if only != nil {
 		size = len(only)
 	}
 	s := make(Standing, size)
-	s.settle(pods, only, func(p *Pod, _ netip.Addr) bool { return !p.Terminating })
-	s.settle(pods, only, func(p *Pod, addr netip.Addr) bool { return p.Terminating && s[addr] == Owner{} })
+	s.assign(pods, only, func(p *Pod, _ netip.Addr) bool { return !p.Terminating })
+	s.assign(pods, only, func(p *Pod, addr netip.Addr) bool { return p.Terminating && s[addr] == Owner{} })
 	return s
 }
 
-// settle gives the addresses to those of the pods that have a claim to them before it began.
-func (s Standing) settle(pods []Pod, only map[netip.Addr]bool, claim func(*Pod, netip.Addr) bool) {
-	claimed := map[netip.Addr]Owner{}
+// assign gives each address to its eligible pods. s is changed only at the end, so eligible sees s as it was before the
+// call.
+func (s Standing) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Pod, netip.Addr) bool) {
+	assigned := map[netip.Addr]Owner{}
 	var shared map[netip.Addr][]string
 	for i := range pods {
 		p := &pods[i]
@@ -45,11 +46,11 @@ func (s Standing) settle(pods []Pod, only map[netip.Addr]bool, claim func(*Pod, 
 			continue
 		}
 		for _, addr := range p.Addrs {
-			if only != nil && !only[addr] || !claim(p, addr) {
+			if only != nil && !only[addr] || !eligible(p, addr) {
 				continue
 			}
 			owner := Owner{namespace: p.Namespace, name: p.Name, uid: p.UID}
-			if first, taken := claimed[addr]; taken {
+			if first, taken := assigned[addr]; taken {
 				if shared == nil {
 					shared = map[netip.Addr][]string{}
 				}
@@ -59,18 +60,18 @@ func (s Standing) settle(pods []Pod, only map[netip.Addr]bool, claim func(*Pod, 
 				shared[addr] = append(shared[addr], owner.String())
 				continue
 			}
-			claimed[addr] = owner
+			assigned[addr] = owner
 		}
 	}
 	for addr, owners := range shared {
 		slices.Sort(owners)
-		claimed[addr] = Owner{among: strings.Join(owners, " ")}
+		assigned[addr] = Owner{among: strings.Join(owners, " ")}
 	}
-	maps.Copy(s, claimed)
+	maps.Copy(s, assigned)
 }
 
-// Follow makes the Standing of the pods before that of the pods now, where few of them
-// differ, and gives what was of the addresses that have ended.
+// Follow updates s from the pods before to the pods now; it is cheap if few of them differ. It returns the former
+// owners of the addresses that changed or lost their owner.
 func (s Standing) Follow(before, now []Pod) (ended Standing) {
 	touched := map[netip.Addr]bool{}
 	touch := func(pods []Pod, i int) {
@@ -110,7 +111,7 @@ func sameTenant(a, b *Pod) bool {
 		a.Terminating == b.Terminating && slices.Equal(a.Addrs, b.Addrs)
 }
 
-// AddrsOf the pods that live on the pod network, as they come.
+// AddrsOf returns the addresses of the pods that run on the pod network, unsorted.
 func AddrsOf(pods []Pod) []netip.Addr {
 	addrs := make([]netip.Addr, 0, len(pods))
 	for i := range pods {
@@ -121,8 +122,8 @@ func AddrsOf(pods []Pod) []netip.Addr {
 	return addrs
 }
 
-// Ended tells whether what is known of the address from before belongs to nobody
-// any more. With no Standing from before, that is so for addresses of no pod.
+// Ended reports whether the address had an owner in before and no longer has the same one. If before is nil, it reports
+// whether the address has no owner now.
 func (s Standing) Ended(before Standing, addr netip.Addr) bool {
 	if before == nil {
 		return s[addr] == Owner{}
@@ -131,7 +132,7 @@ func (s Standing) Ended(before Standing, addr netip.Addr) bool {
 	return owner != Owner{} && owner != s[addr]
 }
 
-// Over are the addresses of which Ended is true, where there is a Standing from before.
+// Over returns the addresses for which Ended is true. It returns none if before is nil.
 func (s Standing) Over(before Standing) []netip.Addr {
 	var over []netip.Addr
 	for addr, owner := range before {

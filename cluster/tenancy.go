@@ -7,14 +7,13 @@ import (
 	"time"
 )
 
-// Tenancy tells which of a node's pods still live behind their addresses. The API
-// hears last that a pod is gone; the node's network knows at once. What an address
-// was allowed ends there with the pod's interface or route, so that the next pod with
-// the address has none of it, even while the API still shows the old one.
+// Tenancy tracks which of a node's pods still own their addresses. The API server is the last to learn that a pod is
+// gone; the node's network shows it at once. So an address loses its permissions when the pod's interface or route
+// goes, and the next pod with the address inherits none, even while the API still shows the old pod.
 type Tenancy struct {
 	homes map[Tenant]Home
 	gone  map[Tenant]*absence
-	addrs map[netip.Addr]bool // of both: most have neither, where the network shows none
+	addrs map[netip.Addr]bool // the addresses in homes and gone; where the network shows no pods, most are in neither
 }
 
 // Tenant is a pod at one of its addresses.
@@ -31,44 +30,43 @@ type Home struct {
 	Routed bool
 }
 
-// Network is what a node's network says of its pods.
+// Network is what a node's routes, bridge ports and neighbours show of its pods.
 type Network struct {
 	Behind     map[netip.Addr]Home
 	Interfaces map[int]bool
-	// Closed says that no pod has come in since the node's boot: every address that the
-	// view shows is of before, and the next pod with it may be another.
+	// Closed means that no pod has been let in since the node booted. Every address in the view is then from before the
+	// boot, and may go to another pod.
 	Closed bool
 }
 
-// absence of a tenant whose interface or route is gone.
+// absence records that a tenant's interface or route is gone.
 type absence struct {
-	home  Home      // the one that is gone; zero since a boot
-	other Home      // where the address has turned up since
-	since time.Time // that it did
+	home  Home      // the home that is gone; zero after a boot
+	other Home      // where the address has appeared since
+	since time.Time // when other last changed
 }
 
-// Settled is what Settle found.
+// Settled is the result of Settle.
 type Settled struct {
-	Pods []Pod // with the addresses that they still live behind; to be read only
+	Pods []Pod // each with the addresses that it still owns; read-only
 	Left []Tenant
 	Back []Tenant
-	// Again is when to ask anew though nothing changed; zero for never.
+	// Again is how soon to call Settle again even if nothing changes; zero means never.
 	Again time.Duration
 }
 
-// ReturnAfter is how long an address must have been behind another interface, with
-// the API showing the same pod all the time, until it counts as that pod's again: a
-// sandbox that was made anew. Were it a new pod's interface, the API would have said
-// so by then.
+// ReturnAfter is how long an address must stay behind another interface, while the API keeps showing the same pod,
+// before it counts as that pod's again. The pod's sandbox was then recreated: the API would have shown a new pod by
+// that time.
 const ReturnAfter = 10 * time.Second
 
-// UnseenAfter is the same after a boot, for an address that the network does not show:
-// some networks never do.
+// UnseenAfter replaces ReturnAfter after a boot, for an address that the network does not show. Some networks never
+// show any.
 const UnseenAfter = time.Minute
 
-// Settle brings the tenancy after the view and the network. Pods that the network
-// never knew are believed to the view. With a view that is not the API's own at
-// present, nobody comes back to another interface.
+// Settle updates the tenancy from the view's pods and the node's network. For an address that the network has never
+// shown, it trusts the view. live says that the view is the API server's current one; if it is not, no pod gets its
+// address back behind another interface.
 func (t *Tenancy) Settle(pods []Pod, network Network, live bool, now time.Time) Settled {
 	var out Settled
 	homes, gone := make(map[Tenant]Home, len(t.homes)), map[Tenant]*absence{}
@@ -87,7 +85,7 @@ func (t *Tenancy) Settle(pods []Pod, network Network, live bool, now time.Time) 
 		}
 		for i, addr := range p.Addrs {
 			at, seen := network.Behind[addr]
-			if !seen && !t.addrs[addr] && !network.Closed { // the network never knew it
+			if !seen && !t.addrs[addr] && !network.Closed { // the network has never shown the address
 				stays(addr)
 				continue
 			}
@@ -96,7 +94,7 @@ func (t *Tenancy) Settle(pods []Pod, network Network, live bool, now time.Time) 
 			away, was := t.gone[who], t.gone[who] != nil
 			home, housed := t.homes[who]
 			switch {
-			case was && at == away.home && seen: // the route to the same interface, so to the same sandbox
+			case was && at == away.home && seen: // the address is back behind the same interface, so it is the same sandbox
 				home, housed, away = at, true, nil
 			case was:
 				if at != away.other {
@@ -114,7 +112,7 @@ func (t *Tenancy) Settle(pods []Pod, network Network, live bool, now time.Time) 
 						out.Again = left
 					}
 				}
-			case housed && !network.has(addr, home):
+			case housed && !network.mayBeBehind(addr, home):
 				away = &absence{home: home, other: at, since: now}
 				out.Left = append(out.Left, who)
 				if seen && live && !p.Terminating && (out.Again == 0 || ReturnAfter < out.Again) {
@@ -154,7 +152,8 @@ func (t *Tenancy) Settle(pods []Pod, network Network, live bool, now time.Time) 
 	return out
 }
 
-// Homes are where the addresses of the last Settle live; none of one that pods differ about.
+// Homes returns the home of each address as of the last Settle. It is the zero Home if pods with the same address have
+// different homes.
 func (t *Tenancy) Homes() map[netip.Addr]Home {
 	homes := make(map[netip.Addr]Home, len(t.homes))
 	for who, home := range t.homes {
@@ -166,8 +165,8 @@ func (t *Tenancy) Homes() map[netip.Addr]Home {
 	return homes
 }
 
-// has tells whether the address may still be behind the home.
-func (n Network) has(addr netip.Addr, home Home) bool {
+// mayBeBehind reports whether the address may still be behind the home.
+func (n Network) mayBeBehind(addr netip.Addr, home Home) bool {
 	if !n.Interfaces[home.Interface] {
 		return false
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Unsteered are the Problems of routes with pods on nodes, by name, that steer nothing of an address
-// family: their packets leave as their node.
+// Unsteered returns Problems for the routes that have pods on the named nodes, which steer nothing of the address
+// family. Those pods' packets leave with their node's address.
 func Unsteered(plan Plan, v6 bool, nodes map[string]bool) []Problem {
 	var found problems
 	if len(nodes) == 0 {
@@ -37,8 +37,8 @@ func Unsteered(plan Plan, v6 bool, nodes map[string]bool) []Problem {
 		for _, node := range slices.Sorted(maps.Keys(on)) {
 			where = append(where, fmt.Sprintf("%d on Node %s", on[node], node))
 		}
-		if more := len(where) - named; more > 0 {
-			where = append(where[:named], fmt.Sprintf("more on %d others", more))
+		if more := len(where) - maxNamed; more > 0 {
+			where = append(where[:maxNamed], fmt.Sprintf("more on %d others", more))
 		}
 		found.add(routeObject(plan.Routes[r].Name), "", NoAgent,
 			"selected pods leave as their node, %s: %s; %s", why, strings.Join(where, ", "), cure)
@@ -46,30 +46,34 @@ func Unsteered(plan Plan, v6 bool, nodes map[string]bool) []Problem {
 	return SortProblems(found)
 }
 
-// Uncalled is the Problem of a route whose callers do not reach the pods of some nodes.
+// Uncalled returns the Problem of a route whose callers do not reach the pods of some nodes.
 func Uncalled(route string, vip netip.Addr, nodes []string) Problem {
 	return Problem{
 		Object: routeObject(route), Field: "spec.callbacks", Reason: Unreached,
-		Message: fmt.Sprintf("who calls %s does not reach pods on Node %s, which takes nothing from that address through the tunnel: run an agent there of a release that knows callbacks, and let the tunnel's port through between the nodes",
-			vip, few(nodes)),
+		Message: fmt.Sprintf("who calls %s does not reach pods on Node %s, which takes nothing from that address through the tunnel: "+
+			"run an agent there of a release that knows callbacks, and let the tunnel's port through between the nodes",
+			vip, abbreviate(nodes)),
 	}
 }
 
-// Forgotten are the Problems of the routes whose callers the VIP forgets if one of the gateways takes it over.
+// Forgotten returns Problems for the routes whose callers are cut off if one of the gateways takes over the VIP. Those
+// gateways run a release without callbacks.
 func Forgotten(plan Plan, vip netip.Addr, gateways []string) []Problem {
 	if len(gateways) == 0 {
 		return nil
 	}
-	return uncalled(plan, vip, fmt.Sprintf("is cut off if gateway %s takes it over", few(gateways)))
+	return callbackProblems(plan, vip, fmt.Sprintf("is cut off if gateway %s takes it over", abbreviate(gateways)))
 }
 
-// Unheard are those of the routes whose callers nobody hears while the holder has the VIP.
+// Unheard returns Problems for the routes whose callers get no answer because the VIP's holder runs a release without
+// callbacks.
 func Unheard(plan Plan, vip netip.Addr, holder string) []Problem {
-	return uncalled(plan, vip, fmt.Sprintf("is not heard while gateway %s holds it", holder))
+	return callbackProblems(plan, vip, fmt.Sprintf("is not heard while gateway %s holds it", holder))
 }
 
-// uncalled says what happens to who calls the VIP.
-func uncalled(plan Plan, vip netip.Addr, what string) (found []Problem) {
+// callbackProblems returns a Problem for each route with a planned callback at the VIP. what says what happens to the
+// callers.
+func callbackProblems(plan Plan, vip netip.Addr, what string) (found []Problem) {
 	for _, r := range plan.Routes {
 		consents := func(c PlannedCallback) bool {
 			return c.VIP == vip && slices.ContainsFunc(c.From, func(from netip.Prefix) bool { return c.By(from) == r.ID })
@@ -84,19 +88,20 @@ func uncalled(plan Plan, vip netip.Addr, what string) (found []Problem) {
 	return found
 }
 
-// Untold is the Problem of a route whose hosts some nodes know no addresses of.
+// Untold returns the Problem of a route whose host names some nodes have no addresses for.
 func Untold(route string, vip netip.Addr, port uint16, nodes []string) Problem {
 	return Problem{
 		Object: routeObject(route), Field: "spec.destinations", Reason: NoAgent,
-		Message: fmt.Sprintf("selected pods may reach its hosts as their node, for no agent asks for their addresses there: Node %s; run an agent of a release that knows hosts, and let TCP %d to %s through",
-			few(nodes), port, vip),
+		Message: fmt.Sprintf("selected pods may reach its hosts as their node, for no agent asks for their addresses there: Node %s; "+
+			"run an agent of a release that knows hosts, and let TCP %d to %s through",
+			abbreviate(nodes), port, vip),
 	}
 }
 
-// few names some, and counts the rest.
-func few(names []string) string {
-	if more := len(names) - named; more > 0 {
-		names = append(names[:named:named], fmt.Sprintf("%d others", more))
+// abbreviate joins the first maxNamed names and counts the rest.
+func abbreviate(names []string) string {
+	if more := len(names) - maxNamed; more > 0 {
+		names = append(names[:maxNamed:maxNamed], fmt.Sprintf("%d others", more))
 	}
 	return strings.Join(names, ", ")
 }

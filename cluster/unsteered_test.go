@@ -21,7 +21,10 @@ func TestRoutesWithPodsThatNobodySteers(t *testing.T) {
 	if len(found) != 2 {
 		t.Fatalf("%v", found)
 	}
-	for i, want := range []string{"EgressRoute kyc: selected pods leave as their node, for no agent steers them: 1 on Node n2; ", "EgressRoute payments: selected pods leave as their node, for no agent steers them: 1 on Node n2, 2 on Node n3; "} {
+	for i, want := range []string{
+		"EgressRoute kyc: selected pods leave as their node, for no agent steers them: 1 on Node n2; ",
+		"EgressRoute payments: selected pods leave as their node, for no agent steers them: 1 on Node n2, 2 on Node n3; ",
+	} {
 		if got := found[i].String(); !strings.HasPrefix(got, want) || found[i].Reason != NoAgent {
 			t.Errorf("%s %q, want %q", found[i].Reason, got, want)
 		}

@@ -1,0 +1,221 @@
+package cluster
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// podAddr is one address of one pod. Several pods may report the same address.
+type podAddr struct {
+	addr     netip.Addr
+	pod      *Pod
+	set      *routeSet
+	podIndex int32 // in Snapshot.Pods
+}
+
+// routes returns the pod's routes that apply to the address's family.
+func (c podAddr) routes() []int {
+	if c.addr.Is4() {
+		return c.set.v4
+	}
+	return c.set.v6
+}
+
+// nonPodAddrs maps the addresses that can never be a pod's own to their owner: a Node, or "a VIP".
+type nonPodAddrs map[netip.Addr]string
+
+func newNonPodAddrs(nodes map[string]*Node, vips, known []netip.Addr) nonPodAddrs {
+	f := nonPodAddrs{}
+	for _, v := range slices.Concat(vips, known) {
+		f[v] = "a VIP"
+	}
+	for _, n := range nodes {
+		for _, a := range n.Addrs {
+			// nodesOf reports two nodes with one address. Here the lower name wins, so that the order of the map does
+			// not matter.
+			if what := nodeObject(n.Name).String(); f[a] == "" || f[a] == "a VIP" || what < f[a] {
+				f[a] = what
+			}
+		}
+	}
+	return f
+}
+
+func (f nonPodAddrs) describe(a netip.Addr) string {
+	switch {
+	case a.IsLoopback() || a.IsUnspecified() || a.IsMulticast() || a.IsLinkLocalUnicast():
+		return "not an address of a pod network"
+	case f[a] == "":
+		return ""
+	case f[a] == "a VIP":
+		return "a VIP"
+	}
+	return "an address of " + f[a]
+}
+
+// podAddrs returns the addresses of the pods that run on the pod network, sorted by address and then by pod.
+func (s *selection) podAddrs(pods []Pod, others nonPodAddrs) []podAddr {
+	addrs := make([]podAddr, 0, len(pods))
+	for i := range pods {
+		p := &pods[i]
+		if p.Ended {
+			continue
+		}
+		c := s.class(p)
+		for _, w := range c.wrong {
+			s.report(podObject(p), p.Namespace, w)
+		}
+		if p.HostNetwork {
+			if len(c.all) > 0 {
+				s.found.add(podObject(p), "spec.hostNetwork", HostNetwork,
+					"the pod shares its node's address, so %s cannot take its traffic: remove hostNetwork, or take the route from the pod", s.describeRoutes(c.all))
+			}
+			continue
+		}
+		for _, addr := range p.Addrs {
+			if whose := others.describe(addr); whose != "" {
+				if len(c.all) > 0 {
+					s.found.add(podObject(p), "status.podIPs", HostNetwork,
+						"%s is %s, so %s cannot take the pod's traffic: set spec.hostNetwork if the pod is on its node's network, or correct the address",
+						addr, whose, s.describeRoutes(c.all))
+				}
+				continue
+			}
+			addrs = append(addrs, podAddr{addr, p, c.routeSet, int32(i)})
+		}
+	}
+	slices.SortFunc(addrs, func(a, b podAddr) int {
+		if c := a.addr.Compare(b.addr); c != 0 {
+			return c
+		}
+		return comparePods(a.pod, b.pod)
+	})
+	return addrs
+}
+
+// describeRoutes names the first route of a set for a message, and says if there are more.
+func (s *selection) describeRoutes(set []int) string {
+	name := routeObject(s.routes[set[0]].Name).String()
+	if len(set) > 1 {
+		name += " (and others)"
+	}
+	return name
+}
+
+func comparePods(a, b *Pod) int {
+	return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), strings.Compare(a.UID, b.UID))
+}
+
+// assignAddrs decides which pod each address belongs to, fills plan.Pods and plan.Members, and counts each route's
+// pods.
+func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*Node) {
+	selected := 0
+	for _, c := range addrs {
+		if len(c.routes()) > 0 {
+			selected++
+		}
+	}
+	plan.Pods = make([]PlannedPod, 0, selected)
+	plan.Members = make([]Member, 0, len(addrs))
+	type podRoute struct {
+		podIndex int32
+		route    int
+	}
+	counted := map[podRoute]bool{} // only pods with more than one address
+	for len(addrs) > 0 {
+		n := 1
+		for n < len(addrs) && addrs[n].addr == addrs[0].addr {
+			n++
+		}
+		rivals := addrs[:n]
+		addrs = addrs[n:]
+		if n > 1 {
+			rivals = liveRivals(rivals)
+		}
+		first, disputed := rivals[0], false
+		routes := first.routes()
+		if len(rivals) > 1 {
+			first, routes, disputed = s.resolveDispute(rivals)
+		}
+		end := nodes[first.pod.Node].tunnelEnd(first.addr)
+		if end.IsValid() && !disputed {
+			plan.Members = append(plan.Members, Member{Addr: first.addr, Node: end})
+		}
+		if len(routes) == 0 {
+			continue
+		}
+		plan.Pods = append(plan.Pods, PlannedPod{
+			Addr: first.addr, Namespace: first.pod.Namespace, Name: first.pod.Name, UID: first.pod.UID,
+			Node: first.pod.Node, Routes: routes, Disputed: disputed,
+		})
+		for _, c := range rivals {
+			for _, r := range c.routes() {
+				if len(c.pod.Addrs) > 1 {
+					key := podRoute{c.podIndex, r}
+					if counted[key] {
+						continue
+					}
+					counted[key] = true
+				}
+				plan.Routes[r].Pods++
+			}
+		}
+		if !end.IsValid() {
+			s.reportNoTunnelEnd(first, nodes)
+		}
+	}
+}
+
+// liveRivals takes the pods that report one address. It drops duplicates and, if any pod is live, the terminating ones.
+func liveRivals(rivals []podAddr) []podAddr {
+	rivals = slices.CompactFunc(slices.Clone(rivals), func(a, b podAddr) bool { return comparePods(a.pod, b.pod) == 0 })
+	live := func(c podAddr) bool { return !c.pod.Terminating }
+	if slices.ContainsFunc(rivals, live) {
+		rivals = slices.DeleteFunc(rivals, func(c podAddr) bool { return !live(c) })
+	}
+	return rivals
+}
+
+// resolveDispute decides about an address that several pods report. The address is not disputed if they all have the
+// same routes and node: then it makes no difference whose it is.
+func (s *selection) resolveDispute(rivals []podAddr) (first podAddr, routes []int, disputed bool) {
+	first = rivals[0]
+	selected := slices.IndexFunc(rivals, func(c podAddr) bool { return len(c.routes()) > 0 })
+	if selected >= 0 {
+		first = rivals[selected]
+	}
+	for _, c := range rivals {
+		disputed = disputed || c.set != first.set || c.pod.Node != first.pod.Node
+		routes = append(routes, c.routes()...)
+	}
+	slices.Sort(routes)
+	routes = slices.Compact(routes)
+	if len(routes) > 0 {
+		consequence := "both have the same routes and node, so nothing else changes"
+		if disputed {
+			consequence = "what their routes take is dropped until one of them is gone"
+		}
+		for _, c := range rivals {
+			if comparePods(c.pod, first.pod) != 0 {
+				s.found.add(podObject(first.pod), "status.podIPs", Duplicate, "%s is also the address of %s; %s: delete the pod that no longer runs", c.addr, podObject(c.pod), consequence)
+			}
+		}
+	}
+	return first, routes, disputed
+}
+
+// reportNoTunnelEnd adds a Problem for a selected pod that replies cannot be sent to.
+func (s *selection) reportNoTunnelEnd(c podAddr, nodes map[string]*Node) {
+	const consequence = "replies to the pod cannot be sent"
+	switch n := nodes[c.pod.Node]; {
+	case c.pod.Node == "":
+		s.found.add(podObject(c.pod), "spec.nodeName", UnknownNode, "%s has an address but no node, %s: set spec.nodeName", podObject(c.pod), consequence)
+	case n == nil:
+		s.found.add(podObject(c.pod), "spec.nodeName", UnknownNode, "there is no Node %s, %s: add the Node, or correct spec.nodeName", c.pod.Node, consequence)
+	default:
+		s.found.add(podObject(c.pod), "spec.nodeName", UnknownNode,
+			"Node %s has no address of the family of %s, %s: add an InternalIP to its status.addresses", c.pod.Node, c.addr, consequence)
+	}
+}
