@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// stand canvasses, or goes on canvassing. Asking first whether a vote could be
-// won keeps a member that only it cannot hear the holder from raising terms.
+// stand starts or continues a canvass (a pre-vote). Asking first whether a vote could be won keeps a member that alone
+// cannot hear the holder from raising the term.
 func (c *contest) stand(now time.Duration) {
-	if c.stage == resting {
+	if c.stage == idle {
 		clear(c.granted)
 		c.granted[c.m.cfg.ID] = true
 	}
-	c.stage = asking
+	c.stage = canvassing
 	if c.won() {
-		c.bidFor(now)
+		c.startBid(now)
 		return
 	}
 	c.canvassOrVote(now, Canvass, c.term+1)
@@ -22,18 +22,18 @@ func (c *contest) stand(now time.Duration) {
 
 func (c *contest) canvassOrVote(now time.Duration, kind Kind, term uint64) {
 	c.ask(now, kind, term)
-	if c.inherits { // for half a lease, in which nobody else stands
-		c.at = now + c.m.cfg.Timing.again()
+	if c.inherits { // an heir retries fast: nobody else stands for half a lease
+		c.standAt = now + c.m.cfg.Timing.handoverRetry()
 		return
 	}
-	// With losses it asks again soon, without a quorum ever more rarely.
+	// Retry soon, in case messages were lost, and back off while there is no quorum.
 	wait := min(c.m.cfg.Timing.Heartbeat/2<<min(c.tries, 8), c.m.cfg.Timing.Lease/2)
 	c.tries++
-	c.at = now + wait + c.m.jitter(wait)
+	c.standAt = now + wait + c.m.jitter(wait)
 }
 
-// bidFor asks for votes in a new term, its own first.
-func (c *contest) bidFor(now time.Duration) {
+// startBid starts a new term, votes for this member and asks the others for their votes.
+func (c *contest) startBid(now time.Duration) {
 	c.term++
 	c.bid = c.term
 	c.tries = 0
@@ -42,70 +42,70 @@ func (c *contest) bidFor(now time.Duration) {
 	c.granted[c.m.cfg.ID] = true
 	c.voted = tenure{c.m.cfg.ID, c.m.cfg.Incarnation, c.bid}
 	if c.stage == holding {
-		c.beats = true
+		c.beatDue = true
 		return
 	}
-	c.stage = standing
+	c.stage = bidding
 	clear(c.acked)
 	c.acked[c.m.cfg.ID] = now
 	c.promise(now, c.voted)
 	c.canvassOrVote(now, Vote, c.bid)
-	c.settle(now)
+	c.settleBid(now)
 }
 
 func (c *contest) onAnswer(now time.Duration, from string, e Entry) {
 	switch {
 	case e.Kind == Refuse:
 		c.onRefuse(now, e)
-	case e.Kind == Favour && c.stage == asking && e.Term == c.term+1:
+	case e.Kind == Favour && c.stage == canvassing && e.Term == c.term+1:
 		c.granted[from] = true
 		if c.won() {
-			c.bidFor(now)
+			c.startBid(now)
 		}
 	case e.Kind == Grant && c.bid != 0 && e.Term == c.bid:
 		c.granted[from] = true
 		c.acked[from] = max(c.acked[from], e.Sent)
-		c.settle(now)
-	case e.Kind == Accept && c.stage == holding && e.Term == c.held:
-		c.taken[from] = max(c.taken[from], e.Sent)
-	case e.Kind == Ack && c.stage == holding && e.Term == c.held:
+		c.settleBid(now)
+	case e.Kind == Accept && c.stage == holding && e.Term == c.heldTerm:
+		c.accepted[from] = max(c.accepted[from], e.Sent)
+	case e.Kind == Ack && c.stage == holding && e.Term == c.heldTerm:
 		c.acked[from] = max(c.acked[from], e.Sent)
 		c.renew(now, now-e.Sent)
 	}
 }
 
 func (c *contest) onRefuse(now time.Duration, e Entry) {
-	own, known := max(c.bid, c.held), c.term
+	own, known := max(c.bid, c.heldTerm), c.term
 	c.term = max(c.term, e.Term)
 	switch {
 	case c.stage == holding && e.Wait == 0 && e.Term > own:
-		// The voter knows a newer term, of a candidacy that failed. It follows again
-		// when this holder is elected in a still newer one.
-		c.bidFor(now)
-	case c.stage == standing && e.Wait == 0 && e.Term >= own:
+		// The voter knows a newer term, from a candidacy that failed. It follows this holder again once the holder is
+		// elected in a still newer term.
+		c.startBid(now)
+	case c.stage == bidding && e.Wait == 0 && e.Term >= own:
 		c.giveUp(now)
-		c.at = now + c.m.jitter(c.m.cfg.Timing.Spread/4)
-	case c.stage == asking:
+		c.standAt = now + c.m.jitter(c.m.cfg.Timing.Spread/4)
+	case c.stage == canvassing:
 		again := now + c.m.cfg.Timing.Spread/32 + c.m.jitter(c.m.cfg.Timing.Spread/8)
 		if e.Wait > 0 {
 			again += min(e.Wait, c.m.cfg.Timing.Lease)
 		}
 		if e.Wait > 0 || e.Term > known {
-			c.at = min(c.at, again)
+			c.standAt = min(c.standAt, again)
 		}
 	}
 }
 
-// giveUp ends a candidacy and tells its voters, who are then free at once.
+// giveUp ends a candidacy and releases its voters from their promises at once.
 func (c *contest) giveUp(now time.Duration) {
-	if c.stage == standing {
+	if c.stage == bidding {
 		c.ask(now, Release, c.bid)
 		c.boundUntil = min(c.boundUntil, now)
 	}
-	c.stage, c.bid, c.tries, c.inherits = resting, 0, 0, false
+	c.stage, c.bid, c.tries, c.inherits = idle, 0, 0, false
 }
 
-// won is whether a quorum of voters granted.
+// won reports whether a quorum of voters has said yes.
 func (c *contest) won() bool {
 	n := 0
 	for _, id := range c.m.members.seats {
@@ -116,18 +116,18 @@ func (c *contest) won() bool {
 	return n >= c.m.rules.quorum
 }
 
-// stagger is how long to let better ranked standbys go first.
+// stagger returns how long this member waits so that better ranked standbys go first.
 func (c *contest) stagger() time.Duration {
 	rank, self, gone := 0, c.m.cfg.ID, c.predecessor
 	if c.holder.id != "" {
-		gone = c.holder.id // it will be, when this is of use
+		gone = c.holder.id // the delay only matters once the holder is gone
 	}
 	first := ""
 	if gone == "" {
 		first = c.m.firstChoice(c.vip)
 	}
 	for _, id := range c.m.members.seats {
-		if id != self && id != gone && c.m.fresh(id) && self != first && (id == first || before(c.vip, id, self)) {
+		if id != self && id != gone && c.m.fresh(id) && self != first && (id == first || ranksBefore(c.vip, id, self)) {
 			rank++
 		}
 	}
@@ -135,8 +135,8 @@ func (c *contest) stagger() time.Duration {
 	return time.Duration(rank)*spread + 1 + c.m.jitter(spread/4)
 }
 
-// backed is the latest stamp that a quorum of voters promised on.
-func (c *contest) backed() (time.Duration, bool) {
+// quorumStamp returns the latest Entry.Sent on which a quorum of voters has promised, and false if there is none.
+func (c *contest) quorumStamp() (time.Duration, bool) {
 	var room [MaxReplicas]time.Duration
 	stamps := room[:0]
 	for _, id := range c.m.members.seats {

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Spell is a time in which a member knew one holder, or none.
+// Spell is a period in which a member knew one holder, or none.
 type Spell struct {
 	Holder string    `json:"holder"` // "": nobody was known to hold
 	Term   uint64    `json:"term"`
-	Reason string    `json:"reason"` // of its begin
+	Reason string    `json:"reason"` // why the spell began
 	From   time.Time `json:"from"`
-	// To is zero while it lasts.
+	// To is zero while the spell lasts.
 	To time.Time `json:"to,omitzero"`
 }
 
@@ -22,8 +22,7 @@ type Chronicle struct {
 	spells map[string][]Spell
 }
 
-// NewChronicle begins with nobody known to hold any of the VIPs. It keeps at most limit
-// spells of each.
+// NewChronicle returns a Chronicle in which no VIP has a known holder. It keeps at most limit spells of each VIP.
 func NewChronicle(vips []string, limit int, now time.Time) *Chronicle {
 	c := &Chronicle{limit: limit, spells: make(map[string][]Spell, len(vips))}
 	for _, vip := range vips {
@@ -32,7 +31,7 @@ func NewChronicle(vips []string, limit int, now time.Time) *Chronicle {
 	return c
 }
 
-// Enter takes a transition down. A newer term of the same holder is no new spell.
+// Enter records a transition. A newer term of the same holder does not start a new spell.
 func (c *Chronicle) Enter(t Transition, now time.Time) {
 	spells := c.spells[t.VIP]
 	if last := len(spells) - 1; last >= 0 {
@@ -49,5 +48,5 @@ func (c *Chronicle) Enter(t Transition, now time.Time) {
 	c.spells[t.VIP] = spells[max(0, len(spells)-c.limit):]
 }
 
-// Of gives a VIP's spells, the oldest first; the last one lasts.
+// Of returns a VIP's spells, the oldest first. The last spell is the current one.
 func (c *Chronicle) Of(vip string) []Spell { return slices.Clone(c.spells[vip]) }

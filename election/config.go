@@ -7,39 +7,35 @@ import (
 	"time"
 )
 
-// Config is one member's.
+// Config is the configuration of one member.
 type Config struct {
 	// ID is the member's name, unique in the group and the same after a restart.
 	// Two live members of one name can break every promise; see Problems.
 	ID string
-	// Incarnation tells one life of the process from the next: random, never zero.
+	// Incarnation tells one run of the process from the next. It is random and never zero.
 	Incarnation uint64
-	// Replicas is how many members the group is meant to have, alive or not; the
-	// quorum is Replicas/2+1. A wrong value here is two holders, not a degraded group.
+	// Replicas is how many members the group is meant to have, alive or not; the quorum is Replicas/2+1. Danger: a
+	// wrong value can give two holders, not just a degraded group.
 	Replicas int
 	Timing   Timing
-	// VIPs that the group holds; those that other members do not know are never
-	// held with their help.
+	// VIPs are the VIPs that the group holds. A member does not vote on a VIP that is missing from its own list.
 	VIPs []string
-	// Own are those of VIPs that are addresses of this member's host. Whoever held one would take the host off
-	// the network, so no member stands for it. The caller bars this member itself.
+	// Own are the VIPs that are addresses of this member's host. A holder of such a VIP would take the host off the
+	// network, so no member stands for it. The caller must bar this member itself, with SetEligible.
 	Own []string
-	// Voters names all the voters where they are known beforehand, Replicas of them:
-	// then no newcomer ever takes a seat. Empty: the first Replicas names that meet
-	// have the seats. Danger: that alone is not safe when more than Replicas members
-	// run, and some of them restart within a partition that lets them meet only
-	// each other.
+	// Voters names all Replicas voters if they are known beforehand; then no newcomer ever takes a seat. If it is
+	// empty, the first Replicas members that meet take the seats. Danger: that alone is not safe when more than
+	// Replicas members run and some of them restart within a partition in which they meet only each other.
 	Voters []string
-	// Seed of the jitter of candidacies. Equal seed and input give equal output.
+	// Seed seeds the jitter of candidacies. Equal seed and input give equal output.
 	Seed uint64
-	// Forget is how long a member keeps its seat among the voters unheard, when it
-	// did not say that it leaves; 0 is ten minutes. Only members beyond Replicas
-	// wait for seats. Danger: a partition that lasts longer, with replacements of
-	// other names joining its smaller side, gives each side a quorum.
+	// Forget is how long a silent member keeps its seat among the voters, unless it said that it leaves; 0 means ten
+	// minutes. Only members beyond Replicas wait for seats. Danger: if a partition lasts longer, and replacements with
+	// other names join its smaller side, each side has a quorum.
 	Forget time.Duration
 }
 
-// Validate joins everything that is wrong.
+// Validate returns all errors of the configuration, joined.
 func (c Config) Validate() error {
 	var errs []error
 	if c.ID == "" || len(c.ID) > MaxName {
@@ -76,12 +72,12 @@ func (c Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// rules are the numbers that safety rests on. They are apart from Config so that
-// the simulation can take one out and show that it notices.
+// rules are the numbers that safety rests on. They are separate from Config so that the simulation can weaken one and
+// show that it detects the violation.
 type rules struct {
-	promise time.Duration // how long a voter keeps to a leader
-	wait    time.Duration // how long one that may have forgotten a promise abstains
-	span    time.Duration // how long a leader acts on promises
+	promise time.Duration // how long a voter keeps its promise to a holder
+	wait    time.Duration // how long a member abstains when it may have forgotten a promise
+	span    time.Duration // how long a holder acts on promises
 	quorum  int
 }
 

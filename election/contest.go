@@ -13,60 +13,60 @@ func (t tenure) by(id string, incarnation uint64) bool {
 	return t.id == id && t.incarnation == incarnation
 }
 
-// stage of a member's own candidacy.
+// stage is the state of a member's own candidacy.
 type stage int
 
 const (
-	resting  stage = iota
-	asking         // canvassing: nobody is bound yet
-	standing       // asking for votes
+	idle       stage = iota
+	canvassing       // pre-vote: nobody is bound yet
+	bidding          // asking for votes
 	holding
 )
 
-// contest is everything about one VIP: this member's promise as a voter, whom it
-// knows as holder, and its own candidacy or lease.
+// contest is the election state of one VIP: this member's promise as a voter, the holder that it knows, and its own
+// candidacy or lease.
 type contest struct {
 	m      *Machine
 	vip    string
-	barred string // why it may not hold, "" when the caller lets it
+	barred string // why the caller bars this member from holding; "" if it does not
 
-	term       uint64 // the highest known
+	term       uint64 // the highest known term
 	voted      tenure // the last vote; at most one per term
 	promised   tenure
 	boundUntil time.Duration // end of the promise
-	heard      time.Duration // stamp of the latest heartbeat of the promised
-	released   tenure        // the last to give up: what it still has under way binds nobody
+	promisedOn time.Duration // Entry.Sent of the latest request on which this voter promised
+	released   tenure        // the last tenure given up: its messages still in flight bind nobody
 
-	holder      tenure // id "": nobody known
+	holder      tenure // id is "" if no holder is known
 	holderUntil time.Duration
-	alive       time.Duration // the holder's last sign of life; of this member, its lease's last renewal
+	aliveAt     time.Duration // the holder's last sign of life; on the holder, the last renewal
 	since       time.Duration
-	predecessor string // the last holder known, presumed dead in the order of candidacy
+	predecessor string // the last known holder; the order of candidacy presumes it dead
 
 	stage   stage
-	at      time.Duration // when the candidacy goes on
+	standAt time.Duration // when the candidacy takes its next step
 	tries   int
 	granted map[string]bool
-	// inherits is that it stands for what was handed over to it.
+	// inherits is set while this member stands for a VIP that was handed over to it.
 	inherits bool
 
-	// bid is the term stood in. A holder has one too when it needs a newer term to
-	// be followed by all: it is voted for again without letting go.
+	// bid is the term that this member asks votes for. A holder bids too when it needs a newer term for all voters to
+	// follow it: it is elected again without giving up the VIP.
 	bid      uint64
 	bidUntil time.Duration
 
-	held  uint64 // the term held in
-	until time.Duration
-	acked map[string]time.Duration // voter → stamp of the latest request it promised on
-	taken map[string]time.Duration // voter → stamp of the latest offer it took
-	rtt   time.Duration
-	beats bool // a heartbeat is due before the next common one
+	heldTerm   uint64
+	leaseUntil time.Duration
+	acked      map[string]time.Duration // voter → Entry.Sent of the latest request that it promised on
+	accepted   map[string]time.Duration // voter → Entry.Sent of the latest Offer that it accepted
+	rtt        time.Duration
+	beatDue    bool // send a heartbeat now, ahead of the one for all VIPs
 
-	bequest bequest // what this member has handed over
+	handover handover
 }
 
 func newContest(m *Machine, vip string) *contest {
-	return &contest{m: m, vip: vip, granted: map[string]bool{}, acked: map[string]time.Duration{}, taken: map[string]time.Duration{}, at: m.voteFrom}
+	return &contest{m: m, vip: vip, granted: map[string]bool{}, acked: map[string]time.Duration{}, accepted: map[string]time.Duration{}, standAt: m.voteFrom}
 }
 
 func (c *contest) step(now time.Duration, msg Message, e Entry) {
@@ -78,7 +78,7 @@ func (c *contest) step(now time.Duration, msg Message, e Entry) {
 	case Offer:
 		c.onOffer(msg, e)
 	case Canvass, Vote:
-		if c.m.why != "" {
+		if c.m.whyAbstains != "" {
 			if wait := c.m.voteFrom - now; wait > 0 {
 				c.answer(msg, Entry{Kind: Refuse, Wait: wait})
 			}
@@ -86,63 +86,62 @@ func (c *contest) step(now time.Duration, msg Message, e Entry) {
 			c.onRequest(now, msg, e)
 		}
 	default:
-		// Answers to an earlier life, or from a voter that has no seat here, count nothing;
-		// nor does one that claims to answer what was not asked yet.
-		if e.For == c.m.cfg.Incarnation && c.m.seated(msg.From) && e.Sent <= now && c.m.why == "" {
+		// Ignore answers to an earlier incarnation, from a voter without a seat, or with a stamp from the future.
+		if e.For == c.m.cfg.Incarnation && c.m.seated(msg.From) && e.Sent <= now && c.m.whyAbstains == "" {
 			c.onAnswer(now, msg.From, e)
 		}
 	}
 }
 
-// run does what has become due; several stages may pass where no other voter is needed.
+// run does what has become due. It may go through several stages if no other voter is needed.
 func (c *contest) run(now time.Duration) {
-	if c.stage == holding && now >= c.until {
-		c.lose(now, ranOut)
+	if c.stage == holding && now >= c.leaseUntil {
+		c.lose(now, reasonRanOut)
 	}
-	if c.stage != resting && c.bars() != "" {
-		c.resign(now, "not eligible: "+c.bars())
+	if c.stage != idle && c.whyBarred() != "" {
+		c.resign(now, "not eligible: "+c.whyBarred())
 	}
-	if c.holder.id != "" && c.stage != holding && now >= max(c.holderUntil, c.m.yields) {
-		c.setHolder(now, tenure{term: c.term}, silent)
+	if c.holder.id != "" && c.stage != holding && now >= max(c.holderUntil, c.m.yieldUntil) {
+		c.setHolder(now, tenure{term: c.term}, reasonSilent)
 	}
-	c.remind(now)
-	if now < c.turn() || c.stage == holding || c.bars() != "" || c.m.why != "" {
+	c.repeatRelease(now)
+	if now < c.candidacyDue() || c.stage == holding || c.whyBarred() != "" || c.m.whyAbstains != "" {
 		return
 	}
 	switch {
-	case c.stage == standing && now >= c.bidUntil:
+	case c.stage == bidding && now >= c.bidUntil:
 		c.giveUp(now)
-		c.at = now + c.stagger()
-	case c.stage == standing:
+		c.standAt = now + c.stagger()
+	case c.stage == bidding:
 		c.canvassOrVote(now, Vote, c.bid)
 	case c.bound(now, c.m.cfg.ID, c.m.cfg.Incarnation):
-		c.at = c.boundUntil + c.stagger()
+		c.standAt = c.boundUntil + c.stagger()
 	default:
 		c.stand(now)
 	}
 }
 
-// next is when something becomes due.
+// next returns when run is due again.
 func (c *contest) next() time.Duration {
 	const never = 1<<63 - 1
 	if c.stage == holding {
-		return min(c.until, c.m.beatAt)
+		return min(c.leaseUntil, c.m.beatAt)
 	}
 	next := time.Duration(never)
-	if c.bars() == "" && c.m.why == "" {
-		next = c.turn()
+	if c.whyBarred() == "" && c.m.whyAbstains == "" {
+		next = c.candidacyDue()
 	}
 	if c.holder.id != "" {
-		next = min(next, max(c.holderUntil, c.m.yields))
+		next = min(next, max(c.holderUntil, c.m.yieldUntil))
 	}
-	if c.bequest.heir != "" {
-		next = min(next, c.bequest.at)
+	if c.handover.heir != "" {
+		next = min(next, c.handover.repeatAt)
 	}
 	return next
 }
 
-// bars is why this member may not hold, "" when it may.
-func (c *contest) bars() string {
+// whyBarred returns why this member may not hold the VIP, or "" if it may.
+func (c *contest) whyBarred() string {
 	if c.barred != "" {
 		return c.barred
 	}
@@ -152,15 +151,16 @@ func (c *contest) bars() string {
 	return ""
 }
 
-// turn is when the candidacy goes on, here where the last holder may have to go first.
-func (c *contest) turn() time.Duration {
+// candidacyDue returns when the candidacy takes its next step: standAt, or later while this member yields to the last
+// holder.
+func (c *contest) candidacyDue() time.Duration {
 	if c.inherits || c.holder.id == "" && (c.predecessor == "" || c.predecessor == c.m.cfg.ID) {
-		return c.at
+		return c.standAt
 	}
-	return max(c.at, c.m.yields)
+	return max(c.standAt, c.m.yieldUntil)
 }
 
-// bound is whether this voter has promised itself to another.
+// bound reports whether this voter has a running promise to a member other than the given one.
 func (c *contest) bound(now time.Duration, id string, incarnation uint64) bool {
 	return now < c.boundUntil && !c.promised.by(id, incarnation)
 }
@@ -171,7 +171,7 @@ func (c *contest) promise(now time.Duration, to tenure) {
 
 func (c *contest) setHolder(now time.Duration, to tenure, reason string) {
 	if c.holder.id == to.id && c.holder.term == to.term {
-		c.holder, c.alive = to, now
+		c.holder, c.aliveAt = to, now
 		return
 	}
 	if c.holder.id != "" {
@@ -179,10 +179,10 @@ func (c *contest) setHolder(now time.Duration, to tenure, reason string) {
 	}
 	t := Transition{VIP: c.vip, From: c.holder.id, To: to.id, Term: to.term, Reason: reason}
 	if t.From != "" {
-		t.Silent = now - c.alive
+		t.Silent = now - c.aliveAt
 	}
 	c.m.out.transitions = append(c.m.out.transitions, t)
-	c.alive = now
+	c.aliveAt = now
 	if c.holder.id != to.id {
 		c.since = now
 	}
@@ -194,7 +194,7 @@ func (c *contest) answer(to Message, e Entry) {
 	c.m.out.answer(to.From, e)
 }
 
-// ask sends a request to all.
+// ask sends a request to all members.
 func (c *contest) ask(now time.Duration, kind Kind, term uint64) {
 	c.m.out.toAll = append(c.m.out.toAll, Entry{Kind: kind, VIP: c.vip, Term: term, Sent: now})
 }

@@ -7,34 +7,34 @@ import (
 	"time"
 )
 
-// again is how soon what a hand-over waits for is said again, at the latest: packets wait for it,
-// whatever the profile.
-const again = 20 * time.Millisecond
+// maxHandoverRetry is the longest pause before a message of a hand-over is sent again. It applies to every profile,
+// because packets wait for the hand-over.
+const maxHandoverRetry = 20 * time.Millisecond
 
-func (t Timing) again() time.Duration { return min(t.Heartbeat/2, again) }
+func (t Timing) handoverRetry() time.Duration { return min(t.Heartbeat/2, maxHandoverRetry) }
 
-// bequest is a VIP that was handed over and has not been seen held since.
-type bequest struct {
-	heir  string // "": there is none
-	term  uint64
-	at    time.Duration // when it is said again
-	until time.Duration // when it is left to the others
+// handover records that this member handed the VIP over and has not seen a holder since.
+type handover struct {
+	heir     string // "" if no hand-over is pending
+	term     uint64
+	repeatAt time.Duration // when the Release is sent again
+	until    time.Duration // when this member stops repeating the Release
 }
 
-// Offer asks all voters which of them would hold the VIP in this member's place:
-// Status has who would. It does nothing where this member does not hold.
+// Offer asks all voters which of them would hold the VIP in this member's place. Status.Willing lists those that
+// accept. Offer does nothing unless this member holds the VIP.
 func (m *Machine) Offer(now time.Duration, vip string) Ready {
 	now = m.advance(now)
 	m.run(now)
 	if c := m.contest(vip); c != nil && c.stage == holding {
-		c.ask(now, Offer, c.held)
+		c.ask(now, Offer, c.heldTerm)
 	}
 	return m.flush()
 }
 
-// HandOver gives the VIP up for heir to take it at once. It is an election like any
-// other, in which nobody has to wait for silence and only the heir stands at first:
-// what keeps two from holding is what always does. The heir is to have taken an Offer.
+// HandOver gives the VIP up so that heir takes it at once. The heir must have accepted an Offer. An ordinary election
+// follows, except that nobody waits for the holder's silence and only the heir stands at first, so the usual promises
+// rule out two holders.
 func (m *Machine) HandOver(now time.Duration, vip, heir string) (Ready, error) {
 	now = m.advance(now)
 	m.run(now)
@@ -42,62 +42,61 @@ func (m *Machine) HandOver(now time.Duration, vip, heir string) (Ready, error) {
 	switch {
 	case c == nil || c.stage != holding:
 		return m.flush(), fmt.Errorf("hand %s over to %s: it is not held here", vip, heir)
-	case !slices.Contains(c.willingNow(), heir):
+	case !slices.Contains(c.willing(), heir):
 		return m.flush(), fmt.Errorf("hand %s over to %s: %[2]s did not say lately that it would hold it", vip, heir)
 	}
-	c.bequest = bequest{heir: heir, term: max(c.held, c.bid), at: now, until: now + m.cfg.Timing.Lease}
-	c.lose(now, handedOver)
+	c.handover = handover{heir: heir, term: max(c.heldTerm, c.bid), repeatAt: now, until: now + m.cfg.Timing.Lease}
+	c.lose(now, reasonHandedOver)
 	c.boundUntil = min(c.boundUntil, now)
-	c.at = now + m.cfg.Timing.Lease + c.stagger()
-	c.remind(now)
+	c.standAt = now + m.cfg.Timing.Lease + c.stagger()
+	c.repeatRelease(now)
 	return m.flush(), nil
 }
 
-// remind says that the VIP was handed over, and says so again until somebody holds
-// it: were the heir not to hear it, all would wait for a lease to end.
-func (c *contest) remind(now time.Duration) {
-	switch b := &c.bequest; {
+// repeatRelease sends the Release of a hand-over, and repeats it until somebody holds the VIP. If the heir missed it,
+// all members would wait for a lease to end.
+func (c *contest) repeatRelease(now time.Duration) {
+	switch b := &c.handover; {
 	case b.heir == "":
 	case c.holder.id != "" || now >= b.until:
-		*b = bequest{}
-	case now >= b.at:
-		b.at = now + c.m.cfg.Timing.again()
+		*b = handover{}
+	case now >= b.repeatAt:
+		b.repeatAt = now + c.m.cfg.Timing.handoverRetry()
 		c.ask(now, Release, b.term)
 		c.m.out.toAll[len(c.m.out.toAll)-1].Heir = b.heir
 	}
 }
 
-// onOffer says whether this member would hold, were its holder to give up.
+// onOffer accepts an Offer of the current holder if this member could hold the VIP.
 func (c *contest) onOffer(msg Message, e Entry) {
-	if c.m.why == "" && c.bars() == "" && c.m.seated(msg.From) && c.holder.by(msg.From, msg.Incarnation) {
+	if c.m.whyAbstains == "" && c.whyBarred() == "" && c.m.seated(msg.From) && c.holder.by(msg.From, msg.Incarnation) {
 		c.answer(msg, Entry{Kind: Accept, Term: e.Term, Sent: e.Sent})
 	}
 }
 
-// willingNow are the voters that took an offer of the last lease.
-func (c *contest) willingNow() []string {
+// willing returns the voters that accepted an Offer sent within the last lease.
+func (c *contest) willing() []string {
 	var ids []string
-	for _, id := range slices.Sorted(maps.Keys(c.taken)) {
-		if c.m.seated(id) && c.m.fresh(id) && c.m.last-c.taken[id] < c.m.cfg.Timing.Lease {
+	for _, id := range slices.Sorted(maps.Keys(c.accepted)) {
+		if c.m.seated(id) && c.m.fresh(id) && c.m.last-c.accepted[id] < c.m.cfg.Timing.Lease {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// inherit has the heir ask for votes at once, without canvassing, and everybody else
-// let it.
+// inherit makes the heir ask for votes at once, without canvassing, and makes every other member wait for it.
 func (c *contest) inherit(now time.Duration, from tenure, heir string) {
 	c.term = max(c.term, from.term)
 	switch {
-	case c.stage == holding || c.stage == standing:
+	case c.stage == holding || c.stage == bidding:
 	case heir != c.m.cfg.ID:
-		c.at = max(c.at, now+c.m.cfg.Timing.Lease/2+c.stagger())
-	case c.bars() == "" && c.m.why == "" && !c.bound(now, c.m.cfg.ID, c.m.cfg.Incarnation):
+		c.standAt = max(c.standAt, now+c.m.cfg.Timing.Lease/2+c.stagger())
+	case c.whyBarred() == "" && c.m.whyAbstains == "" && !c.bound(now, c.m.cfg.ID, c.m.cfg.Incarnation):
 		c.inherits = true
-		c.bidFor(now)
-		if c.stage == standing { // its request may have overtaken the release
-			c.at = min(c.at, now+c.m.cfg.Timing.Spread/4)
+		c.startBid(now)
+		if c.stage == bidding { // its Vote may reach a voter before the Release does
+			c.standAt = min(c.standAt, now+c.m.cfg.Timing.Spread/4)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func TestHandOverWaitsForNoSingleMessage(t *testing.T) {
 				held, known, what := afterLosing(t, profile, replicas, numbers...)
 				worst[n], knew[n] = max(worst[n], held), max(knew[n], known)
 				// Each loss costs one repetition, and what the timer is late by.
-				if limit := none + time.Duration(n)*(timing.again()+time.Millisecond); held > limit || known > limit+time.Millisecond {
+				if limit := none + time.Duration(n)*(timing.handoverRetry()+time.Millisecond); held > limit || known > limit+time.Millisecond {
 					t.Errorf("%s, %d replicas, lost%s: held after %v, known after %v, want within %v", profile, replicas, what, held, known, limit)
 				}
 			}

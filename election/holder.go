@@ -2,33 +2,33 @@ package election
 
 import "time"
 
-// settle makes a candidate the holder once a quorum has voted for it, and gives a
-// holder that had to be elected again its new term.
-func (c *contest) settle(now time.Duration) {
+// settleBid makes a candidate the holder once a quorum has voted for it. A holder that had to be elected again gets its
+// new term.
+func (c *contest) settleBid(now time.Duration) {
 	if !c.won() {
 		return
 	}
-	stamp, ok := c.backed()
+	stamp, ok := c.quorumStamp()
 	if !ok || stamp+c.m.rules.span <= now {
-		return // the votes came too late to be of use; newer ones are asked for
+		return // the votes came too late to give a lease; the next request gets newer ones
 	}
-	reason := elected
+	reason := reasonElected
 	if c.stage == holding {
 		reason = "elected again in a newer term"
 	}
-	c.stage, c.held, c.bid, c.tries, c.inherits = holding, c.bid, 0, 0, false
+	c.stage, c.heldTerm, c.bid, c.tries, c.inherits = holding, c.bid, 0, 0, false
 	c.rtt = now - stamp
-	c.until = max(c.until, stamp+c.m.rules.span)
-	c.m.out.leases = append(c.m.out.leases, LeaseChange{VIP: c.vip, Term: c.held, Until: c.until})
-	c.setHolder(now, tenure{c.m.cfg.ID, c.m.cfg.Incarnation, c.held}, reason)
-	c.beats = true
+	c.leaseUntil = max(c.leaseUntil, stamp+c.m.rules.span)
+	c.m.out.leases = append(c.m.out.leases, LeaseChange{VIP: c.vip, Term: c.heldTerm, Until: c.leaseUntil})
+	c.setHolder(now, tenure{c.m.cfg.ID, c.m.cfg.Incarnation, c.heldTerm}, reason)
+	c.beatDue = true
 }
 
 // beat asks every voter for another lease.
 func (c *contest) beat(now time.Duration) {
-	c.beats = false
+	c.beatDue = false
 	c.acked[c.m.cfg.ID] = now
-	kind, term := Heartbeat, c.held
+	kind, term := Heartbeat, c.heldTerm
 	if c.bid != 0 {
 		kind, term = Vote, c.bid
 	}
@@ -37,25 +37,25 @@ func (c *contest) beat(now time.Duration) {
 	c.renew(now, 0)
 }
 
-// renew moves the end of the lease when a quorum has promised anew.
+// renew extends the lease when a quorum has renewed its promises.
 func (c *contest) renew(now, rtt time.Duration) {
 	if c.bid != 0 && c.won() {
-		c.settle(now)
+		c.settleBid(now)
 		return
 	}
-	stamp, ok := c.backed()
-	if !ok || stamp+c.m.rules.span <= c.until {
+	stamp, ok := c.quorumStamp()
+	if !ok || stamp+c.m.rules.span <= c.leaseUntil {
 		return
 	}
-	c.until, c.rtt, c.alive = stamp+c.m.rules.span, rtt, now
-	c.m.out.leases = append(c.m.out.leases, LeaseChange{VIP: c.vip, Term: c.held, Until: c.until})
+	c.leaseUntil, c.rtt, c.aliveAt = stamp+c.m.rules.span, rtt, now
+	c.m.out.leases = append(c.m.out.leases, LeaseChange{VIP: c.vip, Term: c.heldTerm, Until: c.leaseUntil})
 }
 
-// lose ends the lease here, whatever is left of it, and then nothing else.
+// lose ends this member's lease at once. Unlike resign, it does not release the voters.
 func (c *contest) lose(now time.Duration, reason string) {
-	c.m.out.leases = append(c.m.out.leases, LeaseChange{VIP: c.vip, Term: c.held})
-	c.stage, c.until, c.bid, c.held, c.tries, c.rtt, c.beats = resting, 0, 0, 0, 0, 0, false
-	c.at = now
+	c.m.out.leases = append(c.m.out.leases, LeaseChange{VIP: c.vip, Term: c.heldTerm})
+	c.stage, c.leaseUntil, c.bid, c.heldTerm, c.tries, c.rtt, c.beatDue = idle, 0, 0, 0, 0, 0, false
+	c.standAt = now
 	c.setHolder(now, tenure{term: c.term}, reason)
 }
 
@@ -63,20 +63,20 @@ func (c *contest) lose(now time.Duration, reason string) {
 func (c *contest) resign(now time.Duration, reason string) {
 	t := c.m.cfg.Timing
 	if c.stage == holding {
-		term := max(c.held, c.bid)
-		c.alive = now
+		term := max(c.heldTerm, c.bid)
+		c.aliveAt = now
 		c.lose(now, reason)
 		c.ask(now, Release, term)
 		c.boundUntil = min(c.boundUntil, now)
 	} else {
 		c.giveUp(now)
 	}
-	c.at = now + t.Lease + c.stagger()
+	c.standAt = now + t.Lease + c.stagger()
 }
 
-// abandon is for a member that finds that it takes no part any more.
+// abandon resigns any lease or candidacy of a member that has to abstain.
 func (c *contest) abandon(now time.Duration, reason string) {
-	if c.stage != resting {
+	if c.stage != idle {
 		c.resign(now, reason)
 	}
 }
@@ -90,7 +90,7 @@ func (c *contest) bar(now time.Duration, ok bool, reason string) {
 		reason = "not eligible"
 	}
 	c.barred = reason
-	if c.stage != resting {
+	if c.stage != idle {
 		c.resign(now, "not eligible: "+reason)
 	}
 }

@@ -1,14 +1,12 @@
-// Package election decides which member of a group holds each VIP, so that never
-// two do at one instant, whatever is lost, delayed, paused or partitioned.
+// Package election decides which member of a group holds each VIP. Two members never hold one VIP at the same instant,
+// whatever is lost, delayed, paused or partitioned.
 //
-// A holder has a lease: a quorum of voters promised to follow nobody else for a
-// while, and it acts only for a shorter while, counted from when it asked. Safety
-// rests on those promises, on clocks that run at nearly the right rate (not on
-// what they show), and on a restarted voter abstaining until whatever it may have
-// promised has ended. Terms only order what is said; they are not kept on disk.
+// A holder has a lease: a quorum of voters has promised to follow nobody else for a while, and the holder acts only for
+// a shorter while, counted from when it asked. Safety rests on those promises, on clocks that run at nearly the right
+// rate (they need not agree), and on a restarted voter abstaining until any promise it may have made has ended. Terms
+// only order messages; they are not kept on disk.
 //
-// The package is pure: the caller brings clock, messages and randomness to a
-// Machine and carries out what comes back.
+// The package is pure: the caller feeds time, messages and randomness to a Machine and carries out what it returns.
 package election
 
 import (
@@ -19,30 +17,29 @@ import (
 	"time"
 )
 
-// Machine is one member's part in the elections of all VIPs of a group. It is not
-// safe for concurrent use. All its times are the caller's CLOCK_BOOTTIME, which
-// goes on while the host is suspended.
+// Machine runs the elections of all VIPs of a group for one member. It is not safe for concurrent use. All its times
+// are the caller's CLOCK_BOOTTIME, which keeps running while the host is suspended.
 type Machine struct {
 	cfg   Config
 	rules rules
 	rand  *rand.Rand
 
-	started  time.Duration
-	last     time.Duration // the latest time the caller gave
-	voteFrom time.Duration // it abstains before
-	yields   time.Duration // it lets the last holder go first before, having been late itself
-	beatAt   time.Duration
-	helloAt  time.Duration
-	leaving  bool
-	why      string // it abstains, "" when it votes
+	started     time.Duration
+	last        time.Duration // the latest time the caller gave
+	voteFrom    time.Duration // this member abstains until then
+	yieldUntil  time.Duration // after running late, this member lets the last holder go first until then
+	beatAt      time.Duration
+	helloAt     time.Duration
+	leaving     bool
+	whyAbstains string // "" while this member votes
 
 	contests []*contest // sorted by VIP
 	members  members
 	out      outbox
 }
 
-// New returns a machine that first abstains for one lease, because an earlier life
-// of this member may have made promises.
+// New returns a machine that first abstains for one lease, because an earlier incarnation of this member may have made
+// promises.
 func New(cfg Config, now time.Duration) (*Machine, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("election of %s: %w", cfg.ID, err)
@@ -56,7 +53,7 @@ func New(cfg Config, now time.Duration) (*Machine, error) {
 		members: newMembers(cfg.Voters),
 	}
 	m.voteFrom = now + m.rules.wait
-	m.why = m.abstains()
+	m.whyAbstains = m.abstainReason()
 	for _, vip := range slices.Sorted(slices.Values(cfg.VIPs)) {
 		m.contests = append(m.contests, newContest(m, vip))
 	}
@@ -70,7 +67,7 @@ func (m *Machine) Tick(now time.Duration) Ready {
 	return m.flush()
 }
 
-// Step takes a message in and does what has become due.
+// Step processes a message and does what has become due.
 func (m *Machine) Step(now time.Duration, msg Message) Ready {
 	now = m.advance(now)
 	m.run(now)
@@ -85,8 +82,8 @@ func (m *Machine) Step(now time.Duration, msg Message) Ready {
 	return m.flush()
 }
 
-// SetEligible says whether this member may hold the VIP, and if not, why: its link
-// is down, its rules are not in place. A holder that may not gives up at once.
+// SetEligible sets whether this member may hold the VIP, and if not, why: its link is down, or its rules are not in
+// place. A holder that becomes ineligible gives up at once.
 func (m *Machine) SetEligible(now time.Duration, vip string, ok bool, reason string) Ready {
 	now = m.advance(now)
 	m.run(now)
@@ -97,8 +94,8 @@ func (m *Machine) SetEligible(now time.Duration, vip string, ok bool, reason str
 	return m.flush()
 }
 
-// Resign gives the VIP up for another to take it at once; this member stands for it
-// again only when nobody has taken it for a lease.
+// Resign gives the VIP up so that another member takes it at once. This member stands for it again only if nobody has
+// taken it within a lease.
 func (m *Machine) Resign(now time.Duration, vip, reason string) Ready {
 	now = m.advance(now)
 	m.run(now)
@@ -108,13 +105,12 @@ func (m *Machine) Resign(now time.Duration, vip, reason string) Ready {
 	return m.flush()
 }
 
-// ResignAll gives everything up, the seat among the voters included: the member
-// takes no further part.
+// ResignAll gives up all VIPs and the seat among the voters. The member takes no further part.
 func (m *Machine) ResignAll(now time.Duration, reason string) Ready {
 	now = m.advance(now)
 	m.run(now)
 	m.leaving = true
-	m.why = m.abstains()
+	m.whyAbstains = m.abstainReason()
 	for _, c := range m.contests {
 		c.resign(now, "resigned: "+reason)
 	}
@@ -122,7 +118,7 @@ func (m *Machine) ResignAll(now time.Duration, reason string) Ready {
 	return m.flush()
 }
 
-// Next is when Tick is due, if nothing arrives before.
+// Next returns when Tick is due, if no message arrives before.
 func (m *Machine) Next() time.Duration {
 	next := m.helloAt
 	if m.last < m.voteFrom {
@@ -134,7 +130,7 @@ func (m *Machine) Next() time.Duration {
 	return next
 }
 
-// Status of every VIP, sorted.
+// Status returns the status of every VIP, sorted by VIP.
 func (m *Machine) Status() []Status {
 	voters := m.voters()
 	status := make([]Status, 0, len(m.contests))
@@ -142,12 +138,12 @@ func (m *Machine) Status() []Status {
 		s := Status{VIP: c.vip, Holder: c.holder.id, Term: c.term, Since: c.since, Voters: voters, Quorum: m.rules.quorum, Unshared: m.unshared(c.vip, voters), Owner: m.owner(c.vip)}
 		switch {
 		case c.stage == holding:
-			s.Role, s.Term, s.Until, s.RTT, s.Willing = Holder, c.held, c.until, c.rtt, c.willingNow()
-		case m.why != "":
-			s.Role, s.Why = Abstaining, m.why
-		case c.bars() != "":
-			s.Role, s.Why = Ineligible, c.bars()
-		case c.stage == standing:
+			s.Role, s.Term, s.Until, s.RTT, s.Willing = Holder, c.heldTerm, c.leaseUntil, c.rtt, c.willing()
+		case m.whyAbstains != "":
+			s.Role, s.Why = Abstaining, m.whyAbstains
+		case c.whyBarred() != "":
+			s.Role, s.Why = Ineligible, c.whyBarred()
+		case c.stage == bidding:
 			s.Role = Candidate
 		default:
 			s.Role = Standby
@@ -157,14 +153,12 @@ func (m *Machine) Status() []Status {
 	return status
 }
 
-// advance takes the caller's clock in. A gap of a lease or more means that the
-// process did not run, or that the clock was set on by a resume: every lease is
-// over by the clock itself, but how much of a promise is left is no longer known,
-// so that it abstains as after a restart.
+// advance moves the machine to the caller's time. A gap of a lease or more means that the process did not run, or that
+// the clock jumped on a resume. Every lease has then expired by the clock, but this member no longer knows how much of
+// a promise is left, so it abstains as after a restart.
 //
-// Whoever was late cannot tell a holder that fell silent from one that it did not
-// hear, or that was kept waiting by what kept itself. So it waits for one more
-// heartbeat, and takes nothing from a holder that goes on with it.
+// A member that ran late cannot tell a silent holder from one that it did not hear, or from one that the same cause
+// delayed. So it waits for one more heartbeat, and does not take the VIP from a holder that resumes too.
 func (m *Machine) advance(now time.Duration) time.Duration {
 	t := m.cfg.Timing
 	now = max(now, m.last)
@@ -176,9 +170,9 @@ func (m *Machine) advance(now time.Duration) time.Duration {
 		for _, c := range m.contests {
 			c.abandon(now, "nothing ran for a lease or more")
 		}
-		m.yields = max(m.yields, m.voteFrom+t.Heartbeat)
-	case late > t.Spread/4: // more than chance puts between two of one rank
-		m.yields = max(m.yields, now+t.Heartbeat)
+		m.yieldUntil = max(m.yieldUntil, m.voteFrom+t.Heartbeat)
+	case late > t.Spread/4: // more than the jitter in stagger
+		m.yieldUntil = max(m.yieldUntil, now+t.Heartbeat)
 	}
 	return now
 }
@@ -186,15 +180,15 @@ func (m *Machine) advance(now time.Duration) time.Duration {
 func (m *Machine) abstainUntil(t time.Duration) {
 	m.voteFrom = max(m.voteFrom, t)
 	for _, c := range m.contests {
-		c.at = max(c.at, m.voteFrom+c.stagger())
+		c.standAt = max(c.standAt, m.voteFrom+c.stagger())
 	}
 }
 
 func (m *Machine) run(now time.Duration) {
-	m.census(now)
-	if m.why = m.abstains(); m.why != "" {
+	m.assignSeats(now)
+	if m.whyAbstains = m.abstainReason(); m.whyAbstains != "" {
 		for _, c := range m.contests {
-			c.abandon(now, m.why)
+			c.abandon(now, m.whyAbstains)
 		}
 	}
 	held := false
@@ -207,7 +201,7 @@ func (m *Machine) run(now time.Duration) {
 		m.beatAt = now + m.cfg.Timing.Heartbeat
 	}
 	for _, c := range m.contests {
-		if c.stage == holding && (due || c.beats) {
+		if c.stage == holding && (due || c.beatDue) {
 			c.beat(now)
 		}
 	}
@@ -225,7 +219,7 @@ func (m *Machine) contest(vip string) *contest {
 	return m.contests[i]
 }
 
-// jitter is uniform in [0, d).
+// jitter returns a uniformly random duration in [0, d).
 func (m *Machine) jitter(d time.Duration) time.Duration {
 	return time.Duration(m.rand.Int64N(max(1, int64(d))))
 }

@@ -7,17 +7,16 @@ import (
 	"time"
 )
 
-// members is whom this member has heard from and whose votes count. Quorums of one
-// group must overlap, so at most Replicas names have a seat, and one that has keeps
-// it: were seats given by who is alive, a newcomer could displace a voter whose
-// promise stands, or two sides of a partition could each fill up.
+// members tracks the members that this one has heard from, and whose votes count. The quorums of a group must overlap,
+// so at most Replicas names have a seat, and a member keeps its seat. If seats went to whoever is alive, a newcomer
+// could displace a voter whose promise still runs, or each side of a partition could fill all seats.
 type members struct {
 	known   map[string]*member
-	seats   []string // sorted; this member's own name among them, or it is surplus
+	seats   []string // sorted; a member that is not among them is surplus
 	named   bool     // the configuration names the voters: seats never change
-	settled bool     // the first restart wait is over and the seats are given
+	settled bool     // the first restart wait is over and the seats are assigned
 	changed bool
-	owning  bool // some member's host has a VIP as its own address
+	anyOwn  bool // some member's host has a VIP as its own address
 	twin    twin
 }
 
@@ -25,13 +24,13 @@ type member struct {
 	incarnation uint64
 	left        uint64 // the incarnation that said it leaves
 	heard       time.Duration
-	seated      time.Duration
+	seatedAt    time.Duration
 	voters      []string      // as it last reported them
 	vips        []string      // likewise, sorted
-	all         int           // how many these are when all parts have come
-	own         []string      // those that are its host's own addresses
-	owned       time.Duration // when it said so last, or may not have come to it yet
-	dissent     *dissent      // its group is another: nothing it says is taken in
+	vipCount    int           // the length of vips once all chunks have arrived
+	own         []string      // the VIPs that are its host's own addresses
+	ownHeard    time.Duration // when it last reported own, or came back and may not have reported yet
+	dissent     *dissent      // set if its configuration differs: its messages are ignored
 }
 
 // dissent is a configuration that contradicts this member's.
@@ -53,7 +52,7 @@ func newMembers(voters []string) members {
 	return members{known: map[string]*member{}, seats: slices.Sorted(slices.Values(voters)), settled: len(voters) > 0, named: len(voters) > 0}
 }
 
-// hear notes who speaks and returns whether to listen.
+// hear records the sender of a message and reports whether to process the entries.
 func (m *Machine) hear(now time.Duration, msg Message) bool {
 	ms := &m.members
 	if msg.From == "" || len(msg.From) > MaxName || msg.Incarnation == 0 {
@@ -74,21 +73,21 @@ func (m *Machine) hear(now time.Duration, msg Message) bool {
 		ms.known[msg.From] = p
 	}
 	if p.left != 0 && p.left == msg.Incarnation {
-		return true // under way since before it left; a Release among it is welcome
+		return true // sent before the member left, and may contain a Release
 	}
-	ms.changed = ms.changed || p.heard == 0 || now-p.heard > m.patience() || p.incarnation != msg.Incarnation
+	ms.changed = ms.changed || p.heard == 0 || now-p.heard > m.memberTimeout() || p.incarnation != msg.Incarnation
 	if p.incarnation != msg.Incarnation {
-		p.vips, p.all = nil, 0 // it may have been given others
+		p.vips, p.vipCount = nil, 0 // it may have restarted with other VIPs
 	}
-	if p.incarnation != msg.Incarnation || now-p.heard > m.patience() {
-		p.owned = now
+	if p.incarnation != msg.Incarnation || now-p.heard > m.memberTimeout() {
+		p.ownHeard = now
 	}
 	p.heard, p.incarnation = now, msg.Incarnation
 	if msg.Replicas != m.cfg.Replicas || msg.Timing != m.cfg.Timing {
 		ms.changed = ms.changed || p.dissent == nil
 		p.dissent = &dissent{msg.Replicas, msg.Timing}
 		if m.last < m.voteFrom {
-			// Before the restart it may have promised for a lease as long as that.
+			// Before its restart, this member may have made promises with the sender's lease.
 			m.abstainUntil(m.started + min(msg.Timing.Lease, time.Minute))
 		}
 		return false
@@ -98,9 +97,9 @@ func (m *Machine) hear(now time.Duration, msg Message) bool {
 	if len(msg.Voters) > 0 && len(msg.Voters) <= MaxReplicas && !slices.Equal(p.voters, msg.Voters) {
 		p.voters, ms.changed = slices.Clone(msg.Voters), true
 	}
-	p.learn(msg)
+	p.learnVIPs(msg)
 	if len(msg.Own) > 0 {
-		p.own, p.owned, ms.owning = slices.Clone(msg.Own), now, true
+		p.own, p.ownHeard, ms.anyOwn = slices.Clone(msg.Own), now, true
 	}
 	if msg.Leaving {
 		p.left, ms.changed = msg.Incarnation, true
@@ -109,70 +108,71 @@ func (m *Machine) hear(now time.Duration, msg Message) bool {
 	return true
 }
 
-// learn which VIPs the member has. It has the same ones as long as it runs, so that parts add up.
-func (p *member) learn(msg Message) {
+// learnVIPs records the member's VIPs. They do not change while it runs, so the chunks of a long list add up.
+func (p *member) learnVIPs(msg Message) {
 	switch {
 	case len(msg.VIPs) == 0 || len(msg.VIPs) > MaxVIPs:
 	case msg.Of == 0:
 		if !slices.Equal(p.vips, msg.VIPs) {
 			p.vips = slices.Clone(msg.VIPs)
 		}
-		p.all = len(p.vips)
+		p.vipCount = len(p.vips)
 	case len(p.vips) < msg.Of:
 		p.vips = slices.Concat(p.vips, msg.VIPs)
 		slices.Sort(p.vips)
-		p.vips, p.all = slices.Compact(p.vips), msg.Of
+		p.vips, p.vipCount = slices.Compact(p.vips), msg.Of
 	}
 }
 
-// told is whether all of its VIPs are known.
-func (p *member) told() bool { return p.all > 0 && len(p.vips) >= p.all }
+// vipsComplete reports whether all of the member's VIPs are known.
+func (p *member) vipsComplete() bool { return p.vipCount > 0 && len(p.vips) >= p.vipCount }
 
-// patience is how long a member counts as alive unheard: it says hello twice a lease.
-func (m *Machine) patience() time.Duration { return 5 * m.cfg.Timing.Lease }
+// memberTimeout returns how long a silent member still counts as alive. A member says hello twice a lease.
+func (m *Machine) memberTimeout() time.Duration { return 5 * m.cfg.Timing.Lease }
 
 func (m *Machine) fresh(id string) bool {
 	p := m.members.known[id]
-	return id == m.cfg.ID || p != nil && p.heard > 0 && p.left != p.incarnation && p.dissent == nil && m.last-p.heard <= m.patience()
+	return id == m.cfg.ID || p != nil && p.heard > 0 && p.left != p.incarnation && p.dissent == nil && m.last-p.heard <= m.memberTimeout()
 }
 
 func (m *Machine) seated(id string) bool {
 	return slices.Contains(m.members.seats, id)
 }
 
-// voters are the members with a seat that are alive.
+// voters returns the live members that have a seat.
 func (m *Machine) voters() []string {
 	return slices.DeleteFunc(slices.Clone(m.members.seats), func(id string) bool { return !m.fresh(id) })
 }
 
-// unshared is whether too few of the voters heard have the VIP. Of one that has not told, it is taken for granted.
+// unshared reports whether voters are a quorum but too few of them are configured with the VIP. A voter whose list is
+// not complete yet is assumed to have it.
 func (m *Machine) unshared(vip string, voters []string) bool {
 	have := 0
 	for _, id := range voters {
-		if p := m.members.known[id]; id == m.cfg.ID || !p.told() || slices.Contains(p.vips, vip) {
+		if p := m.members.known[id]; id == m.cfg.ID || !p.vipsComplete() || slices.Contains(p.vips, vip) {
 			have++
 		}
 	}
 	return len(voters) >= m.rules.quorum && have < m.rules.quorum
 }
 
-// owner is the member whose host has the VIP as an address of its own, "" if none has. It stays so when the
-// member is silent, for its host may live.
+// owner returns the member whose host has the VIP as its own address, or "" if there is none. A silent member stays the
+// owner, because its host may still be up.
 func (m *Machine) owner(vip string) string {
 	owner := ""
-	if !m.members.owning {
+	if !m.members.anyOwn {
 		return owner
 	}
 	for id, p := range m.members.known {
-		if slices.Contains(p.own, vip) && (!m.fresh(id) || m.last-p.owned <= 2*m.patience()) && (owner == "" || id < owner) {
+		if slices.Contains(p.own, vip) && (!m.fresh(id) || m.last-p.ownHeard <= 2*m.memberTimeout()) && (owner == "" || id < owner) {
 			owner = id
 		}
 	}
 	return owner
 }
 
-// census gives the seats.
-func (m *Machine) census(now time.Duration) {
+// assignSeats frees the seats of members that were silent for Forget, and gives free seats to live members.
+func (m *Machine) assignSeats(now time.Duration) {
 	ms := &m.members
 	if ms.named || now < m.voteFrom && !ms.settled || !ms.changed && ms.settled && now < m.helloAt {
 		return
@@ -182,7 +182,7 @@ func (m *Machine) census(now time.Duration) {
 	ms.settled = true
 	was := m.seated(m.cfg.ID)
 	for _, id := range slices.Clone(ms.seats) {
-		if p := ms.known[id]; id != m.cfg.ID && now-max(p.heard, p.seated) > m.cfg.Forget {
+		if p := ms.known[id]; id != m.cfg.ID && now-max(p.heard, p.seatedAt) > m.cfg.Forget {
 			ms.unseat(id)
 		}
 	}
@@ -201,17 +201,17 @@ func (m *Machine) census(now time.Duration) {
 		}
 	}
 	if is := m.seated(m.cfg.ID); is && !was && !first {
-		m.abstainUntil(now + m.rules.wait) // whoever had the seat may have promised something
+		m.abstainUntil(now + m.rules.wait) // the seat's last owner may have made a promise
 	}
 	if first {
 		for _, c := range m.contests {
-			c.at = max(c.at, now+c.stagger())
+			c.standAt = max(c.standAt, now+c.stagger())
 		}
 	}
 }
 
-// reconcile takes over a full list of voters where this member has none yet. Two
-// full lists that differ become one, the same on every member that sees both.
+// reconcile adopts another member's full list of voters if this member has no list yet. It merges two full lists that
+// differ, with the same result on every member that sees both.
 func (m *Machine) reconcile(now time.Duration, voters []string) {
 	ms := &m.members
 	seats := voters
@@ -250,7 +250,7 @@ func (m *Machine) seat(now time.Duration, id string) {
 	if ms.known[id] == nil {
 		ms.known[id] = &member{}
 	}
-	ms.known[id].seated = now
+	ms.known[id].seatedAt = now
 }
 
 func (ms *members) unseat(id string) {

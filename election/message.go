@@ -2,16 +2,15 @@ package election
 
 import "time"
 
-// Limits that messages and configurations keep.
+// Limits of messages and configurations.
 const (
 	MaxName     = 255 // bytes of an ID or a VIP
 	MaxReplicas = 31
-	// MaxEntries in one message keeps it within one datagram; more are split.
+	// MaxEntries keeps a message within one datagram; further entries go into another message.
 	MaxEntries = 24
-	// MaxVIPs in one message; more are told in parts.
+	// MaxVIPs is the most VIPs in one message; a longer list is sent in chunks.
 	MaxVIPs = 64
-	// MaxTerm is never reached by counting. A term beyond it is damage, and
-	// following it would leave no term to stand in.
+	// MaxTerm is never reached by counting. A higher term is corrupt, and adopting it would leave no term to stand in.
 	MaxTerm = 1 << 60
 )
 
@@ -24,43 +23,43 @@ type Message struct {
 	// Voters are the names that the sender takes votes from; only some messages
 	// to all carry them.
 	Voters []string `cbor:"5,keyasint,omitempty"`
-	// Leaving gives the sender's seat among the voters up.
+	// Leaving says that the sender gives up its seat among the voters.
 	Leaving bool    `cbor:"6,keyasint,omitempty"`
 	Entries []Entry `cbor:"7,keyasint,omitempty"`
-	// VIPs are all that the sender is configured with, sorted; they come with Voters, or alone.
+	// VIPs are the sender's configured VIPs, sorted. They come with Voters, or in a message of their own.
 	VIPs []string `cbor:"8,keyasint,omitempty"`
-	// Own are the VIPs that are addresses of the sender's own host, if any are: nobody is to hold them. They come
-	// alone: a member of a version that does not know them refuses the message.
+	// Own are the VIPs that are addresses of the sender's own host; nobody may hold them. They come in a message of
+	// their own, because a version that does not know the field refuses the whole message.
 	Own []string `cbor:"9,keyasint,omitempty"`
-	// Of is how many VIPs the sender has, where the message has a part of them. It comes alone, as Own does.
+	// Of is how many VIPs the sender has, if VIPs is only a chunk of them. Like Own, a chunk has a message of its own.
 	Of int `cbor:"10,keyasint,omitempty"`
 }
 
-// Entry is about one VIP.
+// Entry is a request or an answer about one VIP.
 type Entry struct {
 	Kind Kind   `cbor:"1,keyasint"`
 	VIP  string `cbor:"2,keyasint"`
 	Term uint64 `cbor:"3,keyasint"`
-	// Sent is the asker's clock when it asked, given back unchanged in the answer:
-	// the lease runs from there. It means nothing to anybody else.
+	// Sent is the asker's clock when it asked. The answer returns it unchanged, and the lease runs from there. It means
+	// nothing to any other member.
 	Sent time.Duration `cbor:"4,keyasint,omitempty"`
 	// Wait, in a refusal, is how long the voter is still bound to another.
 	Wait time.Duration `cbor:"5,keyasint,omitempty"`
 	// For, in an answer, is the incarnation that asked.
 	For uint64 `cbor:"6,keyasint,omitempty"`
-	// Heir, in a release, is who is to hold next; "": whoever wins.
+	// Heir, in a release, is the member that should hold next; "" leaves it to the election.
 	Heir string `cbor:"7,keyasint,omitempty"`
 }
 
 // Kind of an Entry.
 type Kind uint8
 
-// Kinds. The first four and an Offer go to all, the others answer.
+// Kinds of entries. The first four and Offer go to all members; the others are answers.
 const (
 	Canvass   Kind = iota + 1 // pre-vote: would you vote for me in Term? Binds nobody
 	Vote                      // vote for me in Term
 	Heartbeat                 // I hold in Term, promise me another lease
-	Release                   // I hold and stand no more in Term or before: be free
+	Release                   // I no longer hold or stand in Term or before: you are free
 	Favour                    // I would
 	Grant                     // I vote for you and promise you a lease
 	Ack                       // I promise you another lease
@@ -72,7 +71,7 @@ const (
 var kinds = [...]string{Canvass: "canvass", Vote: "vote", Heartbeat: "heartbeat", Release: "release",
 	Favour: "favour", Grant: "grant", Ack: "ack", Refuse: "refuse", Offer: "offer", Accept: "accept"}
 
-// Known is false for kinds that no version defines.
+// Known reports whether k is a defined kind.
 func (k Kind) Known() bool { return k >= Canvass && k <= Accept }
 
 func (k Kind) String() string {

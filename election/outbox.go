@@ -4,15 +4,14 @@ import (
 	"slices"
 )
 
-// outbox gathers what a call brings about, so that entries about all VIPs for one
-// receiver travel together.
+// outbox collects the results of one call, so that the entries of all VIPs for one receiver travel together.
 type outbox struct {
 	leases      []LeaseChange
 	transitions []Transition
 	toAll       []Entry
-	to          []string // receivers of answers, in the order of the first
+	to          []string // receivers of answers, in the order of their first answer
 	answers     [][]Entry
-	hello       bool // say something to all, be there entries or not
+	hello       bool // send a message to all even if there are no entries
 }
 
 func (o *outbox) answer(to string, e Entry) {
@@ -32,7 +31,7 @@ func (m *Machine) flush() Ready {
 		r.Send = m.pack(r.Send, "", o.toAll)
 		if o.hello {
 			r.Send[0].Message.Voters = slices.Clone(m.members.seats)
-			r.Send = m.tellVIPs(r.Send)
+			r.Send = m.appendVIPs(r.Send)
 			if len(m.cfg.Own) > 0 {
 				r.Send = m.pack(r.Send, "", nil)
 				r.Send[len(r.Send)-1].Message.Own = m.cfg.Own[:min(len(m.cfg.Own), MaxVIPs)]
@@ -46,8 +45,8 @@ func (m *Machine) flush() Ready {
 	return r
 }
 
-// tellVIPs adds what this member is configured with to what it says to all, where there is room.
-func (m *Machine) tellVIPs(send []Outgoing) []Outgoing {
+// appendVIPs adds this member's VIPs to its hello, or to further messages if the hello has no room.
+func (m *Machine) appendVIPs(send []Outgoing) []Outgoing {
 	if all := m.vips(); len(all) > MaxVIPs {
 		for part := range slices.Chunk(all, MaxVIPs) {
 			send = m.pack(send, "", nil)

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// abstains is why this member neither votes nor stands, "" when it does.
-func (m *Machine) abstains() string {
+// abstainReason returns why this member neither votes nor stands, or "" if it takes part.
+func (m *Machine) abstainReason() string {
 	ms := &m.members
 	switch {
 	case m.leaving:
 		return "it has resigned"
 	case m.last < m.voteFrom:
 		return "it waits until all that it may have promised before has ended"
-	case ms.twin.count >= 3 && m.last-ms.twin.heard <= m.patience():
+	case ms.twin.count >= 3 && m.last-ms.twin.heard <= m.memberTimeout():
 		return "another member has its name"
 	case !m.seated(m.cfg.ID):
 		return "it is surplus to the replicas"
@@ -26,15 +26,15 @@ func (m *Machine) abstains() string {
 	return ""
 }
 
-// dissents tells whether a live member contradicts this one's configuration. It says
-// hello at its own pace, which may be a slower one.
+// dissents reports whether p is alive and contradicts this member's configuration. The timeout allows for p's own
+// timing, which may be slower.
 func (m *Machine) dissents(p *member) bool {
-	const longest = 5 * time.Minute // what the slowest valid timing gives
-	return p.dissent != nil && m.last-p.heard <= min(max(m.patience(), 5*p.dissent.timing.Lease), longest)
+	const longest = 5 * time.Minute // memberTimeout of the slowest valid timing
+	return p.dissent != nil && m.last-p.heard <= min(max(m.memberTimeout(), 5*p.dissent.timing.Lease), longest)
 }
 
-// outnumbered keeps one member with, say, Replicas of 1 among many with 3 from
-// holding all by itself.
+// outnumbered reports whether more members contradict this member's configuration than share it. That keeps a member
+// with, say, Replicas 1 among many with 3 from holding every VIP by itself.
 func (m *Machine) outnumbered() bool {
 	against, with := 0, 1
 	for id, p := range m.members.known {
@@ -47,7 +47,7 @@ func (m *Machine) outnumbered() bool {
 	return against > with
 }
 
-// Problems says, sorted, what an operator has to put right, naming member and cure.
+// Problems returns what an operator has to put right, sorted. Each problem names the member and the cure.
 func (m *Machine) Problems() []string {
 	ms := &m.members
 	var problems []string
@@ -63,9 +63,9 @@ func (m *Machine) Problems() []string {
 				add("member %s: has timing (%v), %s has (%v): its messages are ignored; give every member the same --timing", id, d.timing, m.cfg.ID, m.cfg.Timing)
 			}
 		}
-		if own := m.vips(); m.fresh(id) && p.told() && !slices.Equal(p.vips, own) {
+		if own := m.vips(); m.fresh(id) && p.vipsComplete() && !slices.Equal(p.vips, own) {
 			add("member %s: has another list of VIPs than %s%s%s: one that some do not have may be held by nobody, and is not known there after a failover; give every member the same --vip",
-				id, m.cfg.ID, beyond(", with ", p.vips, own), beyond(", without ", own, p.vips))
+				id, m.cfg.ID, onlyIn(", with ", p.vips, own), onlyIn(", without ", own, p.vips))
 		}
 		if ms.settled && m.fresh(id) && !m.seated(id) {
 			surplus = append(surplus, id)
@@ -76,10 +76,11 @@ func (m *Machine) Problems() []string {
 		slices.Sort(surplus)
 	}
 	if len(surplus) > 0 {
-		add("member %s: more than the %d replicas (%s) are known, so it neither votes nor holds; raise --replicas on every member, or stop the surplus; a dead voter that it is to replace is forgotten after %v",
+		add("member %s: more than the %d replicas (%s) are known, so it neither votes nor holds; "+
+			"raise --replicas on every member, or stop the surplus; a dead voter that it is to replace is forgotten after %v",
 			strings.Join(surplus, ", "), m.cfg.Replicas, strings.Join(ms.seats, ", "), m.cfg.Forget)
 	}
-	if ms.twin.count >= 3 && m.last-ms.twin.heard <= m.patience() {
+	if ms.twin.count >= 3 && m.last-ms.twin.heard <= m.memberTimeout() {
 		add("member %s: another member has the same name: both abstain; give every node its own --node-name", m.cfg.ID)
 	}
 	if m.outnumbered() {
@@ -94,8 +95,8 @@ func (m *Machine) Problems() []string {
 	return problems
 }
 
-// beyond names what only the first list has.
-func beyond(word string, list, other []string) string {
+// onlyIn returns word followed by the items of list that other lacks, or "" if there are none.
+func onlyIn(word string, list, other []string) string {
 	more := slices.DeleteFunc(slices.Clone(list), func(s string) bool { return slices.Contains(other, s) })
 	if len(more) == 0 {
 		return ""

@@ -19,22 +19,22 @@ func score(vip, id string) uint64 {
 	return x ^ x>>33
 }
 
-// before is whether a comes before b in the order of candidacy for vip.
-func before(vip, a, b string) bool {
+// ranksBefore reports whether a comes before b in the order of candidacy for vip.
+func ranksBefore(vip, a, b string) bool {
 	sa, sb := score(vip, a), score(vip, b)
 	return sa > sb || sa == sb && a < b
 }
 
-// firstChoice is who should hold a VIP that had no holder yet: going through the
-// VIPs in order, of the living members with the fewest VIPs the best ranked.
-// Ranks alone would often leave a member of three without any of six.
+// firstChoice returns the member that should hold a VIP that has had no holder yet. It deals the VIPs out in order,
+// each to the best ranked of the live members with the fewest VIPs. Ranks alone would often leave one of three members
+// without any of six VIPs.
 func (m *Machine) firstChoice(vip string) string {
 	given := map[string]int{}
 	choice := ""
 	for _, c := range m.contests {
 		choice = ""
 		for _, id := range m.members.seats {
-			if m.fresh(id) && (choice == "" || given[id] < given[choice] || given[id] == given[choice] && before(c.vip, id, choice)) {
+			if m.fresh(id) && (choice == "" || given[id] < given[choice] || given[id] == given[choice] && ranksBefore(c.vip, id, choice)) {
 				choice = id
 			}
 		}

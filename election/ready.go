@@ -2,56 +2,57 @@ package election
 
 import "time"
 
-// Ready is what the caller has to do now, in this order: Leases before Send,
-// because a member that resigns tells the voters in Send that it already let go.
+// Ready is what the caller has to do now. It must apply Leases before Send, because a member that resigns tells the
+// voters in Send that it has already let go.
 type Ready struct {
 	Leases      []LeaseChange
 	Send        []Outgoing
 	Transitions []Transition // for logs and metrics
 }
 
-// LeaseChange is a lease of this member gained, renewed or lost.
+// LeaseChange says that this member gained, renewed or lost a lease.
 type LeaseChange struct {
 	VIP  string
 	Term uint64
-	// Until is the time, on the clock that the caller feeds, after which nothing
-	// may act for the VIP any more, whether or not this process runs then; 0 is
-	// now. It is absolute: read the clock again before making a timeout of it.
+	// Until is the time, on the caller's clock, after which nothing may act for the VIP, whether or not this process
+	// runs then; 0 means now. It is absolute: read the clock again before turning it into a timeout.
 	Until time.Duration
 }
 
-// Outgoing is a message and the ID of its receiver, "" being every other member.
+// Outgoing is a message and the ID of its receiver; "" means every other member.
 type Outgoing struct {
 	To      string
 	Message Message
 }
 
-// Transition is a change of the holder as this member knows it; "" is nobody known.
+// Transition is a change of the holder as this member knows it; "" means that no holder is known.
 type Transition struct {
 	VIP    string
 	From   string
 	To     string
 	Term   uint64
 	Reason string
-	// Silent is for how long From had given no sign of life, as this member knows.
+	// Silent is how long From had given no sign of life, as far as this member knows.
 	Silent time.Duration
 }
 
-// Reasons of transitions that every group may come to have. Others tell more, behind
-// a colon, or are of a host that is in trouble.
+// Reasons of transitions that occur in any group. The other reasons have details after a colon, or come from a host
+// that is in trouble.
 const (
-	elected    = "elected"
-	saysSo     = "it says so"
-	silent     = "no heartbeat for a lease"
-	ranOut     = "its lease ran out"
-	gaveUp     = "it gave up"
-	handedOver = "handed over"
+	reasonElected    = "elected"
+	reasonSaysSo     = "it says so"
+	reasonSilent     = "no heartbeat for a lease"
+	reasonRanOut     = "its lease ran out"
+	reasonGaveUp     = "it gave up"
+	reasonHandedOver = "handed over"
 )
 
-// Reasons are those.
-func Reasons() []string { return []string{elected, saysSo, silent, ranOut, gaveUp, handedOver} }
+// Reasons returns the reasons of transitions that occur in any group.
+func Reasons() []string {
+	return []string{reasonElected, reasonSaysSo, reasonSilent, reasonRanOut, reasonGaveUp, reasonHandedOver}
+}
 
-// Role of a member in respect of one VIP.
+// Role is a member's role for one VIP.
 type Role string
 
 // Roles.
@@ -63,7 +64,7 @@ const (
 	Abstaining Role = "abstaining" // it does not even vote; Why says for what reason
 )
 
-// Status of one VIP as this member knows it.
+// Status is the state of one VIP as this member knows it.
 type Status struct {
 	VIP    string        `json:"vip"`
 	Holder string        `json:"holder,omitempty"`
@@ -71,18 +72,18 @@ type Status struct {
 	Since  time.Duration `json:"since"` // when the holder became known, on this member's clock
 	Role   Role          `json:"role"`
 	Why    string        `json:"why,omitempty"`
-	// Voters heard from lately, this one included, sorted; Quorum of them are needed.
+	// Voters are the voters heard from lately, this one included, sorted. Quorum of them are needed.
 	Voters []string `json:"voters"`
 	Quorum int      `json:"quorum"`
-	// Unshared says that a quorum is heard, and that less than one has the VIP: nobody can hold it before
-	// others are configured with it, or it is one that they are configured with no more.
+	// Unshared says that a quorum of voters is alive, but fewer than a quorum are configured with the VIP, so nobody
+	// can hold it. Either the others do not have the VIP yet, or they no longer have it.
 	Unshared bool `json:"unshared,omitempty"`
-	// Owner is the member whose host has it as an address of its own.
+	// Owner is the member whose host has the VIP as its own address.
 	Owner string `json:"owner,omitempty"`
-	// Until is the end of the lease on this member's clock, zero unless it holds.
+	// Until is the end of the lease on this member's clock. It is zero except on the holder.
 	Until time.Duration `json:"until,omitempty"`
-	// RTT of the heartbeat that last renewed the lease, zero unless it holds.
+	// RTT is the round trip of the heartbeat that last renewed the lease. It is zero except on the holder.
 	RTT time.Duration `json:"rtt,omitempty"`
-	// Willing are the voters that took a recent Offer, sorted, none unless it holds.
+	// Willing are the voters that accepted a recent Offer, sorted. It is empty except on the holder.
 	Willing []string `json:"willing,omitempty"`
 }

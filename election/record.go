@@ -2,31 +2,31 @@ package election
 
 import "time"
 
-// Record adds up what became of one VIP, as one member saw it. Times are on the clock
-// that the caller feeds.
+// Record keeps the statistics of one VIP as one member saw it: the time without a holder and the last failover. Times
+// are on the caller's clock.
 type Record struct {
 	holder  string
-	gone    Transition // the end of the last holder
+	gone    Transition // the transition that ended the last holder
 	since   time.Duration
-	without time.Duration // before since
+	without time.Duration // time without a holder, not counting the current gap
 	last    Failover
 
 	until time.Duration // end of this member's own lease
 }
 
-// Failover is one holder's end and what came after.
+// Failover is the change from one holder to the next.
 type Failover struct {
 	From, To string
-	Reason   string // why From held no more
+	Reason   string // why From stopped holding
 	// Took is the time from From's last sign of life to To's first.
 	Took time.Duration
 	At   time.Duration
 }
 
-// NewRecord begins at a time when nobody is known to hold.
+// NewRecord returns a Record that begins with no known holder.
 func NewRecord(now time.Duration) *Record { return &Record{since: now} }
 
-// Enter takes a transition down.
+// Enter records a transition.
 func (r *Record) Enter(t Transition, now time.Duration) {
 	if t.To == t.From { // a newer term
 		return
@@ -47,7 +47,7 @@ func (r *Record) Enter(t Transition, now time.Duration) {
 	}
 }
 
-// Without is how long nobody was known to hold, all in all.
+// Without returns the total time in which no holder was known.
 func (r *Record) Without(now time.Duration) time.Duration {
 	if r.holder != "" {
 		return r.without
@@ -55,15 +55,15 @@ func (r *Record) Without(now time.Duration) time.Duration {
 	return r.without + now - r.since
 }
 
-// Last is the last failover; false before there was one.
+// Last returns the last failover, and false if there has been none.
 func (r *Record) Last() (Failover, bool) { return r.last, r.last.To != "" }
 
-// Lease takes a change of this member's own lease and gives how much of the lease
-// before was left, below zero when it came too late; false when nothing was renewed.
+// Lease records a change of this member's own lease. It returns how much of the previous lease was left, which is
+// negative if the change came too late. For a first lease, or one given up in time, renewed is false.
 func (r *Record) Lease(l LeaseChange, now time.Duration) (left time.Duration, renewed bool) {
 	before := r.until
 	r.until = l.Until
-	if before == 0 || l.Until == 0 && now < before { // the first, or given up in time
+	if before == 0 || l.Until == 0 && now < before {
 		return 0, false
 	}
 	return before - now, true

@@ -6,34 +6,32 @@ import (
 	"time"
 )
 
-// Timing is how fast a group notices the loss of a holder. Every member must use
-// the same; messages of one that does not are ignored, and Problems names it.
+// Timing sets how fast a group notices the loss of a holder. All members must use the same Timing; the messages of a
+// member with another are ignored, and Problems names that member.
 type Timing struct {
-	// Lease is how long a voter keeps its promise, by its own clock. The crash of
-	// a holder is mended one Lease after its last heartbeat; a pause of a healthy
-	// holder that is longer than its share of it is a failover.
+	// Lease is how long a voter keeps its promise, by its own clock. A crashed holder is replaced one Lease after its
+	// last heartbeat. A healthy holder that pauses for longer than its share of the Lease causes a failover.
 	Lease time.Duration `cbor:"1,keyasint"`
 	// Heartbeat is how often a holder asks for renewal. Three must fit into what
 	// is left of a Lease after drift and margin, so that two may be lost.
 	Heartbeat time.Duration `cbor:"2,keyasint"`
-	// Margin is how much earlier a holder's lease ends than the clocks alone ask
-	// for. The kernel's fence expires on a jiffy (4 ms at HZ=250) and may be one
-	// late; with a smaller margin than that, two may hold for as long.
+	// Margin is how much earlier a holder's lease ends than clock drift alone requires. The kernel's fence expires on a
+	// jiffy (4 ms at HZ=250) and may be one jiffy late; with a smaller margin, two members may hold for that long.
 	Margin time.Duration `cbor:"3,keyasint"`
-	// Spread is the head start of each standby over the one ranked after it, so
-	// that normally one stands alone. It must exceed a round trip.
+	// Spread is the head start of each standby over the one ranked after it, so that normally only one stands. It must
+	// exceed a round trip.
 	Spread time.Duration `cbor:"4,keyasint"`
 	// Drift is how far the rate of any member's clock may be from true time, as a
 	// fraction. The kernel slews by at most 0.0005 (MAXFREQ, include/linux/timex.h).
 	Drift float64 `cbor:"5,keyasint"`
 }
 
-// ForTests is the profile of this project's own tests where the time of a failover is not looked at: a busy machine
-// takes no lease, and a start is not as long as in wan. No list of profiles names it.
+// ForTests names the profile for this project's tests that do not measure failover time. Its lease survives a busy
+// machine, and it starts faster than wan. Lists of profiles leave it out.
 const ForTests = "for-tests"
 
-// Profiles are the timings that have names. Fast is for one quiet segment and
-// raised priority: there a scheduling delay of 15 ms is a failover.
+// Profiles are the named timings. "fast" is for one quiet segment and raised priority: with it, a scheduling delay of
+// 15 ms causes a failover.
 var Profiles = map[string]Timing{
 	"default": {Lease: 100 * time.Millisecond, Heartbeat: 20 * time.Millisecond, Margin: 8 * time.Millisecond, Spread: 10 * time.Millisecond, Drift: 0.001},
 	"fast":    {Lease: 30 * time.Millisecond, Heartbeat: 7 * time.Millisecond, Margin: 8 * time.Millisecond, Spread: 3 * time.Millisecond, Drift: 0.001},
@@ -41,15 +39,14 @@ var Profiles = map[string]Timing{
 	ForTests:  {Lease: time.Second, Heartbeat: 200 * time.Millisecond, Margin: 20 * time.Millisecond, Spread: 100 * time.Millisecond, Drift: 0.001},
 }
 
-// Span is how long a holder may act on a promise, by its own clock, counted from
-// when it asked for it. With rates within 1±d a promise of Lease lasts at least
-// Lease/(1+d) of true time, and a span s at most s/(1-d); Lease·(1-2d) satisfies
-// s/(1-d) ≤ Lease/(1+d), so that promises themselves need no stretching.
+// Span returns how long a holder may act on a promise, by its own clock, counted from when it asked. With clock rates
+// within 1±d, a promise of Lease lasts at least Lease/(1+d) of true time, and a span s at most s/(1-d). s =
+// Lease·(1-2d) satisfies s/(1-d) ≤ Lease/(1+d), so the promises themselves need no stretching.
 func (t Timing) Span() time.Duration {
 	return t.Lease - time.Duration(2*t.Drift*float64(t.Lease)) - t.Margin
 }
 
-// Validate joins everything that is wrong.
+// Validate returns all errors of the timing, joined.
 func (t Timing) Validate() error {
 	var errs []error
 	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }

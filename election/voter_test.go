@@ -132,7 +132,7 @@ func (b *bench) elect() uint64 {
 	c := b.m.contest(vip)
 	for range 1000 {
 		if c.stage == holding {
-			return c.held
+			return c.heldTerm
 		}
 		b.pass(time.Millisecond)
 		b.say("n2", 1, Entry{Kind: Favour, Term: c.term + 1, For: 1})
@@ -180,7 +180,7 @@ func TestBidStartsWithoutOldPromises(t *testing.T) {
 	b.elect()
 	b.m.Resign(b.now, vip, "asked to")
 	c := b.m.contest(vip)
-	for c.stage != standing {
+	for c.stage != bidding {
 		b.pass(time.Millisecond)
 		b.say("n2", 1, Entry{Kind: Favour, Term: c.term + 1, For: 1})
 	}
@@ -209,7 +209,7 @@ func TestTwinsAbstain(t *testing.T) {
 	b.elect()
 	for b.now < 12*Profiles["default"].Lease {
 		b.pass(10 * time.Millisecond)
-		b.say("n2", 1, Entry{Kind: Ack, Term: b.m.contest(vip).held, Sent: b.now, For: 1})
+		b.say("n2", 1, Entry{Kind: Ack, Term: b.m.contest(vip).heldTerm, Sent: b.now, For: 1})
 		b.say("n1", 77)
 	}
 	if st := b.m.Status()[0]; st.Role != Abstaining || !strings.Contains(strings.Join(b.m.Problems(), "\n"), "same name") {
@@ -230,7 +230,7 @@ func TestRestartWaitsOutLongerLeaseOfOthers(t *testing.T) {
 func TestFailedCandidateReleasesItsVoters(t *testing.T) {
 	b := newBench(t)
 	c := b.m.contest(vip)
-	for c.stage != standing {
+	for c.stage != bidding {
 		b.pass(time.Millisecond)
 		b.say("n2", 1, Entry{Kind: Favour, Term: c.term + 1, For: 1})
 	}

@@ -1,6 +1,5 @@
-// Package wire turns messages of the election into bytes and back, in CBOR
-// (RFC 8949). What does not come out exactly as this version would have meant it
-// is an error: a half-understood promise is worse than none.
+// Package wire encodes and decodes the election's messages in CBOR (RFC 8949). It refuses any message that this version
+// does not understand completely: a half-understood promise is worse than none.
 package wire
 
 import (
@@ -13,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/election"
 )
 
-// MaxSize of a message in bytes. The machine's own stay far below.
+// MaxSize is the largest size of a message in bytes. The messages of a Machine stay far below it.
 const MaxSize = 64 << 10
 
 var (
@@ -32,7 +31,7 @@ func must[T any](mode T, err error) T {
 	return mode
 }
 
-// Encode gives equal bytes for equal messages.
+// Encode returns the bytes of a message. Equal messages give equal bytes.
 func Encode(msg election.Message) ([]byte, error) {
 	data, err := encoding.Marshal(msg)
 	if err != nil {
@@ -41,7 +40,7 @@ func Encode(msg election.Message) ([]byte, error) {
 	return data, nil
 }
 
-// Decode refuses what is malformed, too large, or not possible in a message.
+// Decode parses a message. It refuses one that is malformed, too large, or has impossible values.
 func Decode(data []byte) (election.Message, error) {
 	if len(data) > MaxSize {
 		return election.Message{}, fmt.Errorf("decode election message: %d bytes are more than %d", len(data), MaxSize)
