@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// forgetAfter is the silence after which a peer that is no Join address is
-	// no longer sent to; leftFor is the same after a graceful leave.
-	forgetAfter = time.Hour
-	leftFor     = time.Minute
-	// maxPeers bounds what holders of the key can make this member send to.
+	// forgetAfter is how long a silent peer is still sent to, unless it is configured. forgetLeftAfter is the same
+	// after a graceful leave.
+	forgetAfter     = time.Hour
+	forgetLeftAfter = time.Minute
+	// maxPeers bounds how many addresses anyone with the key can make this member send to.
 	maxPeers = 256
 )
 
-// book is every address a member may be at.
+// book is the address book: every address at which another member may be.
 type book struct {
 	self   string
 	addr   netip.AddrPort
@@ -24,47 +24,47 @@ type book struct {
 }
 
 type peer struct {
-	addr    netip.AddrPort
-	name    string        // "" until heard of
-	join    bool          // a Join address
-	host    string        // the Join host name, or peers, that it comes from now
-	living  []string      // names that memberlist holds alive there; another may have come to a dead one's host
-	missing time.Time     // since when not alive
-	heard   time.Time     // last message or answered probe
-	rtt     time.Duration // of the last answered probe
-	left    time.Time     // graceful leave
-	joining bool          // a join is under way
-	refused string        // why the last join did not succeed
+	addr         netip.AddrPort
+	name         string        // "" until heard of
+	join         bool          // a Join address
+	host         string        // the Join host name that resolves to it now, or peersHost
+	living       []string      // memberlist's live members here; a new one may reuse a dead one's address
+	missingSince time.Time     // when it was last alive, or was added
+	heard        time.Time     // last message or answered probe
+	rtt          time.Duration // of the last answered probe
+	left         time.Time     // when it left gracefully
+	joining      bool          // a join is under way
+	joinFailure  string        // why the last join did not succeed
 }
 
 func newBook(self string, addr netip.AddrPort) book {
 	return book{self: self, addr: addr, peers: map[netip.AddrPort]*peer{}, byName: map[string]*peer{}}
 }
 
-// wanted says that a member is meant to be there: it is never forgotten.
-func (p *peer) wanted() bool { return p.join || p.host != "" }
+// configured reports whether the address comes from Join or SetPeers. Such a peer is never forgotten.
+func (p *peer) configured() bool { return p.join || p.host != "" }
 
-// enter gives the peer at an address; nil for this member itself.
+// enter returns the peer at an address, adding it if necessary. It returns nil for this member's own address.
 func (b *book) enter(addr netip.AddrPort, now time.Time) *peer {
 	if addr == b.addr {
 		return nil
 	}
 	p := b.peers[addr]
 	if p == nil {
-		p = &peer{addr: addr, missing: now}
+		p = &peer{addr: addr, missingSince: now}
 		b.peers[addr] = p
 	}
 	return p
 }
 
-// addJoin enters a configured address.
+// addJoin adds a Join address.
 func (b *book) addJoin(addr netip.AddrPort, now time.Time) {
 	if p := b.enter(addr, now); p != nil {
 		p.join = true
 	}
 }
 
-// resolved replaces the addresses of a Join host name, or the peers.
+// resolved replaces the addresses of a Join host name, or those of peersHost.
 func (b *book) resolved(host string, addrs []netip.AddrPort, now time.Time) {
 	for _, p := range b.peers {
 		if p.host == host && !slices.Contains(addrs, p.addr) {
@@ -78,7 +78,7 @@ func (b *book) resolved(host string, addrs []netip.AddrPort, now time.Time) {
 	}
 }
 
-// learn enters that a member is at an address, and nowhere else.
+// learn records that a member is at an address, and nowhere else.
 func (b *book) learn(name string, addr netip.AddrPort, now time.Time) *peer {
 	if addr == b.addr || name == b.self {
 		return nil
@@ -88,7 +88,7 @@ func (b *book) learn(name string, addr netip.AddrPort, now time.Time) *peer {
 		if len(b.peers) >= maxPeers {
 			return nil
 		}
-		p = &peer{addr: addr, missing: now}
+		p = &peer{addr: addr, missingSince: now}
 		b.peers[addr] = p
 	}
 	if p.name != name {
@@ -98,9 +98,9 @@ func (b *book) learn(name string, addr netip.AddrPort, now time.Time) *peer {
 		p.name = name
 	}
 	if old := b.byName[name]; old != nil && old != p {
-		// It stays while memberlist still thinks it alive there.
+		// The old address stays while memberlist still considers a member alive there.
 		old.name = ""
-		if !old.wanted() && !old.alive() {
+		if !old.configured() && !old.alive() {
 			delete(b.peers, old.addr)
 		}
 	}
@@ -109,7 +109,7 @@ func (b *book) learn(name string, addr netip.AddrPort, now time.Time) *peer {
 	return p
 }
 
-// joined enters that memberlist holds a member alive.
+// joined records that memberlist considers the member at addr alive.
 func (b *book) joined(name string, addr netip.AddrPort, now time.Time) (changed bool) {
 	p := b.peers[addr]
 	if p == nil || p.name == "" {
@@ -118,23 +118,23 @@ func (b *book) joined(name string, addr netip.AddrPort, now time.Time) (changed 
 	if p == nil || slices.Contains(p.living, name) {
 		return false
 	}
-	p.living, p.refused = append(p.living, name), ""
+	p.living, p.joinFailure = append(p.living, name), ""
 	return true
 }
 
-// gone enters that memberlist holds the member at addr no longer alive.
+// gone records that memberlist no longer considers the member at addr alive.
 func (b *book) gone(name string, addr netip.AddrPort, now time.Time) (changed bool) {
 	p := b.peers[addr]
 	if p == nil || !slices.Contains(p.living, name) {
 		return false
 	}
 	if p.living = slices.DeleteFunc(p.living, func(n string) bool { return n == name }); !p.alive() {
-		p.missing = now
+		p.missingSince = now
 	}
 	return true
 }
 
-// alive is memberlist's opinion.
+// alive reports whether memberlist considers any member at this address alive.
 func (p *peer) alive() bool { return len(p.living) > 0 }
 
 func (b *book) isAlive(addr netip.AddrPort) bool {
@@ -142,17 +142,17 @@ func (b *book) isAlive(addr netip.AddrPort) bool {
 	return p != nil && p.alive()
 }
 
-// lives is memberlist's opinion of one member at an address.
-func (b *book) lives(name string, addr netip.AddrPort) bool {
+// isMemberAlive reports whether memberlist considers the named member at addr alive.
+func (b *book) isMemberAlive(name string, addr netip.AddrPort) bool {
 	p := b.peers[addr]
 	return p != nil && slices.Contains(p.living, name)
 }
 
-// forget drops peers that are gone for long.
+// forget drops peers that have long been gone.
 func (b *book) forget(now time.Time) {
 	for addr, p := range b.peers {
-		gone := p.name == "" || now.Sub(p.heard) > forgetAfter || !p.left.IsZero() && now.Sub(p.left) > leftFor
-		if p.wanted() || p.alive() || !gone {
+		gone := p.name == "" || now.Sub(p.heard) > forgetAfter || !p.left.IsZero() && now.Sub(p.left) > forgetLeftAfter
+		if p.configured() || p.alive() || !gone {
 			continue
 		}
 		delete(b.peers, addr)
@@ -162,7 +162,7 @@ func (b *book) forget(now time.Time) {
 	}
 }
 
-// addrs are all peers, whatever their state.
+// addrs returns the addresses of all peers, whatever their state.
 func (b *book) addrs() []netip.AddrPort {
 	addrs := make([]netip.AddrPort, 0, len(b.peers))
 	for a := range b.peers {
@@ -171,9 +171,9 @@ func (b *book) addrs() []netip.AddrPort {
 	return addrs
 }
 
-// at is the peer with an IP address, if there is just one; a stream's port says
-// nothing about its member.
-func (b *book) at(ip netip.Addr) *peer {
+// byIP returns the peer with an IP address, or nil unless there is exactly one. The source port of a TCP stream does
+// not identify a member.
+func (b *book) byIP(ip netip.Addr) *peer {
 	var found *peer
 	for _, p := range b.peers {
 		if p.addr.Addr() == ip {
@@ -186,7 +186,7 @@ func (b *book) at(ip netip.Addr) *peer {
 	return found
 }
 
-// sorted are the peers in a stable order.
+// sorted returns the peers in the order of their addresses.
 func (b *book) sorted() []*peer {
 	out := make([]*peer, 0, len(b.peers))
 	for _, p := range b.peers {

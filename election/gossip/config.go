@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Config of a member. Zero durations and counts take their defaults.
+// Config is the configuration of a member. Zero durations and counts take their defaults.
 type Config struct {
 	// Name of this member, unique in the group: the node's name.
 	Name string
@@ -27,22 +27,18 @@ type Config struct {
 	Keys [][]byte
 	Log  *slog.Logger
 
-	// RejoinEvery is how often missing peers are asked to join: after each pause
-	// of one to two times this. Default 1 s.
+	// RejoinEvery sets how often missing peers are asked to join: each pause is one to two times this. Default 1 s.
 	RejoinEvery time.Duration
-	// ProbeInterval, ProbeTimeout and SuspicionMult set how soon memberlist buries a
-	// silent member: after about (2 + SuspicionMult) intervals. Its opinion is only
-	// for display and re-joining, an election must not rest on it.
+	// ProbeInterval, ProbeTimeout and SuspicionMult set how soon memberlist declares a silent member dead: after about
+	// (2 + SuspicionMult) intervals. Its opinion is only for display and re-joining; an election must not rest on it.
 	// Defaults 200 ms, 100 ms, 3. The timeout must be less than the interval.
 	ProbeInterval, ProbeTimeout time.Duration
 	SuspicionMult               int
-	// GossipToTheDead is how long buried members are still told what happens.
-	// Default 30 s.
+	// GossipToTheDead is how long members that were declared dead still get gossip. Default 30 s.
 	GossipToTheDead time.Duration
-	// LeaveTimeout bounds the farewell when Run ends. Default 500 ms.
+	// LeaveTimeout bounds the graceful leave when Run ends. Default 500 ms.
 	LeaveTimeout time.Duration
-	// UnreachableAfter is the silence of a Join address that becomes a problem.
-	// Default 10 s.
+	// UnreachableAfter is how long a Join address must be silent to become a problem. Default 10 s.
 	UnreachableAfter time.Duration
 	// ConflictAfter is how long two members must use one name to become a problem:
 	// a member restarted on another address looks the same for about a second.
@@ -77,7 +73,7 @@ func setDefault[T time.Duration | int](field *T, value T) {
 	}
 }
 
-// Validate names everything that is wrong.
+// Validate returns all errors of the configuration, joined.
 func (c Config) Validate() error {
 	var errs []error
 	if err := validName(c.Name); err != nil {
@@ -138,7 +134,7 @@ func validName(name string) error {
 	return nil
 }
 
-// splitJoin gives host and port of a Join entry.
+// splitJoin returns the host and port of a Join entry.
 func splitJoin(join string, port uint16) (host string, withPort uint16, err error) {
 	if addr, err := netip.ParseAddr(strings.Trim(join, "[]")); err == nil {
 		return addr.String(), port, nil
@@ -161,7 +157,7 @@ func splitJoin(join string, port uint16) (host string, withPort uint16, err erro
 	return host, port, nil
 }
 
-// literal is the address of a Join entry that needs no look-up.
+// literal returns the address of a Join entry, and false if the entry is not a literal IP address.
 func literal(join string, port uint16) (netip.AddrPort, bool) {
 	host, port, err := splitJoin(join, port)
 	if err != nil {
@@ -174,7 +170,7 @@ func literal(join string, port uint16) (netip.AddrPort, bool) {
 	return unmap(netip.AddrPortFrom(addr, port)), true
 }
 
-// unmap writes an address the one way that can be compared.
+// unmap turns an IPv4-mapped address into IPv4, so that addresses can be compared.
 func unmap(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 }

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// What stands around a payload, inside memberlist's encryption:
+// A frame wraps a payload, inside memberlist's encryption:
 //
 //	version 1 byte · kind 1 byte · age 4 bytes (ms) · address length 1 byte, address,
 //	port 2 bytes · name length 1 byte, name · payload
 //
-// memberlist tells a receiver neither name nor address of a sender.
+// The frame has the sender's name and address because memberlist tells a receiver neither.
 const (
 	frameVersion = 1
 	maxName      = 253 // a DNS name, as node names are
@@ -28,7 +28,7 @@ type kind uint8
 
 const (
 	data     kind = iota
-	presence      // no payload: who is here by this name?
+	presence      // no payload: announces the sender's name and address
 	leaving       // the sender ends gracefully
 )
 
@@ -40,7 +40,7 @@ type frame struct {
 	payload []byte
 }
 
-// errVersion is a frame of another version of this package.
+// errVersion is the error for a frame of another version of this package.
 var errVersion = errors.New("frame of another version")
 
 func frameOverhead(name string, addr netip.AddrPort) int {

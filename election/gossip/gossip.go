@@ -1,12 +1,9 @@
-// Package gossip carries small datagrams between the replicas of a gateway,
-// encrypted, and knows which replicas there are. It is memberlist underneath, with
-// what an election needs on top: a message goes to every peer ever known, whatever
-// memberlist thinks of its health, so that the two halves of a partition hear each
-// other with the first datagram after it heals; halves re-join within seconds; and
-// what a user got wrong (keys, names, addresses) is named.
+// Package gossip carries small encrypted datagrams between the replicas of a gateway, and knows which replicas there
+// are. It is built on memberlist and adds what an election needs. A message goes to every known peer, whatever
+// memberlist thinks of its health, so the two halves of a partition hear each other with the first datagram after it
+// heals. The halves re-join within seconds. Mistakes in keys, names and addresses are reported as Problems.
 //
-// Delivery is best effort and not in order: memberlist hands over the newest
-// datagram first when several wait.
+// Delivery is best effort and not in order: when several datagrams wait, memberlist delivers the newest first.
 package gossip
 
 import (
@@ -33,15 +30,15 @@ type Gossip struct {
 	ready   chan struct{}
 	inbox   chan Message
 	wake    chan struct{} // a peer that memberlist thinks dead was heard: join it now
-	lines   *lines
+	lines   *logLines
 	list    atomic.Pointer[memberlist.Memberlist]
 
 	// keys is held for reading while a message is encrypted, so that a change of
 	// keys is never seen half done.
 	keys sync.RWMutex
 
-	// mu guards what follows. memberlist calls in with its own locks held, so
-	// nothing of memberlist may be called while holding it.
+	// mu guards the fields below. memberlist calls the delegate with its own locks held, so never call memberlist while
+	// holding mu.
 	mu       sync.Mutex
 	book     book
 	names    names
@@ -55,7 +52,7 @@ type Gossip struct {
 
 // Message is a payload from another member.
 type Message struct {
-	From    string         // the sender's name; only holders of the key could write it
+	From    string         // the sender's name; only somebody with the key can have written it
 	Addr    netip.AddrPort // where the sender says it listens
 	At      time.Duration  // arrival, CLOCK_BOOTTIME
 	Payload []byte
@@ -80,7 +77,7 @@ func New(cfg Config) (*Gossip, error) {
 		cfg:      cfg,
 		log:      cfg.Log,
 		keyring:  keyring,
-		network:  host{},
+		network:  hostNetwork{},
 		started:  now,
 		ready:    make(chan struct{}),
 		inbox:    make(chan Message, cfg.Queue),
@@ -92,7 +89,7 @@ func New(cfg Config) (*Gossip, error) {
 
 		unresolved: map[string]Problem{},
 	}
-	g.lines = newLines(cfg.Log, g.noteLine)
+	g.lines = newLogLines(cfg.Log, g.noteLine)
 	for _, j := range cfg.Join {
 		if addr, ok := literal(j, cfg.Bind.Port()); ok {
 			g.book.addJoin(addr, now)
@@ -101,10 +98,9 @@ func New(cfg Config) (*Gossip, error) {
 	return g, nil
 }
 
-// Run takes part until ctx ends, then leaves gracefully, which takes no longer than
-// LeaveTimeout. It needs no peer to answer. Its sockets, connections and own
-// goroutines are gone when it returns; memberlist gives no way to wait for its
-// timers, which find closed sockets and end within one probe interval.
+// Run takes part in the group until ctx ends, then leaves gracefully within LeaveTimeout. It needs no peer to answer.
+// Its sockets, connections and own goroutines are gone when it returns. memberlist offers no way to wait for its
+// timers; they find closed sockets and end within one probe interval.
 func (g *Gossip) Run(ctx context.Context) error {
 	if g.began.Swap(true) {
 		return errors.New("run gossip: it has been run before; make a new one")
@@ -136,16 +132,16 @@ func (g *Gossip) Run(ctx context.Context) error {
 	return err
 }
 
-// Ready is closed once the sockets are bound: from then on the member sends and hears.
+// Ready returns a channel that is closed once the sockets are bound and the member can send and receive.
 func (g *Gossip) Ready() <-chan struct{} { return g.ready }
 
 func (g *Gossip) String() string { return "gossip " + g.cfg.Name }
 
-// leave tells the others. A leave that nobody confirms in time is no error: the
-// others find out by probing.
+// leave tells the other members that this one leaves. It is no error if nobody confirms in time: the others find out by
+// probing.
 func (g *Gossip) leave(list *memberlist.Memberlist) {
 	if g.muted() {
-		// The name is another member's: a farewell would have that one buried.
+		// Another member has the name: a leave message would have that member declared dead.
 		return
 	}
 	err := errors.Join(g.broadcast(leaving, nil), list.Leave(g.cfg.LeaveTimeout))
@@ -157,7 +153,7 @@ func (g *Gossip) leave(list *memberlist.Memberlist) {
 func (g *Gossip) memberlistConfig(tr *transport) *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.Name = g.cfg.Name
-	// Members of another protocol are discarded by label, before decryption, and named.
+	// memberlist discards messages of another protocol by their label, before decryption, and logs the sender.
 	c.Label = label
 	c.Transport = tr
 	c.BindAddr, c.BindPort = g.cfg.Bind.Addr().String(), int(g.cfg.Bind.Port())
@@ -197,11 +193,11 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-// KeyFingerprint tells members' primary keys apart without giving them away.
+// KeyFingerprint returns the Fingerprint of the primary key, so that members' keys can be compared without revealing
+// them.
 func (g *Gossip) KeyFingerprint() string { return Fingerprint(g.keyring.GetPrimaryKey()) }
 
-// Problems are what keeps members apart now, sorted; a problem that ceases is gone
-// from the list some seconds later.
+// Problems returns what keeps members apart now, sorted. A problem leaves the list some seconds after it ends.
 func (g *Gossip) Problems() []Problem {
 	now := time.Now()
 	g.mu.Lock()

@@ -20,9 +20,8 @@ const (
 	keyFileCure = "`head -c 32 /dev/urandom | base64` makes a good line"
 )
 
-// LoadKeys reads a key file: one secret a line, blank lines ignored. The first is
-// used, the others are accepted, see SetKeys. Each line is hashed to a key, so that
-// all of it counts, however long.
+// LoadKeys reads a key file: one secret a line, blank lines ignored. The first key encrypts and all decrypt; see
+// SetKeys. Each line is hashed to a key, so that all of it counts, however long it is.
 func LoadKeys(file string) ([][]byte, error) {
 	text, err := plainfile.Read(file, maxKeyFile)
 	if err != nil {
@@ -58,7 +57,7 @@ func parseKeys(text string) ([][]byte, error) {
 	return keys, nil
 }
 
-// Fingerprint is a short name of a key: members with the same one agree.
+// Fingerprint returns a short name for a key. Members with the same fingerprint have the same key.
 func Fingerprint(key []byte) string {
 	sum := sha256.Sum256(append([]byte("sallyport gossip key "), key...))
 	return hex.EncodeToString(sum[:4])
@@ -76,16 +75,16 @@ func validateKeys(keys [][]byte) error {
 	return nil
 }
 
-// replaceKeys makes the ring hold exactly keys. memberlist decrypts with the ring's
-// own slice and RemoveKey closes the gap in place, under a reader's eyes: only
-// removing the last key moves nothing, so what shall go is first moved there.
+// replaceKeys makes the ring contain exactly keys. memberlist decrypts with the ring's own slice, and RemoveKey closes
+// the gap in place while a reader may be using it. Only removing the last key moves nothing, so obsolete keys are moved
+// to the end first.
 func replaceKeys(ring *memberlist.Keyring, keys [][]byte) error {
 	for _, k := range keys {
 		if err := ring.AddKey(k); err != nil {
 			return err
 		}
 	}
-	// UseKey moves a key to the front; from the last to the first, they end in order.
+	// UseKey moves a key to the front, so going from the last to the first leaves them in order.
 	for i := len(keys) - 1; i >= 0; i-- {
 		if err := ring.UseKey(keys[i]); err != nil {
 			return err

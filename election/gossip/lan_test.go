@@ -90,17 +90,17 @@ func (l *lan) join() []string {
 type nsNetwork struct{ ns *netns.NS }
 
 func (n nsNetwork) listenUDP(a netip.AddrPort) (c *net.UDPConn, err error) {
-	err = n.ns.Do(func() (err error) { c, err = host{}.listenUDP(a); return err })
+	err = n.ns.Do(func() (err error) { c, err = hostNetwork{}.listenUDP(a); return err })
 	return c, err
 }
 
 func (n nsNetwork) listenTCP(a netip.AddrPort) (c *net.TCPListener, err error) {
-	err = n.ns.Do(func() (err error) { c, err = host{}.listenTCP(a); return err })
+	err = n.ns.Do(func() (err error) { c, err = hostNetwork{}.listenTCP(a); return err })
 	return c, err
 }
 
 func (n nsNetwork) dialTCP(ctx context.Context, addr string) (c net.Conn, err error) {
-	err = n.ns.Do(func() (err error) { c, err = host{}.dialTCP(ctx, addr); return err })
+	err = n.ns.Do(func() (err error) { c, err = hostNetwork{}.dialTCP(ctx, addr); return err })
 	return c, err
 }
 

@@ -12,12 +12,12 @@ import (
 // wrongKeyText is how memberlist says that it cannot decrypt (security.go).
 const wrongKeyText = "no installed keys could decrypt the message"
 
-// repeatAfter is how often one kind of warning of memberlist's is shown.
+// repeatAfter is the shortest time between two memberlist warnings of one kind. Repeats in between go to debug level.
 const repeatAfter = 30 * time.Second
 
-// lines takes memberlist's log. It never makes memberlist wait, which may log
-// with its locks held: what the log's writer cannot keep up with is lost.
-type lines struct {
+// logLines queues memberlist's log lines for slog. It never blocks, because memberlist may log with its locks held:
+// lines that the log's writer cannot keep up with are dropped.
+type logLines struct {
 	log   *slog.Logger
 	note  func(text string) (known bool)
 	queue chan entry
@@ -27,29 +27,29 @@ type entry struct {
 	level   slog.Level
 	message string
 	args    []any
-	kind    string // for entries that are limited
+	kind    string // set for entries that are rate-limited
 }
 
-func newLines(to *slog.Logger, note func(string) bool) *lines {
-	return &lines{log: to, note: note, queue: make(chan entry, 256)}
+func newLogLines(to *slog.Logger, note func(string) bool) *logLines {
+	return &logLines{log: to, note: note, queue: make(chan entry, 256)}
 }
 
-func (l *lines) logger() *log.Logger { return log.New(l, "", 0) }
+func (l *logLines) logger() *log.Logger { return log.New(l, "", 0) }
 
-// say logs a change of state.
-func (l *lines) say(message string, args ...any) {
+// info logs a change of state.
+func (l *logLines) info(message string, args ...any) {
 	l.put(entry{level: slog.LevelInfo, message: message, args: args})
 }
 
-func (l *lines) put(e entry) {
+func (l *logLines) put(e entry) {
 	select {
 	case l.queue <- e:
 	default:
 	}
 }
 
-// Write takes one line of memberlist's.
-func (l *lines) Write(p []byte) (int, error) {
+// Write receives one log line from memberlist.
+func (l *logLines) Write(p []byte) (int, error) {
 	severe, text := splitLine(string(p))
 	e := entry{level: slog.LevelDebug, message: "memberlist", args: []any{"text", text}}
 	if severe && !l.note(text) {
@@ -61,8 +61,8 @@ func (l *lines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// drain writes until ctx ends, then what is left.
-func (l *lines) drain(ctx context.Context) {
+// drain writes queued entries until ctx ends, and then the rest of the queue.
+func (l *logLines) drain(ctx context.Context) {
 	shown := map[string]time.Time{}
 	for {
 		select {
@@ -81,7 +81,7 @@ func (l *lines) drain(ctx context.Context) {
 	}
 }
 
-func (l *lines) write(e entry, shown map[string]time.Time) {
+func (l *logLines) write(e entry, shown map[string]time.Time) {
 	if e.kind != "" {
 		now := time.Now()
 		if last, ok := shown[e.kind]; ok && now.Sub(last) < repeatAfter {
@@ -96,7 +96,7 @@ func (l *lines) write(e entry, shown map[string]time.Time) {
 	l.log.Log(context.Background(), e.level, e.message, e.args...)
 }
 
-// splitLine takes "[ERR] memberlist: text" apart; severe are warnings and errors.
+// splitLine parses "[ERR] memberlist: text". Warnings and errors are severe.
 func splitLine(line string) (severe bool, text string) {
 	text = strings.TrimSpace(line)
 	if level, rest, ok := strings.Cut(text, "] "); ok && strings.HasPrefix(level, "[") {
@@ -108,8 +108,7 @@ func splitLine(line string) (severe bool, text string) {
 	return severe, strings.TrimPrefix(text, "memberlist: ")
 }
 
-// kindOf is a line without what differs each time: all before the first colon,
-// quote or digit.
+// kindOf returns the constant start of a line: everything before the first colon, quote or digit.
 func kindOf(text string) string {
 	if i := strings.IndexAny(text, ":'\"0123456789"); i > 0 {
 		return text[:i]
@@ -117,8 +116,8 @@ func kindOf(text string) string {
 	return text
 }
 
-// noteLine finds in a warning what a user can cure. known lines are shown as
-// Problems, not as log lines.
+// noteLine turns a memberlist warning that a user can cure into a Problem. It reports whether the line is known; a
+// known line is not logged as a warning.
 func (g *Gossip) noteLine(text string) (known bool) {
 	from, hasFrom := fromOf(text)
 	switch {
@@ -152,7 +151,7 @@ func (g *Gossip) noteLine(text string) (known bool) {
 	case strings.HasPrefix(text, "Conflicting address for"):
 		return true // NotifyConflict says it better
 	case strings.HasPrefix(text, "Got ping for unexpected node"):
-		return true // another looks for one that was here
+		return true // another member probes one that used to be at this address
 	}
 	return false
 }
@@ -170,7 +169,7 @@ func (g *Gossip) noteNoUDP(name string) {
 	}
 }
 
-// fromOf is the address at the end of a line (memberlist's logging.go).
+// fromOf returns the address at the end of a line (memberlist's logging.go).
 func fromOf(text string) (netip.AddrPort, bool) {
 	i := strings.LastIndex(text, "from=")
 	if i < 0 {

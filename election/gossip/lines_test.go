@@ -49,22 +49,22 @@ func TestProblemsNeedMoreThanAStray(t *testing.T) {
 	g := quiet(t)
 	now := time.Now()
 	p := Problem{Object: "Member n2", Reason: WrongKey}
-	g.problems.note(p, addrB, strayFor, now)
+	g.problems.note(p, addrB, problemAfter, now)
 	if got := g.currentProblems(now); len(got) != 0 {
 		t.Errorf("one stray is a problem: %v", got)
 	}
-	g.problems.note(p, addrB, strayFor, now.Add(strayFor))
-	if got := g.currentProblems(now.Add(strayFor)); len(got) != 1 {
+	g.problems.note(p, addrB, problemAfter, now.Add(problemAfter))
+	if got := g.currentProblems(now.Add(problemAfter)); len(got) != 1 {
 		t.Errorf("evidence that goes on is no problem: %v", got)
 	}
-	if got := g.currentProblems(now.Add(strayFor + problemFor + 1)); len(got) != 0 {
+	if got := g.currentProblems(now.Add(problemAfter + problemFor + 1)); len(got) != 0 {
 		t.Errorf("a problem outlives its evidence: %v", got)
 	}
 }
 
 func TestWarningsOfOneKindAreShownOnce(t *testing.T) {
 	rec := &record{}
-	l := newLines(slog.New(slog.NewTextHandler(rec, nil)), func(string) bool { return false })
+	l := newLogLines(slog.New(slog.NewTextHandler(rec, nil)), func(string) bool { return false })
 	w := l.logger()
 	for range 5 {
 		w.Printf("[ERR] memberlist: Failed to send gossip to 10.0.0.2:7946: write: network is unreachable")
@@ -82,7 +82,7 @@ func TestWarningsOfOneKindAreShownOnce(t *testing.T) {
 
 // A log that nobody writes must not stop memberlist.
 func TestLinesNeverWait(t *testing.T) {
-	l := newLines(slog.New(slog.NewTextHandler(io.Discard, nil)), func(string) bool { return false })
+	l := newLogLines(slog.New(slog.NewTextHandler(io.Discard, nil)), func(string) bool { return false })
 	w := l.logger()
 	for range 10 * cap(l.queue) {
 		w.Printf("[WARN] memberlist: something")

@@ -18,7 +18,7 @@ type Member struct {
 	RTT       time.Duration // of the last answered probe, zero: none
 }
 
-// Members are this one and all peers known, by name, then address.
+// Members returns this member and all known peers, sorted by name, then address.
 func (g *Gossip) Members() []Member {
 	out := []Member{{Name: g.cfg.Name, Addr: g.cfg.Bind, Self: true, Alive: g.list.Load() != nil, LastHeard: time.Now()}}
 	g.mu.Lock()
@@ -32,12 +32,12 @@ func (g *Gossip) Members() []Member {
 	return out
 }
 
-// Counts since the start, for metrics.
+// Counts are totals since the start, for metrics.
 type Counts struct {
 	Sent, SendErrors         uint64 // payloads, one per destination
 	Received                 uint64 // payloads handed to Messages
 	Dropped                  uint64 // of those, lost to a lagging reader
-	Refused                  uint64 // frames malformed or of a name that is another member's
+	Refused                  uint64 // frames that are malformed or use another member's name
 	Undecryptable            uint64 // datagrams and streams of another key
 	BytesSent, BytesReceived uint64 // UDP payload, memberlist's own traffic included
 }
@@ -47,7 +47,7 @@ type counters struct {
 	undecryptable, bytesSent, bytesReceived      atomic.Uint64
 }
 
-// Counts of this member.
+// Counts returns this member's totals.
 func (g *Gossip) Counts() Counts {
 	c := &g.counts
 	return Counts{

@@ -6,27 +6,26 @@ import (
 )
 
 const (
-	// nameHold is how long a name stays with the address last heard under it. A vote
-	// counts by name: were two members of one name both believed, each could give
-	// that vote to another candidate.
-	nameHold = time.Second
+	// nameBoundFor is how long a name stays bound to the address that last used it. Votes count by name: if two members
+	// of one name were both believed, each could give that vote to a different candidate.
+	nameBoundFor = time.Second
 	// muteFor is how long a member keeps silent after it heard an elder namesake.
 	muteFor = 3 * time.Second
-	// elderMargin is the difference of ages below which transit times could decide,
-	// differently on both sides; the lower address decides instead.
+	// elderMargin is the age difference below which the lower address counts as the elder. Otherwise transit times
+	// could decide, and differently on each side.
 	elderMargin = time.Second
 )
 
 // names knows which address speaks for which name.
 type names struct {
-	self  namesake
-	bound map[string]binding
-	muted time.Time // until when this member's own name is an elder's
-	told  time.Time // when a younger namesake was last told so
+	self       namesake
+	bound      map[string]binding
+	mutedUntil time.Time // until then, an elder namesake has this member's name
+	toldAt     time.Time // when this member last told a younger namesake of itself
 }
 
-// namesake is one that uses a name. The elder keeps it, so that all who hear both
-// agree; ages are in frames, for clocks differ.
+// namesake is one of the members that use a name. The elder keeps the name, so that all who hear both agree. Frames
+// carry ages and not start times, because clocks differ.
 type namesake struct {
 	addr netip.AddrPort
 	born time.Time // on this host's clock
@@ -48,19 +47,21 @@ func (n namesake) elderThan(other namesake) bool {
 	return n.born.Before(other.born)
 }
 
-// admit says whether a message may count as the named member's; if there is a member of that
-// name at another address, too, contested is that one. alive is whether memberlist
-// thinks so of the member at that other address, where another may be by now. Of two the elder
-// has the name if it is there; until that is known, all stays as it was.
-func (n *names) admit(name string, from namesake, alive func(string, netip.AddrPort) bool, there func(claim, time.Time) (there, known bool), now time.Time) (contested netip.AddrPort, ok bool) {
+// admit reports whether a message may count as the named member's. If the name is still bound to another address, the
+// elder of the two gets it, provided that the elder answers pings; until that is known, the binding stays. If both
+// answer, contested is the bound address.
+//
+// alive gives memberlist's opinion of the named member at an address, where another member may be by now. there is
+// proofs.lookup.
+func (n *names) admit(name string, from namesake, alive func(string, netip.AddrPort) bool, there func(namedAddr, time.Time) (there, known bool), now time.Time) (contested netip.AddrPort, ok bool) {
 	b, known := n.bound[name]
-	if known && b.addr != from.addr && (now.Sub(b.heard) < nameHold || alive(name, b.addr)) {
+	if known && b.addr != from.addr && (now.Sub(b.heard) < nameBoundFor || alive(name, b.addr)) {
 		elder, younger := b.namesake, from
 		if from.elderThan(elder) {
 			elder, younger = from, elder
 		}
-		is, sure := there(claim{name, elder.addr}, now)
-		if too, _ := there(claim{name, younger.addr}, now); is && too {
+		is, sure := there(namedAddr{name, elder.addr}, now)
+		if too, _ := there(namedAddr{name, younger.addr}, now); is && too {
 			contested = b.addr
 		}
 		if !sure || is != (from == elder) {
@@ -74,10 +75,10 @@ func (n *names) admit(name string, from namesake, alive func(string, netip.AddrP
 	return contested, true
 }
 
-// release gives up a name whose member left.
+// release unbinds the name of a member that left.
 func (n *names) release(name string) { delete(n.bound, name) }
 
-// forget drops names not heard for long.
+// forget drops names that have long been silent.
 func (n *names) forget(now time.Time) {
 	for name, b := range n.bound {
 		if now.Sub(b.heard) > forgetAfter {
@@ -86,18 +87,18 @@ func (n *names) forget(now time.Time) {
 	}
 }
 
-// own takes note of another member with this one's name, if it is there, and says whether that one
-// is to be told that it is the younger.
-func (n *names) own(other namesake, there bool, now time.Time) (tell bool) {
+// noteNamesake handles another member with this member's name. An elder that is there mutes this member. It reports
+// whether to tell the other member that it is the younger.
+func (n *names) noteNamesake(other namesake, there bool, now time.Time) (tell bool) {
 	if other.elderThan(n.self) {
 		if there {
-			n.muted = now.Add(muteFor)
+			n.mutedUntil = now.Add(muteFor)
 		}
 		return false
 	}
-	if now.Sub(n.told) < 50*time.Millisecond {
+	if now.Sub(n.toldAt) < 50*time.Millisecond {
 		return false
 	}
-	n.told = now
+	n.toldAt = now
 	return true
 }

@@ -13,7 +13,7 @@ var (
 
 func nobodyAlive(string, netip.AddrPort) bool { return false }
 
-func allThere(claim, time.Time) (there, known bool) { return true, true }
+func allThere(namedAddr, time.Time) (there, known bool) { return true, true }
 
 func TestTheElderKeepsTheName(t *testing.T) {
 	now := time.Now()
@@ -39,12 +39,12 @@ func TestNamesakesOfOneAgeAgree(t *testing.T) {
 	a, b := newNames(addrA, now), newNames(addrB, now)
 	const transit = 100 * time.Millisecond
 	for _, skew := range []time.Duration{-200 * time.Millisecond, 0, 200 * time.Millisecond} {
-		a.muted, b.muted = time.Time{}, time.Time{}
+		a.mutedUntil, b.mutedUntil = time.Time{}, time.Time{}
 		// Each sees the other as younger by the transit time.
-		a.own(namesake{addrB, now.Add(skew + transit)}, true, now)
-		b.own(namesake{addrA, now.Add(-skew + transit)}, true, now)
-		if a.muted.After(now) == b.muted.After(now) {
-			t.Errorf("skew %s: muted are a: %v, b: %v; want one", skew, a.muted.After(now), b.muted.After(now))
+		a.noteNamesake(namesake{addrB, now.Add(skew + transit)}, true, now)
+		b.noteNamesake(namesake{addrA, now.Add(-skew + transit)}, true, now)
+		if a.mutedUntil.After(now) == b.mutedUntil.After(now) {
+			t.Errorf("skew %s: muted are a: %v, b: %v; want one", skew, a.mutedUntil.After(now), b.mutedUntil.After(now))
 		}
 	}
 }
@@ -55,10 +55,10 @@ func TestANameIsFreeOnceItsMemberIsSilentAndBuried(t *testing.T) {
 	old := namesake{addrA, now.Add(-time.Hour)}
 	moved := namesake{addrB, now}
 	n.admit("n1", old, nobodyAlive, allThere, now)
-	if _, ok := n.admit("n1", moved, nobodyAlive, allThere, now.Add(nameHold/2)); ok {
+	if _, ok := n.admit("n1", moved, nobodyAlive, allThere, now.Add(nameBoundFor/2)); ok {
 		t.Error("taken over while just heard elsewhere")
 	}
-	later := now.Add(2 * nameHold)
+	later := now.Add(2 * nameBoundFor)
 	if _, ok := n.admit("n1", moved, func(_ string, a netip.AddrPort) bool { return a == addrA }, allThere, later); ok {
 		t.Error("taken over while memberlist holds the old one alive")
 	}
@@ -75,13 +75,13 @@ func TestANameIsFreeOnceItsMemberIsSilentAndBuried(t *testing.T) {
 func TestTheElderHasToBeThere(t *testing.T) {
 	now := time.Now()
 	gone, here := namesake{addrA, now.Add(-time.Hour)}, namesake{addrB, now}
-	unknown := func(claim, time.Time) (there, known bool) { return false, false }
-	known := func(c claim, _ time.Time) (there, known bool) { return c.addr == addrB, true }
+	unknown := func(namedAddr, time.Time) (there, known bool) { return false, false }
+	known := func(c namedAddr, _ time.Time) (there, known bool) { return c.addr == addrB, true }
 	n := newNames(addrA, now)
 	for _, step := range []struct {
 		what  string
 		from  namesake
-		there func(claim, time.Time) (there, known bool)
+		there func(namedAddr, time.Time) (there, known bool)
 		ok    bool
 	}{
 		{"the first", gone, unknown, true},

@@ -68,12 +68,12 @@ func TestAJoinAddressOutlivesThePeers(t *testing.T) {
 	joined, only := netip.MustParseAddrPort("10.55.0.2:7946"), netip.MustParseAddrPort("10.55.0.3:7946")
 	b, now := newBook("n0", self), time.Now()
 	b.addJoin(joined, now)
-	b.resolved(peers, []netip.AddrPort{self, joined, only}, now)
+	b.resolved(peersHost, []netip.AddrPort{self, joined, only}, now)
 	b.forget(now.Add(2 * forgetAfter))
 	if len(b.peers) != 2 {
 		t.Fatalf("%d peers, want both", len(b.peers))
 	}
-	b.resolved(peers, nil, now)
+	b.resolved(peersHost, nil, now)
 	b.forget(now)
 	if len(b.peers) != 1 || b.peers[joined] == nil {
 		t.Errorf("peers %v, want only %s", b.addrs(), joined)

@@ -25,7 +25,7 @@ const (
 	NameTaken     Reason = "NameTaken"     // two members of one name
 	WrongKey      Reason = "WrongKey"      // another gossip key
 	Unreachable   Reason = "Unreachable"   // a Join address does not answer
-	OtherProtocol Reason = "OtherProtocol" // no member of this version
+	OtherProtocol Reason = "OtherProtocol" // the sender is no member of this version
 	TooLarge      Reason = "TooLarge"      // a payload larger than a datagram
 )
 
@@ -33,16 +33,16 @@ const (
 	// problemFor is how long a problem outlives its last evidence. Peers try again
 	// every one to two seconds, so that a lasting problem does not flicker.
 	problemFor = 5 * time.Second
-	// strayFor is how long evidence must go on to become a problem: single strays
-	// come with a port scan or in the moment a key is changed.
-	strayFor = time.Second
+	// problemAfter is how long evidence must go on to become a problem. Single stray packets come with a port scan, or
+	// while a key is changed.
+	problemAfter = time.Second
 	// maxEvidence bounds what strangers can make this member remember.
 	maxEvidence = 64
 )
 
 type evidence struct {
 	problem     Problem
-	peer        netip.AddrPort // whom it explains, for Unreachable not to say it again
+	peer        netip.AddrPort // the peer that it explains, which is then not also reported as Unreachable
 	first, last time.Time
 	after       time.Duration // how long evidence must have gone on
 }
@@ -75,18 +75,18 @@ func (ps problems) expire(now time.Time) {
 	}
 }
 
-func (e *evidence) holds(now time.Time) bool {
+func (e *evidence) active(now time.Time) bool {
 	return now.Sub(e.last) <= problemFor && e.last.Sub(e.first) >= e.after
 }
 
-// currentProblems needs mu.
+// currentProblems returns the sorted problems. The caller holds mu.
 func (g *Gossip) currentProblems(now time.Time) []Problem {
 	g.problems.expire(now)
 	var out []Problem
 	explained := map[netip.AddrPort]bool{}
 	strangers, agreeing := 0, 0
 	for _, e := range g.problems {
-		if e.holds(now) {
+		if e.active(now) {
 			out = append(out, e.problem)
 			explained[e.peer] = true
 			if e.problem.Reason == WrongKey {
@@ -101,10 +101,10 @@ func (g *Gossip) currentProblems(now time.Time) []Problem {
 		if p.alive() {
 			agreeing++
 		}
-		if p.wanted() && !p.alive() && p.refused != "" && !explained[p.addr] && now.Sub(p.missing) >= g.cfg.UnreachableAfter {
+		if p.configured() && !p.alive() && p.joinFailure != "" && !explained[p.addr] && now.Sub(p.missingSince) >= g.cfg.UnreachableAfter {
 			out = append(out, Problem{
 				Object: memberName(p.name, p.addr), Reason: Unreachable,
-				Message: fmt.Sprintf("gossip address %s does not answer: %s", p.addr, p.refused),
+				Message: fmt.Sprintf("gossip address %s does not answer: %s", p.addr, p.joinFailure),
 			})
 		}
 	}
@@ -120,7 +120,7 @@ func (g *Gossip) currentProblems(now time.Time) []Problem {
 	return out
 }
 
-// noteNamesakes needs mu.
+// noteNamesakes records that two addresses use one name. The caller holds mu.
 func (g *Gossip) noteNamesakes(name string, a, b netip.AddrPort, now time.Time) {
 	if a == b {
 		return
@@ -143,11 +143,12 @@ func (g *Gossip) noteTooLarge(limit int) {
 	g.problems.note(Problem{
 		Object: memberName(g.cfg.Name, g.cfg.Bind), Reason: TooLarge,
 		// No size in the text: it would change with every message.
-		Message: fmt.Sprintf("payloads of more than %d bytes were not sent, they do not fit in a datagram of %d: hold fewer VIPs in one group, or raise the datagram size where the network's MTU allows", limit, g.cfg.MaxDatagram),
+		Message: fmt.Sprintf("payloads of more than %d bytes were not sent, they do not fit in a datagram of %d: "+
+			"hold fewer VIPs in one group, or raise the datagram size where the network's MTU allows", limit, g.cfg.MaxDatagram),
 	}, netip.AddrPort{}, 0, time.Now())
 }
 
-// noteStranger enters that messages from an address cannot be read.
+// noteStranger records that messages from an address cannot be read.
 func (g *Gossip) noteStranger(from netip.AddrPort, reason Reason, what string) {
 	now := time.Now()
 	g.mu.Lock()
@@ -155,10 +156,10 @@ func (g *Gossip) noteStranger(from netip.AddrPort, reason Reason, what string) {
 	object, peer := "Member "+from.Addr().String(), from
 	if p := g.book.peers[from]; p != nil {
 		object = memberName(p.name, p.addr)
-	} else if p := g.book.at(from.Addr()); p != nil {
+	} else if p := g.book.byIP(from.Addr()); p != nil {
 		object, peer = memberName(p.name, p.addr), p.addr
 	}
-	g.problems.note(Problem{Object: object, Reason: reason, Message: what}, peer, strayFor, now)
+	g.problems.note(Problem{Object: object, Reason: reason, Message: what}, peer, problemAfter, now)
 }
 
 func (g *Gossip) noteWrongKey(from netip.AddrPort) {

@@ -14,24 +14,24 @@ import (
 )
 
 const (
-	// proofHolds is how long an answer counts, and silence for how long none is expected.
-	proofHolds, silenceHolds = muteFor, nameHold
-	// proofTime is how long a member is asked before it counts as silent.
-	proofTime = nameHold
+	// answerValidFor is how long an answered ping proves that a member is there; silenceValidFor is how long silence
+	// proves that it is not.
+	answerValidFor, silenceValidFor = muteFor, nameBoundFor
+	// proofTimeout is how long a member is pinged before it counts as silent.
+	proofTimeout = nameBoundFor
 )
 
-// claim is a name as used at an address.
-type claim struct {
+// namedAddr is a member's name and an address that uses it.
+type namedAddr struct {
 	name string
 	addr netip.AddrPort
 }
 
-// proofs tell who answers for a name, where more than one seems to use it. That a datagram came is
-// no proof: it may have been recorded when the member was there, and be sent again by somebody
-// without the key.
+// proofs records which addresses answer pings for a name that several seem to use. A received datagram is no proof:
+// somebody without the key may have recorded it while the member was there, and replayed it.
 type proofs struct {
-	asks  chan claim
-	found map[claim]proof
+	asks  chan namedAddr
+	found map[namedAddr]proof
 }
 
 type proof struct {
@@ -40,12 +40,12 @@ type proof struct {
 }
 
 func newProofs() proofs {
-	return proofs{asks: make(chan claim, maxPeers), found: map[claim]proof{}}
+	return proofs{asks: make(chan namedAddr, maxPeers), found: map[namedAddr]proof{}}
 }
 
-// there says whether a member is where it is said to be, and whether that is known by now: if not,
-// the member is asked. It never waits.
-func (p proofs) there(c claim, now time.Time) (there, known bool) {
+// lookup reports whether a member is at the address, and whether that is known yet. If it is not known, lookup requests
+// a ping. It never blocks.
+func (p proofs) lookup(c namedAddr, now time.Time) (there, known bool) {
 	last := p.found[c]
 	if now.Before(last.until) {
 		return last.there, true
@@ -68,7 +68,7 @@ func (p proofs) forget(now time.Time) {
 	}
 }
 
-// prove asks those whom there wants to know about, until the context ends.
+// prove pings the members that lookup asks about, until ctx ends.
 func (g *Gossip) prove(ctx context.Context, list *memberlist.Memberlist, tasks *sync.WaitGroup) {
 	for {
 		select {
@@ -76,9 +76,9 @@ func (g *Gossip) prove(ctx context.Context, list *memberlist.Memberlist, tasks *
 			return
 		case c := <-g.proofs.asks:
 			tasks.Go(func() {
-				found := proof{there: answers(ctx, list, c), until: time.Now().Add(silenceHolds)}
+				found := proof{there: answers(ctx, list, c), until: time.Now().Add(silenceValidFor)}
 				if found.there {
-					found.until = time.Now().Add(proofHolds)
+					found.until = time.Now().Add(answerValidFor)
 				}
 				g.mu.Lock()
 				defer g.mu.Unlock()
@@ -88,10 +88,10 @@ func (g *Gossip) prove(ctx context.Context, list *memberlist.Memberlist, tasks *
 	}
 }
 
-// answers says whether a member of the name answers at the address. All versions answer memberlist's pings.
-func answers(ctx context.Context, list *memberlist.Memberlist, c claim) bool {
-	for began := time.Now(); ctx.Err() == nil && time.Since(began) < proofTime; {
-		surprise(list)
+// answers reports whether a member of that name answers at the address. All versions answer memberlist's pings.
+func answers(ctx context.Context, list *memberlist.Memberlist, c namedAddr) bool {
+	for began := time.Now(); ctx.Err() == nil && time.Since(began) < proofTimeout; {
+		randomizeSequence(list)
 		if _, err := list.Ping(c.name, net.UDPAddrFromAddrPort(c.addr)); err == nil {
 			return true
 		}
@@ -99,9 +99,9 @@ func answers(ctx context.Context, list *memberlist.Memberlist, c claim) bool {
 	return false
 }
 
-// surprise has memberlist number its next ping at random. It counts from 0 by itself, so that the answer could have been
-// recorded, too.
-func surprise(list *memberlist.Memberlist) {
+// randomizeSequence gives memberlist's next ping a random sequence number. memberlist itself counts from 0, so a
+// recorded answer could be replayed too.
+func randomizeSequence(list *memberlist.Memberlist) {
 	number := reflect.ValueOf(list).Elem().FieldByName("sequenceNum").Addr().UnsafePointer()
 	atomic.StoreUint32((*uint32)(number), rand.Uint32())
 }

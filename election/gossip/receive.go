@@ -9,12 +9,10 @@ import (
 	"github.com/sallyport/sallyport/host/boottime"
 )
 
-// Messages are the payloads of the other members. A reader that lags loses the
-// oldest, never the newest.
+// Messages returns the channel of the other members' payloads. A reader that lags loses the oldest, never the newest.
 func (g *Gossip) Messages() <-chan Message { return g.inbox }
 
-// delegate is what memberlist calls. None of its methods waits for anything but mu,
-// which nobody holds while waiting.
+// delegate receives memberlist's callbacks. Its methods wait only for mu, and nobody blocks while holding mu.
 type delegate struct{ g *Gossip }
 
 var (
@@ -24,7 +22,7 @@ var (
 	_ memberlist.PingDelegate     = delegate{}
 )
 
-// NotifyMsg takes a frame out of a decrypted datagram.
+// NotifyMsg receives the frame of a decrypted datagram.
 func (d delegate) NotifyMsg(b []byte) {
 	g, at := d.g, boottime.Now()
 	f, err := parseFrame(b)
@@ -51,20 +49,19 @@ func (d delegate) NotifyMsg(b []byte) {
 	}
 }
 
-// accept enters what a frame says about its sender, and says whether it is
-// the member it names.
+// accept records what a frame says about its sender, and reports whether the sender is the member that it names.
 func (g *Gossip) accept(f frame) bool {
 	now := time.Now()
 	sender := namesake{f.addr, now.Add(-f.age)}
 	if f.name == g.cfg.Name {
 		if f.addr != g.cfg.Bind && g.hearNamesake(sender, now) {
-			_ = g.transmit(presence, nil, f.addr) // lost, it is sent again with the next frame
+			_ = g.transmit(presence, nil, f.addr) // if this is lost, the namesake's next frame causes another
 		}
 		return false
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	contested, ok := g.names.admit(f.name, sender, g.book.lives, g.proofs.there, now)
+	contested, ok := g.names.admit(f.name, sender, g.book.isMemberAlive, g.proofs.lookup, now)
 	if contested.IsValid() {
 		g.noteNamesakes(f.name, contested, f.addr, now)
 	}
@@ -93,50 +90,50 @@ func (g *Gossip) hearNamesake(other namesake, now time.Time) (tell bool) {
 	g.counts.refused.Add(1)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	there, _ := g.proofs.there(claim{g.cfg.Name, other.addr}, now)
+	there, _ := g.proofs.lookup(namedAddr{g.cfg.Name, other.addr}, now)
 	if there {
 		g.noteNamesakes(g.cfg.Name, g.cfg.Bind, other.addr, now)
 	}
-	return g.names.own(other, there, now)
+	return g.names.noteNamesake(other, there, now)
 }
 
-// NotifyJoin is memberlist's opinion that a member is alive.
+// NotifyJoin is called when memberlist considers a member alive.
 func (d delegate) NotifyJoin(n *memberlist.Node) {
 	addr := addrOf(n)
 	d.g.mu.Lock()
 	changed := d.g.book.joined(n.Name, addr, time.Now())
 	d.g.mu.Unlock()
 	if changed {
-		d.g.lines.say("member joined", "member", n.Name, "address", addr.String())
+		d.g.lines.info("member joined", "member", n.Name, "address", addr.String())
 	}
 }
 
-// NotifyLeave is memberlist's opinion that a member is dead or has left.
+// NotifyLeave is called when memberlist considers a member dead, or the member has left.
 func (d delegate) NotifyLeave(n *memberlist.Node) {
 	addr := addrOf(n)
 	d.g.mu.Lock()
 	changed := d.g.book.gone(n.Name, addr, time.Now())
 	d.g.mu.Unlock()
 	if changed {
-		d.g.lines.say("member gone", "member", n.Name, "address", addr.String())
+		d.g.lines.info("member gone", "member", n.Name, "address", addr.String())
 	}
 }
 
 // NotifyUpdate is for node metadata, which is not used.
 func (d delegate) NotifyUpdate(*memberlist.Node) {}
 
-// NotifyConflict is a member that wants to join by the name of a living one.
+// NotifyConflict is called when a member wants to join under the name of a live one.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
 	now := time.Now()
-	old, _ := d.g.proofs.there(claim{existing.Name, addrOf(existing)}, now)
-	if fresh, _ := d.g.proofs.there(claim{other.Name, addrOf(other)}, now); old && fresh {
+	old, _ := d.g.proofs.lookup(namedAddr{existing.Name, addrOf(existing)}, now)
+	if fresh, _ := d.g.proofs.lookup(namedAddr{other.Name, addrOf(other)}, now); old && fresh {
 		d.g.noteNamesakes(existing.Name, addrOf(existing), addrOf(other), now)
 	}
 }
 
-// NotifyPingComplete is an answered probe.
+// NotifyPingComplete is called when a probe was answered.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []byte) {
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
@@ -145,7 +142,7 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []
 	}
 }
 
-// What memberlist can carry besides is not used.
+// memberlist's other ways to carry data are not used.
 
 func (d delegate) NodeMeta(int) []byte             { return nil }
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }

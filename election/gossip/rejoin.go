@@ -16,11 +16,11 @@ import (
 
 const (
 	resolveEvery = 10 * time.Second
-	wakePause    = 250 * time.Millisecond // between rejoins that a dead peer's message asks for
+	wakePause    = 250 * time.Millisecond // least time between rejoins that messages of a dead peer trigger
 )
 
-// rejoin looks for missing peers until ctx ends: memberlist does not search for
-// members it has buried, so that after a partition its halves stay apart.
+// rejoin looks for missing peers until ctx ends. memberlist does not search for members that it has declared dead, so
+// the halves of a partition would stay apart.
 func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks *sync.WaitGroup) {
 	told := map[Problem]bool{}
 	var resolved time.Time
@@ -34,7 +34,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 		case <-timer.C:
 		case <-g.wake:
 			if time.Since(last) < wakePause {
-				continue // the next one comes with the peer's next message
+				continue // the peer's next message wakes this loop again
 			}
 		}
 		now := time.Now()
@@ -43,21 +43,21 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks 
 			resolved = now
 			tasks.Go(func() { g.resolve(ctx) })
 		}
-		for _, addr := range g.missing(now) {
+		for _, addr := range g.peersToJoin(now) {
 			tasks.Go(func() { g.join(list, addr) })
 		}
-		// A member restarted on another address sees the others, who refused it while
-		// its old self was not yet buried, and do not know where to look; an elder
-		// namesake answers, and this one stays silent.
+		// A member that restarted on another address sees the others. But they refused it while its old address still
+		// counted as alive, and do not know where to look; this frame tells them. An elder namesake answers the frame,
+		// which keeps this member muted.
 		_ = g.broadcast(presence, nil)
-		g.tellProblems(told)
+		g.logProblems(told)
 		pause := g.cfg.RejoinEvery
 		timer.Reset(pause + rand.N(pause))
 	}
 }
 
-// missing are the peers to join now, marked as being joined.
-func (g *Gossip) missing(now time.Time) []netip.AddrPort {
+// peersToJoin returns the peers to join now, and marks them as joining. It first drops expired peers, names and proofs.
+func (g *Gossip) peersToJoin(now time.Time) []netip.AddrPort {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.book.forget(now)
@@ -73,10 +73,9 @@ func (g *Gossip) missing(now time.Time) []netip.AddrPort {
 	return addrs
 }
 
-// join exchanges state with one address. The first exchange between two that have
-// buried each other only brings both to refute their death, under a new incarnation
-// number; the next carries that. Waiting for gossip would take until the dead
-// are gossiped to, which ends after GossipToTheDead.
+// join exchanges state with one address. If two members have declared each other dead, the first exchange only makes
+// both refute their death with a new incarnation number; the next exchange carries that number. Gossip would carry it
+// only while the dead are gossiped to, which ends after GossipToTheDead.
 func (g *Gossip) join(list *memberlist.Memberlist, addr netip.AddrPort) {
 	var err error
 	for range 3 {
@@ -92,7 +91,7 @@ func (g *Gossip) join(list *memberlist.Memberlist, addr netip.AddrPort) {
 	defer g.mu.Unlock()
 	if p := g.book.peers[addr]; p != nil {
 		p.joining = false
-		p.refused = joinCause(err)
+		p.joinFailure = joinCause(err)
 	}
 }
 
@@ -102,8 +101,7 @@ func (g *Gossip) isAlive(addr netip.AddrPort) bool {
 	return g.book.isAlive(addr)
 }
 
-// joinCause says why a join did not succeed, without the ports and durations that
-// make each error text another one.
+// joinCause returns why a join failed, without the ports and durations that make every error text different.
 func joinCause(err error) string {
 	if err == nil {
 		return ""
@@ -141,17 +139,17 @@ func (g *Gossip) resolve(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		g.enter(host, port, ips, err)
+		g.noteResolved(host, port, ips, err)
 	}
 }
 
-func (g *Gossip) enter(host string, port uint16, ips []netip.Addr, err error) {
+func (g *Gossip) noteResolved(host string, port uint16, ips []netip.Addr, err error) {
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	key := "Join address " + host
 	if err != nil {
-		// What it resolved to before stays: the name service may be what is down.
+		// The earlier addresses stay: it may be the name service that is down.
 		cause := err.Error()
 		var dns *net.DNSError
 		if errors.As(err, &dns) {
@@ -171,21 +169,21 @@ func (g *Gossip) enter(host string, port uint16, ips []netip.Addr, err error) {
 	g.book.resolved(host, addrs, now)
 }
 
-// peers stands in a book for the host name that SetPeers' addresses come from.
-const peers = "(peers)"
+// peersHost is the pseudo host name under which the book keeps the addresses of SetPeers.
+const peersHost = "(peers)"
 
-// SetPeers replaces the members to find besides those of Join, each at Bind's port.
-// It may contain this member itself, and may be called before Run.
+// SetPeers replaces the members to find besides those of Join, each at Bind's port. The list may contain this member
+// itself. SetPeers may be called before Run.
 func (g *Gossip) SetPeers(addrs []netip.Addr) {
-	g.enter(peers, g.cfg.Bind.Port(), addrs, nil)
+	g.noteResolved(peersHost, g.cfg.Bind.Port(), addrs, nil)
 	select {
 	case g.wake <- struct{}{}:
 	default:
 	}
 }
 
-// tellProblems logs which problems came and which ceased.
-func (g *Gossip) tellProblems(told map[Problem]bool) {
+// logProblems logs the problems that began or ended since the last call.
+func (g *Gossip) logProblems(told map[Problem]bool) {
 	now := map[Problem]bool{}
 	for _, p := range g.Problems() {
 		now[p] = true

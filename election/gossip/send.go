@@ -10,18 +10,17 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Errors of Send and Broadcast to be told apart.
+// Errors of Send and Broadcast that callers can test for.
 var (
 	ErrTooLarge  = errors.New("payload does not fit in a datagram")
 	ErrNameTaken = errors.New("another member has this one's name")
 	ErrUnknown   = errors.New("no address is known")
 )
 
-// datagramOverhead is memberlist's: label header, encryption version, nonce and tag,
-// message type.
+// datagramOverhead is what memberlist adds: label header, encryption version, nonce and tag, message type.
 const datagramOverhead = 2 + len(label) + 1 + 12 + 16 + 1
 
-// MaxPayload is the size in bytes of the largest payload.
+// MaxPayload returns the size in bytes of the largest payload.
 func (g *Gossip) MaxPayload() int {
 	return g.cfg.MaxDatagram - datagramOverhead - frameOverhead(g.cfg.Name, g.cfg.Bind)
 }
@@ -41,8 +40,8 @@ func (g *Gossip) Send(to string, payload []byte) error {
 	return g.transmit(data, payload, addr)
 }
 
-// Broadcast sends one datagram to every peer known, be it alive or not; each may
-// be lost. What cannot be sent to one peer is still sent to the others.
+// Broadcast sends one datagram to every known peer, alive or not; each may be lost. An error for one peer does not stop
+// the others.
 func (g *Gossip) Broadcast(payload []byte) error {
 	return g.broadcast(data, payload)
 }
@@ -72,8 +71,8 @@ func (g *Gossip) transmit(k kind, payload []byte, to ...netip.AddrPort) error {
 	msg := f.append(make([]byte, 0, frameOverhead(f.name, f.addr)+len(payload)))
 	var errs []error
 	for _, addr := range to {
-		// A node of our own making spares memberlist a look-up under its lock, and a
-		// checksum that the encryption already is.
+		// Building the Node here spares memberlist a look-up under its lock, and a checksum that the encryption makes
+		// redundant.
 		node := &memberlist.Node{Addr: net.IP(addr.Addr().AsSlice()), Port: addr.Port()}
 		g.keys.RLock()
 		err := list.SendBestEffort(node, msg)
@@ -88,9 +87,9 @@ func (g *Gossip) transmit(k kind, payload []byte, to ...netip.AddrPort) error {
 	return errors.Join(errs...)
 }
 
-// muted says whether the name of this member is an elder member's.
+// muted reports whether an elder member has this member's name.
 func (g *Gossip) muted() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return time.Now().Before(g.names.muted)
+	return time.Now().Before(g.names.mutedUntil)
 }

@@ -20,24 +20,23 @@ type network interface {
 	dialTCP(context.Context, string) (net.Conn, error)
 }
 
-type host struct{}
+type hostNetwork struct{}
 
-func (host) listenUDP(a netip.AddrPort) (*net.UDPConn, error) {
+func (hostNetwork) listenUDP(a netip.AddrPort) (*net.UDPConn, error) {
 	return net.ListenUDP("udp", net.UDPAddrFromAddrPort(a))
 }
 
-func (host) listenTCP(a netip.AddrPort) (*net.TCPListener, error) {
+func (hostNetwork) listenTCP(a netip.AddrPort) (*net.TCPListener, error) {
 	return net.ListenTCP("tcp", net.TCPAddrFromAddrPort(a))
 }
 
-func (host) dialTCP(ctx context.Context, addr string) (net.Conn, error) {
+func (hostNetwork) dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// transport is memberlist's way to the network. memberlist's own makes 64 KiB of
-// garbage for each datagram, resolves the address text for each one sent, and
-// leaves connections open when it is shut down.
+// transport is the network transport for memberlist. memberlist's own transport makes 64 KiB of garbage for each
+// datagram, resolves the address text for each one sent, and leaves connections open when it is shut down.
 type transport struct {
 	network network
 	udp     *net.UDPConn
@@ -98,9 +97,9 @@ func bindError(protocol string, bind netip.AddrPort, err error) error {
 	return fmt.Errorf("listen for gossip on %s %s: %w%s", protocol, bind, err, cure)
 }
 
-// again pauses after an error of a socket that goes on working, e.g. ENETDOWN; it
-// is false when the transport is shut down.
-func (t *transport) again() bool {
+// pauseAfterError waits after an error that a socket survives, such as ENETDOWN. It returns false when the transport is
+// shut down.
+func (t *transport) pauseAfterError() bool {
 	select {
 	case <-t.ctx.Done():
 		return false
@@ -115,14 +114,15 @@ func (t *transport) readPackets() {
 	for {
 		n, from, err := t.udp.ReadFromUDPAddrPort(buf)
 		if err != nil {
-			if !t.again() {
+			if !t.pauseAfterError() {
 				return
 			}
 			continue
 		}
 		at := time.Now()
 		t.counts.bytesReceived.Add(uint64(n))
-		// A member says nothing to itself: it answers a ping that was for another of its name, and was sent on to it.
+		// Drop datagrams from this member itself: they answer a ping that was meant for a namesake and was forwarded
+		// here.
 		if n == 0 || unmap(from) == unmap(own) {
 			continue
 		}
@@ -143,7 +143,7 @@ func (t *transport) acceptStreams() {
 	for {
 		conn, err := t.tcp.Accept()
 		if err != nil {
-			if !t.again() {
+			if !t.pauseAfterError() {
 				return
 			}
 			continue
@@ -158,7 +158,7 @@ func (t *transport) acceptStreams() {
 	}
 }
 
-// stream is a connection that Shutdown closes unless its user has.
+// stream is a connection that Shutdown closes if its user has not closed it.
 type stream struct {
 	net.Conn
 	forget func() bool
@@ -173,7 +173,7 @@ func (s stream) Close() error {
 	return s.Conn.Close()
 }
 
-// FinalAdvertiseAddr gives back what Bind says.
+// FinalAdvertiseAddr returns the Bind address unchanged.
 func (t *transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	addr, err := netip.ParseAddr(ip)
 	if err != nil {
@@ -221,7 +221,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 func (t *transport) StreamCh() <-chan net.Conn           { return t.streams }
 
-// Shutdown closes every socket and waits for those who use them.
+// Shutdown closes every socket and waits for the readers and for running dials.
 func (t *transport) Shutdown() error {
 	t.mu.Lock()
 	t.closed = true
