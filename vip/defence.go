@@ -3,32 +3,31 @@ package vip
 import "time"
 
 const (
-	// DefendInterval is how often an address is defended at most: RFC 5227, section 1.1.
+	// DefendInterval is the shortest time between two defences of an address (RFC 5227, section 1.1).
 	DefendInterval = 10 * time.Second
-	// Moving is for how long after a claim a word of another host may be the last
-	// holder's: what was said first is heard last on a busy segment or machine.
+	// Moving is how long after a claim another host's announcement may still be the last holder's: a busy segment or
+	// machine reorders frames.
 	Moving = time.Second
 )
 
-// Defence is how a holder meets other hosts that claim its VIP: by RFC 5227, section
-// 2.4 (c), it goes on holding, for partners depend on it, and says so once in
-// each DefendInterval, so that two that defend do not fill the segment.
+// Defence decides how a holder reacts to other hosts that claim its VIP. Following RFC 5227, section 2.4 (c), the
+// holder keeps the VIP, because partners depend on it. It announces at most once per DefendInterval, so that two
+// defending hosts do not flood the segment.
 type Defence struct {
-	last time.Duration
-	said bool
+	last      time.Duration
+	announced bool
 }
 
-// Heard judges a claim heard now, of a VIP held here since: whether it is another
-// host's, and whether to announce the VIP. Answered is a claim that answers a probe sent after
-// our own: the last holder is silent by then, so that it is a foreign host's even while
-// the VIP moves.
+// Heard judges a claim that is heard at now, for a VIP that this host has held from since on. It reports whether the
+// claim is a foreign host's, and whether to announce the VIP. Answered means that the claim answers a probe sent after
+// our own claim. The last holder is silent by then, so such a claim is foreign even while the VIP moves.
 func (d *Defence) Heard(now, since time.Duration, answered bool) (foreign, announce bool) {
 	if now-since < Moving && !answered {
 		return false, false
 	}
-	if d.said && now-d.last < DefendInterval {
+	if d.announced && now-d.last < DefendInterval {
 		return true, false
 	}
-	d.last, d.said = now, true
+	d.last, d.announced = now, true
 	return true, true
 }

@@ -11,35 +11,35 @@ import (
 // Example is quoted by every error about a --vip flag.
 const Example = "192.0.2.10, 192.0.2.10@eth0, 2001:db8::10@eth0, 192.0.2.10@eth0,gateway=192.0.2.1 or 192.0.2.10@eth0,via=10.0.0.10@eth1"
 
-// Parse reads one value of --vip: the address, optionally its interface, optionally what belongs to it. Both families
-// are read; what a program can serve is for the program to say.
+// Parse reads one value of --vip: the address, optionally its interface, and optionally via= and gateway=. It accepts
+// both families; the program decides which it can serve.
 func Parse(s string) (VIP, error) {
 	parts := strings.Split(s, ",")
 	var v VIP
 	var err error
 	if v.Addr, v.Interface, err = parseEnd(parts[0]); err == nil {
-		err = holdable(v.Addr)
+		err = checkUnicast(v.Addr)
 	}
 	if err != nil {
 		return VIP{}, fmt.Errorf("--vip %q: %w", s, err)
 	}
-	for _, part := range parts[1:] {
-		if err := v.add(part); err != nil {
+	for _, option := range parts[1:] {
+		if err := v.addOption(option); err != nil {
 			return VIP{}, fmt.Errorf("--vip %q: %w", s, err)
 		}
 	}
 	return v, nil
 }
 
-// add reads what comes after a comma.
-func (v *VIP) add(part string) (err error) {
-	name, value, _ := strings.Cut(part, "=")
+// addOption reads one option that follows a comma.
+func (v *VIP) addOption(option string) (err error) {
+	name, value, _ := strings.Cut(option, "=")
 	var addr netip.Addr
 	var iface string
 	switch name {
 	case "via", "gateway":
 		if addr, iface, err = parseEnd(value); err == nil && (name == "via" || !addr.Is6() || !addr.IsLinkLocalUnicast()) {
-			err = holdable(addr) // but for an IPv6 router, which is mostly known by its link-local address
+			err = checkUnicast(addr) // skipped for a link-local IPv6 router: most are known by that address
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
@@ -49,13 +49,13 @@ func (v *VIP) add(part string) (err error) {
 	}
 	switch {
 	case addr.Is4() != v.Addr.Is4():
-		return fmt.Errorf("the VIP and %s are of two families: give both as IPv4 or both as IPv6", part)
+		return fmt.Errorf("the VIP and %s are of two families: give both as IPv4 or both as IPv6", option)
 	case addr == v.Addr:
-		return fmt.Errorf("%s is the VIP itself: leave it out", part)
+		return fmt.Errorf("%s is the VIP itself: leave it out", option)
 	case name == "via" && !v.Via.IsValid():
 		v.Via, v.ViaInterface = addr, iface
 	case name == "gateway" && iface != "":
-		return fmt.Errorf("%s: the gateway is on the VIP's interface: leave @%s out", part, iface)
+		return fmt.Errorf("%s: the gateway is on the VIP's interface: leave @%s out", option, iface)
 	case name == "gateway" && !v.Gateway.IsValid():
 		v.Gateway = addr
 	default:
@@ -87,8 +87,8 @@ func parseEnd(s string) (netip.Addr, string, error) {
 	return addr, iface, nil
 }
 
-// holdable says why no host can have the address for others.
-func holdable(addr netip.Addr) error {
+// checkUnicast returns an error if other hosts could not reach a host at the address.
+func checkUnicast(addr netip.Addr) error {
 	switch {
 	case addr.Is6() && addr.IsLinkLocalUnicast():
 		return fmt.Errorf("%s is link-local, which no router leads to: give a global or unique local address, such as 2001:db8::10 or fd00::10", addr)
@@ -102,33 +102,32 @@ func holdable(addr netip.Addr) error {
 
 var limitedBroadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
-// validInterface follows dev_valid_name (net/core/dev.c), less what our own syntax
-// needs.
+// validInterface follows dev_valid_name (net/core/dev.c), and also refuses the separators of our own syntax.
 func validInterface(name string) bool {
 	return name != "" && len(name) <= 15 && name != "." && name != ".." &&
 		!strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune("/:,@", r) })
 }
 
-// String is the value that Parse reads back as v.
+// String returns the text that Parse reads back as v.
 func (v VIP) String() string {
-	s := end(v.Addr, v.Interface)
+	s := formatEnd(v.Addr, v.Interface)
 	if v.Gateway.IsValid() {
 		s += ",gateway=" + v.Gateway.String()
 	}
 	if v.Via.IsValid() {
-		s += ",via=" + end(v.Via, v.ViaInterface)
+		s += ",via=" + formatEnd(v.Via, v.ViaInterface)
 	}
 	return s
 }
 
-func end(a netip.Addr, iface string) string {
+func formatEnd(a netip.Addr, iface string) string {
 	if iface == "" {
 		return a.String()
 	}
 	return a.String() + "@" + iface
 }
 
-// Addrs are the addresses that move: the VIP, and the inside address if there is one.
+// Addrs returns the addresses that move: the VIP, and the inside address if there is one.
 func (v VIP) Addrs() []netip.Addr {
 	if v.Via.IsValid() {
 		return []netip.Addr{v.Addr, v.Via}
@@ -136,7 +135,7 @@ func (v VIP) Addrs() []netip.Addr {
 	return []netip.Addr{v.Addr}
 }
 
-// Addrs are the addresses of all VIPs, sorted.
+// Addrs returns the addresses of all VIPs, sorted.
 func Addrs(vips []VIP) []netip.Addr {
 	var addrs []netip.Addr
 	for _, v := range vips {
@@ -145,8 +144,8 @@ func Addrs(vips []VIP) []netip.Addr {
 	return slices.Compact(slices.SortedFunc(slices.Values(addrs), netip.Addr.Compare))
 }
 
-// ParseAll reads all values of --vip and reports everything that is wrong with
-// them. No address may occur twice: each VIP moves by itself, with what is its own.
+// ParseAll reads all values of --vip and reports everything that is wrong with them. No address may occur twice,
+// because each VIP moves independently, together with its inside address.
 func ParseAll(values []string) ([]VIP, error) {
 	var vips []VIP
 	var errs []error

@@ -13,10 +13,9 @@ type Interface struct {
 	Prefixes []netip.Prefix
 }
 
-// Resolve fills in the interfaces that v leaves open: the one whose subnet holds the
-// address, the longest prefix winning as it does in routing. An interface that was
-// named must exist; its subnet need not hold the address, since a segment may carry
-// a VIP without numbering its hosts.
+// Resolve fills in the interfaces that v leaves open. It picks the interface whose subnet contains the address; as in
+// routing, the longest prefix wins. A named interface must exist, but its subnet need not contain the address: a
+// segment may carry a VIP although its hosts have no addresses in that subnet.
 func Resolve(v VIP, seen []Interface) (VIP, error) {
 	var err error
 	if v.Interface, err = resolve(v.Addr, v.Interface, seen); err != nil {
@@ -52,18 +51,18 @@ func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
 	}
 	switch {
 	case name != "" && !slices.ContainsFunc(seen, func(i Interface) bool { return i.Name == name }):
-		return "", fmt.Errorf("this host has no interface %s; it has %s", name, list(seen))
+		return "", fmt.Errorf("this host has no interface %s; it has %s", name, describeInterfaces(seen))
 	case name != "":
 		return name, nil
 	case len(found) == 0:
-		return "", fmt.Errorf("%s lies in the subnet of no interface of this host (%s): correct the address, or name the interface as %s@INTERFACE", addr, list(seen), addr)
+		return "", fmt.Errorf("%s lies in the subnet of no interface of this host (%s): correct the address, or name the interface as %s@INTERFACE", addr, describeInterfaces(seen), addr)
 	case len(found) > 1:
 		return "", fmt.Errorf("%s lies in the subnets of %s: name one, as in %s@%s", addr, strings.Join(found, " and "), addr, found[0])
 	}
 	return found[0], nil
 }
 
-// reserved says what of the subnet the address already is.
+// reserved returns the role that the address already has in the subnet, or "" if it has none.
 func reserved(addr netip.Addr, p netip.Prefix) string {
 	switch {
 	case p.Addr() == addr:
@@ -82,7 +81,7 @@ func reserved(addr netip.Addr, p netip.Prefix) string {
 	return ""
 }
 
-func list(seen []Interface) string {
+func describeInterfaces(seen []Interface) string {
 	if len(seen) == 0 {
 		return "none"
 	}

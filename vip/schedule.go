@@ -2,11 +2,9 @@ package vip
 
 import "time"
 
-// Schedule is when a claim is announced, counted from the claim. The first
-// announcement moves all traffic. The early repeats are for frames lost in the
-// crowd of a takeover and for a switch port or bond that starts to forward only
-// now; those up to 5 s outlive a neighbour that locks its entry against changes
-// (locktime, 1 s) and a host that was busy.
+// Schedule is when a claim is announced, counted from the claim. The first announcement moves all traffic. The early
+// repeats cover frames lost in the rush of a takeover, and a switch port or bond that only now starts to forward. The
+// repeats up to 5 s outlast a neighbour that locks its entry against changes (locktime, 1 s) and a host that was busy.
 var Schedule = []time.Duration{
 	0,
 	100 * time.Millisecond,
@@ -16,12 +14,11 @@ var Schedule = []time.Duration{
 	5 * time.Second,
 }
 
-// Repeat follows the Schedule for as long as the VIP is held: a neighbour that was
-// told otherwise, or a switch that forgot, is set right without being asked, at a
-// cost of two frames.
+// Repeat is the interval of announcements after the Schedule, for as long as the VIP is held. For two frames, it
+// corrects a neighbour that learnt another MAC or a switch that forgot the port.
 const Repeat = 30 * time.Second
 
-// AnnounceAt is when announcement n (from 0) is due after the claim.
+// AnnounceAt returns how long after the claim announcement n (from 0) is due.
 func AnnounceAt(n int) time.Duration {
 	if n < len(Schedule) {
 		return Schedule[n]
