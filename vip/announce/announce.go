@@ -34,23 +34,22 @@ type claim struct {
 	done chan struct{}
 }
 
-// New starts nothing. It announces an address only while the fence is open
-// for it, by this process's own renewals.
+// New returns an Announcer and starts nothing. The Announcer announces an address only while this process's own
+// renewals keep the fence open for it.
 func New(h *layer2.Host, f *fence.Fence, log *slog.Logger) *Announcer {
 	return &Announcer{host: h, fence: f, log: log, claims: map[netip.Addr]claim{}}
 }
 
-// SetRelay has a relay take what comes for an address from just before it is taken off. It is to be
-// called before anything is claimed.
+// SetRelay sets a relay that takes over an address's packets just before the address is removed. Call it before any
+// Claim.
 func (a *Announcer) SetRelay(r *relay.Relay) { a.relay = r }
 
-// Claim adds the VIP's addresses and announces them: at once, before it returns, and
-// by vip.Schedule until Release. The fence must be open for them. Claiming again
-// adds what is missing and announces anew.
+// Claim adds the VIP's addresses and announces them: once before it returns, and then by vip.Schedule until Release.
+// The fence must be open for them. Claiming again adds any missing address and restarts the announcements.
 func (a *Announcer) Claim(v vip.VIP) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.silence(v)
+	a.stopAnnouncing(v)
 	ends, err := a.host.Ends(v)
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", v, err)
@@ -60,12 +59,12 @@ func (a *Announcer) Claim(v vip.VIP) error {
 			return errors.Join(fmt.Errorf("claim %s: %w", v, err), a.remove(v))
 		}
 	}
-	a.begin(v, ends)
+	a.startAnnouncing(v, ends)
 	return nil
 }
 
-// begin announces a VIP now, before it returns, and by vip.Schedule. Whoever calls has the lock.
-func (a *Announcer) begin(v vip.VIP, ends []layer2.End) {
+// startAnnouncing announces a VIP once before it returns, and then by vip.Schedule. The caller holds mu.
+func (a *Announcer) startAnnouncing(v vip.VIP, ends []layer2.End) {
 	begun := time.Now()
 	a.announce(v, ends)
 	ctx, stop := context.WithCancel(context.Background())
@@ -86,7 +85,7 @@ func (a *Announcer) begin(v vip.VIP, ends []layer2.End) {
 	}()
 }
 
-// Defend announces a VIP out of turn, if it is claimed.
+// Defend announces a claimed VIP once, outside the schedule.
 func (a *Announcer) Defend(v vip.VIP) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -105,7 +104,7 @@ func (a *Announcer) repeat(v vip.VIP) {
 	a.announce(v, ends)
 }
 
-// announce tells the segment once, while the fence is open.
+// announce announces each end once, if the fence is open for it.
 func (a *Announcer) announce(v vip.VIP, ends []layer2.End) {
 	for _, e := range ends {
 		err := a.host.Announce(e, func() bool { return a.fence.Open(e.Addr) })
@@ -119,21 +118,20 @@ func (a *Announcer) announce(v vip.VIP, ends []layer2.End) {
 	}
 }
 
-// Release stops announcing and removes the addresses, in the reverse order of Claim.
-// What is gone already is no error. The fence is closed by the caller: before, so that what is
-// under way is dropped, or after, so that it still leaves.
+// Release stops announcing and removes the addresses, in the reverse order of Claim. An address that is already gone is
+// no error. The caller closes the fence: before Release to drop packets in flight, or after it to let them leave.
 func (a *Announcer) Release(v vip.VIP) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.silence(v)
+	a.stopAnnouncing(v)
 	if err := a.remove(v); err != nil {
 		return fmt.Errorf("release %s: %w", v, err)
 	}
 	return nil
 }
 
-// silence returns when no announcement of the VIP will follow.
-func (a *Announcer) silence(v vip.VIP) {
+// stopAnnouncing ends the VIP's schedule, and returns when no further announcement can follow.
+func (a *Announcer) stopAnnouncing(v vip.VIP) {
 	if c, is := a.claims[v.Addr]; is {
 		c.stop()
 		<-c.done
@@ -145,11 +143,11 @@ func (a *Announcer) silence(v vip.VIP) {
 // one first.
 func (a *Announcer) remove(v vip.VIP) error { return a.host.TakeOff(v.Addrs(), a.relay.Take) }
 
-// Close stops all announcing; addresses stay. A process that ends should Release.
+// Close stops all announcements and leaves the addresses in place. A process that ends should call Release.
 func (a *Announcer) Close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for addr := range a.claims {
-		a.silence(vip.VIP{Addr: addr})
+		a.stopAnnouncing(vip.VIP{Addr: addr})
 	}
 }
