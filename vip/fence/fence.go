@@ -1,4 +1,4 @@
-// Package fence has the kernel silence a VIP on a host that does not hold it, whatever becomes of the process.
+// Package fence makes the kernel silence a VIP on a host that does not hold it, whatever happens to the process.
 package fence
 
 import (
@@ -17,43 +17,42 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Fence keeps the kernel from using an address that this host does not hold: from
-// saying to neighbours where it is, from taking packets sent to it, and from sending with it
-// as source. It opens for a time and closes by itself, whatever becomes of the process.
+// Fence keeps the kernel from using an address that this host does not hold: from advertising it to neighbours, from
+// accepting packets sent to it, and from sending packets with it as source. It opens for a limited time and closes by
+// itself, whatever happens to the process.
 //
-// It is renewed from the packet path, not by nft transactions: those wait, in the
-// kernel, for the transaction of anybody else in this network namespace (tens of
-// milliseconds for a service proxy's), and would then run for as much too long.
+// Packets renew the fence, not nft transactions. A transaction waits in the kernel for every other transaction in the
+// network namespace (tens of milliseconds for a service proxy's), and its timeout would then end that much too late.
 //
-// Each family of addresses has a fence of its own, so that the trouble of one does not touch the other.
+// Each address family has its own fence, so that a failure in one does not affect the other.
 type Fence struct {
 	host *layer2.Host
 
-	reading sync.Mutex // a renewal never waits for a reader
-	nft     *nftables.Conn
+	nftMu sync.Mutex // guards nft; separate from mu, so that a renewal never waits for a reader
+	nft   *nftables.Conn
 
-	guarding sync.Mutex
-	guards   map[string]string // chain by interface
+	rulesMu sync.Mutex
+	guards  map[string]string // chain by interface
 
-	mu    sync.Mutex
-	raw   map[*layer2.Family]int // sockets for packets with our own header, of families that have a VIP
-	addrs []netip.Addr
-	rungs []time.Duration              // durations the kernel has a rule for, longest first
-	until map[netip.Addr]time.Duration // CLOCK_BOOTTIME, what this process renewed
-	sure  map[netip.Addr]time.Duration // until when no table of the fence has closed
-	// missing is why there is no fence for a family: it could not be put up, or is there no more.
-	missing map[*layer2.Family]error
-	pass    Pass                // nil: nothing goes past the tables
-	ajar    map[netip.Addr]bool // what may
+	mu        sync.Mutex
+	raw       map[*layer2.Family]int // raw sockets for renewals, of the families that have a VIP
+	addrs     []netip.Addr
+	rungs     []time.Duration              // durations the kernel has a rule for, longest first
+	until     map[netip.Addr]time.Duration // end of this process's last renewal, in CLOCK_BOOTTIME
+	sureUntil map[netip.Addr]time.Duration // until then, all tables are certainly open
+	// missing is why a family has no fence: it could not be installed, or has been removed.
+	missing     map[*layer2.Family]error
+	pass        Pass                // nil: no packet bypasses the tables
+	passAllowed map[netip.Addr]bool // addresses whose packets may use the Pass
 	// spared are addresses that turned out to be other hosts'.
 	spared map[netip.Addr]bool
 }
 
-// New gives the host's fence, whoever installed it.
+// New returns a handle on the host's fence, whichever process installed it.
 func New(h *layer2.Host) (*Fence, error) {
 	f := &Fence{
 		host: h, guards: map[string]string{}, raw: map[*layer2.Family]int{}, missing: map[*layer2.Family]error{},
-		until: map[netip.Addr]time.Duration{}, sure: map[netip.Addr]time.Duration{}, ajar: map[netip.Addr]bool{}, spared: map[netip.Addr]bool{},
+		until: map[netip.Addr]time.Duration{}, sureUntil: map[netip.Addr]time.Duration{}, passAllowed: map[netip.Addr]bool{}, spared: map[netip.Addr]bool{},
 	}
 	err := h.Inside(func() (err error) {
 		f.nft, err = nftables.New(nftables.AsLasting())
@@ -65,7 +64,7 @@ func New(h *layer2.Host) (*Fence, error) {
 	return f, nil
 }
 
-// Stop gives the fence's sockets back and leaves the fence standing.
+// Stop closes the fence's sockets and leaves its tables in the kernel.
 func (f *Fence) Stop() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -77,15 +76,15 @@ func (f *Fence) Stop() error {
 	return errors.Join(errs...)
 }
 
-// Install puts the fence up, closed, around the addresses, and removes what was
-// there before: at the start of a gateway nothing is held. Longest is the longest time Renew will be
-// asked for, a lease. Where one family of two has no fence, Renew says so of its addresses.
+// Install replaces any earlier fence by a closed one for the addresses: a gateway holds nothing when it starts. Longest
+// is the longest time that Renew will be asked for, a lease. If only one of two families fails, Install succeeds and
+// Renew returns the error for that family's addresses.
 func (f *Fence) Install(ctx context.Context, addrs []netip.Addr, longest time.Duration) error {
-	f.guarding.Lock()
-	defer f.guarding.Unlock()
+	f.rulesMu.Lock()
+	defer f.rulesMu.Unlock()
 	rungs, missing := ladder(longest), map[*layer2.Family]error{}
 	for _, family := range []*layer2.Family{layer2.IPv4, layer2.IPv6} {
-		if err := f.putUp(ctx, family, family.Of(addrs), rungs); err != nil {
+		if err := f.installFamily(ctx, family, family.Of(addrs), rungs); err != nil {
 			missing[family] = err
 		}
 	}
@@ -93,17 +92,17 @@ func (f *Fence) Install(ctx context.Context, addrs []netip.Addr, longest time.Du
 	defer f.mu.Unlock()
 	f.addrs, f.rungs, f.missing = addrs, rungs, missing
 	clear(f.until)
-	clear(f.sure)
+	clear(f.sureUntil)
 	if len(missing) > 0 && !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return missing[layer2.FamilyOf(a)] == nil }) {
 		return errors.Join(missing[layer2.IPv4], missing[layer2.IPv6])
 	}
-	return f.tellAll()
+	return f.updatePassForAll()
 }
 
-// Mend puts a fence up again, closed, that somebody removed.
+// Mend reinstalls, closed, a fence that somebody removed.
 func (f *Fence) Mend(ctx context.Context) error {
-	f.guarding.Lock()
-	defer f.guarding.Unlock()
+	f.rulesMu.Lock()
+	defer f.rulesMu.Unlock()
 	var errs []error
 	for _, family := range []*layer2.Family{layer2.IPv4, layer2.IPv6} {
 		f.mu.Lock()
@@ -112,7 +111,7 @@ func (f *Fence) Mend(ctx context.Context) error {
 		if !gone {
 			continue
 		}
-		if err := f.putUp(ctx, family, own, rungs); err != nil {
+		if err := f.installFamily(ctx, family, own, rungs); err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -120,35 +119,35 @@ func (f *Fence) Mend(ctx context.Context) error {
 		delete(f.missing, family)
 		for _, a := range own {
 			delete(f.until, a)
-			delete(f.sure, a)
-			errs = append(errs, f.tellPass(a))
+			delete(f.sureUntil, a)
+			errs = append(errs, f.updatePass(a))
 		}
 		f.mu.Unlock()
 	}
 	return errors.Join(errs...)
 }
 
-// putUp makes a family's tables anew, in one transaction. A family without addresses has none.
-func (f *Fence) putUp(ctx context.Context, family *layer2.Family, addrs []netip.Addr, rungs []time.Duration) error {
+// installFamily recreates a family's tables in one transaction. A family without addresses has no tables.
+func (f *Fence) installFamily(ctx context.Context, family *layer2.Family, addrs []netip.Addr, rungs []time.Duration) error {
 	if family == layer2.IPv4 {
-		f.drop(guardTable) // its numbers may stand for other durations
+		f.dropTable(guardTable) // its rung numbers may stand for other durations
 		clear(f.guards)
 	}
 	if len(addrs) == 0 {
 		for _, t := range tables {
-			if t.of == family {
-				f.drop(t)
+			if t.ipFamily == family {
+				f.dropTable(t)
 			}
 		}
 		return nil
 	}
-	if err := f.open(family); err != nil {
+	if err := f.openSocket(family); err != nil {
 		return err
 	}
-	fenced := f.fenced(addrs)
+	fenced := f.withoutSpared(addrs)
 	err := f.host.Rules(ctx, func(tx *knftables.Transaction) error {
 		for _, t := range []table{arpTable, ipv4Table, ipv6Table} {
-			if t.of == family {
+			if t.ipFamily == family {
 				t.replace(tx, len(addrs), fenced, rungs[0])
 				t.ladder(tx, rungs)
 				t.silence(tx, t)
@@ -162,8 +161,8 @@ func (f *Fence) putUp(ctx context.Context, family *layer2.Family, addrs []netip.
 	return nil
 }
 
-// open makes the socket that a family's renewals are sent by.
-func (f *Fence) open(family *layer2.Family) error {
+// openSocket opens the socket that sends a family's renewals.
+func (f *Fence) openSocket(family *layer2.Family) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if _, is := f.raw[family]; is {
@@ -185,12 +184,12 @@ func (f *Fence) open(family *layer2.Family) error {
 	})
 }
 
-// drop removes a table that may be there.
-func (f *Fence) drop(t table) {
-	f.reading.Lock()
-	defer f.reading.Unlock()
+// dropTable removes a table if it exists.
+func (f *Fence) dropTable(t table) {
+	f.nftMu.Lock()
+	defer f.nftMu.Unlock()
 	f.nft.DelTable(t.kernel())
-	_ = f.nft.Flush() // there is none, or the kernel has none
+	_ = f.nft.Flush() // the table does not exist, or the kernel lacks its family
 }
 
 // Remove takes the fence down. It is no error if there is none.
@@ -199,14 +198,14 @@ func (f *Fence) Remove() error {
 	f.rungs = nil
 	clear(f.missing)
 	clear(f.until)
-	clear(f.sure)
-	errs := []error{f.tellAll()}
+	clear(f.sureUntil)
+	errs := []error{f.updatePassForAll()}
 	f.mu.Unlock()
-	f.guarding.Lock()
+	f.rulesMu.Lock()
 	clear(f.guards)
-	f.guarding.Unlock()
-	f.reading.Lock()
-	defer f.reading.Unlock()
+	f.rulesMu.Unlock()
+	f.nftMu.Lock()
+	defer f.nftMu.Unlock()
 	for _, t := range tables {
 		f.nft.DelTable(t.kernel())
 		if err := f.nft.Flush(); err != nil && !errors.Is(err, unix.ENOENT) {

@@ -178,7 +178,7 @@ func testALateRenewalLeavesTheFenceOpen(t *testing.T, addr netip.Addr) {
 	}()
 	again := 0
 	for range 100 {
-		asked := boottime.Now() + a.fence.rungs[0] + slack + 100*time.Microsecond
+		asked := boottime.Now() + a.fence.rungs[0] + renewSlack + 100*time.Microsecond
 		segment.Must(t, a.fence.RenewUntil(only, asked))
 		if a.fence.until[addr] < asked-a.fence.rungs[0]/100 { // not the longest rung, which it was begun with
 			again++
@@ -217,7 +217,7 @@ func testRenewSaysWhenItWasNotHeard(t *testing.T, addr netip.Addr) {
 		t.Errorf("an address that does not move: %v", err)
 	}
 	// As from a version with another ladder, whose packets only the closed fence stops.
-	if err := a.fence.tell(addr, 9999); !errors.Is(err, ErrNotTaken) {
+	if err := a.fence.sendRenewal(addr, 9999); !errors.Is(err, ErrNotTaken) {
 		t.Errorf("a renewal that no rung knows: %v", err)
 	}
 	if held, err := a.fence.Held(); err != nil || len(held) != 0 {

@@ -10,22 +10,21 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// EgressHook is a chain's hook where all that leaves by a device passes, Linux 5.16
-// (CONFIG_NETFILTER_EGRESS).
+// EgressHook is the hook that sees every packet that leaves by a device. It needs Linux 5.16 (CONFIG_NETFILTER_EGRESS).
 const EgressHook knftables.BaseChainHook = "egress"
 
-// Guard has the fence stop announcements, too, where they leave by the interface. They
-// come from a packet socket and so pass none of the ARP hooks: a process that is stopped
-// between looking at its lease and sending would announce when it goes on, however late.
+// Guard makes the fence also stop announcements, at the egress of the interface. They come from a packet socket and so
+// pass none of the ARP hooks: a process that is stopped between checking its lease and sending would announce when it
+// resumes, however late.
 //
-// It is to be called again when the interface was made anew, which took its chain along.
-// Where the kernel has no such hook it is an error, and the rest of the fence stands.
+// Call Guard again when the interface was recreated, which removes its chain. On a kernel without the hook it returns
+// an error, and the rest of the fence still works.
 func (f *Fence) Guard(ctx context.Context, iface string) error {
 	if iface == "lo" {
 		return nil // nobody hears what is announced there
 	}
-	f.guarding.Lock()
-	defer f.guarding.Unlock()
+	f.rulesMu.Lock()
+	defer f.rulesMu.Unlock()
 	f.mu.Lock()
 	addrs, rungs := layer2.IPv4.Of(f.addrs), f.rungs
 	f.mu.Unlock()
@@ -33,15 +32,15 @@ func (f *Fence) Guard(ctx context.Context, iface string) error {
 		return fmt.Errorf("guard %s: the fence is not installed", iface)
 	}
 	if len(addrs) == 0 {
-		return nil // what announces an IPv6 address passes the fence itself
+		return nil // IPv6 announcements go through the fence's ordinary chains
 	}
 	chain, again := f.guards[iface]
 	if !again {
-		chain = "out" + strconv.Itoa(len(f.guards)) // an interface's name need not be one for a chain
+		chain = "out" + strconv.Itoa(len(f.guards)) // an interface's name may not be a valid chain name
 	}
 	err := f.host.Rules(ctx, func(tx *knftables.Transaction) error {
 		if len(f.guards) == 0 {
-			guardTable.replace(tx, len(addrs), f.fenced(addrs), rungs[0])
+			guardTable.replace(tx, len(addrs), f.withoutSpared(addrs), rungs[0])
 			guardTable.ladder(tx, rungs)
 			egress(tx, "renew", "lo")
 			guardTable.rule(tx, "renew", "arp operation >=", firstRung-1, "arp saddr ip @vips goto ladder")
@@ -56,7 +55,7 @@ func (f *Fence) Guard(ctx context.Context, iface string) error {
 	}
 	f.guards[iface] = chain
 	f.mu.Lock()
-	clear(f.sure) // the guard may be new, and closed
+	clear(f.sureUntil) // the guard may be new, and closed
 	f.mu.Unlock()
 	return nil
 }

@@ -131,11 +131,11 @@ func TestALateRenewalOpensNothing(t *testing.T) {
 		t.Fatalf("renewed: %q answers, want %s", got, a.MAC)
 	}
 	segment.Must(t, a.fence.Close(only))
-	renewal := number(a.fence.rungs, 0, false)
-	if err := a.fence.tell(addr, renewal); !errors.Is(err, ErrNotTaken) {
+	renewal := rungNumber(a.fence.rungs, 0, false)
+	if err := a.fence.sendRenewal(addr, renewal); !errors.Is(err, ErrNotTaken) {
 		t.Errorf("its packet was taken (%v)", err)
 	}
-	segment.Must(t, a.Send(loopback, layer2.ARP(renewal, nil, addr, nil, addr)))
+	segment.Must(t, a.Send(loopbackIndex, layer2.ARP(renewal, nil, addr, nil, addr)))
 	if got := b.asks(t); got != "" {
 		t.Errorf("its frame has %s answer", got)
 	}

@@ -6,13 +6,12 @@ import (
 	"time"
 )
 
-// Shortest is the shortest time the fence can be opened for. The kernel counts
-// timeouts in ticks: less than one would be none, which is forever.
+// Shortest is the shortest time that the fence can be opened for. The kernel counts timeouts in ticks: less than one
+// tick would round to zero, which means forever.
 const Shortest = 10 * time.Millisecond
 
-// ladder is the durations that Renew can ask for, from the longest down. Most of a
-// lease is left when it is renewed: there the steps are finest, so that rounding down
-// costs little.
+// ladder returns the durations (rungs) that Renew can ask for, the longest first. Most of a lease is left when it is
+// renewed, so the steps are finest there and rounding down costs little.
 func ladder(longest time.Duration) []time.Duration {
 	longest = max(longest.Truncate(time.Millisecond), Shortest)
 	var rungs []time.Duration
@@ -27,20 +26,21 @@ func ladder(longest time.Duration) []time.Duration {
 	return append(rungs, Shortest)
 }
 
-// firstRung is the number that stands for the longest duration: in IPv4 the identification, in IPv6 the
-// flow label, in ARP the operation, of which real ones are below 26 (IANA, "ARP Parameters"). The
-// number before it closes.
+// firstRung is the number that stands for the longest duration. A renewal carries its number in the IPv4
+// identification, the IPv6 flow label or the ARP operation; real operations are below 26 (IANA, "ARP Parameters").
+// firstRung-1 closes the fence.
 const firstRung = 257
 
-// number stands for rung i: to keep open what is open, or to open what is closed.
-func number(rungs []time.Duration, i int, opening bool) uint16 {
+// rungNumber returns the number for rung i. Each rung has two: one only extends an open fence, the other also opens a
+// closed one.
+func rungNumber(rungs []time.Duration, i int, opening bool) uint16 {
 	if opening {
 		i += len(rungs)
 	}
 	return uint16(firstRung + i)
 }
 
-// rung is the longest of the ladder that is no longer than d.
+// rung returns the index of the longest rung that is no longer than d, and false if there is none.
 func rung(rungs []time.Duration, d time.Duration) (int, bool) {
 	i, _ := slices.BinarySearchFunc(rungs, d, func(r, d time.Duration) int { return cmp.Compare(d, r) })
 	return i, i < len(rungs)

@@ -6,51 +6,51 @@ import (
 	"time"
 )
 
-// Pass is a way that packets may take past the fence's tables.
+// Pass is a path on which packets bypass the fence's tables, such as the fast path.
 type Pass interface {
-	// Until opens it for an address up to an instant of CLOCK_BOOTTIME, and no longer whatever
-	// becomes of this process; 0 closes it.
+	// Until opens the path for an address until an instant of CLOCK_BOOTTIME, and no longer, whatever happens to this
+	// process; 0 closes it.
 	Until(addr netip.Addr, until time.Duration) error
 }
 
-// SetPass has a pass follow the fence, or none. It is open for an address that Ajar was said of, while
-// the tables surely are.
+// SetPass sets the Pass that follows the fence; nil means none. The Pass is open for an address while Ajar allows it
+// and the tables are certainly open.
 func (f *Fence) SetPass(p Pass) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.pass = p
-	return f.tellAll()
+	return f.updatePassForAll()
 }
 
-// Ajar says that packets of addresses that are in place may take the pass while the fence is open, or that
-// none may: what comes for an address that is taken off is to wait.
+// Ajar sets whether packets of the addresses may use the Pass while the fence is open. Allow it only while the
+// addresses are on their interfaces: packets for an address that is being removed have to wait.
 func (f *Fence) Ajar(addrs []netip.Addr, may bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var errs []error
 	for _, a := range addrs {
-		f.ajar[a] = may
-		errs = append(errs, f.tellPass(a))
+		f.passAllowed[a] = may
+		errs = append(errs, f.updatePass(a))
 	}
 	return errors.Join(errs...)
 }
 
-func (f *Fence) tellAll() error {
+func (f *Fence) updatePassForAll() error {
 	var errs []error
 	for _, a := range f.addrs {
-		errs = append(errs, f.tellPass(a))
+		errs = append(errs, f.updatePass(a))
 	}
 	return errors.Join(errs...)
 }
 
-// tellPass is for who has the lock. The instant is one at which no table has closed yet.
-func (f *Fence) tellPass(addr netip.Addr) error {
+// updatePass gives the Pass an instant before which no table closes for the address. The caller holds mu.
+func (f *Fence) updatePass(addr netip.Addr) error {
 	if f.pass == nil {
 		return nil
 	}
 	until := time.Duration(0)
-	if f.ajar[addr] {
-		until = f.sure[addr]
+	if f.passAllowed[addr] {
+		until = f.sureUntil[addr]
 	}
 	return f.pass.Until(addr, until)
 }

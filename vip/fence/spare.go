@@ -12,39 +12,39 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// Spare takes an address out of the fence that turned out to be another host's own, or puts it back: what that host
-// sends to pods of this one passes here, and it is no VIP.
+// Spare exempts an address from the fence, or fences it again. It is for an address that turned out to be another
+// host's own and so is no VIP: that host's packets to pods on this host must pass.
 func (f *Fence) Spare(addr netip.Addr, spared bool) error {
-	f.guarding.Lock()
-	defer f.guarding.Unlock()
+	f.rulesMu.Lock()
+	defer f.rulesMu.Unlock()
 	f.mu.Lock()
 	f.spared[addr] = spared
 	f.mu.Unlock()
-	f.reading.Lock()
-	defer f.reading.Unlock()
+	f.nftMu.Lock()
+	defer f.nftMu.Unlock()
 	change := f.nft.SetAddElements
 	if spared {
 		change = f.nft.SetDeleteElements
 	}
 	var errs []error
 	for _, t := range tables {
-		if t.of != layer2.FamilyOf(addr) {
+		if t.ipFamily != layer2.FamilyOf(addr) {
 			continue
 		}
-		set := &nftables.Set{Table: t.kernel(), Name: vips, KeyType: t.of.Key}
+		set := &nftables.Set{Table: t.kernel(), Name: vipsSet, KeyType: t.ipFamily.Key}
 		err := change(set, []nftables.SetElement{{Key: addr.AsSlice()}})
 		if err == nil {
 			err = f.nft.Flush()
 		}
-		if err != nil && !errors.Is(err, unix.ENOENT) { // not every kernel can guard
-			errs = append(errs, fmt.Errorf("change set %s of the fence for %s: %w", vips, addr, err))
+		if err != nil && !errors.Is(err, unix.ENOENT) { // not every kernel has the guard's table
+			errs = append(errs, fmt.Errorf("change set %s of the fence for %s: %w", vipsSet, addr, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// fenced are those of the addresses that are not spared.
-func (f *Fence) fenced(addrs []netip.Addr) []netip.Addr {
+// withoutSpared returns the addresses that are not spared.
+func (f *Fence) withoutSpared(addrs []netip.Addr) []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return f.spared[a] })
