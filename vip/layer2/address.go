@@ -29,13 +29,13 @@ type address struct {
 	bits  int
 	index int // of its interface
 	proto uint8
-	// secondary to another of its subnet, which the host sends from; never with IPv6.
+	// secondary is set if the host sends from another address of the same subnet. IPv6 has no such addresses.
 	secondary bool
-	leased    bool // for a time
+	expires   bool // it has a limited lifetime
 }
 
-// Add puts the address on its interface. Our own that is there already is left, anybody
-// else's is an error.
+// Add puts the address on its interface. If the address is already there, Add succeeds when it is ours and fails when
+// somebody else added it.
 func (h *Host) Add(e End) error {
 	flags := uint32(unix.IFA_F_NOPREFIXROUTE)
 	scope := uint8(unix.RT_SCOPE_UNIVERSE)
@@ -44,14 +44,14 @@ func (h *Host) Add(e End) error {
 		// the host must not choose the VIP for connections of its own.
 		scope = unix.RT_SCOPE_HOST
 	} else {
-		flags |= unix.IFA_F_NODAD // a second holder is looked for by Probe, which does not hold up the claim
+		flags |= unix.IFA_F_NODAD // Probe looks for duplicates instead, without delaying the claim
 	}
 	if e.Addr.Is6() {
-		taken, err := h.takeEarly(e)
+		cleanUp, err := h.addEarlyRoute(e)
 		if err != nil {
 			return err
 		}
-		defer taken()
+		defer cleanUp()
 	}
 	req := h.addressRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, e.Addr, e.Index, scope)
 	lifetimes := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Prefered: 0, Valid: ^uint32(0)}}
@@ -80,8 +80,7 @@ func (h *Host) Add(e End) error {
 	return nil
 }
 
-// TakeOff removes addresses of ours from whatever interface they are on. Before the kernel
-// is told, before is.
+// TakeOff removes addresses of ours from whatever interface they are on. It calls before just before each removal.
 func (h *Host) TakeOff(addrs []netip.Addr, before func(netip.Addr) error) error {
 	all, err := h.addresses()
 	if err != nil {
@@ -98,13 +97,14 @@ func (h *Host) TakeOff(addrs []netip.Addr, before func(netip.Addr) error) error 
 	return errors.Join(errs...)
 }
 
-// deleteAddress leaves the interface's routes as they are. It tolerates that the address or its interface has gone.
+// deleteAddress removes an address and keeps the interface's routes. It is no error if the address or its interface has
+// gone.
 func (h *Host) deleteAddress(a address) error {
-	routes, unknown := h.routesWith(a)
+	routes, unknown := h.routesLostWith(a)
 	req := h.addressRequest(unix.RTM_DELADDR, 0, a.addr, a.index, 0)
 	_, err := req.Execute(unix.NETLINK_ROUTE, 0)
 	if a.addr.Is6() {
-		_ = h.links.RouteDel(earlyRoute(a.addr, a.index)) // mostly it has gone long ago
+		_ = h.links.RouteDel(earlyRoute(a.addr, a.index)) // usually Add has removed it
 	}
 	if errors.Is(err, unix.EADDRNOTAVAIL) || errors.Is(err, unix.ENODEV) {
 		return nil
@@ -112,11 +112,11 @@ func (h *Host) deleteAddress(a address) error {
 	if err != nil {
 		return fmt.Errorf("remove %s from interface %d: %w", a.addr, a.index, err)
 	}
-	return errors.Join(unknown, h.putBack(routes))
+	return errors.Join(unknown, h.restoreRoutes(routes))
 }
 
-// forgetNeighbour forgets which host had the address before this one: it may have
-// moved since, and what is sent there instead of being resolved anew is lost.
+// forgetNeighbour deletes the neighbour entry from before this host had the address. The address may have moved since,
+// and packets sent to the stale MAC would be lost.
 func (h *Host) forgetNeighbour(a address) error {
 	n := &netlink.Neigh{LinkIndex: a.index, IP: a.addr.AsSlice()}
 	if err := h.links.NeighDel(n); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENODEV) && !errors.Is(err, unix.ENETDOWN) {
@@ -140,7 +140,7 @@ func (h *Host) addressRequest(kind, flags int, addr netip.Addr, index int, scope
 	return req
 }
 
-// addresses lists all of the host's with their protocol.
+// addresses lists all addresses of the host, with their protocol.
 func (h *Host) addresses() ([]address, error) {
 	req := nl.NewNetlinkRequest(unix.RTM_GETADDR, unix.NLM_F_DUMP)
 	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: h.routes}
@@ -156,12 +156,12 @@ func (h *Host) addresses() ([]address, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list addresses: %w", err)
 		}
-		a := address{bits: int(msg.Prefixlen), index: int(msg.Index), leased: msg.Flags&unix.IFA_F_PERMANENT == 0}
+		a := address{bits: int(msg.Prefixlen), index: int(msg.Index), expires: msg.Flags&unix.IFA_F_PERMANENT == 0}
 		for _, attr := range attrs {
 			switch attr.Attr.Type {
 			case unix.IFA_LOCAL:
 				a.addr, _ = netip.AddrFromSlice(attr.Value)
-			case unix.IFA_ADDRESS: // with IPv6 the only one
+			case unix.IFA_ADDRESS: // IPv6 has no IFA_LOCAL
 				if !a.addr.IsValid() {
 					a.addr, _ = netip.AddrFromSlice(attr.Value)
 				}
@@ -169,22 +169,22 @@ func (h *Host) addresses() ([]address, error) {
 				a.proto = attr.Value[0]
 			}
 		}
-		a.secondary = a.addr.Is4() && msg.Flags&unix.IFA_F_SECONDARY != 0 // IPv6 says so of temporary ones
+		a.secondary = a.addr.Is4() && msg.Flags&unix.IFA_F_SECONDARY != 0 // in IPv6 the flag marks temporary addresses
 		out = append(out, a)
 	}
 	return out, nil
 }
 
-// ours tells an address that some process of ours added: by its protocol, or, where
-// the kernel keeps none, by being a host prefix of one of the VIPs.
+// ours reports whether one of our processes added the address. It goes by the protocol or, if the kernel keeps none, by
+// the address being one of the VIPs with a host prefix.
 func (h *Host) ours(a address, vips []netip.Addr) bool {
 	if a.proto == addrProtocol {
 		return true
 	}
-	return a.proto == 0 && !h.protocols && a.bits == a.addr.BitLen() && slices.Contains(vips, a.addr)
+	return a.proto == 0 && !h.keepsProto && a.bits == a.addr.BitLen() && slices.Contains(vips, a.addr)
 }
 
-// keepsProtocol says whether a kernel of this release keeps IFA_PROTO.
+// keepsProtocol reports whether a kernel of this release keeps IFA_PROTO.
 func keepsProtocol(release string) bool {
 	parts := strings.SplitN(release, ".", 3)
 	if len(parts) < 2 {
@@ -195,15 +195,15 @@ func keepsProtocol(release string) bool {
 	return err1 == nil && err2 == nil && (major > 5 || major == 5 && minor >= 18)
 }
 
-// Reap removes addresses of ours, left by a process that died, and names them. Vips
-// are the addresses that may be ours on a kernel that keeps no address protocol.
+// Reap removes and returns the addresses that a dead process of ours left. Vips are the addresses that may be ours on a
+// kernel that keeps no address protocol.
 func (h *Host) Reap(vips []netip.Addr) ([]netip.Addr, error) {
 	all, err := h.addresses()
 	if err != nil {
 		return nil, err
 	}
 	var gone []netip.Addr
-	errs := []error{h.reapEarly()}
+	errs := []error{h.reapEarlyRoutes()}
 	for _, a := range all {
 		if !h.ours(a, vips) {
 			continue

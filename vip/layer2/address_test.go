@@ -29,7 +29,7 @@ func TestOurs(t *testing.T) {
 		if got := (&Host{}).ours(c.a, only); got != c.old {
 			t.Errorf("old kernel: %+v is ours: %v", c.a, got)
 		}
-		if got := (&Host{protocols: true}).ours(c.a, only); got != c.now {
+		if got := (&Host{keepsProto: true}).ours(c.a, only); got != c.now {
 			t.Errorf("%+v is ours: %v", c.a, got)
 		}
 	}

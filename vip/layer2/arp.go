@@ -17,12 +17,12 @@ const (
 
 var broadcast = net.HardwareAddr{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 
-// arp is RFC 826, and RFC 5227 where it is about who has an address.
+// arp is the neighbourProtocol of IPv4: RFC 826, and RFC 5227 for probes and announcements.
 type arp struct{}
 
-// announcement is gratuitous ARP as request and as reply: there are neighbours that
-// take only the one or the other (RFC 5227, section 3). A reply that does not name its sender as the
-// target, too, is none to Linux (arp_is_garp), which may then keep what it has learnt just before.
+// announcement returns gratuitous ARP as a request and as a reply, because some neighbours accept only one of the two
+// (RFC 5227, section 3). The reply names its sender as the target too. Otherwise Linux does not treat it as gratuitous
+// (arp_is_garp), and may keep a MAC that it has just learnt.
 func (arp) announcement(e End) []message {
 	return []message{
 		arpFrame(ARP(Request, e.MAC, e.Addr, nil, e.Addr)),
@@ -30,7 +30,7 @@ func (arp) announcement(e End) []message {
 	}
 }
 
-func (arp) question(e End) message {
+func (arp) probe(e End) message {
 	return arpFrame(ARP(Request, e.MAC, netip.IPv4Unspecified(), nil, e.Addr))
 }
 
@@ -43,21 +43,20 @@ func (arp) filter(addr netip.Addr) (int, []bpf.Instruction) {
 	}
 }
 
-func (arp) parse(b []byte) (claim, bool) {
+func (arp) parse(b []byte) (binding, bool) {
 	if len(b) < 42 || binary.BigEndian.Uint16(b[12:]) != unix.ETH_P_ARP ||
 		binary.BigEndian.Uint16(b[14:]) != 1 || binary.BigEndian.Uint16(b[16:]) != unix.ETH_P_IP || b[18] != 6 || b[19] != 4 {
-		return claim{}, false
+		return binding{}, false
 	}
-	c := claim{addr: netip.AddrFrom4([4]byte(b[28:32])), mac: append(net.HardwareAddr(nil), b[22:28]...)}
+	c := binding{addr: netip.AddrFrom4([4]byte(b[28:32])), mac: append(net.HardwareAddr(nil), b[22:28]...)}
 	if binary.BigEndian.Uint16(b[20:]) == Reply {
 		c.to = append(net.HardwareAddr(nil), b[32:38]...)
 	}
 	return c, true
 }
 
-// ARP is an ARP packet for IPv4 over Ethernet (RFC 826) in a broadcast frame
-// from the sender; nil stands for the zero MAC, and a frame from that goes to the
-// zero MAC too, which is lo's.
+// ARP returns an ARP packet for IPv4 over Ethernet (RFC 826) in a broadcast frame from sender. A nil MAC stands for the
+// zero MAC. With a nil sender the frame also goes to the zero MAC, which is lo's.
 func ARP(op uint16, sender net.HardwareAddr, senderIP netip.Addr, target net.HardwareAddr, targetIP netip.Addr) []byte {
 	b := make([]byte, 42)
 	if sender != nil {
@@ -80,12 +79,12 @@ type arpFrame []byte
 
 func (f arpFrame) send(h *Host, index int) error { return h.Send(index, f) }
 
-// Send has the kernel put the link's header before the packet: it then knows where the ARP
-// packet begins, also on a VLAN, which the fence's rules need.
+// Send sends an ARP frame and lets the kernel build the link header. The kernel then knows where the ARP packet begins,
+// also on a VLAN, and the fence's rules need that.
 func (h *Host) Send(ifindex int, frame []byte) error {
 	to := &unix.SockaddrLinklayer{Ifindex: ifindex, Protocol: networkOrder(unix.ETH_P_ARP), Halen: 6}
 	copy(to.Addr[:], frame[:6])
-	return unix.Sendto(h.frames, frame[14:], unix.MSG_DONTWAIT, to)
+	return unix.Sendto(h.packetSocket, frame[14:], unix.MSG_DONTWAIT, to)
 }
 
 func networkOrder(v uint16) uint16 {

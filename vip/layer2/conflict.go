@@ -22,22 +22,22 @@ type Conflict struct {
 	Interface string
 	MAC       net.HardwareAddr
 	At        time.Time
-	Answered  bool // it says so to this host, which has asked
+	Answered  bool // the claim answers a request of this host
 }
 
 // conflictEvery bounds the reports about one address and MAC: a host that fights
 // for an address sends as fast as it can.
 const conflictEvery = 10 * time.Second
 
-// Conflicts listens for other MACs that claim a VIP. Whether a claim is wrong is for
-// the listener to say: on a standby it is the holder's.
+// Conflicts listens for other MACs that claim a VIP. The caller decides whether a claim is wrong: on a standby it may
+// be the holder's.
 type Conflicts struct {
 	host  *Host
 	ends  []End
 	conns []*packet.Conn
 }
 
-// ListenConflicts opens the ears; Run listens, and Close is needed only without Run.
+// ListenConflicts opens the sockets that Run reads. Close is needed only if Run is not called.
 func (h *Host) ListenConflicts(v vip.VIP) (*Conflicts, error) {
 	c := &Conflicts{host: h}
 	ends, err := h.Ends(v)
@@ -55,17 +55,17 @@ func (h *Host) ListenConflicts(v vip.VIP) (*Conflicts, error) {
 	return c, nil
 }
 
-// frameSize has room for what says who has an address.
+// frameSize is how many bytes of an ARP or neighbour discovery frame are read.
 const frameSize = 128
 
-// listen opens a socket that gets the frames which say who has the end's address.
+// listen opens a socket that receives the frames that bind the end's address to a MAC.
 func (h *Host) listen(e End) (*packet.Conn, error) {
-	etherType, program := speechOf(e.Addr).filter(e.Addr)
+	etherType, program := neighbourProtocolOf(e.Addr).filter(e.Addr)
 	filter, err := bpf.Assemble(program)
 	if err != nil {
 		return nil, err
 	}
-	if err := h.join(e); err != nil {
+	if err := h.joinSolicitedNode(e); err != nil {
 		return nil, err
 	}
 	var conn *packet.Conn
@@ -98,7 +98,7 @@ func (c *Conflicts) Run(ctx context.Context, report func(Conflict)) error {
 					return nil
 				}
 				if errors.Is(err, unix.ENETDOWN) {
-					continue // told once per fall of the interface; the socket hears again when it is up
+					continue // reported once each time the interface goes down; the socket works again when it is up
 				}
 				if err != nil {
 					return fmt.Errorf("listen for claims to %s on %s: %w", e.Addr, e.Interface, err)
@@ -122,22 +122,22 @@ func (c *Conflicts) Run(ctx context.Context, report func(Conflict)) error {
 	return err
 }
 
-// receive waits for the next frame that says who has the address.
-func receive(conn *packet.Conn, addr netip.Addr) (claim, error) {
+// receive waits for the next frame that binds the address to a MAC.
+func receive(conn *packet.Conn, addr netip.Addr) (binding, error) {
 	buf := make([]byte, frameSize)
 	for {
 		n, _, err := conn.ReadFrom(buf)
 		if err != nil {
-			return claim{}, err
+			return binding{}, err
 		}
-		if c, ok := speechOf(addr).parse(buf[:n]); ok && c.addr == addr {
+		if c, ok := neighbourProtocolOf(addr).parse(buf[:n]); ok && c.addr == addr {
 			return c, nil
 		}
 	}
 }
 
-// macs are those of all interfaces of this host: any may answer for an address of another, and none is
-// another host (RFC 5227, section 2.4). Where the kernel does not list them, none are known.
+// macs returns the MACs of all interfaces of this host, or none if they cannot be listed. Any interface may answer for
+// an address of another, and that is no conflict (RFC 5227, section 2.4).
 func (h *Host) macs() map[string]bool {
 	links, _ := h.linkList()
 	own := make(map[string]bool, len(links))
@@ -147,8 +147,8 @@ func (h *Host) macs() map[string]bool {
 	return own
 }
 
-// probes is how often Probe asks; RFC 5227 (section 1.1, PROBE_NUM) has three too.
-const probes = 3
+// probeCount is how many times Probe asks, as in RFC 5227 (section 1.1, PROBE_NUM).
+const probeCount = 3
 
 // Probe asks the segments who has the VIP's addresses, and
 // returns the first other host that answers within wait.
@@ -165,7 +165,7 @@ func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Confli
 		defer cancel()
 		return c.Run(ctx, func(got Conflict) {
 			if !got.Answered {
-				return // it was said before, perhaps
+				return // it may have been sent before the probe
 			}
 			select {
 			case found <- got:
@@ -175,9 +175,9 @@ func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Confli
 		})
 	})
 	group.Go(func() error {
-		for range probes {
+		for range probeCount {
 			for _, e := range c.ends {
-				if err := speechOf(e.Addr).question(e).send(h, e.Index); err != nil {
+				if err := neighbourProtocolOf(e.Addr).probe(e).send(h, e.Index); err != nil {
 					cancel()
 					return fmt.Errorf("probe %s on %s: %w", e.Addr, e.Interface, err)
 				}
@@ -185,7 +185,7 @@ func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Confli
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(wait / time.Duration(probes+1)):
+			case <-time.After(wait / time.Duration(probeCount+1)):
 			}
 		}
 		return nil

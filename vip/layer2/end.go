@@ -27,7 +27,8 @@ func (h *Host) Speaks(v vip.VIP) error {
 	return nil
 }
 
-// Ends are those of the VIP on this host as it is now. The inside comes first: nodes lead all traffic there.
+// Ends returns the VIP's ends with their current interface indexes and MACs. The inside end comes first, because nodes
+// send all traffic there.
 func (h *Host) Ends(v vip.VIP) ([]End, error) {
 	ends := []End{{Addr: v.Addr, Interface: v.Interface}}
 	if v.Via.IsValid() {

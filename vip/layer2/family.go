@@ -8,13 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Family is what the kernel calls things in IPv4 or in IPv6.
+// Family has the kernel's names and numbers for IPv4 or for IPv6.
 type Family struct {
-	Number     uint8                // AF_INET
+	Number     uint8                // AF_INET or AF_INET6
 	IP         string               // a packet's header, in nft's rules
 	Set        string               // the type of a set of addresses
-	Key        nftables.SetDatatype // the same
-	Neighbours string               // the table of neighbours
+	Key        nftables.SetDatatype // Set, for netlink
+	Neighbours string               // the name of the neighbour table
 }
 
 // The families of addresses.
@@ -23,10 +23,10 @@ var (
 	IPv6 = &Family{unix.AF_INET6, "ip6", "ipv6_addr", nftables.TypeIP6Addr, "ndisc_cache"}
 )
 
-// ErrNoIPv6 says that the kernel was told at its start to have none.
+// ErrNoIPv6 says that the kernel was booted with IPv6 disabled.
 var ErrNoIPv6 = errors.New("this host has no IPv6: take ipv6.disable=1 off the kernel's command line, or give it no IPv6 VIP")
 
-// FamilyOf gives the address's own.
+// FamilyOf returns the family of an address.
 func FamilyOf(a netip.Addr) *Family {
 	if a.Is4() {
 		return IPv4
@@ -34,7 +34,7 @@ func FamilyOf(a netip.Addr) *Family {
 	return IPv6
 }
 
-// Of gives those of the addresses that are of the family.
+// Of returns the addresses that belong to the family.
 func (f *Family) Of(addrs []netip.Addr) (own []netip.Addr) {
 	for _, a := range addrs {
 		if FamilyOf(a) == f {

@@ -11,19 +11,19 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// goneGap is how long nobody looks again: with who takes an address off whenever it comes
-// nobody is to fight faster.
-const goneGap = 100 * time.Millisecond
+// goneMinInterval is the shortest time between two reports. It slows a fight with a program that removes an address
+// whenever it appears.
+const goneMinInterval = 100 * time.Millisecond
 
-// WatchGone calls report with those of the addresses that the host has, whenever one of them may
-// have gone. It returns when ctx is done.
+// WatchGone calls report at the start and whenever one of addrs may have gone, with those that the host still has. It
+// returns when ctx is done.
 func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logger, report func(present []netip.Addr)) error {
 	for ctx.Err() == nil {
 		events, stop, err := h.addressEvents(log)
 		if err != nil {
 			log.Warn("watch addresses", "error", err)
 		}
-		for open := true; open && ctx.Err() == nil; { // listed after subscribing: what went before is seen now
+		for open := true; open && ctx.Err() == nil; { // listing after subscribing misses no removal
 			if all, err := h.addresses(); err != nil {
 				log.Warn("look for addresses that have gone", "error", err)
 			} else {
@@ -37,8 +37,8 @@ func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logg
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(goneGap):
-				open = gone(ctx, events, addrs)
+			case <-time.After(goneMinInterval):
+				open = waitGone(ctx, events, addrs)
 			}
 		}
 		stop()
@@ -46,8 +46,9 @@ func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logg
 	return nil
 }
 
-// gone waits until one of the addresses goes; false: events cannot be relied on.
-func gone(ctx context.Context, events <-chan netlink.AddrUpdate, addrs []netip.Addr) bool {
+// waitGone waits until one of the addresses is removed or ctx is done. It returns false if the subscription has to be
+// renewed.
+func waitGone(ctx context.Context, events <-chan netlink.AddrUpdate, addrs []netip.Addr) bool {
 	var retry <-chan time.Time
 	if events == nil {
 		retry = time.After(reapRetry)
@@ -69,7 +70,7 @@ func gone(ctx context.Context, events <-chan netlink.AddrUpdate, addrs []netip.A
 	}
 }
 
-// addressEvents gives a channel that is closed when the kernel ends the subscription.
+// addressEvents subscribes to address events. The channel is closed when the kernel ends the subscription.
 func (h *Host) addressEvents(log *slog.Logger) (<-chan netlink.AddrUpdate, func(), error) {
 	events, done := make(chan netlink.AddrUpdate, 64), make(chan struct{})
 	err := netlink.AddrSubscribeWithOptions(events, done, netlink.AddrSubscribeOptions{
@@ -81,7 +82,7 @@ func (h *Host) addressEvents(log *slog.Logger) (<-chan netlink.AddrUpdate, func(
 	}
 	return events, func() {
 		close(done)
-		for range events { // lets the subscription end, which may be about to send
+		for range events { // unblocks the subscription's goroutine, which may be about to send
 		}
 	}, nil
 }

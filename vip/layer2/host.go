@@ -1,5 +1,5 @@
-// Package layer2 is this host's place on the segments that VIPs live on: the addresses
-// and links that it has, and what is said there of whose an address is.
+// Package layer2 connects this host to the segments that VIPs live on. It adds and removes addresses, watches links,
+// and sends and receives ARP and neighbour discovery.
 package layer2
 
 import (
@@ -20,36 +20,35 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Host is the network of this host, reached by sockets that stay open: what a
-// takeover waits for must not have to open any.
+// Host is the network stack of this host. Its sockets stay open, so that a takeover does not have to open any.
 type Host struct {
-	ns     netns.NsHandle // None: the process's own
-	links  *netlink.Handle
-	routes *nl.SocketHandle // for address messages with attributes that netlink.Handle lacks
-	frames int              // AF_PACKET, sends only
+	ns           netns.NsHandle // None: the process's own
+	links        *netlink.Handle
+	routes       *nl.SocketHandle // for address messages with attributes that netlink.Handle lacks
+	packetSocket int              // AF_PACKET, sends only
 
-	opening   sync.Mutex
-	discovery int // ICMPv6, sends only; -1 until it is needed
+	icmpMu     sync.Mutex
+	icmpSocket int // ICMPv6, sends only; -1 until it is needed
 
-	// protocols: the kernel keeps the protocol of an address.
-	protocols bool
+	// keepsProto is set if the kernel keeps the protocol of an address.
+	keepsProto bool
 
-	program sync.Mutex
-	nft     knftables.Interface
+	nftMu sync.Mutex
+	nft   knftables.Interface
 }
 
-// Open gives the network that the process is in.
+// Open returns the Host of the process's network namespace.
 func Open() (*Host, error) { return OpenAt(netns.None()) }
 
-// OpenAt gives another network namespace, which takes CAP_SYS_ADMIN: for tests and
-// the lab. The caller keeps ns open for as long as the Host.
+// OpenAt returns the Host of another network namespace, for tests and the lab. It needs CAP_SYS_ADMIN. The caller keeps
+// ns open for as long as the Host.
 func OpenAt(ns netns.NsHandle) (*Host, error) {
-	h := &Host{ns: ns, frames: -1, discovery: -1}
+	h := &Host{ns: ns, packetSocket: -1, icmpSocket: -1}
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {
 		return nil, fmt.Errorf("ask for the kernel's release: %w", err)
 	}
-	h.protocols = keepsProtocol(unix.ByteSliceToString(u.Release[:]))
+	h.keepsProto = keepsProtocol(unix.ByteSliceToString(u.Release[:]))
 	err := h.Inside(func() error {
 		var err error
 		if h.links, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
@@ -60,7 +59,7 @@ func OpenAt(ns netns.NsHandle) (*Host, error) {
 			return fmt.Errorf("open rtnetlink: %w", err)
 		}
 		h.routes = &nl.SocketHandle{Socket: s}
-		if h.frames, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0); err != nil {
+		if h.packetSocket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0); err != nil {
 			return fmt.Errorf("open a packet socket (needs CAP_NET_RAW): %w", err)
 		}
 		return nil
@@ -71,7 +70,7 @@ func OpenAt(ns netns.NsHandle) (*Host, error) {
 	return h, nil
 }
 
-// Close gives the sockets back. It touches nothing in the kernel's configuration.
+// Close closes the sockets. It changes nothing in the kernel's configuration.
 func (h *Host) Close() error {
 	if h.links != nil {
 		h.links.Close()
@@ -80,7 +79,7 @@ func (h *Host) Close() error {
 		h.routes.Close()
 	}
 	var errs []error
-	for _, socket := range []int{h.frames, h.discovery} {
+	for _, socket := range []int{h.packetSocket, h.icmpSocket} {
 		if socket >= 0 {
 			errs = append(errs, unix.Close(socket))
 		}
@@ -88,15 +87,15 @@ func (h *Host) Close() error {
 	return errors.Join(errs...)
 }
 
-// Rules runs a transaction by the nft program, which is asked for its version once.
+// Rules runs a transaction with the nft program. Only the first call asks nft for its version.
 func (h *Host) Rules(ctx context.Context, fill func(tx *knftables.Transaction) error) error {
 	return h.Inside(func() error {
-		h.program.Lock()
+		h.nftMu.Lock()
 		var err error
 		if h.nft == nil {
 			h.nft, err = knftables.New("", "")
 		}
-		h.program.Unlock()
+		h.nftMu.Unlock()
 		if err != nil {
 			return err
 		}
@@ -125,7 +124,7 @@ func (h *Host) Inside(f func() error) error {
 	return <-done
 }
 
-// Interfaces are the host's interfaces with their addresses, as vip.Resolve wants them.
+// Interfaces returns the host's interfaces with their addresses, for vip.Resolve.
 func (h *Host) Interfaces() ([]vip.Interface, error) {
 	links, err := h.linkList()
 	if err != nil {

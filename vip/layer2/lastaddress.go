@@ -12,9 +12,10 @@ import (
 	"github.com/sallyport/sallyport/internal/listed"
 )
 
-// routesWith are the host's routes that the kernel removes with the address, since it is the last IPv4 one of its
-// interface (fib_inetaddr_event, net/ipv4/fib_frontend.c). A segment may carry a VIP without numbering its hosts.
-func (h *Host) routesWith(a address) ([]netlink.Route, error) {
+// routesLostWith returns the routes that the kernel removes with the address if it is the last IPv4 address of its
+// interface (fib_inetaddr_event, net/ipv4/fib_frontend.c). That happens on a segment that carries a VIP although its
+// hosts have no addresses there.
+func (h *Host) routesLostWith(a address) ([]netlink.Route, error) {
 	if !a.addr.Is4() {
 		return nil, nil
 	}
@@ -34,13 +35,14 @@ func (h *Host) routesWith(a address) ([]netlink.Route, error) {
 	return slices.DeleteFunc(routes, func(r netlink.Route) bool { return r.Protocol == unix.RTPROT_KERNEL || r.Src.Equal(a.addr.AsSlice()) }), nil
 }
 
-// putBack adds routes that went with an address; those on the segment first, for others lead by them.
-func (h *Host) putBack(routes []netlink.Route) error {
+// restoreRoutes adds routes again that were removed with an address. On-link routes come first, because the others
+// depend on them.
+func (h *Host) restoreRoutes(routes []netlink.Route) error {
 	slices.SortStableFunc(routes, func(a, b netlink.Route) int { return -cmp.Compare(a.Scope, b.Scope) })
 	var errs []error
 	for i := range routes {
 		r := &routes[i]
-		r.Flags &= int(netlink.FLAG_ONLINK) // the others are the kernel's to say
+		r.Flags &= int(netlink.FLAG_ONLINK) // only the kernel may set the other flags
 		if err := h.links.RouteAdd(r); err != nil && !errors.Is(err, unix.EEXIST) && !errors.Is(err, unix.ENETDOWN) && !errors.Is(err, unix.ENODEV) {
 			errs = append(errs, fmt.Errorf("put route %s back, which went with the last address of its interface: %w", r, err))
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Mute is the setting with which this host's kernel does not say where the VIP is, as NAME is VALUE; "" when it does.
+// Mute returns the sysctl that keeps this host's kernel from answering ARP for the VIP, as "NAME is VALUE", or "" if
+// the kernel answers.
 func (h *Host) Mute(v vip.VIP) (setting string, err error) {
 	here, err := h.Interfaces()
 	if err != nil {
@@ -21,37 +22,38 @@ func (h *Host) Mute(v vip.VIP) (setting string, err error) {
 	}
 	for i, addr := range v.Addrs() {
 		if addr.Is6() {
-			continue // it always says so
+			continue // no such setting silences neighbour discovery
 		}
 		iface := []string{v.Interface, v.ViaInterface}[i]
-		ignore, err := h.inForce(iface, "arp_ignore")
+		ignore, err := h.effectiveSysctl(iface, "arp_ignore")
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // the interface has gone
 		}
-		localnet, err2 := h.inForce(iface, "route_localnet")
+		localnet, err2 := h.effectiveSysctl(iface, "route_localnet")
 		if err := errors.Join(err, err2); err != nil {
 			return "", err
 		}
-		if vip.Silenced(ignore, near(here, iface, addr), localnet > 0) {
+		if vip.Silenced(ignore, inSubnet(here, iface, addr), localnet > 0) {
 			return fmt.Sprintf("net.ipv4.conf.%s.arp_ignore is %d", iface, ignore), nil
 		}
-		filter, err := h.inForce(iface, "arp_filter")
+		filter, err := h.effectiveSysctl(iface, "arp_filter")
 		if err != nil {
 			return "", err
 		}
 		if filter == 0 {
 			continue
 		}
-		if from := h.elsewhere(here, iface, addr); from.IsValid() {
+		if from := h.filteredSubnet(here, iface, addr); from.IsValid() {
 			return fmt.Sprintf("net.ipv4.conf.%s.arp_filter is %d, and %s is not reached by %[1]s", iface, filter, from), nil
 		}
 	}
 	return "", nil
 }
 
-// elsewhere is the subnet that asks for the VIP at the interface, where this host answers it by another: with arp_filter
-// it does not (arp_filter in net/ipv4/arp.c). The zero Prefix: it answers by the same.
-func (h *Host) elsewhere(here []vip.Interface, iface string, addr netip.Addr) netip.Prefix {
+// filteredSubnet returns a subnet whose hosts ask for the VIP on iface, but to which this host does not route by iface.
+// With arp_filter the kernel does not answer them (arp_filter in net/ipv4/arp.c). It returns the zero Prefix if there
+// is no such subnet.
+func (h *Host) filteredSubnet(here []vip.Interface, iface string, addr netip.Addr) netip.Prefix {
 	own := map[netip.Addr]bool{addr: true}
 	for _, i := range here {
 		for _, p := range i.Prefixes {
@@ -64,7 +66,7 @@ func (h *Host) elsewhere(here []vip.Interface, iface string, addr netip.Addr) ne
 	}
 	for _, i := range here {
 		for _, p := range i.Prefixes {
-			if i.Name != iface || p.Addr().Is6() || p.IsSingleIP() || p.Contains(addr) != near(here, iface, addr) {
+			if i.Name != iface || p.Addr().Is6() || p.IsSingleIP() || p.Contains(addr) != inSubnet(here, iface, addr) {
 				continue
 			}
 			asker := p.Masked().Addr().Next()
@@ -79,7 +81,7 @@ func (h *Host) elsewhere(here []vip.Interface, iface string, addr netip.Addr) ne
 	return netip.Prefix{}
 }
 
-func near(here []vip.Interface, iface string, addr netip.Addr) bool {
+func inSubnet(here []vip.Interface, iface string, addr netip.Addr) bool {
 	for _, i := range here {
 		for _, p := range i.Prefixes {
 			if i.Name == iface && !p.IsSingleIP() && p.Contains(addr) {
@@ -90,8 +92,9 @@ func near(here []vip.Interface, iface string, addr netip.Addr) bool {
 	return false
 }
 
-// inForce is a setting of an interface as the kernel takes it: the larger of its own and that of all.
-func (h *Host) inForce(iface, setting string) (value int, err error) {
+// effectiveSysctl returns an interface's setting as the kernel applies it: the larger of its own value and that of
+// "all".
+func (h *Host) effectiveSysctl(iface, setting string) (value int, err error) {
 	err = h.Inside(func() error {
 		for _, name := range []string{"all", iface} {
 			text, err := os.ReadFile(filepath.Join("/proc/sys/net/ipv4/conf", name, setting))

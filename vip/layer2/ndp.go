@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ndp is neighbour discovery, RFC 4861.
+// ndp is the neighbourProtocol of IPv6: neighbour discovery, RFC 4861.
 type ndp struct{}
 
 const (
@@ -21,12 +21,12 @@ const (
 	sourceMAC = 1 // options
 	targetMAC = 2
 
-	fromRouter = 1 << 7 // flags of an advertisement; a router is who forwards, as every gateway
+	fromRouter = 1 << 7 // flags of an advertisement; every gateway forwards, and so is a router
 	solicited  = 1 << 6
 	override   = 1 << 5
 )
 
-// Where things are in an Ethernet frame.
+// Offsets in an Ethernet frame.
 const (
 	ipv6Next   = 14 + 6
 	ipv6Source = 14 + 8
@@ -36,17 +36,18 @@ const (
 	ndpOptions = ndpTarget + 16
 )
 
-// announcement is unsolicited, with the override flag: without it who knows another MAC keeps that.
+// announcement returns an unsolicited advertisement with the override flag. Without the flag, a neighbour that knows
+// another MAC keeps it.
 func (ndp) announcement(e End) []message {
-	return []message{icmpv6{from: e.Addr, to: netip.IPv6LinkLocalAllNodes(), text: ndpText(advertisement, fromRouter|override, e.Addr, targetMAC, e.MAC)}}
+	return []message{icmpv6{from: e.Addr, to: netip.IPv6LinkLocalAllNodes(), body: ndpBody(advertisement, fromRouter|override, e.Addr, targetMAC, e.MAC)}}
 }
 
-// question comes from an address of this host, which the kernel chooses: who answers, answers that.
-func (ndp) question(e End) message {
-	return icmpv6{to: solicitedNode(e.Addr), text: ndpText(solicitation, 0, e.Addr, sourceMAC, e.MAC)}
+// probe returns a solicitation. The kernel chooses a source address of this host, and the answer goes to that address.
+func (ndp) probe(e End) message {
+	return icmpv6{to: solicitedNode(e.Addr), body: ndpBody(solicitation, 0, e.Addr, sourceMAC, e.MAC)}
 }
 
-// filter takes advertisements of the address, and solicitations that come from it: they teach a MAC, too.
+// filter accepts advertisements of the address, and solicitations from it, which also teach neighbours a MAC.
 func (ndp) filter(addr netip.Addr) (int, []bpf.Instruction) {
 	program := []bpf.Instruction{
 		bpf.LoadAbsolute{Off: ipv6Next, Size: 1},
@@ -63,18 +64,18 @@ func (ndp) filter(addr netip.Addr) (int, []bpf.Instruction) {
 	program = append(program, bpf.RetConstant{Val: frameSize}, bpf.RetConstant{Val: 0})
 	for i, step := range program {
 		if jump, is := step.(bpf.JumpIf); is && jump.Cond == bpf.JumpNotEqual {
-			jump.SkipTrue = uint8(len(program) - i - 2) // to the end: it is something else
+			jump.SkipTrue = uint8(len(program) - i - 2) // to the last instruction, which rejects the frame
 			program[i] = jump
 		}
 	}
 	return unix.ETH_P_IPV6, program
 }
 
-func (ndp) parse(b []byte) (claim, bool) {
+func (ndp) parse(b []byte) (binding, bool) {
 	if len(b) < ndpOptions || binary.BigEndian.Uint16(b[12:]) != unix.ETH_P_IPV6 || b[ipv6Next] != unix.IPPROTO_ICMPV6 || b[ipv6Next+1] != 255 {
-		return claim{}, false // one that was forwarded is no neighbour's (section 7.1)
+		return binding{}, false // a forwarded packet is not from a neighbour (section 7.1)
 	}
-	c, option := claim{mac: b[6:12]}, byte(sourceMAC) // without the option, where the frame comes from
+	c, option := binding{mac: b[6:12]}, byte(sourceMAC) // without the option, use the frame's source MAC
 	switch b[ndpType] {
 	case solicitation:
 		c.addr = netip.AddrFrom16([16]byte(b[ipv6Source:]))
@@ -84,7 +85,7 @@ func (ndp) parse(b []byte) (claim, bool) {
 			c.to = append(net.HardwareAddr(nil), b[:6]...)
 		}
 	default:
-		return claim{}, false
+		return binding{}, false
 	}
 	for rest := b[ndpOptions:]; len(rest) >= 8 && rest[1] > 0 && len(rest) >= 8*int(rest[1]); rest = rest[8*int(rest[1]):] {
 		if rest[0] == option {
@@ -95,22 +96,23 @@ func (ndp) parse(b []byte) (claim, bool) {
 	return c, true
 }
 
-func ndpText(kind, flags byte, target netip.Addr, option byte, mac net.HardwareAddr) []byte {
+func ndpBody(kind, flags byte, target netip.Addr, option byte, mac net.HardwareAddr) []byte {
 	b := append([]byte{kind, 0, 0, 0, flags, 0, 0, 0}, target.AsSlice()...)
 	return append(append(b, option, 1), mac...)
 }
 
-// solicitedNode is the group that is asked for the address (RFC 4291, section 2.7.1).
+// solicitedNode returns the address's solicited-node multicast group (RFC 4291, section 2.7.1).
 func solicitedNode(addr netip.Addr) netip.Addr {
 	group, a := netip.MustParseAddr("ff02::1:ff00:0").As16(), addr.As16()
 	copy(group[13:], a[13:])
 	return netip.AddrFrom16(group)
 }
 
-// icmpv6 leaves by a socket that passes the fence, which says EPERM while it is closed. The kernel adds the checksum.
+// icmpv6 is a message that goes through the fence's chains, so sending returns EPERM while the fence is closed. The
+// kernel adds the checksum.
 type icmpv6 struct {
-	from, to netip.Addr // from the zero Addr: the kernel chooses
-	text     []byte
+	from, to netip.Addr // if from is the zero Addr, the kernel chooses
+	body     []byte
 }
 
 func (m icmpv6) send(h *Host, index int) error {
@@ -122,16 +124,16 @@ func (m icmpv6) send(h *Host, index int) error {
 	if m.from.IsValid() {
 		source.Addr = m.from.As16()
 	}
-	_, err = unix.SendmsgN(socket, m.text, unix.PktInfo6(source), &unix.SockaddrInet6{Addr: m.to.As16(), ZoneId: uint32(index)}, unix.MSG_DONTWAIT)
+	_, err = unix.SendmsgN(socket, m.body, unix.PktInfo6(source), &unix.SockaddrInet6{Addr: m.to.As16(), ZoneId: uint32(index)}, unix.MSG_DONTWAIT)
 	return err
 }
 
-// icmpv6 is a socket that only sends. The first to need it opens it: who has no IPv6 VIP has none.
+// icmpv6 returns the send-only ICMPv6 socket, and opens it on first use: a host without an IPv6 VIP needs none.
 func (h *Host) icmpv6() (int, error) {
-	h.opening.Lock()
-	defer h.opening.Unlock()
-	if h.discovery >= 0 {
-		return h.discovery, nil
+	h.icmpMu.Lock()
+	defer h.icmpMu.Unlock()
+	if h.icmpSocket >= 0 {
+		return h.icmpSocket, nil
 	}
 	err := h.Inside(func() error {
 		socket, err := unix.Socket(unix.AF_INET6, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_ICMPV6)
@@ -141,22 +143,22 @@ func (h *Host) icmpv6() (int, error) {
 		if err != nil {
 			return fmt.Errorf("open a raw ICMPv6 socket (needs CAP_NET_RAW): %w", err)
 		}
-		h.discovery = socket
+		h.icmpSocket = socket
 		nothing := unix.ICMPv6Filter{}
 		for i := range nothing.Data {
 			nothing.Data[i] = ^uint32(0)
 		}
 		return errors.Join(
 			unix.SetsockoptICMPv6Filter(socket, unix.IPPROTO_ICMPV6, unix.ICMPV6_FILTER, &nothing),
-			unix.SetsockoptInt(socket, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, 255), // or it is no neighbour's (RFC 4861, section 7.1)
+			unix.SetsockoptInt(socket, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, 255), // or receivers discard it (RFC 4861, section 7.1)
 			unix.SetsockoptInt(socket, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP, 0))
 	})
-	return h.discovery, err
+	return h.icmpSocket, err
 }
 
-// join has switches that snoop on MLD send questions for the address here before it is: after a claim they would learn it
-// too late.
-func (h *Host) join(e End) error {
+// joinSolicitedNode joins the address's group before the claim, so that switches that snoop on MLD already send its
+// solicitations here. After the claim they would learn the group too late.
+func (h *Host) joinSolicitedNode(e End) error {
 	if e.Addr.Is4() {
 		return nil
 	}

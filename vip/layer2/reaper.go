@@ -10,38 +10,37 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Reaper removes addresses of ours that this host has although the fence is closed
-// for them: their holder was killed or hangs. Behind the fence such an address does
-// nobody else harm, but this host's own packets to the VIP end in it.
+// Reaper removes addresses of ours that this host still has although the fence is closed for them, because their
+// gateway was killed or hangs. A fenced address harms no other host, but this host's own packets to the VIP are
+// delivered locally and never reach the holder.
 type Reaper struct {
 	host  *Host
-	fence holds
+	fence fenceReader
 	vips  func() []netip.Addr
 	log   *slog.Logger
 }
 
-// holds says for which addresses a fence is open.
-type holds interface {
+// fenceReader lists the addresses for which a fence is open.
+type fenceReader interface {
 	Held() (map[netip.Addr]time.Duration, error)
 }
 
 const (
-	// reapGrace is for a holder that comes a little late: it loses its lease, but
-	// need not lose the address too.
+	// reapGrace spares a holder that renews a little late: it loses its lease, but need not lose the address too.
 	reapGrace = 50 * time.Millisecond
 	reapEvery = 50 * time.Millisecond
-	// reapRetry is how long the host goes unwatched after the kernel closed the watch.
+	// reapRetry is the pause after a failed check or a lost subscription.
 	reapRetry = time.Second
 )
 
-// NewReaper starts nothing. Vips gives the addresses that may be ours on a kernel that
-// keeps no address protocol.
-func NewReaper(h *Host, fence holds, vips func() []netip.Addr, log *slog.Logger) *Reaper {
+// NewReaper returns a Reaper and starts nothing. Vips returns the addresses that may be ours on a kernel that keeps no
+// address protocol.
+func NewReaper(h *Host, fence fenceReader, vips func() []netip.Addr, log *slog.Logger) *Reaper {
 	return &Reaper{host: h, fence: fence, vips: vips, log: log}
 }
 
-// Run returns when ctx is done. It sleeps until an address of the host changes, and
-// looks often only while one of ours is there.
+// Run reaps until ctx is done. It sleeps until an address of the host changes, and polls only while the host has an
+// address of ours.
 func (r *Reaper) Run(ctx context.Context) error {
 	closed := map[address]time.Time{} // since when the fence was seen closed
 	for ctx.Err() == nil {
@@ -86,8 +85,8 @@ func (r *Reaper) follow(ctx context.Context, events <-chan netlink.AddrUpdate, c
 	}
 }
 
-// check removes what has had no holder for the grace, and says whether an address of
-// ours remains.
+// check removes the addresses whose fence has been closed for reapGrace, and reports whether an address of ours
+// remains.
 func (r *Reaper) check(closed map[address]time.Time) (bool, error) {
 	all, err := r.host.addresses()
 	if err != nil {
@@ -103,7 +102,7 @@ func (r *Reaper) check(closed map[address]time.Time) (bool, error) {
 		clear(closed)
 		return false, nil
 	}
-	// After the addresses: a claim opens the fence first.
+	// Read the fence after the addresses: a claim opens the fence before it adds the address.
 	open, err := r.fence.Held()
 	if err != nil {
 		return true, err
@@ -137,8 +136,8 @@ func (r *Reaper) reap(a address) error {
 	if err := r.host.deleteAddress(a); err != nil {
 		return err
 	}
-	// It may have been claimed between the look and the removal; a claim opens the
-	// fence first, so that it shows now.
+	// The address may have been claimed between the check and the removal. A claim opens the fence first, so the fence
+	// shows it now.
 	open, err := r.fence.Held()
 	if err != nil {
 		return err

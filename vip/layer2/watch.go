@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// watchRetry is how long interfaces are looked at by hand after the kernel closed the watch.
+// watchRetry is the pause before subscribing again after the subscription has failed or ended.
 const watchRetry = 200 * time.Millisecond
 
 // Watch calls report with the state of each interface, and again whenever it changes:
@@ -19,9 +19,9 @@ const watchRetry = 200 * time.Millisecond
 // interface that does not exist is down until it appears.
 func (h *Host) Watch(ctx context.Context, ifaces []string, report func(iface string, up bool, reason string)) error {
 	last := map[string]string{}
-	look := func() {
+	check := func() {
 		for _, name := range ifaces {
-			reason := h.down(name)
+			reason := h.downReason(name)
 			if before, known := last[name]; known && before == reason {
 				continue
 			}
@@ -29,33 +29,33 @@ func (h *Host) Watch(ctx context.Context, ifaces []string, report func(iface str
 			report(name, reason == "", reason)
 		}
 	}
-	h.WatchLinks(ctx, look)
+	h.WatchLinks(ctx, check)
 	return nil
 }
 
-// WatchLinks calls look now and whenever some link may have changed, until ctx is done.
-func (h *Host) WatchLinks(ctx context.Context, look func()) {
+// WatchLinks calls check now and whenever some link may have changed, until ctx is done.
+func (h *Host) WatchLinks(ctx context.Context, check func()) {
 	for ctx.Err() == nil {
 		events, done := make(chan netlink.LinkUpdate, 64), make(chan struct{})
 		err := netlink.LinkSubscribeWithOptions(events, done, netlink.LinkSubscribeOptions{
 			Namespace: &h.ns, ErrorCallback: func(error) {}, // the channel is closed after every error that ends it
 		})
 		if err != nil {
-			events = nil // looked at by hand until the next attempt
+			events = nil // follow then checks once and waits for watchRetry
 		}
-		h.follow(ctx, events, look)
+		h.follow(ctx, events, check)
 		close(done)
 		if events != nil {
-			for range events { // lets the subscription end, which may be about to send
+			for range events { // unblocks the subscription's goroutine, which may be about to send
 			}
 		}
 	}
 }
 
 // follow returns when ctx is done, or when events can no longer be relied on.
-func (h *Host) follow(ctx context.Context, events <-chan netlink.LinkUpdate, look func()) {
+func (h *Host) follow(ctx context.Context, events <-chan netlink.LinkUpdate, check func()) {
 	for {
-		look() // after subscribing: what changed before is seen now
+		check() // checking after subscribing misses no change
 		var retry <-chan time.Time
 		if events == nil {
 			retry = time.After(watchRetry)
@@ -76,8 +76,8 @@ func (h *Host) follow(ctx context.Context, events <-chan netlink.LinkUpdate, loo
 	}
 }
 
-// down says why a VIP on the interface could not be reached; "" if it could.
-func (h *Host) down(name string) string {
+// downReason returns why a VIP on the interface could not be reached, or "" if it could.
+func (h *Host) downReason(name string) string {
 	link, err := h.links.LinkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
 		return "does not exist"

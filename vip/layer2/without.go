@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
-// withoutEvery is how often an address is looked for that has gone.
-const withoutEvery = time.Second
+// missingPollEvery is how often Without checks whether a missing address is back.
+const missingPollEvery = time.Second
 
-// Without returns when the host has been without the address for as long as the patience, or ctx is done: then it gives nil.
+// Without returns an error once the host has been without the address for the duration patience. It returns nil when
+// ctx is done.
 func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
 	ctx, enough := context.WithCancel(ctx)
 	defer enough()
@@ -26,7 +27,7 @@ func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Durat
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(min(withoutEvery, patience)):
+			case <-time.After(min(missingPollEvery, patience)):
 			}
 			all, err := h.addresses()
 			if err != nil {

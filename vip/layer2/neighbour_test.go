@@ -17,20 +17,20 @@ func ethernet(m message, mac net.HardwareAddr) []byte {
 	}
 	icmp := m.(icmpv6)
 	b := append(append(bytes.Clone(broadcast), mac...), 0x86, 0xdd, 0x60, 0, 0, 0)
-	b = append(binary.BigEndian.AppendUint16(b, uint16(len(icmp.text))), unix.IPPROTO_ICMPV6, 255)
-	return append(append(append(b, icmp.from.AsSlice()...), icmp.to.AsSlice()...), icmp.text...)
+	b = append(binary.BigEndian.AppendUint16(b, uint16(len(icmp.body))), unix.IPPROTO_ICMPV6, 255)
+	return append(append(append(b, icmp.from.AsSlice()...), icmp.to.AsSlice()...), icmp.body...)
 }
 
 func FuzzWhatHostsSay(f *testing.F) {
 	mac := net.HardwareAddr{2, 0, 0, 0, 0, 1}
 	for _, a := range []netip.Addr{addr, netip.MustParseAddr("2001:db8:2::10")} {
-		for _, m := range speechOf(a).announcement(End{Addr: a, MAC: mac}) {
+		for _, m := range neighbourProtocolOf(a).announcement(End{Addr: a, MAC: mac}) {
 			f.Add(ethernet(m, mac))
 			f.Add(ethernet(m, mac)[:41])
 		}
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, s := range []speech{arp{}, ndp{}} {
+		for _, s := range []neighbourProtocol{arp{}, ndp{}} {
 			c, ok := s.parse(b)
 			if !ok {
 				continue

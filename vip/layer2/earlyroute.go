@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	localEvery  = 50 * time.Microsecond
-	localWithin = 100 * time.Millisecond
+	localRoutePollEvery = 50 * time.Microsecond
+	localRouteTimeout   = 100 * time.Millisecond
 )
 
-// takeEarly has the kernel take packets for an IPv6 address that is about to be added. By itself it answers
-// neighbours at once, and makes the route for what they send later, in a work queue (addrconf_dad_work,
-// net/ipv6/addrconf.c): what came before would be lost. Taken removes ours when that is there soon; else ours goes with the address.
-func (h *Host) takeEarly(e End) (taken func(), err error) {
+// addEarlyRoute adds a local route for an IPv6 address that is about to be added. The kernel answers neighbours for a
+// new address at once, but adds its own local route later, in a work queue (addrconf_dad_work, net/ipv6/addrconf.c);
+// packets that arrive in between would be lost. cleanUp removes our route if the kernel's appears within
+// localRouteTimeout. Otherwise ours is removed with the address.
+func (h *Host) addEarlyRoute(e End) (cleanUp func(), err error) {
 	route := earlyRoute(e.Addr, e.Index)
 	if err := h.links.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
 		if errors.Is(err, unix.EACCES) {
@@ -30,7 +31,7 @@ func (h *Host) takeEarly(e End) (taken func(), err error) {
 		return nil, fmt.Errorf("have packets for %s taken on %s: %w", e.Addr, e.Interface, err)
 	}
 	return func() {
-		for begun := time.Now(); time.Since(begun) < localWithin; time.Sleep(localEvery) {
+		for begun := time.Now(); time.Since(begun) < localRouteTimeout; time.Sleep(localRoutePollEvery) {
 			routes, err := h.links.RouteGet(e.Addr.AsSlice())
 			if err == nil && len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL && routes[0].Protocol == unix.RTPROT_KERNEL {
 				_ = h.links.RouteDel(route)
@@ -47,8 +48,8 @@ func earlyRoute(addr netip.Addr, index int) *netlink.Route {
 	}
 }
 
-// reapEarly removes what takeEarly left in a process that was killed.
-func (h *Host) reapEarly() error {
+// reapEarlyRoutes removes the early routes that a killed process left.
+func (h *Host) reapEarlyRoutes() error {
 	ours := &netlink.Route{Table: unix.RT_TABLE_LOCAL, Protocol: addrProtocol}
 	routes, err := listed.Whole(func() ([]netlink.Route, error) {
 		return h.links.RouteListFiltered(netlink.FAMILY_V6, ours, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)

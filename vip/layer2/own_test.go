@@ -11,7 +11,7 @@ import (
 
 func TestWhatTheHostHasOfTheVIPs(t *testing.T) {
 	a := stations(t, "a")["a"]
-	if !a.protocols {
+	if !a.keepsProto {
 		t.Skip("this kernel keeps no protocol of addresses")
 	}
 	a.Sh(t, `ip link add link eth0 name eth1 type macvlan && ip link set eth1 up && ip addr add 192.0.2.101/24 dev eth1

@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport/sallyport/internal/listed"
 )
 
-// Own are those of the addresses that this host itself is reached at: whoever else claimed one would take it
-// off the network. One that was added to a subnet's first, or to lo, is not, for so are VIPs that another program left.
+// Own returns those of addrs at which this host itself is reached: another host that claimed one would take this host
+// off the network. An address that was added after the first of its subnet, or to lo, does not count, because VIPs that
+// another program left look like that.
 func (h *Host) Own(addrs []netip.Addr) ([]netip.Addr, error) {
 	all, err := h.addresses()
 	if err != nil {
@@ -26,14 +27,14 @@ func (h *Host) Own(addrs []netip.Addr) ([]netip.Addr, error) {
 		return nil, fmt.Errorf("find lo: %w", err)
 	}
 	var own []netip.Addr
-	numbered := map[onInterface]bool{} // interfaces that have an address of the family before the one looked at
+	numbered := map[onInterface]bool{} // interfaces on which an earlier address of the family was seen
 	for _, a := range all {
 		if a.addr.Is6() && a.addr.IsLinkLocalUnicast() || a.index == lo.Attrs().Index || h.ours(a, addrs) {
 			continue
 		}
 		of := onInterface{FamilyOf(a.addr), a.index}
-		// Clouds give a host its only address without a subnet, and DHCPv6 gives none with one.
-		if slices.Contains(addrs, a.addr) && !a.secondary && (a.bits < a.addr.BitLen() || !numbered[of] || a.addr.Is6() && a.leased) {
+		// Clouds give a host its only address without a subnet, and DHCPv6 addresses never have one.
+		if slices.Contains(addrs, a.addr) && !a.secondary && (a.bits < a.addr.BitLen() || !numbered[of] || a.addr.Is6() && a.expires) {
 			own = append(own, a.addr)
 		}
 		numbered[of] = true
@@ -53,8 +54,8 @@ type Left struct {
 	Interface string
 }
 
-// LeftBehind are those of the addresses that this host has from elsewhere: what it sends there ends in it,
-// whoever holds the VIP.
+// LeftBehind returns those of addrs that another program put on this host. This host's packets to such an address are
+// delivered locally, whoever holds the VIP.
 func (h *Host) LeftBehind(addrs []netip.Addr) ([]Left, error) {
 	all, err := h.addresses()
 	if err != nil {
@@ -67,14 +68,15 @@ func (h *Host) LeftBehind(addrs []netip.Addr) ([]Left, error) {
 		}
 		link, err := h.links.LinkByIndex(a.index)
 		if err != nil {
-			continue // it has gone, with the address
+			continue // the interface has gone, and the address with it
 		}
 		left = append(left, Left{a.addr, a.bits, link.Attrs().Name})
 	}
 	return left, nil
 }
 
-// Routers are the next hops of this host's default routes. Others may well lead to a VIP.
+// Routers returns the next hops of this host's default routes. It leaves out other routes, whose next hop may well be a
+// VIP.
 func (h *Host) Routers() ([]netip.Addr, error) {
 	routes, err := listed.Whole(func() ([]netlink.Route, error) { return h.links.RouteList(nil, netlink.FAMILY_ALL) })
 	if err != nil {

@@ -1,0 +1,64 @@
+package layer2
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+)
+
+// neighbourProtocol is how the hosts of an address family resolve addresses to MACs: ARP or neighbour discovery.
+type neighbourProtocol interface {
+	// announcement returns the messages that update the neighbours' caches at once.
+	announcement(e End) []message
+	// probe returns a message that asks who has the address.
+	probe(e End) message
+	// filter returns an EtherType, and a socket filter for its frames that bind the address to a MAC.
+	filter(addr netip.Addr) (etherType int, program []bpf.Instruction)
+	parse(frame []byte) (binding, bool)
+}
+
+// binding is a frame's statement that an address is at a MAC.
+type binding struct {
+	addr netip.Addr
+	mac  net.HardwareAddr
+	to   net.HardwareAddr // the MAC of the asker; nil if the frame is unsolicited
+}
+
+// message is an ARP frame or an ICMPv6 message that can be sent on an interface.
+type message interface {
+	send(h *Host, index int) error
+}
+
+func neighbourProtocolOf(addr netip.Addr) neighbourProtocol {
+	if addr.Is4() {
+		return arp{}
+	}
+	return ndp{}
+}
+
+// ErrSilent says that the address must no longer be announced.
+var ErrSilent = errors.New("the lease is over")
+
+// Announce tells the segment once that the address is here. It calls may before each frame, because not every kernel
+// can fence frames from a packet socket.
+func (h *Host) Announce(e End, may func() bool) error {
+	if len(e.MAC) != 6 {
+		return nil // no Ethernet: such a link has no neighbour to tell
+	}
+	var errs []error
+	for _, m := range neighbourProtocolOf(e.Addr).announcement(e) {
+		if !may() {
+			return ErrSilent
+		}
+		err := m.send(h, e.Index)
+		// If this process was stopped after may, the fence drops the frame: ENOBUFS for ARP, EPERM for IPv6.
+		if (errors.Is(err, unix.ENOBUFS) || errors.Is(err, unix.EPERM)) && !may() {
+			return ErrSilent
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
