@@ -13,10 +13,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// waitingRoom is how many bytes of packets may wait for a VIP's next holder: half a
-// second of 40,000 small ones a second, each counted with its memory of 768 bytes. The
-// kernel's own setting, 208 KB, is for 277.
-const waitingRoom = 16 << 20
+// handoverQueueBytes is how many bytes of packets may wait for a VIP's next holder: half a second of 40,000 small
+// packets a second, each counted with its 768 bytes of memory. The kernel's default of 208 KB has room for 277.
+const handoverQueueBytes = 16 << 20
 
 // Attributes of include/uapi/linux/neighbour.h.
 const (
@@ -32,9 +31,9 @@ type neighbourTable struct{ *layer2.Family }
 func (neighbourTable) Len() int            { return 4 }
 func (t neighbourTable) Serialize() []byte { return []byte{t.Number, 0, 0, 0} }
 
-// queues are how many bytes of packets may wait now at each interface of the ends.
-func (s *side) queues(ends []layer2.End) (map[int]uint32, error) {
-	all, err := s.allQueues()
+// queueSizes returns the current size in bytes of the neighbour queue of each end's interface.
+func (f *familyRelay) queueSizes(ends []layer2.End) (map[int]uint32, error) {
+	all, err := f.allQueueSizes()
 	if err != nil {
 		return nil, err
 	}
@@ -47,15 +46,14 @@ func (s *side) queues(ends []layer2.End) (map[int]uint32, error) {
 	return out, nil
 }
 
-// restoreQueues makes the queues what they were before this process, or one before it
-// whose table is there, made them larger.
-func (s *side) restoreQueues() error {
-	before := maps.Clone(s.before)
-	clear(s.before)
-	if set, err := s.nft.GetSetByName(s.table(), queues); err == nil {
-		elements, err := s.nft.GetSetElements(set)
+// restoreQueues restores the queue sizes that this process enlarged, or that an earlier process recorded in the table.
+func (f *familyRelay) restoreQueues() error {
+	before := maps.Clone(f.savedSizes)
+	clear(f.savedSizes)
+	if set, err := f.nft.GetSetByName(f.table(), queuesMap); err == nil {
+		elements, err := f.nft.GetSetElements(set)
 		if err != nil {
-			return fmt.Errorf("read map %s of the relay: %w", queues, err)
+			return fmt.Errorf("read map %s of the relay: %w", queuesMap, err)
 		}
 		for _, e := range elements {
 			recordQueue(before, e)
@@ -63,7 +61,7 @@ func (s *side) restoreQueues() error {
 	}
 	var errs []error
 	for index, bytes := range before {
-		errs = append(errs, s.setQueue(index, bytes))
+		errs = append(errs, f.setQueue(index, bytes))
 	}
 	return errors.Join(errs...)
 }
@@ -74,12 +72,12 @@ func recordQueue(before map[int]uint32, e nftables.SetElement) {
 	}
 }
 
-// allQueues are the rooms for packets that wait for a neighbour's address, by interface.
-func (s *side) allQueues() (map[int]uint32, error) {
+// allQueueSizes returns, by interface, how many bytes of packets may wait for an unresolved neighbour.
+func (f *familyRelay) allQueueSizes() (map[int]uint32, error) {
 	req := nl.NewNetlinkRequest(unix.RTM_GETNEIGHTBL, unix.NLM_F_DUMP)
-	req.AddData(neighbourTable{s.family})
+	req.AddData(neighbourTable{f.family})
 	var messages [][]byte
-	err := s.host.Inside(func() (err error) {
+	err := f.host.Inside(func() (err error) {
 		messages, err = req.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWNEIGHTBL)
 		return err
 	})
@@ -92,7 +90,7 @@ func (s *side) allQueues() (map[int]uint32, error) {
 			continue
 		}
 		top, err := attributes(m[4:])
-		if err != nil || string(top[ndtaName]) != s.family.Neighbours+"\x00" {
+		if err != nil || string(top[ndtaName]) != f.family.Neighbours+"\x00" {
 			continue
 		}
 		inner, err := attributes(top[ndtaParms])
@@ -112,16 +110,16 @@ func attributes(b []byte) (map[uint16][]byte, error) {
 	return out, err
 }
 
-// setQueue tolerates that the interface has gone, and its settings with it.
-func (s *side) setQueue(index int, bytes uint32) error {
+// setQueue sets the size of an interface's neighbour queue. It is no error if the interface has gone.
+func (f *familyRelay) setQueue(index int, bytes uint32) error {
 	req := nl.NewNetlinkRequest(unix.RTM_SETNEIGHTBL, unix.NLM_F_ACK)
-	req.AddData(neighbourTable{s.family})
-	req.AddData(nl.NewRtAttr(ndtaName, []byte(s.family.Neighbours+"\x00")))
+	req.AddData(neighbourTable{f.family})
+	req.AddData(nl.NewRtAttr(ndtaName, []byte(f.family.Neighbours+"\x00")))
 	parms := nl.NewRtAttr(ndtaParms|unix.NLA_F_NESTED, nil)
 	parms.AddRtAttr(ndtpaIndex, binary.NativeEndian.AppendUint32(nil, uint32(index)))
 	parms.AddRtAttr(ndtpaQueueLength, binary.NativeEndian.AppendUint32(nil, bytes))
 	req.AddData(parms)
-	err := s.host.Inside(func() error {
+	err := f.host.Inside(func() error {
 		_, err := req.Execute(unix.NETLINK_ROUTE, 0)
 		return err
 	})

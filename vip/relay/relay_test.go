@@ -111,10 +111,10 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 		ends, err := h.Ends(vip.VIP{Addr: addr, Interface: "eth0"})
 		segment.Must(t, err)
 		segment.Must(t, h.Add(ends[0]))
-		time.Sleep(leave + tick) // to take an address again does not prolong the hold
+		time.Sleep(leavingTimeout + tick) // to take an address again does not prolong the hold
 		began := time.Now()
 		segment.Must(t, h.TakeOff([]netip.Addr{addr}, r.Take))
-		if time.Since(began) > leave-tick {
+		if time.Since(began) > leavingTimeout-tick {
 			late++
 		}
 	}
