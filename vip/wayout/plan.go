@@ -9,33 +9,34 @@ import (
 
 // Host is what is known of the gateway's host in one address family.
 type Host struct {
-	// Interfaces of the VIPs that it may hold.
+	// Interfaces are the interfaces of the VIPs that the host may hold.
 	Interfaces map[netip.Addr]string
-	// Given are the next hops that VIPs were given. They come before the host's own routes.
+	// Given are the next hops configured for VIPs. They take precedence over the host's own routes.
 	Given map[netip.Addr]netip.Addr
 	// Routers by interface: the next hop of the interface's own default route.
 	Routers map[string]netip.Addr
 	// Segments by interface: the subnets that need no next hop.
 	Segments map[string][]netip.Prefix
-	// Leaves is the interface that the host itself sends to an address by, "" for none.
+	// Leaves returns the interface by which the host itself sends to an address, or "" if it has no route.
 	Leaves func(netip.Addr) string
 }
 
-// Stray is a destination that is left by another interface than the VIP's, for want of a way by that, or by none: then
-// the route has no other that is reached.
+// Stray is a destination whose packets leave by another interface than the VIP's, because there is no way by that
+// interface. If Leaves is "", the host has no route to it, nor to any other destination of the EgressRoute.
 type Stray struct {
 	Route     string
 	VIP       netip.Addr
 	Interface string // of the VIP
 	Dst       netip.Prefix
 	Leaves    string
-	Shared    bool // another VIP has led it there before
+	Shared    bool // an earlier route has already decided the destination's interface
 }
 
-// Plan the ways of what the routes take in that family, in their precedence: of two that have one destination the first has it. Behind
-// them come those to who may call at a VIP. There are none where the host's own routes lead right.
+// Plan returns the ways to the routes' destinations in one address family, in the routes' precedence: if two routes
+// have the same destination, the first decides. The ways to the callers of callbacks follow. Plan returns no ways if
+// the host's own routes already use the right interfaces.
 func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
-	by := map[netip.Prefix]string{} // what each destination is left by
+	by := map[netip.Prefix]string{} // the interface that each destination leaves by
 	lead := func(w Way, leaves string) {
 		if _, taken := by[w.Dst]; !taken {
 			by[w.Dst] = leaves
@@ -44,7 +45,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 	}
 	var except []netip.Prefix
 	needed := false
-	for _, r := range slices.Concat(plan.Routes, callers(plan)) {
+	for _, r := range slices.Concat(plan.Routes, callerRoutes(plan)) {
 		iface := h.Interfaces[r.VIP]
 		if iface == "" {
 			continue
@@ -59,7 +60,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 			except = append(except, d.Except...)
 			leaves, taken := by[dst]
 			if !taken {
-				leaves = h.Leaves(within(dst))
+				leaves = h.Leaves(sampleAddr(dst))
 			}
 			switch {
 			case leaves == "" && !given:
@@ -92,9 +93,10 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 	return ways, strays
 }
 
-// callers are destinations too, of what the pods answer: those that their route does not lead to. Ranges with addresses of the
-// cluster are the host's to route: what is for this host's own pods comes out of the tunnel as well.
-func callers(plan cluster.Plan) (answers []cluster.PlannedRoute) {
+// callerRoutes returns pseudo routes for the pods' answers to callers that are not destinations of their route. Ranges
+// with addresses of the cluster are left to the host's routes, because packets for this host's own pods come out of the
+// tunnel too.
+func callerRoutes(plan cluster.Plan) (answers []cluster.PlannedRoute) {
 	for _, r := range plan.Routes {
 		led := map[netip.Prefix]bool{}
 		for _, d := range r.Destinations {
@@ -103,7 +105,7 @@ func callers(plan cluster.Plan) (answers []cluster.PlannedRoute) {
 		answer := cluster.PlannedRoute{Name: r.Name, VIP: r.VIP}
 		for _, c := range plan.Callbacks {
 			for _, from := range c.From {
-				if c.By(from) == r.ID && c.VIP == r.VIP && !led[from.Masked()] && !inside(plan, from) {
+				if c.By(from) == r.ID && c.VIP == r.VIP && !led[from.Masked()] && !containsClusterAddr(plan, from) {
 					led[from.Masked()] = true
 					answer.Destinations = append(answer.Destinations, cluster.Destination{CIDR: from})
 				}
@@ -116,26 +118,26 @@ func callers(plan cluster.Plan) (answers []cluster.PlannedRoute) {
 	return answers
 }
 
-func inside(plan cluster.Plan, from netip.Prefix) bool {
+func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {
 	i, _ := slices.BinarySearchFunc(plan.Members, from.Masked().Addr(), func(m cluster.Member, a netip.Addr) int { return m.Addr.Compare(a) })
 	return i < len(plan.Members) && from.Contains(plan.Members[i].Addr) || slices.ContainsFunc(plan.Peers, from.Contains)
 }
 
-// firstOfInternet is where the addresses begin that IPv6 has for everybody (RFC 4291, section 2.5.4).
-var firstOfInternet = netip.MustParseAddr("2000::")
+// firstGlobalUnicast is where IPv6's global unicast addresses begin (RFC 4291, section 2.5.4).
+var firstGlobalUnicast = netip.MustParseAddr("2000::")
 
-// within is an address of the range that packets may go to.
-func within(p netip.Prefix) netip.Addr {
+// sampleAddr returns an address of the range that packets may be sent to.
+func sampleAddr(p netip.Prefix) netip.Addr {
 	switch {
 	case p.IsSingleIP():
 		return p.Addr()
-	case p.Addr() == netip.IPv6Unspecified(): // whose next is the host itself
-		return firstOfInternet
+	case p.Addr() == netip.IPv6Unspecified(): // the next address is ::1, the host itself
+		return firstGlobalUnicast
 	}
 	return p.Addr().Next()
 }
 
-// To is the interface that the ways lead to an address by, "" where the host's own routes do.
+// To returns the interface by which the ways send to an address, or "" if the host's own routes decide.
 func To(ways []Way, dst netip.Addr) string {
 	longest, iface := -1, ""
 	for _, w := range ways {

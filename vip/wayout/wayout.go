@@ -1,8 +1,8 @@
-// Package wayout has what leaves as a VIP leave by the VIP's own interface, where the host would send it by another: by the
-// next hop of that interface's own default route.
+// Package wayout makes packets with a VIP as source leave by the VIP's own interface when the host would send them by
+// another. They go to the next hop of that interface's own default route.
 //
-// One routing table of each address family holds the destinations, and one rule leads there what comes out of the
-// tunnel. The host's own packets go on by the host's own routes.
+// One routing table for each address family has the destinations, and one ip rule sends packets from the tunnel to that
+// table. The host's own packets follow the host's own routes.
 package wayout
 
 import (
@@ -20,22 +20,22 @@ import (
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 )
 
-// Way of a destination.
+// Way is the route to one destination.
 type Way struct {
 	Dst netip.Prefix
-	// Interface it leaves by; "": as the host has it.
+	// Interface is the outgoing interface; "" leaves the choice to the host's own routes.
 	Interface string
-	// Via is the next hop; the zero Addr: the destination is on the segment.
+	// Via is the next hop; the zero Addr means that the destination is on the segment.
 	Via netip.Addr
 }
 
-// Table brings ways into the kernel.
+// Table is the kernel's routing table for ways.
 type Table struct {
 	kernel *netlink.Handle
 	cfg    tunnel.Config
 }
 
-// New starts nothing. The table is the first of those that are ours, which no mark has.
+// New returns a Table and starts nothing. It uses the first of our routing tables, to which no mark leads.
 func New(cfg tunnel.Config) (*Table, error) {
 	h, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
@@ -51,11 +51,11 @@ func familyOf(v6 bool) int {
 	return netlink.FAMILY_V4
 }
 
-// Close leaves the ways in place.
+// Close closes the netlink socket and leaves the ways in place.
 func (t *Table) Close() { t.kernel.Close() }
 
-// Apply makes the kernel's ways of an address family these, of which each has a destination of its own. It adds before
-// it removes.
+// Apply replaces the kernel's ways of an address family. No two ways may have the same destination. It adds before it
+// removes.
 func (t *Table) Apply(v6 bool, ways []Way) error {
 	rule := netlink.NewRule()
 	rule.Family, rule.IifName, rule.Table, rule.Priority, rule.Protocol = familyOf(v6), t.cfg.Device, t.cfg.TableBase, t.cfg.Unmarked(), vxlan.Protocol
@@ -87,7 +87,7 @@ func (t *Table) Apply(v6 bool, ways []Way) error {
 			}
 		}
 	}
-	if len(ways) == 0 && len(have) > 0 { // last: a rule that goes while there are ways was taken away by others
+	if len(ways) == 0 && len(have) > 0 { // last, so that ways without a rule mean that somebody else removed it
 		if err := t.kernel.RuleDel(rule); err != nil && !errors.Is(err, unix.ENOENT) {
 			errs = append(errs, fmt.Errorf("remove the ip rule of the ways out: %w", err))
 		}
@@ -95,7 +95,7 @@ func (t *Table) Apply(v6 bool, ways []Way) error {
 	return errors.Join(errs...)
 }
 
-// Ruled says of how many address families the rule is there.
+// Ruled returns how many address families have the ip rule.
 func (t *Table) Ruled() (families int) {
 	rules, _ := listed.Whole(func() ([]netlink.Rule, error) {
 		return t.kernel.RuleListFiltered(netlink.FAMILY_ALL, &netlink.Rule{Table: t.cfg.TableBase}, netlink.RT_FILTER_TABLE)
@@ -113,7 +113,7 @@ func (t *Table) routes(v6 bool) ([]netlink.Route, error) {
 	return routes, nil
 }
 
-// Routers are the next hops of the host's own default routes of an address family, by interface.
+// Routers returns the next hops of the host's own default routes of an address family, by interface.
 func (t *Table) Routers(v6 bool) (map[string]netip.Addr, error) {
 	routes, err := listed.Whole(func() ([]netlink.Route, error) { return t.kernel.RouteList(nil, familyOf(v6)) })
 	if err != nil {
@@ -124,7 +124,7 @@ func (t *Table) Routers(v6 bool) (map[string]netip.Addr, error) {
 		if r.Dst != nil && !r.Dst.IP.IsUnspecified() {
 			continue
 		}
-		hops := r.MultiPath // what IPv6 makes of two routes that are equally good
+		hops := r.MultiPath // IPv6 merges two equally good routes into one with several hops
 		if len(hops) == 0 {
 			hops = []*netlink.NexthopInfo{{LinkIndex: r.LinkIndex, Gw: r.Gw}}
 		}
@@ -132,7 +132,7 @@ func (t *Table) Routers(v6 bool) (map[string]netip.Addr, error) {
 			via, ok := netip.AddrFromSlice(hop.Gw)
 			link, err := t.kernel.LinkByIndex(hop.LinkIndex)
 			if !ok || err != nil {
-				continue // it leads to the segment, or its interface has gone
+				continue // the route is on-link, or its interface has gone
 			}
 			if name := link.Attrs().Name; !routers[name].IsValid() { // the kernel lists the best first
 				routers[name] = via.Unmap()
