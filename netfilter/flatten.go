@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Box is a block of (address, protocol, port) all of which has one value.
+// Box is a block of addresses, protocols and ports in which every packet has the same value.
 type Box struct {
 	First, Last                 netip.Addr
 	FirstProtocol, LastProtocol uint8
@@ -17,9 +17,8 @@ type Box struct {
 // EveryPort is the range of all ports.
 var EveryPort = Ports{First: 0, Last: 65535}
 
-// Flatten turns targets, which may nest, overlap and have exceptions, into disjoint
-// boxes that give every packet the value of the one target that wins it, and none
-// where no target does. Neighbouring equal boxes are one. The boxes are sorted.
+// Flatten turns targets, which may nest, overlap and have exceptions, into sorted, disjoint boxes. A packet lies in a
+// box with the value of the target that wins it, or in no box if no target matches. Adjacent equal boxes are merged.
 func Flatten(targets []Target) []Box {
 	type edge struct {
 		at    netip.Addr
@@ -42,7 +41,7 @@ func Flatten(targets []Target) []Box {
 	slices.SortFunc(edges, func(a, b edge) int { return cmp.Or(a.at.Compare(b.at), cmp.Compare(a.enter, b.enter)) })
 
 	var boxes []Box
-	var open []Box // those of the address range just before
+	var open []Box // the boxes of the previous address range, which may still grow
 	var inside []int
 	for i := 0; i < len(edges); {
 		at := edges[i].at
@@ -78,7 +77,7 @@ func Flatten(targets []Target) []Box {
 	return append(boxes, open...)
 }
 
-// byPrecedence sorts: the longest prefix, then with ports, then as given.
+// byPrecedence returns the targets sorted: the longest prefix first, then those with ports, then in the given order.
 func byPrecedence(targets []Target) []Target {
 	order := slices.Clone(targets)
 	slices.SortStableFunc(order, func(a, b Target) int {
@@ -98,7 +97,7 @@ func excepted(t Target, a netip.Addr) bool {
 	return slices.ContainsFunc(t.Except, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// continues says whether the plane at the address goes on as the one before it.
+// continues reports whether the plane that starts at the address is adjacent and equal to the plane before it.
 func continues(before, plane []Box, at netip.Addr) bool {
 	return len(before) > 0 && before[0].Last.Next() == at &&
 		slices.EqualFunc(before, plane, func(a, b Box) bool {
@@ -107,8 +106,7 @@ func continues(before, plane []Box, at netip.Addr) bool {
 		})
 }
 
-// planeOf divides protocols and ports among targets that share an address, by
-// precedence.
+// planeOf divides the protocols and ports of one address among the targets, which are in order of precedence.
 func planeOf(targets []Target) []Box {
 	var protocols []int // where the treatment of protocols may change
 	for _, t := range targets {
@@ -187,7 +185,7 @@ func hasPort(t Target, protocol uint8, port uint16) bool {
 	})
 }
 
-// lastOf is the highest address of a prefix.
+// lastOf returns the highest address of a prefix.
 func lastOf(p netip.Prefix) netip.Addr {
 	raw := p.Addr().AsSlice()
 	for i := range raw {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Listing writes the table for a reader, the same table always the same.
+// Listing returns the table as text for a reader. Equal tables give equal text.
 func (t Table) Listing() string {
 	var b strings.Builder
 	family := "ipv4"
@@ -83,7 +83,7 @@ func (p Ports) String() string { return fmt.Sprintf("%d-%d", p.First, p.Last) }
 
 func (m Masked) String() string { return fmt.Sprintf("%#x/%#x", m.Value, m.Mask) }
 
-// String is the rule on one line: what matches, then what happens, then why.
+// String returns the rule on one line: its match, its counter and action, and its reason.
 func (r Rule) String() string {
 	parts := []string{r.Match.String()}
 	if r.Count != "" {

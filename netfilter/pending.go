@@ -1,9 +1,9 @@
 package netfilter
 
-// Pending is something of a table that the kernel lacks, or has otherwise than wanted.
+// Pending is a part of a table that the kernel lacks, or has in another form than wanted.
 type Pending struct {
-	Set    bool   `json:"set,omitempty"` // elements of a set, or a whole one; else chains and rules
-	Object string `json:"object"`        // as the packet filter's own tool has it
+	Set    bool   `json:"set,omitempty"` // a set or its elements; false for chains and rules
+	Object string `json:"object"`        // the object's name as nft spells it
 	Text   string `json:"text"`
 }
 

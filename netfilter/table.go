@@ -1,6 +1,5 @@
-// Package netfilter is the rule model that steering and translation are written
-// in once, and that package nft carries into the kernel. It is
-// pure data plus the arithmetic that it takes.
+// Package netfilter is the rule model in which steering and translation are written. Package nft applies it to the
+// kernel. It holds only data and pure functions.
 package netfilter
 
 import (
@@ -11,8 +10,7 @@ import (
 // Table is everything one program wants in one address family. An applier makes
 // the kernel equal to it in one step, so that no packet meets half of it.
 type Table struct {
-	// Name must start with "sally"; it is what makes the objects recognisable as
-	// ours. At most 16 characters: ipset names have 31.
+	// Name must start with "sally", which makes the objects recognisable as ours, and has at most 16 characters.
 	Name        string
 	IPv6        bool
 	Sets        []Set
@@ -22,8 +20,8 @@ type Table struct {
 	// counted reads zero rather than missing.
 	Counters []string
 	Chains   []Chain
-	// VIPs are those that the program itself asks for names or pings, by the addresses that nodes reach. They are
-	// for the host's own firewall, and no part of the kernel's table.
+	// VIPs are the tunnel addresses of the VIPs that the program itself queries for names or pings. They are used for
+	// the accept rules in the host's own firewall, and are no part of the kernel's table.
 	VIPs []netip.Addr
 }
 
@@ -31,9 +29,8 @@ type Table struct {
 type Set struct {
 	Name  string
 	Addrs []netip.Addr // sorted, unique
-	// Frees says that what is in the set is let through where all else is held. An
-	// applier that cannot change everything at once fills it after the rules and the
-	// other sets, and empties it before them.
+	// Frees marks a set whose members are let through while all other sources are held back. An applier that cannot
+	// change everything at once must fill it after the rules and the other sets, and empty it before them.
 	Frees bool
 }
 
@@ -47,12 +44,12 @@ const (
 	PreroutingRaw    Hook = "prerouting-raw"
 	OutputRaw        Hook = "output-raw"
 	PreroutingMangle Hook = "prerouting-mangle"
-	// PreroutingTranslated lies behind destination NAT, so that rules see where a packet truly
-	// goes, a Service's endpoint say, and before the routing decision.
+	// PreroutingTranslated lies behind destination NAT and before the routing decision, so rules see a packet's real
+	// destination, such as a Service's endpoint.
 	PreroutingTranslated Hook = "prerouting-translated"
-	// PreroutingNAT lies before kube-proxy's chain at -100, which might have an answer of its own.
+	// PreroutingNAT lies before kube-proxy's chain at -100, which might otherwise translate the packet first.
 	PreroutingNAT Hook = "prerouting-nat"
-	// OutputRoute looks for another way for what gets another mark there.
+	// OutputRoute routes a packet again if a rule changes its mark.
 	OutputRoute    Hook = "output-route"
 	InputFilter    Hook = "input-filter"
 	OutputFilter   Hook = "output-filter"
@@ -69,10 +66,8 @@ const (
 	OutputBehind  Hook = "output-behind"
 )
 
-// Chain is a list of rules. A packet that reaches the end of a base chain goes on
-// as if the chain were not there; at the end of a regular chain likewise, since
-// such a chain is only ever reached by Goto from a base chain or by Goto from a
-// chain so reached.
+// Chain is a list of rules. A packet that reaches the end of a base chain goes on as if the chain were not there. The
+// same is true at the end of a regular chain, because those are only reached by Goto, which does not return.
 type Chain struct {
 	Name  string
 	Hook  Hook
@@ -80,8 +75,7 @@ type Chain struct {
 	Rules []Rule
 }
 
-// Rule is what happens to the packets that match: first they are counted, then
-// the action is taken.
+// Rule counts the packets that match, and then takes the action.
 type Rule struct {
 	Match  Match
 	Count  string // counter, "" for none
@@ -104,15 +98,15 @@ type Match struct {
 	Protocol Protocols
 	SrcPorts Ports  // needs Protocol
 	DstPort  uint16 // needs Protocol
-	// Ping matches ICMP's echo: Original is who asks, Reply who answers.
+	// Ping matches an ICMP echo: Original is the request, Reply the reply.
 	Ping Direction
-	// Asks is a name in a DNS question. TCPHeader is how many bytes a TCP packet has before its text.
+	// Asks matches the name in a DNS query. TCPHeader matches the length of the TCP header, in bytes.
 	Asks      *Question
 	TCPHeader uint8
-	// Closed is a UDP port of this host that ICMP says is closed.
+	// Closed matches the ICMP error that reports this UDP port of the host as unreachable.
 	Closed uint16
 
-	// Zone of connection tracking that the packet was put in, or NotZone.
+	// Zone matches packets in this conntrack zone, NotZone those outside it.
 	Zone, NotZone uint16
 	State         State
 	Direction     Direction
@@ -121,16 +115,16 @@ type Match struct {
 	// NotMark matches when the masked bits differ from the value.
 	NotMark     *Masked
 	NotConnMark *Masked
-	// Unselected names a Classifier that has no class for the source. It is valid
-	// only behind a Classify of that classifier in the same chain.
+	// Unselected matches sources that have no class in the named Classifier. It is valid only after a Classify by that
+	// classifier in the same chain.
 	Unselected string
 }
 
 // Masked is a value under a mask, in a packet's or a connection's mark.
 type Masked struct{ Value, Mask uint32 }
 
-// Question is a name as DNS has it, whatever its case, which begins so many bytes behind the transport header's begin.
-// It must end there, so that no longer name is taken for it.
+// Question matches a name in DNS wire format, in any letter case, At bytes after the start of the transport header. The
+// match includes the name's end, so a longer name does not match.
 type Question struct {
 	Name string
 	At   int
@@ -140,7 +134,7 @@ type Question struct {
 // one of "tcp", "udp", "sctp", "icmp", "icmpv6".
 type Protocols []string
 
-// ICMP of a family; IPv6 finds its neighbours by it.
+// ICMP returns the ICMP protocol of an address family. In IPv6 it also carries neighbour discovery.
 func ICMP(v6 bool) Protocols {
 	if v6 {
 		return Protocols{"icmpv6"}
@@ -157,11 +151,11 @@ type State string
 // The states that rules ask for.
 const (
 	New State = "new"
-	// Established are packets of a connection that has seen both directions. What is
-	// related to one, or exempt from tracking, is in none of these states.
+	// Established matches packets of a connection that has seen both directions. Related and untracked packets are in
+	// none of these states.
 	Established State = "established"
 	Invalid     State = "invalid"
-	// Midway is a TCP packet that tracking takes for the first of a connection though it begins none.
+	// Midway matches a TCP packet that conntrack takes for a new connection although it is no plain SYN.
 	Midway State = "midway"
 )
 
@@ -178,16 +172,14 @@ const (
 type Action interface{ action() }
 
 type (
-	// Return ends our chains at this hook for the packet, which goes on to the
-	// chains of others.
+	// Return ends our chains at this hook. The packet goes on to other programs' chains.
 	Return struct{}
 	// Drop discards the packet.
 	Drop struct{}
-	// Reset ends a TCP connection for who sent the packet, which is discarded (hooks of
-	// forwarding, since Linux 5.9 of prerouting, needs Protocol tcp).
+	// Reset discards the packet and sends its sender a TCP reset. It needs Protocol tcp and a forward hook or, since
+	// Linux 5.9, a prerouting hook.
 	Reset struct{}
-	// Reject tells who sent the packet that nobody is there, and discards it (hooks of
-	// forwarding only).
+	// Reject discards the packet and tells its sender that the destination is unreachable (forward hooks only).
 	Reject struct{}
 	// Goto continues in a regular chain and does not come back.
 	Goto struct{ Chain string }
@@ -205,28 +197,28 @@ type (
 		To    netip.Addr
 		Ports Ports
 	}
-	// DNAT sends a new connection to one of those who answer at its destination by the spread;
-	// where nobody does, the packet goes on to the next rule.
+	// DNAT sends a new connection to one of the endpoints that the Spread named By has for its destination. If there is
+	// none, the packet goes on to the next rule.
 	DNAT struct{ By string }
 	// Divert sends a new connection to an address of this host.
 	Divert struct{ To netip.AddrPort }
-	// GotoByLabel continues in the chain that To names for the length of the label that begins at
-	// this byte behind the transport header's begin; where it names none, with the next rule.
+	// GotoByLabel reads the length of the DNS label At bytes after the start of the transport header, and continues in
+	// the chain that To names for that length. If To names none, the packet goes on to the next rule.
 	GotoByLabel struct {
 		At int
 		To map[int]string
 	}
-	// GotoBySource continues in the chain that is named for the source, found by one look-up however
-	// many there are; where none is named, with the next rule.
+	// GotoBySource continues in the chain named for the source address, with one look-up however many there are. If
+	// none is named, the packet goes on to the next rule.
 	GotoBySource map[netip.Addr]string
-	// GotoByDestination does it for the destination.
+	// GotoByDestination is like GotoBySource, for the destination address.
 	GotoByDestination map[netip.Addr]string
-	// GotoByMark does it for the masked bits of the packet's mark.
+	// GotoByMark is like GotoBySource, for the masked bits of the packet's mark.
 	GotoByMark struct {
 		Mask uint32
 		To   map[uint32]string
 	}
-	// GotoByConnMark does it for those of the connection's.
+	// GotoByConnMark is like GotoBySource, for the masked bits of the connection's mark.
 	GotoByConnMark struct {
 		Mask uint32
 		To   map[uint32]string
@@ -236,9 +228,9 @@ type (
 	KeepSource struct{}
 	// ClampMSS lowers the MSS of TCP SYNs to the path's (needs Protocol tcp).
 	ClampMSS struct{}
-	// Classify looks the packet up. A hit either goes to the chain that To names
-	// for the value, or, where To is nil, replaces the connection's whole mark by
-	// the value and goes on; a miss goes on.
+	// Classify looks the packet up in the Classifier named By. On a hit it goes to the chain that To
+	// names for the value; if To is nil, the value replaces the connection's whole mark and the packet
+	// goes on. On a miss the packet goes on.
 	Classify struct {
 		By string
 		To map[uint32]string
@@ -278,16 +270,15 @@ func (CountConnMark) action()     {}
 // of different selections and not the number of pods.
 type Classifier struct {
 	Name string
-	// Inbound turns it round, for packets that come to us: Sources are their destinations, and the
-	// ranges of the targets those of their sources. Ports are of the destination all the same.
+	// Inbound swaps the addresses, for packets that come to us: Sources match the packet's destination, and the
+	// targets' ranges match its source. Ports still match the destination port.
 	Inbound bool
-	// Sources are those that have a class, sorted by address, of which none is there twice.
+	// Sources are the addresses that have a class, sorted and unique.
 	Sources []Source
 	// Classes hold the targets of their sources, in order of precedence among
 	// targets of equal prefix length and equal kind (with ports or without).
 	Classes [][]Target
-	// Others are the targets of every source that is not in Sources; none: nothing
-	// is found for those.
+	// Others are the targets of every source that is not in Sources. If it is empty, such sources never match.
 	Others []Target
 }
 
@@ -297,7 +288,7 @@ type Source struct {
 	Class int
 }
 
-// SourcesOf are the sources with the classes given.
+// SourcesOf returns the addresses and their classes as a sorted list.
 func SourcesOf(classes map[netip.Addr]int) []Source {
 	sources := make([]Source, 0, len(classes))
 	for addr, class := range classes {
@@ -322,19 +313,19 @@ type ProtocolPorts struct {
 	Ports    Ports
 }
 
-// Spread says who answers at ports of this host's addresses: new connections are spread evenly over
-// them, by chance.
+// Spread lists the endpoints that answer at ports of this host's addresses. New connections are spread over a port's
+// endpoints evenly, at random.
 type Spread struct {
 	Name  string
 	Ports []Answered
 }
 
-// Answered is a port of an address, and who answers there.
+// Answered is a port of an address, with the endpoints that answer there.
 type Answered struct {
 	Addr     netip.Addr
 	Protocol uint8 // IANA number
 	Port     uint16
-	By       []netip.AddrPort // none: nobody
+	By       []netip.AddrPort // may be empty
 }
 
 // Counts is a reading of a counter.

@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// Validate says whether the table can be carried into a kernel: that every name it
-// refers to is there and every match is complete.
+// Validate checks that the table can be applied: every name that it refers to exists, and every match is complete.
 func (t Table) Validate() error {
 	var errs []error
 	bad := func(format string, args ...any) {
@@ -90,7 +89,7 @@ func (t Table) Validate() error {
 	return errors.Join(errs...)
 }
 
-// chainsOf an action are those in which it may continue.
+// chainsOf returns the chains in which an action may continue.
 func chainsOf(a Action) []string {
 	switch a := a.(type) {
 	case Goto:
@@ -111,8 +110,7 @@ func chainsOf(a Action) []string {
 	return nil
 }
 
-// CounterNames are all counters of the table, those only named in rules included,
-// sorted.
+// CounterNames returns the sorted names of all counters of the table, including those that only rules name.
 func (t Table) CounterNames() []string {
 	names := make([]string, 0, len(t.Counters))
 	seen := make(map[string]bool, len(t.Counters))
