@@ -16,22 +16,21 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Accepts are the rules that one program of ours has in the host's own chains, where their
-// policy is DROP: Docker and ufw make it so. They accept what the program's table has let
-// through, and stand behind every rule of others, so that whatever others refuse, such as a
-// NetworkPolicy, they go on refusing.
+// Accepts are the rules that one of our programs adds to the host's own chains where their policy is DROP, as Docker
+// and ufw set it. They accept the packets that the program's table has let through. They come after all rules of other
+// programs, so a packet that those refuse, for a NetworkPolicy say, stays refused.
 type Accepts struct {
-	Table  string // whose they are: agent and gateway of a host have each their own
+	Table  string // the owner of the rules: a host's agent and gateway each have their own
 	Tunnel tunnel.Config
-	Names  uint16 // port where nodes ask the VIP, and pods the node, for partners' names
+	Names  uint16 // port for queries about partners' names, from nodes to the VIP and from pods to their node
 }
 
-// comment marks the rules. It has no character for which iptables would quote it.
-const comment = "--comment sally_"
+// commentPrefix begins the comment that marks our rules. It has no character for which iptables would quote it.
+const commentPrefix = "--comment sally_"
 
-// rules by hook. No pod can pretend to be what they match: marks of connections are written
-// by our tables only, and end at a pod's border; and of what comes to the tunnel's port or goes there, or
-// pings the VIP, our tables keep from tracking only what they let through.
+// rules returns the accept rules by hook. A pod cannot forge a packet that matches them. Only our tables write the
+// connection marks, and those do not cross a pod's network namespace. Packets to or from the tunnel's port and pings of
+// the VIP are untracked only if our tables have let them through.
 func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]string {
 	admitted := []string{"-m", "connmark", "!", "--mark", fmt.Sprintf("0/%#x", a.Tunnel.Marks.Mask)}
 	untracked := []string{"-m", "conntrack", "--ctstate", "UNTRACKED"}
@@ -60,7 +59,7 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 			append([]string{"-p", "tcp", "--sport", names}, untracked...),
 		},
 	}
-	for _, vip := range vips { // who asks a VIP is tracked
+	for _, vip := range vips { // the host's own queries and pings to a VIP are tracked
 		to := []string{"-d", netip.PrefixFrom(vip, vip.BitLen()).String()}
 		rules[netfilter.OutputFilter] = append(rules[netfilter.OutputFilter],
 			slices.Concat(to, []string{"-p", "tcp", "--dport", names}), slices.Concat(to, ping("echo-request")))
@@ -68,8 +67,8 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 	return rules
 }
 
-// Keep puts the rules where they belong, in each variant of iptables that drops by policy,
-// and takes them away where it does not, or where nothing is to be let through. The host itself may ask the VIPs.
+// Keep puts the rules at the end of each chain whose policy is DROP, in both variants of iptables. It removes them from
+// the other chains, and from all chains if wanted is false. The host itself may query and ping the given VIPs.
 func (a Accepts) Keep(ipv6, wanted bool, vips ...netip.Addr) error {
 	var rules map[netfilter.Hook][][]string
 	if wanted {
@@ -82,7 +81,7 @@ func (a Accepts) Keep(ipv6, wanted bool, vips ...netip.Addr) error {
 func RemoveAccepts() error {
 	var errs []error
 	for _, ipv6 := range []bool{false, true} {
-		errs = append(errs, eachProgram(ipv6, func(p *iptables.IPTables) error { return keepAll(p, comment, nil) }))
+		errs = append(errs, eachProgram(ipv6, func(p *iptables.IPTables) error { return keepAll(p, commentPrefix, nil) }))
 	}
 	return errors.Join(errs...)
 }
@@ -95,8 +94,8 @@ func Legacy(at netfilter.Hook) []string {
 	return []string{"iptables-legacy table filter, chain " + places[at].chain}
 }
 
-// hasLegacy reports whether the host has the table filter of iptables-legacy. To ask its program would make
-// the kernel have it.
+// hasLegacy reports whether the host has the filter table of iptables-legacy. It reads /proc, because running
+// iptables-legacy would create the table.
 func hasLegacy(ipv6 bool) bool {
 	names := "/proc/thread-self/net/ip_tables_names"
 	if ipv6 {
@@ -106,7 +105,7 @@ func hasLegacy(ipv6 bool) bool {
 	return slices.Contains(strings.Fields(string(tables)), "filter")
 }
 
-// eachProgram visits the variants that are installed and may have rules.
+// eachProgram calls visit for each variant of iptables that is installed and may have rules.
 func eachProgram(ipv6 bool, visit func(*iptables.IPTables) error) error {
 	family, prefix := iptables.ProtocolIPv4, "ip"
 	if ipv6 {
@@ -132,7 +131,7 @@ func eachProgram(ipv6 bool, visit func(*iptables.IPTables) error) error {
 	return errors.Join(errs...)
 }
 
-// keepAll makes the rules that have the mark the wanted ones, in each chain.
+// keepAll calls keep for the chain of each hook.
 func keepAll(p *iptables.IPTables, mark string, want map[netfilter.Hook][][]string) error {
 	var errs []error
 	for _, at := range Hooks {
@@ -141,8 +140,8 @@ func keepAll(p *iptables.IPTables, mark string, want map[netfilter.Hook][][]stri
 	return errors.Join(errs...)
 }
 
-// keep makes the rules that have the mark the wanted ones, at the end of the chain. New ones
-// are there before old ones go.
+// keep replaces the rules that have the mark with the wanted ones, at the end of the chain. It adds the new rules
+// before it deletes the old ones.
 func keep(p *iptables.IPTables, chain, mark string, want [][]string) error {
 	lines, err := p.List("filter", chain)
 	if err != nil {
@@ -152,16 +151,16 @@ func keep(p *iptables.IPTables, chain, mark string, want [][]string) error {
 		want = nil
 	}
 	var old []string
-	behind := false // a rule of others stands behind one of ours
+	behind := false // another program's rule comes after one of ours
 	for _, line := range lines {
 		switch {
 		case strings.Contains(line, mark):
 			old = append(old, line)
-		case len(old) > 0 && !strings.Contains(line, comment):
+		case len(old) > 0 && !strings.Contains(line, commentPrefix):
 			behind = true
 		}
 	}
-	// iptables lists rules in words of its own. All that changes in ours is the VIP, with which they begin.
+	// iptables rewords the rules that it lists. Only the VIP varies in ours, and it comes first, so that is compared.
 	same := func(line string, rule []string) bool {
 		return strings.HasPrefix(line, "-A "+chain+" -d "+rule[1]+" ") == (rule[0] == "-d")
 	}
@@ -174,7 +173,7 @@ func keep(p *iptables.IPTables, chain, mark string, want [][]string) error {
 		}
 	}
 	for _, line := range old {
-		// As it was listed, without "-A CHAIN": the first such rule goes, which is the old one.
+		// Delete the rule as it was listed, without "-A CHAIN". iptables deletes the first match, the old rule.
 		if err := p.Delete("filter", chain, strings.Fields(line)[2:]...); err != nil {
 			return err
 		}

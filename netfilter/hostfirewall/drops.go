@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Drops reports whether accept rules may be needed: whether the policy of one of iptables' chains is DROP, or
-// the host has rules of iptables-legacy, whose policy only its own program tells.
+// Drops reports whether accept rules may be needed: either one of iptables' chains has the policy DROP, or the host
+// uses iptables-legacy, whose policies can only be read by running it.
 func Drops(ipv6 bool) (bool, error) {
 	if hasLegacy(ipv6) {
 		return true, nil

@@ -17,7 +17,7 @@ import (
 const (
 	chainPrefix = "SALLY-"
 	setPrefix   = "sally"
-	madeMarker  = chainPrefix + "/MADE" // an empty chain where iptables-nft had no table before us
+	madeMarker  = chainPrefix + "/MADE" // an empty chain that marks a table of iptables-nft as created by us
 )
 
 // RemoveFormer takes out what earlier releases made by iptables for one table of ours.
@@ -48,14 +48,14 @@ func remove(ctx context.Context, chains, sets string) error {
 	return errors.Join(append(errs, removeSets(ctx, sets))...)
 }
 
-// removal is what iptables-restore is told, to take out the chains with the prefix and the
-// jumps to them, from what iptables-save shows.
+// removal returns the input for iptables-restore that deletes the chains with the prefix and the jumps to them. rules
+// is the output of iptables-save.
 func removal(rules, prefix string) string {
 	var script strings.Builder
 	for table := range strings.SplitSeq(rules, "COMMIT\n") {
 		var name string
 		var jumps, empty, drop []string
-		others := false // of our other program
+		others := false // the table also has chains of our other program
 		for line := range strings.Lines(table) {
 			line = strings.TrimSpace(line)
 			chain, _, _ := strings.Cut(strings.TrimPrefix(line, ":"), " ")
@@ -81,15 +81,15 @@ func removal(rules, prefix string) string {
 	return script.String()
 }
 
-// jumpedTo is the chain at the end of a rule.
+// jumpedTo returns the chain that a rule jumps to.
 func jumpedTo(rule string) string { return rule[strings.LastIndex(rule, " -j ")+len(" -j "):] }
 
-// removeSets waits a little where it has to: the kernel lets go of the rules of iptables-nft,
-// and so of their sets, some time after it has removed them.
+// removeSets destroys the ipsets with the prefix. It retries for a while, because the kernel releases deleted rules of
+// iptables-nft, and with them their sets, only after a delay.
 func removeSets(ctx context.Context, prefix string) error {
 	names, err := run(ctx, "", "ipset", "list", "-name")
 	if err != nil {
-		// Without the program no set was made here; without the kernel's part neither.
+		// Without the ipset program, or without kernel support for it, no set was ever made here.
 		if errors.Is(err, exec.ErrNotFound) || strings.Contains(err.Error(), "Cannot open session to kernel") || strings.Contains(err.Error(), "Kernel support protocol versions") {
 			return nil
 		}

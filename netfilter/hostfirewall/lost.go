@@ -7,14 +7,14 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// CountingName is of the table that both programs of a host share, for it is the same.
+// CountingName is the name of the Counting table. A host's agent and gateway want the same table, so they share it.
 const CountingName = "sally_wall"
 
-// Hooks are where the host's own rules may drop what our tables let through: pods' packets where they are
-// forwarded, and the tunnel's own where they come to the host and where they leave it.
+// Hooks are where the host's own rules may drop packets that our tables let through: forward for the pods' packets,
+// input and output for the tunnel's outer packets.
 var Hooks = []nf.Hook{nf.ForwardFilter, nf.InputFilter, nf.OutputFilter}
 
-// places are of each hook iptables' chain, and our hooks around it.
+// places maps each hook to the chain of iptables there, and to our hooks before and behind that chain.
 var places = map[nf.Hook]struct {
 	chain          string
 	before, behind nf.Hook
@@ -24,14 +24,14 @@ var places = map[nf.Hook]struct {
 	nf.OutputFilter:  {"OUTPUT", nf.OutputBefore, nf.OutputBehind},
 }
 
-// counters of packets that our tables have let through, before and behind the rules of others.
-// They are read in the order of their names: what comes meanwhile is never taken for lost.
+// counters returns the names of the counters before and behind other programs' rules at the hook. Counters are read in
+// the order of their names, so a packet that arrives between the two reads is never counted as lost.
 func counters(at nf.Hook) (before, behind string) {
 	chain := strings.ToLower(places[at].chain)
 	return chain + "_1_before", chain + "_2_behind"
 }
 
-// Counting is a table that drops nothing and shows what others do.
+// Counting returns a table that drops nothing. It counts our packets before and behind the host's own firewall.
 func Counting(t tunnel.Config, ipv6 bool) nf.Table {
 	none := nf.Masked{Mask: t.Marks.Mask}
 	table := nf.Table{Name: CountingName, IPv6: ipv6}
@@ -54,8 +54,8 @@ func Counting(t tunnel.Config, ipv6 bool) nf.Table {
 	return table
 }
 
-// Lost is how many packets others have dropped at the hook since the table is there, and how many have
-// passed their rules.
+// Lost returns how many packets other programs' rules at the hook have dropped, and how many they have passed, since
+// the Counting table was created.
 func Lost(counts map[string]nf.Counts, at nf.Hook) (lost, passed uint64) {
 	before, behind := counters(at)
 	passed = counts[behind].Packets

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// LegacyOthers says what the rules of others in iptables-legacy write into marks and
-// zones. Those of iptables-nft are seen by the nft package.
+// LegacyOthers returns the mark bits and conntrack zones that other programs' rules in iptables-legacy write. Package
+// nft sees the rules of iptables-nft.
 func LegacyOthers(ctx context.Context) ([]netfilter.Writes, error) {
 	rules, err := legacy.save(ctx)
 	if errors.Is(err, exec.ErrNotFound) {
@@ -24,7 +24,7 @@ func LegacyOthers(ctx context.Context) ([]netfilter.Writes, error) {
 	return writesOf(rules), nil
 }
 
-// writesOf reads what iptables-save printed.
+// writesOf parses the output of iptables-save.
 func writesOf(save string) []netfilter.Writes {
 	var list []netfilter.Writes
 	index := map[string]int{}
@@ -55,7 +55,7 @@ func writesOf(save string) []netfilter.Writes {
 	return list
 }
 
-// writtenBy reads the options behind a rule's target.
+// writtenBy returns the mark bits and the zone that a rule's target writes.
 func writtenBy(rule []string) (mark uint32, zone uint16) {
 	var target string
 	for i := 0; i+1 < len(rule); i++ {

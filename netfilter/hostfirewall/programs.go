@@ -1,6 +1,6 @@
-// Package hostfirewall is about the host's own iptables rules, in both of its variants:
-// what they write into marks that are ours, and what releases of ours that had their
-// rules there have left behind.
+// Package hostfirewall deals with the host's own iptables rules, in both variants. It keeps our accept rules in chains
+// whose policy is DROP, counts the packets of ours that the host's firewall drops, finds rules that write our marks,
+// and removes the rules that earlier releases made with iptables.
 package hostfirewall
 
 import (
@@ -24,8 +24,8 @@ const (
 // lockSeconds is how long a change waits for the xtables lock.
 const lockSeconds = 5
 
-// save lists all rules, with exec.ErrNotFound where the variant is not installed. Asking
-// iptables-legacy would make the kernel have its tables, so that it is only asked where it has.
+// save lists all rules, or returns exec.ErrNotFound if the variant is not installed. It runs iptables-legacy only if
+// the kernel already has legacy tables, because running it would create them.
 func (v variant) save(ctx context.Context) (string, error) {
 	if v == legacy {
 		if names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names"); err != nil || len(names) == 0 {
