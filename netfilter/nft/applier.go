@@ -1,8 +1,7 @@
-// Package nft makes the kernel's nftables equal to a netfilter.Table: it reads what
-// is there over netlink, then follows what the kernel announces, and makes the
-// difference in one transaction, of elements alone over netlink, of anything else by
-// nft. It does not remember what it did, so whatever others do to our tables is
-// repaired by the next Apply, and an Apply with nothing to do writes nothing.
+// Package nft makes the kernel's nftables equal to a netfilter.Table. It reads the table over netlink, keeps that copy
+// current from the kernel's events, and applies the difference in one transaction: over netlink if only a few elements
+// change, otherwise by running nft. It compares with the kernel, not with what it last wrote, so the next Apply repairs
+// whatever others do to our tables, and an Apply with nothing to do writes nothing.
 package nft
 
 import (
@@ -19,15 +18,15 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Applier carries tables into the network namespace of the calling thread.
+// Applier applies tables in the network namespace of the calling thread.
 type Applier struct {
 	log *slog.Logger
 	nft knftables.Interface
-	one sync.Mutex // one transaction at a time: two would undo each other
+	mu  sync.Mutex // one transaction at a time: two would undo each other
 
-	mirrors   map[string]*mirror // by table and family
-	flattened *flattened
-	owners    map[string]*owner // by table and family; nil: tables are nobody's
+	mirrors map[string]*mirror // by table and family
+	cache   *flattenCache
+	owners  map[string]*owner // by table and family; nil if tables get no owner
 }
 
 // New checks that nft is there and that the kernel takes rules from it.
@@ -36,13 +35,13 @@ func New(log *slog.Logger) (*Applier, error) {
 	if err != nil {
 		return nil, fmt.Errorf("try nftables: %w", err)
 	}
-	return &Applier{log: log, nft: run, mirrors: map[string]*mirror{}, flattened: newFlattened()}, nil
+	return &Applier{log: log, nft: run, mirrors: map[string]*mirror{}, cache: newFlattenCache()}, nil
 }
 
 // Apply makes the kernel's table equal to t. Counters go on counting.
 func (a *Applier) Apply(ctx context.Context, t netfilter.Table) error {
-	a.one.Lock()
-	defer a.one.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	f := ipv4
 	if t.IPv6 {
 		f = ipv6
@@ -50,33 +49,33 @@ func (a *Applier) Apply(ctx context.Context, t netfilter.Table) error {
 	var want *wanted
 	var invalid error
 	compiled := make(chan struct{})
-	go func() { // beside the first reading, which has to stay on this thread
-		a.flattened.next()
-		want, invalid = compileWith(t, a.flattened)
+	go func() { // compiles while the table is read, which has to happen on the caller's thread
+		a.cache.next()
+		want, invalid = compileWith(t, a.cache)
 		close(compiled)
 	}()
 	var refused error
 	mirror := a.mirror(f, t.Name)
-	look := mirror.look
-	// What was seen may be changed by another before it is acted upon; then the
-	// transaction is refused whole and the next look tells what is left to do.
+	load := mirror.current
+	// Another program may change the table between our read and our write. The kernel then refuses the whole
+	// transaction, and a fresh read shows what is left to do.
 	for range 3 {
-		have, err := look()
+		have, err := load()
 		<-compiled
 		if err := errors.Join(invalid, err); err != nil {
 			return err
 		}
 		want.number(have)
-		if have, err = a.ownable(ctx, t, mirror, want, have); err != nil {
+		if have, err = a.makeOwnable(ctx, t, mirror, want, have); err != nil {
 			return err
 		}
 		d := difference(a.nft.NewTransaction(), want, have)
 		if d.tx.NumOperations() == 0 {
-			mirror.settled = mirror.generation
+			mirror.appliedUpTo = mirror.generation
 			a.own(mirror)
 			return nil
 		}
-		if d.rebuilt { // the counters' readings are kept, and those nobody announces
+		if d.rebuilt { // a rebuild keeps the counters' values, which the mirror does not follow
 			if have, err = mirror.read(); err != nil {
 				return err
 			}
@@ -90,7 +89,7 @@ func (a *Applier) Apply(ctx context.Context, t netfilter.Table) error {
 			refused = a.nft.Run(ctx, d.tx)
 		}
 		if refused == nil {
-			mirror.wrote()
+			mirror.noteApplied()
 			a.log.Info("rules changed", "table", t.Name, "family", f.String(), "rebuilt", d.rebuilt,
 				"chains", d.chains, "elements_added", d.added, "elements_removed", d.removed)
 			a.own(mirror)
@@ -99,16 +98,16 @@ func (a *Applier) Apply(ctx context.Context, t netfilter.Table) error {
 		if ctx.Err() != nil {
 			break
 		}
-		look = mirror.read
+		load = mirror.read
 	}
 	a.own(mirror)
-	return fmt.Errorf("apply table %s %s: %w", f, t.Name, elsewhere(refused))
+	return fmt.Errorf("apply table %s %s: %w", f, t.Name, withOwnerHint(refused))
 }
 
 func (a *Applier) mirror(f family, table string) *mirror {
 	name := f.String() + " " + table
 	if a.mirrors[name] == nil {
-		a.mirrors[name] = &mirror{of: f, table: table, room: announcements}
+		a.mirrors[name] = &mirror{family: f, table: table, bufferSize: eventBufferSize}
 	}
 	return a.mirrors[name]
 }
@@ -148,8 +147,8 @@ func (a *Applier) Cleanup(ctx context.Context) error {
 }
 
 func (a *Applier) remove(ctx context.Context, which func(string) bool, families ...family) error {
-	a.one.Lock()
-	defer a.one.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	var errs []error
 	for _, f := range families {
 		tables, err := listTables(f)
@@ -165,11 +164,11 @@ func (a *Applier) remove(ctx context.Context, which func(string) bool, families 
 		}
 		slices.Sort(names)
 		for _, name := range names {
-			a.disown(&mirror{of: f, table: name})
+			a.disown(&mirror{family: f, table: name})
 			tx := a.nft.NewTransaction()
 			tx.Delete(&knftables.Table{Family: knftables.Family(f.String()), Name: name})
 			if err := a.nft.Run(ctx, tx); err != nil && !knftables.IsNotFound(err) {
-				errs = append(errs, fmt.Errorf("delete table %s %s: %w", f, name, elsewhere(err)))
+				errs = append(errs, fmt.Errorf("delete table %s %s: %w", f, name, withOwnerHint(err)))
 				continue
 			}
 			a.log.Info("rules removed", "table", name, "family", f.String())

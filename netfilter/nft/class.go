@@ -10,46 +10,46 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// entry is an element of a classifier's maps without its class.
+// entry is an element of a classifier's maps, without the class number that begins its key.
 type entry struct {
 	first, last string
 	data        string
 }
 
-// class is what the sources of one class find. Classes that find the same are one.
+// class holds the map entries that the sources of one class share. Classes with equal entries are merged.
 type class struct {
 	ports, hosts []entry // sorted
 	size         int     // how many sources it has
 }
 
-// source is an address and its class, an index.
+// source is a raw address and the index of its class.
 type source struct {
 	raw   string
 	class int
 }
 
-// classified is a classifier whose classes have no numbers yet.
-type classified struct {
+// compiledClassifier is a flattened classifier whose classes have no numbers yet.
+type compiledClassifier struct {
 	name           string
 	byPort, byHost kind
 	classes        []class
 	sources        []source // sorted
-	others         class    // without sources
+	others         class    // for addresses that are not in sources
 }
 
-// othersClass is the number of the class for sources that have none of their own. The
-// highest is what nft calls root.
+// othersClass is the class number of sources that have no class of their own. It is not the highest number, because nft
+// calls that one "root".
 const othersClass = 0xfffffffe
 
 // classifier flattens a classifier's targets and groups its sources.
-func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (classified, error) {
-	out := classified{name: c.Name, byPort: portVerdict, byHost: hostVerdict}
+func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (compiledClassifier, error) {
+	out := compiledClassifier{name: c.Name, byPort: portVerdict, byHost: hostVerdict}
 	if use.To == nil {
 		out.byPort, out.byHost = portMark, hostMark
 	}
 	data := func(value uint32) (string, error) {
 		if use.To == nil {
-			return rawHost(value), nil
+			return rawNative(value), nil
 		}
 		if to, known := use.To[value]; known {
 			return objectName(to), nil
@@ -76,16 +76,15 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (cla
 	return out, nil
 }
 
-// number makes the three maps of each classifier, with the numbers that the kernel
-// has for the classes where it has some.
-func (w *wanted) number(have *present) {
+// number builds the three maps of each classifier. A class keeps the number that it has in the kernel, if it has one.
+func (w *wanted) number(have *kernelTable) {
 	for _, c := range w.classifiers {
 		names := [...]string{sourcesMap(c.name), portsMap(c.name), hostsMap(c.name)}
-		sources, ports, hosts := w.flattened.room[names[0]][:0], w.flattened.room[names[1]][:0], w.flattened.room[names[2]][:0]
+		sources, ports, hosts := w.cache.buffers[names[0]][:0], w.cache.buffers[names[1]][:0], w.cache.buffers[names[2]][:0]
 		ids := numbers(c, have.elements[names[0]], have.elements[names[1]], have.elements[names[2]])
 		data, inOrder := make([]string, len(ids)), make([]int, 0, len(ids))
 		for i, id := range ids {
-			if data[i] = rawHost(id); id != 0 {
+			if data[i] = rawNative(id); id != 0 {
 				inOrder = append(inOrder, i)
 			}
 		}
@@ -105,20 +104,20 @@ func (w *wanted) number(have *present) {
 		for _, i := range inOrder {
 			add(c.classes[i], ids[i])
 		}
-		add(c.others, othersClass) // the highest
+		add(c.others, othersClass) // last, because its number is the highest
 		for i, made := range []wantedSet{{sourceClass, sources}, {c.byPort, ports}, {c.byHost, hosts}} {
-			w.sets[names[i]], w.flattened.room[names[i]] = made, made.elements
+			w.sets[names[i]], w.cache.buffers[names[i]] = made, made.elements
 		}
 	}
 }
 
-// classesOf flattens the targets of each class; at leads from the index of a class
-// to the one of those returned that finds the same.
+// classesOf flattens the targets of each class and merges equal classes. at maps an index of c.Classes to
+// an index of classes.
 func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, error)) (classes []class, at []int, err error) {
 	known := map[string]int{}
 	for _, targets := range c.Classes {
 		var out class
-		for _, b := range w.flattened.of(targets) {
+		for _, b := range w.cache.of(targets) {
 			if !w.ours(b.First) {
 				continue
 			}
@@ -129,17 +128,17 @@ func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, er
 			if hasPorts(b) {
 				out.ports = append(out.ports, entry{rawPorts(b.First, b.FirstProtocol, b.Ports.First), rawPorts(b.Last, b.LastProtocol, b.Ports.Last), d})
 			}
-			// Targets with ports have TCP, UDP or SCTP; the last protocol, which IANA
-			// reserves, fares as all others do.
+			// Only TCP, UDP and SCTP have targets with ports. So the box with protocol 255, which IANA reserves, stands
+			// for all other protocols.
 			if b.LastProtocol == 255 {
 				out.hosts = append(out.hosts, entry{string(b.First.AsSlice()), string(b.Last.AsSlice()), d})
 			}
 		}
-		look := fingerprint(out)
-		i, same := known[look]
+		fp := fingerprint(out)
+		i, same := known[fp]
 		if !same {
 			i = len(classes)
-			known[look] = i
+			known[fp] = i
 			classes = append(classes, out)
 		}
 		at = append(at, i)
@@ -147,12 +146,12 @@ func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, er
 	return classes, at, nil
 }
 
-// hasPorts says whether the box holds packets of a protocol that is looked up by port.
+// hasPorts reports whether the box includes a protocol that is looked up by port.
 func hasPorts(b netfilter.Box) bool {
 	return slices.ContainsFunc([]uint8{6, 17, 132}, func(p uint8) bool { return b.FirstProtocol <= p && p <= b.LastProtocol })
 }
 
-// fingerprint is equal for classes whose sources find the same.
+// fingerprint returns a string that is equal for classes with equal entries. It sorts the entries in place.
 func fingerprint(c class) string {
 	compare := func(a, b entry) int {
 		return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last), cmp.Compare(a.data, b.data))
@@ -170,10 +169,10 @@ func fingerprint(c class) string {
 	return string(out)
 }
 
-// numbers gives each class that has sources the number that most of them have in the
-// kernel, else the one under which the kernel has what it finds already, else a free one.
-// So a change of one source or one target does not renumber the rest. The others have 0.
-func numbers(c classified, sources, ports, hosts elements) []uint32 {
+// numbers returns a number for each class, so that a change of one source or target does not renumber the rest. A class
+// gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal
+// entries, else a free one. A class without sources gets 0.
+func numbers(c compiledClassifier, sources, ports, hosts elements) []uint32 {
 	ids, taken, open := make([]uint32, len(c.classes)), map[uint32]bool{0: true, othersClass: true}, 0
 	for _, class := range c.classes {
 		open += min(1, class.size)
@@ -184,13 +183,13 @@ func numbers(c classified, sources, ports, hosts elements) []uint32 {
 			open--
 		}
 	}
-	for i, id := range commonest(c, sources) {
+	for i, id := range commonestNumbers(c, sources) {
 		settle(i, id)
 	}
 	if open == 0 {
 		return ids
 	}
-	same := contents(ports, hosts)
+	same := numbersByFingerprint(ports, hosts)
 	for i, class := range c.classes {
 		settle(i, same[fingerprint(class)])
 	}
@@ -204,8 +203,8 @@ func numbers(c classified, sources, ports, hosts elements) []uint32 {
 	return ids
 }
 
-// contents are the numbers of the classes that the kernel has, by what they find.
-func contents(ports, hosts elements) map[string]uint32 {
+// numbersByFingerprint returns the numbers of the classes that the kernel has, by their fingerprints.
+func numbersByFingerprint(ports, hosts elements) map[string]uint32 {
 	there := map[uint32]*class{}
 	collect := func(have elements, into func(*class) *[]entry) {
 		for _, e := range have {
@@ -226,9 +225,9 @@ func contents(ports, hosts elements) map[string]uint32 {
 	return same
 }
 
-// commonest is, for each class, the number that most of its sources have in the kernel; 0
-// where none has one.
-func commonest(c classified, have elements) []uint32 {
+// commonestNumbers returns, for each class, the number that most of its sources have in the kernel, or 0 if the kernel
+// has none of them.
+func commonestNumbers(c compiledClassifier, have elements) []uint32 {
 	type vote struct {
 		class int
 		id    uint32
@@ -239,7 +238,7 @@ func commonest(c classified, have elements) []uint32 {
 			have = have[1:]
 		}
 		if len(have) > 0 && have[0].first == s.raw {
-			votes[vote{s.class, hostValue(have[0].data)}]++
+			votes[vote{s.class, nativeValue(have[0].data)}]++
 		}
 	}
 	best, most := make([]uint32, len(c.classes)), make([]int, len(c.classes))

@@ -8,27 +8,26 @@ import (
 	"sigs.k8s.io/knftables"
 )
 
-// change is a transaction and what is in it.
+// change is a transaction and a summary of its contents.
 type change struct {
 	tx             *knftables.Transaction
 	rebuilt        bool
 	chains         int
 	added, removed int
-	edits          []edit // the elements among it
+	edits          []edit // the transaction's changes of elements
 }
 
-// difference fills the transaction with what leads from have to want. Where what
-// is there has another shape (a chain at another hook, a set of another type), which
-// only someone else or another version of us can have made, the whole table is
-// replaced in the same step; counters keep their readings.
-func difference(tx *knftables.Transaction, w *wanted, have *present) *change {
+// difference fills the transaction with the operations that turn have into w. If an existing object has another shape
+// (a chain at another hook, a set of another type), which only another program or another release can have caused, the
+// same transaction replaces the whole table. Counters keep their values.
+func difference(tx *knftables.Transaction, w *wanted, have *kernelTable) *change {
 	d := &change{tx: tx}
 	family := knftables.Family(w.family.String())
 	table := &knftables.Table{Family: family, Name: w.name}
 	if have.exists && !w.fits(have) {
 		d.rebuilt = true
 		tx.Delete(table)
-		have = &present{counters: have.counters}
+		have = &kernelTable{counters: have.counters}
 	}
 	counters := have.counters
 	if !have.exists {
@@ -68,8 +67,8 @@ func difference(tx *knftables.Transaction, w *wanted, have *present) *change {
 	for _, c := range w.chains {
 		d.rules(family, w.name, c, have)
 	}
-	// What nothing of the above refers to any more can go: first the rules of chains,
-	// which look maps up, then the maps, which lead to chains and counters.
+	// Now delete what is no longer referenced: first the rules of stale chains, which refer to maps, then the maps,
+	// which refer to chains and counters.
 	var stale []string
 	for _, name := range slices.Sorted(maps.Keys(have.chains)) {
 		if !chains[name] {
@@ -93,8 +92,8 @@ func difference(tx *knftables.Transaction, w *wanted, have *present) *change {
 	return d
 }
 
-// fits says whether what exists can be changed into what is wanted.
-func (w *wanted) fits(have *present) bool {
+// fits reports whether the kernel's table can be changed into the wanted one without a rebuild.
+func (w *wanted) fits(have *kernelTable) bool {
 	if have.flags&^(tableOwner|tablePersist) != 0 {
 		return false // dormant
 	}
@@ -155,7 +154,7 @@ func (d *change) elements(w *wanted, family knftables.Family, name string, have 
 		}
 		return out
 	}
-	gone, added := set.elements.differ(have)
+	gone, added := set.elements.diff(have)
 	for _, e := range gone {
 		d.tx.Delete(spelled(e))
 	}
@@ -169,8 +168,8 @@ func (d *change) elements(w *wanted, family knftables.Family, name string, have 
 	d.added += len(added)
 }
 
-// rules rewrites a chain whose rules are not those wanted, in that order.
-func (d *change) rules(family knftables.Family, table string, c wantedChain, have *present) {
+// rules rewrites a chain unless it has exactly the wanted rules, in the wanted order.
+func (d *change) rules(family knftables.Family, table string, c wantedChain, have *kernelTable) {
 	if slices.EqualFunc(c.lines, have.rules[c.name], func(want line, comment string) bool { return want.comment == comment }) {
 		return
 	}

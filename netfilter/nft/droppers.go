@@ -8,14 +8,14 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Droppers names the chains of others at the hook of ours that drop by their policy, or whose
-// table has a rule that drops or rejects.
+// Droppers names other programs' chains at the given hook that may drop packets: those with a drop policy, and those
+// whose table has a rule that drops or rejects.
 func Droppers(at netfilter.Hook) ([]string, error) {
 	table := func(p place) place { return place{p.family, p.table, ""} }
 	return chainsOfOthers(table, drops, func(c chainShape, has bool) string {
 		switch {
 		case c.kind == "" || c.hook != hooks[at].hook:
-		case c.policy != accept:
+		case c.policy != policyAccept:
 			return "policy drop"
 		case has:
 			return "policy accept"
@@ -24,8 +24,7 @@ func Droppers(at netfilter.Hook) ([]string, error) {
 	})
 }
 
-// drops says whether the rule drops or rejects: by a verdict, by nft's reject, or by the
-// target REJECT of iptables.
+// drops reports whether the rule drops or rejects: by a verdict, by nft's reject, or by iptables' REJECT target.
 func drops(expressions string) bool {
 	found := false
 	_ = each(expressions, func(_ uint16, element string) error {
@@ -36,7 +35,7 @@ func drops(expressions string) bool {
 				name = text(value)
 				found = found || name == "reject"
 			case unix.NFTA_EXPR_DATA:
-				found = found || name == "target" && strings.Contains(value, "REJECT") || name == "immediate" && verdictOf(value) == dropped
+				found = found || name == "target" && strings.Contains(value, "REJECT") || name == "immediate" && verdictOf(value) == verdictDrop
 			}
 			return nil
 		})
@@ -44,9 +43,9 @@ func drops(expressions string) bool {
 	return found
 }
 
-const dropped = "\x00\x00\x00\x00" // NF_DROP
+const verdictDrop = "\x00\x00\x00\x00" // NF_DROP
 
-// verdictOf is the code of the verdict that an immediate loads, "" where it loads something else.
+// verdictOf returns the code of the verdict that an immediate expression loads, or "" if it loads something else.
 func verdictOf(immediate string) (code string) {
 	_ = each(immediate, func(kind uint16, value string) error {
 		if kind != unix.NFTA_IMMEDIATE_DATA {

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Earlier names the chains of others that translate sources before ours can: the first
-// chain to bind a connection wins.
+// Earlier names other programs' chains that can translate sources before ours does. The first chain to bind a
+// connection wins.
 func Earlier() ([]string, error) {
 	itself := func(p place) place { return p }
 	anything := func(string) bool { return true }

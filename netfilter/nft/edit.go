@@ -7,7 +7,7 @@ import (
 	"github.com/google/nftables/expr"
 )
 
-// edit is what changes among the elements of one set.
+// edit lists the elements to remove from and add to one set.
 type edit struct {
 	set   string
 	kind  kind
@@ -15,26 +15,25 @@ type edit struct {
 	added elements
 }
 
-// few is how many elements go to the kernel without nft: all messages of a
-// transaction have to fit one send buffer.
-const few = 512
+// maxNetlinkElements is the most elements that are sent without nft: all messages of a transaction have
+// to fit one send buffer.
+const maxNetlinkElements = 512
 
-// small says whether the change is some elements and nothing else, as when a pod
-// comes or goes.
+// small reports whether the change consists only of a few elements, as when a pod comes or goes.
 func (d *change) small() bool {
-	if d.tx.NumOperations() != d.added+d.removed || d.added+d.removed > few {
+	if d.tx.NumOperations() != d.added+d.removed || d.added+d.removed > maxNetlinkElements {
 		return false
 	}
 	for _, e := range d.edits {
-		if e.kind == counterOfMark { // leads to an object, which the library has no words for
+		if e.kind == counterOfMark { // its elements refer to objects, which google/nftables cannot express
 			return false
 		}
 	}
 	return true
 }
 
-// send carries a small change into the kernel in one transaction, over netlink: nft
-// takes longer to start and to list the sets than all the rest.
+// send applies a small change in one transaction over netlink. Starting nft and letting it list the sets would take
+// longer than all the rest.
 func (d *change) send(f family, table string) error {
 	conn, err := nftables.New()
 	if err != nil {
@@ -44,17 +43,17 @@ func (d *change) send(f family, table string) error {
 	for _, e := range d.edits {
 		set := &nftables.Set{Table: of, Name: e.set}
 		// Removals first, as in the text for nft.
-		if err := inTurn(e.gone, e.removal, func(list []nftables.SetElement) error { return conn.SetDeleteElements(set, list) }); err != nil {
+		if err := queueElements(e.gone, e.removal, func(list []nftables.SetElement) error { return conn.SetDeleteElements(set, list) }); err != nil {
 			return fmt.Errorf("remove elements of %s: %w", e.set, err)
 		}
-		if err := inTurn(e.added, e.addition, func(list []nftables.SetElement) error { return conn.SetAddElements(set, list) }); err != nil {
+		if err := queueElements(e.added, e.addition, func(list []nftables.SetElement) error { return conn.SetAddElements(set, list) }); err != nil {
 			return fmt.Errorf("add elements to %s: %w", e.set, err)
 		}
 	}
 	return conn.Flush()
 }
 
-func inTurn(all elements, spelled func(element) nftables.SetElement, add func([]nftables.SetElement) error) error {
+func queueElements(all elements, spelled func(element) nftables.SetElement, add func([]nftables.SetElement) error) error {
 	if len(all) == 0 {
 		return nil
 	}
@@ -67,7 +66,7 @@ func inTurn(all elements, spelled func(element) nftables.SetElement, add func([]
 
 func (e edit) removal(of element) nftables.SetElement {
 	el := nftables.SetElement{Key: []byte(of.first)}
-	if e.kind.isInterval() { // an end even where it is the beginning
+	if e.kind.isInterval() { // the kernel needs an end even if it equals the start
 		el.KeyEnd = []byte(of.last)
 	}
 	return el

@@ -126,7 +126,7 @@ func TestManyElementsAtOnce(t *testing.T) {
 	netns.Test(t)
 	ctx, a, table := context.Background(), applier(t), selections(true)
 	table.Classifiers[0].Classes = [][]nf.Target{{{CIDR: netip.MustParsePrefix("203.0.113.0/24"), Value: 1}}}
-	for _, pods := range []int{0, few / 2, few, 20 * few, 1} {
+	for _, pods := range []int{0, maxNetlinkElements / 2, maxNetlinkElements, 20 * maxNetlinkElements, 1} {
 		table.Classifiers[0].Sources = nil
 		for i := range pods {
 			source := nf.Source{Addr: netip.AddrFrom4([4]byte{10, 244, byte(i >> 8), byte(i)})}

@@ -2,8 +2,8 @@ package nft
 
 import "golang.org/x/sys/unix"
 
-// readElements reads a set. There may be many thousands of elements and they are
-// read at every Apply: they stay slices of the messages they came in.
+// readElements reads a set. There may be many thousands of elements, so they are not copied but stay slices of the
+// messages that they came in.
 func readElements(f family, table, set string) (elements, error) {
 	found := []element{}
 	which := append(named(unix.NFTA_SET_ELEM_LIST_TABLE, table), named(unix.NFTA_SET_ELEM_LIST_SET, set)...)
@@ -17,7 +17,7 @@ func readElements(f family, table, set string) (elements, error) {
 			return err
 		})
 	}, func() {})
-	return ordered(found), err
+	return sortElements(found), err
 }
 
 func elementOf(e string) (is element, err error) {
@@ -40,10 +40,10 @@ func elementOf(e string) (is element, err error) {
 	return is, err
 }
 
-// foreign is the datum of an element that only another can have made.
-const foreign = "\x00foreign"
+// foreignDatum stands for a verdict other than goto, which only another program can have put into a map.
+const foreignDatum = "\x00foreign"
 
-// dataOf is a raw value, or the name of the chain that a goto leads to.
+// dataOf returns a raw value, or the name of the chain that a goto leads to.
 func dataOf(value string) (data string, err error) {
 	err = each(value, func(kind uint16, value string) error {
 		switch kind {
@@ -53,8 +53,8 @@ func dataOf(value string) (data string, err error) {
 			return each(value, func(kind uint16, value string) error {
 				switch {
 				case kind == unix.NFTA_VERDICT_CODE && int32(be32(value)) != unix.NFT_GOTO:
-					data = foreign
-				case kind == unix.NFTA_VERDICT_CHAIN && data != foreign:
+					data = foreignDatum
+				case kind == unix.NFTA_VERDICT_CHAIN && data != foreignDatum:
 					data = text(value)
 				}
 				return nil

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// element of a set as the kernel has it: a raw key and, in a map, the raw datum.
+// element is a set element as the kernel has it: a raw key and, in a map, the raw datum.
 type element struct {
 	key
 	data string
@@ -22,12 +22,11 @@ func (k key) compare(other key) int {
 	return strings.Compare(k.last, other.last)
 }
 
-// elements are in the order of their keys, of which none is there twice: of two lists of
-// thousands, one walk through both tells the difference.
+// elements is a list sorted by key, without duplicate keys, so that two lists of thousands can be compared in one walk.
 type elements []element
 
-// ordered takes a list over. Of those with one key the last counts.
-func ordered(list []element) elements {
+// sortElements sorts the list in place. Of several elements with the same key it keeps the last.
+func sortElements(list []element) elements {
 	inOrder := func(a, b element) int { return a.compare(b.key) }
 	if !slices.IsSortedFunc(list, inOrder) {
 		slices.SortStableFunc(list, inOrder)
@@ -41,7 +40,7 @@ func ordered(list []element) elements {
 	return kept
 }
 
-// find the datum of a key.
+// find returns the datum of a key.
 func (e elements) find(k key) (data string, there bool) {
 	i, there := slices.BinarySearchFunc(e, k, func(e element, k key) int { return e.compare(k) })
 	if !there {
@@ -50,8 +49,8 @@ func (e elements) find(k key) (data string, there bool) {
 	return e[i].data, true
 }
 
-// differ gives what is only in have, and what is only in e, a datum that differs included.
-func (e elements) differ(have elements) (gone, added elements) {
+// diff returns the elements that are only in have, and those that are only in e. A key whose datum differs is in both.
+func (e elements) diff(have elements) (gone, added elements) {
 	for len(e) > 0 && len(have) > 0 {
 		order := e[0].compare(have[0].key)
 		if order >= 0 && (order > 0 || e[0].data != have[0].data) {
@@ -70,15 +69,15 @@ func (e elements) differ(have elements) (gone, added elements) {
 	return append(gone, have...), append(added, e...)
 }
 
-// said is what the kernel announced of an element.
-type said struct {
+// elementEvent is the kernel's event for an element that was added or deleted.
+type elementEvent struct {
 	element
 	gone bool
 }
 
-// after takes the elements over and gives them as they are after all that was said.
-func (e elements) after(all []said) elements {
-	slices.SortStableFunc(all, func(a, b said) int { return a.compare(b.key) })
+// withEvents returns the elements as they are after the events. It reuses e's memory and sorts the events in place.
+func (e elements) withEvents(all []elementEvent) elements {
+	slices.SortStableFunc(all, func(a, b elementEvent) int { return a.compare(b.key) })
 	kept, news := e[:0], all
 	for _, old := range e {
 		for len(news) > 0 && news[0].compare(old.key) < 0 {
@@ -94,7 +93,7 @@ func (e elements) after(all []said) elements {
 			fresh = append(fresh, s.element)
 		}
 	}
-	// From the end on, so that none is overwritten before it has moved.
+	// Merge from the end, so that no element is overwritten before it has moved.
 	from := len(kept) - 1
 	kept = append(kept, fresh...)
 	for to := len(kept) - 1; len(fresh) > 0; to-- {

@@ -31,15 +31,15 @@ func TestElementsAreWhatAMapWouldBe(t *testing.T) {
 		have := elements{}
 		is := map[key]string{}
 		for range rapid.IntRange(1, 8).Draw(t, "times") {
-			var all []said
+			var all []elementEvent
 			for _, e := range rapid.SliceOfN(drawn, 0, 12).Draw(t, "said") {
-				s := said{e, rapid.Bool().Draw(t, "gone")}
+				s := elementEvent{e, rapid.Bool().Draw(t, "gone")}
 				all = append(all, s)
 				if is[e.key] = e.data; s.gone {
 					delete(is, e.key)
 				}
 			}
-			if have = have.after(all); !maps.Equal(asMap(have), is) {
+			if have = have.withEvents(all); !maps.Equal(asMap(have), is) {
 				t.Fatalf("after %v it is\n%v, want\n%v", all, have, is)
 			}
 			want := map[key]string{}
@@ -47,11 +47,11 @@ func TestElementsAreWhatAMapWouldBe(t *testing.T) {
 			for _, e := range list {
 				want[e.key] = e.data
 			}
-			wanted := ordered(list)
+			wanted := sortElements(list)
 			if !maps.Equal(asMap(wanted), want) {
 				t.Fatalf("ordered it is %v, want %v", wanted, want)
 			}
-			gone, added := wanted.differ(have)
+			gone, added := wanted.diff(have)
 			different := func(a, b map[key]string) map[key]string {
 				c := maps.Clone(a)
 				maps.DeleteFunc(c, func(k key, data string) bool { other, there := b[k]; return there && other == data })

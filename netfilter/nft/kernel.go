@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// family of a table; the kernel's numbers are those of the address families.
+// family is the address family of a table, by the kernel's number.
 type family uint8
 
 const (
@@ -27,14 +27,14 @@ const (
 	elemKeyEnd = 10
 )
 
-// present is a table as the kernel has it.
-type present struct {
+// kernelTable is a table as the kernel has it.
+type kernelTable struct {
 	exists   bool
-	empty    bool // of all but the counters' readings, which are of the table before
+	empty    bool // just created; counters has the values of the table that it replaces
 	flags    uint32
 	chains   map[string]chainShape
 	rules    map[string][]string // the comments of each chain's rules, in order
-	sets     map[string]setShape // maps are sets that map
+	sets     map[string]setShape // sets and maps
 	elements map[string]elements
 	counters map[string]netfilter.Counts
 }
@@ -55,14 +55,13 @@ type setShape struct {
 	object   uint32
 }
 
-// rereads is how often what changes while it is read is read at most.
-const rereads = 20
+// maxReads bounds the attempts to read a table while the rules keep changing.
+const maxReads = 20
 
-// read reads the table whole, and tells of which generation of the rules it is. It
-// repeats when someone changed the rules meanwhile, because the kernel's dumps are only
-// consistent within one.
-func read(f family, table string) (p *present, of uint32, err error) {
-	for range rereads {
+// read reads the whole table, and returns it with the generation of the ruleset. It starts again if the rules changed
+// meanwhile, because the kernel's dumps are only consistent within one generation.
+func read(f family, table string) (p *kernelTable, of uint32, err error) {
+	for range maxReads {
 		before, err := generation()
 		if err != nil {
 			return nil, 0, err
@@ -95,8 +94,8 @@ func generation() (id uint32, err error) {
 	return id, nil
 }
 
-func readOnce(f family, table string) (*present, error) {
-	p := &present{
+func readOnce(f family, table string) (*kernelTable, error) {
+	p := &kernelTable{
 		chains: map[string]chainShape{}, rules: map[string][]string{}, sets: map[string]setShape{},
 		elements: map[string]elements{}, counters: map[string]netfilter.Counts{},
 	}
@@ -141,7 +140,7 @@ func listTables(f family) (map[string]uint32, error) {
 	return tables, err
 }
 
-func (p *present) readChains(f family, table string) error {
+func (p *kernelTable) readChains(f family, table string) error {
 	var name, of string
 	var shape chainShape
 	// Not every kernel filters chains by table.
@@ -175,7 +174,7 @@ func (p *present) readChains(f family, table string) error {
 	})
 }
 
-func (p *present) readRules(f family, table string) error {
+func (p *kernelTable) readRules(f family, table string) error {
 	var chain, of, comment string
 	return request(unix.NFT_MSG_GETRULE, f, unix.NLM_F_DUMP, named(unix.NFTA_RULE_TABLE, table), func(kind uint16, value string) error {
 		switch kind {
@@ -208,7 +207,7 @@ func commentOf(data string) string {
 	return ""
 }
 
-func (p *present) readSets(f family, table string) error {
+func (p *kernelTable) readSets(f family, table string) error {
 	var name string
 	var shape setShape
 	return request(unix.NFT_MSG_GETSET, f, unix.NLM_F_DUMP, named(unix.NFTA_SET_TABLE, table), func(kind uint16, value string) error {

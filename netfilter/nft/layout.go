@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kind is what the elements of a set are: the set's declaration, how its raw keys
-// and data are read, and how they are written for nft.
+// kind is the type of a set's elements. It decides the set's declaration, the layout of its raw keys and data, and how
+// they are written for nft.
 type kind int
 
 const (
@@ -24,8 +24,8 @@ const (
 	counterOfMark             // a connection's mark : the counter
 )
 
-// Classes live in the packet's priority, which nft reads and writes as a tc handle:
-// major:minor, hexadecimal.
+// declaration returns the set's type as nft spells it. A class is kept in the packet's priority, which nft reads and
+// writes as a tc handle: major:minor, hexadecimal.
 func (k kind) declaration(f family) string {
 	addr := map[family]string{ipv4: "ipv4_addr", ipv6: "ipv6_addr"}[f]
 	return map[kind]string{
@@ -40,7 +40,8 @@ func (k kind) declaration(f family) string {
 	}[k]
 }
 
-// shareField is a field as wide as the number that decides who answers. No type of nft is just an integer.
+// shareField declares the type of a share in a key. nft has no plain integer type, so a field of the same
+// width stands in for it.
 const shareField = "tcp sequence"
 
 func (k kind) isMap() bool { return k != addresses }
@@ -49,8 +50,8 @@ func (k kind) isInterval() bool { return k >= portVerdict && k <= portAnswer }
 
 func (k kind) hasPort() bool { return k == portVerdict || k == portMark || k == portAnswer }
 
-// concatenated is NFT_SET_CONCAT; kernels before 5.6 do not report it.
-const concatenated = 0x80
+// setConcat is NFT_SET_CONCAT; kernels before 5.6 do not report it.
+const setConcat = 0x80
 
 func (k kind) shape(f family) setShape {
 	addr := uint32(4)
@@ -73,20 +74,20 @@ func (k kind) shape(f family) setShape {
 	return s
 }
 
-// same compares a set of the kernel with the shape wanted of it.
+// same reports whether a set in the kernel has the wanted shape.
 func (s setShape) same(want setShape) bool {
 	verdict := s.dataType == unix.NFT_DATA_VERDICT
-	return s.flags&^concatenated == want.flags && s.keyLen == want.keyLen && s.object == want.object &&
+	return s.flags&^setConcat == want.flags && s.keyLen == want.keyLen && s.object == want.object &&
 		verdict == (want.dataType == unix.NFT_DATA_VERDICT)
 }
 
-// Raw keys: fields of a concatenation are padded to four bytes and in network
-// order; a value on its own is as the packet's register has it.
+// rawClass encodes a class as a field of a concatenated key. Such fields are padded to four bytes and in network byte
+// order; a value on its own is in the byte order of the packet's register (rawNative).
 func rawClass(class uint32) string { return string(binary.BigEndian.AppendUint32(nil, class)) }
 
-func rawHost(v uint32) string { return string(binary.NativeEndian.AppendUint32(nil, v)) }
+func rawNative(v uint32) string { return string(binary.NativeEndian.AppendUint32(nil, v)) }
 
-func hostValue(raw string) uint32 {
+func nativeValue(raw string) uint32 {
 	if len(raw) != 4 {
 		return 0
 	}
@@ -125,7 +126,7 @@ func (k kind) text(f family, e key) string {
 	case addresses, sourceClass:
 		return addr(e.first)
 	case counterOfMark:
-		return fmt.Sprintf("%#x", hostValue(e.first))
+		return fmt.Sprintf("%#x", nativeValue(e.first))
 	}
 	number := classText
 	if k == portAnswer {
@@ -148,11 +149,11 @@ func (k kind) text(f family, e key) string {
 func (k kind) data(raw string) string {
 	switch k {
 	case sourceClass:
-		return classText(hostValue(raw))
+		return classText(nativeValue(raw))
 	case portVerdict, hostVerdict:
 		return "goto " + raw
 	case portMark, hostMark:
-		return fmt.Sprintf("%#x", hostValue(raw))
+		return fmt.Sprintf("%#x", nativeValue(raw))
 	case portAnswer:
 		size := len(raw) - 4
 		a, _ := netip.AddrFromSlice([]byte(raw[:size]))

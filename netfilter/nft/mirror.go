@@ -10,36 +10,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mirror is a table as the kernel has it. Between two looks it follows what the kernel
-// announces of elements, whoever changed them: to list thousands for one that is new
-// takes longer than all the rest. It is believed only when it is of the kernel's own
-// generation of the rules; after anything else, announcements that were lost included,
-// the table is read whole.
+// mirror is a copy of one table in the kernel. It follows the kernel's events for set elements, whoever
+// changed them, because listing thousands of elements to add one takes longer than all the rest. The copy
+// is trusted only while its generation equals the kernel's. After any other change to the table, and
+// after lost events, the whole table is read again.
 type mirror struct {
-	of    family
-	table string
-	room  int // of the socket; other programs' changes wait there too
+	family     family
+	table      string
+	bufferSize int // of the socket, in bytes; other programs' events queue there too
 
-	heard      *os.File          // nil: nobody listens
-	namespace  uint64            // that it listens in
-	have       *present          // nil: to be read
-	news       map[string][]said // of the sets of have, not yet in it
-	generation uint32            // of the rules that have is of
-	settled    uint32            // up to this one the table is known to be as it was applied
-	alone      bool              // no copy of the table is left that stood in for it
+	socket      *os.File                  // nil if not subscribed
+	namespace   uint64                    // inode of the socket's network namespace
+	have        *kernelTable              // nil if the table must be read again
+	events      map[string][]elementEvent // by set; received, but not yet merged into have
+	generation  uint32                    // the generation of the ruleset that have reflects
+	appliedUpTo uint32                    // up to this generation the table is known to be as it was applied
+	standInGone bool                      // no stand-in copy of the table is left in the kernel
 }
 
-// announcements of some ten thousand elements wait in the kernel between two looks.
-const announcements = 4 << 20
+// eventBufferSize has room for the events of some ten thousand elements between two Applies.
+const eventBufferSize = 4 << 20
 
-// look gives the table as it is now, which is the mirror's: to be read, and only until
-// the next look.
-func (m *mirror) look() (*present, error) {
-	if err := m.listen(); err != nil {
+// current returns the table as it is now. The result belongs to the mirror: it is read-only, and valid
+// until the next call.
+func (m *mirror) current() (*kernelTable, error) {
+	if err := m.subscribe(); err != nil {
 		return nil, err
 	}
 	if m.have != nil {
-		m.hear()
+		m.readEvents()
 		now, err := generation()
 		if err != nil {
 			return nil, err
@@ -51,95 +50,94 @@ func (m *mirror) look() (*present, error) {
 	return m.read()
 }
 
-// read reads the table whole. What is announced of a time before, and heard only later,
-// is of another generation until all of it was heard.
-func (m *mirror) read() (have *present, err error) {
+// read reads the whole table. Events from before the read may still arrive. They set an older generation, so the copy
+// is not trusted until all of them have been received.
+func (m *mirror) read() (have *kernelTable, err error) {
 	m.have = nil
-	m.hear()
-	if err := m.listen(); err != nil {
+	m.readEvents()
+	if err := m.subscribe(); err != nil {
 		return nil, err
 	}
-	have, m.generation, err = read(m.of, m.table)
+	have, m.generation, err = read(m.family, m.table)
 	m.have = have
 	return have, err
 }
 
-// listen subscribes, in the network namespace of the calling thread.
-func (m *mirror) listen() error {
+// subscribe opens the event socket in the network namespace of the calling thread, unless it is open there already.
+func (m *mirror) subscribe() error {
 	var ns unix.Stat_t
 	if err := unix.Stat("/proc/thread-self/ns/net", &ns); err != nil {
 		return fmt.Errorf("find the network namespace: %w", err)
 	}
-	if m.heard != nil && m.namespace == ns.Ino {
+	if m.socket != nil && m.namespace == ns.Ino {
 		return nil
 	}
-	m.deaf()
-	// Blocking, so that the runtime's poller does not know of it: the kernel would wake it
-	// at every announcement.
+	m.unsubscribe()
+	// The socket is blocking, which keeps it out of the runtime's poller: the kernel would wake that at every event.
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
 	if err != nil {
 		return fmt.Errorf("open a netlink socket: %w", err)
 	}
-	heard := os.NewFile(uintptr(fd), "nftables")
-	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, m.room) != nil {
-		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, m.room)
+	socket := os.NewFile(uintptr(fd), "nftables")
+	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, m.bufferSize) != nil {
+		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, m.bufferSize)
 	}
 	if err == nil {
 		err = unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: 1 << (unix.NFNLGRP_NFTABLES - 1)})
 	}
 	if err != nil {
-		_ = heard.Close()
+		_ = socket.Close()
 		return fmt.Errorf("subscribe to changes of the rules: %w", err)
 	}
-	m.heard, m.namespace = heard, ns.Ino
+	m.socket, m.namespace = socket, ns.Ino
 	return nil
 }
 
-// deaf ends the subscription, and with it what is known.
-func (m *mirror) deaf() {
-	if m.heard != nil {
-		_ = m.heard.Close()
+// unsubscribe closes the event socket and forgets the copy of the table.
+func (m *mirror) unsubscribe() {
+	if m.socket != nil {
+		_ = m.socket.Close()
 	}
-	m.heard, m.have = nil, nil
+	m.socket, m.have = nil, nil
 }
 
-// hear takes in what has been announced. A socket that lost something is given up: what
-// else it loses until it is empty it does not tell (net/netlink/af_netlink.c, netlink_overrun).
-func (m *mirror) hear() {
-	defer m.settle()
+// readEvents processes all queued events. It closes a socket that has overrun, because the kernel reports no further
+// losses until the socket is empty (net/netlink/af_netlink.c, netlink_overrun).
+func (m *mirror) readEvents() {
+	defer m.mergeEvents()
 	buf := make([]byte, 64<<10)
-	for m.heard != nil {
-		n, from, err := unix.Recvfrom(int(m.heard.Fd()), buf, unix.MSG_DONTWAIT|unix.MSG_TRUNC)
+	for m.socket != nil {
+		n, from, err := unix.Recvfrom(int(m.socket.Fd()), buf, unix.MSG_DONTWAIT|unix.MSG_TRUNC)
 		sender, _ := from.(*unix.SockaddrNetlink)
 		switch {
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EAGAIN):
 			return
 		case err != nil || n > len(buf):
-			m.deaf()
+			m.unsubscribe()
 			return
 		case sender != nil && sender.Pid != 0: // any process may send to a netlink socket
 		default:
-			m.take(buf[:n])
+			m.takeDatagram(buf[:n])
 		}
 	}
 }
 
-// settle brings into have what was heard.
-func (m *mirror) settle() {
+// mergeEvents applies the received element events to have.
+func (m *mirror) mergeEvents() {
 	if m.have != nil {
-		for set, all := range m.news {
-			m.have.elements[set] = m.have.elements[set].after(all)
+		for set, all := range m.events {
+			m.have.elements[set] = m.have.elements[set].withEvents(all)
 		}
 	}
-	m.news = nil
+	m.events = nil
 }
 
-// take one datagram of announcements.
-func (m *mirror) take(datagram []byte) {
+// takeDatagram processes one datagram of events.
+func (m *mirror) takeDatagram(datagram []byte) {
 	messages, err := syscall.ParseNetlinkMessage(datagram)
 	if err != nil {
-		m.deaf()
+		m.unsubscribe()
 		return
 	}
 	for _, msg := range messages {
@@ -150,15 +148,15 @@ func (m *mirror) take(datagram []byte) {
 		if kind>>8 != unix.NFNL_SUBSYS_NFTABLES || len(msg.Data) < nl.SizeofNfgenmsg {
 			continue
 		}
-		if err := m.announced(int(kind&0xff), family(msg.Data[0]), string(msg.Data[nl.SizeofNfgenmsg:])); err != nil {
+		if err := m.takeEvent(int(kind&0xff), family(msg.Data[0]), string(msg.Data[nl.SizeofNfgenmsg:])); err != nil {
 			m.have = nil
 		}
 	}
 }
 
-// announced is one change. In every message but that of a generation the first attribute
-// is the name of the table (include/uapi/linux/netfilter/nf_tables.h).
-func (m *mirror) announced(message int, f family, attrs string) error {
+// takeEvent processes one event. In every message but NEWGEN, attribute 1 is the name of the table
+// (include/uapi/linux/netfilter/nf_tables.h).
+func (m *mirror) takeEvent(message int, f family, attrs string) error {
 	const tableName = 1
 	var set, list string
 	ours := true
@@ -169,7 +167,7 @@ func (m *mirror) announced(message int, f family, attrs string) error {
 				m.generation = be32(value)
 			}
 		case kind == tableName:
-			ours = f == m.of && text(value) == m.table
+			ours = f == m.family && text(value) == m.table
 		case kind == unix.NFTA_SET_ELEM_LIST_SET:
 			set = text(value)
 		case kind == unix.NFTA_SET_ELEM_LIST_ELEMENTS:
@@ -180,7 +178,7 @@ func (m *mirror) announced(message int, f family, attrs string) error {
 		return err
 	}
 	if message == unix.NFT_MSG_NEWTABLE && m.have.exists {
-		return nil // it has another owner
+		return nil // only the table's owner has changed
 	}
 	if _, known := m.have.elements[set]; !known || message != unix.NFT_MSG_NEWSETELEM && message != unix.NFT_MSG_DELSETELEM {
 		m.have = nil
@@ -188,10 +186,10 @@ func (m *mirror) announced(message int, f family, attrs string) error {
 	}
 	return each(list, func(_ uint16, e string) error {
 		is, err := elementOf(e)
-		if m.news == nil {
-			m.news = map[string][]said{}
+		if m.events == nil {
+			m.events = map[string][]elementEvent{}
 		}
-		m.news[set] = append(m.news[set], said{is, message == unix.NFT_MSG_DELSETELEM})
+		m.events[set] = append(m.events[set], elementEvent{is, message == unix.NFT_MSG_DELSETELEM})
 		return err
 	})
 }

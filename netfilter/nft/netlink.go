@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// request sends one request and gives each attribute of each answer to visit, and
-// calls end after each answer. What is not there gives no answer and no error.
+// request sends one request, calls visit for each attribute of each answer, and calls end after each answer. A missing
+// object (ENOENT) gives no answer and no error.
 func request(kind int, f family, flags int, attrs []*nl.RtAttr, visit func(kind uint16, value string) error, end func()) error {
 	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags)
 	req.AddData(&nl.Nfgenmsg{NfgenFamily: uint8(f), Version: nl.NFNETLINK_V0})
@@ -34,7 +34,7 @@ func request(kind int, f family, flags int, attrs []*nl.RtAttr, visit func(kind 
 	return errors.Join(err, bad)
 }
 
-// named is an attribute that names an object.
+// named returns an attribute that names an object.
 func named(kind int, name string) []*nl.RtAttr {
 	return []*nl.RtAttr{nl.NewRtAttr(kind, nl.ZeroTerminated(name))}
 }
@@ -56,7 +56,7 @@ func each(attrs string, visit func(kind uint16, value string) error) error {
 	return nil
 }
 
-// Values of nf_tables are in network order; one of another length is none.
+// be32 decodes a value of nf_tables, which are in network byte order. It returns 0 for a value of another length.
 func be32(value string) uint32 {
 	if len(value) != 4 {
 		return 0

@@ -13,19 +13,18 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// families whose rules packets of pods can meet.
+// families are the table families whose rules a pod's packet can meet.
 var families = map[family]string{
 	ipv4: "ip", ipv6: "ip6", unix.NFPROTO_INET: "inet", unix.NFPROTO_BRIDGE: "bridge", unix.NFPROTO_NETDEV: "netdev",
 }
 
-// Others says what the rules of others write into marks and zones, chain by chain.
-// It sees the rules of iptables-nft as well, and decodes what the kernel has: nft's
-// own listing shows them in words that change with its version.
+// Others returns the mark bits and conntrack zones that other programs' rules write, chain by chain, including the
+// rules of iptables-nft. It decodes the kernel's expressions, because nft's listing of them changes with its version.
 func Others() ([]netfilter.Writes, error) {
 	var list []netfilter.Writes
 	for f := range families {
 		found := map[place]*netfilter.Writes{}
-		err := steady(func() error {
+		err := retryInterrupted(func() error {
 			clear(found)
 			return everyRule(f, func(at place, expressions string) error {
 				rule, err := writes(expressions)
@@ -55,19 +54,19 @@ func Others() ([]netfilter.Writes, error) {
 	return list, nil
 }
 
-// place is where a rule stands.
+// place identifies a chain.
 type place struct {
 	family       family
 	table, chain string
 }
 
-// steady reads rules, and again where somebody changed some meanwhile.
-func steady(read func() error) error {
+// retryInterrupted calls read, and calls it again if a change of the rules interrupted the dump.
+func retryInterrupted(read func() error) error {
 	_, err := listed.Whole(func() (struct{}, error) { return struct{}{}, read() })
 	return err
 }
 
-// everyRule visits the rules of a family, whosever they are, with what each says.
+// everyRule calls visit with the raw expressions of every rule of a family, whichever program made it.
 func everyRule(f family, visit func(at place, expressions string) error) error {
 	at, expressions := place{family: f}, ""
 	var bad error
@@ -93,7 +92,7 @@ func everyRule(f family, visit func(at place, expressions string) error) error {
 	return nil
 }
 
-// ours are the tables of every version, and the chains of the iptables applier.
+// ours reports whether we made the chain: it is in a table of any release, or an earlier release made it with iptables.
 func ours(table, chain string) bool {
 	return strings.HasPrefix(table, "sally") || strings.HasPrefix(chain, "SALLY-")
 }
@@ -104,26 +103,26 @@ type effect struct {
 	zones []uint16
 }
 
-// register is what a rule has in a register: a mark, and the bits of it that are no
-// longer those that were loaded.
+// register models an nftables register while a rule is analysed: which mark it was loaded from, and which bits may have
+// changed since.
 type register struct {
-	of      string // "meta" or "ct": whose mark it was
+	of      string // "meta" or "ct": the mark that was loaded; "" for anything else
 	changed uint32
 	value   string // of an immediate
 }
 
-// into says which bits writing the register to a mark can change.
+// into returns the bits of a mark that writing the register to it can change.
 func (r register) into(of string) uint32 {
 	if r.of != of {
-		return all
+		return allBits
 	}
 	return r.changed
 }
 
-const all = ^uint32(0)
+const allBits = ^uint32(0)
 
-// writes runs one rule's expressions over registers of "changed bits". What it does
-// not know it takes for a change of all: better a chain named in vain than missed.
+// writes finds what one rule writes, by tracking the changed bits of each register through its expressions. An unknown
+// expression counts as changing all bits: better to name a chain in vain than to miss one.
 func writes(expressions string) (effect, error) {
 	var e effect
 	regs := map[uint32]register{}
@@ -196,7 +195,7 @@ func (e *effect) expression(name string, attrs map[uint16]string, regs map[uint3
 	}
 }
 
-// target is one of iptables', with its struct of include/uapi/linux/netfilter/xt_*.h.
+// target records what an iptables target writes. info is its struct from include/uapi/linux/netfilter/xt_*.h.
 func (e *effect) target(name string, revision uint32, info string) {
 	word := func(i int) uint32 {
 		if len(info) < 4*i+4 {
@@ -235,16 +234,16 @@ func dataValue(data string) (v string) {
 
 func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
 
-// chainsOfOthers names those chains for which says finds a word. It is told whether there is a rule
-// that counts at what the place of the chain belongs to: the chain itself, or its table.
-func chainsOfOthers(belongs func(place) place, counts func(expressions string) bool, says func(c chainShape, has bool) string) ([]string, error) {
+// chainsOfOthers names other programs' chains for which describe returns a text, with that text. describe is told
+// whether the chain's scope has a rule that matches. scope maps a chain to itself or to its whole table.
+func chainsOfOthers(scope func(place) place, matches func(expressions string) bool, describe func(c chainShape, has bool) string) ([]string, error) {
 	var found []string
 	for _, f := range []family{ipv4, ipv6, unix.NFPROTO_INET} {
 		has := map[place]bool{}
-		err := steady(func() error {
+		err := retryInterrupted(func() error {
 			clear(has)
 			return everyRule(f, func(at place, expressions string) error {
-				if at = belongs(at); !has[at] && counts(expressions) {
+				if at = scope(at); !has[at] && matches(expressions) {
 					has[at] = true
 				}
 				return nil
@@ -258,12 +257,12 @@ func chainsOfOthers(belongs func(place) place, counts func(expressions string) b
 			return nil, fmt.Errorf("list the tables of family %s: %w", families[f], err)
 		}
 		for table := range tables {
-			p := &present{chains: map[string]chainShape{}}
+			p := &kernelTable{chains: map[string]chainShape{}}
 			if err := p.readChains(f, table); err != nil {
 				return nil, fmt.Errorf("list the chains of table %s %s: %w", families[f], table, err)
 			}
 			for chain, c := range p.chains {
-				if word := says(c, has[belongs(place{f, table, chain})]); word != "" && !ours(table, chain) {
+				if word := describe(c, has[scope(place{f, table, chain})]); word != "" && !ours(table, chain) {
 					found = append(found, fmt.Sprintf("nftables table %s %s, chain %s, %s", families[f], table, chain, word))
 				}
 			}

@@ -18,15 +18,15 @@ func TestWhatOthersWrite(t *testing.T) {
 		rule string // of nft, or of iptables-nft when it begins with -
 		want netfilter.Writes
 	}{
-		{"meta mark set 0x1", netfilter.Writes{Mark: all}},
+		{"meta mark set 0x1", netfilter.Writes{Mark: allBits}},
 		{"meta mark set meta mark | 0x4000", netfilter.Writes{Mark: 0x4000}},
 		{"meta mark set meta mark & 0xffff00ff | 0x0200", netfilter.Writes{Mark: 0xff00}},
 		{"meta mark set meta mark ^ 0x3", netfilter.Writes{Mark: 0x3}},
 		{"ct mark set ct mark | 0x8", netfilter.Writes{Mark: 0x8}},
-		{"ct mark set meta mark", netfilter.Writes{Mark: all}},
-		{"meta mark set ct mark & 0xff", netfilter.Writes{Mark: all}},
-		{"meta mark set ip saddr map { 10.0.0.1 : 0x5 }", netfilter.Writes{Mark: all}},
-		{"meta mark set meta mark map { 0x1 : 0x100 }", netfilter.Writes{Mark: all}},
+		{"ct mark set meta mark", netfilter.Writes{Mark: allBits}},
+		{"meta mark set ct mark & 0xff", netfilter.Writes{Mark: allBits}},
+		{"meta mark set ip saddr map { 10.0.0.1 : 0x5 }", netfilter.Writes{Mark: allBits}},
+		{"meta mark set meta mark map { 0x1 : 0x100 }", netfilter.Writes{Mark: allBits}},
 		{"ct mark & 0x100 == 0x100 meta mark set meta mark | 0x20", netfilter.Writes{Mark: 0x20}},
 		{"ct zone set 51", netfilter.Writes{Zones: []uint16{51}}},
 		{"meta mark & 0x100 == 0x100 counter accept", netfilter.Writes{}},

@@ -14,26 +14,26 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Flags of a table (include/uapi/linux/netfilter/nf_tables.h): only the socket that owns it
-// can change it, so that `nft flush ruleset`, with which nftables.service starts, passes it
-// over; and it outlives that socket. The second is of Linux 6.9, and for the life of a table.
+// Flags of a table (include/uapi/linux/netfilter/nf_tables.h). With tableOwner only the owning socket can change the
+// table, so `nft flush ruleset`, which nftables.service runs at its start, skips it. With tablePersist the table
+// outlives that socket. tablePersist needs Linux 6.9, and can only be set when the table is created.
 const (
 	tableOwner   = 0x2
 	tablePersist = 0x4
 )
 
-// owner is the socket that owns a table while nothing is written to it: nft has its own.
+// owner is the socket that owns a table between writes. It is closed for a write, because nft uses a socket of its own.
 type owner struct {
 	fd        int
 	namespace uint64
 }
 
-// Own has every table that is applied from now on belong to this process between two Applies,
-// as far as the kernel has such a thing: others can then neither change nor flush it.
+// Own makes this process the owner of every table that it applies from now on, if the kernel supports that. Between two
+// Applies, other programs can then neither change nor flush the table.
 func (a *Applier) Own() { a.owners = map[string]*owner{} }
 
-// own the table that was just brought up to date. Where that is not possible, others can do
-// with it what they like, as with every table before Linux 6.9.
+// own takes ownership of the table that was just brought up to date. If that fails, other programs can change the
+// table, as they can every table before Linux 6.9.
 func (a *Applier) own(m *mirror) {
 	name := m.name()
 	if a.owners == nil || a.owners[name] != nil && a.owners[name].namespace == m.namespace {
@@ -42,16 +42,16 @@ func (a *Applier) own(m *mirror) {
 	a.disown(m)
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
 	if err == nil {
-		if next := (&mirror{of: m.of, table: m.table + standIn}); !m.alone {
-			_ = transact(fd, next.message(unix.NFT_MSG_DELTABLE, 0)) // there is none, but after a replacement or a crash in one
-			m.alone = true
+		if next := (&mirror{family: m.family, table: m.table + standInSuffix}); !m.standInGone {
+			_ = transact(fd, next.message(unix.NFT_MSG_DELTABLE, 0)) // a stand-in exists only after a replacement, or a crash during one
+			m.standInGone = true
 		}
 		if err = transact(fd, m.message(unix.NFT_MSG_NEWTABLE, tableOwner|tablePersist)); err != nil {
 			_ = unix.Close(fd)
 		}
 	}
 	if errors.Is(err, unix.EPERM) {
-		return // it is of the host's other program, which keeps the same table
+		return // the host's other program, which keeps the same table, owns it
 	}
 	if err != nil {
 		a.log.Warn("others can remove the table: what they remove is put back", "table", name, "error", err)
@@ -63,20 +63,20 @@ func (a *Applier) own(m *mirror) {
 // disown lets others write to the table, nft among them.
 func (a *Applier) disown(m *mirror) {
 	if o := a.owners[m.name()]; o != nil {
-		syscall.ForkLock.RLock() // a child that is being started has the socket, too, until it runs its program
+		syscall.ForkLock.RLock() // a child that is being started shares the socket until it execs
 		_ = unix.Close(o.fd)
 		syscall.ForkLock.RUnlock()
 		delete(a.owners, m.name())
 	}
 }
 
-// standIn ends the name of the table that does the work of one that is being replaced.
-const standIn = "_next"
+// standInSuffix ends the name of the copy that filters packets while a table is being replaced.
+const standInSuffix = "_next"
 
-// ownable gives an empty table that can have an owner in the place of one that cannot, or does
-// not fit. Nft has no words for such a table before its version 1.1, so it takes several steps,
-// between which a copy under another name sees to the packets.
-func (a *Applier) ownable(ctx context.Context, t netfilter.Table, m *mirror, want *wanted, have *present) (*present, error) {
+// makeOwnable creates an empty table that can have an owner, if the table is missing, cannot have an owner or does not
+// fit. It returns the table that is then in the kernel. nft before 1.1 cannot declare such a table, so the replacement
+// takes several transactions, and a stand-in under another name filters packets meanwhile.
+func (a *Applier) makeOwnable(ctx context.Context, t netfilter.Table, m *mirror, want *wanted, have *kernelTable) (*kernelTable, error) {
 	if a.owners == nil || have.exists && have.flags&tablePersist != 0 && want.fits(have) {
 		return have, nil
 	}
@@ -85,7 +85,7 @@ func (a *Applier) ownable(ctx context.Context, t netfilter.Table, m *mirror, wan
 		return nil, fmt.Errorf("open nfnetlink: %w", err)
 	}
 	defer unix.Close(fd)
-	next := &mirror{of: m.of, table: m.table + standIn}
+	next := &mirror{family: m.family, table: m.table + standInSuffix}
 	err = transact(fd, next.message(unix.NFT_MSG_NEWTABLE, tablePersist), next.message(unix.NFT_MSG_DELTABLE, 0))
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINVAL) {
 		a.log.Info("this kernel lets everybody remove every table: what others remove is put back; Linux 6.9 is the first that keeps ours")
@@ -93,18 +93,18 @@ func (a *Applier) ownable(ctx context.Context, t netfilter.Table, m *mirror, wan
 		return have, nil
 	}
 	a.disown(m)
-	now := &present{exists: true, empty: true, flags: tablePersist}
+	now := &kernelTable{exists: true, empty: true, flags: tablePersist}
 	changes := [][]byte{m.message(unix.NFT_MSG_NEWTABLE, tablePersist)}
 	if have.exists {
-		m.alone = false
-		copied, b := t, &Applier{log: a.log, nft: a.nft, mirrors: map[string]*mirror{}, flattened: newFlattened()}
+		m.standInGone = false
+		copied, b := t, &Applier{log: a.log, nft: a.nft, mirrors: map[string]*mirror{}, cache: newFlattenCache()}
 		copied.Name = next.table
 		err := b.Apply(ctx, copied)
-		b.mirror(m.of, copied.Name).deaf()
+		b.mirror(m.family, copied.Name).unsubscribe()
 		if err != nil {
 			return nil, err
 		}
-		if now.counters, err = readCounters(m.of, m.table); err != nil {
+		if now.counters, err = readCounters(m.family, m.table); err != nil {
 			return nil, fmt.Errorf("read the counters of table %s: %w", m.name(), err)
 		}
 		changes = append([][]byte{m.message(unix.NFT_MSG_DELTABLE, 0)}, changes...)
@@ -115,20 +115,20 @@ func (a *Applier) ownable(ctx context.Context, t netfilter.Table, m *mirror, wan
 	return now, nil
 }
 
-// elsewhere adds the cure where another process owns the table.
-func elsewhere(err error) error {
+// withOwnerHint adds advice to an error that may mean that another process owns the table.
+func withOwnerHint(err error) error {
 	if err != nil && (errors.Is(err, unix.EPERM) || strings.Contains(err.Error(), "Operation not permitted")) {
 		return fmt.Errorf("%w: another sallyport program on this host owns the table, or this one lacks CAP_NET_ADMIN: stop the other one first", err)
 	}
 	return err
 }
 
-func (m *mirror) name() string { return m.of.String() + " " + m.table }
+func (m *mirror) name() string { return m.family.String() + " " + m.table }
 
-// message creates or deletes the table.
+// message returns the netlink message that creates or deletes the table.
 func (m *mirror) message(kind int, flags uint32) []byte {
 	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|kind, unix.NLM_F_CREATE)
-	req.AddData(&nl.Nfgenmsg{NfgenFamily: uint8(m.of), Version: nl.NFNETLINK_V0})
+	req.AddData(&nl.Nfgenmsg{NfgenFamily: uint8(m.family), Version: nl.NFNETLINK_V0})
 	req.AddData(nl.NewRtAttr(unix.NFTA_TABLE_NAME, nl.ZeroTerminated(m.table)))
 	if kind == unix.NFT_MSG_NEWTABLE {
 		req.AddData(nl.NewRtAttr(unix.NFTA_TABLE_FLAGS, binary.BigEndian.AppendUint32(nil, flags)))
@@ -136,11 +136,11 @@ func (m *mirror) message(kind int, flags uint32) []byte {
 	return req.Serialize()
 }
 
-// transact makes the changes in one step, of which the end is acknowledged.
+// transact sends the messages as one transaction, and waits for an error or the acknowledgement of the batch's end.
 func transact(fd int, messages ...[]byte) error {
 	border := func(kind, flags int) []byte {
 		req := nl.NewNetlinkRequest(kind, flags)
-		// The subsystem stands in the place of the resource (nfnetlink.c, nfnetlink_rcv).
+		// The resource ID field carries the subsystem (nfnetlink.c, nfnetlink_rcv).
 		req.AddData(&nl.Nfgenmsg{Version: nl.NFNETLINK_V0, ResId: nl.Swap16(unix.NFNL_SUBSYS_NFTABLES)})
 		return req.Serialize()
 	}

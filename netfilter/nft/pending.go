@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Pending is what keeps the kernel's table from being equal to t now, of the elements
-// only those that concern the addresses: other sources come and go all the time.
+// Pending returns what the kernel's table lacks of t now. Of the set elements it reports only those that concern the
+// given addresses, because other sources come and go all the time.
 func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
 	f := ipv4
 	if t.IPv6 {
@@ -66,7 +66,7 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 			add(true, "set", name, "is of another type")
 		}
 		concerns := want.concerns(about, have.elements)
-		_, missing := set.elements.differ(have.elements[name])
+		_, missing := set.elements.diff(have.elements[name])
 		for _, e := range missing {
 			if concerns(set.kind, e.key) {
 				add(true, "set", name, "element %s is missing", set.kind.text(f, e.key))
@@ -77,7 +77,8 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	return out, nil
 }
 
-// concerns tells the elements of the addresses, and of the classes that they have.
+// concerns returns a function that reports whether an element belongs to one of the addresses, or to one
+// of their classes.
 func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kind, key) bool {
 	addrs, classes := map[string]bool{}, map[uint32]bool{}
 	for _, a := range about {
@@ -87,7 +88,7 @@ func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kin
 		for _, sources := range []elements{w.sets[sourcesMap(c.name)].elements, have[sourcesMap(c.name)]} {
 			for _, e := range sources {
 				if addrs[e.first] {
-					classes[hostValue(e.data)] = true
+					classes[nativeValue(e.data)] = true
 				}
 			}
 		}

@@ -8,10 +8,10 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// widest is how many bytes one comparison of the kernel takes.
-const widest = 16
+// maxCompareBytes is the most bytes that the kernel compares in one expression.
+const maxCompareBytes = 16
 
-// question compares a name as it is in a packet (RFC 1035, 3.1): each label behind its length, and a zero.
+// question returns the matches for a name in DNS wire format (RFC 1035, 3.1): each label after its length, then a zero.
 func question(q netfilter.Question) (parts []string) {
 	var name []byte
 	for label := range strings.SplitSeq(q.Name, ".") {
@@ -19,10 +19,10 @@ func question(q netfilter.Question) (parts []string) {
 	}
 	name = append(name, 0)
 	at := q.At
-	for part := range slices.Chunk(name, widest) {
+	for part := range slices.Chunk(name, maxCompareBytes) {
 		mask := make([]byte, len(part))
 		for i, b := range part {
-			if mask[i] = 0xff; 'a' <= b && b <= 'z' { // a label has 63 bytes at most
+			if mask[i] = 0xff; 'a' <= b && b <= 'z' { // never a length byte, which is 63 at most
 				mask[i] = 0xdf
 			}
 			part[i] &= mask[i]
@@ -33,7 +33,7 @@ func question(q netfilter.Question) (parts []string) {
 	return parts
 }
 
-// closed finds the port that an ICMP error is about: of the packet inside, behind its IP header.
+// closed returns the match for an ICMP "port unreachable" about the port, which it reads from the quoted packet.
 func closed(f family, port uint16) string {
 	if f == ipv6 {
 		return fmt.Sprintf("icmpv6 type destination-unreachable icmpv6 code port-unreachable @th,%d,16 %d", 8*(8+40+2), port)

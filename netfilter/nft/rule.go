@@ -11,9 +11,8 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// line is one rule of nft: its text, and the comment it carries into the kernel,
-// which begins with a digest of the text. What the kernel gives back of a rule
-// cannot be compared with a text, the digest can.
+// line is one nft rule: its text, and its comment in the kernel, which begins with a digest of the text. The kernel
+// returns a rule as bytecode, which cannot be compared with the text, so the digest is compared instead.
 type line struct{ text, comment string }
 
 func newLine(text, why string) line {
@@ -25,7 +24,7 @@ func newLine(text, why string) line {
 	return line{text: text, comment: plain.Brief(comment, 120)}
 }
 
-// lines is a rule of the model as rules of nft.
+// lines translates a rule of the model into nft rules.
 func (w *wanted) lines(r netfilter.Rule) ([]line, error) {
 	match := w.match(r.Match)
 	if r.Count != "" {
@@ -50,10 +49,9 @@ func (w *wanted) lines(r netfilter.Rule) ([]line, error) {
 	}
 }
 
-// match puts first what costs the kernel least and spares most packets the rest:
-// every packet that the host forwards, ours or not, meets the rules up to there. A
-// register's compare is nearly free, an interface's name is a copied string, a
-// set is a hash, and fib is a look-up in the routing table.
+// match returns the rule's matches, the cheapest and most selective first, because every packet that the host forwards,
+// ours or not, is tested until one fails. Comparing a register is nearly free, an interface name is a string copy, a
+// set is a hash look-up, and fib is a look-up in the routing table.
 func (w *wanted) match(m netfilter.Match) []string {
 	var parts []string
 	add := func(set bool, format string, args ...any) {
@@ -75,7 +73,8 @@ func (w *wanted) match(m netfilter.Match) []string {
 	add(len(m.Protocol) > 1, "meta l4proto { %s }", protocols(m.Protocol))
 	add(m.SrcPorts != netfilter.Ports{}, "th sport %d-%d", m.SrcPorts.First, m.SrcPorts.Last)
 	add(m.DstPort != 0, "th dport %d", m.DstPort)
-	add(m.Ping != "", "%s type %s", map[family]string{ipv4: "icmp", ipv6: "icmpv6"}[w.family], map[netfilter.Direction]string{netfilter.Original: "echo-request", netfilter.Reply: "echo-reply"}[m.Ping])
+	add(m.Ping != "", "%s type %s", map[family]string{ipv4: "icmp", ipv6: "icmpv6"}[w.family],
+		map[netfilter.Direction]string{netfilter.Original: "echo-request", netfilter.Reply: "echo-reply"}[m.Ping])
 	add(m.TCPHeader != 0, "tcp doff %d", m.TCPHeader/4)
 	if m.Asks != nil {
 		parts = append(parts, question(*m.Asks)...)
@@ -104,7 +103,7 @@ func (w *wanted) match(m netfilter.Match) []string {
 	return parts
 }
 
-// protocols writes them as nft's database of names has them.
+// protocols lists the protocols by the names that nft knows.
 func protocols(p netfilter.Protocols) string {
 	return strings.ReplaceAll(strings.Join(p, ", "), "icmpv6", "ipv6-icmp")
 }
@@ -139,7 +138,7 @@ func (w *wanted) action(a netfilter.Action) (string, error) {
 		}
 		return fmt.Sprintf("snat to %s:%d-%d", to, a.Ports.First, a.Ports.Last), nil
 	case netfilter.DNAT:
-		return toAnswer(w.family, answersMap(a.By)), nil
+		return spreadRule(w.family, answersMap(a.By)), nil
 	case netfilter.Divert:
 		return "dnat to " + a.To.String(), nil
 	case netfilter.GotoByLabel:
@@ -160,7 +159,7 @@ func (w *wanted) action(a netfilter.Action) (string, error) {
 	return "", fmt.Errorf("action %T is none that nftables is known to carry out", a)
 }
 
-// gotoBy looks up the chain for a value; the format writes those.
+// gotoBy returns a verdict map from the values of what to their chains. format prints a value.
 func gotoBy[V comparable](what, format string, chains map[V]string) string {
 	var to []string
 	for value, chain := range chains {
@@ -181,29 +180,30 @@ func setMark(what string, m netfilter.Masked) string {
 	return text
 }
 
-// ported are the protocols whose packets begin with a source and a destination
-// port. Others are looked up without: what they carry there is something else.
-const ported = "{ tcp, udp, sctp }"
+// portProtocols are the protocols whose headers begin with a source and a destination port. Other protocols have
+// something else there, and are looked up without a port.
+const portProtocols = "{ tcp, udp, sctp }"
 
-// protocolField is the field of a key that has the protocol, in packets of some protocols.
+// protocolField is the expression that yields the protocol number for a key, in packets of the protocols in of.
 type protocolField struct{ of, field string }
 
-// trackedProtocol does for both families where a rule acts on connections only.
-var trackedProtocol = protocolField{ported, "ct protocol"}
+// trackedProtocol works in both families, but only in rules that act on tracked connections.
+var trackedProtocol = protocolField{portProtocols, "ct protocol"}
 
-// protocolFields name the protocol in a key of ranges. "meta l4proto" cannot stand there: nft 1.0.6 has the kernel swap
-// its one byte, which Linux 7.3 refuses. IPv6's own field may name an extension header, and nft takes no constant in a
-// key, so each protocol has a rule that makes its number of that field.
+// protocolFields yield the protocol in a key of ranges. "meta l4proto" cannot be used there: nft 1.0.6 makes the kernel
+// byte-swap its single byte, which Linux 7.3 refuses. IPv6's nexthdr may name an extension header, and nft takes no
+// constant in a key, so each protocol has a rule that computes its number from that field.
 var protocolFields = map[family][]protocolField{
-	ipv4: {{ported, "ip protocol"}},
+	ipv4: {{portProtocols, "ip protocol"}},
 	ipv6: {{"tcp", "ip6 nexthdr & 0 | 6"}, {"udp", "ip6 nexthdr & 0 | 17"}, {"sctp", "ip6 nexthdr & 0 | 132"}},
 }
 
-// classify is a look-up of the source's class, and with it of the destination. The
-// class travels in the packet's priority: net/ipv4/ip_forward.c overwrites that for
-// the packets that it forwards, so nobody misses what was in it. Where that is turned off
-// (ip_forward_update_priority) the class would decide on queues, so it is taken out behind each
-// look-up. A source of no class is spared the dearer look-up.
+// classify returns the rules that look up the source's class, and then the class with the destination. A source without
+// a class skips the second, more expensive look-up.
+//
+// The class is kept in the packet's priority, whose old value is not needed: net/ipv4/ip_forward.c overwrites it in
+// forwarded packets. Where that is turned off (ip_forward_update_priority) the class would select a queue, so it is
+// cleared after each look-up.
 func (w *wanted) classify(r netfilter.Rule, a netfilter.Classify) ([]line, error) {
 	match := strings.Join(w.match(r.Match), " ")
 	first := match
@@ -211,7 +211,7 @@ func (w *wanted) classify(r netfilter.Rule, a netfilter.Classify) ([]line, error
 		first += " counter name " + quote(objectName(r.Count))
 	}
 	unclassed := "0"
-	if w.others[a.By] {
+	if w.hasOthers[a.By] {
 		unclassed = classText(othersClass)
 	}
 	classed, ranged := "saddr", "daddr"
@@ -220,16 +220,18 @@ func (w *wanted) classify(r netfilter.Rule, a netfilter.Classify) ([]line, error
 	}
 	use, look, done, fields := "vmap", "", "", protocolFields[w.family]
 	if a.To == nil {
-		use, look, done, fields = "map", "ct mark set ", " "+unclass, []protocolField{trackedProtocol}
+		use, look, done, fields = "map", "ct mark set ", " "+clearClass, []protocolField{trackedProtocol}
 	}
 	texts := []string{
 		first + " meta priority set " + unclassed,
 		fmt.Sprintf("%s meta priority set %s %s map @%s", match, w.family, classed, sourcesMap(a.By)),
 	}
 	for _, p := range fields {
-		texts = append(texts, fmt.Sprintf("%s meta priority != 0 meta l4proto %s %smeta priority . %s %s . %s . th dport %s @%s%s", match, p.of, look, w.family, ranged, p.field, use, portsMap(a.By), done))
+		texts = append(texts, fmt.Sprintf("%s meta priority != 0 meta l4proto %s %smeta priority . %s %s . %s . th dport %s @%s%s",
+			match, p.of, look, w.family, ranged, p.field, use, portsMap(a.By), done))
 	}
-	texts = append(texts, fmt.Sprintf("%s meta priority != 0 meta l4proto != %s %smeta priority . %s %s %s @%s%s", match, ported, look, w.family, ranged, use, hostsMap(a.By), done))
+	texts = append(texts, fmt.Sprintf("%s meta priority != 0 meta l4proto != %s %smeta priority . %s %s %s @%s%s",
+		match, portProtocols, look, w.family, ranged, use, hostsMap(a.By), done))
 	var lines []line
 	for i, text := range texts {
 		why := ""
@@ -241,8 +243,8 @@ func (w *wanted) classify(r netfilter.Rule, a netfilter.Classify) ([]line, error
 	return lines, nil
 }
 
-// unclass takes the class out of the packet.
-const unclass = "meta priority set 0"
+// clearClass removes the class from the packet's priority.
+const clearClass = "meta priority set 0"
 
 func sourcesMap(classifier string) string { return classifier + "-sources" }
 func portsMap(classifier string) string   { return classifier + "-ports" }

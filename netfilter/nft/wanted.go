@@ -19,12 +19,12 @@ type wanted struct {
 	sets     map[string]wantedSet
 	counters []string
 	// classifiers become sets when their classes are numbered.
-	classifiers []classified
-	others      map[string]bool              // classifiers that have a class for every other source
-	inbound     map[string]bool              // classifiers of what comes in
-	counting    map[string]map[uint32]string // by map, mark → counter
-	looked      map[string]bool              // chains that a look-up leads to
-	flattened   *flattened
+	classifiers     []compiledClassifier
+	hasOthers       map[string]bool              // classifiers that have a class for every other source
+	inbound         map[string]bool              // classifiers of what comes in
+	counterMaps     map[string]map[uint32]string // by map name: mark → counter
+	classifyTargets map[string]bool              // chains that a classifier leads to
+	cache           *flattenCache
 }
 
 type wantedChain struct {
@@ -38,7 +38,7 @@ type wantedSet struct {
 	elements elements
 }
 
-// hooks are where our base chains go; one that is early goes one priority before.
+// hooks gives the shape of our base chain at each hook. An Early chain's priority is lower by one.
 var hooks = map[netfilter.Hook]chainShape{
 	netfilter.PreroutingRaw:        {kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -300},
 	netfilter.OutputRaw:            {kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -300},
@@ -59,20 +59,22 @@ var hooks = map[netfilter.Hook]chainShape{
 	netfilter.OutputBehind:         {kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: 300},
 }
 
-const classWas = "the class was there"
+const clearClassWhy = "the class was there"
 
-const accept = 1 // NF_ACCEPT, the policy of all our chains
+const policyAccept = 1 // NF_ACCEPT, the policy of all our chains
 
-// compile turns the table into what the kernel should have, but for the numbers of
-// its classifiers' classes.
-func compile(t netfilter.Table) (*wanted, error) { return compileWith(t, newFlattened()) }
+// compile turns the table into the wanted kernel state. The classifiers' maps are still missing: number adds them.
+func compile(t netfilter.Table) (*wanted, error) { return compileWith(t, newFlattenCache()) }
 
-// compileWith takes from what is known already.
-func compileWith(t netfilter.Table, known *flattened) (*wanted, error) {
+// compileWith is compile with a cache of flattened targets.
+func compileWith(t netfilter.Table, known *flattenCache) (*wanted, error) {
 	if err := t.Validate(); err != nil {
 		return nil, err
 	}
-	w := &wanted{name: t.Name, family: ipv4, sets: map[string]wantedSet{}, looked: map[string]bool{}, others: map[string]bool{}, inbound: map[string]bool{}, counting: map[string]map[uint32]string{}, flattened: known}
+	w := &wanted{
+		name: t.Name, family: ipv4, sets: map[string]wantedSet{}, cache: known,
+		classifyTargets: map[string]bool{}, hasOthers: map[string]bool{}, inbound: map[string]bool{}, counterMaps: map[string]map[uint32]string{},
+	}
 	if t.IPv6 {
 		w.family = ipv6
 	}
@@ -87,7 +89,7 @@ func compileWith(t netfilter.Table, known *flattened) (*wanted, error) {
 				list = append(list, element{key: key{a, a}})
 			}
 		}
-		w.sets[objectName(s.Name)] = wantedSet{kind: addresses, elements: ordered(list)}
+		w.sets[objectName(s.Name)] = wantedSet{kind: addresses, elements: sortElements(list)}
 	}
 	for _, s := range t.Spreads {
 		w.sets[answersMap(s.Name)] = wantedSet{kind: portAnswer, elements: w.answers(s)}
@@ -99,14 +101,14 @@ func compileWith(t netfilter.Table, known *flattened) (*wanted, error) {
 	for _, c := range t.Classifiers {
 		if use, used := uses[c.Name]; used {
 			for _, chain := range use.To {
-				w.looked[chain] = true
+				w.classifyTargets[chain] = true
 			}
 			out, err := w.classifier(c, use)
 			if err != nil {
 				return nil, err
 			}
 			w.classifiers = append(w.classifiers, out)
-			w.others[c.Name], w.inbound[c.Name] = len(c.Others) > 0, c.Inbound
+			w.hasOthers[c.Name], w.inbound[c.Name] = len(c.Others) > 0, c.Inbound
 		}
 	}
 	for _, c := range t.Chains {
@@ -114,13 +116,13 @@ func compileWith(t netfilter.Table, known *flattened) (*wanted, error) {
 			return nil, err
 		}
 	}
-	for name, counters := range w.counting {
+	for name, counters := range w.counterMaps {
 		list := make([]element, 0, len(counters))
 		for mark, counter := range counters {
-			raw := rawHost(mark)
+			raw := rawNative(mark)
 			list = append(list, element{key{raw, raw}, objectName(counter)})
 		}
-		w.sets[name] = wantedSet{kind: counterOfMark, elements: ordered(list)}
+		w.sets[name] = wantedSet{kind: counterOfMark, elements: sortElements(list)}
 	}
 	names := slices.Concat(w.counters, slices.Collect(maps.Keys(w.sets)))
 	for _, c := range w.classifiers {
@@ -149,12 +151,12 @@ func (w *wanted) chain(c netfilter.Chain) error {
 		if c.Early {
 			shape.priority--
 		}
-		shape.policy = accept
+		shape.policy = policyAccept
 		out.shape = shape
 	}
-	classified := false
-	if w.looked[c.Name] {
-		out.lines = append(out.lines, newLine(unclass, classWas))
+	classifies := false
+	if w.classifyTargets[c.Name] {
+		out.lines = append(out.lines, newLine(clearClass, clearClassWhy))
 	}
 	for i, r := range c.Rules {
 		lines, err := w.lines(r)
@@ -164,22 +166,22 @@ func (w *wanted) chain(c netfilter.Chain) error {
 		out.lines = append(out.lines, lines...)
 		switch a := r.Action.(type) {
 		case netfilter.Classify:
-			classified = true
+			classifies = true
 		case netfilter.CountConnMark:
 			if err := w.count(a); err != nil {
 				return err
 			}
 		}
 	}
-	if classified {
-		out.lines = append(out.lines, newLine(unclass, classWas))
+	if classifies {
+		out.lines = append(out.lines, newLine(clearClass, clearClassWhy))
 	}
 	w.chains = append(w.chains, out)
 	return nil
 }
 
-// raw are addresses as keys, "" for one of the other family. They share one string: there
-// may be tens of thousands.
+// raw returns n addresses as raw keys, with "" for an address of the other family. The keys share one string, because
+// there may be tens of thousands.
 func (w *wanted) raw(n int, at func(int) netip.Addr) []string {
 	size := 4
 	if w.family == ipv6 {
@@ -199,11 +201,11 @@ func (w *wanted) raw(n int, at func(int) netip.Addr) []string {
 	return list
 }
 
-// count adds the counters to the map that their mask has; a mask has one map.
+// count adds the action's counters to the map of its mask. Each mask has one map.
 func (w *wanted) count(a netfilter.CountConnMark) error {
-	known := w.counting[countMap(a)]
+	known := w.counterMaps[countMap(a)]
 	if known == nil {
-		w.counting[countMap(a)] = maps.Clone(a.Names)
+		w.counterMaps[countMap(a)] = maps.Clone(a.Names)
 		return nil
 	}
 	for mark, counter := range a.Names {
@@ -215,8 +217,8 @@ func (w *wanted) count(a netfilter.CountConnMark) error {
 	return nil
 }
 
-// usesOf finds what each classifier is to yield. Its maps hold the answer itself, so
-// that there is one kind for all its uses.
+// usesOf returns the Classify action of each classifier. A classifier's maps hold the verdict or the mark itself, so
+// all its uses must be equal.
 func usesOf(t netfilter.Table) (map[string]netfilter.Classify, error) {
 	uses := map[string]netfilter.Classify{}
 	for _, c := range t.Chains {

@@ -26,7 +26,7 @@ func TestFlattenedIsFlatten(t *testing.T) {
 		return out
 	})
 	rapid.Check(t, func(t *rapid.T) {
-		f, targets := newFlattened(), []nf.Target(nil)
+		f, targets := newFlattenCache(), []nf.Target(nil)
 		for range rapid.IntRange(1, 20).Draw(t, "lists") {
 			switch n := len(targets); {
 			case n > 0 && rapid.Bool().Draw(t, "change one"): // in place

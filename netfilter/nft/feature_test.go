@@ -15,14 +15,14 @@ func TestMissingNamesWhatTheKernelHasNot(t *testing.T) {
 	netns.Test(t)
 	a := applier(t)
 	before := now(t)
-	missing, err := a.missing(t.Context(), slices.Concat(parts, []part{ruled("translation in forward", knftables.NATType, knftables.ForwardHook, "accept")}))
+	missing, err := a.missing(t.Context(), slices.Concat(features, []feature{ruleFeature("translation in forward", knftables.NATType, knftables.ForwardHook, "accept")}))
 	if err != nil || !slices.Equal(missing, []string{"translation in forward"}) {
 		t.Errorf("%q, %v", missing, err)
 	}
 	if missing, err := a.Missing(t.Context()); err != nil || len(missing) > 0 {
 		t.Errorf("%q, %v", missing, err)
 	}
-	if tables := nft(t, "list", "tables"); strings.Contains(tables, tried) || now(t) != before {
+	if tables := nft(t, "list", "tables"); strings.Contains(tables, trialTable) || now(t) != before {
 		t.Errorf("something was committed:\n%s", tables)
 	}
 }

@@ -7,12 +7,12 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// shares are what the new connections to a port are divided into. Who answers there has an
-// equal part of them, give or take one.
+// shares is the number of equal parts into which a port's new connections are divided. Each endpoint of the port gets
+// the same number of shares, give or take one.
 const shares = 1 << 16
 
-// answers are the elements of a spread: for each port, ranges of shares that lead to those
-// who answer. One more or less changes the elements of its port, and no rule.
+// answers returns the map elements of a spread: for each port, ranges of shares that lead to its endpoints. Adding or
+// removing an endpoint changes the elements of that port, and no rule.
 func (w *wanted) answers(s netfilter.Spread) elements {
 	var list []element
 	for _, p := range s.Ports {
@@ -29,11 +29,11 @@ func (w *wanted) answers(s netfilter.Spread) elements {
 			})
 		}
 	}
-	return ordered(list)
+	return sortElements(list)
 }
 
-// toAnswer translates to who has the share that a connection draws.
-func toAnswer(f family, answers string) string {
+// spreadRule returns the rule that draws a random share for a connection and translates it to that share's endpoint.
+func spreadRule(f family, answers string) string {
 	return fmt.Sprintf("meta l4proto %s dnat %s to numgen random mod %d . %[2]s daddr . %[4]s . th dport map @%s", trackedProtocol.of, f, shares, trackedProtocol.field, answers)
 }
 
