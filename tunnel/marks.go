@@ -12,7 +12,7 @@ import (
 	"slices"
 )
 
-// Validate says whether the mask is one contiguous field with room for a VIP.
+// Validate checks that the mask is one contiguous field with room for a VIP.
 func (m Marks) Validate() error {
 	if m.Mask == 0 {
 		return errors.New("--mark-mask 0: give a contiguous field of at least 2 bits, such as 0x1f00")
@@ -23,15 +23,15 @@ func (m Marks) Validate() error {
 	return nil
 }
 
-// Down is the slot for replies.
+// Down returns the slot for replies, which is the highest.
 func (m Marks) Down() int { return int(m.Mask >> bits.TrailingZeros32(m.Mask)) }
 
-// Value is the mark of a slot.
+// Value returns the mark of a slot.
 func (m Marks) Value(slot int) uint32 { return uint32(slot) << bits.TrailingZeros32(m.Mask) }
 
-// Slots gives every VIP a slot from 1 to Down-1: the one that it has, or else one that nobody
-// has. That comes from its address, so that all hosts choose the same one where they can, and the
-// lower address goes first. Where they do not fit, those that have a slot keep it.
+// Slots gives every VIP a slot from 1 to Down-1. A VIP keeps the slot that it has in Given. Any other gets a free slot
+// from a hash of its address, so that all hosts choose the same one where they can; in a collision the lower address
+// wins. If the VIPs do not fit, Slots returns an error and only the slots that were already given.
 func (m Marks) Slots(vips []netip.Addr) (map[netip.Addr]int, error) {
 	room := m.Down() - 1
 	vips = slices.Compact(slices.SortedFunc(slices.Values(vips), netip.Addr.Compare))
@@ -64,15 +64,16 @@ func (m Marks) Slots(vips []netip.Addr) (map[netip.Addr]int, error) {
 // itself, or the inside address that moves with it.
 type Remote struct{ VIP, Inside netip.Addr }
 
-// Way is how packets of a VIP go on this host.
+// Way is the mark and the routing table of a VIP on this host.
 type Way struct {
 	Remote
 	Mark  uint32 // of its packets and connections, within the mask
-	Table int    // that the mark leads to on nodes
-	Gone  bool   // no gateway has the VIP any more, only connections of this node
+	Table int    // the routing table that the mark leads to on nodes
+	Gone  bool   // no gateway has the VIP any more, but connections of this node still use it
 }
 
-// Ways are those of the VIPs, in their order; of VIPs that do not fit, those that have a slot already.
+// Ways returns the Way of each VIP, in the given order. If the VIPs do not fit, it returns an error and the Ways of
+// those that already have a slot.
 func (c Config) Ways(remotes []Remote) ([]Way, error) {
 	vips := make([]netip.Addr, 0, len(remotes))
 	for _, r := range remotes {
@@ -88,16 +89,16 @@ func (c Config) Ways(remotes []Remote) ([]Way, error) {
 	return ways, err
 }
 
-// OfFamily are the ways of IPv6 VIPs, or of IPv4 ones.
+// OfFamily returns the ways of the IPv6 VIPs, or of the IPv4 ones.
 func OfFamily(v6 bool, ways []Way) []Way {
 	return slices.DeleteFunc(slices.Clone(ways), func(w Way) bool { return w.VIP.Is6() != v6 })
 }
 
-// Up is the plan of a node's agent for the VIPs of one address family, whose tunnel end is local: a
-// table per VIP whose default route leads into the tunnel. The outer packet inherits the mark; throw
-// keeps it out of its own tunnel.
+// Up returns an agent's plan for the VIPs of one address family; local is the node's tunnel end. Each VIP
+// has a table whose default route leads into the tunnel. The outer packet inherits the mark, so a throw
+// route keeps it out of its own tunnel.
 func (c Config) Up(local netip.Addr, ways []Way) Plan {
-	p := Plan{IPv6: ofIPv6(local, ways), Local: local, FirstTable: c.TableBase + 1, LastTable: c.TableBase + c.Marks.Down() - 1}
+	p := Plan{IPv6: isIPv6(local, ways), Local: local, FirstTable: c.TableBase + 1, LastTable: c.TableBase + c.Marks.Down() - 1}
 	for _, w := range ways {
 		everywhere := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 		if w.VIP.Is6() {
@@ -105,12 +106,12 @@ func (c Config) Up(local netip.Addr, ways []Way) Plan {
 		}
 		p.Rules = append(p.Rules, c.rule(w.VIP.Is6(), w.Mark, w.Table))
 		if !w.VIP.Is6() {
-			p.Rules = append(p.Rules, c.reverse(w))
+			p.Rules = append(p.Rules, c.reversePathRule(w))
 		}
 		p.Routes = append(p.Routes,
 			Route{Table: w.Table, Dst: everywhere, Remote: w.Inside},
 			Route{Table: w.Table, Dst: netip.PrefixFrom(w.Inside, w.Inside.BitLen())})
-		p.Rules = append(p.Rules, c.claim(w, w.Table)...)
+		p.Rules = append(p.Rules, c.reservation(w, w.Table)...)
 	}
 	if len(ways) > fewVIPs {
 		p.Shortcut = c.shortcut(p.IPv6, p.FirstTable)
@@ -119,23 +120,23 @@ func (c Config) Up(local netip.Addr, ways []Way) Plan {
 	return p
 }
 
-// ofIPv6 is the family of a plan. A host without a tunnel end of it still has VIPs that tell.
-func ofIPv6(local netip.Addr, ways []Way) bool {
+// isIPv6 reports whether a plan is for IPv6. If the host has no tunnel end, the VIPs decide.
+func isIPv6(local netip.Addr, ways []Way) bool {
 	return local.Is6() || !local.IsValid() && len(ways) > 0 && ways[0].VIP.Is6()
 }
 
 // lastTable is the highest number that the kernel has for a routing table.
 const lastTable = 1<<32 - 1
 
-// Downward is the plan of a gateway for the pods of one address family: one table with a route to
-// each, through the tunnel to its node. In the order of their addresses they
-// need not be sorted; nil is no pods. The ways are of the VIPs that it translates to.
+// Downward returns a gateway's plan for the pods of one address family: one table with a route to each pod, through the
+// tunnel to its node. nodeOf yields each pod and its node, fastest in the order of the pods' addresses; nil means no
+// pods. ways are those of the VIPs that the gateway translates to.
 func (c Config) Downward(local netip.Addr, nodeOf iter.Seq2[netip.Addr, netip.Addr], ways ...Way) Plan {
 	table := c.TableBase + c.Marks.Down()
-	p := Plan{IPv6: ofIPv6(local, ways), Local: local, FirstTable: table, LastTable: min(table+c.Marks.Down(), lastTable)}
+	p := Plan{IPv6: isIPv6(local, ways), Local: local, FirstTable: table, LastTable: min(table+c.Marks.Down(), lastTable)}
 	p.Rules = []Rule{c.rule(p.IPv6, c.Marks.Value(c.Marks.Down()), table)}
 	for _, w := range ways {
-		p.Rules = append(p.Rules, c.claim(w, table)...)
+		p.Rules = append(p.Rules, c.reservation(w, table)...)
 	}
 	p.sort()
 	if nodeOf == nil {
@@ -155,8 +156,9 @@ func (c Config) Downward(local netip.Addr, nodeOf iter.Seq2[netip.Addr, netip.Ad
 	return p
 }
 
-// Callbacks adds to a gateway's plan the way of connections that partners make to a VIP, up to the pod's first answer: a table
-// with the pods that answer there. The rule comes before the agent's for the same mark, which takes whatever has no route here.
+// Callbacks adds a table to a gateway's plan, with routes to the pods that answer at a VIP. It carries partners'
+// connections to that VIP until the pod's first answer. Its rule comes before the agent's rule for the same mark, which
+// gets the packets that have no route in this table.
 func (c Config) Callbacks(p *Plan, w Way, nodeOf iter.Seq2[netip.Addr, netip.Addr]) {
 	before, table := len(p.Routes), w.Table+c.Marks.Down()+1
 	for pod, node := range nodeOf {
@@ -175,29 +177,31 @@ func (c Config) rule(ipv6 bool, mark uint32, table int) Rule {
 	return Rule{IPv6: ipv6, Value: mark, Mask: c.Marks.Mask, Table: table, Priority: c.RulePriority}
 }
 
-// reverse spares the pods a strict rp_filter. Where src_valid_mark is set, the kernel asks with a packet's mark for the
-// way back to its sender, as if the answer came out of the tunnel (net/ipv4/fib_frontend.c, __fib_validate_source), and the
-// VIP's table would lead that into the tunnel again. What does come out of the tunnel has no mark when it is routed.
-func (c Config) reverse(w Way) Rule {
+// reversePathRule returns the rule that keeps a strict rp_filter from dropping pods' packets. With src_valid_mark set,
+// the kernel looks up the route back to the sender with the packet's mark, as if the answer came out of the tunnel
+// (net/ipv4/fib_frontend.c, __fib_validate_source). The VIP's table would lead that look-up into the tunnel again.
+// Packets that really come out of the tunnel have no mark when they are routed, so the rule does not match them.
+func (c Config) reversePathRule(w Way) Rule {
 	r := c.rule(false, w.Mark, w.Table)
 	r.From, r.Priority = c.Device, max(c.RulePriority-2, 0) // before those of Callbacks
 	return r
 }
 
-// claimPriority is behind the last rule that the kernel makes.
-const claimPriority = 32768
+// reservationPriority comes after the last rule that the kernel makes.
+const reservationPriority = 32768
 
-// claim of a VIP's mark, in a table of the program that claims it; none for who has not asked
-// which marks are in force.
-func (c Config) claim(w Way, table int) []Rule {
+// reservation returns the rule that reserves a VIP's slot on this host. Its table shows which program made it. There is
+// no rule if the caller has not read the slots in force (Given is nil).
+func (c Config) reservation(w Way, table int) []Rule {
 	if c.Marks.Given == nil {
 		return nil
 	}
-	return []Rule{{IPv6: w.VIP.Is6(), Value: w.Mark, Mask: c.Marks.Mask, Table: table, Priority: claimPriority, To: w.VIP}}
+	return []Rule{{IPv6: w.VIP.Is6(), Value: w.Mark, Mask: c.Marks.Mask, Table: table, Priority: reservationPriority, To: w.VIP}}
 }
 
-// Claimed are the slots that the ip rules of this host give, in the kernel's order: the first claim
-// counts, of a VIP and of a slot. What was given before goes on where nobody has claimed it.
+// Claimed returns m with Given set to the slots that this host's ip rules reserve. The rules must be in
+// the kernel's order, because the first reservation of a VIP or of a slot wins. A slot that m had given
+// stays if no rule reserves it or its VIP.
 func (m Marks) Claimed(rules []Rule) Marks {
 	given, taken := map[netip.Addr]int{}, map[int]bool{}
 	give := func(v netip.Addr, slot int) {

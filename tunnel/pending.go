@@ -2,7 +2,7 @@ package tunnel
 
 import "net/netip"
 
-// Pending is what the kernel lacks of a Plan, in words.
+// Pending describes what the kernel lacks of a Plan.
 type Pending struct {
 	Device []string `json:"device,omitempty"`
 	Rules  []string `json:"rules,omitempty"`

@@ -3,16 +3,17 @@ package tunnel
 // The kernel walks through the ip rules for each packet that it routes, and each VIP has some. Most packets have no
 // mark: those of other pods, the host's own and the tunnel's.
 
-// fewVIPs have rules that cost no more than the shortcut past them.
+// fewVIPs is the number of VIPs up to which their rules cost no more than the shortcut past them.
 const fewVIPs = 2
 
-// lastPriority is the last before the main table's.
+// lastPriority is the last rule priority before that of the main table.
 const lastPriority = 32765
 
-// Unmarked is the priority of our rules for packets without a mark: behind those for marks, where the shortcut ends.
+// Unmarked returns the priority of our rules for packets without a mark. It follows the rules for marks, and the
+// shortcut ends there.
 func (c Config) Unmarked() int { return min(c.RulePriority+1, lastPriority) }
 
-// shortcutPriority is before our first rule for a mark.
+// shortcutPriority returns the priority just before our first rule for a mark.
 func (c Config) shortcutPriority() int { return c.RulePriority - 3 }
 
 // Skips reports whether the shortcut leads past rules of the priority.

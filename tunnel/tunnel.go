@@ -40,7 +40,7 @@ func DefaultConfig() Config {
 // mark, Down is for replies on their way to the pods, the others are VIPs.
 type Marks struct {
 	Mask uint32
-	// Given are the slots in force on this host, which stay: connections have their marks.
+	// Given are the slots in force on this host. They must not change, because connections carry their marks.
 	Given map[netip.Addr]int
 }
 
@@ -50,22 +50,22 @@ const (
 	OverheadIPv6 = 56
 )
 
-// Plan is the state wanted on one host, of one program ("agent" or "gateway") and one address family.
+// Plan is the state that one program (agent or gateway) wants on one host, in one address family.
 type Plan struct {
 	IPv6  bool       // the family of rules, routes and tunnel ends
-	Local netip.Addr // the node's tunnel end; one of IPv4 is given to the device as /32
-	// FirstTable to LastTable are the tables this program owns: what is found in
-	// them, or among our rules that lead to them, and is not listed, is removed.
+	Local netip.Addr // the node's tunnel end; in IPv4 it is also put on the device as /32
+	// FirstTable to LastTable are the tables that this program owns. Our routes in them, and our rules that lead to
+	// them, are removed unless the plan lists them.
 	FirstTable, LastTable int
 
-	// MTU of what the routes into the tunnel lead to, where that is less than the tunnel has
-	// room for; 0: it is not. What is larger is then refused, or cut up, before it is tunnelled.
+	// MTU is that of the pods beyond the tunnel, if it is less than the tunnel's own, and otherwise 0. Larger packets
+	// are then refused or fragmented before they enter the tunnel.
 	MTU int
 
 	Rules  []Rule
 	Routes []Route
-	// Shortcut leads packets without a mark past the Rules. It only saves time, and is left out where it would lead
-	// them past another's rule, too.
+	// Shortcut leads packets without a mark past the Rules. It only saves time, and is left out if it would also skip
+	// another program's rule.
 	Shortcut []Rule
 }
 
@@ -75,13 +75,12 @@ type Rule struct {
 	Value, Mask uint32
 	Table       int
 	Priority    int
-	// To is the VIP that a claim is for: a rule behind all others, which tells every program on
-	// this host whose slot it is, and decides nothing.
+	// To makes the rule a reservation for this VIP. Such a rule comes after all others and routes nothing: it only
+	// tells every program on this host which VIP has the slot.
 	To netip.Addr
-	// From is the device whose packets skip the VIPs' tables: they go on at the main table.
+	// From makes packets from this device skip the VIPs' tables and continue at the main table.
 	From string
-	// Past is the priority at which packets go on, past the rules in between. A rule without a Mask does nothing:
-	// it is where they arrive.
+	// Past makes packets skip to the rule with this priority. That rule is one without a Mask, which does nothing.
 	Past int
 }
 
@@ -92,12 +91,12 @@ type Route struct {
 	// Remote is the far tunnel end; the zero Addr makes a throw route: the
 	// lookup goes on in the next table.
 	Remote netip.Addr
-	// Src is the outer source where that is not the node's tunnel end: the far end knows by it whose
-	// the packet is.
+	// Src is the outer source, if that is not the node's tunnel end. It tells the far end which VIP the
+	// packet belongs to.
 	Src netip.Addr
 }
 
-// Validate says everything that is wrong with the configuration.
+// Validate returns everything that is wrong with the configuration.
 func (c Config) Validate() error {
 	var errs []error
 	if !strings.HasPrefix(c.Device, "sally") || len(c.Device) > 15 {
