@@ -13,8 +13,8 @@ import (
 // include/uapi/linux/netlink.h).
 const typeMask = 1<<14 - 1
 
-// attributes are the type (without its flag bits) and payload of each attribute
-// in b, up to the first that is malformed.
+// attributes yields the type (without its flag bits) and the payload of each attribute in b, up to the
+// first that is malformed.
 func attributes(b []byte) iter.Seq2[uint16, []byte] {
 	return func(yield func(uint16, []byte) bool) {
 		for len(b) >= unix.SizeofRtAttr {
@@ -30,7 +30,7 @@ func attributes(b []byte) iter.Seq2[uint16, []byte] {
 	}
 }
 
-// body is the payload of a message: its fixed header and its attributes.
+// body returns the payload of a message: its fixed header and its attributes.
 func body(fixed nl.NetlinkRequestData, attrs ...*nl.RtAttr) []byte {
 	b := fixed.Serialize()
 	b = b[:len(b):len(b)] // it aliases the header

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// From include/uapi/linux/netconf.h; x/sys/unix has them not.
+// From include/uapi/linux/netconf.h; x/sys/unix lacks them.
 const (
 	netconfaIfindex    = 1
 	netconfaForwarding = 2
@@ -19,17 +19,14 @@ const (
 	netconfaAll        = -1
 )
 
-// smallMTU is IPv6's minimum (RFC 8200, section 5), below which some stacks and
-// middleboxes no longer believe a path MTU.
-const smallMTU = 1280
+// minMTU is IPv6's minimum (RFC 8200, section 5), below which some stacks and middleboxes no longer believe a path MTU.
+const minMTU = 1280
 
-// Check says what settings of this host keep the tunnel from working, each with
-// its cure. They are the host's, so they are named and not changed. Harmless to the device
-// is all.rp_filter=1, since its own 2 is larger; what a strict filter of other interfaces
-// drops Refused tells.
+// Check returns the settings of this host that keep the tunnel from working, each with its remedy. They belong to the
+// host, so Check does not change them. all.rp_filter=1 does not harm the device, whose own 2 overrides it; Refused
+// reports what a strict filter drops on other interfaces.
 //
-// The underlay is known from the device, so before the first Apply only what
-// concerns the whole host is looked at.
+// Check finds the underlay through the device, so before the first Apply it checks only host-wide settings.
 func (a *Applier) Check() []cluster.Problem {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -37,7 +34,7 @@ func (a *Applier) Check() []cluster.Problem {
 	found := func(object cluster.Object, format string, args ...any) {
 		problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...)})
 	}
-	if a.six.IsValid() {
+	if a.localIPv6.IsValid() {
 		a.checkIPv6(found)
 		if a.mirrors[unix.AF_INET].last == 0 { // no VIP is of IPv4
 			return problems
@@ -65,13 +62,13 @@ func (a *Applier) Check() []cluster.Problem {
 	if forwards && dev.forwarding == 0 {
 		found(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so what leaves the tunnel is not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}
-	local, err := a.given(dev)
+	local, err := a.deviceAddr(dev)
 	if err == nil && !local.IsValid() {
 		return problems
 	}
 	var underlay link
 	if err == nil {
-		_, underlay, _, err = a.carrier(local)
+		_, underlay, _, err = a.underlayOf(local)
 	}
 	if err != nil {
 		found(cluster.KindInterface.Named(dev.name), "%v", err)
@@ -80,14 +77,13 @@ func (a *Applier) Check() []cluster.Problem {
 	if forwards && underlay.forwarding == 0 {
 		found(cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"), "is 0, so what arrives there is not forwarded: set it to 1")
 	}
-	if dev.mtu < smallMTU {
-		found(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, smallMTU+tunnel.Overhead)
+	if dev.mtu < minMTU {
+		found(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU+tunnel.Overhead)
 	}
 	return problems
 }
 
-// checkIPv6 is Check of what packets in IPv6 need. No filter of the kernel's drops them, and what one interface
-// forwards is no setting of its own.
+// checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface.
 func (a *Applier) checkIPv6(found func(object cluster.Object, format string, args ...any)) {
 	forwarding := cluster.KindSysctl.Named("net.ipv6.conf.all.forwarding")
 	switch forwards, err := a.conn.netconf(unix.AF_INET6, netconfaAll, netconfaForwarding); {
@@ -96,12 +92,12 @@ func (a *Applier) checkIPv6(found func(object cluster.Object, format string, arg
 	case forwards == 0:
 		found(forwarding, "is 0, so this host forwards no IPv6 for its pods: set it to 1, and accept_ra to 2 on the interface where a router advertises the default route")
 	}
-	_, underlay, room, err := a.carrier(a.six)
-	switch left := room - tunnel.OverheadIPv6; {
+	_, underlay, outerMTU, err := a.underlayOf(a.localIPv6)
+	switch left := outerMTU - tunnel.OverheadIPv6; {
 	case err != nil:
 		found(cluster.KindInterface.Named(a.cfg.Device), "%v", err)
-	case left < smallMTU:
-		found(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", left, smallMTU+tunnel.OverheadIPv6)
+	case left < minMTU:
+		found(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", left, minMTU+tunnel.OverheadIPv6)
 	}
 }
 

@@ -10,9 +10,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Clashes says what others on this host use of what is ours: the tunnel's port,
-// our routing tables, the place of our ip rules, our bits of the mark. Each may
-// work by luck, so they are named and nothing is refused.
+// Clashes returns what other programs on this host use of our resources: the tunnel's port, our routing tables, the
+// priority of our ip rules, our bits of the mark. A clash may work by luck, so it is only reported.
 func (a *Applier) Clashes() ([]cluster.Problem, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -30,7 +29,7 @@ func (a *Applier) Clashes() ([]cluster.Problem, error) {
 		}
 	}
 	kind := map[uint8]string{unix.AF_INET: "routing table"}
-	if a.six.IsValid() {
+	if a.localIPv6.IsValid() {
 		kind[unix.AF_INET6] = "IPv6 routing table"
 	}
 	rules, err := a.conn.allRules(unix.AF_UNSPEC)
@@ -39,7 +38,7 @@ func (a *Applier) Clashes() ([]cluster.Problem, error) {
 	}
 	down, mask := a.cfg.TableBase+a.cfg.Marks.Down(), a.cfg.Marks.Mask
 	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
-	for _, r := range rules { // callbacks and the ways out have more, where there are some
+	for _, r := range rules { // callbacks and package wayout use further tables and priorities
 		if r.protocol == Protocol && (r.Table == first || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {
 			last, priorities = max(last, r.Table), append(priorities, r.Priority)
 		}

@@ -19,8 +19,7 @@ func Cleanup(ctx context.Context, log *slog.Logger) (err error) {
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
 
-	// Rules go before what they lead to. What cannot be listed or removed must not
-	// keep the rest.
+	// Remove the rules before the routes that they lead to. An error in one step must not stop the others.
 	var errs []error
 	errs = append(errs, c.removeAll(ctx, func() (reqs []request, err error) {
 		rules, err := c.rules(unix.AF_UNSPEC)
@@ -68,10 +67,10 @@ func Rules() (all []tunnel.Rule, err error) {
 	return all, err
 }
 
-// removeAll removes what is listed until nothing is: a removal may hit another of
-// the list and be in vain for its own.
+// removeAll sends the removals that list returns until there are none. One round may not be enough, because a removal
+// can hit another listed object instead of its own.
 func (c *conn) removeAll(ctx context.Context, list func() ([]request, error)) error {
-	for range rounds {
+	for range maxRounds {
 		reqs, err := list()
 		if err != nil || len(reqs) == 0 {
 			return err

@@ -16,20 +16,19 @@ import (
 // Prefix begins the names of our devices.
 const Prefix = "sally"
 
-// looseFilter is the reverse-path filter of the device: replies come out of it
-// from addresses that are routed elsewhere. The kernel takes the stricter of this
-// and all.rp_filter, which as numbers is the larger: 2, loose, beats 1.
+// looseFilter is the device's rp_filter. It must be loose, because replies come out of the device from addresses that
+// are routed elsewhere. The kernel uses the larger of this and all.rp_filter, so 2 (loose) overrides 1 (strict).
 const looseFilter = 2
 
-// device brings the tunnel device to what local asks for and gives its index.
-// Unless something has to change, nothing is sent.
-func (a *Applier) device(ctx context.Context, local netip.Addr) (int, error) {
-	addrs, underlay, room, err := a.carrier(local)
+// applyDevice creates and configures the tunnel device for the tunnel end local, and returns its index. It changes
+// nothing if the device is already right.
+func (a *Applier) applyDevice(ctx context.Context, local netip.Addr) (int, error) {
+	addrs, underlay, outerMTU, err := a.underlayOf(local)
 	if err != nil {
 		return 0, err
 	}
-	mtu := room - tunnel.Overhead // over IPv6 there is less, as the routes say
-	dev, err := a.made(ctx, mtu)
+	mtu := outerMTU - tunnel.Overhead // IPv6 leaves less, which its routes set as their MTU
+	dev, err := a.ensureDevice(ctx, mtu)
 	if err != nil {
 		return 0, err
 	}
@@ -48,7 +47,7 @@ func (a *Applier) device(ctx context.Context, local netip.Addr) (int, error) {
 		reqs = append(reqs, setLink(dev.index, fmt.Sprintf("set rp_filter %d on %s", looseFilter, dev.name),
 			nest(unix.IFLA_AF_SPEC, nest(unix.AF_INET, nest(unix.IFLA_INET_CONF, attr(ipv4DevconfRPFilter, u32(looseFilter)))))))
 	}
-	if local.Is4() { // IPv6 has no reverse-path filter that would ask for one
+	if local.Is4() { // the address is for the reverse-path filter, which IPv6 does not have
 		reqs = append(reqs, addressChanges(addrs, dev, local)...)
 	}
 	if !dev.up {
@@ -66,7 +65,7 @@ func (a *Applier) device(ctx context.Context, local netip.Addr) (int, error) {
 	return dev.index, a.verify(dev.index)
 }
 
-// verify reads back what has no error to tell that it was not taken.
+// verify reads back the settings that the kernel may ignore without an error.
 func (a *Applier) verify(index int) error {
 	dev, err := a.conn.link("", index)
 	if err != nil {
@@ -82,20 +81,20 @@ func (a *Applier) verify(index int) error {
 	return nil
 }
 
-// carrier is the interface that has a tunnel end, the MTU of outer packets there, and this host's addresses
-// of that family.
-func (a *Applier) carrier(local netip.Addr) (addrs []address, underlay link, room int, err error) {
+// underlayOf returns this host's addresses of local's family, the interface that has local, and the MTU of outer
+// packets there.
+func (a *Applier) underlayOf(local netip.Addr) (addrs []address, underlay link, outerMTU int, err error) {
 	if addrs, err = a.conn.addresses(familyOf(local.Is6())); err != nil {
 		return nil, link{}, 0, err
 	}
 	if underlay, err = a.underlay(addrs, local); err != nil {
 		return nil, link{}, 0, err
 	}
-	room, err = a.room(addrs, underlay, local.Is6())
-	return addrs, underlay, room, err
+	outerMTU, err = a.outerMTU(addrs, underlay, local.Is6())
+	return addrs, underlay, outerMTU, err
 }
 
-// underlay is the interface that holds the address, ours aside.
+// underlay returns the interface, other than ours, that has the address.
 func (a *Applier) underlay(addrs []address, local netip.Addr) (link, error) {
 	for _, ad := range addrs {
 		if ad.addr != local {
@@ -129,32 +128,31 @@ func (a *Applier) underlay(addrs []address, local netip.Addr) (link, error) {
 	return link{}, fmt.Errorf("no interface of this host has address %s (there are: %s): give one of them with --node-ip", local, strings.Join(seen, ", "))
 }
 
-// room is the MTU that outer packets of an address family have. A tunnel end on lo (hosts that speak
-// BGP) says nothing about the network: then it is the smallest of the interfaces
-// that packets may leave by.
-func (a *Applier) room(addrs []address, underlay link, ipv6 bool) (int, error) {
+// outerMTU returns the MTU of outer packets of an address family. A tunnel end on lo (hosts that speak BGP) says
+// nothing about the network, so then it is the smallest MTU of the interfaces that packets may leave by.
+func (a *Applier) outerMTU(addrs []address, underlay link, ipv6 bool) (int, error) {
 	if !underlay.loopback {
-		return underlay.room(ipv6), nil
+		return underlay.familyMTU(ipv6), nil
 	}
 	links, err := a.conn.links()
 	if err != nil {
 		return 0, err
 	}
-	mtu := underlay.room(ipv6)
+	mtu := underlay.familyMTU(ipv6)
 	for _, l := range links {
 		if l.up && !l.loopback && !ours(l) && slices.ContainsFunc(addrs, func(ad address) bool { return ad.index == l.index }) {
-			mtu = min(mtu, l.room(ipv6))
+			mtu = min(mtu, l.familyMTU(ipv6))
 		}
 	}
 	return mtu, nil
 }
 
-// ours recognises the devices of every version.
+// ours reports whether the link is a tunnel device of ours, of any release.
 func ours(l link) bool { return l.kind == "vxlan" && strings.HasPrefix(l.name, Prefix) }
 
-// made gives the device, making or rebuilding it where it must. A second program
-// may be doing the same at this moment.
-func (a *Applier) made(ctx context.Context, mtu int) (link, error) {
+// ensureDevice returns the device, which it creates or rebuilds if necessary. The host's other program may be doing the
+// same at this moment.
+func (a *Applier) ensureDevice(ctx context.Context, mtu int) (link, error) {
 	want := vxlanInfo{port: a.cfg.Port, gpe: true, external: true}
 	for range 5 {
 		dev, err := a.conn.link(a.cfg.Device, 0)
@@ -163,7 +161,7 @@ func (a *Applier) made(ctx context.Context, mtu int) (link, error) {
 			err := a.conn.change(ctx, []request{newVXLAN(a.cfg.Device, a.cfg.Port, mtu)})
 			switch {
 			case errors.Is(err, unix.EEXIST):
-				if _, err := a.conn.link(a.cfg.Device, 0); err != nil { // not the name but the port
+				if _, err := a.conn.link(a.cfg.Device, 0); err != nil { // the port is taken, not the name
 					return link{}, a.portTaken()
 				}
 			case err != nil:
@@ -193,7 +191,7 @@ func (a *Applier) made(ctx context.Context, mtu int) (link, error) {
 	return link{}, fmt.Errorf("device %s keeps changing: does another program on this host use it with another port than %d?", a.cfg.Device, a.cfg.Port)
 }
 
-// portTaken names who has the UDP port.
+// portTaken returns an error that names the user of the UDP port.
 func (a *Applier) portTaken() error {
 	who := "another program on this host"
 	links, err := a.conn.links()
@@ -205,11 +203,10 @@ func (a *Applier) portTaken() error {
 	return errors.Join(fmt.Errorf("UDP port %d is in use by %s: remove that, or choose another port with --tunnel-port, the same on all nodes", a.cfg.Port, who), err)
 }
 
-// addressChanges gives the device its address: on a device without one the loose
-// filter drops (net/ipv4/fib_frontend.c, __fib_validate_source). An address that
-// no other interface has is of an earlier configuration; one that another has may
-// be the other program's tunnel end. The new one comes first: with its last address
-// the device would lose its routes (fib_inetaddr_event).
+// addressChanges returns the requests that give the device its address: on a device without one, even the loose filter
+// drops packets (net/ipv4/fib_frontend.c, __fib_validate_source). Another address of the device is removed as a
+// leftover unless some other interface has it too, for then it may be the other program's tunnel end. The new address
+// is added first, because the device would lose its routes with its last address (fib_inetaddr_event).
 func addressChanges(addrs []address, dev link, local netip.Addr) []request {
 	var reqs []request
 	want := address{addr: local, bits: 32, index: dev.index}

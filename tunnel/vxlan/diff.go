@@ -8,18 +8,17 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// manyTables is where listing table by table costs more than one listing of all
-// routes of our protocol, which on a router with a full table is slow.
+// manyTables is the number of tables from which one dump of all routes of our protocol is cheaper than a dump of each
+// table. That one dump is slow on a router with a full table.
 const manyTables = 1024
 
-// listed are the routes of the tables, of which there are about so many, in the order of
-// their places, and in the kernel's where several share one: the first is the one that
-// counts.
-func (c *conn) listed(family uint8, first, last, about int) ([]*entry, error) {
+// sortedRoutes returns the routes of the tables first to last, sorted by key. Routes with the same key stay in the
+// kernel's order, in which the first one wins. sizeHint is the expected number of routes.
+func (c *conn) sortedRoutes(family uint8, first, last, sizeHint int) ([]*entry, error) {
 	var list []entry
 	if last-first < manyTables {
 		for table := first; table <= last; table++ {
-			part, err := c.routes(family, table, 0, about)
+			part, err := c.routes(family, table, 0, sizeHint)
 			if err != nil {
 				return nil, fmt.Errorf("table %d: %w", table, err)
 			}
@@ -30,27 +29,26 @@ func (c *conn) listed(family uint8, first, last, about int) ([]*entry, error) {
 			}
 		}
 	} else {
-		part, err := c.routes(family, 0, Protocol, about)
+		part, err := c.routes(family, 0, Protocol, sizeHint)
 		if err != nil {
 			return nil, err
 		}
 		list = slices.DeleteFunc(part, func(e entry) bool { return e.table < first || e.table > last })
 	}
-	inPlace := make([]*entry, len(list))
+	byKey := make([]*entry, len(list))
 	for i := range list {
-		inPlace[i] = &list[i]
+		byKey[i] = &list[i]
 	}
-	slices.SortStableFunc(inPlace, func(a, b *entry) int { return a.key.compare(b.key) })
-	return inPlace, nil
+	slices.SortStableFunc(byKey, func(a, b *entry) int { return a.key.compare(b.key) })
+	return byKey, nil
 }
 
-// looking gives the routes of some tables, as listed does.
-type looking func(first, last, about int) ([]*entry, error)
+// routeLister returns the routes of some tables, as sortedRoutes does.
+type routeLister func(first, last, sizeHint int) ([]*entry, error)
 
-// diffRoutes is what leads from the routes that the kernel has to those of the plan, which
-// are in the order of their places.
-func diffRoutes(plan tunnel.Plan, at end, look looking) (put, stale []request, err error) {
-	have, err := look(plan.FirstTable, plan.LastTable, len(plan.Routes))
+// diffRoutes returns the requests that turn the kernel's routes into the plan's, which must be sorted by key.
+func diffRoutes(plan tunnel.Plan, at end, listRoutes routeLister) (put, stale []request, err error) {
+	have, err := listRoutes(plan.FirstTable, plan.LastTable, len(plan.Routes))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -66,7 +64,7 @@ func diffRoutes(plan tunnel.Plan, at end, look looking) (put, stale []request, e
 		}
 	}
 	for _, r := range plan.Routes {
-		place := placeOf(r)
+		place := keyOf(r)
 		order := -1
 		for len(have) > 0 {
 			if order = have[0].key.compare(place); order >= 0 {
@@ -92,8 +90,8 @@ func diffRoutes(plan tunnel.Plan, at end, look looking) (put, stale []request, e
 				wrong = append(wrong, e)
 			}
 		}
-		// A replacement takes the first one's place, and is refused where the wanted
-		// route stands behind it (net/ipv4/fib_trie.c, fib_table_insert).
+		// A replacement overwrites the first route with the key. The kernel refuses it if the wanted route already
+		// exists after that one (net/ipv4/fib_trie.c, fib_table_insert).
 		if !settled {
 			req := putRoute(r, at, len(wrong) > 0)
 			if r.Remote.IsValid() {

@@ -13,13 +13,13 @@ import (
 type end struct {
 	vni uint32
 	oif int
-	// local is the outer source. Left to the kernel it would be the VIP where the
-	// remote is the VIP and this host holds it: no node's address.
+	// local is the outer source. Left to itself, the kernel would choose the VIP if that is the remote and this host
+	// holds it, and the VIP is no node's address.
 	local netip.Addr
-	mtu   int // of what leaves by it; 0: the device's
+	mtu   int // the MTU of the routes; 0 means the device's
 }
 
-// from is the outer source of a route's packets.
+// from returns the outer source of a route's packets.
 func (at end) from(r tunnel.Route) netip.Addr {
 	if r.Src.IsValid() {
 		return r.Src
@@ -27,34 +27,34 @@ func (at end) from(r tunnel.Route) netip.Addr {
 	return at.local
 }
 
-// end is this host's of the plan's routes into the device.
+// end returns this host's tunnel end for the plan's routes into the device with the index oif.
 func (a *Applier) end(plan tunnel.Plan, oif int) (end, error) {
 	at := end{a.cfg.VNI, oif, plan.Local, plan.MTU}
 	if !plan.Local.Is6() {
 		return at, nil
 	}
-	_, _, room, err := a.carrier(plan.Local)
+	_, _, outerMTU, err := a.underlayOf(plan.Local)
 	if err != nil {
 		return at, err
 	}
-	if room = max(room-tunnel.OverheadIPv6, smallMTU); at.mtu == 0 || room < at.mtu {
-		at.mtu = room
+	if outerMTU = max(outerMTU-tunnel.OverheadIPv6, minMTU); at.mtu == 0 || outerMTU < at.mtu {
+		at.mtu = outerMTU
 	}
 	dev, err := a.conn.link("", oif)
 	switch {
 	case err != nil:
 		err = fmt.Errorf("read device %s: %w", a.cfg.Device, err)
-	case dev.mtu < smallMTU:
+	case dev.mtu < minMTU:
 		err = fmt.Errorf("device %s has an MTU of %d, and no IPv6 below %d: raise that of the interface with %s to %d or more",
-			dev.name, dev.mtu, smallMTU, a.decides(plan.Local), smallMTU+tunnel.OverheadIPv6)
+			dev.name, dev.mtu, minMTU, a.mtuSource(plan.Local), minMTU+tunnel.OverheadIPv6)
 	case dev.mtuIPv6 == 0:
 		err = noIPv6("IPv6 is off on device %s: set net.ipv6.conf.%[1]s.disable_ipv6, and net.ipv6.conf.default.disable_ipv6, to 0", dev.name)
 	}
 	return at, err
 }
 
-// given is the tunnel end in IPv4 that the device has; the zero Addr: none.
-func (a *Applier) given(dev link) (netip.Addr, error) {
+// deviceAddr returns the IPv4 tunnel end that is on the device, or the zero Addr.
+func (a *Applier) deviceAddr(dev link) (netip.Addr, error) {
 	addrs, err := a.conn.addresses(unix.AF_INET)
 	for _, ad := range addrs {
 		if ad.index == dev.index && ad.bits == 32 {
@@ -64,15 +64,15 @@ func (a *Applier) given(dev link) (netip.Addr, error) {
 	return netip.Addr{}, err
 }
 
-// decides is the tunnel end whose interface gives the device its MTU. Both address families and both programs
-// of a host have the device: it is the end in IPv4 where one was applied and is still this host's.
-func (a *Applier) decides(local netip.Addr) netip.Addr {
+// mtuSource returns the tunnel end whose interface decides the device's MTU. Both address families and both programs of
+// a host share the device, so they must agree: the IPv4 end wins if one was applied and this host still has it.
+func (a *Applier) mtuSource(local netip.Addr) netip.Addr {
 	if local.Is4() {
 		return local
 	}
 	if dev, err := a.conn.link(a.cfg.Device, 0); err == nil {
-		if four, err := a.given(dev); err == nil && four.IsValid() {
-			if _, _, _, err := a.carrier(four); err == nil {
+		if four, err := a.deviceAddr(dev); err == nil && four.IsValid() {
+			if _, _, _, err := a.underlayOf(four); err == nil {
 				return four
 			}
 		}

@@ -201,11 +201,11 @@ func TestIPv6IsNotWiderThanPods(t *testing.T) {
 
 // No kernel of ours refuses it.
 func TestAKernelWithoutIPv6RulesIsNamed(t *testing.T) {
-	err := withCure(fmt.Errorf("add ip -6 rule 95: %w", unix.EAFNOSUPPORT))
+	err := withIPv6Hint(fmt.Errorf("add ip -6 rule 95: %w", unix.EAFNOSUPPORT))
 	if !errors.Is(err, unix.EAFNOSUPPORT) || !strings.Contains(err.Error(), "CONFIG_IPV6_MULTIPLE_TABLES") {
 		t.Error(err)
 	}
-	if err := withCure(unix.EEXIST); !errors.Is(err, unix.EEXIST) {
+	if err := withIPv6Hint(unix.EEXIST); !errors.Is(err, unix.EEXIST) {
 		t.Errorf("another error became %v", err)
 	}
 }

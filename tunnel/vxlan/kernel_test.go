@@ -108,7 +108,8 @@ func TestRepairAfterTampering(t *testing.T) {
 	a := applier(t, cfg)
 	plan := cfg.Downward(local, maps.All(pods(5)))
 	apply(t, a, plan)
-	look := "ip -d rule; ip -d route show table 5331; ip addr show dev sally0 | grep -v valid | sed 's/^[0-9]*//'; cat /proc/sys/net/ipv4/conf/sally0/rp_filter; ip -d link show sally0 | sed 's/^[0-9]*//'"
+	look := "ip -d rule; ip -d route show table 5331; ip addr show dev sally0 | grep -v valid | sed 's/^[0-9]*//'; " +
+		"cat /proc/sys/net/ipv4/conf/sally0/rp_filter; ip -d link show sally0 | sed 's/^[0-9]*//'"
 	before := shell(t, look)
 	for _, harm := range []string{
 		"ip link del sally0",
@@ -139,7 +140,8 @@ func TestRepairAfterTampering(t *testing.T) {
 		"ip route append 10.244.0.2 via 192.0.2.9 table 5331 proto 83",
 		"ip route prepend 10.244.0.2 via 192.0.2.9 table 5331 proto 83",
 		"ip route prepend 10.244.0.2 via 192.0.2.9 table 5331 proto 83; ip route del 10.244.0.2 encap ip id 51 src 192.0.2.1 dst 192.0.2.3 dev sally0 table 5331",
-		"ip route append 10.244.0.2 via 192.0.2.9 table 5331 proto 83; ip route del 10.244.0.2 encap ip id 51 src 192.0.2.1 dst 192.0.2.3 dev sally0 table 5331; ip route append 10.244.0.2 via 192.0.2.8 table 5331 proto 83",
+		"ip route append 10.244.0.2 via 192.0.2.9 table 5331 proto 83; ip route del 10.244.0.2 encap ip id 51 src 192.0.2.1 dst 192.0.2.3 dev sally0 table 5331; " +
+			"ip route append 10.244.0.2 via 192.0.2.8 table 5331 proto 83",
 		"ip link del sally0; ip link add sally0 type vxlan id 51 dstport 4793 dev eth0",
 		"ip link del sally0; ip link add sally0 type vxlan external dstport 4793",
 		"ip link del sally0; ip link add sally0 type vxlan external gpe dstport 4000; ip link set sally0 up",
@@ -289,19 +291,25 @@ func TestErrorsNameObjectAndCure(t *testing.T) {
 		want         []string
 	}{
 		{"no such address", "", cfg.Downward(netip.MustParseAddr("192.0.2.9"), nil), []string{"192.0.2.9", "192.0.2.1 on eth0", "--node-ip"}},
-		{"address on our device only", "ip link add sallyold type vxlan external gpe dstport 1; ip addr add 192.0.2.9/32 dev sallyold", cfg.Downward(netip.MustParseAddr("192.0.2.9"), nil), []string{"no interface"}},
+		{"address on our device only", "ip link add sallyold type vxlan external gpe dstport 1; ip addr add 192.0.2.9/32 dev sallyold",
+			cfg.Downward(netip.MustParseAddr("192.0.2.9"), nil), []string{"no interface"}},
 		{"no address", "", tunnel.Plan{}, []string{"--node-ip"}},
 		{"no address of IPv6", "", tunnel.Plan{IPv6: true, Rules: down.Rules}, []string{"in IPv6", "InternalIP"}},
 		{"no such address of IPv6", "", cfg.Downward(netip.MustParseAddr("2001:db8:2::9"), nil), []string{"2001:db8:2::9", "2001:db8:2::1 on eth0", "--node-ip"}},
 		{"IPv6 is off", "sysctl -qw net.ipv6.conf.all.disable_ipv6=1", cfg.Downward(localIPv6, nil), []string{"2001:db8:2::1", "disable_ipv6 to 0", "ipv6.disable=1"}},
 		{"IPv6 is off on new devices", "sysctl -qw net.ipv6.conf.default.disable_ipv6=1", cfg.Downward(localIPv6, nil), []string{"sally0", "net.ipv6.conf.sally0.disable_ipv6"}},
-		{"too narrow for IPv6", "ip addr add 2001:db8:3::1/64 dev lo; ip link set eth0 mtu 1300", cfg.Downward(netip.MustParseAddr("2001:db8:3::1"), nil), []string{"sally0 has an MTU of 1264", "2001:db8:3::1 to 1336 or more"}},
+		{"too narrow for IPv6", "ip addr add 2001:db8:3::1/64 dev lo; ip link set eth0 mtu 1300",
+			cfg.Downward(netip.MustParseAddr("2001:db8:3::1"), nil), []string{"sally0 has an MTU of 1264", "2001:db8:3::1 to 1336 or more"}},
 		{"rule of the other family", "", tunnel.Plan{IPv6: true, Local: localIPv6, FirstTable: 5331, LastTable: 5331, Rules: down.Rules}, []string{"ip rule 95", "address family"}},
 		{"port of another GPE device", "ip link add other0 type vxlan external gpe dstport 4793", down, []string{"4793", "VXLAN device other0", "--tunnel-port"}},
 		{"port of a plain device", "ip link add other0 type vxlan id 3 dstport 4793; ip link set other0 up", down, []string{"4793", "VXLAN device other0", "--tunnel-port"}},
 		{"name of a bridge", "ip link add sally0 type bridge", down, []string{"sally0", "bridge", "not ours"}},
-		{"route outside of the tables", "", tunnel.Plan{Local: local, FirstTable: 5300, LastTable: 5301, Routes: []tunnel.Route{{Table: 254, Dst: netip.MustParsePrefix("0.0.0.0/0"), Remote: vipA}}}, []string{"table 254", "outside of tables 5300 to 5301"}},
-		{"rule outside of the tables", "", tunnel.Plan{Local: local, FirstTable: 5300, LastTable: 5301, Rules: []tunnel.Rule{{Value: 1, Mask: 1, Table: 254, Priority: 9}}}, []string{"lookup 254", "outside"}},
+		{"route outside of the tables", "", tunnel.Plan{Local: local, FirstTable: 5300, LastTable: 5301,
+			Routes: []tunnel.Route{{Table: 254, Dst: netip.MustParsePrefix("0.0.0.0/0"), Remote: vipA}}},
+			[]string{"table 254", "outside of tables 5300 to 5301"}},
+		{"rule outside of the tables", "", tunnel.Plan{Local: local, FirstTable: 5300, LastTable: 5301,
+			Rules: []tunnel.Rule{{Value: 1, Mask: 1, Table: 254, Priority: 9}}},
+			[]string{"lookup 254", "outside"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			host(t)
@@ -346,14 +354,14 @@ func TestRefusedMessagesAreNamed(t *testing.T) {
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
 	apply(t, a, cfg.Downward(local, nil))
-	oif, err := a.device(t.Context(), local)
+	oif, err := a.applyDevice(t.Context(), local)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var reqs []request
-	for i := range 3*batch + 5 {
+	for i := range 3*batchSize + 5 {
 		index := oif
-		if i%batch == 7 {
+		if i%batchSize == 7 {
 			index = 9999
 		}
 		r := tunnel.Route{Table: 5331, Dst: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), 32), Remote: vipA}
@@ -369,7 +377,7 @@ func TestRefusedMessagesAreNamed(t *testing.T) {
 		}
 	}
 	list, err := a.conn.routes(unix.AF_INET, 5331, Protocol, 0)
-	if err != nil || len(list) != 3*batch+5-3 {
+	if err != nil || len(list) != 3*batchSize+5-3 {
 		t.Errorf("%d routes, %v", len(list), err)
 	}
 }

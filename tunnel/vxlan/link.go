@@ -9,11 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// From include/uapi/linux/ip.h, ipv6.h and if_link.h; x/sys/unix has them not.
+// From include/uapi/linux/ip.h, ipv6.h and if_link.h; x/sys/unix lacks them.
 const (
 	ipv4DevconfForwarding = 1
 	ipv4DevconfRPFilter   = 8
-	ipv6DevconfMTU        = 2 // these begin at 0
+	ipv6DevconfMTU        = 2 // IPv6's indices begin at 0, IPv4's at 1
 	ipv6DevconfDisabled   = 26
 	addrGenModeNone       = 1
 )
@@ -34,8 +34,8 @@ type link struct {
 	mtuIPv6 int
 }
 
-// room is the MTU that packets of an address family have on the interface.
-func (l link) room(ipv6 bool) int {
+// familyMTU returns the interface's MTU for an address family.
+func (l link) familyMTU(ipv6 bool) int {
 	if ipv6 {
 		return l.mtuIPv6
 	}
@@ -47,7 +47,7 @@ type vxlanInfo struct {
 	gpe, external, learning bool
 }
 
-// link gives one interface by name, or by index where the name is "".
+// link returns one interface by name, or by index if the name is "".
 func (c *conn) link(name string, index int) (link, error) {
 	msg := nl.NewIfInfomsg(unix.AF_UNSPEC)
 	var attrs []*nl.RtAttr
@@ -138,9 +138,8 @@ func (l *link) decodeInfo(b []byte) {
 	}
 }
 
-// newVXLAN makes a VXLAN-GPE device in external mode. Learning is on unless
-// refused, and GPE does not go with it (drivers/net/vxlan/vxlan_core.c,
-// VXLAN_F_ALLOWED_GPE).
+// newVXLAN returns the request that creates a VXLAN-GPE device in external mode. Learning must be turned off
+// explicitly, because GPE does not allow it (drivers/net/vxlan/vxlan_core.c, VXLAN_F_ALLOWED_GPE).
 func newVXLAN(name string, port uint16, mtu int) request {
 	return request{
 		typ: unix.RTM_NEWLINK, flags: unix.NLM_F_CREATE | unix.NLM_F_EXCL,
@@ -175,7 +174,7 @@ func deleteLink(l link) request {
 	msg := nl.NewIfInfomsg(unix.AF_UNSPEC)
 	msg.Index = int32(l.index)
 	return request{
-		typ: unix.RTM_DELLINK, body: body(msg), gone: []unix.Errno{unix.ENODEV},
+		typ: unix.RTM_DELLINK, body: body(msg), harmless: []unix.Errno{unix.ENODEV},
 		what: func() string { return "remove device " + l.name },
 	}
 }
@@ -187,7 +186,7 @@ type address struct {
 	index int
 }
 
-// addresses of a family that other hosts can reach: of IPv6 every interface has one beside them.
+// addresses lists this host's addresses of a family, without the link-local ones that every interface has in IPv6.
 func (c *conn) addresses(family uint8) ([]address, error) {
 	var list []address
 	err := c.dump(unix.RTM_GETADDR, body(nl.NewIfAddrmsg(int(family))), func() { list = nil }, func(b []byte) {
@@ -197,7 +196,7 @@ func (c *conn) addresses(family uint8) ([]address, error) {
 		h := nl.DeserializeIfAddrmsg(b)
 		a := address{bits: int(h.Prefixlen), index: int(h.Index)}
 		for typ, data := range attributes(b[unix.SizeofIfAddrmsg:]) {
-			if typ == unix.IFA_LOCAL || typ == unix.IFA_ADDRESS && !a.addr.IsValid() { // IPv6 has the former for a peer only
+			if typ == unix.IFA_LOCAL || typ == unix.IFA_ADDRESS && !a.addr.IsValid() { // IPv6 sends IFA_LOCAL only with a peer address
 				a.addr = asAddr(data)
 			}
 		}
@@ -221,9 +220,9 @@ func changeAddress(typ uint16, a address, what string) request {
 		attr(unix.IFA_FLAGS, u32(unix.IFA_F_NOPREFIXROUTE)),
 	)}
 	if typ == unix.RTM_NEWADDR {
-		r.flags, r.gone = unix.NLM_F_CREATE|unix.NLM_F_EXCL, []unix.Errno{unix.EEXIST}
+		r.flags, r.harmless = unix.NLM_F_CREATE|unix.NLM_F_EXCL, []unix.Errno{unix.EEXIST}
 	} else {
-		r.gone = []unix.Errno{unix.EADDRNOTAVAIL}
+		r.harmless = []unix.Errno{unix.EADDRNOTAVAIL}
 	}
 	return r
 }

@@ -9,47 +9,45 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mirror is the routes of some tables as the kernel has them. Between two looks it
-// follows what the kernel announces, whoever changed it: to list thousands for one that is
-// new takes longer than all the rest. It is read anew after anything that is not plain,
-// announcements that were lost included, and when it is old: routes of a device that goes
-// down are removed and not announced (net/ipv4/fib_frontend.c, fib_disable_ip).
+// mirror is a copy of the kernel's routes in some tables. It follows the kernel's events, whoever made the change,
+// because listing thousands of routes to add one takes longer than all the rest. The routes are read again after an
+// event that is not a simple change, after lost events, and when the copy is old: the kernel sends no events for the
+// routes of a device that goes down (net/ipv4/fib_frontend.c, fib_disable_ip).
 type mirror struct {
-	asks, hears *conn
-	family      uint8
-	subscribed  bool
+	requests, events *conn
+	family           uint8
+	subscribed       bool
 
 	first, last int // 0 where no tables are ours
-	// have is in the order of places, and in the kernel's where several share one; nil: to
-	// be read.
-	have []*entry
-	old  time.Time // when it is to be read anew in any case
+	// have is sorted as by sortedRoutes. It is nil if the routes must be read again.
+	have    []*entry
+	expires time.Time // when the routes are read again in any case
 }
 
 const (
-	// announcements of some ten thousand routes wait in the kernel between two looks.
-	announcements = 8 << 20
-	// believed is how long announcements alone are.
-	believed = 15 * time.Second
+	// mirrorBufferSize has room for the events of some ten thousand routes between two Applies.
+	mirrorBufferSize = 8 << 20
+	// mirrorMaxAge is how long the copy is trusted on events alone.
+	mirrorMaxAge = 15 * time.Second
 )
 
-// newMirror is of the network namespace of the calling thread. It costs nothing before the first
-// look. Room is that of the socket, in bytes: other programs' changes wait there too.
-func newMirror(asks *conn, family uint8, room int) (*mirror, error) {
+// newMirror returns a mirror in the network namespace of the calling thread. It receives no events before the first
+// call of current. bufferSize is that of the event socket, in bytes; other programs' events queue there too.
+func newMirror(requests *conn, family uint8, bufferSize int) (*mirror, error) {
 	c, err := dial()
 	if err != nil {
 		return nil, err
 	}
-	if unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, room) != nil {
-		err = unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUF, room)
+	if unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferSize) != nil {
+		err = unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUF, bufferSize)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make room for changes of routes: %w", err), c.close())
 	}
-	return &mirror{asks: asks, hears: c, family: family}, nil
+	return &mirror{requests: requests, events: c, family: family}, nil
 }
 
-// subscribe to what is announced, or end that.
+// subscribe joins or leaves the multicast groups of the events.
 func (m *mirror) subscribe(on bool) error {
 	option := unix.NETLINK_DROP_MEMBERSHIP
 	if on {
@@ -60,7 +58,7 @@ func (m *mirror) subscribe(on bool) error {
 		groups = []int{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV6_ROUTE}
 	}
 	for _, group := range groups {
-		if err := unix.SetsockoptInt(m.hears.fd, unix.SOL_NETLINK, option, group); err != nil {
+		if err := unix.SetsockoptInt(m.events.fd, unix.SOL_NETLINK, option, group); err != nil {
 			return fmt.Errorf("subscribe to changes of routes: %w", err)
 		}
 	}
@@ -68,29 +66,29 @@ func (m *mirror) subscribe(on bool) error {
 	return nil
 }
 
-// rest until the next look: no tables are ours.
-func (m *mirror) rest() error {
+// suspend forgets the tables and unsubscribes until the next call of current.
+func (m *mirror) suspend() error {
 	m.first, m.last, m.have = 0, 0, nil
 	return m.subscribe(false)
 }
 
-// look gives the routes as they are now: to be read, and only until the next look. About
-// is how many there may be.
-func (m *mirror) look(first, last, about int) ([]*entry, error) {
+// current returns the routes as they are now. The result is read-only, and valid until the next call. sizeHint is the
+// expected number of routes.
+func (m *mirror) current(first, last, sizeHint int) ([]*entry, error) {
 	if !m.subscribed {
 		if err := m.subscribe(true); err != nil {
 			return nil, err
 		}
 	}
-	if m.first != first || m.last != last || !time.Now().Before(m.old) {
+	if m.first != first || m.last != last || !time.Now().Before(m.expires) {
 		m.have = nil
 	}
-	m.hear()
+	m.readEvents()
 	if m.have != nil {
 		return m.have, nil
 	}
-	m.first, m.last, m.old = first, last, time.Now().Add(believed)
-	have, err := m.asks.listed(m.family, first, last, about)
+	m.first, m.last, m.expires = first, last, time.Now().Add(mirrorMaxAge)
+	have, err := m.requests.sortedRoutes(m.family, first, last, sizeHint)
 	if err != nil {
 		return nil, err
 	}
@@ -98,16 +96,16 @@ func (m *mirror) look(first, last, about int) ([]*entry, error) {
 	return have, nil
 }
 
-// hear takes in what has been announced. What is announced of a time before a reading and
-// heard after it says again what was read, up to the last word on each route.
-func (m *mirror) hear() {
+// readEvents processes all queued events. Events from before a read of the tables may arrive after it. That is
+// harmless, because the last event of each route restores what was read.
+func (m *mirror) readEvents() {
 	for {
-		switch err := m.hears.read(unix.MSG_DONTWAIT, m.announced); {
+		switch err := m.events.read(unix.MSG_DONTWAIT, m.takeEvent); {
 		case errors.Is(err, unix.EAGAIN):
 			return
 		case errors.Is(err, unix.ENOBUFS):
-			// What else is lost before the socket is empty is not told
-			// (net/netlink/af_netlink.c, netlink_overrun).
+			// The kernel reports no further losses until the socket is empty (net/netlink/af_netlink.c,
+			// netlink_overrun).
 			m.have = nil
 		case err != nil:
 			m.have = nil
@@ -116,15 +114,15 @@ func (m *mirror) hear() {
 	}
 }
 
-// announced is one change. Nothing says that routes went with their device, or with its
-// last address.
-func (m *mirror) announced(h header, b []byte) {
+// takeEvent processes one event. Routes vanish without an event when their device or its last address goes, so any
+// change to such a device invalidates the copy.
+func (m *mirror) takeEvent(h header, b []byte) {
 	switch h.typ {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK, unix.RTM_NEWADDR, unix.RTM_DELADDR:
 		if len(b) < unix.SizeofIfAddrmsg {
 			return
 		}
-		index := int(asU32(b[4:])) // of both, struct ifinfomsg and struct ifaddrmsg
+		index := int(asU32(b[4:])) // the same offset in struct ifinfomsg and struct ifaddrmsg
 		if slices.ContainsFunc(m.have, func(e *entry) bool { return e.oif == index }) {
 			m.have = nil
 		}
@@ -133,19 +131,19 @@ func (m *mirror) announced(h header, b []byte) {
 			return
 		}
 		if e := decodeRoute(b); m.first <= e.table && e.table <= m.last {
-			m.take(&e, h)
+			m.takeRoute(&e, h)
 		}
 	}
 }
 
-// take in a route that came or went.
-func (m *mirror) take(e *entry, h header) {
+// takeRoute processes the event of a route that was added or deleted.
+func (m *mirror) takeRoute(e *entry, h header) {
 	at, is := slices.BinarySearchFunc(m.have, e.key, func(e *entry, k key) int { return e.key.compare(k) })
 	several := is && at+1 < len(m.have) && m.have[at+1].key == e.key
 	replaces := h.flags&unix.NLM_F_REPLACE != 0
 	switch {
 	case several || !e.plain || is && !m.have[at].plain:
-		m.have = nil // the place's order is the kernel's
+		m.have = nil // only the kernel knows the order of routes with one key
 	case h.typ == unix.RTM_DELROUTE && is:
 		m.have = slices.Delete(m.have, at, at+1)
 	case h.typ == unix.RTM_DELROUTE:
@@ -154,6 +152,6 @@ func (m *mirror) take(e *entry, h header) {
 	case replaces:
 		m.have[at] = e
 	default:
-		m.have = nil // beside another, or said again
+		m.have = nil // a second route with this key, or a repeated event
 	}
 }

@@ -19,11 +19,11 @@ import (
 // sameAsListed fails unless the mirror shows what a listing of the kernel gives.
 func sameAsListed(t *testing.T, m *mirror, after string) {
 	t.Helper()
-	seen, err := m.look(m.first, m.last, 0)
+	seen, err := m.current(m.first, m.last, 0)
 	if err != nil {
 		t.Fatalf("after %s: %v", after, err)
 	}
-	have, err := m.asks.listed(m.family, m.first, m.last, 0)
+	have, err := m.requests.sortedRoutes(m.family, m.first, m.last, 0)
 	if err != nil {
 		t.Fatalf("after %s: %v", after, err)
 	}
@@ -33,13 +33,13 @@ func sameAsListed(t *testing.T, m *mirror, after string) {
 }
 
 // mirrorOf one table, beside the applier's own.
-func mirrorOf(t *testing.T, a *Applier, family uint8, table, room int) *mirror {
+func mirrorOf(t *testing.T, a *Applier, family uint8, table, bufferSize int) *mirror {
 	t.Helper()
-	m, err := newMirror(a.conn, family, room)
+	m, err := newMirror(a.conn, family, bufferSize)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = m.hears.close() })
+	t.Cleanup(func() { _ = m.events.close() })
 	m.first, m.last = table, table
 	return m
 }
@@ -76,7 +76,7 @@ func mirrorFollowsEverybody(t *testing.T, s *stack) {
 		nodeOf[numbered(s.pod, i)] = s.two
 	}
 	table := cfg.Downward(s.one, nil).FirstTable
-	m := mirrorOf(t, a, familyOf(s == ipv6), table, announcements)
+	m := mirrorOf(t, a, familyOf(s == ipv6), table, mirrorBufferSize)
 	pod := func() netip.Addr { return numbered(s.pod, random.IntN(60)) }
 	others := []func() string{
 		func() string { return ip("route del table %d %s", table, pod()) },
@@ -111,7 +111,7 @@ func mirrorFollowsEverybody(t *testing.T, s *stack) {
 		} else {
 			what = others[random.IntN(len(others))]()
 		}
-		m.old = never()
+		m.expires = never()
 		sameAsListed(t, m, fmt.Sprintf("change %d, %s,", n, what))
 	}
 }
@@ -122,7 +122,7 @@ func TestMirrorListsNothingAnewForRoutes(t *testing.T) {
 	a, nodeOf := applier(t, cfg), pods(300)
 	apply(t, a, cfg.Downward(local, maps.All(nodeOf)))
 	apply(t, a, cfg.Downward(local, maps.All(nodeOf)))
-	a.mirrors[unix.AF_INET].old = never()
+	a.mirrors[unix.AF_INET].expires = never()
 	stays := netip.MustParseAddr("10.244.0.3")
 	entryOf := func() *entry {
 		for _, e := range a.mirrors[unix.AF_INET].have {
@@ -157,10 +157,10 @@ func TestMirrorThatMissedSomething(t *testing.T) {
 	m := mirrorOf(t, a, unix.AF_INET, table, 1)
 	for i := range 5 {
 		apply(t, a, cfg.Downward(local, maps.All(pods(100*(i+1)))))
-		m.old = never()
+		m.expires = never()
 		sameAsListed(t, m, "more than there is room for")
 		apply(t, a, cfg.Downward(local, nil))
-		m.old = never()
+		m.expires = never()
 		sameAsListed(t, m, "all of it gone")
 	}
 }
@@ -173,9 +173,9 @@ func TestMirrorIsNotBelievedForEver(t *testing.T) {
 	apply(t, a, plan)
 	apply(t, a, plan)
 	shell(t, fmt.Sprintf("ip route flush table %d", plan.FirstTable))
-	for a.mirrors[unix.AF_INET].hears.read(unix.MSG_DONTWAIT, func(header, []byte) {}) == nil { // nobody hears
+	for a.mirrors[unix.AF_INET].events.read(unix.MSG_DONTWAIT, func(header, []byte) {}) == nil { // nobody hears
 	}
-	a.mirrors[unix.AF_INET].old = time.Now()
+	a.mirrors[unix.AF_INET].expires = time.Now()
 	if n := writes(a, func() { apply(t, a, plan) }); n != 5 {
 		t.Errorf("%d routes were put back, want 5", n)
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// ErrNoIPv6 is a host that has no tunnel in IPv6, whatever else is wanted of it.
+// ErrNoIPv6 means that this host cannot have a tunnel in IPv6, whatever the plan is.
 var ErrNoIPv6 = errors.New("no IPv6 here")
 
 type withoutIPv6 struct{ text string }

@@ -140,7 +140,7 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 			Rules:  rapid.SliceOfDistinct(rule, rapid.ID[tunnel.Rule]).Draw(rt, "rules"),
 			Routes: rapid.SliceOfDistinct(route, place).Draw(rt, "routes"),
 		}
-		oif, err := a.device(t.Context(), s.one)
+		oif, err := a.applyDevice(t.Context(), s.one)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -162,7 +162,7 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 			harm = append(harm, addRule(r))
 		}
 		for i := range harm {
-			harm[i].gone = []unix.Errno{unix.EEXIST}
+			harm[i].harmless = []unix.Errno{unix.EEXIST}
 		}
 		if err := a.conn.change(t.Context(), harm); err != nil {
 			rt.Fatal(err)
@@ -171,7 +171,7 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 		if err := a.Apply(t.Context(), plan); err != nil {
 			rt.Fatal(err)
 		}
-		list, err := a.conn.listed(familyOf(six), 5301, 5303, 0)
+		list, err := a.conn.sortedRoutes(familyOf(six), 5301, 5303, 0)
 		rules, err2 := a.conn.rules(familyOf(six))
 		if err := errors.Join(err, err2); err != nil {
 			rt.Fatal(err)

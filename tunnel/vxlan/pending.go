@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Pending is what keeps the kernel from being as the plan wants it now: of the device,
-// of the rules, and of the routes those to the address and those for everything.
+// Pending returns what the kernel lacks of the plan now. Of the routes it considers only default routes, throw routes
+// and those to the given address.
 func (a *Applier) Pending(plan tunnel.Plan, to netip.Addr) (tunnel.Pending, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -54,8 +54,8 @@ func (a *Applier) Pending(plan tunnel.Plan, to netip.Addr) (tunnel.Pending, erro
 	plan.Routes = slices.DeleteFunc(slices.Clone(plan.Routes), func(r tunnel.Route) bool {
 		return r.Remote.IsValid() && r.Dst.Bits() > 0 && r.Dst.Addr() != to
 	})
-	put, _, err := diffRoutes(plan, at, func(first, last, about int) ([]*entry, error) {
-		return a.conn.listed(familyOf(plan.IPv6), first, last, about)
+	put, _, err := diffRoutes(plan, at, func(first, last, sizeHint int) ([]*entry, error) {
+		return a.conn.sortedRoutes(familyOf(plan.IPv6), first, last, sizeHint)
 	})
 	for _, r := range put {
 		out.Routes = append(out.Routes, r.what())
@@ -63,13 +63,13 @@ func (a *Applier) Pending(plan tunnel.Plan, to netip.Addr) (tunnel.Pending, erro
 	return out, err
 }
 
-// Lookup asks the kernel which way packets with the mark to the address take.
+// Lookup asks the kernel for the route of packets with the mark to the address.
 func (a *Applier) Lookup(to netip.Addr, mark uint32) (tunnel.Lookup, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(to.Is6()), Dst_len: uint8(to.BitLen())}}
 	if to.Is4() {
-		msg.Flags = unix.RTM_F_LOOKUP_TABLE // IPv6 tells the table unasked, and refuses the flag
+		msg.Flags = unix.RTM_F_LOOKUP_TABLE // IPv6 always reports the table, and refuses the flag
 	}
 	answer, err := a.conn.get(unix.RTM_GETROUTE, body(msg, attr(unix.RTA_DST, to.AsSlice()), attr(unix.RTA_MARK, nl.Uint32Attr(mark))))
 	if err != nil {
@@ -86,7 +86,7 @@ func (a *Applier) Lookup(to netip.Addr, mark uint32) (tunnel.Lookup, error) {
 	return tunnel.Lookup{Device: l.name, Table: e.table, Remote: e.remote}, nil
 }
 
-// MTU of the interface by which this host reaches the address.
+// MTU returns the MTU of the interface by which this host reaches the address.
 func (a *Applier) MTU(to netip.Addr) (int, error) {
 	way, err := a.Lookup(to, 0)
 	if err != nil {

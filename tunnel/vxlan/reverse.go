@@ -9,15 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// strictFilter drops what would be answered by another interface.
+// strictFilter is the rp_filter that drops a packet if its answer would leave by another interface.
 const strictFilter = 1
 
-// Refused says whether the kernel would drop a packet with the mark that comes in by the interface,
-// because its answer would leave by another: that is what a strict reverse-path filter does.
+// Refused reports whether a strict reverse-path filter would drop a packet with the mark that arrives on the interface.
 func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if from.Is6() { // which has no such filter
+	if from.Is6() { // IPv6 has no such filter
 		return false, nil
 	}
 	in, err := a.conn.link(iface, 0)

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// From include/uapi/linux/lwtunnel.h and rtnetlink.h; x/sys/unix has them not. IPv6's have the same numbers.
+// From include/uapi/linux/lwtunnel.h and rtnetlink.h; x/sys/unix lacks them. IPv6 uses the same numbers.
 const (
 	rtaNHID = 30
 
@@ -30,16 +30,16 @@ const (
 // withChecksum is TUNNEL_CSUM (include/net/ip_tunnels.h).
 var withChecksum = []byte{0, 1}
 
-// noMetricIPv6 is what IPv6 gives a route without a metric (IP6_RT_PRIO_USER in include/net/ip6_route.h).
+// noMetricIPv6 is the metric that IPv6 gives a route without one (IP6_RT_PRIO_USER in include/net/ip6_route.h).
 const noMetricIPv6 = 1024
 
-// key is what the kernel knows a route by in the absence of metric and TOS.
+// key identifies a route in the kernel, apart from its metric and TOS.
 type key struct {
 	table int
 	dst   netip.Prefix
 }
 
-func placeOf(r tunnel.Route) key { return key{r.Table, r.Dst} }
+func keyOf(r tunnel.Route) key { return key{r.Table, r.Dst} }
 
 func (k key) compare(other key) int {
 	if k.table != other.table {
@@ -61,29 +61,29 @@ type entry struct {
 	vni      uint64
 	oif      int
 	mtu      int
-	// locked is for an MTU that counts for what is forwarded, which IPv6 has no other way to.
+	// locked is set if the MTU is locked. IPv6 applies a route's MTU to forwarded packets only then.
 	locked bool
-	// checksum is of the outer UDP. Over IPv6 the far end drops what has none (RFC 8200, section 8.1).
+	// checksum is set if the outer UDP header gets a checksum. Over IPv6 the far end drops packets without one (RFC
+	// 8200, section 8.1).
 	checksum bool
-	// plain is false for a metric or TOS: such a route stands beside ours.
+	// plain is false for a route with a metric or TOS, which can exist beside ours with the same key.
 	plain bool
-	// odd is set for whatever ours never have.
+	// odd is set if the route has a type or an attribute that ours never have.
 	odd bool
-	// message is the listing itself: sent back, it deletes this route.
+	// message is the kernel's own message for the route. Sent back as RTM_DELROUTE, it deletes the route.
 	message []byte
 }
 
-// routes lists the routes of a family that have the table and the protocol; 0 is
-// any. The kernel filters (net/ipv4/fib_frontend.c, ip_valid_fib_dump_req). About is how
-// many there may be: to make room for thousands again and again would take as long as
-// to read them.
-func (c *conn) routes(family uint8, table int, protocol uint8, about int) ([]entry, error) {
+// routes lists the routes of a family with the given table and protocol; 0 means any. The kernel does the filtering
+// (net/ipv4/fib_frontend.c, ip_valid_fib_dump_req). sizeHint is the expected number of routes: growing the list to
+// thousands would take as long as reading them.
+func (c *conn) routes(family uint8, table int, protocol uint8, sizeHint int) ([]entry, error) {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: family, Protocol: protocol}}
 	var attrs []*nl.RtAttr
 	if table != 0 {
 		attrs = append(attrs, attr(unix.RTA_TABLE, u32(table)))
 	}
-	list := make([]entry, 0, about)
+	list := make([]entry, 0, sizeHint)
 	err := c.dump(unix.RTM_GETROUTE, body(msg, attrs...), func() { list = list[:0] }, func(b []byte) {
 		// A kernel without IPv6 answers with the routes of every family it has.
 		if len(b) < unix.SizeofRtMsg || b[0] != family {
@@ -175,7 +175,7 @@ func (e *entry) decodeEncap(b []byte) {
 	}
 }
 
-// encapOf is the kind of encapsulation that leads to a remote.
+// encapOf returns the type of encapsulation that leads to a remote.
 func encapOf(remote netip.Addr) int {
 	if remote.Is6() {
 		return unix.LWTUNNEL_ENCAP_IP6
@@ -204,7 +204,7 @@ func (e *entry) String() string {
 	return fmt.Sprintf("route %s%s in table %d (protocol %d)", kind, e.dst, e.table, e.protocol)
 }
 
-// putRoute adds a route, or replaces the one at its place.
+// putRoute returns the request that adds a route, or replaces the route with its key.
 func putRoute(r tunnel.Route, at end, replace bool) request {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{
 		Family: familyOf(r.Dst.Addr().Is6()), Dst_len: uint8(r.Dst.Bits()),
@@ -255,9 +255,9 @@ func putRoute(r tunnel.Route, at end, replace bool) request {
 
 func deleteRoute(e *entry) request {
 	return request{
-		typ: unix.RTM_DELROUTE, body: e.message, gone: []unix.Errno{unix.ESRCH, unix.ENOENT},
+		typ: unix.RTM_DELROUTE, body: e.message, harmless: []unix.Errno{unix.ESRCH, unix.ENOENT},
 		// IPv6 does not compare where the tunnel leads to (net/ipv6/route.c, ip6_route_del).
-		vague: e.odd || e.dst.Addr().Is6(),
-		what:  func() string { return "remove " + e.String() },
+		ambiguous: e.odd || e.dst.Addr().Is6(),
+		what:      func() string { return "remove " + e.String() },
 	}
 }

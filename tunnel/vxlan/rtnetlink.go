@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// conn is an rtnetlink socket of the network namespace it was dialled in. It
-// exists beside vishvananda/netlink because thousands of routes have to go in few
-// system calls, and dumps be filtered by the kernel.
+// conn is an rtnetlink socket in the network namespace that it was dialled in. It is used instead of
+// vishvananda/netlink because thousands of routes have to be sent in few system calls, and the kernel has
+// to filter the dumps.
 type conn struct {
 	fd     int
-	port   uint32 // by which the kernel says who asked for a change
+	port   uint32 // the socket's port ID, which the kernel puts into the events of our own changes
 	seq    uint32
 	buf    []byte
 	writes int // messages sent that change something
@@ -28,15 +28,15 @@ type request struct {
 	flags uint16
 	body  []byte
 	what  func() string // for the error: "add route …"
-	// gone are errors that mean the work was done already.
-	gone []unix.Errno
-	// vague is a removal that may hit another object than the one listed.
-	vague bool
+	// harmless are the errors that mean that the work was already done.
+	harmless []unix.Errno
+	// ambiguous marks a removal that may hit another object than the one listed.
+	ambiguous bool
 }
 
-// answerWait bounds the wait for an answer, which the kernel has ready when
-// sendto returns, or makes while the socket is read.
-const answerWait = 10 // seconds
+// answerTimeoutSeconds bounds the wait for an answer. The kernel has the answer ready when sendto returns, or makes it
+// while the socket is read.
+const answerTimeoutSeconds = 10
 
 func dial() (*conn, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
@@ -46,7 +46,7 @@ func dial() (*conn, error) {
 	err = errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_NETLINK, unix.NETLINK_EXT_ACK, 1),
 		unix.SetsockoptInt(fd, unix.SOL_NETLINK, unix.NETLINK_CAP_ACK, 1),
-		unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: answerWait}),
+		unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: answerTimeoutSeconds}),
 		unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}),
 	)
 	if err == nil {
@@ -68,20 +68,19 @@ func dial() (*conn, error) {
 
 func (c *conn) close() error { return unix.Close(c.fd) }
 
-// batch is the number of messages in one sendto: errors come back one datagram
-// each and must all fit the receive buffer.
-const batch = 128
+// batchSize is the number of messages in one sendto. Each error comes back in its own datagram, and all must fit the
+// receive buffer.
+const batchSize = 128
 
-// named is the number of refusals that an error spells out: thousands in one log
-// line help nobody.
-const named = 10
+// maxListedRefusals is the number of refusals that an error spells out: thousands in one log line help nobody.
+const maxListedRefusals = 10
 
 // change sends the requests in order and goes on after one that the kernel
 // refuses. Only the last of a batch asks for an acknowledgement; refusals are
 // answered in any case.
 func (c *conn) change(ctx context.Context, reqs []request) error {
 	var errs []error
-	for part := range slices.Chunk(reqs, batch) {
+	for part := range slices.Chunk(reqs, batchSize) {
 		if err := ctx.Err(); err != nil {
 			return errors.Join(append(errs, err)...)
 		}
@@ -105,7 +104,7 @@ func (c *conn) change(ctx context.Context, reqs []request) error {
 				}
 				r := part[h.seq-first]
 				last = last || h.seq == c.seq
-				if err := refusal(h, body); err != nil && !slices.ContainsFunc(r.gone, func(e unix.Errno) bool { return errors.Is(err, e) }) {
+				if err := refusal(h, body); err != nil && !slices.ContainsFunc(r.harmless, func(e unix.Errno) bool { return errors.Is(err, e) }) {
 					errs = append(errs, fmt.Errorf("%s: %w", r.what(), err))
 				}
 			})
@@ -114,8 +113,8 @@ func (c *conn) change(ctx context.Context, reqs []request) error {
 			}
 		}
 	}
-	if len(errs) > named {
-		errs = append(errs[:named:named], fmt.Errorf("and %d more", len(errs)-named))
+	if len(errs) > maxListedRefusals {
+		errs = append(errs[:maxListedRefusals:maxListedRefusals], fmt.Errorf("and %d more", len(errs)-maxListedRefusals))
 	}
 	return errors.Join(errs...)
 }
@@ -123,8 +122,8 @@ func (c *conn) change(ctx context.Context, reqs []request) error {
 // errInterrupted says that what was being listed changed meanwhile.
 var errInterrupted = errors.New("it kept changing while it was listed")
 
-// dump calls each for every message of a listing. What each is given is valid
-// during the call only.
+// dump calls each for every message of a dump; the body is valid only during the call. It calls reset before each
+// attempt, and starts again if a change interrupts the dump.
 func (c *conn) dump(typ uint16, body []byte, reset func(), each func(body []byte)) error {
 	for range 8 {
 		reset()
@@ -157,7 +156,7 @@ func (c *conn) dump(typ uint16, body []byte, reset func(), each func(body []byte
 	return errInterrupted
 }
 
-// get gives the one message that answers a question.
+// get sends a request and returns the one message that answers it.
 func (c *conn) get(typ uint16, body []byte) ([]byte, error) {
 	if err := c.ask(typ, 0, body); err != nil {
 		return nil, err
@@ -218,12 +217,12 @@ func (c *conn) send(b []byte) error {
 func (c *conn) receive(each func(h header, body []byte)) error {
 	err := c.read(0, each)
 	if errors.Is(err, unix.EAGAIN) {
-		return fmt.Errorf("the kernel did not answer within %d s", answerWait)
+		return fmt.Errorf("the kernel did not answer within %d s", answerTimeoutSeconds)
 	}
 	return err
 }
 
-// read is receive with recvmsg's flags. The error is EAGAIN where nothing is there.
+// read is receive with recvmsg's flags. It returns EAGAIN if no datagram is there.
 func (c *conn) read(with int, each func(h header, body []byte)) error {
 	n, _, flags, from, err := unix.Recvmsg(c.fd, c.buf, nil, with)
 	for err == unix.EINTR { // the runtime's preemption signals, which do not restart a call with a timeout

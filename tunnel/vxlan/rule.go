@@ -18,7 +18,7 @@ type listedRule struct {
 	tunnel.Rule
 	protocol uint8
 	odd      bool   // it selects by something ours never do
-	message  []byte // sent back, it deletes this rule
+	message  []byte // the kernel's own message; sent back as RTM_DELRULE, it deletes the rule
 }
 
 // rules lists the ip rules of a family with our protocol; AF_UNSPEC is both, IPv4 first.
@@ -27,7 +27,7 @@ func (c *conn) rules(family uint8) ([]listedRule, error) {
 	return slices.DeleteFunc(list, func(r listedRule) bool { return r.protocol != Protocol }), err
 }
 
-// allRules lists the ip rules of a family as rules does, and everybody's: the kernel cannot filter them.
+// allRules is like rules, but lists the rules of every protocol. The kernel cannot filter rules.
 func (c *conn) allRules(family uint8) ([]listedRule, error) {
 	// A struct fib_rule_hdr has the layout of a struct rtmsg, its action in the
 	// place of the type (include/uapi/linux/fib_rules.h).
@@ -89,15 +89,15 @@ func decodeRule(b []byte) listedRule {
 	return r
 }
 
-// mainRule is the priority of the kernel's rule for the main table.
-const mainRule = 32766
+// mainRulePriority is the priority of the kernel's rule for the main table.
+const mainRulePriority = 32766
 
-// actionOf returns what a rule does, and the priority that it skips to. The table of a rule that looks nothing up
-// only tells whose it is.
+// actionOf returns a rule's action and the priority that it skips to. In a rule that looks nothing up, the table only
+// shows which program owns the rule.
 func actionOf(r tunnel.Rule) (action uint8, target int) {
 	switch {
 	case r.From != "":
-		return unix.FR_ACT_GOTO, mainRule
+		return unix.FR_ACT_GOTO, mainRulePriority
 	case r.Past != 0:
 		return unix.FR_ACT_GOTO, r.Past
 	case r.Mask == 0:
@@ -153,8 +153,8 @@ func addRule(r tunnel.Rule) request {
 
 func deleteRule(r listedRule) request {
 	return request{
-		typ: unix.RTM_DELRULE, body: r.message, gone: []unix.Errno{unix.ENOENT},
-		vague: r.odd || r.Value == 0, // a mark of 0 is not listed
-		what:  func() string { return "remove " + ruleString(r.Rule) },
+		typ: unix.RTM_DELRULE, body: r.message, harmless: []unix.Errno{unix.ENOENT},
+		ambiguous: r.odd || r.Value == 0, // a mark of 0 is not listed
+		what:      func() string { return "remove " + ruleString(r.Rule) },
 	}
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Protocol marks our routes and rules (rtm_protocol, FRA_PROTOCOL). It is of no
-// routing daemon in include/uapi/linux/rtnetlink.h.
+// Protocol marks our routes and rules (rtm_protocol, FRA_PROTOCOL). No routing daemon has this number in
+// include/uapi/linux/rtnetlink.h.
 const Protocol = 83
 
 // Applier belongs to the network namespace that it was made in.
@@ -30,10 +30,10 @@ type Applier struct {
 	cfg tunnel.Config
 	log *slog.Logger
 
-	mu      sync.Mutex
-	conn    *conn
-	mirrors map[uint8]*mirror // by address family
-	six     netip.Addr        // the tunnel end in IPv6 that was applied last; most hosts never have one
+	mu        sync.Mutex
+	conn      *conn
+	mirrors   map[uint8]*mirror // by address family
+	localIPv6 netip.Addr        // the IPv6 tunnel end that was applied last; most hosts never have one
 }
 
 func familyOf(ipv6 bool) uint8 {
@@ -43,7 +43,7 @@ func familyOf(ipv6 bool) uint8 {
 	return unix.AF_INET
 }
 
-// New opens the kernel's interface and changes nothing.
+// New opens the netlink sockets and changes nothing.
 func New(cfg tunnel.Config, log *slog.Logger) (*Applier, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tunnel configuration: %w", err)
@@ -54,7 +54,7 @@ func New(cfg tunnel.Config, log *slog.Logger) (*Applier, error) {
 	}
 	a := &Applier{cfg: cfg, log: log, conn: c, mirrors: map[uint8]*mirror{}}
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
-		m, err := newMirror(c, family, announcements)
+		m, err := newMirror(c, family, mirrorBufferSize)
 		if err != nil {
 			return nil, errors.Join(err, a.Close())
 		}
@@ -63,31 +63,31 @@ func New(cfg tunnel.Config, log *slog.Logger) (*Applier, error) {
 	return a, nil
 }
 
-// Close lets go of the kernel's interface; what was applied stays.
+// Close closes the netlink sockets. What was applied stays in the kernel.
 func (a *Applier) Close() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	errs := []error{a.conn.close()}
 	for _, m := range a.mirrors {
-		errs = append(errs, m.hears.close())
+		errs = append(errs, m.events.close())
 	}
 	return errors.Join(errs...)
 }
 
-// Apply makes the device, and what is ours in the plan's tables, equal to the
-// plan. What cannot be done is in the error; the rest is done. Both address families have
-// the one device, which goes by the tunnel end in IPv4 where there is one.
+// Apply makes the device, our routes in the plan's tables and our rules for them equal to the plan. It does all that it
+// can, and returns an error for the rest. Both address families share the device, whose MTU follows the IPv4 tunnel end
+// if there is one.
 func (a *Applier) Apply(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	plan, refused := served(plan)
+	plan, refused := usablePart(plan)
 	if !plan.Local.IsValid() {
 		return refused
 	}
 	if plan.IPv6 {
-		a.six = plan.Local
+		a.localIPv6 = plan.Local
 	}
-	oif, err := a.device(ctx, a.decides(plan.Local))
+	oif, err := a.applyDevice(ctx, a.mtuSource(plan.Local))
 	if err != nil {
 		return errors.Join(refused, err)
 	}
@@ -95,47 +95,48 @@ func (a *Applier) Apply(ctx context.Context, plan tunnel.Plan) error {
 	if err != nil {
 		return errors.Join(refused, err)
 	}
-	return errors.Join(refused, a.tables(ctx, plan, at, a.mirrors[familyOf(plan.IPv6)].look))
+	return errors.Join(refused, a.applyTables(ctx, plan, at, a.mirrors[familyOf(plan.IPv6)].current))
 }
 
-// Remove takes away what is ours in the plan's tables and the rules that lead
-// there. The device stays: another program may be using it.
+// Remove deletes our routes in the plan's tables and the rules that lead there. The device stays: another
+// program may be using it.
 func (a *Applier) Remove(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if plan.IPv6 {
-		a.six = netip.Addr{}
+		a.localIPv6 = netip.Addr{}
 	}
 	family := familyOf(plan.IPv6)
 	nothing := tunnel.Plan{IPv6: plan.IPv6, FirstTable: plan.FirstTable, LastTable: plan.LastTable}
-	err := a.tables(ctx, nothing, end{}, func(first, last, about int) ([]*entry, error) { return a.conn.listed(family, first, last, about) })
-	return errors.Join(err, a.mirrors[family].rest())
+	err := a.applyTables(ctx, nothing, end{}, func(first, last, sizeHint int) ([]*entry, error) {
+		return a.conn.sortedRoutes(family, first, last, sizeHint)
+	})
+	return errors.Join(err, a.mirrors[family].suspend())
 }
 
-// rounds bounds how often a removal is looked over again.
-const rounds = 5
+// maxRounds bounds how often the result of a removal is checked and corrected.
+const maxRounds = 5
 
-// tables brings rules and routes to the plan. In the kernel's requests to delete,
-// what a rule or route does not have means any, so that removing one that others
-// made up under our protocol can hit one of ours: then the outcome is looked at.
-func (a *Applier) tables(ctx context.Context, plan tunnel.Plan, at end, look looking) error {
-	for range rounds {
-		vague, err := a.pass(ctx, plan, at, look)
-		if err != nil || !vague {
+// applyTables makes rules and routes equal to the plan. In a request to delete, the kernel takes a missing attribute
+// for a wildcard. So deleting an object that another program made with our protocol can hit one of ours, and after such
+// a removal the comparison is repeated.
+func (a *Applier) applyTables(ctx context.Context, plan tunnel.Plan, at end, listRoutes routeLister) error {
+	for range maxRounds {
+		ambiguous, err := a.applyOnce(ctx, plan, at, listRoutes)
+		if err != nil || !ambiguous {
 			return err
 		}
 	}
 	return fmt.Errorf("tables %d to %d keep changing while they are brought to the plan", plan.FirstTable, plan.LastTable)
 }
 
-// pass is one comparison and what follows from it. The order keeps packets from
-// meeting half of it: routes before the rule that leads to them, throw routes
-// before the tunnel routes whose outer packets need them, and the reverse for
-// what goes.
-func (a *Applier) pass(ctx context.Context, plan tunnel.Plan, at end, look looking) (vague bool, err error) {
-	put, stale, errRoutes := diffRoutes(plan, at, look)
+// applyOnce compares once and sends the changes. Their order keeps packets from meeting a half-applied plan: routes
+// come before the rule that leads to them, and throw routes before the tunnel routes whose outer packets need them.
+// Removals go in the reverse order.
+func (a *Applier) applyOnce(ctx context.Context, plan tunnel.Plan, at end, listRoutes routeLister) (ambiguous bool, err error) {
+	put, stale, errRoutes := diffRoutes(plan, at, listRoutes)
 	add, drop, errRules := a.diffRules(plan)
-	if errRules != nil { // without them the order cannot be kept
+	if errRules != nil { // without the rules the order cannot be kept
 		return false, errors.Join(errRoutes, errRules)
 	}
 	reqs := slices.Concat(put, add, drop, stale)
@@ -144,16 +145,16 @@ func (a *Applier) pass(ctx context.Context, plan tunnel.Plan, at end, look looki
 	}
 	err = a.conn.change(ctx, reqs)
 	if plan.IPv6 {
-		err = withCure(err)
+		err = withIPv6Hint(err)
 	}
 	a.log.Info("tunnel routes changed", "tables", fmt.Sprintf("%d-%d", plan.FirstTable, plan.LastTable),
 		"routes_put", len(put), "routes_removed", len(stale), "rules_added", len(add), "rules_removed", len(drop))
-	vague = slices.ContainsFunc(reqs, func(r request) bool { return r.vague })
-	return vague, errors.Join(errRoutes, err)
+	ambiguous = slices.ContainsFunc(reqs, func(r request) bool { return r.ambiguous })
+	return ambiguous, errors.Join(errRoutes, err)
 }
 
-// withCure adds what helps where the kernel cannot do what IPv6 takes.
-func withCure(err error) error {
+// withIPv6Hint adds advice to an error that means that the kernel lacks policy routing for IPv6.
+func withIPv6Hint(err error) error {
 	if errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EOPNOTSUPP) {
 		return fmt.Errorf("this kernel does not route IPv6 by mark: start it without ipv6.disable=1, or take one with CONFIG_IPV6_MULTIPLE_TABLES: %w", err)
 	}

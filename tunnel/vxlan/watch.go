@@ -11,47 +11,49 @@ import (
 	"github.com/sallyport/sallyport/internal/listed"
 )
 
-// watchRoom is for a burst of announcements, in bytes.
-const watchRoom = 1 << 20
+// watchBufferSize has room for a burst of events, in bytes.
+const watchBufferSize = 1 << 20
 
-// Watch calls moved when an interface has another MTU than before: ours follows the underlay's
-// at the next Apply, and until then large packets are lost. It does so, too, for a new ip rule
-// that the shortcut must not lead past. It calls mend, with its name, when
-// somebody else took away what is ours: systemd-networkd does it to every ip rule at its restart.
-// It returns when ctx is done.
+// Watch follows the kernel's events until ctx is done.
+//
+// It calls moved when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
+// then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip.
+//
+// It calls mend with the name of an object of ours that another program has removed. systemd-networkd does that to
+// every ip rule when it restarts.
 func (a *Applier) Watch(ctx context.Context, moved func(), mend func(what string)) error {
-	w := &watch{applier: a, mtus: mtus{}, moved: moved, mend: mend} // kept, so that nothing is missed between two subscriptions
+	w := &watch{applier: a, mtus: mtus{}, moved: moved, mend: mend} // outlives a subscription, so no change is missed between two
 	return w.follower().Run(ctx)
 }
 
 func (w *watch) follower() listed.Follower {
 	return listed.Follower{
 		Open: w.open, Heard: w.heard,
-		Lost: func() { w.mend("routes or ip rules, or something else of which too much changes at a time") }, // it may have been about ours
+		Lost: func() { w.mend("routes or ip rules, or something else of which too much changes at a time") }, // a lost event may have been about ours
 		Failed: func(err error) {
 			w.applier.log.Warn("changes of interfaces, routes and ip rules are not followed, and looked at with the next view", "error", err)
 		},
 	}
 }
 
-// watch follows what the kernel announces.
+// watch is the state of one call of Watch.
 type watch struct {
 	applier *Applier
 	mtus    mtus
-	up      bool // our interface is
+	up      bool // whether our device is up
 	moved   func()
 	mend    func(what string)
 }
 
-// open subscribes, and then looks at what may have changed before.
+// open subscribes, and then lists the interfaces to catch changes from before the subscription.
 func (w *watch) open() (*nl.NetlinkSocket, error) {
 	sock, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV4_RULE,
 		unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV6_RULE)
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to changes of interfaces, routes and ip rules: %w", err)
 	}
-	if sock.SetReceiveBufferSize(watchRoom, true) != nil {
-		_ = sock.SetReceiveBufferSize(watchRoom, false)
+	if sock.SetReceiveBufferSize(watchBufferSize, true) != nil {
+		_ = sock.SetReceiveBufferSize(watchBufferSize, false)
 	}
 	w.applier.mu.Lock()
 	links, err := w.applier.conn.links()
@@ -69,7 +71,7 @@ func (w *watch) open() (*nl.NetlinkSocket, error) {
 func (w *watch) heard(m syscall.NetlinkMessage) {
 	switch m.Header.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
-		if len(m.Data) >= unix.SizeofIfInfomsg && m.Data[0] == unix.AF_UNSPEC { // a bridge tells of its ports apart
+		if len(m.Data) >= unix.SizeofIfInfomsg && m.Data[0] == unix.AF_UNSPEC { // skips the AF_BRIDGE events of a bridge's ports
 			w.link(decodeLink(m.Data), m.Header.Type == unix.RTM_DELLINK)
 		}
 	case unix.RTM_NEWRULE:
@@ -83,11 +85,11 @@ func (w *watch) heard(m syscall.NetlinkMessage) {
 	}
 }
 
-// link takes what an interface is now. The MTU of ours does not count, or who sets it again and
-// again would be fought as fast. Its routes go with it, unannounced.
+// link processes the new state of an interface. A new MTU of our own device is ignored, or we would fight a program
+// that keeps setting it in a tight loop. When our device goes down or away, its routes vanish without events.
 func (w *watch) link(l link, gone bool) {
 	name := w.applier.cfg.Device
-	if other := w.mtus.differ(l, gone); other && l.name != name {
+	if other := w.mtus.update(l, gone); other && l.name != name {
 		w.moved()
 	}
 	if l.name != name {
@@ -99,7 +101,8 @@ func (w *watch) link(l link, gone bool) {
 	}
 }
 
-// deviceUp asks the kernel: what it announced may be of before our own Apply, and heard late.
+// deviceUp asks the kernel whether the device is up. An event may arrive late, and describe the state
+// before our own Apply.
 func (a *Applier) deviceUp() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -107,12 +110,12 @@ func (a *Applier) deviceUp() bool {
 	return err == nil && dev.up
 }
 
-// lost says what of ours somebody else took away or replaced, "" for nothing.
+// lost names the object of ours that another program removed or replaced by this event, or returns "".
 func (a *Applier) lost(m syscall.NetlinkMessage) string {
 	if len(m.Data) < unix.SizeofIfAddrmsg {
 		return ""
 	}
-	a.mu.Lock() // what this program changes is announced while it does
+	a.mu.Lock() // waits for a running Apply or Remove, whose events arrive before it ends
 	defer a.mu.Unlock()
 	have := a.mirrors[m.Data[0]]
 	if m.Header.Pid == a.conn.port || have == nil || have.last == 0 {
@@ -126,7 +129,7 @@ func (a *Applier) lost(m syscall.NetlinkMessage) string {
 		}
 	case unix.RTM_DELRULE:
 		r := decodeRule(m.Data)
-		if r.protocol == Protocol && (within(r.Table) || a.ledOut(have, r)) {
+		if r.protocol == Protocol && (within(r.Table) || a.isLiveWayOutRule(have, r)) {
 			return ruleString(r.Rule)
 		}
 	default:
@@ -139,8 +142,9 @@ func (a *Applier) lost(m syscall.NetlinkMessage) string {
 	return ""
 }
 
-// ledOut says whether the rule is the gateway's of the ways out, and these are there: package wayout takes the rule away last.
-func (a *Applier) ledOut(have *mirror, r listedRule) bool {
+// isLiveWayOutRule reports whether r is the gateway's rule for the routes of package wayout, and those routes still
+// exist. wayout itself removes the rule only after them.
+func (a *Applier) isLiveWayOutRule(have *mirror, r listedRule) bool {
 	if r.Table != a.cfg.TableBase || have.first != a.cfg.TableBase+a.cfg.Marks.Down() {
 		return false
 	}
@@ -148,11 +152,11 @@ func (a *Applier) ledOut(have *mirror, r listedRule) bool {
 	return err == nil && len(ways) > 0
 }
 
-// mtus of interfaces.
+// mtus holds the MTU of each interface, by index.
 type mtus map[int]int
 
-// differ takes what is so now, and says whether it was otherwise before.
-func (m mtus) differ(l link, gone bool) bool {
+// update records the link's MTU, and reports whether the link had another MTU before.
+func (m mtus) update(l link, gone bool) bool {
 	before, known := m[l.index]
 	m[l.index] = l.mtu
 	if gone {

@@ -23,7 +23,7 @@ func TestAnotherMTU(t *testing.T) {
 		{1, 1400, false, true}, {1, 1400, false, false}, {2, 1400, false, false},
 		{1, 1300, true, false}, {1, 1500, false, false}, {1, 9000, false, true},
 	} {
-		if got := m.differ(link{index: s.index, mtu: s.mtu}, s.gone); got != s.want {
+		if got := m.update(link{index: s.index, mtu: s.mtu}, s.gone); got != s.want {
 			t.Errorf("%d: %+v gives %t", i, s, got)
 		}
 	}

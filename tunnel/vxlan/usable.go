@@ -8,9 +8,9 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// served is the part of the plan that can be put into the kernel, its routes in the
-// order of their places, and why the rest cannot. Without a Local nothing can.
-func served(plan tunnel.Plan) (tunnel.Plan, error) {
+// usablePart returns the part of the plan that can be applied, with its routes sorted by key, and an error for the
+// rest. Without plan.Local nothing can be applied.
+func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 	switch {
 	case plan.Local.IsValid():
 	case plan.IPv6:
@@ -18,9 +18,9 @@ func served(plan tunnel.Plan) (tunnel.Plan, error) {
 	default:
 		return tunnel.Plan{}, errors.New("the tunnel end of this host is not known: give its address with --node-ip")
 	}
-	inPlace := func(a, b tunnel.Route) int { return placeOf(a).compare(placeOf(b)) }
-	if !slices.IsSortedFunc(plan.Routes, inPlace) {
-		plan.Routes = slices.SortedStableFunc(slices.Values(plan.Routes), inPlace)
+	byKey := func(a, b tunnel.Route) int { return keyOf(a).compare(keyOf(b)) }
+	if !slices.IsSortedFunc(plan.Routes, byKey) {
+		plan.Routes = slices.SortedStableFunc(slices.Values(plan.Routes), byKey)
 	}
 	var errs []error
 	var last key
@@ -32,10 +32,10 @@ func served(plan tunnel.Plan) (tunnel.Plan, error) {
 			err = fmt.Errorf("route %s in table %d: not a network", r.Dst, r.Table)
 		case r.Table < plan.FirstTable || r.Table > plan.LastTable:
 			err = fmt.Errorf("route %s in table %d: outside of tables %d to %d", r.Dst, r.Table, plan.FirstTable, plan.LastTable)
-		case placeOf(r) == last:
+		case keyOf(r) == last:
 			err = fmt.Errorf("route %s in table %d: twice in one plan", r.Dst, r.Table)
 		default:
-			last = placeOf(r)
+			last = keyOf(r)
 		}
 		return err
 	}

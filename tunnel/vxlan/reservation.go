@@ -11,16 +11,17 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Claim gives the marks with the slots that are in force on this host, those of the plan that is
-// made with them among them: agent and gateway of a host must agree, and a connection has the mark
-// of its slot for life. The kernel's list of rules decides who was first. Of two VIPs of different address
-// families that are claimed at the same moment both may get one slot. That harms neither: each has its own
-// family's rules and routes. Where the VIPs do not fit, the plan is of those that have a slot.
+// Claim reserves the slots of the plan that planned returns, and returns the marks with all slots that are then in
+// force on this host. A host's agent and gateway must agree on the slots, and a connection keeps the mark of its slot
+// for life. The kernel's list of rules decides which reservation was first.
+//
+// Two VIPs of different address families that are reserved at the same moment may get the same slot. That is harmless,
+// because each family has its own rules and routes. If the VIPs do not fit, the plan covers those that have a slot.
 func (a *Applier) Claim(ctx context.Context, marks tunnel.Marks, planned func(tunnel.Marks) (tunnel.Plan, error)) (tunnel.Marks, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var full error          // in the round before
-	for range 10 * rounds { // each lost one is a VIP of the other program's that is new at this moment
+	var full error             // the previous round's error that the VIPs do not fit
+	for range 10 * maxRounds { // a round is lost only when the other program reserves a new VIP at that moment
 		list, err := a.conn.rules(unix.AF_UNSPEC)
 		if err != nil {
 			return marks, err
@@ -32,7 +33,7 @@ func (a *Applier) Claim(ctx context.Context, marks tunnel.Marks, planned func(tu
 		marks = marks.Claimed(have)
 		plan, err := planned(marks)
 		var reqs []request
-		for _, r := range list { // first, for a new claim may be of the same slot
+		for _, r := range list { // delete first: a new reservation may be for the same slot
 			if r.To.IsValid() && plan.FirstTable <= r.Table && r.Table <= plan.LastTable && !slices.Contains(plan.Rules, r.Rule) {
 				reqs = append(reqs, deleteRule(r))
 			}
@@ -46,7 +47,7 @@ func (a *Applier) Claim(ctx context.Context, marks tunnel.Marks, planned func(tu
 			return marks, err
 		}
 		if full = err; full != nil {
-			marks.Given = nil // what nobody claims is free
+			marks.Given = nil // forget the slots that no rule reserves
 		}
 		if err := a.conn.change(ctx, reqs); err != nil {
 			return marks, err
@@ -55,8 +56,8 @@ func (a *Applier) Claim(ctx context.Context, marks tunnel.Marks, planned func(tu
 	return marks, errors.New("the slots of VIPs keep changing while they are claimed")
 }
 
-// Claimed gives the marks with the slots that are in force, and the VIPs that the program of the
-// plan's tables has claimed.
+// Claimed returns the marks with the slots that are in force, and the VIPs that the program with the plan's tables has
+// reserved slots for.
 func (a *Applier) Claimed(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, []netip.Addr, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
