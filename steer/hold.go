@@ -11,22 +11,21 @@ const (
 	known     = "known"
 )
 
-// hold is what becomes of packets that no route has taken: those of the node's pods
-// that nobody knows yet wait outside, and those that only others may send end. Both
-// are dropped before the connection is confirmed, which happens on the way out
-// (net/netfilter/nf_conntrack_proto.c), so that no entry of a path not chosen is left
-// and the next try is judged anew.
-type hold struct {
+// holdBack holds the rules for packets that no route has taken. They drop packets to a route's destination from pods
+// that the agent does not know yet, and packets to an exclusive route's destination from pods that it does not select.
+// The drop comes before conntrack confirms the connection, which happens on the way out
+// (net/netfilter/nf_conntrack_proto.c). So no entry with the wrong path is left, and the next try is judged anew.
+type holdBack struct {
 	sets        []nf.Set
 	classifiers []nf.Classifier
 	rules       []nf.Rule // at the end of the steering chain
 	chains      []nf.Chain
 }
 
-func holdOf(plan cluster.Plan, h cluster.Hold) hold {
+func holdBackOf(plan cluster.Plan, h cluster.Hold) holdBack {
 	const found = 1
 	waits, only := cluster.Held(held, plan, found), cluster.Exclusive(exclusive, plan, found)
-	out := hold{sets: []nf.Set{{Name: known, Addrs: h.Known, Frees: true}}}
+	out := holdBack{sets: []nf.Set{{Name: known, Addrs: h.Known, Frees: true}}}
 	drop := func(c nf.Classifier, match nf.Match, counter string) []nf.Rule {
 		if len(c.Others) == 0 {
 			return nil
@@ -52,7 +51,7 @@ func holdOf(plan cluster.Plan, h cluster.Hold) hold {
 		}
 		set := "pods-of-" + r.Namespace
 		out.sets = append(out.sets, nf.Set{Name: set, Addrs: r.Addrs})
-		last := &out.chains[len(out.chains)-1].Rules // of those that only others may send
+		last := &out.chains[len(out.chains)-1].Rules // the rules of the NotSelected chain
 		*last = append([]nf.Rule{{Match: nf.Match{SrcSet: set}, Count: NotSelectedOf(r.Namespace)}}, *last...)
 	}
 	out.chains = append([]nf.Chain{{Name: "pods", Rules: append(unknown, others...)}}, out.chains...)

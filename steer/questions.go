@@ -10,31 +10,31 @@ import (
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
-// AskedByTCP counts questions for a route's name that came by TCP, where nothing of ours answers.
+// AskedByTCP counts DNS queries for a route's name that came over TCP, which the agent does not serve.
 const AskedByTCP = "asked_by_tcp"
 
-// Counters of questions that are led to the agent, and of those that the host lets through to it. They are read in the
-// order of their names: what comes meanwhile is never taken for lost.
+// Counters of the DNS queries that are diverted to the agent, and of those that the host's firewall lets through to it.
+// They are read in the order of their names, so a query that arrives between the two reads is never counted as lost.
 const (
 	QuestionsLed     = "questions_1_led"
 	QuestionsArrived = "questions_2_arrived"
 )
 
 const (
-	named      = "named" // pods that have a route with a host
-	dns        = 53
-	longestOne = 63 // bytes of a label (RFC 1035, 2.3.4)
+	named          = "named" // set of the pods that have a route with a host name
+	dnsPort        = 53
+	maxLabelLength = 63 // in bytes (RFC 1035, 2.3.4)
 )
 
-// Questions have the node's agent answer what pods ask DNS for routes' names, and nothing else of it. Each packet is
-// judged, not each connection: resolvers ask for many names from one port. So they get a zone of connection tracking
-// of their own.
+// Questions diverts the pods' DNS queries for routes' names, and no others, to the node's agent. Resolvers ask for many
+// names from one port, so each packet is judged, not each connection. That is why the diverted queries get a conntrack
+// zone of their own.
 type Questions struct {
 	Zone uint16
-	At   netip.AddrPort // where the agent answers, of the table's family
+	At   netip.AddrPort // where the agent answers, in the table's address family
 }
 
-// Into adds the rules to the agent's table. Without a route that has a host there are none.
+// Into adds the rules to the agent's table. It adds none unless a route has a host name.
 func (q Questions) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 	var hosts []string
 	for _, r := range plan.Routes {
@@ -83,10 +83,10 @@ func (q Questions) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 	port := nf.Ports{First: q.At.Port(), Last: q.At.Port()}
 	t.Chains = append(append(t.Chains,
 		nf.Chain{Name: "questions", Hook: nf.PreroutingRaw, Early: true, Rules: []nf.Rule{ // before NodeLocal DNSCache exempts its address from tracking
-			{Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dns}, Action: nf.Goto{Chain: "asking"}},
+			{Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dnsPort}, Action: nf.Goto{Chain: "asking"}},
 		}},
 		nf.Chain{Name: "here", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
-			{Match: nf.Match{Protocol: udp, DstPort: dns, Zone: q.Zone}, Action: nf.Divert{To: q.At}},
+			{Match: nf.Match{Protocol: udp, DstPort: dnsPort, Zone: q.Zone}, Action: nf.Divert{To: q.At}},
 		}},
 		nf.Chain{Name: "only-asked", Hook: nf.InputFilter, Rules: []nf.Rule{
 			{Match: nf.Match{Dst: q.At.Addr(), Protocol: udp, DstPort: q.At.Port(), NotZone: q.Zone}, Action: nf.Drop{}, Why: "sent here by nothing of ours"},
@@ -102,11 +102,11 @@ func (q Questions) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 	), chains...)
 }
 
-// byLength sorts the names by the length of their first label, so that a question is compared with few: a chain of
-// rules for each. A name of a wildcard may have any.
+// byLength groups the names by the length of their first label, one chain for each length, so that a query is compared
+// with only a few names. A wildcard is in every chain.
 func byLength(hosts []string, at int, prefix string) (lengths map[int]string, chains []nf.Chain) {
 	lengths = map[int]string{}
-	for n := 1; n <= longestOne; n++ {
+	for n := 1; n <= maxLabelLength; n++ {
 		c := nf.Chain{Name: fmt.Sprintf("%s-%d", prefix, n)}
 		for _, host := range hosts {
 			asks := nf.Question{Name: host, At: at}

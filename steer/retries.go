@@ -12,21 +12,20 @@ import (
 // tcp is the number of the only protocol whose connections begin with a SYN.
 const tcp = 6
 
-// Retries are the connections that a route takes, as a look-up that holds the whole
-// answer in two steps: the class of the source, then the longest prefix of the
-// destination within that class.
+// Retries describes the TCP connections that routes take, as a look-up in two steps: the class of the source, then the
+// longest prefix of the destination within that class.
 type Retries struct {
 	Classes      map[netip.Addr]int
-	Destinations map[Destination][]nf.Ports // sorted and disjoint, never none
+	Destinations map[Destination][]nf.Ports // sorted, disjoint, never empty
 }
 
-// Destination of a class's connections.
+// Destination is a prefix that the sources of a class connect to.
 type Destination struct {
 	Class  int
 	Prefix netip.Prefix
 }
 
-// NewRetries are the plan's. No prefix of a class contains another of it.
+// NewRetries returns the plan's Retries. No prefix of a class contains another prefix of that class.
 func NewRetries(plan cluster.Plan) Retries {
 	c := cluster.Classifier(classifier, plan, func(cluster.PlannedRoute) uint32 { return 1 })
 	r := Retries{Classes: make(map[netip.Addr]int, len(c.Sources)), Destinations: map[Destination][]nf.Ports{}}
@@ -68,7 +67,7 @@ func prefixesOf(first, last netip.Addr) []netip.Prefix {
 	return out
 }
 
-// endOf is the highest address of a prefix.
+// endOf returns the highest address of a prefix.
 func endOf(p netip.Prefix) netip.Addr {
 	raw := p.Masked().Addr().AsSlice()
 	for bit := p.Bits(); bit < 8*len(raw); bit++ {

@@ -13,35 +13,35 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// TableName of the agent's table.
+// TableName is the name of the agent's table.
 const TableName = "sally_node"
 
 // Counters of packets that the agent drops.
 const (
 	// Strayed packets were meant for the tunnel but would have gone elsewhere.
 	Strayed = "strayed"
-	// Stranger packets came out of the tunnel's port from an address that is no node.
+	// Stranger packets were sent to the tunnel's port from an address that is no node.
 	Stranger = "refused_stranger"
 	// Unknown packets came, for a route's destination, from a pod of this node that
 	// the agent does not know yet, or not any more.
 	Unknown = "held_unknown"
 	// Unmatched packets came out of the tunnel and belong to no connection of a pod.
 	Unmatched = "refused_unmatched"
-	// Shut packets were for a destination of a family for which their route has no VIP.
+	// Shut packets were for a destination in an address family in which their route has no VIP.
 	Shut = "shut"
 	// NotSelected packets were for the destination of an exclusive route, from a pod
 	// that it does not select.
 	NotSelected = "kept_out"
 )
 
-// notSelectedOf begins the name of a namespace's part of NotSelected.
-const notSelectedOf = NotSelected + "/"
+// notSelectedPrefix and a namespace make the name of the counter for that namespace's share of NotSelected.
+const notSelectedPrefix = NotSelected + "/"
 
-// NotSelectedOf is the counter of a namespace's part of NotSelected.
-func NotSelectedOf(namespace string) string { return notSelectedOf + namespace }
+// NotSelectedOf returns the name of the counter for a namespace's share of NotSelected.
+func NotSelectedOf(namespace string) string { return notSelectedPrefix + namespace }
 
-// NamespaceOf is the namespace whose part a counter counts; false for other counters.
-func NamespaceOf(counter string) (string, bool) { return strings.CutPrefix(counter, notSelectedOf) }
+// NamespaceOf returns the namespace of a counter that NotSelectedOf named, and false for other counters.
+func NamespaceOf(counter string) (string, bool) { return strings.CutPrefix(counter, notSelectedPrefix) }
 
 const (
 	classifier = "routes"
@@ -50,8 +50,8 @@ const (
 	byItsVIP   = "by-its-vip" // chain that sends a packet back by the VIP of its connection
 )
 
-// Table is the agent's rule set for one family's part of a plan. The VIPs are those that have a
-// way from this node; h is what the node holds back.
+// Table returns the agent's rules for one address family's part of a plan. vips are the VIPs that this node has routes
+// to; h says whose packets the node holds back.
 func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips []tunnel.Way) nf.Table {
 	marks := make(map[netip.Addr]uint32, len(vips))
 	var insides []netip.Addr
@@ -68,20 +68,20 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		{Match: nf.Match{In: cfg.Device}, Action: nf.Goto{Chain: "from-tunnel"}},
 	}}
 	tcp, udp, icmp := nf.Protocols{"tcp"}, nf.Protocols{"udp"}, nf.ICMP(v6)
-	// Whoever sends to a tunnel's port of this host with a mark was looked at by a gateway here.
+	// A packet to this host's tunnel port that has a mark was already checked by a gateway on this host.
 	atPort := nf.Match{Mark: &none, Protocol: udp, DstPort: cfg.Port, DstLocal: true}
 	ways := []nf.Chain{
-		// Replies were let through. A gateway's own connections bear marks of VIPs. The rest is
-		// of a connection that this node does not know: tracking would take it for one that
-		// the partner began, and the pod's answers, which nobody steers, for its replies.
+		// Replies have already passed, and a gateway's own connections carry a VIP's mark. Any other packet belongs to
+		// a connection that this node does not know. Conntrack would record it as begun by the partner, and the pod's
+		// packets as its replies, which are not steered.
 		{Name: "from-tunnel", Rules: []nf.Rule{
 			{Match: nf.Match{ConnMark: &none, Protocol: icmp, DstLocal: true}, Action: nf.Drop{}, Why: "a gateway asks whether an agent is here"},
 			{Match: nf.Match{ConnMark: &none}, Count: Unmatched, Action: nf.Drop{}},
-			// What belongs to none at all has no mark to look at: a pod's RST, say, that was tunnelled
-			// here since this host has the VIP from elsewhere.
+			// An invalid packet has no connection, and so no connection mark to match. An example is a pod's RST that
+			// was tunnelled here after this host took over the VIP.
 			{Match: nf.Match{State: nf.Invalid}, Count: Unmatched, Action: nf.Drop{}},
 		}},
-		// By a gateway on this host: of what is tunnelled to it, not of what pods send.
+		// A gateway on this host sets these marks, on packets that are tunnelled to it. Pods' packets have none.
 		{Name: "marked-in", Rules: []nf.Rule{
 			{Match: nf.Match{In: cfg.Device}, Action: nf.Goto{Chain: "called"}},
 		}},
@@ -97,14 +97,15 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 			{Action: nf.SetMark(none), Why: "it has done its work, and costs a look-up per packet"},
 		}},
 	}
-	// This node's own word about an answer, such as that it is too large for the pod: by its own way it would tell the partner
-	// of a pod's address, of which the partner knows nothing. The gateway makes it the VIP's.
-	// All that the host sends passes here, so that one look has to do for whatever is no such word.
+	// These chains send this node's own ICMP errors about a reply, such as "too large for the pod",
+	// through the tunnel, where the gateway translates them to the VIP. By the ordinary route they would
+	// name the pod's address, which the partner does not know. Every packet that the host sends passes
+	// here, so a single rule must dismiss all the others.
 	errors, answers := nf.Chain{Name: "errors", Hook: nf.OutputRoute}, nf.Chain{Name: byItsVIP, Rules: []nf.Rule{
 		{Match: nf.Match{DstSet: known}, Action: nf.Return{}, Why: "for a pod: what a router says of a packet that the pod sent"},
 	}}
-	// The first packets of a partner that connects to a VIP have the VIP as the tunnel's outer source. The mark that
-	// tells of it outlives decapsulation, and the connection takes it over.
+	// The first packets of a partner that connects to a VIP have the VIP as the tunnel's outer source. They get that
+	// VIP's mark, which survives decapsulation and is then copied to the connection.
 	fromVIP, called := nf.GotoBySource{}, map[uint32]string{}
 	to := map[uint32]string{}
 	var gone []nf.Rule
@@ -139,8 +140,8 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		errors.Rules = []nf.Rule{{Match: nf.Match{Mark: &none, NotConnMark: &none, Direction: nf.Original, Protocol: icmp}, Action: nf.Goto{Chain: answers.Name}}}
 	}
 	ways = append(ways, strangers, ofCalled, answers)
-	// A route without a VIP of this family must not let its packets out another way. Who is told at
-	// once tries the partner's other addresses.
+	// A route without a VIP of this family must not let its packets out another way. They are rejected, not dropped, so
+	// that the client tries the partner's other addresses at once.
 	noWay := nf.Masked{Value: cfg.Marks.Value(cfg.Marks.Down()), Mask: cfg.Marks.Mask}
 	value := func(r cluster.PlannedRoute) uint32 {
 		if mark, known := marks[r.VIP]; known {
@@ -157,11 +158,11 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		nf.Rule{Match: nf.Match{NotConnMark: &none}, Count: Strayed, Action: nf.Drop{}, Why: "its VIP has no route any more, its source was never translated"},
 		nf.Rule{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 		nf.Rule{Match: nf.Match{DstLocal: true}, Action: nf.Return{}, Why: "no route leads here, and IPVS has the Services' addresses here"},
-		// New ones, and those that conntrack cannot place or was told to leave alone: no
-		// NAT touches these, they would leave with the pod's address.
+		// This classifies new connections, and also invalid and untracked packets: no NAT touches those, so they would
+		// leave with the pod's address.
 		nf.Rule{Action: sending},
 	)
-	back := holdOf(plan, h)
+	back := holdBackOf(plan, h)
 	classify.Rules = append(classify.Rules, back.rules...)
 	ways = append(ways, back.chains...)
 

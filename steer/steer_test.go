@@ -95,7 +95,7 @@ func TestQuestions(t *testing.T) {
 	}
 	golden(t, "testdata/questions.txt", table.Listing())
 	lengths, chains := byLength([]string{"api.partner.example", "*.pay.example"}, 20, "asked")
-	if len(lengths) != longestOne || len(chains) != longestOne || len(chains[2].Rules) != 2 || *chains[62].Rules[0].Match.Asks != (nf.Question{Name: "pay.example", At: 20 + 1 + 63}) {
+	if len(lengths) != maxLabelLength || len(chains) != maxLabelLength || len(chains[2].Rules) != 2 || *chains[62].Rules[0].Match.Asks != (nf.Question{Name: "pay.example", At: 20 + 1 + 63}) {
 		t.Errorf("a wildcard is looked for behind labels of %d lengths: %v", len(lengths), chains[62])
 	}
 	none := nf.Table{Name: TableName}

@@ -1,7 +1,7 @@
-// Package ask tells, from another host, whether anything keeps a node's selected pods to the
-// tunnel. It needs nothing of the node's programs, whatever their release: a node is sent a ping
-// inside a tunnel packet, which the agent's rules drop, as they outlive the agent. A gateway
-// alone lets it by, and where there is neither nobody has the tunnel's port.
+// Package ask finds out, from another host, whether a node steers its selected pods into the tunnel. It needs no help
+// from the node's programs, so it works with every release: it sends the node a ping inside a tunnel packet. The
+// agent's rules, which outlive the agent, drop that ping. A node with only a gateway answers it, and on a node with
+// neither the tunnel's port is closed.
 package ask
 
 import (
@@ -21,31 +21,32 @@ import (
 )
 
 const (
-	tries = 3
-	wait  = 500 * time.Millisecond // for an answer, which comes at once
+	tries         = 3
+	answerTimeout = 500 * time.Millisecond // a node that answers does so at once
 )
 
-// Unsteered is true where the node answered as one does that steers nothing of the addresses' family. Silence is not
-// told from rules: a host's firewall may be the reason for it. It takes NET_RAW.
+// Unsteered reports whether the node's answer shows that it steers nothing of the addresses' family. A silent node
+// counts as steering, although the host's firewall may be the cause of the silence. It needs CAP_NET_RAW.
 func Unsteered(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (bool, error) {
-	return asked(ctx, cfg, from, from, node)
+	return probe(ctx, cfg, from, from, node)
 }
 
-// Deaf is true where there is no agent, or where the node answers pings, but none that a VIP's holder sends through the
-// tunnel as that VIP. So come a partner's first packets, and an agent of a release without callbacks refuses them.
+// Deaf reports whether the node cannot take callbacks: it has no agent, or it answers ordinary pings but not a ping
+// through the tunnel with the VIP as the outer source. A partner's first packets arrive that way, and the agent of a
+// release without callbacks refuses them.
 func Deaf(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
 	if none, err := Unsteered(ctx, cfg, from, node); none || err != nil {
 		return none, err
 	}
-	if heard, err := asked(ctx, cfg, vip, from, node); heard || err != nil {
+	if heard, err := probe(ctx, cfg, vip, from, node); heard || err != nil {
 		return false, err
 	}
-	return asked(ctx, tunnel.Config{}, from, from, node)
+	return probe(ctx, tunnel.Config{}, from, from, node)
 }
 
-// asked is true where the node answers a ping through the tunnel, which comes from the outer address, or says that
-// it has no tunnel; without a tunnel it is an ordinary ping.
-func asked(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr) (bool, error) {
+// probe pings the node through the tunnel, with outer as the outer source. It reports whether the node answered or its
+// tunnel port is closed. If cfg has no port, it sends an ordinary ping.
+func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr) (bool, error) {
 	icmp, udp := "ip4:icmp", "udp4"
 	if node.Is6() {
 		icmp, udp = "ip6:ipv6-icmp", "udp6"
@@ -78,7 +79,7 @@ func asked(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr)
 		} else if err != nil {
 			return false, fmt.Errorf("ask %s: %w", node, err)
 		}
-		if err := pings.SetReadDeadline(time.Now().Add(wait)); err != nil {
+		if err := pings.SetReadDeadline(time.Now().Add(answerTimeout)); err != nil {
 			return false, err
 		}
 		if answered(pings, node, id) {
@@ -91,8 +92,8 @@ func asked(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr)
 	return false, nil
 }
 
-// answered reads until the node's echo, or until nothing more is waited for. That the port is closed is told
-// to who writes next.
+// answered reports whether the node's echo reply arrives before the read deadline. A closed port does not show here,
+// but as the error of the next write.
 func answered(pings net.PacketConn, node netip.Addr, id uint16) bool {
 	buf := make([]byte, 1500)
 	for {
@@ -106,13 +107,13 @@ func answered(pings net.PacketConn, node netip.Addr, id uint16) bool {
 	}
 }
 
-// Of ICMPv6 (RFC 4443).
+// ICMPv6 message types (RFC 4443).
 const (
 	echoRequest = 128
 	echoReply   = 129
 )
 
-// packet is an echo request (RFC 792, RFC 4443) in VXLAN-GPE (draft-ietf-nvo3-vxlan-gpe, section 3.1).
+// packet returns an echo request (RFC 792, RFC 4443) in VXLAN-GPE (draft-ietf-nvo3-vxlan-gpe, section 3.1).
 func packet(vni uint32, from, to netip.Addr, id uint16) []byte {
 	gpe := []byte{0x0c, 0, 0, 1, byte(vni >> 16), byte(vni >> 8), byte(vni), 0}
 	if to.Is6() {
@@ -129,16 +130,16 @@ func packet(vni uint32, from, to netip.Addr, id uint16) []byte {
 
 func echo(from, to netip.Addr, id uint16) []byte {
 	text := append(binary.BigEndian.AppendUint16([]byte{8, 0, 0, 0}, id), 0, 0)
-	var ends []byte // of which ICMPv6 has a checksum, too
+	var pseudoHeader []byte // the pseudo-header, which ICMPv6's checksum also covers
 	if to.Is6() {
 		text[0] = echoRequest
-		ends = slices.Concat(from.AsSlice(), to.AsSlice(), []byte{0, 0, 0, byte(len(text)), 0, 0, 0, unix.IPPROTO_ICMPV6})
+		pseudoHeader = slices.Concat(from.AsSlice(), to.AsSlice(), []byte{0, 0, 0, byte(len(text)), 0, 0, 0, unix.IPPROTO_ICMPV6})
 	}
-	binary.BigEndian.PutUint16(text[2:], checksum(append(ends, text...)))
+	binary.BigEndian.PutUint16(text[2:], checksum(append(pseudoHeader, text...)))
 	return text
 }
 
-// checksum of RFC 1071, of an even number of bytes.
+// checksum returns the Internet checksum (RFC 1071) of an even number of bytes.
 func checksum(b []byte) uint16 {
 	var sum uint32
 	for i := 0; i < len(b); i += 2 {
