@@ -7,17 +7,17 @@ import (
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
-// RefusedCaller counts who connects to a port of a VIP that a Service answers at, and is not listed.
+// RefusedCaller counts packets from unlisted callers to a VIP's port at which a Service answers.
 const RefusedCaller = "refused_caller"
 
 const (
-	callers = "callers" // who may connect to which port
-	ports   = "ports"   // that Services answer at, whoever calls
-	called  = "called"  // pods that answer, and the spread over them
-	call    = "call"    // chain of what comes to one of the ports
+	callers = "callers" // classifier: which callers may connect to which port
+	ports   = "ports"   // classifier: the ports at which Services answer, for any caller
+	called  = "called"  // set of the pods that answer, and the spread over them
+	call    = "call"    // chain for new connections to one of those ports
 )
 
-// callbacks are what the rules have besides where partners connect to VIPs. Without callbacks there is nothing of it.
+// callbacks holds the parts of the table that let partners connect to VIPs. It is empty if the plan has no callbacks.
 type callbacks struct {
 	sets        []nf.Set
 	classifiers []nf.Classifier
@@ -25,17 +25,18 @@ type callbacks struct {
 	counters    []string
 	chains      []nf.Chain
 
-	down    []nf.Rule // spare what goes down to a called pod what is for packets that come up
-	arrives []nf.Rule // at a VIP
-	out     []nf.Rule // into the tunnel
-	keep    []nf.Rule // the caller's own address
+	down    []nf.Rule // exempt packets that go down to a called pod from the rules for packets that come up
+	arrives []nf.Rule // for packets that arrive at a VIP
+	out     []nf.Rule // for packets that leave into the tunnel
+	keep    []nf.Rule // keep the caller's source address
 }
 
-// callbacksOf the plan. The marks are those of the VIPs; routes counts packets by their connection's mark.
+// callbacksOf returns the rules for the plan's callbacks. marks has each VIP's mark; routes is the action that counts
+// packets by their connection's mark.
 //
-// Only the first packets, until the pod has answered, have the VIP's mark, and with it the tunnel's outer
-// source that tells the pod's node whose connection it is. All others go down as replies do, so that a
-// connection does not end when its pod is not ready for a moment.
+// Until the pod has answered, packets carry the VIP's mark. That gives them the VIP as the tunnel's outer source, which
+// tells the pod's node which VIP the connection belongs to. Later packets go down as replies do, so that a connection
+// survives when its pod is not ready for a moment.
 func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, routes nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
 	none, down := nf.Masked{Mask: mask}, nf.Masked{Value: cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.Down()), Mask: mask}

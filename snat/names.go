@@ -7,16 +7,15 @@ import (
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
-// told are the rules by which nodes are told at a VIP which addresses partners' names have. Without a route that has
-// a host there are none.
-type told struct {
+// nameRules let nodes ask a VIP for the addresses of partners' names. There are none unless a route has a host name.
+type nameRules struct {
 	outer, input, out []nf.Rule
 	chains            []nf.Chain
 }
 
-// toldAt the address that moves with the VIP. It goes past connection tracking, where the host's firewall would take it
-// for what others sent to the VIP.
-func toldAt(cfg Config, plan cluster.Plan) (t told) {
+// nameRulesOf returns the rules for queries to the VIPs' tunnel addresses. The queries bypass conntrack, where the
+// host's firewall would take them for other traffic to the VIP.
+func nameRulesOf(cfg Config, plan cluster.Plan) (t nameRules) {
 	if cfg.NamesPort == 0 || !slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return len(r.Hosts) > 0 }) {
 		return t
 	}

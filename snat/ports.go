@@ -10,9 +10,9 @@ import (
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
-// pools are the ranges of source ports that translations use, of which a connection
-// takes the one on its own port's side of the NodePorts, and of 1024, for some servers ask
-// for a port that only root could take (RFC 1813, section 4.4); none: those of the kernel.
+// pools returns the ranges of source ports for translation, or nil to leave the choice to the kernel. A connection uses
+// the range on its own port's side of the NodePorts, and of 1024, because some servers demand a privileged source port
+// (RFC 1813, section 4.4).
 func (c Config) pools() []nf.Ports {
 	if c.NodePorts == (nf.Ports{}) {
 		return nil
@@ -30,15 +30,15 @@ func (c Config) pools() []nf.Ports {
 	return pools
 }
 
-// Destination is what a source port is taken towards: connections of one VIP share
-// a port unless their destinations are equal.
+// Destination is the far end of a translated connection. Connections of one VIP can share a source port unless their
+// destinations are equal.
 type Destination struct {
 	Addr     netip.Addr
 	Port     uint16
 	Protocol uint8 // TCP, UDP or SCTP; others have no ports
 }
 
-// String writes it as ADDRESS:PORT/PROTOCOL.
+// String returns ADDRESS:PORT/PROTOCOL.
 func (d Destination) String() string {
 	name, known := map[uint8]string{6: "tcp", 17: "udp", 132: "sctp"}[d.Protocol]
 	if !known {
@@ -47,40 +47,39 @@ func (d Destination) String() string {
 	return netip.AddrPortFrom(d.Addr, d.Port).String() + "/" + name
 }
 
-// PortUse is how many of a VIP's source ports are taken towards one destination, of
-// the range in which the largest part is.
+// PortUse says how many of a VIP's source ports are in use towards one destination, in the fullest range.
 type PortUse struct {
 	Destination
 	Range        nf.Ports
 	Used, Usable int
 }
 
-// Share that is taken, 0 to 1.
+// Share returns the fraction of the range that is in use, from 0 to 1.
 func (u PortUse) Share() float64 { return float64(u.Used) / float64(u.Usable) }
 
 // PortCount counts the source ports that translated connections use.
 type PortCount struct {
 	pools []nf.Ports
-	used  map[taken]int
+	used  map[poolKey]int
 }
 
-type taken struct {
+type poolKey struct {
 	vip  netip.Addr
 	to   Destination
 	pool int
 }
 
-// NewPortCount has counted nothing yet.
+// NewPortCount returns an empty count.
 func NewPortCount(c Config) *PortCount {
 	pools := c.pools()
 	if len(pools) == 0 {
-		// What the kernel takes for a port of its own (net/netfilter/nf_nat_core.c).
+		// The range from which the kernel picks a port by itself (net/netfilter/nf_nat_core.c).
 		pools = []nf.Ports{{First: 1024, Last: 65535}}
 	}
-	return &PortCount{pools: pools, used: map[taken]int{}}
+	return &PortCount{pools: pools, used: map[poolKey]int{}}
 }
 
-// Add counts one connection of the VIP that has the source port.
+// Add counts one connection of the VIP with the given source port.
 func (c *PortCount) Add(vip netip.Addr, to Destination, port uint16) {
 	switch to.Protocol {
 	case 6, 17, 132:
@@ -89,14 +88,13 @@ func (c *PortCount) Add(vip netip.Addr, to Destination, port uint16) {
 	}
 	for i, p := range c.pools {
 		if p.First <= port && port <= p.Last {
-			c.used[taken{vip, to, i}]++
+			c.used[poolKey{vip, to, i}]++
 			return
 		}
 	}
 }
 
-// Worst are the n destinations of the VIP that have the largest share of a range
-// taken, the worst first.
+// Worst returns the n destinations of the VIP that use the largest share of a range, the worst first.
 func (c *PortCount) Worst(vip netip.Addr, n int) []PortUse {
 	towards := map[Destination]bool{}
 	for t := range c.used {
@@ -113,10 +111,10 @@ func (c *PortCount) Worst(vip netip.Addr, n int) []PortUse {
 	return uses[:min(n, len(uses))]
 }
 
-// Towards is the use of the VIP's ports for one destination; false: none is in use.
+// Towards returns the use of the VIP's ports for one destination, or false if no port is in use.
 func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, some bool) {
 	for i, p := range c.pools {
-		used := c.used[taken{vip, to, i}]
+		used := c.used[poolKey{vip, to, i}]
 		if used == 0 {
 			continue
 		}
@@ -128,7 +126,7 @@ func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, some b
 	return use, some
 }
 
-// Compare has the larger share first.
+// Compare orders the larger share first.
 func (u PortUse) Compare(v PortUse) int {
 	return cmp.Or(cmp.Compare(v.Share(), u.Share()), cmp.Compare(v.Used, u.Used),
 		strings.Compare(u.String(), v.String()), cmp.Compare(u.Range.First, v.Range.First))

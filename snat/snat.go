@@ -15,39 +15,39 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// TableName of the gateway's table.
+// TableName is the name of the gateway's table.
 const TableName = "sally_gw"
 
 // Counters of packets that a gateway refuses, by reason.
 const (
 	RefusedSource      = "refused_source"      // the inner source is no selected pod
-	RefusedDestination = "refused_destination" // the destination is of no route of that pod
+	RefusedDestination = "refused_destination" // no route of that pod has the destination
 	RefusedPeer        = "refused_peer"        // the outer source is no node of the cluster
 	RefusedInvalid     = "refused_invalid"     // conntrack cannot place it: forwarding would leak the pod's address
 	RefusedVIP         = "refused_vip"         // sent to one VIP, the connection belongs to another
-	RefusedUnmatched   = "refused_unmatched"   // to the VIP, of no connection: a reset would kill what a takeover saves
-	Strayed            = "strayed"             // a reply whose pod has no known way
+	RefusedUnmatched   = "refused_unmatched"   // to the VIP, of no known connection: a reset would kill what a takeover saves
+	Strayed            = "strayed"             // a reply to a pod that has no route into the tunnel
 )
 
 // refusals are the counters that every gateway has.
 var refusals = []string{RefusedSource, RefusedDestination, RefusedPeer, RefusedInvalid, RefusedVIP, RefusedUnmatched, Strayed}
 
-// Refusals are all counters of packets that a gateway refuses.
+// Refusals returns the names of all counters of packets that a gateway refuses.
 func Refusals() []string { return append(slices.Clone(refusals), RefusedCaller) }
 
-// routePrefix begins the name of a route's counter, its ID follows.
+// routePrefix and a route's ID make the name of the route's counter.
 const routePrefix = "route_"
 
 // Config is what the rules depend on besides the plan.
 type Config struct {
 	Tunnel tunnel.Config
-	// Zone of connection tracking that the gateway keeps its connections in: on
-	// the holder's own node one tuple passes netfilter twice.
+	// Zone is the conntrack zone of the gateway's connections. They need their own, because on the holder's node one
+	// tuple passes netfilter twice.
 	Zone uint16
 	// NodePorts are source ports not to be used: a reply to one would be taken for
 	// a Service's. The zero value bars none.
 	NodePorts nf.Ports
-	// NamesPort of the VIPs is where nodes are told what partners' names stand for; 0: nowhere.
+	// NamesPort is the VIPs' port at which nodes ask for the addresses of partners' names; 0 turns it off.
 	NamesPort uint16
 }
 
@@ -55,17 +55,17 @@ type Config struct {
 // holds the route's ID. It is for counting only: no decision rests on it.
 const RouteMask = 0xffff0000
 
-// RouteOf is the route that a connection was admitted by, from its mark.
+// RouteOf returns the ID of the route that admitted a connection, from the connection's mark.
 func RouteOf(mark uint32) uint16 { return uint16((mark & RouteMask) >> 16) }
 
 const (
 	classifier = "routes"
 	peers      = "peers"
-	ours       = "vips"
-	ends       = "ends" // of the tunnel, which move with the VIPs
+	vipSet     = "vips"
+	ends       = "ends" // the tunnel addresses, which move with the VIPs
 )
 
-// Table is a gateway's rule set for one family's part of a plan and the VIPs it may hold.
+// Table returns a gateway's rules for one address family's part of a plan and the VIPs that it may hold.
 func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 	mark := func(value uint32) nf.Masked { return nf.Masked{Value: value, Mask: cfg.Tunnel.Marks.Mask} }
 	none, down := mark(0), mark(cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.Down()))
@@ -118,22 +118,22 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 			nf.Chain{Name: as[end.Mark], Rules: translate(cfg, end.VIP)},
 		)
 	}
-	// A packet costs the same however many VIPs there are: no chain that it meets has a rule for each.
+	// A packet costs the same however many VIPs there are: no chain on its path has a rule per VIP.
 	if len(vips) > 0 {
 		outer.Rules = []nf.Rule{
 			{Match: nf.Match{Protocol: udp, DstPort: port}, Action: meant},
-			{Match: nf.Match{DstSet: ours, NotIn: device}, Action: nf.Goto{Chain: "to-vip"}},
+			{Match: nf.Match{DstSet: vipSet, NotIn: device}, Action: nf.Goto{Chain: "to-vip"}},
 		}
 		inner.Rules = append(inner.Rules, nf.Rule{Match: nf.Match{In: device}, Action: nf.GotoByMark{Mask: none.Mask, To: admits}})
 		input.Rules = []nf.Rule{
 			{Match: nf.Match{DstSet: ends, Protocol: udp, DstPort: port}, Action: nf.Return{}},
-			{Match: nf.Match{DstSet: ours, Protocol: nf.ICMP(v6)}, Action: nf.Return{}},
-			{Match: nf.Match{DstSet: ours}, Count: RefusedUnmatched, Action: nf.Drop{}},
+			{Match: nf.Match{DstSet: vipSet, Protocol: nf.ICMP(v6)}, Action: nf.Return{}},
+			{Match: nf.Match{DstSet: vipSet}, Count: RefusedUnmatched, Action: nf.Drop{}},
 		}
-		answers = []nf.Rule{{Match: nf.Match{SrcSet: ours, NotOut: "lo", Ping: nf.Reply}, Action: nf.NoTrack{}}}
+		answers = []nf.Rule{{Match: nf.Match{SrcSet: vipSet, NotOut: "lo", Ping: nf.Reply}, Action: nf.NoTrack{}}}
 		source.Rules = []nf.Rule{{Match: nf.Match{NotOut: device}, Action: nf.GotoByConnMark{Mask: none.Mask, To: as}}}
 	}
-	back, names := callbacksOf(cfg, v6, plan, marks, routes), toldAt(cfg, plan)
+	back, names := callbacksOf(cfg, v6, plan, marks, routes), nameRulesOf(cfg, plan)
 	input.Rules = append(names.input, input.Rules...)
 	outer.Rules = slices.Concat(names.outer, outer.Rules, back.down, []nf.Rule{{Match: nf.Match{In: device, NotMark: &none}, Action: nf.Zone{ID: cfg.Zone}}})
 	inner.Rules = append(slices.Insert(inner.Rules, 1, back.down...),
@@ -149,7 +149,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 	return nf.Table{
 		Name: TableName, IPv6: v6, VIPs: insides,
 		Sets: append([]nf.Set{
-			{Name: peers, Addrs: plan.Peers}, {Name: ours, Addrs: cluster.SortedAddrs(addrs)}, {Name: ends, Addrs: cluster.SortedAddrs(insides)},
+			{Name: peers, Addrs: plan.Peers}, {Name: vipSet, Addrs: cluster.SortedAddrs(addrs)}, {Name: ends, Addrs: cluster.SortedAddrs(insides)},
 		}, back.sets...),
 		Counters: append(counters, back.counters...),
 		Spreads:  back.spreads,
@@ -185,8 +185,8 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 	}
 }
 
-// translate keeps a source port that is free and no NodePort, whichever side of
-// the NodePorts it lies on; ports below 1024 stay below, as the kernel's masquerade has it.
+// translate returns the SNAT rules of a VIP. A connection keeps its source port if that is free and no NodePort. A port
+// below 1024 stays below 1024, as with the kernel's masquerade.
 func translate(cfg Config, vip netip.Addr) []nf.Rule {
 	pools := cfg.pools()
 	var rules []nf.Rule
@@ -202,8 +202,8 @@ func translate(cfg Config, vip netip.Addr) []nf.Rule {
 	return append(rules, nf.Rule{Action: nf.SNAT{To: vip}})
 }
 
-// RouteCounter is the name of a route's counter.
+// RouteCounter returns the name of a route's counter.
 func RouteCounter(id uint16) string { return routePrefix + strconv.Itoa(int(id)) }
 
-// IsRouteCounter tells a route's counter from a refusal's.
+// IsRouteCounter reports whether the counter belongs to a route, not to a refusal.
 func IsRouteCounter(name string) bool { return strings.HasPrefix(name, routePrefix) }

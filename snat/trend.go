@@ -10,78 +10,78 @@ import (
 // growth, short enough to warn of a leak that has just begun.
 const TrendOver = 10 * time.Minute
 
-// least is how many counts make a trend.
-const least = 4
+// minSamples is the fewest samples from which a trend is computed.
+const minSamples = 4
 
-// Trend tells from earlier counts how fast ports are being used up. It remembers the
-// destinations that it was last told of, and no others.
-type Trend struct{ seen map[trended][]count }
+// Trend estimates from earlier counts how fast ports are being used up. It remembers only the
+// destinations of the last call to Note.
+type Trend struct{ seen map[trendKey][]sample }
 
-type trended struct {
+type trendKey struct {
 	vip   netip.Addr
 	to    Destination
 	first uint16 // of the range
 }
 
-type count struct {
+type sample struct {
 	at   time.Duration
 	used int
 }
 
-// Forecast is what becomes of a PortUse.
+// Forecast is a PortUse with its expected development.
 type Forecast struct {
 	PortUse
 	// Growth in ports per second, negative where they become free.
 	Growth float64
-	// Left until none is free should it go on like this; below zero: it will not come to that.
+	// Left is the time until no port is free at this rate, or Never.
 	Left time.Duration
 }
 
 // Never is the Left of ports that are not being used up.
 const Never = time.Duration(-1)
 
-// Note takes the counts of one time, on a clock of the caller's, by VIP.
+// Note records the counts of each VIP at the time now, on the caller's clock, and returns their forecasts.
 func (t *Trend) Note(now time.Duration, uses map[netip.Addr][]PortUse) map[netip.Addr][]Forecast {
-	seen, out := map[trended][]count{}, make(map[netip.Addr][]Forecast, len(uses))
+	seen, out := map[trendKey][]sample{}, make(map[netip.Addr][]Forecast, len(uses))
 	for vip, list := range uses {
 		for _, u := range list {
-			key := trended{vip, u.Destination, u.Range.First}
-			counts := slices.Concat(t.seen[key], []count{{now, u.Used}})
-			for counts[0].at < now-TrendOver {
-				counts = counts[1:]
+			key := trendKey{vip, u.Destination, u.Range.First}
+			samples := slices.Concat(t.seen[key], []sample{{now, u.Used}})
+			for samples[0].at < now-TrendOver {
+				samples = samples[1:]
 			}
-			seen[key] = counts
-			out[vip] = append(out[vip], forecast(u, counts))
+			seen[key] = samples
+			out[vip] = append(out[vip], forecast(u, samples))
 		}
 	}
 	t.seen = seen
 	return out
 }
 
-func forecast(u PortUse, counts []count) Forecast {
-	f := Forecast{PortUse: u, Growth: slope(counts), Left: Never}
+func forecast(u PortUse, samples []sample) Forecast {
+	f := Forecast{PortUse: u, Growth: slope(samples), Left: Never}
 	free := u.Usable - u.Used
 	if free <= 0 {
 		f.Left = 0
 	} else if f.Growth > 0 {
-		// Far beyond a year the sum no longer fits.
+		// The cap of a year keeps the Duration from overflowing.
 		f.Left = time.Duration(min(float64(free)/f.Growth, (365*24*time.Hour).Seconds()) * float64(time.Second))
 	}
 	return f
 }
 
-// slope of the line that fits the counts best.
-func slope(counts []count) float64 {
-	if len(counts) < least {
+// slope returns the slope of the least-squares line through the samples, in ports per second.
+func slope(samples []sample) float64 {
+	if len(samples) < minSamples {
 		return 0
 	}
 	var t, n float64
-	for _, c := range counts {
+	for _, c := range samples {
 		t, n = t+c.at.Seconds(), n+float64(c.used)
 	}
-	t, n = t/float64(len(counts)), n/float64(len(counts))
+	t, n = t/float64(len(samples)), n/float64(len(samples))
 	var rise, run float64
-	for _, c := range counts {
+	for _, c := range samples {
 		dt := c.at.Seconds() - t
 		rise, run = rise+dt*(float64(c.used)-n), run+dt*dt
 	}
