@@ -9,62 +9,60 @@ import (
 )
 
 const (
-	// lookEvery is how long the heap grows unseen.
-	lookEvery = 20 * time.Millisecond
-	// leastRoom is how much garbage is left alone: sixteen times what the runtime leaves. Heartbeats
-	// make 2 MB a second, and beside a busy host a collection takes as long as a lease of fast.
-	leastRoom = 64 << 20
+	// heapCheckEvery is how often the heap's size is checked.
+	heapCheckEvery = 20 * time.Millisecond
+	// minHeadroom is how much garbage may accumulate before a collection: sixteen times the runtime's minimum.
+	// Heartbeats allocate 2 MB a second, and on a busy host a collection takes as long as a lease of --timing fast.
+	minHeadroom = 64 << 20
 )
 
-// gogc is the runtime's own pace, which it does not keep in real time; negative for none.
+// gogc is the GOGC value that disableGC replaced. It is negative if collection was off already.
 var gogc int
 
-// leave makes the runtime leave garbage alone, and ends the collection that may be under way.
-func leave() {
+// disableGC turns off the runtime's automatic collections, and finishes one that may be under way.
+func disableGC() {
 	gogc = debug.SetGCPercent(-1)
 	runtime.GC()
 }
 
-// Collect collects garbage in place of the runtime until the context ends, where real
-// time is in force: the collector and its sweepers wait for other threads by spinning
-// (runtime.suspendG, runtime.GC, runtime.bgsweep), which in real time lets nobody run who is
-// less urgent, and whoever is as urgent only after 100 ms (sched_rr_timeslice_ms): two that
-// spin keep both processors of a small host from the thread that they wait for. 150 ms were
-// seen. So all threads are nice meanwhile, where the kernel lets each have its turn
-// within milliseconds, and none is less urgent than another.
+// Collect triggers garbage collections in place of the runtime until the context ends. It does nothing unless the
+// process runs in real time. The collector and its sweepers wait for other threads by spinning (runtime.suspendG,
+// runtime.GC, runtime.bgsweep). A spinning real-time thread never yields to a lower priority, and to an equal one only
+// after 100 ms (sched_rr_timeslice_ms). Two of them keep both CPUs of a small host from the thread that they wait for:
+// stalls of 150 ms were seen. So all threads run at the same nice level during a collection, where the kernel gives
+// each a turn within milliseconds.
 //
-// When it returns, the process is about to end, and garbage is left to that. The runtime's own
-// pace would have it collected there and then, in real time: a gateway that was stopped kept the
-// heir on the same processors from them for a second.
+// Collect does not restore GOGC when it returns, because the process is about to exit. The runtime would collect
+// immediately, in real time: a stopping gateway was seen to starve its heir on the same CPUs for a second.
 func Collect(ctx context.Context) {
 	if !inRealTime.Load() || gogc < 0 {
 		return
 	}
-	// Whoever looks at the heap waits for those who are just allocating, spinning as well.
+	// Reading the heap's size also spins, waiting for threads that are allocating.
 	NotRealTime(func() {
 		c := newCollector(gogc)
-		tick := time.NewTicker(lookEvery)
+		tick := time.NewTicker(heapCheckEvery)
 		defer tick.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
-				c.look()
+				c.collectIfDue()
 			}
 		}
 	})
 }
 
-// collector keeps the runtime's own pace, but that it leaves leastRoom alone.
+// collector paces collections as GOGC does, but counts the live heap as at least minHeadroom.
 type collector struct {
 	percent uint64           // GOGC
-	heap    []metrics.Sample // its size, and what the last collection left of it
+	heap    []metrics.Sample // the heap's size, and the live heap after the last collection
 }
 
 func newCollector(percent int) *collector {
 	c := &collector{percent: uint64(percent), heap: []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}}
-	c.pace()
+	c.setBackstop()
 	return c
 }
 
@@ -73,24 +71,24 @@ func (c *collector) read() (size, live uint64) {
 	return c.heap[0].Value.Uint64(), c.heap[1].Value.Uint64()
 }
 
-func (c *collector) look() {
-	if size, live := c.read(); size < live+max(live, leastRoom)*c.percent/100 {
+func (c *collector) collectIfDue() {
+	if size, live := c.read(); size < live+max(live, minHeadroom)*c.percent/100 {
 		return
 	}
 	done := make(chan struct{})
-	evenly(func() {
-		go func() { // a thread of its own would be changed for another at every step of it
+	whileAllNice(func() {
+		go func() { // a goroutine that is locked to a thread would switch threads at every step of the collection
 			defer close(done)
 			runtime.GC()
-			c.pace()
+			c.setBackstop()
 		}()
 		<-done
 	})
 }
 
-// pace begins anew. The runtime goes on by itself some way beyond that, should the heap
-// grow faster than it is looked at; and it is by that how much free memory it keeps.
-func (c *collector) pace() {
+// setBackstop sets GOGC so that the runtime collects by itself some way beyond our threshold, in case the heap grows
+// too fast between two checks. GOGC also decides how much free memory the runtime keeps.
+func (c *collector) setBackstop() {
 	_, live := c.read()
-	debug.SetGCPercent(int(2 * c.percent * (max(live, 1) + leastRoom) / max(live, 1)))
+	debug.SetGCPercent(int(2 * c.percent * (max(live, 1) + minHeadroom) / max(live, 1)))
 }

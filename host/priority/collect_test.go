@@ -29,15 +29,15 @@ func collectChild() string {
 	c := newCollector(gogc)
 	for range 1024 { // 1 GB: by its own pace the runtime would collect each 4 MB
 		garbage = make([]byte, 1<<20)
-		c.look()
+		c.collectIfDue()
 	}
 	if f, o := cycles(); f-forced < 8 || f-forced > 17 || o != own {
 		return fmt.Sprintf("it collected %d times, the runtime %d times", f-forced, o-own)
 	}
 	said := ""
 	Ordinary(func() {
-		evenly(func() { said += classes(niced) })
-		if c, err := of(0); err != nil || c != ordinary {
+		whileAllNice(func() { said += classes(niced) })
+		if c, err := classOf(0); err != nil || c != ordinary {
 			said += fmt.Sprintf("it is at %v afterwards, %v; ", c, err)
 		}
 		out, err := exec.Command("/proc/self/exe").CombinedOutput()
@@ -52,7 +52,7 @@ func collectChild() string {
 	if err := set(os.Getpid(), niced); err != nil {
 		return err.Error()
 	}
-	evenly(func() {})
+	whileAllNice(func() {})
 	if said == "fine" {
 		said = afterwards()
 	}
@@ -66,7 +66,7 @@ func classes(level class) (said string) {
 		return err.Error()
 	}
 	for _, tid := range tids {
-		if c, err := of(tid); err == nil && c != level && tid != apart.watcher {
+		if c, err := classOf(tid); err == nil && c != level && tid != exempt.sysmon {
 			said += fmt.Sprintf("a thread is at %v, not %v; ", c, level)
 		}
 	}
@@ -83,12 +83,12 @@ func afterwards() string {
 		return err.Error()
 	}
 	for _, tid := range tids {
-		want, is := apart.classes[tid]
+		want, is := exempt.classes[tid]
 		if !is {
 			want = realtime
 		}
 		// The thread that has just ended is one of no class.
-		if c, err := of(tid); err == nil && c != want && c != ordinary {
+		if c, err := classOf(tid); err == nil && c != want && c != ordinary {
 			return fmt.Sprintf("a thread is left at %v, not %v", c, want)
 		}
 	}
@@ -125,8 +125,8 @@ func watcherChild() string {
 	if said, raised := Raise(RealTime); !raised {
 		return said
 	}
-	if len(apart.classes) != 1 {
-		return fmt.Sprintf("%d threads are apart", len(apart.classes))
+	if len(exempt.classes) != 1 {
+		return fmt.Sprintf("%d threads are apart", len(exempt.classes))
 	}
 	const many = 32 // more than there are threads by now
 	ran, stop := make(chan int), make(chan struct{})
@@ -139,12 +139,12 @@ func watcherChild() string {
 		}()
 	}
 	for range many {
-		if tid := <-ran; apart.classes[tid] != (class{}) {
+		if tid := <-ran; exempt.classes[tid] != (class{}) {
 			return "a goroutine runs on it"
 		}
 	}
-	for tid := range apart.classes {
-		if c, err := of(tid); err != nil || c != niced {
+	for tid := range exempt.classes {
+		if c, err := classOf(tid); err != nil || c != niced {
 			return fmt.Sprintf("it is at %v, %v", c, err)
 		}
 	}

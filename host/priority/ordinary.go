@@ -11,51 +11,49 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// beside is how many of Go's processors there are besides those that a program has
-// anyway: one that an ordinary thread holds while it waits for a CPU is of no use to a
-// heartbeat, and a heartbeat must not wait for it.
-const beside = 4
+// extraProcs is added to GOMAXPROCS. An ordinary thread keeps its Go processor (P) while it waits for a CPU, and a
+// heartbeat must not have to wait for that P.
+const extraProcs = 4
 
-// Ordinary does something long on a thread of its own that is not put before others:
-// what would otherwise take the CPU from the election, and from the packets. It
-// returns when that is done.
-func Ordinary(do func()) { as(ordinary, do) }
+// Ordinary runs do on a thread of its own at normal priority, and returns when do has finished. It is for long work
+// that would otherwise take the CPU from the election and from packets.
+func Ordinary(do func()) { runAs(ordinary, do) }
 
-// NotRealTime does what is urgent, but takes a while, and may run other programs: a
-// thread of real time would keep the election's from the CPU for as long. Where real
-// time is not in force it does it as it is.
+// NotRealTime runs do on a thread of its own at nice -20 if the process runs in real time, and otherwise calls it
+// directly. It is for urgent work that takes a while or runs other programs: a real-time thread would keep the election
+// from the CPU for as long.
 func NotRealTime(do func()) {
 	if !inRealTime.Load() {
 		do()
 		return
 	}
-	as(niced, do)
+	runAs(niced, do)
 }
 
-func as(c class, do func()) {
+func runAs(c class, do func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // for good: the thread ends with the goroutine, and no other is made from it
-		defer apart.enter(c)()
+		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine, and no other is cloned from it
+		defer exempt.enter(c)()
 		do()
 	}()
 	<-done
 }
 
-// apart are the threads that are not of the class of all others.
-var apart = exceptions{classes: map[int]class{}}
+// exempt has the threads whose class differs from the rest of the process.
+var exempt = exceptions{classes: map[int]class{}}
 
 type exceptions struct {
 	mu      sync.Mutex // held while threads are changed
 	classes map[int]class
-	watcher int // the runtime's own
+	sysmon  int // thread ID of runtime.sysmon
 }
 
-// enter makes the calling thread one of them until leave is called.
+// enter gives the calling thread class c, and lists it as an exception until leave is called.
 //
-// To be less urgent needs no capability. Where a filter of system calls forbids it all the
-// same, the work is done as urgently as all else.
+// Lowering a priority needs no capability. If a seccomp filter forbids it anyway, the thread keeps the process's
+// priority.
 func (e *exceptions) enter(c class) (leave func()) {
 	tid := unix.Gettid()
 	e.mu.Lock()
@@ -69,18 +67,18 @@ func (e *exceptions) enter(c class) (leave func()) {
 	}
 }
 
-// watch makes the runtime's own thread one of them: in real time it would wake to the point, and
-// whatever the kernel is just doing for packets makes way for it. Nobody waits for it, by spinning or else.
-func (e *exceptions) watch() {
+// addSysmon takes the sysmon thread out of real time. There it would get no timer slack, and each wake-up would preempt
+// the kernel's packet processing. No thread waits for sysmon, by spinning or otherwise.
+func (e *exceptions) addSysmon() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if tid := own(); tid > 0 && set(tid, niced) == nil {
-		e.classes[tid], e.watcher = niced, tid
+	if tid := sysmonThread(); tid > 0 && set(tid, niced) == nil {
+		e.classes[tid], e.sysmon = niced, tid
 	}
 }
 
-// own is the runtime's own thread (runtime.sysmon), the first that a process makes, and 0 if there is none to be seen.
-func own() (first int) {
+// sysmonThread returns the ID of the runtime.sysmon thread, the first that a Go process creates, or 0 if it finds none.
+func sysmonThread() (first int) {
 	tids, _ := threads()
 	for _, tid := range tids {
 		if tid > os.Getpid() && (first == 0 || tid < first) {
@@ -90,31 +88,32 @@ func own() (first int) {
 	return first
 }
 
-// late is how much later than it asks the runtime's own thread may wake up. For 10 ms after any thread's
-// call that blocks it wakes every 20 µs, or 50 later by default: half of what an idle gateway took of
-// a CPU. It looks for processors of the runtime to hand on, of which there are enough (see beside).
-const late = time.Millisecond
+// sysmonSlack is the timer slack of the sysmon thread. For 10 ms after any blocking system call, sysmon wakes every 20
+// µs plus the default slack of 50 µs, which was half of an idle gateway's CPU time. It wakes to hand on the Ps of
+// blocked threads, and there are enough Ps (see extraProcs).
+const sysmonSlack = time.Millisecond
 
-// Relax lets it be late (prctl(2), PR_SET_TIMERSLACK; proc_pid_timerslack_ns(5)), and gives its number, or 0: in real
-// time it would wake to the point all the same. Threads that it makes may be as late, which was not to be seen in
-// hand-overs even with all of them so. Without CAP_SYS_NICE all stays as it is.
+// Relax gives the runtime's sysmon thread a larger timer slack (prctl(2), PR_SET_TIMERSLACK;
+// proc_pid_timerslack_ns(5)). It returns the thread's ID, or 0, because the caller must keep that thread out of real
+// time, where slack is ignored. Threads that sysmon creates may inherit the slack; hand-overs were not visibly slower
+// even when all threads had it. Without CAP_SYS_NICE nothing changes.
 func Relax() (tid int) {
-	if tid = own(); tid > 0 {
-		_ = os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", tid), strconv.AppendInt(nil, late.Nanoseconds(), 10), 0)
+	if tid = sysmonThread(); tid > 0 {
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", tid), strconv.AppendInt(nil, sysmonSlack.Nanoseconds(), 10), 0)
 	}
 	return tid
 }
 
-// evenly does something while all threads of a process in real time are nice, whatever they
-// are otherwise, but for the runtime's own. What the kernel refuses stays as it is.
-func evenly(do func()) {
-	apart.mu.Lock()
-	defer apart.mu.Unlock()
-	// Threads that the runtime's own has made since are as it is.
-	defer func() { _ = setAll(realtime, apart.classes) }()
-	_ = setAll(niced, apart.classes)
-	for tid, c := range apart.classes {
-		if tid != apart.watcher {
+// whileAllNice runs do with every thread of a real-time process at nice -20, and then restores the threads' classes. It
+// leaves sysmon alone, and ignores changes that the kernel refuses.
+func whileAllNice(do func()) {
+	exempt.mu.Lock()
+	defer exempt.mu.Unlock()
+	// Change every thread: those that sysmon has created since the last time inherited its class.
+	defer func() { _ = setAll(realtime, exempt.classes) }()
+	_ = setAll(niced, exempt.classes)
+	for tid, c := range exempt.classes {
+		if tid != exempt.sysmon {
 			_ = setAlone(tid, niced)
 			defer func() { _ = set(tid, c) }()
 		}

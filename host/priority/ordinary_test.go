@@ -19,7 +19,7 @@ func besideChild(w Way, run func(func()), raisedTo, want class) string {
 	}
 	said := ""
 	run(func() {
-		if c, err := of(0); err != nil || c != want {
+		if c, err := classOf(0); err != nil || c != want {
 			said = fmt.Sprintf("it runs at %v, %v", c, err)
 			return
 		}
@@ -31,10 +31,10 @@ func besideChild(w Way, run func(func()), raisedTo, want class) string {
 			said = err.Error()
 		}
 		for _, other := range tids {
-			if _, is := apart.classes[other]; is {
+			if _, is := exempt.classes[other]; is {
 				continue
 			}
-			if c, err := of(other); err == nil && c != raisedTo {
+			if c, err := classOf(other); err == nil && c != raisedTo {
 				said = fmt.Sprintf("another thread is at %v", c)
 			}
 		}
@@ -52,7 +52,7 @@ func besideChild(w Way, run func(func()), raisedTo, want class) string {
 	for range 32 {
 		go func() {
 			runtime.LockOSThread()
-			c, _ := of(0)
+			c, _ := classOf(0)
 			classes <- c
 		}()
 	}

@@ -1,5 +1,5 @@
-// Package priority puts the process before others on the CPU: an election misses
-// its heartbeats first for want of a CPU, long before it does for a slow network.
+// Package priority raises the scheduling priority of the process: an election misses heartbeats for lack of a CPU long
+// before it misses them for a slow network.
 package priority
 
 import (
@@ -14,22 +14,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Way is how a process is put before others.
+// Way is a method of raising the priority.
 type Way string
 
-// The ways. Nice counts where the kernel shares a CPU out fairly, in its own time:
-// a heartbeat waits for the end of another's slice, some milliseconds. RealTime waits
-// for nobody else's.
+// With Nice the kernel still shares the CPU fairly, so a heartbeat can wait some milliseconds for the end of another
+// process's time slice. With RealTime it does not wait for ordinary processes.
 const (
 	Nice     Way = "nice"
 	RealTime Way = "realtime"
 )
 
-// class is what the kernel schedules a thread by (sched(7)).
+// class is a thread's scheduling policy and priority (sched(7)).
 type class struct {
 	policy uint32
-	rank   uint32 // of real time, 1 to 99
-	nice   int32  // of all else
+	rank   uint32 // real-time priority, 1 to 99
+	nice   int32  // for the other policies
 }
 
 func (c class) String() string {
@@ -43,30 +42,29 @@ func (c class) String() string {
 }
 
 var (
-	// The lowest of real time: who asks for more is to have it.
+	// The lowest real-time priority, so that programs that ask for more go first.
 	realtime = class{policy: unix.SCHED_RR, rank: 1}
 	niced    = class{nice: -20}
 	ordinary = class{}
 )
 
-// inRealTime is whether Raise had its way with RealTime.
+// inRealTime is true once Raise has succeeded with RealTime.
 var inRealTime atomic.Bool
 
-// Raise puts every thread of the process before others and says what is in force
-// afterwards, for the log and for status: "real time 1" or "nice -20", or what remained
-// and why. Not raised is no failure: a replica at normal priority still serves. It is
-// to be called once, before anything else of this package.
+// Raise raises the priority of every thread of the process. inForce describes the result for the log and the status:
+// "real time 1", "nice -20", or the priority that remained and why. A refusal is not an error, because a replica still
+// serves at normal priority. Call Raise once, before anything else in this package.
 func Raise(w Way) (inForce string, raised bool) {
-	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + beside)
-	defer Relax() // last, as a change of class sets that back
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + extraProcs)
+	defer Relax() // last, because a change of class resets the timer slack
 	if w != RealTime {
 		return raise(niced)
 	}
-	leave()
+	disableGC()
 	err := setAll(realtime, nil)
 	if worst, readErr := lowest(); err == nil && readErr == nil && worst == realtime {
 		inRealTime.Store(true)
-		apart.watch()
+		exempt.addSysmon()
 		return worst.String(), true
 	}
 	debug.SetGCPercent(gogc)
@@ -74,7 +72,7 @@ func Raise(w Way) (inForce string, raised bool) {
 		err = errors.New("its cgroup has no real time (cpu.rt_runtime_us), as in a pod where the kernel has RT_GROUP_SCHED")
 	}
 	inForce, raised = raise(niced)
-	if raised { // and CAP_SYS_NICE is not what is missing
+	if raised { // so CAP_SYS_NICE is not what is missing
 		inForce = fmt.Sprintf("%s, real time refused: %v", inForce, err)
 	}
 	return inForce, false
@@ -96,9 +94,8 @@ func raise(to class) (inForce string, raised bool) {
 	return worst.String() + ": the kernel kept another than was set", false
 }
 
-// setAll changes every thread but some. sched_setattr(2) changes one thread only, and a thread
-// inherits the class of the one that makes it: one that a thread not yet changed made
-// meanwhile is found by looking again.
+// setAll sets the class of every thread except those in but. sched_setattr(2) changes only one thread, and a new thread
+// inherits its creator's class, so setAll lists the threads again until it finds no new one.
 func setAll(to class, but map[int]class) error {
 	done := map[int]bool{}
 	for {
@@ -123,10 +120,10 @@ func setAll(to class, but map[int]class) error {
 	}
 }
 
-// set changes one thread; 0 is the calling one. What it makes is like it.
+// set sets the class of one thread; 0 is the calling thread. Its new threads and child processes inherit the class.
 func set(tid int, to class) error { return change(tid, to, 0) }
 
-// setAlone changes one thread; what it makes, such as a program that it starts, is ordinary.
+// setAlone is like set, but the thread's new threads and child processes get normal priority.
 func setAlone(tid int, to class) error { return change(tid, to, unix.SCHED_FLAG_RESET_ON_FORK) }
 
 func change(tid int, to class, flags uint64) error {
@@ -135,7 +132,7 @@ func change(tid int, to class, flags uint64) error {
 	}, 0)
 }
 
-func of(tid int) (class, error) {
+func classOf(tid int) (class, error) {
 	attr, err := unix.SchedGetAttr(tid, 0)
 	if err != nil {
 		return class{}, err
@@ -146,7 +143,7 @@ func of(tid int) (class, error) {
 	return class{policy: attr.Policy, nice: attr.Nice}, nil
 }
 
-// before tells whether a thread of class c goes before one of class d.
+// before reports whether class c has a higher priority than class d.
 func (c class) before(d class) bool {
 	if c.rank != d.rank {
 		return c.rank > d.rank
@@ -154,7 +151,7 @@ func (c class) before(d class) bool {
 	return c.nice < d.nice
 }
 
-// lowest is the least urgent class of any thread.
+// lowest returns the class of the thread with the lowest priority.
 func lowest() (class, error) {
 	tids, err := threads()
 	if err != nil {
@@ -162,7 +159,7 @@ func lowest() (class, error) {
 	}
 	var worst *class
 	for _, tid := range tids {
-		c, err := of(tid)
+		c, err := classOf(tid)
 		if errors.Is(err, unix.ESRCH) {
 			continue
 		}

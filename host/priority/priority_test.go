@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 		os.Unsetenv("PRIORITY_CHILD")
 		os.Exit(m.Run())
 	case "class":
-		c, err := of(0)
+		c, err := classOf(0)
 		said = c.String()
 		if err != nil {
 			said = err.Error()
@@ -63,15 +63,15 @@ func raiseChild(w Way) string {
 		return err.Error()
 	}
 	for _, tid := range tids {
-		if _, is := apart.classes[tid]; is {
+		if _, is := exempt.classes[tid]; is {
 			continue
 		}
-		if c, err := of(tid); err == nil && raised && c.String() != said {
+		if c, err := classOf(tid); err == nil && raised && c.String() != said {
 			return fmt.Sprintf("%s, and a thread is at %v", said, c)
 		}
 	}
-	slack, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", own()))
-	if want := fmt.Sprintln(late.Nanoseconds()); raised && string(slack) != want {
+	slack, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", sysmonThread()))
+	if want := fmt.Sprintln(sysmonSlack.Nanoseconds()); raised && string(slack) != want {
 		return fmt.Sprintf("%s, and the runtime's own thread may be late by %q, not %q, %v", said, slack, want, err)
 	}
 	return said
@@ -121,7 +121,7 @@ func TestRaiseWithoutTheCapabilitySaysSo(t *testing.T) {
 		attr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	}
 	// What is in force without it is what the tests were started with.
-	own, err := of(0)
+	own, err := classOf(0)
 	if err != nil {
 		t.Fatal(err)
 	}
