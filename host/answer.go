@@ -11,22 +11,23 @@ import (
 )
 
 const (
-	// slowestAsker is how long a client may take to ask.
+	// slowestAsker is how long a client may take to send its request's headers.
 	slowestAsker = 5 * time.Second
 	// slowestReader is how long a client may take to read an answer.
 	slowestReader = 30 * time.Second
 )
 
-// inTime lets go who does not read an answer that few can have at a time.
-func inTime(next http.Handler) http.Handler {
+// withWriteDeadline disconnects a client that does not read its response. It is for endpoints that serve only a few
+// requests at a time.
+func withWriteDeadline(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(slowestReader)) // where there are none, as in tests
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(slowestReader)) // fails only without deadlines, as in tests
 		next.ServeHTTP(w, r)
 	})
 }
 
-// inTurn answers one question after the other, where each takes the kernel milliseconds.
-func inTurn(next http.HandlerFunc) http.HandlerFunc {
+// oneAtATime serializes requests that each cost the kernel milliseconds.
+func oneAtATime(next http.HandlerFunc) http.HandlerFunc {
 	turn := make(chan struct{}, 1)
 	return func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -38,9 +39,9 @@ func inTurn(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// shared answers with what is made once for all who ask at a time, and for those who ask soon after:
-// an answer can have megabytes, or take other programs to make.
-func shared(keep time.Duration, ask func(context.Context) any) http.HandlerFunc {
+// sharedJSON builds one response for all concurrent requests, and reuses it for the duration keep. A response can be
+// megabytes long, or need other programs to be run.
+func sharedJSON(keep time.Duration, ask func(context.Context) any) http.HandlerFunc {
 	type answer struct {
 		body []byte
 		made time.Time
@@ -52,7 +53,7 @@ func shared(keep time.Duration, ask func(context.Context) any) http.HandlerFunc 
 			if a := last.Load(); a != nil && time.Since(a.made) < keep {
 				return a, nil
 			}
-			// Whoever asked first may go before the others.
+			// The first client may disconnect while the others still wait.
 			body, err := json.MarshalIndent(ask(context.WithoutCancel(r.Context())), "", "  ")
 			a := &answer{append(body, '\n'), time.Now()}
 			if keep > 0 {
@@ -65,7 +66,7 @@ func shared(keep time.Duration, ask func(context.Context) any) http.HandlerFunc 
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(slowestReader)) // where there are none, as in tests
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(slowestReader)) // fails only without deadlines, as in tests
 		_, _ = w.Write(made.(*answer).body)                                               // the client went away
 	}
 }

@@ -12,7 +12,7 @@ import (
 func TestQuestionsAreAnsweredInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		at, most := 0, 0
-		ask := inTurn(func(http.ResponseWriter, *http.Request) {
+		ask := oneAtATime(func(http.ResponseWriter, *http.Request) {
 			at++
 			most = max(most, at)
 			time.Sleep(time.Second)

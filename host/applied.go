@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Applied keeps the record of bringing the view into the kernel.
+// Applied records the results of applying the view to the kernel.
 type Applied struct {
 	metrics *Metrics
 
@@ -15,10 +15,10 @@ type Applied struct {
 	last Apply
 }
 
-// NewApplied has no run to tell of.
+// NewApplied returns an empty record.
 func NewApplied(metrics *Metrics) *Applied { return &Applied{metrics: metrics} }
 
-// Run makes one run and enters how it went; first says that none succeeded before.
+// Run calls apply once and records the result. first reports whether this is the first run that succeeded.
 func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (first bool, err error) {
 	begin := time.Now()
 	err = apply(ctx)
@@ -38,14 +38,14 @@ func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (f
 	return first, nil
 }
 
-// Last is how the last run went.
+// Last returns the result of the last run.
 func (a *Applied) Last() Apply {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.last
 }
 
-// Ready is an error until the view is in the kernel.
+// Ready returns an error before the first run, and whenever the last run failed.
 func (a *Applied) Ready() error {
 	switch last := a.Last(); {
 	case last.Error != "":

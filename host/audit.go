@@ -2,12 +2,12 @@ package host
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Audit is what a gateway says of its record of connections.
+// Audit is the state of a gateway's audit log.
 type Audit struct {
 	Lines     uint64 `json:"lines"`     // written
-	Unwritten uint64 `json:"unwritten"` // lines that the disk did not take
-	Missing   uint64 `json:"missing"`   // connections that there was no time for
-	Gaps      uint64 `json:"gaps"`      // times that something was left out
+	Unwritten uint64 `json:"unwritten"` // lines that could not be written to disk
+	Missing   uint64 `json:"missing"`   // connections left out under overload
+	Gaps      uint64 `json:"gaps"`      // how often connections were left out
 	Error     string `json:"error,omitempty"`
 }
 

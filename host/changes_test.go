@@ -14,7 +14,7 @@ func TestAHandOverThatCannotBeReadIsRefused(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPost, "/handover?vip=192.0.2.10&to=gw%", nil)
 	r.Header.Set(HandoverHeader, "1")
 	w := httptest.NewRecorder()
-	handOver(nil)(w, r)
+	serveHandover(nil)(w, r)
 	if w.Code != http.StatusBadRequest {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -43,7 +43,7 @@ func TestWhoMayChangeSomething(t *testing.T) {
 		{"from elsewhere", "198.51.100.7:5", "192.0.2.1:9871", [2]string{}, 403, 200},
 		{"from elsewhere by a name", "198.51.100.7:5", "gw.example:9871", [2]string{}, 403, 200},
 	} {
-		for kind, h := range map[string]http.Handler{"change": changes(ok), "read": named(ok)} {
+		for kind, h := range map[string]http.Handler{"change": localProgramOnly(ok), "read": refuseRebinding(ok)} {
 			r := httptest.NewRequest(http.MethodPost, "/", nil)
 			r.RemoteAddr, r.Host = c.from, c.host
 			r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, net.Addr(&net.TCPAddr{IP: net.ParseIP("192.0.2.1"), Port: 9871})))

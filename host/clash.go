@@ -21,36 +21,35 @@ import (
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 )
 
-// clashesEvery is how often clashes are looked for after the start. It takes a
-// listing of everybody's rules.
+// clashesEvery is the interval between scans for clashes. Each scan lists the rules of all programs on the host.
 const clashesEvery = 5 * time.Minute
 
-// Clashes names what other programs on this host use of what is ours: ports, routing
-// tables, bits of the mark, the connection-tracking zone, and the first word on a packet's source.
+// Clashes finds other programs on this host that use what is ours: ports, routing tables, bits of the mark or the
+// conntrack zone. It also finds chains that translate a packet's source before ours do.
 type Clashes struct {
 	marks  tunnel.Marks
 	zone   uint16
 	tunnel *vxlan.Applier
 	log    *slog.Logger
 
-	once    sync.Once // all connections of the host are too many to list again and again
-	strange []cluster.Problem
+	zoneOnce     sync.Once // the host's conntrack table is too large to dump at every scan
+	zoneProblems []cluster.Problem
 
 	mu       sync.Mutex
 	problems []cluster.Problem
 }
 
-// NewClashes looks at nothing yet. Zone is 0 for a program that has none.
+// NewClashes returns a Clashes that has not scanned yet. zone is 0 for a program without a conntrack zone.
 func NewClashes(marks tunnel.Marks, zone uint16, tunnel *vxlan.Applier, log *slog.Logger) *Clashes {
 	return &Clashes{marks: marks, zone: zone, tunnel: tunnel, log: log}
 }
 
-// Run looks at once, and then from time to time until the context ends.
+// Run scans immediately, and then periodically until the context ends.
 func (c *Clashes) Run(ctx context.Context) error {
 	ticker := time.NewTicker(clashesEvery)
 	defer ticker.Stop()
 	for {
-		c.look(ctx)
+		c.scan(ctx)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -59,14 +58,14 @@ func (c *Clashes) Run(ctx context.Context) error {
 	}
 }
 
-// Problems are the clashes found last.
+// Problems returns the clashes that the last scan found.
 func (c *Clashes) Problems() []cluster.Problem {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.problems)
 }
 
-func (c *Clashes) look(ctx context.Context) {
+func (c *Clashes) scan(ctx context.Context) {
 	problems, errTunnel := c.tunnel.Clashes()
 	modern, errModern := nft.Others()
 	legacy, errLegacy := hostfirewall.LegacyOthers(ctx)
@@ -74,8 +73,8 @@ func (c *Clashes) look(ctx context.Context) {
 		problems = append(problems, c.judge(w)...)
 	}
 	var errZone error
-	c.once.Do(func() { c.strange, errZone = c.strangers() })
-	problems = append(problems, c.strange...)
+	c.zoneOnce.Do(func() { c.zoneProblems, errZone = c.foreignEntries() })
+	problems = append(problems, c.zoneProblems...)
 	earlier, errEarlier := nft.Earlier()
 	problems = append(problems, doctor.Obstacles(doctor.Host{Kernel: doctor.Kernel{Earlier: earlier}})...)
 	if err := errors.Join(errTunnel, errModern, errLegacy, errZone, errEarlier); err != nil && ctx.Err() == nil {
@@ -92,7 +91,7 @@ func (c *Clashes) look(ctx context.Context) {
 	}
 }
 
-// judge compares what a chain of others writes with what is ours.
+// judge returns a problem if another program's chain writes our mark bits, and one if it uses our zone.
 func (c *Clashes) judge(w netfilter.Writes) []cluster.Problem {
 	var problems []cluster.Problem
 	if bits := w.Mark & c.marks.Mask; bits != 0 {
@@ -110,10 +109,9 @@ func (c *Clashes) judge(w netfilter.Writes) []cluster.Problem {
 	return problems
 }
 
-// strangers are connections in our zone that are not ours: Open vSwitch puts them
-// there without a rule that could be seen. Ours carry a VIP's mark, all but pings to
-// the VIP itself.
-func (c *Clashes) strangers() ([]cluster.Problem, error) {
+// foreignEntries returns a problem if our zone has conntrack entries that are not ours: Open vSwitch creates them
+// without any visible rule. All of our entries carry a VIP's mark, except pings to the VIP itself.
+func (c *Clashes) foreignEntries() ([]cluster.Problem, error) {
 	if c.zone == 0 {
 		return nil, nil
 	}

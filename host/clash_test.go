@@ -45,7 +45,7 @@ func sh(t *testing.T, script string) {
 
 func TestClashesAreNamedLoggedOnceAndGoAway(t *testing.T) {
 	c, log := clashes(t)
-	c.look(t.Context())
+	c.scan(t.Context())
 	if got := c.Problems(); len(got) != 0 || log.Len() != 0 {
 		t.Fatalf("on a host of our own: %v, %s", got, log)
 	}
@@ -68,7 +68,7 @@ func TestClashesAreNamedLoggedOnceAndGoAway(t *testing.T) {
 		"ip rule 200: fwmark 0x100/0x100 lookup 4242: --mark-mask: ",
 	}
 	for range 2 { // the second look finds nothing new to log
-		c.look(t.Context())
+		c.scan(t.Context())
 		got := c.Problems()
 		if len(got) != len(want) {
 			t.Errorf("%d clashes, want %d: %v", len(got), len(want), got)
@@ -89,7 +89,7 @@ func TestClashesAreNamedLoggedOnceAndGoAway(t *testing.T) {
 		}
 	}
 	sh(t, "nft flush ruleset; ip rule del pref 200")
-	c.look(t.Context())
+	c.scan(t.Context())
 	if got := c.Problems(); len(got) != 0 {
 		t.Errorf("named after they are gone: %v", got)
 	}
@@ -121,7 +121,7 @@ func TestConnectionsOfOthersInOurZone(t *testing.T) {
 		ping.Src, ping.Dst = netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2")
 		ping.Protocol, ping.ICMPType = unix.IPPROTO_ICMPV6, 128
 		put(ping, testZone, 0)
-		c.look(t.Context())
+		c.scan(t.Context())
 		if got := c.Problems(); len(got) != 0 {
 			t.Errorf("named in vain: %v", got)
 		}
@@ -130,7 +130,7 @@ func TestConnectionsOfOthersInOurZone(t *testing.T) {
 		c, _ := clashes(t)
 		insert(testZone, 0, 1)
 		insert(testZone, 0x2, 2)
-		c.look(t.Context())
+		c.scan(t.Context())
 		got := c.Problems()
 		if len(got) != 1 || got[0].Field != "--conntrack-zone" || !strings.Contains(got[0].Message, "zone 51 had 2 connections") {
 			t.Errorf("got %v", got)

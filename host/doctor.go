@@ -17,19 +17,19 @@ import (
 	"github.com/sallyport/sallyport/netfilter/nft"
 )
 
-// Examined is what the host of a program with this status shows. Clashes are looked for
-// anew, and the kernel is asked anew for what the rules are made of.
+// Examined collects the facts about this host for the doctor. It scans for clashes again, and probes the kernel again
+// for the features that the rules need.
 func Examined(ctx context.Context, clash *Clashes, filter *Filter, status func(context.Context) Status) doctor.Host {
-	clash.look(ctx)
+	clash.scan(ctx)
 	s := status(ctx)
 	out := Said(s)
-	out.Problems, out.Kernel, out.Now = s.Problems, kernel(), time.Now()
+	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
 	out.Kernel.Missing = filter.Missing(ctx)
 	out.Firewall = filter.Dropped(ctx, false)
 	return out
 }
 
-// Said is what a status alone tells the doctor, without a look at the host.
+// Said returns the facts for the doctor that follow from a status alone, without examining the host.
 func Said(s Status) doctor.Host {
 	h := doctor.Host{
 		Program: s.Program, Name: s.Name, Node: s.Node, Version: s.Version, Netfilter: s.Netfilter, Priority: s.Priority, Unraised: s.PriorityRefused,
@@ -42,27 +42,27 @@ func Said(s Status) doctor.Host {
 }
 
 const (
-	conf     = "/proc/sys/net/ipv4/conf"
-	tracking = "/proc/sys/net/netfilter/nf_conntrack_"
+	ipv4Conf        = "/proc/sys/net/ipv4/conf"
+	conntrackSysctl = "/proc/sys/net/netfilter/nf_conntrack_"
 )
 
-// kernel reads what needs no right. What cannot be read is left out.
-func kernel() doctor.Kernel {
-	k := doctor.Kernel{ARPIgnore: map[string]int{}, Processors: processors("/proc", "/sys/fs/cgroup")}
+// readKernel reads the kernel's settings that need no privilege. It leaves out what it cannot read.
+func readKernel() doctor.Kernel {
+	k := doctor.Kernel{ARPIgnore: map[string]int{}, Processors: cpuLimit("/proc", "/sys/fs/cgroup")}
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {
 		k.Release = unix.ByteSliceToString(name.Release[:])
 	}
 	readObstacles(&k)
-	counted, err := number(tracking + "acct")
+	counted, err := readInt(conntrackSysctl + "acct")
 	k.Uncounted = err == nil && counted == 0
-	told, err := number(tracking + "events")
+	told, err := readInt(conntrackSysctl + "events")
 	k.Unheard = err == nil && told == 0
-	all, _ := number(filepath.Join(conf, "all/arp_ignore"))
+	all, _ := readInt(filepath.Join(ipv4Conf, "all/arp_ignore"))
 	links, _ := net.Interfaces()
 	for _, l := range links {
-		if own, err := number(filepath.Join(conf, l.Name, "arp_ignore")); err == nil {
-			k.ARPIgnore[l.Name] = max(all, own) // as IN_DEV_MAXCONF of the kernel has it
+		if own, err := readInt(filepath.Join(ipv4Conf, l.Name, "arp_ignore")); err == nil {
+			k.ARPIgnore[l.Name] = max(all, own) // like the kernel's IN_DEV_MAXCONF
 		}
 		if l.Name != "kube-ipvs0" {
 			continue
@@ -79,7 +79,7 @@ func kernel() doctor.Kernel {
 	return k
 }
 
-func number(file string) (int, error) {
+func readInt(file string) (int, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return 0, err

@@ -2,22 +2,22 @@ package host
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// FastPath is what went beside netfilter on this node since the program started. The node's
-// connection tracking does not see it, nor do an agent's own counters; a gateway adds it to its routes'.
+// FastPath counts the traffic that has bypassed netfilter on this node since the program started. Neither the node's
+// connection tracking nor an agent's own counters see that traffic; a gateway adds it to its routes' counters.
 type FastPath struct {
 	On         bool   `json:"on"`
-	Flows      int    `json:"flows"`      // that go beside netfilter now
-	PacketsOut uint64 `json:"packetsOut"` // of pods
+	Flows      int    `json:"flows"`      // connections on the fast path now
+	PacketsOut uint64 `json:"packetsOut"` // sent by pods
 	BytesOut   uint64 `json:"bytesOut"`
 	PacketsIn  uint64 `json:"packetsIn"`
 	BytesIn    uint64 `json:"bytesIn"`
-	// Share of the packets that went beside netfilter, from 0 to 1, of those that could be of such a connection.
+	// Share is the fraction, from 0 to 1, of the eligible packets that took the fast path.
 	Share float64 `json:"share"`
-	// Aside is what passes netfilter all the same.
+	// Aside lists the traffic that still goes through netfilter.
 	Aside []Aside `json:"aside,omitempty"`
 }
 
-// Aside is where the fast path makes way, and for what.
+// Aside says where the fast path is not used, and why.
 type Aside struct {
 	Where string `json:"where"`
 	Why   string `json:"why"`

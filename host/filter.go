@@ -23,16 +23,16 @@ const (
 
 // Filter is the host's packet filter, for one table of ours.
 type Filter struct {
-	Name string // nftables: status and metrics have always told it
+	Name string // always nftables; status and metrics have this field in every release
 
-	table   string
-	applier *nft.Applier
-	cleared bool // of what an earlier release had by iptables
-	wall    *firewall
+	table         string
+	applier       *nft.Applier
+	formerRemoved bool // an earlier release's iptables rules are gone
+	wall          *firewall
 }
 
-// OpenFilter takes every choice that was ever offered; nftables is what all of them mean. Names is the port where
-// partners' names are asked for.
+// OpenFilter opens the packet filter. It accepts every value of --netfilter that a release has offered, and uses
+// nftables for all of them. names is the port that receives DNS queries for partners' names.
 func OpenFilter(_ context.Context, choice, table string, tunnel tunnel.Config, names uint16, log *slog.Logger) (*Filter, error) {
 	switch choice {
 	case Auto, NFTables:
@@ -55,14 +55,14 @@ func (f *Filter) Apply(ctx context.Context, table netfilter.Table) error {
 		return err
 	}
 	f.wall.want(table)
-	if f.cleared {
+	if f.formerRemoved {
 		return nil
 	}
-	// Ours are in place by now, so that no packet meets neither.
+	// The nftables rules are in place by now, so no packet finds both the old and the new rules missing.
 	if err := hostfirewall.RemoveFormer(ctx, f.table); err != nil {
 		return err
 	}
-	f.cleared = true
+	f.formerRemoved = true
 	return nil
 }
 
@@ -76,31 +76,31 @@ func (f *Filter) Remove(ctx context.Context, v6 bool) error {
 // context ends. The rules stay, as the table does.
 func (f *Filter) Run(ctx context.Context) error { return f.wall.run(ctx) }
 
-// Dropped is what rules of others have dropped lately of what the table lets through; if whole is
-// true, only where they let nothing through.
+// Dropped returns the recent drops, by other programs' rules, of packets that the table lets through. If whole is true,
+// it returns only the cases in which no packet gets through.
 func (f *Filter) Dropped(ctx context.Context, whole bool) []doctor.Dropped {
 	return f.wall.dropped(ctx, whole)
 }
 
-// Problems are what the filter cannot do on this host.
-func (f *Filter) Problems() []cluster.Problem { return f.wall.found() }
+// Problems returns the trouble with the host's own firewall: it cannot be set up, or lets nothing through.
+func (f *Filter) Problems() []cluster.Problem { return f.wall.problems() }
 
-// Notes are what it can do for some pods only.
+// Notes returns the trouble with the host's own firewall that affects only some pods.
 func (f *Filter) Notes() []cluster.Problem { return f.wall.notes() }
 
-// Pending is what keeps the kernel from being equal to the table.
+// Pending returns the differences between the kernel and the table.
 func (f *Filter) Pending(ctx context.Context, table netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
 	return f.applier.Pending(ctx, table, about)
 }
 
-// Missing is what the kernel has not of what the rules are made of. That nothing can be
-// tried is an error of applying, too.
+// Missing returns the features that the rules need and the kernel lacks. It ignores a failure to probe, because Apply
+// then fails too.
 func (f *Filter) Missing(ctx context.Context) []string {
 	missing, _ := f.applier.Missing(ctx)
 	return missing
 }
 
-// Counters of the table.
+// Counters returns the table's counters by name.
 func (f *Filter) Counters(ctx context.Context) (map[string]netfilter.Counts, error) {
 	return f.applier.Counters(ctx, f.table)
 }

@@ -18,72 +18,73 @@ import (
 	"github.com/sallyport/sallyport/steer"
 )
 
-// firewallEvery is how often the host's own chains are looked at: whoever restarts Docker or
-// ufw takes our accept rules away.
+// firewallEvery is how often the host's own chains are checked: a restart of Docker or ufw removes our accept rules.
 const firewallEvery = 5 * time.Second
 
-// firewall is the host's own, as far as it concerns one table of ours.
+// firewall keeps our accept rules in the host's own firewall, and counts what that firewall drops, for one table of
+// ours.
 type firewall struct {
 	accepts hostfirewall.Accepts
 	applier *nft.Applier
 	log     *slog.Logger
 	changed chan struct{}
 
-	dropping map[bool]bool // by family, whether there was a policy of DROP at the last look
+	dropping map[bool]bool // by family, whether the last check found a DROP policy
 
 	mu      sync.Mutex
-	wanted  map[bool]bool         // by family, IPv6 or not, whether the table lets anything through
+	needed  map[bool]bool         // by family (true: IPv6), whether the table lets anything through
 	vips    map[bool][]netip.Addr // by family
 	problem string
-	losses  [len(lostAt)]loss
+	losses  [len(lossHooks)]loss
 }
 
-// What the losses are of.
+// The kinds of packet whose losses are counted.
 const (
 	forwarded = iota
-	received  // of the tunnel's own packets
+	received  // this and sent are the tunnel's outer packets
 	sent
-	asked // for partners' names
+	queries // pods' DNS queries for partners' names
 )
 
-// lostAt are the hooks where others may drop each.
-var lostAt = [...]netfilter.Hook{forwarded: netfilter.ForwardFilter, received: netfilter.InputFilter, sent: netfilter.OutputFilter, asked: netfilter.InputFilter}
+// lossHooks has, for each kind of packet, the hook at which other programs' rules may drop it.
+var lossHooks = [...]netfilter.Hook{forwarded: netfilter.ForwardFilter, received: netfilter.InputFilter, sent: netfilter.OutputFilter, queries: netfilter.InputFilter}
 
-// loss is how many packets others drop, and since when.
+// loss tracks how many packets of one kind other programs' rules drop, and since when.
 type loss struct {
-	total, before uint64    // before: those of which nobody has to be told any more
-	first, last   time.Time // of those that are told of
-	known         bool
-	passed        uint64 // of those that were not dropped
-	through       time.Time
+	total, baseline uint64    // drops up to baseline are no longer reported
+	first, last     time.Time // times of the first and last reported drop
+	known           bool
+	passed          uint64 // packets that were not dropped
+	lastPassed      time.Time
 }
 
-// stands is for how long a firewall drops all that comes before the status says so: what drops some may be a NetworkPolicy.
-const stands = 10 * time.Second
+// lossGrace is how long a firewall must drop everything before the status reports it. A firewall that drops only some
+// packets may be enforcing a NetworkPolicy.
+const lossGrace = 10 * time.Second
 
-// lasts is whether it is more than what a new pod loses until its own rules are there.
-func (l *loss) lasts() bool { return l.total != l.before && l.last.Sub(l.first) >= stands }
+// lasts reports whether the drops go on for longer than a new pod waits for its own rules.
+func (l *loss) lasts() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
 
-// whole is whether nothing gets through.
-func (l *loss) whole() bool { return l.lasts() && l.last.Sub(l.through) > stands }
+// whole reports whether the drops last and no packet gets through.
+func (l *loss) whole() bool { return l.lasts() && l.last.Sub(l.lastPassed) > lossGrace }
 
-// recent is for how long a dropped packet is told of.
-const recent = 5 * time.Minute
+// lossReportedFor is how long drops are reported after the last one.
+const lossReportedFor = 5 * time.Minute
 
-// see takes a new total, which begins anew with the table.
-func (l *loss) see(total, passed uint64, now time.Time) {
+// record takes a new reading of the counters. They restart from zero when the table is recreated.
+func (l *loss) record(total, passed uint64, now time.Time) {
 	if !l.known || passed != l.passed {
-		l.passed, l.through = passed, now
+		l.passed, l.lastPassed = passed, now
 	}
 	switch {
 	case !l.known || total < l.total:
-		l.before, l.known = total, true
+		l.baseline, l.known = total, true
 	case total > l.total:
-		if l.last = now; l.total == l.before {
+		if l.last = now; l.total == l.baseline {
 			l.first = now
 		}
-	case now.Sub(l.last) > recent:
-		l.before = total
+	case now.Sub(l.last) > lossReportedFor:
+		l.baseline = total
 	}
 	l.total = total
 }
@@ -91,18 +92,18 @@ func (l *loss) see(total, passed uint64, now time.Time) {
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	return &firewall{
 		accepts: accepts, applier: applier, log: log,
-		changed: make(chan struct{}, 1), wanted: map[bool]bool{}, vips: map[bool][]netip.Addr{}, dropping: map[bool]bool{},
+		changed: make(chan struct{}, 1), needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, dropping: map[bool]bool{},
 	}
 }
 
-// want takes from the table whether there may be a connection whose packets it lets through.
+// want notes whether the table can let any connection through, and wakes run if that or the VIPs changed.
 func (w *firewall) want(table netfilter.Table) {
 	some := slices.ContainsFunc(table.Classifiers, func(c netfilter.Classifier) bool { return len(c.Sources) > 0 }) ||
-		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, marks) }) // a partner may call any pod
+		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, setsConnMark) }) // a partner may call any pod
 	w.mu.Lock()
-	before, known := w.wanted[table.IPv6]
+	before, known := w.needed[table.IPv6]
 	same := known && before == some && slices.Equal(w.vips[table.IPv6], table.VIPs)
-	w.wanted[table.IPv6], w.vips[table.IPv6] = some, table.VIPs
+	w.needed[table.IPv6], w.vips[table.IPv6] = some, table.VIPs
 	w.mu.Unlock()
 	if same {
 		return
@@ -113,7 +114,7 @@ func (w *firewall) want(table netfilter.Table) {
 	}
 }
 
-func marks(r netfilter.Rule) bool {
+func setsConnMark(r netfilter.Rule) bool {
 	_, is := r.Action.(netfilter.SetConnMark)
 	return is
 }
@@ -134,10 +135,10 @@ func (w *firewall) run(ctx context.Context) error {
 
 func (w *firewall) keep(ctx context.Context) {
 	w.mu.Lock()
-	wanted, vips := maps.Clone(w.wanted), maps.Clone(w.vips)
+	needed, vips := maps.Clone(w.needed), maps.Clone(w.vips)
 	w.mu.Unlock()
 	var problem string
-	for ipv6, some := range wanted {
+	for ipv6, some := range needed {
 		err := w.accept(ipv6, some, vips[ipv6])
 		if some { // the other program of this host may need it when this one does not
 			err = errors.Join(err, w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6)))
@@ -159,8 +160,8 @@ func (w *firewall) keep(ctx context.Context) {
 	}
 }
 
-// accept has the accept rules kept where a policy is DROP, or was, or may have been before this program's
-// start: to start iptables takes a hundred times what a look at the kernel does.
+// accept updates the accept rules if a policy is DROP, was DROP at the last check, or has not been checked yet.
+// Otherwise it skips the update: running iptables costs a hundred times as much as asking the kernel.
 func (w *firewall) accept(ipv6, some bool, vips []netip.Addr) error {
 	drops, err := hostfirewall.Drops(ipv6)
 	if before, looked := w.dropping[ipv6]; err == nil && looked && !before && !drops {
@@ -172,77 +173,77 @@ func (w *firewall) accept(ipv6, some bool, vips []netip.Addr) error {
 	return err
 }
 
-// forget a family of which nothing is wanted.
+// forget stops checking a family that needs no accept rules.
 func (w *firewall) forget(ipv6 bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.wanted[ipv6] {
-		delete(w.wanted, ipv6)
+	if !w.needed[ipv6] {
+		delete(w.needed, ipv6)
 		delete(w.dropping, ipv6)
 	}
 }
 
-func (w *firewall) found() []cluster.Problem {
+func (w *firewall) problems() []cluster.Problem {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var problems []cluster.Problem
 	if w.problem != "" {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Message: w.problem + ": it is tried again"})
 	}
-	for _, d := range w.name(func(of int) bool { return w.losses[of].whole() }) {
+	for _, d := range w.blame(func(of int) bool { return w.losses[of].whole() }) {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Message: d.String()})
 	}
 	return problems
 }
 
-// notes are of questions that only some pods ask in vain.
+// notes reports DNS queries that the firewall drops for some pods only.
 func (w *firewall) notes() (notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, d := range w.name(func(of int) bool { return of == asked && w.losses[of].lasts() && !w.losses[of].whole() }) {
+	for _, d := range w.blame(func(of int) bool { return of == queries && w.losses[of].lasts() && !w.losses[of].whole() }) {
 		notes = append(notes, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Unanswered, Message: d.String()})
 	}
 	return notes
 }
 
-// count looks at what others have dropped by now.
+// count reads the counters and updates the losses.
 func (w *firewall) count(ctx context.Context) {
 	counts, err := w.applier.Counters(ctx, hostfirewall.CountingName)
 	if err != nil || len(counts) == 0 {
-		return // there is no table yet, or its absence is told by others
+		return // the table does not exist yet, or its absence is reported elsewhere
 	}
 	var own map[string]netfilter.Counts
-	if w.accepts.Table == steer.TableName { // no pod asks a gateway, which has two counters for each route
+	if w.accepts.Table == steer.TableName { // skip a gateway: it gets no DNS queries, and has two counters for each route
 		own, err = w.applier.Counters(ctx, w.accepts.Table)
 	}
 	led, arrived := own[steer.QuestionsLed].Packets, own[steer.QuestionsArrived].Packets
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for of, hook := range lostAt {
-		if of != asked {
+	for of, hook := range lossHooks {
+		if of != queries {
 			lost, passed := hostfirewall.Lost(counts, hook)
-			w.losses[of].see(lost, passed, time.Now())
+			w.losses[of].record(lost, passed, time.Now())
 		}
 	}
 	if err == nil {
-		w.losses[asked].see(led-min(led, arrived), arrived, time.Now())
+		w.losses[queries].record(led-min(led, arrived), arrived, time.Now())
 	}
 }
 
-// dropped names whose rules drop what ours let through, if there was any lately.
+// dropped returns the recent losses, with the chains that may have caused them.
 func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Dropped) {
 	w.count(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.name(func(of int) bool {
+	return w.blame(func(of int) bool {
 		l := &w.losses[of]
-		return l.total != l.before && (!whole || l.whole())
+		return l.total != l.baseline && (!whole || l.whole())
 	})
 }
 
-// name says whose rules may have caused losses. Whoever calls has the lock.
-func (w *firewall) name(meant func(of int) bool) (found []doctor.Dropped) {
-	for of, hook := range lostAt {
+// blame returns the losses that meant selects, with the chains that may have caused them. The caller holds w.mu.
+func (w *firewall) blame(meant func(of int) bool) (found []doctor.Dropped) {
+	for of, hook := range lossHooks {
 		if !meant(of) {
 			continue
 		}
@@ -251,10 +252,10 @@ func (w *firewall) name(meant func(of int) bool) (found []doctor.Dropped) {
 			w.log.Warn("the host's firewall cannot be read", "error", err)
 		}
 		if chains = append(chains, hostfirewall.Legacy(hook)...); len(chains) == 0 && err == nil {
-			continue // whoever dropped them is gone
+			continue // the rules that dropped them are gone
 		}
 		d := doctor.Dropped{
-			Packets: w.losses[of].total - w.losses[of].before, Tunnelled: of == received || of == sent, Questions: of == asked,
+			Packets: w.losses[of].total - w.losses[of].baseline, Tunnelled: of == received || of == sent, Questions: of == queries,
 			Device: w.accepts.Tunnel.Device, Port: w.accepts.Tunnel.Port, Chains: chains,
 		}
 		if d.Questions {

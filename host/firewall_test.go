@@ -24,15 +24,15 @@ func TestOnlyWhatWasDroppedLatelyIsToldOf(t *testing.T) {
 		{time.Second, 43, 3}, //
 		{time.Minute, 43, 3},
 		{time.Minute, 45, 5},
-		{recent, 45, 5},
+		{lossReportedFor, 45, 5},
 		{time.Second, 45, 0}, // quiet for long enough
 		{time.Second, 46, 1},
 		{time.Second, 0, 0}, // the table was made anew
 		{time.Second, 2, 2},
 	} {
 		now = now.Add(step.later)
-		l.see(step.total, 0, now)
-		if got := l.total - l.before; got != step.told {
+		l.record(step.total, 0, now)
+		if got := l.total - l.baseline; got != step.told {
 			t.Errorf("step %d: %d packets are told of, want %d", i+1, got, step.told)
 		}
 	}
@@ -47,10 +47,10 @@ func TestWhatAnotherTryMendsIsNoFault(t *testing.T) {
 		total uint64
 		lasts bool
 	}{
-		{0, 0, false}, {time.Hour, 1, false}, {stands / 2, 2, false}, {recent, 2, false}, {recent, 2, false}, {0, 3, false}, {stands, 4, true}, {2 * recent, 4, false},
+		{0, 0, false}, {time.Hour, 1, false}, {lossGrace / 2, 2, false}, {lossReportedFor, 2, false}, {lossReportedFor, 2, false}, {0, 3, false}, {lossGrace, 4, true}, {2 * lossReportedFor, 4, false},
 	} {
 		now = now.Add(step.later)
-		if l.see(step.total, 0, now); l.lasts() != step.lasts || l.whole() != step.lasts {
+		if l.record(step.total, 0, now); l.lasts() != step.lasts || l.whole() != step.lasts {
 			t.Errorf("step %d: it lasts: %v, and nothing gets through: %v, want %v", i+1, l.lasts(), l.whole(), step.lasts)
 		}
 	}
@@ -65,10 +65,10 @@ func TestQuestionsThatOnlySomePodsAskInVainAreNoted(t *testing.T) {
 		problems, notes int
 	}{{0, 1, 0}, {1, 0, 1}} {
 		w := newFirewall(hostfirewall.Accepts{Names: 7966}, nil, slog.New(slog.DiscardHandler))
-		for i, now := uint64(0), time.Now(); i < 4; i, now = i+1, now.Add(stands) {
-			w.losses[asked].see(i, i*c.each, now)
+		for i, now := uint64(0), time.Now(); i < 4; i, now = i+1, now.Add(lossGrace) {
+			w.losses[queries].record(i, i*c.each, now)
 		}
-		problems, notes := w.found(), w.notes()
+		problems, notes := w.problems(), w.notes()
 		if len(problems) != c.problems || len(notes) != c.notes {
 			t.Fatalf("while %d arrive: problems %v, notes %v", c.each, problems, notes)
 		}
@@ -88,8 +88,8 @@ func TestAFirewallThatLetsNothingThrough(t *testing.T) {
 	}{
 		{0, 5, false}, {1, 5, false}, {2, 5, true}, {3, 5, true}, {4, 6, false}, {5, 7, false}, {6, 7, false}, {7, 7, true}, {7, 8, false},
 	} {
-		now = now.Add(stands)
-		if l.see(step.total, step.passed, now); l.whole() != step.whole {
+		now = now.Add(lossGrace)
+		if l.record(step.total, step.passed, now); l.whole() != step.whole {
 			t.Errorf("step %d: nothing gets through: %v, want %v", i+1, l.whole(), step.whole)
 		}
 	}

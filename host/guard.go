@@ -15,30 +15,30 @@ import (
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
-// guard is who may see what names pods, nodes and problems: who is on this host, and from
-// elsewhere who has the token. Its value is the file that has the token; "": there is none.
+// guard protects the endpoints that name pods, nodes and problems. It admits clients on this host, and remote clients
+// that present the token. Its value is the path of the token file, or "" if there is none.
 type guard string
 
-// shortest token, of which nobody finds out by trying.
-const shortest = 16
+// minTokenLength keeps a token from being guessed.
+const minTokenLength = 16
 
-// mostToken is how many bytes the file with the token may have.
+// mostToken is the size limit of the token file, in bytes.
 const mostToken = 64 << 10
 
-// token is read at each request from elsewhere, so that another one counts at once.
+// token reads the token. It is called for every remote request, so that a new token takes effect immediately.
 func (g guard) token() (string, error) {
 	text, err := plainfile.Read(string(g), mostToken)
 	if err != nil {
 		return "", fmt.Errorf("--http-token-file: %w", err)
 	}
 	token := strings.TrimSpace(string(text))
-	if len(token) < shortest || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return "", fmt.Errorf("--http-token-file %s: give one line of at least %d characters without spaces: head -c 24 /dev/urandom | base64", g, shortest)
+	if len(token) < minTokenLength || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return "", fmt.Errorf("--http-token-file %s: give one line of at least %d characters without spaces: head -c 24 /dev/urandom | base64", g, minTokenLength)
 	}
 	return token, nil
 }
 
-// check is an error where there is a file without a token.
+// check returns an error if a token file is configured but has no valid token.
 func (g guard) check() error {
 	if g == "" {
 		return nil
@@ -47,7 +47,7 @@ func (g guard) check() error {
 	return err
 }
 
-// TokenProblems say that the file with the token, "" for none, has one no more.
+// TokenProblems returns a problem if the file no longer has a valid token. An empty file name is no problem.
 func TokenProblems(file string) []cluster.Problem {
 	err := guard(file).check()
 	if err == nil {
@@ -59,7 +59,7 @@ func TokenProblems(file string) []cluster.Problem {
 	}}
 }
 
-// errors of who is kept out, with their HTTP statuses.
+// Reasons for refusing a request.
 var (
 	errNoToken = errors.New("the page is for the gateway's own host: open it there, by kubectl sallyport dashboard, or start the gateway with --http-token-file and give the token")
 	errUnread  = errors.New("the gateway cannot read the token of --http-token-file, as its status says on its own host: until it can, nobody from elsewhere is admitted")
@@ -68,14 +68,14 @@ var (
 	errSite    = errors.New("a page of another site may not ask for this")
 )
 
-// admits is an error for who may not see it. Where there is no token, open says whether
-// those from elsewhere may all the same.
-func (g guard) admits(r *http.Request, open bool) error {
-	if here(r) {
+// admit returns an error if the request must be refused. open says whether remote clients are admitted when no token
+// file is configured.
+func (g guard) admit(r *http.Request, open bool) error {
+	if fromThisHost(r) {
 		switch {
-		// A browser on this host shows other sites, too, whose scripts must not read this by a name
-		// of theirs that resolves to loopback.
-		case !byAddress(r.Host) && g.bears(r) != nil:
+		// A browser on this host also runs other sites' scripts. They must not read this endpoint through a name of
+		// theirs that resolves to loopback (DNS rebinding).
+		case !byAddress(r.Host) && g.checkToken(r) != nil:
 			return errName
 		case r.Header.Get("Sec-Fetch-Site") == "cross-site":
 			return errSite
@@ -88,35 +88,35 @@ func (g guard) admits(r *http.Request, open bool) error {
 		}
 		return errNoToken
 	}
-	return g.bears(r)
+	return g.checkToken(r)
 }
 
-// bears is an error unless the request has the token.
-func (g guard) bears(r *http.Request) error {
+// checkToken returns an error unless the request carries the token.
+func (g guard) checkToken(r *http.Request) error {
 	if g == "" {
 		return errToken
 	}
 	want, err := g.token()
 	if err != nil {
-		return errUnread // a stranger has no need of the path
+		return errUnread // err would reveal the file's path
 	}
 	given, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	a, b := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(want)) // of one length, which tells nothing of the token's
+	a, b := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(want)) // equal lengths hide the token's length
 	if !ok || subtle.ConstantTimeCompare(a[:], b[:]) != 1 {
 		return errToken
 	}
 	return nil
 }
 
-// errPage is for what a browser sends of its own accord.
+// errPage refuses a hand-over request that a web page may have made a browser send.
 var errPage = errors.New("a hand-over is asked for by a program on the gateway's host, by address, and not by a page: run sallyport handover there")
 
-// changes is for what changes something. It is asked for more strictly than what only reads: on
-// this host, by a program and not by a page. Browsers name the page's origin with every POST, and
-// a name that leads here may be rebound by somebody else's page.
-func changes(next http.Handler) http.HandlerFunc {
+// localProgramOnly protects the endpoints that change something. It is stricter than the guard for reading: the request
+// must come from a program on this host, not from a web page. Browsers send the page's origin with every POST, and
+// another site's page may rebind its own name to this host.
+func localProgramOnly(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !here(r) || !byAddress(r.Host) || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
+		if !fromThisHost(r) || !byAddress(r.Host) || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
 			http.Error(w, errPage.Error(), http.StatusForbidden)
 			return
 		}
@@ -124,11 +124,11 @@ func changes(next http.Handler) http.HandlerFunc {
 	}
 }
 
-// named refuses who is on this host and asks by a name of somebody else's. Who asks from elsewhere
-// is admitted: these tell of no pod.
-func named(next http.Handler) http.HandlerFunc {
+// refuseRebinding refuses a client on this host that uses a foreign host name. It admits remote clients, because the
+// endpoints behind it name no pod.
+func refuseRebinding(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if here(r) && !byAddress(r.Host) {
+		if fromThisHost(r) && !byAddress(r.Host) {
 			http.Error(w, errName.Error(), http.StatusForbidden)
 			return
 		}
@@ -136,13 +136,14 @@ func named(next http.Handler) http.HandlerFunc {
 	}
 }
 
-// here tells whether a request was made on this host and for nobody else: what a proxy on
-// this host passes on comes from elsewhere.
-func here(r *http.Request) bool {
+// fromThisHost reports whether a request originates on this host. A request that a local proxy forwards counts as
+// remote.
+func fromThisHost(r *http.Request) bool {
 	return local(r) && r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == "" && r.Header.Get("Via") == ""
 }
 
-// byAddress tells whether a host is asked for by an address, or by a name that nobody else gives it.
+// byAddress reports whether a Host header is an IP address, localhost or this host's own name: no other site controls
+// those.
 func byAddress(hostPort string) bool {
 	name, _, err := net.SplitHostPort(hostPort)
 	if err != nil {
@@ -155,10 +156,10 @@ func byAddress(hostPort string) bool {
 	return err == nil && strings.EqualFold(name, own)
 }
 
-// data is for who may see it.
+// data serves only the requests that admit accepts.
 func (g guard) data(open bool, next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		switch err := g.admits(r, open); {
+		switch err := g.admit(r, open); {
 		case err == nil:
 			next.ServeHTTP(w, r)
 		case errors.Is(err, errToken):
@@ -170,10 +171,11 @@ func (g guard) data(open bool, next http.Handler) http.HandlerFunc {
 	}
 }
 
-// document tells nothing by itself, and asks for the token where one is needed.
+// document serves the page's HTML without a token: the HTML has no data, and prompts for the token when it needs one.
+// Remote clients are refused if no token file is configured.
 func (g guard) document(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !here(r) && g == "" {
+		if !fromThisHost(r) && g == "" {
 			http.Error(w, errNoToken.Error(), http.StatusForbidden)
 			return
 		}

@@ -82,13 +82,13 @@ func TestAnotherTokenCountsAtOnce(t *testing.T) {
 	file := tokenFile(t, secret)
 	r := httptest.NewRequest(http.MethodGet, "/", nil)
 	r.Header.Set("Authorization", "Bearer another-secret-of-length")
-	if err := guard(file).bears(r); err == nil {
+	if err := guard(file).checkToken(r); err == nil {
 		t.Fatal("any token will do")
 	}
 	if err := os.WriteFile(file, []byte("another-secret-of-length"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := guard(file).bears(r); err != nil {
+	if err := guard(file).checkToken(r); err != nil {
 		t.Error(err)
 	}
 }

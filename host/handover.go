@@ -9,32 +9,32 @@ import (
 	"net/netip"
 )
 
-// Handover is what became of one that was asked for.
+// Handover is the result of a requested hand-over.
 type Handover struct {
 	VIP  netip.Addr `json:"vip"`
 	From string     `json:"from"`
 	To   string     `json:"to"`
-	// Milliseconds in which packets waited: from the old holder's last to the new one's first.
+	// Milliseconds is how long packets waited, from the old holder's last packet to the new holder's first.
 	Milliseconds float64 `json:"milliseconds"`
 }
 
-// handsOver is a Program that has VIPs to hand over.
-type handsOver interface {
+// handoverProgram is a Program that can hand over VIPs.
+type handoverProgram interface {
 	HandOver(ctx context.Context, vip netip.Addr, to string) (Handover, error)
 }
 
-// HandoverHeader has to be in a request. A browser sends it to no other site without
-// asking, and this one does not answer.
+// HandoverHeader must be set in a hand-over request. A browser sends such a header to another site only after a CORS
+// preflight, which this server does not grant.
 const HandoverHeader = "Sallyport-Handover"
 
-// handOver serves POST /handover?vip=ADDR&to=NAME.
-func handOver(p handsOver) http.HandlerFunc {
+// serveHandover serves POST /handover?vip=ADDR&to=NAME.
+func serveHandover(p handoverProgram) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get(HandoverHeader) == "" {
 			http.Error(w, errPage.Error(), http.StatusForbidden)
 			return
 		}
-		if err := r.ParseForm(); err != nil { // dropped, a heir would be whoever is next
+		if err := r.ParseForm(); err != nil { // with a malformed "to" ignored, any gateway could become the heir
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
@@ -53,8 +53,8 @@ func handOver(p handsOver) http.HandlerFunc {
 	}
 }
 
-// local tells whether the request was made on this host: by way of loopback, or to an
-// address of the host from the same one, which nobody else can have.
+// local reports whether the connection comes from this host: from loopback, or from the very address that it goes to,
+// which no other host can have.
 func local(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	at, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)

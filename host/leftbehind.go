@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// LeftBehind names the VIPs that this host has though Sallyport did not put them there, as keepalived or netplan
-// leaves them: whoever holds them, what this host's pods send by them ends here.
+// LeftBehind returns a problem for each VIP that is on this host although Sallyport did not put it there, such as one
+// left by keepalived or netplan. What this host's pods send by such a VIP never reaches the holder.
 func LeftBehind(h *layer2.Host, vips []netip.Addr) (problems []cluster.Problem) {
 	own, err := h.Own(vips)
 	if err == nil {

@@ -10,15 +10,15 @@ import (
 	"github.com/sallyport/sallyport/internal/plain"
 )
 
-// Metrics are those that a status cannot give: they add up over time.
+// Metrics are the metrics that accumulate over time, and so cannot be derived from a Status.
 type Metrics struct {
 	apply       prometheus.Histogram
 	applyErrors prometheus.Counter
-	replicated  *prometheus.HistogramVec // without labels; a gateway's that replicates
+	replicated  *prometheus.HistogramVec // no labels: a vector, so that only a gateway that replicates exports it
 	margin      *prometheus.HistogramVec
 }
 
-// NewMetrics makes them.
+// NewMetrics returns empty metrics.
 func NewMetrics() *Metrics {
 	return &Metrics{
 		apply: prometheus.NewHistogram(prometheus.HistogramOpts{
@@ -43,15 +43,15 @@ func NewMetrics() *Metrics {
 	}
 }
 
-// Holds makes a VIP that was never renewed read zero rather than missing.
+// Holds creates the VIP's lease margin series, so that it reads zero rather than missing before the first renewal.
 func (m *Metrics) Holds(vip string) { m.margin.WithLabelValues(vip) }
 
-// Renewed records a lease of which so much was left; below zero: it had run out.
+// Renewed records how much was left of a whole lease at its renewal. A negative left means that it had run out.
 func (m *Metrics) Renewed(vip string, left, whole time.Duration) {
 	m.margin.WithLabelValues(vip).Observe(max(0, left.Seconds()) / whole.Seconds())
 }
 
-// Applied records one run.
+// Applied records the duration and result of one apply.
 func (m *Metrics) Applied(took time.Duration, err error) {
 	m.apply.Observe(took.Seconds())
 	if err != nil {
@@ -59,8 +59,8 @@ func (m *Metrics) Applied(took time.Duration, err error) {
 	}
 }
 
-// Replicates makes a replication that had nothing to do yet read zero rather than
-// missing, and gives what records how long a batch took.
+// Replicates creates the replication series, so that it reads zero rather than missing before the first batch. It
+// returns a function that records the lag of a batch.
 func (m *Metrics) Replicates() func(lag time.Duration) {
 	h := m.replicated.WithLabelValues()
 	return func(lag time.Duration) { h.Observe(lag.Seconds()) }
@@ -87,12 +87,13 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descInfo        = desc("build_info", "Always 1.", "program", "version", "node", "netfilter", "priority")
-	descPriority    = desc("priority_raised", "1 while the gateway is scheduled before other programs as it is to be, 0 where that was refused.")
-	descLive        = desc("view_live", "1 when the view is the source's, 0 while it is the one saved by an earlier run.")
-	descAge         = desc("view_age_seconds", "For how long the source has not given a view that is whole: next to nothing while it does.")
-	descWithout     = desc("vip_without_holder_seconds_total", "Time in which this replica knew of no holder.", "vip")
-	descFailover    = desc("vip_last_failover_seconds", "Duration of the last failover that this replica saw, from the last sign of life of one holder to the first of the next, by why the one held no more.", "vip", "reason")
+	descInfo     = desc("build_info", "Always 1.", "program", "version", "node", "netfilter", "priority")
+	descPriority = desc("priority_raised", "1 while the gateway is scheduled before other programs as it is to be, 0 where that was refused.")
+	descLive     = desc("view_live", "1 when the view is the source's, 0 while it is the one saved by an earlier run.")
+	descAge      = desc("view_age_seconds", "For how long the source has not given a view that is whole: next to nothing while it does.")
+	descWithout  = desc("vip_without_holder_seconds_total", "Time in which this replica knew of no holder.", "vip")
+	descFailover = desc("vip_last_failover_seconds", "Duration of the last failover that this replica saw, "+
+		"from the last sign of life of one holder to the first of the next, by why the one held no more.", "vip", "reason")
 	descFailoverAt  = desc("vip_last_failover_timestamp_seconds", "When that was, in Unix time.", "vip")
 	descDuplicates  = desc("vip_duplicate_owners_total", "Times that another host was seen to claim the VIP while this replica held it.", "vip")
 	descPods        = desc("selected_pods", "Selected pods with an address.")
@@ -107,18 +108,21 @@ var (
 	descPackets     = desc("route_packets_total", "Packets of the route on this replica, both directions.", "route", "vip")
 	descBytes       = desc("route_bytes_total", "Bytes of the route on this replica, both directions.", "route", "vip")
 	descDropped     = desc("dropped_packets_total", "Packets dropped on this host, by reason.", "reason")
-	descKeptOut     = desc("exclusive_dropped_packets_total", "Packets dropped on this node because only an exclusive route's own pods may send them, by the namespace of the pod that did; of the namespaces with the most pods on the node.", "namespace")
-	descProblems    = desc("problems", "Present problems, by reason; GET /status names them.", "reason")
+	descKeptOut     = desc("exclusive_dropped_packets_total", "Packets dropped on this node because only an exclusive route's own pods may send them, "+
+		"by the namespace of the pod that did; of the namespaces with the most pods on the node.", "namespace")
+	descProblems = desc("problems", "Present problems, by reason; GET /status names them.", "reason")
 )
 
-// longestLabel is more than a name of Kubernetes has. Text that is no UTF-8 would end the program.
+// longestLabel limits a label value, in bytes, and is longer than any Kubernetes name. Values are also escaped, because
+// invalid UTF-8 would make MustNewConstMetric panic.
 const longestLabel = 1024
 
 // statusCollector turns a Status into metrics at each scrape.
 type statusCollector struct{ program Program }
 
 func (c statusCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descInfo, descPriority, descLive, descAge, descWithout, descFailover, descFailoverAt, descDuplicates, descPods, descHolder, descHeld, descTerm, descTransitions,
+	for _, d := range []*prometheus.Desc{descInfo, descPriority, descLive, descAge, descWithout, descFailover, descFailoverAt, descDuplicates,
+		descPods, descHolder, descHeld, descTerm, descTransitions,
 		descLease, descRTT, descReplicas, descVoters, descPackets, descBytes, descDropped, descKeptOut, descProblems} {
 		ch <- d
 	}
@@ -132,15 +136,15 @@ func (c statusCollector) Describe(ch chan<- *prometheus.Desc) {
 
 func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 	s := c.program.Status(context.Background())
-	tell := func(d *prometheus.Desc, kind prometheus.ValueType, v float64, labels []string) {
+	emit := func(d *prometheus.Desc, kind prometheus.ValueType, v float64, labels []string) {
 		for i, l := range labels {
 			labels[i] = plain.Brief(l, longestLabel)
 		}
 		ch <- prometheus.MustNewConstMetric(d, kind, v, labels...)
 	}
-	gauge := func(d *prometheus.Desc, v float64, labels ...string) { tell(d, prometheus.GaugeValue, v, labels) }
+	gauge := func(d *prometheus.Desc, v float64, labels ...string) { emit(d, prometheus.GaugeValue, v, labels) }
 	total := func(d *prometheus.Desc, v uint64, labels ...string) {
-		tell(d, prometheus.CounterValue, float64(v), labels)
+		emit(d, prometheus.CounterValue, float64(v), labels)
 	}
 	gauge(descInfo, 1, s.Program, s.Version, s.Node, s.Netfilter, s.Priority)
 	if s.Priority != "" {
@@ -170,7 +174,7 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 				gauge(descFailover, f.Seconds, vip, f.Reason)
 				gauge(descFailoverAt, float64(f.At.UnixMilli())/1000, vip)
 			}
-			// A counter that begins at one shows no increase.
+			// Export zeros, because a counter that first appears at 1 shows no increase.
 			for _, reason := range election.Reasons() {
 				if v.Transitions[reason] == 0 {
 					total(descTransitions, 0, vip, reason)

@@ -19,7 +19,7 @@ func describeNames(ch chan<- *prometheus.Desc) {
 	ch <- descUnresolved
 }
 
-// collectNames of the VIPs; one without any reads zero rather than missing.
+// collectNames counts the names of each VIP. A VIP without names reads zero rather than missing.
 func collectNames(vips []inspect.VIP, all []names.Entry, gauge func(*prometheus.Desc, float64, ...string)) {
 	count, unresolved := map[netip.Addr]int{}, map[netip.Addr]int{}
 	for _, v := range vips {

@@ -6,8 +6,8 @@ import (
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
-// Obstacles are settings and limits of this host's kernel with which packets of these VIPs do not arrive. Status and
-// trace ask for them each time: it takes the reading of four short files.
+// Obstacles returns the settings and limits of this host's kernel that keep the VIPs' packets from arriving. It reads
+// only four short files, so status and trace call it every time.
 func Obstacles(program string, vips []inspect.VIP) []cluster.Problem {
 	h := doctor.Host{Program: program}
 	for _, v := range vips {
@@ -18,9 +18,9 @@ func Obstacles(program string, vips []inspect.VIP) []cluster.Problem {
 }
 
 func readObstacles(k *doctor.Kernel) {
-	k.Connections, _ = number(tracking + "count")
-	k.Room, _ = number(tracking + "max")
-	four, _ := number("/proc/sys/net/ipv4/fwmark_reflect")
-	six, _ := number("/proc/sys/net/ipv6/fwmark_reflect")
+	k.Connections, _ = readInt(conntrackSysctl + "count")
+	k.Room, _ = readInt(conntrackSysctl + "max")
+	four, _ := readInt("/proc/sys/net/ipv4/fwmark_reflect")
+	six, _ := readInt("/proc/sys/net/ipv6/fwmark_reflect")
 	k.Reflected, k.Reflected6 = four == 1, six == 1
 }

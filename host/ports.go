@@ -21,7 +21,8 @@ func describePorts(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// collectPorts of one VIP. A standby has the connections too, but not those of an instant.
+// collectPorts emits one VIP's connection count and, on the holder only, its port use. A standby has the connections
+// too, but lacks the very short ones.
 func collectPorts(v inspect.VIP, gauge func(*prometheus.Desc, float64, ...string)) {
 	vip := v.Addr.String()
 	gauge(descConnections, float64(v.Connections), vip)

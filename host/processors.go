@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// processors are how many this program may use at most, by the cgroup v2 that it is in; 0 is
-// no limit, or none that can be read.
-func processors(proc, mount string) float64 {
+// cpuLimit returns the CPU limit of this program's cgroup v2, in processors. It returns 0 if there is no limit or it
+// cannot be read.
+func cpuLimit(proc, mount string) float64 {
 	text, err := os.ReadFile(filepath.Join(proc, "self/cgroup"))
 	if err != nil {
 		return 0

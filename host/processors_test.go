@@ -17,10 +17,10 @@ func TestProcessorsAreThoseOfTheOwnCgroup(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := processors(filepath.Join(dir, "proc"), filepath.Join(dir, "cgroup")); got != want {
+		if got := cpuLimit(filepath.Join(dir, "proc"), filepath.Join(dir, "cgroup")); got != want {
 			t.Errorf("%q: %v, want %v", limit, got, want)
 		}
-		if got := processors(filepath.Join(dir, "none"), dir); got != 0 {
+		if got := cpuLimit(filepath.Join(dir, "none"), dir); got != 0 {
 			t.Errorf("without /proc: %v", got)
 		}
 	}

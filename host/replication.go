@@ -21,7 +21,6 @@ func describeReplication(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// collect the metrics of all VIPs.
 func collectReplication(vips []inspect.VIP, gauge func(*prometheus.Desc, float64, ...string), total func(*prometheus.Desc, uint64, ...string)) {
 	for i, v := range vips {
 		r, vip := v.Replication, v.Addr.String()

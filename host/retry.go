@@ -2,10 +2,10 @@ package host
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Retry is how soon a connection of a route tries again what a moving VIP lost.
+// Retry says how soon a route's connection retransmits a packet that was lost while a VIP moved.
 type Retry struct {
 	AfterSeconds float64 `json:"afterSeconds"`
-	Connections  uint64  `json:"connections"` // begun under it
+	Connections  uint64  `json:"connections"` // opened with this setting
 }
 
 var (

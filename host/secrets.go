@@ -8,8 +8,7 @@ import (
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
-// Exposed are Problems of the files that other users of this host can read though each has a secret;
-// "" is no file.
+// Exposed returns a problem for each secret file that other users of this host can read. It skips empty names.
 func Exposed(secrets ...string) (found []cluster.Problem) {
 	for _, file := range secrets {
 		if file != "" && plainfile.Exposed(file) {
@@ -22,7 +21,7 @@ func Exposed(secrets ...string) (found []cluster.Problem) {
 	return found
 }
 
-// WarnExposed has them in the log.
+// WarnExposed logs the problems that Exposed returns.
 func WarnExposed(log *slog.Logger, secrets ...string) {
 	for _, p := range Exposed(secrets...) {
 		log.Warn(p.Message, "file", p.Object)

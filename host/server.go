@@ -19,26 +19,26 @@ import (
 	"github.com/sallyport/sallyport/inspect/trace"
 )
 
-// Program is what the HTTP endpoint asks.
+// Program is the agent or gateway behind the HTTP endpoint.
 type Program interface {
 	Status(ctx context.Context) Status
-	// Healthy is an error while a loop of the program is stuck.
+	// Healthy returns an error while a loop of the program is stuck.
 	Healthy() error
-	// Ready is an error until the program does its part.
+	// Ready returns an error until the program does its job.
 	Ready() error
-	// Trace looks at what this host makes of a packet.
+	// Trace returns what this host would do with a packet.
 	Trace(ctx context.Context, q trace.Question, vip netip.Addr) TraceAnswer
-	// Doctor is what this host shows.
+	// Doctor returns the facts about this host that the doctor checks.
 	Doctor(ctx context.Context) doctor.Host
 }
 
-// Serve answers on addr until the context ends: /status, /trace, /doctor, /healthz, /readyz and
-// /metrics, and of a gateway its page and POST /handover. Who is not on this host needs the
-// token in tokenFile for what names pods; "": for the page, which is then not to be had, alone.
-// It binds at once, so that a clash of ports is an error at start.
+// Serve serves HTTP on addr until the context ends: /status, /trace, /doctor, /healthz, /readyz and /metrics, and for a
+// gateway also its page and POST /handover. Remote clients need the token in tokenFile for the endpoints that name
+// pods. If tokenFile is "", those endpoints are open, but the page is for this host only. Serve binds immediately, so
+// that a port clash is an error at start.
 func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metrics, log *slog.Logger) error {
-	seen := guard(tokenFile)
-	if err := seen.check(); err != nil {
+	access := guard(tokenFile)
+	if err := access.check(); err != nil {
 		return err
 	}
 	listener, err := listen("--http", addr)
@@ -48,34 +48,34 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, statusCollector{p})
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /status", seen.data(true, shared(0, func(ctx context.Context) any { return p.Status(ctx) })))
-	mux.HandleFunc("GET /trace", seen.data(true, inTurn(serveTrace(p))))
-	mux.HandleFunc("GET /doctor", seen.data(true, shared(time.Second, func(ctx context.Context) any { return p.Doctor(ctx) })))
+	mux.HandleFunc("GET /status", access.data(true, sharedJSON(0, func(ctx context.Context) any { return p.Status(ctx) })))
+	mux.HandleFunc("GET /trace", access.data(true, oneAtATime(serveTrace(p))))
+	mux.HandleFunc("GET /doctor", access.data(true, sharedJSON(time.Second, func(ctx context.Context) any { return p.Doctor(ctx) })))
 	if paged, ok := p.(interface {
 		Page() (document, events http.HandlerFunc)
 	}); ok {
 		document, events := paged.Page()
-		mux.HandleFunc("GET /{$}", seen.document(document))
-		mux.HandleFunc("GET /events", seen.data(false, events))
+		mux.HandleFunc("GET /{$}", access.document(document))
+		mux.HandleFunc("GET /events", access.data(false, events))
 	}
 	mux.HandleFunc("GET /healthz", verdict(p.Healthy))
 	mux.HandleFunc("GET /readyz", verdict(p.Ready))
-	if h, ok := p.(handsOver); ok {
-		mux.HandleFunc("POST /handover", changes(handOver(h)))
+	if h, ok := p.(handoverProgram); ok {
+		mux.HandleFunc("POST /handover", localProgramOnly(serveHandover(h)))
 	}
-	mux.Handle("GET /metrics", named(inTime(promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}))))
+	mux.Handle("GET /metrics", refuseRebinding(withWriteDeadline(promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}))))
 	if more, ok := p.(interface {
 		Handlers() map[string]http.Handler
 	}); ok {
 		for pattern, h := range more.Handlers() {
-			mux.Handle(pattern, named(h))
+			mux.Handle(pattern, refuseRebinding(h))
 		}
 	}
 	return serve(ctx, listener, "--http", mux, log)
 }
 
-// ServeOnly answers on addr until the context ends, what the handlers do and nothing
-// else. The flag is the one that the address was given by.
+// ServeOnly serves only the given handlers on addr until the context ends. flag names the flag that gave addr, for
+// error messages.
 func ServeOnly(ctx context.Context, flag, addr string, handlers map[string]http.Handler, log *slog.Logger) error {
 	listener, err := listen(flag, addr)
 	if err != nil {
@@ -112,7 +112,7 @@ func serve(ctx context.Context, listener net.Listener, flag string, handler http
 	}
 	stop := context.AfterFunc(ctx, func() { server.Close() })
 	defer stop()
-	if err := server.Serve(share(listener)); !errors.Is(err, http.ErrServerClosed) {
+	if err := server.Serve(limitConnections(listener)); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve %s %s: %w", flag, listener.Addr(), err)
 	}
 	return nil

@@ -11,10 +11,10 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// Status is what GET /status gives and `sallyport status` prints.
+// Status is what GET /status returns and `sallyport status` prints.
 type Status struct {
 	Program   string    `json:"program"`        // "gateway" or "agent"
-	Name      string    `json:"name,omitempty"` // a gateway's, as VIP.Holder and VIP.Voters have it
+	Name      string    `json:"name,omitempty"` // a gateway's name, as in VIP.Holder and VIP.Voters
 	Node      string    `json:"node"`
 	Version   string    `json:"version"`
 	Started   time.Time `json:"started"`
@@ -22,25 +22,24 @@ type Status struct {
 	// Priority is the scheduling that a gateway runs under, Timing its profile.
 	Priority string `json:"priority,omitempty"`
 	Timing   string `json:"timing,omitempty"`
-	// PriorityRefused tells that a gateway has not the one that it is to have.
+	// PriorityRefused is true if a gateway did not get the priority that it asked for.
 	PriorityRefused bool `json:"priorityRefused,omitempty"`
 	// Live is false while the view is the one saved by an earlier run.
 	Live bool `json:"live"`
-	// ViewAgeSeconds is for how long the source has not given a view that is whole; nil: it
-	// never has.
+	// ViewAgeSeconds is the time since the view was last known to be complete and current; nil if it never was.
 	ViewAgeSeconds *float64                    `json:"viewAgeSeconds,omitempty"`
 	Apply          Apply                       `json:"apply"`
 	VIPs           []inspect.VIP               `json:"vips"`
 	Routes         []Route                     `json:"routes"`
 	Pods           []Pod                       `json:"pods"`
 	Dropped        map[string]netfilter.Counts `json:"dropped"` // by reason
-	// KeptOut is, of an agent, the part of the packets dropped for exclusive routes, by
-	// namespace, of those with the most pods on the node.
+	// KeptOut counts an agent's drops for exclusive routes by namespace. It covers only the namespaces with the most
+	// pods on the node.
 	KeptOut  map[string]netfilter.Counts `json:"keptOut,omitempty"`
 	Problems []cluster.Problem           `json:"problems"`
-	// Names are the partners' that routes have by a host, with their addresses.
+	// Names are the partners' host names that routes use, with their addresses.
 	Names []names.Entry `json:"names,omitempty"`
-	// Notes are of what may be meant.
+	// Notes are like Problems, but may be intended.
 	Notes []cluster.Problem `json:"notes,omitempty"`
 	// SYNRetry of an agent; nil: it is off, or not possible.
 	SYNRetry *Retry `json:"synRetry,omitempty"`
@@ -52,7 +51,7 @@ type Status struct {
 	Audit *Audit `json:"audit,omitempty"`
 }
 
-// Apply is how the last change reached the kernel.
+// Apply is the result of the last attempt to apply the view to the kernel.
 type Apply struct {
 	Done    bool      `json:"done"` // at least once since the start
 	At      time.Time `json:"at"`
@@ -61,20 +60,20 @@ type Apply struct {
 	Error   string    `json:"error,omitempty"` // the last run's, "" when it succeeded
 }
 
-// Route that takes effect.
+// Route is a route that is in effect.
 type Route struct {
 	Name string           `json:"name"`
-	VIP  netip.Addr       `json:"vip"`            // the IPv4 one of two
-	VIPs []netip.Addr     `json:"vips,omitempty"` // of a route that has two
+	VIP  netip.Addr       `json:"vip"`            // the IPv4 VIP, if the route has two
+	VIPs []netip.Addr     `json:"vips,omitempty"` // set only if the route has two
 	Pods int              `json:"pods"`
 	Sent netfilter.Counts `json:"traffic"` // both directions, on this replica
-	// Connections in this kernel, and of the destinations they go to the one towards which most of
-	// the VIP's source ports are taken; nil: none. Counted every few seconds, by a gateway.
+	// Connections counts the route's connections in this kernel. Fullest is the one of their destinations that uses the
+	// most of the VIP's source ports, or nil. A gateway counts both every few seconds.
 	Connections int            `json:"connections"`
 	Fullest     *inspect.Ports `json:"fullest,omitempty"`
 }
 
-// Addresses are the route's one VIP or two, for people.
+// Addresses formats the route's one or two VIPs for display.
 func (r Route) Addresses() string {
 	if len(r.VIPs) < 2 {
 		return r.VIP.String()
@@ -82,7 +81,7 @@ func (r Route) Addresses() string {
 	return r.VIPs[0].String() + ", " + r.VIPs[1].String()
 }
 
-// Pod that is steered or admitted.
+// Pod is a pod that an agent steers or a gateway admits.
 type Pod struct {
 	Namespace string     `json:"namespace"`
 	Name      string     `json:"name"`
@@ -91,7 +90,7 @@ type Pod struct {
 	Routes    []string   `json:"routes"`
 }
 
-// Distinct are a status's pods, each once: one with an address of each family is there twice.
+// Distinct returns each of a status's pods once. The status lists a dual-stack pod twice.
 func Distinct(pods []Pod) []Pod {
 	six := slices.IndexFunc(pods, func(p Pod) bool { return p.Addr.Is6() }) // they are sorted by address
 	if six <= 0 {
@@ -124,7 +123,7 @@ func (s *Status) Describe(plan cluster.Plan) {
 	}
 }
 
-// Aged fills in how old the view is.
+// Aged fills in the age of the view.
 func (s *Status) Aged(v *View) {
 	if age, ok := v.Age(); ok {
 		seconds := age.Seconds()

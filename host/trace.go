@@ -19,13 +19,13 @@ import (
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 )
 
-// TraceAnswer is what GET /trace gives: one of the two.
+// TraceAnswer is the response to GET /trace. One of its two fields is set.
 type TraceAnswer struct {
 	Agent   *trace.Agent   `json:"agent,omitempty"`
 	Gateway *trace.Gateway `json:"gateway,omitempty"`
 }
 
-// TracePath is where a program tells of the packet; vip may be the zero Addr.
+// TracePath returns the URL path and query that ask a program about the packet. vip may be the zero Addr.
 func TracePath(q trace.Question, vip netip.Addr) string {
 	to := fmt.Sprintf("%s/%s", netip.AddrPortFrom(q.Packet.Dst, q.Packet.Port), q.Packet.Protocol)
 	path := fmt.Sprintf("/trace?namespace=%s&pod=%s&to=%s", q.Namespace, q.Pod, to)
@@ -56,7 +56,7 @@ func serveTrace(p Program) http.HandlerFunc {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		vip, _ := netip.ParseAddr(query.Get("vip")) // without one the program's own view says which
+		vip, _ := netip.ParseAddr(query.Get("vip")) // if it is missing, the program's own view picks the VIP
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(p.Trace(r.Context(), q, vip)) // the client went away
 	}
@@ -68,13 +68,13 @@ type Kernel struct {
 	Tunnel *vxlan.Applier
 	Zone   uint16 // of connection tracking
 
-	Want Wanted // what is to be there
-	// ByName says that a route has the destination by a host, for which pods ask first.
+	Want Wanted // what the kernel should have
+	// ByName is true if a route matches the destination by a host name, which pods must resolve first.
 	ByName bool
 }
 
-// Endpoint is where this host's connections to the packet's destination are led by a Service;
-// the zero AddrPort where there are none, or where they are not translated.
+// Endpoint returns the address to which a Service translates this host's connections to the packet's destination. It
+// returns the zero AddrPort if conntrack has no such translated connection.
 func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		o, r := e.Original, e.Reply
@@ -86,11 +86,11 @@ func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 	return to
 }
 
-// someConnections are enough to see how a pod's connections fare.
-const someConnections = 5
+// sampleSize is enough connections to see how a pod's connections fare.
+const sampleSize = 5
 
-// Look adds to c what the kernel has of the packet. About are the addresses whose
-// elements of sets matter; the way asked for is that of the mark to the address.
+// Look adds to c the kernel's state that concerns the packet. It compares set elements only for the addresses in about,
+// and looks up the route to the address way for a packet with the mark.
 func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet, about []netip.Addr, way netip.Addr, mark uint32) {
 	note := func(err error) {
 		if err != nil {
@@ -109,7 +109,7 @@ func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet
 		c.NoWay = err.Error()
 	}
 	entries, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		o, r := e.Original, e.Reply // which has the endpoint, where the pod dialled a Service
+		o, r := e.Original, e.Reply // the reply tuple has the endpoint if the pod dialled a Service
 		return e.Zone == k.Zone && o.Src == c.View.Addr && r.Src == packet.Dst && o.Protocol == uint8(packet.Protocol) && r.SrcPort == packet.Port
 	})
 	note(err)
@@ -121,28 +121,31 @@ func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet
 			Answered: e.Status&conntrack.SeenReply != 0, Mark: e.Mark,
 		})
 	}
-	c.Connections = telling(all)
-	// Where the pod reaches the partner, it may be others' packets that are dropped, unless all are.
-	for _, d := range k.Filter.Dropped(ctx, slices.ContainsFunc(entries, reaches)) {
+	c.Connections = sampleConnections(all)
+	// If the pod reaches the partner, the dropped packets may be other pods'. Then report only a firewall that drops
+	// everything.
+	for _, d := range k.Filter.Dropped(ctx, slices.ContainsFunc(entries, answerArrived)) {
 		if k.ByName || !d.Questions {
 			c.Settings = append(c.Settings, doctor.HostFirewall.String()+" "+d.String())
 		}
 	}
 }
 
-// newestFirst has the hosts at both ends of the tunnel tell of the same connections of a pod that has many.
+// newestFirst orders conntrack entries so that the hosts at both ends of the tunnel sample the same connections of a
+// pod that has many.
 func newestFirst(a, b conntrack.Entry) int {
 	return cmp.Or(cmp.Compare(b.Timeout, a.Timeout), cmp.Compare(b.Original.SrcPort, a.Original.SrcPort))
 }
 
-// reaches tells that the answer got to who asked. One that this host has seen may be dropped behind it, so of TCP there has to
-// be more.
-func reaches(e conntrack.Entry) bool {
+// answerArrived reports whether a reply reached the connection's initiator. A reply that this host has seen may still
+// be dropped later, so a TCP connection must also be assured.
+func answerArrived(e conntrack.Entry) bool {
 	return e.Status&conntrack.SeenReply != 0 && (e.Original.Protocol != unix.IPPROTO_TCP || e.Status&conntrack.Assured != 0)
 }
 
-// telling are some of the connections: of a busy pod's thousands first those that fare as few do.
-func telling(all []trace.Connection) []trace.Connection {
+// sampleConnections returns up to sampleSize connections, those of the rarest kind first, so that the exceptions among
+// a busy pod's thousands show.
+func sampleConnections(all []trace.Connection) []trace.Connection {
 	kind := func(c trace.Connection) trace.Connection {
 		return trace.Connection{As: netip.AddrPortFrom(c.As.Addr(), 0), Answered: c.Answered, Mark: c.Mark}
 	}
@@ -151,5 +154,5 @@ func telling(all []trace.Connection) []trace.Connection {
 		count[kind(c)]++
 	}
 	slices.SortStableFunc(all, func(a, b trace.Connection) int { return count[kind(a)] - count[kind(b)] })
-	return all[:min(len(all), someConnections)]
+	return all[:min(len(all), sampleSize)]
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/sallyport/sallyport/host/priority"
 )
 
-// Source delivers the whole view again whenever it changed, the first time after
-// one complete pass. Run returns when its context ends.
+// Source delivers the whole view once it has read everything, and again after every change. Run returns when its
+// context ends.
 type Source interface {
 	Run(ctx context.Context, deliver func(cluster.Snapshot)) error
 }
@@ -35,29 +35,28 @@ type View struct {
 	changed func()
 	log     *slog.Logger
 
-	mu   sync.Mutex
-	snap cluster.Snapshot
-	have bool
-	live bool
-	good time.Time // when the source was last known to give all; zero: never
-	// older is what is used of the saved view, as long as the source's own has not been
-	// sound yet.
+	mu           sync.Mutex
+	snap         cluster.Snapshot
+	have         bool
+	live         bool
+	lastComplete time.Time // when the view was last known to be complete and current; zero: never
+	// older is the part of the saved view that is still in use (see deliver); nil if none is.
 	older *cluster.Snapshot
 
 	dirty chan struct{}
 }
 
 const (
-	// patience is how long a start waits for the source before it takes the saved view.
-	patience = time.Second
+	// sourceTimeout is how long a start waits for the source before it uses the saved view.
+	sourceTimeout = time.Second
 	// saveAfter is how long after a change the view is written to disk.
 	saveAfter = 2 * time.Second
-	// saving takes a hundredth of the time at most, as long as it is not put off for longer
-	// than saveMost: a view of thousands of pods takes as long to spell out as to carry out.
-	savePart, saveMost = 100, 15 * time.Second
+	// Encoding a view of thousands of pods takes as long as applying it. So the next save waits saveDelayFactor times
+	// as long as the last one took, but at most maxSaveDelay.
+	saveDelayFactor, maxSaveDelay = 100, 15 * time.Second
 )
 
-// NewView calls changed whenever Snapshot has something new.
+// NewView returns a View that calls changed whenever Snapshot has something new.
 func NewView(source Source, stateDir, program string, changed func(), log *slog.Logger) *View {
 	return &View{
 		source: source, file: filepath.Join(stateDir, program+"-view.json"), changed: changed, log: log,
@@ -65,46 +64,46 @@ func NewView(source Source, stateDir, program string, changed func(), log *slog.
 	}
 }
 
-// File is where the last good view is saved.
+// File returns the path at which the last good view is saved.
 func (v *View) File() string { return v.file }
 
-// Snapshot is the newest view; false before there is any.
+// Snapshot returns the newest view, or false if there is none yet.
 func (v *View) Snapshot() (cluster.Snapshot, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.snap, v.have
 }
 
-// Live says whether the view is the source's own and not the saved one.
+// Live reports whether the view comes from the source rather than from the saved file.
 func (v *View) Live() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.live
 }
 
-// Age is for how long the source has not given a view that is whole; false when it never
-// has, nor was one saved.
+// Age returns the time since the view was last known to be complete and current. It returns false if the source has
+// never given such a view and none was saved.
 func (v *View) Age() (time.Duration, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return time.Since(v.good), !v.good.IsZero()
+	return time.Since(v.lastComplete), !v.lastComplete.IsZero()
 }
 
-// look enters whether the source gives all. One that follows changes gives nothing new
-// while there are none, so that it has to be asked.
-func (v *View) look(now time.Time) {
+// refreshAge resets the view's age if the source is healthy and the view complete. A source delivers nothing while
+// nothing changes, so its health has to be polled.
+func (v *View) refreshAge(now time.Time) {
 	if len(v.Problems()) > 0 {
 		return
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.live && !v.snap.Doubtful() {
-		v.good = now
+		v.lastComplete = now
 	}
 }
 
-// watch looks every second until the context ends.
-func (v *View) watch(ctx context.Context) error {
+// trackAge calls refreshAge every second until the context ends.
+func (v *View) trackAge(ctx context.Context) error {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
@@ -112,19 +111,19 @@ func (v *View) watch(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case now := <-ticker.C:
-			v.look(now)
+			v.refreshAge(now)
 		}
 	}
 }
 
-// Saved is the last good view of an earlier run, for as long as Run has not begun;
-// false if there is none.
+// Saved returns the view that is saved on disk, or false if there is none. Before Run begins, that is the last good
+// view of an earlier run.
 func (v *View) Saved() (cluster.Snapshot, bool) {
 	s, err := lastview.Restore(v.file)
 	return s, err == nil
 }
 
-// Problems are what keeps the source from giving a newer view, where it can tell.
+// Problems returns what keeps the source from giving a newer view, if the source can report that.
 func (v *View) Problems() []cluster.Problem {
 	if s, ok := v.source.(interface{ Problems() []cluster.Problem }); ok {
 		return s.Problems()
@@ -147,14 +146,14 @@ func (v *View) Run(ctx context.Context) error {
 	})
 	g.Go(func() error { return v.restore(ctx) })
 	g.Go(func() error { return v.save(ctx) })
-	g.Go(func() error { return v.watch(ctx) })
+	g.Go(func() error { return v.trackAge(ctx) })
 	return g.Wait()
 }
 
-// deliver takes a view of the source. Until the first that is sound, none takes
-// anything away that an earlier run had: a file that broke while nobody looked, or a
-// folder that is not mounted yet, must not open the way out. An object that is refused
-// stays what it was, for as long as it is.
+// deliver takes a view from the source. Until the source has given a sound view, objects of the saved view that it
+// lacks are kept: a file that broke while the program was down, or a folder that is not mounted yet, must not let
+// packets out unsteered. An object that the source refuses as invalid keeps its saved form for as long as it is
+// refused.
 func (v *View) deliver(s cluster.Snapshot) {
 	v.mu.Lock()
 	if v.older != nil {
@@ -174,7 +173,7 @@ func (v *View) deliver(s cluster.Snapshot) {
 	}
 	v.snap, v.have, v.live = s, true, true
 	v.mu.Unlock()
-	v.look(time.Now())
+	v.refreshAge(time.Now())
 	v.changed()
 }
 
@@ -190,7 +189,7 @@ func (v *View) open() {
 		if info, err := os.Stat(v.file); err == nil {
 			v.mu.Lock()
 			defer v.mu.Unlock()
-			v.good = info.ModTime()
+			v.lastComplete = info.ModTime()
 		}
 	}
 }
@@ -200,7 +199,7 @@ func (v *View) restore(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
-	case <-time.After(patience):
+	case <-time.After(sourceTimeout):
 	}
 	v.mu.Lock()
 	take := !v.have && v.older != nil
@@ -217,8 +216,8 @@ func (v *View) restore(ctx context.Context) error {
 	return nil
 }
 
-// save writes the view to disk a while after it changed: at once it would take the
-// processor from the change itself.
+// save writes the view to disk a while after it changed. Saving immediately would take the CPU from applying the
+// change.
 func (v *View) save(ctx context.Context) error {
 	pause := saveAfter
 	for {
@@ -238,9 +237,11 @@ func (v *View) save(ctx context.Context) error {
 		if err != nil {
 			v.log.Error("the view is not saved: a restart without the source would start from an older one", "error", fmt.Errorf("save %s: %w", v.file, err))
 		}
-		pause = saveIn(time.Since(began))
+		pause = saveDelay(time.Since(began))
 	}
 }
 
-// saveIn is when to save after the next change, the last time having taken so long.
-func saveIn(took time.Duration) time.Duration { return min(max(saveAfter, savePart*took), saveMost) }
+// saveDelay returns how long after the next change to save, given how long the last save took.
+func saveDelay(took time.Duration) time.Duration {
+	return min(max(saveAfter, saveDelayFactor*took), maxSaveDelay)
+}

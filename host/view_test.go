@@ -74,7 +74,7 @@ func TestTheSavedViewStandsInForASilentSource(t *testing.T) {
 		if n := v.routes(t); n != -1 {
 			t.Fatalf("%d routes before the source had time to answer", n)
 		}
-		time.Sleep(2 * patience)
+		time.Sleep(2 * sourceTimeout)
 		if n := v.routes(t); n != 1 || v.Live() {
 			t.Fatalf("%d routes, live %v", n, v.Live())
 		}
@@ -203,9 +203,9 @@ func TestAViewNotYetSavedIsSavedAtTheEnd(t *testing.T) {
 
 func TestLargeViewsAreSavedLessOften(t *testing.T) {
 	for took, want := range map[time.Duration]time.Duration{
-		0: saveAfter, 20 * time.Millisecond: saveAfter, 100 * time.Millisecond: 10 * time.Second, time.Minute: saveMost,
+		0: saveAfter, 20 * time.Millisecond: saveAfter, 100 * time.Millisecond: 10 * time.Second, time.Minute: maxSaveDelay,
 	} {
-		if in := saveIn(took); in != want {
+		if in := saveDelay(took); in != want {
 			t.Errorf("a view that takes %v is saved after %v, want %v", took, in, want)
 		}
 	}

@@ -6,13 +6,13 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Watch calls changed, with its name, when somebody else has changed our table. It returns
-// when ctx is done.
+// Watch calls changed with the name of what was changed whenever another program changes our table. It returns when ctx
+// is done.
 func (f *Filter) Watch(ctx context.Context, changed func(what string)) error {
 	return f.applier.Watch(ctx, f.table, changed)
 }
 
-// Undone names what another program changes again and again; "" is nothing.
+// Undone returns the problem that another program keeps changing the object that what names, or nil if what is "".
 func Undone(what string) []cluster.Problem {
 	if what == "" {
 		return nil

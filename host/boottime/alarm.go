@@ -10,11 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Alarm rings at an instant. Go's own timers belong to one of the runtime's processors, and may
-// be 20 ms late, on an idle machine too, while a thread that sits in a system call keeps that one.
-// This one's thread sleeps in the kernel until the instant itself (timerfd_create(2)).
+// Alarm rings at a set time. A Go timer belongs to one of the runtime's processors (Ps), and can be 20 ms late, even on
+// an idle machine, while a thread in a system call occupies that P. An Alarm's thread instead sleeps in the kernel
+// until the exact time (timerfd_create(2)).
 type Alarm struct {
-	// C has something once the instant has come, or one that was set before.
+	// C receives a value when the set time has come. The value may be left over from an earlier Set.
 	C <-chan struct{}
 
 	rings chan struct{}
@@ -23,7 +23,7 @@ type Alarm struct {
 	over  chan struct{} // closed when its thread has ended
 }
 
-// NewAlarm makes an alarm that is set to no instant yet. It is to be closed.
+// NewAlarm returns an alarm that is not set yet. The caller must close it.
 func NewAlarm() (*Alarm, error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC)
 	if err != nil {
@@ -36,7 +36,7 @@ func NewAlarm() (*Alarm, error) {
 }
 
 func (a *Alarm) run() {
-	runtime.LockOSThread() // for good: the thread ends with the goroutine
+	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
 	defer close(a.over)
 	for count := make([]byte, 8); ; {
 		if _, err := unix.Read(a.fd, count); errors.Is(err, unix.EINTR) {
@@ -47,21 +47,21 @@ func (a *Alarm) run() {
 		}
 		select {
 		case a.rings <- struct{}{}:
-			runtime.Gosched() // before this thread sleeps again, whoever waits goes on
+			runtime.Gosched() // let the receiver run before this thread blocks again
 		default:
 		}
 	}
 }
 
-// Set makes it ring at an instant of Now, at once if that is past.
+// Set makes the alarm ring when Now reaches at, or immediately if that time has passed.
 func (a *Alarm) Set(at time.Duration) {
-	to := unix.ItimerSpec{Value: unix.NsecToTimespec(max(at, 1).Nanoseconds())} // 0 would be never
+	to := unix.ItimerSpec{Value: unix.NsecToTimespec(max(at, 1).Nanoseconds())} // 0 would disarm the timer
 	if err := unix.TimerfdSettime(a.fd, unix.TFD_TIMER_ABSTIME, &to, nil); err != nil {
 		panic("set a timer of CLOCK_BOOTTIME: " + err.Error()) // only a wrong descriptor or value can fail
 	}
 }
 
-// Close ends it. It must not be set again.
+// Close stops the alarm and its thread. Set must not be called afterwards.
 func (a *Alarm) Close() {
 	a.ended.Store(true)
 	a.Set(0)

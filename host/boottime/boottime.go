@@ -1,4 +1,4 @@
-// Package boottime tells the time that leases are measured in.
+// Package boottime provides the clock that leases are measured by.
 package boottime
 
 import (
@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Now is the time since boot, suspended time included. Go's own monotonic clock
+// Now returns the time since boot, suspended time included. Go's own monotonic clock
 // stands still while a host is suspended (CLOCK_MONOTONIC), and a holder that wakes
 // up would believe in a lease that has long ended.
 func Now() time.Duration {

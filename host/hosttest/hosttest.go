@@ -13,10 +13,10 @@ import (
 	"github.com/sallyport/sallyport/internal/netns"
 )
 
-// Views is a source whose views are sent to it.
+// Views is a source that delivers the views sent on the channel.
 type Views chan cluster.Snapshot
 
-// Run delivers until it is closed.
+// Run delivers views until the channel is closed.
 func (v Views) Run(_ context.Context, deliver func(cluster.Snapshot)) error {
 	for s := range v {
 		deliver(s)
@@ -24,8 +24,8 @@ func (v Views) Run(_ context.Context, deliver func(cluster.Snapshot)) error {
 	return nil
 }
 
-// Host is a network namespace with an interface that has the address; it ends with the
-// test, which is skipped without root. The prefix is of its name.
+// Host returns a network namespace whose eth0 has addr and whose name begins with prefix. The namespace is removed when
+// the test ends. Without root, the test is skipped.
 func Host(tb testing.TB, prefix string, addr netip.Prefix) *netns.NS {
 	tb.Helper()
 	if os.Geteuid() != 0 {

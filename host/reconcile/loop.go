@@ -1,6 +1,5 @@
-// Package reconcile runs a level-triggered function: soon after it is asked to,
-// many askings at once being one run, again after a failure, and now and then
-// unasked, so that what others changed in the kernel is mended.
+// Package reconcile runs a level-triggered function: soon after a request, with close requests coalesced into one run;
+// again after a failure; and periodically, to undo what other programs changed in the kernel.
 package reconcile
 
 import (
@@ -14,8 +13,7 @@ import (
 type Loop struct {
 	Name string
 	Do   func(context.Context) error
-	// Settle is how long a first asking waits for others that belong to it;
-	// default 2 ms.
+	// Settle is how long a request waits for related requests, so that one run serves them all; default 2 ms.
 	Settle time.Duration
 	// Retry is the first wait after a failure, doubled up to Resync; default 200 ms.
 	Retry time.Duration
@@ -26,12 +24,12 @@ type Loop struct {
 	kick chan struct{}
 
 	mu      sync.Mutex
-	mended  []time.Time // runs that others made necessary, those of the last minute
-	mending bool        // one is due
-	undone  string      // what others changed last
+	mended  []time.Time // start times of the last minute's runs that Mend asked for
+	mending bool        // Mend has asked for a run that has not begun yet
+	undone  string      // what another program changed last
 }
 
-// New gives a loop ready for Kick and Run.
+// New returns a loop that is ready for Kick and Run.
 func New(name string, log *slog.Logger, do func(context.Context) error) *Loop {
 	return &Loop{
 		Name: name, Do: do, Log: log, kick: make(chan struct{}, 1),
@@ -63,13 +61,13 @@ func (l *Loop) Run(ctx context.Context) error {
 				return nil
 			case <-time.After(l.Settle):
 			}
-			select { // what was asked meanwhile is served by this run
+			select { // this run also serves the kicks that came meanwhile
 			case <-l.kick:
 			default:
 			}
 		case <-timer.C:
 		}
-		l.begun()
+		l.beginRun()
 		err := l.Do(ctx)
 		switch {
 		case err == nil:

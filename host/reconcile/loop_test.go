@@ -109,12 +109,12 @@ func TestMendsAreAtOnceUntilTheyAreAFight(t *testing.T) {
 		l.Mend("ip rule 95")
 		time.Sleep(50 * time.Millisecond)
 		synctest.Wait()
-		if len(*runs) != mendsAtOnce || l.Undone() != "" {
-			t.Fatalf("%d runs at once, want %d; %q is named already", len(*runs), mendsAtOnce, l.Undone())
+		if len(*runs) != promptMends || l.Undone() != "" {
+			t.Fatalf("%d runs at once, want %d; %q is named already", len(*runs), promptMends, l.Undone())
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if most := mendsAtOnce + 6 + int(time.Minute/mendsFarApart); len(*runs) > most || l.Undone() != "ip rule 95" {
+		if most := promptMends + 6 + int(time.Minute/maxMendDelay); len(*runs) > most || l.Undone() != "ip rule 95" {
 			t.Errorf("%d runs in the first minute, want %d at the most; %q is named", len(*runs), most, l.Undone())
 		}
 		peace.Store(true)

@@ -3,18 +3,17 @@ package reconcile
 import "time"
 
 const (
-	// mendsAtOnce is how often in a minute others' changes are undone at once. Whoever goes on
-	// undoes our work as fast, and two programs would keep the host busy with each other.
-	mendsAtOnce = 10
-	// mendsApart is how far apart the next two such runs are, each later one twice as far, up to
-	// mendsFarApart. From mendsNamed on it is a fight.
-	mendsApart    = 100 * time.Millisecond
-	mendsFarApart = 5 * time.Second
-	mendsNamed    = time.Second
+	// promptMends is how many changes by other programs are undone immediately within a minute. A program that makes
+	// more is undoing our work just as fast, and the two would keep the host busy.
+	promptMends = 10
+	// Further runs are delayed by firstMendDelay, which doubles each time up to maxMendDelay. Once the delay reaches
+	// fightDelay, Undone reports the fight.
+	firstMendDelay = 100 * time.Millisecond
+	maxMendDelay   = 5 * time.Second
+	fightDelay     = time.Second
 )
 
-// Mend asks for a run because somebody else has changed what is ours, which is named. It never
-// blocks.
+// Mend asks for a run because another program has changed the object of ours that what names. It never blocks.
 func (l *Loop) Mend(what string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -22,7 +21,7 @@ func (l *Loop) Mend(what string) {
 		return
 	}
 	l.mending, l.undone = true, what
-	wait := l.patience()
+	wait := l.mendDelay()
 	l.Log.Warn("another program changed what is ours, it is put back", "changed", what, "in_ms", wait.Milliseconds())
 	if wait == 0 {
 		l.Kick()
@@ -31,18 +30,18 @@ func (l *Loop) Mend(what string) {
 	time.AfterFunc(wait, l.Kick)
 }
 
-// Undone is what another program changes again and again, "" for nothing.
+// Undone returns the name of the object that another program keeps changing, or "" if there is none.
 func (l *Loop) Undone() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.patience() < mendsNamed {
+	if l.mendDelay() < fightDelay {
 		return ""
 	}
 	return l.undone
 }
 
-// begun says that a run has begun: what is told from now on is of after it.
-func (l *Loop) begun() {
+// beginRun records that a run starts. A change that Mend reports from now on needs another run.
+func (l *Loop) beginRun() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mending {
@@ -50,13 +49,13 @@ func (l *Loop) begun() {
 	}
 }
 
-// patience is how long the next change of others' waits.
-func (l *Loop) patience() time.Duration {
+// mendDelay returns how long the next Mend delays its run. The caller holds l.mu.
+func (l *Loop) mendDelay() time.Duration {
 	for len(l.mended) > 0 && time.Since(l.mended[0]) > time.Minute {
 		l.mended = l.mended[1:]
 	}
-	if len(l.mended) < mendsAtOnce {
+	if len(l.mended) < promptMends {
 		return 0
 	}
-	return min(mendsApart<<min(len(l.mended)-mendsAtOnce, 10), mendsFarApart)
+	return min(firstMendDelay<<min(len(l.mended)-promptMends, 10), maxMendDelay)
 }

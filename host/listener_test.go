@@ -39,7 +39,7 @@ func (q *queue) Accept() (net.Conn, error) {
 
 func TestOneHostLeavesConnectionsToOthers(t *testing.T) {
 	q := &queue{}
-	l := share(q)
+	l := limitConnections(q)
 	takes := func(from string) net.Conn {
 		t.Helper()
 		q.conns = append(q.conns, &remote{from: from})
@@ -83,7 +83,7 @@ func (t *timed) SetWriteDeadline(until time.Time) error { t.until = until; retur
 
 func TestWhoDoesNotReadMetricsKeepsNoPlace(t *testing.T) {
 	w := &timed{ResponseWriter: httptest.NewRecorder()}
-	inTime(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	withWriteDeadline(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	if w.until.IsZero() {
 		t.Error("an answer may take for ever to be read")
 	}
@@ -92,7 +92,7 @@ func TestWhoDoesNotReadMetricsKeepsNoPlace(t *testing.T) {
 func TestWhoAsksAtATimeSharesOneAnswer(t *testing.T) {
 	begun, finish := make(chan int, 10), make(chan struct{})
 	made := 0
-	h := shared(time.Hour, func(context.Context) any {
+	h := sharedJSON(time.Hour, func(context.Context) any {
 		made++
 		begun <- made
 		<-finish

@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// PortTaken adds to an error of a port that is in use who has it, as far as /proc
-// shows: network is "udp" or "tcp". Other errors it leaves alone.
+// PortTaken adds the port's owner, as far as /proc shows it, to an EADDRINUSE error. It returns other errors unchanged.
+// network is "udp" or "tcp".
 func PortTaken(err error, network string, port uint16) error {
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err
@@ -22,10 +22,10 @@ func PortTaken(err error, network string, port uint16) error {
 	return err
 }
 
-// portOwner names the process with the port, "" when nothing has it any more.
+// portOwner describes the process that has the port, or returns "" if the port is free by now.
 func portOwner(proc, network string, port uint16) string {
 	for _, file := range []string{network, network + "6"} {
-		// The thread's own, not the process's: the two may be in different namespaces.
+		// Read the thread's table, not the process's: the two may be in different network namespaces.
 		table, err := os.ReadFile(filepath.Join(proc, "thread-self/net", file))
 		if err != nil {
 			continue
@@ -34,7 +34,7 @@ func portOwner(proc, network string, port uint16) string {
 		if !found {
 			continue
 		}
-		if who := holderOf(proc, inode); who != "" {
+		if who := socketOwner(proc, inode); who != "" {
 			return who
 		}
 		// The kernel's own sockets, of tunnels, cannot be told from those of a hidden process.
@@ -43,9 +43,8 @@ func portOwner(proc, network string, port uint16) string {
 	return ""
 }
 
-// socketOn finds who has a port in a table of /proc/net, whose columns proc(5) has:
-// the local address in hexadecimal, the user, the inode. A socket that only waits for
-// stragglers has no inode.
+// socketOn finds the socket on a port in a table of /proc/net. It uses these columns (proc(5)): the local address in
+// hexadecimal, the user and the inode. It skips sockets without an inode, such as those in TIME_WAIT.
 func socketOn(table string, port uint16) (inode, uid string, found bool) {
 	suffix := fmt.Sprintf(":%04X", port)
 	for line := range strings.Lines(table) {
@@ -57,8 +56,8 @@ func socketOn(table string, port uint16) (inode, uid string, found bool) {
 	return "", "", false
 }
 
-// holderOf names the process that has the socket open.
-func holderOf(proc, inode string) string {
+// socketOwner describes the process that has the socket open, or returns "" if none is visible.
+func socketOwner(proc, inode string) string {
 	fds, _ := filepath.Glob(filepath.Join(proc, "[0-9]*/fd/*"))
 	for _, fd := range fds {
 		if to, err := os.Readlink(fd); err != nil || to != "socket:["+inode+"]" {

@@ -16,10 +16,10 @@ type Wanted struct {
 	Table  netfilter.Table
 }
 
-// Families are what is wanted of IPv4 and of IPv6; nil: nothing.
+// Families is the wanted state for IPv4 and for IPv6. A nil field means that nothing of that family is wanted.
 type Families struct{ Four, Six *Wanted }
 
-// Of is what concerns an address.
+// Of returns the wanted state for the address's family, or the zero value if there is none.
 func (f Families) Of(a netip.Addr) (w Wanted) {
 	switch {
 	case a.Is6() && f.Six != nil:
@@ -30,21 +30,21 @@ func (f Families) Of(a netip.Addr) (w Wanted) {
 	return w
 }
 
-// Carrier brings it there. What one family is refused leaves the other alone.
+// Carrier applies the wanted state to the kernel. A failure in one address family does not affect the other.
 type Carrier struct {
 	Tunnel *vxlan.Applier
 	Filter *Filter
 	Port   uint16      // of the tunnel
-	Tables tunnel.Plan // has the routing tables that are the program's
+	Tables tunnel.Plan // gives the range of routing tables that the program owns
 
-	clean map[bool]bool // of a family, IPv6 or not: there is nothing of it
+	removed map[bool]bool // by family (true: IPv6), whether all our state has been removed
 }
 
-// Apply brings what is wanted into the kernel, and takes away what there may be of a family of which
-// nothing is, by an earlier run too. Applied is told of each family that is translated; nil for nobody.
+// Apply brings the wanted state into the kernel. For a family of which nothing is wanted it removes our state,
+// including what an earlier run left. It calls applied, if not nil, for each family whose rules are in place.
 func (c *Carrier) Apply(ctx context.Context, f Families, applied func(v6 bool)) error {
-	if c.clean == nil {
-		c.clean = map[bool]bool{}
+	if c.removed == nil {
+		c.removed = map[bool]bool{}
 	}
 	var errs []error
 	for _, v6 := range []bool{false, true} {
@@ -54,18 +54,18 @@ func (c *Carrier) Apply(ctx context.Context, f Families, applied func(v6 bool)) 
 		}
 		switch {
 		case w != nil:
-			c.clean[v6] = false
+			c.removed[v6] = false
 			errs = append(errs, c.apply(ctx, *w, applied))
-		case !c.clean[v6]:
+		case !c.removed[v6]:
 			errs = append(errs, c.remove(ctx, v6))
-			c.clean[v6] = errs[len(errs)-1] == nil
+			c.removed[v6] = errs[len(errs)-1] == nil
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// apply makes the way out first, then the rules that send packets there: these in any case, for
-// they also keep packets from every other way.
+// apply sets up the tunnel first, then the rules that send packets into it. The rules are applied even if the tunnel
+// failed, because they also keep packets from leaving any other way.
 func (c *Carrier) apply(ctx context.Context, w Wanted, applied func(v6 bool)) error {
 	way := PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port)
 	rules := c.Filter.Apply(ctx, w.Table)
