@@ -1,5 +1,5 @@
-// Package inspect has what a gateway knows of a VIP: status, page, metrics, doctor, trace and the
-// API's status are made of this one record.
+// Package inspect defines the record of what a gateway knows about a VIP. Status, page, metrics, doctor, trace and the
+// status in the API are all derived from this one record.
 package inspect
 
 import (
@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// VIP as one gateway replica sees it. An agent knows the address only.
+// VIP is a VIP as one gateway replica sees it. An agent knows only the address.
 type VIP struct {
 	Addr      netip.Addr `json:"vip"`
 	Inside    netip.Addr `json:"inside,omitzero"`
@@ -24,57 +24,57 @@ type VIP struct {
 	// HeartbeatSeconds is the last round trip to a quorum.
 	HeartbeatSeconds float64           `json:"heartbeatSeconds"`
 	Transitions      map[string]uint64 `json:"transitions"` // changes of holder seen, by reason
-	// WithoutHolderSeconds is how long this replica knew of no holder since its start.
+	// WithoutHolderSeconds is the total time since this replica's start in which it knew of no holder.
 	WithoutHolderSeconds float64 `json:"withoutHolderSeconds"`
-	// Failover is the last that this replica saw; nil: none.
+	// Failover is the last failover that this replica saw; nil: none.
 	Failover *Failover `json:"failover,omitempty"`
 	// DuplicateOwners is how often another host was seen to claim the VIP.
 	DuplicateOwners uint64 `json:"duplicateOwners"`
 	// Barred says why this replica does not stand for the VIP, "" when it does.
 	Barred string `json:"barred,omitempty"`
-	// Connections of the VIP in this kernel, and Ports, those of its source ports that are
-	// nearest to an end, the worst first; counted every few seconds.
+	// Connections counts the VIP's connections in this kernel. Ports lists the destinations that are closest to running
+	// out of source ports, the worst first. Both are counted every few seconds.
 	Connections int       `json:"connections"`
 	Ports       []PortUse `json:"ports,omitempty"`
 	// Replication of the VIP's connections; nil: there is none.
 	Replication *Replication `json:"replication,omitempty"`
 
-	// Unclaimed is why the address is not on the interface although this replica holds the VIP,
-	// Conflict that another host claims it as well. Among a status's problems are both.
+	// Unclaimed says why the address is not on the interface although this replica holds the VIP. Conflict says that
+	// another host claims it as well. A status lists both among its problems.
 	Unclaimed string `json:"-"`
 	Conflict  string `json:"-"`
 }
 
-// Quorum is how many replicas must hear each other for one of them to hold the VIP.
+// Quorum returns how many replicas must hear each other for one of them to hold the VIP.
 func (v VIP) Quorum() int { return v.Replicas/2 + 1 }
 
-// Failover is one holder's end and what came after.
+// Failover is a change from one holder to the next.
 type Failover struct {
 	At     time.Time `json:"at"`
 	From   string    `json:"from"`
 	To     string    `json:"to"`
-	Reason string    `json:"reason"` // why From held no more
-	// Seconds from the last sign of life of the one to the first of the other.
+	Reason string    `json:"reason"` // why From stopped holding the VIP
+	// Seconds is the time from the old holder's last sign of life to the new holder's first.
 	Seconds float64 `json:"seconds"`
 }
 
-// Replication of one VIP's connections, as one gateway sees it.
+// Replication is the state of replicating one VIP's connections, as one gateway sees it.
 type Replication struct {
-	InStep    bool      `json:"inStep"` // a standby's: it has what the holder has
+	InStep    bool      `json:"inStep"` // on a standby: it has caught up with the holder
 	Standbys  []Standby `json:"standbys,omitempty"`
 	Bytes     uint64    `json:"bytes"`     // sent and received
 	Snapshots uint64    `json:"snapshots"` // sent
-	Refused   uint64    `json:"refused"`   // by this kernel, being full
-	Overruns  uint64    `json:"overruns"`  // events of this kernel that came too fast
-	// WithoutCallbacks tells a standby that the holder's release does not know them.
+	Refused   uint64    `json:"refused"`   // entries that this kernel refused because its table was full
+	Overruns  uint64    `json:"overruns"`  // times that this kernel's events came faster than they were read
+	// WithoutCallbacks is true on a standby whose holder runs a release without callbacks.
 	WithoutCallbacks bool `json:"-"`
 }
 
-// Standby that follows a holder.
+// Standby is a standby as the holder sees it.
 type Standby struct {
 	Name       string  `json:"name"`
-	InStep     bool    `json:"inStep"` // it has all but what it lags by
+	InStep     bool    `json:"inStep"` // it has caught up, apart from its lag
 	LagSeconds float64 `json:"lagSeconds"`
-	// Callbacks tells that it gets those too: an earlier release does not know them.
+	// Callbacks is true if the standby also gets the connections of callbacks, which an earlier release does not know.
 	Callbacks bool `json:"callbacks"`
 }

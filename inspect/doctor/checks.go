@@ -10,18 +10,18 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Check looks at one thing, on each host or of all together.
+// Check checks one thing, either on each host or across all hosts.
 type Check struct {
 	Name string
 	Host func(Host) []Finding
 	All  func([]Host) []Finding
 }
 
-// Checks are all of them.
+// Checks lists every check.
 var Checks = []Check{
 	{Name: "applied", Host: applied},
 	{Name: "view", Host: live},
-	{Name: "problems", Host: told},
+	{Name: "problems", Host: ownProblems},
 	{Name: "holder", All: holders},
 	{Name: "version", All: versions},
 	{Name: "clock", All: clocks},
@@ -29,8 +29,8 @@ var Checks = []Check{
 	{Name: "replication", Host: replication},
 	{Name: "mtu", Host: paths},
 	{Name: "arp", Host: arp},
-	{Name: "mark", Host: reflected},
-	{Name: "kube-proxy", Host: bound},
+	{Name: "mark", Host: fwmarkReflect},
+	{Name: "kube-proxy", Host: kubeProxy},
 	{Name: "firewall", Host: firewall},
 	{Name: "masquerade", Host: masquerade},
 	{Name: "kernel", Host: kernel},
@@ -38,16 +38,16 @@ var Checks = []Check{
 	{Name: "accounting", Host: accounting},
 }
 
-func one(s Severity, object cluster.Object, found, cure string) []Finding {
+func finding(s Severity, object cluster.Object, found, cure string) []Finding {
 	return []Finding{{Severity: s, Object: object, Found: found, Cure: cure}}
 }
 
 func applied(h Host) []Finding {
 	switch object := (cluster.Object{Name: h.Program}); {
 	case h.Apply != "":
-		return one(Error, object, "the view is not in the kernel: "+h.Apply, "see to what the error says; it is tried again")
+		return finding(Error, object, "the view is not in the kernel: "+h.Apply, "see to what the error says; it is tried again")
 	case h.Live && h.Unapplied:
-		return one(Warning, object, "the first view is on its way to the kernel", "ask again; where it stays so, see the program's log")
+		return finding(Warning, object, "the first view is on its way to the kernel", "ask again; where it stays so, see the program's log")
 	}
 	return nil
 }
@@ -57,23 +57,25 @@ func live(h Host) []Finding {
 		return nil
 	}
 	if h.Viewless {
-		return one(Error, cluster.Object{Name: h.Program}, "has no view yet: the source gives none, and none was saved", "see to the API server, or the folder of --source: nothing is set up on the host until then")
+		return finding(Error, cluster.Object{Name: h.Program}, "has no view yet: the source gives none, and none was saved",
+			"see to the API server, or the folder of --source: nothing is set up on the host until then")
 	}
-	return one(Warning, cluster.Object{Name: h.Program}, "works from the view that it saved: the source gives none", "see to the API server, or the folder of --source")
+	return finding(Warning, cluster.Object{Name: h.Program}, "works from the view that it saved: the source gives none", "see to the API server, or the folder of --source")
 }
 
-// told are the program's own problems, whose messages name the cure.
-func told(h Host) []Finding {
+// ownProblems turns the problems that the program reports itself into findings. Their messages already name the cure.
+func ownProblems(h Host) []Finding {
 	var out []Finding
 	obstacles := Obstacles(h)
 	for _, p := range h.Problems {
 		obstacle := p.Field == "" && slices.ContainsFunc(obstacles, func(o cluster.Problem) bool { return o.Object == p.Object })
 		probed := slices.ContainsFunc(h.Paths, func(way Path) bool { return way.object() == p.Object })
 		if obstacle || probed || isARP(p) || p.Object == HostFirewall && len(h.Firewall) > 0 {
-			continue // a check of its own
+			continue // another check reports it
 		}
 		s := Warning
-		// Settings of the host, its Node, and another owner of a VIP; clashes with flags may work by luck.
+		// Wrong settings of the host or its Node, and a second owner of a VIP, are errors. A clash with a flag may work
+		// by luck, so it stays a warning.
 		if p.Reason == cluster.Misconfigured && (p.Object.Kind == cluster.KindSysctl || p.Object.Kind == cluster.KindInterface && p.Field == "") ||
 			p.Reason == cluster.Duplicate && p.Object.Kind == cluster.KindVIP || p.Reason == cluster.UnknownNode && p.Object.Kind == cluster.KindNode ||
 			p.Reason == cluster.Unreadable || p.Reason == cluster.UnknownVIP || p.Reason == cluster.NoAgent {
@@ -89,13 +91,13 @@ func told(h Host) []Finding {
 }
 
 func holders(hosts []Host) []Finding {
-	type sight struct {
+	type tally struct {
 		held             []string
 		voters, replicas int
-		barred           []string // with the node, why its gateway does not stand for it
-		elsewhere        bool     // a gateway that was not asked, or did not answer
+		barred           []string // "node: reason" for each gateway that does not stand for the VIP
+		elsewhere        bool     // the named holder was not asked, or did not answer
 	}
-	seen := map[netip.Addr]sight{}
+	seen := map[netip.Addr]tally{}
 	asked := map[string]bool{}
 	for _, h := range hosts {
 		asked[h.Name] = true
@@ -122,17 +124,18 @@ func holders(hosts []Host) []Finding {
 		object := cluster.KindVIP.Named(addr.String())
 		switch {
 		case len(s.held) == 0 && s.elsewhere && s.voters > s.replicas/2:
-			// Its own word is not to be had: a host alone was asked, or it is among the silent.
+			// The holder cannot confirm it: only one host was asked, or the holder did not answer.
 		case len(s.held) == 0 && s.voters <= s.replicas/2:
-			out = append(out, one(Error, object, fmt.Sprintf("nobody holds it: at most %d of %d gateways hear each other", s.voters, s.replicas), "see to the gateways, and to the network between them")...)
+			out = append(out, finding(Error, object, fmt.Sprintf("nobody holds it: at most %d of %d gateways hear each other", s.voters, s.replicas),
+				"see to the gateways, and to the network between them")...)
 		case len(s.held) == 0:
-			out = append(out, one(Error, object, strings.TrimSuffix("no gateway that answers holds it: "+strings.Join(s.barred, "; "), ": "), "see the gateways' logs")...)
+			out = append(out, finding(Error, object, strings.TrimSuffix("no gateway that answers holds it: "+strings.Join(s.barred, "; "), ": "), "see the gateways' logs")...)
 		case len(s.held) > 1:
-			out = append(out, one(Error, object, "is held on "+strings.Join(s.held, " and "), "ask again: a hand-over takes a moment; else report it as a bug")...)
+			out = append(out, finding(Error, object, "is held on "+strings.Join(s.held, " and "), "ask again: a hand-over takes a moment; else report it as a bug")...)
 		case s.voters < s.replicas:
-			out = append(out, one(Warning, object, fmt.Sprintf("%d of %d gateways are heard", s.voters, s.replicas), "bring the others back before another is lost")...)
+			out = append(out, finding(Warning, object, fmt.Sprintf("%d of %d gateways are heard", s.voters, s.replicas), "bring the others back before another is lost")...)
 		case len(s.barred) > 0:
-			out = append(out, one(Warning, object, "not every gateway could hold it: "+strings.Join(s.barred, "; "), "see to what it says before the holder is lost")...)
+			out = append(out, finding(Warning, object, "not every gateway could hold it: "+strings.Join(s.barred, "; "), "see to what it says before the holder is lost")...)
 		}
 	}
 	slices.SortFunc(out, func(a, b Finding) int { return strings.Compare(a.Object.Name, b.Object.Name) })
@@ -148,16 +151,17 @@ func versions(hosts []Host) []Finding {
 	if all = slices.Compact(all); len(all) < 2 {
 		return nil
 	}
-	return one(Warning, cluster.Object{Name: "versions"}, strings.Join(all, ", ")+" run at the same time", "finish the upgrade")
+	return finding(Warning, cluster.Object{Name: "versions"}, strings.Join(all, ", ")+" run at the same time", "finish the upgrade")
 }
 
-// apart is how far clocks may be apart. The election has no need of them; who compares logs has.
-const apart = 2 * time.Second
+// maxClockSkew is how far a host's clock may be off. The election does not need synchronized clocks, but comparing logs
+// does.
+const maxClockSkew = 2 * time.Second
 
 func clocks(hosts []Host) []Finding {
 	var out []Finding
 	for _, h := range hosts {
-		if off := h.Ahead.Abs() - h.Doubt; off > apart {
+		if off := h.Ahead.Abs() - h.Doubt; off > maxClockSkew {
 			out = append(out, Finding{
 				Severity: Warning, Where: h.Node, Object: cluster.Object{Name: "clock"},
 				Found: fmt.Sprintf("is %v off the clock of who asks", h.Ahead.Round(time.Second)), Cure: "see to the host's time service: logs and events of nodes cannot be compared",
@@ -170,7 +174,7 @@ func clocks(hosts []Host) []Finding {
 func priority(h Host) []Finding {
 	var out []Finding
 	if h.Unraised {
-		out = one(Warning, cluster.Object{Name: "scheduling"}, "the election runs at "+h.Priority,
+		out = finding(Warning, cluster.Object{Name: "scheduling"}, "the election runs at "+h.Priority,
 			"give the gateway SYS_NICE and, for --priority realtime, a cgroup that has real time: on a busy host it is sooner taken for dead")
 	}
 	if n := h.Kernel.Processors; h.Program == "gateway" && n > 0 {
@@ -180,8 +184,8 @@ func priority(h Host) []Finding {
 	return out
 }
 
-// lagging is how long a change may wait for a standby.
-const lagging = time.Second
+// maxLag is how far a standby may lag behind the holder before the doctor warns.
+const maxLag = time.Second
 
 func replication(h Host) []Finding {
 	var out []Finding
@@ -191,22 +195,24 @@ func replication(h Host) []Finding {
 		}
 		object := cluster.KindVIP.Named(v.Addr.String())
 		if !v.Replicated {
-			out = append(out, one(Info, object, "its connections are not replicated", "start the gateways without --replicate=false: connections then survive the loss of the holder")...)
+			out = append(out, finding(Info, object, "its connections are not replicated",
+				"start the gateways without --replicate=false: connections then survive the loss of the holder")...)
 			continue
 		}
 		ready := 0
 		for _, s := range v.Standbys {
 			switch {
 			case !s.InStep:
-				out = append(out, one(Warning, object, s.Name+" has not caught up with its connections", "wait for the snapshot; where it stays so, see the standby's log")...)
-			case s.Lag > lagging:
-				out = append(out, one(Warning, object, fmt.Sprintf("%s lags by %v", s.Name, s.Lag.Round(time.Millisecond)), "see to the load of the standby's host, and the network to it")...)
+				out = append(out, finding(Warning, object, s.Name+" has not caught up with its connections", "wait for the snapshot; where it stays so, see the standby's log")...)
+			case s.Lag > maxLag:
+				out = append(out, finding(Warning, object, fmt.Sprintf("%s lags by %v", s.Name, s.Lag.Round(time.Millisecond)),
+					"see to the load of the standby's host, and the network to it")...)
 			default:
 				ready++
 			}
 		}
 		if ready == 0 {
-			out = append(out, one(Warning, object, "no standby has its connections", "see to the other gateways: the loss of this one would end them")...)
+			out = append(out, finding(Warning, object, "no standby has its connections", "see to the other gateways: the loss of this one would end them")...)
 		}
 	}
 	return out
@@ -218,28 +224,29 @@ func paths(h Host) []Finding {
 		object := p.object()
 		switch found, cure := p.Narrow(); {
 		case p.Error != "":
-			out = append(out, one(Warning, object, "could not be probed: "+p.Error, "see the agent's log")...)
+			out = append(out, finding(Warning, object, "could not be probed: "+p.Error, "see the agent's log")...)
 		case p.Largest == 0:
-			out = append(out, one(Error, object, "no ping of any size comes back", "see who holds the VIP, and the network between")...)
+			out = append(out, finding(Error, object, "no ping of any size comes back", "see who holds the VIP, and the network between")...)
 		case found != "":
-			out = append(out, one(Error, object, found, cure)...)
+			out = append(out, finding(Error, object, found, cure)...)
 		}
-		out = append(out, vain(p)...)
+		out = append(out, unanswered(p)...)
 	}
 	return out
 }
 
-// vain is a way by which pods reach nobody. It may be the partners, so it is no error.
-func vain(p Path) []Finding {
+// unanswered warns of a path on which none of the pods' connections was answered. The partners may be at fault, so it
+// is not an error.
+func unanswered(p Path) []Finding {
 	if p.Unanswered == 0 {
 		return nil
 	}
-	return one(Warning, p.object(), fmt.Sprintf("%d connections of this node's pods were tried lately, and none was answered", p.Unanswered),
+	return finding(Warning, p.object(), fmt.Sprintf("%d connections of this node's pods were tried lately, and none was answered", p.Unanswered),
 		"ask sallyport trace POD ADDRESS:PORT where they are lost: in the tunnel, or behind the gateway")
 }
 
-// Narrow says that small packets pass and those of the tunnel's size do not; "" when they do,
-// or when nothing is known of any size.
+// Narrow returns a finding and its cure if small packets pass but those of the tunnel's size do not. It returns empty
+// strings if the tunnel's size passes, or if no size is known to pass.
 func (p Path) Narrow() (found, cure string) {
 	if p.Error != "" || p.Largest == 0 || p.Largest >= p.Size {
 		return "", ""
@@ -251,46 +258,49 @@ func (p Path) Narrow() (found, cure string) {
 // IPVS is the interface that has the addresses of Services in kube-proxy's mode ipvs.
 const IPVS = "kube-ipvs0"
 
-// PastIPVS is what cures that kube-proxy's mode ipvs leads a Service behind our rules.
+// PastIPVS is the cure for kube-proxy's mode ipvs, which translates a Service's address only after our rules have run.
 const PastIPVS = "have pods dial the partner's own address, or run kube-proxy in mode nftables or iptables"
 
 func byIPVS() []Finding {
-	return one(Warning, cluster.KindInterface.Named(IPVS), "is of kube-proxy's mode ipvs, in which a partner that a pod dials by a Service is not steered: the pod leaves as its node", PastIPVS)
+	return finding(Warning, cluster.KindInterface.Named(IPVS),
+		"is of kube-proxy's mode ipvs, in which a partner that a pod dials by a Service is not steered: the pod leaves as its node",
+		PastIPVS)
 }
 
-func bound(h Host) []Finding {
+func kubeProxy(h Host) []Finding {
 	var out []Finding
 	if h.Program == "agent" && len(h.Kernel.Bound) > 0 {
 		out = byIPVS()
 	}
 	for _, v := range h.VIPs {
 		if slices.Contains(h.Kernel.Bound, v.Addr) {
-			out = append(out, one(Error, cluster.KindInterface.Named(IPVS), "kube-proxy has "+v.Addr.String()+" as an address of a Service", "take it out of the Service's externalIPs or loadBalancerIP, or choose another VIP")...)
+			out = append(out, finding(Error, cluster.KindInterface.Named(IPVS), "kube-proxy has "+v.Addr.String()+" as an address of a Service",
+				"take it out of the Service's externalIPs or loadBalancerIP, or choose another VIP")...)
 		}
 	}
 	return out
 }
 
-// HostFirewall is the object of what it drops.
+// HostFirewall is the object of problems and findings about the host's own firewall.
 var HostFirewall = cluster.Object{Name: "the host's firewall"}
 
-// firewall is what the host's own rules drop. Where a NetworkPolicy means it, all is well.
+// firewall reports what the host's own rules drop. That is no fault if a NetworkPolicy intends it.
 func firewall(h Host) []Finding {
 	var out []Finding
 	for _, d := range h.Firewall {
-		found, cure := d.says()
-		out = append(out, one(Error, HostFirewall, found, cure)...)
+		found, cure := d.describe()
+		out = append(out, finding(Error, HostFirewall, found, cure)...)
 	}
 	return out
 }
 
-// String is what the firewall did, and the cure.
+// String returns what the firewall dropped, and the cure.
 func (d Dropped) String() string {
-	found, cure := d.says()
+	found, cure := d.describe()
 	return found + ": " + cure
 }
 
-func (d Dropped) says() (found, cure string) {
+func (d Dropped) describe() (found, cure string) {
 	chains := strings.Join(d.Chains, "; ")
 	if chains == "" {
 		chains = "rules that cannot be read"
@@ -306,13 +316,13 @@ func (d Dropped) says() (found, cure string) {
 		fmt.Sprintf("accept there what is forwarded from and to interface %s, before what drops; where a NetworkPolicy denies them, it is as it should be", d.Device)
 }
 
-// kernel is by what was tried: distributions build features into old kernels, and leave
-// them out of new ones. Maps of ranges of several fields came with Linux 5.6.
+// kernel goes by the features that were probed, not by the version: distributions backport features to old kernels and
+// leave them out of new ones. Maps of concatenated ranges came with Linux 5.6.
 func kernel(h Host) []Finding {
 	if len(h.Kernel.Missing) == 0 {
 		return nil
 	}
-	return one(Error, cluster.Object{Name: "Linux " + h.Kernel.Release}, "has not what the rules in nftables are made of: "+strings.Join(h.Kernel.Missing, ", "),
+	return finding(Error, cluster.Object{Name: "Linux " + h.Kernel.Release}, "has not what the rules in nftables are made of: "+strings.Join(h.Kernel.Missing, ", "),
 		"load or build its modules of nf_tables, or upgrade to 5.6 or later")
 }
 
@@ -320,16 +330,16 @@ func conntrack(h Host) []Finding {
 	k := h.Kernel
 	var out []Finding
 	if k.Unheard && h.Program == "gateway" {
-		out = one(Error, cluster.KindSysctl.Named("net.netfilter.nf_conntrack_events"), "is 0, so connections begun here are neither replicated nor audited",
+		out = finding(Error, cluster.KindSysctl.Named("net.netfilter.nf_conntrack_events"), "is 0, so connections begun here are neither replicated nor audited",
 			"set it to 2, as the kernel has it by itself, on this node; it holds for connections begun from then on")
 	}
 	for _, f := range k.Unanswered {
-		out = append(out, one(Warning, cluster.KindPod.Named("address "+f.Pod.String()), fmt.Sprintf("sends %s to %s by a VIP, and nothing comes back", f.Protocol, f.To),
+		out = append(out, finding(Warning, cluster.KindPod.Named("address "+f.Pod.String()), fmt.Sprintf("sends %s to %s by a VIP, and nothing comes back", f.Protocol, f.To),
 			"where another pod speaks it with the same partner, give one of them a route with another VIP: it has no ports by which to tell them apart; else see the partner")...)
 	}
-	room := full(h)
+	room := conntrackFull(h)
 	if len(room) == 0 && k.Room > 0 && k.Connections >= k.Room*80/100 {
-		room = one(Warning, tracking, fmt.Sprintf("is nearly full: %d of %d", k.Connections, k.Room), moreRoom)
+		room = finding(Warning, conntrackObject, fmt.Sprintf("is nearly full: %d of %d", k.Connections, k.Room), conntrackCure)
 	}
 	return append(out, room...)
 }
@@ -338,6 +348,6 @@ func accounting(h Host) []Finding {
 	if !h.Kernel.Uncounted || len(h.Audits) == 0 {
 		return nil
 	}
-	return one(Warning, cluster.KindSysctl.Named("net.netfilter.nf_conntrack_acct"), "is 0, so the audit of "+strings.Join(h.Audits, ", ")+" has no packets and bytes",
+	return finding(Warning, cluster.KindSysctl.Named("net.netfilter.nf_conntrack_acct"), "is 0, so the audit of "+strings.Join(h.Audits, ", ")+" has no packets and bytes",
 		"set it to 1 on this node, in /etc/sysctl.d or by a privileged DaemonSet; connections begun from then on are counted")
 }

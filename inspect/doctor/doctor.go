@@ -1,6 +1,6 @@
-// Package doctor judges what agents and gateways found on their hosts: settings,
-// neighbours and limits that keep, or may keep, Sallyport from its work, each with its
-// cure. The checks are a list; each is small and looks at facts only. It is pure.
+// Package doctor judges the facts that agents and gateways collect on their hosts. It finds the settings, other
+// programs and limits that keep, or may keep, Sallyport from working, and gives a cure for each. The checks are a list
+// of small functions of those facts. The package is pure.
 package doctor
 
 import (
@@ -19,11 +19,11 @@ type Severity string
 // Severities.
 const (
 	Error   Severity = "error"   // something does not work
-	Warning Severity = "warning" // something may not, or not at the next failure
+	Warning Severity = "warning" // something may not work, now or at the next failure
 	Info    Severity = "info"    // worth knowing
 )
 
-// Finding is one thing found, on one host or of all.
+// Finding is one result of a check, about one host or about all.
 type Finding struct {
 	Check    string         `json:"check"`
 	Severity Severity       `json:"severity"`
@@ -33,7 +33,7 @@ type Finding struct {
 	Cure     string         `json:"cure,omitempty"`
 }
 
-// Host is what one program says of its host.
+// Host is what one program reports about its host.
 type Host struct {
 	Program   string            `json:"program"`
 	Name      string            `json:"name,omitempty"` // a gateway's
@@ -41,11 +41,11 @@ type Host struct {
 	Version   string            `json:"version"`
 	Netfilter string            `json:"netfilter"`
 	Priority  string            `json:"priority,omitempty"` // a gateway's
-	Unraised  bool              `json:"unraised,omitempty"` // it is not before others as it was to be
+	Unraised  bool              `json:"unraised,omitempty"` // the gateway did not get the priority that it asked for
 	Viewless  bool              `json:"viewless,omitempty"` // the source has given no view yet, nor was one saved
 	Live      bool              `json:"live"`
 	Apply     string            `json:"apply,omitempty"`     // why the view is not in the kernel
-	Unapplied bool              `json:"unapplied,omitempty"` // none has been there since the start
+	Unapplied bool              `json:"unapplied,omitempty"` // no view has been applied since the start
 	Problems  []cluster.Problem `json:"problems"`
 	VIPs      []VIP             `json:"vips"`
 	Kernel    Kernel            `json:"kernel"`
@@ -54,37 +54,36 @@ type Host struct {
 	Audits    []string          `json:"audits,omitempty"` // a gateway's routes whose connections are recorded
 	Now       time.Time         `json:"now"`
 
-	// Ahead is how far its clock is before ours, within Doubt; of whoever asked.
+	// Ahead is how far the host's clock is ahead of the caller's, give or take Doubt. The caller fills in both.
 	Ahead time.Duration `json:"aheadNanoseconds"`
 	Doubt time.Duration `json:"doubtNanoseconds"`
 }
 
-// Kernel is what a host's kernel shows.
+// Kernel has the settings, limits and state of a host's kernel.
 type Kernel struct {
 	Release     string `json:"release"`
 	Connections int    `json:"connections"` // tracked now
-	Room        int    `json:"room"`        // for so many; 0: not known
-	// Processors that the program may use at most; 0: no limit.
+	Room        int    `json:"room"`        // nf_conntrack_max; 0: not known
+	// Processors is the program's CPU limit; 0: no limit.
 	Processors float64 `json:"processors,omitempty"`
-	// Uncounted says that connections have no packets and bytes (nf_conntrack_acct=0).
+	// Uncounted is true if conntrack counts no packets and bytes (nf_conntrack_acct=0).
 	Uncounted bool `json:"uncounted,omitempty"`
-	// Unheard says that connection tracking tells nobody of changes (nf_conntrack_events=0).
+	// Unheard is true if conntrack sends no events (nf_conntrack_events=0).
 	Unheard bool `json:"unheard,omitempty"`
-	// Reflected says that what the kernel itself answers bears the mark of what it answers
+	// Reflected is true if the kernel's own replies, such as ICMP errors, carry the mark of the packet that they answer
 	// (fwmark_reflect=1).
 	Reflected bool `json:"reflected,omitempty"`
-	// Reflected6 is the same of IPv6.
+	// Reflected6 is the same for IPv6.
 	Reflected6 bool `json:"reflected6,omitempty"`
-	// Missing is what the kernel has not of what the rules are made of, as it said when tried.
+	// Missing lists the features that the rules need and that a probe found the kernel to lack.
 	Missing []string `json:"missing,omitempty"`
-	// ARPIgnore by interface, as it is in force.
+	// ARPIgnore is the effective arp_ignore of each interface.
 	ARPIgnore map[string]int `json:"arpIgnore,omitempty"`
 	// Bound are the addresses of kube-proxy's own interface, kube-ipvs0.
 	Bound []netip.Addr `json:"bound,omitempty"`
-	// Unanswered are packets of protocols without ports that selected pods of the node send and
-	// that nobody answers.
+	// Unanswered is the traffic of the node's selected pods, in protocols without ports, that gets no reply.
 	Unanswered []Portless `json:"unanswered,omitempty"`
-	// Earlier are others' chains that translate sources before ours do.
+	// Earlier lists other programs' chains that translate sources before ours do.
 	Earlier []string `json:"earlier,omitempty"`
 }
 
@@ -95,28 +94,27 @@ type Portless struct {
 	Protocol string     `json:"protocol"`
 }
 
-// Dropped are packets that Sallyport's rules have let through, and others' rules on the same
-// host have not, in the last minutes.
+// Dropped counts the packets of the last minutes that Sallyport's rules let through and other rules on the same host
+// dropped.
 type Dropped struct {
 	Packets uint64 `json:"packets"`
-	// Tunnelled are packets of the tunnel itself; the others are those that pods and partners
-	// send each other.
+	// Tunnelled is true for the tunnel's outer packets, as opposed to those between pods and partners.
 	Tunnelled bool `json:"tunnelled,omitempty"`
-	// Questions are those of pods for partners' names, which the node's agent answers.
+	// Questions is true for pods' DNS queries for partners' names, which the node's agent answers.
 	Questions bool     `json:"questions,omitempty"`
 	Device    string   `json:"device"`
 	Port      uint16   `json:"port"`
 	Chains    []string `json:"chains,omitempty"` // that may have dropped them
 }
 
-// Path is how large outer packets may be on their way to a VIP and back.
+// Path is the result of probing how large an outer packet can be on its way to a VIP and back.
 type Path struct {
 	To      netip.Addr `json:"to"`
 	Device  string     `json:"device"`
 	Size    int        `json:"size"`    // that the tunnel sends
-	Largest int        `json:"largest"` // of those tried that came back; 0: none
+	Largest int        `json:"largest"` // the largest probe that came back; 0: none
 	Error   string     `json:"error,omitempty"`
-	// Unanswered is how many connections the node's pods have tried lately by the VIP, where none was answered.
+	// Unanswered is how many connections the node's pods have recently tried by the VIP. It is 0 if any was answered.
 	Unanswered int `json:"unanswered,omitempty"`
 }
 
@@ -127,14 +125,14 @@ type Silent struct {
 	Why     string `json:"why"`
 }
 
-// Report is the answer.
+// Report is the result of Examine.
 type Report struct {
 	Findings []Finding `json:"findings"`
 	Hosts    int       `json:"hosts"` // programs that answered
 	Silent   []Silent  `json:"silent"`
 }
 
-// Examine makes every check. What several programs say alike, of a host or of the cluster, is told once.
+// Examine runs every check. A finding that several programs share, about a host or the cluster, appears once.
 func Examine(hosts []Host, silent []Silent) Report {
 	r := Report{Hosts: len(hosts), Findings: []Finding{}, Silent: append([]Silent{}, silent...)}
 	for _, c := range Checks {
@@ -148,33 +146,33 @@ func Examine(hosts []Host, silent []Silent) Report {
 		}
 	}
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
-		return cmp.Or(cmp.Compare(weight[a.Severity], weight[b.Severity]), strings.Compare(a.Where, b.Where), strings.Compare(a.Object.String(), b.Object.String()),
+		return cmp.Or(cmp.Compare(severityOrder[a.Severity], severityOrder[b.Severity]), strings.Compare(a.Where, b.Where), strings.Compare(a.Object.String(), b.Object.String()),
 			strings.Compare(a.Check, b.Check), strings.Compare(a.Found, b.Found), strings.Compare(a.Cure, b.Cure))
 	})
 	r.Findings = slices.Compact(r.Findings)
 	return r
 }
 
-var weight = map[Severity]int{Error: 0, Warning: 1, Info: 2}
+var severityOrder = map[Severity]int{Error: 0, Warning: 1, Info: 2}
 
 func (r *Report) add(check, where string, found []Finding) {
 	for _, f := range found {
 		f.Check = check
-		if f.Where == "" && !f.everywhere() {
+		if f.Where == "" && !f.clusterWide() {
 			f.Where = where
 		}
 		r.Findings = append(r.Findings, f)
 	}
 }
 
-// Page of the documentation that has an entry for each check.
+// Page is the page of the documentation that has an entry for each check.
 const Page = "docs/troubleshooting.md"
 
-// Entry is where the page says more of the finding.
+// Entry returns the link to the finding's entry on Page.
 func (f Finding) Entry() string { return Page + "#doctor-" + f.Check }
 
-// everywhere tells findings about objects of the cluster, which all hosts have alike.
-func (f Finding) everywhere() bool {
+// clusterWide reports whether the finding is about an object of the cluster, which all hosts see alike.
+func (f Finding) clusterWide() bool {
 	switch f.Object.Kind {
 	case cluster.KindRoute, cluster.KindPod, cluster.KindNamespace, cluster.KindNode:
 		return true
@@ -182,7 +180,7 @@ func (f Finding) everywhere() bool {
 	return false
 }
 
-// Errors says whether anything does not work.
+// Errors reports whether any finding has the severity Error.
 func (r Report) Errors() bool {
 	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Severity == Error })
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport/sallyport/inspect"
 )
 
-// VIP is what the checks need of a gateway's record, in the form in which released programs read and give it.
+// VIP is the part of an inspect.VIP that the checks need. Released programs read and write this JSON form.
 type VIP struct {
 	Addr       netip.Addr `json:"addr"`
 	Interface  string     `json:"interface"`
@@ -20,14 +20,14 @@ type VIP struct {
 	Standbys   []Standby  `json:"standbys,omitempty"`
 }
 
-// Standby of a VIP that is held.
+// Standby is a standby as the VIP's holder sees it.
 type Standby struct {
 	Name   string        `json:"name"`
 	InStep bool          `json:"inStep"`
 	Lag    time.Duration `json:"lagNanoseconds"`
 }
 
-// See is the record for the checks.
+// See converts a gateway's record of a VIP to the form that the checks use.
 func See(v inspect.VIP) VIP {
 	out := VIP{
 		Addr: v.Addr, Interface: v.Interface, Holder: v.Holder, Held: v.Held, Voters: len(v.Voters), Replicas: v.Replicas,

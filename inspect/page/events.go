@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Events is an http.Handler that sends the view, and again whenever it is another one.
+// Events streams the view as server-sent events: once at the start, and again whenever it changes.
 func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 	select {
 	case p.readers <- struct{}{}:
@@ -24,15 +24,15 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	h.Set("X-Accel-Buffering", "no") // proxies that would keep events back
+	h.Set("X-Accel-Buffering", "no") // keeps proxies from buffering the events
 	out := http.NewResponseController(w)
-	tick := time.NewTicker(fresh)
+	tick := time.NewTicker(refreshEvery)
 	defer tick.Stop()
 	var sent []byte
 	var last time.Time
 	for {
-		news := p.next()
-		view, err := p.look(r.Context())
+		news := p.nextChange()
+		view, err := p.currentView(r.Context())
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
@@ -40,15 +40,16 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 		var message []byte
 		switch now := time.Now(); {
 		case !bytes.Equal(view, sent):
-			// Its own clock, for a reader's is another; it makes no view a new one.
+			// Send the gateway's time, because the reader's clock may differ. It is outside the view, so that the
+			// passing of time does not count as a change.
 			message = fmt.Appendf(nil, "data: {\"now\":%d,\"view\":%s}\n\n", now.UnixMilli(), view)
 			sent, last = view, now
-		case now.Sub(last) >= beat:
+		case now.Sub(last) >= keepAliveEvery:
 			message, last = []byte(": still so\n\n"), now
 		}
 		if message != nil {
-			// Who does not take it is let go: the connection breaks at the deadline.
-			_ = out.SetWriteDeadline(time.Now().Add(slowest)) // where there are none, as in tests
+			// The deadline disconnects a reader that does not read.
+			_ = out.SetWriteDeadline(time.Now().Add(slowest)) // fails only without deadlines, as in tests
 			if _, err := w.Write(message); err != nil {
 				return
 			}
@@ -65,18 +66,18 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// look gives the view as it is now, or was a moment ago: all who look share one.
-func (p *Page) look(ctx context.Context) ([]byte, error) {
-	p.looking.Lock()
-	defer p.looking.Unlock()
+// currentView returns the encoded view. All readers share it, so it may be a moment old.
+func (p *Page) currentView(ctx context.Context) ([]byte, error) {
+	p.cacheMu.Lock()
+	defer p.cacheMu.Unlock()
 	changes := p.changes.Load()
-	if p.seen != nil && changes == p.upTo && time.Since(p.at) < fresh*9/10 {
-		return p.seen, nil
+	if p.cached != nil && changes == p.cachedChanges && time.Since(p.cachedAt) < refreshEvery*9/10 {
+		return p.cached, nil
 	}
-	view, err := json.Marshal(p.see(context.WithoutCancel(ctx))) // it is for others, too
+	view, err := json.Marshal(p.see(context.WithoutCancel(ctx))) // other readers share the result
 	if err != nil {
 		return nil, fmt.Errorf("encode the view: %w", err)
 	}
-	p.seen, p.at, p.upTo = view, time.Now(), changes
+	p.cached, p.cachedAt, p.cachedChanges = view, time.Now(), changes
 	return view, nil
 }

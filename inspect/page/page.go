@@ -1,5 +1,5 @@
-// Package page serves the status page of one gateway: one file without any request to
-// elsewhere, kept current by server-sent events for as long as somebody looks.
+// Package page serves the status page of one gateway. The page is a single file that loads nothing from elsewhere, and
+// server-sent events keep it current while it is open.
 package page
 
 import (
@@ -18,12 +18,12 @@ import (
 //go:embed index.html
 var document string
 
-// policy lets the document run its own script and style and ask this server, nothing else.
-// What a name or a message in it contains can do nothing, should it ever be taken for HTML.
+// policy lets the document run its own script and style and connect to this server, and nothing else. A name or message
+// on the page can then do no harm, even if it is ever parsed as HTML.
 var policy = fmt.Sprintf("default-src 'none'; script-src %s; style-src %s; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 	hash("script"), hash("style"))
 
-// hash of the document's only such element, as a source of a policy.
+// hash returns the Content-Security-Policy hash source for the document's only element of that name.
 func hash(element string) string {
 	_, rest, _ := strings.Cut(document, "<"+element+">")
 	text, _, _ := strings.Cut(rest, "</"+element+">")
@@ -31,38 +31,38 @@ func hash(element string) string {
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }
 
-// Page of one gateway. Between two readers it costs nothing.
+// Page is the status page of one gateway. It costs nothing while it has no reader.
 type Page struct {
 	see     func(context.Context) View
-	readers chan struct{} // a place for each
+	readers chan struct{} // semaphore, one slot for each reader
 
-	changes atomic.Uint64 // of what is worth to be seen at once
+	changes atomic.Uint64 // counts the calls of Changed
 	mu      sync.Mutex
-	news    chan struct{} // closed by the next of them
+	news    chan struct{} // closed by the next call of Changed
 
-	looking sync.Mutex
-	seen    []byte // the last view
-	at      time.Time
-	upTo    uint64
+	cacheMu       sync.Mutex
+	cached        []byte // the last view
+	cachedAt      time.Time
+	cachedChanges uint64 // the value of changes that cached includes
 }
 
 const (
-	// atOnce is how many look at a time at most.
+	// atOnce limits the concurrent readers.
 	atOnce = 32
-	// fresh is how long a view serves everybody.
-	fresh = time.Second
-	// beat is how often a reader of a quiet view hears that it is still current.
-	beat = 10 * time.Second
-	// slowest is how long a reader may take to take what was sent.
+	// refreshEvery is how often the view is rebuilt while Changed is not called.
+	refreshEvery = time.Second
+	// keepAliveEvery is how often a reader is told that an unchanged view is still current.
+	keepAliveEvery = 10 * time.Second
+	// slowest is how long a reader may take to read an event.
 	slowest = 10 * time.Second
 )
 
-// New asks see for a view whenever somebody looks, once a second at most and after Changed.
+// New returns a Page that calls see for the view while it has readers: about once a second, and after Changed.
 func New(see func(context.Context) View) *Page {
 	return &Page{see: see, readers: make(chan struct{}, atOnce), news: make(chan struct{})}
 }
 
-// Changed has those who look see it at once. It never waits.
+// Changed makes all readers get a new view immediately. It never blocks.
 func (p *Page) Changed() {
 	p.changes.Add(1)
 	p.mu.Lock()
@@ -71,13 +71,13 @@ func (p *Page) Changed() {
 	p.news = make(chan struct{})
 }
 
-func (p *Page) next() <-chan struct{} {
+func (p *Page) nextChange() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.news
 }
 
-// Document is an http.Handler of the page, which by itself tells nothing.
+// Document serves the page's HTML, which has no data in it.
 func (p *Page) Document(w http.ResponseWriter, _ *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")

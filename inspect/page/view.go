@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport/sallyport/inspect"
 )
 
-// View is all that the page shows, as one gateway knows it. It is small: pods are
-// counted, not named, and what could be thousands is cut off with its number told.
+// View is all that the page shows, as one gateway knows it. It stays small: pods are counted, not named, and lists that
+// could have thousands of items are truncated.
 type View struct {
 	Gateway  string                `json:"gateway"`
 	Node     string                `json:"node"`
@@ -33,13 +33,13 @@ type View struct {
 	Problems List[cluster.Problem] `json:"problems"`
 }
 
-// List of at most so many.
+// List is the start of a list, and the number of items that were left out.
 type List[T any] struct {
 	First []T `json:"first"`
 	More  int `json:"more"` // left out
 }
 
-// VIP and what this gateway knows of its holders.
+// VIP is a VIP and what this gateway knows of its holders.
 type VIP struct {
 	VIP      netip.Addr `json:"vip"`
 	Holder   string     `json:"holder"` // "" for nobody
@@ -48,8 +48,8 @@ type VIP struct {
 	Voters   []string   `json:"voters"`
 	Replicas int        `json:"replicas"`
 	Barred   string     `json:"barred,omitempty"`
-	// Replicated is false where connections are not replicated at all. Of a VIP's standbys only
-	// its holder knows; InStep is this gateway's own word as one of them.
+	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InStep says
+	// whether this gateway, as a standby, has caught up.
 	Replicated  bool             `json:"replicated"`
 	InStep      bool             `json:"inStep"`
 	Standbys    []Standby        `json:"standbys"`
@@ -58,17 +58,17 @@ type VIP struct {
 	Spells      []election.Spell `json:"spells"`
 }
 
-// Standby that follows this gateway.
+// Standby is a standby that follows this gateway.
 type Standby struct {
 	Name            string  `json:"name"`
 	InStep          bool    `json:"inStep"`
-	LagMilliseconds float64 `json:"lagMilliseconds"` // rounded, so that a quiet view is a constant one
+	LagMilliseconds float64 `json:"lagMilliseconds"` // rounded, so that an idle gateway's view does not change
 }
 
-// Route that takes effect.
+// Route is a route that is in effect.
 type Route struct {
 	Name    string `json:"name"`
-	VIP     string `json:"vip"` // or both
+	VIP     string `json:"vip"` // both VIPs, if the route has two
 	Pods    int    `json:"pods"`
 	Packets uint64 `json:"packets"`
 	Bytes   uint64 `json:"bytes"`
@@ -77,38 +77,38 @@ type Route struct {
 	Fullest     *inspect.Ports `json:"fullest,omitempty"`
 }
 
-// Host of a route, by the partner's name.
+// Host is a partner's host name that a route uses.
 type Host struct {
 	Name      string       `json:"name"`
 	VIP       netip.Addr   `json:"vip"`
-	Addresses []netip.Addr `json:"addresses"` // that DNS has now, the first of them
+	Addresses []netip.Addr `json:"addresses"` // the first few of those that DNS has now
 	More      int          `json:"more"`
-	Before    int          `json:"before"` // those that it had
+	Before    int          `json:"before"` // how many earlier addresses are still known
 	Trouble   string       `json:"trouble,omitempty"`
 }
 
-// Node of the cluster.
+// Node is a node of the cluster.
 type Node struct {
 	Name string `json:"name"`
 	Pods int    `json:"pods"` // steered
 }
 
-// Dropped packets on this host.
+// Dropped counts the packets dropped on this host for one reason.
 type Dropped struct {
 	Reason  string `json:"reason"`
 	Packets uint64 `json:"packets"`
 }
 
-// The most of each that is shown.
+// The most items of each kind that the page shows.
 const (
-	mostRoutes   = 500
-	mostNodes    = 200
-	mostHosts    = 500
-	mostOfOne    = 8 // addresses of a host
-	mostProblems = 50
+	mostRoutes    = 500
+	mostNodes     = 200
+	mostHosts     = 500
+	mostAddresses = 8 // addresses of a host
+	mostProblems  = 50
 )
 
-// See makes the view of a status, with the spells of each VIP and the names of all nodes.
+// See builds the view from a status, the spells of each VIP and the names of all nodes.
 func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []string) View {
 	v := View{
 		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
@@ -139,7 +139,7 @@ func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []st
 	hosts := make([]Host, 0, len(s.Names))
 	for _, e := range s.Names {
 		now, before := e.Split()
-		some := first(now, mostOfOne)
+		some := first(now, mostAddresses)
 		hosts = append(hosts, Host{Name: e.Host, VIP: e.VIP, Addresses: some.First, More: some.More, Before: len(before), Trouble: e.Trouble})
 	}
 	v.Hosts = first(hosts, mostHosts)
@@ -149,7 +149,7 @@ func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []st
 	return v
 }
 
-// steered counts pods by node, those nodes first that have the most.
+// steered counts the pods of each node, and sorts the nodes with the most pods first.
 func steered(pods []host.Pod, names []string) []Node {
 	counts := make(map[string]int, len(names))
 	for _, name := range names {

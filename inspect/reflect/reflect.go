@@ -1,5 +1,5 @@
-// Package reflect tells whoever connects as which address and port it sees him, in one
-// line: what a partner's firewall would see.
+// Package reflect answers each client with one line, the client's address and port as the server sees them. That is
+// what a partner's firewall would see.
 package reflect
 
 import (
@@ -14,12 +14,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// question is as long as an answer can be, so that nobody uses the server to send
-// more to a forged source than he sends himself.
-const question = 64
+// questionSize is the least size of a datagram that is answered. No answer is longer, so the server cannot amplify
+// traffic towards a forged source.
+const questionSize = 64
 
-// Question is a datagram that is answered.
-func Question() []byte { return make([]byte, question) }
+// Question returns a datagram that the server answers.
+func Question() []byte { return make([]byte, questionSize) }
 
 // Server answers on TCP and UDP.
 type Server struct {
@@ -38,7 +38,7 @@ func Listen(addr string, log *slog.Logger) (*Server, error) {
 	if s.tcp, err = net.ListenTCP("tcp", at); err != nil {
 		return nil, fmt.Errorf("--listen %s: %w: give an address of this host and a free port", addr, err)
 	}
-	at, _ = s.tcp.Addr().(*net.TCPAddr) // the port that 0 became
+	at, _ = s.tcp.Addr().(*net.TCPAddr) // has the chosen port, if 0 was given
 	if s.udp, err = net.ListenUDP("udp", &net.UDPAddr{IP: at.IP, Port: at.Port, Zone: at.Zone}); err != nil {
 		s.tcp.Close()
 		return nil, fmt.Errorf("--listen %s: %w: give an address of this host and a free port", addr, err)
@@ -46,7 +46,7 @@ func Listen(addr string, log *slog.Logger) (*Server, error) {
 	return s, nil
 }
 
-// Addr is where it listens.
+// Addr returns the address that the server listens on.
 func (s *Server) Addr() netip.AddrPort {
 	at, _ := netip.ParseAddrPort(s.tcp.Addr().String())
 	return at
@@ -91,7 +91,7 @@ func (s *Server) datagrams() error {
 		if errors.Is(err, net.ErrClosed) {
 			return nil
 		}
-		if err != nil || n < question {
+		if err != nil || n < questionSize {
 			continue
 		}
 		_, _ = s.udp.WriteToUDPAddrPort(s.answer("udp", from), from)

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Event is something that is told once on an object.
+// Event is a Kubernetes event, to be recorded once on an object.
 type Event struct {
 	Object  Object
 	Warning bool
@@ -17,13 +17,13 @@ type Event struct {
 	Note    string
 }
 
-// Object that an event is about. It is comparable.
+// Object identifies the object that an event is about. It is comparable.
 type Object struct {
 	Kind, Namespace, Name, UID string
 }
 
-// transitions are the events of a status that changes: one for each condition whose
-// status or reason changes, and one when the VIP moves between nodes.
+// transitions returns the events for a change of status: one for each condition whose status or reason changes, and one
+// when the VIP moves between nodes.
 func transitions(r Route, to Status) []Event {
 	object := Object{Kind: "EgressRoute", Name: r.Name, UID: r.UID}
 	var events []Event
@@ -45,8 +45,8 @@ func transitions(r Route, to Status) []Event {
 	return events
 }
 
-// Pods are the events that stand on pods now: that they are steered, and the
-// problems that a pod's owner can mend. Each is to be told once; see Fresh.
+// Pods returns the events that currently apply to pods: that they are steered, and the problems that a pod's owner can
+// fix. Each is to be recorded once; see Fresh.
 func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []Event {
 	objects := make(map[cluster.Object]Object, len(pods))
 	for _, p := range pods {
@@ -83,7 +83,7 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 	return slices.Compact(events)
 }
 
-// Fresh are the events that were not among those before.
+// Fresh returns the events in now that are not in before.
 func Fresh(before, now []Event) []Event {
 	told := make(map[Event]bool, len(before))
 	for _, e := range before {

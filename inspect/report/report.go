@@ -1,7 +1,6 @@
-// Package report decides what people read about routes in the API: the status of
-// each EgressRoute, which replica writes it, and the events on routes and pods. It
-// is pure: the same sight always gives the same status, so that nothing is written
-// when nothing changed.
+// Package report decides what people read about routes in the API: the status of each EgressRoute, which replica writes
+// it, and the events on routes and pods. It is pure: the same Sight always gives the same status, so that nothing is
+// written when nothing changed.
 package report
 
 import (
@@ -17,10 +16,9 @@ type Sight struct {
 	Name string // the replica's, as in inspect.VIP.Holder
 	Node string
 	VIPs []inspect.VIP // all that the replica is configured with
-	// Applied is false until a first view was brought to the kernel or failed to be.
+	// Applied is false until the first attempt to apply a view has finished, successfully or not.
 	Applied bool
-	// Plan and Problems are those of the last view that was brought to the kernel, or
-	// with ApplyError failed to be.
+	// Plan and Problems belong to the view of the last attempt. ApplyError is set if that attempt failed.
 	Plan       cluster.Plan
 	Problems   []cluster.Problem
 	ApplyError string
@@ -32,7 +30,7 @@ type Route struct {
 	UID        string
 	Generation int64
 	VIPs       []netip.Addr // one or two, IPv4 first; none when the spec has no address
-	Invalid    string       // what its validation refuses, "" when it is valid
+	Invalid    string       // why validation refuses it, "" when it is valid
 	Status     Status
 }
 
@@ -62,8 +60,7 @@ const (
 	False Verdict = "False"
 )
 
-// Reasons of conditions and events; a condition that problems keep from being true
-// has the first problem's reason.
+// Reasons of conditions and events. A condition that reports problems takes the first problem's reason instead.
 const (
 	Accepted    = "Accepted"
 	Invalid     = "Invalid"

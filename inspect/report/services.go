@@ -8,10 +8,10 @@ import (
 	"github.com/sallyport/sallyport/inspect"
 )
 
-// Service of our class as it is in the API.
+// Service is a Service of our load balancer class, as it is in the API.
 type Service struct {
 	Namespace, Name, UID string
-	VIPs                 []netip.Addr // that its status says it answers at, as they stand there
+	VIPs                 []netip.Addr // those in its status, in that order
 }
 
 // Answers are a Service's VIPs that are to be written into its status.
@@ -20,8 +20,8 @@ type Answers struct {
 	VIPs    []netip.Addr
 }
 
-// Services are what this replica has to write of them, and the events that stand on them now: what is wrong, and the
-// cure. Each is to be told once; see Fresh.
+// Services returns the Service statuses that this replica has to write, and the events that currently apply to those
+// Services it writes for: what is wrong, and the cure. Each event is to be recorded once; see Fresh.
 func Services(s Sight, services []Service) (changes []Answers, events []Event) {
 	if !s.Applied {
 		return nil, nil
@@ -39,7 +39,7 @@ func Services(s Sight, services []Service) (changes []Answers, events []Event) {
 	for _, service := range services {
 		name := service.Namespace + "/" + service.Name
 		vips := cluster.SortedAddrs(answered[name])
-		if !s.speaks(slices.Concat(vips, service.VIPs)) {
+		if !s.writesFor(slices.Concat(vips, service.VIPs)) {
 			continue
 		}
 		if !slices.Equal(vips, service.VIPs) {
@@ -56,10 +56,10 @@ func Services(s Sight, services []Service) (changes []Answers, events []Event) {
 	return changes, slices.Compact(events)
 }
 
-// speaks says whether this replica is the one to write of what has to do with the VIPs: the first one's holder or,
-// where nobody holds any of them, the holder of the lowest VIP that there is.
-func (s Sight) speaks(vips []netip.Addr) bool {
-	for _, addr := range slices.Concat(cluster.SortedAddrs(vips), s.sorted()) {
+// writesFor reports whether this replica writes the status of an object with these VIPs. The writer is the holder of
+// the lowest of them that has a holder or, if none has, the holder of the lowest of all held VIPs.
+func (s Sight) writesFor(vips []netip.Addr) bool {
+	for _, addr := range slices.Concat(cluster.SortedAddrs(vips), s.sortedVIPs()) {
 		if i := slices.IndexFunc(s.VIPs, func(v inspect.VIP) bool { return v.Addr == addr && v.Holder != "" }); i >= 0 {
 			return s.VIPs[i].Held
 		}
@@ -67,7 +67,7 @@ func (s Sight) speaks(vips []netip.Addr) bool {
 	return false
 }
 
-func (s Sight) sorted() []netip.Addr {
+func (s Sight) sortedVIPs() []netip.Addr {
 	addrs := make([]netip.Addr, 0, len(s.VIPs))
 	for _, v := range s.VIPs {
 		addrs = append(addrs, v.Addr)

@@ -12,21 +12,21 @@ import (
 	"github.com/sallyport/sallyport/internal/plain"
 )
 
-// Patience is how long a VIP must be without a holder before a route's status says
-// so: a failover is over long before, and is told as one event, not as three.
+// Patience is how long a VIP must be without a holder before a route's status says so. A failover takes far less, and
+// so causes one event instead of three.
 const Patience = 5 * time.Second
 
 // Change is a status to be written.
 type Change struct {
 	Route  Route
 	Status Status
-	Events []Event // to be told once the status is written
+	Events []Event // to be recorded after the status is written
 	// Count is true when only the number of pods differs: that can wait.
 	Count bool
 }
 
-// Changes are what this replica has to write, sorted by name; now in whole seconds,
-// as the API keeps them.
+// Changes returns the statuses that this replica has to write, sorted by name. now must be in whole seconds, as the API
+// stores times.
 func Changes(s Sight, routes []Route, now time.Time) []Change {
 	if !s.Applied {
 		return nil
@@ -45,7 +45,7 @@ func Changes(s Sight, routes []Route, now time.Time) []Change {
 	for _, r := range routes {
 		plan, ok := planned[r.Name]
 		if r.Invalid == "" && (!ok || plan.Generation != r.Generation) {
-			continue // the kernel is not there yet, or already further
+			continue // the applied view has an older or a newer generation of the route
 		}
 		if !s.Writes(r, now) {
 			continue
@@ -71,16 +71,14 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 	}
 }
 
-// Writes says whether the route's status is this replica's to write: the holder's of
-// its first VIP, so that there is one writer wherever there is one holder. For a VIP that
-// nobody holds the holder of the lowest VIP speaks, and where there is no holder at
-// all the first of the voters heard. A second VIP that may just be on its way to another
-// gateway is waited for.
+// Writes reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so
+// one holder means one writer. If that VIP has no holder, the holder of the lowest held VIP writes. If no VIP has a
+// holder, the first of the voters heard does. Nobody writes while the route's second VIP may just be moving to another
+// gateway.
 //
-// That last one may be cut off from a holder that lives, or from another that sees
-// none either. So it never denies what was found true since it lost sight of the
-// holder, and says no more where somebody has said that there is none: else they would
-// correct each other for as long as the partition lasts.
+// That first voter may be cut off from a live holder, or from another replica that sees no holder either. So it never
+// overwrites a Programmed condition that became true after it lost the holder, and does not write again once the status
+// says NoHolder. Otherwise the replicas would correct each other for as long as the partition lasts.
 func (s Sight) Writes(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
 	if len(vips) > 1 && vips[1].Holder == "" && now.Sub(vips[1].Since) < Patience {
@@ -115,7 +113,7 @@ func (s Sight) Writes(r Route, now time.Time) bool {
 	return len(all[0].Voters) > 0 && all[0].Voters[0] == s.Name
 }
 
-// vipsOf the route are those that the gateways have, in its order.
+// vipsOf returns those of the route's VIPs that the gateways are configured with, in the route's order.
 func (s Sight) vipsOf(r Route) (vips []inspect.VIP) {
 	for _, addr := range r.VIPs {
 		if i := slices.IndexFunc(s.VIPs, func(v inspect.VIP) bool { return v.Addr == addr }); i >= 0 {
@@ -165,7 +163,8 @@ func accepted(r Route, problems []cluster.Problem) Condition {
 	return c
 }
 
-// programmed is true when all VIPs of the route are held and have their translation, and else says which is not.
+// programmed returns the Programmed condition. It is true if every VIP of the route is held and translated, and
+// otherwise says which is not.
 func (s Sight) programmed(vips []inspect.VIP, accepted Condition) Condition {
 	if accepted.Status != True {
 		return Condition{Status: False, Reason: NotAccepted, Message: "the route is not accepted: see the condition Accepted"}
@@ -180,7 +179,7 @@ func (s Sight) programmed(vips []inspect.VIP, accepted Condition) Condition {
 	all := Condition{Status: True, Reason: Programmed}
 	var messages []string
 	for _, v := range vips {
-		c := s.carried(v, lost)
+		c := s.vipCondition(v, lost)
 		if c.Status != True && all.Status == True {
 			all.Status, all.Reason = c.Status, c.Reason
 		}
@@ -190,13 +189,13 @@ func (s Sight) programmed(vips []inspect.VIP, accepted Condition) Condition {
 	return all
 }
 
-// carried is whether one VIP is held and has its translation. Lost is what it means that it is not.
-func (s Sight) carried(v inspect.VIP, lost string) Condition {
+// vipCondition returns the Programmed condition for one VIP. lost describes the consequence if it has no holder.
+func (s Sight) vipCondition(v inspect.VIP, lost string) Condition {
 	not := func(reason, format string, args ...any) Condition {
 		return Condition{Status: False, Reason: reason, Message: fmt.Sprintf(format, args...)}
 	}
 	switch {
-	case !v.Held && v.Holder != "": // the route's second, of which its holder knows more
+	case !v.Held && v.Holder != "": // the route's second VIP: only its holder knows more
 		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
 	case !v.Held && v.Barred != "":
 		return not(NoHolder, "no gateway holds %s, so %s; gateway %s says: %s", v.Addr, lost, s.Name, v.Barred)
@@ -215,7 +214,7 @@ func (s Sight) carried(v inspect.VIP, lost string) Condition {
 	return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("node %s holds %s and translates", s.Node, v.Addr)}
 }
 
-// addresses of a route for people.
+// addresses formats a route's VIPs for display.
 func addresses(vips []netip.Addr) string {
 	texts := make([]string, 0, len(vips))
 	for _, v := range vips {
@@ -224,7 +223,7 @@ func addresses(vips []netip.Addr) string {
 	return strings.Join(texts, " and ")
 }
 
-// longest message: conditions take 32768 bytes, events' notes 1024.
-const longest = 900
+// longestMessage is in bytes. The API allows 32768 for a condition's message, and 1024 for an event's note.
+const longestMessage = 900
 
-func brief(s string) string { return plain.Brief(s, longest) }
+func brief(s string) string { return plain.Brief(s, longestMessage) }

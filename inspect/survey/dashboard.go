@@ -21,28 +21,28 @@ type Dialer interface {
 	Dial(ctx context.Context, namespace, pod string, port int) (io.ReadWriteCloser, error)
 }
 
-// Dashboard passes requests on to one gateway's status page, and to another's when
-// that one does not answer.
+// Dashboard proxies requests to one gateway's status page, and switches to another gateway when that one does not
+// answer.
 type Dashboard struct {
-	Config  Config // Timeout is how long a gateway has to take a connection
+	Config  Config // its Timeout limits how long connecting to a gateway may take
 	Cluster Installation
 	Dialer  Dialer
-	// Gateway is the only one to be used, by its pod's or node's name; "": any that is ready.
+	// Gateway, a pod's or a node's name, selects the only gateway to use; "": any that is ready.
 	Gateway string
-	// Moved is told which is used from now on.
+	// Moved, if not nil, is called with each newly picked gateway.
 	Moved func(Member)
 
-	mu     sync.Mutex
-	now    *Member
-	failed map[string]bool // pods that did not answer since one did
+	mu      sync.Mutex
+	current *Member
+	failed  map[string]bool // pods that did not answer; cleared when all have failed
 }
 
-// Pick chooses a gateway, unless one is in use.
+// Pick returns the gateway in use, and first chooses one if there is none.
 func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.now != nil {
-		return *d.now, nil
+	if d.current != nil {
+		return *d.current, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.Config.Timeout)
 	defer cancel()
@@ -67,37 +67,38 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 	if i < 0 { // all have failed: begin again
 		d.failed, i = nil, 0
 	}
-	d.now = &members[i]
+	d.current = &members[i]
 	if d.Moved != nil {
 		d.Moved(members[i])
 	}
 	return members[i], nil
 }
 
-// drop has another gateway picked next.
+// drop marks the gateway as failed, so that Pick chooses another.
 func (d *Dashboard) drop(m Member) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.now == nil || d.now.Pod != m.Pod {
+	if d.current == nil || d.current.Pod != m.Pod {
 		return
 	}
 	if d.failed == nil {
 		d.failed = map[string]bool{}
 	}
-	d.now, d.failed[m.Pod] = nil, true
+	d.current, d.failed[m.Pod] = nil, true
 }
 
-// Serve passes requests for the page on until the context ends, and no others: whatever runs on this host can ask
-// here, and for the gateway it would be a program on its own host. It returns when nothing of it runs.
+// Serve proxies requests for the page until the context ends. It forwards no other path: any program on this host can
+// connect here, and the gateway would take it for a program on its own host. Serve returns when all its requests have
+// ended.
 func (d *Dashboard) Serve(ctx context.Context, listener net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var passing sync.WaitGroup
-	defer passing.Wait()
+	var inFlight sync.WaitGroup
+	defer inFlight.Wait()
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		passing.Add(1)
-		defer passing.Done()
-		d.pass(w, r)
+		inFlight.Add(1)
+		defer inFlight.Done()
+		d.forward(w, r)
 	})
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", page)
@@ -110,8 +111,8 @@ func (d *Dashboard) Serve(ctx context.Context, listener net.Listener) error {
 	return nil
 }
 
-// pass one request on, under the name that it came by: the gateway knows which are good.
-func (d *Dashboard) pass(w http.ResponseWriter, r *http.Request) {
+// forward proxies one request. It keeps the Host header, so that the gateway can check it.
+func (d *Dashboard) forward(w http.ResponseWriter, r *http.Request) {
 	m, err := d.Pick(r.Context())
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
@@ -120,12 +121,12 @@ func (d *Dashboard) pass(w http.ResponseWriter, r *http.Request) {
 	proxy := httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host = "http", m.Pod
-			for _, from := range []string{"Forwarded", "X-Forwarded-For"} { // it is not from this host then
+			for _, from := range []string{"Forwarded", "X-Forwarded-For"} { // keep them, so that the gateway treats a proxied request as remote
 				r.Out.Header[from] = r.In.Header[from]
 			}
 		},
 		Transport: roundTrip(func(r *http.Request) (*http.Response, error) { return d.ask(r, m) }),
-		ErrorLog:  log.New(io.Discard, "", 0), // of readers that go, and of gateways that end
+		ErrorLog:  log.New(io.Discard, "", 0), // it would only log disconnected readers and stopped gateways
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			if r.Context().Err() == nil { // the reader is still there
 				d.drop(m)
@@ -140,7 +141,7 @@ type roundTrip func(*http.Request) (*http.Response, error)
 
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// ask a gateway over a connection that lasts as long as the answer.
+// ask sends the request to a gateway over a new connection, which is closed with the response's body.
 func (d *Dashboard) ask(r *http.Request, m Member) (*http.Response, error) {
 	pod, err := d.dial(r.Context(), m)
 	if err != nil {
@@ -178,16 +179,16 @@ func (d *Dashboard) dial(ctx context.Context, m Member) (io.ReadWriteCloser, err
 		cancel(nil)
 		return nil, err
 	}
-	return &dialled{conn, cancel}, nil
+	return &cancelConn{conn, cancel}, nil
 }
 
-// dialled ends the request of a connection with it.
-type dialled struct {
+// cancelConn cancels the context that it was dialled with when it is closed.
+type cancelConn struct {
 	io.ReadWriteCloser
 	cancel context.CancelCauseFunc
 }
 
-func (c *dialled) Close() error {
+func (c *cancelConn) Close() error {
 	defer c.cancel(nil)
 	return c.ReadWriteCloser.Close()
 }

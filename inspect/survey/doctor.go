@@ -14,23 +14,23 @@ import (
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
-// Doctor asks all gateways and agents of a cluster for what their hosts show.
+// Doctor collects the facts from all gateways and agents of a cluster, and runs the checks on them.
 func Doctor(ctx context.Context, c Config, cluster Installation, forwarder Forwarder) (doctor.Report, error) {
 	members, err := c.members(ctx, cluster)
 	if err != nil {
 		return doctor.Report{}, err
 	}
-	var patients []*patient
+	var targets []*doctorTarget
 	for _, m := range members {
-		patients = append(patients, &patient{program: m.Program, where: m.Node, get: func(ctx context.Context) ([]byte, error) {
+		targets = append(targets, &doctorTarget{program: m.Program, where: m.Node, get: func(ctx context.Context) ([]byte, error) {
 			if m.Problem != "" {
 				return nil, errors.New(m.Problem)
 			}
 			return forwarder.Get(ctx, m.Namespace, m.Pod, m.port, "/doctor")
 		}})
 	}
-	r := examine(ctx, c, patients)
-	for _, p := range patients {
+	r := examine(ctx, c, targets)
+	for _, p := range targets {
 		if apierrors.IsForbidden(p.err) {
 			return r, fmt.Errorf("%w: ask for the right to get and create pods/portforward in the namespace of the Helm release", p.err)
 		}
@@ -38,18 +38,18 @@ func Doctor(ctx context.Context, c Config, cluster Installation, forwarder Forwa
 	return r, nil
 }
 
-// DoctorAt asks the programs at the addresses of --http.
+// DoctorAt is like Doctor, for the programs at the addresses of --http.
 func DoctorAt(ctx context.Context, addrs []string, c Config) doctor.Report {
 	defer http.DefaultClient.CloseIdleConnections()
-	var patients []*patient
+	var targets []*doctorTarget
 	for _, e := range endpoints(addrs) {
-		patients = append(patients, &patient{program: "program", where: e.String(), get: func(ctx context.Context) ([]byte, error) { return e.get(ctx, "/doctor") }})
+		targets = append(targets, &doctorTarget{program: "program", where: e.String(), get: func(ctx context.Context) ([]byte, error) { return e.get(ctx, "/doctor") }})
 	}
-	return examine(ctx, c, patients)
+	return examine(ctx, c, targets)
 }
 
-// patient is a program that is asked.
-type patient struct {
+// doctorTarget is a program to be asked for /doctor, and its answer.
+type doctorTarget struct {
 	program, where string
 	get            func(ctx context.Context) ([]byte, error)
 
@@ -57,10 +57,10 @@ type patient struct {
 	err  error
 }
 
-func examine(ctx context.Context, c Config, patients []*patient) doctor.Report {
+func examine(ctx context.Context, c Config, targets []*doctorTarget) doctor.Report {
 	turns := make(chan struct{}, max(1, c.AtOnce))
 	var asked sync.WaitGroup
-	for _, p := range patients {
+	for _, p := range targets {
 		turns <- struct{}{}
 		asked.Go(func() {
 			defer func() { <-turns }()
@@ -70,7 +70,7 @@ func examine(ctx context.Context, c Config, patients []*patient) doctor.Report {
 	asked.Wait()
 	var hosts []doctor.Host
 	var silent []doctor.Silent
-	for _, p := range patients {
+	for _, p := range targets {
 		if p.err != nil {
 			silent = append(silent, doctor.Silent{Program: p.program, Where: p.where, Why: p.err.Error()})
 		} else {
@@ -80,7 +80,7 @@ func examine(ctx context.Context, c Config, patients []*patient) doctor.Report {
 	return doctor.Examine(hosts, silent)
 }
 
-func (p *patient) ask(ctx context.Context, timeout time.Duration) {
+func (p *doctorTarget) ask(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
 	began := time.Now()
@@ -90,7 +90,7 @@ func (p *patient) ask(ctx context.Context, timeout time.Duration) {
 			err = errors.New("it does not answer as Sallyport does")
 		}
 	}
-	// Its clock was read some time between question and answer.
+	// The program read its clock at some time between request and response.
 	took := time.Since(began)
 	p.host.Ahead, p.host.Doubt = p.host.Now.Sub(began.Add(took/2)), took/2
 	p.err = err

@@ -16,16 +16,16 @@ import (
 func TestDoctorTellsClocksApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// says that it is so late, somewhere on the way of an answer that takes 8 s
-		clock := func(node string, early, ahead time.Duration) *patient {
-			return &patient{program: "agent", where: node, get: func(context.Context) ([]byte, error) {
+		clock := func(node string, early, ahead time.Duration) *doctorTarget {
+			return &doctorTarget{program: "agent", where: node, get: func(context.Context) ([]byte, error) {
 				time.Sleep(early)
 				now := time.Now().Add(ahead)
 				time.Sleep(8*time.Second - early)
 				return json.Marshal(doctor.Host{Program: "agent", Node: node, Version: "v1", Live: true, Now: now})
 			}}
 		}
-		mute := &patient{program: "gateway", where: "n9", get: func(context.Context) ([]byte, error) { return nil, errors.New("refused") }}
-		r := examine(t.Context(), Config{Timeout: time.Minute, AtOnce: 16}, []*patient{
+		mute := &doctorTarget{program: "gateway", where: "n9", get: func(context.Context) ([]byte, error) { return nil, errors.New("refused") }}
+		r := examine(t.Context(), Config{Timeout: time.Minute, AtOnce: 16}, []*doctorTarget{
 			clock("early", 0, 0), clock("late", 8*time.Second, 0), clock("fast", 4*time.Second, time.Hour), clock("slow", 4*time.Second, -time.Hour), mute,
 		})
 		found := map[string]string{}

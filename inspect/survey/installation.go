@@ -11,18 +11,19 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Installation is where Sallyport's pods are.
+// Installation finds Sallyport's pods.
 type Installation interface {
 	Pods(ctx context.Context, namespace, labels string) ([]corev1.Pod, error)
-	// ReleaseNamespace is where the chart was installed; "": that cannot be told.
+	// ReleaseNamespace returns the namespace that the chart was installed in, or "" if that is not known.
 	ReleaseNamespace(ctx context.Context) (string, error)
 }
 
 // componentLabel says what a pod of an installation is: "gateway" or "agent".
 const componentLabel = "app.kubernetes.io/component"
 
-// pods of the installation, one at least. Whoever may create pods in some namespace can give them
-// Sallyport's labels, or an owner of the same name: what such a pod answers must not pass for ours.
+// pods returns the installation's pods, or an error if there is none. They must all be in one namespace: anyone who may
+// create pods in another can give them Sallyport's labels and an owner of the same name, and such a pod's answers must
+// not be trusted.
 func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, error) {
 	namespace := c.Namespace
 	if namespace == "" {
@@ -60,7 +61,7 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 	return pods, nil
 }
 
-// controlled tells whether a pod is of a StatefulSet or DaemonSet as the chart names it.
+// controlled reports whether the pod belongs to a StatefulSet or DaemonSet that is named as the chart names it.
 func controlled(p *corev1.Pod) bool {
 	component := p.Labels[componentLabel]
 	kind := map[string]string{"gateway": "StatefulSet", "agent": "DaemonSet"}[component]

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/names"
 )
 
-// NamesAt are those that the programs at the addresses of --http know.
+// NamesAt returns the partners' names that the programs at the addresses of --http know.
 func NamesAt(ctx context.Context, addrs []string, timeout time.Duration) (all []names.Entry) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -25,8 +25,8 @@ func NamesAt(ctx context.Context, addrs []string, timeout time.Duration) (all []
 	return all
 }
 
-// AddressOf a name that some route has: one that pods are told, which is of the VIP's family and in DNS now, or else
-// the next best.
+// AddressOf returns an address of a route's host name. It prefers one that pods would be given, which is of the VIP's
+// family and in DNS now, and otherwise returns the next best.
 func AddressOf(all []names.Entry, name string) (netip.Addr, error) {
 	var best netip.Addr
 	least, known := 0, false

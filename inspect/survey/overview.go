@@ -24,7 +24,7 @@ type Overview struct {
 	Dropped  map[string]uint64 `json:"dropped"` // packets by reason, of all hosts
 	Gateways []Member          `json:"gateways"`
 	Agents   []Member          `json:"agents"`
-	Names    []names.Entry     `json:"names,omitempty"` // that routes have by a host, as their VIPs' holders know them
+	Names    []names.Entry     `json:"names,omitempty"` // the routes' host names, as their VIPs' holders know them
 	Problems []cluster.Problem `json:"problems"`        // each once
 	Notes    []cluster.Problem `json:"notes,omitempty"`
 }
@@ -88,8 +88,8 @@ func overview(members []Member, routes []v1alpha1.EgressRoute) Overview {
 	return o
 }
 
-// vips puts together what the gateways say: of each VIP the holder's own word counts,
-// without one that of the gateway that hears the most voters.
+// vips merges the gateways' records. For each VIP it uses the holder's or, without one, that of the gateway that hears
+// the most voters.
 func vips(gateways []Member) []VIP {
 	best := map[netip.Addr]VIP{}
 	holders := map[netip.Addr][]string{}
@@ -125,7 +125,8 @@ func vips(gateways []Member) []VIP {
 	return all
 }
 
-// entries of all names; of each VIP those of its holder, where that answers.
+// entries returns the entries of all names. For each VIP it uses the holder's if it has any, and otherwise another
+// gateway's.
 func entries(gateways []Member) (all []names.Entry) {
 	told := map[netip.Addr]bool{}
 	for _, held := range []bool{true, false} {
@@ -149,7 +150,7 @@ func entries(gateways []Member) (all []names.Entry) {
 	return all
 }
 
-// addresses of the route's spec, one VIP or two.
+// addresses formats the one or two VIPs of a route's spec.
 func addresses(s v1alpha1.EgressRouteSpec) string {
 	var texts []string
 	for _, v := range s.VIPs {

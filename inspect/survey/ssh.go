@@ -13,36 +13,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SSH begins the name of another host, [USER@]HOST[:PORT] after it, whose programs are asked
-// by way of ssh: as installed they listen on their host's loopback only.
+// SSH is the prefix of a value ssh://[USER@]HOST[:PORT]. The programs on that host are reached through ssh, because by
+// default they listen only on its loopback.
 const SSH = "ssh://"
 
-// loopback are the addresses of an agent and a gateway as installed.
-var loopback = []string{"127.0.0.1:9872", "127.0.0.1:9871"}
+// defaultAddrs are the default HTTP addresses of an agent and a gateway, in that order.
+var defaultAddrs = []string{"127.0.0.1:9872", "127.0.0.1:9871"}
 
-// endpoint of a program.
+// endpoint says how to reach a program's HTTP server.
 type endpoint struct {
-	host string // to go to by ssh; "": this one
+	host string // the ssh destination; "": connect directly
 	addr string // as seen from there
 }
 
 func (e endpoint) String() string { return strings.TrimSpace(e.host + " " + e.addr) }
 
-// endpoints are those that the values of --http name.
+// endpoints returns the endpoints that the values of --http name.
 func endpoints(values []string) (all []endpoint) {
 	for _, v := range values {
 		if !strings.HasPrefix(v, SSH) {
 			all = append(all, endpoint{addr: v})
 			continue
 		}
-		for _, addr := range loopback {
+		for _, addr := range defaultAddrs {
 			all = append(all, endpoint{v, addr})
 		}
 	}
 	return all
 }
 
-// Ask one program for a path: the one at an address, or the gateway of the host that is named as SSH says.
+// Ask gets a path from one program: the one at an address or, for a value that begins with SSH, that host's gateway.
 func Ask(ctx context.Context, value, path string) ([]byte, error) {
 	named := endpoints([]string{value})
 	return named[len(named)-1].get(ctx, path)
@@ -52,15 +52,15 @@ func (e endpoint) get(ctx context.Context, path string) ([]byte, error) {
 	if e.host == "" {
 		return get(ctx, http.DefaultClient, e.addr, path)
 	}
-	ours, theirs, err := pair()
+	ours, theirs, err := socketPair()
 	if err != nil {
 		return nil, err
 	}
 	defer ours.Close()
-	// It asks nobody for a password: several run at a time.
+	// BatchMode keeps ssh from prompting for a password: several run at a time.
 	cmd := exec.CommandContext(ctx, "ssh", "-o", "BatchMode=yes", "-W", e.addr, e.host)
-	var said bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirs, theirs, &said
+	var stderr bytes.Buffer
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirs, theirs, &stderr
 	err = cmd.Start()
 	theirs.Close()
 	if err != nil {
@@ -72,14 +72,14 @@ func (e endpoint) get(ctx context.Context, path string) ([]byte, error) {
 	}}
 	body, err := get(ctx, client, e.addr, path)
 	ours.Close()
-	if ended := cmd.Wait(); err != nil && ended != nil && said.Len() > 0 {
-		err = fmt.Errorf("%s: %s", e.host, strings.Join(strings.Fields(said.String()), " "))
+	if ended := cmd.Wait(); err != nil && ended != nil && stderr.Len() > 0 {
+		err = fmt.Errorf("%s: %s", e.host, strings.Join(strings.Fields(stderr.String()), " "))
 	}
 	return body, err
 }
 
-// pair is a connection, and its other end for a program.
-func pair() (net.Conn, *os.File, error) {
+// socketPair returns a connection, and its other end as a file for a child process.
+func socketPair() (net.Conn, *os.File, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("make a socket for ssh: %w", err)

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport/sallyport/host"
 )
 
-// Cluster is what is asked of the API server.
+// Cluster is what a survey needs from the API server.
 type Cluster interface {
 	Installation
 	EgressRoutes(ctx context.Context) ([]v1alpha1.EgressRoute, error)
@@ -32,7 +32,7 @@ type Forwarder interface {
 
 // Config of a survey.
 type Config struct {
-	Namespace string // of the release; "": that which the CRD names
+	Namespace string // of the release; "": the one that the CRD names
 	Selector  string // labels of the pods of an installation
 	// Timeout for each pod; AtOnce is how many are asked at the same time.
 	Timeout time.Duration
@@ -53,8 +53,8 @@ type Member struct {
 	err  error
 }
 
-// Take one survey. It fails where nothing can be learned at all; what a single pod
-// does not answer is told in its Member.
+// Take surveys the cluster. It fails only if it can learn nothing at all. If a single pod does not answer, its Member
+// says so.
 func Take(ctx context.Context, c Config, cluster Cluster, forwarder Forwarder) (Overview, error) {
 	members, err := c.members(ctx, cluster)
 	if err != nil {
@@ -78,7 +78,7 @@ func Take(ctx context.Context, c Config, cluster Cluster, forwarder Forwarder) (
 	return overview(members, routes), nil
 }
 
-// members of the installation, sorted.
+// members returns the installation's gateways and agents, sorted.
 func (c Config) members(ctx context.Context, cluster Installation) ([]Member, error) {
 	pods, err := c.pods(ctx, cluster)
 	if err != nil {
@@ -119,7 +119,7 @@ func member(p *corev1.Pod) Member {
 	return m
 }
 
-// askAll fills in the answers.
+// askAll asks the members for their status, and stores the answers in them.
 func (c Config) askAll(ctx context.Context, members []Member, forwarder Forwarder) {
 	turns := make(chan struct{}, max(1, c.AtOnce))
 	var asked sync.WaitGroup

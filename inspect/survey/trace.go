@@ -20,14 +20,14 @@ import (
 	"github.com/sallyport/sallyport/inspect/trace"
 )
 
-// Workloads gives the pods of applications.
+// Workloads finds the pods of applications.
 type Workloads interface {
 	Installation
-	// Pod is nil when there is none of the name.
+	// Pod returns nil if there is no pod of that name.
 	Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error)
 }
 
-// target is a program to be asked. What it is may show in its answer only.
+// target is a program to be asked for /trace. Whether it is an agent or a gateway may only show in its answer.
 type target struct {
 	program, where string
 	get            func(ctx context.Context, path string) ([]byte, error)
@@ -36,7 +36,8 @@ type target struct {
 	err    error
 }
 
-// Trace asks the agent of the pod's node, where a pod is meant, and all gateways of a cluster, from outside.
+// Trace collects the facts for a question from outside the cluster. It asks all gateways and, if the question is about
+// a pod, the agent of that pod's node.
 func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder, q trace.Question) (trace.Facts, error) {
 	var api *trace.Pod
 	if !q.From.IsValid() {
@@ -94,7 +95,7 @@ func apiPod(p *corev1.Pod) *trace.Pod {
 	return out
 }
 
-// Image is that of the installation's containers.
+// Image returns the image of the installation's containers.
 func Image(ctx context.Context, c Config, cluster Installation) (string, error) {
 	pods, err := c.pods(ctx, cluster)
 	if err != nil {
@@ -103,14 +104,14 @@ func Image(ctx context.Context, c Config, cluster Installation) (string, error) 
 	return pods[0].Spec.Containers[0].Image, nil
 }
 
-// TraceAt asks the programs at the addresses of --http.
+// TraceAt is like Trace, for the programs at the addresses of --http.
 func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace.Question) trace.Facts {
 	var targets []*target
 	for _, e := range endpoints(addrs) {
 		targets = append(targets, &target{where: e.String(), get: e.get})
 	}
 	facts := gather(ctx, q, timeout, targets)
-	if q.From.IsValid() { // agents know nothing of it
+	if q.From.IsValid() { // agents know nothing of calls from outside
 		return facts
 	}
 	if facts.Agent == nil {
@@ -139,8 +140,8 @@ func get(ctx context.Context, client *http.Client, addr, path string) ([]byte, e
 	return body, err
 }
 
-// gather asks all at once; which VIP is meant is the agent's word, and a gateway that
-// thought of another is asked again.
+// gather asks all targets concurrently. The agent's answer decides which VIP is meant, and a gateway that answered for
+// another VIP is asked again.
 func gather(ctx context.Context, q trace.Question, timeout time.Duration, targets []*target) trace.Facts {
 	facts := trace.Facts{Question: q}
 	var vip netip.Addr

@@ -5,8 +5,8 @@ import (
 	"github.com/sallyport/sallyport/host"
 )
 
-// unsteered are the problems of routes with pods on nodes without an agent. The gateways ask such nodes, too, but a
-// firewall may swallow the question.
+// unsteered returns the problems of routes that have pods on nodes without an agent. The gateways probe such nodes too,
+// but a firewall may drop their probes.
 func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 	steered := map[string]bool{}
 	for _, a := range agents {
@@ -23,7 +23,7 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 				continue
 			}
 			without[p.Node] = true
-			pod := cluster.PlannedPod{Node: p.Node} // with no address it counts whatever its family
+			pod := cluster.PlannedPod{Node: p.Node} // without an address it counts for either family
 			for _, name := range p.Routes {
 				if _, known := routes[name]; !known {
 					routes[name] = len(plan.Routes)

@@ -10,7 +10,7 @@ import (
 // CallSteps are the names of the steps of a call from outside, in their order.
 var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "kernel"}
 
-// Caller reads the address that a call comes from.
+// Caller parses the address that a call comes from.
 func Caller(text string) (netip.Addr, error) {
 	from, err := netip.ParseAddr(text)
 	if err != nil || from.Zone() != "" {
@@ -22,12 +22,12 @@ func Caller(text string) (netip.Addr, error) {
 // call walks from the caller to the pod that answers.
 func (w *walk) call() {
 	to := w.Question.Packet
-	w.silent()
+	w.silentGateways()
 	if len(w.Gateways) == 0 {
-		w.unheard(to.Dst)
+		w.noGatewayAnswered(to.Dst)
 		return
 	}
-	// The holder's word counts, or else anybody's.
+	// Use the holder's answer, or else any gateway's.
 	said := w.Gateways[0]
 	if i := slices.IndexFunc(w.Gateways, func(g Gateway) bool { return g.Held }); i >= 0 {
 		said = w.Gateways[i]
@@ -38,21 +38,21 @@ func (w *walk) call() {
 		return
 	}
 	w.applied(said.Common)
-	if !w.answered(said) {
+	if !w.serviceAnswers(said) {
 		return
 	}
-	holder, held := w.held(to.Dst)
+	holder, held := w.findHolder(to.Dst)
 	if !held {
 		return
 	}
 	w.at("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to), "every rule of ours is there")
 	w.lacking("gateway's tunnel", slices.Concat(holder.Tunnel.Device, holder.Tunnel.Rules, holder.Tunnel.Routes), "the way to the pods is there")
 	w.address(holder, to.Dst)
-	w.unread(holder.Common)
+	w.readErrors(holder.Common)
 }
 
-// answered is whether a Service answers the caller, by the gateway's view.
-func (w *walk) answered(g Gateway) bool {
+// serviceAnswers reports whether a Service answers the caller, according to the gateway's view.
+func (w *walk) serviceAnswers(g Gateway) bool {
 	call, to, from := g.Call, w.Question.Packet, w.Question.From
 	routes := strings.Join(call.Routes, ", ")
 	w.at("consent", g.Node)
@@ -70,14 +70,14 @@ func (w *walk) answered(g Gateway) bool {
 		found := fmt.Sprintf("no Service asks for port %d/%s of %s", to.Port, to.Protocol, to.Dst)
 		cure := "make one of loadBalancerClass: sallyport.dev/vip with this port, and the annotation sallyport.dev/egress-routes with the route's name"
 		if len(call.Refused) > 0 {
-			found, cure = some(call.Refused), "see to what it says"
+			found, cure = firstFew(call.Refused), "see to what it says"
 		}
 		w.add(Wrong, found, "a Service that answers", cure)
 		return false
 	}
 	w.ok("Service %s answers", call.Service)
 	if len(call.Refused) > 0 {
-		w.add(Note, some(call.Refused), "one Service for each port", "see to what it says, if that one is to answer")
+		w.add(Note, firstFew(call.Refused), "one Service for each port", "see to what it says, if that one is to answer")
 	}
 	w.name = "caller"
 	lists := func(all []netip.Prefix) bool {
@@ -99,6 +99,6 @@ func (w *walk) answered(g Gateway) bool {
 			"see kubectl describe pod, and whether the Service's selector and targetPort are those of the pods")
 		return false
 	}
-	w.ok("%s", some(strings.Split(list(call.Pods), ", ")))
+	w.ok("%s", firstFew(strings.Split(list(call.Pods), ", ")))
 	return true
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Facts are all that was found.
+// Facts are the answers that a trace has collected.
 type Facts struct {
 	Question Question
-	// Dialled is the Service that the pod's node translates to the Question's packet; zero: none.
+	// Dialled is the Service address that the pod's node translates to the Question's packet; zero: none.
 	Dialled cluster.Packet
 	// API is the pod as the API server has it; nil where there is none.
 	API *Pod
 	// Agent of the pod's node; nil: it did not answer, for the reason in Silent.
 	Agent    *Agent
 	Gateways []Gateway
-	// Silent are those that were asked and gave no answer.
+	// Silent lists the programs that were asked and did not answer.
 	Silent []Silent
 	Probe  *Probe
 }
@@ -43,32 +43,32 @@ type Annotation struct {
 // Silent is a program that did not answer.
 type Silent struct{ Program, Where, Why string }
 
-// Common is what agent and gateway both say.
+// Common is the part of the answer that agents and gateways share.
 type Common struct {
 	Node  string `json:"node"`
 	Live  bool   `json:"live"`  // its view is the source's own
 	Apply string `json:"apply"` // why the last view is not in the kernel, "" when it is
-	// View is what its own view makes of the packet.
+	// View is what should happen to the packet according to the program's view.
 	View cluster.Explanation `json:"view"`
-	// Filter and Tunnel are what the kernel lacks of what it is to have.
+	// Filter and Tunnel are the wanted state that the kernel lacks.
 	Filter   []netfilter.Pending `json:"filter,omitempty"`
 	Tunnel   tunnel.Pending      `json:"tunnel"`
-	Settings []string            `json:"settings,omitempty"` // of the host that keep the tunnel from working
+	Settings []string            `json:"settings,omitempty"` // the host's settings that keep the tunnel from working
 	Device   string              `json:"device"`             // of the tunnel
-	// Way is where the kernel sends the packet: an agent's to the destination with the
-	// mark, a gateway's reply to the pod.
+	// Way is the kernel's route: on an agent for the marked packet to the destination, on a gateway for the reply to
+	// the pod.
 	Way   tunnel.Lookup `json:"way"`
 	NoWay string        `json:"noWay,omitempty"` // why there is none
-	// Refused is why other hosts refuse what it sends through the tunnel.
+	// Refused says why other hosts refuse what this program sends through the tunnel.
 	Refused []string `json:"refused,omitempty"`
 	// Errors are what could not be read.
 	Errors []string `json:"errors,omitempty"`
-	// Connections of the pod to the destination in its kernel, some of them.
+	// Connections is a sample of the pod's connections to the destination in this host's conntrack table.
 	Connections []Connection `json:"connections,omitempty"`
 }
 
-// Refuse enters the problems that the program has with its own Node: of one without the
-// address that it sends from.
+// Refuse adds to Refused the program's problems with its own Node, such as a Node that lacks the address that the
+// program sends from.
 func (c *Common) Refuse(own []cluster.Problem) {
 	for _, p := range own {
 		if p.Reason == cluster.UnknownNode {
@@ -85,27 +85,28 @@ type Connection struct {
 	Mark     uint32         `json:"mark"`
 }
 
-// Agent of the pod's node.
+// Agent is the answer of the agent on the pod's node.
 type Agent struct {
 	Common
-	// Mark that its kernel is to give the packets of the VIP.
+	// Mark is the mark that the node's kernel should give packets for the VIP.
 	Mark   uint32     `json:"mark"`
 	Remote netip.Addr `json:"remote,omitzero"` // where packets for the VIP are tunnelled to
 	Left   bool       `json:"left,omitempty"`  // the pod's interface is gone
-	// Endpoint is where the node's kernel leads the packet by a Service; zero: it knows of none.
+	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
-	// IPVS tells that kube-proxy leads Services by IPVS, behind our rules.
+	// IPVS is true if kube-proxy runs in mode ipvs, which translates Services after our rules.
 	IPVS bool `json:"ipvs,omitempty"`
-	// Path is how large packets for the VIP may be; nil: there is no tunnel to send them.
+	// Path says how large packets to the VIP can be; nil: there is no tunnel to send them through.
 	Path *doctor.Path `json:"path,omitempty"`
 }
 
-// Gateway is one replica.
+// Gateway is the answer of one gateway replica.
 type Gateway struct {
 	Common
 	Name  string `json:"name"`
 	Known bool   `json:"known"` // it is configured to hold the VIP
-	// Call is what its view makes of a call from outside; nil: it was not asked for one, or has no view.
+	// Call is what should happen to a call from outside according to the gateway's view; nil: the question was not
+	// about a call, or the gateway has no view.
 	Call   *cluster.Call `json:"call,omitempty"`
 	Held   bool          `json:"held"`
 	Holder string        `json:"holder"`
@@ -113,21 +114,20 @@ type Gateway struct {
 	Quorum int           `json:"quorum"`
 	Barred string        `json:"barred,omitempty"`
 	Inside netip.Addr    `json:"inside,omitzero"`
-	// Has are which of the VIP's addresses its kernel has, Open for how long the fence
-	// lets each through.
+	// Has lists those of the VIP's addresses that the kernel has. Open is how much longer the fence lets each through.
 	Has  []netip.Addr                 `json:"has,omitempty"`
 	Open map[netip.Addr]time.Duration `json:"open,omitempty"`
-	// Outward is its kernel's way to the partner.
+	// Outward is the kernel's route to the partner.
 	Outward   tunnel.Lookup `json:"outward"`
 	Interface string        `json:"interface,omitempty"` // of the VIP
 	NoOutward string        `json:"noOutward,omitempty"`
 	Conflict  string        `json:"conflict,omitempty"` // another host that claims the VIP
-	Back      netip.Addr    `json:"back,omitzero"`      // tunnel end that replies to the pod are to go to
+	Back      netip.Addr    `json:"back,omitzero"`      // the tunnel end that replies to the pod should go to
 }
 
-// Probe is what came of a real connection from the pod.
+// Probe is the result of a real connection from the pod.
 type Probe struct {
 	Connected bool       `json:"connected"`
-	Seen      netip.Addr `json:"seen,omitzero"` // as the outside saw it
+	Seen      netip.Addr `json:"seen,omitzero"` // the source address that the outside saw
 	Error     string     `json:"error,omitempty"`
 }

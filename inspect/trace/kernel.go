@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-const mended = "the program puts it back within 30 s; where it does not stay, look for who removes it"
+const mendCure = "the program puts it back within 30 s; where it does not stay, look for who removes it"
 
-// node is what the pod's node does: sets, rules, mark, table, tunnel.
+// node checks the pod's node: sets, rules, mark, routing table and tunnel.
 func (w *walk) node() bool {
 	a := w.Agent
 	w.at("agent", a.Node).applied(a.Common)
@@ -28,17 +28,17 @@ func (w *walk) node() bool {
 	case a.NoWay != "":
 		w.add(Wrong, a.NoWay, fmt.Sprintf("device %s to %s", a.Device, a.Remote), "see the steps above")
 	case a.Way.Device != a.Device || a.Way.Remote != a.Remote:
-		w.add(Wrong, fmt.Sprintf("the kernel sends mark %#x by table %d to device %s, tunnel end %s", a.Mark, a.Way.Table, a.Way.Device, end(a.Way.Remote)),
+		w.add(Wrong, fmt.Sprintf("the kernel sends mark %#x by table %d to device %s, tunnel end %s", a.Mark, a.Way.Table, a.Way.Device, tunnelEnd(a.Way.Remote)),
 			fmt.Sprintf("device %s to %s", a.Device, a.Remote), "see the steps above; else an ip rule of another program goes first: ip rule shows it")
 	default:
 		w.ok("the kernel sends mark %#x by table %d to device %s, tunnel end %s", a.Mark, a.Way.Table, a.Way.Device, a.Way.Remote)
 	}
 	w.refused(a.Common)
-	w.unread(a.Common)
+	w.readErrors(a.Common)
 	return true
 }
 
-// applied is whether the program could bring what it wants to the kernel.
+// applied checks that the program could apply its last view to the kernel.
 func (w *walk) applied(c Common) {
 	if c.Apply != "" {
 		w.add(Wrong, "it could not apply the last view: "+c.Apply, "the view in the kernel", "see to what the error says; it is tried again")
@@ -47,7 +47,7 @@ func (w *walk) applied(c Common) {
 	w.ok("the last view is in the kernel")
 }
 
-// filter is the packet filter in two steps.
+// filter checks the packet filter in two steps, one for the sets and one for the rules.
 func (w *walk) filter(c Common, sets, rules, foundSets, foundRules string) {
 	var inSets, inRules []string
 	for _, p := range c.Filter {
@@ -61,17 +61,17 @@ func (w *walk) filter(c Common, sets, rules, foundSets, foundRules string) {
 	w.lacking(rules, inRules, foundRules)
 }
 
-// lacking is one step: what the kernel has not that it should.
+// lacking adds a step that is wrong if the kernel is missing anything.
 func (w *walk) lacking(name string, missing []string, ok string) {
 	w.name = name
 	if len(missing) == 0 {
 		w.ok("%s", ok)
 		return
 	}
-	w.add(Wrong, some(missing), ok, mended)
+	w.add(Wrong, firstFew(missing), ok, mendCure)
 }
 
-// device is the tunnel's device, and what else of the host keeps packets from arriving.
+// device checks the tunnel's device, and the host's settings that keep packets from arriving.
 func (w *walk) device(name string, c Common) {
 	up := fmt.Sprintf("device %s is up", c.Device)
 	if len(c.Tunnel.Device) > 0 || len(c.Settings) == 0 {
@@ -79,11 +79,11 @@ func (w *walk) device(name string, c Common) {
 		return
 	}
 	w.name = name
-	w.add(Wrong, some(c.Settings), up+", and nothing else of the host is in the way", "do as it says: Sallyport leaves alone what is the host's own")
+	w.add(Wrong, firstFew(c.Settings), up+", and nothing else of the host is in the way", "do as it says: Sallyport leaves alone what is the host's own")
 }
 
-// some of many, for one line.
-func some(all []string) string {
+// firstFew joins the first few texts into one line, and says how many more there are.
+func firstFew(all []string) string {
 	const most = 3
 	if len(all) > most {
 		return fmt.Sprintf("%s; and %d more", strings.Join(all[:most], "; "), len(all)-most)
@@ -91,31 +91,31 @@ func some(all []string) string {
 	return strings.Join(all, "; ")
 }
 
-// refused is what the program sends into the tunnel, at the other end.
+// refused adds a wrong step if the other end of the tunnel refuses what the program sends.
 func (w *walk) refused(c Common) {
 	if len(c.Refused) > 0 {
-		w.add(Wrong, some(c.Refused), "a Node with the address of --node-ip", "correct the Node, or the program's --node-name and --node-ip")
+		w.add(Wrong, firstFew(c.Refused), "a Node with the address of --node-ip", "correct the Node, or the program's --node-name and --node-ip")
 	}
 }
 
-func (w *walk) unread(c Common) {
+func (w *walk) readErrors(c Common) {
 	if len(c.Errors) > 0 {
-		w.at("kernel", c.Node).add(Unknown, some(c.Errors), "an answer of the kernel", "see the program's log")
+		w.at("kernel", c.Node).add(Unknown, firstFew(c.Errors), "an answer of the kernel", "see the program's log")
 	}
 }
 
-// gateways is who holds the VIP, and what the holder does.
+// gateways finds the VIP's holder, and checks the path to it and what it does with the packet.
 func (w *walk) gateways() {
 	vip := w.Agent.View.VIP
-	w.silent()
-	if h, held := w.held(vip); held {
-		w.large()
+	w.silentGateways()
+	if h, held := w.findHolder(vip); held {
+		w.mtu()
 		w.holder(h, vip)
 	}
 }
 
-// silent are the gateways that do not answer.
-func (w *walk) silent() {
+// silentGateways adds a note for each gateway that did not answer.
+func (w *walk) silentGateways() {
 	for _, s := range w.Silent {
 		if s.Program == "gateway" {
 			w.at("gateway", s.Where).add(Note, "it does not answer: "+s.Why, "every gateway answers", "start it, or see its log")
@@ -123,8 +123,8 @@ func (w *walk) silent() {
 	}
 }
 
-// unheard is that none answers.
-func (w *walk) unheard(vip netip.Addr) {
+// noGatewayAnswered adds the step that says so.
+func (w *walk) noGatewayAnswered(vip netip.Addr) {
 	found := "no gateway answered"
 	for _, s := range w.Silent {
 		if s.Program == "" {
@@ -134,8 +134,8 @@ func (w *walk) unheard(vip netip.Addr) {
 	w.at("holder", "gateways").add(Unknown, found, "one that holds "+vip.String(), "start them, or ask their hosts, too, by --http ssh://HOST,ssh://HOST")
 }
 
-// held is who holds the VIP; false where nobody does, or it is not known.
-func (w *walk) held(vip netip.Addr) (h Gateway, held bool) {
+// findHolder returns the VIP's holder. It returns false unless exactly one gateway answered that it holds the VIP.
+func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 	var holders, known []Gateway
 	for _, g := range w.Gateways {
 		if g.Known {
@@ -148,18 +148,18 @@ func (w *walk) held(vip netip.Addr) (h Gateway, held bool) {
 	w.at("holder", "gateways")
 	switch {
 	case len(w.Gateways) == 0:
-		w.unheard(vip)
+		w.noGatewayAnswered(vip)
 		return h, false
 	case len(known) == 0:
 		w.add(Wrong, "no gateway is configured to hold "+vip.String(), "one that holds it", fmt.Sprintf("start the gateways with --vip %s, or correct the route's spec.vip", vip))
 		return h, false
 	case len(holders) == 0:
-		if holder := w.elsewhere(known); holder != "" {
+		if holder := w.silentHolder(known); holder != "" {
 			w.add(Unknown, fmt.Sprintf("%s holds %s by what %s says, and gave no answer itself", holder, vip, known[0].Name), "an answer of who holds it",
 				"see why it is silent, or ask its host, too, by --http ssh://HOST; what follows cannot be told without it")
 			return h, false
 		}
-		w.add(Wrong, "nobody holds "+vip.String()+": "+w.why(known), "one holder", "see to what it says: more than half of the gateways must hear each other, and one be able to take it")
+		w.add(Wrong, "nobody holds "+vip.String()+": "+w.whyNoHolder(known), "one holder", "see to what it says: more than half of the gateways must hear each other, and one be able to take it")
 		return h, false
 	case len(holders) > 1:
 		w.add(Wrong, fmt.Sprintf("%s and %s hold %s", holders[0].Name, holders[1].Name, vip), "one holder", "ask again: a hand-over takes a moment; else report it as a bug")
@@ -170,9 +170,9 @@ func (w *walk) held(vip netip.Addr) (h Gateway, held bool) {
 	return h, true
 }
 
-// elsewhere is who holds by what all say that answered, and did not answer itself: it is silent,
-// or was not asked, as on a host whose gateway alone is asked.
-func (w *walk) elsewhere(known []Gateway) string {
+// silentHolder returns the holder that all answering gateways name, if that holder gave no answer itself, and otherwise
+// "". It may be down, or not have been asked, as when only one host's gateway is asked.
+func (w *walk) silentHolder(known []Gateway) string {
 	holder := known[0].Holder
 	for _, g := range w.Gateways {
 		if g.Name == holder || g.Known && g.Holder != holder {
@@ -182,8 +182,8 @@ func (w *walk) elsewhere(known []Gateway) string {
 	return holder
 }
 
-// large is whether the pod's large packets get to the holder, through what lies between.
-func (w *walk) large() {
+// mtu checks that the pod's large packets get through the network to the holder.
+func (w *walk) mtu() {
 	p := w.Agent.Path
 	if p == nil {
 		return
@@ -201,8 +201,8 @@ func (w *walk) large() {
 	}
 }
 
-// why nobody holds, in the words of who hears the most.
-func (w *walk) why(known []Gateway) string {
+// whyNoHolder explains why the VIP has no holder, mainly from the answer of the gateway that hears the most voters.
+func (w *walk) whyNoHolder(known []Gateway) string {
 	best := slices.MaxFunc(known, func(a, b Gateway) int { return len(a.Voters) - len(b.Voters) })
 	for _, g := range known {
 		if g.Holder != "" {
@@ -258,19 +258,19 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	w.name = "reply"
 	switch {
 	case h.NoWay != "":
-		w.add(Wrong, h.NoWay, fmt.Sprintf("device %s to %s", h.Device, end(h.Back)), "see the steps above")
+		w.add(Wrong, h.NoWay, fmt.Sprintf("device %s to %s", h.Device, tunnelEnd(h.Back)), "see the steps above")
 	case h.Way.Device != h.Device || h.Way.Remote != h.Back:
-		w.add(Wrong, fmt.Sprintf("the kernel sends replies by table %d to device %s, tunnel end %s", h.Way.Table, h.Way.Device, end(h.Way.Remote)),
-			fmt.Sprintf("device %s to %s", h.Device, end(h.Back)), "see the steps above; else an ip rule of another program goes first: ip rule shows it")
+		w.add(Wrong, fmt.Sprintf("the kernel sends replies by table %d to device %s, tunnel end %s", h.Way.Table, h.Way.Device, tunnelEnd(h.Way.Remote)),
+			fmt.Sprintf("device %s to %s", h.Device, tunnelEnd(h.Back)), "see the steps above; else an ip rule of another program goes first: ip rule shows it")
 	default:
 		w.ok("replies go by device %s to tunnel end %s", h.Way.Device, h.Way.Remote)
 	}
 	w.refused(h.Common)
 	w.connections(h, vip)
-	w.unread(h.Common)
+	w.readErrors(h.Common)
 }
 
-// address is whether the holder has the VIP, and alone.
+// address checks that the holder has the VIP with an open fence, and that no other host claims it.
 func (w *walk) address(h Gateway, vip netip.Addr) {
 	w.name = "address"
 	for _, addr := range slices.Compact([]netip.Addr{vip, h.Inside}) {
@@ -289,7 +289,7 @@ func (w *walk) address(h Gateway, vip netip.Addr) {
 	}
 }
 
-// connections of the pod that there are already.
+// connections checks the pod's existing connections.
 func (w *walk) connections(h Gateway, vip netip.Addr) {
 	w.at("connections", w.Agent.Node)
 	old := slices.IndexFunc(w.Agent.Connections, func(c Connection) bool { return c.Mark != w.Agent.Mark })
@@ -317,7 +317,7 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 		}
 	}
 	if !back && len(h.Errors) == 0 {
-		w.lost(h, unanswered)
+		w.lostInTunnel(h, unanswered)
 	}
 	w.where = h.Node
 	answered := 0
@@ -337,8 +337,9 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 	}
 }
 
-// lost is what goes into the tunnel at one end and does not come out at the other, which neither end can tell alone.
-func (w *walk) lost(h Gateway, unanswered []netip.AddrPort) {
+// lostInTunnel checks for packets that enter the tunnel at one end and do not come out at the other. Neither end can
+// detect that alone.
+func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	node, to := w.Agent.Node, w.Agent.Remote
 	from, at := node, to.String()
 	var found string
@@ -348,15 +349,16 @@ func (w *walk) lost(h Gateway, unanswered []netip.AddrPort) {
 	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.Largest == 0 && w.Agent.Path.Error == "":
 		found = fmt.Sprintf("there is none that is answered, and no ping of any size comes back from %s", to)
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):
-		found, from, at = "answers went into the tunnel to "+end(h.Back)+", and none came out of it", h.Node, node
+		found, from, at = "answers went into the tunnel to "+tunnelEnd(h.Back)+", and none came out of it", h.Node, node
 	default:
 		return
 	}
 	w.add(Wrong, found, "what goes into the tunnel comes out of it",
-		fmt.Sprintf("let the tunnel's UDP port, by itself 4793, pass from %s to %s: in the firewalls of both hosts and of the network, which must carry the VIP, too; then have the pod connect again", from, at))
+		fmt.Sprintf("let the tunnel's UDP port, by itself 4793, pass from %s to %s: "+
+			"in the firewalls of both hosts and of the network, which must carry the VIP, too; then have the pod connect again", from, at))
 }
 
-func end(a netip.Addr) string {
+func tunnelEnd(a netip.Addr) string {
 	if !a.IsValid() {
 		return "none"
 	}

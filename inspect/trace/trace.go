@@ -1,6 +1,5 @@
-// Package trace walks the path of one packet, from its pod to the partner and back,
-// over what agents and gateways found in their kernels, and says of each decision what
-// was found, and of the first that is wrong what cures it. It is pure.
+// Package trace follows one packet from its pod to the partner and back, using what agents and gateways found in their
+// kernels. It reports what was found at each decision, and the cure for the first that is wrong. The package is pure.
 package trace
 
 import (
@@ -12,17 +11,17 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Question is which packet is meant.
+// Question identifies the packet to trace.
 type Question struct {
 	Namespace string         `json:"namespace"`
 	Pod       string         `json:"pod"`
 	Packet    cluster.Packet `json:"-"`
-	// From is who calls a VIP from outside; then there is no Pod.
+	// From is the address that calls a VIP from outside. If it is set, Pod is empty.
 	From netip.Addr `json:"-"`
 }
 
-// Destination reads "203.0.113.9:443", "[2001:db8::9]:443" or, for another protocol than TCP, "203.0.113.9:53/udp".
-// An IPv6 address may be written in any of its ways.
+// Destination parses "203.0.113.9:443", "[2001:db8::9]:443" or, for another protocol than TCP, "203.0.113.9:53/udp".
+// An IPv6 address may be written in any of its forms.
 func Destination(text string) (cluster.Packet, error) {
 	at, name, named := strings.Cut(text, "/")
 	protocol, known := map[string]cluster.Protocol{"tcp": cluster.TCP, "udp": cluster.UDP, "sctp": cluster.SCTP}[name]
@@ -36,7 +35,8 @@ func Destination(text string) (cluster.Packet, error) {
 	return cluster.Packet{Dst: to.Addr().Unmap(), Protocol: protocol, Port: to.Port()}, nil
 }
 
-// Host reads the name in "api.partner.example:443"; the rest stands behind it. An address is none.
+// Host splits "api.partner.example:443" into the host name and the rest, from the colon on. It reports false if the
+// text does not begin with a host name, as when it has an IP address.
 func Host(text string) (name, rest string, is bool) {
 	name, rest, is = strings.Cut(text, ":")
 	name = strings.ToLower(strings.TrimSuffix(name, "."))
@@ -44,7 +44,8 @@ func Host(text string) (name, rest string, is bool) {
 	return name, ":" + rest, is && err != nil && !strings.ContainsAny(name, "[]/ ") && strings.Contains(name, ".")
 }
 
-// PodName reads "POD" or "POD.NAMESPACE": a pod's name may have dots, a namespace's not.
+// PodName parses "POD" or "POD.NAMESPACE". It splits at the last dot, because a pod's name may have dots and a
+// namespace's may not.
 func PodName(text, namespace string) (q Question, err error) {
 	q = Question{Namespace: namespace, Pod: text}
 	if i := strings.LastIndexByte(text, '.'); i >= 0 {
@@ -67,14 +68,14 @@ const (
 	Note    Verdict = "note"    // worth knowing, not wrong
 )
 
-// Steps are the names of all there are, in the order of the path.
+// Steps are the names of all steps, in the order of the path.
 var Steps = []string{
 	"pod", "agent", "agent's view", "selection", "access", "destination", "sets", "rules", "ip rule", "tunnel", "table", "route", "kernel",
 	"gateway", "holder", "mtu", "admission", "gateway's rules", "SNAT", "address", "way out", "reply rule", "gateway's tunnel", "reply route", "reply",
 	"connections", probeStep,
 }
 
-// probeStep is made only when it is asked for, and last.
+// probeStep is the last step, and runs only on request.
 const probeStep = "probe"
 
 // Step is one decision of the path.
@@ -87,20 +88,20 @@ type Step struct {
 	Cure     string  `json:"cure,omitempty"`
 }
 
-// Report is the answer.
+// Report is the result of Walk.
 type Report struct {
 	Pod         string `json:"pod"`            // namespace/name
-	From        string `json:"from,omitempty"` // who calls; then there is no Pod
+	From        string `json:"from,omitempty"` // the caller; if it is set, Pod is empty
 	Destination string `json:"destination"`
 	Steps       []Step `json:"steps"`
-	// First is the first step that is wrong, by its number from 1; 0: none is.
+	// First is the number, from 1, of the first step that is wrong; 0: none is.
 	First int `json:"first"`
-	// Asked is false where a step could not be asked.
+	// Asked is false if any step's verdict is Unknown.
 	Asked bool `json:"asked"`
 }
 
-// Unasked are the steps of which nobody could tell: those that say so, and all that follow
-// where the walk ended with one.
+// Unasked returns the names of the steps that could not be checked: those whose verdict is Unknown and, if the walk
+// ended at such a step, all later ones.
 func (r Report) Unasked() (names []string) {
 	ended, all := -1, Steps[:len(Steps)-1]
 	if r.From != "" {

@@ -28,8 +28,8 @@ func (w *walk) at(name, where string) *walk {
 	return w
 }
 
-// Walk judges each decision in the order that a packet meets them. It ends where what
-// follows has no meaning any more.
+// Walk judges each decision in the order in which a packet meets them. It stops at a step that makes the later ones
+// meaningless.
 func Walk(f Facts) Report {
 	w := &walk{Facts: f}
 	if f.Question.From.IsValid() {
@@ -46,7 +46,7 @@ func Walk(f Facts) Report {
 	return reportOf(f.Question, w.steps)
 }
 
-// pod is whether there is one that could be steered, and whether the agent knows it.
+// pod reports whether the pod exists, can be steered and is known to the agent.
 func (w *walk) pod() bool {
 	name := w.Question.Namespace + "/" + w.Question.Pod
 	if api := w.API; api != nil {
@@ -86,7 +86,8 @@ func (w *walk) pod() bool {
 	case view.Ended:
 		w.add(Wrong, "the pod has ended", "a running pod", "ask for a pod that runs")
 	case w.Agent.Left:
-		w.add(Wrong, "the interface of the pod's address is gone from the node", "an interface with the pod's address behind it", "delete the pod if it does not run any more; one whose sandbox was made anew has its address back after 10 s")
+		w.add(Wrong, "the interface of the pod's address is gone from the node", "an interface with the pod's address behind it",
+			"delete the pod if it does not run any more; one whose sandbox was made anew has its address back after 10 s")
 	case len(view.Addrs) == 0:
 		w.add(Wrong, "the pod has no address", "an address", "wait for it, or see the CNI's log")
 	case w.API != nil && !slices.Contains(w.API.Addrs, view.Addrs[0]):
@@ -103,10 +104,10 @@ func (w *walk) pod() bool {
 	return false
 }
 
-// ftp is the port of FTP's control connections.
-const ftp = 21
+// ftpPort is the port of FTP's control connections.
+const ftpPort = 21
 
-// selection is which route takes the packet, and if none does, where the nearest failed.
+// selection reports whether a route takes the packet. If none does, it adds the step at which the closest route failed.
 func (w *walk) selection() bool {
 	view, to := w.Agent.View, w.Question.Packet.String()
 	if w.Dialled != (cluster.Packet{}) {
@@ -119,7 +120,7 @@ func (w *walk) selection() bool {
 			w.at("access", w.Agent.Node).ok("EgressRoute %s admits namespace %s", view.Route, w.Question.Namespace)
 		}
 		w.at("destination", w.Agent.Node).ok("EgressRoute %s takes %s, by VIP %s", view.Route, to, view.VIP)
-		if p := w.Question.Packet; p.Protocol == cluster.TCP && p.Port == ftp {
+		if p := w.Question.Packet; p.Protocol == cluster.TCP && p.Port == ftpPort {
 			w.add(Note, "port 21 is FTP's, of which the active mode does not work by a VIP: the server would connect to the pod", "the passive mode",
 				"have the client ask for it (PASV, EPSV), and give the route the server's passive ports, too")
 		}
@@ -141,7 +142,7 @@ func (w *walk) selection() bool {
 	if len(would) > 0 {
 		take = strings.Join(would, ", ")
 	}
-	// Of those named, the ones whose destination it is are what was meant.
+	// Among the routes that select the pod, those that have the destination are most likely the ones that were meant.
 	slices.SortStableFunc(selected, func(a, b cluster.Chance) int { return rank(a) - rank(b) })
 	switch {
 	case len(selected) > 0 && (len(admitted) == 0 || selected[0].Exists && selected[0].Refuses == ""):

@@ -15,16 +15,17 @@ import (
 )
 
 const (
-	tries = 3
-	wait  = 400 * time.Millisecond // for an answer
+	tries        = 3
+	replyTimeout = 400 * time.Millisecond
 )
 
-// family is what pings are in IPv4 (RFC 792) or in IPv6 (RFC 4443).
+// family has the details of a ping in IPv4 (RFC 792) or in IPv6 (RFC 4443).
 type family struct {
 	network, any string
 	header       int // of an IP packet
 	echo, reply  byte
-	// options of the socket with which packets go out whole, up to the interface's MTU, or not at all.
+	// level and options are the socket options that send a packet unfragmented, up to the interface's MTU, or not at
+	// all.
 	level   int
 	options map[int]int
 }
@@ -36,8 +37,8 @@ var (
 		level: unix.IPPROTO_IPV6, options: map[int]int{unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_PROBE, unix.IPV6_DONTFRAG: 1}}
 )
 
-// Largest is the largest of the sizes, of whole IP packets that must not be fragmented, the largest
-// first, of which an echo came back; 0 when none did. It takes NET_RAW.
+// Largest returns the largest of the sizes for which an echo came back, or 0 if none did. The sizes are those of whole,
+// unfragmented IP packets, and the largest must come first. It needs CAP_NET_RAW.
 func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 	f := ipv4
 	if to.Is6() {
@@ -61,7 +62,7 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 	if err = errors.Join(err, refused); err != nil {
 		return 0, fmt.Errorf("forbid fragments of pings: %w", err)
 	}
-	// The largest alone, for it mostly is the answer; then all others at once.
+	// Try the largest size alone, because it usually passes; then all others at once.
 	for _, some := range [][]int{sizes[:1], sizes[1:]} {
 		for range tries {
 			if ctx.Err() != nil {
@@ -75,24 +76,24 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 	return 0, nil
 }
 
-// ping sends one of each size and gives the largest that came back, 0 where none did.
+// ping sends one echo request of each size, and returns the largest size that came back, or 0.
 func (f family) ping(conn net.PacketConn, to netip.Addr, id uint16, sizes []int) (int, error) {
 	largest := 0
 	for _, size := range sizes {
 		msg := make([]byte, size-f.header)
 		msg[0] = f.echo
 		binary.BigEndian.PutUint16(msg[4:], id)
-		binary.BigEndian.PutUint16(msg[2:], checksum(msg)) // that of IPv6 is the kernel's to make
+		binary.BigEndian.PutUint16(msg[2:], checksum(msg)) // in IPv6 the kernel computes it
 		_, err := conn.WriteTo(msg, &net.IPAddr{IP: to.AsSlice()})
 		switch {
-		case errors.Is(err, unix.EMSGSIZE): // larger than the interface's own
+		case errors.Is(err, unix.EMSGSIZE): // larger than the interface's MTU
 		case err != nil:
 			return 0, fmt.Errorf("ping %s with %d bytes: %w", to, size, err)
 		default:
 			largest = max(largest, size)
 		}
 	}
-	if err := conn.SetReadDeadline(time.Now().Add(wait)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(replyTimeout)); err != nil {
 		return 0, err
 	}
 	back := 0

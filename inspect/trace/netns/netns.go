@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Output runs the command in the namespace, given by its name for ip netns or its
-// path, and gives what it prints.
+// Output runs the command in a network namespace and returns its standard output. netns is a name of ip netns, or a
+// path.
 func Output(cmd *exec.Cmd, netns string) ([]byte, error) {
 	path := netns
 	if !strings.Contains(netns, "/") {
@@ -34,7 +34,7 @@ func Output(cmd *exec.Cmd, netns string) ([]byte, error) {
 			done <- result{err: fmt.Errorf("enter network namespace %s: %w: it takes root", netns, err)}
 			return
 		}
-		out, err := cmd.Output() // the child begins where this thread is
+		out, err := cmd.Output() // the child inherits this thread's namespace
 		done <- result{out, err}
 	}()
 	r := <-done

@@ -1,4 +1,4 @@
-// Package probe makes one real connection and says as which address the outside saw it.
+// Package probe makes one real connection and reports which source address the outside saw.
 package probe
 
 import (
@@ -25,9 +25,8 @@ type Config struct {
 	Timeout time.Duration
 }
 
-// greeting is how long a destination has to say what it sees. Those that are no
-// reflectors say nothing.
-const greeting = 2 * time.Second
+// greetingTimeout is how long a TCP destination has to send the address that it sees. Only a reflector sends one.
+const greetingTimeout = 2 * time.Second
 
 // Run connects from the network namespace of the calling process.
 func Run(ctx context.Context, c Config) trace.Probe {
@@ -59,7 +58,7 @@ func (c Config) run(ctx context.Context) (seen netip.Addr, connected bool, err e
 		if _, err := conn.Write(reflect.Question()); err != nil {
 			return seen, false, err
 		}
-	} else if soon := time.Now().Add(greeting); soon.Before(deadline) {
+	} else if soon := time.Now().Add(greetingTimeout); soon.Before(deadline) {
 		deadline = soon
 	}
 	if err := conn.SetReadDeadline(deadline); err != nil {
