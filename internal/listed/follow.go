@@ -12,21 +12,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Follower hears what the kernel announces of changes.
+// Follower receives the kernel's netlink notifications of changes.
 type Follower struct {
-	// Open subscribes. It is called again where a subscription has ended.
+	// Open subscribes. It is called again whenever a subscription has ended.
 	Open  func() (*nl.NetlinkSocket, error)
 	Heard func(syscall.NetlinkMessage)
-	// Lost is called where the kernel had more to tell than the socket could take.
+	// Lost is called when the socket's buffer overflowed and notifications were lost.
 	Lost func()
-	// Failed is told why changes are not followed for a moment.
+	// Failed is called with the error that interrupts the subscription for a moment.
 	Failed func(error)
 }
 
-// retry is how long a subscription that ended waits for the next.
-const retry = 500 * time.Millisecond
+// resubscribeAfter is the pause between the end of a subscription and the next.
+const resubscribeAfter = 500 * time.Millisecond
 
-// Run returns when ctx is done.
+// Run subscribes, and subscribes again after a failure, until ctx is done.
 func (f Follower) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		sock, err := f.Open()
@@ -38,13 +38,13 @@ func (f Follower) Run(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(retry):
+		case <-time.After(resubscribeAfter):
 		}
 	}
 	return nil
 }
 
-// Follow takes one subscription. It returns when ctx is done, or the kernel ends it.
+// Follow reads one subscription and closes it. It returns when ctx is done or the socket fails.
 func (f Follower) Follow(ctx context.Context, sock *nl.NetlinkSocket) error {
 	defer sock.Close()
 	defer context.AfterFunc(ctx, sock.Close)()

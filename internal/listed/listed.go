@@ -1,5 +1,4 @@
-// Package listed reads lists of the kernel that may change while they are read, and follows what
-// becomes of them.
+// Package listed reads netlink dumps of lists that may change while they are read, and follows their changes.
 package listed
 
 import (
@@ -8,11 +7,10 @@ import (
 	"github.com/vishvananda/netlink/nl"
 )
 
-// tries bounds how often a list is read that changes each time.
+// tries limits the attempts at a dump that is interrupted every time.
 const tries = 20
 
-// Whole reads a list, and again where it changed meanwhile: what was read of it then may lack
-// something, or have it twice.
+// Whole calls list, and retries if a change interrupted the dump: such a dump may lack an item, or have one twice.
 func Whole[T any](list func() (T, error)) (all T, err error) {
 	for range tries {
 		if all, err = list(); !errors.Is(err, nl.ErrDumpInterrupted) {

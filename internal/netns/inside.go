@@ -12,14 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// where `ip netns` keeps its names (iproute2, NETNS_RUN_DIR).
+// nameDir is where `ip netns` keeps its names (iproute2, NETNS_RUN_DIR).
 const nameDir = "/run/netns"
 
-// share makes the folder of the names a mount that others see the changes of, as
-// `ip netns` does before its first name. Who made names without would have them hidden
-// by that mount: they could not be removed any more, and programs with mounts of their
-// own would hold what was removed.
-func share() error {
+// shareNameDir makes nameDir a shared mount, as `ip netns` does before it creates its first name. Otherwise that later
+// mount would hide the names created here: they could no longer be removed, and programs in other mount namespaces
+// would keep removed namespaces alive.
+func shareNameDir() error {
 	if err := os.MkdirAll(nameDir, 0o755); err != nil {
 		return err
 	}
@@ -28,7 +27,7 @@ func share() error {
 		return err
 	}
 	defer dir.Close()
-	// ip holds the same lock: two at a time would put one mount over the other.
+	// ip takes the same lock. Without it, two processes could put one mount over the other.
 	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
 		return fmt.Errorf("lock %s: %w", nameDir, err)
 	}
@@ -45,7 +44,7 @@ func share() error {
 	return nil
 }
 
-// FD is the open file of the namespace, valid until Close.
+// FD returns the namespace's file descriptor, which is valid until Close.
 func (n *NS) FD() int { return int(n.handle) }
 
 // Netlink opens a route netlink socket inside the namespace; the caller closes it.
@@ -105,7 +104,7 @@ func Pids(name string) ([]int, error) {
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
-		// A process may end between the listing and the look: that is no error.
+		// A process may exit between the listing and the stat: that is no error.
 		if unix.Stat(fmt.Sprintf("/proc/%d/ns/net", pid), &have) == nil && have.Ino == want.Ino && have.Dev == want.Dev {
 			pids = append(pids, pid)
 		}

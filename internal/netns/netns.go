@@ -20,13 +20,13 @@ type NS struct {
 	own    bool
 }
 
-// Own is the namespace that the process is in anyway; entering it needs no privilege.
+// Own returns the namespace that the process is already in. Entering it needs no privilege.
 func Own() *NS { return &NS{Name: "own", handle: netns.None(), own: true} }
 
 // New makes a namespace, first removing one of that name which an interrupted run
 // left behind.
 func New(name string) (*NS, error) {
-	if err := share(); err != nil {
+	if err := shareNameDir(); err != nil {
 		return nil, fmt.Errorf("make network namespace %s: %w", name, err)
 	}
 	_ = netns.DeleteNamed(name)
@@ -34,7 +34,7 @@ func New(name string) (*NS, error) {
 	err := onOwnThread(func() error {
 		h, err := netns.NewNamed(name)
 		ns.handle = h
-		return errors.Join(err, calm())
+		return errors.Join(err, disableDAD())
 	})
 	if err != nil {
 		return nil, fmt.Errorf("make network namespace %s: %w", name, err)
@@ -42,9 +42,9 @@ func New(name string) (*NS, error) {
 	return ns, nil
 }
 
-// calm keeps IPv6 from looking for duplicate addresses in the thread's namespace: addresses and routes would
-// appear some time after the interface that they belong to.
-func calm() error {
+// disableDAD turns off IPv6 duplicate address detection in the thread's namespace. With it, addresses and routes would
+// appear only some time after their interface.
+func disableDAD() error {
 	err := os.WriteFile("/proc/sys/net/ipv6/conf/default/accept_dad", []byte("0"), 0o644)
 	if errors.Is(err, os.ErrNotExist) { // a host without IPv6
 		return nil
@@ -52,7 +52,7 @@ func calm() error {
 	return err
 }
 
-// Open gives a namespace that exists.
+// Open opens an existing namespace.
 func Open(name string) (*NS, error) {
 	h, err := netns.GetFromName(name)
 	if err != nil {
@@ -75,12 +75,12 @@ func (n *NS) Do(f func() error) error {
 	})
 }
 
-// Command is a program to be run inside the namespace. Its pid is the program's own.
+// Command returns a command that runs a program inside the namespace. Its pid is the program's own.
 func (n *NS) Command(name string, args ...string) *exec.Cmd {
 	return exec.Command("ip", append([]string{"netns", "exec", n.Name, name}, args...)...)
 }
 
-// Run runs a program inside the namespace to its end.
+// Run runs a program inside the namespace, waits for it, and returns its combined output.
 func (n *NS) Run(name string, args ...string) (string, error) {
 	out, err := n.Command(name, args...).CombinedOutput()
 	if err != nil {
@@ -105,9 +105,9 @@ func onOwnThread(f func() error) error {
 	return <-done
 }
 
-// Test moves the test into a fresh, nameless namespace with lo up, until it ends.
-// Its subtests are not in it, they call Test themselves; nor are sockets that goroutines of its own open.
-// It skips, saying so, when not root: `make test` runs as root.
+// Test moves the test's goroutine into a fresh, nameless namespace with lo up, until the test ends. Subtests must call
+// Test themselves, and sockets that other goroutines open are not in the namespace. Without root the test is skipped;
+// `make test` runs as root.
 func Test(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -128,7 +128,7 @@ func Test(t *testing.T) {
 		}
 		runtime.UnlockOSThread()
 	})
-	if err := calm(); err != nil {
+	if err := disableDAD(); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {

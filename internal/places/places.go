@@ -1,4 +1,4 @@
-// Package places shares out what there is a limited number of, so that no client takes all of it.
+// Package places is a semaphore with a total limit and a limit for each client, so that no client takes all places.
 package places
 
 import (
@@ -7,28 +7,28 @@ import (
 	"sync"
 )
 
-// Places are for clients, who are told apart by address.
+// Places is a limited number of places for clients, which are identified by address.
 type Places struct {
 	all, each int
 
 	mu    sync.Mutex
 	taken int
 	from  map[netip.Addr]int
-	freed chan struct{} // closed when somebody leaves
+	freed chan struct{} // closed when a place becomes free
 }
 
-// New has so many places in all, and for each address.
+// New returns Places with a limit of all in total, and of each for one address.
 func New(all, each int) *Places {
 	return &Places{all: all, each: each, from: map[netip.Addr]int{}, freed: make(chan struct{})}
 }
 
-// Take gives a place until leave is called, or nil where there is none. To leave twice is to leave once.
+// Take takes a place until leave is called. It returns nil if none is free. Calling leave again has no effect.
 func (p *Places) Take(client netip.Addr) (leave func()) {
 	leave, _ = p.take(client.Unmap())
 	return leave
 }
 
-// Wait gives a place as soon as there is one, or nil when the context ends before.
+// Wait is like Take, but waits for a free place. It returns nil if the context ends first.
 func (p *Places) Wait(ctx context.Context, client netip.Addr) (leave func()) {
 	for {
 		leave, freed := p.take(client.Unmap())

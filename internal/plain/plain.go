@@ -1,5 +1,5 @@
-// Package plain makes text of others stay text, wherever it is shown: annotations, labels and the errors
-// of other programs must not move a terminal's cursor, begin a line of their own or turn one around.
+// Package plain escapes untrusted text for display. Annotations, labels and the errors of other programs must not move
+// a terminal's cursor, start a new line or reverse the direction of a line.
 package plain
 
 import (
@@ -8,15 +8,15 @@ import (
 	"unicode/utf8"
 )
 
-// Text is s on one line, with whatever cannot be seen written as Go does: \n, \x1b, \u202e.
+// Text returns s on one line, with unprintable characters escaped as in Go: \n, \x1b, \u202e.
 func Text(s string) string {
-	if strings.IndexFunc(s, unseen) < 0 && utf8.ValidString(s) {
+	if strings.IndexFunc(s, unprintable) < 0 && utf8.ValidString(s) {
 		return s
 	}
 	var b strings.Builder
 	for len(s) > 0 {
 		r, size := utf8.DecodeRuneInString(s)
-		if unseen(r) || r == utf8.RuneError && size == 1 {
+		if unprintable(r) || r == utf8.RuneError && size == 1 {
 			quoted := strconv.Quote(s[:size])
 			b.WriteString(quoted[1 : len(quoted)-1])
 		} else {
@@ -27,12 +27,12 @@ func Text(s string) string {
 	return b.String()
 }
 
-func unseen(r rune) bool { return !strconv.IsPrint(r) }
+func unprintable(r rune) bool { return !strconv.IsPrint(r) }
 
-// Brief is Text of at most so many bytes.
+// Brief is like Text, but truncates the result to the given number of bytes.
 func Brief(s string, most int) string {
 	const more = "..."
-	if len(s) > most { // what is cut off need not be looked at
+	if len(s) > most { // cut first, so that the rest need not be escaped
 		s = Text(strings.ToValidUTF8(s[:most], "")) + more
 	} else {
 		s = Text(s)

@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Exposed tells whether users of this host may read the file who are neither root nor its owner. Within
-// a container of Kubernetes nobody else is, and a Secret's files are for all to read there.
+// Exposed reports whether users other than root and the file's owner can read the file. It returns false in a
+// Kubernetes container, which has no other users, and where a Secret's files are world-readable.
 func Exposed(path string) bool {
 	if os.Getenv("KUBERNETES_SERVICE_HOST") != "" {
 		return false
@@ -31,7 +31,7 @@ func Exposed(path string) bool {
 	}
 }
 
-// permits tells whether the access is for others, or for a group other than root's.
+// permits reports whether the mode grants the access to others, or to a group other than root's.
 func permits(info fs.FileInfo, access fs.FileMode) bool {
 	sys, known := info.Sys().(*syscall.Stat_t)
 	return info.Mode()&access != 0 || info.Mode()&(access<<3) != 0 && (!known || sys.Gid != 0)

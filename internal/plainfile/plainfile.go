@@ -1,6 +1,5 @@
-// Package plainfile reads files that people and other programs put in place. What would keep the
-// reader waiting, or has no end, is refused: a named pipe, a socket, a device, and more than the
-// reader has room for.
+// Package plainfile reads files that people and other programs put in place. It refuses what could block the reader or
+// never end: a named pipe, a socket, a device, and a file above the reader's size limit.
 package plainfile
 
 import (
@@ -13,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Read all of the file, which may have so many bytes.
+// Read returns the contents of a regular file. It fails if the file has more than most bytes.
 func Read(path string, most int64) ([]byte, error) {
 	f, err := Open(path)
 	if err != nil {
@@ -23,8 +22,8 @@ func Read(path string, most int64) ([]byte, error) {
 	return All(f, path, most)
 }
 
-// Named reads what a user has named for one reading, as Read does. It may be a pipe, as a shell makes
-// one of <(COMMAND).
+// Named is like Read, for a path that a user has given to be read once. That may be a pipe, such as a shell makes for
+// <(COMMAND).
 func Named(path string, most int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -34,22 +33,22 @@ func Named(path string, most int64) ([]byte, error) {
 	return All(f, path, most)
 }
 
-// Open the file for reading.
+// Open opens a regular file for reading, and refuses any other kind.
 func Open(path string) (*os.File, error) {
-	// Opening alone starts some devices, and wakes who waits at the other end of a pipe.
+	// Check before opening: opening alone activates some devices, and wakes the writer of a named pipe.
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
-	if err := plain(path, info); err != nil {
+	if err := checkRegular(path, info); err != nil {
 		return nil, err
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
-	if info, err = f.Stat(); err == nil { // it may be another by now
-		err = plain(path, info)
+	if info, err = f.Stat(); err == nil { // the file may have been replaced meanwhile
+		err = checkRegular(path, info)
 	}
 	if err != nil {
 		f.Close()
@@ -58,7 +57,7 @@ func Open(path string) (*os.File, error) {
 	return f, nil
 }
 
-// All that the reader of that name gives, which may be so many bytes.
+// All reads r to its end, and fails if it has more than most bytes. name is for error messages.
 func All(r io.Reader, name string, most int64) ([]byte, error) {
 	var text bytes.Buffer
 	size := int64(0)
@@ -75,12 +74,12 @@ func All(r io.Reader, name string, most int64) ([]byte, error) {
 		size = int64(text.Len())
 	}
 	if size > most {
-		return nil, fmt.Errorf("%s has more than %s, the most that is read of it", name, spelled(most))
+		return nil, fmt.Errorf("%s has more than %s, the most that is read of it", name, formatSize(most))
 	}
 	return text.Bytes(), nil
 }
 
-func spelled(bytes int64) string {
+func formatSize(bytes int64) string {
 	for _, unit := range []string{"bytes", "KiB", "MiB"} {
 		if bytes < 1<<10 || bytes%(1<<10) != 0 {
 			return fmt.Sprint(bytes, " ", unit)
@@ -90,7 +89,7 @@ func spelled(bytes int64) string {
 	return fmt.Sprint(bytes, " GiB")
 }
 
-func plain(path string, info fs.FileInfo) error {
+func checkRegular(path string, info fs.FileInfo) error {
 	what := "neither a file nor a folder"
 	switch mode := info.Mode(); {
 	case mode.IsRegular():

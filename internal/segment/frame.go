@@ -11,20 +11,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var everybody = net.HardwareAddr{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
+var broadcast = net.HardwareAddr{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 
-// Announcement is a frame by which a host with the MAC claims the address: a gratuitous ARP reply, or an unsolicited
-// neighbour advertisement.
+// Announcement returns a frame by which a host with the MAC claims the address: a gratuitous ARP reply, or an
+// unsolicited neighbour advertisement.
 func Announcement(addr netip.Addr, mac net.HardwareAddr) []byte {
 	ip := addr.AsSlice()
 	if addr.Is4() {
-		return slices.Concat(everybody, mac, []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, 2}, mac, ip, mac, ip)
+		return slices.Concat(broadcast, mac, []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, 2}, mac, ip, mac, ip)
 	}
 	text := slices.Concat([]byte{136, 0, 0, 0, 1 << 5, 0, 0, 0}, ip, []byte{2, 1}, mac)
-	return slices.Concat(everybody, mac, []byte{0x86, 0xdd}, IPv6(addr, netip.IPv6LinkLocalAllNodes(), unix.IPPROTO_ICMPV6, 2, text))
+	return slices.Concat(broadcast, mac, []byte{0x86, 0xdd}, IPv6(addr, netip.IPv6LinkLocalAllNodes(), unix.IPPROTO_ICMPV6, 2, text))
 }
 
-// IPv6 is a packet whose text has its checksum at the offset.
+// IPv6 returns a packet with the payload text. It writes the payload's checksum into text at the offset checksum.
 func IPv6(from, to netip.Addr, protocol byte, checksum int, text []byte) []byte {
 	ends := slices.Concat(from.AsSlice(), to.AsSlice())
 	binary.BigEndian.PutUint16(text[checksum:], 0)
@@ -42,7 +42,7 @@ func IPv6(from, to netip.Addr, protocol byte, checksum int, text []byte) []byte 
 	return slices.Concat(header, []byte{protocol, 255}, ends, text)
 }
 
-// Says has the host put a frame on the segment.
+// Says sends a frame from the host to the segment.
 func (s *Station) Says(t testing.TB, frame []byte) {
 	t.Helper()
 	Must(t, s.NS.Do(func() error {
@@ -50,12 +50,12 @@ func (s *Station) Says(t testing.TB, frame []byte) {
 		if err != nil {
 			return err
 		}
-		mouth, err := packet.Listen(eth0, packet.Raw, 0, nil)
+		conn, err := packet.Listen(eth0, packet.Raw, 0, nil)
 		if err != nil {
 			return err
 		}
-		defer mouth.Close()
-		_, err = mouth.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
+		defer conn.Close()
+		_, err = conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
 		return err
 	}))
 }

@@ -19,7 +19,7 @@ import (
 	ns "github.com/sallyport/sallyport/internal/netns"
 )
 
-// Station is a host on the segment, by eth0.
+// Station is a host that is attached to the segment by its eth0.
 type Station struct {
 	NS     *ns.NS
 	Bridge *Station
@@ -35,7 +35,7 @@ func Both(t *testing.T, test func(t *testing.T, addr netip.Addr)) {
 	}
 }
 
-// Self is the host's address of the VIP's family.
+// Self returns the host's own address in the VIP's family.
 func (s *Station) Self(vip netip.Addr) netip.Addr {
 	if vip.Is4() {
 		return netip.AddrFrom4([4]byte{192, 0, 2, byte(s.number)})
@@ -60,7 +60,7 @@ func New(t testing.TB, names ...string) map[string]*Station {
 	return out
 }
 
-// Namespace of this process: two runs at a time do not take each other's.
+// Namespace makes a namespace for the test. Its name has the process ID, so that concurrent runs do not collide.
 func Namespace(t testing.TB, name string) *ns.NS {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -76,7 +76,7 @@ func Namespace(t testing.TB, name string) *ns.NS {
 	return n
 }
 
-// Open looks at a host that has an eth0.
+// Open returns the Station for an existing namespace that has an eth0.
 func Open(t testing.TB, n *ns.NS) *Station {
 	t.Helper()
 	s := &Station{NS: n}
@@ -88,7 +88,7 @@ func Open(t testing.TB, n *ns.NS) *Station {
 	return s
 }
 
-// Put puts an address on the host that nobody else knows of.
+// Put adds an address to the host's eth0 without announcing it.
 func (s *Station) Put(t testing.TB, addr netip.Addr) {
 	t.Helper()
 	nodad := ""
@@ -98,13 +98,13 @@ func (s *Station) Put(t testing.TB, addr netip.Addr) {
 	s.Sh(t, fmt.Sprintf("ip addr add %s/%d dev eth0%s", addr, addr.BitLen(), nodad))
 }
 
-// Sends has the host send what is for the address to a MAC.
+// Sends sets a neighbour entry, so that the host sends packets for the address to the MAC.
 func (s *Station) Sends(t testing.TB, addr netip.Addr, mac string) {
 	t.Helper()
 	s.Sh(t, fmt.Sprintf("ip neigh replace %s lladdr %s dev eth0", addr, mac))
 }
 
-// Sh runs a shell's command on the host.
+// Sh runs a shell command on the host and returns its output.
 func (s *Station) Sh(t testing.TB, command string) string {
 	t.Helper()
 	out, err := s.NS.Run("sh", "-c", command)
@@ -112,13 +112,13 @@ func (s *Station) Sh(t testing.TB, command string) string {
 	return out
 }
 
-// Has says whether the host has the address.
+// Has reports whether the host has the address.
 func (s *Station) Has(t testing.TB, addr netip.Addr) bool {
 	t.Helper()
 	return strings.Contains(s.Sh(t, "ip -o addr"), " "+addr.String()+"/")
 }
 
-// UDP is a socket of the host.
+// UDP opens a UDP socket on the host.
 func (s *Station) UDP(t testing.TB, local netip.Addr, port uint16) *net.UDPConn {
 	t.Helper()
 	var conn *net.UDPConn
@@ -130,23 +130,23 @@ func (s *Station) UDP(t testing.TB, local netip.Addr, port uint16) *net.UDPConn 
 	return conn
 }
 
-// Hear is all frames of an EtherType that come to the host.
+// Hear opens a socket that receives all frames of an EtherType that reach the host.
 func (s *Station) Hear(t testing.TB, protocol int) *packet.Conn {
 	t.Helper()
-	var ears *packet.Conn
+	var conn *packet.Conn
 	Must(t, s.NS.Do(func() error {
 		eth0, err := net.InterfaceByName("eth0")
 		if err != nil {
 			return err
 		}
-		ears, err = packet.Listen(eth0, packet.Raw, protocol, nil)
+		conn, err = packet.Listen(eth0, packet.Raw, protocol, nil)
 		return err
 	}))
-	t.Cleanup(func() { _ = ears.Close() })
-	return ears
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
 }
 
-// Read is the next datagram's text.
+// Read returns the next datagram as text.
 func Read(t testing.TB, c *net.UDPConn) string {
 	t.Helper()
 	Must(t, c.SetReadDeadline(time.Now().Add(10*time.Second)))
@@ -164,7 +164,7 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// Eventually polls what the kernel or another goroutine brings about by itself.
+// Eventually polls until ok returns true. It is for what the kernel or another goroutine does asynchronously.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	await.Until(t, func() error {
@@ -175,7 +175,7 @@ func Eventually(t testing.TB, what string, ok func() bool) {
 	})
 }
 
-// Report gives a benchmark the median and the worst of what was measured.
+// Report adds the median, the 99th percentile and the maximum of the durations to a benchmark's results.
 func Report(b *testing.B, took []time.Duration) {
 	slices.Sort(took)
 	us := func(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }

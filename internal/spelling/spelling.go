@@ -1,9 +1,8 @@
 // Package spelling finds what a misspelt name was meant to be. It is pure.
 package spelling
 
-// Nearest is the known name that a word was most likely meant to be: the first of those
-// with the fewest letters to be added, taken away, changed or swapped with their neighbour,
-// "" when it takes more than a quarter of the word (of short words, more than one letter).
+// Nearest returns the known name that a word was most likely meant to be: the first with the smallest edit distance. It
+// returns "" if that takes more edits than a quarter of the word's length, or more than one for a short word.
 func Nearest(word string, known []string) string {
 	nearest, least := "", max(1, len(word)/4)+1
 	for _, name := range known {
@@ -14,7 +13,8 @@ func Nearest(word string, known []string) string {
 	return nearest
 }
 
-// distance is that of Damerau and Levenshtein, with adjacent letters swapped once at most.
+// distance returns the restricted Damerau-Levenshtein distance: the fewest insertions, deletions, substitutions and
+// swaps of adjacent letters, with no letter swapped twice.
 func distance(a, b string) int {
 	var before, last []int
 	row := make([]int, len(b)+1)
