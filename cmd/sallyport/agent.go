@@ -11,10 +11,10 @@ import (
 )
 
 func agentCommand() *cobra.Command {
-	var c common
+	var c nodeFlags
 	var podRanges []string
 	var retry agent.Retry
-	var first firstPackets
+	var first gateFlags
 	var fast fastpath.Mode
 	var zone uint16
 	cmd := &cobra.Command{
@@ -32,7 +32,7 @@ Needs root or NET_ADMIN and NET_RAW. When it stops its rules stay; "sallyport cl
 				return err
 			}
 			r, err := c.resolve("agent", c.nodeName, log)
-			ranges, rangesErr := prefixes("--pod-cidr", podRanges)
+			ranges, rangesErr := parsePrefixes("--pod-cidr", podRanges)
 			waiting, waitingErr := first.config()
 			if zone == 0 {
 				err = errors.Join(err, errors.New("--names-zone 0 is the host's own: give a number from 1 to 65535 that is not --conntrack-zone's"))
@@ -59,11 +59,15 @@ Needs root or NET_ADMIN and NET_RAW. When it stops its rules stay; "sallyport cl
 	c.register(cmd.Flags(), "127.0.0.1:9872",
 		"VIP that has an inside address, as the gateways have it: ADDR,via=INSIDE (repeatable)")
 	first.register(cmd.Flags())
-	cmd.Flags().BoolVar(&first.gate, "cni-gate", true, "after a boot pods wait for the node's rules; false removes what an earlier agent installed for that. Needs --cni-conf-dir")
+	cmd.Flags().BoolVar(&first.gate, "cni-gate", true,
+		"after a boot pods wait for the node's rules; false removes what an earlier agent installed for that. Needs --cni-conf-dir")
 	cmd.Flags().DurationVar(&retry.SYN, "syn-retry", 0,
-		"routes' connections that begin while a VIP moves try again after this time instead of a second: 50ms to 1s, longer than a round trip to the partners; 0 is off. Needs Linux 6.1, cgroup v2 and CAP_BPF")
+		"routes' connections that begin while a VIP moves try again after this time instead of a second: "+
+			"50ms to 1s, longer than a round trip to the partners; 0 is off. Needs Linux 6.1, cgroup v2 and CAP_BPF")
 	cmd.Flags().DurationVar(&retry.Request, "request-retry", 0,
-		"routes' connections send again what is not acknowledged after a round trip and this time instead of 200ms, for requests under way when a holder dies: 20ms to 200ms; 0 is off. A partner that acknowledges later gets it twice. Needs what --syn-retry does")
+		"routes' connections send again what is not acknowledged after a round trip and this time instead of 200ms, "+
+			"for requests under way when a holder dies: 20ms to 200ms; 0 is off. "+
+			"A partner that acknowledges later gets it twice. Needs what --syn-retry does")
 	cmd.Flags().StringVar(&retry.CGroup, "cgroup", "/sys/fs/cgroup", "where the node's cgroup v2 is mounted, for --syn-retry and --request-retry")
 	fastPathFlag(cmd.Flags(), &fast, "established connections of selected pods go beside netfilter")
 	cmd.Flags().Uint16Var(&zone, "names-zone", 52, "connection-tracking zone of pods' questions for partners' names")

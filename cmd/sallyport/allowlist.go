@@ -18,8 +18,8 @@ import (
 	"github.com/sallyport/sallyport/cluster/kube"
 )
 
-// listed are the flags of where a list comes from, and what of it is wanted.
-type listed struct {
+// listFlags say where an allowlist comes from, and which part of it to take.
+type listFlags struct {
 	urls                []string
 	caFile              string
 	routes              []string
@@ -29,7 +29,7 @@ type listed struct {
 	within              []string
 }
 
-func (l *listed) register(f *pflag.FlagSet) {
+func (l *listFlags) register(f *pflag.FlagSet) {
 	f.StringSliceVar(&l.urls, "url", []string{"http://127.0.0.1:9871"}, "gateways to ask until one answers, such as http://192.0.2.1:9873,http://192.0.2.2:9873")
 	f.StringVar(&l.caFile, "ca-file", "", "file with the CA certificate for https; default: those of the host")
 	f.StringSliceVar(&l.routes, "route", nil, "routes whose VIPs are wanted; default: all")
@@ -40,13 +40,13 @@ func (l *listed) register(f *pflag.FlagSet) {
 	f.StringSliceVar(&l.within, "within", nil, "ranges that an address must lie in to be taken; default: any")
 }
 
-// source of lists.
-type source interface {
+// A listSource can be followed for changes, or asked once.
+type listSource interface {
 	keep.Source
 	Fetch(ctx context.Context) (allowlist.List, error)
 }
 
-func (l *listed) resolve(f *pflag.FlagSet, program string, log *slog.Logger) (source, []netip.Prefix, error) {
+func (l *listFlags) resolve(f *pflag.FlagSet, program string, log *slog.Logger) (listSource, []netip.Prefix, error) {
 	var wrong []string
 	only := map[bool][]string{true: {"url", "ca-file", "route"}, false: {"kubeconfig", "context", "node-address"}}[l.nodes]
 	for _, name := range only {
@@ -60,14 +60,13 @@ func (l *listed) resolve(f *pflag.FlagSet, program string, log *slog.Logger) (so
 	} else if len(wrong) > 0 {
 		errs = append(errs, fmt.Errorf("%s: only with --nodes", strings.Join(wrong, ", ")))
 	}
-	// An empty variable of a unit or a script would take everything, where it was to
-	// take some.
+	// An unset variable in a systemd unit or a script would otherwise turn a filter into "everything".
 	for name, values := range map[string][]string{"route": l.routes, "within": l.within} {
 		if f.Changed(name) && len(values) == 0 {
 			errs = append(errs, fmt.Errorf("--%s is empty, which would take everything: name some, or leave it out", name))
 		}
 	}
-	within, err := prefixes("--within", l.within)
+	within, err := parsePrefixes("--within", l.within)
 	errs = append(errs, err)
 	if !l.nodes {
 		gateways, err := keep.NewGateways(l.urls, l.caFile, log)
@@ -82,7 +81,7 @@ func (l *listed) resolve(f *pflag.FlagSet, program string, log *slog.Logger) (so
 }
 
 func allowlistCommand() *cobra.Command {
-	var l listed
+	var l listFlags
 	var output, set string
 	cmd := &cobra.Command{
 		Use:   "allowlist",

@@ -13,7 +13,7 @@ import (
 )
 
 func allowlistSyncCommand() *cobra.Command {
-	var l listed
+	var l listFlags
 	var nft, ipset, stateDir string
 	var adopt bool
 	cmd := &cobra.Command{

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport/sallyport/audit/journal"
 )
 
-// auditAnswer is what is printed.
+// auditAnswer is the result of a search, with the files that were searched.
 type auditAnswer struct {
 	audit.Answer
 	Looked []journal.Looked
@@ -100,7 +100,7 @@ func parsePartner(text string) (netip.AddrPort, error) {
 	return netip.ParseAddrPort(text)
 }
 
-// parseMoment reads a time, of today where it has no date.
+// parseMoment parses --at. A time without a date is today's, in UTC.
 func parseMoment(text string, now time.Time) (time.Time, error) {
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", time.DateTime} {
 		if t, err := time.Parse(layout, text); err == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/audit/recorder"
 )
 
-// auditFlags are a gateway's of the audit log.
+// auditFlags are the gateway's flags for the audit log.
 type auditFlags struct {
 	log, keep string
 	keepFor   time.Duration
@@ -20,7 +20,7 @@ type auditFlags struct {
 	queue     int
 }
 
-// defaultAuditLog is where the chart has it, too.
+// defaultAuditLog is the path that the chart uses.
 const defaultAuditLog = "/var/lib/sallyport/audit/connections.jsonl"
 
 func (a *auditFlags) register(f *pflag.FlagSet) {
@@ -32,7 +32,7 @@ func (a *auditFlags) register(f *pflag.FlagSet) {
 	f.IntVar(&a.queue, "audit-queue", 1<<16, "how many events may wait to be written; what comes beyond is looked up in the kernel later, or counted as lost")
 }
 
-// config for the gateway; nil: it keeps none.
+// config returns the recorder's configuration, or nil if the gateway keeps no audit log.
 func (a *auditFlags) config(name string, replicate bool) (*recorder.Config, error) {
 	if a.log == "" {
 		return nil, nil

@@ -60,5 +60,5 @@ that leaves the other family alone, or which addresses a route's host has. Only 
 	return cmd
 }
 
-// resolveTimeout is for all names together: what has no DNS is not to wait for it.
+// resolveTimeout covers all lookups together, so that check does not hang on a machine without DNS.
 const resolveTimeout = 3 * time.Second

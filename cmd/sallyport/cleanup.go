@@ -24,7 +24,7 @@ import (
 func cleanupCommand() *cobra.Command {
 	var stateDir string
 	var stay bool
-	var first firstPackets
+	var first gateFlags
 	cmd := &cobra.Command{
 		Use:   "cleanup",
 		Short: "Remove everything of Sallyport's from this host, whatever version made it",
@@ -51,15 +51,15 @@ leave as all others do.`,
 			if err != nil {
 				return err
 			}
-			// No pod is to wait for rules that nobody makes any more.
+			// The CNI plugin goes first, or new pods would wait for rules that no agent will install.
 			if installed.ConfDir != "" {
-				step("CNI plugin", errors.Join(absent(cmd.Flags(), "cni-conf-dir", "cni-bin-dir", "run-dir"), gate.Remove(installed.ConfDir, installed.BinDir, installed.RunDir)))
+				step("CNI plugin", errors.Join(checkFolders(cmd.Flags(), "cni-conf-dir", "cni-bin-dir", "run-dir"), gate.Remove(installed.ConfDir, installed.BinDir, installed.RunDir)))
 			} else if err := gate.Absent(gate.UsualConfDir, installed.RunDir); err != nil {
 				return fmt.Errorf("nothing is removed: %w", err)
 			} else {
 				say(cmd.OutOrStdout(), "left the CNI alone: no --cni-conf-dir is given\n")
 			}
-			// The VIPs first: a fence taken away while they are here would let them answer.
+			// The VIPs go before the fence: without it, this host would answer for them.
 			step("VIPs and fence", cleanVIPs(log))
 			// Without a tunnel the packets that were to go through it are dropped, by rules that go
 			// last: without them they would leave with their pods' own addresses, as long as
@@ -69,7 +69,7 @@ leave as all others do.`,
 			step("tracked connections", forget(marked))
 			step("nftables rules", cleanNFT(ctx, log))
 			step("iptables rules and ipsets", errors.Join(hostfirewall.RemoveAccepts(), hostfirewall.RemoveAllFormer(ctx)))
-			step("saved views", errors.Join(absent(cmd.Flags(), "state-dir"), lastview.Clear(stateDir)))
+			step("saved views", errors.Join(checkFolders(cmd.Flags(), "state-dir"), lastview.Clear(stateDir)))
 			if err := errors.Join(errs...); err != nil || !stay {
 				return err
 			}
@@ -99,12 +99,12 @@ func cleanVIPs(log *slog.Logger) error {
 		return err
 	}
 	defer r.Stop()
-	// First the addresses: without the fence they would be answered for.
+	// The addresses go before the fence: without it, this host would answer for them.
 	_, err = h.Reap(nil)
 	return errors.Join(err, f.Remove(), r.Remove())
 }
 
-// forget ends the connections whose packets had the mark of one of the rules.
+// forget deletes the conntrack entries whose mark matches one of the ip rules.
 func forget(marked []tunnel.Rule) error {
 	if len(marked) == 0 {
 		return nil
@@ -118,7 +118,7 @@ func forget(marked []tunnel.Rule) error {
 func cleanNFT(ctx context.Context, log *slog.Logger) error {
 	a, err := nft.New(log)
 	if err != nil {
-		// Nothing of ours can be there: it takes the same program to make it.
+		// We cannot have made any rules here: making them needs the same nft program.
 		log.Warn("nftables does not work here", "error", err)
 		return nil
 	}

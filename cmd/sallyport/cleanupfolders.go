@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// absent names those of the folders that cleanup was told to clean and cannot see: nothing
-// is removed there.
-func absent(f *pflag.FlagSet, flags ...string) error {
+// checkFolders returns an error for each of the flags that names a folder which this process cannot see. Cleanup would
+// remove nothing there.
+func checkFolders(f *pflag.FlagSet, flags ...string) error {
 	var errs []error
 	for _, flag := range flags {
 		given := f.Lookup(flag)
@@ -19,7 +19,7 @@ func absent(f *pflag.FlagSet, flags ...string) error {
 			continue
 		}
 		folder := given.Value.String()
-		if flag == "state-dir" || flag == "run-dir" { // ours, which an earlier cleanup has taken away
+		if flag == "state-dir" || flag == "run-dir" { // an earlier cleanup may have removed the folder itself
 			folder = filepath.Dir(folder)
 		}
 		if _, err := os.Stat(folder); err != nil {

@@ -21,13 +21,13 @@ import (
 	"github.com/sallyport/sallyport/inspect/survey"
 )
 
-// clusterAccess are the flags of asking the programs of a cluster.
+// clusterAccess holds the flags for reaching a cluster's gateways and agents from outside.
 type clusterAccess struct {
 	kubeconfig, context string
 	survey              survey.Config
 }
 
-// clusterStatus are those of status.
+// clusterStatus holds the flags that status takes for a cluster.
 type clusterStatus struct {
 	clusterAccess
 	pods bool
@@ -47,15 +47,15 @@ func (c *clusterAccess) register(f *pflag.FlagSet) {
 	f.DurationVar(&c.survey.Timeout, "timeout", 5*time.Second, "how long each pod has to answer")
 }
 
-// plugin says whether kubectl runs this program as `kubectl sallyport`.
-func plugin() bool { return filepath.Base(os.Args[0]) == "kubectl-sallyport" }
+// isKubectlPlugin reports whether kubectl runs this program as `kubectl sallyport`.
+func isKubectlPlugin() bool { return filepath.Base(os.Args[0]) == "kubectl-sallyport" }
 
-// asked says whether one of the flags asks for a cluster.
-func (c *clusterAccess) asked(f *pflag.FlagSet) bool {
+// selectsCluster reports whether a flag was given that selects a cluster.
+func (c *clusterAccess) selectsCluster(f *pflag.FlagSet) bool {
 	return slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, f.Changed)
 }
 
-// connect prepares to ask the API server, and pods by way of it.
+// connect returns a client for the API server, and a forwarder that reaches pods through it.
 func (c *clusterAccess) connect(command string) (*kube.Client, *kube.Forwarder, error) {
 	client, err := kube.Outside(c.kubeconfig, c.context, "sallyport-"+command+"/"+version(), slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -117,7 +117,7 @@ func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) err
 	fmt.Fprintln(w)
 	printReady(w, "gateways", o.Gateways)
 	printReady(w, "agents", o.Agents)
-	printClosing(w, wrongIn(o), "No problems.", o.Notes)
+	printSummary(w, clusterProblems(o), "No problems.", o.Notes)
 	return nil
 }
 

@@ -33,7 +33,7 @@ On a gateway's host, with --http, it only looks whether the page is there and pr
 The page shows what that one gateway sees; --gateway chooses which.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cmd.Flags().Changed("http") && !access.asked(cmd.Flags()) {
+			if cmd.Flags().Changed("http") && !access.selectsCluster(cmd.Flags()) {
 				for _, flag := range []string{"gateway", "port"} {
 					if cmd.Flags().Changed(flag) {
 						return fmt.Errorf("--%s: not with --http alone, whose page is this host's: leave one of the two out", flag)
@@ -43,7 +43,7 @@ The page shows what that one gateway sees; --gateway chooses which.`,
 				if err != nil {
 					return err
 				}
-				show(cmd, url, open)
+				showURL(cmd, url, open)
 				return nil
 			}
 			client, forwarder, err := access.connect("dashboard")
@@ -60,7 +60,7 @@ The page shows what that one gateway sees; --gateway chooses which.`,
 			if err != nil {
 				return fmt.Errorf("--port %d: %w: give another one, or 0 for any that is free", port, err)
 			}
-			show(cmd, "http://"+listener.Addr().String()+"/", open)
+			showURL(cmd, "http://"+listener.Addr().String()+"/", open)
 			return d.Serve(cmd.Context(), listener)
 		},
 	}
@@ -73,7 +73,7 @@ The page shows what that one gateway sees; --gateway chooses which.`,
 	return cmd
 }
 
-// localPage is the URL of the page at an address, where there is one.
+// localPage checks that addr serves the status page, and returns the page's URL.
 func localPage(ctx context.Context, addr string) (string, error) {
 	if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
 		return "", fmt.Errorf("--http %s: give ADDRESS:PORT, such as 127.0.0.1:9871", addr)
@@ -101,8 +101,8 @@ func localPage(ctx context.Context, addr string) (string, error) {
 	return url, nil
 }
 
-// show prints the URL, and opens it where that is wanted and possible.
-func show(cmd *cobra.Command, url string, open bool) {
+// showURL prints the URL and, if open is set, tries to open it in a browser.
+func showURL(cmd *cobra.Command, url string, open bool) {
 	fmt.Fprintln(cmd.OutOrStdout(), url)
 	if !open {
 		return

@@ -36,16 +36,16 @@ Exit status 0 without an error among the findings, 1 with one, 2 when not all co
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "text" && output != "json" {
-				return unasked{fmt.Errorf("--output %s: choose text or json", output)}
+				return unaskedError{fmt.Errorf("--output %s: choose text or json", output)}
 			}
 			var r doctor.Report
-			if access.asked(cmd.Flags()) || plugin() && !cmd.Flags().Changed("http") {
+			if access.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http") {
 				client, forwarder, err := access.connect("doctor")
 				if err == nil {
 					r, err = survey.Doctor(cmd.Context(), access.survey, client, forwarder)
 				}
 				if err != nil {
-					return unasked{err}
+					return unaskedError{err}
 				}
 			} else {
 				r = survey.DoctorAt(cmd.Context(), addrs, access.survey)
@@ -54,7 +54,7 @@ Exit status 0 without an error among the findings, 1 with one, 2 when not all co
 				enc := json.NewEncoder(cmd.OutOrStdout())
 				enc.SetIndent("", "  ")
 				if err := enc.Encode(r); err != nil {
-					return unasked{err}
+					return unaskedError{err}
 				}
 			} else {
 				printDoctor(cmd.OutOrStdout(), r)
@@ -63,7 +63,7 @@ Exit status 0 without an error among the findings, 1 with one, 2 when not all co
 			case r.Errors():
 				return errSilent
 			case len(r.Silent) > 0 || r.Hosts == 0:
-				return unasked{errSilent}
+				return unaskedError{errSilent}
 			}
 			return nil
 		},
@@ -73,7 +73,7 @@ Exit status 0 without an error among the findings, 1 with one, 2 when not all co
 	f.StringVarP(&output, "output", "o", "text", "text or json")
 	access.register(f)
 	f.IntVar(&access.survey.AtOnce, "at-once", 16, "how many programs are asked at the same time")
-	timeout := f.Lookup("timeout") // pinging takes its time
+	timeout := f.Lookup("timeout") // longer than for status: the checks send pings
 	access.survey.Timeout = 30 * time.Second
 	timeout.DefValue, timeout.Usage = "30s", "how long each program has to answer"
 	return cmd

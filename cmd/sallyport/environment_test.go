@@ -57,7 +57,7 @@ func TestEveryFlagComesFromTheEnvironment(t *testing.T) {
 				if f.DefValue == "true" {
 					value = "false"
 				}
-				t.Setenv(environment(f), value)
+				t.Setenv(envName(f), value)
 				want[f.Name] = value
 			})
 			ran := false
@@ -66,7 +66,7 @@ func TestEveryFlagComesFromTheEnvironment(t *testing.T) {
 				ran = true
 				flags(func(f *pflag.Flag) {
 					if got := f.Value.String(); got != want[f.Name] && got != "["+want[f.Name]+"]" {
-						t.Errorf("%s=%s: --%s is %s", environment(f), want[f.Name], f.Name, got)
+						t.Errorf("%s=%s: --%s is %s", envName(f), want[f.Name], f.Name, got)
 					}
 				})
 				return nil

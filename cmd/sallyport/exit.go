@@ -2,19 +2,19 @@ package main
 
 import "errors"
 
-// Exit statuses of the commands that judge: trace and doctor.
+// Exit statuses of trace and doctor.
 const (
 	exitWrong   = 1 // something is wrong
-	exitUnasked = 2 // it could not be asked, or not all of it
+	exitUnasked = 2 // at least one gateway or agent could not be asked
 )
 
-// unasked is an error for which a command that judges ends with exitUnasked.
-type unasked struct{ error }
+// An unaskedError makes the program end with exitUnasked.
+type unaskedError struct{ error }
 
-func (e unasked) Unwrap() error { return e.error }
+func (e unaskedError) Unwrap() error { return e.error }
 
 func exitStatus(err error) int {
-	if errors.As(err, new(unasked)) {
+	if errors.As(err, new(unaskedError)) {
 		return exitUnasked
 	}
 	return exitWrong

@@ -26,24 +26,24 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-const prefix = "SALLYPORT_" // of our variables
+const envPrefix = "SALLYPORT_"
 
-// environment names the variable that sets a flag.
-func environment(f *pflag.Flag) string {
-	return prefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+// envName returns the name of the environment variable that sets a flag.
+func envName(f *pflag.Flag) string {
+	return envPrefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 }
 
-// fromEnvironment sets the flags that the command line does not.
+// fromEnvironment sets the flags that are missing from the command line from their environment variables.
 func fromEnvironment(cmd *cobra.Command) error {
 	var errs []error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		name := environment(f)
+		name := envName(f)
 		value, set := os.LookupEnv(name)
 		if !set || f.Changed {
 			return
 		}
 		values := []string{value}
-		if f.Value.Type() == "stringArray" { // VIPs have commas of their own
+		if f.Value.Type() == "stringArray" { // separated by spaces, because a --vip value contains commas
 			values = strings.Fields(value)
 		}
 		for _, v := range values {
@@ -55,18 +55,19 @@ func fromEnvironment(cmd *cobra.Command) error {
 	return errors.Join(errs...)
 }
 
-// links are what Kubernetes sets of a Service (kubernetes.io/docs/concepts/services-networking/service,
-// environment variables), one called sallyport among them.
-var links = regexp.MustCompile(`_(SERVICE_(HOST|PORT(_\w+)?)|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
+// serviceLinks matches the variables that Kubernetes sets for each Service
+// (kubernetes.io/docs/concepts/services-networking/service, environment variables). Those of a Service called sallyport
+// have our prefix.
+var serviceLinks = regexp.MustCompile(`_(SERVICE_(HOST|PORT(_\w+)?)|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
-// misspelt names the variables that no command reads and that look like one of those that
-// some do: one environment may be for several.
+// misspelt returns a warning for each variable that no command reads but that resembles one that is read. It considers
+// the flags of all commands, because several commands may share one environment.
 func misspelt(cmd *cobra.Command, environ []string) (warnings []string) {
 	known := map[string]bool{}
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
 		for _, flags := range []*pflag.FlagSet{c.Flags(), c.PersistentFlags()} {
-			flags.VisitAll(func(f *pflag.Flag) { known[environment(f)] = true })
+			flags.VisitAll(func(f *pflag.Flag) { known[envName(f)] = true })
 		}
 		for _, sub := range c.Commands() {
 			visit(sub)
@@ -75,16 +76,16 @@ func misspelt(cmd *cobra.Command, environ []string) (warnings []string) {
 	visit(cmd.Root())
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(known)) {
-		names = append(names, strings.TrimPrefix(name, prefix))
+		names = append(names, strings.TrimPrefix(name, envPrefix))
 	}
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
-		short, ours := strings.CutPrefix(name, prefix)
-		if !ours || known[name] || links.MatchString("_"+short) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://")) {
+		short, ours := strings.CutPrefix(name, envPrefix)
+		if !ours || known[name] || serviceLinks.MatchString("_"+short) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://")) {
 			continue
 		}
 		if meant := spelling.Nearest(short, names); meant != "" {
-			warnings = append(warnings, fmt.Sprintf("%s is not read by anything: %s%s is", name, prefix, meant))
+			warnings = append(warnings, fmt.Sprintf("%s is not read by anything: %s%s is", name, envPrefix, meant))
 		}
 	}
 	return warnings
@@ -104,13 +105,13 @@ func logger(cmd *cobra.Command) (*slog.Logger, error) {
 	return slog.New(slog.NewJSONHandler(os.Stderr, options)), nil
 }
 
-// common are the flags that gateway and agent share.
-type common struct {
+// nodeFlags are the flags that gateway and agent share.
+type nodeFlags struct {
 	nodeName, nodeIP string
 	vips             []string
 	source           string
 	kubeconfig       string
-	cluster          *kube.Client // once something needs it
+	cluster          *kube.Client // nil until connect is called
 	http, tokenFile  string
 	stateDir         string
 	netfilter        string
@@ -125,7 +126,7 @@ type common struct {
 	namesServers     []string
 }
 
-func (c *common) register(f *pflag.FlagSet, http, vipUsage string) {
+func (c *nodeFlags) register(f *pflag.FlagSet, http, vipUsage string) {
 	d := tunnel.DefaultConfig()
 	hostname, _ := os.Hostname()
 	f.StringVar(&c.nodeName, "node-name", hostname, "name of this node, as in its Node object")
@@ -150,8 +151,8 @@ func (c *common) register(f *pflag.FlagSet, http, vipUsage string) {
 	f.IntVar(&c.rulePriority, "rule-priority", d.RulePriority, "priority of our ip rules, before 32766")
 }
 
-// resolved are the common flags after parsing.
-type resolved struct {
+// nodeConfig holds the parsed nodeFlags.
+type nodeConfig struct {
 	nodeIP   netip.Addr
 	vips     []vip.VIP
 	internal []netip.Prefix
@@ -160,8 +161,8 @@ type resolved struct {
 	resolver lookup.Resolver
 }
 
-// connect prepares for the API server, once.
-func (c *common) connect(program string, log *slog.Logger) (*kube.Client, error) {
+// connect returns the client for the API server, and creates it on the first call.
+func (c *nodeFlags) connect(program string, log *slog.Logger) (*kube.Client, error) {
 	if c.cluster != nil {
 		return c.cluster, nil
 	}
@@ -170,16 +171,17 @@ func (c *common) connect(program string, log *slog.Logger) (*kube.Client, error)
 	return c.cluster, err
 }
 
-// resolve makes sense of the flags; podsOf is the node whose pods matter, "" all.
-func (c *common) resolve(program, podsOf string, log *slog.Logger) (resolved, error) {
-	var r resolved
+// resolve parses and validates the flags. The source follows the pods of the node podsOf, or of all nodes if that is
+// "".
+func (c *nodeFlags) resolve(program, podsOf string, log *slog.Logger) (nodeConfig, error) {
+	var r nodeConfig
 	var errs []error
 	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if c.nodeName == "" {
 		fail("--node-name is empty: give the node's name")
 	}
 	var err error
-	switch r.nodeIP, err = ownAddress(c.nodeIP); {
+	switch r.nodeIP, err = parseNodeIP(c.nodeIP); {
 	case c.nodeIP == "":
 		fail("--node-ip is missing: give the address of this node that the other nodes reach")
 	case err != nil:
@@ -188,7 +190,7 @@ func (c *common) resolve(program, podsOf string, log *slog.Logger) (resolved, er
 	if r.vips, err = vip.ParseAll(c.vips); err != nil {
 		errs = append(errs, err)
 	}
-	if r.internal, err = prefixes("--internal-cidr", c.internal); err != nil {
+	if r.internal, err = parsePrefixes("--internal-cidr", c.internal); err != nil {
 		errs = append(errs, err)
 	}
 	if c.namesPort == 0 {
@@ -237,9 +239,9 @@ func (c *common) resolve(program, podsOf string, log *slog.Logger) (resolved, er
 	return r, errors.Join(errs...)
 }
 
-// ownAddress is the first IPv4 one of those that Kubernetes lists for a node with two families,
-// in whichever order.
-func ownAddress(text string) (first netip.Addr, err error) {
+// parseNodeIP parses --node-ip. For a dual-stack node Kubernetes gives a list in either order: the first IPv4 address
+// wins, or else the first address.
+func parseNodeIP(text string) (first netip.Addr, err error) {
 	for i, one := range strings.Split(text, ",") {
 		addr, err := netip.ParseAddr(strings.TrimSpace(one))
 		if err != nil || addr.Is4() {
@@ -252,7 +254,7 @@ func ownAddress(text string) (first netip.Addr, err error) {
 	return first, nil
 }
 
-func prefixes(flag string, texts []string) ([]netip.Prefix, error) {
+func parsePrefixes(flag string, texts []string) ([]netip.Prefix, error) {
 	var all []netip.Prefix
 	var errs []error
 	for _, text := range texts {
@@ -266,14 +268,14 @@ func prefixes(flag string, texts []string) ([]netip.Prefix, error) {
 	return all, errors.Join(errs...)
 }
 
-// portRange reads "30000-32767"; "none" is no range.
-func portRange(s string) (nf.Ports, error) {
+// parseNodePorts parses a range such as "30000-32767". "none" is the empty range.
+func parseNodePorts(s string) (nf.Ports, error) {
 	if s == "none" || s == "" {
 		return nf.Ports{}, nil
 	}
 	var p nf.Ports
 	_, err := fmt.Sscanf(s, "%d-%d", &p.First, &p.Last)
-	rest := strings.TrimPrefix(s, fmt.Sprintf("%d-%d", p.First, p.Last)) // Sscanf stops where the number does
+	rest := strings.TrimPrefix(s, fmt.Sprintf("%d-%d", p.First, p.Last)) // Sscanf ignores trailing text
 	if err != nil || rest != "" || p.First < 2048 || p.Last < p.First || p.Last > 60000 {
 		return nf.Ports{}, fmt.Errorf("--node-ports %s: give FIRST-LAST between 2048 and 60000, such as 30000-32767, or none", s)
 	}

@@ -62,7 +62,7 @@ func TestPriorityOfATiming(t *testing.T) {
 		{"auto", "default", priority.Nice}, {"auto", "fast", priority.RealTime}, {"auto", "wan", priority.Nice},
 		{"nice", "fast", priority.Nice}, {"realtime", "wan", priority.RealTime}, {"high", "default", ""},
 	} {
-		got, err := urgencyOf(c.flag, c.timing)
+		got, err := priorityOf(c.flag, c.timing)
 		if got != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("--priority %s with --timing %s is %q, %v; want %q", c.flag, c.timing, got, err, c.want)
 		}
@@ -74,7 +74,7 @@ func TestTheNodesAddressIsTheFirstIPv4One(t *testing.T) {
 		"192.0.2.1": "192.0.2.1", "192.0.2.1,2001:db8::1": "192.0.2.1", "2001:db8::1,192.0.2.1": "192.0.2.1", "2001:db8::1": "2001:db8::1",
 		"": "", "n1": "", "2001:db8::1,": "",
 	} {
-		got, err := ownAddress(text)
+		got, err := parseNodeIP(text)
 		if (err == nil) != (want != "") || err == nil && got.String() != want {
 			t.Errorf("%q: %v, %v; want %q", text, got, err, want)
 		}

@@ -21,7 +21,7 @@ import (
 )
 
 func gatewayCommand() *cobra.Command {
-	var c common
+	var c nodeFlags
 	var auditing auditFlags
 	var replicas int
 	var gossipPort, flowsPort, zone uint16
@@ -29,7 +29,7 @@ func gatewayCommand() *cobra.Command {
 	var fast fastpath.Mode
 	var handover time.Duration
 	var join, members []string
-	var name, keyFile, timing, urgency, nodePorts, allowlist string
+	var name, keyFile, timing, scheduling, nodePorts, allowlist string
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Take part in holding the VIPs and translate the traffic of selected pods",
@@ -59,7 +59,7 @@ without losing a connection where another gateway is fit, and leaves its rules; 
 			if _, ok := election.Profiles[timing]; !ok {
 				errs = append(errs, fmt.Errorf("--timing %s: choose default, fast or wan", timing))
 			}
-			way, err := urgencyOf(urgency, timing)
+			way, err := priorityOf(scheduling, timing)
 			errs = append(errs, err)
 			if gossipPort == 0 {
 				errs = append(errs, errors.New("--gossip-port 0: give a port that the others can reach, the same on each"))
@@ -83,7 +83,7 @@ without losing a connection where another gateway is fit, and leaves its rules; 
 			errs = append(errs, err)
 			join, peers, err := c.peers(join, log)
 			errs = append(errs, err)
-			ports, err := portRange(nodePorts)
+			ports, err := parseNodePorts(nodePorts)
 			errs = append(errs, err)
 			var keys [][]byte
 			if keyFile == "" {
@@ -132,7 +132,7 @@ without losing a connection where another gateway is fit, and leaves its rules; 
 	f.Uint16Var(&flowsPort, "flows-port", 7965, "TCP port that connections are replicated over, the same on all gateways")
 	f.DurationVar(&handover, "handover-timeout", 5*time.Second,
 		"how long a stop or a hand-over looks for a gateway that is fit to take a VIP")
-	f.StringVar(&urgency, "priority", "auto", "scheduling of the election: nice, realtime (SCHED_RR), or auto: realtime with --timing fast, else nice")
+	f.StringVar(&scheduling, "priority", "auto", "scheduling of the election: nice, realtime (SCHED_RR), or auto: realtime with --timing fast, else nice")
 	f.StringVar(&timing, "timing", "default", "how soon a failover begins, the same on all gateways: "+profiles())
 	f.Uint16Var(&zone, "conntrack-zone", 51, "connection-tracking zone of translated connections")
 	f.StringVar(&allowlist, "allowlist-listen", "", "address of /allowlist alone, for partners, such as 192.0.2.1:9873")
@@ -142,9 +142,9 @@ without losing a connection where another gateway is fit, and leaves its rules; 
 	return cmd
 }
 
-// urgencyOf is what --priority means: a lease of fast does not outlast what others may
-// compute for before a program comes to its turn that is only nice.
-func urgencyOf(flag, timing string) (priority.Way, error) {
+// priorityOf resolves --priority. With --timing fast, auto means real time: a process that is only niced can wait for a
+// processor longer than that lease lasts.
+func priorityOf(flag, timing string) (priority.Way, error) {
 	switch way := priority.Way(flag); {
 	case way == priority.Nice, way == priority.RealTime:
 		return way, nil

@@ -9,9 +9,8 @@ import (
 	"github.com/sallyport/sallyport/gateway"
 )
 
-// peers are those that an entry of --join has looked up in the cluster; the other
-// entries are addresses.
-func (c *common) peers(join []string, log *slog.Logger) (addrs []string, peers gateway.Peers, err error) {
+// peers splits --join into plain addresses and, if it has a kube: entry, a lookup of the gateways in the cluster.
+func (c *nodeFlags) peers(join []string, log *slog.Logger) (addrs []string, peers gateway.Peers, err error) {
 	addrs, inCluster := splitJoin(join)
 	switch len(inCluster) {
 	case 0:
@@ -28,8 +27,8 @@ func (c *common) peers(join []string, log *slog.Logger) (addrs []string, peers g
 	return addrs, peers, err
 }
 
-// splitJoin tells the entries that begin with kube: from addresses. A label selector
-// has commas of its own: what has a = is no address, but goes on with the selector.
+// splitJoin separates the kube: entries from addresses. The flag parser has cut label selectors at their commas, so an
+// entry that contains "=" is joined to the preceding selector again.
 func splitJoin(join []string) (addrs, inCluster []string) {
 	for _, entry := range join {
 		switch {

@@ -15,7 +15,7 @@ import (
 
 func main() { os.Exit(run()) }
 
-// errSilent ends the program with status 1 when everything has been said already.
+// errSilent ends the program with status 1 and no message: the command has printed its findings already.
 var errSilent = errors.New("problems were found")
 
 func run() int {
@@ -23,7 +23,7 @@ func run() int {
 	defer stop()
 	if err := rootCommand().ExecuteContext(ctx); err != nil {
 		if !errors.Is(err, errSilent) {
-			complain(os.Stderr, err)
+			printError(os.Stderr, err)
 		}
 		return exitStatus(err)
 	}
@@ -41,7 +41,10 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 		SilenceUsage: true, SilenceErrors: true,
 	}
 	root.PersistentFlags().String("log-level", "info", "least level logged: debug, info, warn or error")
-	root.AddCommand(gatewayCommand(), agentCommand(), statusCommand(), dashboardCommand(), handoverCommand(), traceCommand(), doctorCommand(), probeCommand(), reflectCommand(), checkCommand(), cleanupCommand(), uninstallCommand(), versionCommand())
+	root.AddCommand(
+		gatewayCommand(), agentCommand(), statusCommand(), dashboardCommand(), handoverCommand(), traceCommand(), doctorCommand(),
+		probeCommand(), reflectCommand(), checkCommand(), cleanupCommand(), uninstallCommand(), versionCommand(),
+	)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		for _, warning := range misspelt(cmd, os.Environ()) {
 			cmd.PrintErrln("sallyport:", warning)
@@ -50,10 +53,10 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 	}
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
-		cmd.InheritedFlags() // brings the root's among the command's
+		cmd.InheritedFlags() // merges the root's flags into cmd.Flags()
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Name != "help" {
-				f.Usage += " [" + environment(f) + "]"
+				f.Usage += " [" + envName(f) + "]"
 			}
 		})
 		help(cmd, args)

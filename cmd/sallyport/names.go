@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport/sallyport/names"
 )
 
-// printNames says which addresses partners' names stand for; nothing where no route has any.
+// printNames prints the addresses of partners' host names. It prints nothing if no route has a host name.
 func printNames(w io.Writer, all []names.Entry, now time.Time) {
 	if len(all) == 0 {
 		return
@@ -35,11 +35,11 @@ func printNames(w io.Writer, all []names.Entry, now time.Time) {
 	}
 }
 
-// someAddresses of a name, for one line.
+// someAddresses returns the first few addresses for one line, and counts the rest.
 func someAddresses(all []netip.Addr) string {
 	texts := make([]string, 0, len(all))
 	for _, a := range all {
 		texts = append(texts, a.String())
 	}
-	return strings.ReplaceAll(some(texts), ", ", " ")
+	return strings.ReplaceAll(abbreviate(texts), ", ", " ")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/inspect/trace/probe"
 )
 
-// probeTimeout leaves room for two tries of TCP.
+// probeTimeout leaves TCP time to send its SYN again.
 const probeTimeout = 5 * time.Second
 
 func probeCommand() *cobra.Command {

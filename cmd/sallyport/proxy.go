@@ -41,7 +41,7 @@ and needs no privilege.`,
 			if err != nil {
 				return err
 			}
-			// A second signal ends it at once: open tunnels may take long.
+			// Draining open tunnels can take long, so a second signal kills the process at once.
 			defer context.AfterFunc(cmd.Context(), func() { signal.Reset(os.Interrupt, unix.SIGTERM) })()
 			return p.run(cmd.Context())
 		},
@@ -50,7 +50,8 @@ and needs no privilege.`,
 	return cmd
 }
 
-// run serves clients until the context ends and their tunnels have, and all else for as long.
+// run serves clients until stop ends and the open tunnels have drained. The view and the HTTP endpoints keep running
+// until then.
 func (p *resolvedProxy) run(stop context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stop))
 	defer cancel()
@@ -64,23 +65,24 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	g.Go(func() error { return p.view.Run(ctx) })
 	g.Go(func() error {
 		return host.ServeOnly(ctx, "--http", p.http, map[string]http.Handler{
-			"GET /healthz": verdict(func() error { return nil }), "GET /readyz": verdict(p.ready),
+			"GET /healthz": healthEndpoint(func() error { return nil }), "GET /readyz": healthEndpoint(p.ready),
 			"GET /metrics": promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}),
 		}, p.log)
 	})
 	g.Go(func() error {
 		defer cancel()
-		accepting, enough := context.WithCancel(stop)
-		defer enough()
-		defer context.AfterFunc(ctx, enough)() // another of these has ended
+		accepting, stopAccepting := context.WithCancel(stop)
+		defer stopAccepting()
+		defer context.AfterFunc(ctx, stopAccepting)() // another goroutine of the group has failed
 		p.server.Run(accepting, doors...)
 		return nil
 	})
 	return g.Wait()
 }
 
-// ready is an error while clients are to be sent to another proxy. Without its route there is none that does
-// better, and clients are told what is wrong. Where pods are unknown, one of before an upgrade may serve on.
+// ready returns an error while clients should go to another proxy. A missing route is no such case: no other proxy
+// would do better, and this one tells its clients what is wrong. Unknown pod ranges are one, so that a proxy from
+// before an upgrade keeps serving.
 func (p *resolvedProxy) ready() error {
 	if p.server.Stopping() {
 		return errors.New("stopping: open tunnels have time to end")
@@ -91,7 +93,7 @@ func (p *resolvedProxy) ready() error {
 	return nil
 }
 
-func verdict(check func() error) http.HandlerFunc {
+func healthEndpoint(check func() error) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if err := check(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -99,7 +101,7 @@ func verdict(check func() error) http.HandlerFunc {
 	}
 }
 
-// listen opens all ports, so that one that is taken is an error at the start.
+// listen opens all ports up front, so that a port in use fails the start.
 func (p *resolvedProxy) listen(ctx context.Context) ([]server.Door, error) {
 	var doors []server.Door
 	config := net.ListenConfig{KeepAliveConfig: server.KeepAlive}

@@ -56,13 +56,13 @@ func (p *proxyFlags) register(f *pflag.FlagSet) {
 	f.DurationVar(&p.drain, "drain", 5*time.Minute, "how long open tunnels may go on after --linger")
 }
 
-// resolvedProxy is a proxy that may start.
+// resolvedProxy is a proxy whose flags are valid, ready to run.
 type resolvedProxy struct {
 	server  *server.Server
 	view    *host.View
 	allowed func() (*proxy.Allowed, error)
 	http    string
-	doors   map[string]*proxy.Target // by address; nil: clients say where
+	doors   map[string]*proxy.Target // by listen address; nil: each client names its target
 	log     *slog.Logger
 }
 
@@ -79,7 +79,7 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	errs = append(errs, p.readSecrets(&cfg, log))
 	doors, err := p.doors()
 	errs = append(errs, err)
-	internal, err := prefixes("--internal-cidr", p.internal)
+	internal, err := parsePrefixes("--internal-cidr", p.internal)
 	errs = append(errs, err)
 	var pod []netip.Addr
 	for _, text := range p.pod {
@@ -96,13 +96,13 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	if err := os.MkdirAll(p.stateDir, 0o755); err != nil {
 		return nil, fmt.Errorf("--state-dir: %w", err)
 	}
-	now := &allowedNow{route: p.route, namespace: p.namespace, internal: internal, pod: pod, log: log}
+	now := &proxyView{route: p.route, namespace: p.namespace, internal: internal, pod: pod, log: log}
 	now.view = host.NewView(source, p.stateDir, "proxy", now.changed, log)
 	cfg.Allowed = now.get
 	return &resolvedProxy{server: server.New(cfg), view: now.view, allowed: now.get, http: p.http, doors: doors, log: log}, nil
 }
 
-// readSecrets has who is admitted, and what the proxy shows to clients that speak TLS.
+// readSecrets loads the users and the TLS certificate into cfg.
 func (p *proxyFlags) readSecrets(cfg *server.Config, log *slog.Logger) error {
 	var errs []error
 	switch {
@@ -131,7 +131,7 @@ func (p *proxyFlags) readSecrets(cfg *server.Config, log *slog.Logger) error {
 	return errors.Join(errs...)
 }
 
-// doors are the addresses to listen on, each with the one target of who comes there, or nil.
+// doors returns the addresses to listen on, each with its fixed target (--forward) or nil.
 func (p *proxyFlags) doors() (map[string]*proxy.Target, error) {
 	doors := map[string]*proxy.Target{}
 	at, _, err := net.SplitHostPort(p.listen)
@@ -159,7 +159,7 @@ func (p *proxyFlags) doors() (map[string]*proxy.Target, error) {
 	return doors, errors.Join(errs...)
 }
 
-// cluster is where the route comes from.
+// cluster returns the source that the route is read from.
 func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (host.Source, error) {
 	path, folder := strings.CutPrefix(p.source, "dir:")
 	switch {
@@ -168,7 +168,8 @@ func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (host.So
 	case p.source != "kube":
 		return nil, errors.New("--source: give kube, or dir:PATH, a folder of YAML files")
 	}
-	// Kubernetes tells each pod this address. Who is connected to a Service's is not steered.
+	// Kubernetes gives every pod this address, which lies in the Service range. That range must be internal: a
+	// connection to a Service is not steered.
 	api, err := netip.ParseAddr(os.Getenv("KUBERNETES_SERVICE_HOST"))
 	if err == nil && !slices.ContainsFunc(internal, func(r netip.Prefix) bool { return r.Contains(api) }) {
 		return nil, fmt.Errorf("--internal-cidr does not have %s, the API server's Service: give the cluster's Service range, such as 10.96.0.0/12, or clients could reach into the cluster", api)

@@ -11,11 +11,11 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// allowedNow is what a proxy's route allows, as the view of the cluster changes.
-type allowedNow struct {
+// proxyView keeps what the proxy's route allows up to date with the view of the cluster.
+type proxyView struct {
 	route, namespace string
 	internal         []netip.Prefix
-	pod              []netip.Addr // this proxy's own
+	pod              []netip.Addr // the addresses of this proxy's pod
 	view             *host.View
 	log              *slog.Logger
 
@@ -26,7 +26,7 @@ type allowedNow struct {
 
 var errNoView = errors.New("the proxy has not read its EgressRoute yet: try again, and see what its log says of --source")
 
-func (a *allowedNow) get() (*proxy.Allowed, error) {
+func (a *proxyView) get() (*proxy.Allowed, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.allowed == nil && a.err == nil {
@@ -35,7 +35,7 @@ func (a *allowedNow) get() (*proxy.Allowed, error) {
 	return a.allowed, a.err
 }
 
-func (a *allowedNow) changed() {
+func (a *proxyView) changed() {
 	view, _ := a.view.Snapshot()
 	view.Internal = slices.Concat(view.Internal, a.internal)
 	allowed, err := proxy.Read(view, a.route, a.namespace)

@@ -33,7 +33,7 @@ func TestReleasedCommandsTakeTheirFlags(t *testing.T) {
 			if f.Shorthand != "" {
 				short = "-" + f.Shorthand + " "
 			}
-			lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s --%s %s%s %s %s", cmd.CommandPath(), f.Name, short, environment(f), f.Value.Type(), value)))
+			lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s --%s %s%s %s %s", cmd.CommandPath(), f.Name, short, envName(f), f.Value.Type(), value)))
 		})
 	}
 	released.Keeps(t, "commands", lines)

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport/sallyport/inspect"
 )
 
-// printReplication says of each VIP who has its connections, as this gateway knows.
+// printReplication prints the state of each VIP's connection replication, as this gateway sees it.
 func printReplication(w io.Writer, vips []inspect.VIP) {
 	fmt.Fprintln(w, "\nCONNECTIONS OF\tHERE\tREPLICATION")
 	for _, v := range vips {

@@ -34,7 +34,7 @@ the API server. That takes the rights to list pods and egressroutes and to get a
 create pods/portforward.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if remote.asked(cmd.Flags()) || plugin() && !cmd.Flags().Changed("http") {
+			if remote.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http") {
 				return remote.run(cmd, output)
 			}
 			body, s, err := fetchStatus(cmd.Context(), addr)
@@ -97,7 +97,7 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 				lease = fmt.Sprintf("%.0f ms left", v.LeaseSeconds*1000)
 			}
 			say(t, "%s\t%s\t%s\t%d\t%d of %d: %s\t%s\t%s\n", v.Addr, cmp.Or(v.Holder, "nobody"), since, v.Term,
-				len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), lease, note(v))
+				len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), lease, vipNote(v))
 		}
 		printReplication(t, s.VIPs)
 	}
@@ -119,12 +119,12 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 	}
 	fmt.Fprintln(w)
 	well := fmt.Sprintf("No problems of the %s on %s. Others were not asked: sallyport doctor --http ssh://HOST,ssh://HOST asks all of these hosts", s.Program, s.Node)
-	printClosing(w, append(judged(s), texts(s.Problems)...), well, s.Notes)
+	printSummary(w, append(doctorFindings(s), problemTexts(s.Problems)...), well, s.Notes)
 	return nil
 }
 
-// note is why the VIP is not held, as far as this replica can tell.
-func note(v inspect.VIP) string {
+// vipNote returns why the VIP is not held, as far as this replica can tell.
+func vipNote(v inspect.VIP) string {
 	var why []string
 	if v.Barred != "" {
 		why = append(why, v.Barred)

@@ -22,7 +22,7 @@ import (
 )
 
 func traceCommand() *cobra.Command {
-	var t tracing
+	var t traceFlags
 	cmd := &cobra.Command{
 		Use:   "trace {POD[.NAMESPACE] | --from CALLER} DESTINATION:PORT[/udp]",
 		Short: "Walk the path of a pod's packets and name the first thing that is wrong, with its cure",
@@ -60,17 +60,17 @@ Exit status 0 when all is well, 1 when something is wrong, 2 when not all could 
 			return cobra.ExactArgs(2)(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			host, err := t.resolve(cmd, args)
+			host, err := t.resolveHost(cmd, args)
 			if err != nil {
-				return unasked{err}
+				return unaskedError{err}
 			}
 			q, err := t.question(args)
 			if err != nil {
-				return unasked{err}
+				return unaskedError{err}
 			}
 			r, err := t.run(cmd, q)
 			if err != nil {
-				return unasked{err}
+				return unaskedError{err}
 			}
 			switch t.output {
 			case "json":
@@ -85,11 +85,11 @@ Exit status 0 when all is well, 1 when something is wrong, 2 when not all could 
 			}
 			switch {
 			case err != nil:
-				return unasked{err}
+				return unaskedError{err}
 			case r.First > 0:
 				return errSilent
 			case !r.Asked:
-				return unasked{errSilent}
+				return unaskedError{errSilent}
 			}
 			return nil
 		},
@@ -106,8 +106,8 @@ Exit status 0 when all is well, 1 when something is wrong, 2 when not all could 
 	return cmd
 }
 
-// tracing are the flags of trace.
-type tracing struct {
+// traceFlags are the flags of trace.
+type traceFlags struct {
 	cluster clusterAccess
 	http    []string
 	output  string
@@ -117,14 +117,15 @@ type tracing struct {
 	echoURL, netns, image string
 }
 
-// resolve writes an address in place of a route's host, which it returns.
-func (t *tracing) resolve(cmd *cobra.Command, args []string) (string, error) {
+// resolveHost replaces a host name in the last argument by one of its addresses, and returns the name. It returns "" if
+// there is no name to resolve.
+func (t *traceFlags) resolveHost(cmd *cobra.Command, args []string) (string, error) {
 	name, rest, is := trace.Host(args[len(args)-1])
 	if !is || t.from != "" {
 		return "", nil
 	}
 	var known []names.Entry
-	if t.outside(cmd) {
+	if t.asksCluster(cmd) {
 		client, forwarder, err := t.cluster.connect("trace")
 		if err != nil {
 			return "", err
@@ -146,13 +147,13 @@ func (t *tracing) resolve(cmd *cobra.Command, args []string) (string, error) {
 	return name, err
 }
 
-// outside tells whether a cluster is asked, and not the programs at --http.
-func (t *tracing) outside(cmd *cobra.Command) bool {
-	return t.cluster.asked(cmd.Flags()) || plugin() && !cmd.Flags().Changed("http")
+// asksCluster reports whether trace asks a cluster instead of the programs at --http.
+func (t *traceFlags) asksCluster(cmd *cobra.Command) bool {
+	return t.cluster.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http")
 }
 
-// question is which packet the arguments mean.
-func (t *tracing) question(args []string) (q trace.Question, err error) {
+// question parses the arguments into the packet to trace.
+func (t *traceFlags) question(args []string) (q trace.Question, err error) {
 	if t.from != "" {
 		if q.From, err = trace.Caller(t.from); err == nil {
 			q.Packet, err = trace.Destination(args[0])
@@ -165,21 +166,21 @@ func (t *tracing) question(args []string) (q trace.Question, err error) {
 	return q, err
 }
 
-func (t *tracing) run(cmd *cobra.Command, q trace.Question) (trace.Report, error) {
-	outside := t.outside(cmd)
+func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, error) {
+	asksCluster := t.asksCluster(cmd)
 	switch {
 	case t.output != "text" && t.output != "json":
 		return trace.Report{}, fmt.Errorf("--output %s: choose text or json", t.output)
 	case t.probe && q.From.IsValid():
 		return trace.Report{}, errors.New("--probe: it connects from a pod, and --from is outside: leave one of them out")
-	case t.probe && !outside && t.netns == "":
+	case t.probe && !asksCluster && t.netns == "":
 		return trace.Report{}, errors.New("--probe: give the pod's network namespace on this host with --netns, or ask a cluster with --kubeconfig")
 	}
 	ctx := cmd.Context()
-	if !outside {
+	if !asksCluster {
 		var made *trace.Probe
-		if t.probe { // before looking, so that its connection is seen
-			p, err := t.here(ctx, q)
+		if t.probe { // first, so that the trace sees the probe's connection
+			p, err := t.probeFromNetns(ctx, q)
 			if err != nil {
 				return trace.Report{}, err
 			}
@@ -195,7 +196,7 @@ func (t *tracing) run(cmd *cobra.Command, q trace.Question) (trace.Report, error
 	}
 	var made *trace.Probe
 	if t.probe {
-		p, err := t.inside(ctx, client, q)
+		p, err := t.probeFromPod(ctx, client, q)
 		if err != nil {
 			return trace.Report{}, err
 		}
@@ -206,8 +207,8 @@ func (t *tracing) run(cmd *cobra.Command, q trace.Question) (trace.Report, error
 	return trace.Walk(facts), err
 }
 
-// here probes from a network namespace of this host.
-func (t *tracing) here(ctx context.Context, q trace.Question) (p trace.Probe, err error) {
+// probeFromNetns runs the probe in a network namespace of this host.
+func (t *traceFlags) probeFromNetns(ctx context.Context, q trace.Question) (p trace.Probe, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return p, fmt.Errorf("--probe: find this program's file: %w", err)
@@ -219,7 +220,7 @@ func (t *tracing) here(ctx context.Context, q trace.Question) (p trace.Probe, er
 	return p, json.Unmarshal(said, &p)
 }
 
-func (t *tracing) probeArgs(q trace.Question) []string {
+func (t *traceFlags) probeArgs(q trace.Question) []string {
 	args := []string{"probe", fmt.Sprintf("%s/%s", netip.AddrPortFrom(q.Packet.Dst, q.Packet.Port), q.Packet.Protocol)}
 	if t.echoURL != "" {
 		args = append(args, "--echo-url", t.echoURL)
@@ -227,8 +228,8 @@ func (t *tracing) probeArgs(q trace.Question) []string {
 	return args
 }
 
-// inside probes from a container beside the pod's own; no Probe where there is no pod.
-func (t *tracing) inside(ctx context.Context, client *kube.Client, q trace.Question) (p trace.Probe, err error) {
+// probeFromPod runs the probe in an ephemeral container of the pod.
+func (t *traceFlags) probeFromPod(ctx context.Context, client *kube.Client, q trace.Question) (p trace.Probe, err error) {
 	image := t.image
 	if image == "" {
 		if image, err = survey.Image(ctx, t.cluster.survey, client); err != nil {

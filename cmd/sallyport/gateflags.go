@@ -10,19 +10,19 @@ import (
 	"github.com/sallyport/sallyport/agent/gate"
 )
 
-// firstPackets are the flags of the gate that pods wait at after a boot.
-type firstPackets struct {
+// gateFlags configure the CNI plugin that makes pods wait for the node's rules after a boot.
+type gateFlags struct {
 	confDir, binDir, runDir string
 	gate                    bool
 }
 
-func (p *firstPackets) register(f *pflag.FlagSet) {
+func (p *gateFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&p.confDir, "cni-conf-dir", "", "folder of the CNI's configuration on this host, such as /etc/cni/net.d; default: the CNI is left alone")
 	f.StringVar(&p.binDir, "cni-bin-dir", "", "folder of the CNI's plugins on this host, such as /opt/cni/bin")
 	f.StringVar(&p.runDir, "run-dir", gate.RunDir, "folder, emptied by a boot, for the mark that the rules are in place")
 }
 
-func (p *firstPackets) config() (gate.Config, error) {
+func (p *gateFlags) config() (gate.Config, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return gate.Config{}, fmt.Errorf("find %s beside this program: %w", gate.Plugin, err)

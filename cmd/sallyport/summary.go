@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/inspect/survey"
 )
 
-// printClosing is the end of every status: all that is wrong, or the words that nothing is.
-func printClosing(w io.Writer, wrong []string, well string, notes []cluster.Problem) {
+// printSummary ends every status: it lists what is wrong, or prints well if nothing is, and then the notes.
+func printSummary(w io.Writer, wrong []string, well string, notes []cluster.Problem) {
 	unanswered := slices.ContainsFunc(notes, func(n cluster.Problem) bool { return n.Reason == cluster.Unanswered })
 	switch {
 	case len(wrong) == 0 && unanswered:
@@ -30,16 +30,16 @@ func printClosing(w io.Writer, wrong []string, well string, notes []cluster.Prob
 	printNotes(w, notes)
 }
 
-// printNotes prints what may be meant, and is no problem.
+// printNotes prints findings that may be intended and do not count as problems.
 func printNotes(w io.Writer, notes []cluster.Problem) {
 	for _, n := range notes {
 		say(w, "note: %v\n", n)
 	}
 }
 
-// judged is what the doctor's checks find wrong in what these programs say of themselves. Their problems are not among
-// it, nor is what takes a look at their hosts.
-func judged(programs ...host.Status) (wrong []string) {
+// doctorFindings runs the doctor's checks on the programs' statuses, and returns the warnings and errors. It leaves out
+// the programs' own Problems, and the checks that need to examine a host.
+func doctorFindings(programs ...host.Status) (wrong []string) {
 	var hosts []doctor.Host
 	for _, s := range programs {
 		hosts = append(hosts, host.Said(s))
@@ -57,8 +57,8 @@ func judged(programs ...host.Status) (wrong []string) {
 	return wrong
 }
 
-// wrongIn a cluster is all that its overview shows and that is not right.
-func wrongIn(o survey.Overview) (wrong []string) {
+// clusterProblems returns a line for everything that is wrong in a cluster's overview.
+func clusterProblems(o survey.Overview) (wrong []string) {
 	var answered []host.Status
 	for _, side := range []struct {
 		program, lost string
@@ -76,19 +76,19 @@ func wrongIn(o survey.Overview) (wrong []string) {
 			}
 			if m.Status != nil {
 				s := *m.Status
-				s.Live, s.Apply = true, host.Apply{Done: true} // else it is the member's problem
+				s.Live, s.Apply = true, host.Apply{Done: true} // m.Problem has reported these already
 				answered = append(answered, s)
 			}
 		}
 	}
-	wrong = append(wrong, judged(answered...)...)
-	if names := unready(o.Routes); len(names) > 0 {
-		wrong = append(wrong, "EgressRoutes that are not ready, as their notes say: "+some(names))
+	wrong = append(wrong, doctorFindings(answered...)...)
+	if names := unreadyRoutes(o.Routes); len(names) > 0 {
+		wrong = append(wrong, "EgressRoutes that are not ready, as their notes say: "+abbreviate(names))
 	}
-	return append(wrong, texts(o.Problems)...)
+	return append(wrong, problemTexts(o.Problems)...)
 }
 
-func unready(routes []survey.Route) (names []string) {
+func unreadyRoutes(routes []survey.Route) (names []string) {
 	for _, r := range routes {
 		if r.Ready != "True" || r.Message != "" {
 			names = append(names, r.Name)
@@ -97,8 +97,8 @@ func unready(routes []survey.Route) (names []string) {
 	return names
 }
 
-// some of many names, for one line.
-func some(names []string) string {
+// abbreviate joins the first few names for one line, and counts the rest.
+func abbreviate(names []string) string {
 	const most = 5
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
@@ -106,7 +106,7 @@ func some(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-func texts(problems []cluster.Problem) (all []string) {
+func problemTexts(problems []cluster.Problem) (all []string) {
 	for _, p := range problems {
 		all = append(all, p.String())
 	}
