@@ -1,6 +1,5 @@
-// Package fastpath has the packets of established connections go beside netfilter, on agents and on
-// gateways. Nothing else depends on it: what it cannot do is a problem, and the packets take the slow
-// path.
+// Package fastpath lets the packets of established connections bypass netfilter, on agents and on gateways. Nothing
+// else depends on it: a failure is reported in the status, and the packets take the slow path.
 package fastpath
 
 import (
@@ -23,27 +22,27 @@ import (
 
 // Programs are attached to the interfaces of a host until they are closed.
 type Programs interface {
-	// LetNext waits for a connection that is worth it, and lets it go beside netfilter; os.ErrClosed
-	// after Close.
+	// LetNext waits for a connection with enough packets to be worth it, and moves it to the fast path. It returns
+	// os.ErrClosed after Close.
 	LetNext() error
-	// Counts of what went beside netfilter, out of pods and into them, by a counter below tcx.Counters.
+	// Counts returns the fast path's traffic out of pods and into them, for a counter below tcx.Counters.
 	Counts(counter int) (out, in tcx.Count, err error)
-	// Slow packets are those that passed netfilter.
+	// Slow returns how many packets passed netfilter.
 	Slow() (uint64, error)
-	// Aside are the interfaces whose packets all pass netfilter, and why.
+	// Aside returns the interfaces whose packets all pass netfilter, each with the reason.
 	Aside() map[string]string
-	// Flows that may go beside netfilter at this moment.
+	// Flows returns how many connections may use the fast path now.
 	Flows() (int, error)
 	Close() error
 }
 
-// A watcher are programs at interfaces where others may come who must see every packet.
+// A watcher is a Programs at interfaces where other software may attach filters that must see every packet.
 type watcher interface {
-	// Look for them, and make way.
+	// Look checks for such filters, and leaves their interfaces to the slow path.
 	Look() error
 }
 
-// Counts of what went beside netfilter since the process began.
+// Counts is the fast path's traffic since the process started.
 type Counts struct{ Out, In tcx.Count }
 
 func (c *Counts) add(out, in tcx.Count) {
@@ -51,10 +50,10 @@ func (c *Counts) add(out, in tcx.Count) {
 	c.In.Packets, c.In.Bytes = c.In.Packets+in.Packets, c.In.Bytes+in.Bytes
 }
 
-// Loop lets connections go, and counts what goes beside netfilter: by route, or all as that of no route, 0.
+// Loop moves connections to the fast path, and counts its traffic by route. An agent counts all traffic as route 0.
 type Loop struct {
-	// WatchEvery is how often that is looked for: what others forbid is to end within a second. 0 is never, for who is in
-	// the network of a single thread.
+	// WatchEvery is how often the loop looks for other software's filters: a connection that they forbid must end
+	// within a second. 0 means never, for a caller whose network namespace is that of a single thread.
 	WatchEvery time.Duration
 
 	node string
@@ -63,23 +62,23 @@ type Loop struct {
 
 	following sync.WaitGroup
 
-	mu       sync.Mutex
-	programs Programs          // nil: off, or not possible here
-	counters map[uint16]int    // by route
-	before   map[uint16]Counts // of programs before these
-	slow     uint64            // packets that passed them
-	done     chan struct{}     // closed when the programs are
-	failed   error
-	unseen   error // what kept Look from its work
-	marred   error // of connections that could not be let go
+	mu         sync.Mutex
+	programs   Programs          // nil: off, or not possible here
+	counters   map[uint16]int    // by route
+	pastCounts map[uint16]Counts // by route, of programs that were closed
+	pastSlow   uint64            // packets that passed netfilter while those were attached
+	done       chan struct{}     // closed together with the programs
+	notedErr   error             // from the last Note
+	lookErr    error             // from the last Look
+	letErr     error             // from the last LetNext
 }
 
-// New starts nothing.
+// New returns a Loop without programs. It starts nothing.
 func New(node string, mode Mode, log *slog.Logger) *Loop {
-	return &Loop{WatchEvery: 400 * time.Millisecond, node: node, mode: mode, log: log, counters: map[uint16]int{}, before: map[uint16]Counts{}}
+	return &Loop{WatchEvery: 400 * time.Millisecond, node: node, mode: mode, log: log, counters: map[uint16]int{}, pastCounts: map[uint16]Counts{}}
 }
 
-// Replace closes the programs and attaches others.
+// Replace closes the current programs, and then runs those that attach returns.
 func (l *Loop) Replace(attach func() (Programs, error)) error {
 	l.Close()
 	p, err := attach()
@@ -105,7 +104,7 @@ func (l *Loop) watch(w watcher, done <-chan struct{}) {
 		case <-done:
 			return
 		case <-ticker.C:
-			l.note(&l.unseen, w.Look())
+			l.note(&l.lookErr, w.Look())
 		}
 	}
 }
@@ -119,34 +118,34 @@ func (l *Loop) follow(p Programs) {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil // the connection ended meanwhile
 		}
-		l.note(&l.marred, err)
+		l.note(&l.letErr, err)
 	}
 }
 
-// Note what keeps the programs from their work; nil: nothing does.
-func (l *Loop) Note(err error) { l.note(&l.failed, err) }
+// Note records the error that keeps the programs from working. nil clears it.
+func (l *Loop) Note(err error) { l.note(&l.notedErr, err) }
 
-func (l *Loop) note(as *error, err error) {
+func (l *Loop) note(last *error, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case err == nil || *as != nil && (*as).Error() == err.Error():
+	case err == nil || *last != nil && (*last).Error() == err.Error():
 	case l.mode == Auto:
 		l.log.Info("established connections pass netfilter", "reason", err)
 	default:
 		l.log.Warn("established connections take the slow path", "error", err)
 	}
-	*as = err
+	*last = err
 }
 
-// Works says whether programs are attached and nothing keeps them from their work.
+// Works reports whether programs are attached and no error is noted.
 func (l *Loop) Works() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.programs != nil && l.failed == nil
+	return l.programs != nil && l.notedErr == nil
 }
 
-// Counter is that of a route from now on; false: all are taken.
+// Counter returns a route's counter, and assigns one on first use. It reports false if all are taken.
 func (l *Loop) Counter(route uint16) (int, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -158,7 +157,7 @@ func (l *Loop) Counter(route uint16) (int, bool) {
 	return n, has
 }
 
-// Routes by their counters.
+// Routes returns the route of each assigned counter.
 func (l *Loop) Routes() map[int]uint16 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -169,9 +168,9 @@ func (l *Loop) Routes() map[int]uint16 {
 	return routes
 }
 
-// counts by route. The caller has the lock.
+// counts returns the traffic by route. The caller holds l.mu.
 func (l *Loop) counts() (map[uint16]Counts, error) {
-	all := maps.Clone(l.before)
+	all := maps.Clone(l.pastCounts)
 	var errs []error
 	for route, n := range l.counters {
 		out, in, err := l.programs.Counts(n)
@@ -183,7 +182,7 @@ func (l *Loop) counts() (map[uint16]Counts, error) {
 	return all, errors.Join(errs...)
 }
 
-// Describe adds what went beside netfilter to the status, and gives it by route.
+// Describe adds the fast path's state and traffic to the status, and returns the traffic by route.
 func (l *Loop) Describe(s *host.Status) map[uint16]Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -193,13 +192,13 @@ func (l *Loop) Describe(s *host.Status) map[uint16]Counts {
 		sum.add(c.Out, c.In)
 	}
 	s.FastPath = &host.FastPath{PacketsOut: sum.Out.Packets, BytesOut: sum.Out.Bytes, PacketsIn: sum.In.Packets, BytesIn: sum.In.Bytes}
-	err = errors.Join(l.failed, l.marred, l.unseen, err)
-	slow := l.slow
+	err = errors.Join(l.notedErr, l.letErr, l.lookErr, err)
+	slow := l.pastSlow
 	if l.programs != nil {
 		flows, flowsErr := l.programs.Flows()
 		passed, slowErr := l.programs.Slow()
 		err = errors.Join(err, flowsErr, slowErr)
-		s.FastPath.On, s.FastPath.Flows = l.failed == nil, flows
+		s.FastPath.On, s.FastPath.Flows = l.notedErr == nil, flows
 		slow += passed
 		for where, why := range l.programs.Aside() {
 			s.FastPath.Aside = append(s.FastPath.Aside, host.Aside{Where: where, Why: why})
@@ -224,16 +223,16 @@ func (l *Loop) Describe(s *host.Status) map[uint16]Counts {
 func (l *Loop) Close() {
 	l.mu.Lock()
 	p := l.programs
-	l.before, _ = l.counts()
+	l.pastCounts, _ = l.counts()
 	if p != nil {
 		passed, _ := p.Slow()
-		l.slow += passed
+		l.pastSlow += passed
 	}
 	l.programs, l.counters = nil, map[uint16]int{}
 	l.mu.Unlock()
 	if p != nil {
 		close(l.done)
-		_ = p.Close() // the kernel does it at the end of the process in any case
+		_ = p.Close() // the kernel detaches them anyway when the process ends
 	}
 	l.following.Wait()
 }

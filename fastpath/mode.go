@@ -12,14 +12,15 @@ import (
 // Mode is the value of --fast-path.
 type Mode string
 
-// The choices. Auto steps aside where somebody counts what passes netfilter, and it is no problem where the kernel cannot.
+// The modes. Auto stays off on a host with conntrack accounting, and does not report a kernel without support as a
+// problem.
 const (
 	Auto Mode = "auto"
 	On   Mode = "true"
 	Off  Mode = "false"
 )
 
-// Set takes auto, and all words that a flag without it takes.
+// Set accepts auto, and every value of a boolean flag.
 func (m *Mode) Set(text string) error {
 	if text == string(Auto) {
 		*m = Auto
@@ -35,15 +36,15 @@ func (m *Mode) Set(text string) error {
 
 func (m *Mode) String() string { return string(*m) }
 
-// Type is that of the flag when there was no auto: it still takes all that a bool does.
+// Type returns "bool", because the flag accepts everything that a boolean flag does.
 func (m *Mode) Type() string { return "bool" }
 
 const accounting = "/proc/sys/net/netfilter/nf_conntrack_acct"
 
-// errCounted says that others count on this host what would go beside netfilter.
+// errCounted says that conntrack accounting is on, which would miss the fast path's packets.
 var errCounted = errors.New("net.netfilter.nf_conntrack_acct is 1: somebody counts each connection's packets")
 
-// Barred is why nothing on this host may go beside netfilter in a mode.
+// Barred returns why this host must not use the fast path in this mode, or nil if it may.
 func (m Mode) Barred() error {
 	if m != Auto {
 		return nil

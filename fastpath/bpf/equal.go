@@ -7,9 +7,9 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// Equal makes a map have what is wanted and nothing else, and tells whether anything was
-// taken away or changed. It adds before it deletes.
-func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (less bool, _ error) {
+// Equal makes the map hold exactly the entries of want, and reports whether it changed or deleted an existing entry. It
+// adds before it deletes. what names the entries in errors.
+func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed bool, _ error) {
 	have := map[K]V{}
 	var k K
 	var v V
@@ -25,19 +25,19 @@ func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (less bool, 
 		if is && had == v {
 			continue
 		}
-		less = less || is
+		changed = changed || is
 		if err := m.Put(k, v); err != nil {
-			return less, fmt.Errorf("put one of %d %s into their BPF map, which has room for %d: %w", len(want), what, m.MaxEntries(), err)
+			return changed, fmt.Errorf("put one of %d %s into their BPF map, which has room for %d: %w", len(want), what, m.MaxEntries(), err)
 		}
 	}
 	for k := range have {
 		if _, is := want[k]; is {
 			continue
 		}
-		less = true
+		changed = true
 		if err := m.Delete(k); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
 			return true, fmt.Errorf("delete one of the %s from their BPF map: %w", what, err)
 		}
 	}
-	return less, nil
+	return changed, nil
 }

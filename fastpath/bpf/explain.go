@@ -1,4 +1,4 @@
-// Package bpf is what the parts of the agent that load BPF programs share.
+// Package bpf has the code that the packages which load BPF programs share.
 package bpf
 
 import (
@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Explain adds the cure to an error of loading or attaching programs, which a kernel can
-// since that version of Linux, if it is built with the options.
+// Explain adds the cure to an error from loading or attaching programs. since is the oldest Linux version that can run
+// them, and options are the kernel build options that they need.
 func Explain(err error, since, options string) error {
 	switch {
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):

@@ -18,13 +18,13 @@ type key struct {
 	Addr  [16]byte
 }
 
-// value has ranges of ports; those not used are empty, their first after their last.
+// value is struct ports of retry.c. An unused range has First > Last.
 type value [portRanges]portRange
 
 type portRange struct{ First, Last uint16 }
 
-// apply makes the maps equal to what is wanted. In between, a connection may wait its
-// ordinary time, or one that has just lost its route the shorter one.
+// apply makes the maps equal to want. While it runs, a new connection may still get the ordinary wait, or one that has
+// just lost its route the shorter wait.
 func (m retryMaps) apply(want steer.Retries) error {
 	classes := map[[16]byte]uint32{}
 	for addr, class := range want.Classes {
@@ -42,12 +42,12 @@ func (m retryMaps) apply(want steer.Retries) error {
 func keyOf(d steer.Destination) key {
 	bits := d.Prefix.Bits()
 	if d.Prefix.Addr().Is4() {
-		bits += 96 // mapped
+		bits += 96 // IPv4 is mapped into IPv6
 	}
 	return key{Bits: uint32(32 + bits), Class: uint32(d.Class), Addr: d.Prefix.Addr().As16()}
 }
 
-// valueOf takes what there is no room for together with what lies between.
+// valueOf converts sorted port ranges. If there are too many, the last range grows to cover the rest, gaps included.
 func valueOf(ports []nf.Ports) value {
 	var v value
 	for i := range v {

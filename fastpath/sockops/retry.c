@@ -16,12 +16,13 @@
 
 char _license[] SEC("license") = "Apache-2.0";
 
-const volatile __u32 first_wait;   /* in the kernel's ticks; 0: as it is */
-const volatile __u32 more_retries; /* so that a connection tries for as long as it would have */
+const volatile __u32 first_wait;   /* before the second SYN, in jiffies; 0: unchanged */
+const volatile __u32 more_retries; /* extra SYNs, so that a connection gives up no sooner */
 
-const volatile __u32 least_wait;   /* of an established connection for an answer, in µs; 0: as it is */
+const volatile __u32 least_wait;   /* minimum RTO of an established connection, in µs; 0: unchanged */
 
-/* Connections of routes: whose second SYN comes sooner, who ask again sooner, and for which the kernel refused it. */
+/* Counters of routes' connections: those with a shorter SYN wait, those with a lower minimum RTO, and those for
+ * which the kernel refused a setting. */
 __u64 sooner, asking, refused;
 
 /* An IPv4 address is mapped into IPv6, whichever family the socket has (sk_daddr_set and
@@ -36,7 +37,7 @@ struct destination { /* struct bpf_lpm_trie_key */
 	struct address address;
 };
 
-/* A range that is not used ends before it begins. */
+/* An unused range has first > last. */
 struct ports {
 	struct {
 		__u16 first, last;
@@ -59,9 +60,9 @@ struct {
 	__type(value, struct ports);
 } sally_dests SEC(".maps");
 
-/* The kernel asks when a SYN is about to be sent, so that the addresses are known. It asks
- * again at each retry, when a packet is out (retransmits_timed_out, net/ipv4/tcp_timer.c), and
- * for the SYN-ACKs of servers, which are in another state. */
+/* The kernel calls the program just before it sends a SYN, when the addresses are known. It also calls it at each
+ * retransmission, when packets_out is set (retransmits_timed_out, net/ipv4/tcp_timer.c), and for servers' SYN-ACKs,
+ * whose sockets are in another state. */
 static __always_inline bool sends_first_syn(struct bpf_sock_ops *socket)
 {
 	return socket->op == BPF_SOCK_OPS_TIMEOUT_INIT && socket->state == BPF_TCP_SYN_SENT && !socket->packets_out;
@@ -100,7 +101,8 @@ static __always_inline bool raise_retries(struct bpf_sock_ops *socket)
 	return bpf_setsockopt(socket, IPPROTO_TCP, TCP_SYNCNT, &retries, sizeof(retries)) >= 0;
 }
 
-/* The first tries come one wait after the other, for the wait would double while a VIP moves. */
+/* Lowers the minimum RTO. Linear timeouts keep the wait from doubling during the first retransmissions, while a VIP
+ * moves. */
 static __always_inline bool ask_sooner(struct bpf_sock_ops *socket)
 {
 	int on = 1, least = least_wait;
@@ -108,7 +110,7 @@ static __always_inline bool ask_sooner(struct bpf_sock_ops *socket)
 	       bpf_setsockopt(socket, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, &on, sizeof(on)) >= 0;
 }
 
-/* Answers how long a connection waits before it sends its SYN again. */
+/* Tells the kernel how long a connection waits before it sends its SYN again. */
 SEC("sockops")
 int sally_syn_retry(struct bpf_sock_ops *socket)
 {
@@ -124,5 +126,5 @@ int sally_syn_retry(struct bpf_sock_ops *socket)
 			__sync_fetch_and_add(&refused, 1);
 		}
 	}
-	return 1; /* anything else is a refusal */
+	return 1; /* any other value tells the kernel that the program failed */
 }

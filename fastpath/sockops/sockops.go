@@ -1,10 +1,9 @@
-// Package sockops lets a connection that a route takes try again after a fraction of a second what a
-// moving VIP lost: its SYN, for which it would wait a second, or a request, for which TCP waits 200 ms,
-// however short the move was. A small BPF program answers the kernel's question for the time
-// (BPF_SOCK_OPS_TIMEOUT_INIT): for the SYNs of selected pods to their routes' destinations, and for
-// nothing else.
+// Package sockops makes the connections of routes retransmit sooner what was lost while a VIP moved. However short the
+// move was, TCP would wait a second to resend a SYN, and 200 ms to resend a request. A small BPF program supplies the
+// timeout when the kernel asks for it (BPF_SOCK_OPS_TIMEOUT_INIT), and only for the SYNs of selected pods to their
+// routes' destinations.
 //
-// It lives as long as the process that attached it and leaves nothing behind.
+// The program lives as long as the process that attached it, and leaves nothing behind.
 package sockops
 
 import (
@@ -22,36 +21,37 @@ import (
 
 //go:generate go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types retry retry.c -- -mcpu=v3 -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu
 
-// Waits are after how long a connection tries again; 0 leaves it as it is.
+// Waits are the retransmission timeouts to set. 0 leaves the kernel's.
 type Waits struct {
-	SYN     time.Duration // sends its SYN a second time
-	Request time.Duration // sends again what the partner has not acknowledged, at the least
+	SYN     time.Duration // before the second SYN
+	Request time.Duration // at least, before unacknowledged data is sent again
 }
 
 const (
-	ordinary = time.Second            // TCP_TIMEOUT_INIT, include/net/tcp.h; RFC 6298 section 2
-	least    = 200 * time.Millisecond // TCP_RTO_MIN
+	defaultSYNWait = time.Second            // TCP_TIMEOUT_INIT, include/net/tcp.h; RFC 6298 section 2
+	defaultMinRTO  = 200 * time.Millisecond // TCP_RTO_MIN
 )
 
-// bounds of the waits. Sooner, every connection to a partner that is a continent away would send two SYNs; later is
-// what the kernel does. A kernel's tick has up to 10 ms, and it takes no less than two.
+// bounds limit the waits. With a shorter SYN wait, every connection to a partner on another continent would send two
+// SYNs. The minimum RTO must be two jiffies or more, and a jiffy lasts up to 10 ms. The upper bounds are the kernel's
+// defaults.
 var bounds = []struct {
 	flag              string
 	of                func(Waits) time.Duration
 	shortest, longest time.Duration
 }{
-	{"--syn-retry", func(w Waits) time.Duration { return w.SYN }, 50 * time.Millisecond, ordinary},
-	{"--request-retry", func(w Waits) time.Duration { return w.Request }, 20 * time.Millisecond, least},
+	{"--syn-retry", func(w Waits) time.Duration { return w.SYN }, 50 * time.Millisecond, defaultSYNWait},
+	{"--request-retry", func(w Waits) time.Duration { return w.Request }, 20 * time.Millisecond, defaultMinRTO},
 }
 
-// Counts of connections that a route took since the program was attached.
+// Counts are the numbers of routes' connections since the program was attached.
 type Counts struct {
-	Sooner  uint64 // those that would have sent their second SYN sooner
-	Asking  uint64 // those that would have sent a request again sooner
-	Refused uint64 // those for which the kernel did not allow it
+	Sooner  uint64 // got the shorter SYN wait
+	Asking  uint64 // got the lower minimum RTO
+	Refused uint64 // the kernel refused a setting
 }
 
-// Check says what is wrong with the waits.
+// Check returns an error for each wait that is out of bounds.
 func (w Waits) Check() error {
 	var errs []error
 	for _, b := range bounds {
@@ -62,19 +62,18 @@ func (w Waits) Check() error {
 	return errors.Join(errs...)
 }
 
-// Program is attached to a control group.
+// Program is the BPF program, attached to a cgroup.
 type Program struct {
 	kernel retryObjects
 	link   link.Link
 }
 
-// Attach attaches a program to the processes of a control group and of those below it,
-// which knows no connection yet.
+// Attach attaches the program to a cgroup and its descendants. It affects no connection until Apply is called.
 func Attach(cgroup string, waits Waits) (*Program, error) {
 	if err := waits.Check(); err != nil {
 		return nil, err
 	}
-	path, err := hierarchy(cgroup)
+	path, err := cgroup2Root(cgroup)
 	if err != nil {
 		return nil, err
 	}
@@ -111,8 +110,7 @@ func (p *Program) load(waits Waits) error {
 	return nil
 }
 
-// jiffies is a time in the kernel's ticks, rounded up. The resolution of the coarse
-// clock is one tick.
+// jiffies converts d to kernel ticks, rounding up. The resolution of the coarse clock is one tick.
 func jiffies(d time.Duration) (uint32, error) {
 	var tick unix.Timespec
 	if err := unix.ClockGetres(unix.CLOCK_MONOTONIC_COARSE, &tick); err != nil {
@@ -121,19 +119,19 @@ func jiffies(d time.Duration) (uint32, error) {
 	return uint32((d.Nanoseconds() + tick.Nano() - 1) / tick.Nano()), nil
 }
 
-// moreRetries make up for waits that begin shorter and double as before, so that a
-// connection goes on trying for about as long as it would have.
+// moreRetries returns how many extra SYNs make up for a shorter first wait. The wait still doubles each time, so with
+// them a connection keeps trying for about as long as it would have.
 func moreRetries(first time.Duration) int32 {
 	if first == 0 {
 		return 0
 	}
-	return int32(bits.Len64(uint64((ordinary - 1) / first)))
+	return int32(bits.Len64(uint64((defaultSYNWait - 1) / first)))
 }
 
-// Apply makes the program know these connections, and no others.
+// Apply sets the pods and destinations whose connections the program affects.
 func (p *Program) Apply(r steer.Retries) error { return p.kernel.apply(r) }
 
-// Counts since it was attached.
+// Counts returns the counts since the program was attached.
 func (p *Program) Counts() (c Counts, _ error) {
 	err := errors.Join(p.kernel.Sooner.Get(&c.Sooner), p.kernel.Asking.Get(&c.Asking), p.kernel.Refused.Get(&c.Refused))
 	if err != nil {
@@ -142,5 +140,5 @@ func (p *Program) Counts() (c Counts, _ error) {
 	return c, nil
 }
 
-// Close detaches it.
+// Close detaches the program.
 func (p *Program) Close() error { return errors.Join(p.link.Close(), p.kernel.Close()) }

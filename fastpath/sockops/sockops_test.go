@@ -37,7 +37,7 @@ func newWorld(t *testing.T) world {
 	if out, err := exec.Command("sh", "-ec", network).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	root, err := hierarchy("/sys/fs/cgroup")
+	root, err := cgroup2Root("/sys/fs/cgroup")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,23 +8,23 @@
 #include "pass.h"
 
 #define MOST_VIPS 64
-#define MOST_COUNTERS 8192 /* two for a route: out, and home */
+#define MOST_COUNTERS 8192 /* two for each route: out to the partner, and home to the pod */
 
-/* What nothing was seen of for so long is learned anew. */
+/* A connection whose leases have been over for this long is learned again. */
 #define REMEMBERED (8 * SECOND)
 
-/* One direction of a connection, and what its packets become. */
+/* One direction of a connection, and how its packets are translated. */
 struct half {
-	__u64 until; /* of bpf_ktime_get_boot_ns: the slow path's word is good */
-	/* What is sealed, with the key. */
+	__u64 until; /* end of the lease, by bpf_ktime_get_boot_ns */
+	/* The seal covers the key, and the fields from ends to interface. */
 	struct ends ends; /* of the tunnel */
 	struct source becomes;
 	__u32 vip;
 	__u32 counter;
-	__u32 interface; /* by which the slow path sends out */
+	__u32 interface; /* by which the slow path sends to the partner */
 
 	__u32 slow; /* packets that netfilter saw */
-	__u32 open; /* 0: only counted yet */
+	__u32 open; /* 0: not on the fast path yet, only counted */
 	__u64 seal;
 };
 
@@ -37,8 +37,8 @@ struct halves {
 	__type(value, struct half);
 };
 
-struct halves sally_out SEC(".maps");  /* by the pod's end, of what becomes the VIP's */
-struct halves sally_home SEC(".maps"); /* by the VIP's end, of replies that become the pod's */
+struct halves sally_out SEC(".maps");  /* packets to partners, keyed by the pod's address and port */
+struct halves sally_home SEC(".maps"); /* replies, keyed by the VIP's address and port */
 
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
@@ -48,17 +48,18 @@ struct {
 } sally_vips SEC(".maps");
 
 struct seen {
-	struct key connection; /* by the VIP's end */
+	struct key connection; /* with the VIP as its source */
 	__u64 interface;
 };
 
-/* Connections that the gateway may open. One that finds no room is told of again. */
+/* Candidates for the fast path, for the gateway process. A connection that finds the ring full is reported again
+ * later. */
 struct {
 	__uint(type, BPF_MAP_TYPE_RINGBUF);
 	__uint(max_entries, 1 << 14);
 } sally_long SEC(".maps");
 
-/* Packets that passed netfilter, out to partners and home from them. */
+/* Packets that passed netfilter: to partners at 0, from partners at 1. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
 	__uint(max_entries, 2);
@@ -94,9 +95,9 @@ static __always_inline void forget(void *here, void *there, const struct key *fl
 	bpf_map_delete_elem(here, flow);
 }
 
-/* Tells whether a packet may go beside netfilter, and what becomes of it: while the slow path's word for this
- * direction is good, and the fence open for the VIP. Past that instant, whatever became of the process that
- * moves it, packets meet the fence's tables. A connection that ends is forgotten. */
+/* Reports whether a packet may take the fast path, and copies its translation to half. It may while this direction's
+ * lease lasts and the VIP's fence is open. After that, packets meet the fence's nftables rules, even if the process
+ * that renews the fence hangs or has died. A SYN, FIN or RST deletes the connection. */
 static __always_inline bool look_up(struct __sk_buff *skb, __u32 at, bool reply, struct key *flow,
 				    struct packet *p, struct half *half)
 {
@@ -119,8 +120,8 @@ static __always_inline bool look_up(struct __sk_buff *skb, __u32 at, bool reply,
 	return now < half->until && is_open(half->vip, now);
 }
 
-/* Sends what came from a node on to the partner, as the VIP, by the interface of its flow, where what limits
- * traffic still sees it. */
+/* Translates a packet from a node to the VIP, and sends it to the partner. It leaves by the egress of the flow's
+ * interface, so traffic shaping there still sees it. */
 static __always_inline int to_partner(struct __sk_buff *skb, __u32 at, const struct ends *ends)
 {
 	struct key flow;
@@ -132,7 +133,7 @@ static __always_inline int to_partner(struct __sk_buff *skb, __u32 at, const str
 	const struct way *way = find_way(skb, &flow, p.v6, p.v6 ? 0 : p.tos, tunnel.interface);
 	if (!way || size_of(skb, &p) > way->mtu)
 		return NEXT;
-	if (way->interface != half.interface) /* the slow path took another, and is to decide anew */
+	if (way->interface != half.interface) /* the route has changed: the slow path decides again */
 		return NEXT;
 
 	if (!translate(skb, &flow, &p, false, &half.becomes) || !count(&sally_routes, half.counter, skb, &p))
@@ -145,7 +146,7 @@ static __always_inline int to_partner(struct __sk_buff *skb, __u32 at, const str
 	return bpf_redirect(half.interface, 0);
 }
 
-/* At the way in of tunnel packets to a VIP. */
+/* Ingress of the interface where tunnel packets to a VIP arrive. */
 SEC("tcx/ingress")
 int sally_from_wire(struct __sk_buff *skb)
 {
@@ -153,7 +154,7 @@ int sally_from_wire(struct __sk_buff *skb)
 	return came_on_wire(skb, &ends) ? to_partner(skb, ON_WIRE, &ends) : NEXT;
 }
 
-/* At the tunnel device's way in, which opened what the wire's program left to it. */
+/* Ingress of the tunnel device, which decapsulates the packets that sally_from_wire left to it. */
 SEC("tcx/ingress")
 int sally_from_tun(struct __sk_buff *skb)
 {
@@ -179,8 +180,8 @@ static __always_inline int to_node(struct __sk_buff *skb)
 	return wraps ? wrap(skb, &p, &half.ends, &ethernet) : by_device(skb, &p, &half.ends);
 }
 
-/* At the way in of what partners send to a VIP: replies of fresh flows go into the tunnel, to their pod's
- * node. */
+/* Ingress of the interface where partners reach a VIP. Replies of flows with a lease go into the tunnel, to their
+ * pod's node. */
 SEC("tcx/ingress")
 int sally_replies(struct __sk_buff *skb)
 {
@@ -188,13 +189,13 @@ int sally_replies(struct __sk_buff *skb)
 	struct packet p;
 	int verdict = to_node(skb);
 	if (verdict == NEXT && parse(skb, ETH_HLEN, true, &flow, &p) != OTHER && is_vip(&flow.src) &&
-	    flow.src_port != tunnel.port) /* what nodes send to the VIP is no reply */
+	    flow.src_port != tunnel.port) /* a tunnel packet from a node is no reply */
 		count(&sally_slow, 1, skb, &p);
 	return verdict;
 }
 
-/* Gives one half of a connection a lease, if the other half is the same connection's. A connection of which
- * nothing was seen for some time may have ended, and another pod may have its translation. */
+/* Renews the lease of one half of a connection, if both halves belong to the same connection. It refuses after a
+ * long silence: the connection may have ended, and another pod may have its VIP and port by now. */
 static __always_inline bool lend(struct half *to, const struct half *whole, const struct key *flow)
 {
 	if (!same(&to->becomes.address, &flow->src) || to->becomes.port != flow->src_port)
@@ -206,9 +207,9 @@ static __always_inline bool lend(struct half *to, const struct half *whole, cons
 	return true;
 }
 
-/* At the way out to partners. What comes there by itself was admitted and translated by netfilter, and let
- * through by the fence: packets of its pod need not be for the next second. Of what is not known yet,
- * packets are counted. */
+/* Egress towards partners. A packet that the fast path did not send was admitted and translated by netfilter and
+ * passed the fence, so the flow's packets may skip all that for the next second. For a connection that is not on the
+ * fast path yet, this counts the packets. */
 SEC("tcx/egress")
 int sally_lend_out(struct __sk_buff *skb)
 {
@@ -238,15 +239,15 @@ int sally_lend_out(struct __sk_buff *skb)
 		return NEXT;
 	}
 	__u32 slow = ++home->slow;
-	if (slow >= LONG && !(slow & (slow - 1))) { /* what cannot be let go is told of ever more seldom */
+	if (slow >= LONG && !(slow & (slow - 1))) { /* at powers of two: back off if the gateway declines it */
 		struct seen seen = {.connection = flow, .interface = skb->ifindex};
 		bpf_ringbuf_output(&sally_long, &seen, sizeof(seen), 0);
 	}
 	return NEXT;
 }
 
-/* At the way out to nodes, behind the rules for what the host itself sends: past those go the next ones. Replies that
- * come there by themselves get a lease: tracking knows them, and those of the next second need not be looked at. */
+/* Egress towards nodes, behind the host's output rules, which the fast path skips too. A reply that the fast path
+ * did not send renews the lease: conntrack knows the connection, so the replies of the next second need no check. */
 SEC("tcx/egress")
 int sally_lend_wire(struct __sk_buff *skb)
 {

@@ -19,21 +19,21 @@ import (
 // mostVIPs is MOST_VIPS of gateway.c.
 const mostVIPs = 64
 
-// Address is a VIP that may be held here.
+// Address is a VIP that this gateway may hold.
 type Address struct {
 	VIP, Inside  netip.Addr
 	Outer, Inner int // the interfaces where partners and nodes reach it
 }
 
-// Front is what a gateway's programs have built in.
+// Front is the configuration that a gateway's programs are loaded with.
 type Front struct {
 	Device
 	VIPs []Address
-	// Aside are interfaces of other VIPs, whose packets all pass netfilter, and why.
+	// Aside maps the interfaces of the remaining VIPs, whose packets all pass netfilter, to the reason.
 	Aside map[string]string
 }
 
-// Equal tells whether two are the same.
+// Equal reports whether g and h are the same.
 func (g Front) Equal(h Front) bool {
 	return g.Device == h.Device && slices.Equal(g.VIPs, h.VIPs) && maps.Equal(g.Aside, h.Aside)
 }
@@ -45,24 +45,24 @@ func (g Front) localOf(v6 bool) netip.Addr {
 	return g.Local
 }
 
-// Gateway carries established connections beside netfilter on a gateway: what their pods send becomes
-// what the slow path makes of it, and what the partners answer likewise.
+// Gateway is the fast path of a gateway. It translates and forwards the packets of established connections, in both
+// directions, as the slow path would.
 type Gateway struct {
 	front  Front
 	pass   *Pass
 	kernel gatewayObjects
 	seal   seal
-	family family
+	own    ownPrograms
 	links  []link.Link
 	long   *ringbuf.Reader
 }
 
-// OpenGateway attaches to a gateway's interfaces. No connection is known yet.
+// OpenGateway loads the programs and attaches them to the gateway's interfaces. They know no connection yet.
 func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
-	p := &Gateway{front: g, pass: pass, family: family{}, seal: newSeal()}
+	p := &Gateway{front: g, pass: pass, own: ownPrograms{}, seal: newSeal()}
 	defer func() {
 		if err != nil {
-			err = explained(errors.Join(err, p.Close()))
+			err = explain(errors.Join(err, p.Close()))
 		}
 	}()
 	if len(g.VIPs) > mostVIPs {
@@ -72,7 +72,7 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := load(spec, g.Device, p.seal, &p.kernel, pass.shared(spec)); err != nil {
+	if err := load(spec, g.Device, p.seal, &p.kernel, pass.loadOptions(spec)); err != nil {
 		return nil, err
 	}
 	for _, v := range g.VIPs {
@@ -84,7 +84,7 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		return nil, fmt.Errorf("read a BPF map: %w", err)
 	}
 	k := p.kernel.gatewayPrograms
-	if err := p.family.introduce(k.SallyFromTun, k.SallyFromWire, k.SallyLendWire, k.SallyLendOut, k.SallyReplies); err != nil {
+	if err := p.own.register(k.SallyFromTun, k.SallyFromWire, k.SallyLendWire, k.SallyLendOut, k.SallyReplies); err != nil {
 		return nil, err
 	}
 	type place struct {
@@ -92,7 +92,7 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		at      ebpf.AttachType
 		index   int
 	}
-	places := map[place]bool{ // VIPs may share them
+	places := map[place]bool{ // a set, because VIPs may share interfaces
 		{k.SallyFromTun, ebpf.AttachTCXIngress, g.Index}:    true,
 		{k.SallyLendWire, ebpf.AttachTCXEgress, g.Underlay}: true,
 	}
@@ -118,8 +118,8 @@ type Seen struct {
 	Interface    int
 }
 
-// Long waits until the slow path has translated some packets of a connection; os.ErrClosed after Close.
-// One that is not let go is told of again.
+// Long waits until the slow path has translated several packets of a connection, and returns the connection. Unless it
+// is given to Let, it is reported again later. Long returns os.ErrClosed after Close.
 func (p *Gateway) Long() (Seen, error) {
 	var event struct {
 		Key       key
@@ -151,8 +151,8 @@ type Pair struct {
 // Counters is how many routes can be counted, MOST_COUNTERS / 2 of gateway.c.
 const Counters = 4096
 
-// Let a connection go beside netfilter. It does so when the slow path has let out another packet of
-// it, in either direction: if it has ended meanwhile, it never does.
+// Let moves a connection to the fast path. Each direction takes effect when the slow path next lets one of its packets
+// out, so a connection that has ended meanwhile never uses the fast path.
 func (p *Gateway) Let(c Pair) error {
 	i := slices.IndexFunc(p.front.VIPs, func(v Address) bool { return v.VIP == c.VIP.Addr() })
 	if i < 0 {
@@ -168,14 +168,14 @@ func (p *Gateway) Let(c Pair) error {
 		}
 	}
 	home := half{
-		Until: now, Far: node, Near: p.front.localOf(c.VIP.Addr().Is6()).As16(), Addr: pod, Port: inside.SrcPort, Sum: exchange(vip, pod),
+		Until: now, Far: node, Near: p.front.localOf(c.VIP.Addr().Is6()).As16(), Addr: pod, Port: inside.SrcPort, Sum: checksumDelta(vip, pod),
 		VIP: number, Counter: uint32(2*c.Counter + intoPods), Open: 1,
 	}
 	out := half{
-		Until: now, Far: node, Near: p.front.VIPs[i].Inside.As16(), Addr: vip, Port: outside.SrcPort, Sum: exchange(pod, vip),
+		Until: now, Far: node, Near: p.front.VIPs[i].Inside.As16(), Addr: vip, Port: outside.SrcPort, Sum: checksumDelta(pod, vip),
 		VIP: number, Counter: uint32(2*c.Counter + outOfPods), Interface: uint32(c.Interface), Open: 1,
 	}
-	home.Seal, out.Seal = p.seal.sealed(outside, home), p.seal.sealed(inside, out)
+	home.Seal, out.Seal = p.seal.ofHalf(outside, home), p.seal.ofHalf(inside, out)
 	err := p.kernel.SallyHome.Put(outside, home)
 	if err == nil {
 		err = p.kernel.SallyOut.Put(inside, out)
@@ -186,15 +186,15 @@ func (p *Gateway) Let(c Pair) error {
 	return nil
 }
 
-// other is the connection's key in the other map.
+// other returns the connection's key in the other map.
 func (h half) other(k key) key {
 	k.Src, k.SrcPort = h.Addr, h.Port
 	return k
 }
 
-// exchange is what a sum of TCP or of a header, before it is inverted, gains when one address takes another's
-// place (RFC 1624).
-func exchange(from, to [16]byte) uint16 {
+// checksumDelta returns what replacing one address by another adds to a TCP, UDP or IP checksum, before the checksum is
+// inverted (RFC 1624).
+func checksumDelta(from, to [16]byte) uint16 {
 	var sum uint32
 	for i := 0; i < 16; i += 2 {
 		sum += uint32(^binary.NativeEndian.Uint16(from[i:])) + uint32(binary.NativeEndian.Uint16(to[i:]))
@@ -205,18 +205,19 @@ func exchange(from, to [16]byte) uint16 {
 	return uint16(sum)
 }
 
-// forget a connection, whichever half of it is left.
+// forget deletes both halves of a connection. Either may be missing.
 func (p *Gateway) forget(inside, outside key) error {
 	return errors.Join(forget(p.kernel.SallyOut, inside), forget(p.kernel.SallyHome, outside))
 }
 
-// Known is a connection that may go beside netfilter, as far as somebody has to judge it.
+// Known describes a connection on the fast path, for the caller of End to decide on.
 type Known struct {
 	Pod, Node netip.Addr
 	Counter   int
 }
 
-// End what is over, at once. What was let go meanwhile gets no packet from the slow path any more.
+// End removes the connections for which over returns true, at once. A connection that Let adds meanwhile is harmless:
+// the slow path no longer passes its packets, so it gets no lease.
 func (p *Gateway) End(over func(Known) bool) error {
 	type pair struct{ inside, outside key }
 	var gone []pair
@@ -231,24 +232,24 @@ func (p *Gateway) End(over func(Known) bool) error {
 	return errors.Join(errs...)
 }
 
-// Counts of what went beside netfilter for a route since it was opened, out of pods and into them.
+// Counts returns a route's traffic on the fast path since OpenGateway, out of pods and into them.
 func (p *Gateway) Counts(counter int) (out, in Count, err error) {
 	out, err = count(p.kernel.SallyRoutes, 2*counter+outOfPods)
 	in, inErr := count(p.kernel.SallyRoutes, 2*counter+intoPods)
 	return out, in, errors.Join(err, inErr)
 }
 
-// Slow packets are those of VIPs that passed netfilter since it was opened, both ways.
+// Slow returns how many packets of VIPs passed netfilter since OpenGateway, in both directions.
 func (p *Gateway) Slow() (uint64, error) {
 	out, err := count(p.kernel.SallySlow, outOfPods)
 	in, inErr := count(p.kernel.SallySlow, intoPods)
 	return out.Packets + in.Packets, errors.Join(err, inErr)
 }
 
-// Aside are the interfaces of VIPs whose packets all pass netfilter, and why.
+// Aside returns the interfaces of VIPs whose packets all pass netfilter, each with the reason.
 func (p *Gateway) Aside() map[string]string { return p.front.Aside }
 
-// Flows that may go beside netfilter at this moment.
+// Flows returns how many connections have a lease in at least one direction.
 func (p *Gateway) Flows() (n int, err error) {
 	now := uint64(boottime.Now())
 	err = each(p.kernel.SallyHome, func(outside key, h half) {
@@ -260,12 +261,12 @@ func (p *Gateway) Flows() (n int, err error) {
 	return n, err
 }
 
-// Front that it was opened for.
+// Front returns the configuration that OpenGateway was given.
 func (p *Gateway) Front() Front { return p.front }
 
-// Close detaches it; packets take the slow path.
+// Close detaches the programs; packets take the slow path.
 func (p *Gateway) Close() error {
-	errs := []error{closeAll(p.links), p.family.close()}
+	errs := []error{closeAll(p.links), p.own.close()}
 	if p.long != nil {
 		errs = append(errs, p.long.Close())
 	}

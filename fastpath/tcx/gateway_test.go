@@ -69,7 +69,7 @@ func (p *Gateway) lend(t *testing.T, c Pair, out func(*half), home func(*half)) 
 	o.Until, h.Until = 1<<62, 1<<62
 	out(&o)
 	home(&h)
-	o.Seal, h.Seal = p.seal.sealed(inside, o), p.seal.sealed(outside, h)
+	o.Seal, h.Seal = p.seal.ofHalf(inside, o), p.seal.ofHalf(outside, h)
 	if err := errors.Join(p.kernel.SallyOut.Put(inside, o), p.kernel.SallyHome.Put(outside, h)); err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Find reads from the kernel what the programs have built in.
+// Find reads from the kernel the configuration that the programs are loaded with.
 func Find(c tunnel.Config, local, local6 netip.Addr) (Device, error) {
 	d := Device{Port: c.Port, VNI: c.VNI, Local: local, Local6: local6}
 	dev, err := net.InterfaceByName(c.Device)
@@ -25,13 +25,13 @@ func Find(c tunnel.Config, local, local6 netip.Addr) (Device, error) {
 		return d, fmt.Errorf("find %s: %w", c.Device, err)
 	}
 	d.Index, d.MTU = dev.Index, dev.MTU
-	if err := scan("ip_local_port_range", &d.FirstPort, &d.LastPort); err != nil {
+	if err := readSysctl("ip_local_port_range", &d.FirstPort, &d.LastPort); err != nil {
 		return d, err
 	}
-	if err := scan("ip_default_ttl", &d.TTL); err != nil {
+	if err := readSysctl("ip_default_ttl", &d.TTL); err != nil {
 		return d, err
 	}
-	// What IPsec would encrypt must not go past it.
+	// Tunnel packets must not bypass IPsec, which might encrypt them.
 	policies, err := listed.Whole(func() ([]netlink.XfrmPolicy, error) { return netlink.XfrmPolicyList(netlink.FAMILY_ALL) })
 	if err != nil && !errors.Is(err, unix.ENOPROTOOPT) && !errors.Is(err, unix.EPROTONOSUPPORT) {
 		return d, fmt.Errorf("list IPsec policies: %w", err)
@@ -57,12 +57,12 @@ func Find(c tunnel.Config, local, local6 netip.Addr) (Device, error) {
 		if !isEthernet(at) {
 			continue
 		}
-		others, err := passed(at.Index)
+		others, err := hasForeignFilters(at.Index)
 		if err != nil {
 			return d, err
 		}
 		if others {
-			d.Why = fmt.Sprintf("%s: %s", at.Name, filtered)
+			d.Why = fmt.Sprintf("%s: %s", at.Name, whyFiltered)
 			continue
 		}
 		d.Underlay, d.Why = at.Index, ""
@@ -74,16 +74,17 @@ func isEthernet(at *netlink.LinkAttrs) bool {
 	return at.EncapType == "ether" && at.Flags&net.FlagLoopback == 0
 }
 
-// passed tells whether others have something at an interface that would not see what is taken there.
-func passed(index int) (bool, error) {
-	do, err := disciplines()
-	if err != nil || do[index] == filtered {
+// hasForeignFilters reports whether other software has tc filters or BPF programs at an interface. They would miss the
+// packets that the fast path takes.
+func hasForeignFilters(index int) (bool, error) {
+	reasons, err := qdiscReasons()
+	if err != nil || reasons[index] == whyFiltered {
 		return true, err
 	}
-	return family(nil).foreign(index)
+	return ownPrograms(nil).hasForeign(index)
 }
 
-func scan(name string, into ...any) error {
+func readSysctl(name string, into ...any) error {
 	text, err := os.ReadFile("/proc/sys/net/ipv4/" + name)
 	if err != nil {
 		return fmt.Errorf("read a setting of IPv4: %w", err)
@@ -94,23 +95,24 @@ func scan(name string, into ...any) error {
 	return nil
 }
 
-// Why packets of an interface do not go beside netfilter.
+// Reasons why an interface's packets take the slow path.
 const (
-	noVeth     = "not a veth"
-	switched   = "a port of Open vSwitch, which tracks connections itself"
-	noEthernet = "not Ethernet"
-	shaped     = "shaped by a queueing discipline"
-	filtered   = "others have filters or BPF programs there"
+	whyNoVeth      = "not a veth"
+	whyOpenVSwitch = "a port of Open vSwitch, which tracks connections itself"
+	whyNoEthernet  = "not Ethernet"
+	whyShaped      = "shaped by a queueing discipline"
+	whyFiltered    = "others have filters or BPF programs there"
 )
 
-// interfaces are the host's names of them, and why some are no place for a pod's programs whatever is attached there: a reply
-// must be handed to their other end, and nobody may judge TCP's windows of what he does not see.
+// interfaces returns the names of the host's interfaces by index, and why some can never have a pod's programs. A reply
+// is redirected to the interface's peer, which needs a veth. Open vSwitch checks TCP windows itself, which fails if it
+// misses packets.
 func interfaces() (names, unfit map[int]string, err error) {
 	links, err := listed.Whole(netlink.LinkList)
 	if err != nil {
 		return nil, nil, fmt.Errorf("list interfaces: %w", err)
 	}
-	names, unfit = map[int]string{0: "pods whose interface is not known"}, map[int]string{0: noVeth}
+	names, unfit = map[int]string{0: "pods whose interface is not known"}, map[int]string{0: whyNoVeth}
 	kinds := map[int]string{}
 	for _, l := range links {
 		names[l.Attrs().Index], kinds[l.Attrs().Index] = l.Attrs().Name, l.Type()
@@ -118,39 +120,39 @@ func interfaces() (names, unfit map[int]string, err error) {
 	for _, l := range links {
 		switch at := l.Attrs(); {
 		case l.Type() != "veth":
-			unfit[at.Index] = noVeth
+			unfit[at.Index] = whyNoVeth
 		case kinds[at.MasterIndex] == "openvswitch":
-			unfit[at.Index] = switched
+			unfit[at.Index] = whyOpenVSwitch
 		}
 	}
 	return names, unfit, nil
 }
 
-// plainQueues are disciplines that the kernel or a distribution gives every interface. They limit nobody.
+// plainQueues are the qdiscs that the kernel or a distribution puts on every interface. They limit no traffic.
 var plainQueues = []string{"noqueue", "mq", "pfifo_fast", "fq", "fq_codel"}
 
-// disciplines gives, by interface, what a queueing discipline there does to packets: that of the bandwidth plugin, or
-// filters of another's.
-func disciplines() (map[int]string, error) {
+// qdiscReasons returns, by interface, why a qdisc rules out the fast path: it shapes traffic, as the bandwidth plugin's
+// does, or it carries other software's filters.
+func qdiscReasons() (map[int]string, error) {
 	all, err := listed.Whole(func() ([]netlink.Qdisc, error) { return netlink.QdiscList(nil) })
 	if err != nil {
 		return nil, fmt.Errorf("list queueing disciplines: %w", err)
 	}
-	do := map[int]string{}
+	reasons := map[int]string{}
 	for _, q := range all {
 		switch index := q.Attrs().LinkIndex; {
 		case q.Type() == "ingress" || q.Type() == "clsact":
-			do[index] = filtered
+			reasons[index] = whyFiltered
 		case !slices.Contains(plainQueues, q.Type()):
-			do[index] = shaped
+			reasons[index] = whyShaped
 		}
 	}
-	return do, nil
+	return reasons, nil
 }
 
-// judge says of each interface why its packets do not go beside netfilter; "": they do.
-func (p *Path) judge(homes map[netip.Addr]int) (map[int]string, error) {
-	do, err := disciplines()
+// slowReasons returns, for each pod's interface, why its packets take the slow path, or "" if they need not.
+func (p *Path) slowReasons(homes map[netip.Addr]int) (map[int]string, error) {
+	reasons, err := qdiscReasons()
 	if err != nil {
 		return nil, err
 	}
@@ -159,22 +161,22 @@ func (p *Path) judge(homes map[netip.Addr]int) (map[int]string, error) {
 		if _, judged := why[index]; judged {
 			continue
 		}
-		if why[index] = cmp.Or(p.unfit[index], do[index]); why[index] != "" {
+		if why[index] = cmp.Or(p.unfit[index], reasons[index]); why[index] != "" {
 			continue
 		}
-		others, err := p.family.foreign(index)
+		others, err := p.own.hasForeign(index)
 		if err != nil {
 			return nil, err
 		}
 		if others {
-			why[index] = filtered
+			why[index] = whyFiltered
 		}
 	}
 	return why, nil
 }
 
-// FindFront reads from the kernel what a gateway's programs have built in. A VIP of which an interface is
-// not Ethernet, or has filters of somebody else where packets come in, is left to the slow path.
+// FindFront reads from the kernel the configuration that a gateway's programs are loaded with. It leaves a VIP to the
+// slow path if one of its interfaces is not Ethernet, or has other software's filters.
 func FindFront(c tunnel.Config, local, local6 netip.Addr, vips []vip.VIP) (Front, error) {
 	d, err := Find(c, local, local6)
 	g := Front{Device: d}
@@ -191,12 +193,12 @@ func FindFront(c tunnel.Config, local, local6 netip.Addr, vips []vip.VIP) (Front
 			return 0, fmt.Errorf("find %s: %w", name, err)
 		}
 		if !isEthernet(l.Attrs()) {
-			g.Aside[name] = noEthernet
+			g.Aside[name] = whyNoEthernet
 			return 0, nil
 		}
-		others, err := passed(l.Attrs().Index)
+		others, err := hasForeignFilters(l.Attrs().Index)
 		if err != nil || others {
-			g.Aside[name] = filtered
+			g.Aside[name] = whyFiltered
 			return 0, err
 		}
 		return l.Attrs().Index, nil

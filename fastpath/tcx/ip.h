@@ -1,6 +1,6 @@
-/* What the programs know of IP, whose addresses' families are told apart here and nowhere else. */
+/* Parsing and rewriting of IPv4 and IPv6 packets. */
 
-/* VXLAN-GPE (draft-ietf-nvo3-vxlan-gpe, section 3.1), whose flags say what is in it. */
+/* The VXLAN-GPE header (draft-ietf-nvo3-vxlan-gpe, section 3.1). flags includes the protocol of the payload. */
 struct gpe {
 	__be32 flags, vni;
 };
@@ -8,27 +8,27 @@ struct gpe {
 #define IN_GPE bpf_htonl(0x0c000001)
 #define IN_GPE_V6 bpf_htonl(0x0c000002)
 
-/* What the tunnel puts around a packet of the same family. */
+/* Size of the tunnel's outer headers, which have the family of the inner packet. */
 #define AROUND (sizeof(struct iphdr) + sizeof(struct udphdr) + sizeof(struct gpe))
 #define AROUND_V6 (sizeof(struct ipv6hdr) + sizeof(struct udphdr) + sizeof(struct gpe))
 
-/* Where the IP header begins of what the tunnel carries. */
-#define IN_TUNNEL 0 /* the device has no header of its own */
+/* Offset of the inner IP header. */
+#define IN_TUNNEL 0 /* the tunnel device has no link-layer header */
 #define ON_WIRE (ETH_HLEN + AROUND)
 #define ON_WIRE_V6 (ETH_HLEN + AROUND_V6)
 
-/* A flow by its ends, of which the pod or the VIP is the source whichever way the packet goes. */
+/* The key of a flow. The source is the pod or the VIP, whichever way the packet goes. */
 struct key {
 	struct address src, dst;
 	__be16 src_port, dst_port;
 	__u32 protocol;
 } IN_WORDS;
 
-/* What becomes of a flow's source. */
+/* What a flow's source is translated to. */
 struct source {
 	struct address address;
 	__be16 port;
-	__u16 sum; /* what the change of address adds to sums that it is in */
+	__u16 sum; /* what the change of address adds to the checksums that cover it */
 };
 
 static __always_inline bool is_ipv4(struct __sk_buff *skb)
@@ -41,19 +41,19 @@ static __always_inline bool is_ipv6(struct __sk_buff *skb)
 	return skb->protocol == bpf_htons(ETH_P_IPV6) && !skb->vlan_present;
 }
 
-/* Neither options nor a fragment. */
+/* Reports whether the packet has no IP options and is no fragment. */
 static __always_inline bool is_plain(const struct iphdr *ip)
 {
 	return ip->version == 4 && ip->ihl == 5 && !(ip->frag_off & bpf_htons(0x3fff));
 }
 
-/* Reads what is behind the IP header, at a place that the verifier knows for each family. */
+/* Parses the TCP or UDP header. It is inlined for each family, so that the verifier knows the offset. */
 static __always_inline enum kind parse_ports(struct __sk_buff *skb, struct udphdr *udp, bool reply, struct key *flow,
 					     struct packet *p)
 {
 	if ((void *)(udp + 1) > end_of(skb)) /* TCP has its ports there too */
 		return OTHER;
-	if (p->ttl <= 1) /* its sender is to be told */
+	if (p->ttl <= 1) /* the slow path sends the ICMP error */
 		return OTHER;
 	flow->src_port = reply ? udp->dest : udp->source;
 	flow->dst_port = reply ? udp->source : udp->dest;
@@ -83,7 +83,7 @@ static __always_inline enum kind parse(struct __sk_buff *skb, __u32 at, bool rep
 		__builtin_memcpy(&to, &ip->daddr, sizeof(to));
 		flow->src = reply ? to : from;
 		flow->dst = reply ? from : to;
-		flow->protocol = ip->nexthdr; /* another header, of a fragment say, is no protocol of ours */
+		flow->protocol = ip->nexthdr; /* an extension header, such as a fragment's, makes it OTHER */
 		p->carried = at + sizeof(*ip);
 		p->tos = ip->priority << 4 | ip->flow_lbl[0] >> 4;
 		p->ttl = ip->hop_limit;
@@ -104,8 +104,8 @@ static __always_inline enum kind parse(struct __sk_buff *skb, __u32 at, bool rep
 	return parse_ports(skb, (void *)(ip + 1), reply, flow, p);
 }
 
-/* Takes one off the time to live as a router does (ip_decrease_ttl, include/net/ip.h), and clears
- * the mark as the slow path does. */
+/* Decrements the TTL as a router does (ip_decrease_ttl, include/net/ip.h), and clears the mark as the slow path
+ * does. */
 static __always_inline bool forward(struct __sk_buff *skb, const struct key *flow, const struct packet *p)
 {
 	skb->mark = 0;
@@ -121,7 +121,7 @@ static __always_inline bool forward(struct __sk_buff *skb, const struct key *flo
 	return !bpf_skb_store_bytes(skb, p->at + offsetof(struct iphdr, ttl), &hop, sizeof(hop), 0);
 }
 
-/* Writes a header with the flow's other source, and one off its time to live. */
+/* Writes the translated address into the IP header, and decrements the TTL. */
 static __always_inline bool rewrite(struct __sk_buff *skb, const struct key *flow, const struct packet *p, bool reply,
 				    const struct source *to)
 {
@@ -133,7 +133,7 @@ static __always_inline bool rewrite(struct __sk_buff *skb, const struct key *flo
 		} ip = {.hops = p->ttl - 1, .src = *src, .dst = *dst};
 		return !bpf_skb_store_bytes(skb, p->at + offsetof(struct ipv6hdr, hop_limit), &ip.hops, 1 + 2 * sizeof(*src), 0);
 	}
-	__u32 one_less = bpf_htons(0xfeff); /* of the time to live */
+	__u32 one_less = bpf_htons(0xfeff); /* what the lower TTL adds to the checksum */
 	struct {
 		__u8 ttl, protocol;
 		__sum16 check;
@@ -148,8 +148,8 @@ static __always_inline bool rewrite(struct __sk_buff *skb, const struct key *flo
 	return !bpf_skb_store_bytes(skb, p->at + offsetof(struct iphdr, ttl), &ip, sizeof(ip), 0);
 }
 
-/* Gives a packet the flow's other source, which is a reply's destination. The sums of TCP and UDP may be the
- * network card's to make yet, which the kernel's functions know; UDP's may be none. */
+/* Translates the flow's source, which is the destination of a reply. bpf_l4_csum_replace copes with a checksum that
+ * is still left to the network card, and with a UDP packet that has none. */
 static __always_inline bool translate(struct __sk_buff *skb, const struct key *flow, const struct packet *p,
 				      bool reply, const struct source *to)
 {

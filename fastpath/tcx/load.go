@@ -18,9 +18,9 @@ import (
 //go:generate bpf2go gateway gateway.c
 //go:generate bpf2go turn turn.c
 
-// load programs into the kernel, with what they have built in.
+// load sets the programs' constants and loads them into the kernel.
 func load(spec *ebpf.CollectionSpec, d Device, s seal, into any, with *ebpf.CollectionOptions) error {
-	// As in tunnel.h.
+	// The layout is that of the variable tunnel in tunnel.h.
 	built := struct {
 		Interface, Underlay, MTU, MTUv6, VNI uint32
 		Local, Local6                        [16]byte
@@ -33,7 +33,7 @@ func load(spec *ebpf.CollectionSpec, d Device, s seal, into any, with *ebpf.Coll
 		FirstPort: d.FirstPort, Ports: d.LastPort - d.FirstPort, TTL: d.TTL,
 	}
 	binary.BigEndian.PutUint16(built.Port[:], d.Port)
-	// The kernel wants whole pages, and some have 64 KiB.
+	// A ring buffer must consist of whole pages, and some kernels have pages of 64 KiB.
 	long := spec.Maps["sally_long"]
 	long.MaxEntries = max(long.MaxEntries, uint32(os.Getpagesize()))
 	err := errors.Join(spec.Variables["tunnel"].Set(built), spec.Variables["seal"].Set(uint64(s)))
@@ -46,7 +46,7 @@ func load(spec *ebpf.CollectionSpec, d Device, s seal, into any, with *ebpf.Coll
 	return nil
 }
 
-// attach behind everybody else's programs, or where an anchor says.
+// attach attaches a program at the anchor, or behind all other programs if the anchor is nil.
 func attach(p *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) (link.Link, error) {
 	l, err := link.AttachTCX(link.TCXOptions{Interface: index, Program: p, Attach: at, Anchor: anchor})
 	if err != nil {
@@ -55,8 +55,8 @@ func attach(p *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) 
 	return l, nil
 }
 
-// explained adds the cure to an error of loading or attaching programs.
-func explained(err error) error {
+// explain adds the cure to an error from loading or attaching programs.
+func explain(err error) error {
 	return bpf.Explain(err, "6.6", "CONFIG_BPF_SYSCALL and CONFIG_NET_XGRESS")
 }
 

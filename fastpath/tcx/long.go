@@ -11,11 +11,11 @@ import (
 	"github.com/cilium/ebpf/ringbuf"
 )
 
-// Flow is one connection of TCP, with its ends as its pod's packets have them.
+// Flow is a TCP connection, with the addresses and ports of the packets that its pod sends.
 type Flow struct{ Src, Dst netip.AddrPort }
 
-// Long waits until the slow path has seen some packets of a connection of TCP; os.ErrClosed
-// after Close. One that is not let go is told of again.
+// Long waits until the slow path has seen several packets of a TCP connection, and returns the connection. Unless it is
+// given to Let, it is reported again later. Long returns os.ErrClosed after Close.
 func (p *Path) Long() (Flow, error) {
 	var k key
 	r, err := p.long.Read()
@@ -31,8 +31,8 @@ func (p *Path) Long() (Flow, error) {
 	return k.flow(), nil
 }
 
-// Let a connection go beside netfilter, now that tracking bears it. One that the programs
-// know no more stays unknown.
+// Let moves a connection to the fast path. The caller must have turned off conntrack's window checks for it. A
+// connection that the programs have forgotten is not added again.
 func (p *Path) Let(f Flow) error {
 	k := keyOf(tcpProtocol, f.Src, f.Dst)
 	var v flow

@@ -30,7 +30,7 @@ func (k key) flow() Flow {
 	return Flow{Src: end(k.Src, k.SrcPort), Dst: end(k.Dst, k.DstPort)}
 }
 
-// addrOf undoes As16, by which IPv4's addresses are mapped into IPv6's.
+// addrOf undoes As16, which maps IPv4 addresses into IPv6.
 func addrOf(a [16]byte) netip.Addr { return netip.AddrFrom16(a).Unmap() }
 
 // flow is struct flow of node.c.
@@ -62,10 +62,10 @@ type half struct {
 	Seal            uint64
 }
 
-// sealed is what a half's seal is to be.
-func (s seal) sealed(k key, h half) uint64 { return s.of(k, binaryOf(h)[8:72]) }
+// ofHalf returns the seal of a half. It covers the fields from Far to Interface.
+func (s seal) ofHalf(k key, h half) uint64 { return s.of(k, binaryOf(h)[8:72]) }
 
-// What is counted.
+// Indexes of the counters, as in node.c.
 const (
 	outOfPods = iota
 	intoPods
@@ -73,8 +73,7 @@ const (
 	slowlyIn
 )
 
-// Count of packets, those that a larger one is made of, and of their bytes from the IP
-// header on.
+// Count is a number of packets and their bytes. A GSO packet counts as its segments; bytes count from the IP header on.
 type Count struct{ Packets, Bytes uint64 }
 
 func count(m *ebpf.Map, number int) (sum Count, _ error) {
@@ -88,7 +87,7 @@ func count(m *ebpf.Map, number int) (sum Count, _ error) {
 	return sum, nil
 }
 
-// each calls with every element of a map.
+// each calls do for every element of a map.
 func each[V any](m *ebpf.Map, do func(key, V)) error {
 	var at ebpf.MapBatchCursor
 	keys, values := make([]key, 4096), make([]V, 4096)
@@ -100,13 +99,13 @@ func each[V any](m *ebpf.Map, do func(key, V)) error {
 			do(keys[i], values[i])
 		}
 	}
-	if !errors.Is(err, ebpf.ErrKeyNotExist) { // which is the end
+	if !errors.Is(err, ebpf.ErrKeyNotExist) { // ErrKeyNotExist marks the end
 		return fmt.Errorf("list what goes beside netfilter: %w", err)
 	}
 	return nil
 }
 
-// forget a flow, if it is known.
+// forget deletes a flow. A missing flow is no error.
 func forget(m *ebpf.Map, k key) error {
 	if err := m.Delete(k); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
 		return fmt.Errorf("end a flow beside netfilter: %w", err)

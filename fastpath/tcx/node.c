@@ -8,26 +8,26 @@
 
 #define MOST_HOSTS (1 << 14)
 
-/* Packets of selected pods that went beside netfilter, and those that passed it. */
+/* Counters of selected pods' packets: on the fast path, and through netfilter. */
 enum { OUT_OF_PODS, INTO_PODS, SLOWLY_OUT, SLOWLY_IN, COUNTERS };
 
 struct home {
-	__u32 interface;        /* where the pod's packets come in; 0 before one did */
-	struct ethhdr ethernet; /* of what goes to the pod */
+	__u32 interface;        /* where the pod's packets come in; 0 until the first one has */
+	struct ethhdr ethernet; /* header for packets to the pod */
 	__u16 _[3];
 } IN_WORDS;
 
-/* The tunnel's way out writes where the slow path sends a flow and until when that is believed, the underlay's
- * until when the tunnel's packets of it are believed to be let out, the pod's interface where it comes from, and
- * the way out to the pod until when its replies are believed to be let in. */
+/* Four programs write a flow. sally_learn writes the tunnel ends that the slow path chose, and their lease (until).
+ * sally_to_wire writes the lease for sending its tunnel packets past the host's rules (wire_until). sally_from_pod
+ * writes where the pod is (home). sally_to_pod writes the lease for replies (home_until). */
 struct flow {
-	__u64 until; /* of bpf_ktime_get_coarse_ns */
+	__u64 until; /* by bpf_ktime_get_coarse_ns, like the other leases */
 	struct ends ends;
-	__u64 ends_seal; /* with the key */
+	__u64 ends_seal; /* covers ends and the key */
 	__u32 slow;      /* packets of the pod that netfilter saw before the flow was open */
-	__u32 open;      /* tracking on this node bears not to see every packet */
+	__u32 open;      /* conntrack on this node tolerates missing packets */
 	struct home home;
-	__u64 home_seal; /* with the key */
+	__u64 home_seal; /* covers home and the key */
 	__u64 home_until;
 	__u64 wire_until;
 };
@@ -39,7 +39,7 @@ struct {
 	__type(value, struct flow);
 } sally_flows SEC(".maps");
 
-/* Selected pods, and the interfaces that they live behind; 0: their packets all pass netfilter. */
+/* The interface of each selected pod; 0: all its packets pass netfilter. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(map_flags, BPF_F_NO_PREALLOC);
@@ -57,7 +57,7 @@ struct {
 	__type(value, __u32);
 } sally_peers SEC(".maps");
 
-/* Keys of flows that the agent may open. One that finds no room asks again. */
+/* Candidates for the fast path, for the agent. A flow that finds the ring full is reported again later. */
 struct {
 	__uint(type, BPF_MAP_TYPE_RINGBUF);
 	__uint(max_entries, 1 << 14);
@@ -70,7 +70,7 @@ struct {
 	__type(value, struct count);
 } sally_fast SEC(".maps");
 
-/* The flow of a packet that may go beside netfilter. One that ends is forgotten. */
+/* Returns the flow of a packet that could take the fast path, or NULL. A SYN, FIN or RST deletes the flow. */
 static __always_inline struct flow *flow_of(struct __sk_buff *skb, __u32 at, bool reply, struct key *flow,
 					    struct packet *p)
 {
@@ -84,14 +84,15 @@ static __always_inline struct flow *flow_of(struct __sk_buff *skb, __u32 at, boo
 	}
 }
 
-/* Tells whether the slow path took a packet of the flow not long ago, in the direction of the lease. */
+/* Reports whether the flow is open and the lease lasts: the slow path has recently passed a packet in that
+ * direction. */
 static __always_inline bool is_fresh(const struct flow *f, const __u64 *until)
 {
 	return f->open && bpf_ktime_get_coarse_ns() < ONCE(*until);
 }
 
-/* Takes a flow that was not seen here yet, or that another pod had at another interface. The agent says
- * whose the address is, and what the slow path said before counts no more. */
+/* Records the pod's interface in a flow that has none yet, or that belonged to a pod at another interface. The
+ * agent's map sally_homes decides which interface owns the address. All earlier leases end. */
 static __always_inline void move_in(struct __sk_buff *skb, const struct key *flow, struct flow *f)
 {
 	struct home home = {.interface = skb->ifindex};
@@ -109,8 +110,8 @@ static __always_inline void move_in(struct __sk_buff *skb, const struct key *flo
 	ONCE(f->home) = home;
 }
 
-/* At the host's side of a pod's interface: packets of fresh flows go where the slow path sent their
- * last one, into the tunnel. */
+/* Ingress of the host's end of a pod's veth. Packets of flows with a lease go into the tunnel, to the end that the
+ * slow path chose last. */
 SEC("tcx/ingress")
 int sally_from_pod(struct __sk_buff *skb)
 {
@@ -131,16 +132,16 @@ int sally_from_pod(struct __sk_buff *skb)
 
 	if (!forward(skb, &flow, &p) || !count(&sally_fast, OUT_OF_PODS, skb, &p))
 		return DROP;
-	/* A VIP that moves, or is this host's own, is the slow path's or the device's matter. So is a tunnel that the host's
-	 * own rules may have closed. */
+	/* The tunnel device takes the packet if the VIP is moving or is on this host, or if the host's own rules may
+	 * have blocked the tunnel. */
 	struct ethhdr ethernet;
 	if (tunnel.underlay && is_fresh(f, &f->wire_until) && can_wrap(skb, &p) && by_underlay(skb, &p, &ends, &ethernet))
 		return wrap(skb, &p, &ends, &ethernet);
 	return by_device(skb, &p, &ends);
 }
 
-/* Replies of fresh flows, seen at their pod's interface as they are (those that are translated on the node
- * never are), go to the pod's end of it. */
+/* Redirects a reply of a flow with a lease to the pod's end of its veth. Only a flow whose replies reach that veth
+ * unchanged gets a lease, so one that this node translates never does. */
 static __always_inline int to_pod(struct __sk_buff *skb, __u32 at)
 {
 	struct key flow;
@@ -161,7 +162,7 @@ static __always_inline int to_pod(struct __sk_buff *skb, __u32 at)
 	return bpf_redirect_peer(home.interface, 0);
 }
 
-/* At the tunnel's way in. Netfilter admitted the packet that they came in. */
+/* Ingress of the tunnel device. Netfilter has admitted the outer packet. */
 SEC("tcx/ingress")
 int sally_from_tun(struct __sk_buff *skb)
 {
@@ -174,8 +175,8 @@ int sally_from_tun(struct __sk_buff *skb)
 	return verdict;
 }
 
-/* At the underlay's way in: opens tunnel packets that nodes sent to this one, as the slow path's rules
- * admit them. */
+/* Ingress of the underlay. Decapsulates tunnel packets to this node, from the same peers that the slow path's rules
+ * admit. */
 SEC("tcx/ingress")
 int sally_from_wire(struct __sk_buff *skb)
 {
@@ -185,8 +186,8 @@ int sally_from_wire(struct __sk_buff *skb)
 	return bpf_map_lookup_elem(&sally_peers, &ends.far) ? to_pod(skb, ON_WIRE) : NEXT;
 }
 
-/* At the way out to a pod. A reply that comes there by itself was let in by netfilter: those of the next
- * second need not be. A rule against them ends that, whatever the pod sends meanwhile. */
+/* Egress towards a pod. A reply that arrives here has passed netfilter, so the replies of the next second may skip
+ * it. A new rule against the replies ends the lease, whatever the pod sends meanwhile. */
 SEC("tcx/egress")
 int sally_to_pod(struct __sk_buff *skb)
 {
@@ -200,8 +201,8 @@ int sally_to_pod(struct __sk_buff *skb)
 	return NEXT;
 }
 
-/* At the tunnel's way out. What comes there by itself was let out by netfilter and routed into the tunnel:
- * the flow's packets of the next second need not be. */
+/* Egress of the tunnel device. A packet that the fast path did not send has passed netfilter and was routed into the
+ * tunnel, so the flow's packets of the next second may skip both. */
 SEC("tcx/egress")
 int sally_learn(struct __sk_buff *skb)
 {
@@ -209,7 +210,7 @@ int sally_learn(struct __sk_buff *skb)
 	struct packet p;
 	struct ends ends;
 	if (is_ours(skb)) {
-		skb->tc_index = 0; /* the packet around it is the host's, and passes its rules */
+		skb->tc_index = 0; /* the outer packet is the host's own, and passes the host's rules */
 		return NEXT;
 	}
 	enum kind kind = parse(skb, IN_TUNNEL, false, &flow, &p);
@@ -225,8 +226,8 @@ int sally_learn(struct __sk_buff *skb)
 		.until = bpf_ktime_get_coarse_ns() + LEASE,
 		.ends = ends,
 		.ends_seal = sealed(&flow, &ends, sizeof(ends)),
-		/* Only TCP has windows. Its first packets are not learned, so that tracking has seen both
-		 * directions by the first that is. */
+		/* Only TCP has windows that conntrack checks. SYNs are not learned, so conntrack has seen both directions by
+		 * the time a TCP flow is. */
 		.open = flow.protocol != IPPROTO_TCP,
 	};
 	struct flow *f = bpf_map_lookup_elem(&sally_flows, &flow);
@@ -242,8 +243,8 @@ int sally_learn(struct __sk_buff *skb)
 	return NEXT;
 }
 
-/* At the underlay's way out. A tunnel packet that comes there by itself was let out by the rules for what the host
- * itself sends: those of the flow need not pass them for the next second. */
+/* Egress of the underlay. A tunnel packet that the fast path did not send has passed the host's output rules, so the
+ * flow's tunnel packets may skip them for the next second. */
 SEC("tcx/egress")
 int sally_to_wire(struct __sk_buff *skb)
 {

@@ -1,4 +1,4 @@
-/* What the programs of nodes and of gateways do with any packet. */
+/* Definitions that the programs of nodes and of gateways share. */
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -17,7 +17,7 @@
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 
-/* bpf_fib_lookup is for those whose licence is compatible with the GPL. */
+/* bpf_fib_lookup requires a licence that is compatible with the GPL. */
 char _license[] SEC("license") = "Dual MIT/GPL";
 
 #define AF_INET 2
@@ -27,42 +27,42 @@ char _license[] SEC("license") = "Dual MIT/GPL";
 #define DROP TC_ACT_SHOT   /* TCX_DROP */
 
 #define SECOND 1000000000ull
-/* How long the slow path's word for a flow is good. */
+/* How long the slow path's verdict on a flow stays valid. */
 #define LEASE SECOND
 /* Flows of fewer packets are not worth the agent's or the gateway's work. */
 #define LONG 8
 
-#define MOST_FLOWS (1 << 16) /* the least recently used give way, and are learned anew */
+#define MOST_FLOWS (1 << 16) /* the least recently used are evicted, and learned again */
 
-/* Several processors read and write an element of a map at a time: each field once, in the order of
- * the program. */
+/* Several processors read and write a map element at the same time. ONCE accesses a field exactly once, in program
+ * order. */
 #define ONCE(x) (*(volatile typeof(x) *)&(x))
 
-/* For what is read and written in words of eight bytes, not byte by byte. */
+/* Aligns a struct, so that it is copied in words of eight bytes and not byte by byte. */
 #define IN_WORDS __attribute__((aligned(8)))
 
-/* An address of either family; IPv4's are mapped into IPv6's. */
+/* An address of either family. IPv4 addresses are mapped into IPv6. */
 struct address {
 	__be32 words[4];
 };
 
 struct packet {
 	__u32 at;      /* where the IP header begins */
-	__u32 carried; /* where TCP's or UDP's does */
-	__u32 headers; /* length of both */
+	__u32 carried; /* where the TCP or UDP header begins */
+	__u32 headers; /* length of both headers */
 	bool v6;
 	__u8 tos, ttl;
 	__sum16 check; /* of IPv4's header */
 };
 
 enum kind {
-	OTHER,   /* is the slow path's */
-	CARRIED, /* may go beside netfilter */
+	OTHER,   /* always takes the slow path */
+	CARRIED, /* may take the fast path */
 	ENDS,    /* begins or ends a connection */
 };
 
 struct count {
-	__u64 packets, bytes; /* those that a larger packet is made of; from the IP header on */
+	__u64 packets, bytes; /* a GSO packet counts as its segments; bytes from the IP header on */
 };
 
 static __always_inline struct address mapped(__be32 ipv4)
@@ -72,13 +72,13 @@ static __always_inline struct address mapped(__be32 ipv4)
 
 static __always_inline bool same(const struct address *a, const struct address *b)
 {
-	/* Those that differ do so in their last word first. */
+	/* The last word is the most likely to differ. */
 	return a->words[3] == b->words[3] && a->words[2] == b->words[2] && a->words[1] == b->words[1] &&
 	       a->words[0] == b->words[0];
 }
 
-/* The kernel takes a read of the context only with its whole offset in the instruction, from which the compiler parts it
- * where it can share a part. */
+/* The verifier accepts a read of the context only if the whole offset is in the instruction. The compiler would
+ * split the offset to share a part between reads, hence the assembly. */
 #define READ_POINTER(skb, field)                                                                                       \
 	({                                                                                                             \
 		void *p;                                                                                               \
@@ -96,13 +96,13 @@ static __always_inline void *end_of(struct __sk_buff *skb)
 	return READ_POINTER(skb, data_end);
 }
 
-/* Of a large packet, the size of each that it is made of. */
+/* Returns the size of a packet, or of each segment of a GSO packet. */
 static __always_inline __u32 size_of(struct __sk_buff *skb, const struct packet *p)
 {
 	return skb->gso_size ? p->headers + skb->gso_size : skb->len - p->at;
 }
 
-/* The sum of some words as one of 16 bits, which the headers of IP have (RFC 1071). */
+/* Folds a sum into the 16 bits of an Internet checksum (RFC 1071). */
 static __always_inline __u16 folded(__u64 sum)
 {
 	for (int i = 0; i < 3; i++)

@@ -10,16 +10,17 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// Pass tells a gateway's programs until when a VIP is open for what goes beside the fence.
+// Pass is the fence as a gateway's programs see it: a BPF map that says until when each VIP is open. The programs need
+// it because their packets bypass the fence's nftables rules.
 type Pass struct {
 	until   *ebpf.Map
 	numbers map[netip.Addr]uint32
 }
 
-// alwaysOpen is the number of what no fence closes.
+// alwaysOpen is the index for addresses that have no fence.
 const alwaysOpen = 0
 
-// OpenPass makes one on which all VIPs are closed.
+// OpenPass returns a Pass in which all VIPs are closed.
 func OpenPass(vips []netip.Addr) (*Pass, error) {
 	p := &Pass{numbers: make(map[netip.Addr]uint32, len(vips))}
 	for i, v := range vips {
@@ -34,7 +35,7 @@ func OpenPass(vips []netip.Addr) (*Pass, error) {
 		err = p.until.Put(uint32(alwaysOpen), uint64(math.MaxUint64))
 	}
 	if err != nil {
-		return nil, explained(errors.Join(fmt.Errorf("make a BPF map: %w", err), p.Close()))
+		return nil, explain(errors.Join(fmt.Errorf("make a BPF map: %w", err), p.Close()))
 	}
 	return p, nil
 }
@@ -51,7 +52,7 @@ func (p *Pass) Until(vip netip.Addr, until time.Duration) error {
 	return nil
 }
 
-// Close gives it back. Programs that have it keep what it said last.
+// Close releases the map. Programs that use it keep its last values.
 func (p *Pass) Close() error {
 	if p.until == nil {
 		return nil
@@ -61,8 +62,8 @@ func (p *Pass) Close() error {
 
 const passMap = "sally_pass"
 
-// shared has programs use the pass instead of a map of their own.
-func (p *Pass) shared(spec *ebpf.CollectionSpec) *ebpf.CollectionOptions {
+// loadOptions makes the programs of spec use this Pass instead of a map of their own.
+func (p *Pass) loadOptions(spec *ebpf.CollectionSpec) *ebpf.CollectionOptions {
 	spec.Maps[passMap].MaxEntries = p.until.MaxEntries()
 	return &ebpf.CollectionOptions{MapReplacements: map[string]*ebpf.Map{passMap: p.until}}
 }

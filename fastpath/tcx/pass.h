@@ -1,7 +1,7 @@
-/* Until when a VIP is open for what goes beside the fence, by its number, in the time of bpf_ktime_get_boot_ns. */
+/* Until when each VIP's fence is open, by bpf_ktime_get_boot_ns. The key is the VIP's number. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1); /* all programs of a gateway share one, which has as many as there are VIPs */
+	__uint(max_entries, 1); /* replaced by a map with an entry for each VIP, which all programs of a gateway share */
 	__type(key, __u32);
 	__type(value, __u64);
 } sally_pass SEC(".maps");

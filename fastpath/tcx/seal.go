@@ -5,16 +5,16 @@ import (
 	"encoding/binary"
 )
 
-// seal binds what a map's element says to its key. seal.h says why.
+// seal is the random factor of the checksums that bind a map's values to their keys. seal.h says why.
 type seal uint64
 
 func newSeal() seal {
 	var b [8]byte
-	_, _ = rand.Read(b[:])                            // which never fails
-	return seal(binary.NativeEndian.Uint64(b[:]) | 1) // odd, so that nothing is multiplied away
+	_, _ = rand.Read(b[:])                            // never fails
+	return seal(binary.NativeEndian.Uint64(b[:]) | 1) // odd, so that multiplying loses no bits
 }
 
-// of what is in some bytes, a multiple of eight, for a key.
+// of returns the seal of what under the key k. The length of what must be a multiple of eight.
 func (s seal) of(k key, what []byte) (sum uint64) {
 	for words := append(binaryOf(k), what...); len(words) > 0; words = words[8:] {
 		sum = (sum + binary.NativeEndian.Uint64(words)) * uint64(s)
@@ -22,11 +22,11 @@ func (s seal) of(k key, what []byte) (sum uint64) {
 	return sum
 }
 
-// binaryOf is what the kernel has of a key or of an element.
+// binaryOf returns a key or a value as the kernel stores it.
 func binaryOf(v any) []byte {
 	b, err := binary.Append(nil, binary.NativeEndian, v)
 	if err != nil {
-		panic(err) // of a type without a fixed size
+		panic(err) // v has no fixed size
 	}
 	return b
 }

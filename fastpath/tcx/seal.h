@@ -1,8 +1,8 @@
-/* A seal binds what a map's element says to the key that it was written for. The kernel gives an element of a
- * map to another key without waiting for who reads it (prealloc_lru_pop and htab_lru_map_update_elem,
- * kernel/bpf/hashtab.c): a program that found its own connection may read another's, or half of each, for
- * which the seal is not right. It is a polynomial of what is sealed at a random place, so that no two differ
- * in ways that cancel each other out. */
+/* A seal is a checksum that binds a map value to the key that it was written for. The kernel reuses an element for
+ * another key without waiting for its readers (prealloc_lru_pop and htab_lru_map_update_elem, kernel/bpf/hashtab.c).
+ * So a program that found its own connection may read another's value, or half of each; then the seal does not
+ * match. The seal is a polynomial of the sealed words, evaluated at a random point, so that differences do not
+ * cancel each other out. */
 
 const volatile __u64 seal;
 

@@ -11,33 +11,34 @@ import (
 	"github.com/cilium/ebpf/link"
 )
 
-// Agent and gateway of a host have programs at the same interfaces, and tell them from everybody else's by their numbers:
-// each is the name of a socket, in the host's network namespace, that lives as long as who loaded the program. To ask the kernel for
-// a program's name takes all rights.
+// socketOf returns the abstract socket that marks a BPF program as Sallyport's. The agent and the gateway of a host
+// attach programs to the same interfaces, and must tell each other's from those of other software. Asking the kernel
+// for a program's name needs CAP_SYS_ADMIN. So each process binds a socket named after each program's ID, in the host's
+// network namespace, which lives as long as the process.
 func socketOf(id ebpf.ProgramID) *net.UnixAddr {
 	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprintf("@sallyport/bpf/%d", id)}
 }
 
-// family is the programs of this process, which their siblings know until it is closed.
-type family map[ebpf.ProgramID]*net.UnixConn
+// ownPrograms are the programs of this process, each with the socket that marks it until close is called.
+type ownPrograms map[ebpf.ProgramID]*net.UnixConn
 
-func (f family) introduce(programs ...*ebpf.Program) error {
+func (o ownPrograms) register(programs ...*ebpf.Program) error {
 	for _, p := range programs {
 		info, err := p.Info()
 		if err != nil {
 			return fmt.Errorf("read a BPF program: %w", err)
 		}
 		id, _ := info.ID()
-		if f[id], err = net.ListenUnixgram("unixgram", socketOf(id)); err != nil {
-			delete(f, id)
+		if o[id], err = net.ListenUnixgram("unixgram", socketOf(id)); err != nil {
+			delete(o, id)
 			return fmt.Errorf("name a socket after a BPF program: %w", err)
 		}
 	}
 	return nil
 }
 
-func (f family) has(id ebpf.ProgramID) bool {
-	if f[id] != nil {
+func (o ownPrograms) isSallyport(id ebpf.ProgramID) bool {
+	if o[id] != nil {
 		return true
 	}
 	c, err := net.DialUnix("unixgram", nil, socketOf(id))
@@ -47,29 +48,29 @@ func (f family) has(id ebpf.ProgramID) bool {
 	return err == nil
 }
 
-func (f family) close() error {
+func (o ownPrograms) close() error {
 	var errs []error
-	for _, c := range f {
+	for _, c := range o {
 		errs = append(errs, c.Close())
 	}
 	return errors.Join(errs...)
 }
 
-// ways are both directions of an interface.
-var ways = []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress}
+// directions are the two tcx hooks of an interface.
+var directions = []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress}
 
-// foreign tells whether anybody else has programs at an interface, a network policy's say: those that the fast path
-// goes past would see a packet a second.
-func (f family) foreign(index int) (bool, error) {
-	for _, way := range ways {
-		there, err := link.QueryPrograms(link.QueryOptions{Target: index, Attach: way})
-		if errors.Is(err, fs.ErrNotExist) { // nobody's, or no interface any more
+// hasForeign reports whether other software, such as a network policy, has programs at an interface. A program that the
+// fast path bypasses would see only one packet a second.
+func (o ownPrograms) hasForeign(index int) (bool, error) {
+	for _, direction := range directions {
+		there, err := link.QueryPrograms(link.QueryOptions{Target: index, Attach: direction})
+		if errors.Is(err, fs.ErrNotExist) { // no programs, or the interface is gone
 			continue
 		}
 		if err != nil {
 			return false, fmt.Errorf("list the BPF programs of interface %d: %w", index, err)
 		}
-		if slices.ContainsFunc(there.Programs, func(p link.AttachedProgram) bool { return !f.has(p.ID) }) {
+		if slices.ContainsFunc(there.Programs, func(p link.AttachedProgram) bool { return !o.isSallyport(p.ID) }) {
 			return true, nil
 		}
 	}

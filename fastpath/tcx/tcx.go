@@ -1,11 +1,10 @@
-// Package tcx carries the packets of established connections beside netfilter on their
-// pod's node. The slow path, netfilter and routes, decides about the first packets of
-// every flow, and again about one in each second; BPF programs send the others where it
-// sent that one, and give the replies to the pod. They can send nowhere but into the
-// tunnel, to the end that the slow path chose: what they do not know, or not any more,
-// takes the slow path.
+// Package tcx lets the packets of established connections bypass netfilter, on their pod's node (Path) and on the
+// gateway (Gateway). The slow path, netfilter and routing, decides on the first packets of every flow, and then on one
+// packet a second. BPF programs send the other packets the same way, and deliver the replies. On a node they can send a
+// pod's packet only into the tunnel, to the end that the slow path chose. A flow that they do not know, or whose lease
+// is over, takes the slow path.
 //
-// It needs Linux 6.6 (tcx). It lives as long as the process and leaves nothing behind.
+// It needs Linux 6.6 (tcx). The programs live as long as the process, and leave nothing behind.
 package tcx
 
 import (
@@ -24,59 +23,58 @@ import (
 	"github.com/sallyport/sallyport/fastpath/bpf"
 )
 
-// Device is the tunnel, as the programs have it built in.
+// Device is the tunnel's configuration that the programs are loaded with.
 type Device struct {
 	Index, MTU int
 	Port       uint16
 	VNI        uint32
 	Local      netip.Addr // the node's tunnel end
-	Local6     netip.Addr // and that of IPv6; none: there connections pass netfilter, or the device
-	// Underlay is the interface by which tunnel packets may come and go past the host's
-	// netfilter; 0: none may.
+	Local6     netip.Addr // the same for IPv6; if invalid, IPv6 passes netfilter or the tunnel device
+	// Underlay is the interface on which tunnel packets may bypass the host's netfilter; 0: none.
 	Underlay            int
-	Why                 string // there is no underlay
-	FirstPort, LastPort uint16 // of which the source ports are
+	Why                 string // why Underlay is 0
+	FirstPort, LastPort uint16 // range of the outer source ports
 	TTL                 uint8
 }
 
-// State is what the slow path is about.
+// State lists the pods and tunnel ends that the slow path's rules cover.
 type State struct {
 	Homes   map[netip.Addr]int // selected pods' addresses, and the interfaces they live behind
 	Remotes []netip.Addr       // where their packets may go in the tunnel
 	Peers   []netip.Addr       // from where tunnel packets may come
 }
 
-// Equal tells whether two states are the same.
+// Equal reports whether two states are the same.
 func (s State) Equal(t State) bool {
 	return maps.Equal(s.Homes, t.Homes) && slices.Equal(s.Remotes, t.Remotes) && slices.Equal(s.Peers, t.Peers)
 }
 
-// Path is attached to the tunnel, the underlay and the interfaces of pods. Nothing of it has
-// a name in the file system: it is gone with the last descriptor.
+// Path is the fast path of a node, attached to the tunnel device, the underlay and the pods' interfaces. Nothing is
+// pinned in the file system, so it all goes away with the last file descriptor.
 type Path struct {
 	device Device
 	kernel nodeObjects
 	seal   seal
-	pod    sides
-	family family
+	pod    podPrograms
+	own    ownPrograms
 	links  []link.Link
 	long   *ringbuf.Reader
 
 	mu    sync.Mutex
 	state State
-	names map[int]string
-	unfit map[int]string
+	names map[int]string      // of the host's interfaces
+	unfit map[int]string      // interfaces that can never have our programs, and why
 	why   map[int]string      // pods' interfaces, and why their packets take the slow path
 	pods  map[int][]link.Link // by interface
-	ends  map[[16]byte]bool   // of the tunnel, that flows may have
+	ends  map[[16]byte]bool   // remote tunnel ends that flows may use
 }
 
-// Open attaches to a device. No flow is known yet.
+// Open loads the programs and attaches them to the tunnel device and the underlay. They know no flow yet.
 func Open(d Device) (_ *Path, err error) {
-	p := &Path{device: d, family: family{}, pods: map[int][]link.Link{}, seal: newSeal()}
+	p := &Path{device: d, own: ownPrograms{}, pods: map[int][]link.Link{}, seal: newSeal()}
 	defer func() {
 		if err != nil {
-			err = explained(errors.Join(err, p.Close()))
+			err = explain(errors.Join(err, p.Close()))
 		}
 	}()
 	spec, err := loadNode()
@@ -87,10 +85,10 @@ func Open(d Device) (_ *Path, err error) {
 		return nil, err
 	}
 	k := p.kernel.nodePrograms
-	if err := p.family.introduce(k.SallyFromPod, k.SallyToPod, k.SallyFromTun, k.SallyLearn, k.SallyFromWire, k.SallyToWire); err != nil {
+	if err := p.own.register(k.SallyFromPod, k.SallyToPod, k.SallyFromTun, k.SallyLearn, k.SallyFromWire, k.SallyToWire); err != nil {
 		return nil, err
 	}
-	p.pod = sides{out: k.SallyFromPod, in: k.SallyToPod}
+	p.pod = podPrograms{out: k.SallyFromPod, in: k.SallyToPod}
 	if p.long, err = ringbuf.NewReader(p.kernel.SallyLong); err != nil {
 		return nil, fmt.Errorf("read a BPF map: %w", err)
 	}
@@ -104,7 +102,7 @@ func Open(d Device) (_ *Path, err error) {
 			return nil, err
 		}
 	}
-	// What a gateway here turns back goes no further (Turn).
+	// This program goes first: a packet that a local gateway's Turn redirects reaches no later program.
 	return p, p.attach(p.kernel.SallyLearn, ebpf.AttachTCXEgress, d.Index, link.Head())
 }
 
@@ -116,8 +114,8 @@ func (p *Path) attach(prog *ebpf.Program, at ebpf.AttachType, index int, anchor 
 	return err
 }
 
-// Apply makes the path know these pods and no others. It ends, at once, what flows of
-// other pods, or to other tunnel ends, had left.
+// Apply makes the programs serve exactly the pods of s. The flows of other pods, and those to other tunnel ends, end at
+// once.
 func (p *Path) Apply(s State) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,27 +123,27 @@ func (p *Path) Apply(s State) error {
 	if p.names, p.unfit, err = interfaces(); err != nil {
 		return err
 	}
-	why, err := p.judge(s.Homes)
+	why, err := p.slowReasons(s.Homes)
 	if err != nil {
 		return err
 	}
-	return p.follow(s, why)
+	return p.apply(s, why)
 }
 
-// Look again at the interfaces of pods: the kernel does not tell when somebody attaches a program, behind which
-// ours would hand a pod its packets.
+// Look checks the pods' interfaces for other software's programs, which our replies would bypass. It has to be called
+// regularly: the kernel sends no event when a program is attached.
 func (p *Path) Look() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	why, err := p.judge(p.state.Homes)
+	why, err := p.slowReasons(p.state.Homes)
 	if err != nil || maps.Equal(why, p.why) {
 		return err
 	}
-	return p.follow(p.state, why)
+	return p.apply(p.state, why)
 }
 
-// follow a state in which the packets of some interfaces take the slow path.
-func (p *Path) follow(s State, why map[int]string) error {
+// apply brings the maps and the attachments in line with s. Interfaces with a reason in why are left to the slow path.
+func (p *Path) apply(s State, why map[int]string) error {
 	p.state, p.why = s, why
 	homes, peers := map[[16]byte]uint32{}, map[[16]byte]uint32{}
 	for a, index := range s.Homes {
@@ -158,11 +156,11 @@ func (p *Path) follow(s State, why map[int]string) error {
 		peers[a.As16()] = 0
 	}
 	_, err := bpf.Equal(p.kernel.SallyPeers, peers, "nodes")
-	less, homesErr := bpf.Equal(p.kernel.SallyHomes, homes, "pods")
+	needsSweep, homesErr := bpf.Equal(p.kernel.SallyHomes, homes, "pods")
 	errs := []error{err, homesErr}
 	for index, links := range p.pods {
 		if reason, wanted := why[index]; !wanted || reason != "" {
-			_ = closeAll(links) // the kernel did it when the interface went
+			_ = closeAll(links) // if the interface is gone, the kernel has detached them already
 			delete(p.pods, index)
 		}
 	}
@@ -172,7 +170,7 @@ func (p *Path) follow(s State, why map[int]string) error {
 		}
 		links, err := p.pod.attach(index)
 		if errors.Is(err, unix.ENODEV) {
-			continue // gone, which the next state says
+			continue // the interface is gone, and the next state will not have it
 		}
 		if err != nil {
 			errs = append(errs, err)
@@ -185,16 +183,16 @@ func (p *Path) follow(s State, why map[int]string) error {
 		ends[a.As16()] = true
 	}
 	for end := range p.ends {
-		less = less || !ends[end]
+		needsSweep = needsSweep || !ends[end]
 	}
-	if less {
+	if needsSweep {
 		errs = append(errs, p.sweep(homes, ends))
 	}
 	p.ends = ends
 	return errors.Join(errs...)
 }
 
-// sweep ends the flows of pods that are not at home any more, and those to other ends.
+// sweep deletes the flows of pods that have left their interface or the fast path, and those to other tunnel ends.
 func (p *Path) sweep(homes map[[16]byte]uint32, ends map[[16]byte]bool) error {
 	var gone []key
 	errs := []error{each(p.kernel.SallyFlows, func(k key, f flow) {
@@ -209,24 +207,24 @@ func (p *Path) sweep(homes map[[16]byte]uint32, ends map[[16]byte]bool) error {
 	return errors.Join(errs...)
 }
 
-// Device that it was opened for.
+// Device returns the configuration that Open was given.
 func (p *Path) Device() Device { return p.device }
 
-// Counts of what went beside netfilter since it was opened, out of pods and into them.
+// Counts returns the fast path's traffic since Open, out of pods and into them.
 func (p *Path) Counts() (out, in Count, err error) {
 	out, err = count(p.kernel.SallyFast, outOfPods)
 	in, inErr := count(p.kernel.SallyFast, intoPods)
 	return out, in, errors.Join(err, inErr)
 }
 
-// Slow packets are those of the pods that passed netfilter since it was opened, both ways.
+// Slow returns how many of the pods' packets passed netfilter since Open, in both directions.
 func (p *Path) Slow() (uint64, error) {
 	out, err := count(p.kernel.SallyFast, slowlyOut)
 	in, inErr := count(p.kernel.SallyFast, slowlyIn)
 	return out.Packets + in.Packets, errors.Join(err, inErr)
 }
 
-// Aside are the interfaces of pods whose packets all pass netfilter, and why.
+// Aside returns the interfaces of pods whose packets all pass netfilter, each with the reason.
 func (p *Path) Aside() map[string]string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -242,7 +240,7 @@ func (p *Path) Aside() map[string]string {
 	return aside
 }
 
-// Flows that may go beside netfilter at this moment: with a lease, and seen at their pod's
+// Flows returns how many flows may use the fast path now: they are open, have a lease, and were seen at their pod's
 // interface.
 func (p *Path) Flows() (n int, err error) {
 	var now unix.Timespec
@@ -257,15 +255,15 @@ func (p *Path) Flows() (n int, err error) {
 	return n, err
 }
 
-// Close detaches it; packets take the slow path.
+// Close detaches the programs; packets take the slow path.
 func (p *Path) Close() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	errs := []error{closeAll(p.links), p.family.close()}
+	errs := []error{closeAll(p.links), p.own.close()}
 	for _, links := range p.pods {
 		errs = append(errs, closeAll(links))
 	}
-	p.state, p.why = State{}, nil // there is nothing to look at any more
+	p.state, p.why = State{}, nil // so that a late Look does nothing
 	if p.long != nil {
 		errs = append(errs, p.long.Close())
 	}

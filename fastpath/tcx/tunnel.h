@@ -1,15 +1,15 @@
-/* The tunnel between nodes and gateways: VXLAN-GPE, for each family over its own. Packets may come and go past its
- * device, but for large ones that leave over IPv6: there UDP must have a sum, and each segment another. */
+/* The tunnel between nodes and gateways: VXLAN-GPE, IPv4 in IPv4 and IPv6 in IPv6. Packets may bypass the tunnel
+ * device, except GSO packets that leave over IPv6: there UDP needs a checksum, a different one for each segment. */
 
-/* The tunnel as tcx.Device has it. */
+/* Set from tcx.Device when the programs are loaded. */
 const volatile struct {
 	__u32 interface;
-	__u32 underlay; /* by which tunnel packets may come and go past the host's netfilter; 0: none may */
-	__u32 mtu, mtu_v6; /* of what it carries */
+	__u32 underlay; /* where tunnel packets may bypass the host's netfilter; 0: nowhere */
+	__u32 mtu, mtu_v6; /* for inner packets */
 	__u32 vni;
 	struct address local, local_v6;
 	__be16 port;
-	__u16 first_port, ports; /* of which the source ports are */
+	__u16 first_port, ports; /* range of the outer source ports */
 	__u8 ttl;
 } tunnel;
 
@@ -17,8 +17,8 @@ struct ends {
 	struct address far, near;
 } IN_WORDS;
 
-/* In tc_index it tells the programs at the ways out what one of the same process sent there. Each process has its own, for
- * a packet keeps it on its way to another host of the same kernel. */
+/* OURS in tc_index tells the egress programs that a program of the same process sent the packet. Each process has
+ * its own value, because a packet keeps tc_index on its way to another network namespace of the same kernel. */
 #define OURS ((__u16)seal | 1)
 
 static __always_inline bool is_ours(struct __sk_buff *skb)
@@ -26,7 +26,7 @@ static __always_inline bool is_ours(struct __sk_buff *skb)
 	return skb->tc_index == OURS;
 }
 
-/* Both take what aligns the header behind that of Ethernet. */
+/* Both structs begin with two bytes of padding, which align the IP header. */
 struct outer {
 	__u16 _;
 	struct ethhdr ethernet;
@@ -43,7 +43,7 @@ struct outer_v6 {
 	struct gpe gpe;
 };
 
-/* The outer header can say no more. TCP's large packets come within some hundred bytes of it. */
+/* The outer length field can hold no more. TCP's GSO packets come within a few hundred bytes of this limit. */
 #define MOST_SIZE (0xffff - AROUND + ETH_HLEN)
 #define MOST_SIZE_V6 (0xffff - AROUND_V6 + ETH_HLEN)
 
@@ -54,7 +54,7 @@ static __always_inline bool is_tunnels(struct __sk_buff *skb, const struct udphd
 	       gpe->vni == bpf_htonl(tunnel.vni << 8);
 }
 
-/* Tells whether a packet is the tunnel's, on the underlay, and the ends that it goes between. */
+/* Reports whether a packet on the underlay is a tunnel packet, and reads its ends. */
 static __always_inline bool on_wire(struct __sk_buff *skb, bool leaves, struct ends *ends)
 {
 	struct address from, to;
@@ -79,7 +79,7 @@ static __always_inline bool on_wire(struct __sk_buff *skb, bool leaves, struct e
 	return true;
 }
 
-/* What the header behind that of Ethernet tells of congestion. */
+/* Returns the ECN bits of the outer IP header; 3 is "congestion experienced". */
 static __always_inline __u8 congestion_of(struct __sk_buff *skb)
 {
 	__u8 *second = bytes_at(skb, ETH_HLEN + 1);
@@ -88,18 +88,18 @@ static __always_inline __u8 congestion_of(struct __sk_buff *skb)
 	return (is_ipv6(skb) ? *second >> 4 : *second) & 3;
 }
 
-/* BPF_F_ADJ_ROOM_DECAP_L4_UDP, which older headers lack: a large packet loses its marks of a tunnel. */
+/* BPF_F_ADJ_ROOM_DECAP_L4_UDP, which older headers lack. It clears the tunnel flags of a GSO packet. */
 #define DECAPSULATED (1ull << 10)
 
-/* Tells whether the kernel knows that flag. It refuses an unknown one before it looks at the length, which here is more
- * than any packet has (bpf_skb_adjust_room, net/core/filter.c). */
+/* Reports whether the kernel knows that flag. The kernel rejects an unknown flag before it checks the length, and
+ * this length is more than any packet has, so the call changes nothing (bpf_skb_adjust_room, net/core/filter.c). */
 static __always_inline bool opens_large(struct __sk_buff *skb)
 {
 	return bpf_skb_adjust_room(skb, -(1 << 30), BPF_ADJ_ROOM_MAC, DECAPSULATED) == -EFAULT;
 }
 
-/* Tells whether a large packet of the tunnel is one segment of TCP. The kernel may also put whole tunnel packets
- * together, each with its headers (rx-udp-gro-forwarding). */
+/* Reports whether a GSO tunnel packet carries one large TCP segment. The kernel may also merge whole tunnel packets,
+ * each with its own headers (rx-udp-gro-forwarding). */
 static __always_inline bool is_one_segment(struct __sk_buff *skb)
 {
 	if (is_ipv6(skb)) {
@@ -111,26 +111,26 @@ static __always_inline bool is_one_segment(struct __sk_buff *skb)
 	return (void *)(ip + 1) <= end_of(skb) && ip->protocol == IPPROTO_TCP && ON_WIRE + bpf_ntohs(ip->tot_len) == skb->len;
 }
 
-/* Tells whether a packet came by the tunnel and can be opened here. Others are left to the tunnel's device, as is one
- * that tells of congestion on the way, which is to be told inside. */
+/* Reports whether a packet came through the tunnel and can be decapsulated here. Others are left to the tunnel
+ * device. So is a packet marked "congestion experienced", because that mark must be copied to the inner header. */
 static __always_inline bool came_on_wire(struct __sk_buff *skb, struct ends *ends)
 {
 	return skb->pkt_type == PACKET_HOST && (!skb->gso_size || (is_one_segment(skb) && opens_large(skb))) &&
 	       on_wire(skb, false, ends) && congestion_of(skb) != 3;
 }
 
-/* Tells whether an end is this node's own. */
+/* Reports whether a tunnel end is this node's own. */
 static __always_inline bool is_local(struct __sk_buff *skb, const struct address *end)
 {
 	struct address local = is_ipv6(skb) ? tunnel.local_v6 : tunnel.local;
 	return same(end, &local);
 }
 
-/* Reads the ends of a packet that came by the tunnel's device, or is to leave by it. The kernel tells those of
- * what is to leave as if it had been received (bpf_skb_get_tunnel_key, net/core/filter.c). */
+/* Reads the ends of a packet that came from the tunnel device, or is about to leave by it. For a leaving packet the
+ * kernel reports the ends as if it had been received (bpf_skb_get_tunnel_key, net/core/filter.c). */
 static __always_inline bool in_device(struct __sk_buff *skb, bool leaves, struct ends *ends)
 {
-	struct bpf_tunnel_key key = {}; /* Linux 7.3 wants it written before, of who lacks CAP_PERFMON */
+	struct bpf_tunnel_key key = {}; /* without CAP_PERFMON, Linux 7.3 requires it to be initialised */
 	struct address local, remote;
 	bool v6 = is_ipv6(skb);
 	if (bpf_skb_get_tunnel_key(skb, &key, sizeof(key), v6 ? BPF_F_TUNINFO_IPV6 : 0) || key.tunnel_id != tunnel.vni)
@@ -149,7 +149,7 @@ static __always_inline bool in_device(struct __sk_buff *skb, bool leaves, struct
 
 static __always_inline bool fits(struct __sk_buff *skb, const struct packet *p)
 {
-	__u32 mtu = tunnel.mtu, mtu_v6 = tunnel.mtu_v6; /* both: a pointer may not depend on what varies */
+	__u32 mtu = tunnel.mtu, mtu_v6 = tunnel.mtu_v6; /* read both: the verifier refuses a variable pointer */
 	return skb->len <= (p->v6 ? MOST_SIZE_V6 : MOST_SIZE) && size_of(skb, p) <= (p->v6 ? mtu_v6 : mtu);
 }
 
@@ -172,20 +172,21 @@ static __always_inline int by_device(struct __sk_buff *skb, const struct packet 
 	return bpf_redirect(tunnel.interface, 0);
 }
 
-/* Tells whether the kernel's routes and neighbours lead to the far end by the underlay, and with which header. */
+/* Reports whether the kernel's routes and neighbours lead to the far end by the underlay, and fills in the Ethernet
+ * header. */
 static __always_inline bool by_underlay(struct __sk_buff *skb, const struct packet *p, const struct ends *ends,
 					struct ethhdr *ethernet)
 {
 	struct key flow = {.src = ends->near, .dst = ends->far, .protocol = IPPROTO_UDP};
-	const struct way *way = find_way(skb, &flow, p->v6, 0, 1); /* lo, where the host's own come from */
+	const struct way *way = find_way(skb, &flow, p->v6, 0, 1); /* 1 is lo, as for the host's own packets */
 	if (!way || way->interface != tunnel.underlay)
 		return false;
 	*ethernet = way->ethernet;
 	return true;
 }
 
-/* The source port of the slow path's packets (udp_flow_src_port, include/net/udp.h), so that a flow takes
- * one way through a network that spreads them. */
+/* Returns the source port that the slow path would choose (udp_flow_src_port, include/net/udp.h), so that a flow
+ * stays on one path in a network with several. */
 static __always_inline __be16 source_port(struct __sk_buff *skb)
 {
 	__u32 hash = bpf_get_hash_recalc(skb);
@@ -193,8 +194,8 @@ static __always_inline __be16 source_port(struct __sk_buff *skb)
 	return bpf_htons(tunnel.first_port + ((__u64)hash * tunnel.ports >> 32));
 }
 
-/* Tells whether the headers around a packet can be written here: over IPv6 where all that it carries is in a sum of its
- * own, by which the outer one is known. */
+/* Reports whether the outer headers can be written here. Over IPv6 the inner checksum must cover the whole payload,
+ * because the outer checksum is derived from it. */
 static __always_inline bool can_wrap(struct __sk_buff *skb, const struct packet *p)
 {
 	if (!p->v6)
@@ -221,7 +222,7 @@ static __always_inline __u64 sum_of(const void *what, __u32 size)
 	return sum;
 }
 
-/* Tells what is told outside, too (RFC 6040). */
+/* Returns the ECN bits for the outer header (RFC 6040). */
 static __always_inline __u8 told(const struct packet *p)
 {
 	__u8 congestion = p->tos & 3;
@@ -256,9 +257,9 @@ static __always_inline int wrap_v4(struct __sk_buff *skb, const struct packet *p
 	return bpf_skb_store_bytes(skb, 0, &outer.ethernet, ON_WIRE, 0);
 }
 
-/* The sum of UDP is over the ends, its own header and all that follows. What TCP or UDP inside carries, with its
- * sum, cancels out against the addresses, the length and the protocol of the header before it, which are in that sum
- * too (lco_csum, include/linux/skbuff.h): of that header the rest is left. */
+/* The outer UDP checksum covers the tunnel's ends, the UDP header and all that follows. The inner TCP or UDP
+ * segment, with its checksum, cancels out against the addresses, length and protocol of the inner IP header, which
+ * that checksum covers too (lco_csum, include/linux/skbuff.h). Only the rest of the inner IP header has to be added. */
 static __always_inline int wrap_v6(struct __sk_buff *skb, const struct packet *p, const struct ends *ends,
 				   const struct ethhdr *ethernet)
 {
@@ -284,7 +285,7 @@ static __always_inline int wrap_v6(struct __sk_buff *skb, const struct packet *p
 	rest += sum_of(ends, sizeof(*ends)) + bpf_htons(size) + bpf_htons(IPPROTO_UDP);
 	rest += sum_of(&outer.udp, sizeof(outer.udp) + sizeof(outer.gpe));
 	outer.udp.check = ~folded(rest);
-	if (!outer.udp.check) /* which would say that there is none */
+	if (!outer.udp.check) /* 0 would mean "no checksum" */
 		outer.udp.check = 0xffff;
 	if (bpf_skb_adjust_room(skb, AROUND_V6, BPF_ADJ_ROOM_MAC, ENCAPSULATED | BPF_F_ADJ_ROOM_ENCAP_L3_IPV6))
 		return DROP;
@@ -301,7 +302,7 @@ static __always_inline int wrap(struct __sk_buff *skb, const struct packet *p, c
 	return bpf_redirect(tunnel.underlay, 0);
 }
 
-/* Takes the tunnel's headers off, but for that of Ethernet. */
+/* Removes the tunnel's headers, and keeps the Ethernet header. */
 static __always_inline bool unwrap(struct __sk_buff *skb, const struct packet *p)
 {
 	__s32 around = p->v6 ? AROUND_V6 : AROUND;

@@ -5,14 +5,14 @@
 
 /* An end of the tunnel on this host. */
 struct end {
-	__u32 vip;  /* its number */
-	__u32 mark; /* that the tunnel's packets to a VIP, or from it, are given */
+	__u32 vip;  /* index into sally_pass */
+	__u32 mark; /* given to tunnel packets to or from this VIP */
 };
 
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
-	__uint(map_flags, BPF_F_NO_PREALLOC); /* an element that is replaced stays whole for who reads it */
-	__uint(max_entries, 1);		      /* as many as there are, which the gateway says */
+	__uint(map_flags, BPF_F_NO_PREALLOC); /* a replaced element stays intact for its readers */
+	__uint(max_entries, 1);		      /* the gateway sets the real size */
 	__type(key, struct address);
 	__type(value, struct end);
 } sally_ends SEC(".maps");
@@ -26,15 +26,16 @@ static __always_inline struct end *open_end(const struct address *a)
 	return e && is_open(e->vip, bpf_ktime_get_boot_ns()) ? e : NULL;
 }
 
-/* At the tunnel device's way out, behind all others: what the tunnel would carry from this host to itself comes
- * in by the device at once, whole, where the tunnel's packets would go by lo, in segments. Of a VIP whose fence is
- * closed, or that is being handed over, it takes the tunnel, where the fence and the relay stand. */
+/* Egress of the tunnel device, behind all other programs. A packet that the tunnel would carry from this host to
+ * itself is redirected whole to the device's ingress; through lo the kernel would cut it into segments. If the VIP's
+ * fence is closed, or the VIP is being handed over, the packet takes the tunnel, where the fence and the relay see
+ * it. */
 SEC("tcx/egress")
 int sally_turn(struct __sk_buff *skb)
 {
 	struct bpf_tunnel_key key = {}; /* as in tunnel.h */
 	struct address far, near;
-	/* The kernel tells the ends as if it had been received (bpf_skb_get_tunnel_key, net/core/filter.c). */
+	/* The kernel reports the ends as if the packet had been received (bpf_skb_get_tunnel_key, net/core/filter.c). */
 	if (skb->protocol == bpf_htons(ETH_P_IPV6)) {
 		if (bpf_skb_get_tunnel_key(skb, &key, sizeof(key), BPF_F_TUNINFO_IPV6))
 			return NEXT;

@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport/sallyport/internal/listed"
 )
 
-// Turn has what the tunnel would carry from this host to itself, between a gateway and the pods of its node, come in
-// at the tunnel's device at once: by lo the kernel would cut large packets into segments. All rules see
-// it as if it had come through the tunnel.
+// Turn redirects the tunnel's packets from this host to itself, between a gateway and the pods of its node, straight to
+// the tunnel device's ingress. Through lo the kernel would cut GSO packets into segments. All rules see the packets as
+// if they had come through the tunnel.
 type Turn struct {
 	device int
 	kernel turnObjects
@@ -24,7 +24,7 @@ type Turn struct {
 	vips   map[netip.Addr]End
 }
 
-// End is where nodes reach a VIP, and the mark that its packets have within the mask.
+// End is the address at which nodes reach a VIP, and the mark of the VIP's packets within the mask.
 type End struct {
 	Inside netip.Addr
 	Mark   uint32
@@ -35,25 +35,25 @@ type end struct {
 	VIP, Mark uint32
 }
 
-// ownEnds is how many addresses a host may have besides the VIPs.
-const ownEnds = 1 << 14
+// mostHostAddrs is how many addresses a host may have besides the VIPs.
+const mostHostAddrs = 1 << 14
 
-// OpenTurn attaches to the tunnel's device.
+// OpenTurn loads the program and attaches it to the tunnel device.
 func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *Turn, err error) {
 	t := &Turn{device: device, pass: pass, vips: vips}
 	defer func() {
 		if err != nil {
-			err = explained(errors.Join(err, t.Close()))
+			err = explain(errors.Join(err, t.Close()))
 		}
 	}()
 	spec, err := loadTurn()
 	if err != nil {
 		return nil, err
 	}
-	spec.Maps["sally_ends"].MaxEntries = uint32(len(vips) + ownEnds)
+	spec.Maps["sally_ends"].MaxEntries = uint32(len(vips) + mostHostAddrs)
 	err = errors.Join(spec.Variables["device"].Set(uint32(device)), spec.Variables["marks"].Set(mask))
 	if err == nil {
-		err = spec.LoadAndAssign(&t.kernel, pass.shared(spec))
+		err = spec.LoadAndAssign(&t.kernel, pass.loadOptions(spec))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("load BPF programs: %w", err)
@@ -64,7 +64,7 @@ func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *
 	return t, t.Apply()
 }
 
-// Apply makes it know the ends that the tunnel has on this host: those of VIPs, and the host's own addresses.
+// Apply gives the program the tunnel ends on this host: those of the VIPs, and the host's own addresses.
 func (t *Turn) Apply() error {
 	addrs, err := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -83,10 +83,10 @@ func (t *Turn) Apply() error {
 	return err
 }
 
-// Device that it was opened for.
+// Device returns the index of the tunnel device that the program is attached to.
 func (t *Turn) Device() int { return t.device }
 
-// Close detaches it; packets take the tunnel.
+// Close detaches the program; packets take the tunnel.
 func (t *Turn) Close() error {
 	errs := []error{t.kernel.Close()}
 	if t.link != nil {

@@ -1,7 +1,7 @@
-/* The kernel walks through all rules of the host to find where its routes and neighbours lead. It is asked once in a tick
- * of its clock, which is some milliseconds, not for each packet. */
+/* A cache of route lookups. The kernel walks through all of the host's ip rules for each lookup, so a result is
+ * reused for one tick of its clock, a few milliseconds. */
 
-/* The answer for a flow. */
+/* The result of a lookup for one flow. */
 struct way {
 	struct key flow;
 	__u64 tick;
@@ -28,8 +28,8 @@ static __always_inline bool same_flow(const struct key *a, const struct key *b)
 	return !differ;
 }
 
-/* Finds where the kernel's routes and neighbours lead to the flow's destination, if they do. The interface is the
- * one by which its packets came. */
+/* Looks up the route and the neighbour for the flow's destination, and returns NULL if either is missing. interface
+ * is the one by which the flow's packets came in. */
 static __always_inline const struct way *find_way(struct __sk_buff *skb, const struct key *flow, bool v6, __u8 tos,
 						  __u32 interface)
 {
@@ -44,7 +44,7 @@ static __always_inline const struct way *find_way(struct __sk_buff *skb, const s
 		.l4_protocol = flow->protocol,
 		.sport = flow->src_port,
 		.dport = flow->dst_port,
-		.tot_len = 1, /* asks for the way's MTU */
+		.tot_len = 1, /* makes the kernel return the route's MTU */
 		.ifindex = interface,
 	};
 	if (v6) {
