@@ -1,6 +1,5 @@
-// Package names keeps which addresses partners' host names stand for. An address stays for a day after
-// DNS had it last or a connection went there last: applications keep what they were told for longer
-// than DNS allows. It is pure.
+// Package names tracks the addresses of partners' host names. An address stays for a day after DNS last returned it or
+// a connection last used it, because applications cache addresses for longer than DNS allows. The package is pure.
 package names
 
 import (
@@ -13,20 +12,21 @@ import (
 )
 
 const (
-	// keptFor is how long an address is steered after DNS had it last.
+	// keptFor is how long an address is steered after DNS last returned it.
 	keptFor = 24 * time.Hour
-	// heirloom is how much longer a gateway admits it: no node is to steer to an address that is refused.
-	heirloom = time.Hour
-	// MostAddresses of a name: beyond them the oldest goes.
+	// gatewayGrace is how much longer a gateway admits the address, so that no node steers to one that is refused.
+	gatewayGrace = time.Hour
+	// MostAddresses limits the addresses of one name. Beyond it the oldest are dropped.
 	MostAddresses = 1000
-	// MostOfWildcard are names of one "*.": beyond them the one that was wanted least lately goes.
+	// MostOfWildcard limits the names under one wildcard. Beyond it the least recently asked for is dropped.
 	MostOfWildcard = 1000
-	// soonest and latest are when a name is asked for again, whatever its TTL.
-	soonest, latest = 5 * time.Second, time.Minute
-	// lasting is for how long DNS does not answer before that is told.
-	lasting = 15 * time.Second
-	// stir is how old news of an address's use, or of questions for a name, gets before it is told again.
-	stir = time.Hour
+	// shortestRefresh and longestRefresh bound the time until a name is resolved again, whatever its TTL.
+	shortestRefresh, longestRefresh = 5 * time.Second, time.Minute
+	// troubleAfter is how long DNS must fail for a name with addresses before that is reported.
+	troubleAfter = 15 * time.Second
+	// touchEvery is how old the recorded use of an address, or question for a name, must be before a new one is
+	// recorded. Each such record is sent to all nodes.
+	touchEvery = time.Hour
 )
 
 // Book has the names of one VIP. The zero value is empty.
@@ -34,15 +34,15 @@ type Book struct {
 	Names map[string]*Name `json:"names"`
 }
 
-// Name is what is known of one.
+// Name is what is known about one host name.
 type Name struct {
 	Addresses []Address `json:"addresses,omitempty"` // sorted
-	// TTL is for how long DNS lets the answer be kept, in seconds.
+	// TTL is the TTL of the last answer, in seconds.
 	TTL uint32 `json:"ttl,omitempty"`
-	// Trouble is why DNS gives no addresses for a while now, and Since when it does not.
+	// Trouble is why DNS has been giving no addresses, and Since is when that began.
 	Trouble string    `json:"trouble,omitempty"`
 	Since   time.Time `json:"since,omitzero"`
-	// Wanted is when a pod asked for a name of a wildcard last.
+	// Wanted is when a pod last asked for a name under a wildcard. It is zero for a name that a route spells out.
 	Wanted time.Time `json:"wanted,omitzero"`
 
 	next time.Time // when DNS is asked again
@@ -52,14 +52,15 @@ type Name struct {
 type Address struct {
 	Addr  netip.Addr `json:"address"`
 	Since time.Time  `json:"since"`
-	// Last is when DNS had it last, or a connection went there; zero: DNS has it now.
+	// Last is when DNS last returned the address, or a connection last used it. It is zero while DNS returns it.
 	Last time.Time `json:"last,omitzero"`
 }
 
-// Current tells that DNS has the address now.
+// Current reports whether the last DNS answer had the address.
 func (a Address) Current() bool { return a.Last.IsZero() }
 
-// Want has the book know the hosts of routes and no names besides; of a wildcard those that a pod asked for.
+// Want adds the hosts of routes to the book, and removes the names that match none of them. A wildcard adds nothing:
+// its names come in when pods ask for them.
 func (b *Book) Want(hosts []string) (changed bool) {
 	if b.Names == nil {
 		b.Names = map[string]*Name{}
@@ -75,7 +76,7 @@ func (b *Book) Want(hosts []string) (changed bool) {
 		if b.Names[h] == nil {
 			b.Names[h], changed = &Name{}, true
 		}
-		b.Names[h].Wanted = time.Time{} // if a wildcard had it before, whose names are forgotten
+		b.Names[h].Wanted = time.Time{} // it may have come in under a wildcard, and must not expire now
 	}
 	for name := range b.Names {
 		if !exact[name] && !slices.ContainsFunc(wild, func(h string) bool { return cluster.HostTakes(h, name) }) {
@@ -86,8 +87,8 @@ func (b *Book) Want(hosts []string) (changed bool) {
 	return changed
 }
 
-// Ask enters that a pod asked for a name. It tells whether the book has it, and whether others have to know of the
-// question.
+// Ask records that a pod asked for a name. It reports whether the book has the name, and whether other hosts must learn
+// of the question.
 func (b *Book) Ask(name string, now time.Time) (known, news bool) {
 	n := b.Names[name]
 	if n == nil {
@@ -99,11 +100,13 @@ func (b *Book) Ask(name string, now time.Time) (known, news bool) {
 	return true, news
 }
 
-// Unasked tells that it is a wildcard's name, for which no pod is known to have asked lately.
-func (n *Name) Unasked(now time.Time) bool { return !n.Wanted.IsZero() && now.Sub(n.Wanted) > stir }
+// Unasked reports whether this is a name under a wildcard with no question recorded in the last touchEvery.
+func (n *Name) Unasked(now time.Time) bool {
+	return !n.Wanted.IsZero() && now.Sub(n.Wanted) > touchEvery
+}
 
-// Add a name that a wildcard takes, once DNS has addresses for it. Beyond MostOfWildcard the one that was wanted
-// least lately goes.
+// Add adds a name under a wildcard, with the addresses that DNS returned. Beyond MostOfWildcard it drops the name that
+// was least recently asked for.
 func (b *Book) Add(name, wildcard string, addrs []netip.Addr, ttl uint32, now time.Time) {
 	if b.Names[name] != nil { // another question came first, and its answer may have had other addresses
 		b.Found(name, addrs, ttl, now)
@@ -122,13 +125,14 @@ func (b *Book) Add(name, wildcard string, addrs []netip.Addr, ttl uint32, now ti
 	b.Found(name, addrs, ttl, now)
 }
 
-// Due are the names that DNS is to be asked for by now, once, and when the next is.
+// Due returns the names to resolve now, and when the next one is due. It reschedules the names that it returns, so each
+// is returned once.
 func (b *Book) Due(now time.Time) (due []string, next time.Time) {
-	next = now.Add(latest)
+	next = now.Add(longestRefresh)
 	for name, n := range b.Names {
 		if !n.next.After(now) {
 			due = append(due, name)
-			n.next = now.Add(latest) // unless there is an answer
+			n.next = now.Add(longestRefresh) // Found or Failed sets the real time
 		} else if n.next.Before(next) {
 			next = n.next
 		}
@@ -137,13 +141,13 @@ func (b *Book) Due(now time.Time) (due []string, next time.Time) {
 	return due, next
 }
 
-// Found enters DNS's answer. It tells whether there is anything that others have to know.
+// Found records a DNS answer. It reports whether anything changed that other hosts must learn.
 func (b *Book) Found(name string, addrs []netip.Addr, ttl uint32, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil { // no route has it any more
 		return false
 	}
-	n.next = now.Add(min(max(time.Duration(ttl)*time.Second, soonest), latest))
+	n.next = now.Add(min(max(time.Duration(ttl)*time.Second, shortestRefresh), longestRefresh))
 	changed = n.Trouble != "" || n.TTL != ttl && len(n.Addresses) == 0
 	n.Trouble, n.Since, n.TTL = "", time.Time{}, ttl
 	for i := range n.Addresses {
@@ -160,12 +164,12 @@ func (b *Book) Found(name string, addrs []netip.Addr, ttl uint32, now time.Time)
 			n.Addresses, changed = append(n.Addresses, Address{Addr: addr, Since: now}), true
 		}
 	}
-	n.tidy()
+	n.sortAndTrim()
 	return changed
 }
 
-// tidy sorts the addresses, and lets the oldest go where they are too many.
-func (n *Name) tidy() {
+// sortAndTrim sorts the addresses, and drops the oldest beyond MostAddresses.
+func (n *Name) sortAndTrim() {
 	if len(n.Addresses) > MostAddresses {
 		slices.SortStableFunc(n.Addresses, func(a, b Address) int {
 			if a.Current() != b.Current() {
@@ -181,29 +185,29 @@ func (n *Name) tidy() {
 	slices.SortFunc(n.Addresses, func(a, b Address) int { return a.Addr.Compare(b.Addr) })
 }
 
-// Failed enters that DNS gave nothing. The last addresses stay in force.
+// Failed records that DNS gave no addresses. The last addresses stay in force.
 func (b *Book) Failed(name, why string, now time.Time) (changed bool) {
 	n := b.Names[name]
 	if n == nil {
 		return false
 	}
-	n.next = now.Add(soonest)
+	n.next = now.Add(shortestRefresh)
 	if n.Since.IsZero() {
 		n.Since = now
 	}
-	if n.Trouble == why || len(n.Addresses) > 0 && now.Sub(n.Since) < lasting {
+	if n.Trouble == why || len(n.Addresses) > 0 && now.Sub(n.Since) < troubleAfter {
 		return false
 	}
 	n.Trouble = why
 	return true
 }
 
-// Used enters the addresses that connections go to now.
+// Used records which addresses have connections now, so that they and their names do not expire.
 func (b *Book) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
 	for _, n := range b.Names {
 		for i := range n.Addresses {
 			a := &n.Addresses[i]
-			old := !a.Current() && now.Sub(a.Last) > stir
+			old := !a.Current() && now.Sub(a.Last) > touchEvery
 			unasked := n.Unasked(now)
 			if !old && !unasked || !used(a.Addr) {
 				continue
@@ -219,15 +223,15 @@ func (b *Book) Used(used func(netip.Addr) bool, now time.Time) (changed bool) {
 	return changed
 }
 
-// Forget what has not been seen for a day, and names of wildcards that no pod has asked for since. Who admits what
-// nodes steer keeps it for longer than they.
+// Forget drops the addresses that were not seen for a day, and the names under wildcards that no pod asked for in that
+// time. A gateway sets admits, and keeps both longer than the nodes do.
 func (b *Book) Forget(now time.Time, admits bool) (changed bool) {
 	kept := keptFor
 	if admits {
-		kept += heirloom
+		kept += gatewayGrace
 	}
 	for name, n := range b.Names {
-		if !n.Wanted.IsZero() && now.Sub(n.Wanted) > kept+stir { // what pods asked since then is not told
+		if !n.Wanted.IsZero() && now.Sub(n.Wanted) > kept+touchEvery { // Wanted may lag by touchEvery
 			delete(b.Names, name)
 			changed = true
 			continue
@@ -239,8 +243,8 @@ func (b *Book) Forget(now time.Time, admits bool) (changed bool) {
 	return changed
 }
 
-// Follow takes over the holder's book, and tells whether it changes any name's addresses. What it lacks stays for a
-// day: an earlier holder told pods of it.
+// Follow merges the holder's book into b, and reports whether any name's addresses changed. An address that the holder
+// lacks stays for a day, because an earlier holder may have given it to pods.
 func (b *Book) Follow(told Book, now time.Time) (changed bool) {
 	if b.Names == nil {
 		b.Names = map[string]*Name{}
@@ -263,13 +267,13 @@ func (b *Book) Follow(told Book, now time.Time) (changed bool) {
 		}
 		before := n.Addresses
 		n.Addresses = merged
-		n.tidy()
+		n.sortAndTrim()
 		changed = changed || !slices.EqualFunc(before, n.Addresses, func(a, b Address) bool { return a.Addr == b.Addr && a.Current() == b.Current() })
 	}
 	return changed
 }
 
-// Addresses of all names, sorted.
+// Addresses returns the sorted addresses of each name.
 func (b *Book) Addresses() map[string][]netip.Addr {
 	all := make(map[string][]netip.Addr, len(b.Names))
 	for name, n := range b.Names {
@@ -282,7 +286,7 @@ func (b *Book) Addresses() map[string][]netip.Addr {
 	return all
 }
 
-// Clone shares nothing with the book.
+// Clone returns a deep copy.
 func (b Book) Clone() Book {
 	c := Book{Names: maps.Clone(b.Names)}
 	for name, n := range c.Names {
@@ -293,7 +297,7 @@ func (b Book) Clone() Book {
 	return c
 }
 
-// Sound takes out what no gateway writes: the book comes from a file or another host.
+// Sound removes entries that no gateway would write. It is for a book that comes from a file or from another host.
 func (b *Book) Sound() {
 	for name, n := range b.Names {
 		if n == nil {
@@ -301,7 +305,7 @@ func (b *Book) Sound() {
 			continue
 		}
 		n.Addresses = slices.DeleteFunc(n.Addresses, func(a Address) bool { return !a.Addr.IsValid() || a.Addr.Zone() != "" || a.Addr.Is4In6() })
-		n.tidy()
+		n.sortAndTrim()
 	}
 }
 
@@ -322,7 +326,7 @@ func (b *Book) Shift(by time.Duration) {
 	}
 }
 
-// Equal compares two books, but for the times of questions to come.
+// Equal reports whether two books are the same, apart from when names are next resolved.
 func (b Book) Equal(other Book) bool {
 	return maps.EqualFunc(b.Names, other.Names, func(a, c *Name) bool {
 		return a.TTL == c.TTL && a.Trouble == c.Trouble && a.Since.Equal(c.Since) && a.Wanted.Equal(c.Wanted) &&

@@ -96,7 +96,7 @@ func TestANameIsAskedForAgain(t *testing.T) {
 	for _, c := range []struct {
 		ttl  uint32
 		next time.Duration
-	}{{0, soonest}, {20, 20 * time.Second}, {86400, latest}} {
+	}{{0, shortestRefresh}, {20, 20 * time.Second}, {86400, longestRefresh}} {
 		b.Found(host, addrs("203.0.113.5"), c.ttl, now)
 		due, next := b.Due(now)
 		if len(due) != 0 || next.Sub(now) != c.next {
@@ -104,7 +104,7 @@ func TestANameIsAskedForAgain(t *testing.T) {
 		}
 	}
 	b.Failed(host, "SERVFAIL", now)
-	if _, next := b.Due(now); next.Sub(now) != soonest {
+	if _, next := b.Due(now); next.Sub(now) != shortestRefresh {
 		t.Errorf("after a failure it is asked for again in %v", next.Sub(now))
 	}
 }
@@ -122,10 +122,10 @@ func TestTroubleIsToldOnceItLasts(t *testing.T) {
 	if b.Failed(host, "no answer", now) || b.Names[host].Trouble != "" {
 		t.Error("one lost answer is trouble")
 	}
-	if !b.Failed(host, "no answer", now.Add(lasting)) || !b.Names[host].Since.Equal(now) {
-		t.Errorf("no trouble after %v: %+v", lasting, b.Names[host])
+	if !b.Failed(host, "no answer", now.Add(troubleAfter)) || !b.Names[host].Since.Equal(now) {
+		t.Errorf("no trouble after %v: %+v", troubleAfter, b.Names[host])
 	}
-	if b.Failed(host, "no answer", now.Add(2*lasting)) {
+	if b.Failed(host, "no answer", now.Add(2*troubleAfter)) {
 		t.Error("the same is news")
 	}
 	if got := b.Addresses()[host]; len(got) != 1 {

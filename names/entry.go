@@ -11,14 +11,14 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Entry is a name for those who want to know about it.
+// Entry is a name with its host and VIP, as the status shows it.
 type Entry struct {
 	Host string     `json:"host"`
 	VIP  netip.Addr `json:"vip"` // of the routes that have it
 	Name
 }
 
-// Entries of a VIP's book, by name.
+// Entries returns the entries of a VIP's book, sorted by name.
 func (b Book) Entries(vip netip.Addr) []Entry {
 	all := make([]Entry, 0, len(b.Names))
 	for host, n := range b.Names {
@@ -28,12 +28,12 @@ func (b Book) Entries(vip netip.Addr) []Entry {
 	return all
 }
 
-// Sort by name, then by VIP.
+// Sort sorts entries by name, then by VIP.
 func Sort(all []Entry) {
 	slices.SortFunc(all, func(a, b Entry) int { return cmp.Or(strings.Compare(a.Host, b.Host), a.VIP.Compare(b.VIP)) })
 }
 
-// Split gives the addresses that DNS has now, and those that it had before.
+// Split returns the addresses that DNS has now, and those that it had before.
 func (n Name) Split() (current, before []netip.Addr) {
 	for _, a := range n.Addresses {
 		if a.Current() {
@@ -45,7 +45,8 @@ func (n Name) Split() (current, before []netip.Addr) {
 	return current, before
 }
 
-// Problems of routes whose hosts are in trouble. A name that only a wildcard has may come and go.
+// Problems returns a problem for each host of a route that does not resolve or has too many addresses. Names that only
+// a wildcard matches are left out: they may come and go.
 func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.Problem) {
 	for _, e := range entries {
 		var says string

@@ -1,5 +1,5 @@
-// Package answer is the name server that a node's agent is for the node's pods: for partners' names that routes have, and
-// with addresses only that the node's kernel steers.
+// Package answer is the name server that an agent runs for the pods of its node. It answers for the host names in
+// routes, and only with addresses that the node's kernel already steers.
 package answer
 
 import (
@@ -26,21 +26,22 @@ import (
 const (
 	// mostRecords fit into an answer of the size that every resolver takes (RFC 1035, 4.2.1).
 	mostRecords = 8
-	// shortest and longest are for how many seconds a pod may keep an answer.
-	shortest, longest = 5, 30
-	// patience is how long a pod waits for a name of a wildcard that nobody asked for before.
-	patience = 2 * time.Second
-	// mostAsked questions are answered at a time, of which one pod has a part.
-	mostAsked, mostOfOnePod = 1024, 64
+	// shortestTTL and longestTTL bound the TTL of an answer, in seconds.
+	shortestTTL, longestTTL = 5, 30
+	// askTimeout is how long a pod waits for the first lookup of a name under a wildcard.
+	askTimeout = 2 * time.Second
+	// mostQuestions are answered at a time, and mostOfOnePod of them for any one pod.
+	mostQuestions, mostOfOnePod = 1024, 64
 )
 
-// Server answers.
+// Server answers pods' DNS questions.
 type Server struct {
-	// InForce are the names of a VIP that the kernel steers.
+	// InForce returns the names of a VIP whose addresses the kernel steers.
 	InForce func(vip netip.Addr) (names.Book, uint64, <-chan struct{})
-	// Ask has a VIP's holder look for a name of a wildcard, or keep it. It returns when its addresses are in force.
+	// Ask makes the VIP's holder resolve a name under a wildcard, or keep it longer. It returns when the name's
+	// addresses are in force.
 	Ask func(ctx context.Context, vip netip.Addr, name string) error
-	// Others answers what is not a question for addresses.
+	// Others answers the questions that are not for the addresses of a route's host.
 	Others lookup.Resolver
 	Log    *slog.Logger
 
@@ -53,28 +54,28 @@ type Server struct {
 type Counts struct {
 	Answered uint64 `json:"answered"`
 	Passed   uint64 `json:"passed"` // to the cluster's DNS
-	Failed   uint64 `json:"failed"` // for want of addresses
+	Failed   uint64 `json:"failed"` // the name had no addresses
 }
 
-// Counts since the start.
+// Counts returns the counts since the start.
 func (s *Server) Counts() Counts {
 	return Counts{Answered: s.counts[0].Load(), Passed: s.counts[1].Load(), Failed: s.counts[2].Load()}
 }
 
-// view is whose names are answered.
+// view holds the routes whose names are answered, and the pods that use them.
 type view struct {
 	routes []cluster.PlannedRoute
-	pods   map[netip.Addr][]int // of this node, those that are known
+	pods   map[netip.Addr][]int // the known pods of this node, each with its indexes into routes
 }
 
-// New answers nothing before it has a view.
+// New initialises s and returns it. It passes all questions on until Learn is called.
 func New(s *Server) *Server {
-	s.places = places.New(mostAsked, mostOfOnePod)
+	s.places = places.New(mostQuestions, mostOfOnePod)
 	s.view.Store(&view{})
 	return s
 }
 
-// Learn whose names are answered. Known are all pods of the node.
+// Learn sets the routes and pods to answer for. known lists all pods of the node, selected or not.
 func (s *Server) Learn(plan cluster.Plan, known []netip.Addr) {
 	v := &view{routes: plan.Routes, pods: make(map[netip.Addr][]int, len(known))}
 	for _, a := range known {
@@ -106,7 +107,7 @@ func (s *Server) serve(ctx context.Context, w dns.ResponseWriter, question *dns.
 		return
 	}
 	leave := s.places.Take(from.Addr())
-	if leave == nil { // it asks again
+	if leave == nil { // too many at once: the pod will ask again
 		return
 	}
 	defer leave()
@@ -124,19 +125,19 @@ func (s *Server) serve(ctx context.Context, w dns.ResponseWriter, question *dns.
 	}
 }
 
-// Answer a pod's question.
+// Answer returns the answer to a pod's question.
 func (s *Server) Answer(ctx context.Context, pod netip.Addr, question *dns.Msg) *dns.Msg {
 	q := question.Question[0]
 	name := strings.TrimSuffix(strings.ToLower(q.Name), ".")
 	answer := new(dns.Msg).SetReply(question)
 	answer.RecursionAvailable = true
 	route, is := s.view.Load().route(pod, name)
-	if !is || !addresses(q) {
-		return s.pass(ctx, question, answer)
+	if !is || !asksForAddresses(q) {
+		return s.forward(ctx, question, answer)
 	}
 	if q.Qtype != dns.TypeA && q.Qtype != dns.TypeAAAA {
 		s.counts[0].Add(1)
-		return answer // whoever gets no alias asks for the addresses
+		return answer // a client that gets no alias asks for the addresses next
 	}
 	found, some := s.find(ctx, route, name, q.Qtype == dns.TypeAAAA)
 	if !some {
@@ -155,12 +156,13 @@ func (s *Server) Answer(ctx context.Context, pod netip.Addr, question *dns.Msg) 
 	return answer
 }
 
-// addresses tells whether a question leads to addresses: all of these are answered from the list, or not at all.
-func addresses(q dns.Question) bool {
+// asksForAddresses reports whether a question's answer could lead to addresses. For a route's host, such a question is
+// never passed on.
+func asksForAddresses(q dns.Question) bool {
 	return q.Qclass == dns.ClassINET && slices.Contains([]uint16{dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS, dns.TypeSVCB, dns.TypeCNAME, dns.TypeANY}, q.Qtype)
 }
 
-func (s *Server) pass(ctx context.Context, question, answer *dns.Msg) *dns.Msg {
+func (s *Server) forward(ctx context.Context, question, answer *dns.Msg) *dns.Msg {
 	s.counts[1].Add(1)
 	others, _, err := s.Others.Exchange(ctx, question)
 	if err != nil {
@@ -170,7 +172,7 @@ func (s *Server) pass(ctx context.Context, question, answer *dns.Msg) *dns.Msg {
 	return others
 }
 
-// route that has the name: one of the pod's own, or any for a pod that nobody knows yet.
+// route returns the pod's route that has the name. For a pod that is not known yet, any route counts.
 func (v *view) route(pod netip.Addr, name string) (cluster.PlannedRoute, bool) {
 	takes := func(r cluster.PlannedRoute) bool {
 		return slices.ContainsFunc(r.Hosts, func(h string) bool { return cluster.HostTakes(h, name) })
@@ -191,26 +193,26 @@ func (v *view) route(pod netip.Addr, name string) (cluster.PlannedRoute, bool) {
 	return cluster.PlannedRoute{}, false
 }
 
-type found struct {
+type records struct {
 	addrs []netip.Addr
 	ttl   uint32
 }
 
-// find the addresses of one family that are steered; false: there are none of either.
-func (s *Server) find(ctx context.Context, route cluster.PlannedRoute, name string, v6 bool) (found, bool) {
+// find returns the name's current, steered addresses of one family. It reports false if neither family has any.
+func (s *Server) find(ctx context.Context, route cluster.PlannedRoute, name string, v6 bool) (records, bool) {
 	n := s.name(route.VIP, name)
 	if n == nil || n.Unasked(time.Now()) {
-		ctx, cancel := context.WithTimeout(ctx, patience)
+		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 		if err := s.Ask(ctx, route.VIP, name); err != nil && n == nil {
 			s.Log.Debug("a partner's name has no addresses", "name", name, "error", err)
-			return found{}, false
+			return records{}, false
 		}
 		if n, route = s.name(route.VIP, name), s.newest(route); n == nil {
-			return found{}, false
+			return records{}, false
 		}
 	}
-	out, some := found{ttl: min(max(n.TTL, shortest), longest)}, false
+	out, some := records{ttl: min(max(n.TTL, shortestTTL), longestTTL)}, false
 	for _, a := range n.Addresses {
 		steered := slices.ContainsFunc(route.Destinations, func(d cluster.Destination) bool {
 			return cluster.HostTakes(d.Host, name) && d.CIDR.Addr() == a.Addr
@@ -233,7 +235,7 @@ func (s *Server) name(vip netip.Addr, name string) *names.Name {
 	return book.Names[name]
 }
 
-// newest is the route as the view has it now.
+// newest returns the route as the current view has it.
 func (s *Server) newest(route cluster.PlannedRoute) cluster.PlannedRoute {
 	v := s.view.Load()
 	if i := slices.IndexFunc(v.routes, func(r cluster.PlannedRoute) bool { return r.Name == route.Name }); i >= 0 {

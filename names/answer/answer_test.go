@@ -90,7 +90,7 @@ func TestAnswer(t *testing.T) {
 		answer := s.Answer(t.Context(), c.pod, question)
 		var got []string
 		for _, rr := range answer.Answer {
-			if rr.Header().Name != c.name || rr.Header().Ttl != shortest {
+			if rr.Header().Name != c.name || rr.Header().Ttl != shortestTTL {
 				t.Errorf("%s: %v", c.name, rr)
 			}
 			got = append(got, strings.Fields(rr.String())[4])

@@ -18,34 +18,34 @@ import (
 
 // Client follows the names of one VIP.
 type Client struct {
-	who  string
-	base string
-	http *http.Client
-	tag  string
+	userAgent string
+	base      string
+	http      *http.Client
+	tag       string
 }
 
-// Who asks.
+// The User-Agent values of the two kinds of client.
 const (
 	Agent   = "sallyport-agent"
 	Gateway = "sallyport-gateway"
 )
 
-// NewClient asks at the address that moves with the VIP, from an address of this node: a holder asks itself, too, and
-// would do so from the VIP.
-func NewClient(who string, from netip.Addr, at netip.AddrPort) *Client {
+// NewClient returns a client for the endpoint at, whose address moves with the VIP. It connects from the node's address
+// from: a holder asks itself too, and would otherwise use the VIP as its source.
+func NewClient(userAgent string, from netip.Addr, at netip.AddrPort) *Client {
 	dialer := net.Dialer{
 		LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0)), Timeout: 2 * time.Second,
-		// The next holder resets what it does not know, as soon as it hears of it.
+		// After a failover, a keepalive makes the new holder reset the connection, which it does not know.
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3},
 	}
-	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 4, ResponseHeaderTimeout: hold + 5*time.Second}
-	return &Client{who: who, base: "http://" + at.String() + path, http: &http.Client{Transport: transport}}
+	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 4, ResponseHeaderTimeout: pollTimeout + 5*time.Second}
+	return &Client{userAgent: userAgent, base: "http://" + at.String() + path, http: &http.Client{Transport: transport}}
 }
 
-// Close the connections.
+// Close closes the idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Next waits for a book that is another than the last; nil: there was none in a while.
+// Next waits for a book that differs from the last one. It returns nil if none came within the server's poll timeout.
 func (c *Client) Next(ctx context.Context) (*names.Book, error) {
 	response, err := c.get(ctx, c.base, c.tag)
 	if err != nil {
@@ -69,7 +69,7 @@ func (c *Client) Next(ctx context.Context) (*names.Book, error) {
 	return &told.Book, nil
 }
 
-// Ask has the holder resolve a name that a wildcard takes.
+// Ask makes the holder resolve a name under a wildcard.
 func (c *Client) Ask(ctx context.Context, name string) error {
 	response, err := c.get(ctx, c.base+"?name="+url.QueryEscape(name), "")
 	if err != nil {
@@ -87,7 +87,7 @@ func (c *Client) get(ctx context.Context, address, tag string) (*http.Response, 
 	if err != nil {
 		return nil, err
 	}
-	request.Header.Set("User-Agent", c.who)
+	request.Header.Set("User-Agent", c.userAgent)
 	if tag != "" {
 		request.Header.Set("If-None-Match", tag)
 	}

@@ -1,5 +1,5 @@
-// Package endpoint serves the names of a VIP at that VIP, to gateways that stand by and to agents, and is their client.
-// Who cannot reach the VIP has no use for the names.
+// Package endpoint serves a VIP's names to standby gateways and agents, and has the client for that. It listens at the
+// VIP itself: a host that cannot reach the VIP has no use for the names.
 package endpoint
 
 import (
@@ -23,38 +23,40 @@ import (
 
 const (
 	path = "/names"
-	// hold is how long a request waits for news.
-	hold = 10 * time.Second
-	// Silence is for how long an agent that follows is not heard at most.
-	Silence = 3 * hold
-	// mostWaiting requests, of which one host has a few: an agent, a gateway, and questions for names of wildcards.
+	// pollTimeout is how long a request waits for a change.
+	pollTimeout = 10 * time.Second
+	// Silence is the longest gap between two requests of an agent that still follows the names.
+	Silence = 3 * pollTimeout
+	// mostWaiting requests may wait at a time, and mostOfOneHost from any one host: its agent, its gateway, and
+	// questions for names under wildcards.
 	mostWaiting, mostOfOneHost = 8192, 64
 	// readTimeout is how long a client may take to read an answer.
 	readTimeout = 30 * time.Second
-	// mostBytes of an answer: a thousand names with a thousand addresses each.
+	// mostBytes limits an answer. It has room for a thousand names with a thousand addresses each.
 	mostBytes = 128 << 20
 )
 
-// list is what is served.
+// list is the body of an answer.
 type list struct {
-	Now time.Time `json:"now"` // by the holder's clock, which the book's times are of
+	Now time.Time `json:"now"` // by the holder's clock, like the book's times
 	names.Book
 }
 
-// Server serves what is in force.
+// Server serves the names whose addresses are in the kernel.
 type Server struct {
-	// InForce is the book of the VIP, its version, and what is closed when there is another.
+	// InForce returns the VIP's book, its version, and a channel that is closed when the version changes.
 	InForce func(vip netip.Addr) (names.Book, uint64, <-chan struct{})
-	// Ask has a name resolved that a wildcard takes. It returns when its addresses are in force.
+	// Ask resolves a name under a wildcard. It returns when the name's addresses are in force.
 	Ask func(ctx context.Context, vip netip.Addr, name string) error
-	// Heard is told of each agent that follows; nil for nobody.
+	// Heard is called each time an agent asks for the book. It may be nil.
 	Heard func(vip, agent netip.Addr)
 	Log   *slog.Logger
 
 	waiting *places.Places
 }
 
-// Run serves the VIP at the address that moves with it until the context ends. It listens before the host has the address.
+// Run serves the VIP's names at the address that moves with it, until the context ends. It can listen before the host
+// has that address.
 func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) error {
 	free := net.ListenConfig{Control: func(network, _ string, c syscall.RawConn) (err error) {
 		level, option := unix.IPPROTO_IP, unix.IP_FREEBIND
@@ -70,7 +72,10 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	s.waiting = places.New(mostWaiting, mostOfOneHost)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, vip) })
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: readTimeout, IdleTimeout: 2 * hold, ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug)}
+	server := &http.Server{
+		Handler: mux, ReadHeaderTimeout: readTimeout, IdleTimeout: 2 * pollTimeout,
+		ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
+	}
 	defer context.AfterFunc(ctx, func() { server.Close() })()
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve the names of %s: %w", vip, err)
@@ -98,7 +103,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, vip netip.Addr) {
 	if s.Heard != nil && r.UserAgent() == Agent {
 		s.Heard(vip, from.Addr().Unmap())
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), hold)
+	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
 	defer cancel()
 	for {
 		book, version, news := s.InForce(vip)
@@ -107,7 +112,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, vip netip.Addr) {
 			w.Header().Set("Content-Type", "application/json")
 			w.Header().Set("ETag", tag)
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(readTimeout))
-			_ = json.NewEncoder(w).Encode(list{Now: time.Now(), Book: book}) // the client went away
+			_ = json.NewEncoder(w).Encode(list{Now: time.Now(), Book: book}) // fails only if the client went away
 			return
 		}
 		select {

@@ -14,20 +14,20 @@ import (
 	"github.com/miekg/dns"
 )
 
-// System is the file that says which servers this host asks; in a cluster with dnsPolicy ClusterFirstWithHostNet the
-// same as its pods.
+// System is the file that lists this host's name servers. In a pod with dnsPolicy ClusterFirstWithHostNet they are the
+// servers that other pods ask.
 const System = "/etc/resolv.conf"
 
 const (
-	timeout = 2 * time.Second // of one question
-	tries   = 2               // of each server
-	size    = 1232            // of an answer by UDP (dnsflagday.net/2020)
+	queryTimeout   = 2 * time.Second
+	triesPerServer = 2
+	udpSize        = 1232 // dnsflagday.net/2020
 )
 
-// Resolver asks the servers given, or those of System as they are now.
+// Resolver asks Servers or, if there are none, the servers that System lists at the time of the question.
 type Resolver struct{ Servers []netip.AddrPort }
 
-// Addresses of a name, sorted, and for how many seconds DNS lets them be kept.
+// Addresses returns a name's sorted addresses of both families, and their TTL in seconds.
 func (r Resolver) Addresses(ctx context.Context, name string) (addrs []netip.Addr, ttl uint32, err error) {
 	var results [2]result
 	done := make(chan struct{})
@@ -43,7 +43,7 @@ func (r Resolver) Addresses(ctx context.Context, name string) (addrs []netip.Add
 			addrs, ttl = append(addrs, one.addrs...), min(ttl, one.ttl)
 		}
 	}
-	if len(addrs) > 0 { // there are servers that fail on whatever is not IPv4
+	if len(addrs) > 0 { // one family is enough: some servers fail on anything but IPv4
 		slices.SortFunc(addrs, netip.Addr.Compare)
 		return slices.Compact(addrs), ttl, nil
 	}
@@ -61,7 +61,7 @@ type result struct {
 
 func (r Resolver) records(ctx context.Context, name string, kind uint16) (out result) {
 	question := new(dns.Msg).SetQuestion(dns.Fqdn(name), kind)
-	question.SetEdns0(size, false)
+	question.SetEdns0(udpSize, false)
 	answer, server, err := r.Exchange(ctx, question)
 	switch {
 	case err != nil:
@@ -72,7 +72,7 @@ func (r Resolver) records(ctx context.Context, name string, kind uint16) (out re
 		return out
 	}
 	out.ttl = ^uint32(0)
-	for _, rr := range answer.Answer { // with the aliases that lead to the addresses
+	for _, rr := range answer.Answer { // the TTLs of the CNAME records count too
 		out.ttl = min(out.ttl, rr.Header().Ttl)
 		var ip net.IP
 		switch rr := rr.(type) {
@@ -91,14 +91,14 @@ func (r Resolver) records(ctx context.Context, name string, kind uint16) (out re
 	return out
 }
 
-// Exchange has a question answered by the first server that does.
+// Exchange asks the servers in turn, and returns the first answer with the server that gave it.
 func (r Resolver) Exchange(ctx context.Context, question *dns.Msg) (*dns.Msg, netip.Addr, error) {
 	servers, err := r.servers()
 	if err != nil {
 		return nil, netip.Addr{}, err
 	}
 	var errs []error
-	for range tries {
+	for range triesPerServer {
 		errs = nil
 		for _, s := range servers {
 			answer, err := exchange(ctx, question, s.String())
@@ -118,7 +118,7 @@ func (r Resolver) Exchange(ctx context.Context, question *dns.Msg) (*dns.Msg, ne
 	return nil, netip.Addr{}, errors.Join(errs...)
 }
 
-// reason is an error without the ports that it came by, so that the same trouble is the same text.
+// reason strips the port numbers from an error, so that the same failure always has the same text.
 func reason(err error) error {
 	var by *net.OpError
 	switch {
@@ -130,10 +130,10 @@ func reason(err error) error {
 	return err
 }
 
-// exchange asks one server, and by TCP what does not fit otherwise.
+// exchange asks one server by UDP, and again by TCP if the answer was truncated.
 func exchange(ctx context.Context, question *dns.Msg, server string) (answer *dns.Msg, err error) {
 	for _, by := range []string{"udp", "tcp"} {
-		client := dns.Client{Net: by, Timeout: timeout, UDPSize: size}
+		client := dns.Client{Net: by, Timeout: queryTimeout, UDPSize: udpSize}
 		answer, _, err = client.ExchangeContext(ctx, question, server)
 		if err != nil || !answer.Truncated {
 			break

@@ -110,7 +110,7 @@ func TestTheNextServerIsAskedAndTroubleHasOneText(t *testing.T) {
 	lives := serve(t, func(dns.Question, bool) *dns.Msg { return records(t, "api.partner.example. 5 A 203.0.113.5") })
 	began := time.Now()
 	addrs, _, err := Resolver{Servers: []netip.AddrPort{deaf, lives}}.Addresses(t.Context(), "api.partner.example")
-	if err != nil || len(addrs) != 1 || time.Since(began) < timeout {
+	if err != nil || len(addrs) != 1 || time.Since(began) < queryTimeout {
 		t.Errorf("%v, %v after %v", addrs, err, time.Since(began))
 	}
 	_, _, first := Resolver{Servers: []netip.AddrPort{deaf}}.Addresses(t.Context(), "api.partner.example")

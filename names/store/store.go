@@ -1,5 +1,5 @@
-// Package store has the names of all VIPs that matter on one host: what is known of them, and what of that is in
-// force. Nobody is told of an address before it is in the kernel, and on disk, so that no restart forgets it.
+// Package store keeps the names of all VIPs on one host: what is known of them, and what of that is in force. An
+// address is published only once it is in the kernel, and on disk so that a restart does not forget it.
 package store
 
 import (
@@ -21,10 +21,10 @@ import (
 	"github.com/sallyport/sallyport/names"
 )
 
-// forgetEvery is how often it is looked for what is too old.
+// forgetEvery is how often expired addresses and names are dropped.
 const forgetEvery = time.Minute
 
-// format of the file. It is raised when the meaning of a field changes.
+// format is the version of the file's format. Raise it when the meaning of a field changes.
 const format = 1
 
 type stored struct {
@@ -35,34 +35,35 @@ type stored struct {
 // Config of a Store.
 type Config struct {
 	File string // where the names are kept over a restart
-	// Admits is true of a gateway, which lets through what nodes steer.
+	// Admits is set on a gateway, which keeps addresses longer than the nodes that steer to them.
 	Admits bool
-	// Changed has the names brought into the kernel.
+	// Changed is called when the names need to be applied to the kernel.
 	Changed func()
 	Log     *slog.Logger
 }
 
-// Store of them.
+// Store keeps a book of names for each VIP.
 type Store struct {
 	Config
 
-	mu      sync.Mutex
-	books   map[netip.Addr]*names.Book
-	hosts   map[netip.Addr][]string
-	told    map[netip.Addr]names.Book // by the holders that are followed, also names that no host here takes yet
-	taken   map[netip.Addr]names.Book // to be brought into the kernel
-	inForce map[netip.Addr]names.Book
-	version uint64        // of what is in force
-	news    chan struct{} // closed when that changes
-	wanted  chan struct{} // closed when the hosts do
-	deaf    map[netip.Addr]deafness
+	mu             sync.Mutex
+	books          map[netip.Addr]*names.Book
+	hosts          map[netip.Addr][]string
+	holderBooks    map[netip.Addr]names.Book // the holder's last book, with names that no route here has yet
+	taken          map[netip.Addr]names.Book // what Take returned last
+	inForce        map[netip.Addr]names.Book
+	version        uint64        // of what is in force
+	inForceChanged chan struct{} // closed when inForce changes
+	hostsChanged   chan struct{} // closed when hosts changes
+	silent         map[netip.Addr]silence
 }
 
-// New reads what an earlier run kept.
+// New returns a Store with the names that an earlier run saved.
 func New(cfg Config) *Store {
 	s := &Store{
-		Config: cfg, books: map[netip.Addr]*names.Book{}, hosts: map[netip.Addr][]string{}, told: map[netip.Addr]names.Book{}, inForce: map[netip.Addr]names.Book{},
-		version: uint64(time.Now().UnixNano()), news: make(chan struct{}), wanted: make(chan struct{}), deaf: map[netip.Addr]deafness{},
+		Config: cfg, books: map[netip.Addr]*names.Book{}, hosts: map[netip.Addr][]string{},
+		holderBooks: map[netip.Addr]names.Book{}, inForce: map[netip.Addr]names.Book{},
+		version: uint64(time.Now().UnixNano()), inForceChanged: make(chan struct{}), hostsChanged: make(chan struct{}), silent: map[netip.Addr]silence{},
 	}
 	before, err := restore(cfg.File)
 	if err != nil {
@@ -94,7 +95,7 @@ func restore(file string) (s stored, err error) {
 	return s, nil
 }
 
-// Want has it know the hosts of a view's routes, by the VIP whose holder asks for them.
+// Want sets the host names to track to those of the routes. It groups them by VIP, whose holder resolves them.
 func (s *Store) Want(routes []cluster.Route) {
 	hosts := map[netip.Addr][]string{}
 	for _, r := range routes {
@@ -120,21 +121,21 @@ func (s *Store) Want(routes []cluster.Route) {
 			*book = s.books[vip].Clone()
 		}
 		for other, theirs := range s.books {
-			// A route that gets another VIP keeps the addresses that its pods were told.
+			// A route that moves to another VIP keeps the addresses that its pods were given.
 			if other != vip && slices.ContainsFunc(all, func(h string) bool { return !slices.Contains(before[vip], h) }) {
 				book.Follow(theirs.Clone(), time.Now())
 			}
 		}
-		book.Follow(s.told[vip], time.Now())
+		book.Follow(s.holderBooks[vip], time.Now())
 		book.Want(all)
 		books[vip] = book
 	}
 	s.hosts, s.books = hosts, books
-	close(s.wanted)
-	s.wanted = make(chan struct{})
+	close(s.hostsChanged)
+	s.hostsChanged = make(chan struct{})
 }
 
-// Take gives the addresses that are to be brought into the kernel.
+// Take returns the addresses to apply to the kernel. Call Applied once they are there.
 func (s *Store) Take() cluster.Names {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,7 +147,7 @@ func (s *Store) Take() cluster.Names {
 	return all
 }
 
-// Applied says that what was taken is in the kernel.
+// Applied records that the result of the last Take is in the kernel. It saves those books, and then publishes them.
 func (s *Store) Applied() {
 	s.mu.Lock()
 	taken := s.taken
@@ -162,8 +163,8 @@ func (s *Store) Applied() {
 	defer s.mu.Unlock()
 	s.inForce = taken
 	s.version++
-	close(s.news)
-	s.news = make(chan struct{})
+	close(s.inForceChanged)
+	s.inForceChanged = make(chan struct{})
 }
 
 func save(file string, books map[netip.Addr]names.Book) error {
@@ -178,21 +179,22 @@ func save(file string, books map[netip.Addr]names.Book) error {
 	return lastview.Replace(file, text)
 }
 
-// InForce is the book of a VIP that the kernel has, and what it is the version of. News are closed when there is another.
+// InForce returns the VIP's book as the kernel has it, its version, and a channel that is closed when the version
+// changes.
 func (s *Store) InForce(vip netip.Addr) (book names.Book, version uint64, news <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.inForce[vip], s.version, s.news
+	return s.inForce[vip], s.version, s.inForceChanged
 }
 
-// Hosts of the routes with the VIP.
+// Hosts returns the host names of the routes with this VIP.
 func (s *Store) Hosts(vip netip.Addr) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.hosts[vip]
 }
 
-// Change lets a function change a VIP's book, and has what it changes brought into the kernel.
+// Change calls change on the VIP's book with the lock held, and then Changed if change returned true.
 func (s *Store) Change(vip netip.Addr, change func(*names.Book) bool) {
 	s.mu.Lock()
 	book := s.books[vip]
@@ -203,7 +205,7 @@ func (s *Store) Change(vip netip.Addr, change func(*names.Book) bool) {
 	}
 }
 
-// Run tends the names of each VIP that has any, until the context ends.
+// Run runs tend in a goroutine for each VIP that has names, and drops expired addresses, until the context ends.
 func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip netip.Addr)) error {
 	tended := map[netip.Addr]context.CancelFunc{}
 	var all sync.WaitGroup
@@ -212,7 +214,7 @@ func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip neti
 	defer ticker.Stop()
 	for {
 		s.mu.Lock()
-		wanted, vips := s.wanted, slices.Collect(maps.Keys(s.hosts))
+		hostsChanged, vips := s.hostsChanged, slices.Collect(maps.Keys(s.hosts))
 		s.mu.Unlock()
 		for vip, end := range tended {
 			if !slices.Contains(vips, vip) {
@@ -231,7 +233,7 @@ func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip neti
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-wanted:
+		case <-hostsChanged:
 		case now := <-ticker.C:
 			for _, vip := range vips {
 				s.Change(vip, func(b *names.Book) bool { return b.Forget(now, s.Admits) })
@@ -240,7 +242,7 @@ func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip neti
 	}
 }
 
-// Entries are all names, as they are known.
+// Entries returns all known names, in force or not.
 func (s *Store) Entries() []names.Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -252,7 +254,7 @@ func (s *Store) Entries() []names.Entry {
 	return all
 }
 
-// Used says which addresses have connections now.
+// Used records which addresses have connections now.
 func (s *Store) Used(used map[netip.Addr]bool) {
 	s.mu.Lock()
 	vips := slices.Collect(maps.Keys(s.books))

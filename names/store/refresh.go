@@ -17,29 +17,29 @@ import (
 )
 
 const (
-	// atATime is how many names are asked for.
-	atATime = 32
-	// againAfter is when the holder is asked again that did not answer.
-	againAfter = 500 * time.Millisecond
-	// deafFor is how long it may not answer before that is a problem: a VIP that moves is silent for a moment.
-	deafFor = 15 * time.Second
+	// mostLookups is how many names of one VIP are resolved at a time.
+	mostLookups = 32
+	// retryAfter is the wait after a failed request to the holder.
+	retryAfter = 500 * time.Millisecond
+	// silenceGrace is how long a holder may fail to answer before that is a problem: a VIP is silent while it moves.
+	silenceGrace = 15 * time.Second
 )
 
-// deafness of a holder.
-type deafness struct {
+// silence records since when and why a holder has not answered.
+type silence struct {
 	since time.Time
 	why   string
 }
 
-// Ask has DNS asked for the names of a VIP whenever that is due, until the context ends.
+// Ask resolves each name of a VIP whenever it is due, until the context ends.
 func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
-	s.hears(vip, nil)
-	answered, room := make(chan struct{}, 1), make(chan struct{}, atATime)
+	s.noteAnswer(vip, nil)
+	answered, room := make(chan struct{}, 1), make(chan struct{}, mostLookups)
 	var all sync.WaitGroup
 	defer all.Wait()
 	for {
 		s.mu.Lock()
-		wanted := s.wanted
+		hostsChanged := s.hostsChanged
 		var due []string
 		next := time.Now().Add(forgetEvery)
 		if book := s.books[vip]; book != nil {
@@ -69,14 +69,14 @@ func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolve
 		select {
 		case <-ctx.Done():
 			return
-		case <-wanted:
+		case <-hostsChanged:
 		case <-answered:
 		case <-time.After(time.Until(next)):
 		}
 	}
 }
 
-// AskFor resolves a name that one of the VIP's wildcards takes, and returns when its addresses are in force.
+// AskFor resolves a name under one of the VIP's wildcards, and returns when its addresses are in force.
 func (s *Store) AskFor(ctx context.Context, vip netip.Addr, name string, resolver lookup.Resolver) error {
 	hosts := s.Hosts(vip)
 	wildcard := slices.IndexFunc(hosts, func(h string) bool { return strings.HasPrefix(h, "*") && cluster.HostTakes(h, name) })
@@ -105,7 +105,7 @@ func (s *Store) Asked(vip netip.Addr, name string) (known, news bool) {
 	return known, news
 }
 
-// Await the addresses of a name in the kernel.
+// Await waits until the name has addresses in the kernel.
 func (s *Store) Await(ctx context.Context, vip netip.Addr, name string) error {
 	for {
 		book, _, news := s.InForce(vip)
@@ -120,28 +120,28 @@ func (s *Store) Await(ctx context.Context, vip netip.Addr, name string) error {
 	}
 }
 
-// Follow the names that a VIP's holder has, until the context ends.
+// Follow merges each new book of the VIP's holder into the store, until the context ends.
 func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *endpoint.Client) {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.told, vip)
+		delete(s.holderBooks, vip)
 	}()
 	for ctx.Err() == nil {
 		told, err := holder.Next(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		s.hears(vip, err)
+		s.noteAnswer(vip, err)
 		switch {
 		case err != nil:
 			select {
 			case <-ctx.Done():
-			case <-time.After(againAfter):
+			case <-time.After(retryAfter):
 			}
 		case told != nil:
 			s.Change(vip, func(b *names.Book) bool {
-				s.told[vip] = *told
+				s.holderBooks[vip] = *told
 				changed := b.Follow(*told, time.Now())
 				return b.Want(s.hosts[vip]) || changed
 			})
@@ -149,31 +149,32 @@ func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *endpoint.Cli
 	}
 }
 
-// hears notes whether a VIP's holder answers.
-func (s *Store) hears(vip netip.Addr, err error) {
+// noteAnswer records whether the VIP's holder answered; a nil err means that it did.
+func (s *Store) noteAnswer(vip netip.Addr, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		delete(s.deaf, vip)
+		delete(s.silent, vip)
 		return
 	}
-	d, was := s.deaf[vip]
+	d, was := s.silent[vip]
 	if !was {
 		d.since = time.Now()
 	}
 	d.why = err.Error()
-	s.deaf[vip] = d
+	s.silent[vip] = d
 }
 
-// Problems are the VIPs whose holders do not tell their names.
+// Problems returns a problem for each VIP whose holder has not answered for silenceGrace.
 func (s *Store) Problems() (problems []cluster.Problem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, vip := range slices.SortedFunc(maps.Keys(s.deaf), netip.Addr.Compare) {
-		if d := s.deaf[vip]; s.hosts[vip] != nil && time.Since(d.since) > deafFor {
+	for _, vip := range slices.SortedFunc(maps.Keys(s.silent), netip.Addr.Compare) {
+		if d := s.silent[vip]; s.hosts[vip] != nil && time.Since(d.since) > silenceGrace {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindVIP.Named(vip.String()), Field: "--names-port", Reason: cluster.Unreadable,
-				Message: fmt.Sprintf("its holder has not told this node the addresses of partners' names since %s, so that the last stay in force: %s; let TCP to that port of the VIP pass, and upgrade gateways that do not know names",
+				Message: fmt.Sprintf("its holder has not told this node the addresses of partners' names since %s, so that the last stay in force: %s; "+
+					"let TCP to that port of the VIP pass, and upgrade gateways that do not know names",
 					d.since.Format(time.TimeOnly), d.why),
 			})
 		}
