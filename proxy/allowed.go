@@ -9,34 +9,35 @@ import (
 
 // Allowed is what a proxy may connect its clients to.
 type Allowed struct {
-	Route  string // whose destinations they are
+	Route  string // the EgressRoute that has these destinations
 	Ranges []cluster.Destination
 	Hosts  []Host
-	// Never are addresses that no name may lead to.
+	// Never are the ranges that no client may reach, even by an allowed name.
 	Never []netip.Prefix
 }
 
 // Host is a destination by name.
 type Host struct {
-	Name  string         // exact, or after "*." of any host that has one label more
+	Name  string         // exact, or "*." and a domain, where * stands for one label
 	Ports []cluster.Port // none: every port
 }
 
-// ByName tells whether the target is allowed by its name, wherever that leads but for Never.
+// ByName reports whether the target's name and port are allowed. All of the name's addresses outside Never are then
+// allowed too.
 func (a *Allowed) ByName(t Target) bool {
-	return t.Name != "" && slices.ContainsFunc(a.Hosts, func(h Host) bool { return cluster.HostTakes(h.Name, t.Name) && has(h.Ports, t.Port) })
+	return t.Name != "" && slices.ContainsFunc(a.Hosts, func(h Host) bool { return cluster.HostTakes(h.Name, t.Name) && hasPort(h.Ports, t.Port) })
 }
 
-// Name refuses a target that no address of its name could make allowed: nobody asks for one then, as
-// questions to name servers can carry what may not leave.
+// Name refuses a target that no address could make allowed, before its name is resolved: a DNS query could carry data
+// out of the cluster.
 func (a *Allowed) Name(t Target) *Refusal {
 	if t.Name != "" && len(a.Ranges) == 0 && !a.ByName(t) {
-		return a.lacks(t)
+		return a.notInRoute(t)
 	}
 	return nil
 }
 
-// Addrs are those of the target's addresses that it may be reached by, or else why there is none.
+// Addrs returns the resolved addresses at which the client may reach the target, or a Refusal if there is none.
 func (a *Allowed) Addrs(t Target, resolved []netip.Addr) ([]netip.Addr, *Refusal) {
 	named, inside := a.ByName(t), true
 	var allowed []netip.Addr
@@ -56,10 +57,10 @@ func (a *Allowed) Addrs(t Target, resolved []netip.Addr) ([]netip.Addr, *Refusal
 	case inside:
 		return nil, Refuse(NotAllowed, "%s is of the cluster or of a host itself, where no route leads: reach it without this proxy, such as by NO_PROXY", t)
 	}
-	return nil, a.lacks(t)
+	return nil, a.notInRoute(t)
 }
 
-func (a *Allowed) lacks(t Target) *Refusal {
+func (a *Allowed) notInRoute(t Target) *Refusal {
 	cure := "add it to the route's destinations, or use the proxy of a route that has it"
 	if t.Name == "" && len(a.Hosts) > 0 {
 		cure = "leave the name to the proxy (socks5h) if it is one of the route's hosts; otherwise " + cure
@@ -73,7 +74,7 @@ func (a *Allowed) never(addr netip.Addr) bool {
 
 func (a *Allowed) inRange(addr netip.Addr, port uint16) bool {
 	return slices.ContainsFunc(a.Ranges, func(d cluster.Destination) bool {
-		return d.CIDR.Contains(addr) && !contains(d.Except, addr) && has(d.Ports, port)
+		return d.CIDR.Contains(addr) && !contains(d.Except, addr) && hasPort(d.Ports, port)
 	})
 }
 
@@ -81,7 +82,7 @@ func contains(ranges []netip.Prefix, addr netip.Addr) bool {
 	return slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-func has(ports []cluster.Port, port uint16) bool {
+func hasPort(ports []cluster.Port, port uint16) bool {
 	return len(ports) == 0 || slices.ContainsFunc(ports, func(p cluster.Port) bool {
 		return p.Protocol == cluster.TCP && p.First <= port && port <= p.Last
 	})

@@ -1,3 +1,3 @@
-// Package proxy decides where the clients of `sallyport proxy` may be connected to, and says why
-// where they may not. The sub-packages speak to them, follow who they are, and carry their tunnels.
+// Package proxy decides which targets the clients of `sallyport proxy` may reach, and explains each refusal. Its
+// sub-packages speak the protocols (wire), load users and certificate (secrets), and carry the tunnels (server).
 package proxy

@@ -15,26 +15,26 @@ func Refuse(reason Reason, format string, args ...any) *Refusal {
 	return &Refusal{reason, fmt.Sprintf(format, args...)}
 }
 
-// Reason of a Refusal, in a word for metrics.
+// Reason classifies a Refusal in one word, for metrics.
 type Reason string
 
 // Reasons.
 const (
 	Malformed   Reason = "malformed"   // no request that this proxy understands
-	Unsupported Reason = "unsupported" // one that it does not serve
+	Unsupported Reason = "unsupported" // a request that it does not serve
 	Unknown     Reason = "password"    // a wrong name or password
 	NotAllowed  Reason = "destination" // the route does not have the target
-	NotReady    Reason = "route"       // there is no route that has anything
+	NotReady    Reason = "route"       // the route is missing or cannot be used
 	Full        Reason = "full"        // too many tunnels are open
-	Unresolved  Reason = "name"        // the target's name leads nowhere
+	Unresolved  Reason = "name"        // the target's name does not resolve
 	Unanswered  Reason = "unanswered"  // nobody answers at the target
 	Declined    Reason = "declined"    // the target refuses the connection
 )
 
-// Reasons are all there are.
+// Reasons lists every Reason.
 var Reasons = []Reason{Malformed, Unsupported, Unknown, NotAllowed, NotReady, Full, Unresolved, Unanswered, Declined}
 
-// HTTP is the status that says it (RFC 9110, 15).
+// HTTP returns the status code for the reason (RFC 9110, 15).
 func (r Reason) HTTP() int {
 	switch r {
 	case Malformed:
@@ -51,7 +51,7 @@ func (r Reason) HTTP() int {
 	return 502
 }
 
-// SOCKS is the reply that says it (RFC 1928, 6).
+// SOCKS returns the reply code for the reason (RFC 1928, 6).
 func (r Reason) SOCKS() byte {
 	switch r {
 	case NotAllowed:

@@ -27,10 +27,10 @@ func (t Target) String() string {
 const (
 	longestName  = 253 // RFC 1035, 2.3.4, as text
 	longestLabel = 63
-	longestSaid  = 80 // of what a client has sent, in a message
+	longestSaid  = 80 // how much of a client's input a message quotes
 )
 
-// ParseTarget reads HOST:PORT, an IPv6 address in brackets.
+// ParseTarget parses HOST:PORT. An IPv6 address must be in brackets.
 func ParseTarget(text string) (Target, error) {
 	wrong := func(why string) (Target, error) {
 		return Target{}, fmt.Errorf("%q %s: ask for HOST:PORT, such as api.partner.example:443", plain.Brief(text, longestSaid), why)
@@ -54,7 +54,7 @@ func ParseTarget(text string) (Target, error) {
 	return NewTarget(host, uint16(port))
 }
 
-// NewTarget is the host, a name or an address, at the port.
+// NewTarget validates a host, which is a name or an address, and a port.
 func NewTarget(host string, port uint16) (Target, error) {
 	if port == 0 {
 		return Target{}, fmt.Errorf("%s is asked for at port 0: name its port", plain.Brief(host, longestSaid))
@@ -72,8 +72,8 @@ func NewTarget(host string, port uint16) (Target, error) {
 	return Target{Name: name, Port: port}, nil
 }
 
-// isName refuses what some resolvers take for an address, such as 127.1 or 0x7f000001, too: the
-// last label of a name is no number (RFC 3696, 2).
+// isName reports whether name is a valid host name. The last label must not begin with a digit (RFC 3696, 2): some
+// resolvers take 127.1 or 0x7f000001 for an address.
 func isName(name string) bool {
 	if len(name) > longestName {
 		return false

@@ -9,11 +9,11 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// unreachable are ranges that lead to this host, or to what a cloud tells its machines. No route that
-// is for packets of pods has to know them.
-var unreachable = []netip.Prefix{
+// alwaysRefused are ranges that lead to the proxy's own host or to a cloud's metadata service. Only a proxy needs them;
+// routes for pods' packets do not.
+var alwaysRefused = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"),           // this host (RFC 1122, 3.2.1.3)
-	netip.MustParsePrefix("::/96"),               // this host, and IPv4 addresses as they were once written
+	netip.MustParsePrefix("::/96"),               // this host, and the deprecated IPv4-compatible addresses
 	netip.MustParsePrefix("64:ff9b::7f00:0/104"), // loopback, through NAT64 (RFC 6052)
 	netip.MustParsePrefix("64:ff9b::a9fe:0/112"), // link-local, through NAT64
 	netip.MustParsePrefix("100.100.100.200/32"),  // metadata of Alibaba Cloud
@@ -24,8 +24,8 @@ var unreachable = []netip.Prefix{
 	netip.MustParsePrefix("255.255.255.255/32"),  // everybody on the segment
 }
 
-// Read gives what the route allows in a view. The error is why it allows nothing. Namespace is the one
-// that the proxy's pod is in, "" for a proxy that is in none.
+// Read returns what the route allows in a view, or an error that says why it allows nothing. namespace is that of the
+// proxy's pod, or "" if the proxy runs in none.
 func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	i := slices.IndexFunc(view.Routes, func(r cluster.Route) bool { return r.Name == route })
 	if i < 0 {
@@ -34,12 +34,12 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	if namespace != "" && !admits(view.Routes[i].NamespaceSelector, view.Namespaces, namespace) {
 		return nil, fmt.Errorf("EgressRoute %s does not admit namespace %s, where its proxy runs: label the namespace as its namespaceSelector asks", route, namespace)
 	}
-	// What no route takes is what the plan leaves out of one for everything.
+	// To find the ranges that no route may take, plan a route for all addresses and see what the plan excepts from it.
 	everything := cluster.Route{Name: "everything ", VIP: view.Routes[i].VIP, Destinations: []cluster.Destination{
 		{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0)}, {CIDR: netip.PrefixFrom(netip.IPv6Unspecified(), 0)},
 	}}
 	plan, _ := cluster.Build(cluster.Snapshot{
-		Routes: append(slices.Clone(view.Routes), everything), Nodes: view.Nodes, Internal: slices.Concat(view.Internal, unreachable),
+		Routes: append(slices.Clone(view.Routes), everything), Nodes: view.Nodes, Internal: slices.Concat(view.Internal, alwaysRefused),
 	}, nil)
 	allowed := &Allowed{Route: route}
 	for _, d := range view.Routes[i].Destinations {
@@ -60,11 +60,11 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	return allowed, nil
 }
 
-// ErrPodsUnknown is why a proxy may connect nobody that cannot tell the cluster's pods from partners.
+// ErrPodsUnknown means that the proxy cannot tell the cluster's pods from partners, and so connects nobody.
 var ErrPodsUnknown = errors.New("clients could reach into the cluster: give the ranges of all pods by --internal-cidr, in the chart cluster.podCIDRs")
 
-// Guards is an error unless clients are kept from the proxy's own pod, and so from the others: many CNIs
-// take no addresses from the Nodes' podCIDRs.
+// Guards returns an error unless Never covers the addresses of the proxy's own pod. If it does not, other pods are
+// reachable too: many CNIs do not take addresses from the Nodes' podCIDRs.
 func (a *Allowed) Guards(pod []netip.Addr) error {
 	for _, addr := range pod {
 		if !a.never(addr.Unmap()) {

@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 )
 
-// Certificate is what a proxy shows to clients that speak TLS to it.
-type Certificate struct{ kept *kept[tls.Certificate] }
+// Certificate is the proxy's TLS server certificate. It follows changes of its files.
+type Certificate struct{ cache *cache[tls.Certificate] }
 
-// OpenCertificate takes tls.crt and tls.key of a folder, as a Secret of type kubernetes.io/tls is mounted.
+// OpenCertificate loads tls.crt and tls.key from a folder, such as a mounted Secret of type kubernetes.io/tls.
 func OpenCertificate(folder string, log *slog.Logger) (*Certificate, error) {
-	kept, err := keep(folder, func(folder string) (*tls.Certificate, error) {
+	c, err := newCache(folder, func(folder string) (*tls.Certificate, error) {
 		pair, err := tls.LoadX509KeyPair(filepath.Join(folder, "tls.crt"), filepath.Join(folder, "tls.key"))
 		if err != nil {
 			return nil, fmt.Errorf("read the certificate: %w: give a folder with tls.crt and tls.key", err)
@@ -22,13 +22,13 @@ func OpenCertificate(folder string, log *slog.Logger) (*Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Certificate{kept}, nil
+	return &Certificate{c}, nil
 }
 
-// TLS is a server's configuration with it.
+// TLS returns a server configuration that presents the current certificate.
 func (c *Certificate) TLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"},
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.kept.get(), nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.cache.get(), nil },
 	}
 }

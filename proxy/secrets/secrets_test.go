@@ -74,30 +74,30 @@ func TestUsersFollowTheirSecret(t *testing.T) {
 			}
 		}
 		mount(t, folder, "..2", map[string]string{"shop": "second"})
-		time.Sleep(stale)
+		time.Sleep(rereadAfter)
 		are("shop", "second", true)
 		are("shop", "first", false)
 		are("legacy", "old", false)
 		// An emptied Secret admits nobody, nor does an empty password.
 		for version, values := range map[string]map[string]string{"..3": nil, "..4": {"shop": ""}} {
 			mount(t, folder, version, values)
-			time.Sleep(stale)
+			time.Sleep(rereadAfter)
 			are("shop", "second", false)
 			are("shop", "", false)
 			mount(t, folder, version+"again", map[string]string{"shop": "second"})
-			time.Sleep(stale)
+			time.Sleep(rereadAfter)
 			are("shop", "second", true)
 		}
 		// What cannot be read takes nothing away: while a kubelet is at it, links may lead nowhere.
 		if err := os.Remove(filepath.Join(folder, "..data")); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(stale)
+		time.Sleep(rereadAfter)
 		are("shop", "second", true)
 		if err := os.RemoveAll(folder); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(stale)
+		time.Sleep(rereadAfter)
 		are("shop", "second", true)
 		if said := strings.Count(log.String(), "no such file"); said == 0 {
 			t.Errorf("the log does not say that the folder is gone: %s", log.String())
@@ -176,10 +176,10 @@ func TestTheCertificateFollowsItsSecret(t *testing.T) {
 		}
 		shown("first.example")
 		mount(t, folder, "..2", pair(t, "second.example"))
-		time.Sleep(stale)
+		time.Sleep(rereadAfter)
 		shown("second.example")
 		mount(t, folder, "..3", map[string]string{"tls.crt": "none", "tls.key": "none"})
-		time.Sleep(stale)
+		time.Sleep(rereadAfter)
 		shown("second.example")
 	})
 }

@@ -23,36 +23,37 @@ const (
 	basicPassword = "password"
 )
 
-// Users may use a proxy.
-type Users struct{ kept *kept[passwords] }
+// Users holds the names and passwords that a proxy accepts. It follows changes of their files.
+type Users struct{ cache *cache[passwords] }
 
-// passwords by name, hashed, so that to compare two takes as long whatever they are.
+// passwords maps names to hashed passwords. Hashes have one length, so comparing them takes constant time.
 type passwords map[string][sha256.Size]byte
 
-// OpenUsers takes those of a folder, as a Secret is mounted: a file for each, which is called as the
-// user and has the password. Where there are only the files username and password, they are one user.
+// OpenUsers loads the users from a folder, such as a mounted Secret. Each file is named after a user and holds the
+// password. A folder with only the files username and password describes one user.
 func OpenUsers(folder string, log *slog.Logger) (*Users, error) {
-	kept, err := keep(folder, readUsers, log)
+	c, err := newCache(folder, readUsers, log)
 	switch {
 	case err != nil:
 		return nil, err
-	case len(*kept.now) == 0:
-		return nil, errors.New(kept.said)
+	case len(*c.value) == 0:
+		return nil, errors.New(c.lastErr)
 	}
-	return &Users{kept}, nil
+	return &Users{c}, nil
 }
 
-// Are tells whether there is a user of this name and password.
+// Are reports whether a user with this name and password exists.
 func (u *Users) Are(name, password string) bool {
-	want, known := (*u.kept.get())[name]
+	want, known := (*u.cache.get())[name]
 	have := sha256.Sum256([]byte(password))
 	return subtle.ConstantTimeCompare(want[:], have[:]) == 1 && known
 }
 
-// readUsers gives nil only where something could not be read: a Secret without users admits nobody.
+// readUsers returns nil, which keeps the last users, only if a read failed and no user was found. A Secret without
+// users admits nobody.
 func readUsers(folder string) (*passwords, error) {
 	texts, err := readFolder(folder)
-	for range 2 { // a kubelet has put another folder in its place meanwhile
+	for range 2 { // the kubelet may have swapped the folder during the read
 		if errors.Is(err, fs.ErrNotExist) {
 			texts, err = readFolder(folder)
 		}
@@ -81,13 +82,13 @@ func readUsers(folder string) (*passwords, error) {
 	return &users, errors.Join(errs...)
 }
 
-// readFolder gives its files' texts without the end of line that editors and echo put behind them.
+// readFolder returns the text of each file, without the final newline that editors and echo add.
 func readFolder(folder string) (map[string]string, error) {
 	entries, err := os.ReadDir(folder)
 	errs := []error{err}
 	texts := map[string]string{}
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), "..") { // a kubelet's own
+		if strings.HasPrefix(e.Name(), "..") { // the kubelet's own entries
 			continue
 		}
 		text, err := plainfile.Read(filepath.Join(folder, e.Name()), mostPassword)

@@ -11,16 +11,16 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// connectTimeout is how long name servers and partners together have to answer.
+// connectTimeout covers resolving the target and connecting to it.
 const connectTimeout = 10 * time.Second
 
 // KeepAlive notices within two minutes that the other end of a silent connection has gone.
 var KeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 15 * time.Second, Count: 4}
 
-// connect opens the tunnel's other half, and tells the client. What is being opened counts as open.
-func (s *Server) connect(c *caller) (*tunnel, error) {
+// connect dials the target and answers the client. The tunnel counts as open while it is being dialled.
+func (s *Server) connect(c *pendingClient) (*tunnel, error) {
 	partner, route, refusal := s.reach(c.Target)
-	// A client that does not take the answer is found out by the tunnel.
+	// If the answer to an accepted client cannot be written, the tunnel will notice.
 	_ = c.conn.SetDeadline(time.Now().Add(greetTimeout))
 	err := c.Answer(refusal)
 	if refusal != nil {
@@ -49,7 +49,8 @@ func (s *Server) reach(to proxy.Target) (_ *net.TCPConn, route string, refusal *
 	return nil, "", refusal
 }
 
-// dial resolves the target, and connects to an address that was judged.
+// dial resolves the target, and connects to the first allowed address that answers. It dials the address that was
+// checked, never the name.
 func dial(ctx context.Context, t proxy.Target, allowed *proxy.Allowed) (*net.TCPConn, *proxy.Refusal) {
 	addrs := []netip.Addr{t.Addr}
 	if t.Name != "" {
@@ -79,7 +80,7 @@ func dial(ctx context.Context, t proxy.Target, allowed *proxy.Allowed) (*net.TCP
 	return nil, proxy.Refuse(proxy.Unanswered, "%s does not answer (%s): see whether it admits EgressRoute %s's VIP, and whether a gateway holds that", t, reason(err), allowed.Route)
 }
 
-// dialOne leaves time for the addresses behind it.
+// dialOne dials one address with an equal share of the remaining time; left counts this address and those after it.
 func dialOne(ctx context.Context, to netip.AddrPort, left int) (net.Conn, error) {
 	until, _ := ctx.Deadline()
 	ctx, cancel := context.WithTimeout(ctx, time.Until(until)/time.Duration(left))
@@ -87,7 +88,7 @@ func dialOne(ctx context.Context, to netip.AddrPort, left int) (net.Conn, error)
 	return (&net.Dialer{KeepAliveConfig: KeepAlive}).DialContext(ctx, "tcp", to.String())
 }
 
-// reason is an error without what the sentence around it has already.
+// reason returns an error's text without the name and addresses, which the refusal has already.
 func reason(err error) string {
 	var dns *net.DNSError
 	var op *net.OpError

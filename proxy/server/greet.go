@@ -13,16 +13,16 @@ import (
 	"github.com/sallyport/sallyport/proxy/wire"
 )
 
-// longestUser is how much of a name is logged that nobody has.
+// longestUser limits how much of a refused user name is logged.
 const longestUser = 80
 
-// begun is a connection whose first byte has been read.
-type begun struct {
+// peekedConn is a connection whose first byte was read already. Read returns that byte again.
+type peekedConn struct {
 	net.Conn
 	first []byte
 }
 
-func (b *begun) Read(p []byte) (int, error) {
+func (b *peekedConn) Read(p []byte) (int, error) {
 	if len(b.first) > 0 {
 		n := copy(p, b.first)
 		b.first = b.first[n:]
@@ -31,8 +31,8 @@ func (b *begun) Read(p []byte) (int, error) {
 	return b.Conn.Read(p)
 }
 
-// greet hears what a client wants, and who it is.
-func (s *Server) greet(c *caller, conn *net.TCPConn) error {
+// greet reads the client's request and checks its credentials, after a TLS handshake if the client begins one.
+func (s *Server) greet(c *pendingClient, conn *net.TCPConn) error {
 	leave := s.greeted.Take(c.from.Addr())
 	if leave == nil {
 		return proxy.Refuse(proxy.Full, "too many clients of %s have not said yet what they want: try again", c.from.Addr())
@@ -41,7 +41,7 @@ func (s *Server) greet(c *caller, conn *net.TCPConn) error {
 	if err := conn.SetDeadline(time.Now().Add(greetTimeout)); err != nil {
 		return err
 	}
-	b := &begun{conn, make([]byte, 1)}
+	b := &peekedConn{conn, make([]byte, 1)}
 	if _, err := io.ReadFull(conn, b.first); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (s *Server) greet(c *caller, conn *net.TCPConn) error {
 		c.conn, in = secure, secure
 	}
 	ask, err := wire.Read(in, func(user, password string) *proxy.Refusal {
-		c.User = plain.Brief(user, longestUser) // for who reads that it was refused
+		c.User = plain.Brief(user, longestUser) // for the log, in case the client is refused
 		return s.admit(c.from.Addr(), user, password)
 	})
 	if err == nil {
@@ -66,8 +66,8 @@ func (s *Server) greet(c *caller, conn *net.TCPConn) error {
 	return err
 }
 
-// admit judges who a client says it is. A wrong password costs a second, and one address has only so many
-// of these at a time, so that to guess with many connections is no faster.
+// admit checks a client's credentials. A wrong password costs a second, and one address gets only mostGuesses checks at
+// a time, so that guessing over many connections is no faster.
 func (s *Server) admit(client netip.Addr, user, password string) *proxy.Refusal {
 	if s.cfg.Admits == nil {
 		return nil

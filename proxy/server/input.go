@@ -10,11 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// buffers are taken while something passes: most tunnels are idle most of the time, and with two of
-// their own each would need more memory than everything else of it.
+// buffers are borrowed only while data passes. Most tunnels are idle most of the time, and two buffers of its own would
+// be most of a tunnel's memory.
 var buffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
-// input is what a half of a tunnel sends, piece by piece.
+// input reads from one half of a tunnel, piece by piece.
 type input struct {
 	raw    syscall.RawConn
 	try    func(fd uintptr) bool
@@ -22,7 +22,7 @@ type input struct {
 	n      int
 	err    error
 
-	// secure is read into a buffer of its own: nobody can wait for what TLS has read already.
+	// A TLS connection is read into a buffer of its own: polling the socket would miss data that TLS has buffered.
 	secure half
 	record []byte
 }
@@ -37,7 +37,7 @@ func newInput(conn half) *input {
 	return in
 }
 
-// next waits for a piece, which is good until done; io.EOF comes when there is no more.
+// next waits for a piece, which is valid until done is called. It returns io.EOF at the end.
 func (in *input) next() ([]byte, error) {
 	if in.secure != nil {
 		n, err := in.secure.Read(in.record)
@@ -57,7 +57,7 @@ func (in *input) next() ([]byte, error) {
 	return in.buffer[:in.n], nil
 }
 
-// receive is false while there is nothing, and is called again when there is.
+// receive is the callback for RawConn.Read. It returns false if there is no data, to be called again when there is.
 func (in *input) receive(fd uintptr) bool {
 	in.buffer = buffers.Get().(*[64 << 10]byte)
 	for {
@@ -73,7 +73,7 @@ func (in *input) receive(fd uintptr) bool {
 	}
 }
 
-// done gives the piece's memory back.
+// done returns the piece's buffer to the pool.
 func (in *input) done() {
 	if in.buffer != nil {
 		buffers.Put(in.buffer)

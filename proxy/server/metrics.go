@@ -8,7 +8,6 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// metrics of a proxy.
 type metrics struct {
 	open, limit    prometheus.GaugeFunc
 	tunnels        prometheus.Counter
@@ -27,19 +26,19 @@ func newMetrics(s *Server) *metrics {
 		tunnels: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "sallyport_proxy_tunnels_total", Help: "Tunnels that were opened.",
 		}),
-		sent: passed("sent", &s.sent), received: passed("received", &s.received),
+		sent: bytesCounter("sent", &s.sent), received: bytesCounter("received", &s.received),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "sallyport_proxy_refused_total", Help: "Clients that were refused, by reason.",
 		}, []string{"reason"}),
 	}
-	// A counter that begins at one shows no increase.
+	// Create each series at zero: one that first appears at one shows no increase.
 	for _, reason := range proxy.Reasons {
 		m.refused.WithLabelValues(string(reason))
 	}
 	return m
 }
 
-func passed(direction string, bytes *atomic.Int64) prometheus.CounterFunc {
+func bytesCounter(direction string, bytes *atomic.Int64) prometheus.CounterFunc {
 	return prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "sallyport_proxy_bytes_total", Help: "Bytes passed on, to partners (sent) and from them (received).",
 		ConstLabels: prometheus.Labels{"direction": direction},

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// record is a line about a tunnel. Its fields are called as in the records of the gateways, so that the two
-// are joined by source, sourcePort and destination.
+// record is one JSON line about a tunnel. Its fields are named as in the gateways' audit log, so that the two can be
+// joined by source, sourcePort and destination.
 type record struct {
 	Time            time.Time `json:"time"`
 	Event           string    `json:"event"` // start or end
@@ -24,15 +24,15 @@ type record struct {
 	*outcome
 }
 
-// outcome is known at the end.
+// outcome holds the fields that only an end record has.
 type outcome struct {
-	Seconds       float64 `json:"seconds"`
-	BytesSent     int64   `json:"bytesSent"`
-	BytesReceived int64   `json:"bytesReceived"`
-	Reason        ending  `json:"reason"`
+	Seconds       float64   `json:"seconds"`
+	BytesSent     int64     `json:"bytesSent"`
+	BytesReceived int64     `json:"bytesReceived"`
+	Reason        endReason `json:"reason"`
 }
 
-// records are written one after the other, each whole.
+// records writes one record at a time, so that lines do not interleave.
 type records struct {
 	mu sync.Mutex
 	to io.Writer
@@ -50,7 +50,7 @@ func (r *records) write(t *tunnel, event string, at time.Time, outcome *outcome)
 	line, _ := json.Marshal(record{
 		Time: at.UTC().Truncate(time.Millisecond), Event: event, Route: t.route, User: t.user, Client: t.from.String(), Target: t.target.String(),
 		Source: source.IP.String(), SourcePort: source.Port, Destination: destination.IP.String(), DestinationPort: destination.Port, outcome: outcome,
-	}) // of these types it always succeeds
+	}) // cannot fail for these types
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, _ = r.to.Write(append(line, '\n'))

@@ -20,18 +20,18 @@ import (
 
 // Config of a proxy.
 type Config struct {
-	// Allowed gives where clients may be connected to, or why nowhere.
+	// Allowed returns the targets that clients may reach, or why they may reach none.
 	Allowed func() (*proxy.Allowed, error)
-	// Admits judges a name and password; nil: whoever reaches the proxy may use it.
+	// Admits checks a name and password; nil: anyone who reaches the proxy may use it.
 	Admits func(user, password string) bool
-	// TLS is for clients that begin it; nil: none may.
+	// TLS serves the clients that begin a handshake; nil: they are refused.
 	TLS *tls.Config
-	// Tunnels are how many may be open at a time.
+	// Tunnels is how many tunnels may be open at a time.
 	Tunnels int
-	// Idle is how long nothing has passed in a tunnel that is closed for it.
+	// Idle is how long a tunnel may carry nothing before it is closed.
 	Idle time.Duration
-	// Linger is how long new clients are taken after the end was asked for: who balances load among
-	// proxies hears of it late.
+	// Linger is how long new clients are still accepted after Run's context ends, because load balancers learn of the
+	// stop late.
 	Linger time.Duration
 	// Drain is how long open tunnels then have to end by themselves.
 	Drain time.Duration
@@ -40,23 +40,23 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Door is where clients come in.
+// Door is a listener for clients.
 type Door struct {
 	net.Listener
-	// To is where all of them are connected to; nil: each says so itself.
+	// To is the fixed target of all its clients; nil: each client names its own.
 	To *proxy.Target
 }
 
 const (
-	// greetTimeout is how long a client may take to say what it wants.
+	// greetTimeout is how long a client may take to send its request.
 	greetTimeout = 10 * time.Second
-	// Clients that have not said what they want yet are so many at most, and of one address: node
-	// ports and Services may give many clients one.
+	// These limit the clients that have not sent their request yet, in all and for one address. The second limit is
+	// high because node ports and Services may give many clients the same address.
 	mostGreeted, mostGreetedOfOne = 4096, 3072
-	// mostGuesses are how many wrong passwords of one address are slowed down at a time. Others of that
-	// address then wait, whose password may be right.
+	// mostGuesses is how many wrong passwords from one address are delayed at a time. Further clients from that address
+	// wait, even with the right password.
 	mostGuesses = 16
-	// mostUnread is how much is read of a client that was refused and goes on sending.
+	// mostUnread is how much is read and discarded from a refused client that keeps sending.
 	mostUnread = 64 << 10
 )
 
@@ -72,12 +72,12 @@ type Server struct {
 	open     atomic.Int64 // tunnels, with those that are being opened
 	// Bytes to and from partners.
 	sent, received atomic.Int64
-	// ended closes what is still open.
+	// Cancelling ended closes all tunnels that are still open.
 	ended context.Context
 	end   context.CancelFunc
 }
 
-// New gives a proxy that Run starts.
+// New returns a proxy. It starts nothing.
 func New(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, records: records{to: cfg.Records},
@@ -88,11 +88,11 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Stopping tells that clients are to be sent elsewhere.
+// Stopping reports whether the proxy is shutting down, so that new clients should go elsewhere.
 func (s *Server) Stopping() bool { return s.stopping.Load() }
 
-// Run serves the clients of all doors until the context ends, and then those whose tunnels are open until
-// these end, or Drain is over.
+// Run accepts clients at all doors until Linger after the context ends. Then it waits for the open tunnels, and closes
+// those that are left after Drain.
 func (s *Server) Run(ctx context.Context, doors ...Door) {
 	defer s.end()
 	var accepting sync.WaitGroup
@@ -119,7 +119,7 @@ func (s *Server) accept(d Door) {
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return
-		case err != nil: // such as no file descriptor being left
+		case err != nil: // such as running out of file descriptors
 			s.cfg.Log.Warn("a client of the proxy cannot be taken", "error", err)
 			time.Sleep(100 * time.Millisecond)
 		default:
@@ -128,8 +128,8 @@ func (s *Server) accept(d Door) {
 	}
 }
 
-// caller is a client that is not connected to anything yet.
-type caller struct {
+// pendingClient is a client that has no tunnel yet.
+type pendingClient struct {
 	wire.Ask
 	conn half
 	from netip.AddrPort
@@ -137,7 +137,7 @@ type caller struct {
 
 // serve connects one client, or tells it why not.
 func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
-	c := &caller{conn: conn, from: conn.RemoteAddr().(*net.TCPAddr).AddrPort()}
+	c := &pendingClient{conn: conn, from: conn.RemoteAddr().(*net.TCPAddr).AddrPort()}
 	c.from = netip.AddrPortFrom(c.from.Addr().Unmap(), c.from.Port())
 	var err error
 	if to != nil {
@@ -148,7 +148,7 @@ func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
 	if err == nil {
 		var t *tunnel
 		if t, err = s.connect(c); err == nil {
-			// In a goroutine of its own, which needs a quarter of the stack that this one has by now.
+			// A new goroutine needs only a quarter of the stack that this one has grown to.
 			s.clients.Go(t.carry)
 			return
 		}
@@ -157,12 +157,12 @@ func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
 	var refusal *proxy.Refusal
 	if errors.As(err, &refusal) { // otherwise the client has gone
 		s.refused(c, refusal)
-		farewell(c.conn)
+		drainRefused(c.conn)
 	}
 }
 
-// refused has in the log what the client was told.
-func (s *Server) refused(c *caller, why *proxy.Refusal) {
+// refused counts and logs a refusal.
+func (s *Server) refused(c *pendingClient, why *proxy.Refusal) {
 	s.metrics.refused.WithLabelValues(string(why.Reason)).Inc()
 	target := ""
 	if c.Target.Port != 0 {
@@ -171,9 +171,9 @@ func (s *Server) refused(c *caller, why *proxy.Refusal) {
 	s.cfg.Log.Info("refused", "reason", why.Reason, "message", why.Message, "client", c.from.String(), "user", c.User, "target", target)
 }
 
-// farewell lets a client read why it was refused: a connection that is closed with something unread in it
-// is reset, and takes the answer along.
-func farewell(conn half) {
+// drainRefused lets a client read its refusal. Closing a connection with unread data resets it, and the client would
+// lose the answer.
+func drainRefused(conn half) {
 	_ = conn.CloseWrite()
 	_ = conn.SetReadDeadline(time.Now().Add(time.Second))
 	_, _ = io.CopyN(io.Discard, conn, mostUnread)

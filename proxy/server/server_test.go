@@ -428,8 +428,11 @@ func TestBothProtocolsByTLS(t *testing.T) {
 	to := b.partner.Addr().(*net.TCPAddr).AddrPort()
 	address := to.Addr().As4()
 	for name, c := range map[string]struct{ asks, hears string }{
-		"HTTP":   {"CONNECT " + to.String() + " HTTP/1.1\r\nProxy-Authorization: Basic c2hvcDpzZWNyZXQ=\r\n\r\n", "HTTP/1.1 200 Connected\r\n\r\n"},
-		"SOCKS5": {"\x05\x01\x02\x01\x04shop\x06secret\x05\x01\x00\x01" + string(address[:]) + string([]byte{byte(to.Port() >> 8), byte(to.Port())}), "\x05\x02\x01\x00\x05\x00\x00\x01\x00\x00\x00\x00\x00\x00"},
+		"HTTP": {"CONNECT " + to.String() + " HTTP/1.1\r\nProxy-Authorization: Basic c2hvcDpzZWNyZXQ=\r\n\r\n", "HTTP/1.1 200 Connected\r\n\r\n"},
+		"SOCKS5": {
+			"\x05\x01\x02\x01\x04shop\x06secret\x05\x01\x00\x01" + string(address[:]) + string([]byte{byte(to.Port() >> 8), byte(to.Port())}),
+			"\x05\x02\x01\x00\x05\x00\x00\x01\x00\x00\x00\x00\x00\x00",
+		},
 	} {
 		conn, err := tls.Dial("tcp", b.addr, &tls.Config{RootCAs: trusted, ServerName: "example.com"})
 		if err != nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// half of a tunnel.
+// half is one of a tunnel's two connections.
 type half interface {
 	net.Conn
 	CloseWrite() error
 }
 
-// tunnel is a client, and what it is connected to.
+// tunnel joins a client's connection to a partner's.
 type tunnel struct {
 	server          *Server
 	client, partner half
@@ -28,23 +28,23 @@ type tunnel struct {
 	early           []byte // what the client sent before it was connected
 
 	began          time.Time
-	quiet          *time.Timer
-	passed         atomic.Int64 // when something last did, in nanoseconds since it began
+	idleTimer      *time.Timer
+	lastActive     atomic.Int64 // when data last passed, in nanoseconds since began
 	sent, received atomic.Int64 // bytes to and from the partner
-	why            atomic.Pointer[ending]
+	why            atomic.Pointer[endReason]
 }
 
-// ending is why a tunnel ended; the records have it, in the words of the gateways' own.
-type ending string
+// endReason is why a tunnel ended. The records use the same words as the gateways' audit log.
+type endReason string
 
 var (
-	finished ending = "fin"     // both sides ended it
-	broken   ending = "reset"   // one side broke it off
-	idle     ending = "timeout" // nothing passed for too long
-	stopped  ending = "stopped" // the proxy has
+	finished endReason = "fin"     // both sides ended it
+	broken   endReason = "reset"   // one side broke it off
+	idle     endReason = "timeout" // nothing passed for too long
+	stopped  endReason = "stopped" // the proxy stopped
 )
 
-func newTunnel(s *Server, c *caller, partner *net.TCPConn, route string) *tunnel {
+func newTunnel(s *Server, c *pendingClient, partner *net.TCPConn, route string) *tunnel {
 	t := &tunnel{
 		server: s, client: c.conn, partner: partner, user: c.User, route: route, from: c.from, target: c.Target, early: c.Early,
 		began: time.Now(),
@@ -54,59 +54,59 @@ func newTunnel(s *Server, c *caller, partner *net.TCPConn, route string) *tunnel
 	return t
 }
 
-// carry passes on what either half sends until both have ended.
+// carry copies data in both directions until both have ended.
 func (t *tunnel) carry() {
 	defer context.AfterFunc(t.server.ended, func() { t.end(&stopped) })()
-	t.quiet = time.AfterFunc(time.Hour, t.look)
-	t.quiet.Reset(t.server.cfg.Idle)
+	t.idleTimer = time.AfterFunc(time.Hour, t.checkIdle)
+	t.idleTimer.Reset(t.server.cfg.Idle)
 	back := make(chan struct{})
 	go func() {
-		t.pass(t.client, t.partner, &t.received, &t.server.received)
+		t.forward(t.client, t.partner, &t.received, &t.server.received)
 		close(back)
 	}()
 	if len(t.early) > 0 {
-		n, _ := t.partner.Write(t.early) // an error shows at the next one
+		n, _ := t.partner.Write(t.early) // an error shows at the next write
 		t.sent.Add(int64(n))
 		t.server.sent.Add(int64(n))
 		t.early = nil
 	}
-	t.pass(t.partner, t.client, &t.sent, &t.server.sent)
+	t.forward(t.partner, t.client, &t.sent, &t.server.sent)
 	<-back
-	t.quiet.Stop()
+	t.idleTimer.Stop()
 	t.end(&finished)
 	t.server.open.Add(-1)
 	t.server.records.ended(t)
 }
 
-// end closes both halves. The first reason is the one.
-func (t *tunnel) end(why *ending) {
+// end closes both halves. Only the first reason is kept.
+func (t *tunnel) end(why *endReason) {
 	t.why.CompareAndSwap(nil, why)
 	t.client.Close()
 	t.partner.Close()
 }
 
-// look ends a tunnel that is idle.
-func (t *tunnel) look() {
-	left := t.server.cfg.Idle - time.Since(t.began) + time.Duration(t.passed.Load())
+// checkIdle ends the tunnel if it has been idle for too long, and otherwise sets the timer again.
+func (t *tunnel) checkIdle() {
+	left := t.server.cfg.Idle - time.Since(t.began) + time.Duration(t.lastActive.Load())
 	if left <= 0 {
 		t.end(&idle)
 		return
 	}
-	t.quiet.Reset(left)
+	t.idleTimer.Reset(left)
 }
 
-// pass brings all that one half sends to the other, and then that it sends no more.
-func (t *tunnel) pass(to, from half, count, total *atomic.Int64) {
+// forward copies everything from one half to the other, and then passes the EOF on as a half-close.
+func (t *tunnel) forward(to, from half, count, total *atomic.Int64) {
 	in := newInput(from)
 	for {
 		piece, err := in.next()
 		if len(piece) > 0 {
-			t.passed.Store(int64(time.Since(t.began)))
-			n, wrong := to.Write(piece)
+			t.lastActive.Store(int64(time.Since(t.began)))
+			n, writeErr := to.Write(piece)
 			count.Add(int64(n))
 			total.Add(int64(n))
-			if wrong != nil {
-				err = wrong
+			if writeErr != nil {
+				err = writeErr
 			}
 		}
 		in.done()

@@ -11,27 +11,27 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// longestSaid is how much of what a client has sent a message repeats.
+// longestSaid is how much of a client's input a message quotes.
 const longestSaid = 80
 
-// http reads requests until one has a password that is right: many clients give theirs only when they
-// are asked, and on the same connection (RFC 9110, 9.3.6 and 11.7).
+// http reads a CONNECT request. After one without credentials it reads the next: many clients send theirs only when
+// challenged, on the same connection (RFC 9110, 9.3.6 and 11.7).
 func (c client) http(admit Admit) (*Ask, error) {
-	var asked error // for a password
+	var asked error // the challenge, once one was sent
 	for {
 		c.left.N = mostAsked
 		r, err := http.ReadRequest(c.in)
 		if err != nil {
-			return nil, errors.Join(c.unread(err), asked)
+			return nil, errors.Join(c.readError(err), asked)
 		}
 		if r.Method != http.MethodConnect {
-			return nil, c.refused(proxy.Refuse(proxy.Unsupported, "this proxy makes tunnels only, and was asked to %s: ask for https://, or use it by SOCKS5", plain.Brief(r.Method, longestSaid)))
+			return nil, c.refuse(proxy.Refuse(proxy.Unsupported, "this proxy makes tunnels only, and was asked to %s: ask for https://, or use it by SOCKS5", plain.Brief(r.Method, longestSaid)))
 		}
 		r.Header["Authorization"] = r.Header["Proxy-Authorization"]
 		user, password, given := r.BasicAuth()
 		if refusal := admit(user, password); refusal != nil {
 			again := refusal.Reason == proxy.Unknown && !given && !r.Close && r.ContentLength == 0
-			if err := sayHTTP(c, refusal, again); err != nil || !again {
+			if err := writeRefusal(c, refusal, again); err != nil || !again {
 				return nil, errors.Join(err, refusal)
 			}
 			asked = refusal
@@ -39,36 +39,37 @@ func (c client) http(admit Admit) (*Ask, error) {
 		}
 		target, err := proxy.ParseTarget(r.RequestURI)
 		if err != nil {
-			return nil, c.refused(proxy.Refuse(proxy.Malformed, "%v", err))
+			return nil, c.refuse(proxy.Refuse(proxy.Malformed, "%v", err))
 		}
 		return &Ask{User: user, Target: target, answer: answerHTTP}, nil
 	}
 }
 
-// unread is why there is no request: the client has gone, or it speaks something else.
-func (c client) unread(err error) error {
+// readError explains why no request could be read: it is too long, the client has gone, or it speaks another protocol.
+func (c client) readError(err error) error {
 	var network net.Error
 	switch {
 	case c.left.N <= 0:
-		return c.refused(proxy.Refuse(proxy.Malformed, "the request has more than %d KiB: send fewer headers", mostAsked>>10))
+		return c.refuse(proxy.Refuse(proxy.Malformed, "the request has more than %d KiB: send fewer headers", mostAsked>>10))
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.As(err, &network):
 		return err
 	}
-	return c.refused(proxy.Refuse(proxy.Malformed, "this is no request of HTTP or SOCKS5 (%s): see how the client is told of its proxy", plain.Brief(err.Error(), 2*longestSaid)))
+	return c.refuse(proxy.Refuse(proxy.Malformed, "this is no request of HTTP or SOCKS5 (%s): see how the client is told of its proxy", plain.Brief(err.Error(), 2*longestSaid)))
 }
 
-func (c client) refused(why *proxy.Refusal) error { return errors.Join(answerHTTP(c, why), why) }
+func (c client) refuse(why *proxy.Refusal) error { return errors.Join(answerHTTP(c, why), why) }
 
 func answerHTTP(w io.Writer, refusal *proxy.Refusal) error {
 	if refusal != nil {
-		return sayHTTP(w, refusal, false)
+		return writeRefusal(w, refusal, false)
 	}
 	_, err := io.WriteString(w, "HTTP/1.1 200 Connected\r\n\r\n")
 	return err
 }
 
-// sayHTTP has the sentence in the status line, which is what clients show, and in the body.
-func sayHTTP(w io.Writer, why *proxy.Refusal, again bool) error {
+// writeRefusal puts the message in the status line, which is what clients show, and in the body. again keeps the
+// connection open for another request.
+func writeRefusal(w io.Writer, why *proxy.Refusal, again bool) error {
 	header := ""
 	if why.Reason == proxy.Unknown {
 		header = "Proxy-Authenticate: Basic realm=\"sallyport\", charset=\"UTF-8\"\r\n"

@@ -22,7 +22,8 @@ const (
 	commandConnect         = 1
 )
 
-// socks reads the three messages of RFC 1928 and 1929. SOCKS5 has no room for a sentence: the log has it.
+// socks reads the three messages of RFC 1928 and 1929. A SOCKS5 reply has no room for text, so only the log has a
+// refusal's message.
 func (c client) socks(admit Admit) (*Ask, error) {
 	user, err := c.socksUser(admit)
 	if err != nil {
@@ -56,7 +57,7 @@ func (c client) socks(admit Admit) (*Ask, error) {
 		a, _ := netip.AddrFromSlice(addr)
 		host = a.String()
 	case isName:
-		text, err := c.text()
+		text, err := c.readField()
 		if err != nil {
 			return nil, err
 		}
@@ -75,12 +76,13 @@ func (c client) socks(admit Admit) (*Ask, error) {
 	return &Ask{User: user, Target: target, answer: answerSOCKS}, nil
 }
 
-// socksUser is who asks; a proxy that wants no password takes those who have one, too.
+// socksUser negotiates authentication and returns the user's name. A proxy that needs no password also accepts clients
+// that offer one.
 func (c client) socksUser(admit Admit) (string, error) {
 	if _, err := c.in.Discard(1); err != nil { // the version
 		return "", err
 	}
-	methods, err := c.text()
+	methods, err := c.readField()
 	if err != nil {
 		return "", err
 	}
@@ -101,11 +103,11 @@ func (c client) socksUser(admit Admit) (string, error) {
 	if _, err := c.in.Discard(1); err != nil { // the version of RFC 1929
 		return "", err
 	}
-	user, err := c.text()
+	user, err := c.readField()
 	if err != nil {
 		return "", err
 	}
-	password, err := c.text()
+	password, err := c.readField()
 	if err != nil {
 		return "", err
 	}
@@ -115,8 +117,8 @@ func (c client) socksUser(admit Admit) (string, error) {
 	return string(user), answer(1, 0)
 }
 
-// text is what a byte has the length of.
-func (c client) text() ([]byte, error) {
+// readField reads a length byte, and then that many bytes.
+func (c client) readField() ([]byte, error) {
 	n, err := c.in.ReadByte()
 	if err != nil {
 		return nil, err
@@ -126,7 +128,7 @@ func (c client) text() ([]byte, error) {
 	return text, err
 }
 
-// answerSOCKS has no address of the connection's other half: clients have no use for one.
+// answerSOCKS writes the reply. It leaves the bound address zero: clients have no use for it.
 func answerSOCKS(w io.Writer, refusal *proxy.Refusal) error {
 	code := byte(0)
 	if refusal != nil {

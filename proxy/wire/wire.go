@@ -8,10 +8,11 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// Admit judges a name and password. A client that gives none has the name "".
+// Admit checks a name and password, and returns nil if they are accepted. Both are "" if the client gave none.
 type Admit func(user, password string) *proxy.Refusal
 
-// Ask is what a client wants who was admitted. One with a Target alone is of a client that hears no answer.
+// Ask is the request of an admitted client. An Ask with only a Target stands for a client of a forwarded port, which
+// gets no answer.
 type Ask struct {
 	User   string
 	Target proxy.Target
@@ -30,28 +31,28 @@ func (a *Ask) Answer(refusal *proxy.Refusal) error {
 	return a.answer(a.client, refusal)
 }
 
-// mostAsked is how many bytes a client may take to ask: browsers and libraries send some hundred.
+// mostAsked limits the size of a request, in bytes. Browsers and libraries send a few hundred.
 const mostAsked = 16 << 10
 
-// client is who asks.
+// client is a connection whose request is being read.
 type client struct {
 	io.Writer
 	in *bufio.Reader
-	// left counts down to where a client has sent more than a request is.
+	// left is the reader below in, and enforces mostAsked.
 	left *io.LimitedReader
 }
 
-// First is the first byte that a client of each kind sends.
+// The first byte that a SOCKS5 or a TLS client sends.
 const (
 	socksVersion = 5
 	tlsHandshake = 0x16
 )
 
-// IsTLS tells by its first byte whether a client begins TLS.
+// IsTLS reports whether a connection's first byte begins a TLS handshake.
 func IsTLS(first byte) bool { return first == tlsHandshake }
 
-// Read hears what the client wants. An error other than a Refusal is that it has gone, or gave no
-// password and does not try again. A Refusal has been said to the client.
+// Read reads and authenticates the client's request. If the error contains a Refusal, the client has been sent it. Any
+// other error means that the client has gone.
 func Read(conn io.ReadWriter, admit Admit) (*Ask, error) {
 	left := &io.LimitedReader{R: conn, N: mostAsked}
 	c := client{conn, bufio.NewReaderSize(left, 1<<10), left}
@@ -70,7 +71,7 @@ func Read(conn io.ReadWriter, admit Admit) (*Ask, error) {
 	ask.client = conn
 	ask.Early, _ = c.in.Peek(c.in.Buffered())
 	if len(ask.Early) == 0 {
-		ask.Early = nil // or it would keep the reader's memory for as long as the tunnel lasts
+		ask.Early = nil // an empty slice would keep the reader's buffer alive as long as the tunnel
 	}
 	return ask, nil
 }
