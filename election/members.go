@@ -100,6 +100,8 @@ func (m *Machine) hear(now time.Duration, msg Message) bool {
 	p.learnVIPs(msg)
 	if len(msg.Own) > 0 {
 		p.own, p.ownHeard, ms.anyOwn = slices.Clone(msg.Own), now, true
+	} else if now-p.ownHeard > 2*m.memberTimeout() {
+		p.own = nil // corrected: its next silence must not make it the owner again
 	}
 	if msg.Leaving {
 		p.left, ms.changed = msg.Incarnation, true
