@@ -29,9 +29,6 @@ type Table struct {
 type Set struct {
 	Name  string
 	Addrs []netip.Addr // sorted, unique
-	// Frees marks a set whose members are let through while all other sources are held back. An applier that cannot
-	// change everything at once must fill it after the rules and the other sets, and empty it before them.
-	Frees bool
 }
 
 // Hook is where a base chain is attached; "" is a regular chain, reached by Goto.

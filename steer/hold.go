@@ -25,7 +25,7 @@ type holdBack struct {
 func holdBackOf(plan cluster.Plan, h cluster.Hold) holdBack {
 	const found = 1
 	waits, only := cluster.Held(held, plan, found), cluster.Exclusive(exclusive, plan, found)
-	out := holdBack{sets: []nf.Set{{Name: known, Addrs: h.Known, Frees: true}}}
+	out := holdBack{sets: []nf.Set{{Name: known, Addrs: h.Known}}}
 	drop := func(c nf.Classifier, match nf.Match, counter string) []nf.Rule {
 		if len(c.Others) == 0 {
 			return nil

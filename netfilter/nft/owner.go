@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -88,7 +89,7 @@ func (a *Applier) makeOwnable(ctx context.Context, t netfilter.Table, m *mirror,
 	next := &mirror{family: m.family, table: m.table + standInSuffix}
 	err = transact(fd, next.message(unix.NFT_MSG_NEWTABLE, tablePersist), next.message(unix.NFT_MSG_DELTABLE, 0))
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINVAL) {
-		a.log.Info("this kernel lets everybody remove every table: what others remove is put back; Linux 6.9 is the first that keeps ours")
+		a.log.Info("before Linux 6.9 others can remove our tables: what they remove is put back")
 		a.owners = nil
 		return have, nil
 	}
@@ -136,37 +137,35 @@ func (m *mirror) message(kind int, flags uint32) []byte {
 	return req.Serialize()
 }
 
-// transact sends the messages as one transaction, and waits for an error or the acknowledgement of the batch's end.
-func transact(fd int, messages ...[]byte) error {
-	border := func(kind, flags int) []byte {
-		req := nl.NewNetlinkRequest(kind, flags)
+// transact sends the messages as one transaction, and returns the kernel's first error. It asks for no acknowledgement,
+// which Linux 6.9 does not give for a batch: the kernel has done the work and queued its errors when sendto returns.
+func transact(fd int, messages ...[]byte) (first error) {
+	border := func(kind int) []byte {
+		req := nl.NewNetlinkRequest(kind, 0)
 		// The resource ID field carries the subsystem (nfnetlink.c, nfnetlink_rcv).
 		req.AddData(&nl.Nfgenmsg{Version: nl.NFNETLINK_V0, ResId: nl.Swap16(unix.NFNL_SUBSYS_NFTABLES)})
 		return req.Serialize()
 	}
-	batch := border(unix.NFNL_MSG_BATCH_BEGIN, 0)
-	for _, m := range messages {
-		batch = append(batch, m...)
-	}
-	batch = append(batch, border(unix.NFNL_MSG_BATCH_END, unix.NLM_F_ACK)...)
+	batch := slices.Concat(border(unix.NFNL_MSG_BATCH_BEGIN), slices.Concat(messages...), border(unix.NFNL_MSG_BATCH_END))
 	if err := unix.Sendto(fd, batch, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
-	buf := make([]byte, 4<<10)
-	n, _, err := unix.Recvfrom(fd, buf, 0)
-	if err != nil {
-		return err
-	}
-	answers, err := syscall.ParseNetlinkMessage(buf[:n])
-	if err != nil {
-		return err
-	}
-	for _, m := range answers {
-		if m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4 {
-			if code := int32(binary.NativeEndian.Uint32(m.Data)); code != 0 {
-				return unix.Errno(-code)
+	for buf := make([]byte, 4<<10); ; {
+		n, _, err := unix.Recvfrom(fd, buf, unix.MSG_DONTWAIT)
+		if errors.Is(err, unix.EAGAIN) {
+			return first
+		}
+		if err != nil {
+			return err
+		}
+		answers, err := syscall.ParseNetlinkMessage(buf[:n])
+		if err != nil {
+			return err
+		}
+		for _, m := range answers {
+			if m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4 && first == nil {
+				first = unix.Errno(-int32(binary.NativeEndian.Uint32(m.Data)))
 			}
 		}
 	}
-	return nil
 }

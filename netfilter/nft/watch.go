@@ -38,7 +38,7 @@ func (a *Applier) follower(table string, changed func(what string)) listed.Follo
 				touched[f] = true
 			}
 		},
-		Lost: func() { touched[ipv4] = true }, // a lost event may have been about our table
+		Lost: func() { touched[ipv4], touched[ipv6] = true, true }, // a lost event may have been about our tables
 		Failed: func(err error) {
 			a.log.Warn("changes of the rules are not followed, and looked at with the next view", "error", err)
 		},
