@@ -3,6 +3,7 @@ package hostfirewall
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -160,15 +161,16 @@ func keep(p *iptables.IPTables, chain, mark string, want [][]string) error {
 			behind = true
 		}
 	}
-	// iptables rewords the rules that it lists. Only the VIP varies in ours, and it comes first, so that is compared.
-	same := func(line string, rule []string) bool {
-		return strings.HasPrefix(line, "-A "+chain+" -d "+rule[1]+" ") == (rule[0] == "-d")
+	// iptables rewords the rules that it lists, so each has a checksum of our own wording in its comment.
+	comment := func(rule []string) string {
+		return fmt.Sprintf("%s_%08x", mark, crc32.ChecksumIEEE([]byte(strings.Join(rule, " "))))
 	}
+	same := func(line string, rule []string) bool { return strings.Contains(line, comment(rule)) }
 	if slices.EqualFunc(old, want, same) && !behind {
 		return nil
 	}
 	for _, rule := range want {
-		if err := p.Append("filter", chain, slices.Concat(rule, strings.Fields("-m comment "+mark+" -j ACCEPT"))...); err != nil {
+		if err := p.Append("filter", chain, slices.Concat(rule, strings.Fields("-m comment "+comment(rule)+" -j ACCEPT"))...); err != nil {
 			return err
 		}
 	}

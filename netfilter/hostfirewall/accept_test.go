@@ -228,3 +228,15 @@ func TestAHostWithoutAFirewallStaysAsItIs(t *testing.T) {
 		t.Errorf("there are now:\n%s", got)
 	}
 }
+
+func TestTheRulesFollowTheFlags(t *testing.T) {
+	r := newRouter(t, byIPv4)
+	r.run(r.own, r.program(modern)+" -P INPUT DROP")
+	r.keep(true)
+	former := r.accepts.Tunnel.Port
+	r.accepts.Tunnel.Port = 4999
+	r.keep(true)
+	if got := r.run(r.own, r.rules(" -S")); !strings.Contains(got, "--dport 4999 ") || strings.Contains(got, fmt.Sprintf("--dport %d ", former)) {
+		t.Errorf("after a restart with --tunnel-port 4999 the rules are:\n%s", got)
+	}
+}
