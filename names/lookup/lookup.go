@@ -37,6 +37,9 @@ func (r Resolver) Addresses(ctx context.Context, name string) (addrs []netip.Add
 	}()
 	results[0] = r.records(ctx, name, dns.TypeA)
 	<-done
+	if results[0].unanswered { // the IPv6 addresses alone would put the known IPv4 ones out of use
+		return nil, 0, results[0].err
+	}
 	ttl = ^uint32(0)
 	for _, one := range results {
 		if len(one.addrs) > 0 {
@@ -54,9 +57,10 @@ func (r Resolver) Addresses(ctx context.Context, name string) (addrs []netip.Add
 }
 
 type result struct {
-	addrs []netip.Addr
-	ttl   uint32
-	err   error
+	addrs      []netip.Addr
+	ttl        uint32
+	err        error
+	unanswered bool // no server said whether there are addresses
 }
 
 func (r Resolver) records(ctx context.Context, name string, kind uint16) (out result) {
@@ -65,7 +69,7 @@ func (r Resolver) records(ctx context.Context, name string, kind uint16) (out re
 	answer, server, err := r.Exchange(ctx, question)
 	switch {
 	case err != nil:
-		out.err = err
+		out.err, out.unanswered = err, true
 		return out
 	case answer.Rcode != dns.RcodeSuccess:
 		out.err = fmt.Errorf("%s has no address for %s (%s)", server, name, dns.RcodeToString[answer.Rcode])

@@ -73,6 +73,12 @@ func TestAddresses(t *testing.T) {
 			}
 			return records(t, "api.partner.example. 0 A 203.0.113.5")
 		}, "[203.0.113.5]", 0},
+		{"a server that fails on IPv4", func(q dns.Question, _ bool) *dns.Msg {
+			if q.Qtype == dns.TypeA {
+				return &dns.Msg{MsgHdr: dns.MsgHdr{Rcode: dns.RcodeServerFailure}}
+			}
+			return records(t, "api.partner.example. 20 AAAA 2001:db8:5::5")
+		}, "127.0.0.1 answers SERVFAIL", 0},
 		{"more than a datagram has", func(q dns.Question, tcp bool) *dns.Msg {
 			switch {
 			case q.Qtype == dns.TypeAAAA:
