@@ -64,6 +64,7 @@ type Loop struct {
 
 	mu         sync.Mutex
 	programs   Programs          // nil: off, or not possible here
+	closing    bool              // the programs are gone, and a last LetNext may still run
 	counters   map[uint16]int    // by route
 	pastCounts map[uint16]Counts // by route, of programs that were closed
 	pastSlow   uint64            // packets that passed netfilter while those were attached
@@ -145,12 +146,12 @@ func (l *Loop) Works() bool {
 	return l.programs != nil && l.notedErr == nil
 }
 
-// Counter returns a route's counter, and assigns one on first use. It reports false if all are taken.
+// Counter returns a route's counter, and assigns one on first use. It reports false if all are taken, or if the programs are being closed.
 func (l *Loop) Counter(route uint16) (int, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n, has := l.counters[route]
-	if !has && len(l.counters) < tcx.Counters {
+	if !has && !l.closing && len(l.counters) < tcx.Counters {
 		n, has = len(l.counters), true
 		l.counters[route] = n
 	}
@@ -228,11 +229,14 @@ func (l *Loop) Close() {
 		passed, _ := p.Slow()
 		l.pastSlow += passed
 	}
-	l.programs, l.counters = nil, map[uint16]int{}
+	l.programs, l.counters, l.closing = nil, map[uint16]int{}, true
 	l.mu.Unlock()
 	if p != nil {
 		close(l.done)
 		_ = p.Close() // the kernel detaches them anyway when the process ends
 	}
 	l.following.Wait()
+	l.mu.Lock()
+	l.closing = false
+	l.mu.Unlock()
 }

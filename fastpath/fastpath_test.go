@@ -118,3 +118,26 @@ func TestModesAreRead(t *testing.T) {
 		}
 	}
 }
+
+// late takes a counter in a LetNext that Close interrupts.
+type late struct {
+	counting
+	loop *Loop
+}
+
+func (p late) LetNext() error {
+	err := p.counting.LetNext()
+	p.loop.Counter(1)
+	return err
+}
+
+func TestClosedProgramsAreNotAskedForCounts(t *testing.T) {
+	l := New("n1", On, slog.New(slog.DiscardHandler))
+	if err := l.Replace(func() (Programs, error) { return late{counting{errs: make(chan error)}, l}, nil }); err != nil {
+		t.Fatal(err)
+	}
+	l.Close()
+	if counts := l.Describe(&host.Status{}); len(counts) > 0 {
+		t.Errorf("counts of no programs: %v", counts)
+	}
+}

@@ -218,7 +218,7 @@ func (f *fastPath) describe(s *host.Status, routes []cluster.PlannedRoute) {
 	}
 	counts := f.loop.Describe(s)
 	for i, r := range routes {
-		if !f.allows(r.ID) {
+		if r.Audit {
 			s.FastPath.Aside = append(s.FastPath.Aside, host.Aside{Where: "route " + r.Name, Why: "it is audited"})
 		}
 		c, sent := counts[r.ID], &s.Routes[i].Sent
