@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -70,6 +71,7 @@ func (p *agentProbe) run(ctx context.Context) {
 
 func (p *agentProbe) probe(ctx context.Context) {
 	plan, snap := p.view()
+	maps.DeleteFunc(p.nextAsk, func(_ question, at time.Time) bool { return time.Now().After(at) })
 	var mu sync.Mutex
 	faulty := map[question]time.Time{}
 	var asking sync.WaitGroup

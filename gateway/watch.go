@@ -53,10 +53,10 @@ func newWatch(h *layer2.Host, vips []vip.VIP, guard func(context.Context, string
 	seen, err := h.Interfaces()
 	routers, noRouters := h.Routers()
 	own, notOwn := h.Own(vip.Addrs(vips))
-	err = errors.Join(err, noRouters, notOwn)
+	unreadable := errors.Join(err, noRouters, notOwn)
 	w.own, w.routers = own, routers
 	for _, v := range vips {
-		resolved := v
+		resolved, err := v, unreadable
 		if err == nil {
 			err = h.Speaks(v)
 		}
@@ -73,7 +73,6 @@ func newWatch(h *layer2.Host, vips []vip.VIP, guard func(context.Context, string
 			})
 			log.Error("VIP cannot be held here", "vip", v.String(), "error", err)
 			w.resolved[v.Addr.String()] = v
-			err = nil
 			continue
 		}
 		w.resolved[v.Addr.String()] = resolved

@@ -36,7 +36,7 @@ const wayOutRefreshAfter = 10 * time.Second
 func (r *Replica) applyWaysOut(plan cluster.Plan) error {
 	same := slices.EqualFunc(plan.Routes, r.out.routes, func(a, b cluster.PlannedRoute) bool {
 		return a.VIP == b.VIP && a.Second == b.Second && slices.EqualFunc(a.Destinations, b.Destinations, func(a, b cluster.Destination) bool {
-			return a.CIDR == b.CIDR && len(a.Except) == len(b.Except)
+			return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except)
 		})
 	}) && cluster.SameConsent(plan.Callbacks, r.out.callbacks)
 	if same && time.Since(r.out.done) < wayOutRefreshAfter && r.out.table.Ruled() == r.out.ruled {

@@ -121,7 +121,7 @@ func (t *Table) Routers(v6 bool) (map[string]netip.Addr, error) {
 	}
 	routers := map[string]netip.Addr{}
 	for _, r := range routes {
-		if r.Dst != nil && !r.Dst.IP.IsUnspecified() {
+		if r.Dst != nil && slices.Max(r.Dst.Mask) != 0 { // by the mask, or the 0.0.0.0/1 of a VPN would count
 			continue
 		}
 		hops := r.MultiPath // IPv6 merges two equally good routes into one with several hops
