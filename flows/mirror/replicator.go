@@ -224,12 +224,6 @@ const (
 
 // follow runs one stream from the holder after another, with backoff, until the role ends.
 func (p *replicator) follow(ctx context.Context, r role) {
-	w, err := conntrack.NewWriter()
-	if err != nil {
-		p.log.Error("connections are not replicated to this gateway", "error", err)
-		return
-	}
-	defer w.Close()
 	retry := minRetryDelay
 	p.mu.Lock()
 	whole := p.whole && !p.lacking
@@ -244,6 +238,16 @@ func (p *replicator) follow(ctx context.Context, r role) {
 		defer p.mu.Unlock()
 		p.streamError = ""
 	}()
+	w, err := conntrack.NewWriter()
+	if err != nil {
+		p.log.Error("connections are not replicated to this gateway", "error", err)
+	}
+	for ; err != nil; w, err = conntrack.NewWriter() {
+		if p.failed(r.holder, err); !pause(ctx, maxRetryDelay) {
+			return
+		}
+	}
+	defer w.Close()
 	for ctx.Err() == nil {
 		at, err := p.mirror.address(r.holder)
 		if err == nil {
@@ -338,10 +342,10 @@ func (p *replicator) problem() string {
 	return ""
 }
 
-func (p *replicator) refuse(n int, err error) {
+func (p *replicator) refuse(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refused += uint64(n)
+	p.refused += uint64(strings.Count(err.Error(), "\n") + 1) // the error has a line for each refused entry
 	p.lacking = true
 	p.refusal, _, _ = strings.Cut(err.Error(), "\n")
 	if time.Since(p.refusedAt) > problemWindow {

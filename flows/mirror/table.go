@@ -35,7 +35,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 		return err
 	}
 	if err != nil {
-		t.replicator.refuse(len(changes), err)
+		t.replicator.refuse(err)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	}
 	defer w.Close()
 	if err := h.replicator.scope.Adopt(w, changes, m.timeouts); err != nil {
-		h.replicator.refuse(len(changes), err)
+		h.replicator.refuse(err)
 	}
 	return nil
 }
