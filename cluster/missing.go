@@ -24,10 +24,11 @@ func (s Snapshot) Refused(older Snapshot) Snapshot {
 		}
 	}
 	return Snapshot{
-		Routes:   filter(older.Routes, func(r *Route) bool { return refused[routeObject(r.Name)] }),
-		Pods:     filter(older.Pods, func(p *Pod) bool { return refused[podObject(p)] }),
-		Nodes:    filter(older.Nodes, func(n *Node) bool { return refused[nodeObject(n.Name)] }),
-		Services: filter(older.Services, func(s *Service) bool { return refused[serviceObject(s)] }),
+		Routes:     filter(older.Routes, func(r *Route) bool { return refused[routeObject(r.Name)] }),
+		Pods:       filter(older.Pods, func(p *Pod) bool { return refused[podObject(p)] }),
+		Namespaces: filter(older.Namespaces, func(n *Namespace) bool { return refused[namespaceObject(n.Name)] }),
+		Nodes:      filter(older.Nodes, func(n *Node) bool { return refused[nodeObject(n.Name)] }),
+		Services:   filter(older.Services, func(s *Service) bool { return refused[serviceObject(s)] }),
 	}
 }
 

@@ -46,3 +46,21 @@ func TestDoubtfulIsAboutFilesOnly(t *testing.T) {
 		}
 	}
 }
+
+// After a restart, an object that the source refuses stays what the saved view has, whatever its kind.
+func TestRefusedKeepsEveryKind(t *testing.T) {
+	older := Snapshot{
+		Routes: []Route{{Name: "r"}}, Pods: []Pod{{Namespace: "x", Name: "p"}}, Namespaces: []Namespace{{Name: "x"}},
+		Nodes: []Node{{Name: "n1"}}, Services: []Service{{Namespace: "x", Name: "s"}},
+	}
+	var now Snapshot
+	if got := now.Refused(older); !got.Empty() {
+		t.Errorf("nothing is refused, and it keeps %+v", got)
+	}
+	for _, object := range []string{"EgressRoute r", "Pod x/p", "Namespace x", "Node n1", "Service x/s"} {
+		now.Problems = append(now.Problems, Problem{Object: ObjectOf(object), Reason: Invalid})
+	}
+	if got := now.Refused(older); !reflect.DeepEqual(got, older) {
+		t.Errorf("it keeps %+v of %+v", got, older)
+	}
+}

@@ -161,7 +161,7 @@ const (
 func (s *Source) view() (cluster.Snapshot, bool) {
 	routes, problems, routesRead := s.routes.values()
 	pods, podProblems, podsRead := s.pods.values()
-	namespaces, _, namespacesRead := s.namespaces.values()
+	namespaces, namespaceProblems, namespacesRead := s.namespaces.values()
 	nodes, nodeProblems, nodesRead := s.nodes.values()
 	if !routesRead || !podsRead || !namespacesRead || !nodesRead {
 		return cluster.Snapshot{}, false
@@ -180,7 +180,7 @@ func (s *Source) view() (cluster.Snapshot, bool) {
 	if !servicesRead {
 		return cluster.Snapshot{}, false
 	}
-	problems = slices.Concat(problems, podProblems, nodeProblems, serviceProblems)
+	problems = slices.Concat(problems, podProblems, namespaceProblems, nodeProblems, serviceProblems)
 	view := cluster.Snapshot{
 		Routes: routes, Pods: pods, Namespaces: namespaces, Nodes: nodes, Services: services, Problems: cluster.SortProblems(problems),
 	}

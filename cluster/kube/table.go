@@ -3,6 +3,7 @@ package kube
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"sync"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -111,15 +112,16 @@ func (t *table[T]) Update(obj any) error {
 	}
 	t.mu.Lock()
 	now, same := t.merge(r.(row[T]))
+	before := now
 	if i, existed := t.index[now.key]; existed {
-		t.rows[i] = now
+		before, t.rows[i] = t.rows[i], now
 	} else {
 		t.index[now.key] = len(t.rows)
 		t.rows = append(t.rows, now)
 	}
 	t.mu.Unlock()
 	if !same {
-		t.notify(now.value)
+		t.notify(before.value, now.value)
 	}
 	return nil
 }
@@ -146,8 +148,8 @@ func (t *table[T]) Delete(obj any) error {
 	return nil
 }
 
-func (t *table[T]) notify(value T) {
-	if t.relevant == nil || t.relevant(value) {
+func (t *table[T]) notify(values ...T) {
+	if t.relevant == nil || slices.ContainsFunc(values, t.relevant) {
 		t.changed()
 	}
 }

@@ -107,3 +107,15 @@ func TestTransformedObjectsAreTakenAsTheyAre(t *testing.T) {
 		t.Error("what is no object is taken")
 	}
 }
+
+// As an EndpointSlice does that is relabelled to another Service.
+func TestAValueThatStopsBeingRelevantIsAChange(t *testing.T) {
+	words, changes := words()
+	words.relevant = func(word string) bool { return word == "ours" }
+	if err := errors.Join(words.Add(named("a", "ours")), words.Update(named("a", "theirs")), words.Update(named("a", "others"))); err != nil {
+		t.Fatal(err)
+	}
+	if *changes != 2 {
+		t.Errorf("%d changes, want its coming and its going", *changes)
+	}
+}
