@@ -138,10 +138,7 @@ func (v *View) Run(ctx context.Context) error {
 	g.Go(func() error {
 		return v.source.Run(ctx, func(s cluster.Snapshot) {
 			v.deliver(s)
-			select {
-			case v.dirty <- struct{}{}:
-			default:
-			}
+			v.markDirty()
 		})
 	})
 	g.Go(func() error { return v.restore(ctx) })
@@ -216,6 +213,14 @@ func (v *View) restore(ctx context.Context) error {
 	return nil
 }
 
+// markDirty has the view saved soon.
+func (v *View) markDirty() {
+	select {
+	case v.dirty <- struct{}{}:
+	default:
+	}
+}
+
 // save writes the view to disk a while after it changed. Saving immediately would take the CPU from applying the
 // change.
 func (v *View) save(ctx context.Context) error {
@@ -238,6 +243,10 @@ func (v *View) save(ctx context.Context) error {
 			v.log.Error("the view is not saved: a restart without the source would start from an older one", "error", fmt.Errorf("save %s: %w", v.file, err))
 		}
 		pause = saveDelay(time.Since(began))
+		if err != nil && ctx.Err() == nil { // a quiet cluster may bring no other change
+			pause = maxSaveDelay
+			v.markDirty()
+		}
 	}
 }
 
