@@ -75,6 +75,7 @@ func (s *Server) connections() error {
 		}
 		if err != nil {
 			s.log.Warn("a connection was not accepted", "error", err)
+			time.Sleep(100 * time.Millisecond) // without descriptors it would fail again at once
 			continue
 		}
 		to, _ := netip.ParseAddrPort(conn.RemoteAddr().String())

@@ -72,8 +72,18 @@ func (c Config) run(ctx context.Context) (seen netip.Addr, connected bool, err e
 	return at.Addr().Unmap(), true, nil
 }
 
-// address finds an IPv4 address in whatever a server wraps it in.
-var address = regexp.MustCompile(`\b\d{1,3}(\.\d{1,3}){3}\b`)
+// addressLike matches what may be an IPv4 or an IPv6 address.
+var addressLike = regexp.MustCompile(`\b\d{1,3}(\.\d{1,3}){3}\b|\b[[:xdigit:]]{1,4}(:[[:xdigit:]]{0,4}){2,7}`)
+
+// firstAddress finds an address in whatever a server wraps it in.
+func firstAddress(text string) netip.Addr {
+	for _, word := range addressLike.FindAllString(text, -1) {
+		if addr, err := netip.ParseAddr(word); err == nil {
+			return addr
+		}
+	}
+	return netip.Addr{}
+}
 
 func echo(ctx context.Context, url string) (seen netip.Addr, connected bool, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -89,6 +99,5 @@ func echo(ctx context.Context, url string) (seen netip.Addr, connected bool, err
 	if err != nil {
 		return seen, true, err
 	}
-	seen, _ = netip.ParseAddr(string(address.Find(body)))
-	return seen, true, nil
+	return firstAddress(string(body)), true, nil
 }

@@ -106,3 +106,17 @@ func TestWhoDoesNotAnswerIsNotConnected(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressesOfBothFamiliesAreFound(t *testing.T) {
+	for text, want := range map[string]string{
+		"192.0.2.10\n":                  "192.0.2.10",
+		"you are ::ffff:192.0.2.10":     "192.0.2.10",
+		`{"origin": "2001:db8:2::10"}`:  "2001:db8:2::10",
+		"14:03:07 [2001:db8:2::10]:443": "2001:db8:2::10",
+		"<p>no address</p>":             "invalid IP",
+	} {
+		if got := firstAddress(text).String(); got != want {
+			t.Errorf("%q has %s, want %s", text, got, want)
+		}
+	}
+}
