@@ -102,7 +102,7 @@ func parse(r *http.Request) (q query, err error) {
 		if err != nil || seconds < 0 {
 			return q, fmt.Errorf("wait=%s: give seconds, such as 30", wait)
 		}
-		q.wait = min(time.Duration(seconds)*time.Second, maxWait)
+		q.wait = min(time.Duration(seconds), maxWait/time.Second) * time.Second
 	}
 	return q, nil
 }

@@ -138,7 +138,7 @@ func TestARequestWaitsForTheNextList(t *testing.T) {
 		if w := b.ask("?wait=60", tag); w.Code != 304 || time.Since(began) != time.Minute {
 			t.Errorf("without a change: %d after %v", w.Code, time.Since(began))
 		}
-		if w := b.ask("?wait=99999", tag); w.Code != 304 || time.Since(began) != time.Minute+maxWait {
+		if w := b.ask("?wait=10000000000", tag); w.Code != 304 || time.Since(began) != time.Minute+maxWait {
 			t.Errorf("the longest: %d after %v", w.Code, time.Since(began))
 		}
 	})
