@@ -103,8 +103,8 @@ func destination(routes []cluster.PlannedRoute, w tunnel.Way) netip.Addr {
 			continue
 		}
 		for _, d := range r.Destinations {
-			if first := d.CIDR.Addr(); first.Is6() == w.VIP.Is6() && !first.IsUnspecified() {
-				return first
+			if d.CIDR.Addr().Is6() == w.VIP.Is6() {
+				return cluster.SampleAddr(d.CIDR)
 			}
 		}
 	}

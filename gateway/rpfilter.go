@@ -45,11 +45,7 @@ func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) [
 			if asked++; asked > rpFilterSamples {
 				return
 			}
-			from := within.Addr()
-			if !within.IsSingleIP() {
-				from = from.Next()
-			}
-			check(v.Interface, from, v.Addr, pod, mark, "partner")
+			check(v.Interface, cluster.SampleAddr(within), v.Addr, pod, mark, "partner")
 		}
 		for _, c := range plan.Callbacks {
 			for _, from := range c.From {

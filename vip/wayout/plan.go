@@ -60,7 +60,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 			except = append(except, d.Except...)
 			leaves, taken := by[dst]
 			if !taken {
-				leaves = h.Leaves(sampleAddr(dst))
+				leaves = h.Leaves(cluster.SampleAddr(dst))
 			}
 			switch {
 			case leaves == "" && !given:
@@ -121,20 +121,6 @@ func callerRoutes(plan cluster.Plan) (answers []cluster.PlannedRoute) {
 func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {
 	i, _ := slices.BinarySearchFunc(plan.Members, from.Masked().Addr(), func(m cluster.Member, a netip.Addr) int { return m.Addr.Compare(a) })
 	return i < len(plan.Members) && from.Contains(plan.Members[i].Addr) || slices.ContainsFunc(plan.Peers, from.Contains)
-}
-
-// firstGlobalUnicast is where IPv6's global unicast addresses begin (RFC 4291, section 2.5.4).
-var firstGlobalUnicast = netip.MustParseAddr("2000::")
-
-// sampleAddr returns an address of the range that packets may be sent to.
-func sampleAddr(p netip.Prefix) netip.Addr {
-	switch {
-	case p.IsSingleIP():
-		return p.Addr()
-	case p.Addr() == netip.IPv6Unspecified(): // the next address is ::1, the host itself
-		return firstGlobalUnicast
-	}
-	return p.Addr().Next()
 }
 
 // To returns the interface by which the ways send to an address, or "" if the host's own routes decide.
