@@ -9,7 +9,7 @@ import (
 // OneFamily is the reason of a note about what a route does to one address family only.
 const OneFamily Reason = "OneFamily"
 
-// Unanswered is the reason of a gateway's note about a partner that never answers.
+// Unanswered is the reason of a note about traffic that gets no answer, where the fault may be another's.
 const Unanswered Reason = "Unanswered"
 
 // Notes returns what may surprise the author of a route, about its address families and its selectors. Notes are not

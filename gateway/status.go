@@ -85,7 +85,7 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	s.Problems = append(s.Problems, r.watch.problems()...)
 	s.Problems = append(s.Problems, r.listings.problems()...)
 	s.Problems = append(s.Problems, r.muteProblems()...)
-	s.Problems = append(s.Problems, r.out.problems()...)
+	r.out.describe(&s)
 	s.Problems = append(s.Problems, host.LeftBehind(r.host, r.watch.floating())...)
 	s.Problems = append(s.Problems, r.conflicts.problems()...)
 	for _, p := range r.gossip.Problems() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/wayout"
@@ -104,13 +105,18 @@ func (o *wayOut) to(dst netip.Addr) string {
 	return wayout.To(o.ways, dst)
 }
 
-func (o *wayOut) problems() (problems []cluster.Problem) {
+// describe adds the strays to a status.
+func (o *wayOut) describe(status *host.Status) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.strays {
 		if s.Leaves == "" {
-			problems = append(problems, cluster.Problem{
-				Object: vipObject(s.VIP), Reason: cluster.Misconfigured,
+			to, reason := &status.Problems, cluster.Misconfigured
+			if s.Partly {
+				to, reason = &status.Notes, cluster.Unanswered
+			}
+			*to = append(*to, cluster.Problem{
+				Object: vipObject(s.VIP), Reason: reason,
 				Message: fmt.Sprintf("this gateway's host has no way to %s, where EgressRoute %s leads: give the host a route", s.Dst, s.Route),
 			})
 			continue
@@ -119,10 +125,9 @@ func (o *wayOut) problems() (problems []cluster.Problem) {
 		if s.Shared {
 			cure = "an earlier EgressRoute leads there by the VIP that it has: have both VIPs on one interface"
 		}
-		problems = append(problems, cluster.Problem{
+		status.Problems = append(status.Problems, cluster.Problem{
 			Object: vipObject(s.VIP), Reason: cluster.Misconfigured,
 			Message: fmt.Sprintf("it is on %s, and what leaves as it for %s (EgressRoute %s) leaves by %s, where it may be dropped: %s", s.Interface, s.Dst, s.Route, s.Leaves, cure),
 		})
 	}
-	return problems
 }

@@ -22,7 +22,7 @@ type Host struct {
 }
 
 // Stray is a destination whose packets leave by another interface than the VIP's, because there is no way by that
-// interface. If Leaves is "", the host has no route to it, nor to any other destination of the EgressRoute.
+// interface. If Leaves is "", the host has no route to it.
 type Stray struct {
 	Route     string
 	VIP       netip.Addr
@@ -30,6 +30,7 @@ type Stray struct {
 	Dst       netip.Prefix
 	Leaves    string
 	Shared    bool // an earlier route has already decided the destination's interface
+	Partly    bool // the host has a route to other destinations of the EgressRoute, so this may be meant
 }
 
 // Plan returns the ways to the routes' destinations in one address family, in the routes' precedence: if two routes
@@ -54,7 +55,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 		if !given {
 			router = h.Routers[iface]
 		}
-		nowhere := 0
+		var nowhere []netip.Prefix
 		for _, d := range r.Destinations {
 			dst := d.CIDR.Masked()
 			except = append(except, d.Except...)
@@ -64,7 +65,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 			}
 			switch {
 			case leaves == "" && !given:
-				nowhere++
+				nowhere = append(nowhere, dst)
 			case leaves == iface && (taken || !given):
 				lead(Way{Dst: dst}, leaves) // a wider range may lead elsewhere
 			case taken || !router.IsValid():
@@ -80,8 +81,8 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 				}
 			}
 		}
-		if nowhere > 0 && nowhere == len(r.Destinations) {
-			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP, Interface: iface, Dst: r.Destinations[0].CIDR.Masked()})
+		if len(nowhere) > 0 {
+			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP, Interface: iface, Dst: nowhere[0], Partly: len(nowhere) < len(r.Destinations)})
 		}
 	}
 	if !needed {

@@ -77,12 +77,15 @@ func TestPlan(t *testing.T) {
 	if want := []Way{{prefix("203.0.113.7/32"), "eth1", addr("198.51.100.254")}, {prefix("203.0.113.8/32"), "eth1", addr("198.51.100.254")}}; !slices.Equal(got, want) {
 		t.Errorf("with a caller ways %v, want %v", got, want)
 	}
-	// One destination that is reached is enough: a wide range has parts that are nowhere.
+	// Where another destination is reached it may be meant: a wide range has parts that are nowhere.
 	h.Leaves = func(to netip.Addr) string { return map[bool]string{true: "eth0"}[to == addr("203.0.113.5")] }
 	one, two := cluster.Destination{CIDR: prefix("203.0.113.5/32")}, cluster.Destination{CIDR: prefix("203.0.113.9/32")}
 	if _, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{route("reached", "192.0.2.10", one, two), route("lost", "192.0.2.10", two)}}, h); !slices.Equal(strays,
-		[]Stray{{Route: "lost", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: prefix("203.0.113.9/32")}}) {
-		t.Errorf("strays %v, want the route that is lost", strays)
+		[]Stray{
+			{Route: "reached", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: two.CIDR, Partly: true},
+			{Route: "lost", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: two.CIDR},
+		}) {
+		t.Errorf("strays %v, want one route partly and one wholly", strays)
 	}
 	// What a VIP is given comes before the host's own routes, on the same interface, too.
 	h.Given = map[netip.Addr]netip.Addr{addr("10.9.0.10"): addr("10.9.0.1"), addr("192.0.2.10"): addr("192.0.2.253")}
