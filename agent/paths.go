@@ -14,24 +14,25 @@ import (
 )
 
 // probeEvery is how often the paths to the VIPs are probed for the status.
-const probeEvery = 5 * time.Minute
+const probeEvery = time.Minute
 
 // pathCache has the result of the last probe of the paths to the VIPs.
 type pathCache struct {
-	mu    sync.Mutex
-	paths []doctor.Path
+	mu       sync.Mutex
+	paths    []doctor.Path
+	portless []doctor.Portless
 }
 
-func (p *pathCache) get() []doctor.Path {
+func (p *pathCache) get() ([]doctor.Path, []doctor.Portless) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.paths
+	return p.paths, p.portless
 }
 
-func (p *pathCache) set(paths []doctor.Path) {
+func (p *pathCache) set(paths []doctor.Path, portless []doctor.Portless) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.paths = paths
+	p.paths, p.portless = paths, portless
 }
 
 // probePaths probes periodically, because the network between the hosts does not announce its MTU.
@@ -64,7 +65,7 @@ func (a *Agent) paths(ctx context.Context) (paths []doctor.Path, portless []doct
 			paths = append(paths, p)
 		}
 	}
-	a.probed.set(paths)
+	a.probed.set(paths, flows.portless)
 	return paths, flows.portless
 }
 

@@ -148,7 +148,7 @@ var ailments = []ailment{
 		name: "a smaller MTU on the way",
 		fault: func(w *tracer) error {
 			err := sh(lab.Switch, "ip link set n2 mtu 1400")(w)
-			w.until(nil, func(r doctor.Report) bool { return r.Errors() }) // status has what was probed last, minutes ago
+			w.until(nil, func(r doctor.Report) bool { return r.Errors() }) // status has what was probed last, up to a minute ago
 			return err
 		},
 		mend: func(w *tracer) error {
@@ -292,6 +292,7 @@ var ailments = []ailment{
 			_, err := w.Exec("n2", "conntrack", "-D", "-p", "esp")
 			return errors.Join(err, w.Manifests.Remove("EgressRoute", "", "every-port"))
 		},
+		notes:   []string{"Pod address 10.244.2.10", "sends ESP to 198.51.100.77"},
 		finding: doctor.Finding{Check: "conntrack", Severity: doctor.Warning, Object: cluster.ObjectOf("Pod address 10.244.2.10"), Found: "sends ESP to 198.51.100.77 by a VIP, and nothing comes back"},
 	},
 	{
@@ -329,8 +330,9 @@ var ailments = []ailment{
 	},
 	{
 		name:  "no way out",
-		fault: sh("n1", "ip route add unreachable 203.0.113.9/32"), mend: sh("n1", "ip route del unreachable 203.0.113.9/32"),
-		step: "way out", found: "203.0.113.9", cut: true,
+		fault: kicked(sh("n1", "ip route replace unreachable 203.0.113.9/32")), mend: kicked(sh("n1", "ip route del unreachable 203.0.113.9/32")),
+		finding: problem(doctor.Warning, "VIP 192.0.2.10", "has no way to 203.0.113.9/32"),
+		step:    "way out", found: "203.0.113.9", cut: true,
 	},
 	{
 		name:  "a gateway's Node has another address", // replies are refused everywhere, as by a node they are not

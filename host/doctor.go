@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/netfilter/nft"
 )
@@ -24,6 +25,11 @@ func Examined(ctx context.Context, clash *Clashes, filter *Filter, status func(c
 	s := status(ctx)
 	out := Said(s)
 	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
+	for _, n := range s.Notes {
+		if n.Reason == cluster.Unanswered && s.Program == "gateway" { // an agent's have checks of their own
+			out.Problems = append(out.Problems, n)
+		}
+	}
 	out.Kernel.Missing = filter.Missing(ctx)
 	out.Firewall = filter.Dropped(ctx, false)
 	return out

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/inspect/survey"
 )
 
@@ -77,6 +78,7 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 		{"a partner that does not answer", func(s *host.Status) {
 			s.Notes = []cluster.Problem{{Object: cluster.KindRoute.Named("payments"), Reason: cluster.Unanswered, Message: "nothing comes back"}}
 		}, "No problems here, but not all that is sent is answered:\nnote: EgressRoute payments: nothing comes back"},
+		{"kube-proxy in its mode ipvs", func(s *host.Status) { s.Notes = doctor.Notes(true, nil, nil) }, "some pods may leave as their node:\nnote: interface kube-ipvs0"},
 		{"no standby", func(s *host.Status) { s.VIPs[0].Replication.Standbys = nil }, "VIP 192.0.2.10: no standby has its connections"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

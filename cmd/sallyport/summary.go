@@ -15,10 +15,14 @@ import (
 
 // printSummary ends every status: it lists what is wrong, or prints well if nothing is, and then the notes.
 func printSummary(w io.Writer, wrong []string, well string, notes []cluster.Problem) {
-	unanswered := slices.ContainsFunc(notes, func(n cluster.Problem) bool { return n.Reason == cluster.Unanswered })
+	noted := func(reason cluster.Reason) bool {
+		return slices.ContainsFunc(notes, func(n cluster.Problem) bool { return n.Reason == reason })
+	}
 	switch {
-	case len(wrong) == 0 && unanswered:
+	case len(wrong) == 0 && noted(cluster.Unanswered):
 		fmt.Fprintln(w, "No problems here, but not all that is sent is answered:")
+	case len(wrong) == 0 && noted(cluster.Misconfigured):
+		fmt.Fprintln(w, "No problems here, but some pods may leave as their node:")
 	case len(wrong) == 0:
 		say(w, "%s\n", well)
 	default:

@@ -267,6 +267,12 @@ func printTrace(w io.Writer, r trace.Report) {
 		}
 	}
 	fmt.Fprintln(w)
+	var notes []string
+	for i, s := range r.Steps {
+		if s.Verdict == trace.Note && s.Cure != "" {
+			notes = append(notes, fmt.Sprintf("step %d, %s: %s: %s", i+1, s.Name, s.Found, s.Cure))
+		}
+	}
 	switch {
 	case r.First > 0:
 		s := r.Steps[r.First-1]
@@ -274,6 +280,11 @@ func printTrace(w io.Writer, r trace.Report) {
 	case !r.Asked:
 		unasked := r.Unasked()
 		say(w, "%d steps could not be asked, so whether the packet gets through is not known: %s.\nNothing is wrong in the others.\n", len(unasked), strings.Join(unasked, ", "))
+	case len(notes) > 0:
+		fmt.Fprintln(w, "No step is wrong, but mind the notes:")
+		for _, note := range notes {
+			say(w, "  %s\n", note)
+		}
 	default:
 		fmt.Fprintln(w, "Nothing is wrong.")
 	}

@@ -225,14 +225,20 @@ func paths(h Host) []Finding {
 		switch found, cure := p.Narrow(); {
 		case p.Error != "":
 			out = append(out, finding(Warning, object, "could not be probed: "+p.Error, "see the agent's log")...)
-		case p.Largest == 0:
-			out = append(out, finding(Error, object, "no ping of any size comes back", "see who holds the VIP, and the network between")...)
 		case found != "":
 			out = append(out, finding(Error, object, found, cure)...)
 		}
-		out = append(out, unanswered(p)...)
+		out = slices.Concat(out, noPing(p), unanswered(p))
 	}
 	return out
+}
+
+// noPing finds a path that is dead, or on which pings are dropped.
+func noPing(p Path) []Finding {
+	if p.Error != "" || p.Largest > 0 {
+		return nil
+	}
+	return finding(Error, p.object(), "no ping of any size comes back", "see who holds the VIP, and the network between")
 }
 
 // unanswered warns of a path on which none of the pods' connections was answered. The partners may be at fault, so it
@@ -333,15 +339,20 @@ func conntrack(h Host) []Finding {
 		out = finding(Error, cluster.KindSysctl.Named("net.netfilter.nf_conntrack_events"), "is 0, so connections begun here are neither replicated nor audited",
 			"set it to 2, as the kernel has it by itself, on this node; it holds for connections begun from then on")
 	}
-	for _, f := range k.Unanswered {
-		out = append(out, finding(Warning, cluster.KindPod.Named("address "+f.Pod.String()), fmt.Sprintf("sends %s to %s by a VIP, and nothing comes back", f.Protocol, f.To),
-			"where another pod speaks it with the same partner, give one of them a route with another VIP: it has no ports by which to tell them apart; else see the partner")...)
-	}
+	out = append(out, unansweredPortless(k.Unanswered)...)
 	room := conntrackFull(h)
 	if len(room) == 0 && k.Room > 0 && k.Connections >= k.Room*80/100 {
 		room = finding(Warning, conntrackObject, fmt.Sprintf("is nearly full: %d of %d", k.Connections, k.Room), conntrackCure)
 	}
 	return append(out, room...)
+}
+
+func unansweredPortless(flows []Portless) (out []Finding) {
+	for _, f := range flows {
+		out = append(out, finding(Warning, cluster.KindPod.Named("address "+f.Pod.String()), fmt.Sprintf("sends %s to %s by a VIP, and nothing comes back", f.Protocol, f.To),
+			"where another pod speaks it with the same partner, give one of them a route with another VIP: it has no ports by which to tell them apart; else see the partner")...)
+	}
+	return out
 }
 
 func accounting(h Host) []Finding {

@@ -28,7 +28,7 @@ func Narrows(paths []Path) (problems []cluster.Problem) {
 }
 
 // Notes returns, as notes for an agent's status, the warnings that need not be a fault of its host.
-func Notes(ipvs bool, paths []Path) (notes []cluster.Problem) {
+func Notes(ipvs bool, paths []Path, portless []Portless) (notes []cluster.Problem) {
 	note := func(reason cluster.Reason, found []Finding) {
 		for _, f := range found {
 			notes = append(notes, cluster.Problem{Object: f.Object, Reason: reason, Message: f.Found + ": " + f.Cure})
@@ -38,8 +38,9 @@ func Notes(ipvs bool, paths []Path) (notes []cluster.Problem) {
 		note(cluster.Misconfigured, byIPVS())
 	}
 	for _, p := range paths {
-		note(cluster.Unanswered, unanswered(p))
+		note(cluster.Unanswered, slices.Concat(noPing(p), unanswered(p)))
 	}
+	note(cluster.Unanswered, unansweredPortless(portless))
 	return notes
 }
 

@@ -64,7 +64,7 @@ func TestNotesAreToldByStatusAsByTheChecks(t *testing.T) {
 	agent := well()[2]
 	agent.Kernel.Bound = []netip.Addr{netip.MustParseAddr("10.96.0.1")}
 	agent.Paths = []Path{{To: vip, Device: "sally0", Size: 1500, Largest: 1500, Unanswered: 3}}
-	notes, found := Notes(true, agent.Paths), Examine([]Host{agent}, nil).Findings
+	notes, found := Notes(true, agent.Paths, nil), Examine([]Host{agent}, nil).Findings
 	if len(notes) != 2 || len(found) != 2 {
 		t.Fatalf("the status notes %v, the doctor says %+v", notes, found)
 	}
@@ -73,7 +73,15 @@ func TestNotesAreToldByStatusAsByTheChecks(t *testing.T) {
 			t.Errorf("no note says %+v: %v", f, notes)
 		}
 	}
-	if notes := Notes(false, well()[2].Paths); len(notes) > 0 {
+	if notes := Notes(false, well()[2].Paths, nil); len(notes) > 0 {
 		t.Errorf("a host that is well: %v", notes)
+	}
+}
+
+func TestADeadPathIsANote(t *testing.T) {
+	paths := well()[2].Paths
+	paths[0].Largest = 0
+	if notes := Notes(false, paths, nil); len(notes) != 1 || notes[0].Reason != cluster.Unanswered || !strings.Contains(notes[0].Message, "no ping") {
+		t.Errorf("notes %v", notes)
 	}
 }

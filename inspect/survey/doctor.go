@@ -6,17 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
 // Doctor collects the facts from all gateways and agents of a cluster, and runs the checks on them.
-func Doctor(ctx context.Context, c Config, cluster Installation, forwarder Forwarder) (doctor.Report, error) {
-	members, err := c.members(ctx, cluster)
+func Doctor(ctx context.Context, c Config, installation Installation, forwarder Forwarder) (doctor.Report, error) {
+	members, err := c.members(ctx, installation)
 	if err != nil {
 		return doctor.Report{}, err
 	}
@@ -29,7 +31,11 @@ func Doctor(ctx context.Context, c Config, cluster Installation, forwarder Forwa
 			return forwarder.Get(ctx, m.Namespace, m.Pod, m.port, "/doctor")
 		}})
 	}
-	r := examine(ctx, c, targets)
+	// Only the gateways' status has the selected pods, among them those of nodes without an agent.
+	gateways := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program != "gateway" })
+	agents := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program == "gateway" })
+	c.askAll(ctx, gateways, forwarder)
+	r := examine(ctx, c, targets, unsteered(gateways, agents)...)
 	for _, p := range targets {
 		if apierrors.IsForbidden(p.err) {
 			return r, fmt.Errorf("%w: ask for the right to get and create pods/portforward in the namespace of the Helm release", p.err)
@@ -57,7 +63,8 @@ type doctorTarget struct {
 	err  error
 }
 
-func examine(ctx context.Context, c Config, targets []*doctorTarget) doctor.Report {
+// examine asks the targets and runs the checks, on the given problems of the whole cluster too.
+func examine(ctx context.Context, c Config, targets []*doctorTarget, problems ...cluster.Problem) doctor.Report {
 	turns := make(chan struct{}, max(1, c.AtOnce))
 	var asked sync.WaitGroup
 	for _, p := range targets {
@@ -76,6 +83,9 @@ func examine(ctx context.Context, c Config, targets []*doctorTarget) doctor.Repo
 		} else {
 			hosts = append(hosts, p.host)
 		}
+	}
+	if len(hosts) > 0 {
+		hosts[0].Problems = append(hosts[0].Problems, problems...)
 	}
 	return doctor.Examine(hosts, silent)
 }

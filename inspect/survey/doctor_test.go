@@ -4,10 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/netip"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
@@ -39,4 +45,26 @@ func TestDoctorTellsClocksApart(t *testing.T) {
 			t.Errorf("%d answered, silent: %+v", r.Hosts, r.Silent)
 		}
 	})
+}
+
+// answers is a Forwarder with one answer for each path.
+type answers map[string]any
+
+func (a answers) Get(_ context.Context, _, _ string, _ int, path string) ([]byte, error) {
+	return json.Marshal(a[path])
+}
+
+// The gateway does not know it where the node's firewall swallows its question.
+func TestDoctorNamesANodeWithoutAnAgent(t *testing.T) {
+	pod := host.Pod{Namespace: "shop", Name: "web", Node: "n2", Addr: netip.MustParseAddr("10.244.2.1"), Routes: []string{"payments"}}
+	r, err := Doctor(t.Context(), Config{Timeout: time.Hour}, &installation{pods: []corev1.Pod{gatewayPod("gw-0", "n1", "True")}}, answers{
+		"/doctor": doctor.Host{Program: "gateway", Node: "n1", Live: true, Now: time.Now()},
+		"/status": host.Status{Program: "gateway", Node: "n1", Live: true, Pods: []host.Pod{pod}},
+	})
+	named := func(f doctor.Finding) bool {
+		return f.Severity == doctor.Error && strings.Contains(f.Found, "1 on Node n2")
+	}
+	if err != nil || !slices.ContainsFunc(r.Findings, named) {
+		t.Errorf("findings %v, error %v", r.Findings, err)
+	}
 }

@@ -1,0 +1,23 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/sallyport/sallyport/inspect/trace"
+)
+
+func TestATraceEndsInItsNotes(t *testing.T) {
+	well := trace.Step{Name: "pod", Verdict: trace.OK, Found: "is there"}
+	dead := trace.Step{Name: "connections", Verdict: trace.Note, Found: "none was answered", Cure: "see the partner"}
+	for want, steps := range map[string][]trace.Step{
+		"\nNothing is wrong.\n": {well},
+		"\nNo step is wrong, but mind the notes:\n  step 2, connections: none was answered: see the partner\n": {well, dead},
+	} {
+		var out strings.Builder
+		printTrace(&out, trace.Report{Asked: true, Steps: steps})
+		if !strings.HasSuffix(out.String(), want) {
+			t.Errorf("want the end %q:\n%s", want, out.String())
+		}
+	}
+}
