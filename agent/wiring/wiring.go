@@ -68,7 +68,7 @@ func (w *Watch) Follow(addrs []netip.Addr) cluster.Network {
 	}
 	if len(silent) > 0 {
 		if err := resolve(silent); err != nil {
-			w.log.Warn("pods' addresses are not asked for: the end of a pod that is silent is not seen before the API shows it", "error", err)
+			w.log.Warn("pods' addresses are not probed: only the API shows that a silent pod is gone", "error", err)
 		}
 	}
 	if w.tables == nil {

@@ -177,7 +177,7 @@ func (e *Events) post(ctx context.Context, event eventsv1.Event) error {
 	case err == nil || apierrors.IsAlreadyExists(err):
 		return nil
 	case apierrors.IsForbidden(err):
-		e.log.Error("an event is not told: allow this account to create events of events.k8s.io in the namespace, unless it is being deleted",
+		e.log.Error("an event is refused: allow this account to create events.k8s.io events in the namespace",
 			"namespace", event.Namespace, "object", event.Regarding.Name, "reason", event.Reason, "error", err)
 		return nil
 	case apierrors.IsNotFound(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err):

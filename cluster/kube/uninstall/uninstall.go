@@ -94,7 +94,7 @@ func (u *Uninstall) Run(ctx context.Context) error {
 		logged = maps.Clone(now.clean)
 		if done {
 			for _, node := range now.absent {
-				u.log.Warn("node is not ready and was left as it is; clean it when it is back: see Uninstall in docs/operations.md", "node", node)
+				u.log.Warn("node is not ready and was left: clean it later, see Uninstall in docs/operations.md", "node", node)
 			}
 			u.log.Info("uninstalled", "clean", len(now.clean), "absent", len(now.absent))
 			return nil
