@@ -15,24 +15,18 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/flows"
+	"github.com/sallyport/sallyport/released"
 )
 
-// released is a gateway of release 0.1.0, which has not heard of callbacks.
-type released struct {
+// oldGateway is a gateway of release 0.1.0, which has not heard of callbacks.
+type oldGateway struct {
 	mu   sync.Mutex
 	said []string
 }
 
-func startReleased(t *testing.T, role string, at netip.AddrPort) *released {
+func startReleased(t *testing.T, role string, at netip.AddrPort) *oldGateway {
 	t.Helper()
-	build := exec.Command("go", "run", "github.com/sallyport/sallyport/released/build", "0.1.0", "testdata/0.1.0.go")
-	var why strings.Builder
-	build.Stderr = &why
-	out, err := build.Output()
-	_, program, found := strings.Cut(strings.TrimSpace(string(out)), " ")
-	if err != nil || !found {
-		t.Skipf("there is no program of the release: %v: %s", err, why.String())
-	}
+	program := released.Program(t, "0.1.0", "testdata/0.1.0.go")
 	cmd := exec.Command(program, role, at.String(), string(key("a")))
 	said, err := cmd.StdoutPipe()
 	if err != nil {
@@ -41,7 +35,7 @@ func startReleased(t *testing.T, role string, at netip.AddrPort) *released {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	r, done := &released{}, make(chan struct{})
+	r, done := &oldGateway{}, make(chan struct{})
 	go func() {
 		defer close(done)
 		for lines := bufio.NewScanner(said); lines.Scan(); {
@@ -59,7 +53,7 @@ func startReleased(t *testing.T, role string, at netip.AddrPort) *released {
 }
 
 // has waits until the release's kernel was told of exactly these connections.
-func (r *released) has(t *testing.T, want ...flows.Flow) {
+func (r *oldGateway) has(t *testing.T, want ...flows.Flow) {
 	t.Helper()
 	await.Until(t, func() error {
 		r.mu.Lock()
