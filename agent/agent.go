@@ -246,7 +246,7 @@ func (a *Agent) want(cfg tunnel.Config, v6 bool, snap cluster.Snapshot, pods []c
 // resulting ways.
 func (a *Agent) reserveMarks(ctx context.Context, ends []tunnel.Remote) (cfg tunnel.Config, ways []tunnel.Way, err error) {
 	cfg = a.cfg.Tunnel
-	a.marks, err = a.tunnel.Claim(ctx, a.marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
+	a.marks, err = a.tunnel.Reserve(ctx, a.marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
 		cfg.Marks = m
 		ways, err = cfg.Ways(ends)
 		return cfg.Up(a.cfg.NodeIP, ways), err

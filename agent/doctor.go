@@ -13,7 +13,7 @@ import (
 
 // Doctor implements host.Program. It also probes the path to each VIP.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
-	out := host.Examined(ctx, a.clash, a.filter, a.Status)
+	out := host.CollectFacts(ctx, a.clash, a.filter, a.Status)
 	out.Paths, out.Kernel.Unanswered = a.paths(ctx)
 	return out
 }

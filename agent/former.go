@@ -96,7 +96,7 @@ func (a *Agent) restoreFormerVIPs() error {
 	for _, r := range plan.Routes {
 		a.former.current[r.Name] = r.VIPs()
 	}
-	marks, reserved, err := a.tunnel.Claimed(a.marks, a.cfg.Tunnel.Up(a.cfg.NodeIP, nil))
+	marks, reserved, err := a.tunnel.Reserved(a.marks, a.cfg.Tunnel.Up(a.cfg.NodeIP, nil))
 	if err != nil {
 		return err
 	}

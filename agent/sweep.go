@@ -15,9 +15,9 @@ import (
 type sweepState struct {
 	plan   cluster.Plan
 	pods   []cluster.Pod
-	owners cluster.Standing
+	owners cluster.Owners
 	gained map[netip.Addr]bool // addresses with other routes than before
-	ended  cluster.Standing    // owners that are gone; nil before the first sweep
+	ended  cluster.Owners      // owners that are gone; nil before the first sweep
 	marks  map[uint32]bool     // the marks that had a way, and whether a gateway still had the VIP
 }
 
@@ -30,7 +30,7 @@ func (m *sweepState) follow(pods []cluster.Pod, plan cluster.Plan) {
 		m.gained[addr] = true
 	}
 	if m.owners == nil {
-		m.owners = cluster.StandingOf(pods)
+		m.owners = cluster.OwnersOf(pods)
 	} else {
 		for addr, owner := range m.owners.Follow(m.pods, pods) {
 			if _, known := m.ended[addr]; m.ended != nil && !known {
@@ -89,6 +89,6 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way)
 	}); err != nil {
 		return err
 	}
-	m.gained, m.ended, m.marks = nil, cluster.Standing{}, marks
+	m.gained, m.ended, m.marks = nil, cluster.Owners{}, marks
 	return nil
 }

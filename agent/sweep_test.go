@@ -35,7 +35,7 @@ func TestAConnectionIsOverWithItsPod(t *testing.T) {
 		var m sweepState
 		if !c.started {
 			m.follow(pods(web, db), cluster.Plan{})
-			m.ended = cluster.Standing{}
+			m.ended = cluster.Owners{}
 		}
 		m.follow(pods(db), cluster.Plan{})
 		original := conntrack.Tuple{Src: c.from, Dst: c.to, Protocol: 17}

@@ -30,7 +30,7 @@ var (
 // without addresses that is not marked Empty is printed only as JSON, which shows the missing mark. Loading any other
 // format of it into a firewall would lock everybody out.
 func Print(l List, format string, sets Sets) ([]byte, error) {
-	if err := l.Nothing(); err != nil && format != JSON {
+	if err := l.CheckNotEmpty(); err != nil && format != JSON {
 		return nil, err
 	}
 	var b strings.Builder

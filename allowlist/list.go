@@ -110,8 +110,8 @@ func (l List) Within(ranges []netip.Prefix) (List, error) {
 	return l, fmt.Errorf("not admitted, as they lie outside of the ranges that may be: %s: if they are right, widen --within", strings.Join(outside, ", "))
 }
 
-// Nothing returns an error if the list has no address and is not marked Empty.
-func (l List) Nothing() error {
+// CheckNotEmpty returns an error if the list has no address and is not marked Empty.
+func (l List) CheckNotEmpty() error {
 	if l.Empty || slices.ContainsFunc(l.Entries, func(e Entry) bool { return len(e.Addresses) > 0 }) {
 		return nil
 	}
@@ -127,7 +127,7 @@ func Believe(before *List, came List) (*List, error) {
 	case before != nil && came.Doubt != "":
 		why = fmt.Errorf("it may be old: %s", came.Doubt)
 	default:
-		why = came.Nothing()
+		why = came.CheckNotEmpty()
 	}
 	if why != nil {
 		return before, why

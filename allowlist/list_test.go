@@ -185,7 +185,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		for _, format := range Formats {
 			text, err := Print(l, format, Sets{})
-			if (err != nil) != (l.Nothing() != nil && format != JSON) {
+			if (err != nil) != (l.CheckNotEmpty() != nil && format != JSON) {
 				t.Errorf("%s: %v", format, err)
 			}
 			// What a name brings must not end its line.

@@ -41,11 +41,11 @@ type Explanation struct {
 	Addr  netip.Addr `json:"addr,omitzero"`
 	// Chances lists, by precedence, the routes that the pod names, that select it, or whose destinations match the
 	// packet. Routes that are named but do not exist come last.
-	Chances []Chance `json:"chances,omitempty"`
+	Chances []RouteVerdict `json:"chances,omitempty"`
 }
 
-// Chance explains why one route does or does not take the packet.
-type Chance struct {
+// RouteVerdict explains why one route does or does not take the packet.
+type RouteVerdict struct {
 	Route string `json:"route"`
 	// By says what selects the pod: its annotation, its namespace's, or podSelector. It is "" if nothing does.
 	By      string `json:"by,omitempty"`
@@ -54,7 +54,7 @@ type Chance struct {
 	Refuses string `json:"refuses,omitempty"` // why no destination of the route matches; "" if one does
 }
 
-// Values of Chance.By.
+// Values of RouteVerdict.By.
 const (
 	ByAnnotation = "the pod's annotation"
 	ByNamespace  = "its namespace's annotation"
@@ -102,7 +102,7 @@ func (p Plan) RouteOf(pod PlannedPod, packet Packet) (PlannedRoute, bool) {
 	return PlannedRoute{}, false
 }
 
-func chances(s Snapshot, pod *Pod, packet Packet) []Chance {
+func chances(s Snapshot, pod *Pod, packet Packet) []RouteVerdict {
 	var found problems
 	routes := byPrecedence(s.resolved(), &found)
 	sel := newSelection(routes, s.Namespaces, &found)
@@ -118,9 +118,9 @@ func chances(s Snapshot, pod *Pod, packet Packet) []Chance {
 		by, names = ByNamespace, sel.annotationNames[sel.annotation(ns.Annotation)]
 	}
 	chosen := sel.chosen[sel.choice(pod.Labels)]
-	var out []Chance
+	var out []RouteVerdict
 	for i, r := range routes {
-		c := Chance{Route: r.Name, Exists: true, Admits: sel.admitted(ns, i), Refuses: refusal(r, own, packet)}
+		c := RouteVerdict{Route: r.Name, Exists: true, Admits: sel.admitted(ns, i), Refuses: refusal(r, own, packet)}
 		switch {
 		case slices.Contains(names, r.Name):
 			c.By = by
@@ -133,7 +133,7 @@ func chances(s Snapshot, pod *Pod, packet Packet) []Chance {
 	}
 	for _, name := range names {
 		if _, exists := sel.byName[name]; !exists {
-			out = append(out, Chance{Route: name, By: by})
+			out = append(out, RouteVerdict{Route: name, By: by})
 		}
 	}
 	return out

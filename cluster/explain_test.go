@@ -32,13 +32,13 @@ func TestExplain(t *testing.T) {
 	pod("annotated", "b", "10.244.1.11", "")
 	pod("ns", "c", "10.244.1.12", "")
 	pod("ns", "w", "10.244.1.13", "wide")
-	chance := func(e Explanation, route string) Chance {
+	chance := func(e Explanation, route string) RouteVerdict {
 		for _, c := range e.Chances {
 			if c.Route == route {
 				return c
 			}
 		}
-		return Chance{}
+		return RouteVerdict{}
 	}
 	for _, test := range []struct {
 		namespace, pod, to string

@@ -46,8 +46,8 @@ func Unsteered(plan Plan, v6 bool, nodes map[string]bool) []Problem {
 	return SortProblems(found)
 }
 
-// Uncalled returns the Problem of a route whose callers do not reach the pods of some nodes.
-func Uncalled(route string, vip netip.Addr, nodes []string) Problem {
+// CallbacksUnreachable returns the Problem of a route whose callers do not reach the pods of some nodes.
+func CallbacksUnreachable(route string, vip netip.Addr, nodes []string) Problem {
 	return Problem{
 		Object: routeObject(route), Field: "spec.callbacks", Reason: Unreached,
 		Message: fmt.Sprintf("who calls %s does not reach pods on Node %s, which takes nothing from that address through the tunnel: "+
@@ -56,18 +56,18 @@ func Uncalled(route string, vip netip.Addr, nodes []string) Problem {
 	}
 }
 
-// Forgotten returns Problems for the routes whose callers are cut off if one of the gateways takes over the VIP. Those
+// StandbysWithoutCallbacks returns Problems for the routes whose callers are cut off if one of the gateways takes over the VIP. Those
 // gateways run a release without callbacks.
-func Forgotten(plan Plan, vip netip.Addr, gateways []string) []Problem {
+func StandbysWithoutCallbacks(plan Plan, vip netip.Addr, gateways []string) []Problem {
 	if len(gateways) == 0 {
 		return nil
 	}
 	return callbackProblems(plan, vip, fmt.Sprintf("is cut off if gateway %s takes it over", abbreviate(gateways)))
 }
 
-// Unheard returns Problems for the routes whose callers get no answer because the VIP's holder runs a release without
+// HolderWithoutCallbacks returns Problems for the routes whose callers get no answer because the VIP's holder runs a release without
 // callbacks.
-func Unheard(plan Plan, vip netip.Addr, holder string) []Problem {
+func HolderWithoutCallbacks(plan Plan, vip netip.Addr, holder string) []Problem {
 	return callbackProblems(plan, vip, fmt.Sprintf("is not heard while gateway %s holds it", holder))
 }
 
@@ -88,8 +88,8 @@ func callbackProblems(plan Plan, vip netip.Addr, what string) (found []Problem) 
 	return found
 }
 
-// Untold returns the Problem of a route whose host names some nodes have no addresses for.
-func Untold(route string, vip netip.Addr, port uint16, nodes []string) Problem {
+// NodesWithoutNames returns the Problem of a route whose host names some nodes have no addresses for.
+func NodesWithoutNames(route string, vip netip.Addr, port uint16, nodes []string) Problem {
 	return Problem{
 		Object: routeObject(route), Field: "spec.destinations", Reason: NoAgent,
 		Message: fmt.Sprintf("selected pods may reach its hosts as their node, for no agent asks for their addresses there: Node %s; "+

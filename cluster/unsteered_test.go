@@ -44,7 +44,7 @@ func TestRoutesWhoseCallersAGatewayForgets(t *testing.T) {
 		},
 	}
 	const why = "spec.callbacks: who calls 192.0.2.10 is cut off if gateway n3 takes it over"
-	wantProblems(t, Forgotten(plan, addr("192.0.2.10"), []string{"n3"}), "EgressRoute payments: "+why, "EgressRoute kyc: "+why)
-	wantProblems(t, Forgotten(plan, addr("192.0.2.10"), nil))
-	wantProblems(t, Unheard(plan, addr("192.0.2.11"), "n3"), "EgressRoute silent: spec.callbacks: who calls 192.0.2.11 is not heard while gateway n3 holds it")
+	wantProblems(t, StandbysWithoutCallbacks(plan, addr("192.0.2.10"), []string{"n3"}), "EgressRoute payments: "+why, "EgressRoute kyc: "+why)
+	wantProblems(t, StandbysWithoutCallbacks(plan, addr("192.0.2.10"), nil))
+	wantProblems(t, HolderWithoutCallbacks(plan, addr("192.0.2.11"), "n3"), "EgressRoute silent: spec.callbacks: who calls 192.0.2.11 is not heard while gateway n3 holds it")
 }

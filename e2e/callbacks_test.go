@@ -234,7 +234,7 @@ func TestACallbackOutlivesItsHolder(t *testing.T) {
 		w.must(err)
 		for _, j := range w.Others(holder) {
 			w.must(ns.Do(func() error {
-				deaf, err := question.Deaf(t.Context(), tunnel.DefaultConfig(), f.vip, end(holder), end(j))
+				deaf, err := question.RefusesCallbacks(t.Context(), tunnel.DefaultConfig(), f.vip, end(holder), end(j))
 				if deaf {
 					t.Errorf("n%d, a standby, takes no callbacks of %s", j, f.vip)
 				}

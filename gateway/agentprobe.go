@@ -179,7 +179,7 @@ func (p *agentProbe) ask(ctx context.Context, q question, from, to netip.Addr) (
 	case q.vip.IsValid() && q.node == p.node: // its pods are called without the tunnel
 		return false, nil
 	case q.vip.IsValid():
-		return ask.Deaf(ctx, p.tunnel, p.inside(q.vip), from, to)
+		return ask.RefusesCallbacks(ctx, p.tunnel, p.inside(q.vip), from, to)
 	case q.node != p.node:
 		return ask.Unsteered(ctx, p.tunnel, from, to)
 	}
@@ -211,7 +211,7 @@ func (p *agentProbe) problems(plan cluster.Plan) []cluster.Problem {
 		for _, a := range []netip.Addr{r.VIP, r.Second} {
 			if names := deaf[question{route: r.ID, vip: a}]; len(names) > 0 {
 				slices.Sort(names)
-				found = append(found, cluster.Uncalled(r.Name, a, names))
+				found = append(found, cluster.CallbacksUnreachable(r.Name, a, names))
 			}
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // Doctor implements host.Program.
 func (r *Replica) Doctor(ctx context.Context) doctor.Host {
-	out := host.Examined(ctx, r.clash, r.filter, r.Status)
+	out := host.CollectFacts(ctx, r.clash, r.filter, r.Status)
 	out.Audits = r.audits()
 	return out
 }

@@ -190,7 +190,7 @@ func (r *Replica) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, 
 			if name == r.cfg.Gossip.Name || to != "" && name != to {
 				continue
 			}
-			switch lack := r.mirror.Lack(v.Addr, name); {
+			switch lack := r.mirror.WhyNotReady(v.Addr, name); {
 			case !slices.Contains(s.Willing, name):
 				why = append(why, name+" would not hold it: it is starting or stopping, or its link is down")
 			case lack != "":

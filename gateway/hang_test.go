@@ -61,7 +61,7 @@ func (k *kernel) Close(addrs []netip.Addr) error {
 	return nil
 }
 
-func (k *kernel) Ajar([]netip.Addr, bool) error { return nil }
+func (k *kernel) AllowPass([]netip.Addr, bool) error { return nil }
 
 func (k *kernel) Claim(v vip.VIP) error {
 	k.mu.Lock()

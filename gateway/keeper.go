@@ -19,8 +19,8 @@ import (
 type opener interface {
 	RenewUntil(addrs []netip.Addr, until time.Duration) error
 	Close(addrs []netip.Addr) error
-	// Ajar sets whether packets may bypass the fence's tables on the fast path while the fence is open.
-	Ajar(addrs []netip.Addr, may bool) error
+	// AllowPass sets whether packets may bypass the fence's tables on the fast path while the fence is open.
+	AllowPass(addrs []netip.Addr, may bool) error
 }
 
 // claimer puts a VIP on this host's interfaces and announces it.
@@ -168,7 +168,7 @@ func (k *keeper) claim(ctx context.Context, p *vipState) {
 	defer k.kick()
 	err := k.claimer.Claim(p.vip)
 	if err == nil {
-		err = k.fence.Ajar(p.vip.Addrs(), true)
+		err = k.fence.AllowPass(p.vip.Addrs(), true)
 	}
 	k.mu.Lock()
 	fresh, recovered, pause := p.noteClaim(k.now(), err)
@@ -201,7 +201,7 @@ func (k *keeper) release(p *vipState, off bool) {
 	k.fenceMu.Unlock()
 	var err error
 	if !leased && !off {
-		err = errors.Join(k.fence.Ajar(p.vip.Addrs(), false), k.claimer.Release(p.vip))
+		err = errors.Join(k.fence.AllowPass(p.vip.Addrs(), false), k.claimer.Release(p.vip))
 	}
 	k.mu.Lock()
 	p.busy, p.claimed, p.reclaim, p.failed = false, leased, leased, ""
@@ -248,7 +248,7 @@ func (k *keeper) withdraw(v vip.VIP) error {
 	p.withdrawn = true
 	k.mu.Unlock()
 	defer k.kick()
-	err := errors.Join(k.fence.Ajar(v.Addrs(), false), k.claimer.Release(v))
+	err := errors.Join(k.fence.AllowPass(v.Addrs(), false), k.claimer.Release(v))
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	p.busy, p.withdrawn = false, err == nil

@@ -119,7 +119,7 @@ func (r *Replica) followerProblems(plan cluster.Plan) (problems []cluster.Proble
 			}
 		}
 		if slices.Sort(silent); len(silent) > 0 {
-			problems = append(problems, cluster.Untold(route.Name, route.VIP, r.cfg.SNAT.NamesPort, silent))
+			problems = append(problems, cluster.NodesWithoutNames(route.Name, route.VIP, r.cfg.SNAT.NamesPort, silent))
 		}
 	}
 	return problems

@@ -16,7 +16,7 @@ import (
 // Reporter publishes the replica's state for people to read. Run calls sight whenever it likes, keeps its failures to
 // itself, and returns when its context ends.
 type Reporter interface {
-	Run(ctx context.Context, sight func() report.Sight)
+	Run(ctx context.Context, sight func() report.ReplicaState)
 }
 
 // outcome is the result of the last attempt to apply a view.
@@ -28,7 +28,7 @@ type outcome struct {
 }
 
 // sight returns this replica's current state for the Reporter.
-func (r *Replica) sight() report.Sight {
+func (r *Replica) sight() report.ReplicaState {
 	r.mu.Lock()
 	last := r.outcome
 	r.mu.Unlock()
@@ -36,7 +36,7 @@ func (r *Replica) sight() report.Sight {
 	if r.mirror != nil {
 		r.mirror.Describe(vips)
 	}
-	return report.Sight{
+	return report.ReplicaState{
 		Name: r.cfg.Gossip.Name, Node: r.cfg.NodeName,
 		Applied: last.done, Plan: last.plan, ApplyError: last.err, VIPs: vips,
 		Problems: slices.Concat(last.problems, r.agentProbe.problems(last.plan), r.followerProblems(last.plan), callbackProblems(last.plan, vips)),
@@ -50,7 +50,7 @@ func callbackProblems(plan cluster.Plan, vips []inspect.VIP) (problems []cluster
 			continue
 		}
 		if v.Replication.WithoutCallbacks {
-			problems = append(problems, cluster.Unheard(plan, v.Addr, v.Holder)...)
+			problems = append(problems, cluster.HolderWithoutCallbacks(plan, v.Addr, v.Holder)...)
 		}
 		var old []string
 		for _, s := range v.Replication.Standbys {
@@ -58,7 +58,7 @@ func callbackProblems(plan cluster.Plan, vips []inspect.VIP) (problems []cluster
 				old = append(old, s.Name)
 			}
 		}
-		problems = append(problems, cluster.Forgotten(plan, v.Addr, old)...)
+		problems = append(problems, cluster.StandbysWithoutCallbacks(plan, v.Addr, old)...)
 	}
 	return problems
 }

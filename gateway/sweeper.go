@@ -26,9 +26,9 @@ type sweeper struct {
 	fast   *fastPath
 	again  func() // asks for the view to be applied again
 
-	owners   cluster.Standing // nil before the first view
-	pods     []cluster.Pod    // the pods that owners was built from
-	ended    cluster.Standing // former owners of the addresses not swept yet; nil before the first sweep
+	owners   cluster.Owners // nil before the first view
+	pods     []cluster.Pod  // the pods that owners was built from
+	ended    cluster.Owners // former owners of the addresses not swept yet; nil before the first sweep
 	swept    time.Time
 	deferred bool            // a deferred sweep is scheduled
 	plan     cluster.Plan    // of the previous view
@@ -38,7 +38,7 @@ type sweeper struct {
 // follow takes in the next view.
 func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	if s.owners == nil {
-		s.owners = cluster.StandingOf(pods)
+		s.owners = cluster.OwnersOf(pods)
 	} else {
 		for addr, owner := range s.owners.Follow(s.pods, pods) {
 			if _, known := s.ended[addr]; s.ended != nil && !known {
@@ -88,7 +88,7 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 		if err := s.fast.end(func(pod netip.Addr, route uint16) bool { return s.owners.Ended(s.ended, pod) || gone(route) }); err != nil {
 			return err
 		}
-		s.ended = cluster.Standing{}
+		s.ended = cluster.Owners{}
 	case due && !s.deferred:
 		s.deferred = true
 		time.AfterFunc(sweepInterval, s.again)

@@ -40,7 +40,7 @@ func (r *Replica) applyWaysOut(plan cluster.Plan) error {
 			return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except)
 		})
 	}) && cluster.SameConsent(plan.Callbacks, r.out.callbacks)
-	if same && time.Since(r.out.done) < wayOutRefreshAfter && r.out.table.Ruled() == r.out.ruled {
+	if same && time.Since(r.out.done) < wayOutRefreshAfter && r.out.table.RuleCount() == r.out.ruled {
 		return nil
 	}
 	seen, err := r.host.Interfaces()
@@ -61,7 +61,7 @@ func (r *Replica) applyWaysOut(plan cluster.Plan) error {
 	defer r.out.mu.Unlock()
 	r.out.ways, r.out.strays = ways, strays
 	if err == nil {
-		r.out.routes, r.out.callbacks, r.out.done, r.out.ruled = plan.Routes, plan.Callbacks, time.Now(), r.out.table.Ruled()
+		r.out.routes, r.out.callbacks, r.out.done, r.out.ruled = plan.Routes, plan.Callbacks, time.Now(), r.out.table.RuleCount()
 	}
 	return err
 }

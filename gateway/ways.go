@@ -13,7 +13,7 @@ import (
 // reserveMarks reserves the VIPs' marks on this host, and sets the ways that the rest of the gateway relies on.
 func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 	cfg := &c.SNAT.Tunnel
-	_, err := host.Claim(ctx, cfg.Marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
+	_, err := host.Reserve(ctx, cfg.Marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
 		cfg.Marks = m
 		c.ways, err = cfg.Ways(remotes(c.VIPs))
 		return cfg.Downward(c.NodeIP, nil, c.ways...), err

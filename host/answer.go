@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// slowestAsker is how long a client may take to send its request's headers.
-	slowestAsker = 5 * time.Second
-	// slowestReader is how long a client may take to read an answer.
-	slowestReader = 30 * time.Second
+	// readHeaderTimeout is how long a client may take to send its request's headers.
+	readHeaderTimeout = 5 * time.Second
+	// writeTimeout is how long a client may take to read an answer.
+	writeTimeout = 30 * time.Second
 )
 
 // withWriteDeadline disconnects a client that does not read its response. It is for endpoints that serve only a few
 // requests at a time.
 func withWriteDeadline(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(slowestReader)) // fails only without deadlines, as in tests
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only without deadlines, as in tests
 		next.ServeHTTP(w, r)
 	})
 }
@@ -66,7 +66,7 @@ func sharedJSON(keep time.Duration, ask func(context.Context) any) http.HandlerF
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(slowestReader)) // fails only without deadlines, as in tests
-		_, _ = w.Write(made.(*answer).body)                                               // the client went away
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only without deadlines, as in tests
+		_, _ = w.Write(made.(*answer).body)                                              // the client went away
 	}
 }

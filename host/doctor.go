@@ -18,12 +18,12 @@ import (
 	"github.com/sallyport/sallyport/netfilter/nft"
 )
 
-// Examined collects the facts about this host for the doctor. It scans for clashes again, and probes the kernel again
+// CollectFacts collects the facts about this host for the doctor. It scans for clashes again, and probes the kernel again
 // for the features that the rules need.
-func Examined(ctx context.Context, clash *Clashes, filter *Filter, status func(context.Context) Status) doctor.Host {
+func CollectFacts(ctx context.Context, clash *Clashes, filter *Filter, status func(context.Context) Status) doctor.Host {
 	clash.scan(ctx)
 	s := status(ctx)
-	out := Said(s)
+	out := FactsOfStatus(s)
 	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
 	for _, n := range s.Notes {
 		if n.Reason == cluster.Unanswered && s.Program == "gateway" { // an agent's have checks of their own
@@ -35,8 +35,8 @@ func Examined(ctx context.Context, clash *Clashes, filter *Filter, status func(c
 	return out
 }
 
-// Said returns the facts for the doctor that follow from a status alone, without examining the host.
-func Said(s Status) doctor.Host {
+// FactsOfStatus returns the facts for the doctor that follow from a status alone, without examining the host.
+func FactsOfStatus(s Status) doctor.Host {
 	h := doctor.Host{
 		Program: s.Program, Name: s.Name, Node: s.Node, Version: s.Version, Netfilter: s.Netfilter, Priority: s.Priority, Unraised: s.PriorityRefused,
 		Live: s.Live, Viewless: !s.Live && s.ViewAgeSeconds == nil, Apply: s.Apply.Error, Unapplied: !s.Apply.Done,

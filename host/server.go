@@ -107,7 +107,7 @@ func listen(flag, addr string) (net.Listener, error) {
 
 func serve(ctx context.Context, listener net.Listener, flag string, handler http.Handler, log *slog.Logger) error {
 	server := &http.Server{
-		Handler: handler, ReadHeaderTimeout: slowestAsker, IdleTimeout: 2 * time.Minute,
+		Handler: handler, ReadHeaderTimeout: readHeaderTimeout, IdleTimeout: 2 * time.Minute,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
 	stop := context.AfterFunc(ctx, func() { server.Close() })

@@ -297,8 +297,8 @@ func (b Book) Clone() Book {
 	return c
 }
 
-// Sound removes entries that no gateway would write. It is for a book that comes from a file or from another host.
-func (b *Book) Sound() {
+// Sanitize removes entries that no gateway would write. It is for a book that comes from a file or from another host.
+func (b *Book) Sanitize() {
 	for name, n := range b.Names {
 		if n == nil {
 			delete(b.Names, name)

@@ -25,15 +25,15 @@ func (t Target) String() string {
 }
 
 const (
-	longestName  = 253 // RFC 1035, 2.3.4, as text
-	longestLabel = 63
-	longestSaid  = 80 // how much of a client's input a message quotes
+	longestName    = 253 // RFC 1035, 2.3.4, as text
+	longestLabel   = 63
+	longestPrinted = 80 // how much of a client's input a message quotes
 )
 
 // ParseTarget parses HOST:PORT. An IPv6 address must be in brackets.
 func ParseTarget(text string) (Target, error) {
 	wrong := func(why string) (Target, error) {
-		return Target{}, fmt.Errorf("%q %s: ask for HOST:PORT, such as api.partner.example:443", plain.Brief(text, longestSaid), why)
+		return Target{}, fmt.Errorf("%q %s: ask for HOST:PORT, such as api.partner.example:443", plain.Brief(text, longestPrinted), why)
 	}
 	colon := strings.LastIndexByte(text, ':')
 	if colon < 0 {
@@ -57,17 +57,17 @@ func ParseTarget(text string) (Target, error) {
 // NewTarget validates a host, which is a name or an address, and a port.
 func NewTarget(host string, port uint16) (Target, error) {
 	if port == 0 {
-		return Target{}, fmt.Errorf("%s is asked for at port 0: name its port", plain.Brief(host, longestSaid))
+		return Target{}, fmt.Errorf("%s is asked for at port 0: name its port", plain.Brief(host, longestPrinted))
 	}
 	if addr, err := netip.ParseAddr(host); err == nil {
 		if addr.Zone() != "" {
-			return Target{}, fmt.Errorf("%s has a zone, which is another one here: ask for an address that is the same everywhere", plain.Brief(host, longestSaid))
+			return Target{}, fmt.Errorf("%s has a zone, which is another one here: ask for an address that is the same everywhere", plain.Brief(host, longestPrinted))
 		}
 		return Target{Addr: addr.Unmap(), Port: port}, nil
 	}
 	name := strings.ToLower(strings.TrimSuffix(host, "."))
 	if !isName(name) {
-		return Target{}, fmt.Errorf("%q is neither a host's name nor an address: correct it", plain.Brief(host, longestSaid))
+		return Target{}, fmt.Errorf("%q is neither a host's name nor an address: correct it", plain.Brief(host, longestPrinted))
 	}
 	return Target{Name: name, Port: port}, nil
 }

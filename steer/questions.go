@@ -62,7 +62,7 @@ func (q Questions) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 	for _, by := range []struct {
 		name  string
 		match nf.Match
-		text  int // where DNS's own begins; by TCP its length stands before it (RFC 1035, 4.2.2)
+		text  int // offset of the DNS message; over TCP its length precedes it (RFC 1035, 4.2.2)
 		rule  nf.Rule
 	}{
 		{"udp", nf.Match{Protocol: udp}, 8, nf.Rule{Count: QuestionsLed, Action: nf.Zone{ID: q.Zone}}},

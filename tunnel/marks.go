@@ -199,10 +199,10 @@ func (c Config) reservation(w Way, table int) []Rule {
 	return []Rule{{IPv6: w.VIP.Is6(), Value: w.Mark, Mask: c.Marks.Mask, Table: table, Priority: reservationPriority, To: w.VIP}}
 }
 
-// Claimed returns m with Given set to the slots that this host's ip rules reserve. The rules must be in
+// Reserved returns m with Given set to the slots that this host's ip rules reserve. The rules must be in
 // the kernel's order, because the first reservation of a VIP or of a slot wins. A slot that m had given
 // stays if no rule reserves it or its VIP.
-func (m Marks) Claimed(rules []Rule) Marks {
+func (m Marks) Reserved(rules []Rule) Marks {
 	given, taken := map[netip.Addr]int{}, map[int]bool{}
 	give := func(v netip.Addr, slot int) {
 		if _, has := given[v]; !has && !taken[slot] && 0 < slot && slot < m.Down() {

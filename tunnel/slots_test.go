@@ -11,7 +11,7 @@ func TestTheFirstClaimCounts(t *testing.T) {
 	claim := func(v netip.Addr, slot int) Rule {
 		return Config{Marks: marks}.reservation(Way{Remote: Remote{VIP: v}, Mark: marks.Value(slot)}, 5300+slot)[0]
 	}
-	got := marks.Claimed([]Rule{
+	got := marks.Reserved([]Rule{
 		{Value: 0x300, Mask: 0x1f00, Table: 5303}, claim(vipA, 5), claim(vipB, 5), claim(vipA, 7), claim(vipB, 8), claim(vipB, 5),
 		{Value: 0x900, Mask: 0xff00, To: local}, // of another --mark-mask
 	}).Given

@@ -338,8 +338,8 @@ func Remove(confDir, binDir, runDir string) error {
 	return markIn(runDir).clear()
 }
 
-// Absent returns an error if a file shows that a gate is installed on this host.
-func Absent(confDir, runDir string) error {
+// CheckAbsent returns an error if a file shows that a gate is installed on this host.
+func CheckAbsent(confDir, runDir string) error {
 	for _, file := range []string{filepath.Join(confDir, File), string(markIn(runDir))} {
 		if _, err := os.Lstat(file); err == nil {
 			return fmt.Errorf("%s is there: without an agent no pod may start after a boot. Give --cni-conf-dir and --cni-bin-dir as the agent had them", file)

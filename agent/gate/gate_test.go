@@ -249,7 +249,7 @@ func TestOffRemovesWhatWasInstalledAndNothingElse(t *testing.T) {
 	c := host(t)
 	run(t, c, func(g *Gate, _ func(time.Duration)) { open(t, g) })
 	for _, file := range []string{filepath.Join(c.ConfDir, File), string(markIn(c.RunDir))} {
-		if err := Absent(c.ConfDir, c.RunDir); err == nil || !strings.Contains(err.Error(), file) {
+		if err := CheckAbsent(c.ConfDir, c.RunDir); err == nil || !strings.Contains(err.Error(), file) {
 			t.Errorf("with %s: %v", file, err)
 		}
 		if err := os.Remove(file); err != nil {
@@ -274,7 +274,7 @@ func TestOffRemovesWhatWasInstalledAndNothingElse(t *testing.T) {
 	if err := Remove(c.ConfDir, c.BinDir, c.RunDir); err != nil {
 		t.Errorf("with nothing there: %v", err)
 	}
-	if err := Absent(c.ConfDir, c.RunDir); err != nil {
+	if err := CheckAbsent(c.ConfDir, c.RunDir); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(c.RunDir); !os.IsNotExist(err) {

@@ -155,7 +155,7 @@ func (k *Keeper) apply(ctx context.Context) error {
 	}
 	selected, missing := list.Only(k.cfg.Names)
 	selected, outside := selected.Within(k.cfg.Within)
-	nothing := selected.Nothing()
+	nothing := selected.CheckNotEmpty()
 	k.mu.Lock()
 	k.logChange("some of the entries asked for are not there", missing)
 	k.logChange("some addresses are not taken", outside)

@@ -71,7 +71,7 @@ func (a *serviceStatus) run(ctx context.Context) {
 }
 
 // round writes the statuses that differ. It returns only an error that would hit every Service.
-func (a *serviceStatus) round(ctx context.Context, observe func() report.Sight) error {
+func (a *serviceStatus) round(ctx context.Context, observe func() report.ReplicaState) error {
 	all, _, read := a.services.values()
 	if !read {
 		return nil

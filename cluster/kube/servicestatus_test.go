@@ -37,8 +37,8 @@ func TestARefusalIsToldWithinEveryHour(t *testing.T) {
 		}}, ""); err != nil {
 			t.Fatal(err)
 		}
-		observe := func() report.Sight {
-			return report.Sight{
+		observe := func() report.ReplicaState {
+			return report.ReplicaState{
 				Applied: true, VIPs: []inspect.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: "a", Held: true}},
 				Problems: []cluster.Problem{{Object: cluster.KindService.Named("shop/hooks"), Reason: cluster.NotAllowed, Message: "use port 443"}},
 			}

@@ -21,9 +21,9 @@ import (
 const (
 	// gatherFor is how long the source waits for events that belong to one change, such as a pod and its namespace.
 	gatherFor = 2 * time.Millisecond
-	// viewsApart is the least time between two views: many pods come and go at once, and
+	// minViewInterval is the least time between two views: many pods come and go at once, and
 	// a view of thousands of pods takes milliseconds to make and to carry out.
-	viewsApart = 50 * time.Millisecond
+	minViewInterval = 50 * time.Millisecond
 )
 
 // Source follows the API server's objects.
@@ -120,7 +120,7 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-pause.C: // viewsApart has passed since the last view
+		case <-pause.C: // minViewInterval has passed since the last view
 		}
 		select {
 		case <-ctx.Done():
@@ -140,7 +140,7 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 		if view, ok := s.view(); ok {
 			deliver(view)
 		}
-		pause.Reset(viewsApart)
+		pause.Reset(minViewInterval)
 	}
 }
 

@@ -73,7 +73,7 @@ func NewStatus(c *Client, events *Events, log *slog.Logger) *Status {
 }
 
 // Run writes statuses and posts events until the context ends. observe returns the replica's current state.
-func (s *Status) Run(ctx context.Context, observe func() report.Sight) {
+func (s *Status) Run(ctx context.Context, observe func() report.ReplicaState) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	others.Go(func() {
@@ -109,7 +109,7 @@ func (s *Status) repeat(ctx context.Context, round func() error) {
 
 // round writes the statuses that differ: transitions first, then the pod counts that have waited longest. It returns
 // only an error that would hit every route.
-func (s *Status) round(ctx context.Context, observe func() report.Sight) error {
+func (s *Status) round(ctx context.Context, observe func() report.ReplicaState) error {
 	all, _, read := s.routes.values()
 	if !read {
 		return nil

@@ -54,16 +54,15 @@ leave as all others do.`,
 			// The CNI plugin goes first, or new pods would wait for rules that no agent will install.
 			if installed.ConfDir != "" {
 				step("CNI plugin", errors.Join(checkFolders(cmd.Flags(), "cni-conf-dir", "cni-bin-dir", "run-dir"), gate.Remove(installed.ConfDir, installed.BinDir, installed.RunDir)))
-			} else if err := gate.Absent(gate.UsualConfDir, installed.RunDir); err != nil {
+			} else if err := gate.CheckAbsent(gate.UsualConfDir, installed.RunDir); err != nil {
 				return fmt.Errorf("nothing is removed: %w", err)
 			} else {
 				say(cmd.OutOrStdout(), "left the CNI alone: no --cni-conf-dir is given\n")
 			}
 			// The VIPs go before the fence: without it, this host would answer for them.
 			step("VIPs and fence", cleanVIPs(log))
-			// Without a tunnel the packets that were to go through it are dropped, by rules that go
-			// last: without them they would leave with their pods' own addresses, as long as
-			// tracking knew their connections to be translated elsewhere.
+			// The nftables rules go last. They drop steered packets once the tunnel is gone, which would
+			// otherwise leave with their pods' own addresses until conntrack forgets their connections.
 			marked, err := vxlan.Rules()
 			step("ip rules, routes and tunnel", errors.Join(err, vxlan.Cleanup(ctx, log)))
 			step("tracked connections", forget(marked))

@@ -91,7 +91,7 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 	},
 	"conditions and events": func(t *testing.T, w *bytes.Buffer, s string) error {
 		vip := netip.MustParseAddr("192.0.2.10")
-		sight := report.Sight{Name: "g", Node: "n", Applied: true, ApplyError: s, VIPs: []inspect.VIP{{Addr: vip, Holder: "g", Held: true}}}
+		sight := report.ReplicaState{Name: "g", Node: "n", Applied: true, ApplyError: s, VIPs: []inspect.VIP{{Addr: vip, Holder: "g", Held: true}}}
 		for _, c := range report.Changes(sight, []report.Route{{Name: "r", VIPs: []netip.Addr{vip}}, {Name: "wrong", VIPs: []netip.Addr{vip}, Invalid: s}}, time.Now()) {
 			fmt.Fprintln(w, c.Status.Accepted.Message)
 			fmt.Fprintln(w, c.Status.Programmed.Message)

@@ -114,7 +114,7 @@ func (p *proxyFlags) readSecrets(cfg *server.Config, log *slog.Logger) error {
 			errs = append(errs, fmt.Errorf("--users: %w", err))
 			break
 		}
-		cfg.Admits = users.Are
+		cfg.Admits = users.Verify
 		files, _ := filepath.Glob(filepath.Join(p.users, "*"))
 		host.WarnExposed(log, files...)
 	case !p.anyone && len(p.forwards) == 0:

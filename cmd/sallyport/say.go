@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/internal/plain"
 )
 
-// longestSaid limits how much of one argument is printed: nobody reads more.
-const longestSaid = 4096
+// longestPrinted limits how much of one argument is printed: nobody reads more.
+const longestPrinted = 4096
 
 // say is fmt.Fprintf for a terminal. The arguments may be untrusted, so it escapes and shortens them: only the format
 // can end a line or a table cell, and nothing can move the cursor.
@@ -25,7 +25,7 @@ type untrusted struct{ any }
 
 // Format implements fmt.Formatter.
 func (v untrusted) Format(f fmt.State, verb rune) {
-	_, _ = io.WriteString(f, plain.Brief(fmt.Sprintf(fmt.FormatString(f, verb), v.any), longestSaid))
+	_, _ = io.WriteString(f, plain.Brief(fmt.Sprintf(fmt.FormatString(f, verb), v.any), longestPrinted))
 }
 
 // printError prints why a command failed. Joined errors get a line each, and only the first line begins with the

@@ -46,7 +46,7 @@ func printNotes(w io.Writer, notes []cluster.Problem) {
 func doctorFindings(programs ...host.Status) (wrong []string) {
 	var hosts []doctor.Host
 	for _, s := range programs {
-		hosts = append(hosts, host.Said(s))
+		hosts = append(hosts, host.FactsOfStatus(s))
 	}
 	for _, f := range doctor.Examine(hosts, nil).Findings {
 		if f.Severity == doctor.Info {

@@ -101,8 +101,8 @@ func TestWhoMayNotReadServicesDoesWithout(t *testing.T) {
 }
 
 // answersAt makes the replica's plan have the Services answer at the VIP.
-func answersAt(names ...string) func(*report.Sight) {
-	return func(s *report.Sight) {
+func answersAt(names ...string) func(*report.ReplicaState) {
+	return func(s *report.ReplicaState) {
 		s.Plan.Callbacks, s.Problems = nil, nil
 		for _, name := range names {
 			s.Plan.Callbacks = append(s.Plan.Callbacks, cluster.PlannedCallback{VIP: vip, Protocol: cluster.TCP, Port: 443, Service: "default/" + name})
@@ -131,7 +131,7 @@ func TestTheHolderSaysAtWhichVIPAServiceAnswers(t *testing.T) {
 	second.see(standby("gw-0"))
 	for _, e := range []*eyes{first, second} {
 		e.see(answersAt("hooks"))
-		e.see(func(s *report.Sight) {
+		e.see(func(s *report.ReplicaState) {
 			s.Problems = []cluster.Problem{{
 				Object: cluster.KindService.Named("default/refused"), Field: "spec.ports[port=8080]", Reason: cluster.NotAllowed, Message: "use port 443",
 			}}
@@ -158,7 +158,7 @@ func TestTheHolderSaysAtWhichVIPAServiceAnswers(t *testing.T) {
 
 	// Whoever holds takes it away: the consent is gone.
 	first.see(standby("gw-1"))
-	second.see(func(s *report.Sight) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
+	second.see(func(s *report.ReplicaState) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
 	second.see(answersAt())
 	eventually(t, "no VIP", func() bool { at, _, _ := service(t, "hooks"); return at == "" })
 	second.see(answersAt("hooks"))

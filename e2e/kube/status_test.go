@@ -27,14 +27,14 @@ var vip = netip.MustParseAddr("192.0.2.10")
 // eyes are what a replica sees, as the test wishes.
 type eyes struct {
 	mu    sync.Mutex
-	sight report.Sight
+	sight report.ReplicaState
 	looks int
 	// hangAt is the look that does not return before hang is closed.
 	hangAt int
 	hang   chan struct{}
 }
 
-func (e *eyes) look() report.Sight {
+func (e *eyes) look() report.ReplicaState {
 	e.mu.Lock()
 	e.looks++
 	hangs := e.looks == e.hangAt
@@ -46,7 +46,7 @@ func (e *eyes) look() report.Sight {
 	return s
 }
 
-func (e *eyes) see(edit func(*report.Sight)) {
+func (e *eyes) see(edit func(*report.ReplicaState)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	edit(&e.sight)
@@ -66,7 +66,7 @@ func (e *eyes) looked(t *testing.T, more int) {
 
 // holder sees itself hold the VIP, and the routes in its kernel.
 func holder(name, node string, routes ...string) *eyes {
-	e := &eyes{sight: report.Sight{
+	e := &eyes{sight: report.ReplicaState{
 		Name: name, Node: node, Applied: true,
 		VIPs: []inspect.VIP{{Addr: vip, Holder: name, Held: true, Since: time.Now(), Voters: []string{"gw-0", "gw-1"}, Replicas: 3}},
 	}}
@@ -77,8 +77,8 @@ func holder(name, node string, routes ...string) *eyes {
 }
 
 // standby makes it see another hold the VIP.
-func standby(of string) func(*report.Sight) {
-	return func(s *report.Sight) { s.VIPs = []inspect.VIP{{Addr: vip, Holder: of, Since: time.Now()}} }
+func standby(of string) func(*report.ReplicaState) {
+	return func(s *report.ReplicaState) { s.VIPs = []inspect.VIP{{Addr: vip, Holder: of, Since: time.Now()}} }
 }
 
 // write runs a replica's writer until the test ends.
@@ -170,12 +170,12 @@ func TestTheHolderWritesTheStatusAndNothingTwice(t *testing.T) {
 	}
 
 	// A count is no transition.
-	e.see(func(s *report.Sight) {
+	e.see(func(s *report.ReplicaState) {
 		s.Plan.Routes = []cluster.PlannedRoute{{Name: "payments", Generation: 1, VIP: vip}}
 	})
 	eventually(t, "the count 0", func() bool { return getRoute(t, "payments").Status.Pods == 0 })
 	// Nor is a message; the status of a condition moves its time, and only that one's.
-	e.see(func(s *report.Sight) { s.ApplyError = "nft: no space left" })
+	e.see(func(s *report.ReplicaState) { s.ApplyError = "nft: no space left" })
 	eventually(t, "the failure", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "False/ApplyFailed" })
 	eventually(t, "one more event", func() bool {
 		return told(t, string(r.UID)) == "map[Accepted by n1:1 ApplyFailed by n1:1 Programmed by n1:1]"
@@ -199,7 +199,7 @@ func TestTheNewHolderWritesAndTheOldDoesNotFightIt(t *testing.T) {
 	eventually(t, "a status", func() bool { return getRoute(t, "payments").Status.Holder == "n1" })
 
 	first.see(standby("gw-1"))
-	second.see(func(s *report.Sight) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
+	second.see(func(s *report.ReplicaState) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
 	eventually(t, "the new holder", func() bool { return getRoute(t, "payments").Status.Holder == "n2" })
 	r := getRoute(t, "payments")
 	first.looked(t, 3)
@@ -247,7 +247,7 @@ func TestStatusAndEventsCatchUpWithAServerThatWasAway(t *testing.T) {
 	uid := string(getRoute(t, "payments").UID)
 	eventually(t, "its events", func() bool { return told(t, uid) == "map[Accepted by n1:1 Programmed by n1:1]" })
 	up := down(t)
-	e.see(func(s *report.Sight) { s.VIPs[0].Conflict = "the host with MAC 02:00:00:00:00:66 claims it" })
+	e.see(func(s *report.ReplicaState) { s.VIPs[0].Conflict = "the host with MAC 02:00:00:00:00:66 claims it" })
 	e.looked(t, 3) // tried and failed
 	up()
 	eventually(t, "the conflict", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "False/VIPConflict" })
@@ -351,7 +351,7 @@ func TestManyPodChangesAreFewWrites(t *testing.T) {
 		select {
 		case <-churn.C:
 			changes++
-			e.see(func(s *report.Sight) { // as a new view: plans are not changed
+			e.see(func(s *report.ReplicaState) { // as a new view: plans are not changed
 				s.Plan.Routes = append([]cluster.PlannedRoute(nil), s.Plan.Routes...)
 				s.Plan.Routes[rand.IntN(busy)].Pods += 1 + rand.IntN(3)
 			})

@@ -169,8 +169,8 @@ func (m *Mirror) address(name string) (netip.AddrPort, error) {
 // maxHandOverLag is how far a standby may lag when a hand-over begins to queue packets for it.
 const maxHandOverLag = 100 * time.Millisecond
 
-// Lack returns why a standby cannot take over a VIP's connections, or "" if it can. A nil Mirror returns "".
-func (m *Mirror) Lack(addr netip.Addr, standby string) string {
+// WhyNotReady returns why a standby cannot take over a VIP's connections, or "" if it can. A nil Mirror returns "".
+func (m *Mirror) WhyNotReady(addr netip.Addr, standby string) string {
 	if m == nil {
 		return ""
 	}
@@ -248,7 +248,7 @@ func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 
 // End records what has gone since the previous view: the addresses of deleted pods, routes and callbacks. When it
 // returns, no write of their connections to the kernel is in progress, and none will follow.
-func (m *Mirror) End(over []netip.Addr, now cluster.Standing, before, plan cluster.Plan) {
+func (m *Mirror) End(over []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
 	m.tombstones.update(over, now, before, plan)
 }
 

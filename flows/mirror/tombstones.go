@@ -42,7 +42,7 @@ func (t *tombstones) refuses(f flows.Flow) bool {
 
 // update records what has gone since the previous view. When it returns, no write of such a connection to the kernel is
 // in progress, and none will follow.
-func (t *tombstones) update(over []netip.Addr, now cluster.Standing, before, plan cluster.Plan) {
+func (t *tombstones) update(over []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.addrs == nil {

@@ -36,7 +36,7 @@ func TestWhatIsOverIsNotTakenOver(t *testing.T) {
 		{"in a later view", plan(), plan(), nil, true},
 		{"with a Service again, and without its pod", plan(), plan("198.51.0.0/16"), []netip.Addr{pod}, true},
 	} {
-		e.update(c.over, cluster.Standing{}, c.before, c.plan)
+		e.update(c.over, cluster.Owners{}, c.before, c.plan)
 		if got := e.has(f); got != c.want {
 			t.Errorf("%s: over %t", c.name, got)
 		}
@@ -46,7 +46,7 @@ func TestWhatIsOverIsNotTakenOver(t *testing.T) {
 		t.Error("a pod's own connection is taken for a callback")
 	}
 	f.Mark = 7 << 16
-	if e.update(nil, cluster.Standing{}, plan(), cluster.Plan{}); !e.has(f) {
+	if e.update(nil, cluster.Owners{}, plan(), cluster.Plan{}); !e.has(f) {
 		t.Error("a connection outlives its route")
 	}
 }

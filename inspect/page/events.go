@@ -16,7 +16,7 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-p.readers }()
 	default:
 		w.Header().Set("Retry-After", "5")
-		http.Error(w, fmt.Sprintf("%d look at this gateway already: look at another, or close a page", atOnce), http.StatusServiceUnavailable)
+		http.Error(w, fmt.Sprintf("%d look at this gateway already: look at another, or close a page", mostReaders), http.StatusServiceUnavailable)
 		return
 	}
 	h := w.Header()
@@ -49,7 +49,7 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 		}
 		if message != nil {
 			// The deadline disconnects a reader that does not read.
-			_ = out.SetWriteDeadline(time.Now().Add(slowest)) // fails only without deadlines, as in tests
+			_ = out.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only without deadlines, as in tests
 			if _, err := w.Write(message); err != nil {
 				return
 			}

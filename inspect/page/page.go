@@ -47,19 +47,19 @@ type Page struct {
 }
 
 const (
-	// atOnce limits the concurrent readers.
-	atOnce = 32
+	// mostReaders limits the concurrent readers.
+	mostReaders = 32
 	// refreshEvery is how often the view is rebuilt while Changed is not called.
 	refreshEvery = time.Second
 	// keepAliveEvery is how often a reader is told that an unchanged view is still current.
 	keepAliveEvery = 10 * time.Second
-	// slowest is how long a reader may take to read an event.
-	slowest = 10 * time.Second
+	// writeTimeout is how long a reader may take to read an event.
+	writeTimeout = 10 * time.Second
 )
 
 // New returns a Page that calls see for the view while it has readers: about once a second, and after Changed.
 func New(see func(context.Context) View) *Page {
-	return &Page{see: see, readers: make(chan struct{}, atOnce), news: make(chan struct{})}
+	return &Page{see: see, readers: make(chan struct{}, mostReaders), news: make(chan struct{})}
 }
 
 // Changed makes all readers get a new view immediately. It never blocks.

@@ -183,7 +183,7 @@ func TestReadersAreBounded(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(p.Events))
 	t.Cleanup(server.Close) // after those who read have gone
 	var conns []net.Conn
-	for range atOnce {
+	for range mostReaders {
 		status, _, conn := get(t, server.URL)
 		if status != http.StatusOK {
 			t.Fatal(status)
@@ -236,7 +236,7 @@ func TestASlowReaderIsLetGoAndHoldsUpNobody(t *testing.T) {
 			t.Errorf("the quick one waited %v", waited)
 		}
 		<-gone
-		if took := time.Since(began); took != slowest {
+		if took := time.Since(began); took != writeTimeout {
 			t.Errorf("the slow one was let go after %v", took)
 		}
 	})

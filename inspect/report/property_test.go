@@ -13,8 +13,8 @@ import (
 )
 
 // anySight draws what some replica may see of the routes.
-func anySight(t *rapid.T, names []string) Sight {
-	s := Sight{
+func anySight(t *rapid.T, names []string) ReplicaState {
+	s := ReplicaState{
 		Name: rapid.SampledFrom([]string{"gw-0", "gw-1"}).Draw(t, "name"), Applied: true,
 		ApplyError: rapid.SampledFrom([]string{"", "", "nft: busy"}).Draw(t, "apply error"),
 	}

@@ -1,5 +1,5 @@
 // Package report decides what people read about routes in the API: the status of each EgressRoute, which replica writes
-// it, and the events on routes and pods. It is pure: the same Sight always gives the same status, so that nothing is
+// it, and the events on routes and pods. It is pure: the same ReplicaState always gives the same status, so that nothing is
 // written when nothing changed.
 package report
 
@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/inspect"
 )
 
-// Sight is what one gateway replica knows and does at one moment.
-type Sight struct {
+// ReplicaState is what one gateway replica knows and does at one moment.
+type ReplicaState struct {
 	Name string // the replica's, as in inspect.VIP.Holder
 	Node string
 	VIPs []inspect.VIP // all that the replica is configured with

@@ -22,7 +22,7 @@ type Answers struct {
 
 // Services returns the Service statuses that this replica has to write, and the events that currently apply to those
 // Services it writes for: what is wrong, and the cure. Each event is to be recorded once; see Fresh.
-func Services(s Sight, services []Service) (changes []Answers, events []Event) {
+func Services(s ReplicaState, services []Service) (changes []Answers, events []Event) {
 	if !s.Applied {
 		return nil, nil
 	}
@@ -58,7 +58,7 @@ func Services(s Sight, services []Service) (changes []Answers, events []Event) {
 
 // writesFor reports whether this replica writes the status of an object with these VIPs. The writer is the holder of
 // the lowest of them that has a holder or, if none has, the holder of the lowest of all held VIPs.
-func (s Sight) writesFor(vips []netip.Addr) bool {
+func (s ReplicaState) writesFor(vips []netip.Addr) bool {
 	for _, addr := range slices.Concat(cluster.SortedAddrs(vips), s.sortedVIPs()) {
 		if i := slices.IndexFunc(s.VIPs, func(v inspect.VIP) bool { return v.Addr == addr && v.Holder != "" }); i >= 0 {
 			return s.VIPs[i].Held
@@ -67,7 +67,7 @@ func (s Sight) writesFor(vips []netip.Addr) bool {
 	return false
 }
 
-func (s Sight) sortedVIPs() []netip.Addr {
+func (s ReplicaState) sortedVIPs() []netip.Addr {
 	addrs := make([]netip.Addr, 0, len(s.VIPs))
 	for _, v := range s.VIPs {
 		addrs = append(addrs, v.Addr)

@@ -27,7 +27,7 @@ type Change struct {
 
 // Changes returns the statuses that this replica has to write, sorted by name. now must be in whole seconds, as the API
 // stores times.
-func Changes(s Sight, routes []Route, now time.Time) []Change {
+func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 	if !s.Applied {
 		return nil
 	}
@@ -79,7 +79,7 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 // That first voter may be cut off from a live holder, or from another replica that sees no holder either. So it never
 // overwrites a Programmed condition that became true after it lost the holder, and does not write again once the status
 // says NoHolder. Otherwise the replicas would correct each other for as long as the partition lasts.
-func (s Sight) Writes(r Route, now time.Time) bool {
+func (s ReplicaState) Writes(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
 	if len(vips) > 1 && vips[1].Holder == "" && now.Sub(vips[1].Since) < Patience {
 		return false
@@ -114,7 +114,7 @@ func (s Sight) Writes(r Route, now time.Time) bool {
 }
 
 // vipsOf returns those of the route's VIPs that the gateways are configured with, in the route's order.
-func (s Sight) vipsOf(r Route) (vips []inspect.VIP) {
+func (s ReplicaState) vipsOf(r Route) (vips []inspect.VIP) {
 	for _, addr := range r.VIPs {
 		if i := slices.IndexFunc(s.VIPs, func(v inspect.VIP) bool { return v.Addr == addr }); i >= 0 {
 			vips = append(vips, s.VIPs[i])
@@ -123,7 +123,7 @@ func (s Sight) vipsOf(r Route) (vips []inspect.VIP) {
 	return vips
 }
 
-func (s Sight) status(r Route, pods int, problems []cluster.Problem) Status {
+func (s ReplicaState) status(r Route, pods int, problems []cluster.Problem) Status {
 	status := Status{Accepted: accepted(r, problems), ObservedGeneration: r.Generation}
 	if r.Invalid == "" {
 		status.Pods = pods
@@ -165,7 +165,7 @@ func accepted(r Route, problems []cluster.Problem) Condition {
 
 // programmed returns the Programmed condition. It is true if every VIP of the route is held and translated, and
 // otherwise says which is not.
-func (s Sight) programmed(vips []inspect.VIP, accepted Condition) Condition {
+func (s ReplicaState) programmed(vips []inspect.VIP, accepted Condition) Condition {
 	if accepted.Status != True {
 		return Condition{Status: False, Reason: NotAccepted, Message: "the route is not accepted: see the condition Accepted"}
 	}
@@ -190,7 +190,7 @@ func (s Sight) programmed(vips []inspect.VIP, accepted Condition) Condition {
 }
 
 // vipCondition returns the Programmed condition for one VIP. lost describes the consequence if it has no holder.
-func (s Sight) vipCondition(v inspect.VIP, lost string) Condition {
+func (s ReplicaState) vipCondition(v inspect.VIP, lost string) Condition {
 	not := func(reason, format string, args ...any) Condition {
 		return Condition{Status: False, Reason: reason, Message: fmt.Sprintf(format, args...)}
 	}

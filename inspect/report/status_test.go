@@ -22,8 +22,8 @@ var (
 )
 
 // sight is what the holder of both VIPs sees with one route in its kernel.
-func sight(route string, vip netip.Addr) Sight {
-	return Sight{
+func sight(route string, vip netip.Addr) ReplicaState {
+	return ReplicaState{
 		Name: "gw-0", Node: "n1", Applied: true,
 		VIPs: []inspect.VIP{
 			{Addr: other, Holder: "gw-0", Held: true, Since: early, Voters: []string{"gw-0", "gw-1"}, Replicas: 3},
@@ -34,7 +34,7 @@ func sight(route string, vip netip.Addr) Sight {
 }
 
 // unheld takes a VIP's holder away.
-func unheld(s Sight, vip netip.Addr, since time.Time) Sight {
+func unheld(s ReplicaState, vip netip.Addr, since time.Time) ReplicaState {
 	s.VIPs = slices.Clone(s.VIPs)
 	for i := range s.VIPs {
 		if s.VIPs[i].Addr == vip {
@@ -44,7 +44,7 @@ func unheld(s Sight, vip netip.Addr, since time.Time) Sight {
 	return s
 }
 
-func taken(s Sight, vip netip.Addr) Sight {
+func taken(s ReplicaState, vip netip.Addr) ReplicaState {
 	s.VIPs = slices.Clone(s.VIPs)
 	for i := range s.VIPs {
 		if s.VIPs[i].Addr == vip {
@@ -63,66 +63,66 @@ func TestStatusSaysWhatIsWrongAndWhoSaysIt(t *testing.T) {
 	}
 	for _, test := range []struct {
 		name string
-		edit func(*Sight, *Route)
+		edit func(*ReplicaState, *Route)
 		want string // Accepted, Programmed, holder, pods; "" for nothing written
 		cure string // in a message
 	}{
-		{"all well", func(*Sight, *Route) {}, "True/Accepted True/Programmed n1 2", ""},
-		{"another's VIP", func(s *Sight, _ *Route) { *s = taken(*s, lowest) }, "", ""},
-		{"nothing applied yet", func(s *Sight, _ *Route) { s.Applied = false }, "", ""},
-		{"the kernel has an older spec", func(s *Sight, _ *Route) { s.Plan.Routes[0].Generation = 2 }, "", ""},
-		{"the view has not got it yet", func(s *Sight, _ *Route) { s.Plan.Routes = nil }, "", ""},
-		{"invalid, although the older spec is in force", func(s *Sight, r *Route) {
+		{"all well", func(*ReplicaState, *Route) {}, "True/Accepted True/Programmed n1 2", ""},
+		{"another's VIP", func(s *ReplicaState, _ *Route) { *s = taken(*s, lowest) }, "", ""},
+		{"nothing applied yet", func(s *ReplicaState, _ *Route) { s.Applied = false }, "", ""},
+		{"the kernel has an older spec", func(s *ReplicaState, _ *Route) { s.Plan.Routes[0].Generation = 2 }, "", ""},
+		{"the view has not got it yet", func(s *ReplicaState, _ *Route) { s.Plan.Routes = nil }, "", ""},
+		{"invalid, although the older spec is in force", func(s *ReplicaState, r *Route) {
 			r.Invalid, r.Generation = "spec.vip: Required value", 4
 		}, "False/Invalid False/NotAccepted n1 0", "spec.vip: Required value"},
-		{"invalid without a VIP: the lowest VIP's holder speaks", func(s *Sight, r *Route) {
+		{"invalid without a VIP: the lowest VIP's holder speaks", func(s *ReplicaState, r *Route) {
 			r.Invalid, r.VIPs = "spec.vip: Required value", nil
 			*s = taken(*s, other)
 		}, "False/Invalid False/NotAccepted - 0", ""},
-		{"invalid without a VIP: others do not", func(s *Sight, r *Route) {
+		{"invalid without a VIP: others do not", func(s *ReplicaState, r *Route) {
 			r.Invalid, r.VIPs = "spec.vip: Required value", nil
 			*s = taken(*s, lowest)
 		}, "", ""},
-		{"unknown VIP", func(s *Sight, r *Route) {
+		{"unknown VIP", func(s *ReplicaState, r *Route) {
 			r.VIPs = []netip.Addr{netip.MustParseAddr("192.0.2.99")}
 			s.Problems = []cluster.Problem{{Object: cluster.ObjectOf("EgressRoute payments"), Field: "spec.vip", Reason: cluster.UnknownVIP, Message: "start the gateways with --vip 192.0.2.99"}}
 		}, "False/UnknownVIP False/NotAccepted - 2", "--vip 192.0.2.99"},
-		{"overlap is named, and in force", func(s *Sight, _ *Route) {
+		{"overlap is named, and in force", func(s *ReplicaState, _ *Route) {
 			s.Problems = []cluster.Problem{
 				{Object: cluster.ObjectOf("EgressRoute payments"), Field: "spec.destinations[0].cidr", Reason: cluster.Overlap, Message: "EgressRoute kyc wins"},
 				{Object: cluster.ObjectOf("EgressRoute kyc"), Reason: cluster.Overlap, Message: "not ours"},
 			}
 		}, "True/Overlap True/Programmed n1 2", "spec.destinations[0].cidr: EgressRoute kyc wins"},
-		{"rules refused", func(s *Sight, _ *Route) { s.ApplyError = "nft: no space left" }, "True/Accepted False/ApplyFailed n1 2", "node n1: nft: no space left"},
-		{"address not in place", func(s *Sight, _ *Route) { s.VIPs[1].Unclaimed = "claim 192.0.2.10: no such interface" }, "True/Accepted False/ClaimFailed n1 2", "no such interface"},
-		{"another host claims it", func(s *Sight, _ *Route) { s.VIPs[1].Conflict = "the host with MAC 02:00:00:00:00:66 claims it" }, "True/Accepted False/VIPConflict n1 2", "02:00:00:00:00:66"},
-		{"a failover is under way", func(s *Sight, _ *Route) { *s = unheld(*s, lowest, noon.Add(-Patience/2)) }, "", ""},
-		{"nobody holds it, the lowest held VIP's holder says so", func(s *Sight, _ *Route) {
+		{"rules refused", func(s *ReplicaState, _ *Route) { s.ApplyError = "nft: no space left" }, "True/Accepted False/ApplyFailed n1 2", "node n1: nft: no space left"},
+		{"address not in place", func(s *ReplicaState, _ *Route) { s.VIPs[1].Unclaimed = "claim 192.0.2.10: no such interface" }, "True/Accepted False/ClaimFailed n1 2", "no such interface"},
+		{"another host claims it", func(s *ReplicaState, _ *Route) { s.VIPs[1].Conflict = "the host with MAC 02:00:00:00:00:66 claims it" }, "True/Accepted False/VIPConflict n1 2", "02:00:00:00:00:66"},
+		{"a failover is under way", func(s *ReplicaState, _ *Route) { *s = unheld(*s, lowest, noon.Add(-Patience/2)) }, "", ""},
+		{"nobody holds it, the lowest held VIP's holder says so", func(s *ReplicaState, _ *Route) {
 			*s = unheld(*s, lowest, noon.Add(-Patience))
 			s.VIPs[1].Barred = "eth0: no carrier"
 		}, "True/Accepted False/NoHolder - 2", "eth0: no carrier"},
-		{"nobody holds it, and others say so", func(s *Sight, _ *Route) {
+		{"nobody holds it, and others say so", func(s *ReplicaState, _ *Route) {
 			*s = taken(unheld(*s, lowest, noon.Add(-Patience)), other)
 		}, "", ""},
-		{"no quorum: the first heard says so", func(s *Sight, _ *Route) {
+		{"no quorum: the first heard says so", func(s *ReplicaState, _ *Route) {
 			*s = unheld(unheld(*s, lowest, noon.Add(-Patience)), other, early)
 			s.VIPs[0].Voters, s.VIPs[1].Voters = []string{"gw-0"}, []string{"gw-0"}
 		}, "True/Accepted False/NoHolder - 2", "hears 1 of the 2 gateways"},
-		{"no quorum: the others are silent", func(s *Sight, _ *Route) {
+		{"no quorum: the others are silent", func(s *ReplicaState, _ *Route) {
 			*s = unheld(unheld(*s, lowest, noon.Add(-Patience)), other, early)
 			s.Name = "gw-1"
 		}, "", ""},
-		{"cut off from a holder that spoke since", func(s *Sight, r *Route) {
+		{"cut off from a holder that spoke since", func(s *ReplicaState, r *Route) {
 			*s = unheld(unheld(*s, lowest, noon.Add(-2*Patience)), other, early)
 			r.Status = settled
 			r.Status.Programmed.Since = noon.Add(-Patience)
 		}, "", ""},
-		{"another has said that there is no holder", func(s *Sight, r *Route) {
+		{"another has said that there is no holder", func(s *ReplicaState, r *Route) {
 			*s = unheld(unheld(*s, lowest, noon.Add(-Patience)), other, early)
 			r.Status = settled
 			r.Status.Programmed = Condition{Status: False, Reason: NoHolder, Message: "gateway gw-2 hears 1", ObservedGeneration: 3}
 		}, "", ""},
-		{"said already", func(_ *Sight, r *Route) { r.Status = settled }, "", ""},
+		{"said already", func(_ *ReplicaState, r *Route) { r.Status = settled }, "", ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			s, r := sight(route.Name, lowest), route

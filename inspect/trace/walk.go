@@ -114,7 +114,7 @@ func (w *walk) selection() bool {
 		to += ", where Service " + w.Dialled.String() + " leads"
 	}
 	if view.Route != "" {
-		i := slices.IndexFunc(view.Chances, func(c cluster.Chance) bool { return c.Route == view.Route })
+		i := slices.IndexFunc(view.Chances, func(c cluster.RouteVerdict) bool { return c.Route == view.Route })
 		if i >= 0 {
 			w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", view.Route, view.Chances[i].By)
 			w.at("access", w.Agent.Node).ok("EgressRoute %s admits namespace %s", view.Route, w.Question.Namespace)
@@ -126,7 +126,7 @@ func (w *walk) selection() bool {
 		}
 		return true
 	}
-	var selected, admitted []cluster.Chance
+	var selected, admitted []cluster.RouteVerdict
 	var would []string
 	for _, c := range view.Chances {
 		switch {
@@ -143,7 +143,7 @@ func (w *walk) selection() bool {
 		take = strings.Join(would, ", ")
 	}
 	// Among the routes that select the pod, those that have the destination are most likely the ones that were meant.
-	slices.SortStableFunc(selected, func(a, b cluster.Chance) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(selected, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
 	switch {
 	case len(selected) > 0 && (len(admitted) == 0 || selected[0].Exists && selected[0].Refuses == ""):
 		c := selected[0]
@@ -170,7 +170,7 @@ func (w *walk) selection() bool {
 	return false
 }
 
-func rank(c cluster.Chance) int {
+func rank(c cluster.RouteVerdict) int {
 	switch {
 	case c.Exists && c.Refuses == "":
 		return 0

@@ -25,7 +25,7 @@ var (
 func wellFacts() Facts {
 	view := cluster.Explanation{
 		Found: true, Node: "n2", Addrs: []netip.Addr{podAddr}, Route: "payments", VIP: vip, Addr: podAddr,
-		Chances: []cluster.Chance{{Route: "payments", By: cluster.ByAnnotation, Exists: true, Admits: true}},
+		Chances: []cluster.RouteVerdict{{Route: "payments", By: cluster.ByAnnotation, Exists: true, Admits: true}},
 	}
 	return Facts{
 		Question: Question{Namespace: "shop", Pod: "bank", Packet: packet},
@@ -78,7 +78,7 @@ func TestVotersAreNotPartOfTheQuorum(t *testing.T) {
 }
 
 // unselected takes the route away and leaves these chances.
-func unselected(f *Facts, chances ...cluster.Chance) {
+func unselected(f *Facts, chances ...cluster.RouteVerdict) {
 	f.Agent.View.Route, f.Agent.View.VIP, f.Agent.View.Chances = "", netip.Addr{}, chances
 	f.Probe = nil
 }
@@ -113,16 +113,16 @@ var wrongs = []struct {
 	{"agent has another address", func(f *Facts) { f.API.Addrs = []netip.Addr{nodeEnd} }, "agent's view", "in the API it has 192.0.2.2"},
 	{"two pods of one address", func(f *Facts) { f.Agent.View.Disputed = true }, "agent's view", "another pod has address"},
 	{"not selected", func(f *Facts) { unselected(f) }, "selection", "no route selects the pod"},
-	{"named and not there", func(f *Facts) { unselected(f, cluster.Chance{Route: "x", By: cluster.ByNamespace}) }, "selection", "names EgressRoute x, which there is not"},
+	{"named and not there", func(f *Facts) { unselected(f, cluster.RouteVerdict{Route: "x", By: cluster.ByNamespace}) }, "selection", "names EgressRoute x, which there is not"},
 	{"not admitted", func(f *Facts) {
-		unselected(f, cluster.Chance{Route: "x", By: cluster.ByAnnotation, Exists: true})
+		unselected(f, cluster.RouteVerdict{Route: "x", By: cluster.ByAnnotation, Exists: true})
 	}, "access", "x does not admit namespace shop"},
 	{"not admitted, and another route of the pod's does not have it", func(f *Facts) {
-		unselected(f, cluster.Chance{Route: "x", By: cluster.ByAnnotation, Exists: true},
-			cluster.Chance{Route: "y", By: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "elsewhere"})
+		unselected(f, cluster.RouteVerdict{Route: "x", By: cluster.ByAnnotation, Exists: true},
+			cluster.RouteVerdict{Route: "y", By: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "elsewhere"})
 	}, "access", "x does not admit namespace shop"},
 	{"excepted", func(f *Facts) {
-		unselected(f, cluster.Chance{Route: "x", By: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "it is in except"})
+		unselected(f, cluster.RouteVerdict{Route: "x", By: cluster.ByAnnotation, Exists: true, Admits: true, Refuses: "it is in except"})
 	}, "destination", "EgressRoute x: it is in except"},
 	{"not applied", func(f *Facts) { f.Agent.Apply = "no room" }, "agent", "no room"},
 	{"set", func(f *Facts) { f.Agent.Filter = missing(true, "set routes-sources", "element missing") }, "sets", "routes-sources"},

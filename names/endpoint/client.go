@@ -63,7 +63,7 @@ func (c *Client) Next(ctx context.Context) (*names.Book, error) {
 	if err := json.NewDecoder(io.LimitReader(response.Body, mostBytes)).Decode(&told); err != nil {
 		return nil, fmt.Errorf("read the names: %w", err)
 	}
-	told.Sound()
+	told.Sanitize()
 	told.Shift(time.Since(told.Now))
 	c.tag = response.Header.Get("ETag")
 	return &told.Book, nil

@@ -71,7 +71,7 @@ func New(cfg Config) *Store {
 	}
 	for vip, book := range before.VIPs {
 		if book != nil {
-			book.Sound()
+			book.Sanitize()
 			s.books[vip] = book
 		}
 	}

@@ -57,7 +57,7 @@ func TestUsersFollowTheirSecret(t *testing.T) {
 		}
 		are := func(name, password string, want bool) {
 			t.Helper()
-			if users.Are(name, password) != want {
+			if users.Verify(name, password) != want {
 				t.Errorf("%s with %q: want %v", name, password, want)
 			}
 		}
@@ -119,7 +119,7 @@ func TestBasicAuthIsOneUser(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if users.Are("shop", "secret") != c.shop || users.Are("username", "shop") == c.shop {
+		if users.Verify("shop", "secret") != c.shop || users.Are("username", "shop") == c.shop {
 			t.Errorf("of %v: shop is a user: %v", c.values, !c.shop)
 		}
 	}

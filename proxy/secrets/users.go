@@ -42,8 +42,8 @@ func OpenUsers(folder string, log *slog.Logger) (*Users, error) {
 	return &Users{c}, nil
 }
 
-// Are reports whether a user with this name and password exists.
-func (u *Users) Are(name, password string) bool {
+// Verify reports whether a user with this name and password exists.
+func (u *Users) Verify(name, password string) bool {
 	want, known := (*u.cache.get())[name]
 	have := sha256.Sum256([]byte(password))
 	return subtle.ConstantTimeCompare(want[:], have[:]) == 1 && known

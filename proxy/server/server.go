@@ -52,7 +52,7 @@ const (
 	greetTimeout = 10 * time.Second
 	// These limit the clients that have not sent their request yet, in all and for one address. The second limit is
 	// high because node ports and Services may give many clients the same address.
-	mostGreeted, mostGreetedOfOne = 4096, 3072
+	mostPending, mostPendingOfOne = 4096, 3072
 	// mostGuesses is how many wrong passwords from one address are delayed at a time. Further clients from that address
 	// wait, even with the right password.
 	mostGuesses = 16
@@ -81,7 +81,7 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, records: records{to: cfg.Records},
-		greeted: places.New(mostGreeted, mostGreetedOfOne), guesses: places.New(mostGreeted, mostGuesses),
+		greeted: places.New(mostPending, mostPendingOfOne), guesses: places.New(mostPending, mostGuesses),
 	}
 	s.metrics = newMetrics(s)
 	s.ended, s.end = context.WithCancel(context.Background())

@@ -11,21 +11,21 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// longestSaid is how much of a client's input a message quotes.
-const longestSaid = 80
+// longestPrinted is how much of a client's input a message quotes.
+const longestPrinted = 80
 
 // http reads a CONNECT request. After one without credentials it reads the next: many clients send theirs only when
 // challenged, on the same connection (RFC 9110, 9.3.6 and 11.7).
 func (c client) http(admit Admit) (*Ask, error) {
 	var asked error // the challenge, once one was sent
 	for {
-		c.left.N = mostAsked
+		c.left.N = mostRequestBytes
 		r, err := http.ReadRequest(c.in)
 		if err != nil {
 			return nil, errors.Join(c.readError(err), asked)
 		}
 		if r.Method != http.MethodConnect {
-			return nil, c.refuse(proxy.Refuse(proxy.Unsupported, "this proxy makes tunnels only, and was asked to %s: ask for https://, or use it by SOCKS5", plain.Brief(r.Method, longestSaid)))
+			return nil, c.refuse(proxy.Refuse(proxy.Unsupported, "this proxy makes tunnels only, and was asked to %s: ask for https://, or use it by SOCKS5", plain.Brief(r.Method, longestPrinted)))
 		}
 		r.Header["Authorization"] = r.Header["Proxy-Authorization"]
 		user, password, given := r.BasicAuth()
@@ -50,11 +50,11 @@ func (c client) readError(err error) error {
 	var network net.Error
 	switch {
 	case c.left.N <= 0:
-		return c.refuse(proxy.Refuse(proxy.Malformed, "the request has more than %d KiB: send fewer headers", mostAsked>>10))
+		return c.refuse(proxy.Refuse(proxy.Malformed, "the request has more than %d KiB: send fewer headers", mostRequestBytes>>10))
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.As(err, &network):
 		return err
 	}
-	return c.refuse(proxy.Refuse(proxy.Malformed, "this is no request of HTTP or SOCKS5 (%s): see how the client is told of its proxy", plain.Brief(err.Error(), 2*longestSaid)))
+	return c.refuse(proxy.Refuse(proxy.Malformed, "this is no request of HTTP or SOCKS5 (%s): see how the client is told of its proxy", plain.Brief(err.Error(), 2*longestPrinted)))
 }
 
 func (c client) refuse(why *proxy.Refusal) error { return errors.Join(answerHTTP(c, why), why) }

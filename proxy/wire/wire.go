@@ -31,14 +31,14 @@ func (a *Ask) Answer(refusal *proxy.Refusal) error {
 	return a.answer(a.client, refusal)
 }
 
-// mostAsked limits the size of a request, in bytes. Browsers and libraries send a few hundred.
-const mostAsked = 16 << 10
+// mostRequestBytes limits the size of a request, in bytes. Browsers and libraries send a few hundred.
+const mostRequestBytes = 16 << 10
 
 // client is a connection whose request is being read.
 type client struct {
 	io.Writer
 	in *bufio.Reader
-	// left is the reader below in, and enforces mostAsked.
+	// left is the reader below in, and enforces mostRequestBytes.
 	left *io.LimitedReader
 }
 
@@ -54,7 +54,7 @@ func IsTLS(first byte) bool { return first == tlsHandshake }
 // Read reads and authenticates the client's request. If the error contains a Refusal, the client has been sent it. Any
 // other error means that the client has gone.
 func Read(conn io.ReadWriter, admit Admit) (*Ask, error) {
-	left := &io.LimitedReader{R: conn, N: mostAsked}
+	left := &io.LimitedReader{R: conn, N: mostRequestBytes}
 	c := client{conn, bufio.NewReaderSize(left, 1<<10), left}
 	first, err := c.in.Peek(1)
 	if err != nil {

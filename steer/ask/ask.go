@@ -31,10 +31,10 @@ func Unsteered(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (b
 	return probe(ctx, cfg, from, from, node)
 }
 
-// Deaf reports whether the node cannot take callbacks: it has no agent, or it answers ordinary pings but not a ping
+// RefusesCallbacks reports whether the node cannot take callbacks: it has no agent, or it answers ordinary pings but not a ping
 // through the tunnel with the VIP as the outer source. A partner's first packets arrive that way, and the agent of a
 // release without callbacks refuses them.
-func Deaf(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
+func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
 	if none, err := Unsteered(ctx, cfg, from, node); none || err != nil {
 		return none, err
 	}

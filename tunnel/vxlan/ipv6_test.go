@@ -238,7 +238,7 @@ func TestSlotsAreOneSpace(t *testing.T) {
 	gateway, agent := applier(t, cfg), applier(t, cfg)
 	claim := func(a *Applier, marks tunnel.Marks, plan func(tunnel.Config, []tunnel.Way) tunnel.Plan, vips ...netip.Addr) tunnel.Marks {
 		t.Helper()
-		marks, err := a.Claim(t.Context(), marks, func(m tunnel.Marks) (tunnel.Plan, error) {
+		marks, err := a.Reserve(t.Context(), marks, func(m tunnel.Marks) (tunnel.Plan, error) {
 			c := cfg
 			c.Marks = m
 			var remotes []tunnel.Remote
@@ -263,7 +263,7 @@ func TestSlotsAreOneSpace(t *testing.T) {
 	if slots := slices.Sorted(maps.Values(got.Given)); len(slots) != 5 || len(slices.Compact(slots)) != 5 {
 		t.Errorf("slots are %v", got.Given)
 	}
-	if _, vips, err := agent.Claimed(cfg.Marks, cfg.Up(local, nil)); err != nil || !slices.Contains(vips, ipv6.vip) || len(vips) != 4 {
+	if _, vips, err := agent.Reserved(cfg.Marks, cfg.Up(local, nil)); err != nil || !slices.Contains(vips, ipv6.vip) || len(vips) != 4 {
 		t.Errorf("the agent has claimed %v, %v", vips, err)
 	}
 	if got = claim(agent, got, upward, vipA); len(got.Given) != 6-1 { // what was given is kept in mind

@@ -11,13 +11,13 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Claim reserves the slots of the plan that planned returns, and returns the marks with all slots that are then in
+// Reserve reserves the slots of the plan that planned returns, and returns the marks with all slots that are then in
 // force on this host. A host's agent and gateway must agree on the slots, and a connection keeps the mark of its slot
 // for life. The kernel's list of rules decides which reservation was first.
 //
 // Two VIPs of different address families that are reserved at the same moment may get the same slot. That is harmless,
 // because each family has its own rules and routes. If the VIPs do not fit, the plan covers those that have a slot.
-func (a *Applier) Claim(ctx context.Context, marks tunnel.Marks, planned func(tunnel.Marks) (tunnel.Plan, error)) (tunnel.Marks, error) {
+func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(tunnel.Marks) (tunnel.Plan, error)) (tunnel.Marks, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var full error             // the previous round's error that the VIPs do not fit
@@ -30,7 +30,7 @@ func (a *Applier) Claim(ctx context.Context, marks tunnel.Marks, planned func(tu
 		for _, r := range list {
 			have = append(have, r.Rule)
 		}
-		marks = marks.Claimed(have)
+		marks = marks.Reserved(have)
 		plan, err := planned(marks)
 		var reqs []request
 		for _, r := range list { // delete first: a new reservation may be for the same slot
@@ -56,9 +56,9 @@ func (a *Applier) Claim(ctx context.Context, marks tunnel.Marks, planned func(tu
 	return marks, errors.New("the slots of VIPs keep changing while they are claimed")
 }
 
-// Claimed returns the marks with the slots that are in force, and the VIPs that the program with the plan's tables has
+// Reserved returns the marks with the slots that are in force, and the VIPs that the program with the plan's tables has
 // reserved slots for.
-func (a *Applier) Claimed(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, []netip.Addr, error) {
+func (a *Applier) Reserved(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, []netip.Addr, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	list, err := a.conn.rules(unix.AF_UNSPEC)
@@ -70,5 +70,5 @@ func (a *Applier) Claimed(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, [
 			vips = append(vips, r.To)
 		}
 	}
-	return marks.Claimed(all), vips, err
+	return marks.Reserved(all), vips, err
 }

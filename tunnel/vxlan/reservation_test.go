@@ -20,7 +20,7 @@ func TestASlotStays(t *testing.T) {
 	agent, gateway := applier(t, cfg), applier(t, cfg)
 	claim := func(a *Applier, marks tunnel.Marks, vips []byte) (tunnel.Marks, map[netip.Addr]int, error) {
 		slots := map[netip.Addr]int{}
-		marks, err := a.Claim(t.Context(), marks, func(m tunnel.Marks) (tunnel.Plan, error) {
+		marks, err := a.Reserve(t.Context(), marks, func(m tunnel.Marks) (tunnel.Plan, error) {
 			c := cfg
 			c.Marks = m
 			var ends []tunnel.Remote
@@ -107,7 +107,7 @@ func agentAndGatewayAgree(t *testing.T, s *stack) {
 					vips = append(vips, tunnel.Remote{VIP: vip(n), Inside: vip(n)})
 				}
 				p.marks.Mask = cfg.Marks.Mask
-				marks, err := p.a.Claim(context.Background(), p.marks, func(m tunnel.Marks) (tunnel.Plan, error) {
+				marks, err := p.a.Reserve(context.Background(), p.marks, func(m tunnel.Marks) (tunnel.Plan, error) {
 					c := cfg
 					c.Marks = m
 					ways, err := c.Ways(vips)

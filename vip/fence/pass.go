@@ -13,7 +13,7 @@ type Pass interface {
 	Until(addr netip.Addr, until time.Duration) error
 }
 
-// SetPass sets the Pass that follows the fence; nil means none. The Pass is open for an address while Ajar allows it
+// SetPass sets the Pass that follows the fence; nil means none. The Pass is open for an address while AllowPass allows it
 // and the tables are certainly open.
 func (f *Fence) SetPass(p Pass) error {
 	f.mu.Lock()
@@ -22,9 +22,9 @@ func (f *Fence) SetPass(p Pass) error {
 	return f.updatePassForAll()
 }
 
-// Ajar sets whether packets of the addresses may use the Pass while the fence is open. Allow it only while the
+// AllowPass sets whether packets of the addresses may use the Pass while the fence is open. Allow it only while the
 // addresses are on their interfaces: packets for an address that is being removed have to wait.
-func (f *Fence) Ajar(addrs []netip.Addr, may bool) error {
+func (f *Fence) AllowPass(addrs []netip.Addr, may bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var errs []error

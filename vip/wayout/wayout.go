@@ -95,8 +95,8 @@ func (t *Table) Apply(v6 bool, ways []Way) error {
 	return errors.Join(errs...)
 }
 
-// Ruled returns how many address families have the ip rule.
-func (t *Table) Ruled() (families int) {
+// RuleCount returns how many address families have the ip rule.
+func (t *Table) RuleCount() (families int) {
 	rules, _ := listed.Whole(func() ([]netlink.Rule, error) {
 		return t.kernel.RuleListFiltered(netlink.FAMILY_ALL, &netlink.Rule{Table: t.cfg.TableBase}, netlink.RT_FILTER_TABLE)
 	})

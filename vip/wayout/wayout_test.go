@@ -73,11 +73,11 @@ func TestWhatLeavesTheTunnelIsLedOut(t *testing.T) {
 			}
 			leaves(c.to, "eth1")
 			leaves(c.other, "eth0")
-			if n := table.Ruled(); n != 1 {
+			if n := table.RuleCount(); n != 1 {
 				t.Errorf("%d ip rules are seen", n)
 			}
 			run("rule del iif sally0")
-			if n := table.Ruled(); n != 0 {
+			if n := table.RuleCount(); n != 0 {
 				t.Errorf("%d ip rules are seen, after it was taken away", n)
 			}
 			if err := table.Apply(v6, nil); err != nil {

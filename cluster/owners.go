@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Standing maps each address to the pods that own it. An address's permissions end with its owner: the next pod with
+// Owners maps each address to the pods that own it. An address's permissions end with its owner: the next pod with
 // the address inherits nothing.
-type Standing map[netip.Addr]Owner
+type Owners map[netip.Addr]Owner
 
 // Owner is the pod, or the pods, that an address belongs to. The zero Owner is nobody.
 type Owner struct {
@@ -19,17 +19,17 @@ type Owner struct {
 
 func (o Owner) String() string { return o.namespace + "/" + o.name + "/" + o.uid }
 
-// StandingOf returns the owners of the addresses on the pod network. If a live pod has the same address as terminating
+// OwnersOf returns the owners of the addresses on the pod network. If a live pod has the same address as terminating
 // pods, the live pod alone owns it, so that their deletion does not end its connections.
-func StandingOf(pods []Pod) Standing { return standingOf(pods, nil) }
+func OwnersOf(pods []Pod) Owners { return ownersOf(pods, nil) }
 
-// standingOf is StandingOf for the addresses in only, or for all if only is nil.
-func standingOf(pods []Pod, only map[netip.Addr]bool) Standing {
+// ownersOf is OwnersOf for the addresses in only, or for all if only is nil.
+func ownersOf(pods []Pod, only map[netip.Addr]bool) Owners {
 	size := len(pods)
 	if only != nil {
 		size = len(only)
 	}
-	s := make(Standing, size)
+	s := make(Owners, size)
 	s.assign(pods, only, func(p *Pod, _ netip.Addr) bool { return !p.Terminating })
 	s.assign(pods, only, func(p *Pod, addr netip.Addr) bool { return p.Terminating && s[addr] == Owner{} })
 	return s
@@ -37,7 +37,7 @@ func standingOf(pods []Pod, only map[netip.Addr]bool) Standing {
 
 // assign gives each address to its eligible pods. s is changed only at the end, so eligible sees s as it was before the
 // call.
-func (s Standing) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Pod, netip.Addr) bool) {
+func (s Owners) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Pod, netip.Addr) bool) {
 	assigned := map[netip.Addr]Owner{}
 	var shared map[netip.Addr][]string
 	for i := range pods {
@@ -72,7 +72,7 @@ func (s Standing) assign(pods []Pod, only map[netip.Addr]bool, eligible func(*Po
 
 // Follow updates s from the pods before to the pods now; it is cheap if few of them differ. It returns the former
 // owners of the addresses that changed or lost their owner.
-func (s Standing) Follow(before, now []Pod) (ended Standing) {
+func (s Owners) Follow(before, now []Pod) (ended Owners) {
 	touched := map[netip.Addr]bool{}
 	touch := func(pods []Pod, i int) {
 		if i < len(pods) {
@@ -87,11 +87,11 @@ func (s Standing) Follow(before, now []Pod) (ended Standing) {
 			touch(now, i)
 		}
 	}
-	ended = Standing{}
+	ended = Owners{}
 	if len(touched) == 0 {
 		return ended
 	}
-	owners := standingOf(now, touched)
+	owners := ownersOf(now, touched)
 	for addr := range touched {
 		was, is := s[addr], owners[addr]
 		if was != is && was != (Owner{}) {
@@ -124,7 +124,7 @@ func AddrsOf(pods []Pod) []netip.Addr {
 
 // Ended reports whether the address had an owner in before and no longer has the same one. If before is nil, it reports
 // whether the address has no owner now.
-func (s Standing) Ended(before Standing, addr netip.Addr) bool {
+func (s Owners) Ended(before Owners, addr netip.Addr) bool {
 	if before == nil {
 		return s[addr] == Owner{}
 	}
@@ -133,7 +133,7 @@ func (s Standing) Ended(before Standing, addr netip.Addr) bool {
 }
 
 // Over returns the addresses for which Ended is true. It returns none if before is nil.
-func (s Standing) Over(before Standing) []netip.Addr {
+func (s Owners) Over(before Owners) []netip.Addr {
 	var over []netip.Addr
 	for addr, owner := range before {
 		if s[addr] != owner {

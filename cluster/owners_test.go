@@ -45,7 +45,7 @@ func TestStandingEndsWithThePod(t *testing.T) {
 		{"only its node's own network", []Pod{host}, nil, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			before, now := StandingOf(c.before), StandingOf(c.after)
+			before, now := OwnersOf(c.before), OwnersOf(c.after)
 			if got := now.Ended(before, a); got != c.ended {
 				t.Errorf("Ended is %v", got)
 			}
@@ -58,7 +58,7 @@ func TestStandingEndsWithThePod(t *testing.T) {
 
 func TestWithNothingBeforeWhatBelongsToNobodyHasEnded(t *testing.T) {
 	a, b := netip.MustParseAddr("10.244.1.10"), netip.MustParseAddr("10.244.1.11")
-	now := StandingOf([]Pod{{Name: "web", UID: "1", Addrs: []netip.Addr{a}}})
+	now := OwnersOf([]Pod{{Name: "web", UID: "1", Addrs: []netip.Addr{a}}})
 	if now.Ended(nil, a) || !now.Ended(nil, b) {
 		t.Error("the first look must end the rights of addresses of no pod, and of no others")
 	}
@@ -68,7 +68,7 @@ func TestWithNothingBeforeWhatBelongsToNobodyHasEnded(t *testing.T) {
 func TestStandingFollowed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		pods := drawSnapshot(t).Pods
-		s := StandingOf(pods)
+		s := OwnersOf(pods)
 		for range rapid.IntRange(1, 5).Draw(t, "views") {
 			next, other := slices.Clone(pods), drawSnapshot(t).Pods
 			switch n := len(next); {
@@ -94,7 +94,7 @@ func TestStandingFollowed(t *testing.T) {
 			default:
 				next = append(next, other...)
 			}
-			want, ended := StandingOf(next), Standing{}
+			want, ended := OwnersOf(next), Owners{}
 			for _, addr := range want.Over(s) {
 				ended[addr] = s[addr]
 			}
