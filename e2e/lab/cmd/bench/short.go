@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/e2e/lab"
 )
 
 const (
@@ -21,7 +23,26 @@ const atRest = 3 * time.Second
 
 // short opens connections by packets, each ended by the partner at once, and gives the
 // processor time that they cost: what runs on a busy machine takes longer, and not more of it.
-func (b *bench) short(ctx context.Context, c *crowd, r *replicated) error {
+//
+// It has a lab of its own with a slow election. The default one takes more processor time than replication does, and
+// more again on a busy machine, so that its time at rest cannot be subtracted.
+func (b *bench) short(ctx context.Context, _ *crowd, r *replicated) (err error) {
+	w, err := b.up("g", lab.Options{GatewayArgs: []string{"--timing", "wan"}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, w.Close()) }()
+	if err := w.start(); err != nil {
+		return err
+	}
+	holder, err := w.holder()
+	if err != nil {
+		return err
+	}
+	c, err := newCrowd(w, holder)
+	if err != nil {
+		return err
+	}
 	from := pod(c.standby)
 	if err := errors.Join(c.w.seen(from), c.inStep(ctx)); err != nil {
 		return err
