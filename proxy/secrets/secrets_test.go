@@ -119,7 +119,7 @@ func TestBasicAuthIsOneUser(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if users.Verify("shop", "secret") != c.shop || users.Are("username", "shop") == c.shop {
+		if users.Verify("shop", "secret") != c.shop || users.Verify("username", "shop") == c.shop {
 			t.Errorf("of %v: shop is a user: %v", c.values, !c.shop)
 		}
 	}
