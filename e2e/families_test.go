@@ -44,6 +44,14 @@ func startFor(t *testing.T, o lab.Options, sides []side) *world {
 	return w
 }
 
+// startPlain returns a running lab that is no everyday one, for tests of what fits into the tunnel.
+func startPlain(t *testing.T, o lab.Options, sides []side) *world {
+	t.Helper()
+	w := prepareFor(t, o, sides)
+	w.begin()
+	return w
+}
+
 // prepareFor gives one in which nothing runs yet.
 func prepareFor(t *testing.T, o lab.Options, sides []side) *world {
 	t.Helper()

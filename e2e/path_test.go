@@ -52,9 +52,7 @@ func TestPartnerSeesSelectedPodsAsTheVIP(t *testing.T) {
 				w.sees(selected(j), lab.PublicAddr, w.NodeIP(j)) // a destination of no route
 				w.sees(unselected(j), lab.PublicAddr, w.NodeIP(j))
 				w.http(selected(j))
-				if out, err := w.Exec(selected(j), "ping", "-c", "2", "-i", "0.05", "-W", "2", partner.String()); err != nil {
-					t.Errorf("ping: %v %s", err, out)
-				}
+				w.pings(selected(j), partner)
 			}
 			w.must(w.Partner.ForgetRefused()) // whatever came before everything was ready
 			tr := w.startTraffic(1, 2, 3)
@@ -173,12 +171,19 @@ func TestTheTunnelFollowsAnotherMTU(t *testing.T) {
 	}
 }
 
-// An answer that is larger than the pod can take has its node say so. The partner has to hear that of the VIP, which is all it
-// knows, also where the gateway cannot know what pods take.
+// The partner must hear from the VIP, which is all it knows, that an answer is too large for the pod. The gateway says so
+// where its own pods tell it the MTU, as in an everyday lab, and else the pod's node does.
 func TestThePartnerHearsWhatPodsTake(t *testing.T) {
 	t.Parallel()
-	const gateway, node = 1, 2
-	w := startFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{gateway}, GatewayArgs: unhurried}, families)
+	for name, start := range map[string]func(*testing.T, lab.Options, []side) *world{"from the gateway": startFor, "from the node": startPlain} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			partnerHearsWhatPodsTake(start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families), 2)
+		})
+	}
+}
+
+func partnerHearsWhatPodsTake(w *world, node int) {
 	pod, err := w.Pod(selected(node))
 	w.must(err)
 	out, err := w.Exec(lab.NodeName(node), "ip", "-o", "route", "get", pod.Addr.String())

@@ -128,6 +128,7 @@ func (m Match) String() string {
 	add(m.TCPHeader != 0, "a header of %d bytes", m.TCPHeader)
 	add(m.Closed != 0, "port %d is closed", m.Closed)
 	add(m.Zone != 0, "zone %d", m.Zone)
+	add(m.HostZone, "zone 0")
 	add(m.NotZone != 0, "zone not %d", m.NotZone)
 	add(m.State != "", "%s", m.State)
 	add(m.Direction != "", "%s direction", m.Direction)

@@ -105,6 +105,7 @@ type Match struct {
 
 	// Zone matches packets in this conntrack zone, NotZone those outside it.
 	Zone, NotZone uint16
+	HostZone      bool // matches packets in zone 0
 	State         State
 	Direction     Direction
 	Mark          *Masked

@@ -137,7 +137,9 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		answers.Rules = append(answers.Rules, nf.Rule{Action: byConnMark})
 		strangers.Rules = slices.Insert(strangers.Rules, 0, nf.Rule{Action: fromVIP})
 		ofCalled.Rules = slices.Insert(ofCalled.Rules, 0, nf.Rule{Match: nf.Match{State: nf.New}, Action: nf.GotoByMark{Mask: none.Mask, To: called}})
-		errors.Rules = []nf.Rule{{Match: nf.Match{Mark: &none, NotConnMark: &none, Direction: nf.Original, Protocol: icmp}, Action: nf.Goto{Chain: answers.Name}}}
+		// The errors of a gateway on this host are in its own zone, and go straight to the partner.
+		aboutAReply := nf.Match{Mark: &none, NotConnMark: &none, Direction: nf.Original, Protocol: icmp, HostZone: true}
+		errors.Rules = []nf.Rule{{Match: aboutAReply, Action: nf.Goto{Chain: answers.Name}}}
 	}
 	ways = append(ways, strangers, ofCalled, answers)
 	// A route without a VIP of this family must not let its packets out another way. They are rejected, not dropped, so

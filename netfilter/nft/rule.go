@@ -83,6 +83,7 @@ func (w *wanted) match(m netfilter.Match) []string {
 		parts = append(parts, closed(w.family, m.Closed))
 	}
 	add(m.Zone != 0, "ct zone %d", m.Zone)
+	add(m.HostZone, "ct zone 0")
 	add(m.NotZone != 0, "ct zone != %d", m.NotZone)
 	add(m.State == netfilter.New, "ct state new")
 	add(m.State == netfilter.Established, "ct state established")
