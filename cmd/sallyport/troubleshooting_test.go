@@ -200,8 +200,8 @@ func warnings(t *testing.T) map[string]string {
 				return true
 			}
 			method, ok := call.Fun.(*ast.SelectorExpr)
-			// Keeper.say says it as an error.
-			says := ok && method.Sel.Name == "say" && filepath.Base(filepath.Dir(path)) == "keep"
+			// Keeper.logChange logs it as an error.
+			says := ok && method.Sel.Name == "logChange" && filepath.Base(filepath.Dir(path)) == "keep"
 			if !ok || method.Sel.Name != "Warn" && method.Sel.Name != "Error" && !says {
 				return true
 			}
