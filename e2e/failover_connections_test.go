@@ -72,7 +72,7 @@ type talk struct {
 	w     *world
 	pod   string
 	conn  *net.UDPConn
-	asked int
+	asked byte // the last question
 }
 
 func (w *world) talk(pod string, port int) *talk {
@@ -94,7 +94,7 @@ func (t *talk) ask() (seen string) {
 	wait := 200 * time.Millisecond
 	t.w.await(func() error {
 		t.asked++
-		question := fmt.Sprintf("%d?", t.asked)
+		question := string([]byte{t.asked})
 		if _, err := t.conn.Write([]byte(question)); err != nil {
 			return err
 		}
@@ -109,14 +109,6 @@ func (t *talk) ask() (seen string) {
 		}
 	})
 	return seen
-}
-
-func (w *world) ping(pod, id string) {
-	w.t.Helper()
-	w.await(func() error {
-		_, err := w.Exec(pod, "ping", "-c1", "-W1", "-e", id, partner.String())
-		return err
-	})
 }
 
 // TestConnectionsSurviveTheHolder: each of a request and its answer, of a partner that
@@ -141,7 +133,7 @@ func TestConnectionsSurviveTheHolder(t *testing.T) {
 		u := w.talk(selected(j), clash+2)
 		u.ask() // answered
 		talks, seen = append(talks, u), append(seen, u.ask())
-		w.ping(selected(j), "4711")
+		w.pings(selected(j), partner, "-e", "4711")
 		w.talk(selected(j), clash+3).ask() // and never again, so that no packet gives it an ordinary timeout
 	}
 	if asking[0].Source() == asking[1].Source() || seen[0] == seen[1] {
@@ -171,7 +163,7 @@ func TestConnectionsSurviveTheHolder(t *testing.T) {
 		if now := talks[i].ask(); now != seen[i] {
 			t.Errorf("the partner sees the UDP flow of %s as %s, before as %s", selected(rest[i]), now, seen[i])
 		}
-		w.ping(selected(rest[i]), "4711")
+		w.pings(selected(rest[i]), partner, "-e", "4711")
 	}
 	after := w.kept(heir)
 	for tuple, e := range before {

@@ -165,7 +165,7 @@ func TestHandOversLoseNothing(t *testing.T) {
 		for _, l := range loads {
 			l.flows()
 		}
-		w.ping(selected(now), "4711")
+		w.pings(selected(now), partner, "-e", "4711")
 	}
 	for _, l := range loads {
 		l.kept()

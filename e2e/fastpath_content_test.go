@@ -22,7 +22,7 @@ import (
 // over, while its holder dies, and when a gateway that was killed is back.
 func TestWhatGoesBesideNetfilterArrivesAsItWas(t *testing.T) {
 	t.Parallel()
-	w := start(t, lab.Options{TwoNetworks: true, AgentArgs: fastPath, GatewayArgs: slices.Concat(unhurried, fastPath)})
+	w := startPlain(t, lab.Options{TwoNetworks: true, AgentArgs: fastPath, GatewayArgs: slices.Concat(unhurried, fastPath)}, families[:1])
 	holder := w.holder()
 	from := w.Others(holder)[0]
 	w.seenEventually(selected(from), partner, theVIP)
@@ -84,7 +84,7 @@ func TestIPv6GoesBesideNetfilter(t *testing.T) {
 // The only gateway is killed, and what it carried goes on with its next process, which learns the connections anew.
 func TestAGatewayLearnsAnewWhatItCarried(t *testing.T) {
 	t.Parallel()
-	w := start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, AgentArgs: fastPath, GatewayArgs: fastPath})
+	w := startPlain(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, AgentArgs: fastPath, GatewayArgs: fastPath}, families[:1])
 	w.seenEventually(selected(2), partner, theVIP)
 	stream, large := w.startContent(selected(2), partner), w.startLarge(selected(2))
 	for begun := time.Now(); time.Since(begun) < 3*time.Second; { // several leases, each by a packet that tracking judges

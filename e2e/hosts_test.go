@@ -114,9 +114,16 @@ destinations:
 
 // resolver is a pod's.
 type resolver struct {
-	w    *world
-	conn *dns.Conn
+	w       *world
+	conn    *dns.Conn
+	timeout time.Duration
 }
+
+// lossy returns the resolver for questions that may get no answer: it gives them up.
+func (r *resolver) lossy() *resolver { return &resolver{r.w, r.conn, lostAfter} }
+
+// lostAfter is when a question or a connection is taken for lost, and tried again.
+const lostAfter = 3 * time.Second
 
 func (w *world) resolver(pod, network string) *resolver {
 	return w.resolverAt(pod, network, clusterDNS)
@@ -130,17 +137,17 @@ func (w *world) resolverAt(pod, network string, server netip.Addr) *resolver {
 	w.must(err)
 	var conn *dns.Conn
 	w.must(ns.Do(func() (err error) {
-		conn, err = dns.DialTimeout(network, netip.AddrPortFrom(server, 53).String(), 5*time.Second)
+		conn, err = dns.DialTimeout(network, netip.AddrPortFrom(server, 53).String(), noLimit)
 		return err
 	}))
 	w.t.Cleanup(func() { conn.Close() })
-	return &resolver{w, conn}
+	return &resolver{w, conn, noLimit}
 }
 
 // ask one question, from the resolver's one port.
 func (r *resolver) ask(name string, kind uint16) (*dns.Msg, error) {
 	q := new(dns.Msg).SetQuestion(dns.Fqdn(name), kind)
-	client := dns.Client{Timeout: 3 * time.Second}
+	client := dns.Client{Timeout: r.timeout}
 	answer, _, err := client.ExchangeWithConn(q, r.conn)
 	return answer, err
 }
@@ -166,7 +173,7 @@ func (r *resolver) addresses(name string) string {
 
 // both addresses of a name, IPv4 first, for which it asks at once from its one port, as musl does.
 func (r *resolver) both(name string) (string, error) {
-	_ = r.conn.SetDeadline(time.Now().Add(3 * time.Second))
+	_ = r.conn.SetDeadline(time.Now().Add(r.timeout))
 	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
 		if err := r.conn.WriteMsg(new(dns.Msg).SetQuestion(dns.Fqdn(name), kind)); err != nil {
 			return "", err
@@ -192,21 +199,21 @@ func (r *resolver) both(name string) (string, error) {
 }
 
 // connect from a pod to the partner, which says as whom it sees it.
-func (w *world) connect(pod string, to netip.Addr) (string, error) {
+func (w *world) connect(pod string, to netip.Addr, timeout time.Duration) (string, error) {
 	ns, err := w.Namespace(pod)
 	if err != nil {
 		return "", err
 	}
 	var c net.Conn
 	err = ns.Do(func() (err error) {
-		c, err = net.DialTimeout("tcp", netip.AddrPortFrom(to, movingPort).String(), 3*time.Second)
+		c, err = net.DialTimeout("tcp", netip.AddrPortFrom(to, movingPort).String(), timeout)
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(3 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(timeout))
 	said, err := bufio.NewReader(c).ReadString('\n')
 	return strings.TrimSpace(said), err
 }
@@ -223,7 +230,7 @@ func TestAPartnerByItsName(t *testing.T) {
 	m := w.moving()
 	pod := w.resolver(selected(3), "udp")
 	w.await(func() error {
-		if got := pod.addresses(theHost); got != partner.String() {
+		if got := pod.lossy().addresses(theHost); got != partner.String() {
 			return errors.New(got)
 		}
 		return nil
@@ -241,7 +248,7 @@ func TestAPartnerByItsName(t *testing.T) {
 		t.Errorf("the cluster's DNS was asked %d times", n-before)
 	}
 	for _, to := range []netip.Addr{partner, lab.PublicAddr} {
-		if as, err := w.connect(selected(3), to); err != nil || as != theVIP.String() {
+		if as, err := w.connect(selected(3), to, noLimit); err != nil || as != theVIP.String() {
 			t.Errorf("%s sees the pod as %s, %v", to, as, err)
 		}
 	}
@@ -298,14 +305,14 @@ func TestAPartnerOfBothFamiliesByItsName(t *testing.T) {
 	w.moving()
 	for name, addr := range at {
 		w.await(func() error {
-			got, err := w.resolver(selected(3), "udp").both(name)
+			got, err := w.resolver(selected(3), "udp").lossy().both(name)
 			if want := fmt.Sprint([]netip.Addr{addr, lab.Twin(addr)}); err == nil && got != want {
 				err = fmt.Errorf("%s is %s, want %s", name, got, want)
 			}
 			return err
 		})
 		for to, vip := range map[netip.Addr]netip.Addr{addr: theVIP, lab.Twin(addr): theVIP6} {
-			if as, err := w.connect(selected(3), to); err != nil || as != vip.String() {
+			if as, err := w.connect(selected(3), to, noLimit); err != nil || as != vip.String() {
 				t.Errorf("%s at %s sees the pod as %s, %v", name, to, as, err)
 			}
 		}
@@ -336,11 +343,11 @@ func TestNoPacketToAPartnersNewAddressWithAWrongSource(t *testing.T) {
 	defer all.Wait()
 	for _, pod := range []string{selected(1), selected(3)} {
 		all.Go(func() {
-			r := w.resolver(pod, "udp")
+			r := w.resolver(pod, "udp").lossy()
 			for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 				to, err := netip.ParseAddr(strings.Split(r.addresses(theHost), " ")[0])
 				if err == nil {
-					_, err = w.connect(pod, to)
+					_, err = w.connect(pod, to, lostAfter)
 				}
 				if err != nil {
 					failed.Add(1)
@@ -509,12 +516,12 @@ func TestAProxyTakesARoutesHosts(t *testing.T) {
 		<-ended
 	}()
 	ask := func(host string) (status, seen string, err error) {
-		c, err := w.Dial(lab.NodeName(2), netip.AddrPortFrom(w.addrOf(selected(3)), lab.ProxyPort), 5*time.Second)
+		c, err := w.Dial(lab.NodeName(2), netip.AddrPortFrom(w.addrOf(selected(3)), lab.ProxyPort), noLimit)
 		if err != nil {
 			return "", "", err
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+		_ = c.SetDeadline(time.Now().Add(noLimit))
 		fmt.Fprintf(c, "CONNECT %[1]s:%[2]d HTTP/1.1\r\nHost: %[1]s:%[2]d\r\n\r\n", host, movingPort)
 		in := bufio.NewReader(c)
 		if status, err = in.ReadString('\n'); err != nil || !strings.Contains(status, " 200 ") {

@@ -238,6 +238,18 @@ func (w *world) seenEventually(pod string, to, as netip.Addr) {
 	})
 }
 
+// pings waits until a ping from a host of the lab is answered.
+func (w *world) pings(from string, to netip.Addr, args ...string) {
+	w.t.Helper()
+	w.await(func() error {
+		_, err := w.Exec(from, "ping", append(args, "-c", "1", "-W", "3", to.String())...)
+		return err
+	})
+}
+
+// noLimit is the timeout of something good that is tried once: the runner ends what hangs.
+const noLimit = time.Hour
+
 // noLeak demands that the partner refused nothing: no packet came with a source
 // other than the VIP.
 func (w *world) noLeak() {

@@ -214,7 +214,7 @@ var ailments = []ailment{
 				w.Manifests.WriteRoute("payments", traceable+"- {host: "+theHost+"}\n"),
 				sh("n2", "nft 'table ip theirs; flush table ip theirs; table ip theirs { chain input { type filter hook input priority 0; ip saddr 10.244.2.10 drop; }; }'")(w))
 			w.await(func() error {
-				w.resolver(selected(sickNode), "udp").addresses(theHost)
+				w.resolver(selected(sickNode), "udp").lossy().addresses(theHost)
 				return w.namesTheFirewall(lab.Agent, sickNode)
 			})
 			return err

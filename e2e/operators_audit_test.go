@@ -175,7 +175,7 @@ func TestThePartnersViewIsOnRecord(t *testing.T) {
 			for i, j := range rest {
 				w.expect(at, streams[i].Source().Port(), "tcp", selected(j), begun, holder)
 			}
-			w.ping(selected(rest[0]), "4711")
+			w.pings(selected(rest[0]), partner, "-e", "4711")
 			w.expect(time.Now(), 4711, "icmp", selected(rest[0]), begun, holder)
 			u := w.talk(selected(rest[0]), 21002)
 			seen := u.ask()

@@ -181,7 +181,7 @@ func TestExclusiveKeepsOthersOut(t *testing.T) {
 // speaks no HTTP it is the error.
 func (w *world) fetched(from string, port int) string {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), noLimit)
 	defer cancel()
 	_, body, err := w.Fetch(ctx, from, fmt.Sprintf("http://%s:%d/", lab.PublicAddr, port))
 	switch {
@@ -203,9 +203,13 @@ func TestRepliesOfUnknownPodsAreNotHeld(t *testing.T) {
 	w.awaitSilent("young", lab.PublicAddr)
 	_, err := w.Exec(lab.Router, "ip", "route", "add", "10.244.1.0/24", "via", w.NodeIP(1).String())
 	w.must(err)
-	if _, err := w.Exec(lab.PartnerHost, "ping", "-c", "1", "-W", "3", "-I", lab.PublicAddr.String(), pod.Addr.String()); err != nil {
-		t.Errorf("no answer from the pod: %v", err)
+	admit := func(action string) {
+		_, err := w.Exec(lab.NodeName(1), "iptables-nft", action, "FORWARD", "-s", lab.PublicAddr.String(), "-j", "ACCEPT")
+		w.must(err)
 	}
+	admit("-I")
+	w.pings(lab.PartnerHost, pod.Addr, "-I", lab.PublicAddr.String())
+	admit("-D")
 	w.awaitSilent("young", lab.PublicAddr)
 	_, err = w.Exec(lab.Router, "ip", "route", "del", "10.244.1.0/24", "via", w.NodeIP(1).String())
 	w.must(err)

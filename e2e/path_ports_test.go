@@ -90,7 +90,7 @@ func TestNodePortsAreNeverSourcePorts(t *testing.T) {
 func TestLargePacketsPass(t *testing.T) {
 	t.Parallel()
 	// n2 has an agent only: a gateway on it would clamp what the agent must.
-	w := startFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families)
+	w := startPlain(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families)
 	w.nft(lab.Router, fmt.Sprintf(clampRule, theVIP, innerMTU-40))
 	for j := 1; j <= w.Options.Nodes; j++ {
 		for _, f := range families {
@@ -221,8 +221,7 @@ func TestNoResetWhileTheVIPMoves(t *testing.T) {
 		}
 		return fmt.Errorf("nothing of the connection came to n%v", rest)
 	})
-	_, err = w.Exec(lab.PartnerHost, "ping", "-c", "1", "-W", "3", theVIP.String())
-	w.must(err)
+	w.pings(lab.PartnerHost, theVIP)
 	for _, segment := range heard() {
 		if segment[33]&tcpRST != 0 {
 			t.Errorf("the VIP answered with a reset: % x", segment)

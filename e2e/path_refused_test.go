@@ -228,8 +228,7 @@ func TestTheVIPIsSilentToWhatBelongsToNoConnection(t *testing.T) {
 				return nil
 			})
 			// The answer to a ping comes after whatever the packet was answered with.
-			_, err := w.Exec(lab.PartnerHost, "ping", "-c", "1", "-W", "3", theVIP.String())
-			w.must(err)
+			w.pings(lab.PartnerHost, theVIP)
 			for _, a := range answers() {
 				tcp := a[9] == unix.IPPROTO_TCP
 				if tcp && sourcePort(a) == to.Port() || !tcp && a[20] != icmpEchoReply {
@@ -295,7 +294,7 @@ table ip watch {
 		ip saddr %[1]s counter comment "unselected"
 		ip saddr %[1]s ct mark and 0x1f00 != 0 counter comment "unselected touched"
 		ip saddr %[1]s oifname "sally0" counter comment "unselected touched"
-		ip saddr %[1]s tcp flags & (syn | rst) == syn tcp option maxseg size != 1460 counter comment "unselected touched"
+		ip saddr %[1]s tcp flags & (syn | rst) == syn tcp option maxseg size != %[3]d counter comment "unselected touched"
 	}
 }
 `
@@ -305,11 +304,10 @@ func TestUnselectedPodsAreNotTouchedOnTheirNode(t *testing.T) {
 	w := start(t, lab.Options{GatewayArgs: unhurried})
 	j := w.holder() // where gateway and agent both have their rules
 	w.seenEventually(selected(j), partner, theVIP)
-	w.nft(lab.NodeName(j), fmt.Sprintf(watchRules, w.addrOf(unselected(j)), w.addrOf(selected(j))))
+	w.nft(lab.NodeName(j), fmt.Sprintf(watchRules, w.addrOf(unselected(j)), w.addrOf(selected(j)), lab.EverydayPodMTU-40))
 	w.sees(unselected(j), lab.PublicAddr, w.NodeIP(j))
 	w.silent(unselected(j))
-	_, err := w.Exec(unselected(j), "ping", "-c", "1", "-W", "3", w.addrOf(unselected(j%3+1)).String())
-	w.must(err)
+	w.pings(unselected(j), w.addrOf(unselected(j%3+1)))
 	e, err := w.StartEcho(unselected(j), lab.PublicAddr, 5*time.Millisecond)
 	w.must(err)
 	w.await(func() error {

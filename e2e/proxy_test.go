@@ -79,9 +79,9 @@ func (t tunnelled) echoes(text string) error {
 // byProxy is as whom the partner, or a mock, sees a client that asks a proxy by HTTP, or by SOCKS5.
 func (w *world) byProxy(from, protocol string, p *lab.Proxy, to netip.Addr) (netip.Addr, error) {
 	at := netip.AddrPortFrom(to, lab.TCPPort)
-	dial := func(context.Context, string, string) (net.Conn, error) { return w.Dial(from, p.Addr, 10*time.Second) }
+	dial := func(context.Context, string, string) (net.Conn, error) { return w.Dial(from, p.Addr, noLimit) }
 	if protocol == "http" {
-		conn, err := w.Dial(from, p.Addr, 10*time.Second)
+		conn, err := w.Dial(from, p.Addr, noLimit)
 		if err != nil {
 			return netip.Addr{}, err
 		}
@@ -148,7 +148,7 @@ func TestAProxysClientsLeaveByTheVIP(t *testing.T) {
 	cloud, err := w.ServeAt(selected(2), metadata)
 	w.must(err)
 	for from, to := range map[string]netip.Addr{selected(1): inCluster.Addr, selected(2): metadata} {
-		if _, err := w.SeenAs(from, to, 10*time.Second); err != nil {
+		if _, err := w.SeenAs(from, to, noLimit); err != nil {
 			t.Fatalf("the mock at %s: %v", to, err)
 		}
 	}

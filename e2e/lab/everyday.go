@@ -10,14 +10,15 @@ import (
 // PartnerService is the address of a Service whose endpoint is PartnerAddr, in a lab with Options.Everyday.
 var PartnerService = netip.MustParseAddr("10.96.7.5")
 
-// everydayPodMTU is less than the tunnel's, as it is behind an overlay network.
-const everydayPodMTU = 1400
+// EverydayPodMTU is less than the tunnel's, as it is behind an overlay network.
+const EverydayPodMTU = 1400
 
 // everydayRules are those of a node with Docker, a bridge CNI and kube-proxy in its mode iptables.
 const everydayRules = `*filter
 :FORWARD DROP [0:0]
 -A FORWARD -i cni0 -j ACCEPT
 -A FORWARD -o cni0 -s %[1]s -j ACCEPT
+-A FORWARD -o cni0 -s %[4]s -j ACCEPT
 -A FORWARD -o cni0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
 COMMIT
 *nat
@@ -28,8 +29,8 @@ COMMIT
 // addEverydayRules gives the node the firewall and the Service of Options.Everyday, in both families.
 func (m *machine) addEverydayRules() error {
 	for command, rules := range map[string]string{
-		"iptables-nft-restore":  fmt.Sprintf(everydayRules, podNet, PartnerService, PartnerAddr),
-		"ip6tables-nft-restore": fmt.Sprintf(everydayRules, TwinRange(podNet), Twin(PartnerService), Twin(PartnerAddr)),
+		"iptables-nft-restore":  fmt.Sprintf(everydayRules, podNet, PartnerService, PartnerAddr, outsideNet),
+		"ip6tables-nft-restore": fmt.Sprintf(everydayRules, TwinRange(podNet), Twin(PartnerService), Twin(PartnerAddr), TwinRange(outsideNet)),
 	} {
 		cmd := m.Command(command, "--noflush")
 		cmd.Stdin = strings.NewReader(rules)

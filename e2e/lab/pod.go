@@ -110,7 +110,7 @@ func (l *Lab) wirePod(node *machine, pod *Pod) error {
 		return err
 	}
 	if l.Options.Everyday {
-		if err := errors.Join(node.setMTU(podPort(pod.Addr), everydayPodMTU), m.setMTU("eth0", everydayPodMTU)); err != nil {
+		if err := errors.Join(node.setMTU(podPort(pod.Addr), EverydayPodMTU), m.setMTU("eth0", EverydayPodMTU)); err != nil {
 			return err
 		}
 	}

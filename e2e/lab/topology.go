@@ -153,7 +153,7 @@ func (l *Lab) buildNode(j int) error {
 		errs = append(errs, l.Masquerade(j))
 	}
 	if l.Options.Everyday {
-		errs = append(errs, n.addEverydayRules(), n.setMTU("cni0", everydayPodMTU))
+		errs = append(errs, n.addEverydayRules(), n.setMTU("cni0", EverydayPodMTU))
 	}
 	return errors.Join(errs...)
 }
