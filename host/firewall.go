@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -29,7 +30,7 @@ type firewall struct {
 	log     *slog.Logger
 	changed chan struct{}
 
-	dropping map[bool]bool // by family, whether the last check found a DROP policy
+	accepted map[bool]acceptState // by family, as of the last update
 
 	mu      sync.Mutex
 	needed  map[bool]bool         // by family (true: IPv6), whether the table lets anything through
@@ -92,7 +93,7 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	return &firewall{
 		accepts: accepts, applier: applier, log: log,
-		changed: make(chan struct{}, 1), needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, dropping: map[bool]bool{},
+		changed: make(chan struct{}, 1), needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, accepted: map[bool]acceptState{},
 	}
 }
 
@@ -160,15 +161,27 @@ func (w *firewall) keep(ctx context.Context) {
 	}
 }
 
-// accept updates the accept rules if a policy is DROP, was DROP at the last check, or has not been checked yet.
-// Otherwise it skips the update: running iptables costs a hundred times as much as asking the kernel.
+// acceptState is all that the accept rules of a family depend on, unless the host has iptables-legacy.
+type acceptState struct {
+	drops      bool   // a policy is DROP
+	generation uint32 // of nftables
+	some       bool
+	vips       string
+}
+
+// accept updates the accept rules, unless no policy is or was DROP, or nothing has changed since the last update:
+// running iptables costs a hundred times as much as asking the kernel.
 func (w *firewall) accept(ipv6, some bool, vips []netip.Addr) error {
+	generation, errGeneration := nft.Generation()
 	drops, err := hostfirewall.Drops(ipv6)
-	if before, looked := w.dropping[ipv6]; err == nil && looked && !before && !drops {
+	err = errors.Join(err, errGeneration)
+	now := acceptState{drops, generation, some, fmt.Sprint(vips)}
+	before, known := w.accepted[ipv6]
+	if err == nil && known && (!before.drops && !drops || before == now && !hostfirewall.HasLegacy(ipv6)) {
 		return nil
 	}
 	if err = errors.Join(err, w.accepts.Keep(ipv6, some, vips...)); err == nil {
-		w.dropping[ipv6] = drops
+		w.accepted[ipv6] = now
 	}
 	return err
 }
@@ -179,7 +192,7 @@ func (w *firewall) forget(ipv6 bool) {
 	defer w.mu.Unlock()
 	if !w.needed[ipv6] {
 		delete(w.needed, ipv6)
-		delete(w.dropping, ipv6)
+		delete(w.accepted, ipv6)
 	}
 }
 

@@ -89,15 +89,15 @@ func RemoveAccepts() error {
 
 // Legacy names the chain of iptables-legacy at the hook, where the host has one.
 func Legacy(at netfilter.Hook) []string {
-	if !hasLegacy(false) {
+	if !HasLegacy(false) {
 		return nil
 	}
 	return []string{"iptables-legacy table filter, chain " + places[at].chain}
 }
 
-// hasLegacy reports whether the host has the filter table of iptables-legacy. It reads /proc, because running
+// HasLegacy reports whether the host has the filter table of iptables-legacy. It reads /proc, because running
 // iptables-legacy would create the table.
-func hasLegacy(ipv6 bool) bool {
+func HasLegacy(ipv6 bool) bool {
 	names := "/proc/thread-self/net/ip_tables_names"
 	if ipv6 {
 		names = "/proc/thread-self/net/ip6_tables_names"
@@ -114,7 +114,7 @@ func eachProgram(ipv6 bool, visit func(*iptables.IPTables) error) error {
 	}
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
-		if v == legacy && !hasLegacy(ipv6) {
+		if v == legacy && !HasLegacy(ipv6) {
 			continue
 		}
 		program := prefix + strings.TrimPrefix(string(v), "ip")

@@ -12,7 +12,7 @@ import (
 // Drops reports whether accept rules may be needed: either one of iptables' chains has the policy DROP, or the host
 // uses iptables-legacy, whose policies can only be read by running it.
 func Drops(ipv6 bool) (bool, error) {
-	if hasLegacy(ipv6) {
+	if HasLegacy(ipv6) {
 		return true, nil
 	}
 	family := nftables.TableFamilyIPv4

@@ -62,7 +62,7 @@ const maxReads = 20
 // meanwhile, because the kernel's dumps are only consistent within one generation.
 func read(f family, table string) (p *kernelTable, of uint32, err error) {
 	for range maxReads {
-		before, err := generation()
+		before, err := Generation()
 		if err != nil {
 			return nil, 0, err
 		}
@@ -70,7 +70,7 @@ func read(f family, table string) (p *kernelTable, of uint32, err error) {
 		if err != nil && !errors.Is(err, nl.ErrDumpInterrupted) {
 			return nil, 0, fmt.Errorf("read table %s %s: %w", f, table, err)
 		}
-		after, errAfter := generation()
+		after, errAfter := Generation()
 		if errAfter != nil {
 			return nil, 0, errAfter
 		}
@@ -81,7 +81,8 @@ func read(f family, table string) (p *kernelTable, of uint32, err error) {
 	return nil, 0, fmt.Errorf("read table %s %s: the rules never stood still", f, table)
 }
 
-func generation() (id uint32, err error) {
+// Generation returns a number that changes with every transaction of nftables, whoever makes it.
+func Generation() (id uint32, err error) {
 	err = request(unix.NFT_MSG_GETGEN, 0, 0, nil, func(kind uint16, value string) error {
 		if kind == unix.NFTA_GEN_ID {
 			id = be32(value)

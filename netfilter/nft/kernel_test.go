@@ -24,7 +24,7 @@ import (
 
 // now is the kernel's rule generation, which grows with every transaction.
 func now(t interface{ Fatal(...any) }) uint32 {
-	id, err := generation()
+	id, err := Generation()
 	if err != nil {
 		t.Fatal(err)
 	}

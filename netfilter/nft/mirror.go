@@ -39,7 +39,7 @@ func (m *mirror) current() (*kernelTable, error) {
 	}
 	if m.have != nil {
 		m.readEvents()
-		now, err := generation()
+		now, err := Generation()
 		if err != nil {
 			return nil, err
 		}

@@ -76,7 +76,7 @@ func (a *Applier) accountedFor(f family, table string, generation uint32) bool {
 
 // noteApplied records that the table is as it was applied, unless another transaction has happened since it was read.
 func (m *mirror) noteApplied() {
-	if now, err := generation(); err == nil && now == m.generation+1 {
+	if now, err := Generation(); err == nil && now == m.generation+1 {
 		m.appliedUpTo = now
 	}
 }
