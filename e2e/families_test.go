@@ -44,7 +44,7 @@ func startFor(t *testing.T, o lab.Options, sides []side) *world {
 	return w
 }
 
-// startPlain returns a running lab that is no everyday one, for tests of what fits into the tunnel.
+// startPlain returns a running lab that is no everyday one, for tests that need a full MTU or no firewall.
 func startPlain(t *testing.T, o lab.Options, sides []side) *world {
 	t.Helper()
 	w := prepareFor(t, o, sides)

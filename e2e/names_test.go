@@ -329,10 +329,19 @@ var ailments = []ailment{
 		step:    "gateway", found: "it could not apply the last view: route 10.244.2.10/32 in table 5331", cut: true,
 	},
 	{
+		name: "no way to one of a route's destinations",
+		fault: func(w *tracer) error {
+			return errors.Join(sh("n1", "ip route replace unreachable 198.51.100.9/32")(w), w.Manifests.WriteRoute("payments", traceable+"- cidr: 198.51.100.9/32\n"))
+		},
+		mend: func(w *tracer) error {
+			return errors.Join(sh("n1", "ip route del unreachable 198.51.100.9/32")(w), w.Manifests.WriteRoute("payments", traceable))
+		},
+		finding: problem(doctor.Warning, "VIP 192.0.2.10", "has no way to 198.51.100.9/32"),
+	},
+	{
 		name:  "no way out",
-		fault: kicked(sh("n1", "ip route replace unreachable 203.0.113.9/32")), mend: kicked(sh("n1", "ip route del unreachable 203.0.113.9/32")),
-		finding: problem(doctor.Warning, "VIP 192.0.2.10", "has no way to 203.0.113.9/32"),
-		step:    "way out", found: "203.0.113.9", cut: true,
+		fault: sh("n1", "ip route add unreachable 203.0.113.9/32"), mend: sh("n1", "ip route del unreachable 203.0.113.9/32"),
+		step: "way out", found: "203.0.113.9", cut: true,
 	},
 	{
 		name:  "a gateway's Node has another address", // replies are refused everywhere, as by a node they are not

@@ -46,7 +46,8 @@ func tracerFor(t *testing.T, o lab.Options, sides []side) *tracer {
 	// gateway no load of the machine moves the VIP while it is looked at.
 	o.Nodes, o.GatewayNodes = 2, []int{1}
 	o.GatewayArgs, o.AgentArgs = append(o.GatewayArgs, "--http", ":9871", "--timing", election.ForTests), []string{"--http", ":9872"}
-	w := &tracer{world: startFor(t, o, sides)}
+	// No everyday lab: beside its policy of DROP, doctor tells of a lost packet for five minutes.
+	w := &tracer{world: startPlain(t, o, sides)}
 	var all []string
 	for j := 1; j <= w.Options.Nodes; j++ {
 		all = append(all, w.NodeIP(j).String()+":9872")
