@@ -50,7 +50,7 @@ func (l *Listener) ShrinkBuffer() error {
 }
 
 // Together is for how long events gather while few connections begin.
-const Together = calm * time.Millisecond
+const Together = calmMillis * time.Millisecond
 
 // Reading reports whether this process is dumping the table.
 func Reading() bool {

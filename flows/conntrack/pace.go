@@ -6,40 +6,41 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// For how many milliseconds events gather. What begins and ends meanwhile is told to nobody, which spares every gateway most of
-// the work of short connections; and what has just begun is lost in a crash. So it is long only while many begin.
+// Events gather before they are read. A connection that begins and ends meanwhile is not replicated, which saves every
+// gateway most of the work of short connections. But a crash loses those that are gathering, so the time is long only
+// while busyBegins connections begin within busyWindow.
 const (
-	calm  = 4
-	busy  = 50
-	many  = 1000
-	while = time.Second
+	calmMillis = 4
+	busyMillis = 45 // with the way to a standby, less than 50 ms
+	busyBegins = 1000
+	busyWindow = time.Second
 )
 
-// pace knows when the last so many connections began.
+// pace records when the last busyBegins connections began.
 type pace struct {
-	began [many]time.Time
+	began [busyBegins]time.Time
 	next  int // the oldest
 }
 
-// note those that began.
+// note records the connections that begin among the events.
 func (p *pace) note(events []Event, now time.Time) {
 	for i := range events {
 		if events[i].begins() {
 			p.began[p.next] = now
-			p.next = (p.next + 1) % many
+			p.next = (p.next + 1) % busyBegins
 		}
 	}
 }
 
-// together is for how long events are to gather now.
+// together returns for how many milliseconds events are to gather now.
 func (p *pace) together(now time.Time) int64 {
-	if now.Sub(p.began[p.next]) < while {
-		return busy
+	if now.Sub(p.began[p.next]) < busyWindow {
+		return busyMillis
 	}
-	return calm
+	return calmMillis
 }
 
-// begins tells of the first event of a connection that anybody is told of: TCP is once it is established, others once they are answered.
+// begins reports whether the event is the first of a connection that is replicated: TCP once established, others once answered.
 func (ev *Event) begins() bool {
 	e := &ev.Entry
 	if ev.Kind != Updated || ev.Asked {

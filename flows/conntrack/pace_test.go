@@ -20,16 +20,16 @@ func TestEventsGatherLongerWhileManyConnectionsBegin(t *testing.T) {
 		known.Entry.Status |= Assured
 		asked.Asked, ends.Entry.TCPState, over.Kind = true, tcpFinWait, Destroyed
 		var p pace
-		for n := range many {
-			if got := p.together(start.Add(while - 1)); got != calm {
+		for n := range busyBegins {
+			if got := p.together(start.Add(busyWindow - 1)); got != calmMillis {
 				t.Fatalf("events gather for %d ms when %d connections begin in a second", got, n)
 			}
 			p.note([]Event{known, asked, ends, over, []Event{opens, datagrams}[n%2]}, start)
 		}
-		if got := p.together(start.Add(while - 1)); got != busy {
-			t.Errorf("events gather for %d ms when %d connections begin in a second", got, many)
+		if got := p.together(start.Add(busyWindow - 1)); got != busyMillis {
+			t.Errorf("events gather for %d ms when %d connections begin in a second", got, busyBegins)
 		}
-		if got := p.together(start.Add(while)); got != calm {
+		if got := p.together(start.Add(busyWindow)); got != calmMillis {
 			t.Errorf("events gather for %d ms a second after the last connection", got)
 		}
 	}
