@@ -15,7 +15,9 @@ import (
 func (b *bench) stamp(began time.Time) string {
 	tools := []string{runtime.Version()}
 	for _, t := range [][]string{{"nft", "--version"}, {"keepalived", "--version"}, {"conntrackd", "-v"}} {
-		tools = append(tools, t[0]+" "+toolVersion(t[0], t[1:]...))
+		if path, err := exec.LookPath(t[0]); err == nil {
+			tools = append(tools, t[0]+" "+toolVersion(path, t[1:]...))
+		}
 	}
 	return fmt.Sprintf("`%s`, in %s. Linux %s, %d × %s, %s memory; %s.",
 		b.command, time.Since(began).Round(time.Second),
@@ -27,11 +29,7 @@ func kernelVersion() string { return versionForm.FindString(read("/proc/sys/kern
 
 var versionForm = regexp.MustCompile(`\d+(\.\d+)+`)
 
-func toolVersion(name string, args ...string) string {
-	path, err := exec.LookPath(name)
-	if err != nil {
-		return "not installed"
-	}
+func toolVersion(path string, args ...string) string {
 	out, err := exec.Command(path, args...).CombinedOutput()
 	if v := versionForm.FindString(string(out)); err == nil && v != "" {
 		return v
