@@ -124,6 +124,10 @@ func (w *walk) selection() bool {
 			w.add(Note, "port 21 is FTP's, of which the active mode does not work by a VIP: the server would connect to the pod", "the passive mode",
 				"have the client ask for it (PASV, EPSV), and give the route the server's passive ports, too")
 		}
+		if w.Question.Packet.Protocol == cluster.SCTP {
+			w.add(Note, "SCTP associations are not replicated: when the VIP moves, they stand still until the pod's next HEARTBEAT", "a short heartbeat interval",
+				"lower net.sctp.hb_interval in the pod")
+		}
 		return true
 	}
 	var selected, admitted []cluster.RouteVerdict

@@ -67,6 +67,16 @@ func TestActiveFTPIsNamed(t *testing.T) {
 	}
 }
 
+func TestThatSCTPIsNotReplicatedIsNamed(t *testing.T) {
+	for protocol, want := range map[cluster.Protocol]bool{cluster.TCP: false, cluster.SCTP: true} {
+		f := wellFacts()
+		f.Question.Packet.Protocol = protocol
+		if got := slices.ContainsFunc(Walk(f).Steps, func(s Step) bool { return s.Verdict == Note && strings.Contains(s.Found, "SCTP") }); got != want {
+			t.Errorf("%s: named %t, want %t", protocol, got, want)
+		}
+	}
+}
+
 // More gateways than must agree are no "3 of the 2".
 func TestVotersAreNotPartOfTheQuorum(t *testing.T) {
 	f := wellFacts()
