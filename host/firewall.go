@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -29,8 +28,6 @@ type firewall struct {
 	applier *nft.Applier
 	log     *slog.Logger
 	changed chan struct{}
-
-	accepted map[bool]acceptState // by family, as of the last update
 
 	mu      sync.Mutex
 	needed  map[bool]bool         // by family (true: IPv6), whether the table lets anything through
@@ -93,7 +90,7 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	return &firewall{
 		accepts: accepts, applier: applier, log: log,
-		changed: make(chan struct{}, 1), needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, accepted: map[bool]acceptState{},
+		changed: make(chan struct{}, 1), needed: map[bool]bool{}, vips: map[bool][]netip.Addr{},
 	}
 }
 
@@ -140,7 +137,7 @@ func (w *firewall) keep(ctx context.Context) {
 	w.mu.Unlock()
 	var problem string
 	for ipv6, some := range needed {
-		err := w.accept(ipv6, some, vips[ipv6])
+		err := w.accepts.Keep(ipv6, some, vips[ipv6]...)
 		if some { // the other program of this host may need it when this one does not
 			err = errors.Join(err, w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6)))
 		}
@@ -161,38 +158,12 @@ func (w *firewall) keep(ctx context.Context) {
 	}
 }
 
-// acceptState is all that the accept rules of a family depend on, unless the host has iptables-legacy.
-type acceptState struct {
-	drops      bool   // a policy is DROP
-	generation uint32 // of nftables
-	some       bool
-	vips       string
-}
-
-// accept updates the accept rules, unless no policy is or was DROP, or nothing has changed since the last update:
-// running iptables costs a hundred times as much as asking the kernel.
-func (w *firewall) accept(ipv6, some bool, vips []netip.Addr) error {
-	generation, errGeneration := nft.Generation()
-	drops, err := hostfirewall.Drops(ipv6)
-	err = errors.Join(err, errGeneration)
-	now := acceptState{drops, generation, some, fmt.Sprint(vips)}
-	before, known := w.accepted[ipv6]
-	if err == nil && known && (!before.drops && !drops || before == now && !hostfirewall.HasLegacy(ipv6)) {
-		return nil
-	}
-	if err = errors.Join(err, w.accepts.Keep(ipv6, some, vips...)); err == nil {
-		w.accepted[ipv6] = now
-	}
-	return err
-}
-
 // forget stops checking a family that needs no accept rules.
 func (w *firewall) forget(ipv6 bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.needed[ipv6] {
 		delete(w.needed, ipv6)
-		delete(w.accepted, ipv6)
 	}
 }
 

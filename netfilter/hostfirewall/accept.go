@@ -5,15 +5,16 @@ import (
 	"fmt"
 	"hash/crc32"
 	"net/netip"
-	"os"
 	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/coreos/go-iptables/iptables"
 
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -75,70 +76,50 @@ func (a Accepts) Keep(ipv6, wanted bool, vips ...netip.Addr) error {
 	if wanted {
 		rules = a.rules(ipv6, vips)
 	}
-	return eachProgram(ipv6, func(p *iptables.IPTables) error { return keepAll(p, "--comment "+a.Table, rules) })
+	return keepAll(ipv6, "--comment "+a.Table, rules)
 }
 
 // RemoveAccepts takes away the rules of all our programs.
 func RemoveAccepts() error {
-	var errs []error
-	for _, ipv6 := range []bool{false, true} {
-		errs = append(errs, eachProgram(ipv6, func(p *iptables.IPTables) error { return keepAll(p, commentPrefix, nil) }))
-	}
-	return errors.Join(errs...)
+	return errors.Join(keepAll(false, commentPrefix, nil), keepAll(true, commentPrefix, nil))
 }
 
-// Legacy names the chain of iptables-legacy at the hook, where the host has one.
-func Legacy(at netfilter.Hook) []string {
-	if !HasLegacy(false) {
-		return nil
-	}
-	return []string{"iptables-legacy table filter, chain " + places[at].chain}
-}
-
-// HasLegacy reports whether the host has the filter table of iptables-legacy. It reads /proc, because running
-// iptables-legacy would create the table.
-func HasLegacy(ipv6 bool) bool {
-	names := "/proc/thread-self/net/ip_tables_names"
-	if ipv6 {
-		names = "/proc/thread-self/net/ip6_tables_names"
-	}
-	tables, _ := os.ReadFile(names)
-	return slices.Contains(strings.Fields(string(tables)), "filter")
-}
-
-// eachProgram calls visit for each variant of iptables that is installed and may have rules.
-func eachProgram(ipv6 bool, visit func(*iptables.IPTables) error) error {
-	family, prefix := iptables.ProtocolIPv4, "ip"
-	if ipv6 {
-		family, prefix = iptables.ProtocolIPv6, "ip6"
-	}
+// keepAll calls keep for the chain of each hook, in each variant of iptables that is installed and may have rules.
+func keepAll(ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
-		if v == legacy && !HasLegacy(ipv6) {
+		if v == legacy && !hasLegacyFilter(ipv6) {
 			continue
 		}
-		program := prefix + strings.TrimPrefix(string(v), "ip")
-		p, err := iptables.New(iptables.IPFamily(family), iptables.Path(program), iptables.Timeout(lockSeconds))
-		if errors.Is(err, exec.ErrNotFound) {
-			continue // doctor names the chains that drop
-		}
-		if err == nil {
-			err = visit(p)
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("accept rules of %s: %w", program, err))
+		open := sync.OnceValues(func() (*iptables.IPTables, error) { return v.open(ipv6) })
+		for _, at := range Hooks {
+			chain := places[at].chain
+			if v == modern && alreadyKept(ipv6, chain, mark, want[at]) {
+				continue
+			}
+			p, err := open()
+			if errors.Is(err, exec.ErrNotFound) {
+				break // doctor names the chains that drop
+			}
+			if err == nil {
+				err = keep(p, chain, mark, want[at])
+			}
+			if err != nil {
+				errs = append(errs, fmt.Errorf("accept rules of %s in %s: %w", v.program(ipv6), chain, err))
+			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// keepAll calls keep for the chain of each hook.
-func keepAll(p *iptables.IPTables, mark string, want map[netfilter.Hook][][]string) error {
-	var errs []error
-	for _, at := range Hooks {
-		errs = append(errs, keep(p, places[at].chain, mark, want[at]))
+// alreadyKept asks the kernel whether keep would leave a chain of iptables-nft as it is.
+func alreadyKept(ipv6 bool, chain, mark string, want [][]string) bool {
+	drops, rules, err := nft.FilterChain(ipv6, chain)
+	for i, comment := range rules {
+		rules[i] = "--comment " + comment
 	}
-	return errors.Join(errs...)
+	add, remove := changes(drops, rules, mark, want)
+	return err == nil && len(add)+len(remove) == 0
 }
 
 // keep replaces the rules that have the mark with the wanted ones, at the end of the chain. It adds the new rules
@@ -148,7 +129,25 @@ func keep(p *iptables.IPTables, chain, mark string, want [][]string) error {
 	if err != nil {
 		return err
 	}
-	if !slices.Contains(lines, "-P "+chain+" DROP") {
+	add, remove := changes(slices.Contains(lines, "-P "+chain+" DROP"), lines, mark, want)
+	for _, rule := range add {
+		if err := p.Append("filter", chain, slices.Concat(rule, strings.Fields("-m comment "+comment(mark, rule)+" -j ACCEPT"))...); err != nil {
+			return err
+		}
+	}
+	for _, line := range remove {
+		// Delete the rule as it was listed, without "-A CHAIN". iptables deletes the first match, the old rule.
+		if err := p.Delete("filter", chain, strings.Fields(line)[2:]...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changes returns the rules to add to a chain and the lines of its listing to remove. Only a chain that drops needs any
+// rules.
+func changes(drops bool, lines []string, mark string, want [][]string) (add [][]string, remove []string) {
+	if !drops {
 		want = nil
 	}
 	var old []string
@@ -161,24 +160,14 @@ func keep(p *iptables.IPTables, chain, mark string, want [][]string) error {
 			behind = true
 		}
 	}
-	// iptables rewords the rules that it lists, so each has a checksum of our own wording in its comment.
-	comment := func(rule []string) string {
-		return fmt.Sprintf("%s_%08x", mark, crc32.ChecksumIEEE([]byte(strings.Join(rule, " "))))
-	}
-	same := func(line string, rule []string) bool { return strings.Contains(line, comment(rule)) }
+	same := func(line string, rule []string) bool { return strings.Contains(line, comment(mark, rule)) }
 	if slices.EqualFunc(old, want, same) && !behind {
-		return nil
+		return nil, nil
 	}
-	for _, rule := range want {
-		if err := p.Append("filter", chain, slices.Concat(rule, strings.Fields("-m comment "+comment(rule)+" -j ACCEPT"))...); err != nil {
-			return err
-		}
-	}
-	for _, line := range old {
-		// Delete the rule as it was listed, without "-A CHAIN". iptables deletes the first match, the old rule.
-		if err := p.Delete("filter", chain, strings.Fields(line)[2:]...); err != nil {
-			return err
-		}
-	}
-	return nil
+	return want, old
+}
+
+// comment has a checksum of our own wording of the rule, because iptables rewords the rules that it lists.
+func comment(mark string, rule []string) string {
+	return fmt.Sprintf("%s_%08x", mark, crc32.ChecksumIEEE([]byte(strings.Join(rule, " "))))
 }

@@ -37,12 +37,7 @@ var (
 )
 
 // program is the family's own of a variant.
-func (n network) program(v variant) string {
-	if n.ipv6 {
-		return strings.Replace(string(v), "ip", "ip6", 1)
-	}
-	return string(v)
-}
+func (n network) program(v variant) string { return v.program(n.ipv6) }
 
 // rules are those of both variants, as a command prints them.
 func (n network) rules(flag string) string {
@@ -140,19 +135,6 @@ func (r *router) keep(wanted bool, vips ...netip.Addr) {
 	}
 }
 
-func (r *router) drops(want bool) {
-	r.t.Helper()
-	if err := r.own.Do(func() error {
-		got, err := Drops(r.ipv6)
-		if got != want {
-			r.t.Errorf("a policy drops: %t, want %t", got, want)
-		}
-		return err
-	}); err != nil {
-		r.t.Fatal(err)
-	}
-}
-
 func (r *router) expect(when string, want bool) {
 	r.t.Helper()
 	tries := 6
@@ -182,10 +164,8 @@ func TestOnlyWhatOurTablesLetThroughPassesAPolicyOfDrop(t *testing.T) {
 					r.run(r.own, r.program(v)+" "+rule)
 				}
 			}
-			r.drops(false)
 			all("-P FORWARD DROP")
 			all("-P INPUT DROP")
-			r.drops(true)
 			if r.ipv6 { // no host would find its neighbours
 				all("-A INPUT -p icmpv6 --icmpv6-type neighbour-solicitation -j ACCEPT")
 				all("-A INPUT -p icmpv6 --icmpv6-type neighbour-advertisement -j ACCEPT")
@@ -238,5 +218,22 @@ func TestTheRulesFollowTheFlags(t *testing.T) {
 	r.keep(true)
 	if got := r.run(r.own, r.rules(" -S")); !strings.Contains(got, "--dport 4999 ") || strings.Contains(got, fmt.Sprintf("--dport %d ", former)) {
 		t.Errorf("after a restart with --tunnel-port 4999 the rules are:\n%s", got)
+	}
+}
+
+// The rules are checked every few seconds, on every node.
+func TestRulesThatAreInPlaceAreCheckedWithoutIPTables(t *testing.T) {
+	r := newRouter(t, byIPv4)
+	r.run(r.own, "iptables-nft -P FORWARD DROP; iptables-nft -A FORWARD -m comment --comment theirs -i cni0 -j ACCEPT")
+	r.keep(true)
+	failing := t.TempDir()
+	if err := os.Symlink("/bin/false", failing+"/iptables-nft"); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", failing+":"+os.Getenv("PATH"))
+	r.keep(true)
+	r.run(r.own, "nft add rule ip filter FORWARD drop")
+	if err := r.own.Do(func() error { return r.accepts.Keep(false, true) }); err == nil {
+		t.Error("iptables was not run, although another's rule is behind ours")
 	}
 }

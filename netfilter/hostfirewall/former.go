@@ -31,7 +31,7 @@ func RemoveAllFormer(ctx context.Context) error { return remove(ctx, chainPrefix
 func remove(ctx context.Context, chains, sets string) error {
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
-		rules, err := v.save(ctx)
+		rules, err := v.save(ctx, false)
 		if errors.Is(err, exec.ErrNotFound) {
 			continue // nothing was made with it here
 		}

@@ -14,18 +14,24 @@ import (
 // LegacyOthers returns the mark bits and conntrack zones that other programs' rules in iptables-legacy write. Package
 // nft sees the rules of iptables-nft.
 func LegacyOthers(ctx context.Context) ([]netfilter.Writes, error) {
-	rules, err := legacy.save(ctx)
-	if errors.Is(err, exec.ErrNotFound) {
-		return nil, errors.New("this host has rules of iptables-legacy, which cannot be read without its programs: install them")
+	var all []netfilter.Writes
+	var errs []error
+	for _, ipv6 := range []bool{false, true} {
+		program := legacy.program(ipv6)
+		switch rules, err := legacy.save(ctx, ipv6); {
+		case errors.Is(err, exec.ErrNotFound):
+			errs = append(errs, fmt.Errorf("this host has rules of %s, which cannot be read without its programs: install them", program))
+		case err != nil:
+			errs = append(errs, fmt.Errorf("read the rules of %s: %w", program, err))
+		default:
+			all = append(all, writesOf(program, rules)...)
+		}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read the rules of iptables-legacy: %w", err)
-	}
-	return writesOf(rules), nil
+	return all, errors.Join(errs...)
 }
 
-// writesOf parses the output of iptables-save.
-func writesOf(save string) []netfilter.Writes {
+// writesOf parses the output of the program's -save.
+func writesOf(program, save string) []netfilter.Writes {
 	var list []netfilter.Writes
 	index := map[string]int{}
 	var table string
@@ -41,7 +47,7 @@ func writesOf(save string) []netfilter.Writes {
 		if mark == 0 && zone == 0 {
 			continue
 		}
-		where := "iptables-legacy table " + table + ", chain " + f[1]
+		where := program + " table " + table + ", chain " + f[1]
 		i, known := index[where]
 		if !known {
 			i = len(list)

@@ -35,7 +35,25 @@ COMMIT
 		{Where: "iptables-legacy table nat, chain CNI-HOSTPORT-SETMARK", Mark: 0x2000},
 		{Where: "iptables-legacy table nat, chain KUBE-POSTROUTING", Mark: 0x4000},
 	}
-	if diff := cmp.Diff(want, writesOf(save)); diff != "" {
+	if diff := cmp.Diff(want, writesOf("iptables-legacy", save)); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestLegacyRulesOfIPv6AreRead(t *testing.T) {
+	r := newRouter(t, byIPv6)
+	r.run(r.own, "ip6tables-legacy -t mangle -A PREROUTING -j MARK --set-xmark 0x100/0x100; ip6tables-legacy -A FORWARD -j DROP")
+	err := r.own.Do(func() error {
+		got, err := LegacyOthers(t.Context())
+		if diff := cmp.Diff([]netfilter.Writes{{Where: "ip6tables-legacy table mangle, chain PREROUTING", Mark: 0x100}}, got); diff != "" {
+			t.Error(diff)
+		}
+		if diff := cmp.Diff([]string{"ip6tables-legacy table filter, chain FORWARD"}, Legacy(netfilter.ForwardFilter)); diff != "" {
+			t.Error(diff)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }

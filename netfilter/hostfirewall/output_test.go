@@ -68,7 +68,6 @@ func TestTheTunnelsPacketsLeaveAHostWhosePolicyIsDrop(t *testing.T) {
 				r.run(r.own, program+" -A OUTPUT -p icmpv6 -j ACCEPT")
 			}
 			r.run(r.own, program+" -P OUTPUT DROP")
-			r.drops(true)
 			if r.sends(port) || r.lost(applier, netfilter.OutputFilter) != 1 {
 				t.Errorf("%d packets are counted as lost, want 1", r.lost(applier, netfilter.OutputFilter))
 			}

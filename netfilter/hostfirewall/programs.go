@@ -9,7 +9,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
+
+	"github.com/coreos/go-iptables/iptables"
+
+	"github.com/sallyport/sallyport/netfilter"
 )
 
 // variant is one of the two rule sets that the kernel has for iptables. A host may have
@@ -24,15 +29,52 @@ const (
 // lockSeconds is how long a change waits for the xtables lock.
 const lockSeconds = 5
 
-// save lists all rules, or returns exec.ErrNotFound if the variant is not installed. It runs iptables-legacy only if
-// the kernel already has legacy tables, because running it would create them.
-func (v variant) save(ctx context.Context) (string, error) {
-	if v == legacy {
-		if names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names"); err != nil || len(names) == 0 {
-			return "", nil
+// program returns the name of the variant's program for a family.
+func (v variant) program(ipv6 bool) string {
+	if ipv6 {
+		return strings.Replace(string(v), "ip", "ip6", 1)
+	}
+	return string(v)
+}
+
+// open returns exec.ErrNotFound if the variant is not installed.
+func (v variant) open(ipv6 bool) (*iptables.IPTables, error) {
+	family := iptables.ProtocolIPv4
+	if ipv6 {
+		family = iptables.ProtocolIPv6
+	}
+	return iptables.New(iptables.IPFamily(family), iptables.Path(v.program(ipv6)), iptables.Timeout(lockSeconds))
+}
+
+// save lists all rules of a family, or returns exec.ErrNotFound if the variant is not installed.
+func (v variant) save(ctx context.Context, ipv6 bool) (string, error) {
+	if v == legacy && len(legacyTables(ipv6)) == 0 {
+		return "", nil
+	}
+	return run(ctx, "", v.program(ipv6)+"-save")
+}
+
+// legacyTables names the host's tables of iptables-legacy. It reads /proc, because running iptables-legacy would create
+// them.
+func legacyTables(ipv6 bool) []string {
+	file := "/proc/thread-self/net/ip_tables_names"
+	if ipv6 {
+		file = "/proc/thread-self/net/ip6_tables_names"
+	}
+	names, _ := os.ReadFile(file)
+	return strings.Fields(string(names))
+}
+
+func hasLegacyFilter(ipv6 bool) bool { return slices.Contains(legacyTables(ipv6), "filter") }
+
+// Legacy names the chains of iptables-legacy at the hook, where the host has any.
+func Legacy(at netfilter.Hook) (chains []string) {
+	for _, ipv6 := range []bool{false, true} {
+		if hasLegacyFilter(ipv6) {
+			chains = append(chains, legacy.program(ipv6)+" table filter, chain "+places[at].chain)
 		}
 	}
-	return run(ctx, "", string(v)+"-save")
+	return chains
 }
 
 // run starts the program on the caller's thread, which decides the network namespace.
