@@ -28,7 +28,8 @@ type fenceReader interface {
 const (
 	// reapGrace spares a holder that renews a little late: it loses its lease, but need not lose the address too.
 	reapGrace = 50 * time.Millisecond
-	reapEvery = 50 * time.Millisecond
+	// A check is due when a fence may have closed, within these bounds: a fence can also be removed.
+	reapSoonest, reapLatest = 50 * time.Millisecond, time.Second
 	// reapRetry is the pause after a failed check or a lost subscription.
 	reapRetry = time.Second
 )
@@ -59,11 +60,11 @@ func (r *Reaper) follow(ctx context.Context, events <-chan netlink.AddrUpdate, c
 	var retry <-chan time.Time
 	for {
 		var again <-chan time.Time
-		if present, err := r.check(closed); err != nil {
+		if present, openFor, err := r.check(closed); err != nil {
 			r.log.Warn("look for addresses without a holder", "error", err)
 			again = time.After(reapRetry)
 		} else if present {
-			again = time.After(reapEvery)
+			again = time.After(max(openFor, reapSoonest))
 		}
 		if events == nil && retry == nil {
 			retry = time.After(reapRetry)
@@ -86,11 +87,11 @@ func (r *Reaper) follow(ctx context.Context, events <-chan netlink.AddrUpdate, c
 }
 
 // check removes the addresses whose fence has been closed for reapGrace, and reports whether an address of ours
-// remains.
-func (r *Reaper) check(closed map[address]time.Time) (bool, error) {
+// remains, and for how long the fence is open for all that do, reapLatest at most.
+func (r *Reaper) check(closed map[address]time.Time) (remains bool, openFor time.Duration, err error) {
 	all, err := r.host.addresses()
 	if err != nil {
-		return false, err
+		return false, 0, err
 	}
 	var ours []address
 	for _, a := range all {
@@ -100,16 +101,17 @@ func (r *Reaper) check(closed map[address]time.Time) (bool, error) {
 	}
 	if len(ours) == 0 {
 		clear(closed)
-		return false, nil
+		return false, 0, nil
 	}
 	// Read the fence after the addresses: a claim opens the fence before it adds the address.
 	open, err := r.fence.Held()
 	if err != nil {
-		return true, err
+		return true, 0, err
 	}
 	present, now := map[address]bool{}, time.Now()
+	openFor = reapLatest
 	for _, a := range ours {
-		present[a] = true
+		present[a], openFor = true, min(openFor, open[a.addr])
 		since, known := closed[a]
 		switch _, isOpen := open[a.addr]; {
 		case isOpen:
@@ -118,7 +120,7 @@ func (r *Reaper) check(closed map[address]time.Time) (bool, error) {
 			closed[a] = now
 		case now.Sub(since) >= reapGrace:
 			if err := r.reap(a); err != nil {
-				return true, err
+				return true, 0, err
 			}
 			delete(closed, a)
 			delete(present, a)
@@ -129,7 +131,7 @@ func (r *Reaper) check(closed map[address]time.Time) (bool, error) {
 			delete(closed, a)
 		}
 	}
-	return len(present) > 0, nil
+	return len(present) > 0, openFor, nil
 }
 
 func (r *Reaper) reap(a address) error {
