@@ -9,8 +9,9 @@ import (
 )
 
 const (
-	// heapCheckEvery is how often the heap's size is checked.
-	heapCheckEvery = 20 * time.Millisecond
+	// fastestGrowth of the heap, in bytes a millisecond, and soonestCheck give the time until its size is checked again.
+	fastestGrowth = 256 << 10
+	soonestCheck  = 20 * time.Millisecond
 	// minHeadroom is how much garbage may accumulate before a collection: sixteen times the runtime's minimum.
 	// Heartbeats allocate 2 MB a second, and on a busy host a collection takes as long as a lease of --timing fast.
 	minHeadroom = 64 << 20
@@ -41,13 +42,11 @@ func Collect(ctx context.Context) {
 	// Reading the heap's size also spins, waiting for threads that are allocating.
 	NotRealTime(func() {
 		c := newCollector(gogc)
-		tick := time.NewTicker(heapCheckEvery)
-		defer tick.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
-			case <-tick.C:
+			case <-time.After(max(soonestCheck, time.Duration(c.room()/fastestGrowth)*time.Millisecond)):
 				c.collectIfDue()
 			}
 		}
@@ -71,8 +70,14 @@ func (c *collector) read() (size, live uint64) {
 	return c.heap[0].Value.Uint64(), c.heap[1].Value.Uint64()
 }
 
+// room returns by how many bytes the heap may grow before a collection is due.
+func (c *collector) room() uint64 {
+	size, live := c.read()
+	return max(size, live+max(live, minHeadroom)*c.percent/100) - size
+}
+
 func (c *collector) collectIfDue() {
-	if size, live := c.read(); size < live+max(live, minHeadroom)*c.percent/100 {
+	if c.room() > 0 {
 		return
 	}
 	done := make(chan struct{})
