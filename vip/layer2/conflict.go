@@ -1,6 +1,7 @@
 package layer2
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -104,13 +105,14 @@ func (c *Conflicts) Run(ctx context.Context, report func(Conflict)) error {
 					return fmt.Errorf("listen for claims to %s on %s: %w", e.Addr, e.Interface, err)
 				}
 				now := time.Now()
-				if last, is := reported[heard.mac.String()]; is && now.Sub(last) < conflictEvery {
+				claim := fmt.Sprint(heard.mac, bytes.Equal(heard.to, e.MAC)) // an announcement must not hide the answer to a probe
+				if last, is := reported[claim]; is && now.Sub(last) < conflictEvery {
 					continue
 				}
 				if len(reported) > 64 {
 					clear(reported) // somebody makes up MACs
 				}
-				reported[heard.mac.String()] = now
+				reported[claim] = now
 				if own := c.host.macs(); !own[heard.mac.String()] {
 					report(Conflict{Addr: e.Addr, Interface: e.Interface, MAC: heard.mac, At: now, Answered: heard.to != nil && own[heard.to.String()]})
 				}

@@ -32,6 +32,32 @@ func testProbeFindsAnotherHolder(t *testing.T, addr netip.Addr) {
 	}
 }
 
+func TestAnAnnouncementHidesNoAnswer(t *testing.T) {
+	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+		v := vip.VIP{Addr: addr, Interface: "eth0"}
+		s := stations(t, "a", "b")
+		a, b := s["a"], s["b"]
+		b.Put(t, addr)
+		ears, err := a.ListenConflicts(v)
+		segment.Must(t, err)
+		heard, done := make(chan Conflict, 8), make(chan error)
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() { done <- ears.Run(ctx, func(c Conflict) { heard <- c }) }()
+		b.Says(t, segment.Announcement(addr, b.end(t, v).MAC))
+		if c := <-heard; c.Answered {
+			t.Errorf("an announcement is taken for an answer: %+v", c)
+		}
+		_, _, err = a.Probe(t.Context(), v, time.Hour) // returns with b's answer, which the ears hear, too
+		segment.Must(t, err)
+		b.Says(t, segment.Announcement(addr, []byte{2, 0, 0, 0, 0, 7}))
+		if c := <-heard; !c.Answered {
+			t.Errorf("after b's answer comes %+v", c)
+		}
+		cancel()
+		segment.Must(t, <-done)
+	})
+}
+
 func TestConflictsAreReportedOncePerMAC(t *testing.T) {
 	segment.Both(t, testConflictsAreReportedOncePerMAC)
 }
