@@ -66,7 +66,7 @@ func (m *Machine) hear(now time.Duration, msg Message) bool {
 	}
 	p := ms.known[msg.From]
 	if p == nil {
-		if len(ms.known) >= maxKnown {
+		if len(ms.known) >= maxKnown && !m.forgetGone(now) {
 			return false
 		}
 		p = &member{}
@@ -108,6 +108,14 @@ func (m *Machine) hear(now time.Duration, msg Message) bool {
 		ms.unseat(msg.From)
 	}
 	return true
+}
+
+// forgetGone makes room for new names, which each rollout of a Deployment brings, and reports whether there is any.
+func (m *Machine) forgetGone(now time.Duration) bool {
+	maps.DeleteFunc(m.members.known, func(id string, p *member) bool {
+		return !m.seated(id) && len(p.own) == 0 && now-p.heard > m.cfg.Forget
+	})
+	return len(m.members.known) < maxKnown
 }
 
 // learnVIPs records the member's VIPs. They do not change while it runs, so the chunks of a long list add up.

@@ -238,3 +238,16 @@ func TestFailedCandidateReleasesItsVoters(t *testing.T) {
 	b.want("refusal by a newer term", b.say("n3", 1, Entry{Kind: Refuse, Term: bid + 3, For: 1}), fmt.Sprintf("release %d", bid))
 	b.want("vote for another", b.say("n3", 1, Entry{Kind: Vote, Term: bid + 4, Sent: 1}), fmt.Sprintf("n3 grant %d", bid+4))
 }
+
+func TestMembersThatAreLongGoneMakeRoom(t *testing.T) {
+	b := newBench(t)
+	for i := range maxKnown {
+		b.say(fmt.Sprint("gone-", i), 1)
+	}
+	b.pass(2 * b.m.cfg.Forget)
+	b.say("new", 1)
+	b.pass(time.Millisecond)
+	if got := b.m.Status()[0].Voters; !slices.Equal(got, []string{"n1", "new"}) {
+		t.Errorf("voters are %v", got)
+	}
+}
