@@ -160,14 +160,14 @@ func (g *Gate) Run(ctx context.Context) error {
 		return nil
 	}
 	for next, before := checkEvery, false; ctx.Err() == nil; {
-		changed, err := g.reconcile(g.isOpen())
-		if !changed || !before {
+		missing, err := g.reconcile(g.isOpen())
+		if !missing || !before {
 			next = checkEvery
 		} else {
 			next = min(2*next, maxCheckBackoff)
 			err = errors.Join(err, fmt.Errorf("%s was there and is not: another program takes it away (Cilium does, unless cni.exclusive=false)", g.file()))
 		}
-		before = changed
+		before = missing
 		g.setProblem(err)
 		select {
 		case <-ctx.Done():
@@ -179,8 +179,8 @@ func (g *Gate) Run(ctx context.Context) error {
 	return nil
 }
 
-// reconcile installs, refreshes or removes our files as needed, and reports whether it had to write our configuration.
-func (g *Gate) reconcile(open bool) (changed bool, err error) {
+// reconcile installs, refreshes or removes our files as needed, and reports whether our configuration was missing.
+func (g *Gate) reconcile(open bool) (missing bool, err error) {
 	g.files.Lock()
 	defer g.files.Unlock()
 	if !open {
@@ -229,8 +229,8 @@ func (g *Gate) Problems() []cluster.Problem {
 	}}
 }
 
-// install brings the plugin and our configuration up to date, and reports whether it had to write the configuration.
-func (g *Gate) install() (changed bool, err error) {
+// install brings the plugin and our configuration up to date, and reports whether the configuration was missing.
+func (g *Gate) install() (missing bool, err error) {
 	source, err := g.source()
 	if err != nil {
 		// Our copy would keep an obsolete network in force, or let no pod start.
@@ -250,19 +250,19 @@ func (g *Gate) install() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("put our plugin behind those of %s: %w: correct that file", path, err)
 	}
-	switch have, err := plainfile.Read(g.file(), mostList); {
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
+	have, err := plainfile.Read(g.file(), mostList)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
-	case err == nil:
-		if l, ours := linkIn(have); ours && l == link {
-			return false, nil
-		}
+	}
+	l, ours := linkIn(have)
+	if ours && l == link {
+		return false, nil
 	}
 	if err := writeAtomically(g.file(), 0o644, want); err != nil {
 		return false, err
 	}
 	g.log.Info("pods wait for this node's rules after a reboot", "cni_configuration", g.file(), "copied_from", source)
-	return true, nil
+	return !ours, nil
 }
 
 // source returns the name of the configuration list to copy. At least one of its plugins must be in BinDir: a container

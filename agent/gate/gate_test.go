@@ -176,6 +176,20 @@ func TestTwoThatTakeEachOthersPlaceAreNamed(t *testing.T) {
 	})
 }
 
+func TestACNIThatChangesItsListTakesNothingAway(t *testing.T) {
+	c := host(t)
+	run(t, c, func(g *Gate, pass func(time.Duration)) {
+		open(t, g)
+		for _, name := range []string{"one", "two", "three"} {
+			write(t, filepath.Join(c.ConfDir, "10-cluster.conflist"), strings.Replace(theirs, "cluster", name, 1))
+			pass(checkEvery)
+			if problems := g.Problems(); len(problems) > 0 || !strings.Contains(read(t, filepath.Join(c.ConfDir, File)), `"`+name+`"`) {
+				t.Fatalf("network %s is not followed: %v", name, problems)
+			}
+		}
+	})
+}
+
 // A container runtime that has its plugins elsewhere would not find ours, and start no pod.
 func TestAFolderWithoutTheCNIsPluginsIsNotTheRuntimes(t *testing.T) {
 	c := host(t)
