@@ -78,9 +78,9 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 }
 
 // concerns returns a function that reports whether an element belongs to one of the addresses, or to one
-// of their classes.
+// of their classes, or to the class of all other sources.
 func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kind, key) bool {
-	addrs, classes := map[string]bool{}, map[uint32]bool{}
+	addrs, classes := map[string]bool{}, map[uint32]bool{othersClass: true}
 	for _, a := range about {
 		addrs[string(a.AsSlice())] = true
 	}
