@@ -95,9 +95,10 @@ func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
 	if a == nil {
 		return
 	}
+	settle := a.queue.settling(vip)
 	go func() {
 		if a.listener().Flush(ctx) == nil {
-			a.queue.add(item{at: time.Now(), kind: inStep, vip: vip})
+			settle()
 		}
 	}()
 }
@@ -105,6 +106,6 @@ func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
 // Unsettled records that this kernel may lack connections of the holder again.
 func (a *Recorder) Unsettled(vip netip.Addr) {
 	if a != nil {
-		a.queue.add(item{at: time.Now(), kind: outOfStep, vip: vip})
+		a.queue.unsettle(vip)
 	}
 }

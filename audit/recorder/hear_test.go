@@ -40,3 +40,15 @@ func TestACallbackIsThePodsThatAnswers(t *testing.T) {
 		}
 	}
 }
+
+func TestAStreamThatBreaksWhileEventsAreReadStaysUnsettled(t *testing.T) {
+	vip := netip.MustParseAddr("192.0.2.10")
+	a := New(Config{}, 51, nil, slog.New(slog.DiscardHandler))
+	late := a.queue.settling(vip)
+	a.Unsettled(vip)
+	late()
+	a.queue.settling(vip)()
+	if got := a.queue.take(nil); len(got) != 2 || got[0].kind != outOfStep || got[1].kind != inStep {
+		t.Errorf("queued are %+v, want out of step and then in step", got)
+	}
+}

@@ -32,9 +32,10 @@ const (
 type queue struct {
 	limit int // the length at which sightings are dropped; other items are few, and never dropped
 
-	mu      sync.Mutex
-	waiting []item
-	gaps    gaps
+	mu        sync.Mutex
+	waiting   []item
+	gaps      gaps
+	unsettled map[netip.Addr]int // how often each VIP was out of step
 }
 
 // gaps are the reasons to compare the book with the kernel's table.
@@ -66,6 +67,28 @@ func (q *queue) add(t item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.put(&t)
+}
+
+// settling returns a function that adds an inStep item, unless the VIP has been out of step again by then.
+func (q *queue) settling(vip netip.Addr) (settle func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	before := q.unsettled[vip]
+	return func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.unsettled[vip] == before {
+			q.put(&item{at: time.Now(), kind: inStep, vip: vip})
+		}
+	}
+}
+
+// unsettle adds an outOfStep item.
+func (q *queue) unsettle(vip netip.Addr) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.unsettled[vip]++
+	q.put(&item{at: time.Now(), kind: outOfStep, vip: vip})
 }
 
 // addGaps records reasons for a comparison.

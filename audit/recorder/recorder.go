@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -51,7 +52,7 @@ type Recorder struct {
 func New(cfg Config, zone uint16, listener func() *conntrack.Listener, log *slog.Logger) *Recorder {
 	return &Recorder{
 		cfg: cfg, log: log, zone: zone, listener: listener, journal: journal.New(cfg.Config),
-		queue: queue{limit: cfg.Queue}, wake: make(chan struct{}, 1),
+		queue: queue{limit: cfg.Queue, unsettled: map[netip.Addr]int{}}, wake: make(chan struct{}, 1),
 		book: audit.Book{Gateway: cfg.Gateway, Starts: cfg.Starts, Counting: conntrack.Counting()},
 	}
 }
