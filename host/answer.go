@@ -56,7 +56,7 @@ func sharedJSON(keep time.Duration, ask func(context.Context) any) http.HandlerF
 			// The first client may disconnect while the others still wait.
 			body, err := json.MarshalIndent(ask(context.WithoutCancel(r.Context())), "", "  ")
 			a := &answer{append(body, '\n'), time.Now()}
-			if keep > 0 {
+			if keep > 0 && err == nil {
 				last.Store(a)
 			}
 			return a, err

@@ -32,7 +32,7 @@ type Clashes struct {
 	tunnel *vxlan.Applier
 	log    *slog.Logger
 
-	zoneOnce     sync.Once // the host's conntrack table is too large to dump at every scan
+	zoneScanned  bool // the host's conntrack table is too large to dump at every scan
 	zoneProblems []cluster.Problem
 
 	mu       sync.Mutex
@@ -73,7 +73,10 @@ func (c *Clashes) scan(ctx context.Context) {
 		problems = append(problems, c.judge(w)...)
 	}
 	var errZone error
-	c.zoneOnce.Do(func() { c.zoneProblems, errZone = c.foreignEntries() })
+	if !c.zoneScanned {
+		c.zoneProblems, errZone = c.foreignEntries()
+		c.zoneScanned = errZone == nil
+	}
 	problems = append(problems, c.zoneProblems...)
 	earlier, errEarlier := nft.Earlier()
 	problems = append(problems, doctor.Obstacles(doctor.Host{Kernel: doctor.Kernel{Earlier: earlier}})...)
