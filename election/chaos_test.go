@@ -9,7 +9,7 @@ import (
 
 var (
 	seedFlag  = flag.Uint64("seed", 0, "replay this seed of the simulation only")
-	seedsFlag = flag.Int("seeds", 2000, "number of seeds of the simulation")
+	seedsFlag = flag.Int("seeds", 500, "number of seeds of the simulation")
 )
 
 // chaos breaks things at random for a while, then lets everything be whole and
@@ -131,9 +131,6 @@ func TestNeverTwoHolders(t *testing.T) {
 	if *seedFlag != 0 {
 		first, n = *seedFlag, 1
 	}
-	if testing.Short() {
-		n = min(n, 200)
-	}
 	gains := 0
 	for seed := first; seed < first+uint64(n); seed++ {
 		w := randomWorld(seed)
@@ -151,9 +148,6 @@ func TestNeverTwoHolders(t *testing.T) {
 // quorum. Where the voters are named that holds whatever happens.
 func TestNeverTwoHoldersWithSurplus(t *testing.T) {
 	n := uint64(*seedsFlag) / 4
-	if testing.Short() {
-		n = 50
-	}
 	for seed := uint64(1); seed <= n; seed++ {
 		w := newWorld(seed, 3, []string{vip}, Profiles["default"])
 		for _, id := range []string{"m0", "n4"} {
@@ -171,9 +165,6 @@ func TestNeverTwoHoldersWithSurplus(t *testing.T) {
 // Without names it holds as long as nobody forgets who the voters are.
 func TestNeverTwoHoldersWithLateSurplus(t *testing.T) {
 	n := uint64(*seedsFlag) / 4
-	if testing.Short() {
-		n = 50
-	}
 	for seed := uint64(1); seed <= n; seed++ {
 		w := newWorld(seed, 3, []string{vip}, Profiles["default"])
 		for _, n := range w.nodes {

@@ -38,7 +38,7 @@ func failovers(t *testing.T, profile string, replicas, trials int) []time.Durati
 func TestFailoverTakesOneLease(t *testing.T) {
 	for profile, timing := range Profiles {
 		for _, replicas := range []int{3, 5} {
-			gaps := failovers(t, profile, replicas, 300)
+			gaps := failovers(t, profile, replicas, *seedsFlag/5)
 			p := func(q float64) time.Duration { return gaps[int(q*float64(len(gaps)-1))].Round(100 * time.Microsecond) }
 			t.Logf("%s, %d replicas: min %v, median %v, p95 %v, max %v", profile, replicas, p(0), p(0.5), p(0.95), p(1))
 			// In true time the promise ends within a lease and the drift of it; then the

@@ -23,7 +23,7 @@ type world struct {
 	timing  Timing
 	faults  faults
 	cut     map[[2]string]bool // from, to
-	history []string           // the latest events, for a failure
+	history []logged           // the latest events, for a failure
 	broken  string             // the violation, if any
 	gains   int
 	loyal   bool // no process ends, so that none forgets
@@ -116,11 +116,18 @@ func (w *world) run(d time.Duration) {
 	w.now = end
 }
 
+// logged is a line of the history. It is formatted only after a failure.
+type logged struct {
+	at     time.Duration
+	format string
+	args   []any
+}
+
 func (w *world) logf(format string, args ...any) {
 	if len(w.history) > 400 {
-		w.history = slices.Clone(w.history[200:])
+		w.history = slices.Delete(w.history, 0, 200)
 	}
-	w.history = append(w.history, fmt.Sprintf("%12.3fms ", float64(w.now)/1e6)+fmt.Sprintf(format, args...))
+	w.history = append(w.history, logged{w.now, format, args})
 }
 
 // upTo is uniform in [0, d].
@@ -322,8 +329,8 @@ func (w *world) check(vip string) {
 
 func (w *world) report() string {
 	var b strings.Builder
-	for _, line := range w.history {
-		fmt.Fprintln(&b, line)
+	for _, l := range w.history {
+		fmt.Fprintf(&b, "%12.3fms %s\n", float64(l.at)/1e6, fmt.Sprintf(l.format, l.args...))
 	}
 	for _, n := range w.nodes {
 		if n.m != nil {
