@@ -73,8 +73,10 @@ func TestLargePacketsThatAreCutAndPutTogether(t *testing.T) {
 		}
 	}
 	for _, n := range nodes {
-		if said := run(n, "cat /sys/class/net/eth0/statistics/tx_dropped"); said != "0\n" {
-			t.Errorf("packets that %s could not send: %s", n, said)
+		ns, err := w.Namespace(n)
+		w.must(err)
+		if dropped := ns.Link(t, "eth0").Statistics.TxDropped; dropped > 0 {
+			t.Errorf("%s could not send %d packets", n, dropped)
 		}
 	}
 	w.noLeak()

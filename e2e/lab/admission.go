@@ -86,24 +86,11 @@ type Refusal struct {
 
 // Refused lists what the partner did not admit, by source.
 func (p *Partner) Refused() ([]Refusal, error) {
-	var all []Refusal
-	for _, family := range p.families {
-		for _, set := range []string{"wrong", "resets"} {
-			out, err := p.ns.Run("nft", "-j", "list", "set", family, "lab", set)
-			if err != nil {
-				return nil, fmt.Errorf("partner: read what was refused: %w", err)
-			}
-			refusals, err := parseRefusals([]byte(out))
-			if err != nil {
-				return nil, err
-			}
-			for i := range refusals {
-				refusals[i].Reset = set == "resets"
-			}
-			all = append(all, refusals...)
-		}
+	out, err := p.ns.Run("nft", "-j", "list", "ruleset")
+	if err != nil {
+		return nil, fmt.Errorf("partner: read what was refused: %w", err)
 	}
-	return all, nil
+	return parseRefusals([]byte(out))
 }
 
 // RefusedPackets sums Refused, leaving out the ports given.
@@ -120,47 +107,50 @@ func (p *Partner) RefusedPackets(except ...uint16) (uint64, error) {
 
 // ForgetRefused sets the counts back to nothing.
 func (p *Partner) ForgetRefused() error {
+	var script strings.Builder
 	for _, family := range p.families {
-		for _, set := range []string{"wrong", "resets"} {
-			if _, err := p.ns.Run("nft", "flush", "set", family, "lab", set); err != nil {
-				return err
-			}
-		}
+		fmt.Fprintf(&script, "flush set %[1]s lab wrong; flush set %[1]s lab resets\n", family)
 	}
-	return nil
+	_, err := p.ns.Feed(script.String(), "nft", "-f", "-")
+	return err
 }
 
 func parseRefusals(text []byte) ([]Refusal, error) {
 	var listing struct {
 		Nftables []struct {
 			Set struct {
-				Elem []struct {
-					Elem struct {
-						Val struct {
-							Concat [3]any `json:"concat"`
-						} `json:"val"`
-						Counter struct {
-							Packets uint64 `json:"packets"`
-						} `json:"counter"`
-					} `json:"elem"`
-				} `json:"elem"`
-			} `json:"set"`
-		} `json:"nftables"`
+				Table, Name string
+				Elem        json.RawMessage
+			}
+		}
 	}
 	if err := json.Unmarshal(text, &listing); err != nil {
 		return nil, fmt.Errorf("read nft's listing: %w", err)
 	}
 	var refusals []Refusal
 	for _, object := range listing.Nftables {
-		for _, e := range object.Set.Elem {
+		set := object.Set
+		if set.Table != "lab" || set.Name != "wrong" && set.Name != "resets" || set.Elem == nil {
+			continue
+		}
+		var elements []struct {
+			Elem struct {
+				Val     struct{ Concat [3]any }
+				Counter struct{ Packets uint64 }
+			}
+		}
+		if err := json.Unmarshal(set.Elem, &elements); err != nil {
+			return nil, fmt.Errorf("read nft's listing of set %s: %w", set.Name, err)
+		}
+		for _, e := range elements {
 			c := e.Elem.Val.Concat
 			addr, err := netip.ParseAddr(fmt.Sprint(c[0]))
 			if err != nil {
-				return nil, fmt.Errorf("read nft's listing: %w", err)
+				return nil, fmt.Errorf("read nft's listing of set %s: %w", set.Name, err)
 			}
 			port, _ := c[2].(float64)
 			refusals = append(refusals, Refusal{
-				Source: addr, Protocol: fmt.Sprint(c[1]), Port: uint16(port), Packets: e.Elem.Counter.Packets,
+				Source: addr, Protocol: fmt.Sprint(c[1]), Port: uint16(port), Packets: e.Elem.Counter.Packets, Reset: set.Name == "resets",
 			})
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"strings"
 )
 
 // PartnerService is the address of a Service whose endpoint is PartnerAddr, in a lab with Options.Everyday.
@@ -32,10 +31,8 @@ func (m *machine) addEverydayRules() error {
 		"iptables-nft-restore":  fmt.Sprintf(everydayRules, podNet, PartnerService, PartnerAddr, outsideNet),
 		"ip6tables-nft-restore": fmt.Sprintf(everydayRules, TwinRange(podNet), Twin(PartnerService), Twin(PartnerAddr), TwinRange(outsideNet)),
 	} {
-		cmd := m.Command(command, "--noflush")
-		cmd.Stdin = strings.NewReader(rules)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%s in %s: %w: %s", command, m.Name, err, out)
+		if _, err := m.Feed(rules, command, "--noflush"); err != nil {
+			return err
 		}
 	}
 	return nil

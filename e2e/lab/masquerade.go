@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"fmt"
 	"net/netip"
 	"strings"
 )
@@ -49,10 +48,6 @@ func (l *Lab) masquerade(j int, action, script string) error {
 
 // nft carries out a script, all of it or nothing.
 func (m *machine) nft(script string) error {
-	cmd := m.Command("nft", "-f", "-")
-	cmd.Stdin = strings.NewReader(script)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("nft in %s: %w: %s", m.Name, err, out)
-	}
-	return nil
+	_, err := m.Feed(script, "nft", "-f", "-")
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"testing"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -54,6 +55,20 @@ func (n *NS) Netlink() (*netlink.Handle, error) {
 		return nil, fmt.Errorf("open netlink in %s: %w", n.Name, err)
 	}
 	return h, nil
+}
+
+// Link returns an interface's attributes, and fails the test if there is no such interface.
+func (n *NS) Link(t testing.TB, name string) *netlink.LinkAttrs {
+	t.Helper()
+	var link netlink.Link
+	err := n.Do(func() (err error) {
+		link, err = netlink.LinkByName(name)
+		return err
+	})
+	if err != nil {
+		t.Fatalf("find %s in %s: %v", name, n.Name, err)
+	}
+	return link.Attrs()
 }
 
 // Sysctls sets values under /proc/sys/net of the namespace, each given as

@@ -8,8 +8,10 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 	"testing"
 
+	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 )
 
@@ -75,14 +77,24 @@ func (n *NS) Do(f func() error) error {
 	})
 }
 
-// Command returns a command that runs a program inside the namespace. Its pid is the program's own.
+// Command returns a command that runs a program inside the namespace, with mounts of its own. Its pid is the program's own.
 func (n *NS) Command(name string, args ...string) *exec.Cmd {
 	return exec.Command("ip", append([]string{"netns", "exec", n.Name, name}, args...)...)
 }
 
-// Run runs a program inside the namespace, waits for it, and returns its combined output.
-func (n *NS) Run(name string, args ...string) (string, error) {
-	out, err := n.Command(name, args...).CombinedOutput()
+// Run runs a program inside the namespace, waits for it, and returns its combined output. It takes half the time of
+// Command, because the program shares our mounts: /sys is not that of the namespace.
+func (n *NS) Run(name string, args ...string) (string, error) { return n.Feed("", name, args...) }
+
+// Feed is Run with a standard input.
+func (n *NS) Feed(input, name string, args ...string) (string, error) {
+	var out []byte
+	err := n.Do(func() (err error) {
+		cmd := exec.Command(name, args...)
+		cmd.Stdin = strings.NewReader(input)
+		out, err = cmd.CombinedOutput()
+		return err
+	})
 	if err != nil {
 		return string(out), fmt.Errorf("in %s: %s %v: %w: %s", n.Name, name, args, err, out)
 	}
@@ -131,7 +143,7 @@ func Test(t *testing.T) {
 	if err := disableDAD(); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		t.Fatalf("bring lo up: %v: %s", err, out)
+	if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
+		t.Fatalf("bring lo up: %v", err)
 	}
 }

@@ -84,7 +84,7 @@ func Open(t testing.TB, n *ns.NS) *Station {
 	s.Handle, err = netns.GetFromName(n.Name)
 	Must(t, err)
 	t.Cleanup(func() { _ = s.Handle.Close() })
-	s.MAC = strings.TrimSpace(s.Sh(t, "cat /sys/class/net/eth0/address"))
+	s.MAC = n.Link(t, "eth0").HardwareAddr.String()
 	return s
 }
 

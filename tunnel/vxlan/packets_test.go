@@ -254,11 +254,7 @@ func (l *lab) stat(ns *netns.NS, name string) int {
 
 func (l *lab) collisions(ns *netns.NS) int {
 	l.t.Helper()
-	n, err := strconv.Atoi(strings.TrimSpace(l.sh(ns, "cat /sys/class/net/sally0/statistics/collisions")))
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	return n
+	return int(ns.Link(l.t, "sally0").Statistics.Collisions)
 }
 
 func TestPacketsBetweenTwoHosts(t *testing.T) {
@@ -407,13 +403,7 @@ func TestPacketsOnOneHost(t *testing.T) {
 iifname eth0 %[1]s saddr %s meta mark set %#x; }; }'`, s.nft, s.partner, down.Rules[0].Value))
 			l.mustNotAnswer(s, "while the mark outlives decapsulation")
 			l.sh(l.one, fmt.Sprintf(`nft 'table %s clear { chain c { type filter hook prerouting priority mangle - 1; iifname sally0 meta mark set 0; }; }'`, s.nft))
-			tunnelled := func() int {
-				n, err := strconv.Atoi(strings.TrimSpace(l.sh(l.one, "cat /sys/class/net/sally0/statistics/rx_packets")))
-				if err != nil {
-					t.Fatal(err)
-				}
-				return n
-			}
+			tunnelled := func() uint64 { return l.one.Link(t, "sally0").Statistics.RxPackets }
 			before := tunnelled()
 			l.mustAnswer(s, "on one host")
 			if n := tunnelled() - before; n != 2 {

@@ -15,7 +15,7 @@ func TestASparedAddressIsNotFenced(t *testing.T) {
 	b.Sh(t, "ip addr add 192.0.2.10/32 dev eth0; ip route add 198.51.100.0/24 via 192.0.2.1 src 192.0.2.10")
 	a.Sh(t, `sysctl -qw net.ipv6.conf.all.disable_ipv6=1 net.ipv6.conf.default.disable_ipv6=1 net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.eth0.rp_filter=0
 ip link add pod type veth peer name far && ip link set pod up && ip link set far up && ip addr add 198.51.100.1/24 dev pod && ip neigh add 198.51.100.9 lladdr 02:00:00:00:00:01 dev pod`)
-	sent := func() string { return a.Sh(t, "cat /sys/class/net/pod/statistics/tx_packets") }
+	sent := func() uint64 { return a.NS.Link(t, "pod").Statistics.TxPackets }
 	arrives := func() bool {
 		before := sent()
 		b.Sh(t, "ping -c 1 -W 0.1 198.51.100.9 || true")

@@ -1,6 +1,10 @@
 package main
 
-import "github.com/sallyport/sallyport/e2e/lab"
+import (
+	"fmt"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+)
 
 // inOrder has the node take a connection's packets from its pod on one processor, as the queues of a
 // network card do (RPS, Documentation/networking/scaling.rst), until undo. The lab's links have no
@@ -11,9 +15,16 @@ func (w *world) inOrder(from string) (undo func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+	node, err := w.Namespace(lab.NodeName(p.Node))
+	if err != nil {
+		return nil, err
+	}
 	set := func(processors string) error {
-		_, err := w.Exec(lab.NodeName(p.Node), "sh", "-c", "for q in /sys/class/net/pod*/queues/rx-*/rps_cpus; do echo "+processors+" > $q || exit; done")
-		return err
+		out, err := node.Command("sh", "-c", "for q in /sys/class/net/pod*/queues/rx-*/rps_cpus; do echo "+processors+" > $q || exit; done").CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("set rps_cpus in %s: %w: %s", node.Name, err, out)
+		}
+		return nil
 	}
 	return func() { _ = set("0") }, set("3")
 }
