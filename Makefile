@@ -15,7 +15,7 @@ FUZZTIME  ?= 10s
 # Which scenarios of e2e/k8s are run, as a pattern of go test.
 SCENARIOS ?= ^TestInstallToUninstall$$
 # How many labs stand at a time.
-LABS      ?= 8
+LABS      ?= 6
 # All targets compile alike, so that what one has compiled is there for the next.
 export GOFLAGS ?= -trimpath
 export CGO_ENABLED ?= 0
@@ -40,8 +40,8 @@ test: root deps build ## Run all tests that need no Kubernetes (root: they make 
 	@$(GO) run ./released/build || echo "upgrades from releases are not tested"
 	$(GO) list -test -export $(UNITS) ./e2e > /dev/null
 	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test \
-	  '--not-run=what needs Kubernetes (make e2e), and the longer checks (make test-all, make touched)' \
-	  -vet=off -p=4 $(UNITS) -- -vet=off -count=1 -parallel=$(LABS) ./e2e
+	  '--not-run=what needs Kubernetes (make e2e), and variants, load and the other long checks (make test-all, make touched)' \
+	  -vet=off -p=4 $(UNITS) -- -vet=off -count=1 -parallel=$(LABS) -short '-skip=^TestMany' ./e2e
 
 # Where the programs of the test cluster are; they are downloaded by micromamba, or else built, once.
 KUBERNETES = programs=$$($(BIN)/cluster bin $(if $(NEIGHBOURS),--neighbours)) && \

@@ -8,10 +8,23 @@
   run: CGO_ENABLED=1 bin/checks test -race -vet=off '-skip=^(TestTimeGrowsAsTheInputDoes|TestATenantCostsOthersNothing)$' $TOUCHED
   minutes: 4
   packages: [./cmd/..., ./agent/..., ./allowlist/..., ./audit/..., ./cluster/..., ./election/..., ./flows/..., ./gateway, ./host/..., ./proxy/...]
+- name: variants
+  proves: the promises of the labs hold in the other circumstances, too, such as IPv6, other masquerades and other clients
+  run: >-
+    SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=6
+    "-run=^($(awk -F'[ (]' '/^func / {name = $2} /range variants\(/ {print name}' e2e/*_test.go | paste -sd'|'))$" ./e2e
+  minutes: 2
+  packages: [./flows/..., ./fastpath/tcx, ./netfilter/..., ./proxy/..., ./gateway]
+  files: [e2e/lab]
+- name: load
+  proves: thousands of connections move no VIP; hundreds of names and thousands of idle tunnels cost little
+  run: SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 '-run=^TestMany' ./e2e
+  minutes: 1
+  packages: [./flows/..., ./election/..., ./host/priority, ./proxy/..., ./steer]
 - name: slowpath
   proves: the tests of packets pass with --fast-path=false, too
   run: >-
-    SALLYPORT_FAST_PATH=false SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=8
+    SALLYPORT_FAST_PATH=false SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=6
     "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/path_*test.go e2e/families_test.go | cut -c6- | paste -sd'|'))$" ./e2e
   minutes: 2
   packages: [./steer, ./snat, ./netfilter/..., ./tunnel/..., ./fastpath/...]
@@ -25,6 +38,11 @@
   run: make fuzz
   minutes: 5
   files: [agent/gate, allowlist, audit, cluster, election, flows, proxy, tunnel, vip]
+- name: elections
+  proves: never two holders in twenty times as many simulated groups
+  run: go test -vet=off -timeout=0 ./election -seeds 10000
+  minutes: 3
+  packages: [./election]
 - name: chaos
   proves: nothing breaks in half an hour of faults, in either timing
   run: make chaos DURATION=15m && make chaos DURATION=15m TIMING=fast

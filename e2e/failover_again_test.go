@@ -17,7 +17,7 @@ import (
 // that the first one heard of it or that it did not, and the one between is dead.
 func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 	t.Parallel()
-	for _, way := range []struct {
+	for _, way := range variants(2, []struct {
 		name     string
 		away     func(w *world, first int) error
 		back     func(w *world, first int) error
@@ -25,13 +25,14 @@ func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 		handOver bool
 	}{
 		{name: "stopped", away: stopped, back: continued},
+		{name: "cut off, and handed over to", away: (*world).mute, back: (*world).unmute, follows: true, handOver: true},
 		{name: "cut off", away: (*world).mute, back: (*world).unmute},
 		{name: "stopped, and told before the crash", away: stopped, back: continued, follows: true},
-		{name: "cut off, and handed over to", away: (*world).mute, back: (*world).unmute, follows: true, handOver: true},
-	} {
+	}) {
 		t.Run(way.name, func(t *testing.T) {
 			t.Parallel()
 			w := start(t, lab.Options{TwoNetworks: true, GatewayArgs: []string{"--timing", election.ForTests}})
+			w.watchARP()
 			first := w.holder()
 			rest := w.Others(first)
 			var before, meanwhile []*lab.Stream
@@ -139,7 +140,7 @@ func (w *world) gone(s *lab.Stream, nodes ...int) {
 // again, and can take over.
 func TestGatewaysMayChangePlaces(t *testing.T) {
 	t.Parallel()
-	for _, dies := range []string{"the holder and a standby", "both standbys"} {
+	for _, dies := range variants(1, []string{"the holder and a standby", "both standbys"}) {
 		t.Run(dies, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, lab.Options{GatewayArgs: slices.Concat(unhurried, []string{"--members", "gw-1,gw-2,gw-3"})})
@@ -156,9 +157,7 @@ func TestGatewaysMayChangePlaces(t *testing.T) {
 				w.must(err)
 			}
 			w.awaitReady()
-			var err error
-			w.arp, err = w.WatchARP(pace)
-			w.must(err)
+			w.watchARP()
 			first := w.holder()
 			rest := w.Others(first)
 			var streams []*lab.Stream
@@ -221,6 +220,7 @@ func TestKeysRotateUnderWay(t *testing.T) {
 	w := newWorld(t, lab.Options{GatewayArgs: unhurried})
 	w.must(w.SetGossipKeys(old))
 	w.begin()
+	w.watchARP()
 	holder := w.holder()
 	rest := w.Others(holder)
 	w.together(holder, rest...)

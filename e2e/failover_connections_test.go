@@ -117,6 +117,7 @@ func (t *talk) ask() (seen string) {
 func TestConnectionsSurviveTheHolder(t *testing.T) {
 	t.Parallel()
 	w := start(t, lab.Options{})
+	w.watchARP()
 	holder := w.holder()
 	rest := w.Others(holder)
 	const clash = 21000
@@ -282,6 +283,7 @@ func TestADeletedPodsConnectionsEndEverywhere(t *testing.T) {
 func TestAJoinerCatchesUp(t *testing.T) {
 	t.Parallel()
 	w := start(t, lab.Options{})
+	w.watchARP()
 	holder := w.holder()
 	rest := w.Others(holder)
 	w.seenEventually(selected(holder), partner, theVIP)

@@ -45,9 +45,8 @@ func TestADeadHolderIsSilent(t *testing.T) {
 		}},
 	} {
 		t.Run(f.name, func(t *testing.T) {
-			t.Parallel()
-			// A busy machine is to take no lease by itself.
-			w := start(t, lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: slices.Concat(unhurried, fastPath), AgentArgs: fastPath})
+			w := start(t, fourNodes)
+			w.watchARP()
 			holder := w.holder()
 			// The agent there would take the dead gateway's address away, which is not looked at here.
 			agent, err := w.Program(lab.Agent, holder)
@@ -130,6 +129,7 @@ func (w *world) answered(after time.Time, times int) {
 func TestAFenceThatIsRemovedIsPutUpAgain(t *testing.T) {
 	t.Parallel()
 	w := start(t, fourNodes)
+	w.watchARP()
 	holder := w.holder()
 	w.seenEventually(selected(4), partner, theVIP)
 	for _, family := range []string{"arp", "netdev", "ip"} {
@@ -167,6 +167,7 @@ func TestAFenceThatIsRemovedIsPutUpAgain(t *testing.T) {
 func TestAHostThatWakesUpIsSilent(t *testing.T) {
 	t.Parallel()
 	w := start(t, fourNodes)
+	w.watchARP()
 	holder := w.holder()
 	w.seenEventually(selected(4), partner, theVIP)
 	agent, err := w.Program(lab.Agent, holder) // it sleeps as well
@@ -252,6 +253,7 @@ func TestAHostThatWakesUpIsSilent(t *testing.T) {
 // also when the threads go on.
 func TestAHungThreadIsNeverASecondHolder(t *testing.T) {
 	w := start(t, lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: hurried})
+	w.watchARP()
 	w.seenEventually(selected(4), partner, theVIP)
 	for _, j := range w.Options.GatewayNodes { // they would take a hung gateway's address away
 		agent, err := w.Program(lab.Agent, j)

@@ -129,6 +129,7 @@ func (l *load) kept() {
 func TestHandOversLoseNothing(t *testing.T) {
 	t.Parallel()
 	w := startFor(t, lab.Options{GatewayArgs: unhurried}, families)
+	w.watchARP()
 	var loads []*load
 	for _, s := range families {
 		loads = append(loads, w.startLoadOn(s, 1, 2, 3))
@@ -178,6 +179,7 @@ func TestARollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
 	// A gateway that was started again takes no VIP for a lease.
 	w := start(t, lab.Options{GatewayArgs: append([]string{"--handover-timeout", "1m"}, unhurried...)})
+	w.watchARP()
 	l := w.startLoad(1, 2, 3)
 	moved := 0
 	for _, j := range w.Options.GatewayNodes {
@@ -201,6 +203,7 @@ func TestARollingRestartLosesNothing(t *testing.T) {
 func TestWithoutASuccessorTheVIPIsReleased(t *testing.T) {
 	t.Parallel()
 	w := start(t, lab.Options{TwoNetworks: true, GatewayArgs: append([]string{"--handover-timeout", "1s"}, unhurried...)})
+	w.watchARP()
 	holder := w.holder()
 	for _, j := range w.Others(holder) {
 		w.must(w.CutOutside(j))
@@ -264,6 +267,7 @@ func TestAnotherListOfVIPsIsRolledOut(t *testing.T) {
 	t.Parallel()
 	one, two := netip.MustParseAddr("192.0.2.11"), netip.MustParseAddr("192.0.2.12")
 	w := start(t, lab.Options{GatewayArgs: unhurried})
+	w.watchARP()
 	tr := w.startTraffic(1, 2, 3)
 	for _, vips := range [][]netip.Addr{{theVIP, one}, {theVIP, two}, {theVIP}} {
 		w.Options.VIPs = vips

@@ -31,6 +31,7 @@ func TestAForeignOwnerOfTheVIPIsMetAndNamed(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, fourNodes) // of its own: a claim is told for a minute
 	w.begin()
+	w.watchARP()
 	holder := w.holder()
 	pods := others(w.Options.GatewayNodes, holder)
 	for _, j := range pods {
@@ -121,6 +122,7 @@ func TestAForeignOwnerIsFoundByWhoClaims(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, fourNodes) // of its own: a claim is told for a minute
 	w.begin()
+	w.watchARP()
 	holder := w.holder()
 	rest := others(w.Options.GatewayNodes, holder)
 	w.arp.Stop() // its questions would have the other host answer, which is not to be heard otherwise
@@ -271,11 +273,12 @@ func (w *world) moves(nodes ...int) map[int]map[string]uint64 {
 	return seen
 }
 
-// TestElectionsUnderReplication: while connections are made and replicated by the thousand, the VIP stays where it
+// TestManyConnectionsMoveNoVIP: while connections are made and replicated by the thousand, the VIP stays where it
 // is; when its holder dies another has it at once, with what was replicated; and it stays there, also when
 // the dead one comes back and catches up.
-func TestElectionsUnderReplication(t *testing.T) {
+func TestManyConnectionsMoveNoVIP(t *testing.T) {
 	w := start(t, fourNodes)
+	w.watchARP()
 	first := w.holder()
 	tr := w.startTraffic(4)
 	w.inStep(first, 1, 2, 3)

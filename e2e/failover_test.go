@@ -188,12 +188,14 @@ func (w *world) restart(j int) {
 func TestTrafficGoesOnAfter(t *testing.T) {
 	t.Parallel()
 	struckAll := startFor(t, lab.Options{GatewayArgs: hurried}, families)
+	struckAll.watchARP()
 	for _, f := range faults {
 		t.Run(f.name, func(t *testing.T) {
 			w, sides := &world{Lab: struckAll.Lab, t: t, arp: struckAll.arp}, families
 			if f.two {
 				sides = families[:1] // inside addresses are the lab's for IPv4
 				w = startFor(t, lab.Options{TwoNetworks: true, GatewayArgs: hurried}, sides)
+				w.watchARP()
 			}
 			w.allFollow()
 			holder := w.holder()
@@ -290,9 +292,10 @@ func (w *world) goesOn(s *lab.Stream) {
 // A replica that was cut off never hears of the holder that came and went meanwhile.
 func TestConnectionsSurviveAHolderThatTheNextOneMissed(t *testing.T) {
 	t.Parallel()
-	for _, replicate := range []bool{true, false} {
+	for _, replicate := range variants(1, []bool{true, false}) {
 		t.Run(fmt.Sprintf("replicate=%t", replicate), func(t *testing.T) {
 			w := start(t, lab.Options{GatewayArgs: []string{fmt.Sprintf("--replicate=%t", replicate)}})
+			w.watchARP()
 			first := w.holder()
 			rest := w.Others(first)
 			s, err := w.StartStream(selected(rest[0]), partner, time.Millisecond)

@@ -39,12 +39,10 @@ func startFor(t *testing.T, o lab.Options, sides []side) *world {
 		return start(t, o)
 	}
 	o.Everyday = true
-	w := prepareFor(t, o, sides)
-	w.begin()
-	return w
+	return startPlain(t, o, sides)
 }
 
-// startPlain returns a running lab that is no everyday one, for tests that need a full MTU or no firewall.
+// startPlain returns a running lab that is by default no everyday one, for tests that need a full MTU or no firewall.
 func startPlain(t *testing.T, o lab.Options, sides []side) *world {
 	t.Helper()
 	w := prepareFor(t, o, sides)
@@ -95,6 +93,7 @@ func TestPartnersOfBothFamiliesSeeTheVIPs(t *testing.T) {
 func TestConnectionsOfBothFamiliesSurviveTheirHolders(t *testing.T) {
 	t.Parallel()
 	w := startFor(t, lab.Options{}, families)
+	w.watchARP()
 	var all []*traffic
 	for _, f := range families {
 		all = append(all, w.startTrafficAs(f.vip, f.partner, 1, 2, 3))
@@ -193,6 +192,7 @@ func TestANodeThatSteersOneFamilyIsNamed(t *testing.T) {
 func TestAClusterOfIPv6Only(t *testing.T) {
 	t.Parallel()
 	w := startFor(t, lab.Options{IPv6Only: true, GatewayArgs: unhurried}, families[1:])
+	w.watchARP()
 	for j := 1; j <= w.Options.Nodes; j++ {
 		if out, err := w.Exec(lab.NodeName(j), "ip", "-4", "-o", "address", "show", "scope", "global"); err != nil || out != "" {
 			t.Fatalf("n%d has IPv4: %s, %v", j, out, err)

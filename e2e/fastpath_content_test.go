@@ -23,6 +23,7 @@ import (
 func TestWhatGoesBesideNetfilterArrivesAsItWas(t *testing.T) {
 	t.Parallel()
 	w := startPlain(t, lab.Options{TwoNetworks: true, AgentArgs: fastPath, GatewayArgs: slices.Concat(unhurried, fastPath)}, families[:1])
+	w.watchARP()
 	holder := w.holder()
 	from := w.Others(holder)[0]
 	w.seenEventually(selected(from), partner, theVIP)
@@ -58,6 +59,7 @@ func TestWhatGoesBesideNetfilterArrivesAsItWas(t *testing.T) {
 func TestIPv6GoesBesideNetfilter(t *testing.T) {
 	t.Parallel()
 	w := startFor(t, lab.Options{GatewayArgs: unhurried}, families)
+	w.watchARP()
 	holder := w.holderOf(theVIP6)
 	from := w.Others(holder)[0]
 	w.seenEventually(selected(from), partner6, theVIP6)
@@ -124,7 +126,8 @@ table ip watch {
 }
 `
 
-// content is a connection on which random bytes are sent as fast as it takes them, and come back.
+// content is a connection on which random bytes are sent, and come back. They go in bursts that make the largest packets;
+// without pauses one such connection takes a processor.
 type content struct {
 	w    *world
 	conn *net.TCPConn
@@ -142,8 +145,8 @@ func (w *world) startContent(pod string, to netip.Addr) *content {
 	w.t.Cleanup(func() { _ = conn.Close() })
 	seed := [32]byte{byte(rand.Uint32())}
 	go func() {
-		random, chunk := rand.NewChaCha8(seed), make([]byte, 1<<16)
-		for !c.quit.Load() {
+		random, chunk := rand.NewChaCha8(seed), make([]byte, 1<<17)
+		for ; !c.quit.Load(); time.Sleep(pace) {
 			_, _ = random.Read(chunk)
 			n, err := conn.Write(chunk)
 			c.sent.Add(int64(n))
@@ -230,7 +233,7 @@ func (w *world) startLarge(pod string) *datagrams {
 	w.t.Helper()
 	d := &datagrams{w: w, conn: w.speaker(pod)}
 	go func() {
-		tick := time.NewTicker(time.Millisecond)
+		tick := time.NewTicker(pace / 4)
 		defer tick.Stop()
 		for n := uint64(0); ; n++ {
 			<-tick.C
@@ -261,13 +264,13 @@ func (w *world) startLarge(pod string) *datagrams {
 	return d
 }
 
-// goOn waits for a hundred more of each size.
+// goOn waits for twenty more of each size.
 func (d *datagrams) goOn() {
 	d.w.t.Helper()
 	for i := range d.came {
 		before := d.came[i].Load()
 		d.w.await(func() error {
-			if now := d.came[i].Load(); now < before+100 {
+			if now := d.came[i].Load(); now < before+20 {
 				return fmt.Errorf("%d datagrams of kind %d came back, before %d", now, i, before)
 			}
 			return nil

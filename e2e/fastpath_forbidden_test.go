@@ -132,7 +132,7 @@ func (t *chatter) last() time.Time { return time.Unix(0, t.heard.Load()) }
 // What others forbid of an established connection ends it within a second, whichever direction they forbid and wherever.
 func TestABanEndsWhatGoesBesideNetfilter(t *testing.T) {
 	t.Parallel()
-	for _, f := range families {
+	for _, f := range variants(1, families) {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
 			w := startFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, AgentArgs: fastPath, GatewayArgs: fastPath}, []side{f})
@@ -148,7 +148,7 @@ func (w *world) bans(f side) {
 	stood := w.witness()
 	for _, b := range bans {
 		w.t.Run(b.what, func(t *testing.T) {
-			w := &world{Lab: w.Lab, t: t, arp: w.arp}
+			w := &world{Lab: w.Lab, t: t}
 			node, gateway := w.beside(2), w.besideAt(1)
 			w.await(func() error {
 				n, g := w.beside(2), w.besideAt(1)

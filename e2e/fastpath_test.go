@@ -19,6 +19,9 @@ import (
 
 var fastPath = []string{"--fast-path"}
 
+// enough packets show that a connection goes beside netfilter.
+const enough = 100
+
 // besideAt gives what a gateway says that went beside netfilter.
 func (w *world) besideAt(j int) host.FastPath {
 	w.t.Helper()
@@ -29,14 +32,14 @@ func (w *world) besideAt(j int) host.FastPath {
 	return *s.FastPath
 }
 
-// passesBeside waits until a thousand packets more went each way through the gateway of a node, and looks that
+// passesBeside waits until enough packets more went each way through the gateway of a node, and looks that
 // its route counts them.
 func (w *world) passesBeside(j int) {
 	w.t.Helper()
 	before := w.besideAt(j)
 	w.await(func() error {
 		s := w.status(lab.Gateway, j)
-		if now := s.FastPath; now == nil || now.PacketsOut < before.PacketsOut+1000 || now.PacketsIn < before.PacketsIn+1000 {
+		if now := s.FastPath; now == nil || now.PacketsOut < before.PacketsOut+enough || now.PacketsIn < before.PacketsIn+enough {
 			return fmt.Errorf("the gateway of n%d: %+v, before %+v", j, now, before)
 		}
 		if s.Routes[0].Sent.Packets < s.FastPath.PacketsOut+s.FastPath.PacketsIn {
@@ -56,12 +59,12 @@ func (w *world) beside(j int) host.FastPath {
 	return *f
 }
 
-// goesBeside waits until a thousand packets more went each way.
+// goesBeside waits until enough packets more went each way.
 func (w *world) goesBeside(j int) {
 	w.t.Helper()
 	before := w.beside(j)
 	w.await(func() error {
-		if now := w.beside(j); now.PacketsOut < before.PacketsOut+1000 || now.PacketsIn < before.PacketsIn+1000 {
+		if now := w.beside(j); now.PacketsOut < before.PacketsOut+enough || now.PacketsIn < before.PacketsIn+enough {
 			return fmt.Errorf("n%d: %+v, before %+v", j, now, before)
 		}
 		return nil
@@ -101,6 +104,7 @@ func (w *world) bulk(pod string) (stop func() error) {
 func TestEstablishedConnectionsGoBesideNetfilter(t *testing.T) {
 	t.Parallel()
 	w := start(t, lab.Options{AgentArgs: fastPath, GatewayArgs: slices.Concat(unhurried, fastPath)})
+	w.watchARP()
 	holder := w.holder()
 	w.must(w.RoutePod(selected(w.Others(holder)[0])))
 	for j := 1; j <= 3; j++ {

@@ -423,9 +423,9 @@ func TestAnAgentThatKnowsNoHostsIsNamed(t *testing.T) {
 	})
 }
 
-// TestHundredsOfNamesCostMicroseconds of a selected pod's question for any other name, and nobody else's anything. It measures
+// TestManyNamesCostMicroseconds of a selected pod's question for any other name, and nobody else's anything. It measures
 // processor time: to send, a packet goes all the way to the name server's socket in the sender's own.
-func TestHundredsOfNamesCostMicroseconds(t *testing.T) {
+func TestManyNamesCostMicroseconds(t *testing.T) {
 	t.Parallel()
 	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())

@@ -73,7 +73,7 @@ destinations:
 type world struct {
 	*lab.Lab
 	t   *testing.T
-	arp *lab.ARPWatch
+	arp *lab.ARPWatch // nil before watchARP
 }
 
 func newWorld(t *testing.T, o lab.Options) *world {
@@ -119,6 +119,11 @@ func (w *world) begin() {
 	w.t.Helper()
 	w.must(w.StartAll())
 	w.awaitReady()
+}
+
+// watchARP begins to ask who answers for the VIPs.
+func (w *world) watchARP() {
+	w.t.Helper()
 	var err error
 	w.arp, err = w.WatchARP(pace)
 	w.must(err)
@@ -134,6 +139,15 @@ func (w *world) witness() *witness.W {
 	}
 	w.t.Cleanup(func() { _ = stood.Stop() })
 	return stood
+}
+
+// variants returns all cases of a table, but with -short only the first ones. make test runs those, and
+// make test-all AREA=variants the tests that call this.
+func variants[T any](first int, all []T) []T {
+	if testing.Short() {
+		return all[:first]
+	}
+	return all
 }
 
 func selected(j int) string   { return fmt.Sprintf("pod-%d-1", j) }

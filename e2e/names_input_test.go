@@ -197,7 +197,7 @@ func TestBadInputIsNamedAndHarmsNothingElse(t *testing.T) {
 	w.seenEventually(selected(1), partner, theVIP)
 	for _, b := range badInputs {
 		t.Run(b.name, func(t *testing.T) {
-			w := &world{Lab: w.Lab, t: t, arp: w.arp}
+			w := &world{Lab: w.Lab, t: t}
 			by := b.by
 			if by == nil {
 				by = []lab.Role{lab.Gateway, lab.Agent}
@@ -305,7 +305,7 @@ func TestAMisfitIsNamedOnBothSides(t *testing.T) {
 	}
 	whole.awaitHolder(1, 2)
 	whole.seenEventually(selected(1), partner, theVIP)
-	tr := whole.startTraffic(1, 2, 3)
+	tr := whole.startTraffic(3)
 	for _, m := range misfits {
 		t.Run(m.name, func(t *testing.T) {
 			w := &world{Lab: whole.Lab, t: t}
@@ -366,13 +366,13 @@ func TestAVIPOutsideEverySubnetIsHeldByOthers(t *testing.T) {
 
 func TestEvenReplicasAreAllowedAndWarnedOf(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
+	for _, c := range variants(1, []struct {
 		gateways []int
 		words    []string
 	}{
 		{[]int{1, 2}, []string{"Gateway n1", "--replicas 2 cannot survive the loss of either gateway", "Run 3"}},
 		{[]int{1, 2, 3, 4}, []string{"Gateway n1", "--replicas 4 survives the loss of 1", "run an odd number"}},
-	} {
+	}) {
 		t.Run(fmt.Sprint(len(c.gateways)), func(t *testing.T) {
 			t.Parallel()
 			w := start(t, lab.Options{Nodes: len(c.gateways), GatewayNodes: c.gateways, PodsPerNode: 1})

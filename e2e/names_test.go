@@ -409,7 +409,7 @@ func wrongIsNamed(t *testing.T, ailments []ailment) {
 	pod, to := selected(sickNode), "203.0.113.9:8443"
 	for _, a := range ailments {
 		t.Run(a.name, func(t *testing.T) {
-			w := &tracer{world: &world{Lab: whole.Lab, t: t, arp: whole.arp}, http: whole.http}
+			w := &tracer{world: &world{Lab: whole.Lab, t: t}, http: whole.http}
 			named := func(r doctor.Report) bool { return found(r, a.finding) }
 			if !a.anyway {
 				w.until(nil, func(r doctor.Report) bool { return !named(r) && !r.Errors() && len(r.Silent) == 0 })

@@ -41,9 +41,7 @@ func TestUpgradesFromTheReleaseBreakNothing(t *testing.T) {
 		}
 	}
 	w.awaitReady()
-	var err error
-	w.arp, err = w.WatchARP(pace)
-	w.must(err)
+	w.watchARP()
 	for _, j := range nodes {
 		w.seenEventually(selected(j), partner, theVIP)
 	}

@@ -160,7 +160,7 @@ func TestRefusedAndCounted(t *testing.T) {
 	w.awaitAdmitted()
 	for _, r := range refusals {
 		t.Run(r.name, func(t *testing.T) {
-			w := &world{Lab: w.Lab, t: t, arp: w.arp}
+			w := &world{Lab: w.Lab, t: t}
 			w.Partner.Forget()
 			w.must(w.Partner.ForgetRefused())
 			j := r.node(w)
@@ -217,7 +217,7 @@ func TestTheVIPIsSilentToWhatBelongsToNoConnection(t *testing.T) {
 		"a UDP datagram":           udpPacket(udpTo(partner), to, "12345678"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := &world{Lab: w.Lab, t: t, arp: w.arp}
+			w := &world{Lab: w.Lab, t: t}
 			answers := w.listenFor(lab.PartnerHost, theVIP, unix.IPPROTO_TCP, unix.IPPROTO_ICMP)
 			before := w.dropped(lab.Gateway, holder)[snat.RefusedUnmatched].Packets
 			w.sendRaw(lab.PartnerHost, packet)

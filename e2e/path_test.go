@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -21,15 +22,15 @@ var masquerades = []struct {
 	way  lab.Masquerade
 	late bool
 }{
-	{way: lab.MasqueradeIptablesNft},
+	{}, // the lab's usual one, by iptables-nft
 	{way: lab.MasqueradeIptablesLegacy, late: true},
 	{way: lab.MasqueradeNft, late: true},
 }
 
 func TestPartnerSeesSelectedPodsAsTheVIP(t *testing.T) {
 	t.Parallel()
-	for _, m := range masquerades {
-		name := string(m.way)
+	for _, m := range variants(1, masquerades) {
+		name := string(cmp.Or(m.way, lab.MasqueradeIptablesNft))
 		if m.late {
 			name += " made later"
 		}

@@ -39,7 +39,6 @@ var idle struct {
 // new one.
 var kinds = []lab.Options{
 	{GatewayArgs: unhurried, Everyday: true},
-	{GatewayArgs: hurried, Everyday: true},
 	fourNodes,
 }
 
@@ -74,11 +73,7 @@ func borrow(t *testing.T, kind lab.Options) *world {
 		}
 		s.wait(t)
 	})
-	w := &world{Lab: s.Lab, t: t}
-	var err error
-	w.arp, err = w.WatchARP(pace)
-	w.must(err)
-	return w
+	return &world{Lab: s.Lab, t: t}
 }
 
 // erect starts a lab and records the state of its hosts.

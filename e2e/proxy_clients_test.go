@@ -78,22 +78,23 @@ func TestAProxyServesWhatIsInUse(t *testing.T) {
 	w.must(os.WriteFile(source, []byte(written(java, p.Addr)), 0o644))
 	curl := []string{"curl", "-sS", "--max-time", "60", "http://203.0.113.5:8080/"}
 	basic := "-Djdk.http.auth.tunneling.disabledSchemes=" // Java gives no password to an HTTP proxy without
-	for name, c := range map[string]struct {
+	for _, c := range variants(5, []struct {
+		name  string
 		needs []string // ends well where the client is here
 		args  []string
 	}{
-		"curl that knows no proxy":            {args: []string{"curl", "-sS", "--max-time", "60", "http://PROXY:15432/"}},
-		"curl by HTTP":                        {args: append(curl, "--proxytunnel", "--proxy", "http://legacy:secret@"+p.Addr.String())},
-		"curl that is asked for its password": {args: append(curl, "--proxytunnel", "--proxy-anyauth", "--proxy", "http://legacy:secret@"+p.Addr.String())},
-		"curl by SOCKS5":                      {args: append(curl, "--proxy", "socks5h://legacy:secret@"+p.Addr.String())},
-		"Python by HTTP":                      {args: []string{"/usr/bin/python3", "-c", pythonByHTTP}},
-		"Python by SOCKS5":                    {[]string{"/usr/bin/python3", "-c", "import socks"}, []string{"/usr/bin/python3", "-c", pythonBySOCKS}},
-		"Node by HTTP":                        {args: []string{"node", "-e", nodeByHTTP}},
-		"Node by SOCKS5":                      {[]string{"node", "-e", `require("socks")`}, []string{"node", "-e", nodeBySOCKS}},
-		"Java by HTTP":                        {args: []string{"java", basic, source, "HTTP"}},
-		"Java by SOCKS5":                      {args: []string{"java", source, "SOCKS"}},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"curl that knows no proxy", nil, []string{"curl", "-sS", "--max-time", "60", "http://PROXY:15432/"}},
+		{"curl by HTTP", nil, append(curl, "--proxytunnel", "--proxy", "http://legacy:secret@"+p.Addr.String())},
+		{"curl that is asked for its password", nil, append(curl, "--proxytunnel", "--proxy-anyauth", "--proxy", "http://legacy:secret@"+p.Addr.String())},
+		{"curl by SOCKS5", nil, append(curl, "--proxy", "socks5h://legacy:secret@"+p.Addr.String())},
+		{"Python by HTTP", nil, []string{"/usr/bin/python3", "-c", pythonByHTTP}},
+		{"Python by SOCKS5", []string{"/usr/bin/python3", "-c", "import socks"}, []string{"/usr/bin/python3", "-c", pythonBySOCKS}},
+		{"Node by HTTP", nil, []string{"node", "-e", nodeByHTTP}},
+		{"Node by SOCKS5", []string{"node", "-e", `require("socks")`}, []string{"node", "-e", nodeBySOCKS}},
+		{"Java by HTTP", nil, []string{"java", basic, source, "HTTP"}},
+		{"Java by SOCKS5", nil, []string{"java", source, "SOCKS"}},
+	}) {
+		t.Run(c.name, func(t *testing.T) {
 			if _, err := exec.LookPath(c.args[0]); err != nil {
 				t.Skip(err)
 			}

@@ -93,7 +93,7 @@ func memory(t testing.TB, pid int) int {
 	return kib << 10
 }
 
-func TestIdleTunnelsTakeLittleMemory(t *testing.T) {
+func TestManyIdleTunnelsTakeLittleMemory(t *testing.T) {
 	t.Parallel()
 	l := crowd(t)
 	p, err := l.StartProxy(selected(1), "payments", map[string]string{"legacy": "secret"})
