@@ -3,7 +3,9 @@ package relay
 import (
 	"fmt"
 	"net/netip"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -94,6 +96,7 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 	segment.Must(t, r.Up(t.Context(), addr, nil))
 	far, vipAt := b.UDP(t, b.Self(addr), 8), netip.AddrPortFrom(addr, 7)
 	over, ended := make(chan struct{}), make(chan struct{})
+	var sent atomic.Int64
 	go func() {
 		defer close(ended)
 		for {
@@ -102,9 +105,18 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 				return
 			default:
 				_, _ = far.WriteToUDPAddrPort([]byte("x"), vipAt)
+				sent.Add(1)
 			}
 		}
 	}()
+	// A packet that has passed the relay already may stand still with its processor for the whole release.
+	take := func(addr netip.Addr) error {
+		err := r.Take(addr)
+		for before := sent.Load(); sent.Load() == before; {
+			runtime.Gosched()
+		}
+		return err
+	}
 	const tick = 10 * time.Millisecond // of the kernel's clock, at the longest
 	late := 0                          // releases that may have outlasted the relay's hold, each with a packet on its way
 	for range 50 {
@@ -113,7 +125,7 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 		segment.Must(t, h.Add(ends[0]))
 		time.Sleep(leavingTimeout + tick) // to take an address again does not prolong the hold
 		began := time.Now()
-		segment.Must(t, h.TakeOff([]netip.Addr{addr}, r.Take))
+		segment.Must(t, h.TakeOff([]netip.Addr{addr}, take))
 		if time.Since(began) > leavingTimeout-tick {
 			late++
 		}
