@@ -11,6 +11,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,18 +37,42 @@ func readAreas() (all []area, err error) {
 	if err := yaml.UnmarshalStrict(areasFile, &all); err != nil {
 		return nil, fmt.Errorf("read areas.yaml: %w", err)
 	}
+	ours, err := packages()
+	if err != nil {
+		return nil, err
+	}
 	for i, a := range all {
-		if len(a.Packages) == 0 {
-			continue
+		var uses []string
+		for _, pattern := range a.Packages {
+			before := len(uses)
+			root, below := strings.CutSuffix(strings.TrimPrefix(pattern, "./"), "/...")
+			for folder, imports := range ours {
+				if folder == root || below && strings.HasPrefix(folder, root+"/") {
+					uses = append(append(uses, ourModule+folder), imports...)
+				}
+			}
+			if len(uses) == before {
+				return nil, fmt.Errorf("area %s: %s matches no package", a.Name, pattern)
+			}
 		}
-		uses, err := output("go", append([]string{"list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.ImportPath}}{{end}}"}, a.Packages...)...)
-		if err != nil {
-			return nil, fmt.Errorf("area %s: %w", a.Name, err)
-		}
-		all[i].uses = strings.Fields(uses)
+		slices.Sort(uses)
+		all[i].uses = slices.Compact(uses)
 	}
 	return all, nil
 }
+
+const ourModule = "github.com/sallyport/sallyport/"
+
+// packages returns, for the folder of each of our packages, those of ours that it imports, directly or not.
+var packages = sync.OnceValues(func() (map[string][]string, error) {
+	out, err := output("go", "list", "-f", `{{.ImportPath}} {{join .Deps " "}}`, "./...")
+	ours := map[string][]string{}
+	for line := range strings.Lines(out) {
+		paths := slices.DeleteFunc(strings.Fields(line), func(p string) bool { return !strings.HasPrefix(p, ourModule) })
+		ours[strings.TrimPrefix(paths[0], ourModule)] = paths[1:]
+	}
+	return ours, err
+})
 
 // change is what a commit or several have changed.
 type change struct {
@@ -64,20 +89,13 @@ func changeSince(base string) (change, error) {
 }
 
 func changeOf(files []string) (change, error) {
-	var folders []string
+	ours, err := packages()
+	c := change{files: files}
 	for _, f := range files {
-		if strings.HasSuffix(f, ".go") {
-			folders = append(folders, "./"+path.Dir(f))
+		if _, is := ours[path.Dir(f)]; is && strings.HasSuffix(f, ".go") && !slices.Contains(c.packages, ourModule+path.Dir(f)) {
+			c.packages = append(c.packages, ourModule+path.Dir(f))
 		}
 	}
-	c := change{files: files}
-	if len(folders) == 0 {
-		return c, nil
-	}
-	slices.Sort(folders)
-	// A folder that was deleted has an error and no package.
-	packages, err := output("go", append([]string{"list", "-e", "-f", "{{if not .Error}}{{.ImportPath}}{{end}}"}, slices.Compact(folders)...)...)
-	c.packages = strings.Fields(packages)
 	return c, err
 }
 
