@@ -21,7 +21,8 @@ export GOFLAGS ?= -trimpath
 export CGO_ENABLED ?= 0
 
 # Packages whose tests run no program that was built before, so that Go knows when to run them again.
-UNITS     = $$($(GO) list ./... | grep -Ev '/(charts|e2e|e2e/cluster|e2e/kube|e2e/k8s)$$')
+# The last ones mostly wait, and so go first.
+UNITS     = $$($(GO) list ./... | grep -Ev '/(charts|e2e|e2e/cluster|e2e/kube|e2e/k8s)$$' | tac)
 
 .PHONY: help build test e2e scenarios test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release deps deps-e2e root clean
 

@@ -187,11 +187,12 @@ func (w *world) restart(j int) {
 // TestTrafficGoesOnAfter one fault after the other, which all strike one lab.
 func TestTrafficGoesOnAfter(t *testing.T) {
 	t.Parallel()
-	struckAll := startFor(t, lab.Options{GatewayArgs: hurried}, families)
+	tried := variants(1, families)
+	struckAll := startFor(t, lab.Options{GatewayArgs: hurried}, tried)
 	struckAll.watchARP()
 	for _, f := range faults {
 		t.Run(f.name, func(t *testing.T) {
-			w, sides := &world{Lab: struckAll.Lab, t: t, arp: struckAll.arp}, families
+			w, sides := &world{Lab: struckAll.Lab, t: t, arp: struckAll.arp}, tried
 			if f.two {
 				sides = families[:1] // inside addresses are the lab's for IPv4
 				w = startFor(t, lab.Options{TwoNetworks: true, GatewayArgs: hurried}, sides)

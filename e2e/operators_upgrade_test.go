@@ -46,7 +46,7 @@ func TestUpgradesFromTheReleaseBreakNothing(t *testing.T) {
 		w.seenEventually(selected(j), partner, theVIP)
 	}
 	tr := w.startTraffic(nodes...)
-	for _, to := range []string{binary, old} {
+	for _, to := range variants(1, []string{binary, old}) {
 		for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
 			for _, j := range nodes {
 				w.exchange(role, j, to)

@@ -35,7 +35,9 @@ func Until(t testing.TB, condition func() error) {
 }
 
 // pause between two looks: what a look takes is left to others nine times over, and more the longer all looks
-// have been in vain. A look that takes long has mostly waited itself, and is soon followed by the next.
+// have been in vain. A look that takes long has mostly waited itself, and is soon followed by the next, unless it
+// has been in vain for seconds.
 func pause(look, inVain time.Duration) time.Duration {
-	return min(max(2*time.Millisecond, 9*look, inVain/20), 200*time.Millisecond)
+	const soon = 200 * time.Millisecond
+	return max(2*time.Millisecond, min(inVain/20, soon), min(9*look, max(soon, inVain/10), time.Second))
 }
