@@ -66,8 +66,9 @@ func (a *Applier) Apply(ctx context.Context, t netfilter.Table) error {
 			return err
 		}
 		want.number(have)
-		if have, err = a.makeOwnable(ctx, t, mirror, want, have); err != nil {
-			return err
+		if have, refused = a.makeOwnable(ctx, t, mirror, want, have); refused != nil {
+			load = mirror.read
+			continue
 		}
 		d := difference(a.nft.NewTransaction(), want, have)
 		if d.tx.NumOperations() == 0 {

@@ -174,9 +174,8 @@ func (d *change) rules(family knftables.Family, table string, c wantedChain, hav
 		return
 	}
 	d.chains++
-	if len(have.rules[c.name]) > 0 {
-		d.tx.Flush(&knftables.Chain{Family: family, Table: table, Name: c.name})
-	}
+	// Also a chain that was empty: the host's other program may be filling the same table.
+	d.tx.Flush(&knftables.Chain{Family: family, Table: table, Name: c.name})
 	for _, l := range c.lines {
 		d.tx.Add(&knftables.Rule{Family: family, Table: table, Chain: c.name, Rule: l.text, Comment: knftables.PtrTo(l.comment)})
 	}

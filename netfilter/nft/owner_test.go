@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"sigs.k8s.io/knftables"
+
 	"github.com/sallyport/sallyport/internal/netns"
 	nf "github.com/sallyport/sallyport/netfilter"
 )
@@ -96,6 +98,34 @@ func TestTwoProgramsShareATable(t *testing.T) {
 	}
 	if said.Len() > 0 {
 		t.Error(said.String())
+	}
+}
+
+// overtaken has another program act between an applier's read and its write.
+type overtaken struct {
+	knftables.Interface
+	by func()
+}
+
+func (o overtaken) Run(ctx context.Context, tx *knftables.Transaction) error {
+	o.by()
+	return o.Interface.Run(ctx, tx)
+}
+
+func TestTwoProgramsThatFillATableAtOnceWriteEachRuleOnce(t *testing.T) {
+	netns.Test(t)
+	table, first, second := realTables(t)[0], applier(t), applier(t)
+	second.Own()
+	second.nft = overtaken{second.nft, func() {
+		if err := first.Apply(t.Context(), table); err != nil {
+			t.Error(err)
+		}
+	}}
+	if err := second.Apply(t.Context(), table); err != nil {
+		t.Fatal(err)
+	}
+	if pending, err := first.Pending(t.Context(), table, nil); err != nil || len(pending) > 0 {
+		t.Errorf("pending %v, %v", pending, err)
 	}
 }
 
