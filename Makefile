@@ -15,7 +15,7 @@ FUZZTIME  ?= 10s
 # Which scenarios of e2e/k8s are run, as a pattern of go test.
 SCENARIOS ?= ^TestInstallToUninstall$$
 # How many labs stand at a time.
-LABS      ?= 6
+LABS      ?= 7
 # All targets compile alike, so that what one has compiled is there for the next.
 export GOFLAGS ?= -trimpath
 export CGO_ENABLED ?= 0

@@ -260,7 +260,7 @@ func TestAHungThreadIsNeverASecondHolder(t *testing.T) {
 		w.must(err)
 		w.must(agent.Pause())
 	}
-	for _, order := range []string{"from the first", "from the last"} {
+	for _, order := range variants(1, []string{"from the first", "from the last"}) {
 		holder := w.holder()
 		tried := map[int]bool{}
 		var hanging []*hang.Hung
