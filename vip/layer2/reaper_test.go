@@ -48,7 +48,7 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 		segment.Must(t, holder.Renew(only, time.Minute))
 		claim()
 		for renewed := range 20 {
-			<-time.After(10 * time.Millisecond) // twice the grace and four looks long
+			<-time.After(10 * time.Millisecond) // four times the grace in all
 			if !a.Has(t, addr) {
 				t.Fatalf("removed under a living holder, renewal %d", renewed)
 			}
