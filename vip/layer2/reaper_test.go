@@ -13,6 +13,17 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
+// closing says that an open fence is about to close, so that the reaper looks again at its soonest.
+type closing struct{ *fence.Fence }
+
+func (f closing) Held() (map[netip.Addr]time.Duration, error) {
+	held, err := f.Fence.Held()
+	for addr := range held {
+		held[addr] = time.Millisecond
+	}
+	return held, err
+}
+
 // The node agent's view: the gateway's process is stopped or killed while its kernel
 // has the address.
 func TestReaperRemovesWhatNobodyHolds(t *testing.T) {
@@ -40,7 +51,7 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() {
-		done <- layer2.NewReaper(h, agent, func() []netip.Addr { return only }, slog.New(slog.DiscardHandler)).Run(ctx)
+		done <- layer2.NewReaper(h, closing{agent}, func() []netip.Addr { return only }, slog.New(slog.DiscardHandler)).Run(ctx)
 	}()
 
 	a.Put(t, addr.Next())
@@ -48,7 +59,7 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 		segment.Must(t, holder.Renew(only, time.Minute))
 		claim()
 		for renewed := range 20 {
-			<-time.After(10 * time.Millisecond) // four times the grace in all
+			<-time.After(10 * time.Millisecond) // four looks in all
 			if !a.Has(t, addr) {
 				t.Fatalf("removed under a living holder, renewal %d", renewed)
 			}
