@@ -90,7 +90,7 @@ func (p *Partner) Refused() ([]Refusal, error) {
 	if err != nil {
 		return nil, fmt.Errorf("partner: read what was refused: %w", err)
 	}
-	return parseRefusals([]byte(out))
+	return parseRefusals([]byte(out), 2*len(p.families))
 }
 
 // RefusedPackets sums Refused, leaving out the ports given.
@@ -115,7 +115,8 @@ func (p *Partner) ForgetRefused() error {
 	return err
 }
 
-func parseRefusals(text []byte) ([]Refusal, error) {
+// parseRefusals reads nft's listing, which must have so many of the sets: one that is missing has counted nothing.
+func parseRefusals(text []byte, sets int) ([]Refusal, error) {
 	var listing struct {
 		Nftables []struct {
 			Set struct {
@@ -130,7 +131,11 @@ func parseRefusals(text []byte) ([]Refusal, error) {
 	var refusals []Refusal
 	for _, object := range listing.Nftables {
 		set := object.Set
-		if set.Table != "lab" || set.Name != "wrong" && set.Name != "resets" || set.Elem == nil {
+		if set.Table != "lab" || set.Name != "wrong" && set.Name != "resets" {
+			continue
+		}
+		sets--
+		if set.Elem == nil {
 			continue
 		}
 		var elements []struct {
@@ -153,6 +158,9 @@ func parseRefusals(text []byte) ([]Refusal, error) {
 				Source: addr, Protocol: fmt.Sprint(c[1]), Port: uint16(port), Packets: e.Elem.Counter.Packets, Reset: set.Name == "resets",
 			})
 		}
+	}
+	if sets > 0 {
+		return nil, fmt.Errorf("partner: %d of the sets that count what is refused are missing", sets)
 	}
 	slices.SortFunc(refusals, func(a, b Refusal) int {
 		return cmp.Or(a.Source.Compare(b.Source), cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.Port, b.Port))
