@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/election"
 )
 
 // Bulk in both directions and datagrams of one and of several packets arrive byte for byte, while the VIP is handed
@@ -27,14 +28,20 @@ func TestWhatGoesBesideNetfilterArrivesAsItWas(t *testing.T) {
 	holder := w.holder()
 	from := w.Others(holder)[0]
 	w.seenEventually(selected(from), partner, theVIP)
-	stream, large := w.startContent(selected(from), partner), w.startLarge(selected(from))
+	var streams []*content
+	for _, pause := range variants(1, []time.Duration{pace, 0}) {
+		streams = append(streams, w.startBursts(selected(from), partner, pause))
+	}
+	large := w.startLarge(selected(from))
 	goOn := func(through int) {
 		w.t.Helper()
 		if from != through { // a pod of the holder's node has no tunnel packets there
 			w.passesBeside(through)
 		}
 		w.goesBeside(from)
-		stream.goesOn()
+		for _, stream := range streams {
+			stream.goesOn()
+		}
 		large.goOn()
 	}
 	goOn(holder)
@@ -49,7 +56,9 @@ func TestWhatGoesBesideNetfilterArrivesAsItWas(t *testing.T) {
 	goOn(next)
 	w.restartGateway(heir)
 	goOn(next)
-	stream.stop()
+	for _, stream := range streams {
+		stream.stop()
+	}
 	large.stop()
 	w.noLeak()
 	w.oneHolder()
@@ -100,13 +109,7 @@ func TestAGatewayLearnsAnewWhatItCarried(t *testing.T) {
 		large.goOn()
 	}
 	for range 5 { // or what was beside netfilter may have had to pass it just then
-		w.passesBeside(1)
-		w.must(w.gateway(1).Pause())
-		w.awaitSilent(selected(2), partner)
-		w.nft(lab.PartnerHost, fmt.Sprintf(countVIP, theVIP))
-		w.silent(selected(2))
-		w.counted(lab.PartnerHost, nil, []string{`"as the VIP"`})
-		w.must(w.gateway(1).Continue())
+		w.silentAfterItsLease(1, selected(2))
 	}
 	w.passesBeside(1)
 	stream.stop()
@@ -114,17 +117,26 @@ func TestAGatewayLearnsAnewWhatItCarried(t *testing.T) {
 	w.noLeak()
 }
 
-// countVIP counts what arrives as the VIP from then on.
-const countVIP = `
-table ip watch
-delete table ip watch
-table ip watch {
-	chain arrived {
-		type filter hook prerouting priority -300
-		ip saddr %s counter comment "as the VIP"
+// silentAfterItsLease stops the only gateway for a while, and demands that its node sends nothing as the VIP once the
+// lease is over. The clock tells when that is: a pod that gets no answer may have met a busy machine.
+func (w *world) silentAfterItsLease(gateway int, pod string) {
+	w.t.Helper()
+	sent, err := w.WatchSource()
+	w.must(err)
+	w.passesBeside(gateway)
+	w.must(w.gateway(gateway).Pause())
+	stood, over := w.witness(), time.Now().Add(election.Profiles[election.ForTests].Lease)
+	time.Sleep(time.Until(over))
+	w.silent(pod)
+	sent.Stop()
+	if late := sent.Since(gateway, over.Add(lab.Settle+stood.Within(over, time.Now()))); len(late) > 0 {
+		w.t.Errorf("n%d sent %d packets as the VIP after its lease, the last %v after", gateway, len(late), late[len(late)-1].At.Sub(over))
 	}
+	if len(sent.Since(gateway, time.Time{})) == 0 {
+		w.t.Errorf("no packet of n%d was seen: the watch is deaf", gateway)
+	}
+	w.must(w.gateway(gateway).Continue())
 }
-`
 
 // content is a connection on which random bytes are sent, and come back. They go in bursts that make the largest packets;
 // without pauses one such connection takes a processor.
@@ -139,6 +151,11 @@ type content struct {
 
 func (w *world) startContent(pod string, to netip.Addr) *content {
 	w.t.Helper()
+	return w.startBursts(pod, to, pace)
+}
+
+func (w *world) startBursts(pod string, to netip.Addr, pause time.Duration) *content {
+	w.t.Helper()
 	conn, err := w.Dial(pod, tcpTo(to), 0)
 	w.must(err)
 	c := &content{w: w, conn: conn, done: make(chan error, 1)}
@@ -146,7 +163,7 @@ func (w *world) startContent(pod string, to netip.Addr) *content {
 	seed := [32]byte{byte(rand.Uint32())}
 	go func() {
 		random, chunk := rand.NewChaCha8(seed), make([]byte, 1<<17)
-		for ; !c.quit.Load(); time.Sleep(pace) {
+		for ; !c.quit.Load(); time.Sleep(pause) {
 			_, _ = random.Read(chunk)
 			n, err := conn.Write(chunk)
 			c.sent.Add(int64(n))
