@@ -250,8 +250,12 @@ func TestAHostThatWakesUpIsSilent(t *testing.T) {
 // TestAHungThreadIsNeverASecondHolder: one thread of the holder after the other hangs, whatever it
 // was doing, and the rest go on: the runtime waits for some of them at once, for others
 // never. At some point the holder is none any more; nobody but the new one answers from then on,
-// also when the threads go on.
+// also when the threads go on. It is not parallel: a lease that ends for another cause would end the trial early.
 func TestAHungThreadIsNeverASecondHolder(t *testing.T) {
+	orders := variants(0, []string{"from the first", "from the last"})
+	if len(orders) == 0 {
+		t.Skip("a long check: make test-all AREA=variants")
+	}
 	w := start(t, lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: hurried})
 	w.watchARP()
 	w.seenEventually(selected(4), partner, theVIP)
@@ -260,7 +264,7 @@ func TestAHungThreadIsNeverASecondHolder(t *testing.T) {
 		w.must(err)
 		w.must(agent.Pause())
 	}
-	for _, order := range variants(1, []string{"from the first", "from the last"}) {
+	for _, order := range orders {
 		holder := w.holder()
 		tried := map[int]bool{}
 		var hanging []*hang.Hung

@@ -1,7 +1,6 @@
 // Package e2e proves, with real packets between the namespaces of a lab, what
-// Sallyport promises. Each test says in its name which promise. Where a failover, a hand-over
-// or the fence is looked at, a test has the machine to itself; where only what happens
-// counts, and not when, it is parallel, with gateways that are unhurried.
+// Sallyport promises. Each test says in its name which promise. Tests are parallel,
+// but for those that load the machine or need it to themselves.
 package e2e
 
 import (
