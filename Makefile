@@ -42,7 +42,7 @@ test: root deps build ## Run all tests that need no Kubernetes (root: they make 
 	$(GO) list -test -export $(UNITS) ./e2e > /dev/null
 	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test \
 	  '--not-run=what needs Kubernetes (make e2e), and variants, load and the other long checks (make test-all, make touched)' \
-	  -vet=off -p=4 $(UNITS) -- -vet=off -count=1 -parallel=$(LABS) -short '-skip=^TestMany' ./e2e
+	  -vet=off -p=6 $(UNITS) -- -vet=off -count=1 -parallel=$(LABS) -short '-skip=^TestMany' ./e2e
 
 # Where the programs of the test cluster are; they are downloaded by micromamba, or else built, once.
 KUBERNETES = programs=$$($(BIN)/cluster bin $(if $(NEIGHBOURS),--neighbours)) && \

@@ -11,7 +11,7 @@
 - name: variants
   proves: the promises of the labs hold in the other circumstances, too, such as IPv6, other masquerades and clients, and the way back from an upgrade
   run: >-
-    SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=6
+    SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=7
     "-run=^($(awk -F'[ (]' '/^func / {name = $2} / variants\(/ {print name}' e2e/*_test.go | paste -sd'|'))$" ./e2e
   minutes: 3
   packages: [./flows/..., ./fastpath/tcx, ./netfilter/..., ./proxy/..., ./gateway]
@@ -24,7 +24,7 @@
 - name: slowpath
   proves: the tests of packets pass with --fast-path=false, too
   run: >-
-    SALLYPORT_FAST_PATH=false SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=6
+    SALLYPORT_FAST_PATH=false SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=7
     "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/path_*test.go e2e/families_test.go | cut -c6- | paste -sd'|'))$" ./e2e
   minutes: 2
   packages: [./steer, ./snat, ./netfilter/..., ./tunnel/..., ./fastpath/...]

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -376,16 +377,16 @@ var ailments = []ailment{
 // TestWhatIsWrongIsNamed by status, doctor and trace, and by none of them before and after.
 func TestWhatIsWrongIsNamed(t *testing.T) {
 	t.Parallel()
-	parts := make([][]ailment, 6) // each in a lab of its own, for together they take longest of all
+	parts := make([][]ailment, 3) // each in a lab of its own, for together they take longest of all
 	for i, a := range ailments {
 		parts[i%len(parts)] = append(parts[i%len(parts)], a)
 	}
+	// Parallel subtests would begin after all other tests, and end long after them.
+	var all sync.WaitGroup
 	for i, some := range parts {
-		t.Run(fmt.Sprintf("part %d", i+1), func(t *testing.T) {
-			t.Parallel()
-			wrongIsNamed(t, some)
-		})
+		all.Go(func() { t.Run(fmt.Sprintf("part %d", i+1), func(t *testing.T) { wrongIsNamed(t, some) }) })
 	}
+	all.Wait()
 }
 
 // suffers gives a problem of a route, if a gateway or the sick node's agent has one.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -28,16 +29,21 @@ type lan struct {
 	hosts []*netns.NS
 }
 
+var lansMade atomic.Int32
+
+// newLAN makes the test a parallel one: members mostly wait for each other.
 func newLAN(t *testing.T, hosts int) *lan {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root for network namespaces")
 	}
-	l := &lan{t: t, wire: newNS(t, "spg-lan")}
+	t.Parallel()
+	prefix := fmt.Sprint("spg", lansMade.Add(1))
+	l := &lan{t: t, wire: newNS(t, prefix+"-lan")}
 	l.run(l.wire, "ip", "link", "add", "br0", "type", "bridge")
 	l.run(l.wire, "ip", "link", "set", "br0", "up")
 	for i := range hosts {
-		ns := newNS(t, fmt.Sprintf("spg-%d", i))
+		ns := newNS(t, fmt.Sprintf("%s-%d", prefix, i))
 		l.hosts = append(l.hosts, ns)
 		port := fmt.Sprintf("port%d", i)
 		l.run(l.wire, "ip", "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", ns.Name)
