@@ -13,7 +13,7 @@ VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.8.0
 VERSION   ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 FUZZTIME  ?= 10s
 # Which scenarios of e2e/k8s are run, as a pattern of go test.
-SCENARIOS ?= ^TestInstallToUninstall$$
+SCENARIOS ?= ^TestInstallToUninstall$$|^TestDifferencesOfRights
 # How many labs stand at a time.
 LABS      ?= 7
 # All targets compile alike, so that what one has compiled is there for the next.

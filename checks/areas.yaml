@@ -59,6 +59,17 @@
   run: make scenarios SCENARIOS=TestPartnersByName NEIGHBOURS=1
   minutes: 5
   packages: [./names/..., ./agent]
+- name: proxy
+  proves: a pod on its node's network and a machine outside leave by the VIP, through the chart's proxy
+  run: make scenarios SCENARIOS=TestProxy
+  minutes: 4
+  packages: [./proxy/...]
+  files: [charts]
+- name: cluster
+  proves: the nodes of the test cluster die as real ones do and leave nothing; its image follows the Dockerfile
+  run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) bin/checks test -vet=off -count=1 ./e2e/cluster
+  minutes: 2
+  files: [e2e/cluster, Dockerfile]
 - name: boot
   proves: after a boot no pod starts before its node has its rules; kubelet, API server and etcd come and go
   run: make scenarios SCENARIOS='^(TestBoot|TestFaults)$$'

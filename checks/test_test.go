@@ -123,6 +123,32 @@ func TestEveryFolderHasAnArea(t *testing.T) {
 	}
 }
 
+// Scenarios are chosen by name, so a new one is run by nobody until it is named.
+func TestEveryScenarioIsRun(t *testing.T) {
+	t.Chdir("..")
+	makefile, err := os.ReadFile("Makefile")
+	if err != nil {
+		t.Fatal(err)
+	}
+	chosen := regexp.MustCompile(`(?m)^SCENARIOS \?= .*`).FindString(string(makefile)) + string(areasFile)
+	named := append(regexp.MustCompile(`Test\w+`).FindAllString(chosen, -1), "TestMain", "TestOnAClusterThatExists")
+	files, err := filepath.Glob("e2e/k8s/*_test.go")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no scenarios: %v", err)
+	}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, found := range regexp.MustCompile(`(?m)^func (Test\w+)`).FindAllStringSubmatch(string(text), -1) {
+			if !slices.ContainsFunc(named, func(start string) bool { return strings.HasPrefix(found[1], start) }) {
+				t.Errorf("%s: nothing runs %s: give it an area in checks/areas.yaml", file, found[1])
+			}
+		}
+	}
+}
+
 func TestAnAreaIsGivenOnlyItsOwnPackages(t *testing.T) {
 	t.Chdir("..")
 	areas, err := readAreas()
