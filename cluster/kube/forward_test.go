@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -55,7 +56,12 @@ func forwarder(t *testing.T, answer http.HandlerFunc) *Forwarder {
 		answer(w, r)
 	}))
 	t.Cleanup(server.Close)
-	f, err := NewForwarder(&rest.Config{Host: server.URL, BearerToken: "secret"})
+	// As the programs do: the first connect sets client-go's logger, which a forward reads.
+	client, err := connect(&rest.Config{Host: server.URL, BearerToken: "secret"}, "test", slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := NewForwarder(client.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
