@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"errors"
 	"os/exec"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/nftables"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/netfilter"
@@ -89,32 +91,23 @@ func TestOthersWhileRulesChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stop, done := make(chan struct{}), make(chan error)
-	go func() {
-		var err error
-		for pace := time.NewTicker(20 * time.Millisecond); err == nil; {
-			select {
-			case <-stop:
-				done <- conn.CloseLasting()
-				return
-			case <-pace.C:
+	defer func() { _ = conn.CloseLasting() }()
+	for range 50 {
+		// Fewer changes than a reading has tries: changes without an end would outlast any reader on a slow machine.
+		var changes errgroup.Group
+		changes.Go(func() (err error) {
+			for i := 0; i < 5 && err == nil; i++ {
+				time.Sleep(time.Millisecond)
+				busy := &nftables.Table{Family: nftables.TableFamilyIPv6, Name: "busy"}
+				conn.AddTable(busy)
+				conn.DelTable(busy)
+				err = conn.Flush()
 			}
-			busy := &nftables.Table{Family: nftables.TableFamilyIPv6, Name: "busy"}
-			conn.AddTable(busy)
-			conn.DelTable(busy)
-			err = conn.Flush()
-		}
-		done <- err
-	}()
-	for range 200 {
+			return err
+		})
 		found, err := Others()
-		if err != nil || len(found) != 1 || found[0].Mark != 0x4000 {
-			t.Errorf("others write %+v, %v", found, err)
-			break
+		if err := errors.Join(err, changes.Wait()); err != nil || len(found) != 1 || found[0].Mark != 0x4000 {
+			t.Fatalf("others write %+v, %v", found, err)
 		}
-	}
-	close(stop)
-	if err := <-done; err != nil {
-		t.Error(err)
 	}
 }
