@@ -13,7 +13,7 @@
   run: >-
     SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=7
     "-run=^($(awk -F'[ (]' '/^func / {name = $2} / variants\(/ {print name}' e2e/*_test.go | paste -sd'|'))$" ./e2e
-  minutes: 3
+  minutes: 2
   packages: [./flows/..., ./fastpath/tcx, ./netfilter/..., ./proxy/..., ./gateway]
   files: [e2e/lab]
 - name: load
@@ -51,7 +51,7 @@
 - name: cni
   proves: flannel, Calico, MetalLB, an ingress controller and each mode of kube-proxy beside us; partners call back
   run: make scenarios SCENARIOS='^(TestOtherCNIs|TestMetalLB)$$' NEIGHBOURS=1
-  minutes: 26
+  minutes: 14
   packages: [./steer, ./snat, ./netfilter/..., ./tunnel/..., ./vip/...]
   files: [e2e/cluster, e2e/k8s/callbacks_test.go]
 - name: names
@@ -62,18 +62,18 @@
 - name: proxy
   proves: a pod on its node's network and a machine outside leave by the VIP, through the chart's proxy
   run: make scenarios SCENARIOS=TestProxy
-  minutes: 4
+  minutes: 2
   packages: [./proxy/...]
   files: [charts]
 - name: cluster
   proves: the nodes of the test cluster die as real ones do and leave nothing; its image follows the Dockerfile
   run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) bin/checks test -vet=off -count=1 ./e2e/cluster
-  minutes: 2
+  minutes: 1
   files: [e2e/cluster, Dockerfile]
 - name: boot
   proves: after a boot no pod starts before its node has its rules; kubelet, API server and etcd come and go
   run: make scenarios SCENARIOS='^(TestBoot|TestFaults)$$'
-  minutes: 8
+  minutes: 7
   packages: [./cmd/sallyport-cni, ./agent/gate]
   files: [e2e/k8s]
 - name: waves
@@ -84,7 +84,7 @@
 - name: synretry
   proves: a connection begun in the gap of a failover waits 0.1 s, in containers too
   run: make scenarios SCENARIOS=TestSYNRetry
-  minutes: 4
+  minutes: 1
   packages: [./fastpath/sockops]
 - name: bpf
   proves: the BPF programs are what the pinned compiler makes of their sources
@@ -99,7 +99,7 @@
 - name: scale
   proves: 20,000 pods in the API server cost agents and gateways what they should
   run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) bin/checks test -vet=off -count=1 -run '^TestMany' ./e2e/kube
-  minutes: 3
+  minutes: 2
   packages: [./cluster/kube, ./cluster/objects]
   files: [e2e/kube]
 - name: vulnerabilities
