@@ -297,7 +297,9 @@ func TestAnotherListOfVIPsIsRolledOut(t *testing.T) {
 // holder keeps what it had for as long as a standby does.
 func TestStandbysGoOnWithoutASnapshot(t *testing.T) {
 	t.Parallel()
-	w := start(t, lab.Options{GatewayArgs: unhurried})
+	// A lab of its own: a connection of an earlier test that ends within the hand-over rightly costs a snapshot.
+	w := newWorld(t, lab.Options{Everyday: true})
+	w.begin()
 	holder := w.holder()
 	w.seenEventually(selected(1), partner, theVIP)
 	idle := w.talk(selected(1), 23000)
