@@ -134,7 +134,6 @@ func TestABanEndsWhatGoesBesideNetfilter(t *testing.T) {
 	t.Parallel()
 	for _, f := range variants(1, families) {
 		t.Run(f.name, func(t *testing.T) {
-			t.Parallel()
 			w := startFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, AgentArgs: fastPath, GatewayArgs: fastPath}, []side{f})
 			w.bans(f)
 		})
