@@ -91,7 +91,6 @@ func TestOthersWhileRulesChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = conn.CloseLasting() }()
 	for range 50 {
 		// Fewer changes than a reading has tries: changes without an end would outlast any reader on a slow machine.
 		var changes errgroup.Group
@@ -109,5 +108,8 @@ func TestOthersWhileRulesChange(t *testing.T) {
 		if err := errors.Join(err, changes.Wait()); err != nil || len(found) != 1 || found[0].Mark != 0x4000 {
 			t.Fatalf("others write %+v, %v", found, err)
 		}
+	}
+	if err := conn.CloseLasting(); err != nil {
+		t.Error(err)
 	}
 }
