@@ -22,7 +22,6 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/released"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // The cluster's DNS of these tests is on the last node, behind a Service as everywhere.
@@ -423,57 +422,66 @@ func TestAnAgentThatKnowsNoHostsIsNamed(t *testing.T) {
 	})
 }
 
-// TestManyNamesCostMicroseconds of a selected pod's question for any other name, and nobody else's anything. It measures
-// processor time: to send, a packet goes all the way to the name server's socket in the sender's own.
+// TestManyNamesCostMicroseconds: with 500 names that begin as its own does, a selected pod's question for any other name
+// costs about as much as another pod's. It measures processor time: to send, a packet goes all the way to the name
+// server's socket in the sender's own.
 func TestManyNamesCostMicroseconds(t *testing.T) {
 	t.Parallel()
+	const names, questions, rounds = 500, 500, 41
+	name := func(i int) string { return fmt.Sprintf("api.p%03d.example", i) }
 	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())
 	w.begin()
-	text, err := new(dns.Msg).SetQuestion("www.other.example.", dns.TypeA).Pack()
-	w.must(err)
 	pods := []string{selected(2), unselected(2)}
 	var conns []net.Conn
 	for _, pod := range pods {
 		conns = append(conns, w.resolver(pod, "udp").conn)
 	}
-	const questions, rounds = 2000, 9
-	cost := func(names int) (microseconds [2]float64) {
-		spec := byHost
-		for i := 0; i < names; i++ {
-			spec += fmt.Sprintf("- {host: h%d.partner.example}\n", i)
-			if i%100 == 99 { // a route has 128 destinations at most
-				w.must(w.Manifests.WriteRoute(fmt.Sprintf("more-%d", i), spec))
-				spec = strings.SplitAfter(byHost, "destinations:\n")[0]
-			}
-		}
-		w.await(func() error {
-			rules, err := w.Exec(lab.NodeName(2), "nft", "list", "table", "ip", steer.TableName)
-			if n := strings.Count(rules, "ct zone set 52") - 1; err == nil && n < names {
-				err = fmt.Errorf("%d names are compared with", n)
-			}
-			return err
-		})
-		var all [2][]float64
+	// The one that is compared longest: it differs from a route's name in its last letter.
+	text, err := new(dns.Msg).SetQuestion(strings.TrimSuffix(name(names-1), "e")+"x.", dns.TypeA).Pack()
+	w.must(err)
+	// ratio is the median of short rounds that take turns, since the host's speed changes within seconds.
+	ratio := func(when string) float64 {
+		var own, ratios []float64
 		for range rounds {
+			var took [2]float64
 			for i, c := range conns {
-				all[i] = append(all[i], spent(t, func() {
+				took[i] = spent(t, func() {
 					for range questions {
 						_, _ = c.Write(text) // answers are left where they are
 					}
-				})/questions)
+				})
 			}
+			own, ratios = append(own, took[0]/questions), append(ratios, took[0]/took[1])
 		}
-		for i := range all {
-			slices.Sort(all[i])
-			microseconds[i] = all[i][rounds/2]
-		}
-		return microseconds
+		slices.Sort(own)
+		slices.Sort(ratios)
+		t.Logf("%s: a selected pod's question takes %.1f µs of a processor, %.2f times as much as another pod's", when, own[rounds/2], ratios[rounds/2])
+		return ratios[rounds/2]
 	}
-	few, many := cost(0), cost(500)
-	t.Logf("µs of a processor for a question, medians of %d rounds: selected pod %.1f with 2 names, %.1f with 500; other pod %.1f and %.1f", rounds, few[0], many[0], few[1], many[1])
-	if more := many[0] - few[0]; more > 20 {
-		t.Errorf("500 names cost a question %.1f µs", more)
+	few := ratio("2 names")
+	routes := "payments"
+	for first := 0; first < names; first += 100 { // a route has 128 destinations at most
+		spec := byHost
+		for i := first; i < first+100; i++ {
+			spec += fmt.Sprintf("- {host: %s}\n", name(i))
+		}
+		route := fmt.Sprint("more-", first)
+		w.must(w.Manifests.WriteRoute(route, spec))
+		routes += "," + route
+	}
+	w.must(w.Annotate(selected(2), routes))
+	pod := w.resolver(selected(2), "udp").lossy()
+	for i := range names { // that have no address: the agent says SERVFAIL, the cluster's DNS NXDOMAIN
+		w.await(func() error {
+			if got := pod.addresses(strings.ToUpper(name(i))); got != "SERVFAIL" {
+				return fmt.Errorf("%s is %s", name(i), got)
+			}
+			return nil
+		})
+	}
+	if many := ratio("500 names"); many > 1.5*few {
+		t.Errorf("500 names make a question cost %.2f times as much as 2 do", many/few)
 	}
 }
 
@@ -482,11 +490,11 @@ func spent(t *testing.T, do func()) float64 {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	now := func() float64 {
-		var u unix.Rusage
-		if err := unix.Getrusage(unix.RUSAGE_THREAD, &u); err != nil {
+		var used unix.Timespec
+		if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &used); err != nil {
 			t.Fatal(err)
 		}
-		return float64(u.Utime.Nano()+u.Stime.Nano()) / 1000
+		return float64(used.Nano()) / 1000
 	}
 	began := now()
 	do()

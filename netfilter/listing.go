@@ -178,8 +178,8 @@ func actionText(a Action) string {
 		return "dnat by " + a.By
 	case Divert:
 		return "divert to " + a.To.String()
-	case GotoByLabel:
-		return fmt.Sprintf("by the length of the label at %d", a.At) + numbered(a.To)
+	case GotoByByte:
+		return fmt.Sprintf("goto by the byte at %d", a.At) + numbered(a.To)
 	case GotoBySource:
 		return "goto by source" + addressed(a)
 	case GotoByDestination:

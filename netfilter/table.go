@@ -5,6 +5,7 @@ package netfilter
 import (
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // Table is everything one program wants in one address family. An applier makes
@@ -128,6 +129,14 @@ type Question struct {
 	At   int
 }
 
+// Wire returns the name as a question has it (RFC 1035, 3.1): each label after its length, then a zero.
+func (q Question) Wire() (name []byte) {
+	for label := range strings.SplitSeq(q.Name, ".") {
+		name = append(append(name, byte(len(label))), label...)
+	}
+	return append(name, 0)
+}
+
 // Protocols is a choice of transport protocols by their IANA names in lower case:
 // one of "tcp", "udp", "sctp", "icmp", "icmpv6".
 type Protocols []string
@@ -200,9 +209,9 @@ type (
 	DNAT struct{ By string }
 	// Divert sends a new connection to an address of this host.
 	Divert struct{ To netip.AddrPort }
-	// GotoByLabel reads the length of the DNS label At bytes after the start of the transport header, and continues in
-	// the chain that To names for that length. If To names none, the packet goes on to the next rule.
-	GotoByLabel struct {
+	// GotoByByte reads the byte At bytes after the start of the transport header, and continues in the chain that To
+	// names for its value. If To names none, the packet goes on to the next rule.
+	GotoByByte struct {
 		At int
 		To map[int]string
 	}
@@ -253,7 +262,7 @@ func (NoTrack) action()           {}
 func (SNAT) action()              {}
 func (DNAT) action()              {}
 func (Divert) action()            {}
-func (GotoByLabel) action()       {}
+func (GotoByByte) action()        {}
 func (GotoBySource) action()      {}
 func (GotoByDestination) action() {}
 func (GotoByMark) action()        {}

@@ -94,7 +94,7 @@ func chainsOf(a Action) []string {
 	switch a := a.(type) {
 	case Goto:
 		return []string{a.Chain}
-	case GotoByLabel:
+	case GotoByByte:
 		return slices.Collect(maps.Values(a.To))
 	case GotoBySource:
 		return slices.Collect(maps.Values(a))

@@ -1,10 +1,8 @@
 package steer
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
 	nf "github.com/sallyport/sallyport/netfilter"
@@ -21,9 +19,8 @@ const (
 )
 
 const (
-	named          = "named" // set of the pods that have a route with a host name
-	dnsPort        = 53
-	maxLabelLength = 63 // in bytes (RFC 1035, 2.3.4)
+	named   = "named" // set of the pods that have a route with a host name
+	dnsPort = 53
 )
 
 // Questions diverts the pods' DNS queries for routes' names, and no others, to the node's agent. Resolvers ask for many
@@ -70,14 +67,9 @@ func (q Questions) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 		{"tcp-timed", nf.Match{Protocol: tcp, TCPHeader: 32}, 32 + 2, nf.Rule{Count: AskedByTCP, Action: nf.Reset{}}},
 	} {
 		const header = 12
-		lengths, of := byLength(hosts, by.text+header, "asked-"+by.name)
-		for i := range of {
-			for n := range of[i].Rules {
-				r := &of[i].Rules[n]
-				r.Match.Protocol, r.Count, r.Action = by.match.Protocol, by.rule.Count, by.rule.Action
-			}
-		}
-		asked.Rules = append(asked.Rules, nf.Rule{Match: by.match, Action: nf.GotoByLabel{At: by.text + header, To: lengths}})
+		by.rule.Match.Protocol = by.match.Protocol
+		first, of := search(hosts, by.text+header, "asked-"+by.name, by.rule)
+		asked.Rules = append(asked.Rules, nf.Rule{Match: by.match, Action: first})
 		chains = append(chains, of...)
 	}
 	port := nf.Ports{First: q.At.Port(), Last: q.At.Port()}
@@ -100,27 +92,4 @@ func (q Questions) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 		}},
 		asking, asked,
 	), chains...)
-}
-
-// byLength groups the names by the length of their first label, one chain for each length, so that a query is compared
-// with only a few names. A wildcard is in every chain.
-func byLength(hosts []string, at int, prefix string) (lengths map[int]string, chains []nf.Chain) {
-	lengths = map[int]string{}
-	for n := 1; n <= maxLabelLength; n++ {
-		c := nf.Chain{Name: fmt.Sprintf("%s-%d", prefix, n)}
-		for _, host := range hosts {
-			asks := nf.Question{Name: host, At: at}
-			behind, wild := strings.CutPrefix(host, "*.")
-			if wild {
-				asks = nf.Question{Name: behind, At: at + 1 + n}
-			} else if strings.IndexByte(host, '.') != n {
-				continue
-			}
-			c.Rules = append(c.Rules, nf.Rule{Match: nf.Match{Asks: &asks}})
-		}
-		if len(c.Rules) > 0 {
-			lengths[n], chains = c.Name, append(chains, c)
-		}
-	}
-	return lengths, chains
 }

@@ -94,10 +94,6 @@ func TestQuestions(t *testing.T) {
 		t.Error(err)
 	}
 	golden(t, "testdata/questions.txt", table.Listing())
-	lengths, chains := byLength([]string{"api.partner.example", "*.pay.example"}, 20, "asked")
-	if len(lengths) != maxLabelLength || len(chains) != maxLabelLength || len(chains[2].Rules) != 2 || *chains[62].Rules[0].Match.Asks != (nf.Question{Name: "pay.example", At: 20 + 1 + 63}) {
-		t.Errorf("a wildcard is looked for behind labels of %d lengths: %v", len(lengths), chains[62])
-	}
 	none := nf.Table{Name: TableName}
 	if questions.Into(&none, plan(), node()); len(none.Chains) > 0 {
 		t.Errorf("without a host there are %d chains", len(none.Chains))

@@ -3,7 +3,6 @@ package nft
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/sallyport/sallyport/netfilter"
 )
@@ -11,15 +10,10 @@ import (
 // maxCompareBytes is the most bytes that the kernel compares in one expression.
 const maxCompareBytes = 16
 
-// question returns the matches for a name in DNS wire format (RFC 1035, 3.1): each label after its length, then a zero.
+// question returns the matches for a name, in any letter case.
 func question(q netfilter.Question) (parts []string) {
-	var name []byte
-	for label := range strings.SplitSeq(q.Name, ".") {
-		name = append(append(name, byte(len(label))), label...)
-	}
-	name = append(name, 0)
 	at := q.At
-	for part := range slices.Chunk(name, maxCompareBytes) {
+	for part := range slices.Chunk(q.Wire(), maxCompareBytes) {
 		mask := make([]byte, len(part))
 		for i, b := range part {
 			if mask[i] = 0xff; 'a' <= b && b <= 'z' { // never a length byte, which is 63 at most

@@ -142,7 +142,7 @@ func (w *wanted) action(a netfilter.Action) (string, error) {
 		return spreadRule(w.family, answersMap(a.By)), nil
 	case netfilter.Divert:
 		return "dnat to " + a.To.String(), nil
-	case netfilter.GotoByLabel:
+	case netfilter.GotoByByte:
 		return gotoBy(fmt.Sprintf("@th,%d,8", 8*a.At), "%d", a.To), nil
 	case netfilter.GotoBySource:
 		return gotoBy(w.family.String()+" saddr", "%s", a), nil
