@@ -25,7 +25,7 @@ import (
 
 // The most that a tenant can cost.
 const (
-	mostDelay  = time.Second // of another's new pod, in a program that has one processor
+	mostCopies = 1 // another's new pod waits for no longer than so many copies of the changed pods take
 	mostMemory = 100 << 20
 )
 
@@ -83,7 +83,7 @@ func TestATenantCostsOthersNothing(t *testing.T) {
 
 	before := inUse()
 	const pods, changes, between = 300, 1000, 100
-	var delays []time.Duration
+	var waited, copying time.Duration
 	var kept []int64
 	for first := 0; first < changes; first += between {
 		var worst []*corev1.Pod
@@ -92,6 +92,10 @@ func TestATenantCostsOthersNothing(t *testing.T) {
 		}
 		name := fmt.Sprint("behind-", first)
 		begun := worked(t)
+		worst[0].DeepCopy() // one of each kind
+		worst[1].DeepCopy()
+		copying += (worked(t) - begun) * between / 2
+		begun = worked(t)
 		for _, p := range worst {
 			if err := s.pods.Update(p); err != nil {
 				t.Fatal(err)
@@ -102,13 +106,14 @@ func TestATenantCostsOthersNothing(t *testing.T) {
 		}
 		for <-known != name {
 		}
-		delays = append(delays, worked(t)-begun)
+		waited += worked(t) - begun
 		worst = nil
 		kept = append(kept, int64(inUse()-before))
 	}
-	t.Logf("behind %d changes each, new pods are known after %v of a processor; kept are %d bytes", between, delays, kept)
-	if longest := slices.Max(delays); longest > mostDelay {
-		t.Errorf("another's new pod waits for %v", longest)
+	copies := waited.Seconds() / copying.Seconds()
+	t.Logf("behind %d changes, a new pod is known after %v of a processor, or %.1f copies; kept are %d bytes", between, waited*between/changes, copies, kept)
+	if copies > mostCopies {
+		t.Errorf("another's new pod waits for as long as %.1f copies take", copies)
 	}
 	if most := slices.Max(kept); most > mostMemory {
 		t.Errorf("%d MB are kept for one namespace", most>>20)

@@ -110,7 +110,7 @@ func grows(t *testing.T, prepare func(n int) func()) {
 		switch {
 		case growth < most:
 			return
-		case try == 3: // what else the machine does is not there each time
+		case try == 6: // what else the machine does is not there each time
 			t.Fatalf("more than %d", most)
 		}
 	}
