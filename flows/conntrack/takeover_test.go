@@ -98,10 +98,18 @@ func TestInsertedConnectionIsLiberalAboutWindows(t *testing.T) {
 			pod, srv := l.connect(podA, 0)
 			l.insert(l.b, c.create, l.entry(l.a, pod))
 			l.route(l.b)
-			err := bulk(srv, pod)
-			n := l.invalid(l.b)
-			t.Logf("%d packets were invalid, transfer: %v", n, err)
-			if (n > 0) != c.invalid || (!c.invalid && err != nil) {
+			done := make(chan error, 1)
+			go func() { done <- bulk(srv, pod) }()
+			// A transfer that loses packets backs off for minutes, so the first invalid one ends it.
+			await.Until(t, func() error {
+				if len(done) == 0 && l.invalid(l.b) == 0 {
+					return errors.New("the transfer is under way")
+				}
+				return nil
+			})
+			_ = pod.Close()
+			_ = srv.Close()
+			if err, n := <-done, l.invalid(l.b); (n > 0) != c.invalid || (!c.invalid && err != nil) {
 				t.Errorf("%d packets were invalid, transfer %v; want invalid ones: %t", n, err, c.invalid)
 			}
 		})
