@@ -30,7 +30,6 @@ func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 		{name: "stopped, and told before the crash", away: stopped, back: continued, follows: true},
 	}) {
 		t.Run(way.name, func(t *testing.T) {
-			t.Parallel()
 			w := start(t, lab.Options{TwoNetworks: true, GatewayArgs: []string{"--timing", election.ForTests}})
 			w.watchARP()
 			first := w.holder()
@@ -142,7 +141,6 @@ func TestGatewaysMayChangePlaces(t *testing.T) {
 	t.Parallel()
 	for _, dies := range variants(1, []string{"the holder and a standby", "both standbys"}) {
 		t.Run(dies, func(t *testing.T) {
-			t.Parallel()
 			w := newWorld(t, lab.Options{GatewayArgs: slices.Concat(unhurried, []string{"--members", "gw-1,gw-2,gw-3"})})
 			named := map[int]int{}
 			start := func(j, n int) {

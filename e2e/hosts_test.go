@@ -219,7 +219,7 @@ func (w *world) connect(pod string, to netip.Addr, timeout time.Duration) (strin
 
 func TestAPartnerByItsName(t *testing.T) {
 	t.Parallel()
-	w, z := hosts(t, lab.Options{}, byHost)
+	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())
 	z.Set("www.other.example", "198.51.100.1")
 	z.Set("eu1.pay.example", lab.PublicAddr.String())
@@ -295,7 +295,7 @@ func TestAPartnerByItsName(t *testing.T) {
 func TestAPartnerOfBothFamiliesByItsName(t *testing.T) {
 	t.Parallel()
 	spec := strings.Replace(byHost, "vip: 192.0.2.10", fmt.Sprintf("vips: [%q, %q]", theVIP, theVIP6), 1)
-	w, z := hosts(t, lab.Options{VIPs: []netip.Addr{theVIP, theVIP6}}, spec+"- {host: partner.shop.svc.cluster.local}\n")
+	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}, VIPs: []netip.Addr{theVIP, theVIP6}}, spec+"- {host: partner.shop.svc.cluster.local}\n")
 	at := map[string]netip.Addr{theHost: partner, "eu1.pay.example": partner, "partner.shop.svc.cluster.local": lab.PublicAddr}
 	for name, addr := range at {
 		z.Set(name, addr.String(), lab.Twin(addr).String())
@@ -405,7 +405,7 @@ func TestNoPacketToAPartnersNewAddressWithAWrongSource(t *testing.T) {
 func TestAnAgentThatKnowsNoHostsIsNamed(t *testing.T) {
 	t.Parallel()
 	old := released.Program(t)
-	w, z := hosts(t, lab.Options{IPv4Only: true}, byHost)
+	w, z := hosts(t, lab.Options{IPv4Only: true, GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())
 	w.begin()
 	holder := w.holder()

@@ -374,7 +374,6 @@ func TestEvenReplicasAreAllowedAndWarnedOf(t *testing.T) {
 		{[]int{1, 2, 3, 4}, []string{"Gateway n1", "--replicas 4 survives the loss of 1", "run an odd number"}},
 	}) {
 		t.Run(fmt.Sprint(len(c.gateways)), func(t *testing.T) {
-			t.Parallel()
 			w := start(t, lab.Options{Nodes: len(c.gateways), GatewayNodes: c.gateways, PodsPerNode: 1})
 			w.says(lab.Gateway, 1, c.words...)
 			w.seenEventually(selected(1), partner, theVIP)

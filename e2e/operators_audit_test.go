@@ -156,7 +156,6 @@ func TestThePartnersViewIsOnRecord(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []string{"power cut", "handover"} {
 		t.Run(fault, func(t *testing.T) {
-			t.Parallel()
 			w := newAuditor(t, lab.Options{GatewayArgs: alone.GatewayArgs}, "c.jsonl", nil, "--audit-start")
 			holder := w.holder()
 			rest := w.Others(holder)

@@ -257,8 +257,7 @@ func TestAnAddressIsWorthNothingOnceItsPodIsGone(t *testing.T) {
 	t.Parallel()
 	for name, routed := range map[string]bool{"bridge": false, "route": true} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t, lab.Options{GatewayArgs: unhurried})
+			w := newWorld(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}})
 			if routed { // before an agent has seen it elsewhere: such a move takes ten seconds
 				w.must(w.RoutePod(selected(2)))
 			}

@@ -85,7 +85,6 @@ func TestRoutesLookBehindServices(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"nftables", "iptables"} {
 		t.Run(mode, func(t *testing.T) {
-			t.Parallel()
 			w := start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, GatewayArgs: unhurried, AgentArgs: fastPath})
 			w.serve(1, 6443)
 			w.proxy(2, mode,

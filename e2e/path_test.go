@@ -35,7 +35,6 @@ func TestPartnerSeesSelectedPodsAsTheVIP(t *testing.T) {
 			name += " made later"
 		}
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			w := start(t, lab.Options{Masquerade: m.way, MasqueradeLate: m.late, GatewayArgs: unhurried})
 			if m.late {
 				for j := 1; j <= w.Options.Nodes; j++ {
@@ -178,7 +177,6 @@ func TestThePartnerHearsWhatPodsTake(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T, lab.Options, []side) *world{"from the gateway": startFor, "from the node": startPlain} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			partnerHearsWhatPodsTake(start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families), 2)
 		})
 	}

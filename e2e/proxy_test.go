@@ -116,7 +116,7 @@ func (d dialing) Dial(network, addr string) (net.Conn, error) {
 // not what a cloud tells its machines, and no stranger, to whom not one packet goes.
 func TestAProxysClientsLeaveByTheVIP(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, lab.Options{IPv4Only: true})
+	w := newWorld(t, lab.Options{IPv4Only: true, GatewayNodes: []int{1}})
 	metadata := netip.MustParseAddr("169.254.169.254")
 	w.must(w.Manifests.WriteRoute("payments", "{vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 203.0.113.5/32}]}"))
 	// One that takes all there is, so that only what no route takes is left out.
