@@ -483,6 +483,23 @@ func TestManyNamesCostMicroseconds(t *testing.T) {
 	if many := ratio("500 names"); many > 1.5*few {
 		t.Errorf("500 names make a question cost %.2f times as much as 2 do", many/few)
 	}
+	branches := func() int {
+		chains, err := w.Exec(lab.NodeName(2), "nft", "list", "chains", "ip")
+		w.must(err)
+		return strings.Count(chains, "asked-udp-3-")
+	}
+	if branches() == 0 {
+		t.Error("the chains have no branches")
+	}
+	for first := 0; first < names; first += 100 {
+		w.must(w.Manifests.Remove("EgressRoute", "", fmt.Sprint("more-", first)))
+	}
+	w.await(func() error {
+		if n := branches(); n > 0 {
+			return fmt.Errorf("%d branches are left", n)
+		}
+		return nil
+	})
 }
 
 // spent is the processor time of this thread, in µs.
