@@ -14,13 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/processor"
 )
 
 // The most that a tenant can cost.
@@ -91,11 +91,11 @@ func TestATenantCostsOthersNothing(t *testing.T) {
 			worst = append(worst, large(i%pods, i))
 		}
 		name := fmt.Sprint("behind-", first)
-		begun := worked(t)
+		begun := processor.Used(t)
 		worst[0].DeepCopy() // one of each kind
 		worst[1].DeepCopy()
-		copying += (worked(t) - begun) * between / 2
-		begun = worked(t)
+		copying += (processor.Used(t) - begun) * between / 2
+		begun = processor.Used(t)
 		for _, p := range worst {
 			if err := s.pods.Update(p); err != nil {
 				t.Fatal(err)
@@ -106,7 +106,7 @@ func TestATenantCostsOthersNothing(t *testing.T) {
 		}
 		for <-known != name {
 		}
-		waited += worked(t) - begun
+		waited += processor.Used(t) - begun
 		worst = nil
 		kept = append(kept, int64(inUse()-before))
 	}
@@ -145,16 +145,6 @@ func large(pod, change int) *corev1.Pod {
 	}
 	p.Annotations = map[string]string{v1alpha1.RoutesAnnotation: names}
 	return p
-}
-
-// worked is for how long this process had a processor, which no other program on the machine makes longer.
-func worked(t *testing.T) time.Duration {
-	t.Helper()
-	var u unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 func inUse() uint64 {

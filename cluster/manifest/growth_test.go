@@ -9,9 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/sallyport/sallyport/cluster/objects"
+	"github.com/sallyport/sallyport/e2e/processor"
 )
 
 // What takes more time than its size asks for stops a gateway some day. Ten times as much, of whatever
@@ -105,7 +104,7 @@ func grows(t *testing.T, prepare func(n int) func()) {
 	one, ten := prepare(size), prepare(10*size)
 	ten() // has the memory at hand
 	for try := 1; ; try++ {
-		growth := 10 * processor(t, 1, ten).Seconds() / processor(t, 10, one).Seconds()
+		growth := 10 * spent(t, 1, ten).Seconds() / spent(t, 10, one).Seconds()
 		t.Logf("ten times as many take %.1f times as long", growth)
 		switch {
 		case growth < most:
@@ -116,18 +115,13 @@ func grows(t *testing.T, prepare func(n int) func()) {
 	}
 }
 
-// processor is the time that it works for this process.
-func processor(t *testing.T, times int, work func()) time.Duration {
+// spent is the processor time that the work takes.
+func spent(t *testing.T, times int, work func()) time.Duration {
 	t.Helper()
 	runtime.GC()
-	now := func() time.Duration {
-		var u unix.Rusage
-		must(t, unix.Getrusage(unix.RUSAGE_SELF, &u))
-		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	}
-	began := now()
+	began := processor.Used(t)
 	for range times {
 		work()
 	}
-	return now() - began
+	return processor.Used(t) - began
 }
