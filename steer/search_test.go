@@ -75,6 +75,15 @@ func TestTheHostsAreFoundAndNoOtherName(t *testing.T) {
 	})
 }
 
+func TestAWildcardIsFoundBehindALabelOfEveryLength(t *testing.T) {
+	s := newSearcher(t, []string{"api.partner.example", "*.pay.example"})
+	for n := 1; n <= 63; n++ {
+		if found, _ := s.ask(strings.Repeat("x", n) + ".pay.example"); !found {
+			t.Errorf("it is not found behind %d bytes", n)
+		}
+	}
+}
+
 func TestAQuestionMeetsFewOfManyNames(t *testing.T) {
 	for _, form := range []string{"api.p%d.example", "h%d.partner.example"} {
 		var hosts []string
