@@ -26,9 +26,9 @@ const unknownRoute = ""
 func (f *formerVIPs) follow(plan cluster.Plan) {
 	now := make(map[string][]netip.Addr, len(plan.Routes))
 	for _, r := range plan.Routes {
-		now[r.Name] = r.VIPs()
+		now[r.Name] = r.VIPs
 		for _, vip := range f.current[r.Name] {
-			if !slices.Contains(r.VIPs(), vip) {
+			if !slices.Contains(r.VIPs, vip) {
 				f.add(vip, r.Name)
 			}
 		}
@@ -94,7 +94,7 @@ func (a *Agent) restoreFormerVIPs() error {
 	saved, _ := a.view.Saved()
 	plan, _ := cluster.Build(a.local(saved), nil)
 	for _, r := range plan.Routes {
-		a.former.current[r.Name] = r.VIPs()
+		a.former.current[r.Name] = r.VIPs
 	}
 	marks, reserved, err := a.tunnel.Reserved(a.marks, a.cfg.Tunnel.Up(a.cfg.NodeIP, nil))
 	if err != nil {

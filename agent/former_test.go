@@ -29,7 +29,7 @@ func TestFormerVIPs(t *testing.T) {
 				for _, r := range strings.Fields(view) {
 					name, vip, _ := strings.Cut(r, "=")
 					addr := netip.MustParseAddr("192.0.2." + vip)
-					plan.Routes, plan.VIPs = append(plan.Routes, cluster.PlannedRoute{Name: name, VIP: addr}), append(plan.VIPs, addr)
+					plan.Routes, plan.VIPs = append(plan.Routes, cluster.PlannedRoute{Name: name, VIPs: []netip.Addr{addr}}), append(plan.VIPs, addr)
 				}
 				f.follow(plan)
 			}

@@ -201,7 +201,7 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 		}
 	}
 	return slices.DeleteFunc(problems, func(p cluster.Problem) bool {
-		return vip.IsValid() && !slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool { return r.Name == p.Object.Name && r.VIP == vip })
+		return vip.IsValid() && !slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool { return r.Name == p.Object.Name && r.VIP() == vip })
 	})
 }
 

@@ -100,7 +100,7 @@ func (a *Agent) routingProblems() (problems []cluster.Problem) {
 // destination returns a sample destination of a route that uses the way's VIP, or the zero Addr.
 func destination(routes []cluster.PlannedRoute, w tunnel.Way) netip.Addr {
 	for _, r := range routes {
-		if !slices.Contains(r.VIPs(), w.VIP) {
+		if !slices.Contains(r.VIPs, w.VIP) {
 			continue
 		}
 		for _, d := range r.Destinations {

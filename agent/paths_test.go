@@ -12,7 +12,7 @@ import (
 func TestARouteToEverywhereHasADestinationToAskAbout(t *testing.T) {
 	for vip, everywhere := range map[string]string{"192.0.2.10": "0.0.0.0/0", "2001:db8::10": "::/0"} {
 		way := tunnel.Way{Remote: tunnel.Remote{VIP: netip.MustParseAddr(vip)}}
-		route := cluster.PlannedRoute{VIP: way.VIP, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(everywhere)}}}
+		route := cluster.PlannedRoute{VIPs: []netip.Addr{way.VIP}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(everywhere)}}}
 		if to := destination([]cluster.PlannedRoute{route}, way); !to.IsGlobalUnicast() {
 			t.Errorf("of %s the kernel is asked about %s", everywhere, to)
 		}

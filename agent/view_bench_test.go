@@ -24,7 +24,7 @@ func large() cluster.Snapshot {
 	}
 	for i := range 1000 {
 		s.Routes = append(s.Routes, cluster.Route{
-			Name: fmt.Sprintf("route-%d", i), VIP: netip.MustParseAddr("192.0.2.10"),
+			Name: fmt.Sprintf("route-%d", i), VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")},
 			Destinations: []cluster.Destination{{CIDR: netip.PrefixFrom(netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)}), 32)}},
 		})
 	}

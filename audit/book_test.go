@@ -26,7 +26,7 @@ func planOf(pod string, routes ...cluster.PlannedRoute) cluster.Plan {
 	return plan
 }
 
-var audited = cluster.PlannedRoute{Name: "payments", ID: 7, VIP: theVIP, Audit: true}
+var audited = cluster.PlannedRoute{Name: "payments", ID: 7, VIPs: []netip.Addr{theVIP}, Audit: true}
 
 func sight(kind Kind, port uint16, change ...func(*Sighting)) Sighting {
 	s := Sighting{Key: KeyOf(podAddr, partner, port, 443, 6), Kind: kind, ID: 1, VIP: theVIP, Port: port, Route: 7, Replied: true}

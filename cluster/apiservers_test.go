@@ -27,7 +27,7 @@ func TestARouteThatTakesAnAPIServerOutsideOfTheNodesIsNamed(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, found := Build(Snapshot{
-				Routes:     []Route{{Name: "payments", VIP: netip.MustParseAddr("192.0.2.10"), Destinations: c.destinations}},
+				Routes:     []Route{{Name: "payments", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: c.destinations}},
 				Nodes:      []Node{{Name: "n1", Addrs: []netip.Addr{onNode.Addr()}}},
 				APIServers: c.servers,
 			}, nil)

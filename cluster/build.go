@@ -27,7 +27,7 @@ func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	}
 	plan.Peers = SortedAddrs(plan.Peers)
 	for _, r := range routes {
-		for _, vip := range r.VIPs() {
+		for _, vip := range r.VIPs {
 			plan.VIPs = append(plan.VIPs, vip)
 			if known != nil && !slices.Contains(known, vip) {
 				found.add(routeObject(r.Name), r.vipField(), UnknownVIP,
@@ -53,7 +53,7 @@ func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 
 // vipField returns the field of the spec in which the VIP is written.
 func (r *Route) vipField() string {
-	if r.Second.IsValid() {
+	if len(r.VIPs) > 1 {
 		return "spec.vips"
 	}
 	return "spec.vip"
@@ -97,7 +97,7 @@ func (r *Route) sortKey() string {
 	if r.PodSelector != nil {
 		pods = fmt.Sprint(*r.PodSelector)
 	}
-	return fmt.Sprint(r.Generation, r.VIPs(), r.NamespaceSelector, pods, r.Destinations, r.FailOpen, r.Exclusive, r.Audit)
+	return fmt.Sprint(r.Generation, r.VIPs, r.NamespaceSelector, pods, r.Destinations, r.FailOpen, r.Exclusive, r.Audit)
 }
 
 func nodesOf(all []Node, found *problems) map[string]*Node {
@@ -158,7 +158,7 @@ func planRoutes(routes []*Route, own reserved, pods []podAddr, apiServers []neti
 	planned := make([]PlannedRoute, 0, len(routes))
 	taken := make(map[uint16]bool, len(routes))
 	for _, r := range routes {
-		p := PlannedRoute{Name: r.Name, ID: routeID(r.Name, taken), Generation: r.Generation, VIP: r.VIP, Second: r.Second, Hosts: r.hosts, FailOpen: r.FailOpen, Exclusive: r.Exclusive, Audit: r.Audit}
+		p := PlannedRoute{Name: r.Name, ID: routeID(r.Name, taken), Generation: r.Generation, VIPs: r.VIPs, Hosts: r.hosts, FailOpen: r.FailOpen, Exclusive: r.Exclusive, Audit: r.Audit}
 		for i, d := range r.Destinations {
 			if d, ok := own.subtractFrom(r, i, d, pods, found); ok {
 				p.Destinations = append(p.Destinations, d)
@@ -173,7 +173,7 @@ func planRoutes(routes []*Route, own reserved, pods []podAddr, apiServers []neti
 const lastRouteID = 65535
 
 // routeID hashes the name, so that a route's ID does not depend on the other routes. If two collide, the route of lower
-// precedence takes the next free ID. Beyond 65535 routes IDs are shared: they are used only for counting.
+// precedence takes the next free ID. Beyond 65535 routes IDs are shared.
 func routeID(name string, taken map[uint16]bool) uint16 {
 	h := fnv.New32a()
 	h.Write([]byte(name))

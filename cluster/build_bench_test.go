@@ -25,7 +25,7 @@ func largeSnapshot(pods, routes int) Snapshot {
 	}
 	for i := range routes {
 		r := Route{
-			Name: fmt.Sprintf("r%d", i), VIP: netip.AddrFrom4([4]byte{192, 0, 2, byte(10 + i%8)}),
+			Name: fmt.Sprintf("r%d", i), VIPs: []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(10 + i%8)})},
 			NamespaceSelector: Selector{MatchLabels: map[string]string{"team": fmt.Sprintf("t%d", i/3%20)}},
 			Destinations: []Destination{
 				{CIDR: netip.PrefixFrom(netip.AddrFrom4([4]byte{100, byte(i >> 8), byte(i), 0}), 24), Ports: []Port{{TCP, 443, 443}}},

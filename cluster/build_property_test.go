@@ -29,7 +29,7 @@ func drawSnapshot(t *rapid.T) Snapshot {
 	}
 	var s Snapshot
 	for i := range draw("routes", 5) {
-		r := Route{Name: fmt.Sprintf("r%d", i), VIP: addr("192.0.2.1" + pick("vip", "0", "1")), NamespaceSelector: selector()}
+		r := Route{Name: fmt.Sprintf("r%d", i), VIPs: []netip.Addr{addr("192.0.2.1" + pick("vip", "0", "1"))}, NamespaceSelector: selector()}
 		if draw("dated", 1) == 0 {
 			r.Created = time.Unix(int64(draw("created", 2)), 0)
 		}
@@ -87,7 +87,7 @@ func TestBuildIgnoresTheOrderOfItsInput(t *testing.T) {
 		s := drawSnapshot(t)
 		if len(s.Routes) > 0 && rapid.Bool().Draw(t, "double") { // duplicates included
 			double := s.Routes[0]
-			double.VIP = addr("192.0.2.12")
+			double.VIPs = []netip.Addr{addr("192.0.2.12")}
 			s.Routes = append(s.Routes, double)
 		}
 		if len(s.Nodes) > 0 && rapid.Bool().Draw(t, "double") {

@@ -24,9 +24,9 @@ func pairs(kv ...string) map[string]string {
 func cluster() Snapshot {
 	return Snapshot{
 		Routes: []Route{
-			{Name: "payments", VIP: addr("192.0.2.10"), NamespaceSelector: labels("team", "checkout"),
+			{Name: "payments", VIPs: []netip.Addr{addr("192.0.2.10")}, NamespaceSelector: labels("team", "checkout"),
 				Destinations: []Destination{{CIDR: cidr("203.0.113.0/24"), Ports: []Port{{TCP, 443, 443}}}}},
-			{Name: "kyc", VIP: addr("192.0.2.11"), NamespaceSelector: labels("team", "checkout"), PodSelector: &Selector{MatchLabels: pairs("app", "kyc")},
+			{Name: "kyc", VIPs: []netip.Addr{addr("192.0.2.11")}, NamespaceSelector: labels("team", "checkout"), PodSelector: &Selector{MatchLabels: pairs("app", "kyc")},
 				Destinations: []Destination{{CIDR: cidr("198.51.100.0/24")}}},
 		},
 		Namespaces: []Namespace{{Name: "shop", Labels: pairs("team", "checkout")}, {Name: "other", Labels: pairs("team", "ops")}},
@@ -230,7 +230,7 @@ func TestBuildSharedAddress(t *testing.T) {
 func TestBuildPlan(t *testing.T) {
 	s := cluster()
 	s.Routes[0].Created = time.Unix(2, 0)
-	s.Routes = append(s.Routes, Route{Name: "zz-oldest", Created: time.Unix(1, 0), VIP: addr("192.0.2.10")})
+	s.Routes = append(s.Routes, Route{Name: "zz-oldest", Created: time.Unix(1, 0), VIPs: []netip.Addr{addr("192.0.2.10")}})
 	plan, found := Build(s, []netip.Addr{addr("192.0.2.10")})
 	wantProblems(t, found, "EgressRoute kyc: spec.vip: no gateway holds 192.0.2.11, so the route's traffic is dropped: start the gateways with --vip 192.0.2.11")
 	var names []string
@@ -339,8 +339,8 @@ func TestBuildNamesOverlaps(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := cluster()
 			s.Routes = []Route{
-				{Name: "b", VIP: addr("192.0.2.10"), Destinations: []Destination{c.b}},
-				{Name: "a", VIP: addr("192.0.2.10"), Destinations: []Destination{c.a}},
+				{Name: "b", VIPs: []netip.Addr{addr("192.0.2.10")}, Destinations: []Destination{c.b}},
+				{Name: "a", VIPs: []netip.Addr{addr("192.0.2.10")}, Destinations: []Destination{c.a}},
 			}
 			if c.bOlder {
 				s.Routes[0].Created = time.Unix(1, 0)

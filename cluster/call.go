@@ -22,7 +22,7 @@ type Call struct {
 func ExplainCall(s Snapshot, to Packet) (out Call) {
 	plan, problems := Build(s, nil)
 	for i := range s.Routes {
-		if r := &s.Routes[i]; slices.Contains(r.VIPs(), to.Dst) {
+		if r := &s.Routes[i]; slices.Contains(r.VIPs, to.Dst) {
 			out.Routes = append(out.Routes, r.Name)
 			out.From = append(out.From, r.callers(to.Protocol, to.Port)...)
 		}

@@ -16,10 +16,10 @@ func TestWhoAnswersACallAndWhyOthersDoNot(t *testing.T) {
 	hooks.Ports[0].Pods = []netip.AddrPort{netip.MustParseAddrPort("10.244.1.1:8443")}
 	view := Snapshot{
 		Routes: []Route{
-			{Name: "payments", VIP: addr("192.0.2.10"), Callbacks: []Callback{{
+			{Name: "payments", VIPs: []netip.Addr{addr("192.0.2.10")}, Callbacks: []Callback{{
 				From: []netip.Prefix{cidr("198.51.100.0/24"), cidr("2001:db8:7::/48")}, Ports: []Port{{TCP, 443, 443}},
 			}}},
-			{Name: "kyc", VIP: addr("192.0.2.11")},
+			{Name: "kyc", VIPs: []netip.Addr{addr("192.0.2.11")}},
 		},
 		Pods:     []Pod{{Namespace: "shop", Name: "web", Node: "n1", Addrs: []netip.Addr{addr("10.244.1.1")}}},
 		Nodes:    []Node{{Name: "n1", Addrs: []netip.Addr{addr("192.0.2.1")}}},

@@ -17,7 +17,7 @@ func TestCallbacksOutliveARestartWithoutTheSource(t *testing.T) {
 	four, six := netip.MustParseAddr("10.244.1.1"), netip.MustParseAddr("2001:db8:244::1")
 	before := cluster.Snapshot{
 		Routes: []cluster.Route{{
-			Name: "payments", VIP: netip.MustParseAddr("192.0.2.10"), Second: netip.MustParseAddr("2001:db8:2::10"),
+			Name: "payments", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("2001:db8:2::10")},
 			Callbacks: []cluster.Callback{{From: from, Ports: []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 444}}}},
 		}},
 		Pods:       []cluster.Pod{{Namespace: "shop", Name: "web-0", Node: "n1", Addrs: []netip.Addr{four, six}}},

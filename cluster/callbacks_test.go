@@ -27,12 +27,12 @@ func TestCallbacks(t *testing.T) {
 	view := func(services ...Service) Snapshot {
 		return Snapshot{
 			Routes: []Route{
-				{Name: "payments", VIP: addr("192.0.2.10"), Second: addr("2001:db8:2::10"), NamespaceSelector: Selector{MatchLabels: map[string]string{"team": "checkout"}},
+				{Name: "payments", VIPs: []netip.Addr{addr("192.0.2.10"), addr("2001:db8:2::10")}, NamespaceSelector: Selector{MatchLabels: map[string]string{"team": "checkout"}},
 					Callbacks: []Callback{
 						{From: ranges("198.51.100.0/24", "2001:db8:7::/48"), Ports: []Port{{TCP, 443, 443}}},
 						{From: ranges("203.0.113.0/24"), Ports: []Port{{TCP, 443, 444}, {UDP, 53, 53}}},
 					}},
-				{Name: "settlement", VIP: addr("192.0.2.10"), Callbacks: []Callback{{From: ranges("198.51.0.0/16", "192.88.99.0/24", "203.0.113.7/32"), Ports: []Port{{TCP, 443, 443}}}}},
+				{Name: "settlement", VIPs: []netip.Addr{addr("192.0.2.10")}, Callbacks: []Callback{{From: ranges("198.51.0.0/16", "192.88.99.0/24", "203.0.113.7/32"), Ports: []Port{{TCP, 443, 443}}}}},
 			},
 			Pods: []Pod{
 				{Namespace: "shop", Name: "web-0", Node: "n1", Addrs: []netip.Addr{addr("10.244.1.1"), addr("2001:db8:244::1")}},
@@ -133,7 +133,7 @@ func TestOurPortsAreNoServices(t *testing.T) {
 // The size of the look-up is the sum of a Service's ports and ranges, not their product. Lists that differ have a limit.
 func TestPortsShareTheirListOfCallers(t *testing.T) {
 	view := func(ports int, has func(callback, port int) bool) Snapshot {
-		r, s := Route{Name: "payments", VIP: addr("192.0.2.10")}, Service{Namespace: "shop", Name: "hooks", Annotation: "payments"}
+		r, s := Route{Name: "payments", VIPs: []netip.Addr{addr("192.0.2.10")}}, Service{Namespace: "shop", Name: "hooks", Annotation: "payments"}
 		for port := 1; port <= ports; port++ {
 			s.Ports = append(s.Ports, ServicePort{Protocol: TCP, Port: uint16(2 * port)})
 		}
@@ -176,7 +176,7 @@ func TestHairpin(t *testing.T) {
 	} {
 		s := Snapshot{
 			OneNode:    true,
-			Routes:     []Route{{Name: "payments", VIP: addr("192.0.2.10"), Callbacks: []Callback{{From: ranges(from), Ports: []Port{{TCP, 443, 443}}}}}},
+			Routes:     []Route{{Name: "payments", VIPs: []netip.Addr{addr("192.0.2.10")}, Callbacks: []Callback{{From: ranges(from), Ports: []Port{{TCP, 443, 443}}}}}},
 			Pods:       []Pod{{Namespace: "shop", Name: "web-0", Node: "n1", Addrs: []netip.Addr{addr("10.244.1.1")}}},
 			Namespaces: []Namespace{{Name: "shop"}},
 			Nodes:      []Node{{Name: "n1", Addrs: []netip.Addr{addr("192.0.2.1")}, PodCIDRs: ranges("10.244.1.0/24")}, {Name: "n2", PodCIDRs: ranges("10.244.2.0/24")}},

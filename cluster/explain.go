@@ -80,7 +80,7 @@ func Explain(s Snapshot, namespace, name string, packet Packet) Explanation {
 		}
 		out.Addr, out.Disputed = p.Addr, p.Disputed
 		if r, taken := plan.RouteOf(p, packet); taken {
-			out.Route, out.VIP = r.Name, r.VIP
+			out.Route, out.VIP = r.Name, r.VIPOf(namespace, name)
 		}
 	}
 	return out
@@ -142,7 +142,7 @@ func chances(s Snapshot, pod *Pod, packet Packet) []RouteVerdict {
 func vipsOf(routes []*Route) []netip.Addr {
 	var vips []netip.Addr
 	for _, r := range routes {
-		vips = append(vips, r.VIPs()...)
+		vips = append(vips, r.VIPs...)
 	}
 	return vips
 }

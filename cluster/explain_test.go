@@ -16,10 +16,10 @@ func TestExplain(t *testing.T) {
 	excepted.Except = []netip.Prefix{netip.MustParsePrefix("203.0.113.7/32")}
 	view := Snapshot{
 		Routes: []Route{
-			{Name: "payments", VIP: vip, Destinations: []Destination{excepted}},
-			{Name: "closed", VIP: vip, NamespaceSelector: team, Destinations: []Destination{to("198.51.100.0/24")}},
-			{Name: "chosen", VIP: vip, PodSelector: &Selector{MatchLabels: map[string]string{"app": "c"}}, Destinations: []Destination{to("198.51.100.0/24")}},
-			{Name: "wide", VIP: vip, Destinations: []Destination{to("0.0.0.0/0")}},
+			{Name: "payments", VIPs: []netip.Addr{vip}, Destinations: []Destination{excepted}},
+			{Name: "closed", VIPs: []netip.Addr{vip}, NamespaceSelector: team, Destinations: []Destination{to("198.51.100.0/24")}},
+			{Name: "chosen", VIPs: []netip.Addr{vip}, PodSelector: &Selector{MatchLabels: map[string]string{"app": "c"}}, Destinations: []Destination{to("198.51.100.0/24")}},
+			{Name: "wide", VIPs: []netip.Addr{vip}, Destinations: []Destination{to("0.0.0.0/0")}},
 		},
 		Namespaces: []Namespace{{Name: "ns"}, {Name: "annotated", Annotation: "payments", Annotated: true}},
 		Nodes:      []Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}}},

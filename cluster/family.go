@@ -7,7 +7,7 @@ import (
 )
 
 // Of returns the plan reduced to one address family; rules and kernel routes are always made from such a plan. The
-// routes keep their indexes, but lose the VIP and the destinations of the other family. Packets to the destinations of
+// routes keep their indexes, but lose the VIPs and the destinations of the other family. Packets to the destinations of
 // a route that is left without a VIP are blocked.
 func (p Plan) Of(v6 bool) Plan {
 	p.Pods = ofFamily(v6, p.Pods, func(p *PlannedPod) netip.Addr { return p.Addr })
@@ -18,7 +18,7 @@ func (p Plan) Of(v6 bool) Plan {
 	p.Routes = slices.Clone(p.Routes)
 	for i := range p.Routes {
 		r := &p.Routes[i]
-		r.VIP, r.Second = vipOfFamily(v6, r.VIP, r.Second), netip.Addr{}
+		r.VIPs = addrsOfFamily(v6, r.VIPs)
 		if slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.CIDR.Addr().Is6() != v6 }) {
 			r.Destinations = slices.DeleteFunc(slices.Clone(r.Destinations), func(d Destination) bool { return d.CIDR.Addr().Is6() != v6 })
 		}
@@ -28,37 +28,26 @@ func (p Plan) Of(v6 bool) Plan {
 
 // Has reports whether any route applies to the address family.
 func (p Plan) Has(v6 bool) bool {
-	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool { return len(r.Hosts) > 0 || usesFamily(v6, r.VIP, r.Second, r.Destinations) })
+	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool { return len(r.Hosts) > 0 || usesFamily(v6, r.VIPs, r.Destinations) })
 }
 
-// VIPs returns the route's one or two VIPs.
-func (r *Route) VIPs() []netip.Addr { return vipList(r.VIP, r.Second) }
+// VIP returns the route's first VIP. Its holder resolves the route's host names.
+func (r *Route) VIP() netip.Addr { return firstOf(r.VIPs) }
 
-// VIPs returns the route's one or two VIPs.
-func (r PlannedRoute) VIPs() []netip.Addr { return vipList(r.VIP, r.Second) }
+// VIP returns the route's first VIP, or the zero Addr if Plan.Of has left it none.
+func (r PlannedRoute) VIP() netip.Addr { return firstOf(r.VIPs) }
 
-func vipList(first, second netip.Addr) []netip.Addr {
-	if second.IsValid() {
-		return []netip.Addr{first, second}
+func firstOf(vips []netip.Addr) netip.Addr {
+	if len(vips) == 0 {
+		return netip.Addr{}
 	}
-	return []netip.Addr{first}
-}
-
-// vipOfFamily returns the VIP of the address family, or the zero Addr if there is none.
-func vipOfFamily(v6 bool, first, second netip.Addr) netip.Addr {
-	switch {
-	case first.IsValid() && first.Is6() == v6:
-		return first
-	case second.IsValid() && second.Is6() == v6:
-		return second
-	}
-	return netip.Addr{}
+	return vips[0]
 }
 
 // usesFamily reports whether a route steers or blocks any traffic of the address family. A route with a host name
 // always does: pods may look the name up over either family.
-func usesFamily(v6 bool, first, second netip.Addr, destinations []Destination) bool {
-	return vipOfFamily(v6, first, second).IsValid() ||
+func usesFamily(v6 bool, vips []netip.Addr, destinations []Destination) bool {
+	return len(addrsOfFamily(v6, vips)) > 0 ||
 		slices.ContainsFunc(destinations, func(d Destination) bool { return d.Host != "" || d.CIDR.Addr().Is6() == v6 })
 }
 
@@ -66,7 +55,7 @@ func addrsOfFamily(v6 bool, sorted []netip.Addr) []netip.Addr {
 	return ofFamily(v6, sorted, func(a *netip.Addr) netip.Addr { return *a })
 }
 
-// ofFamily returns one family's elements of a slice that is sorted by address, so that IPv4 comes first.
+// ofFamily returns one family's elements of a slice in which IPv4 comes first, as it does when sorted by address.
 func ofFamily[T any](v6 bool, sorted []T, addr func(*T) netip.Addr) []T {
 	first := sort.Search(len(sorted), func(i int) bool { return addr(&sorted[i]).Is6() })
 	if v6 {

@@ -19,8 +19,8 @@ func TestAPlanOfOneFamily(t *testing.T) {
 	six := []Destination{{CIDR: netip.MustParsePrefix("2001:db8:5::/48")}}
 	view := Snapshot{
 		Routes: []Route{
-			{Name: "four", VIP: addrs("192.0.2.10")[0], Destinations: everywhere},
-			{Name: "six", VIP: addrs("2001:db8:2::10")[0], Destinations: six},
+			{Name: "four", VIPs: addrs("192.0.2.10"), Destinations: everywhere},
+			{Name: "six", VIPs: addrs("2001:db8:2::10"), Destinations: six},
 		},
 		Pods: []Pod{
 			{Namespace: "a", Name: "p", Node: "n1", Annotated: true, Annotation: "four,six", Addrs: addrs("2001:db8:244::1", "10.244.1.1")},
@@ -66,8 +66,8 @@ func TestAPlanOfOneFamily(t *testing.T) {
 func TestARouteOfTwoFamilies(t *testing.T) {
 	view := Snapshot{
 		Routes: []Route{
-			{Name: "dual", VIP: addr("192.0.2.10"), Second: addr("2001:db8:2::10"), Destinations: []Destination{{CIDR: cidr("203.0.113.0/24")}, {CIDR: cidr("2001:db8:5::/48")}}},
-			{Name: "four", VIP: addr("192.0.2.11"), Destinations: []Destination{{CIDR: cidr("198.51.100.0/24")}, {CIDR: cidr("2001:db8:6::/48")}}},
+			{Name: "dual", VIPs: []netip.Addr{addr("192.0.2.10"), addr("2001:db8:2::10")}, Destinations: []Destination{{CIDR: cidr("203.0.113.0/24")}, {CIDR: cidr("2001:db8:5::/48")}}},
+			{Name: "four", VIPs: []netip.Addr{addr("192.0.2.11")}, Destinations: []Destination{{CIDR: cidr("198.51.100.0/24")}, {CIDR: cidr("2001:db8:6::/48")}}},
 		},
 		Pods:       []Pod{{Namespace: "a", Name: "p", Node: "n1", Annotated: true, Annotation: "dual,four", Addrs: []netip.Addr{addr("10.244.1.1"), addr("2001:db8:244::1")}}},
 		Namespaces: []Namespace{{Name: "a"}},
@@ -91,7 +91,7 @@ func TestARouteOfTwoFamilies(t *testing.T) {
 			t.Fatalf("pods %v for %s", part.Pods, dst)
 		}
 		r, _ := part.RouteOf(part.Pods[0], Packet{Dst: dst, Protocol: TCP, Port: 443})
-		if vip := r.VIP.String(); r.Name != c.route || r.Name != "" && vip != c.vip {
+		if vip := r.VIP().String(); r.Name != c.route || r.Name != "" && vip != c.vip {
 			t.Errorf("%s is taken by %q as %s, want %q as %s", dst, r.Name, vip, c.route, c.vip)
 		}
 	}

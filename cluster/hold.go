@@ -51,7 +51,7 @@ func NewHold(s Snapshot, node string, v6 bool, pods []Pod, ranges []netip.Prefix
 	h.Ranges = normalize(h.Ranges)
 	h.Known = addrsOfFamily(v6, SortedAddrs(AddrsOf(pods)))
 	h.Told = residents(v6, pods)
-	if slices.ContainsFunc(s.Routes, func(r Route) bool { return !r.FailOpen && usesFamily(v6, r.VIP, r.Second, r.Destinations) }) {
+	if slices.ContainsFunc(s.Routes, func(r Route) bool { return !r.FailOpen && usesFamily(v6, r.VIPs, r.Destinations) }) {
 		h.report(node, &found)
 	}
 	return h, found

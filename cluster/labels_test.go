@@ -24,7 +24,7 @@ func TestLabelsThatPodsDoNotHave(t *testing.T) {
 		{selector: Selector{MatchLabels: map[string]string{"io.cilium.k8s.policy.serviceaccount": "a"}}, want: "kubectl get pods --show-labels"},
 	} {
 		_, found := Build(Snapshot{
-			Routes:     []Route{{Name: "r", VIP: netip.MustParseAddr("192.0.2.10"), PodSelector: &c.selector}},
+			Routes:     []Route{{Name: "r", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, PodSelector: &c.selector}},
 			Namespaces: []Namespace{{Name: "shop"}}, Pods: []Pod{{Namespace: "shop", Name: "p", Labels: c.pod}},
 		}, nil)
 		if got := fmt.Sprint(found); (len(found) > 0) != (c.want != "") || !strings.Contains(got, c.want) {

@@ -13,7 +13,7 @@ func MisplacedVIPs(s Snapshot, heldThere func(vip netip.Addr, node string) bool)
 	var found problems
 	wrong := map[netip.Addr][]string{} // many routes have one VIP
 	for _, r := range s.Routes {
-		for _, vip := range r.VIPs() {
+		for _, vip := range r.VIPs {
 			if _, judged := wrong[vip]; !judged {
 				wrong[vip] = misplaced(s.Nodes, vip, heldThere)
 			}

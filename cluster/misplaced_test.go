@@ -17,7 +17,7 @@ func TestAVIPThatBelongsToSomethingElseIsNamed(t *testing.T) {
 	for vip, want := range map[string]string{
 		"192.0.2.10": "", "192.0.2.2": "192.0.2.2 is an address of Node n2", "192.0.2.32": "", "10.244.1.7": "in the pod CIDR of Node n1 (10.244.1.0/24)",
 	} {
-		found := MisplacedVIPs(Snapshot{Routes: []Route{{Name: "payments", VIP: netip.MustParseAddr(vip)}}, Nodes: nodes}, heldThere)
+		found := MisplacedVIPs(Snapshot{Routes: []Route{{Name: "payments", VIPs: []netip.Addr{netip.MustParseAddr(vip)}}}, Nodes: nodes}, heldThere)
 		switch {
 		case want == "" && len(found) > 0:
 			t.Errorf("%s: %v", vip, found)

@@ -28,7 +28,7 @@ func TestHostsAreTakenByTheirAddresses(t *testing.T) {
 	vip := addr("192.0.2.10")
 	s := Snapshot{
 		Nodes: []Node{{Name: "n1", Addrs: []netip.Addr{addr("192.0.2.1")}, PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}}},
-		Routes: []Route{{Name: "payments", VIP: vip, Destinations: []Destination{
+		Routes: []Route{{Name: "payments", VIPs: []netip.Addr{vip}, Destinations: []Destination{
 			{Host: "*.pay.example"}, {CIDR: netip.MustParsePrefix("198.51.100.0/24")}, {Host: "api.partner.example", Ports: []Port{{TCP, 443, 443}}},
 		}}},
 		Names: Names{

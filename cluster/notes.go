@@ -28,13 +28,13 @@ func Notes(s Snapshot) []Problem {
 			}
 			v6 := d.CIDR.Addr().Is6()
 			takes[v6] = true
-			if !vipOfFamily(v6, r.VIP, r.Second).IsValid() {
+			if len(addrsOfFamily(v6, r.VIPs)) == 0 {
 				shut = append(shut, d.CIDR.String())
 			}
 		}
 		if len(shut) > 0 {
 			lacks := "IPv6"
-			if r.VIP.Is6() {
+			if r.VIP().Is6() {
 				lacks = "IPv4"
 			}
 			found.add(routeObject(r.Name), "spec.destinations", OneFamily,

@@ -1,6 +1,9 @@
 package cluster
 
-import "testing"
+import (
+	"net/netip"
+	"testing"
+)
 
 func TestSelectorsThatSelectNothing(t *testing.T) {
 	labels := func(key, value string) Selector { return Selector{MatchLabels: map[string]string{key: value}} }
@@ -26,7 +29,7 @@ func TestSelectorsThatSelectNothing(t *testing.T) {
 		"nobody yet":                       {labels("team", "c"), new(labels("app", "web")), Snapshot{}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.view.Routes = []Route{{Name: "r", VIP: addr("192.0.2.10"), NamespaceSelector: c.namespaces, PodSelector: c.pods}}
+			c.view.Routes = []Route{{Name: "r", VIPs: []netip.Addr{addr("192.0.2.10")}, NamespaceSelector: c.namespaces, PodSelector: c.pods}}
 			wantProblems(t, Notes(c.view), c.want...)
 		})
 	}

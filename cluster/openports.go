@@ -89,7 +89,7 @@ func (o *opening) open() {
 	o.sources = normalize(s.Sources)
 	var vips []netip.Addr
 	for _, i := range routes {
-		vips = append(vips, sel.routes[i].VIPs()...)
+		vips = append(vips, sel.routes[i].VIPs...)
 		for _, p := range s.Ports {
 			o.openPort(i, p)
 		}
@@ -171,7 +171,7 @@ func (o *opening) openPort(route int, p ServicePort) {
 		return
 	}
 	name, id, opened := s.Namespace+"/"+s.Name, o.plan.Routes[route].ID, false
-	for _, vip := range r.VIPs() {
+	for _, vip := range r.VIPs {
 		callers := ofFamily(vip.Is6(), from, func(p *netip.Prefix) netip.Addr { return p.Addr() })
 		if len(callers) == 0 {
 			continue

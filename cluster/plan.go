@@ -35,9 +35,8 @@ type PlannedRoute struct {
 	Name string
 	// ID is 1..65535, the same on every replica that sees the same routes.
 	ID           uint16
-	Generation   int64 // of the spec that is planned
-	VIP          netip.Addr
-	Second       netip.Addr // the IPv6 one of a route that has two; see Plan.Of
+	Generation   int64        // of the spec that is planned
+	VIPs         []netip.Addr // see Route and Plan.Of
 	Destinations []Destination
 	Hosts        []string // the host names whose addresses are among Destinations
 	FailOpen     bool     // see Route

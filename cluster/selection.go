@@ -273,10 +273,10 @@ func (s *selection) set(routes []int) *routeSet {
 	if set == nil {
 		set = &routeSet{all: routes}
 		for _, r := range routes {
-			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(false, route.VIP, route.Second, route.Destinations) {
+			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(false, route.VIPs, route.Destinations) {
 				set.v4 = append(set.v4, r)
 			}
-			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(true, route.VIP, route.Second, route.Destinations) {
+			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(true, route.VIPs, route.Destinations) {
 				set.v6 = append(set.v6, r)
 			}
 		}

@@ -41,10 +41,9 @@ type Route struct {
 	Name       string
 	Generation int64
 	Created    time.Time // zero when the source knows none: such routes are the youngest
-	VIP        netip.Addr
-	// Second is the IPv6 VIP of a route that has both families. The saved view omits the field if it is unset, so that
-	// an older version can read the view.
-	Second            netip.Addr `json:",omitzero"`
+	// VIPs has the IPv4 addresses first, and each family in the order of the spec. Several of one family are a pool.
+	// Only a route with a pool has this field in the saved view: see package lastview.
+	VIPs              []netip.Addr `json:",omitempty"`
 	NamespaceSelector Selector
 	PodSelector       *Selector // nil: pods opt in by annotation only
 	Destinations      []Destination

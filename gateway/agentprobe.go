@@ -139,6 +139,7 @@ func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) map[que
 			held[p.vips[s.VIP].Addr] = true
 		}
 	}
+	isHeld := func(vip netip.Addr) bool { return held[vip] }
 	questions := map[question]bool{}
 	if len(held) == 0 {
 		return questions
@@ -146,7 +147,7 @@ func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) map[que
 	for _, v6 := range []bool{false, true} {
 		familyPlan := plan.Of(v6)
 		for _, pod := range familyPlan.Pods {
-			if q := (question{node: pod.Node, v6: v6}); !questions[q] && slices.ContainsFunc(pod.Routes, func(r int) bool { return held[familyPlan.Routes[r].VIP] }) {
+			if q := (question{node: pod.Node, v6: v6}); !questions[q] && slices.ContainsFunc(pod.Routes, func(r int) bool { return slices.ContainsFunc(familyPlan.Routes[r].VIPs, isHeld) }) {
 				questions[q] = true
 			}
 		}
@@ -208,7 +209,7 @@ func (p *agentProbe) problems(plan cluster.Plan) []cluster.Problem {
 	}
 	found := append(cluster.Unsteered(plan, false, nodes[false]), cluster.Unsteered(plan, true, nodes[true])...)
 	for _, r := range plan.Routes {
-		for _, a := range []netip.Addr{r.VIP, r.Second} {
+		for _, a := range r.VIPs {
 			if names := deaf[question{route: r.ID, vip: a}]; len(names) > 0 {
 				slices.Sort(names)
 				found = append(found, cluster.CallbacksUnreachable(r.Name, a, names))

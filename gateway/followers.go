@@ -48,7 +48,7 @@ func (f *followers) silent(route cluster.PlannedRoute, node []netip.Addr) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !slices.ContainsFunc(node, func(a netip.Addr) bool {
-		last := f.last[route.VIP][a]
+		last := f.last[route.VIP()][a]
 		return last.recent() && !(anyDepth && last.Outdated)
 	})
 }
@@ -60,7 +60,7 @@ func (f *followers) problems(plan cluster.Plan) (problems []cluster.Problem) {
 	for vip, agents := range f.last {
 		for _, last := range agents {
 			for _, p := range last.Problems {
-				i := slices.IndexFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return r.Name == p.Object.Name && r.VIP == vip })
+				i := slices.IndexFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return r.Name == p.Object.Name && r.VIP() == vip })
 				if i < 0 || !last.recent() || p.Reason != cluster.NotResolved && p.Reason != cluster.Misconfigured {
 					continue
 				}
@@ -83,7 +83,7 @@ func (r *Replica) followerProblems(plan cluster.Plan) (problems []cluster.Proble
 		addrs[n.Name] = n.Addrs
 	}
 	for i, route := range plan.Routes {
-		state := r.electorate.State(route.VIP)
+		state := r.electorate.State(route.VIP())
 		if len(route.Hosts) == 0 || state.Role != election.Holder || boottime.Now()-state.Since < endpoint.Silence {
 			continue
 		}
@@ -94,7 +94,7 @@ func (r *Replica) followerProblems(plan cluster.Plan) (problems []cluster.Proble
 			}
 		}
 		if slices.Sort(silent); len(silent) > 0 {
-			problems = append(problems, cluster.NodesWithoutNames(route.Name, route.VIP, r.cfg.SNAT.NamesPort, silent))
+			problems = append(problems, cluster.NodesWithoutNames(route.Name, route.VIP(), r.cfg.SNAT.NamesPort, silent))
 		}
 	}
 	return problems

@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/vip"
@@ -56,7 +57,7 @@ func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) [
 		}
 		for _, route := range plan.Routes {
 			for _, d := range route.Destinations {
-				if route.VIP == v.Addr && len(plan.Members) > 0 {
+				if slices.Contains(route.VIPs, v.Addr) && len(plan.Members) > 0 {
 					partner(d.CIDR, plan.Members[0].Addr, marks.Value(marks.Down()))
 				}
 			}

@@ -44,7 +44,7 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 		t.Fatal(err)
 	}
 	route, call := plan, plan
-	route.Routes = []cluster.PlannedRoute{{VIP: v.Addr, Destinations: []cluster.Destination{{CIDR: prefix("203.0.113.5/32")}}}}
+	route.Routes = []cluster.PlannedRoute{{VIPs: []netip.Addr{v.Addr}, Destinations: []cluster.Destination{{CIDR: prefix("203.0.113.5/32")}}}}
 	call.Callbacks = []cluster.PlannedCallback{{VIP: v.Addr, From: []netip.Prefix{prefix("203.0.113.0/24")}, Pods: []netip.AddrPort{netip.AddrPortFrom(pod, 8443)}}}
 	named := func(when string, want bool) {
 		t.Helper()

@@ -31,7 +31,7 @@ func crowd() cluster.Snapshot {
 			PodCIDRs: []netip.Prefix{netip.PrefixFrom(first, 18)},
 		})
 		s.Routes = append(s.Routes, cluster.Route{
-			Name: fmt.Sprintf("route-%d", i), VIP: netip.AddrFrom4([4]byte{192, 0, 2, byte(10 + i%10)}),
+			Name: fmt.Sprintf("route-%d", i), VIPs: []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(10 + i%10)})},
 			Destinations: []cluster.Destination{{
 				CIDR: netip.PrefixFrom(netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)}), 32), Ports: []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 443}},
 			}},

@@ -36,7 +36,7 @@ const wayOutRefreshAfter = 10 * time.Second
 // applyWaysOut brings the ways out of a plan into the kernel.
 func (r *Replica) applyWaysOut(plan cluster.Plan) error {
 	same := slices.EqualFunc(plan.Routes, r.out.routes, func(a, b cluster.PlannedRoute) bool {
-		return a.VIP == b.VIP && a.Second == b.Second && slices.EqualFunc(a.Destinations, b.Destinations, func(a, b cluster.Destination) bool {
+		return slices.Equal(a.VIPs, b.VIPs) && slices.EqualFunc(a.Destinations, b.Destinations, func(a, b cluster.Destination) bool {
 			return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except)
 		})
 	}) && cluster.SameConsent(plan.Callbacks, r.out.callbacks)

@@ -108,9 +108,9 @@ func Distinct(pods []Pod) []Pod {
 func (s *Status) Describe(plan cluster.Plan) {
 	s.Routes, s.Pods = []Route{}, []Pod{}
 	for _, r := range plan.Routes {
-		route := Route{Name: r.Name, VIP: r.VIP, Pods: r.Pods}
-		if vips := r.VIPs(); len(vips) > 1 {
-			route.VIPs = vips
+		route := Route{Name: r.Name, VIP: r.VIP(), Pods: r.Pods}
+		if len(r.VIPs) > 1 {
+			route.VIPs = r.VIPs
 		}
 		s.Routes = append(s.Routes, route)
 	}

@@ -16,7 +16,7 @@ func TestARouteAndAPodOfBothFamilies(t *testing.T) {
 	}
 	var s Status
 	s.Describe(cluster.Plan{
-		Routes: []cluster.PlannedRoute{{Name: "both", VIP: four, Second: six}, {Name: "one", VIP: four}},
+		Routes: []cluster.PlannedRoute{{Name: "both", VIPs: []netip.Addr{four, six}}, {Name: "one", VIPs: []netip.Addr{four}}},
 		Pods:   []cluster.PlannedPod{pod("10.244.1.10", "a"), pod("10.244.1.11", "b"), pod("2001:db8:244::10", "a"), pod("2001:db8:244::12", "c")},
 	})
 	if both, one := s.Routes[0].Addresses(), s.Routes[1].Addresses(); both != "192.0.2.10, 2001:db8:2::10" || one != "192.0.2.10" {

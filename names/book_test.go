@@ -279,7 +279,7 @@ func TestAFormerTargetStaysForADay(t *testing.T) {
 func TestAFullWildcardIsReportedAndKeepsTheNamesInUse(t *testing.T) {
 	var b Book
 	vip, now := netip.MustParseAddr("192.0.2.10"), time.Now()
-	routes := []cluster.PlannedRoute{{Name: "payments", VIP: vip, Hosts: []string{"*.pay.example"}}}
+	routes := []cluster.PlannedRoute{{Name: "payments", VIPs: []netip.Addr{vip}, Hosts: []string{"*.pay.example"}}}
 	b.Want(routes[0].Hosts)
 	for i := range MostOfWildcard + 1 {
 		if i == MostOfWildcard-1 && len(Problems(routes, b.Entries(vip))) > 0 {

@@ -50,7 +50,7 @@ func (n Name) Split() (current, before []netip.Addr) {
 func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.Problem) {
 	for _, r := range routes {
 		for _, host := range r.Hosts {
-			if host[0] == '*' && len(entries) >= MostOfWildcard && countUnder(host, r.VIP, entries) >= MostOfWildcard {
+			if host[0] == '*' && len(entries) >= MostOfWildcard && countUnder(host, r.VIP(), entries) >= MostOfWildcard {
 				found = append(found, cluster.Problem{
 					Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + host + "]", Reason: cluster.NotResolved,
 					Message: fmt.Sprintf("%s has reached the limit of %d names, so the least recently used are dropped; a pod that has cached such a name's address "+
@@ -73,7 +73,7 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 			continue
 		}
 		for _, r := range routes {
-			if r.VIP == e.VIP && slices.Contains(r.Hosts, e.Host) {
+			if r.VIP() == e.VIP && slices.Contains(r.Hosts, e.Host) {
 				found = append(found, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + e.Host + "]", Reason: cluster.NotResolved, Message: says})
 			}
 		}

@@ -151,8 +151,8 @@ func TestNobodyIsAskedForANameThatCannotBeAllowed(t *testing.T) {
 func TestRead(t *testing.T) {
 	view := cluster.Snapshot{
 		Routes: []cluster.Route{
-			{Name: "all", VIP: netip.MustParseAddr("192.0.2.10"), Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}, {CIDR: netip.MustParsePrefix("::/0")}}},
-			{Name: "payments", VIP: netip.MustParseAddr("192.0.2.11"), NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"team": "checkout"}}},
+			{Name: "all", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}, {CIDR: netip.MustParsePrefix("::/0")}}},
+			{Name: "payments", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.11")}, NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"team": "checkout"}}},
 		},
 		Namespaces: []cluster.Namespace{{Name: "sallyport", Labels: map[string]string{"team": "network"}}, {Name: "shop", Labels: map[string]string{"team": "checkout"}}},
 		Nodes:      []cluster.Node{{Name: "n1", Addrs: addrs("192.0.2.1", "2001:db8::1"), PodCIDRs: prefixes("10.244.1.0/24")}},

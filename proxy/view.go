@@ -35,7 +35,7 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 		return nil, fmt.Errorf("EgressRoute %s does not allow namespace %s, where its proxy runs: label the namespace to match the route's namespaceSelector", route, namespace)
 	}
 	// To find the ranges that no route may take, plan a route for all addresses and see what the plan excepts from it.
-	everything := cluster.Route{Name: "everything ", VIP: view.Routes[i].VIP, Destinations: []cluster.Destination{
+	everything := cluster.Route{Name: "everything ", VIPs: view.Routes[i].VIPs, Destinations: []cluster.Destination{
 		{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0)}, {CIDR: netip.PrefixFrom(netip.IPv6Unspecified(), 0)},
 	}}
 	plan, _ := cluster.Build(cluster.Snapshot{

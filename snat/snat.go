@@ -54,7 +54,7 @@ type Config struct {
 }
 
 // RouteMask is the part of a connection's mark, in the gateway's own zone, that
-// holds the route's ID. It is for counting only: no decision rests on it.
+// holds the route's ID. It is for counting, and tells which pool a new connection belongs to.
 const RouteMask = 0xffff0000
 
 // RouteOf returns the ID of the route that admitted a connection, from the connection's mark.
@@ -100,13 +100,15 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 		meant[end.Inside], admits[end.Mark], as[end.Mark] = "outer-"+vip, "from-"+vip, "as-"+vip
 		reserve, own := reservePorts(cfg, end.VIP, plan.Callbacks)
 		sockets = append(sockets, own...)
+		pooled, pool := admitPools(plan, end.VIP, m, down, routes)
+		ofVIPs = append(ofVIPs, pool...)
 		ofVIPs = append(ofVIPs,
 			nf.Chain{Name: meant[end.Inside], Rules: []nf.Rule{
 				{Match: nf.Match{NotSrcSet: peers}, Count: RefusedPeer, Action: nf.Drop{}},
 				{Action: nf.SetMark(m), Why: "record the VIP that the tunnel packet was sent to"},
 				{Action: nf.NoTrack{}},
 			}},
-			nf.Chain{Name: admits[end.Mark], Rules: []nf.Rule{
+			nf.Chain{Name: admits[end.Mark], Rules: slices.Concat([]nf.Rule{
 				{Action: nf.SetMark(none), Why: "clear the fwmark, which survives decapsulation on the same host"},
 				{Match: nf.Match{State: nf.Invalid}, Count: RefusedInvalid, Action: nf.Drop{}},
 				{Match: nf.Match{ConnMark: &m}, Action: routes},
@@ -114,12 +116,13 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 				{Match: nf.Match{NotConnMark: &none}, Count: RefusedVIP, Action: nf.Drop{}},
 				{Match: nf.Match{State: nf.Established}, Count: RefusedInvalid, Action: nf.Drop{}},
 				{Action: nf.Classify{By: classifier}},
+			}, pooled, []nf.Rule{
 				{Match: nf.Match{ConnMark: &m}, Action: routes},
 				{Match: nf.Match{ConnMark: &m}, Action: nf.Return{}},
 				{Match: nf.Match{NotConnMark: &none}, Count: RefusedVIP, Action: nf.Drop{}},
 				{Match: nf.Match{Unselected: classifier}, Count: RefusedSource, Action: nf.Drop{}},
 				{Count: RefusedDestination, Action: nf.Drop{}},
-			}},
+			})},
 			nf.Chain{Name: as[end.Mark], Rules: append(reserve, translate(cfg, end.VIP)...)},
 		)
 	}
@@ -160,7 +163,10 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 		Spreads:    back.spreads,
 		SocketSets: sockets,
 		Classifiers: append([]nf.Classifier{cluster.Classifier(classifier, plan.Admitted(), func(r cluster.PlannedRoute) uint32 {
-			return uint32(r.ID)<<16 | marks[r.VIP]
+			if len(r.VIPs) > 1 {
+				return ofPool(r, down)
+			}
+			return uint32(r.ID)<<16 | marks[r.VIP()]
 		})}, back.classifiers...),
 		Chains: append([]nf.Chain{
 			outer, inner, input,

@@ -146,7 +146,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 	// that the client tries the partner's other addresses at once.
 	noWay := nf.Masked{Value: cfg.Marks.Value(cfg.Marks.Down()), Mask: cfg.Marks.Mask}
 	value := func(r cluster.PlannedRoute) uint32 {
-		if mark, known := marks[r.VIP]; known {
+		if mark, known := marks[r.VIP()]; known {
 			return mark
 		}
 		return noWay.Value
@@ -178,7 +178,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 			{Name: peers, Addrs: slices.DeleteFunc(slices.Clone(plan.Peers), func(a netip.Addr) bool { return slices.Contains(insides, a) })},
 			{Name: remotes, Addrs: cluster.SortedAddrs(slices.Concat(insides, plan.Peers))},
 		}, back.sets...),
-		Classifiers: append([]nf.Classifier{cluster.Classifier(classifier, plan, value)}, back.classifiers...),
+		Classifiers: append([]nf.Classifier{cluster.Classifier(classifier, plan.Chosen(), value)}, back.classifiers...),
 		Counters:    []string{Strayed, Stranger, Unknown, Unmatched, Shut, NotSelected},
 		Chains: append([]nf.Chain{
 			{Name: "tunnel-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{

@@ -39,9 +39,9 @@ func plan() cluster.Plan {
 	tcp := []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 444}}
 	return cluster.Plan{
 		Routes: []cluster.PlannedRoute{
-			{Name: "payments", ID: 7, VIP: addr("192.0.2.10"), Destinations: []cluster.Destination{
+			{Name: "payments", ID: 7, VIPs: []netip.Addr{addr("192.0.2.10")}, Destinations: []cluster.Destination{
 				{CIDR: cidr("203.0.113.0/24"), Except: []netip.Prefix{cidr("203.0.113.9/32")}, Ports: tcp}}},
-			{Name: "kyc", ID: 9, VIP: addr("192.0.2.11"), Destinations: []cluster.Destination{{CIDR: cidr("198.51.100.0/24")}}},
+			{Name: "kyc", ID: 9, VIPs: []netip.Addr{addr("192.0.2.11")}, Destinations: []cluster.Destination{{CIDR: cidr("198.51.100.0/24")}}},
 		},
 		Pods: []cluster.PlannedPod{
 			{Addr: addr("10.244.1.10"), Routes: []int{0}}, {Addr: addr("10.244.1.11"), Routes: []int{0, 1}}, {Addr: addr("10.244.2.10"), Routes: []int{0}},
@@ -56,7 +56,7 @@ func six() cluster.Plan {
 	addr, cidr := netip.MustParseAddr, netip.MustParsePrefix
 	return cluster.Plan{
 		Routes: []cluster.PlannedRoute{
-			{Name: "payments", ID: 7, VIP: addr("2001:db8:2::10"), Destinations: []cluster.Destination{{CIDR: cidr("2001:db8:5::/48")}}},
+			{Name: "payments", ID: 7, VIPs: []netip.Addr{addr("2001:db8:2::10")}, Destinations: []cluster.Destination{{CIDR: cidr("2001:db8:5::/48")}}},
 			{Name: "kyc", ID: 9, Destinations: []cluster.Destination{{CIDR: cidr("2001:db8:6::/48")}}},
 		},
 		Pods:  []cluster.PlannedPod{{Addr: addr("2001:db8:244::10"), Routes: []int{0, 1}}},

@@ -20,7 +20,7 @@ func everything() cluster.Snapshot {
 	}
 	return cluster.Snapshot{
 		Routes: []cluster.Route{{
-			Name: "payments", VIP: netip.MustParseAddr("192.0.2.10"), NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"team": "shop"}},
+			Name: "payments", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"team": "shop"}},
 			Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}},
 		}},
 		Namespaces: []cluster.Namespace{{Name: "shop", Labels: map[string]string{"team": "shop"}}, {Name: "kube-system"}},

@@ -27,7 +27,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Save replaces the file by the view. Whatever happens meanwhile, the file holds
 // the old view or the new one.
 func Save(file string, s cluster.Snapshot) error {
-	body, err := json.Marshal(s)
+	body, err := json.Marshal(toSaved(s))
 	if err != nil {
 		return fmt.Errorf("encode the cluster state: %w", err)
 	}
@@ -64,8 +64,9 @@ func decode(raw []byte) (cluster.Snapshot, error) {
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
-	if err := d.Decode(&s); err != nil {
+	var read saved
+	if err := d.Decode(&read); err != nil {
 		return cluster.Snapshot{}, fmt.Errorf("damaged: %w", err)
 	}
-	return s, nil
+	return read.snapshot(), nil
 }

@@ -17,7 +17,7 @@ import (
 func view() cluster.Snapshot {
 	return cluster.Snapshot{
 		Routes: []cluster.Route{{
-			Name: "payments", Generation: 3, Created: time.Unix(5, 0).UTC(), VIP: netip.MustParseAddr("192.0.2.10"),
+			Name: "payments", Generation: 3, Created: time.Unix(5, 0).UTC(), VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")},
 			NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"a": "b"}, Expressions: []cluster.Requirement{{Key: "k", Operator: cluster.In, Values: []string{"v"}}}},
 			PodSelector:       &cluster.Selector{},
 			Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24"), Except: []netip.Prefix{netip.MustParsePrefix("203.0.113.9/32")},

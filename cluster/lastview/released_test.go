@@ -17,7 +17,7 @@ func TestReleasedViewsOpenWhole(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			now, err := json.Marshal(view)
+			now, err := json.Marshal(toSaved(view))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,9 +18,9 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 		plan, _ := cluster.Build(snap, nil)
 		lines := []string{fmt.Sprint("VIPs ", plan.VIPs), fmt.Sprint("nodes ", plan.Peers)}
 		for _, r := range plan.Routes {
-			lines = append(lines, fmt.Sprintf("route %s has number %d and VIP %s, fail open %t, exclusive %t, audit %t", r.Name, r.ID, r.VIP, r.FailOpen, r.Exclusive, r.Audit))
-			if r.Second.IsValid() {
-				lines = append(lines, fmt.Sprintf("route %s has the second VIP %s", r.Name, r.Second))
+			lines = append(lines, fmt.Sprintf("route %s has number %d and VIP %s, fail open %t, exclusive %t, audit %t", r.Name, r.ID, r.VIP(), r.FailOpen, r.Exclusive, r.Audit))
+			for _, vip := range r.VIPs[1:] {
+				lines = append(lines, fmt.Sprintf("route %s has the second VIP %s", r.Name, vip))
 			}
 			for _, host := range r.Hosts {
 				lines = append(lines, fmt.Sprintf("route %s takes the host %s", r.Name, host))

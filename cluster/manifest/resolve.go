@@ -38,10 +38,10 @@ func resolveAll(snap *cluster.Snapshot, resolve func(name string) ([]netip.Addr,
 			if a == nil {
 				continue
 			}
-			if snap.Names[r.VIP] == nil {
-				snap.Names[r.VIP] = map[string][]netip.Addr{}
+			if snap.Names[r.VIP()] == nil {
+				snap.Names[r.VIP()] = map[string][]netip.Addr{}
 			}
-			snap.Names[r.VIP][d.Host] = a.addrs
+			snap.Names[r.VIP()][d.Host] = a.addrs
 			says := fmt.Sprintf("%s resolves to %s on this host", d.Host, describeAddrs(a.addrs))
 			if a.err != nil {
 				says = fmt.Sprintf("does not resolve on this host: %s", a.err)

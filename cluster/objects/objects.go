@@ -5,6 +5,7 @@ package objects
 import (
 	"maps"
 	"net/netip"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -29,7 +30,7 @@ func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 		Exclusive:         r.Spec.Exclusive,
 		Audit:             r.Spec.Audit,
 	}
-	route.VIP, route.Second = vips(r.Spec)
+	route.VIPs = vips(r.Spec)
 	if r.CreationTimestamp.IsZero() {
 		route.Created = r.CreationTimestamp.Time
 	}
@@ -66,19 +67,17 @@ func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 	return route, nil
 }
 
-// vips returns the VIPs of a valid spec. Of two, the IPv4 one is first.
-func vips(s v1alpha1.EgressRouteSpec) (first, second netip.Addr) {
+// vips returns the VIPs of a valid spec, in the order of cluster.Route.
+func vips(s v1alpha1.EgressRouteSpec) []netip.Addr {
 	if len(s.VIPs) == 0 {
-		return netip.MustParseAddr(s.VIP), second
+		return []netip.Addr{netip.MustParseAddr(s.VIP)}
 	}
-	first = netip.MustParseAddr(string(s.VIPs[0]))
-	if len(s.VIPs) > 1 {
-		second = netip.MustParseAddr(string(s.VIPs[1]))
+	all := make([]netip.Addr, len(s.VIPs))
+	for i, v := range s.VIPs {
+		all[i] = netip.MustParseAddr(string(v))
 	}
-	if second.Is4() {
-		first, second = second, first
-	}
-	return first, second
+	slices.SortStableFunc(all, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
+	return all
 }
 
 func selector(s *metav1.LabelSelector) cluster.Selector {

@@ -109,7 +109,7 @@ func TestAPodThatNothingSteersIsLetInLater(t *testing.T) {
 		"kube-system": false, "shop": true,
 	} {
 		view := cluster.Snapshot{
-			Routes: []cluster.Route{{Name: "r", VIP: netip.MustParseAddr("192.0.2.10"), NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"name": routes}},
+			Routes: []cluster.Route{{Name: "r", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"name": routes}},
 				Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}}}},
 			Namespaces: []cluster.Namespace{{Name: "kube-system", Labels: map[string]string{"name": "kube-system"}}},
 		}

@@ -85,7 +85,7 @@ func TestEveryKindIsFollowed(t *testing.T) {
 			}
 		}
 		for _, r := range s.Routes {
-			if r.Name == "kyc" && r.VIP == netip.MustParseAddr("192.0.2.12") {
+			if r.Name == "kyc" && r.VIP() == netip.MustParseAddr("192.0.2.12") {
 				ok++
 			}
 		}
@@ -181,7 +181,7 @@ func TestARefusedRouteStaysWhatItWas(t *testing.T) {
 	kubectl(t, "", "delete", "egressroute", "bad")
 	eventually(t, "it is sound again", func() bool {
 		for _, r := range v.last().Routes {
-			if r.Name == "payments" && r.VIP == netip.MustParseAddr("192.0.2.12") {
+			if r.Name == "payments" && r.VIP() == netip.MustParseAddr("192.0.2.12") {
 				return len(v.last().Problems) == 0
 			}
 		}

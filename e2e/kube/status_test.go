@@ -71,7 +71,7 @@ func holder(name, node string, routes ...string) *eyes {
 		VIPs: []inspect.VIP{{Addr: vip, Holder: name, Held: true, Since: time.Now(), Voters: []string{"gw-0", "gw-1"}, Replicas: 3}},
 	}}
 	for _, r := range routes {
-		e.sight.Plan.Routes = append(e.sight.Plan.Routes, cluster.PlannedRoute{Name: r, Generation: 1, VIP: vip, Pods: 3})
+		e.sight.Plan.Routes = append(e.sight.Plan.Routes, cluster.PlannedRoute{Name: r, Generation: 1, VIPs: []netip.Addr{vip}, Pods: 3})
 	}
 	return e
 }
@@ -171,7 +171,7 @@ func TestTheHolderWritesTheStatusAndNothingTwice(t *testing.T) {
 
 	// A count is no transition.
 	e.see(func(s *report.ReplicaState) {
-		s.Plan.Routes = []cluster.PlannedRoute{{Name: "payments", Generation: 1, VIP: vip}}
+		s.Plan.Routes = []cluster.PlannedRoute{{Name: "payments", Generation: 1, VIPs: []netip.Addr{vip}}}
 	})
 	eventually(t, "the count 0", func() bool { return getRoute(t, "payments").Status.Pods == 0 })
 	// Nor is a message; the status of a condition moves its time, and only that one's.

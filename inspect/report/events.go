@@ -62,7 +62,7 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 		slices.Sort(indexes)
 		var ways []string
 		for _, i := range slices.Compact(indexes) {
-			ways = append(ways, fmt.Sprintf("%s (VIP %s)", plan.Routes[i].Name, addresses(plan.Routes[i].VIPs())))
+			ways = append(ways, fmt.Sprintf("%s (VIP %s)", plan.Routes[i].Name, addresses(plan.Routes[i].VIPs)))
 		}
 		events = append(events, Event{
 			Object: o, Reason: Steered, Action: "Steer",

@@ -21,7 +21,7 @@ func TestPodsAreToldWhatConcernsThem(t *testing.T) {
 	onNode := pod("on-node", "payments", "10.0.0.1")
 	onNode.HostNetwork = true
 	route := func(name, vip, namespace string) cluster.Route {
-		r := cluster.Route{Name: name, VIP: netip.MustParseAddr(vip), Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}}}
+		r := cluster.Route{Name: name, VIPs: []netip.Addr{netip.MustParseAddr(vip)}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}}}
 		if namespace != "" {
 			r.NamespaceSelector.MatchLabels = map[string]string{"name": namespace}
 		}

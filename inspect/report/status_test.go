@@ -29,7 +29,7 @@ func sight(route string, vip netip.Addr) ReplicaState {
 			{Addr: other, Holder: "gw-0", Held: true, Since: early, Voters: []string{"gw-0", "gw-1"}, Replicas: 3},
 			{Addr: lowest, Holder: "gw-0", Held: true, Since: early, Voters: []string{"gw-0", "gw-1"}, Replicas: 3},
 		},
-		Plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: route, Generation: 3, VIP: vip, Pods: 2}}},
+		Plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: route, Generation: 3, VIPs: []netip.Addr{vip}, Pods: 2}}},
 	}
 }
 

@@ -197,13 +197,13 @@ func (c *inspection) unconfirmed(sets []*addressSet) (claims []claimAt) {
 			if len(set.addrs) == 0 && len(m.chain) == 1 && set.kind != dns.TypeA && set.kind != dns.TypeAAAA {
 				continue // it says nothing about the name
 			}
-			n := c.names.Steered(m.route.VIP, m.name)
+			n := c.names.Steered(m.route.VIP(), m.name)
 			claim := names.Claim{Name: m.name, Targets: m.chain[1:], Addrs: slices.DeleteFunc(slices.Clone(set.addrs), func(a netip.Addr) bool { return n.Offers(a, now) })}
 			if m.chain[0] != m.name {
 				claim.Via = m.chain[0]
 			}
 			if !n.Confirms(claim, now) || n.Unasked(now) {
-				claims = append(claims, claimAt{m.route.VIP, claim})
+				claims = append(claims, claimAt{m.route.VIP(), claim})
 			}
 		}
 	}

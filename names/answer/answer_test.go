@@ -73,7 +73,7 @@ func inspector() (*Inspector, *holder, []cluster.PlannedRoute) {
 		Routes: []cluster.PlannedRoute{{Name: "four", Hosts: hosts}, {Name: "dual", Hosts: hosts}},
 		Pods:   []cluster.PlannedPod{{Addr: fourOnly, Routes: []int{0}}, {Addr: dualStack, Routes: []int{1}}},
 	}
-	routes := []cluster.Route{{Name: "four", VIP: vip, Destinations: destinations}, {Name: "dual", VIP: vip, Second: vip6, Destinations: destinations}}
+	routes := []cluster.Route{{Name: "four", VIPs: []netip.Addr{vip}, Destinations: destinations}, {Name: "dual", VIPs: []netip.Addr{vip, vip6}, Destinations: destinations}}
 	in.Learn(routes, plan, []netip.Addr{fourOnly, dualStack, other})
 	return in, h, plan.Routes
 }
@@ -289,8 +289,8 @@ func TestTwoRoutesWithOneNameShareItsAddresses(t *testing.T) {
 	other := netip.MustParseAddr("192.0.2.11")
 	in := New(twoHolders{}, func() {})
 	routes := []cluster.Route{
-		{Name: "https", VIP: vip, Destinations: []cluster.Destination{{Host: name, Ports: []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 443}}}}},
-		{Name: "rest", VIP: other, Destinations: []cluster.Destination{{Host: name}}},
+		{Name: "https", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{Host: name, Ports: []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 443}}}}},
+		{Name: "rest", VIPs: []netip.Addr{other}, Destinations: []cluster.Destination{{Host: name}}},
 	}
 	in.Learn(routes, cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "https"}, {Name: "rest"}}, Pods: []cluster.PlannedPod{{Addr: fourOnly, Routes: []int{0, 1}}}}, nil)
 	if got := describe(t, in.Inspect(t.Context(), fourOnly, clusterDNS, message(t, name+" A; "+name+" 9 A 198.51.100.1"))); got != "NOERROR 203.0.113.10/9 (required)" {

@@ -17,7 +17,7 @@ func (c *inspection) steered(matches []match) func(netip.Addr) bool {
 	now := time.Now()
 	records := make([]*names.Name, len(matches))
 	for i, m := range matches {
-		records[i] = c.names.Steered(m.route.VIP, m.name)
+		records[i] = c.names.Steered(m.route.VIP(), m.name)
 	}
 	return func(addr netip.Addr) bool {
 		// An address that one VIP's holder has found for a name is in all routes with that name.
@@ -39,7 +39,7 @@ func (c *inspection) usable(matches []match, addr netip.Addr) bool {
 // correct replaces the set's addresses that are not steered by some that are, and removes those that have no VIP.
 func (c *inspection) correct(set *addressSet) {
 	steered, first := c.steered(set.matches), set.matches[0]
-	record := c.names.Steered(first.route.VIP, first.name)
+	record := c.names.Steered(first.route.VIP(), first.name)
 	offered := slices.DeleteFunc(record.Current(names.BothFamilies), func(a netip.Addr) bool { return !steered(a) || !c.usable(set.matches, a) })
 	spare := slices.DeleteFunc(slices.Clone(offered), func(a netip.Addr) bool {
 		return a.Is6() != (set.kind == dns.TypeAAAA) || slices.Contains(set.addrs, a)
@@ -92,7 +92,7 @@ func (c *inspection) correct(set *addressSet) {
 // could ask for such a target by itself, and the response would belong to no route.
 func (c *inspection) hideUnknownTargets(set *addressSet) {
 	m := set.matches[0]
-	record := c.names.Steered(m.route.VIP, m.name)
+	record := c.names.Steered(m.route.VIP(), m.name)
 	if len(record.Current(names.BothFamilies)) == 0 || record.HasTargets(m.chain[1:]) {
 		return
 	}

@@ -78,5 +78,5 @@ func (h host) coveredByCIDR(addr netip.Addr) bool {
 }
 
 func (h host) hasVIPFor(addr netip.Addr) bool {
-	return slices.ContainsFunc(h.route.VIPs(), func(vip netip.Addr) bool { return vip.Is6() == addr.Is6() })
+	return slices.ContainsFunc(h.route.VIPs, func(vip netip.Addr) bool { return vip.Is6() == addr.Is6() })
 }

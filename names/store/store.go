@@ -120,7 +120,7 @@ func (s *Store) transit(routes []cluster.Route) []cluster.Route {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	resolved := func(r cluster.Route, host string) bool {
-		book := s.books[r.VIP]
+		book := s.books[r.VIP()]
 		return book != nil && len(book.Names[host].Current(names.BothFamilies)) > 0
 	}
 	s.transitions, s.Routes = s.transitions.Next(s.Routes, routes, resolved, time.Now()), routes
@@ -151,7 +151,7 @@ func (s *Store) track(routes []cluster.Route) {
 	for _, r := range routes {
 		for _, d := range r.Destinations {
 			if d.Host != "" {
-				hosts[r.VIP] = append(hosts[r.VIP], d.Host)
+				hosts[r.VIP()] = append(hosts[r.VIP()], d.Host)
 			}
 		}
 	}

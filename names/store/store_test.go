@@ -29,7 +29,7 @@ var (
 )
 
 func route(vip netip.Addr, hosts ...string) cluster.Route {
-	r := cluster.Route{Name: "payments", VIP: vip}
+	r := cluster.Route{Name: "payments", VIPs: []netip.Addr{vip}}
 	for _, h := range hosts {
 		r.Destinations = append(r.Destinations, cluster.Destination{Host: h})
 	}
@@ -233,7 +233,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 
 func TestReplacedDestinationsOutliveARestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "names.json")
-	byCIDR := []cluster.Route{{Name: "payments", VIP: vip, Destinations: []cluster.Destination{{CIDR: netip.PrefixFrom(partner, 32)}}}}
+	byCIDR := []cluster.Route{{Name: "payments", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: netip.PrefixFrom(partner, 32)}}}}
 	byHost := []cluster.Route{route(vip, host)}
 	for i, saved := range [][]cluster.Route{byCIDR, byHost} { // the edit happens while the program is down, and then it restarts
 		s := New(Config{File: file, Routes: saved, Changed: func() {}, Log: slog.New(slog.DiscardHandler)})

@@ -45,13 +45,13 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 		}
 	}
 	var except []netip.Prefix
-	needed := false
-	for _, r := range slices.Concat(plan.Routes, callerRoutes(plan)) {
-		iface := h.Interfaces[r.VIP]
+	needed, routes := false, plan.RoutesByVIP()
+	for _, r := range slices.Concat(routes, callerRoutes(plan, routes)) {
+		iface := h.Interfaces[r.VIP()]
 		if iface == "" {
 			continue
 		}
-		router, given := h.Given[r.VIP]
+		router, given := h.Given[r.VIP()]
 		if !given {
 			router = h.Routers[iface]
 		}
@@ -69,7 +69,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 			case leaves == iface && (taken || !given):
 				lead(Way{Dst: dst}, leaves) // a wider range may lead elsewhere
 			case taken || !router.IsValid():
-				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP, Interface: iface, Dst: dst, Leaves: leaves, Shared: taken})
+				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Leaves: leaves, Shared: taken})
 				lead(Way{Dst: dst}, leaves)
 			default:
 				needed = true
@@ -82,7 +82,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 			}
 		}
 		if len(nowhere) > 0 {
-			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP, Interface: iface, Dst: nowhere[0], Partly: len(nowhere) < len(r.Destinations)})
+			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: nowhere[0], Partly: len(nowhere) < len(r.Destinations)})
 		}
 	}
 	if !needed {
@@ -97,16 +97,16 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 // callerRoutes returns pseudo routes for the pods' answers to callers that are not destinations of their route. Ranges
 // with addresses of the cluster are left to the host's routes, because packets for this host's own pods come out of the
 // tunnel too.
-func callerRoutes(plan cluster.Plan) (answers []cluster.PlannedRoute) {
+func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []cluster.PlannedRoute) {
 	lists, _ := cluster.CallerLists(plan.Callbacks)
-	for _, r := range plan.Routes {
+	for _, r := range routes {
 		led := map[netip.Prefix]bool{}
 		for _, d := range r.Destinations {
 			led[d.CIDR.Masked()] = true
 		}
-		answer := cluster.PlannedRoute{Name: r.Name, VIP: r.VIP}
+		answer := cluster.PlannedRoute{Name: r.Name, VIPs: r.VIPs}
 		for _, c := range lists {
-			if c.VIP != r.VIP {
+			if c.VIP != r.VIP() {
 				continue
 			}
 			for _, from := range c.From {

@@ -15,7 +15,7 @@ func TestPlanOfEverythingInIPv6(t *testing.T) {
 		Routers:    map[string]netip.Addr{"eth0": netip.MustParseAddr("fe80::1")},
 		Leaves:     func(to netip.Addr) string { return map[bool]string{true: "lo", false: "eth0"}[to.IsLoopback()] },
 	}
-	routes := []cluster.PlannedRoute{{Name: "all", VIP: vip, Destinations: []cluster.Destination{{CIDR: all}}}}
+	routes := []cluster.PlannedRoute{{Name: "all", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: all}}}}
 	if _, strays := Plan(cluster.Plan{Routes: routes}, h); len(strays) != 1 || strays[0].Leaves != "eth0" {
 		t.Errorf("strays %v, want one by eth0", strays)
 	}
@@ -28,7 +28,7 @@ func TestPlanOfEverythingInIPv6(t *testing.T) {
 func TestPlan(t *testing.T) {
 	addr, prefix := netip.MustParseAddr, netip.MustParsePrefix
 	route := func(name, vip string, dst ...cluster.Destination) cluster.PlannedRoute {
-		return cluster.PlannedRoute{Name: name, VIP: addr(vip), Destinations: dst}
+		return cluster.PlannedRoute{Name: name, VIPs: []netip.Addr{addr(vip)}, Destinations: dst}
 	}
 	h := Host{
 		Interfaces: map[netip.Addr]string{addr("192.0.2.10"): "eth0", addr("198.51.100.10"): "eth1", addr("10.9.0.10"): "eth2"},
@@ -71,7 +71,7 @@ func TestPlan(t *testing.T) {
 	// Who may call is answered by the VIP's interface, too. A range with pods is the host's to route.
 	ours := route("ours", "198.51.100.10", cluster.Destination{CIDR: prefix("203.0.113.7/32")})
 	ours.ID = 7
-	call := cluster.PlannedCallback{VIP: ours.VIP, Route: 7, From: []netip.Prefix{prefix("10.0.0.0/8"), prefix("203.0.113.7/32"), prefix("203.0.113.8/32")}}
+	call := cluster.PlannedCallback{VIP: ours.VIP(), Route: 7, From: []netip.Prefix{prefix("10.0.0.0/8"), prefix("203.0.113.7/32"), prefix("203.0.113.8/32")}}
 	got, _ := Plan(cluster.Plan{
 		Routes: []cluster.PlannedRoute{ours}, Callbacks: []cluster.PlannedCallback{call, call}, Members: []cluster.Member{{Addr: addr("10.244.1.10")}},
 	}, h)

@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"encoding/binary"
+	"hash/fnv"
+	"net/netip"
+	"slices"
+)
+
+// Pooled reports whether the route has several VIPs of one address family.
+func (r *Route) Pooled() bool { return pooled(r.VIPs) }
+
+// Pooled reports whether the route has several VIPs of one address family.
+func (r PlannedRoute) Pooled() bool { return pooled(r.VIPs) }
+
+func pooled(vips []netip.Addr) bool {
+	return len(addrsOfFamily(false, vips)) > 1 || len(addrsOfFamily(true, vips)) > 1
+}
+
+// VIPOf returns the VIP that a pod's new connections use. The route must be of one address family (see Plan.Of).
+//
+// The choice is by rendezvous hashing, so adding or removing a VIP affects only the pods of that VIP. It depends on the
+// pod's name and not on its UID or address, so a StatefulSet's pod keeps its VIP. A change to the hash would give
+// most pods another VIP at an upgrade.
+func (r PlannedRoute) VIPOf(namespace, name string) netip.Addr {
+	if len(r.VIPs) < 2 {
+		return r.VIP()
+	}
+	h := fnv.New64a()
+	h.Write([]byte(namespace + "/" + name))
+	pod := h.Sum64()
+	var chosen netip.Addr
+	var best uint64
+	for _, vip := range r.VIPs {
+		b := vip.As16()
+		if score := mix(mix(pod^binary.BigEndian.Uint64(b[:8])) ^ mix(binary.BigEndian.Uint64(b[8:]))); score >= best {
+			best, chosen = score, vip
+		}
+	}
+	return chosen
+}
+
+// mix makes every bit of the result depend on every bit of x. It is the finaliser of SplitMix64.
+func mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+// RoutesByVIP returns the routes of a plan of one address family, with each pool split into one route per VIP.
+func (p Plan) RoutesByVIP() []PlannedRoute {
+	routes := make([]PlannedRoute, 0, len(p.Routes))
+	for _, r := range p.Routes {
+		if len(r.VIPs) == 0 {
+			routes = append(routes, r)
+		}
+		for i := range r.VIPs {
+			one := r
+			one.VIPs = r.VIPs[i : i+1 : i+1]
+			routes = append(routes, one)
+		}
+	}
+	return routes
+}
+
+// Chosen returns a plan of one address family as a node's classifier needs it: its routes are RoutesByVIP, and each
+// pod has only those with the VIPs that it uses.
+func (p Plan) Chosen() Plan {
+	if !slices.ContainsFunc(p.Routes, PlannedRoute.Pooled) {
+		return p
+	}
+	pools, first := p.Routes, make([]int, len(p.Routes))
+	for i := 1; i < len(pools); i++ {
+		first[i] = first[i-1] + max(1, len(pools[i-1].VIPs))
+	}
+	p.Routes, p.Pods = p.RoutesByVIP(), slices.Clone(p.Pods)
+	for i := range p.Pods {
+		pod := &p.Pods[i]
+		pod.Routes = slices.Clone(pod.Routes)
+		for k, r := range pod.Routes {
+			pod.Routes[k] = first[r] + max(0, slices.Index(pools[r].VIPs, pools[r].VIPOf(pod.Namespace, pod.Name)))
+		}
+	}
+	return p
+}
