@@ -4,21 +4,23 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // creating asks for an entry as insertion does, but with what is given.
-func creating(put func(*Entry, *request)) buildFunc {
-	return func(e *Entry, r *request, seq uint32) error {
+func creating(put func(*Entry, *netlink.Request)) buildFunc {
+	return func(e *Entry, r *netlink.Request, seq uint32) error {
 		e.begin(r, newEntry, unix.NLM_F_CREATE|unix.NLM_F_EXCL, seq)
 		put(e, r)
-		r.end()
+		r.End()
 		return nil
 	}
 }
 
 // InsertTranslatedReply creates an entry the obvious way, which does not translate.
 func InsertTranslatedReply(e Entry) error {
-	return execute(e, creating(func(e *Entry, r *request) {
+	return execute(e, creating(func(e *Entry, r *netlink.Request) {
 		e.putState(r, liberal)
 		e.Reply.put(r, ctaTupleReply)
 	}), "create")
@@ -26,7 +28,7 @@ func InsertTranslatedReply(e Entry) error {
 
 // InsertStrict creates an entry as Insert does, whose windows are tracked.
 func InsertStrict(e Entry) error {
-	return execute(e, creating(func(e *Entry, r *request) {
+	return execute(e, creating(func(e *Entry, r *netlink.Request) {
 		e.putState(r, flagChange{})
 		untranslated := e.Original.Inverse()
 		untranslated.put(r, ctaTupleReply)
@@ -36,17 +38,17 @@ func InsertStrict(e Entry) error {
 
 // UpdateTranslation updates the translation, which the kernel refuses.
 func UpdateTranslation(e Entry) error {
-	return execute(e, func(e *Entry, r *request, seq uint32) error {
+	return execute(e, func(e *Entry, r *netlink.Request, seq uint32) error {
 		e.begin(r, newEntry, 0, seq)
 		e.putSourceNAT(r)
-		r.end()
+		r.End()
 		return nil
 	}, "update")
 }
 
 // ShrinkBuffer leaves room for a few events only.
 func (l *Listener) ShrinkBuffer() error {
-	return unix.SetsockoptInt(l.fd, unix.SOL_SOCKET, unix.SO_RCVBUF, 1)
+	return unix.SetsockoptInt(l.sock.FD(), unix.SOL_SOCKET, unix.SO_RCVBUF, 1)
 }
 
 // Together is for how long events gather while few connections begin.
@@ -68,9 +70,9 @@ func UpdateAsAnother(e Entry) error {
 		return err
 	}
 	defer func() { _ = unix.Close(fd) }()
-	var r request
+	var r netlink.Request
 	if err := e.update(&r, 1); err != nil {
 		return err
 	}
-	return unix.Sendto(fd, r.b, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
+	return unix.Sendto(fd, r.Bytes(), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
 }

@@ -2,7 +2,6 @@ package conntrack
 
 import (
 	"encoding/binary"
-	"fmt"
 	"math"
 	"slices"
 
@@ -53,7 +52,7 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 
 	program := slices.Concat([]bpf.Instruction{start}, find(ctaZone, extAttribute), []bpf.Instruction{
 		isNot(0, 1), bpf.Jump{Skip: 2}, // zone 0 has no attribute, and A is 0 then
-		bpf.TAX{}, bpf.LoadIndirect{Off: attrHeader, Size: 2},
+		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(zone), SkipTrue: 1}, drop,
 	})
 	if what == Everything {
@@ -71,7 +70,7 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 		find(ctaProtoInfoTCP, extNested), []bpf.Instruction{isNot(0, 1), accept},
 		find(ctaTCPState, extNested), []bpf.Instruction{isNot(0, 1), accept})
 	return append(program,
-		bpf.TAX{}, bpf.LoadIndirect{Off: attrHeader, Size: 1}, bpf.TAX{},
+		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 1}, bpf.TAX{},
 		isDeleted, isNot(deleted, 4),
 		// The rest matches Scope.Change. Accept the deletion of a replicated connection that has not closed,
 		bpf.TXA{},
@@ -86,20 +85,4 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 		drop,
 		accept,
 	)
-}
-
-// attach installs the filter on the socket.
-func attach(fd int, program []bpf.Instruction) error {
-	raw, err := bpf.Assemble(program)
-	if err != nil {
-		return fmt.Errorf("assemble the conntrack event filter: %w", err)
-	}
-	kernel := make([]unix.SockFilter, len(raw))
-	for i, in := range raw {
-		kernel[i] = unix.SockFilter{Code: in.Op, Jt: in.Jt, Jf: in.Jf, K: in.K}
-	}
-	if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(kernel)), Filter: &kernel[0]}); err != nil {
-		return fmt.Errorf("attach the conntrack event filter: %w", err)
-	}
-	return nil
 }

@@ -4,18 +4,20 @@ import (
 	"fmt"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // Find returns the entry of a zone that has the given reply tuple. If there is none, the error matches fs.ErrNotExist.
 func Find(reply Tuple, zone uint16) (found Entry, err error) {
-	var r request
-	r.begin(getEntries, unix.NLM_F_ACK, 1, reply.family())
+	var r netlink.Request
+	r.BeginNetfilter(getEntries, unix.NLM_F_ACK, 1, reply.family())
 	reply.put(&r, ctaTupleReply)
 	if zone != 0 {
-		r.put16(ctaZone, zone)
+		r.Put16(ctaZone, zone)
 	}
-	r.end()
-	if err := dump(r.b, func(m []byte) (err error) {
+	r.End()
+	if err := dump(&r, func(m []byte) (err error) {
 		found, err = parse(m)
 		return err
 	}); err != nil {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 const (
@@ -29,7 +31,7 @@ func Insert(e Entry) error { return execute(e, (*Entry).insertion, "create") }
 func Update(e Entry) error { return execute(e, (*Entry).update, "update") }
 
 // insertion builds the request that creates the entry.
-func (e *Entry) insertion(r *request, seq uint32) error {
+func (e *Entry) insertion(r *netlink.Request, seq uint32) error {
 	if e.Timeout < time.Second {
 		return fmt.Errorf("its timeout is %s, give it one of a second or more", e.Timeout)
 	}
@@ -44,31 +46,31 @@ func (e *Entry) insertion(r *request, seq uint32) error {
 		e.putSourceNAT(r) // for a callback too, or the kernel may choose another port
 	}
 	if e.Reply.Src != untranslated.Src || e.Reply.SrcPort != untranslated.SrcPort {
-		r.putNAT(ctaNATDst, e.Reply.Src, e.Reply.SrcPort)
+		putNAT(r, ctaNATDst, e.Reply.Src, e.Reply.SrcPort)
 	}
-	r.end()
+	r.End()
 	return nil
 }
 
 // update builds the request that changes the entry. Like an insertion, it is an IPCTNL_MSG_CT_NEW.
-func (e *Entry) update(r *request, seq uint32) error {
+func (e *Entry) update(r *netlink.Request, seq uint32) error {
 	e.begin(r, newEntry, 0, seq)
 	e.putState(r, liberal)
-	r.end()
+	r.End()
 	return nil
 }
 
 // putState appends the attributes that may change during the life of an entry.
-func (e *Entry) putState(r *request, flags flagChange) {
+func (e *Entry) putState(r *netlink.Request, flags flagChange) {
 	if e.Timeout != 0 {
-		r.put32(ctaTimeout, uint32(e.Timeout/time.Second))
+		r.Put32(ctaTimeout, uint32(e.Timeout/time.Second))
 	}
 	if e.Status != 0 {
 		// Without CONFIRMED the kernel returns EBUSY. It sets the NAT bits itself.
-		r.put32(ctaStatus, e.Status&(SeenReply|Assured)|confirmed)
+		r.Put32(ctaStatus, e.Status&(SeenReply|Assured)|confirmed)
 	}
 	if e.Mark != 0 {
-		r.put32(ctaMark, e.Mark)
+		r.Put32(ctaMark, e.Mark)
 	}
 	if e.TCPState >= tcpFinWait {
 		// Conntrack sets this flag when it sees the first FIN. Without it, a SYN from the same port would not replace the
@@ -77,37 +79,37 @@ func (e *Entry) putState(r *request, flags flagChange) {
 		flags.value, flags.mask = flags.value|closeInit, flags.mask|closeInit
 	}
 	if e.Original.Protocol == unix.IPPROTO_TCP && (e.TCPState != 0 || flags.mask != 0) {
-		info := r.nest(ctaProtoInfo)
-		tcp := r.nest(ctaProtoInfoTCP)
+		info := r.Nest(ctaProtoInfo)
+		tcp := r.Nest(ctaProtoInfoTCP)
 		if e.TCPState != 0 {
-			r.put8(ctaTCPState, e.TCPState)
+			r.Put(ctaTCPState, e.TCPState)
 		}
 		if flags.mask != 0 {
-			r.put8(ctaTCPFlagsOrig, flags.value, flags.mask)
-			r.put8(ctaTCPFlagsReply, flags.value, flags.mask)
+			r.Put(ctaTCPFlagsOrig, flags.value, flags.mask)
+			r.Put(ctaTCPFlagsReply, flags.value, flags.mask)
 		}
-		r.close(tcp)
-		r.close(info)
+		r.Close(tcp)
+		r.Close(info)
 	}
 }
 
 // putSourceNAT requests a source translation to exactly the destination of the reply tuple.
-func (e *Entry) putSourceNAT(r *request) {
+func (e *Entry) putSourceNAT(r *netlink.Request) {
 	port := e.Reply.DstPort
 	if e.Reply.icmp() {
 		port = e.Reply.ICMPID
 	}
-	r.putNAT(ctaNATSrc, e.Reply.Dst, port)
+	putNAT(r, ctaNATSrc, e.Reply.Dst, port)
 }
 
 // putNAT appends a NAT range of one address and one port, or one ICMP id.
-func (r *request) putNAT(side uint16, addr netip.Addr, port uint16) {
-	nat := r.nest(side)
-	r.putAddr(addr, ctaNATMinIPv4, ctaNATMinIPv6)
-	r.putAddr(addr, ctaNATMaxIPv4, ctaNATMaxIPv6)
-	proto := r.nest(ctaNATProto)
-	r.put16(ctaNATMinPort, port)
-	r.put16(ctaNATMaxPort, port)
-	r.close(proto)
-	r.close(nat)
+func putNAT(r *netlink.Request, side uint16, addr netip.Addr, port uint16) {
+	nat := r.Nest(side)
+	putAddr(r, addr, ctaNATMinIPv4, ctaNATMinIPv6)
+	putAddr(r, addr, ctaNATMaxIPv4, ctaNATMaxIPv6)
+	proto := r.Nest(ctaNATProto)
+	r.Put16(ctaNATMinPort, port)
+	r.Put16(ctaNATMaxPort, port)
+	r.Close(proto)
+	r.Close(nat)
 }

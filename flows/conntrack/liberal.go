@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // A liberal entry is that of a TCP connection whose packets conntrack does not all see, because they take the fast path
@@ -58,10 +60,10 @@ func LetExpire(t Tuple, zone uint16) error {
 }
 
 // correction builds the request that applies e.change and e.Timeout.
-func (e *Entry) correction(r *request, seq uint32) error {
+func (e *Entry) correction(r *netlink.Request, seq uint32) error {
 	e.begin(r, newEntry, 0, seq)
 	e.putState(r, e.change)
-	r.end()
+	r.End()
 	return nil
 }
 

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // EventKind says what happened to an entry.
@@ -44,7 +46,7 @@ type Event struct {
 // The socket must stay out of the Go runtime's poller: the kernel would wake the poller for every event, on the
 // processor that forwards the packet, even while no goroutine reads.
 type Listener struct {
-	fd       int
+	sock     *netlink.Socket
 	stopFile *os.File // becomes readable when Run is to end
 	stopFD   int      // the descriptor of stopFile
 	once     sync.Once
@@ -71,24 +73,26 @@ const (
 
 // Listen subscribes to the events. The caller must close the listener after Run has returned.
 func Listen(zone uint16, what Interest) (*Listener, error) {
-	fd, err := bind(what.groups(), receiveBuffer, filter(zone, what)...)
+	sock, err := netlink.Open(netlink.Config{
+		Protocol: unix.NETLINK_NETFILTER, Groups: what.groups(), ReceiveBuffer: receiveBuffer, Filter: filter(zone, what), Ports: ownPortsInTurn,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to conntrack events: %w", err)
 	}
 	stopFD, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
-		_ = unix.Close(fd)
+		_ = sock.Close()
 		return nil, fmt.Errorf("create a descriptor to cancel the conntrack event subscription: %w", err)
 	}
 	return &Listener{
-		fd: fd, stopFD: stopFD, stopFile: os.NewFile(uintptr(stopFD), "eventfd"), turn: make(chan func([]Event), 1), inbox: newInbox(),
+		sock: sock, stopFD: stopFD, stopFile: os.NewFile(uintptr(stopFD), "eventfd"), turn: make(chan func([]Event), 1), inbox: newInbox(),
 	}, nil
 }
 
 // Close ends the subscription.
 func (l *Listener) Close() {
 	l.once.Do(func() {
-		_ = unix.Close(l.fd)
+		_ = l.sock.Close()
 		_ = l.stopFile.Close()
 	})
 }
@@ -100,7 +104,7 @@ func (l *Listener) Run(ctx context.Context, each func([]Event)) error {
 	l.turn <- each
 	defer func() { <-l.turn }()
 	for {
-		if err := wait(noTimeout, l.stopFD, l.fd); err != nil {
+		if err := wait(noTimeout, l.stopFD, l.sock.FD()); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -164,7 +168,7 @@ func wait(milliseconds int, fds ...int) error {
 func (l *Listener) read() (more bool, err error) {
 	l.batch = l.batch[:0]
 	for len(l.batch) < maxBatch {
-		n, err := l.inbox.receive(l.fd)
+		n, err := l.inbox.receive(l.sock.FD())
 		switch {
 		case errors.Is(err, unix.EAGAIN):
 			return false, nil
@@ -175,7 +179,7 @@ func (l *Listener) read() (more bool, err error) {
 			return false, fmt.Errorf("receive conntrack events: %w", err)
 		}
 		for i := range n {
-			if err := messages(l.inbox.datagram(i), l.appendEvent); err != nil {
+			if err := netlink.Messages(l.inbox.datagram(i), l.appendEvent); err != nil {
 				return false, fmt.Errorf("read a conntrack event: %w", err)
 			}
 		}
@@ -183,14 +187,14 @@ func (l *Listener) read() (more bool, err error) {
 	return true, nil
 }
 
-func (l *Listener) appendEvent(h header, body []byte) error {
-	kind, ok := kindOf(h.kind, h.flags)
+func (l *Listener) appendEvent(h netlink.Header, body []byte) error {
+	kind, ok := kindOf(h.Type, h.Flags)
 	if !ok {
 		return nil
 	}
 	e, err := parse(body)
 	if err == nil {
-		l.batch = append(l.batch, Event{Kind: kind, Asked: isOwn(h.port), Entry: e})
+		l.batch = append(l.batch, Event{Kind: kind, Asked: isOwn(h.Port), Entry: e})
 	}
 	return err
 }

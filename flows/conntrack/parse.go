@@ -2,16 +2,14 @@ package conntrack
 
 import (
 	"encoding/binary"
-	"errors"
 	"net/netip"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 const (
 	nfgenmsgLen = 4
-	attrHeader  = 4
 
 	ctaTupleIP    = 1
 	ctaTupleProto = 2
@@ -40,15 +38,13 @@ const (
 	ctaTCPFlagsReply = 5
 )
 
-var errShort = errors.New("conntrack message is truncated")
-
 // parse decodes the body of one message, which follows the netlink header.
 func parse(m []byte) (Entry, error) {
 	if len(m) < nfgenmsgLen {
-		return Entry{}, errShort
+		return Entry{}, netlink.ErrTruncated
 	}
 	var e Entry
-	err := attributes(m[nfgenmsgLen:], func(kind uint16, value []byte) error {
+	err := netlink.Attributes(m[nfgenmsgLen:], func(kind uint16, value []byte) error {
 		switch kind {
 		case ctaTupleOrig:
 			return parseTuple(value, &e.Original)
@@ -81,7 +77,7 @@ func parse(m []byte) (Entry, error) {
 }
 
 func parseCounters(b []byte, c *Counters) error {
-	return attributes(b, func(kind uint16, value []byte) error {
+	return netlink.Attributes(b, func(kind uint16, value []byte) error {
 		switch kind {
 		case ctaCountersPackets:
 			return read64(value, &c.Packets)
@@ -93,13 +89,13 @@ func parseCounters(b []byte, c *Counters) error {
 }
 
 func parseTuple(b []byte, t *Tuple) error {
-	return attributes(b, func(kind uint16, value []byte) error {
+	return netlink.Attributes(b, func(kind uint16, value []byte) error {
 		switch kind {
 		case ctaTupleIP:
-			return attributes(value, func(kind uint16, value []byte) error {
+			return netlink.Attributes(value, func(kind uint16, value []byte) error {
 				addr, ok := netip.AddrFromSlice(value)
 				if !ok {
-					return errShort
+					return netlink.ErrTruncated
 				}
 				switch kind {
 				case ctaIPv4Src, ctaIPv6Src:
@@ -110,7 +106,7 @@ func parseTuple(b []byte, t *Tuple) error {
 				return nil
 			})
 		case ctaTupleProto:
-			return attributes(value, func(kind uint16, value []byte) error {
+			return netlink.Attributes(value, func(kind uint16, value []byte) error {
 				switch kind {
 				case ctaProtoNum:
 					return read8(value, &t.Protocol)
@@ -133,11 +129,11 @@ func parseTuple(b []byte, t *Tuple) error {
 }
 
 func parseProtoInfo(b []byte, e *Entry) error {
-	return attributes(b, func(kind uint16, value []byte) error {
+	return netlink.Attributes(b, func(kind uint16, value []byte) error {
 		if kind != ctaProtoInfoTCP {
 			return nil
 		}
-		return attributes(value, func(kind uint16, value []byte) error {
+		return netlink.Attributes(value, func(kind uint16, value []byte) error {
 			switch kind {
 			case ctaTCPState:
 				return read8(value, &e.TCPState)
@@ -152,28 +148,9 @@ func parseProtoInfo(b []byte, e *Entry) error {
 	})
 }
 
-// attributes walks netlink attributes (include/uapi/linux/netlink.h, struct nlattr).
-func attributes(b []byte, each func(kind uint16, value []byte) error) error {
-	for len(b) > 0 {
-		if len(b) < attrHeader {
-			return errShort
-		}
-		size := int(binary.NativeEndian.Uint16(b))
-		if size < attrHeader || size > len(b) {
-			return errShort
-		}
-		kind := binary.NativeEndian.Uint16(b[2:]) &^ (unix.NLA_F_NESTED | unix.NLA_F_NET_BYTEORDER)
-		if err := each(kind, b[attrHeader:size]); err != nil {
-			return err
-		}
-		b = b[min((size+3)&^3, len(b)):]
-	}
-	return nil
-}
-
 func read32(b []byte, to *uint32) error {
 	if len(b) < 4 {
-		return errShort
+		return netlink.ErrTruncated
 	}
 	*to = binary.BigEndian.Uint32(b)
 	return nil
@@ -181,7 +158,7 @@ func read32(b []byte, to *uint32) error {
 
 func read16(b []byte, to *uint16) error {
 	if len(b) < 2 {
-		return errShort
+		return netlink.ErrTruncated
 	}
 	*to = binary.BigEndian.Uint16(b)
 	return nil
@@ -189,7 +166,7 @@ func read16(b []byte, to *uint16) error {
 
 func read64(b []byte, to *uint64) error {
 	if len(b) < 8 {
-		return errShort
+		return netlink.ErrTruncated
 	}
 	*to = binary.BigEndian.Uint64(b)
 	return nil
@@ -197,7 +174,7 @@ func read64(b []byte, to *uint64) error {
 
 func read8(b []byte, to *uint8) error {
 	if len(b) < 1 {
-		return errShort
+		return netlink.ErrTruncated
 	}
 	*to = b[0]
 	return nil

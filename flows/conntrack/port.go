@@ -2,12 +2,13 @@ package conntrack
 
 import (
 	"encoding/binary"
-	"errors"
 	"os"
 	"sync/atomic"
 
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // All sockets of a process bind to netlink ports of one range. An event carries the port of the socket that requested
@@ -24,15 +25,18 @@ var firstPort = ownRange | uint32(os.Getpid())*ownPorts
 
 func isOwn(port uint32) bool { return port&^(ownPorts-1) == firstPort }
 
-// bindOwn binds a netlink socket to a free port of the range, or to any port if the range is full.
-func bindOwn(fd int, groups uint32) error {
+// ownPortsInTurn yields each port of the range once, beginning after the one that was yielded last.
+func ownPortsInTurn(yield func(uint32) bool) {
 	for range ownPorts {
-		err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups, Pid: firstPort | lastPort.Add(1)%ownPorts})
-		if !errors.Is(err, unix.EADDRINUSE) {
-			return err
+		if !yield(firstPort | lastPort.Add(1)%ownPorts) {
+			return
 		}
 	}
-	return unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups})
+}
+
+// openSocket opens a socket for requests and their answers.
+func openSocket() (*netlink.Socket, error) {
+	return netlink.Open(netlink.Config{Protocol: unix.NETLINK_NETFILTER, ReceiveBuffer: 1 << 20, Ports: ownPortsInTurn})
 }
 
 // ifOwn returns BPF instructions that fall through if this process requested the event's change, and otherwise jump

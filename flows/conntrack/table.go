@@ -3,7 +3,6 @@
 package conntrack
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -11,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // Status bits of an entry (include/uapi/linux/netfilter/nf_conntrack_common.h).
@@ -100,15 +101,15 @@ type Mark struct{ Value, Mask uint32 }
 // Dump returns the entries of both address families that match mark and for which keep returns true. The kernel filters
 // by mark.
 func Dump(mark Mark, keep func(*Entry) bool) ([]Entry, error) {
-	var r request
-	r.begin(getEntries, unix.NLM_F_DUMP, 1, unix.AF_UNSPEC)
+	var r netlink.Request
+	r.BeginNetfilter(getEntries, unix.NLM_F_DUMP, 1, unix.AF_UNSPEC)
 	if mark.Mask != 0 {
-		r.put32(ctaMark, mark.Value)
-		r.put32(ctaMarkMask, mark.Mask)
+		r.Put32(ctaMark, mark.Value)
+		r.Put32(ctaMarkMask, mark.Mask)
 	}
-	r.end()
+	r.End()
 	var entries []Entry
-	if err := dump(r.b, func(m []byte) error {
+	if err := dump(&r, func(m []byte) error {
 		e, err := parse(m)
 		if err == nil && keep(&e) {
 			entries = append(entries, e)
@@ -128,42 +129,15 @@ var dumpMu sync.Mutex
 
 // dump sends the request and calls each for every entry of the answer. It reuses one buffer, so that a table of some
 // hundred thousand entries leaves no garbage.
-func dump(request []byte, each func(body []byte) error) error {
+func dump(r *netlink.Request, each func(body []byte) error) error {
 	dumpMu.Lock()
 	defer dumpMu.Unlock()
-	sock, err := openSocket(1 << 20)
+	sock, err := openSocket()
 	if err != nil {
 		return err
 	}
-	defer sock.close()
-	if err := sock.send(request); err != nil {
-		return err
-	}
-	for done := false; !done; {
-		b, err := sock.receive()
-		if err != nil {
-			return err
-		}
-		err = messages(b, func(h header, body []byte) error {
-			switch h.kind {
-			case newEntry:
-				return each(body)
-			case unix.NLMSG_DONE, unix.NLMSG_ERROR:
-				done = true
-				if len(body) < 4 {
-					return errShort
-				}
-				if code := int32(binary.NativeEndian.Uint32(body)); code != 0 {
-					return unix.Errno(-code)
-				}
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	defer sock.Close()
+	return sock.Ask(r, each)
 }
 
 // Delete removes an entry. One that is gone already is no error. If e came from Dump or a Listener on this host, its id
@@ -175,34 +149,34 @@ func Delete(e Entry) error {
 	return nil
 }
 
-func (e *Entry) deletion(r *request, seq uint32) error {
+func (e *Entry) deletion(r *netlink.Request, seq uint32) error {
 	e.begin(r, deleteEntry, 0, seq)
 	if e.id != 0 {
-		r.put32(ctaID, e.id)
+		r.Put32(ctaID, e.id)
 	}
-	r.end()
+	r.End()
 	return nil
 }
 
 // deletionByReply builds a request to delete whichever entry has e's reply tuple.
-func (e *Entry) deletionByReply(r *request, seq uint32) error {
-	r.begin(deleteEntry, 0, seq, e.Original.family())
+func (e *Entry) deletionByReply(r *netlink.Request, seq uint32) error {
+	r.BeginNetfilter(deleteEntry, 0, seq, e.Original.family())
 	e.Reply.put(r, ctaTupleReply)
 	e.putZone(r)
-	r.end()
+	r.End()
 	return nil
 }
 
 // begin starts a message that identifies the entry by its original tuple and zone.
-func (e *Entry) begin(r *request, message, flags uint16, seq uint32) {
-	r.begin(message, flags, seq, e.Original.family())
+func (e *Entry) begin(r *netlink.Request, message, flags uint16, seq uint32) {
+	r.BeginNetfilter(message, flags, seq, e.Original.family())
 	e.Original.put(r, ctaTupleOrig)
 	e.putZone(r)
 }
 
-func (e *Entry) putZone(r *request) {
+func (e *Entry) putZone(r *netlink.Request) {
 	if e.Zone != 0 {
-		r.put16(ctaZone, e.Zone)
+		r.Put16(ctaZone, e.Zone)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // Tuple is one direction of a connection. Only ICMP has the last three fields, and
@@ -56,37 +58,37 @@ func (t Tuple) family() uint8 {
 }
 
 // put appends the tuple as CTA_TUPLE_ORIG or CTA_TUPLE_REPLY.
-func (t *Tuple) put(r *request, kind uint16) {
-	tuple := r.nest(kind)
-	ip := r.nest(ctaTupleIP)
-	r.putAddr(t.Src, ctaIPv4Src, ctaIPv6Src)
-	r.putAddr(t.Dst, ctaIPv4Dst, ctaIPv6Dst)
-	r.close(ip)
-	proto := r.nest(ctaTupleProto)
-	r.put8(ctaProtoNum, t.Protocol)
+func (t *Tuple) put(r *netlink.Request, kind uint16) {
+	tuple := r.Nest(kind)
+	ip := r.Nest(ctaTupleIP)
+	putAddr(r, t.Src, ctaIPv4Src, ctaIPv6Src)
+	putAddr(r, t.Dst, ctaIPv4Dst, ctaIPv6Dst)
+	r.Close(ip)
+	proto := r.Nest(ctaTupleProto)
+	r.Put(ctaProtoNum, t.Protocol)
 	switch t.Protocol {
 	case unix.IPPROTO_ICMP:
-		r.put16(ctaProtoICMPID, t.ICMPID)
-		r.put8(ctaProtoICMPType, t.ICMPType)
-		r.put8(ctaProtoICMPCode, t.ICMPCode)
+		r.Put16(ctaProtoICMPID, t.ICMPID)
+		r.Put(ctaProtoICMPType, t.ICMPType)
+		r.Put(ctaProtoICMPCode, t.ICMPCode)
 	case unix.IPPROTO_ICMPV6:
-		r.put16(ctaProtoICMPv6ID, t.ICMPID)
-		r.put8(ctaProtoICMPv6Type, t.ICMPType)
-		r.put8(ctaProtoICMPv6Code, t.ICMPCode)
+		r.Put16(ctaProtoICMPv6ID, t.ICMPID)
+		r.Put(ctaProtoICMPv6Type, t.ICMPType)
+		r.Put(ctaProtoICMPv6Code, t.ICMPCode)
 	default:
-		r.put16(ctaProtoSrcPort, t.SrcPort)
-		r.put16(ctaProtoDstPort, t.DstPort)
+		r.Put16(ctaProtoSrcPort, t.SrcPort)
+		r.Put16(ctaProtoDstPort, t.DstPort)
 	}
-	r.close(proto)
-	r.close(tuple)
+	r.Close(proto)
+	r.Close(tuple)
 }
 
-func (r *request) putAddr(a netip.Addr, as4, as6 uint16) {
+func putAddr(r *netlink.Request, a netip.Addr, as4, as6 uint16) {
 	if a.Is4() {
 		b := a.As4()
-		r.put8(as4, b[:]...)
+		r.Put(as4, b[:]...)
 		return
 	}
 	b := a.As16()
-	r.put8(as6, b[:]...)
+	r.Put(as6, b[:]...)
 }

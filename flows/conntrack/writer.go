@@ -1,22 +1,21 @@
 package conntrack
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
-	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // Writer changes the table in bulk, about a hundred entries for each system call. It is not safe for concurrent use.
 type Writer struct {
-	sock *socket
+	sock *netlink.Socket
 	seq  uint32
-	once sync.Once
 
-	request    request // this and the slices below are reused by every call
+	request    netlink.Request // this and the slices below are reused by every call
 	put, ended []Entry
 }
 
@@ -26,7 +25,7 @@ const requestsPerSend = 128
 
 // NewWriter opens a Writer, which the caller must close.
 func NewWriter() (*Writer, error) {
-	sock, err := openSocket(1 << 20)
+	sock, err := openSocket()
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +33,7 @@ func NewWriter() (*Writer, error) {
 }
 
 // Close closes the writer's socket.
-func (w *Writer) Close() { w.once.Do(w.sock.close) }
+func (w *Writer) Close() { _ = w.sock.Close() }
 
 // Put creates the entries as Insert does, and updates those that exist. It deletes any other entry that has the
 // translated tuple of a given one: if two connections were mapped to one tuple, one of them has ended. The error lists
@@ -101,11 +100,11 @@ func socketError(err error) error {
 }
 
 // lookupByReply builds an update that changes nothing. It fails with ENOENT if no entry has e's reply tuple.
-func (e *Entry) lookupByReply(r *request, seq uint32) error {
-	r.begin(newEntry, 0, seq, e.Original.family())
+func (e *Entry) lookupByReply(r *netlink.Request, seq uint32) error {
+	r.BeginNetfilter(newEntry, 0, seq, e.Original.family())
 	e.Reply.put(r, ctaTupleReply)
 	e.putZone(r)
-	r.end()
+	r.End()
 	return nil
 }
 
@@ -127,7 +126,7 @@ func sift(entries []Entry, refused map[int]error, expected unix.Errno, doing str
 }
 
 // buildFunc appends the request for one entry. If it returns an error, the entry is left out.
-type buildFunc func(e *Entry, r *request, seq uint32) error
+type buildFunc func(e *Entry, r *netlink.Request, seq uint32) error
 
 // each sends a request for each entry, and returns the refusals by index.
 func (w *Writer) each(entries []Entry, build buildFunc) (refused map[int]error, err error) {
@@ -140,7 +139,7 @@ func (w *Writer) each(entries []Entry, build buildFunc) (refused map[int]error, 
 	for begin := 0; begin < len(entries); begin += requestsPerSend {
 		end := min(begin+requestsPerSend, len(entries))
 		first, until := w.seq+1, uint32(0)
-		w.request.b = w.request.b[:0]
+		w.request.Reset()
 		for i := begin; i < end; i++ {
 			w.seq++
 			if err := build(&entries[i], &w.request, w.seq); err != nil {
@@ -149,12 +148,12 @@ func (w *Writer) each(entries []Entry, build buildFunc) (refused map[int]error, 
 			}
 			until = w.seq
 		}
-		if len(w.request.b) == 0 {
+		if len(w.request.Bytes()) == 0 {
 			continue
 		}
 		// The kernel always reports errors. The acknowledgement of the last request marks the end of them.
-		w.request.askForAck()
-		if err := w.sock.send(w.request.b); err != nil {
+		w.request.AskForAck()
+		if err := w.sock.Send(w.request.Bytes()); err != nil {
 			return refused, socketError(err)
 		}
 		if err := w.answers(first, until, func(seq uint32, err error) { refuse(begin+int(seq-first), err) }); err != nil {
@@ -185,21 +184,14 @@ func (e *Entry) wrap(doing string, err error) error {
 // answers reads the refusals, and returns after the answer to the message numbered until.
 func (w *Writer) answers(first, until uint32, refuse func(seq uint32, err error)) error {
 	for done := false; !done; {
-		b, err := w.sock.receive()
-		if err != nil {
-			return err
-		}
-		err = messages(b, func(h header, body []byte) error {
-			if h.kind != unix.NLMSG_ERROR || h.seq-first > until-first {
+		err := w.sock.Receive(func(h netlink.Header, body []byte) error {
+			if h.Type != unix.NLMSG_ERROR || h.Seq-first > until-first {
 				return nil // the rest of an earlier call that failed half way
 			}
-			if len(body) < 4 {
-				return errShort
+			if err := netlink.Refusal(h, body); err != nil {
+				refuse(h.Seq, err)
 			}
-			if code := int32(binary.NativeEndian.Uint32(body)); code != 0 {
-				refuse(h.seq, unix.Errno(-code))
-			}
-			done = done || h.seq == until
+			done = done || h.Seq == until
 			return nil
 		})
 		if err != nil {

@@ -2,31 +2,25 @@ package vxlan
 
 import (
 	"encoding/binary"
+	"io"
 	"iter"
 	"net/netip"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
-// typeMask leaves off the flag bits of an attribute's type (NLA_TYPE_MASK in
-// include/uapi/linux/netlink.h).
-const typeMask = 1<<14 - 1
-
-// attributes yields the type (without its flag bits) and the payload of each attribute in b, up to the
-// first that is malformed.
+// attributes yields the type and the value of each attribute in b, up to the first that is malformed.
 func attributes(b []byte) iter.Seq2[uint16, []byte] {
 	return func(yield func(uint16, []byte) bool) {
-		for len(b) >= unix.SizeofRtAttr {
-			size := int(binary.NativeEndian.Uint16(b))
-			if size < unix.SizeofRtAttr || size > len(b) {
-				return
+		_ = netlink.Attributes(b, func(typ uint16, data []byte) error {
+			if !yield(typ, data) {
+				return io.EOF
 			}
-			if !yield(binary.NativeEndian.Uint16(b[2:])&typeMask, b[unix.SizeofRtAttr:size]) {
-				return
-			}
-			b = b[min((size+3)&^3, len(b)):]
-		}
+			return nil
+		})
 	}
 }
 

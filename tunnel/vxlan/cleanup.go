@@ -17,7 +17,7 @@ func Cleanup(ctx context.Context, log *slog.Logger) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.close()) }()
+	defer func() { err = errors.Join(err, c.Close()) }()
 
 	// Remove the rules before the routes that they lead to. An error in one step must not stop the others.
 	var errs []error
@@ -59,7 +59,7 @@ func Rules() (all []tunnel.Rule, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.close()) }()
+	defer func() { err = errors.Join(err, c.Close()) }()
 	rules, err := c.rules(unix.AF_UNSPEC)
 	for _, r := range rules {
 		all = append(all, r.Rule)

@@ -40,7 +40,6 @@ func FuzzDecode(f *testing.F) {
 	f.Add(newVXLAN("sally0", 4793, 1464).body)
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		decodeLink(b)
-		_ = refusal(header{typ: unix.NLMSG_ERROR, flags: unix.NLM_F_ACK_TLVS}, b)
 		if len(b) >= unix.SizeofRtMsg {
 			e := decodeRoute(b)
 			_ = e.String()

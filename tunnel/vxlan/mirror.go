@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // mirror is a copy of the kernel's routes in some tables. It follows the kernel's events, whoever made the change,
@@ -34,15 +36,9 @@ const (
 // newMirror returns a mirror in the network namespace of the calling thread. It receives no events before the first
 // call of current. bufferSize is that of the event socket, in bytes; other programs' events queue there too.
 func newMirror(requests *conn, family uint8, bufferSize int) (*mirror, error) {
-	c, err := dial()
+	c, err := dialWithBuffer(bufferSize)
 	if err != nil {
 		return nil, err
-	}
-	if unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferSize) != nil {
-		err = unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUF, bufferSize)
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("enlarge the buffer for route events: %w", err), c.close())
 	}
 	return &mirror{requests: requests, events: c, family: family}, nil
 }
@@ -58,7 +54,7 @@ func (m *mirror) subscribe(on bool) error {
 		groups = []int{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV6_ROUTE}
 	}
 	for _, group := range groups {
-		if err := unix.SetsockoptInt(m.events.fd, unix.SOL_NETLINK, option, group); err != nil {
+		if err := unix.SetsockoptInt(m.events.FD(), unix.SOL_NETLINK, option, group); err != nil {
 			return fmt.Errorf("subscribe to changes of routes: %w", err)
 		}
 	}
@@ -99,13 +95,15 @@ func (m *mirror) current(first, last, sizeHint int) ([]*entry, error) {
 // readEvents processes all queued events. Events from before a read of the tables may arrive after it. That is
 // harmless, because the last event of each route restores what was read.
 func (m *mirror) readEvents() {
+	take := func(h netlink.Header, b []byte) error {
+		m.takeEvent(h, b)
+		return nil
+	}
 	for {
-		switch err := m.events.read(unix.MSG_DONTWAIT, m.takeEvent); {
-		case errors.Is(err, unix.EAGAIN):
+		switch err := m.events.ReceiveQueued(take); {
+		case errors.Is(err, netlink.ErrNothingQueued):
 			return
 		case errors.Is(err, unix.ENOBUFS):
-			// The kernel reports no further losses until the socket is empty (net/netlink/af_netlink.c,
-			// netlink_overrun).
 			m.have = nil
 		case err != nil:
 			m.have = nil
@@ -116,8 +114,8 @@ func (m *mirror) readEvents() {
 
 // takeEvent processes one event. Routes vanish without an event when their device or its last address goes, so any
 // change to such a device invalidates the copy.
-func (m *mirror) takeEvent(h header, b []byte) {
-	switch h.typ {
+func (m *mirror) takeEvent(h netlink.Header, b []byte) {
+	switch h.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK, unix.RTM_NEWADDR, unix.RTM_DELADDR:
 		if len(b) < unix.SizeofIfAddrmsg {
 			return
@@ -137,16 +135,16 @@ func (m *mirror) takeEvent(h header, b []byte) {
 }
 
 // takeRoute processes the event of a route that was added or deleted.
-func (m *mirror) takeRoute(e *entry, h header) {
+func (m *mirror) takeRoute(e *entry, h netlink.Header) {
 	at, is := slices.BinarySearchFunc(m.have, e.key, func(e *entry, k key) int { return e.key.compare(k) })
 	several := is && at+1 < len(m.have) && m.have[at+1].key == e.key
-	replaces := h.flags&unix.NLM_F_REPLACE != 0
+	replaces := h.Flags&unix.NLM_F_REPLACE != 0
 	switch {
 	case several || !e.plain || is && !m.have[at].plain:
 		m.have = nil // only the kernel knows the order of routes with one key
-	case h.typ == unix.RTM_DELROUTE && is:
+	case h.Type == unix.RTM_DELROUTE && is:
 		m.have = slices.Delete(m.have, at, at+1)
-	case h.typ == unix.RTM_DELROUTE:
+	case h.Type == unix.RTM_DELROUTE:
 	case !is:
 		m.have = slices.Insert(m.have, at, e)
 	case replaces:

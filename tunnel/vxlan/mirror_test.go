@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -39,7 +40,7 @@ func mirrorOf(t *testing.T, a *Applier, family uint8, table, bufferSize int) *mi
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = m.events.close() })
+	t.Cleanup(func() { _ = m.events.Close() })
 	m.first, m.last = table, table
 	return m
 }
@@ -173,7 +174,7 @@ func TestMirrorIsNotBelievedForEver(t *testing.T) {
 	apply(t, a, plan)
 	apply(t, a, plan)
 	shell(t, fmt.Sprintf("ip route flush table %d", plan.FirstTable))
-	for a.mirrors[unix.AF_INET].events.read(unix.MSG_DONTWAIT, func(header, []byte) {}) == nil { // nobody hears
+	for a.mirrors[unix.AF_INET].events.ReceiveQueued(func(netlink.Header, []byte) error { return nil }) == nil { // nobody hears
 	}
 	a.mirrors[unix.AF_INET].expires = time.Now()
 	if n := writes(a, func() { apply(t, a, plan) }); n != 5 {

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -19,21 +19,17 @@ import (
 // of f, so all are there when it returns.
 func events(t *testing.T, f func()) []string {
 	t.Helper()
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
+	const groups = 1<<(unix.RTNLGRP_IPV4_ROUTE-1) | 1<<(unix.RTNLGRP_IPV4_RULE-1) | 1<<(unix.RTNLGRP_LINK-1) | 1<<(unix.RTNLGRP_IPV4_IFADDR-1)
+	monitor, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_ROUTE, Groups: groups})
 	if err != nil {
 		t.Fatal(err)
 	}
-	monitor := &conn{fd: fd, buf: make([]byte, 64<<10)}
-	defer func() { _ = monitor.close() }()
-	const groups = 1<<(unix.RTNLGRP_IPV4_ROUTE-1) | 1<<(unix.RTNLGRP_IPV4_RULE-1) | 1<<(unix.RTNLGRP_LINK-1) | 1<<(unix.RTNLGRP_IPV4_IFADDR-1)
-	if err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups}); err != nil {
-		t.Fatal(err)
-	}
+	defer monitor.Close()
 	f()
 	var seen []string
 	for {
-		err := monitor.receive(func(h header, b []byte) {
-			switch h.typ {
+		err := monitor.ReceiveQueued(func(h netlink.Header, b []byte) error {
+			switch h.Type {
 			case unix.RTM_NEWROUTE:
 				seen = append(seen, "+"+short(decodeRoute(b)))
 			case unix.RTM_DELROUTE:
@@ -43,10 +39,11 @@ func events(t *testing.T, f func()) []string {
 			case unix.RTM_DELRULE:
 				seen = append(seen, fmt.Sprintf("-rule to %d", decodeRule(b).Table))
 			default:
-				seen = append(seen, fmt.Sprintf("message %d", h.typ))
+				seen = append(seen, fmt.Sprintf("message %d", h.Type))
 			}
+			return nil
 		})
-		if err != nil && strings.Contains(err.Error(), "did not answer") { // EAGAIN: all read
+		if errors.Is(err, netlink.ErrNothingQueued) {
 			return seen
 		}
 		if err != nil {

@@ -67,9 +67,9 @@ func New(cfg tunnel.Config, log *slog.Logger) (*Applier, error) {
 func (a *Applier) Close() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	errs := []error{a.conn.close()}
+	errs := []error{a.conn.Close()}
 	for _, m := range a.mirrors {
-		errs = append(errs, m.events.close())
+		errs = append(errs, m.events.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -118,7 +118,7 @@ func (a *Applier) lost(m syscall.NetlinkMessage) string {
 	a.mu.Lock() // waits for a running Apply or Remove, whose events arrive before it ends
 	defer a.mu.Unlock()
 	have := a.mirrors[m.Data[0]]
-	if m.Header.Pid == a.conn.port || have == nil || have.last == 0 {
+	if m.Header.Pid == a.conn.Port() || have == nil || have.last == 0 {
 		return ""
 	}
 	within := func(table int) bool { return have.first <= table && table <= have.last }
