@@ -54,10 +54,10 @@ func realTables(t *testing.T) []nf.Table {
 	addr := netip.MustParseAddr
 	plan := cluster.Plan{
 		Routes: []cluster.PlannedRoute{
-			{Name: "payments", ID: 7, VIP: addr("192.0.2.10"), Destinations: []cluster.Destination{{
+			{Name: "payments", ID: 7, VIPs: []netip.Addr{addr("192.0.2.10")}, Destinations: []cluster.Destination{{
 				CIDR: netip.MustParsePrefix("203.0.113.0/24"), Except: []netip.Prefix{netip.MustParsePrefix("203.0.113.9/32")},
 				Ports: []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 444}}}}},
-			{Name: "all", ID: 8, VIP: addr("192.0.2.11"), Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}}},
+			{Name: "all", ID: 8, VIPs: []netip.Addr{addr("192.0.2.11")}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}}},
 		},
 		Pods:  []cluster.PlannedPod{{Addr: addr("10.244.1.10"), Routes: []int{0}}, {Addr: addr("10.244.1.11"), Routes: []int{0, 1}}},
 		Peers: []netip.Addr{addr("192.0.2.1")},
