@@ -1,3 +1,5 @@
+//go:build linux
+
 package host
 
 import (
@@ -33,18 +35,6 @@ func CollectFacts(ctx context.Context, clash *Clashes, filter *Filter, status fu
 	out.Kernel.Missing = filter.Missing(ctx)
 	out.Firewall = filter.Dropped(ctx, false)
 	return out
-}
-
-// FactsOfStatus returns the facts for the doctor that follow from a status alone, without examining the host.
-func FactsOfStatus(s Status) doctor.Host {
-	h := doctor.Host{
-		Program: s.Program, Name: s.Name, Node: s.Node, Version: s.Version, Netfilter: s.Netfilter, Priority: s.Priority, Unraised: s.PriorityRefused,
-		Live: s.Live, Viewless: !s.Live && s.ViewAgeSeconds == nil, Apply: s.Apply.Error, Unapplied: !s.Apply.Done,
-	}
-	for _, v := range s.VIPs {
-		h.VIPs = append(h.VIPs, doctor.See(v))
-	}
-	return h
 }
 
 const (

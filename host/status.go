@@ -122,11 +122,3 @@ func (s *Status) Describe(plan cluster.Plan) {
 		s.Pods = append(s.Pods, pod)
 	}
 }
-
-// Aged fills in the age of the view.
-func (s *Status) Aged(v *View) {
-	if age, ok := v.Age(); ok {
-		seconds := age.Seconds()
-		s.ViewAgeSeconds = &seconds
-	}
-}

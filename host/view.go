@@ -1,6 +1,5 @@
-// Package host is what the agent and the gateway have in common on one host: the
-// view of the cluster and its saved copy, the nftables applier, and
-// the HTTP endpoint with status and metrics.
+//go:build linux
+
 package host
 
 import (
@@ -253,4 +252,12 @@ func (v *View) save(ctx context.Context) error {
 // saveDelay returns how long after the next change to save, given how long the last save took.
 func saveDelay(took time.Duration) time.Duration {
 	return min(max(saveAfter, saveDelayFactor*took), maxSaveDelay)
+}
+
+// Aged fills in the age of the view.
+func (s *Status) Aged(v *View) {
+	if age, ok := v.Age(); ok {
+		seconds := age.Seconds()
+		s.ViewAgeSeconds = &seconds
+	}
 }

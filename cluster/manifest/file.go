@@ -8,8 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -27,9 +25,7 @@ func stampOf(info fs.FileInfo, err error) stamp {
 		return stamp{unknown: true}
 	}
 	st := stamp{size: info.Size(), modified: info.ModTime().UnixNano()}
-	if sys, ok := info.Sys().(*syscall.Stat_t); ok {
-		st.inode, st.changed = sys.Ino, sys.Ctim.Nano()
-	}
+	st.inode, st.changed = inodeOf(info)
 	return st
 }
 
@@ -115,8 +111,8 @@ func readWhole(path string, same, idle bool) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
-	if err != nil && !idle && (!same || errors.Is(err, unix.EAGAIN)) {
+	err = readLease(f)
+	if err != nil && !idle && (!same || errors.Is(err, syscall.EAGAIN)) {
 		return nil, errWriting
 	}
 	return plainfile.All(f, path, MostFile)

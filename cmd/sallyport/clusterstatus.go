@@ -48,7 +48,9 @@ func (c *clusterAccess) register(f *pflag.FlagSet) {
 }
 
 // isKubectlPlugin reports whether kubectl runs this program as `kubectl sallyport`.
-func isKubectlPlugin() bool { return filepath.Base(os.Args[0]) == "kubectl-sallyport" }
+func isKubectlPlugin() bool {
+	return strings.TrimSuffix(strings.ToLower(filepath.Base(os.Args[0])), ".exe") == "kubectl-sallyport"
+}
 
 // selectsCluster reports whether a flag was given that selects a cluster.
 func (c *clusterAccess) selectsCluster(f *pflag.FlagSet) bool {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os/exec"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -69,7 +70,7 @@ The page shows the state as one gateway sees it. --gateway chooses the gateway.`
 	f.StringVar(&gateway, "gateway", "", "pod or node of the gateway; default: any that is ready")
 	f.Uint16Var(&port, "port", 0, "local port to listen on; 0: any free port")
 	f.StringVar(&addr, "http", "127.0.0.1:9871", "address of a gateway on this host, for use without Kubernetes")
-	f.BoolVar(&open, "open", false, "open the page in a browser with xdg-open")
+	f.BoolVar(&open, "open", false, "open the page in the default browser")
 	return cmd
 }
 
@@ -107,7 +108,14 @@ func showURL(cmd *cobra.Command, url string, open bool) {
 	if !open {
 		return
 	}
-	if err := exec.CommandContext(cmd.Context(), "xdg-open", url).Run(); err != nil {
+	opener := []string{"xdg-open"}
+	switch runtime.GOOS {
+	case "darwin":
+		opener = []string{"open"}
+	case "windows":
+		opener = []string{"rundll32", "url.dll,FileProtocolHandler"}
+	}
+	if err := exec.CommandContext(cmd.Context(), opener[0], append(opener[1:], url)...).Run(); err != nil {
 		say(cmd.ErrOrStderr(), "--open: %v: open the URL by hand\n", err)
 	}
 }

@@ -1,109 +1,26 @@
+//go:build linux
+
 package main
 
 import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/netip"
 	"os"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"golang.org/x/term"
 
 	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/cluster/manifest"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/internal/spelling"
 	"github.com/sallyport/sallyport/names/lookup"
 	nf "github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 )
-
-const envPrefix = "SALLYPORT_"
-
-// envName returns the name of the environment variable that sets a flag.
-func envName(f *pflag.Flag) string {
-	return envPrefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-}
-
-// fromEnvironment sets the flags that are missing from the command line from their environment variables.
-func fromEnvironment(cmd *cobra.Command) error {
-	var errs []error
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		name := envName(f)
-		value, set := os.LookupEnv(name)
-		if !set || f.Changed {
-			return
-		}
-		values := []string{value}
-		if f.Value.Type() == "stringArray" { // separated by spaces, because a --vip value contains commas
-			values = strings.Fields(value)
-		}
-		for _, v := range values {
-			if err := cmd.Flags().Set(f.Name, v); err != nil {
-				errs = append(errs, fmt.Errorf("%s=%q: %w", name, value, err))
-			}
-		}
-	})
-	return errors.Join(errs...)
-}
-
-// serviceLinks matches the variables that Kubernetes sets for each Service
-// (kubernetes.io/docs/concepts/services-networking/service, environment variables). Those of a Service called sallyport
-// have our prefix.
-var serviceLinks = regexp.MustCompile(`_(SERVICE_(HOST|PORT(_\w+)?)|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
-
-// misspelt returns a warning for each variable that no command reads but that resembles one that is read. It considers
-// the flags of all commands, because several commands may share one environment.
-func misspelt(cmd *cobra.Command, environ []string) (warnings []string) {
-	known := map[string]bool{}
-	var visit func(c *cobra.Command)
-	visit = func(c *cobra.Command) {
-		for _, flags := range []*pflag.FlagSet{c.Flags(), c.PersistentFlags()} {
-			flags.VisitAll(func(f *pflag.Flag) { known[envName(f)] = true })
-		}
-		for _, sub := range c.Commands() {
-			visit(sub)
-		}
-	}
-	visit(cmd.Root())
-	var names []string
-	for _, name := range slices.Sorted(maps.Keys(known)) {
-		names = append(names, strings.TrimPrefix(name, envPrefix))
-	}
-	for _, variable := range environ {
-		name, value, _ := strings.Cut(variable, "=")
-		short, ours := strings.CutPrefix(name, envPrefix)
-		if !ours || known[name] || serviceLinks.MatchString("_"+short) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://")) {
-			continue
-		}
-		if meant := spelling.Nearest(short, names); meant != "" {
-			warnings = append(warnings, fmt.Sprintf("%s is not a known variable: did you mean %s%s?", name, envPrefix, meant))
-		}
-	}
-	return warnings
-}
-
-// logger writes text for a person on a terminal, JSON otherwise.
-func logger(cmd *cobra.Command) (*slog.Logger, error) {
-	name, _ := cmd.Flags().GetString("log-level")
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(name)); err != nil {
-		return nil, fmt.Errorf("--log-level %s: choose debug, info, warn or error", name)
-	}
-	options := &slog.HandlerOptions{Level: level}
-	if term.IsTerminal(int(os.Stderr.Fd())) {
-		return slog.New(slog.NewTextHandler(os.Stderr, options)), nil
-	}
-	return slog.New(slog.NewJSONHandler(os.Stderr, options)), nil
-}
 
 // nodeFlags are the flags that gateway and agent share.
 type nodeFlags struct {

@@ -7,10 +7,10 @@ import (
 	"errors"
 	"os"
 	"os/signal"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"golang.org/x/sys/unix"
 )
 
 func main() { os.Exit(run()) }
@@ -19,7 +19,7 @@ func main() { os.Exit(run()) }
 var errSilent = errors.New("problems were found")
 
 func run() int {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, unix.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := rootCommand().ExecuteContext(ctx); err != nil {
 		if !errors.Is(err, errSilent) {
@@ -42,9 +42,10 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 	}
 	root.PersistentFlags().String("log-level", "info", "minimum log level: debug, info, warn or error")
 	root.AddCommand(
-		gatewayCommand(), agentCommand(), statusCommand(), dashboardCommand(), handoverCommand(), traceCommand(), doctorCommand(),
-		probeCommand(), reflectCommand(), checkCommand(), cleanupCommand(), uninstallCommand(), versionCommand(),
+		statusCommand(), dashboardCommand(), handoverCommand(), traceCommand(), doctorCommand(),
+		probeCommand(), reflectCommand(), checkCommand(), versionCommand(),
 	)
+	root.AddCommand(linuxCommands()...)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		for _, warning := range misspelt(cmd, os.Environ()) {
 			cmd.PrintErrln("sallyport:", warning)
@@ -61,8 +62,5 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 		})
 		help(cmd, args)
 	})
-	root.AddCommand(allowlistCommand())
-	root.AddCommand(auditCommand())
-	root.AddCommand(proxyCommand())
 	return root
 }

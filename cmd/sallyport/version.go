@@ -3,11 +3,12 @@ package main
 import (
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
 
-// release is set by the release build (-ldflags "-X main.release=v0.1.0").
+// release is set by the release build (-ldflags "-X main.release=0.1.0").
 var release = ""
 
 func version() string {
@@ -15,7 +16,7 @@ func version() string {
 		return release
 	}
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
+		return strings.TrimPrefix(info.Main.Version, "v") // after go install: the same form as in a release
 	}
 	return "devel"
 }

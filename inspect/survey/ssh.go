@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
 
 // SSH is the prefix of a value ssh://[USER@]HOST[:PORT]. The programs on that host are reached through ssh, because by
@@ -52,45 +50,36 @@ func (e endpoint) get(ctx context.Context, path string) ([]byte, error) {
 	if e.host == "" {
 		return get(ctx, http.DefaultClient, e.addr, path)
 	}
-	ours, theirs, err := socketPair()
-	if err != nil {
-		return nil, err
-	}
+	ours, theirs := net.Pipe()
 	defer ours.Close()
 	// BatchMode keeps ssh from prompting for a password: several run at a time.
 	cmd := exec.CommandContext(ctx, "ssh", "-o", "BatchMode=yes", "-W", e.addr, e.host)
 	var stderr bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirs, theirs, &stderr
-	err = cmd.Start()
-	theirs.Close()
+	cmd.Stdout, cmd.Stderr = theirs, &stderr
+	stdin, err := cmd.StdinPipe() // with theirs as cmd.Stdin, Wait would not return when ssh exits
+	if err == nil {
+		err = cmd.Start()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", e.host, err)
 	}
+	go func() {
+		_, _ = io.Copy(stdin, theirs) // get reports a request that did not arrive
+		stdin.Close()
+	}()
+	exited := make(chan error, 1)
+	go func() {
+		exited <- cmd.Wait()
+		theirs.Close()
+	}()
 	client := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(context.Context, string, string) (net.Conn, error) { return ours, nil },
 	}}
 	body, err := get(ctx, client, e.addr, path)
 	ours.Close()
-	if ended := cmd.Wait(); err != nil && ended != nil && stderr.Len() > 0 {
+	if ended := <-exited; err != nil && ended != nil && stderr.Len() > 0 {
 		err = fmt.Errorf("%s: %s", e.host, strings.Join(strings.Fields(stderr.String()), " "))
 	}
 	return body, err
-}
-
-// socketPair returns a connection, and its other end as a file for a child process.
-func socketPair() (net.Conn, *os.File, error) {
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, nil, fmt.Errorf("make a socket for ssh: %w", err)
-	}
-	file := os.NewFile(uintptr(fds[0]), "ssh")
-	defer file.Close()
-	theirs := os.NewFile(uintptr(fds[1]), "ssh")
-	conn, err := net.FileConn(file)
-	if err != nil {
-		theirs.Close()
-		return nil, nil, fmt.Errorf("make a socket for ssh: %w", err)
-	}
-	return conn, theirs, nil
 }

@@ -1,0 +1,15 @@
+package host
+
+import "github.com/sallyport/sallyport/inspect/doctor"
+
+// FactsOfStatus returns the facts for the doctor that follow from a status alone, without examining the host.
+func FactsOfStatus(s Status) doctor.Host {
+	h := doctor.Host{
+		Program: s.Program, Name: s.Name, Node: s.Node, Version: s.Version, Netfilter: s.Netfilter, Priority: s.Priority, Unraised: s.PriorityRefused,
+		Live: s.Live, Viewless: !s.Live && s.ViewAgeSeconds == nil, Apply: s.Apply.Error, Unapplied: !s.Apply.Done,
+	}
+	for _, v := range s.VIPs {
+		h.VIPs = append(h.VIPs, doctor.See(v))
+	}
+	return h
+}
