@@ -44,7 +44,7 @@ func TestClashesAtTheStartAreNamed(t *testing.T) {
 	defer taken.Close()
 	w.must(w.StartAll())
 
-	want := fmt.Sprintf("UDP port 4793 is in use by e2e.test (process %d)", os.Getpid())
+	want := "UDP port 4793 is in use by a process of user 0" // its name would need CAP_SYS_PTRACE
 	for _, role := range []lab.Role{lab.Agent, lab.Gateway} {
 		w.await(func() error {
 			if s := w.status(role, 1); !strings.Contains(s.Apply.Error, want) {

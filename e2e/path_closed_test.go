@@ -221,7 +221,7 @@ func TestUnansweredFlowsFollowANewRoute(t *testing.T) {
 
 func (w *world) cleanup(j int) {
 	w.t.Helper()
-	_, err := w.Exec(lab.NodeName(j), binary, "cleanup")
+	_, err := w.Cleanup(j)
 	w.must(err)
 }
 

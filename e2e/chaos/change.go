@@ -78,7 +78,7 @@ func (w *world) reinstall(j int) (mend func() error, err error) {
 	w.hangUp(j)
 	errs := []error{w.RemovePod(selected(j)), w.RemovePod(unselected(j)), w.endBoth(j)}
 	for _, r := range bothRoles {
-		_, err := w.Exec(lab.NodeName(j), w.Options.Binary, "cleanup", "--state-dir", w.StateDir(r, j))
+		_, err := w.Cleanup(j, "--state-dir", w.StateDir(r, j))
 		errs = append(errs, err)
 	}
 	left, err := w.FindOurs(lab.NodeName(j))

@@ -50,7 +50,17 @@ func (l *Lab) joinCgroup() ([]string, error) {
 		return nil, err
 	}
 	l.leaveCgroup = func() error { return move(filepath.Join(filepath.Dir(path), home)) }
-	// `ip netns exec` gives a program a /sys of its own, without control groups.
-	seen := fmt.Sprintf("/proc/%d/root%s", os.Getpid(), path)
-	return append(slices.Clone(l.Options.Retries), "--cgroup", seen), nil
+	return append(slices.Clone(l.Options.Retries), "--cgroup", inheritedCgroup), nil
+}
+
+// inheritedCgroup is where an agent finds the lab's cgroup: it inherits the open directory, because `ip netns exec`
+// gives it a /sys without cgroups.
+const inheritedCgroup = "/proc/self/fd/3"
+
+func (l *Lab) openCgroup() (*os.File, error) {
+	path, err := cgroupOf(l.Options.Prefix)
+	if err != nil {
+		return nil, err
+	}
+	return os.Open(path)
 }

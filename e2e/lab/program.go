@@ -54,19 +54,19 @@ type Program struct {
 	err  error         // how it ended
 }
 
-// Start starts a program on node j. Further arguments come last on its command line.
+// Start starts a program on node j, with the chart's capabilities. Further arguments come last on its command line.
 func (l *Lab) Start(role Role, j int, args ...string) (*Program, error) {
-	return l.start(role, j, nil, args)
+	return l.start(role, j, append(confine(string(role)), l.Options.Binary), args)
 }
 
-// start has a program of the caller's make way for ours, which follows on its command
-// line; it keeps its process.
-func (l *Lab) start(role Role, j int, before, args []string) (*Program, error) {
+// start appends the role's arguments to a command line that ends with the sallyport binary. Each program before the
+// binary must exec the next one, so that the process ID stays the same.
+func (l *Lab) start(role Role, j int, command, args []string) (*Program, error) {
 	key := programKey{role, j}
 	if l.Options.Binary == "" {
 		return nil, fmt.Errorf("start %s: the lab was given no binary", key)
 	}
-	return l.run(key, slices.Concat(before, []string{l.Options.Binary}, l.arguments(key), args))
+	return l.run(key, slices.Concat(command, l.arguments(key), args))
 }
 
 func (l *Lab) run(key programKey, line []string) (*Program, error) {
@@ -85,6 +85,14 @@ func (l *Lab) run(key programKey, line []string) (*Program, error) {
 	defer out.Close()
 	cmd := node.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = out, out, append(os.Environ(), l.Options.Env...)
+	if slices.Contains(line, inheritedCgroup) {
+		cgroup, err := l.openCgroup()
+		if err != nil {
+			return nil, fmt.Errorf("start %s: %w", key, err)
+		}
+		defer cgroup.Close()
+		cmd.ExtraFiles = []*os.File{cgroup}
+	}
 	if err := l.spawn(cmd); err != nil {
 		return nil, fmt.Errorf("start %s: %w", key, err)
 	}

@@ -49,8 +49,9 @@ func (l *Lab) StartProxy(pod, route string, users map[string]string, args ...str
 		return nil, err
 	}
 	defer out.Close()
-	cmd := p.ns.Command(l.Options.Binary, slices.Concat([]string{"proxy", "--route", route, "--source", "dir:" + l.Manifests.Dir,
-		"--state-dir", folder, "--users", secret, "--http", proxyHTTP}, args)...)
+	line := slices.Concat(confine("proxy"), []string{l.Options.Binary, "proxy", "--route", route, "--source", "dir:" + l.Manifests.Dir,
+		"--state-dir", folder, "--users", secret, "--http", proxyHTTP}, args)
+	cmd := p.ns.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := l.spawn(cmd); err != nil {
 		return nil, fmt.Errorf("start a proxy in %s: %w", pod, err)

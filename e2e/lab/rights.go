@@ -1,7 +1,39 @@
 package lab
 
-// StartWithout starts a program that lacks a capability, named as setpriv(1) does:
-// sys_nice.
-func (l *Lab) StartWithout(capability string, role Role, j int, args ...string) (*Program, error) {
-	return l.start(role, j, []string{"setpriv", "--bounding-set", "-" + capability}, args)
+import (
+	"slices"
+	"strings"
+)
+
+// Capabilities are those that the chart gives to each command of sallyport. A test of the chart compares them with
+// the rendered containers. More would hide faults: with CAP_PERFMON, for example, the BPF verifier is more lenient.
+var Capabilities = map[string][]string{
+	"gateway": {"NET_ADMIN", "NET_RAW", "SYS_NICE", "BPF"},
+	"agent":   {"NET_ADMIN", "NET_RAW", "BPF"},
+	"cleanup": {"NET_ADMIN", "NET_RAW"},
+	"proxy":   {},
+}
+
+// confine returns the start of a command line that runs a program with the capabilities of the sallyport command,
+// except those named in without.
+func confine(command string, without ...string) []string {
+	set := "-all"
+	for _, c := range Capabilities[command] {
+		if c = strings.ToLower(c); !slices.Contains(without, c) {
+			set += ",+" + c
+		}
+	}
+	return []string{"setpriv", "--no-new-privs", "--inh-caps", "-all", "--bounding-set", set}
+}
+
+// StartWithout starts a program that lacks some of its capabilities. They are named as setpriv(1) names them, and
+// separated by commas: "sys_nice,bpf".
+func (l *Lab) StartWithout(capabilities string, role Role, j int, args ...string) (*Program, error) {
+	return l.start(role, j, append(confine(string(role), strings.Split(capabilities, ",")...), l.Options.Binary), args)
+}
+
+// Cleanup runs `sallyport cleanup` on node j, and returns its output.
+func (l *Lab) Cleanup(j int, args ...string) (string, error) {
+	line := slices.Concat(confine("cleanup"), []string{l.Options.Binary, "cleanup"}, args)
+	return l.Exec(NodeName(j), line[0], line[1:]...)
 }
