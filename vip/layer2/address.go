@@ -32,20 +32,24 @@ type address struct {
 	// secondary is set if the host sends from another address of the same subnet. IPv6 has no such addresses.
 	secondary bool
 	expires   bool // it has a limited lifetime
+	asAdded   bool // it has the scope and the flags that Add sets
+}
+
+// scopeAndFlags returns those with which Add adds a VIP.
+func scopeAndFlags(vip netip.Addr) (scope uint8, flags uint32) {
+	if vip.Is4() {
+		// IPv4 source selection (inet_select_addr) ignores lifetimes but not the scope:
+		// the host must not choose the VIP for connections of its own.
+		return unix.RT_SCOPE_HOST, unix.IFA_F_NOPREFIXROUTE
+	}
+	// Probe looks for duplicates instead of the kernel, without delaying the claim.
+	return unix.RT_SCOPE_UNIVERSE, unix.IFA_F_NOPREFIXROUTE | unix.IFA_F_NODAD
 }
 
 // Add puts the address on its interface. If the address is already there, Add succeeds when it is ours and fails when
 // somebody else added it.
 func (h *Host) Add(e End) error {
-	flags := uint32(unix.IFA_F_NOPREFIXROUTE)
-	scope := uint8(unix.RT_SCOPE_UNIVERSE)
-	if e.Addr.Is4() {
-		// IPv4 source selection (inet_select_addr) ignores lifetimes but not the scope:
-		// the host must not choose the VIP for connections of its own.
-		scope = unix.RT_SCOPE_HOST
-	} else {
-		flags |= unix.IFA_F_NODAD // Probe looks for duplicates instead, without delaying the claim
-	}
+	scope, flags := scopeAndFlags(e.Addr)
 	if e.Addr.Is6() {
 		cleanUp, err := h.addEarlyRoute(e)
 		if err != nil {
@@ -157,8 +161,11 @@ func (h *Host) addresses() ([]address, error) {
 			return nil, fmt.Errorf("list addresses: %w", err)
 		}
 		a := address{bits: int(msg.Prefixlen), index: int(msg.Index), expires: msg.Flags&unix.IFA_F_PERMANENT == 0}
+		var flags uint32
 		for _, attr := range attrs {
 			switch attr.Attr.Type {
+			case unix.IFA_FLAGS:
+				flags = binary.NativeEndian.Uint32(attr.Value)
 			case unix.IFA_LOCAL:
 				a.addr, _ = netip.AddrFromSlice(attr.Value)
 			case unix.IFA_ADDRESS: // IPv6 has no IFA_LOCAL
@@ -170,18 +177,22 @@ func (h *Host) addresses() ([]address, error) {
 			}
 		}
 		a.secondary = a.addr.Is4() && msg.Flags&unix.IFA_F_SECONDARY != 0 // in IPv6 the flag marks temporary addresses
+		scope, added := scopeAndFlags(a.addr)
+		added |= unix.IFA_F_DEPRECATED | unix.IFA_F_PERMANENT // the kernel derives these from the lifetimes
+		a.asAdded = a.bits == a.addr.BitLen() && msg.Scope == scope && flags&added == added
 		out = append(out, a)
 	}
 	return out, nil
 }
 
-// ours reports whether one of our processes added the address. It goes by the protocol or, if the kernel keeps none, by
-// the address being one of the VIPs with a host prefix.
+// ours reports whether one of our processes added the address. It goes by the protocol. Older kernels keep none, so an
+// address without one is ours if it is one of the VIPs and looks as Add leaves it. That spares the same address when
+// keepalived or kube-proxy has added it.
 func (h *Host) ours(a address, vips []netip.Addr) bool {
 	if a.proto == addrProtocol {
 		return true
 	}
-	return a.proto == 0 && !h.keepsProto && a.bits == a.addr.BitLen() && slices.Contains(vips, a.addr)
+	return a.proto == 0 && a.asAdded && slices.Contains(vips, a.addr)
 }
 
 // keepsProtocol reports whether a kernel of this release keeps IFA_PROTO.

@@ -2,6 +2,7 @@ package layer2
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,34 +12,59 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// On a kernel that keeps no address protocol, a host prefix of a VIP is ours and
-// nothing else is.
-func TestOurs(t *testing.T) {
-	other := netip.MustParseAddr("192.0.2.11")
-	for _, c := range []struct {
-		a        address
-		old, now bool
-	}{
-		{address{addr: addr, bits: 32, proto: addrProtocol}, true, true},
-		{address{addr: other, bits: 32, proto: addrProtocol}, true, true}, // of a VIP that is no longer configured
-		{address{addr: addr, bits: 32}, true, false},
-		{address{addr: addr, bits: 24}, false, false},
-		{address{addr: other, bits: 32}, false, false},
-		{address{addr: addr, bits: 32, proto: 3}, false, false},
+// ip adds addresses without a protocol, which is how kernels before Linux 5.18 list all addresses.
+func TestOnlyOurAddressesAreReapedWithoutAProtocol(t *testing.T) {
+	a := stations(t, "a")["a"]
+	vips := []netip.Addr{addr, netip.MustParseAddr("2001:db8:2::10")}
+	for added, ours := range map[string]bool{
+		"192.0.2.10/32 scope host noprefixroute preferred_lft 0": true,
+		"192.0.2.11/32 scope host noprefixroute preferred_lft 0": false, // no VIP
+		"192.0.2.10/25 scope host noprefixroute preferred_lft 0": false,
+		"192.0.2.10/32 noprefixroute preferred_lft 0":            false,
+		"192.0.2.10/32 scope host preferred_lft 0":               false,
+		"192.0.2.10/32 scope host noprefixroute":                 false,
+		"192.0.2.10/32":                                          false, // keepalived, kube-proxy
+		"2001:db8:2::10/128 nodad noprefixroute preferred_lft 0": true,
+		"2001:db8:2::10/128 nodad preferred_lft 0":               false, // keepalived
+		"2001:db8:2::10/128":                                     false,
 	} {
-		if got := (&Host{}).ours(c.a, only); got != c.old {
-			t.Errorf("old kernel: %+v is ours: %v", c.a, got)
+		a.Sh(t, "ip address add dev eth0 "+added)
+		gone, err := a.Reap(vips)
+		segment.Must(t, err)
+		if reaped := len(gone) > 0; reaped != ours {
+			t.Errorf("%s: reaped %v", added, gone)
 		}
-		if got := (&Host{keepsProto: true}).ours(c.a, only); got != c.now {
-			t.Errorf("%+v is ours: %v", c.a, got)
+		if len(gone) == 0 {
+			a.Sh(t, "ip address del dev eth0 "+strings.Fields(added)[0])
 		}
 	}
-	for release, want := range map[string]bool{
-		"6.18.44-x": true, "5.18.0": true, "5.15.0-91-generic": false, "4.18.0-513.el8.x86_64": false,
-		"10.1": true, "": false, "x.y": false, "6.1+": true,
+}
+
+func TestAnAddedAddressIsRecognisedWithoutItsProtocol(t *testing.T) {
+	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+		a := stations(t, "a")["a"]
+		segment.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0"})))
+		all, err := a.addresses()
+		segment.Must(t, err)
+		ours := slices.DeleteFunc(all, func(have address) bool {
+			have.proto = 0
+			return !a.ours(have, []netip.Addr{addr})
+		})
+		if len(ours) != 1 || ours[0].addr != addr {
+			t.Errorf("ours: %+v", ours)
+		}
+	})
+}
+
+func TestOurs(t *testing.T) {
+	other := netip.MustParseAddr("192.0.2.11")
+	for a, want := range map[address]bool{
+		{addr: addr, proto: addrProtocol}:     true,
+		{addr: other, proto: addrProtocol}:    true, // of a VIP that is no longer configured
+		{addr: addr, asAdded: true, proto: 3}: false,
 	} {
-		if got := keepsProtocol(release); got != want {
-			t.Errorf("%q keeps the protocol: %v", release, got)
+		if got := (&Host{}).ours(a, only); got != want {
+			t.Errorf("%+v is ours: %v", a, got)
 		}
 	}
 }
