@@ -23,6 +23,9 @@ type Timeouts struct {
 // ReadTimeouts reads net.netfilter.nf_conntrack_*_timeout*.
 func ReadTimeouts() (Timeouts, error) {
 	var t Timeouts
+	if err := loadModule(); err != nil {
+		return t, err
+	}
 	for name, to := range map[string]*time.Duration{
 		"tcp_timeout_established": &t.tcp[3], "tcp_timeout_fin_wait": &t.tcp[4],
 		"tcp_timeout_close_wait": &t.tcp[5], "tcp_timeout_last_ack": &t.tcp[6], "tcp_timeout_time_wait": &t.tcp[7],
@@ -42,6 +45,18 @@ func ReadTimeouts() (Timeouts, error) {
 		*to = time.Duration(seconds) * time.Second
 	}
 	return t, nil
+}
+
+// loadModule makes the kernel load nf_conntrack, which brings the sysctls. A host that has just booted may have had no
+// use for it yet. Any ctnetlink request loads it, without CAP_SYS_MODULE.
+func loadModule() error {
+	if _, err := os.Stat("/proc/sys/net/netfilter/nf_conntrack_udp_timeout"); err == nil {
+		return nil
+	}
+	if _, err := Dump(Mark{}, func(*Entry) bool { return false }); err != nil {
+		return fmt.Errorf("%w: the kernel needs CONFIG_NF_CONNTRACK and CONFIG_NF_CT_NETLINK", err)
+	}
+	return nil
 }
 
 // Counting reports whether this host's kernel counts the packets and bytes of its connections.
