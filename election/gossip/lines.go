@@ -165,7 +165,7 @@ func (g *Gossip) noteNoUDP(name string) {
 	}
 	g.mu.Unlock()
 	if addr.IsValid() {
-		g.noteStranger(addr, Unreachable, "answers over TCP but not over UDP, so it cannot vote: allow UDP between the gateways on the gossip port")
+		g.noteStranger(addr, Unreachable, "answers over TCP but not over UDP, so it cannot vote: allow UDP between the gateways on the gossip port, and check for packet loss")
 	}
 }
 

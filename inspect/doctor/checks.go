@@ -339,7 +339,7 @@ func conntrack(h Host) []Finding {
 	var out []Finding
 	if k.Unheard && h.Program == "gateway" {
 		out = finding(Error, cluster.KindSysctl.Named("net.netfilter.nf_conntrack_events"), "is 0, so new connections on this gateway are neither replicated nor audited",
-			"set it to 2, the kernel's default, on this node; this affects new connections only")
+			"set it to 1 on this node; this affects new connections only")
 	}
 	out = append(out, unansweredPortless(k.Unanswered)...)
 	room := conntrackFull(h)
