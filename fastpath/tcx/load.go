@@ -57,6 +57,9 @@ func attach(p *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) 
 
 // explain adds the cure to an error from loading or attaching programs.
 func explain(err error) error {
+	if lacksTCX() {
+		return errNoTCX
+	}
 	return bpf.Explain(err, "6.6", "CONFIG_BPF_SYSCALL and CONFIG_NET_XGRESS")
 }
 

@@ -68,7 +68,7 @@ func (o ownPrograms) hasForeign(index int) (bool, error) {
 			continue
 		}
 		if err != nil {
-			return false, fmt.Errorf("list the BPF programs of interface %d: %w", index, err)
+			return false, explain(fmt.Errorf("list the BPF programs of interface %d: %w", index, err))
 		}
 		if slices.ContainsFunc(there.Programs, func(p link.AttachedProgram) bool { return !o.isSallyport(p.ID) }) {
 			return true, nil
