@@ -1,4 +1,6 @@
 version: "2"
+run:
+  build-tags: [vm]
 linters:
   default: standard
   enable:

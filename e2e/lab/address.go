@@ -65,10 +65,14 @@ func (l *Lab) InsideOf(vip netip.Addr) netip.Addr {
 
 // VIPFlag is the value of --vip.
 func (l *Lab) VIPFlag(vip netip.Addr) string {
-	if l.Options.TwoNetworks {
-		return fmt.Sprintf("%s@eth0,via=%s@eth1", vip, l.InsideOf(vip))
+	flag := vip.String() + "@eth0"
+	if l.Options.NextHop.IsValid() {
+		flag += ",gateway=" + l.Options.NextHop.String()
 	}
-	return vip.String() + "@eth0"
+	if l.Options.TwoNetworks {
+		flag += fmt.Sprintf(",via=%s@eth1", l.InsideOf(vip))
+	}
+	return flag
 }
 
 // NodeMAC is the Ethernet address of node j's outside interface.

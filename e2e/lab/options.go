@@ -52,6 +52,8 @@ type Options struct {
 	// TwoNetworks gives every node a second interface, eth1 in 10.0.0.0/24, for
 	// gossip, tunnel and traffic between pods.
 	TwoNetworks bool
+	// NextHop is the option gateway= of each --vip; default none.
+	NextHop netip.Addr
 	// VIPs that the gateways hold and the partner admits; default 192.0.2.10.
 	VIPs []netip.Addr
 	// Binary is the sallyport program; needed to start gateways and agents only.

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"debug/elf"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// lack makes the guest's kernel lack a build option. It returns a shell command for the guest, and may put a file for
+// that command into the job's directory.
+func (k kernel) lack(ctx context.Context, option, job string) (string, error) {
+	name := strings.ToLower(option)
+	if option == "NF_TABLES_ARP" {
+		name = "nf_tables"
+	}
+	path, err := output(ctx, "", "modinfo", "-b", k.root, "-k", k.release, "-n", name)
+	if path = strings.TrimSpace(path); err != nil || !filepath.IsAbs(path) {
+		return "", fmt.Errorf("--without %s: Linux %s has no module %s", option, k.release, name)
+	}
+	if option != "NF_TABLES_ARP" {
+		return "rm " + quote(path), nil
+	}
+	module, err := os.ReadFile(path)
+	if err == nil {
+		module, err = withoutARPChains(module)
+	}
+	if err != nil {
+		return "", fmt.Errorf("--without %s: %s: %w", option, path, err)
+	}
+	return "cp /run/job/nf_tables.ko " + quote(path), os.WriteFile(filepath.Join(job, "nf_tables.ko"), module, 0o644)
+}
+
+// withoutARPChains returns nf_tables.ko without a chain type for the arp family. NF_TABLES_ARP has no module that could
+// be removed: it makes nf_tables register that chain type (net/netfilter/nft_chain_filter.c). The returned module
+// registers the type for NFPROTO_UNSPEC instead, so the kernel rejects every base chain of the arp family.
+func withoutARPChains(module []byte) ([]byte, error) {
+	f, err := elf.NewFile(bytes.NewReader(module))
+	if err != nil {
+		return nil, err
+	}
+	symbols, err := f.Symbols()
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(symbols, func(s elf.Symbol) bool { return s.Name == "nft_chain_filter_arp" })
+	if i < 0 {
+		return nil, errors.New("no symbol nft_chain_filter_arp")
+	}
+	const familyOffset = 12 // in struct nft_chain_type, after the name's pointer and the type
+	family := module[f.Sections[symbols[i].Section].Offset+symbols[i].Value+familyOffset:]
+	if binary.LittleEndian.Uint32(family) != unix.NFPROTO_ARP {
+		return nil, errors.New("struct nft_chain_type has an unknown layout")
+	}
+	binary.LittleEndian.PutUint32(family, unix.NFPROTO_UNSPEC)
+	// The signature no longer matches. Without this trailer, the module counts as unsigned.
+	return bytes.TrimSuffix(module, []byte("~Module signature appended~\n")), nil
+}
