@@ -33,6 +33,8 @@ type Config struct {
 	// minutes. Only members beyond Replicas wait for seats. Danger: if a partition lasts longer, and replacements with
 	// other names join its smaller side, each side has a quorum.
 	Forget time.Duration
+	// SpreadDelay is how long the group must be whole and calm before Spread moves a VIP; 0 turns spreading off.
+	SpreadDelay time.Duration
 }
 
 // Validate returns all errors of the configuration, joined.

@@ -62,7 +62,8 @@ type contest struct {
 	rtt        time.Duration
 	beatDue    bool // send a heartbeat now, ahead of the one for all VIPs
 
-	handover handover
+	handover   handover
+	handedOver tenure // the last tenure that ended with an heir
 }
 
 func newContest(m *Machine, vip string) *contest {
@@ -184,7 +185,10 @@ func (c *contest) setHolder(now time.Duration, to tenure, reason string) {
 	c.m.out.transitions = append(c.m.out.transitions, t)
 	c.aliveAt = now
 	if c.holder.id != to.id {
-		c.since = now
+		c.since, c.m.unrest.changed = now, now
+		if c.holder.id != "" && c.holder != c.handedOver {
+			c.m.noteLoss(now)
+		}
 	}
 	c.holder = to
 }

@@ -46,6 +46,7 @@ func (m *Machine) HandOver(now time.Duration, vip, heir string) (Ready, error) {
 		return m.flush(), fmt.Errorf("hand %s over to %s: %[2]s has not recently reported that it is eligible", vip, heir)
 	}
 	c.handover = handover{heir: heir, term: max(c.heldTerm, c.bid), repeatAt: now, until: now + m.cfg.Timing.Lease}
+	c.handedOver = c.holder
 	c.lose(now, reasonHandedOver)
 	c.boundUntil = min(c.boundUntil, now)
 	c.standAt = now + m.cfg.Timing.Lease + c.stagger()
@@ -83,6 +84,16 @@ func (c *contest) willing() []string {
 		}
 	}
 	return ids
+}
+
+// Accepted returns the voters that have accepted an Offer of the VIP that was made at or after since. Status.Willing may
+// also list a voter that accepted an earlier Offer and has begun to stop meanwhile.
+func (m *Machine) Accepted(vip string, since time.Duration) []string {
+	c := m.contest(vip)
+	if c == nil || c.stage != holding {
+		return nil
+	}
+	return slices.DeleteFunc(c.willing(), func(id string) bool { return c.accepted[id] < since })
 }
 
 // inherit makes the heir ask for votes at once, without canvassing, and makes every other member wait for it.

@@ -35,6 +35,7 @@ type Machine struct {
 
 	contests []*contest // sorted by VIP
 	members  members
+	unrest   unrest
 	out      outbox
 }
 

@@ -81,6 +81,9 @@ func (m *Machine) hear(now time.Duration, msg Message) bool {
 	}
 	if p.incarnation != msg.Incarnation || now-p.heard > m.memberTimeout() {
 		p.ownHeard = now
+		if m.seated(msg.From) || len(ms.seats) < m.cfg.Replicas {
+			m.unrest.arrived = now
+		}
 	}
 	p.heard, p.incarnation = now, msg.Incarnation
 	if msg.Replicas != m.cfg.Replicas || msg.Timing != m.cfg.Timing {

@@ -83,6 +83,9 @@ func (c *contest) onRelease(now time.Duration, by tenure, heir string) {
 	}
 	if c.holder.by(by.id, by.incarnation) && c.holder.term <= by.term {
 		c.aliveAt = now
+		if heir != "" {
+			c.handedOver = c.holder
+		}
 		c.setHolder(now, tenure{term: c.term}, reasonGaveUp)
 		c.standAt = now + c.stagger()
 	}

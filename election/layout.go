@@ -1,0 +1,76 @@
+package election
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Layout says where the VIPs are, and which of them belong together.
+type Layout struct {
+	Holders map[string]string // by VIP; "" if it has none
+	// Pools lists the VIPs of each route and address family. A VIP that is in no pool is unused, and counts for nothing.
+	Pools [][]string
+}
+
+// Move is the handover of one VIP.
+type Move struct {
+	VIP, To string
+	cost    cost
+}
+
+// cost is how much more uneven a move makes the layout, as half the change in the sum of squares of what the members
+// hold. The pools' sums come before that of all used VIPs. Every move of negative cost lowers these sums, so a series
+// of such moves ends.
+type cost struct{ pools, all int }
+
+func (c cost) compare(other cost) int { return cmp.Or(c.pools-other.pools, c.all-other.all) }
+
+// Moves returns the moves of a member's VIPs to the other members that make the layout more even, the best first.
+func (l Layout) Moves(from string, members []string) (moves []Move) {
+	used := l.used()
+	for _, vip := range used {
+		for _, to := range members {
+			if l.Holders[vip] != from || to == from {
+				continue
+			}
+			if c := l.cost(used, vip, to); c.compare(cost{}) < 0 {
+				moves = append(moves, Move{vip, to, c})
+			}
+		}
+	}
+	slices.SortStableFunc(moves, func(a, b Move) int { return a.cost.compare(b.cost) })
+	return moves
+}
+
+// Best returns the candidate that leaves the layout most even if it takes the VIP. Among equals it returns the first.
+func (l Layout) Best(vip string, candidates []string) string {
+	used := l.used()
+	return slices.MinFunc(candidates, func(a, b string) int { return l.cost(used, vip, a).compare(l.cost(used, vip, b)) })
+}
+
+func (l Layout) used() []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.Pools...))))
+}
+
+func (l Layout) cost(used []string, vip, to string) (c cost) {
+	change := func(vips []string) int {
+		if !slices.Contains(vips, vip) {
+			return 0
+		}
+		n := 1
+		for _, v := range vips {
+			switch l.Holders[v] {
+			case l.Holders[vip]:
+				n--
+			case to:
+				n++
+			}
+		}
+		return n
+	}
+	for _, pool := range l.Pools {
+		c.pools += change(pool)
+	}
+	c.all = change(used)
+	return c
+}
