@@ -14,6 +14,14 @@ const Example = "192.0.2.10, 192.0.2.10@eth0, 2001:db8::10@eth0, 192.0.2.10@eth0
 // Parse reads one value of --vip: the address, optionally its interface, and optionally via= and gateway=. It accepts
 // both families; the program decides which it can serve.
 func Parse(s string) (VIP, error) {
+	v, err := parse(s)
+	if err != nil {
+		return VIP{}, fmt.Errorf("--vip %q: %w", s, err)
+	}
+	return v, nil
+}
+
+func parse(s string) (VIP, error) {
 	parts := strings.Split(s, ",")
 	var v VIP
 	var err error
@@ -21,11 +29,11 @@ func Parse(s string) (VIP, error) {
 		err = checkUnicast(v.Addr)
 	}
 	if err != nil {
-		return VIP{}, fmt.Errorf("--vip %q: %w", s, err)
+		return VIP{}, err
 	}
 	for _, option := range parts[1:] {
 		if err := v.addOption(option); err != nil {
-			return VIP{}, fmt.Errorf("--vip %q: %w", s, err)
+			return VIP{}, err
 		}
 	}
 	return v, nil
@@ -144,30 +152,29 @@ func Addrs(vips []VIP) []netip.Addr {
 	return slices.Compact(slices.SortedFunc(slices.Values(addrs), netip.Addr.Compare))
 }
 
-// ParseAll reads all values of --vip and reports everything that is wrong with them. No address may occur twice,
+// ParseAll reads all values of --vip, expands their ranges, and reports everything that is wrong with them. No address may occur twice,
 // because each VIP moves independently, together with its inside address.
 func ParseAll(values []string) ([]VIP, error) {
 	var vips []VIP
 	var errs []error
 	seen := map[netip.Addr]string{}
 	for _, s := range values {
-		v, err := Parse(s)
+		more, err := parseRange(s)
 		if err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		double := false
-		for _, a := range v.Addrs() {
-			if first, is := seen[a]; is {
+		reported := map[string]bool{} // overlapping ranges get one error
+		for _, a := range Addrs(more) {
+			switch first, is := seen[a]; {
+			case !is:
+				seen[a] = s
+			case !reported[first]:
+				reported[first] = true
 				errs = append(errs, fmt.Errorf("--vip %q: %s is already in --vip %q: remove one of the two", s, a, first))
-				double = true
-				continue
 			}
-			seen[a] = s
 		}
-		if !double {
-			vips = append(vips, v)
-		}
+		vips = append(vips, more...)
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)

@@ -32,8 +32,7 @@ Kubernetes 1.33 the API server tells it. */}}
 {{- if not $ranges }}
 {{- fail "proxies: clients could reach the cluster's Services, because the Service CIDR is unknown: give it in cluster.internalCIDRs, such as 10.96.0.0/12" }}
 {{- end }}
-{{- range .Values.gateway.vips }}
-{{- $vip := splitList "," . | first | splitList "@" | first }}
+{{- range $vip := include "sallyport.vips" . | splitList " " }}
 {{- $ranges = append $ranges (printf "%s/%s" $vip (contains ":" $vip | ternary "128" "32")) }}
 {{- end }}
 {{- concat $ranges (.Values.cluster.podCIDRs | default list) | uniq | join "," }}

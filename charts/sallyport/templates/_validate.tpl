@@ -24,23 +24,30 @@
 
 {{- $addresses := dict }}
 {{- range $vip := $v.gateway.vips }}
+{{- if regexMatch "^[^@,]*-.*,via=" $vip }}
+{{- fail (printf "gateway.vips: %s: a range cannot have via=, because each VIP needs its own inside address: list the VIPs one by one" $vip) }}
+{{- end }}
 {{- range $part := splitList "," $vip }}
-{{- $address := splitList "@" (regexReplaceAll "^(via|gateway)=" $part "") | first }}
-{{- range contains ":" $address | ternary (list) (splitList "." $address) }}
-{{- if gt (atoi .) 255 }}
-{{- fail (printf "gateway.vips: %s is not an IPv4 address: give one as in 192.0.2.10 or 192.0.2.10@eth0" $address) }}
-{{- end }}
-{{- end }}
+{{- range $address := splitList "@" (regexReplaceAll "^(via|gateway)=" $part "") | first | include "sallyport.address.expand" | splitList " " }}
 {{- if regexMatch "^((0|127|22[4-9]|2[3-5][0-9]|169\\.254)\\.|[fF][eE][89abAB][0-9a-fA-F]:|[fF][fF][0-9a-fA-F]{2}:|[0:]*:[01]?$)" $address }}
 {{- fail (printf "gateway.vips: %s is not a usable host address: give a unicast address on the gateways' layer 2 network" $address) }}
 {{- end }}
 {{- if not (hasPrefix "gateway=" $part) }}
-{{- with get $addresses $address }}
+{{- $key := include "sallyport.address.split" $address }}
+{{- with get $addresses $key }}
 {{- fail (printf "gateway.vips: %s is in %q and in %q: remove one of the two" $address . $vip) }}
 {{- end }}
-{{- $_ := set $addresses $address $vip }}
+{{- $_ := set $addresses $key $vip }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The mask's highest value is for replies, and 0 is no mark. */}}
+{{- $room := sub (int64 $v.kernel.markMask | printf "0b%b" | trimAll "0" | printf "0%s" | int64) 1 }}
+{{- $count := include "sallyport.vips" . | splitList " " | len }}
+{{- if gt $count $room }}
+{{- fail (printf "gateway.vips: %d VIPs do not fit kernel.markMask %s, which has room for %d: give fewer VIPs, or widen the mask" $count $v.kernel.markMask $room) }}
 {{- end }}
 
 {{- if ne $v.cluster.nodePorts "none" }}

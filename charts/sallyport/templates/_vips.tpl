@@ -1,0 +1,62 @@
+{{/* An address as "PREFIX NUMBER", where NUMBER is its last 32 bits. PREFIX is "-" for IPv4, and the first six groups for IPv6. */}}
+{{- define "sallyport.address.split" -}}
+{{- if contains ":" . }}
+{{- $halves := splitList "::" . }}
+{{- $head := splitList ":" (first $halves) | compact }}
+{{- $tail := splitList ":" (rest $halves | join ":") | compact }}
+{{- $missing := sub 8 (add (len $head) (len $tail)) | int }}
+{{- if or (gt (len $halves) 2) (lt $missing 0) (ne (gt $missing 0) (eq (len $halves) 2)) (regexMatch "[^:]{5}|:::|^:[^:]|[^:]:$" .) }}
+{{- fail (printf "gateway.vips: %s is not an IPv6 address: give one as in 2001:db8::10 or 2001:db8::10@eth0" .) }}
+{{- end }}
+{{- $groups := list }}
+{{- range concat $head (repeat $missing "0 " | splitList " " | compact) $tail }}
+{{- $groups = append $groups (printf "0x%s" . | int64) }}
+{{- end }}
+{{- range slice $groups 0 6 }}{{ printf "%x:" . }}{{ end }} {{ add (mul (index $groups 6) 65536) (index $groups 7) }}
+{{- else }}
+{{- $number := 0 }}
+{{- range $byte := splitList "." . }}
+{{- if gt (atoi $byte) 255 }}
+{{- fail (printf "gateway.vips: %s is not an IPv4 address: give one as in 192.0.2.10 or 192.0.2.10@eth0" $) }}
+{{- end }}
+{{- $number = add (mul $number 256) (atoi $byte) }}
+{{- end }}
+{{- printf "- %d" $number }}
+{{- end }}
+{{- end }}
+
+{{/* The addresses of ADDR or FIRST-LAST, separated by spaces. A single address stays as it is written. */}}
+{{- define "sallyport.address.expand" -}}
+{{- $ends := splitList "-" . }}
+{{- $first := include "sallyport.address.split" (first $ends) | splitList " " }}
+{{- $last := include "sallyport.address.split" (last $ends) | splitList " " }}
+{{- $from := last $first | int64 }}
+{{- $count := add1 (sub (last $last | int64) $from) }}
+{{- if eq (len $ends) 1 }}
+{{- . }}
+{{- else if ne (eq (first $first) "-") (eq (first $last) "-") }}
+{{- fail (printf "gateway.vips: %s: the range's ends are of two address families: give one range for each" .) }}
+{{- else if or (ne (first $first) (first $last)) (gt $count 256) }}
+{{- fail (printf "gateway.vips: %s: the range has more than 256 addresses: give a smaller one" .) }}
+{{- else if lt $count 1 }}
+{{- fail (printf "gateway.vips: %s: the range is reversed: write %s-%s" . (last $ends) (first $ends)) }}
+{{- else }}
+{{- range $i := until (int $count) }}
+{{- $n := add $from $i }}
+{{- if $i }} {{ end }}
+{{- if eq (first $first) "-" }}
+{{- printf "%d.%d.%d.%d" (div $n 16777216) (mod (div $n 65536) 256) (mod (div $n 256) 256) (mod $n 256) }}
+{{- else }}
+{{- regexReplaceAll "(:0){2,}:([^:]+)$" (printf "%s%x:%x" (first $first) (div $n 65536) (mod $n 65536)) "::$2" }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* All VIPs, with the ranges expanded, separated by spaces. */}}
+{{- define "sallyport.vips" -}}
+{{- range $i, $vip := .Values.gateway.vips }}
+{{- if $i }} {{ end }}
+{{- include "sallyport.address.expand" (splitList "," $vip | first | splitList "@" | first) }}
+{{- end }}
+{{- end }}
