@@ -27,15 +27,12 @@ func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	}
 	plan.Peers = SortedAddrs(plan.Peers)
 	for _, r := range routes {
-		for _, vip := range r.VIPs {
-			plan.VIPs = append(plan.VIPs, vip)
-			if known != nil && !slices.Contains(known, vip) {
-				found.add(routeObject(r.Name), r.vipField(), UnknownVIP,
-					"no gateway holds %s, so the route's traffic is dropped: start the gateways with --vip %s, or correct %s", vip, vip, r.vipField())
-			}
-		}
+		plan.VIPs = append(plan.VIPs, r.VIPs...)
 	}
 	plan.VIPs = SortedAddrs(plan.VIPs)
+	if known != nil {
+		reportUnknownVIPs(routes, plan.VIPs, known, &found)
+	}
 
 	sel := newSelection(routes, s.Namespaces, &found)
 	addrs := sel.podAddrs(s.Pods, newNonPodAddrs(nodes, plan.VIPs, known))

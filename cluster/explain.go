@@ -39,6 +39,8 @@ type Explanation struct {
 	Route string     `json:"route,omitempty"`
 	VIP   netip.Addr `json:"vip,omitzero"`
 	Addr  netip.Addr `json:"addr,omitzero"`
+	// Pool has the VIPs that VIP was chosen from, if there are several.
+	Pool []netip.Addr `json:"pool,omitempty"`
 	// Chances lists, by precedence, the routes that the pod names, that select it, or whose destinations match the
 	// packet. Routes that are named but do not exist come last.
 	Chances []RouteVerdict `json:"chances,omitempty"`
@@ -81,6 +83,9 @@ func Explain(s Snapshot, namespace, name string, packet Packet) Explanation {
 		out.Addr, out.Disputed = p.Addr, p.Disputed
 		if r, taken := plan.RouteOf(p, packet); taken {
 			out.Route, out.VIP = r.Name, r.VIPOf(namespace, name)
+			if r.Pooled() {
+				out.Pool = r.VIPs
+			}
 		}
 	}
 	return out

@@ -83,3 +83,59 @@ func (p Plan) Chosen() Plan {
 	}
 	return p
 }
+
+// Pools returns the VIPs of each route and address family, sorted and without duplicates. A single VIP is a pool of one.
+func (p Plan) Pools() (pools [][]netip.Addr) {
+	for _, r := range p.Routes {
+		for _, v6 := range []bool{false, true} {
+			if vips := addrsOfFamily(v6, r.VIPs); len(vips) > 0 {
+				pools = append(pools, SortedAddrs(vips))
+			}
+		}
+	}
+	slices.SortFunc(pools, func(a, b []netip.Addr) int { return slices.CompareFunc(a, b, netip.Addr.Compare) })
+	return slices.CompactFunc(pools, slices.Equal)
+}
+
+// Pool returns the route with only the VIPs of one address family.
+func (r PlannedRoute) Pool(v6 bool) PlannedRoute {
+	r.VIPs = addrsOfFamily(v6, r.VIPs)
+	return r
+}
+
+// OversizedPools returns a Problem for each route with a pool, if tooMany says that the plan has more VIPs than fwmarks.
+func OversizedPools(plan Plan, tooMany error) []Problem {
+	var found problems
+	for _, r := range plan.Routes {
+		if tooMany != nil && r.Pooled() {
+			found.add(routeObject(r.Name), "spec.vips", Misconfigured, "the routes' %v, or use smaller pools", tooMany)
+		}
+	}
+	return found
+}
+
+// reportUnknownVIPs adds a Problem for each VIP of a route that the gateways do not hold.
+func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, found *problems) {
+	for _, r := range routes {
+		for _, vip := range r.VIPs {
+			if slices.Contains(known, vip) {
+				continue
+			}
+			lost, hint := "the route's traffic", ""
+			if r.Pooled() {
+				lost = "the traffic of the pods that use it"
+			}
+			var free []string
+			for _, k := range known {
+				if k.Is6() == vip.Is6() && !slices.Contains(used, k) {
+					free = append(free, k.String())
+				}
+			}
+			if len(free) > 0 {
+				hint = " (free VIPs: " + abbreviate(free) + ")"
+			}
+			found.add(routeObject(r.Name), r.vipField(), UnknownVIP,
+				"no gateway holds %s, so %s is dropped: start the gateways with --vip %[1]s, or correct %[3]s%[4]s", vip, lost, r.vipField(), hint)
+		}
+	}
+}

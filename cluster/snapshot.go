@@ -175,6 +175,7 @@ const (
 	UnknownNode      Reason = "UnknownNode"      // a pod's node, or a program's own, is unknown or lacks the address: other hosts refuse its packets
 	UnknownNamespace Reason = "UnknownNamespace" // a pod's namespace is not in the view
 	NoAgent          Reason = "NoAgent"          // selected pods are on a node that steers nothing
+	Outdated         Reason = "Outdated"         // an agent or a gateway rejects a route, because its release lacks a feature of the route
 	NotResolved      Reason = "NotResolved"      // DNS gives no address for a host of a route
 	Misconfigured    Reason = "Misconfigured"    // flags or host settings
 )

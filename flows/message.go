@@ -24,6 +24,9 @@ const (
 // sends 0 there and ignores the value that it receives, but it ends the whole stream when it receives a callback.
 const KnowsCallbacks = 1
 
+// KnowsPools is the bit in the Seq of a Hello that says that the sender accepts routes with a pool of VIPs.
+const KnowsPools = 2
+
 // Message is the unit of a stream, in both directions.
 type Message struct {
 	Kind    Kind

@@ -25,10 +25,13 @@ const (
 	// askSilentEvery is how often to ask a node that showed no fault. Agents of older releases count the probe as a
 	// refused packet, and that should not look like a lasting problem.
 	askSilentEvery = 15 * time.Minute
+	// askPoolsEvery is how often to ask such a node whether it accepts pools: it may have been down, or be downgraded.
+	askPoolsEvery = time.Minute
 )
 
 // agentProbe checks the nodes that have pods of the VIPs that this replica holds: whether they run an agent, whether it
-// steers the address families of those VIPs, and whether callbacks reach their pods.
+// steers the address families of those VIPs, and whether callbacks reach their pods. While it holds a VIP of a pool, it
+// also checks that the agents of all nodes accept pools.
 type agentProbe struct {
 	tunnel tunnel.Config
 	node   string
@@ -43,15 +46,18 @@ type agentProbe struct {
 
 	mu     sync.Mutex
 	faulty map[question]time.Time // the questions that found a fault, and since when
+	// pools is true if the last round of questions has asked the nodes about pools.
+	pools bool
 }
 
 // question asks whether a node steers an address family or, if route and vip are set, whether callbacks to that VIP
-// reach the node's pods.
+// reach the node's pods. If pool is set, it asks whether the node's agent accepts the pool that has vip.
 type question struct {
 	node  string
 	v6    bool
 	route uint16
 	vip   netip.Addr
+	pool  bool
 }
 
 // run asks until the context ends.
@@ -76,7 +82,8 @@ func (p *agentProbe) probe(ctx context.Context) {
 	faulty := map[question]time.Time{}
 	var asking sync.WaitGroup
 	room := make(chan struct{}, 16)
-	for q := range p.questions(plan, snap) {
+	questions, pools := p.questions(plan, snap)
+	for q := range questions {
 		from, to := snap.End(p.node, p.local, q.v6), snap.End(q.node, netip.Addr{}, q.v6)
 		if !from.IsValid() || !to.IsValid() {
 			continue
@@ -106,10 +113,13 @@ func (p *agentProbe) probe(ctx context.Context) {
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
+			case !is && q.pool:
+				p.nextAsk[q] = now.Add(askPoolsEvery)
+				return
 			case !is:
 				p.nextAsk[q] = now.Add(askSilentEvery)
 				return
-			case q.vip.IsValid(): // back off: an old agent counts this probe too, but a starting node is ready soon
+			case q.vip.IsValid() && !q.pool: // back off: an old agent counts this probe too, but a starting node is ready soon
 				p.nextAsk[q] = now.Add(min(now.Sub(since), time.Minute))
 			}
 			faulty[q] = since
@@ -122,17 +132,26 @@ func (p *agentProbe) probe(ctx context.Context) {
 		_, known := p.faulty[q]
 		switch {
 		case known:
+		case q.pool:
+			p.log.Warn("the agent of a node has not accepted a pool of VIPs", "node", q.node, "vip", q.vip)
 		case q.vip.IsValid():
 			p.log.Warn("a node does not accept callbacks", "node", q.node, "vip", q.vip)
 		default:
 			p.log.Warn("no agent steers the selected pods of a node: they use the node's IP", "node", q.node, "ipv6", q.v6)
 		}
 	}
-	p.faulty = faulty
+	p.faulty, p.pools = faulty, pools
 }
 
-// questions returns the questions for the nodes with pods that send by a VIP held here, or answer its callbacks.
-func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) map[question]bool {
+func (p *agentProbe) poolsChecked() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pools
+}
+
+// questions returns the questions for the nodes with pods that send by a VIP held here, or answer its callbacks. pools
+// says whether there are questions about pools too.
+func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) (questions map[question]bool, pools bool) {
 	held := map[netip.Addr]bool{}
 	for _, s := range p.states() {
 		if s.Role == election.Holder {
@@ -140,9 +159,18 @@ func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) map[que
 		}
 	}
 	isHeld := func(vip netip.Addr) bool { return held[vip] }
-	questions := map[question]bool{}
+	questions = map[question]bool{}
 	if len(held) == 0 {
-		return questions
+		return questions, false
+	}
+	// Ask all nodes, because a selected pod may start on any. One VIP is enough: an agent accepts all pools or none.
+	for _, r := range plan.Routes {
+		if i := slices.IndexFunc(r.VIPs, isHeld); i >= 0 && r.Pooled() && !pools {
+			pools = true
+			for _, n := range snap.Nodes {
+				questions[question{node: n.Name, v6: r.VIPs[i].Is6(), vip: r.VIPs[i], pool: true}] = true
+			}
+		}
 	}
 	for _, v6 := range []bool{false, true} {
 		familyPlan := plan.Of(v6)
@@ -163,11 +191,11 @@ func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) map[que
 	for i := 0; i < len(snap.Pods) && len(called) > 0; i++ {
 		for _, a := range snap.Pods[i].Addrs {
 			for _, c := range called[a] {
-				questions[question{snap.Pods[i].Node, p.inside(c.VIP).Is6(), c.Route, c.VIP}] = true
+				questions[question{snap.Pods[i].Node, p.inside(c.VIP).Is6(), c.Route, c.VIP, false}] = true
 			}
 		}
 	}
-	return questions
+	return questions, pools
 }
 
 // inside returns the tunnel end that moves with the VIP.
@@ -176,17 +204,23 @@ func (p *agentProbe) inside(addr netip.Addr) netip.Addr { return p.vips[addr.Str
 // ask reports whether the node lacks what the question is about. The local node is checked directly, because it would
 // take its own tunnel packet for a forged one.
 func (p *agentProbe) ask(ctx context.Context, q question, from, to netip.Addr) (bool, error) {
+	family := nftables.TableFamilyIPv4
+	if q.v6 {
+		family = nftables.TableFamilyIPv6
+	}
 	switch {
+	case q.pool && q.node == p.node:
+		chains, err := (&nftables.Conn{}).ListChainsOfTableFamily(family)
+		chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name != steer.TableName })
+		return len(chains) > 0 && !slices.ContainsFunc(chains, func(c *nftables.Chain) bool { return c.Name == steer.PoolProbe }), err
+	case q.pool:
+		return ask.RefusesPools(ctx, p.tunnel, p.inside(q.vip), from, to)
 	case q.vip.IsValid() && q.node == p.node: // its pods are called without the tunnel
 		return false, nil
 	case q.vip.IsValid():
 		return ask.RefusesCallbacks(ctx, p.tunnel, p.inside(q.vip), from, to)
 	case q.node != p.node:
 		return ask.Unsteered(ctx, p.tunnel, from, to)
-	}
-	family := nftables.TableFamilyIPv4
-	if q.v6 {
-		family = nftables.TableFamilyIPv6
 	}
 	tables, err := (&nftables.Conn{}).ListTablesOfFamily(family)
 	return !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == steer.TableName }), err
@@ -197,7 +231,12 @@ func (p *agentProbe) problems(plan cluster.Plan) []cluster.Problem {
 	defer p.mu.Unlock()
 	nodes := map[bool]map[string]bool{false: {}, true: {}}
 	deaf := map[question][]string{}
+	var outdated []string
 	for q := range p.faulty {
+		if q.pool {
+			outdated = append(outdated, q.node)
+			continue
+		}
 		if q.vip.IsValid() {
 			of := question{route: q.route, vip: q.vip}
 			deaf[of] = append(deaf[of], q.node)
@@ -208,6 +247,8 @@ func (p *agentProbe) problems(plan cluster.Plan) []cluster.Problem {
 		}
 	}
 	found := append(cluster.Unsteered(plan, false, nodes[false]), cluster.Unsteered(plan, true, nodes[true])...)
+	slices.Sort(outdated)
+	found = append(found, cluster.AgentsWithoutPools(plan, outdated)...)
 	for _, r := range plan.Routes {
 		for _, a := range r.VIPs {
 			if names := deaf[question{route: r.ID, vip: a}]; len(names) > 0 {

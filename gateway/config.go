@@ -50,7 +50,9 @@ type Config struct {
 	Audit *recorder.Config
 	// HandoverTimeout is how long a VIP waits for a successor before it is released.
 	HandoverTimeout time.Duration
-	FastPath        fastpath.Mode // whether established connections bypass netfilter where the kernel allows it
+	// SpreadDelay is how long the gateways must be calm before they spread the VIPs; 0 turns spreading off.
+	SpreadDelay time.Duration
+	FastPath    fastpath.Mode // whether established connections bypass netfilter where the kernel allows it
 	// Resolver finds the addresses of partners' names.
 	Resolver lookup.Resolver
 

@@ -245,6 +245,13 @@ func (e *electorate) offer(addr netip.Addr) {
 	e.ask(func(now time.Duration) election.Ready { return e.machine.Offer(now, addr.String()) })
 }
 
+// accepted returns the gateways that have accepted an offer made at or after since.
+func (e *electorate) accepted(addr netip.Addr, since time.Duration) []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.machine.Accepted(addr.String(), since)
+}
+
 // handOver gives the VIP up in favour of heir, as soon as heir has accepted an offer. When it returns nil, the VIP is
 // silent here.
 func (e *electorate) handOver(ctx context.Context, addr netip.Addr, heir string) error {

@@ -40,6 +40,7 @@ var errAlone = errors.New("no other gateway is reachable")
 type handovers struct {
 	mu     sync.Mutex
 	active map[netip.Addr]bool
+	heirs  map[string]string // by VIP, for the active handovers that have one
 	// lingering counts the relays that stay up after a hand-over, because packets may still arrive here.
 	lingering sync.WaitGroup
 }
@@ -51,13 +52,14 @@ func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
 		return nil, false
 	}
 	if h.active == nil {
-		h.active = map[netip.Addr]bool{}
+		h.active, h.heirs = map[netip.Addr]bool{}, map[string]string{}
 	}
 	h.active[addr] = true
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		delete(h.active, addr)
+		delete(h.heirs, addr.String())
 	}, true
 }
 
@@ -109,6 +111,7 @@ func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (hos
 			if err != nil {
 				return fail(err)
 			}
+			done.Uneven = r.wouldSpread(done.To, r.electorate.State(addr).Voters)
 			r.log.Info("VIP handed over", "vip", addr, "to", done.To, "took_ms", done.Milliseconds)
 			return done, nil
 		}
@@ -172,6 +175,7 @@ func (r *Replica) otherGatewayAddrs() []netip.Addr {
 
 // awaitHeir waits for a gateway that is willing to take the VIP and has its connections.
 func (r *Replica) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, error) {
+	began := r.electorate.now()
 	for {
 		r.electorate.offer(v.Addr)
 		select {
@@ -185,19 +189,27 @@ func (r *Replica) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, 
 		if !slices.ContainsFunc(r.gossip.Members(), func(m gossip.Member) bool { return m.Alive && !m.Self }) {
 			return "", errAlone
 		}
-		var why []string
+		var why, able []string
+		willing := r.electorate.accepted(v.Addr, began)
 		for _, name := range s.Voters {
 			if name == r.cfg.Gossip.Name || to != "" && name != to {
 				continue
 			}
 			switch lack := r.mirror.WhyNotReady(v.Addr, name); {
-			case !slices.Contains(s.Willing, name):
+			case !slices.Contains(willing, name):
 				why = append(why, name+" is not eligible: it is starting or stopping, its link is down, or it only votes")
 			case lack != "":
 				why = append(why, name+" "+lack)
 			default:
-				return name, nil
+				able = append(able, name)
 			}
+		}
+		// A gateway of an earlier release drops a pool's traffic, so it is the last resort.
+		switch current := r.withPools(v.Addr, able); {
+		case len(current) > 0:
+			return r.chooseHeir(v.Addr, current), nil
+		case len(able) > 0 && (why == nil || r.electorate.now()-began > r.cfg.HandoverTimeout/2):
+			return r.chooseHeir(v.Addr, able), nil
 		}
 		if why == nil {
 			why = []string{"no voting gateway is reachable"}

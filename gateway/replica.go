@@ -45,6 +45,8 @@ type Replica struct {
 	priority string
 	raised   bool
 	lease    time.Duration
+	// spreadTurn is the length of this replica's turn to spread the VIPs; 0: spreading is off.
+	spreadTurn time.Duration
 
 	view   *host.View
 	loop   *reconcile.Loop
@@ -138,9 +140,12 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	}
 	r.watch = newWatch(r.host, cfg.VIPs, cfg.VoteOnly, r.guard, log)
 	seed := incarnation()
-	machine, err := election.New(election.Config{
+	rules := election.Config{
 		ID: cfg.Gossip.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: timing, VIPs: names, Own: r.watch.ownVIPs(),
-	}, boottime.Now())
+		SpreadDelay: cfg.SpreadDelay,
+	}
+	r.spreadTurn = rules.SpreadTurn()
+	machine, err := election.New(rules, boottime.Now())
 	if err != nil {
 		return nil, err
 	}

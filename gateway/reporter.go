@@ -36,10 +36,12 @@ func (r *Replica) sight() report.ReplicaState {
 	if r.mirror != nil {
 		r.mirror.Describe(vips)
 	}
+	// Read before the problems, so that a probe that ends in between cannot leave both empty.
+	unchecked := !r.agentProbe.poolsChecked()
 	return report.ReplicaState{
 		Name: r.cfg.Gossip.Name, Node: r.cfg.NodeName,
-		Applied: last.done, Plan: last.plan, ApplyError: last.err, VIPs: vips,
-		Problems: slices.Concat(last.problems, r.agentProbe.problems(last.plan), r.followerProblems(last.plan), callbackProblems(last.plan, vips)),
+		Applied: last.done, Plan: last.plan, ApplyError: last.err, VIPs: vips, PoolsUnchecked: unchecked,
+		Problems: slices.Concat(last.problems, r.agentProbe.problems(last.plan), r.followerProblems(last.plan), callbackProblems(last.plan, vips), poolProblems(last.plan, vips)),
 	}
 }
 
@@ -61,6 +63,24 @@ func callbackProblems(plan cluster.Plan, vips []inspect.VIP) (problems []cluster
 		problems = append(problems, cluster.StandbysWithoutCallbacks(plan, v.Addr, old)...)
 	}
 	return problems
+}
+
+// poolProblems reports the gateways whose release does not support pools.
+func poolProblems(plan cluster.Plan, vips []inspect.VIP) []cluster.Problem {
+	var old []string
+	holders := map[netip.Addr]string{}
+	for _, v := range vips {
+		if holders[v.Addr] = v.Holder; v.Replication == nil {
+			continue
+		}
+		for _, s := range v.Replication.Standbys {
+			if s.WithoutPools {
+				old = append(old, s.Name)
+			}
+		}
+	}
+	slices.Sort(old)
+	return cluster.GatewaysWithoutPools(plan, slices.Compact(old), holders)
 }
 
 // vips returns the state of each VIP. Status, trace and the Reporter all use it.

@@ -45,9 +45,10 @@ func (r *Replica) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		defer leave()
-		select {
-		case <-ctx.Done():
-		case <-stopped.Done():
+		stop, end := context.WithCancel(stopped)
+		defer end()
+		defer context.AfterFunc(ctx, end)()
+		if r.spread(ctx, stop); ctx.Err() == nil {
 			r.leave(ctx)
 		}
 		return nil

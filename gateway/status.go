@@ -57,12 +57,13 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 			v.Since = time.Time{} // in the JSON of every release, Since refers to a holder
 		}
 	}
+	s.DescribeUse(plan)
 	r.census.describe(s.VIPs, s.Routes, plan.Routes)
 	s.Notes = append(s.Notes, r.census.notes(plan.Routes)...)
 	if r.mirror != nil {
 		r.mirror.Describe(s.VIPs)
 		s.Problems = append(s.Problems, r.mirror.Problems()...)
-		s.Problems = append(s.Problems, callbackProblems(plan, s.VIPs)...)
+		s.Problems = slices.Concat(s.Problems, callbackProblems(plan, s.VIPs), poolProblems(plan, s.VIPs))
 		s.Audit = r.mirror.Recorder().Describe()
 		s.Problems = append(s.Problems, r.mirror.Recorder().Problems()...)
 	}

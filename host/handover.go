@@ -16,6 +16,8 @@ type Handover struct {
 	To   string     `json:"to"`
 	// Milliseconds is how long packets waited, from the old holder's last packet to the new holder's first.
 	Milliseconds float64 `json:"milliseconds"`
+	// Uneven is true if the VIPs are now spread unevenly, and the gateways will move one to correct that.
+	Uneven bool `json:"uneven,omitempty"`
 }
 
 // handoverProgram is a Program that can hand over VIPs.

@@ -1,8 +1,10 @@
 package host
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -62,23 +64,31 @@ type Apply struct {
 
 // Route is a route that is in effect.
 type Route struct {
-	Name string           `json:"name"`
-	VIP  netip.Addr       `json:"vip"`            // the IPv4 VIP, if the route has two
-	VIPs []netip.Addr     `json:"vips,omitempty"` // set only if the route has two
-	Pods int              `json:"pods"`
-	Sent netfilter.Counts `json:"traffic"` // both directions, on this replica
+	Name string       `json:"name"`
+	VIP  netip.Addr   `json:"vip"`            // the first VIP, if the route has several
+	VIPs []netip.Addr `json:"vips,omitempty"` // set only if the route has several
+	Pods int          `json:"pods"`
+	// PodsByVIP counts the pods that use each VIP. It is set only if the route has a pool.
+	PodsByVIP map[netip.Addr]int `json:"podsByVIP,omitempty"`
+	Sent      netfilter.Counts   `json:"traffic"` // both directions, on this replica
 	// Connections counts the route's connections in this kernel. Fullest is the one of their destinations that uses the
 	// most of the VIP's source ports, or nil. A gateway counts both every few seconds.
 	Connections int            `json:"connections"`
 	Fullest     *inspect.Ports `json:"fullest,omitempty"`
 }
 
-// Addresses formats the route's one or two VIPs for display.
+// Addresses formats the route's VIPs for display. Those of a pool come with the number of their pods.
 func (r Route) Addresses() string {
 	if len(r.VIPs) < 2 {
 		return r.VIP.String()
 	}
-	return r.VIPs[0].String() + ", " + r.VIPs[1].String()
+	texts := make([]string, len(r.VIPs))
+	for i, vip := range r.VIPs {
+		if texts[i] = vip.String(); r.PodsByVIP != nil {
+			texts[i] += fmt.Sprintf(" (%d)", r.PodsByVIP[vip])
+		}
+	}
+	return strings.Join(texts, ", ")
 }
 
 // Pod is a pod that an agent steers or a gateway admits.
@@ -88,6 +98,19 @@ type Pod struct {
 	Addr      netip.Addr `json:"addr"`
 	Node      string     `json:"node"`
 	Routes    []string   `json:"routes"`
+	// VIPs has, for each of the routes that has a pool, the VIP that this address of the pod uses.
+	VIPs map[string]netip.Addr `json:"vips,omitempty"`
+}
+
+// RouteList formats the pod's routes for display. A route with a pool comes with the pod's VIP.
+func (p Pod) RouteList() string {
+	texts := slices.Clone(p.Routes)
+	for i, route := range p.Routes {
+		if vip, pooled := p.VIPs[route]; pooled {
+			texts[i] += "=" + vip.String()
+		}
+	}
+	return strings.Join(texts, ",")
 }
 
 // Distinct returns each of a status's pods once. The status lists a dual-stack pod twice.
@@ -112,13 +135,43 @@ func (s *Status) Describe(plan cluster.Plan) {
 		if len(r.VIPs) > 1 {
 			route.VIPs = r.VIPs
 		}
+		if r.Pooled() {
+			route.PodsByVIP = make(map[netip.Addr]int, len(r.VIPs))
+			for _, vip := range r.VIPs {
+				route.PodsByVIP[vip] = 0
+			}
+		}
 		s.Routes = append(s.Routes, route)
 	}
 	for _, p := range plan.Pods {
 		pod := Pod{Namespace: p.Namespace, Name: p.Name, Addr: p.Addr, Node: p.Node}
 		for _, r := range p.Routes {
 			pod.Routes = append(pod.Routes, plan.Routes[r].Name)
+			if s.Routes[r].PodsByVIP == nil {
+				continue
+			}
+			if vip := plan.Routes[r].Pool(p.Addr.Is6()).VIPOf(p.Namespace, p.Name); vip.IsValid() {
+				if pod.VIPs == nil {
+					pod.VIPs = map[string]netip.Addr{}
+				}
+				pod.VIPs[plan.Routes[r].Name] = vip
+				s.Routes[r].PodsByVIP[vip]++
+			}
 		}
 		s.Pods = append(s.Pods, pod)
+	}
+}
+
+// DescribeUse adds to each of the Status's VIPs the routes that use it.
+func (s *Status) DescribeUse(plan cluster.Plan) {
+	for i := range s.VIPs {
+		v := &s.VIPs[i]
+		for _, r := range plan.Routes {
+			if slices.Contains(r.VIPs, v.Addr) {
+				v.Routes = append(v.Routes, r.Name)
+			}
+		}
+		slices.Sort(v.Routes)
+		v.Free = len(v.Routes) == 0 && s.Apply.Done
 	}
 }

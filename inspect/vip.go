@@ -39,6 +39,10 @@ type VIP struct {
 	// Replication of the VIP's connections; nil: there is none.
 	Replication *Replication `json:"replication,omitempty"`
 
+	// Routes are the names of the routes that use the VIP. Free is true if the gateway knows that there are none.
+	Routes []string `json:"routes,omitempty"`
+	Free   bool     `json:"free,omitempty"`
+
 	// Unclaimed says why the address is not on the interface although this replica holds the VIP. Conflict says that
 	// another host claims it as well. A status lists both among its problems.
 	Unclaimed string `json:"-"`
@@ -80,4 +84,6 @@ type Standby struct {
 	LagSeconds float64 `json:"lagSeconds"`
 	// Callbacks is true if the standby also gets the connections of callbacks, which an earlier release does not know.
 	Callbacks bool `json:"callbacks"`
+	// WithoutPools is true if the standby runs a release that rejects routes with a pool.
+	WithoutPools bool `json:"-"`
 }

@@ -16,6 +16,9 @@ import (
 // TableName is the name of the agent's table.
 const TableName = "sally_node"
 
+// PoolProbe is the name of the chain that handles the pings of gateways. Only agents that support pools have it.
+const PoolProbe = "pool-probe"
+
 // Counters of packets that the agent drops.
 const (
 	// Strayed packets were meant for the tunnel but would have gone elsewhere.
@@ -75,11 +78,15 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		// a connection that this node does not know. Conntrack would record it as begun by the partner, and the pod's
 		// packets as its replies, which are not steered.
 		{Name: "from-tunnel", Rules: []nf.Rule{
-			{Match: nf.Match{ConnMark: &none, Protocol: icmp, DstLocal: true}, Action: nf.Drop{}, Why: "a gateway's probe for an agent on this node"},
+			{Match: nf.Match{ConnMark: &none, Protocol: icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
 			{Match: nf.Match{ConnMark: &none}, Count: Unmatched, Action: nf.Drop{}},
 			// An invalid packet has no connection, and so no connection mark to match. An example is a pod's RST that
 			// was tunnelled here after this host took over the VIP.
 			{Match: nf.Match{State: nf.Invalid}, Count: Unmatched, Action: nf.Drop{}},
+		}},
+		{Name: PoolProbe, Rules: []nf.Rule{
+			{Match: nf.Match{SrcSet: remotes, NotSrcSet: peers}, Action: nf.Return{}, Why: "a ping from a VIP: the holder's probe for pool support on this node"},
+			{Action: nf.Drop{}, Why: "a gateway's probe for an agent on this node"},
 		}},
 		// A gateway on this host sets these marks, on packets that are tunnelled to it. Pods' packets have none.
 		{Name: "marked-in", Rules: []nf.Rule{

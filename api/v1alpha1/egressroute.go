@@ -38,12 +38,12 @@ type EgressRouteList struct {
 // EgressRouteSpec defines the route's egress IP, pods and destinations.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.exclusive) || !self.exclusive || !has(self.failClosed) || self.failClosed",message="exclusive needs failClosed, or a new pod could reach the destinations before its node's agent knows it"
-// +kubebuilder:validation:XValidation:rule="has(self.vip) != has(self.vips)",message="set exactly one of vip (one egress IP) and vips (one per address family)"
-// +kubebuilder:validation:XValidation:rule="!has(self.vips) || size(self.vips) < 2 || !self.vips.all(v, isIP(v)) || ip(self.vips[0]).family() != ip(self.vips[1]).family()",message="vips must be of different families: one IPv4 and one IPv6 address"
+// +kubebuilder:validation:XValidation:rule="has(self.vip) != has(self.vips)",message="set exactly one of vip (one egress IP) and vips (several)"
+// +kubebuilder:validation:XValidation:rule="!has(self.vips) || !self.vips.all(v, isIP(v)) || self.vips.all(v, self.vips.exists_one(w, ip(v) == ip(w)))",message="vips must not repeat an address"
 // +kubebuilder:validation:XValidation:rule="has(self.destinations) || has(self.callbacks)",message="write destinations, callbacks, or both"
 type EgressRouteSpec struct {
 	// VIP is the egress IP: the source address that partners see, IPv4 or IPv6. The gateways must be
-	// configured to hold it. For dual stack, set vips instead.
+	// configured to hold it. For dual stack or a pool, set vips instead.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=45
@@ -51,14 +51,14 @@ type EgressRouteSpec struct {
 	// +kubebuilder:validation:XValidation:rule="!isIP(self) || ip(self).isGlobalUnicast()",message="vip must be a unicast address that is neither loopback nor link-local"
 	VIP string `json:"vip,omitempty"`
 
-	// VIPs are the egress IPs of a dual-stack route, at most one IPv4 and one IPv6 address. Traffic is
-	// SNATed to the VIP of its address family. A destination whose family has no VIP is blocked for the
-	// route's pods.
+	// VIPs are up to 16 egress IPs. Traffic is SNATed to a VIP of its address family. Several VIPs of one
+	// family are a pool: each pod uses one of them, chosen by its namespace and name. A destination whose
+	// family has no VIP is blocked for the route's pods.
 	//
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MinItems=1
-	// +kubebuilder:validation:MaxItems=2
+	// +kubebuilder:validation:MaxItems=16
 	VIPs []VIP `json:"vips,omitempty"`
 
 	// NamespaceSelector selects the namespaces whose pods may use the route. {} allows every namespace. It
@@ -125,7 +125,7 @@ type EgressRouteSpec struct {
 // VIP is an egress IP that floats between the gateways.
 //
 // +kubebuilder:validation:MaxLength=45
-// +kubebuilder:validation:XValidation:rule="isIP(self)",message="must be an IP address, such as 192.0.2.10 or 2001:db8:2::10"
+// +kubebuilder:validation:XValidation:rule="isIP(self)",message="must be one IP address, such as 192.0.2.10 or 2001:db8:2::10, and not a range or a CIDR"
 // +kubebuilder:validation:XValidation:rule="!isIP(self) || ip(self).isGlobalUnicast()",message="must be a unicast address that is neither loopback nor link-local"
 type VIP string
 
@@ -233,8 +233,8 @@ type EgressRouteStatus struct {
 	// +kubebuilder:validation:MaxItems=8
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
-	// Holder is the node that holds the VIP. For a dual-stack route it is the holder of the IPv4 VIP, and
-	// the condition Programmed shows the other.
+	// Holder is the node that holds the VIP. For a route with several VIPs it is the holder of the lowest
+	// (IPv4 before IPv6), and the condition Programmed shows the others.
 	//
 	// +optional
 	Holder string `json:"holder,omitempty"`

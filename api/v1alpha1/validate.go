@@ -14,7 +14,7 @@ import (
 // Limits that keep the CRD's CEL rules within the API server's cost budget; they
 // are the same here, so that a manifest never passes one and not the other.
 const (
-	maxVIPs         = 2
+	maxVIPs         = 16
 	maxDestinations = 128
 	maxExcept       = 64
 	maxPorts        = 32
@@ -79,12 +79,12 @@ func validateCallbacks(path *field.Path, all []Callback) field.ErrorList {
 	return errs
 }
 
-// validateVIPs takes the field vip, or vips with one address of each family.
+// validateVIPs takes the field vip, or vips without repeats.
 func validateVIPs(path *field.Path, spec *EgressRouteSpec) field.ErrorList {
 	one, several := path.Child("vip"), path.Child("vips")
 	switch n := len(spec.VIPs); {
 	case n == 0 && spec.VIPs != nil:
-		return field.ErrorList{field.Required(several, "write one or two egress IPs, such as 192.0.2.10")}
+		return field.ErrorList{field.Required(several, "write at least one egress IP, such as 192.0.2.10")}
 	case n == 0:
 		return validateVIP(one, spec.VIP)
 	case spec.VIP != "":
@@ -93,15 +93,15 @@ func validateVIPs(path *field.Path, spec *EgressRouteSpec) field.ErrorList {
 		return field.ErrorList{field.TooMany(several, n, maxVIPs)}
 	}
 	var errs field.ErrorList
-	families := map[bool]bool{}
+	seen := map[netip.Addr]bool{}
 	for i, v := range spec.VIPs {
 		at := several.Index(i)
 		errs = append(errs, validateVIP(at, string(v))...)
 		addr, err := netip.ParseAddr(string(v))
-		if err == nil && families[addr.Is4()] {
-			errs = append(errs, field.Invalid(at, string(v), "second VIP of the same address family: a route has one IPv4 and one IPv6 address at most; create another route for this VIP"))
+		if err == nil && seen[addr] {
+			errs = append(errs, field.Invalid(at, string(v), "vips must not repeat an address: remove this one"))
 		}
-		families[addr.Is4()] = true
+		seen[addr] = true
 	}
 	return errs
 }
@@ -114,6 +114,8 @@ func validateVIP(path *field.Path, s string) field.ErrorList {
 	switch {
 	case err != nil && strings.Contains(s, "/"):
 		return field.ErrorList{field.Invalid(path, s, "a VIP is one address: write it without a prefix length")}
+	case err != nil && isRange(s):
+		return field.ErrorList{field.Invalid(path, s, "a route takes no range: list each address in vips")}
 	case err != nil && strings.HasPrefix(s, "["):
 		return field.ErrorList{field.Invalid(path, s, "a VIP has no port: write it without brackets")}
 	case err != nil:
@@ -124,6 +126,13 @@ func validateVIP(path *field.Path, s string) field.ErrorList {
 		return field.ErrorList{field.Invalid(path, s, "not a routable address: write a unicast address that is neither loopback nor link-local")}
 	}
 	return nil
+}
+
+// isRange reports whether the text begins like the gateways' --vip FIRST-LAST.
+func isRange(s string) bool {
+	first, _, cut := strings.Cut(s, "-")
+	_, err := netip.ParseAddr(first)
+	return cut && err == nil
 }
 
 func validateSelector(path *field.Path, s *metav1.LabelSelector) field.ErrorList {

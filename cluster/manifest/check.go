@@ -45,6 +45,18 @@ type Checked struct {
 //
 // resolve returns the addresses of a route's host; if it is nil, no names are resolved.
 func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
+	return Gateways{}.Check(paths, stdin, resolve)
+}
+
+// Gateways is what is known of the gateways that the manifests are for.
+type Gateways struct {
+	VIPs []netip.Addr // nil if they are not known
+	// Fit returns an error if there are more VIPs than fwmarks. It may be nil.
+	Fit func(vips []netip.Addr) error
+}
+
+// Check is like the function Check, and also compares the routes with the gateways.
+func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
 	r, err := load(paths, stdin)
 	if err != nil {
 		return Checked{}, err
@@ -55,7 +67,10 @@ func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.A
 	if resolve != nil {
 		notes = append(notes, resolveAll(&snap, resolve)...)
 	}
-	_, found := cluster.Build(snap, nil)
+	plan, found := cluster.Build(snap, g.VIPs)
+	if g.Fit != nil {
+		found = append(found, cluster.OversizedPools(plan, g.Fit(plan.VIPs))...)
+	}
 	found = append(found, cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })...)
 	if !slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool { return len(p.Addrs) > 0 }) {
 		found = append(found, cluster.Overlaps(snap.Routes)...)

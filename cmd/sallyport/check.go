@@ -8,13 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport/sallyport/cluster/manifest"
 	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/names/lookup"
 )
 
 func checkCommand() *cobra.Command {
 	resolve := true
+	var gateways gatewayVIPs
 	cmd := &cobra.Command{
 		Use:   "check FILE|DIR|-...",
 		Short: "Validate manifests without a cluster",
@@ -29,9 +29,14 @@ covers only one family of a dual-stack cluster, and the addresses of a route's h
 
 check uses the network only to resolve those hostnames. --resolve=false turns that off.`,
 		Example: `  sallyport check routes.yaml apps/
+  sallyport check --vip 192.0.2.16-192.0.2.23 routes.yaml
   kustomize build . | sallyport check -`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			known, err := gateways.parse()
+			if err != nil {
+				return err
+			}
 			var ask func(string) ([]netip.Addr, error)
 			if resolve {
 				ctx, cancel := context.WithTimeout(cmd.Context(), resolveTimeout)
@@ -41,7 +46,7 @@ check uses the network only to resolve those hostnames. --resolve=false turns th
 					return answer.Addrs, err
 				}
 			}
-			found, err := manifest.Check(args, cmd.InOrStdin(), ask)
+			found, err := known.Check(args, cmd.InOrStdin(), ask)
 			if err != nil {
 				return err
 			}
@@ -61,6 +66,7 @@ check uses the network only to resolve those hostnames. --resolve=false turns th
 		},
 	}
 	cmd.Flags().BoolVar(&resolve, "resolve", true, "resolve the routes' hostnames with this host's DNS")
+	gateways.register(cmd.Flags())
 	return cmd
 }
 

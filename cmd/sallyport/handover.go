@@ -39,6 +39,9 @@ A gateway accepts this request only from its own host. In Kubernetes:
 				return err
 			}
 			say(cmd.OutOrStdout(), "%s: from %s to %s, packets waited %.1f ms\n", done.VIP, done.From, done.To, done.Milliseconds)
+			if done.Uneven {
+				say(cmd.OutOrStdout(), "%s now holds more than its share, so spreading will move a VIP away from it. To keep VIPs in place, run the gateways with --spread=false.\n", done.To)
+			}
 			return err
 		},
 	}

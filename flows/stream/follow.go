@@ -91,7 +91,7 @@ func (w *Following) Run(ctx context.Context) error {
 		return fmt.Errorf("follow VIP %s at %s: %w", w.VIP, w.At, err)
 	}
 	w.oldHolder.Store(c.ConnectionState().NegotiatedProtocol != alpnCallbacks)
-	if err := c.send(flows.Message{Kind: flows.Hello, Term: w.Term, Seq: flows.KnowsCallbacks, Name: w.Name, VIP: w.VIP, Have: w.Have, Exact: w.Exact}); err != nil {
+	if err := c.send(flows.Message{Kind: flows.Hello, Term: w.Term, Seq: flows.KnowsCallbacks | flows.KnowsPools, Name: w.Name, VIP: w.VIP, Have: w.Have, Exact: w.Exact}); err != nil {
 		return fmt.Errorf("follow VIP %s at %s: %w", w.VIP, w.At, err)
 	}
 	standby, began := flows.NewStandby(w.Term, w.Have, w.Exact), time.Now()

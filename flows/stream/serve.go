@@ -149,6 +149,7 @@ const minSnapshotInterval = time.Second
 type stream struct {
 	name      string
 	callbacks bool // the standby supports callbacks
+	pools     bool // the standby supports pools
 	conn      *conn
 	feed      *Feed
 	cursor    *flows.Cursor
@@ -180,7 +181,7 @@ func (s *Server) serve(ctx context.Context, raw net.Conn, proven func()) error {
 		return fmt.Errorf("%s follows VIP %s in term %d, which is not held here in that term", hello.Name, hello.VIP, hello.Term)
 	}
 	c.bytes = &f.bytes
-	st := &stream{name: hello.Name, conn: c, feed: f, callbacks: hello.Knows(flows.KnowsCallbacks)}
+	st := &stream{name: hello.Name, conn: c, feed: f, callbacks: hello.Knows(flows.KnowsCallbacks), pools: hello.Knows(flows.KnowsPools)}
 	if err := st.adopt(ctx, hello.Have, s.log); err != nil {
 		return fmt.Errorf("take over the conntrack entries of %s: %w", hello.Name, err)
 	}

@@ -41,13 +41,15 @@ type List[T any] struct {
 
 // VIP is a VIP and what this gateway knows of its holders.
 type VIP struct {
-	VIP      netip.Addr `json:"vip"`
-	Holder   string     `json:"holder"` // "" for nobody
-	Held     bool       `json:"held"`   // by this gateway
-	Term     uint64     `json:"term"`
-	Voters   []string   `json:"voters"`
-	Replicas int        `json:"replicas"`
-	Barred   string     `json:"barred,omitempty"`
+	VIP      netip.Addr   `json:"vip"`
+	Holder   string       `json:"holder"` // "" for nobody
+	Held     bool         `json:"held"`   // by this gateway
+	Term     uint64       `json:"term"`
+	Voters   []string     `json:"voters"`
+	Replicas int          `json:"replicas"`
+	Barred   string       `json:"barred,omitempty"`
+	Routes   List[string] `json:"routes"` // that use the VIP
+	Free     bool         `json:"free"`
 	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InStep says
 	// whether this gateway, as a standby, has caught up.
 	Replicated  bool             `json:"replicated"`
@@ -68,7 +70,7 @@ type Standby struct {
 // Route is a route that is in effect.
 type Route struct {
 	Name    string `json:"name"`
-	VIP     string `json:"vip"` // both VIPs, if the route has two
+	VIP     string `json:"vip"` // all of the route's VIPs
 	Pods    int    `json:"pods"`
 	Packets uint64 `json:"packets"`
 	Bytes   uint64 `json:"bytes"`
@@ -105,6 +107,7 @@ const (
 	mostNodes     = 200
 	mostHosts     = 500
 	mostAddresses = 8 // addresses of a host
+	mostOfVIP     = 5 // routes of a VIP
 	mostProblems  = 50
 )
 
@@ -117,7 +120,7 @@ func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []st
 	for _, x := range s.VIPs {
 		out := VIP{
 			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.Barred,
-			Connections: x.Connections, Standbys: []Standby{}, Spells: spells(x.Addr),
+			Routes: first(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Spells: spells(x.Addr),
 		}
 		if len(x.Ports) > 0 {
 			out.Worst = &x.Ports[0].Ports

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -62,7 +63,10 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 		slices.Sort(indexes)
 		var ways []string
 		for _, i := range slices.Compact(indexes) {
-			ways = append(ways, fmt.Sprintf("%s (VIP %s)", plan.Routes[i].Name, addresses(plan.Routes[i].VIPs)))
+			r := plan.Routes[i]
+			vips := []netip.Addr{r.Pool(false).VIPOf(o.Namespace, o.Name), r.Pool(true).VIPOf(o.Namespace, o.Name)}
+			vips = slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !vip.IsValid() })
+			ways = append(ways, fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips)))
 		}
 		events = append(events, Event{
 			Object: o, Reason: Steered, Action: "Steer",

@@ -22,6 +22,8 @@ type ReplicaState struct {
 	Plan       cluster.Plan
 	Problems   []cluster.Problem
 	ApplyError string
+	// PoolsUnchecked is true until the replica has asked the nodes whether their agents accept pools.
+	PoolsUnchecked bool
 }
 
 // Route is an EgressRoute as it is in the API.
@@ -29,7 +31,7 @@ type Route struct {
 	Name       string
 	UID        string
 	Generation int64
-	VIPs       []netip.Addr // one or two, IPv4 first; none when the spec has no address
+	VIPs       []netip.Addr // sorted; none when the spec has no address
 	Invalid    string       // why validation refuses it, "" when it is valid
 	Status     Status
 }

@@ -51,6 +51,9 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 			continue
 		}
 		status := s.status(r, plan.Pods, problems[r.Name])
+		if plan.Pooled() && s.PoolsUnchecked && status.Programmed.Status == True {
+			continue // it may be false in a moment, and somebody may be waiting for it to start pods
+		}
 		keepSince(&status.Accepted, r.Status.Accepted, now)
 		keepSince(&status.Programmed, r.Status.Programmed, now)
 		if status == r.Status {
@@ -73,7 +76,7 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 
 // Writes reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so
 // one holder means one writer. If that VIP has no holder, the holder of the lowest held VIP writes. If no VIP has a
-// holder, the first of the voters heard does. Nobody writes while the route's second VIP may just be moving to another
+// holder, the first of the voters heard does. Nobody writes while another VIP of the route may just be moving to another
 // gateway.
 //
 // That first voter may be cut off from a live holder, or from another replica that sees no holder either. So it never
@@ -81,7 +84,7 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 // says NoHolder. Otherwise the replicas would correct each other for as long as the partition lasts.
 func (s ReplicaState) Writes(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
-	if len(vips) > 1 && vips[1].Holder == "" && now.Sub(vips[1].Since) < Patience {
+	if len(vips) > 1 && slices.ContainsFunc(vips[1:], func(v inspect.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < Patience }) {
 		return false
 	}
 	known := len(vips) > 0
@@ -132,7 +135,7 @@ func (s ReplicaState) status(r Route, pods int, problems []cluster.Problem) Stat
 	if len(vips) > 0 && vips[0].Held {
 		status.Holder = s.Node
 	}
-	status.Programmed = s.programmed(vips, status.Accepted)
+	status.Programmed = s.programmed(vips, status.Accepted, problems)
 	status.Accepted.Message, status.Programmed.Message = brief(status.Accepted.Message), brief(status.Programmed.Message)
 	status.Accepted.ObservedGeneration, status.Programmed.ObservedGeneration = r.Generation, r.Generation
 	return status
@@ -165,12 +168,15 @@ func accepted(r Route, problems []cluster.Problem) Condition {
 
 // programmed returns the Programmed condition. It is true if every VIP of the route is held and translated, and
 // otherwise says which is not.
-func (s ReplicaState) programmed(vips []inspect.VIP, accepted Condition) Condition {
+func (s ReplicaState) programmed(vips []inspect.VIP, accepted Condition, problems []cluster.Problem) Condition {
 	if accepted.Status != True {
 		return Condition{Status: False, Reason: NotAccepted, Message: "the route is not accepted: see the condition Accepted"}
 	}
 	if len(vips) == 0 {
 		return Condition{Status: False, Reason: NoHolder, Message: "no gateway is configured to hold the route's address"}
+	}
+	if i := slices.IndexFunc(problems, func(p cluster.Problem) bool { return p.Reason == cluster.Outdated }); i >= 0 {
+		return Condition{Status: False, Reason: string(cluster.Outdated), Message: problems[i].Message}
 	}
 	lost := "this route's traffic is dropped"
 	if len(vips) > 1 {
@@ -178,10 +184,16 @@ func (s ReplicaState) programmed(vips []inspect.VIP, accepted Condition) Conditi
 	}
 	all := Condition{Status: True, Reason: Programmed}
 	var messages []string
+	faults := 0
 	for _, v := range vips {
 		c := s.vipCondition(v, lost)
 		if c.Status != True && all.Status == True {
 			all.Status, all.Reason = c.Status, c.Reason
+		}
+		if c.Status != True && len(vips) > 2 { // first, because a long message is cut short
+			messages = slices.Insert(messages, faults, c.Message)
+			faults++
+			continue
 		}
 		messages = append(messages, c.Message)
 	}
@@ -195,7 +207,7 @@ func (s ReplicaState) vipCondition(v inspect.VIP, lost string) Condition {
 		return Condition{Status: False, Reason: reason, Message: fmt.Sprintf(format, args...)}
 	}
 	switch {
-	case !v.Held && v.Holder != "": // the route's second VIP: only its holder knows more
+	case !v.Held && v.Holder != "": // a further VIP of the route: only its holder knows more
 		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
 	case !v.Held && v.Barred != "":
 		return not(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, lost, s.Name, v.Barred)
@@ -219,6 +231,9 @@ func addresses(vips []netip.Addr) string {
 	texts := make([]string, 0, len(vips))
 	for _, v := range vips {
 		texts = append(texts, v.String())
+	}
+	if last := len(texts) - 1; last > 1 {
+		return strings.Join(texts[:last], ", ") + " and " + texts[last]
 	}
 	return strings.Join(texts, " and ")
 }

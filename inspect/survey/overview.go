@@ -38,6 +38,8 @@ type VIP struct {
 	Term     uint64     `json:"term"`
 	Voters   []string   `json:"voters"`
 	Replicas int        `json:"replicas"`
+	Routes   []string   `json:"routes,omitempty"` // that use the VIP
+	Free     bool       `json:"free,omitempty"`
 	Note     string     `json:"note,omitempty"`
 }
 
@@ -98,7 +100,7 @@ func vips(gateways []Member) []VIP {
 			continue
 		}
 		for _, v := range m.Status.VIPs {
-			seen := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Note: v.Barred}
+			seen := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.Barred}
 			if v.Held {
 				seen.Node, seen.Note = m.Node, ""
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)
@@ -150,7 +152,7 @@ func entries(gateways []Member) (all []names.Entry) {
 	return all
 }
 
-// addresses formats the one or two VIPs of a route's spec.
+// addresses formats the VIPs of a route's spec.
 func addresses(s v1alpha1.EgressRouteSpec) string {
 	var texts []string
 	for _, v := range s.VIPs {

@@ -130,7 +130,7 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	w.at("admission", h.Node)
 	if h.View.Disputed {
 		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", a.View.Addr), "an address that only one pod has", "delete the pod that no longer runs")
-	} else if h.View.Route == "" || h.View.VIP != vip {
+	} else if h.View.Route == "" || h.View.VIP != vip && !slices.Contains(h.View.Pool, vip) {
 		w.add(Wrong,
 			"in the gateway's cluster state, the packet matches "+or(h.View.Route, "no route"), "route "+a.View.Route, "read the gateway's log to see why its cluster state differs from the agent's")
 	}

@@ -120,7 +120,11 @@ func (w *walk) selection() bool {
 			w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", view.Route, view.Chances[i].By)
 			w.at("access", w.Agent.Node).ok("EgressRoute %s allows namespace %s", view.Route, w.Question.Namespace)
 		}
-		w.at("destination", w.Agent.Node).ok("EgressRoute %s matches %s, with VIP %s", view.Route, to, view.VIP)
+		vip := view.VIP.String()
+		if len(view.Pool) > 0 {
+			vip += fmt.Sprintf(", the pod's VIP in a pool of %d", len(view.Pool))
+		}
+		w.at("destination", w.Agent.Node).ok("EgressRoute %s matches %s, with VIP %s", view.Route, to, vip)
 		if p := w.Question.Packet; p.Protocol == cluster.TCP && p.Port == ftpPort {
 			w.add(Note, "port 21 is FTP, whose active mode does not work through a VIP: the server would have to connect to the pod", "passive mode",
 				"configure the client for passive mode (PASV, EPSV), and add the server's passive ports to the route")

@@ -45,6 +45,16 @@ func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node ne
 	return probe(ctx, tunnel.Config{}, from, from, node)
 }
 
+// RefusesPools reports whether the node's agent has not accepted a pool: the node answers an ordinary ping from one of
+// the pool's VIPs, but not that ping inside a tunnel packet. The agent of a release without pools drops all pings from
+// the tunnel. A node without an agent is left to Unsteered.
+func RefusesPools(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
+	if heard, err := probe(ctx, cfg, from, vip, node); heard || err != nil {
+		return false, err
+	}
+	return probe(ctx, tunnel.Config{}, from, vip, node)
+}
+
 // probe pings the node through the tunnel, with outer as the outer source. It reports whether the node answered or its
 // tunnel port is closed. If cfg has no port, it sends an ordinary ping.
 func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr) (bool, error) {

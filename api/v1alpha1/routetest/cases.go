@@ -88,8 +88,12 @@ func Cases() []Case {
 		{Name: "one of vips", vip: "-", vips: `["2001:db8::1"]`},
 		{Name: "vip and vips", vips: `["2001:db8::1"]`, Wrong: "remove vip"},
 		{Name: "no vips", vip: "-", vips: "[]", Wrong: "spec.vips: Required"},
-		{Name: "vips of one family", vip: "-", vips: "[192.0.2.10, 192.0.2.11]", Wrong: "one IPv4 and one IPv6 address at most"},
-		{Name: "three vips", vip: "-", vips: `[192.0.2.10, "2001:db8::1", "2001:db8::2"]`, Wrong: "at most 2"},
+		{Name: "vips of one family", vip: "-", vips: "[192.0.2.10, 192.0.2.11]"},
+		{Name: "most vips", vip: "-", vips: pool(16)},
+		{Name: "too many vips", vip: "-", vips: pool(17), Wrong: "at most 16"},
+		{Name: "a repeat in vips", vip: "-", vips: "[192.0.2.10, 192.0.2.11, 192.0.2.10]", Wrong: "must not repeat an address"},
+		{Name: "a repeat in another spelling", vip: "-", vips: `["2001:db8::1", "2001:0DB8:0::1"]`, Wrong: "must not repeat an address"},
+		{Name: "a range in vips", vip: "-", vips: "[192.0.2.16-192.0.2.18]", Wrong: "list each address"},
 		{Name: "malformed in vips", vip: "-", vips: "[192.0.2.10, x]", Wrong: "spec.vips[1]"},
 		{Name: "loopback in vips", vip: "-", vips: `[192.0.2.10, "::1"]`, Wrong: "neither loopback"},
 		{Name: "vip with prefix length", vip: "192.0.2.10/32", Wrong: "without a prefix length"},
@@ -202,4 +206,13 @@ func largest() string {
 			many(64, fmt.Sprintf("%d.%%d.%%d.0/24", i+1)), many(32, "{protocol: TCP, port: 1%d%02d, endPort: 65535}")))
 	}
 	return "[" + strings.Join(all, ", ") + "]"
+}
+
+// pool returns a list of n VIPs.
+func pool(n int) string {
+	vips := make([]string, n)
+	for i := range vips {
+		vips[i] = fmt.Sprintf("192.0.2.%d", 10+i)
+	}
+	return "[" + strings.Join(vips, ", ") + "]"
 }

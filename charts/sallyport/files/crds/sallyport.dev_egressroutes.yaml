@@ -377,7 +377,7 @@ spec:
               vip:
                 description: |-
                   VIP is the egress IP: the source address that partners see, IPv4 or IPv6. The gateways must be
-                  configured to hold it. For dual stack, set vips instead.
+                  configured to hold it. For dual stack or a pool, set vips instead.
                 maxLength: 45
                 type: string
                 x-kubernetes-validations:
@@ -388,20 +388,21 @@ spec:
                   rule: '!isIP(self) || ip(self).isGlobalUnicast()'
               vips:
                 description: |-
-                  VIPs are the egress IPs of a dual-stack route, at most one IPv4 and one IPv6 address. Traffic is
-                  SNATed to the VIP of its address family. A destination whose family has no VIP is blocked for the
-                  route's pods.
+                  VIPs are up to 16 egress IPs. Traffic is SNATed to a VIP of its address family. Several VIPs of one
+                  family are a pool: each pod uses one of them, chosen by its namespace and name. A destination whose
+                  family has no VIP is blocked for the route's pods.
                 items:
                   description: VIP is an egress IP that floats between the gateways.
                   maxLength: 45
                   type: string
                   x-kubernetes-validations:
-                  - message: must be an IP address, such as 192.0.2.10 or 2001:db8:2::10
+                  - message: must be one IP address, such as 192.0.2.10 or 2001:db8:2::10,
+                      and not a range or a CIDR
                     rule: isIP(self)
                   - message: must be a unicast address that is neither loopback nor
                       link-local
                     rule: '!isIP(self) || ip(self).isGlobalUnicast()'
-                maxItems: 2
+                maxItems: 16
                 minItems: 1
                 type: array
                 x-kubernetes-list-type: atomic
@@ -413,13 +414,11 @@ spec:
                 before its node's agent knows it
               rule: '!has(self.exclusive) || !self.exclusive || !has(self.failClosed)
                 || self.failClosed'
-            - message: set exactly one of vip (one egress IP) and vips (one per address
-                family)
+            - message: set exactly one of vip (one egress IP) and vips (several)
               rule: has(self.vip) != has(self.vips)
-            - message: 'vips must be of different families: one IPv4 and one IPv6
-                address'
-              rule: '!has(self.vips) || size(self.vips) < 2 || !self.vips.all(v, isIP(v))
-                || ip(self.vips[0]).family() != ip(self.vips[1]).family()'
+            - message: vips must not repeat an address
+              rule: '!has(self.vips) || !self.vips.all(v, isIP(v)) || self.vips.all(v,
+                self.vips.exists_one(w, ip(v) == ip(w)))'
             - message: write destinations, callbacks, or both
               rule: has(self.destinations) || has(self.callbacks)
           status:
@@ -490,8 +489,8 @@ spec:
                 x-kubernetes-list-type: map
               holder:
                 description: |-
-                  Holder is the node that holds the VIP. For a dual-stack route it is the holder of the IPv4 VIP, and
-                  the condition Programmed shows the other.
+                  Holder is the node that holds the VIP. For a route with several VIPs it is the holder of the lowest
+                  (IPv4 before IPv6), and the condition Programmed shows the others.
                 type: string
               observedGeneration:
                 description: ObservedGeneration is the generation of the spec that

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/sallyport/sallyport/cluster/manifest"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// gatewayVIPs holds the flags of the gateways that check compares the routes with.
+type gatewayVIPs struct {
+	vips []string
+	mask string
+}
+
+func (g *gatewayVIPs) register(f *pflag.FlagSet) {
+	f.StringArrayVar(&g.vips, "vip", nil, "the gateways' --vip (repeatable); if given, routes with other VIPs are reported")
+	f.StringVar(&g.mask, "mark-mask", fmt.Sprintf("%#x", tunnel.DefaultConfig().Marks.Mask), "the gateways' --mark-mask, which limits the number of VIPs")
+}
+
+// parse returns the gateways' configuration, or the error that a gateway would give for these flags.
+func (g *gatewayVIPs) parse() (known manifest.Gateways, err error) {
+	marks, err := parseMarks(g.mask)
+	if err != nil {
+		return known, err
+	}
+	if err := marks.Validate(); err != nil {
+		return known, err
+	}
+	vips, err := vip.ParseAll(g.vips)
+	if err != nil {
+		return known, err
+	}
+	for _, v := range vips {
+		known.VIPs = append(known.VIPs, v.Addr)
+	}
+	known.Fit = func(vips []netip.Addr) error {
+		_, err := marks.Slots(vips)
+		return err
+	}
+	return known, known.Fit(known.VIPs)
+}
+
+// parseMarks parses --mark-mask.
+func parseMarks(text string) (tunnel.Marks, error) {
+	mask, err := strconv.ParseUint(strings.TrimPrefix(strings.ToLower(text), "0x"), 16, 32)
+	if err != nil {
+		return tunnel.Marks{}, fmt.Errorf("--mark-mask %s: give a hexadecimal number of 32 bits, such as 0x1f00", text)
+	}
+	return tunnel.Marks{Mask: uint32(mask)}, nil
+}
