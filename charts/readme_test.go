@@ -12,15 +12,17 @@ import (
 
 const readme = chart + "/README.md"
 
-// values gives a line of the table for each value, from its comment in values.yaml.
-func values(t *testing.T, node *yaml.Node, path string) (lines []string) {
+// values gives a line of the table for each value, from its comment in values.yaml. A null value has its default
+// in defaults.
+func values(t *testing.T, node *yaml.Node, defaults map[string]any, path string) (lines []string) {
 	t.Helper()
 	for i := 0; i < len(node.Content); i += 2 {
 		key, value := node.Content[i], node.Content[i+1]
 		name := strings.TrimPrefix(path+"."+key.Value, ".")
 		comment := strings.Join(strings.Fields(strings.ReplaceAll(key.HeadComment, "# ", "")), " ")
 		if value.Kind == yaml.MappingNode && comment == "" {
-			lines = append(lines, values(t, value, name)...)
+			below, _ := defaults[key.Value].(map[string]any)
+			lines = append(lines, values(t, value, below, name)...)
 			continue
 		}
 		if comment == "" {
@@ -30,11 +32,17 @@ func values(t *testing.T, node *yaml.Node, path string) (lines []string) {
 		if err := value.Decode(&plain); err != nil {
 			t.Fatal(err)
 		}
+		note := ""
+		if usual, has := defaults[key.Value]; has != (plain == nil) {
+			t.Errorf("%s: a value is null in values.yaml if, and only if, files/defaults.yaml has it", name)
+		} else if has {
+			plain, note = usual, ", or the platform's"
+		}
 		text, err := json.Marshal(plain)
 		if err != nil {
 			t.Fatal(err)
 		}
-		lines = append(lines, fmt.Sprintf("| `%s` | `%s` | %s |", name, text, comment))
+		lines = append(lines, fmt.Sprintf("| `%s` | `%s`%s | %s |", name, text, note, comment))
 	}
 	return lines
 }
@@ -44,6 +52,10 @@ func TestTheReadmeHasEveryValue(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(page(t, chart+"/values.yaml")), &root); err != nil {
 		t.Fatal(err)
 	}
+	var defaults map[string]any
+	if err := yaml.Unmarshal([]byte(page(t, chart+"/files/defaults.yaml")), &defaults); err != nil {
+		t.Fatal(err)
+	}
 	const begin, end = "<!-- values, from values.yaml: make generate -->\n", "<!-- end -->"
 	before := page(t, readme)
 	head, rest, found := strings.Cut(before, begin)
@@ -51,7 +63,7 @@ func TestTheReadmeHasEveryValue(t *testing.T) {
 	if !found || !ended {
 		t.Fatalf("%s has no place for the values: write %s%s", readme, begin, end)
 	}
-	after := head + begin + "| Value | Default | Description |\n|---|---|---|\n" + strings.Join(values(t, root.Content[0], ""), "\n") + "\n" + end + tail
+	after := head + begin + "| Value | Default | Description |\n|---|---|---|\n" + strings.Join(values(t, root.Content[0], defaults, ""), "\n") + "\n" + end + tail
 	switch {
 	case after == before:
 	case *update:

@@ -2,8 +2,10 @@ apiVersion: v2
 name: sallyport
 description: Highly available egress gateway that gives selected pods a static egress IP.
 type: application
-version: 0.2.0
-appVersion: 0.2.0
+# `make dist` replaces both with the version of the Git tag. No release has this version, so a chart from the checkout
+# never defaults to the image of an older release.
+version: 0.0.0-dev
+appVersion: 0.0.0-dev
 # The CRD's rules call isIP and isCIDR, which the API server knows from 1.31 on.
 kubeVersion: ">=1.31.0-0"
 home: https://github.com/sallyport/sallyport

@@ -1,4 +1,5 @@
 # Each comment becomes its value's line in README.md (make generate), and an object with a comment is one value.
+# A null stands for the value of the detected platform, or else for the default in files/defaults.yaml.
 
 gateway:
   # Required. The egress IPs, each as `ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]]`. Each must be a free address in the gateway nodes' subnet, outside the DHCP range
@@ -27,22 +28,14 @@ gateway:
   # The gateway's HTTP port, for /status, /metrics and the probes
   httpPort: 9871
   # Conntrack zone of SNATed connections
-  conntrackZone: 51
+  conntrackZone: null
   # Nodes that may run a gateway. They need an interface in the VIPs' subnet
   nodeSelector:
     kubernetes.io/os: linux
   # Additional affinity of the gateway pods
   affinity: {}
   # Tolerations of the gateway pods. By default a gateway stays on a node that is not ready, because that node may still forward traffic and a replacement would be an extra voter. No new gateway is scheduled there
-  tolerations:
-    - key: node.kubernetes.io/not-ready
-      operator: Exists
-      effect: NoExecute
-    - key: node.kubernetes.io/unreachable
-      operator: Exists
-      effect: NoExecute
-    - key: node-role.kubernetes.io/control-plane
-      operator: Exists
+  tolerations: null
   # The CPU request sets the gateway's share on a busy node. Too little delays heartbeats and causes needless failovers. Do not set a CPU limit. Realtime priority needs about 70 MB more [memory](../../docs/sizing.md#memory)
   resources:
     requests:
@@ -73,11 +66,11 @@ agent:
       memory: 96Mi
   cni:
     # Install a chained CNI plugin and `00-00-sallyport.conflist`, so that pods wait for the agent [after a reboot](../../docs/fail-closed.md#after-a-reboot). `false` removes both
-    enabled: true
+    enabled: null
     # The container runtime's directory for CNI plugins. To mount no CNI directory, first remove the plugin with `enabled: false`, then set binDir and confDir to empty strings
-    binDir: /opt/cni/bin
+    binDir: null
     # The container runtime's directory for CNI configuration
-    confDir: /etc/cni/net.d
+    confDir: null
   # How soon a SYN that was lost in a failover is retransmitted, such as `100ms` ([`--syn-retry`](../../docs/commands.md#sallyport-agent)). Empty means off. If set, agents mount `/sys/fs/cgroup`
   synRetry: ""
   # How soon data that was lost in a failover is retransmitted, such as `30ms` (`--request-retry`). Empty means off. If set, agents mount `/sys/fs/cgroup`
@@ -93,7 +86,7 @@ agent:
   # Additional arguments for the agent
   extraArgs: []
 
-# The image of all containers. Set `repository` to your own, because the default image is not published. `tag` defaults to the chart's appVersion. A `digest` (`sha256:...`) overrides the tag. `pullSecrets` is a list of Secret names
+# The image of all containers. Set `repository` to your own, because the default image is not published. `tag` defaults to the chart's version. A `digest` (`sha256:...`) overrides the tag. `pullSecrets` is a list of Secret names
 image:
   repository: ghcr.io/sallyport/sallyport
   tag: ""
@@ -121,7 +114,7 @@ names:
   # TCP port on the VIPs for [FQDN destinations](../../docs/names.md), and the number of the agents' NFQUEUE
   port: 7966
   # Has no effect, except on agents of 0.2.0, where it is the conntrack zone of DNS queries
-  zone: 52
+  zone: null
   # DNS servers that resolve FQDN destinations, such as `[10.96.0.10]`. If empty, the cluster's DNS is used
   servers: []
 
@@ -135,17 +128,17 @@ kernel:
   # Has no effect: every value means nftables
   netfilter: auto
   # The contiguous bits of the fwmark and ct mark that Sallyport uses. The default allows [30 VIPs](../../docs/sizing.md#number-of-vips)
-  markMask: "0x1f00"
+  markMask: null
   # Number of Sallyport's first routing table. Each mark value has its own table
   tableBase: 5300
   # Priority of Sallyport's ip rules
-  rulePriority: 95
+  rulePriority: null
 
 cluster:
   # CIDRs that no route matches, such as the Service CIDR. Nodes, pods and VIPs are always excluded
-  internalCIDRs: []
+  internalCIDRs: null
   # The pod CIDRs, if the CNI does not use the Nodes' podCIDRs. They are needed to [fail closed for new pods](../../docs/fail-closed.md#new-pods), and no route matches traffic to them
-  podCIDRs: []
+  podCIDRs: null
   # The NodePort range, which SNAT does not use for source ports, or `none`
   nodePorts: 30000-32767
 
@@ -165,6 +158,9 @@ allowlist:
 # [HTTP and SOCKS5 proxies](../../docs/proxy.md) for clients that a route cannot select. Before Kubernetes 1.33, or when rendering without a cluster, they require the Service CIDR in `cluster.internalCIDRs`
 proxies: []
 
+# At the installation, [detect](#platform-detection) k3s, RKE2, OpenShift, Calico and Cilium, and use their values where you give none
+detectPlatform: true
+
 # Minimum log level: `debug`, `info`, `warn` or `error`
 logLevel: info
 
@@ -178,10 +174,10 @@ priorityClassName: system-node-critical
 priorityClassQuota: false
 
 # SELinux options of gateways and agents (OpenShift: `type: spc_t`)
-seLinuxOptions: {}
+seLinuxOptions: null
 
 # SecurityContextConstraints that all pods of the release may use (OpenShift: `privileged`)
-securityContextConstraints: ""
+securityContextConstraints: null
 
 crds:
   # Install the EgressRoute CRD and upgrade it with the chart

@@ -2,6 +2,7 @@ package k8s
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,8 +25,8 @@ func TestOtherCNIs(t *testing.T) {
 	}{
 		{cluster.Flannel("vxlan"), "iptables", nil},
 		{cluster.Flannel("host-gw"), "nftables", nil},
-		// Calico's IPAM takes addresses from a pool, and not from each Node's podCIDRs.
-		{cluster.Calico, "iptables", []string{"cluster.podCIDRs={10.244.0.0/16}"}},
+		// Calico's IPAM takes addresses from a pool, and not from each Node's podCIDRs. The chart detects the pool.
+		{cluster.Calico, "iptables", nil},
 		{cluster.Calico, "nftables", []string{"cluster.podCIDRs={10.244.0.0/16}", faster}},
 	} {
 		t.Run(c.cni.Name+", kube-proxy in mode "+c.mode, func(t *testing.T) {
@@ -33,6 +34,9 @@ func TestOtherCNIs(t *testing.T) {
 			w := start(t, cluster.Options{CNI: c.cni, ProxyMode: c.mode})
 			w.neighbours(append(c.settings, slow)...)
 			if c.cni == cluster.Calico {
+				if args := w.kubectl("get", "daemonset/sallyport-agent", "-n", namespace, "-o", "jsonpath={..args}"); !strings.Contains(args, "--pod-cidr=10.244.0.0/16") {
+					t.Errorf("the agents do not know Calico's pool: %s", args)
+				}
 				w.policies()
 				w.callers()
 			}

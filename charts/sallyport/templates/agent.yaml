@@ -1,3 +1,4 @@
+{{- include "sallyport.platform" . }}
 {{- $name := printf "%s-agent" (include "sallyport.fullname" .) }}
 {{- $retries := or .Values.agent.synRetry .Values.agent.requestRetry }}
 apiVersion: apps/v1

@@ -1,3 +1,4 @@
+{{- include "sallyport.platform" . }}
 {{- $name := printf "%s-gateway" (include "sallyport.fullname" .) }}
 # A StatefulSet alone promises at most one pod of each name, and the names are who has a
 # vote: a Deployment's replacement beside a gateway that is only cut off would be one

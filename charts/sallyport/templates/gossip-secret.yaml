@@ -1,3 +1,4 @@
+{{- include "sallyport.platform" . }}
 {{- include "sallyport.validate" . }}
 {{- if not .Values.gossip.existingSecret }}
 {{- $name := include "sallyport.gossipSecret" . }}

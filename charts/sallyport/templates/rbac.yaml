@@ -1,3 +1,4 @@
+{{- include "sallyport.platform" . }}
 {{- /* No wildcards, no secrets. Gateways read all pods, of which each agent asks for its
 node's only; RBAC cannot say so. */ -}}
 {{- range $component := list "gateway" "agent" }}

@@ -1,3 +1,4 @@
+{{- include "sallyport.platform" . }}
 {{- /* Before `helm uninstall` deletes anything, every node is cleaned. The Job deletes
 gateways and agents and waits for the cleaning pods; those ask for the ports of both, so
 that the scheduler puts one on a node only when the programs there have ended. Helm waits

@@ -1,0 +1,117 @@
+{{/* Detects the platform. Each template is called with root, and with p, to which it adds names, values and warnings.
+The settings come from platforms/. The CIDRs in those files are only examples, so the cluster's own replace them.
+Without access to the cluster there are no Nodes, and nothing is detected. */}}
+{{- define "sallyport.detect" -}}
+{{- with (lookup "v1" "Node" "" "").items }}
+  {{- include "sallyport.detect.rancher" (set $ "nodes" .) }}
+  {{- include "sallyport.detect.openshift" $ }}
+  {{- include "sallyport.detect.calico" $ }}
+  {{- include "sallyport.detect.cilium" $ }}
+{{- end }}
+{{- end }}
+
+{{/* Adds a file of platforms/. Called with the argument of sallyport.detect, the name, and the values of `cluster`. */}}
+{{- define "sallyport.pick" -}}
+{{- $p := (first .).p }}
+{{- $values := (first .).root.Files.Get (printf "platforms/%s.yaml" (index . 1)) | fromYaml }}
+{{- $_ := unset $values "cluster" }}
+{{- range $key, $cidrs := last . }}
+  {{- with compact $cidrs }}
+    {{- $_ := mergeOverwrite $values (dict "cluster" (dict $key .)) }}
+  {{- end }}
+{{- end }}
+{{- $_ := mergeOverwrite $p.values $values }}
+{{- $_ := set $p "names" (append $p.names (index . 1)) }}
+{{- end }}
+
+{{/* k3s and RKE2 name themselves in the kubelet's version. */}}
+{{- define "sallyport.detect.rancher" -}}
+{{- $name := "" }}
+{{- $ownFlannel := true }}
+{{- range .nodes }}
+  {{- $name = dig "status" "nodeInfo" "kubeletVersion" "" . | regexFind "\\+(k3s|rke2)" | trimPrefix "+" | default $name }}
+  {{- if dig "metadata" "annotations" "k3s.io/node-args" "" . | regexMatch "flannel-backend[=\", ]+none" }}
+    {{- $ownFlannel = false }}
+  {{- end }}
+{{- end }}
+{{- /* With another CNI, k3s uses the usual directories. */}}
+{{- if or (eq $name "rke2") (and $name $ownFlannel) }}
+  {{- $services := list }}
+  {{- if .root.Capabilities.APIVersions.Has "networking.k8s.io/v1/ServiceCIDR" }}
+    {{- range (lookup "networking.k8s.io/v1" "ServiceCIDR" "" "").items }}
+      {{- $services = concat $services .spec.cidrs }}
+    {{- end }}
+  {{- else }}
+    {{- /* Before Kubernetes 1.33, only the API server's ClusterIP shows whether the Service CIDR is the usual one. */}}
+    {{- $usual := (.root.Files.Get (printf "platforms/%s.yaml" $name) | fromYaml).cluster.internalCIDRs }}
+    {{- if eq (regexReplaceAll "0/.*" (first $usual) "1") (lookup "v1" "Service" "default" "kubernetes" | dig "spec" "clusterIP" "") }}
+      {{- $services = $usual }}
+    {{- end }}
+  {{- end }}
+  {{- include "sallyport.pick" (list . $name (dict "internalCIDRs" $services)) }}
+{{- end }}
+{{- end }}
+
+{{- define "sallyport.detect.openshift" -}}
+{{- $status := and (.root.Capabilities.APIVersions.Has "config.openshift.io/v1/Network") (lookup "config.openshift.io/v1" "Network" "" "cluster").status }}
+{{- if $status }}
+  {{- $pods := list }}
+  {{- range $status.clusterNetwork }}
+    {{- $pods = append $pods .cidr }}
+  {{- end }}
+  {{- include "sallyport.pick" (list . "openshift" (dict "podCIDRs" $pods "internalCIDRs" ($status.serviceNetwork | default list))) }}
+  {{- if and (eq (toString $status.networkType) "OVNKubernetes") (.root.Capabilities.APIVersions.Has "operator.openshift.io/v1/Network") }}
+    {{- if not (lookup "operator.openshift.io/v1" "Network" "" "cluster" | dig "spec" "defaultNetwork" "ovnKubernetesConfig" "gatewayConfig" "routingViaHost" false) }}
+      {{- $_ := set .p "warnings" (append .p.warnings "OVN-Kubernetes bypasses the nodes' network stack, so selected pods use their node's IP: set routingViaHost, as platforms/openshift.yaml shows") }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Only Calico's own IPAM has blocks. Canal has an IP pool too, but its pods take no addresses from it. */}}
+{{- define "sallyport.detect.calico" -}}
+{{- if and (.root.Capabilities.APIVersions.Has "crd.projectcalico.org/v1/IPAMBlock") (lookup "crd.projectcalico.org/v1" "IPAMBlock" "" "").items }}
+  {{- $pods := list }}
+  {{- range (lookup "crd.projectcalico.org/v1" "IPPool" "" "").items }}
+    {{- /* A disabled pool often lists external networks, to exempt them from masquerading. */}}
+    {{- if and (not .spec.disabled) (has "Workload" (.spec.allowedUses | default (list "Workload"))) }}
+      {{- $pods = append $pods .spec.cidr }}
+    {{- end }}
+  {{- end }}
+  {{- include "sallyport.pick" (list . "calico" (dict "podCIDRs" $pods)) }}
+{{- end }}
+{{- end }}
+
+{{/* Cilium's CRDs outlive it, so its ConfigMap decides. */}}
+{{- define "sallyport.detect.cilium" -}}
+{{- $config := dict }}
+{{- range list "kube-system" "cilium" "cilium-system" }}
+  {{- $config = $config | default (lookup "v1" "ConfigMap" . "cilium-config" | dig "data" dict) }}
+{{- end }}
+{{- if $config }}
+  {{- $warnings := .p.warnings }}
+  {{- $pods := list }}
+  {{- $ipam := dig "ipam" "cluster-pool" $config }}
+  {{- if eq $ipam "cluster-pool" }}
+    {{- $pods = printf "%s %s" (get $config "cluster-pool-ipv4-cidr") (get $config "cluster-pool-ipv6-cidr") | splitList " " }}
+  {{- else if and (ne $ipam "kubernetes") (not .root.Values.cluster.podCIDRs) }}
+    {{- $warnings = append $warnings (printf "Cilium's IPAM is %s, so the pod CIDRs are unknown and new pods do not fail closed: set cluster.podCIDRs" $ipam) }}
+  {{- end }}
+  {{- include "sallyport.pick" (list . "cilium" (dict "podCIDRs" $pods)) }}
+  {{- $replacesProxy := has (get $config "kube-proxy-replacement") (list "true" "strict") }}
+  {{- if ne (dig "cluster-id" "0" $config) "0" }}
+    {{- if and $replacesProxy (ne (get $config "cni-chaining-mode") "portmap") }}
+      {{- include "sallyport.pick" (list . "cilium-cluster-id" dict) }}
+    {{- else if not .root.Values.kernel.markMask }}
+      {{- fail "kernel.markMask: Cilium with a cluster.id, and kube-proxy or portmap, leave no fwmark bits free, and a clash can cut all pods off: set Cilium's kubeProxyReplacement=true and remove portmap, or set kernel.markMask to bits that you know to be free" }}
+    {{- end }}
+  {{- end }}
+  {{- if and $replacesProxy (eq (get $config "enable-bpf-masquerade") "true") (ne (get $config "enable-host-legacy-routing") "true") }}
+    {{- $warnings = append $warnings "Cilium's eBPF host routing bypasses Sallyport, so selected pods use their node's IP: set Cilium's bpf.hostLegacyRouting=true" }}
+  {{- end }}
+  {{- if ne (get $config "cni-exclusive") "false" }}
+    {{- $warnings = append $warnings "Cilium removes other CNI configurations, so pods do not wait for the agent after a reboot: set Cilium's cni.exclusive=false" }}
+  {{- end }}
+  {{- $_ := set .p "warnings" $warnings }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,44 @@
+{{/* Fills the null values of files/defaults.yaml into .Values: with those of the cluster's platform, or else with the
+defaults. Every template that reads one of them includes this first.
+
+The platform is detected once, at the installation, and a ConfigMap records the result. An upgrade therefore changes no
+setting, neither of an installation with a record nor of one without. */}}
+{{- define "sallyport.platform" -}}
+{{- if not (hasKey .Values "_platform") }}
+  {{- $p := dict "names" list "values" dict "warnings" list "applied" list "overridden" list }}
+  {{- $full := include "sallyport.fullname" . }}
+  {{- if ne (toString .Values.detectPlatform) "false" }}
+    {{- with lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-platform" $full) }}
+      {{- $_ := set $p "names" (splitList "," .data.platforms) }}
+      {{- $_ := set $p "values" (fromYaml .data.values) }}
+    {{- else }}
+      {{- if and .Release.IsInstall (not (lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-agent" $full))) }}
+        {{- include "sallyport.detect" (dict "root" . "p" $p) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- include "sallyport.fill" (dict "p" $p "path" "" "values" .Values "picked" $p.values "defaults" (.Files.Get "files/defaults.yaml" | fromYaml)) }}
+  {{- $_ := set .Values "_platform" $p }}
+{{- end }}
+{{- end }}
+
+{{/* Fills one level of the values, and notes in p which of the picked values apply. */}}
+{{- define "sallyport.fill" -}}
+{{- range $key, $default := .defaults }}
+  {{- $path := print $.path $key }}
+  {{- $given := index $.values $key }}
+  {{- if and (kindIs "map" $default) $default }}
+    {{- /* The table is missing after --reuse-values from a release without it, which sallyport.validate reports. */}}
+    {{- if kindIs "map" $given }}
+      {{- include "sallyport.fill" (dict "p" $.p "path" (print $path ".") "values" $given "picked" (dig $key dict $.picked) "defaults" $default) }}
+    {{- end }}
+  {{- else if kindIs "invalid" $given }}
+    {{- $_ := set $.values $key (dig $key $default $.picked) }}
+    {{- if hasKey $.picked $key }}
+      {{- $_ := set $.p "applied" (append $.p.applied (printf "%s: %s" $path (get $.picked $key | toJson))) }}
+    {{- end }}
+  {{- else if hasKey $.picked $key }}
+    {{- $_ := set $.p "overridden" (append $.p.overridden $path) }}
+  {{- end }}
+{{- end }}
+{{- end }}
