@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -18,6 +19,8 @@ func doctorCommand() *cobra.Command {
 	var access clusterAccess
 	var addrs []string
 	var output string
+	var preflight bool
+	var planned preflightFlags
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check every node and gateway for faults and risks, and suggest fixes",
@@ -34,15 +37,31 @@ On a host, it queries the agents and gateways at --http. With --kubeconfig, --co
 --namespace, and as kubectl sallyport doctor, it queries a cluster. That needs RBAC
 permissions to list Sallyport's pods and to get and create pods/portforward.
 
+--preflight checks this host before Sallyport is installed: kernel options, sysctls, ports, and
+clashes with other software. With --vip, it also checks the VIP's interface, and probes with
+ARP or NDP whether the address is free. It needs root, and changes no setting.
+
 The exit status is 0 if no finding is an error, 1 if one is, and 2 if an agent or gateway
-did not answer.`,
+did not answer, or --preflight could not examine the host.`,
+		Example: `  kubectl sallyport doctor
+  sallyport doctor --preflight --vip 192.0.2.10`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "text" && output != "json" {
 				return unaskedError{fmt.Errorf("--output %s: choose text or json", output)}
 			}
 			var r doctor.Report
-			if access.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http") {
+			asksCluster := access.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http")
+			switch {
+			case preflight && asksCluster:
+				return unaskedError{errors.New("--preflight checks only the host that it runs on: run it on each node, with " +
+					"kubectl -n kube-system debug node/NAME -i --profile=sysadmin --image=IMAGE -- sallyport doctor --preflight")}
+			case preflight:
+				var err error
+				if r, err = planned.run(cmd, addrs); err != nil {
+					return unaskedError{err}
+				}
+			case asksCluster:
 				client, forwarder, err := access.connect("doctor")
 				if err == nil {
 					r, err = survey.Doctor(cmd.Context(), access.survey, client, forwarder)
@@ -50,7 +69,7 @@ did not answer.`,
 				if err != nil {
 					return unaskedError{err}
 				}
-			} else {
+			default:
 				r = survey.DoctorAt(cmd.Context(), addrs, access.survey)
 			}
 			if output == "json" {
@@ -60,7 +79,7 @@ did not answer.`,
 					return unaskedError{err}
 				}
 			} else {
-				printDoctor(cmd.OutOrStdout(), r)
+				printDoctor(cmd.OutOrStdout(), r, preflight)
 			}
 			switch {
 			case r.Errors():
@@ -74,6 +93,8 @@ did not answer.`,
 	f := cmd.Flags()
 	f.StringSliceVar(&addrs, "http", []string{"127.0.0.1:9872", "127.0.0.1:9871"}, "agents and gateways to query; ssh://[USER@]HOST[:PORT] queries those of another host")
 	f.StringVarP(&output, "output", "o", "text", "text or json")
+	f.BoolVar(&preflight, "preflight", false, "check this host before the installation, instead of querying agents and gateways")
+	planned.register(f)
 	access.register(f)
 	f.IntVar(&access.survey.AtOnce, "at-once", 16, "number of agents and gateways to query in parallel")
 	timeout := f.Lookup("timeout") // longer than for status: the checks send pings
@@ -82,7 +103,7 @@ did not answer.`,
 	return cmd
 }
 
-func printDoctor(w io.Writer, r doctor.Report) {
+func printDoctor(w io.Writer, r doctor.Report, preflight bool) {
 	for _, f := range r.Findings {
 		say(w, "%-7s  %-11s  %-8s %s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), f.Object, f.Found)
 		if f.Cure != "" {
@@ -93,5 +114,12 @@ func printDoctor(w io.Writer, r doctor.Report) {
 	for _, s := range r.Silent {
 		say(w, "SILENT   %s on %s: %s\n", s.Program, cmp.Or(s.Where, "no node"), s.Why)
 	}
-	say(w, "%d findings; %d agents and gateways answered, %d did not\n", len(r.Findings), r.Hosts, len(r.Silent))
+	switch {
+	case !preflight:
+		say(w, "%d findings; %d agents and gateways answered, %d did not\n", len(r.Findings), r.Hosts, len(r.Silent))
+	case r.Errors():
+		say(w, "%d findings; this host is not ready for Sallyport\n", len(r.Findings))
+	default:
+		say(w, "%d findings; nothing keeps Sallyport from running on this host\n", len(r.Findings))
+	}
 }

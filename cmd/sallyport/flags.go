@@ -138,14 +138,7 @@ func (c *nodeFlags) resolve(program, podsOf string, log *slog.Logger) (nodeConfi
 	default:
 		r.source = manifest.New(path, log)
 	}
-	r.tunnel = tunnel.Config{
-		Device: c.device, Port: c.port, VNI: c.vni, TableBase: c.tableBase, RulePriority: c.rulePriority,
-	}
-	mask, err := strconv.ParseUint(strings.TrimPrefix(strings.ToLower(c.markMask), "0x"), 16, 32)
-	r.tunnel.Marks.Mask = uint32(mask)
-	if err != nil {
-		fail("--mark-mask %s: give a hexadecimal number of 32 bits, such as 0x1f00", c.markMask)
-	} else if err := r.tunnel.Validate(); err != nil {
+	if r.tunnel, err = c.tunnelConfig(); err != nil {
 		errs = append(errs, err)
 	}
 	if len(errs) == 0 {
@@ -154,6 +147,16 @@ func (c *nodeFlags) resolve(program, podsOf string, log *slog.Logger) (nodeConfi
 		}
 	}
 	return r, errors.Join(errs...)
+}
+
+func (c *nodeFlags) tunnelConfig() (tunnel.Config, error) {
+	t := tunnel.Config{Device: c.device, Port: c.port, VNI: c.vni, TableBase: c.tableBase, RulePriority: c.rulePriority}
+	mask, err := strconv.ParseUint(strings.TrimPrefix(strings.ToLower(c.markMask), "0x"), 16, 32)
+	if err != nil {
+		return t, fmt.Errorf("--mark-mask %s: give a hexadecimal number of 32 bits, such as 0x1f00", c.markMask)
+	}
+	t.Marks.Mask = uint32(mask)
+	return t, t.Validate()
 }
 
 // parseNodeIP parses --node-ip. For a dual-stack node Kubernetes gives a list in either order: the first IPv4 address

@@ -22,6 +22,13 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
+// Defaults that doctor --preflight shares.
+const (
+	defaultGossipPort = 7964
+	defaultFlowsPort  = 7965
+	defaultZone       = 51
+)
+
 func gatewayCommand() *cobra.Command {
 	var c nodeFlags
 	var auditing auditFlags
@@ -134,14 +141,14 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 		"names of all gateways, the same on each; only these may vote")
 	f.StringSliceVar(&voteOnly, "vote-only", nil, "names of nodes whose gateway votes but never holds a VIP, such as the third voter of a site with two machines")
 	f.StringVar(&keyFile, "gossip-key-file", "", "file with gossip keys, one per line: the first encrypts, and all decrypt")
-	f.Uint16Var(&gossipPort, "gossip-port", 7964, "UDP and TCP port for gossip")
+	f.Uint16Var(&gossipPort, "gossip-port", defaultGossipPort, "UDP and TCP port for gossip")
 	f.BoolVar(&replicate, "replicate", true, "replicate conntrack entries to all gateways, so that connections survive a failover")
-	f.Uint16Var(&flowsPort, "flows-port", 7965, "TCP port for conntrack replication, the same on all gateways")
+	f.Uint16Var(&flowsPort, "flows-port", defaultFlowsPort, "TCP port for conntrack replication, the same on all gateways")
 	f.DurationVar(&handover, "handover-timeout", 5*time.Second,
 		"how long a shutdown or handover waits for an eligible successor")
 	f.StringVar(&scheduling, "priority", "auto", "scheduling priority of the election: nice, realtime (SCHED_RR), or auto (realtime with --timing fast, otherwise nice)")
 	f.StringVar(&timing, "timing", "default", "failover timing profile, the same on all gateways: "+profiles())
-	f.Uint16Var(&zone, "conntrack-zone", 51, "conntrack zone of SNATed connections")
+	f.Uint16Var(&zone, "conntrack-zone", defaultZone, "conntrack zone of SNATed connections")
 	f.StringVar(&allowlist, "allowlist-listen", "", "separate listen address that serves only /allowlist, for partners, such as 192.0.2.1:9873")
 	fastPathFlag(f, &fast, "let established connections of selected pods bypass netfilter")
 	auditing.register(f)

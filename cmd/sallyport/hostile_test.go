@@ -58,7 +58,7 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 		}, true, time.Now())
 	},
 	"doctor": func(t *testing.T, w *bytes.Buffer, s string) error {
-		printDoctor(w, doctor.Report{Findings: []doctor.Finding{{Check: "problem", Where: s, Object: cluster.Object{Name: s}, Found: s, Cure: s}}, Silent: []doctor.Silent{{Where: s, Why: s}}})
+		printDoctor(w, doctor.Report{Findings: []doctor.Finding{{Check: "problem", Where: s, Object: cluster.Object{Name: s}, Found: s, Cure: s}}, Silent: []doctor.Silent{{Where: s, Why: s}}}, false)
 		return nil
 	},
 	"trace": func(t *testing.T, w *bytes.Buffer, s string) error {

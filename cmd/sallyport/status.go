@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -21,6 +22,7 @@ import (
 
 func statusCommand() *cobra.Command {
 	var addr, output string
+	var wait time.Duration
 	var remote clusterStatus
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -35,7 +37,13 @@ pods/portforward.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if remote.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http") {
+				if wait != 0 {
+					return errors.New("--wait is for one host's gateway or agent: in a cluster, use kubectl rollout status")
+				}
 				return remote.run(cmd, output)
+			}
+			if err := awaitReady(cmd.Context(), addr, wait); err != nil {
+				return err
 			}
 			body, s, err := fetchStatus(cmd.Context(), addr)
 			if err != nil {
@@ -53,8 +61,32 @@ pods/portforward.`,
 	}
 	cmd.Flags().StringVar(&addr, "http", "127.0.0.1:9871", "gateway or agent to query; ssh://[USER@]HOST[:PORT] queries another host's gateway")
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "text or json")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "first wait up to this long until the gateway or agent is ready, and exit with status 1 if it is not")
 	remote.register(cmd.Flags())
 	return cmd
+}
+
+// awaitReady polls /readyz until it succeeds. With a timeout of 0 it returns at once.
+func awaitReady(ctx context.Context, addr string, timeout time.Duration) (last error) {
+	if timeout == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		_, err := survey.Ask(ctx, addr, "/readyz")
+		if err == nil {
+			return nil
+		}
+		if last == nil || ctx.Err() == nil { // a query that the timeout ended does not know the cause
+			last = err
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("--wait %v: not ready: %w", timeout, last)
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
 }
 
 func fetchStatus(ctx context.Context, addr string) ([]byte, host.Status, error) {

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// preflightFlags are the settings of the gateway and the agent that doctor --preflight checks.
+type preflightFlags struct {
+	node                        nodeFlags
+	gossipPort, flowsPort, zone uint16
+}
+
+func (p *preflightFlags) register(f *pflag.FlagSet) {
+	planned := pflag.NewFlagSet("", pflag.ContinueOnError)
+	p.node.register(planned, "", "VIP that this host's gateway will hold (repeatable); leave it out on a host without a gateway")
+	planned.Uint16Var(&p.gossipPort, "gossip-port", defaultGossipPort, "UDP and TCP port for gossip")
+	planned.Uint16Var(&p.flowsPort, "flows-port", defaultFlowsPort, "TCP port for conntrack replication")
+	planned.Uint16Var(&p.zone, "conntrack-zone", defaultZone, "conntrack zone of SNATed connections")
+	for _, name := range []string{"vip", "tunnel-port", "mark-mask", "table-base", "rule-priority", "names-port", "gossip-port", "flows-port", "conntrack-zone"} {
+		flag := planned.Lookup(name)
+		flag.Usage = "with --preflight: " + flag.Usage
+		f.AddFlag(flag)
+	}
+}
+
+// run checks this host. httpAddrs are those that the agent and the gateway will listen on.
+func (p *preflightFlags) run(cmd *cobra.Command, httpAddrs []string) (doctor.Report, error) {
+	log, errLog := logger(cmd)
+	tunnel, errTunnel := p.node.tunnelConfig()
+	vips, errVIPs := vip.ParseAll(p.node.vips)
+	if err := errors.Join(errLog, errTunnel, errVIPs); err != nil {
+		return doctor.Report{}, err
+	}
+	plan := host.Planned{Tunnel: tunnel, VIPs: vips}
+	listens := func(network string, port uint16, flag string) {
+		plan.Ports = append(plan.Ports, host.Port{Network: network, Addr: fmt.Sprintf(":%d", port), Flag: flag})
+	}
+	listens("udp", tunnel.Port, "--tunnel-port")
+	for _, addr := range httpAddrs {
+		if strings.HasPrefix(addr, survey.SSH) {
+			return doctor.Report{}, fmt.Errorf("--http %s: --preflight checks only this host: run it on the other host", addr)
+		}
+		plan.Ports = append(plan.Ports, host.Port{Network: "tcp", Addr: addr, Flag: "--http"})
+	}
+	if len(vips) > 0 {
+		plan.Zone = p.zone
+		listens("udp", p.gossipPort, "--gossip-port")
+		listens("tcp", p.gossipPort, "--gossip-port")
+		listens("tcp", p.flowsPort, "--flows-port")
+		listens("tcp", p.node.namesPort, "--names-port")
+	}
+	return host.Preflight(cmd.Context(), plan, log)
+}
