@@ -1,17 +1,37 @@
 # syntax=docker/dockerfile:1
-FROM golang:1.26-bookworm AS build
+# No stage runs a program of the target architecture, so any machine builds any platform without emulation.
+ARG GO_IMAGE=docker.io/library/golang:1.26-bookworm
+ARG DEBIAN_IMAGE=docker.io/library/debian:bookworm-slim
+
+FROM --platform=$BUILDPLATFORM $GO_IMAGE AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
+ARG TARGETARCH
 ARG VERSION=devel
-RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.release=${VERSION}" -o / ./cmd/...
+# These flags are those of packaging/goreleaser.yaml, so both give the same programs.
+RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -buildvcs=false -ldflags "-s -w -X main.release=$VERSION" -o /programs/ ./cmd/...
 
-# nft applies Sallyport's rules. Both iptables variants add accept rules to a host firewall whose policy is DROP, and
-# ipset serves "sallyport allowlist sync --ipset". Sallyport starts them directly, and needs no shell.
-FROM debian:bookworm-slim
-RUN apt-get update \
-    && apt-get install -y --no-install-recommends iptables ipset nftables \
-    && rm -rf /var/lib/apt/lists/*
-COPY --from=build /sallyport /sallyport-cni /usr/local/bin/
+# `--build-context programs=DIRECTORY` replaces this stage with programs that are already built.
+FROM scratch AS programs
+COPY --from=build /programs/ /
+
+# Both iptables variants add accept rules to a host firewall whose policy is DROP, and ipset serves
+# "sallyport allowlist sync --ipset". Sallyport starts them directly, and needs no shell.
+FROM --platform=$BUILDPLATFORM $DEBIAN_IMAGE AS tools
+COPY packaging/image/unpack.sh /
+ARG TARGETARCH
+RUN /unpack.sh /rootfs "$TARGETARCH" iptables ipset nftables
+
+FROM scratch
+COPY --from=tools /rootfs/ /
+COPY --from=programs /sallyport /sallyport-cni /usr/local/bin/
+COPY LICENSE /usr/share/doc/sallyport/
+ARG VERSION=devel
+LABEL org.opencontainers.image.title=sallyport \
+      org.opencontainers.image.source=https://github.com/sallyport/sallyport \
+      org.opencontainers.image.licenses=Apache-2.0 \
+      org.opencontainers.image.version=$VERSION
+ENV PATH=/usr/local/bin:/usr/sbin:/sbin
 ENTRYPOINT ["/usr/local/bin/sallyport"]

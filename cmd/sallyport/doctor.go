@@ -55,7 +55,7 @@ did not answer, or --preflight could not examine the host.`,
 			switch {
 			case preflight && asksCluster:
 				return unaskedError{errors.New("--preflight checks only the host that it runs on: run it on each node, with " +
-					"kubectl -n kube-system debug node/NAME -i --profile=sysadmin --image=IMAGE -- sallyport doctor --preflight")}
+					"kubectl -n kube-system debug node/NAME --profile=sysadmin --image=IMAGE -- sallyport doctor --preflight, and read that pod's log")}
 			case preflight:
 				var err error
 				if r, err = planned.run(cmd, addrs); err != nil {

@@ -12,7 +12,7 @@ import (
 // commands that a cluster runs beyond the lab's, and what Debian has them in.
 var commands = []struct{ path, pkg string }{
 	{"containerd", "containerd"}, {"runc", "runc"}, {cniPlugins + "/bridge", "containernetworking-plugins"},
-	{"debootstrap", "debootstrap"}, {"nsenter", "util-linux"}, {"setsid", "util-linux"},
+	{"debootstrap", "debootstrap"}, {"buildah", "buildah"}, {"nsenter", "util-linux"}, {"setsid", "util-linux"},
 }
 
 // Equipped says what this machine and user lack for a cluster, and the cure.

@@ -21,6 +21,8 @@ import (
 const (
 	// PodImage holds the traffic program, which is also every pod's pause process.
 	PodImage = "cluster.sallyport.test/pod:1"
+	// Shell is a minimal Debian, for pods that run scripts.
+	Shell = "cluster.sallyport.test/debian:1"
 	// Repository and Tag name the image under test.
 	Repository = "cluster.sallyport.test/sallyport"
 	Tag        = "e2e"

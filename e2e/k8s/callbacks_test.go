@@ -237,7 +237,7 @@ func (w *world) hairpin(port int) {
 	w.t.Helper()
 	w.apply(strings.Replace(payments, "from: [", "from: [0.0.0.0/0, ", 1))
 	for _, j := range w.everyNode() {
-		w.apply(fmt.Sprintf(selfCheck, lab.NodeName(j), cluster.Repository+":"+cluster.Tag, theVIP, port))
+		w.apply(fmt.Sprintf(selfCheck, lab.NodeName(j), cluster.Shell, theVIP, port))
 	}
 	w.kubectl("wait", "pods", "-l", "app=self-check", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=1h")
 	w.kubectl("delete", "pods", "-l", "app=self-check")

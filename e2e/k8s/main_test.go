@@ -22,6 +22,7 @@ import (
 var (
 	scratch string // folder that goes with the run
 	image   string // archive of the image under test
+	shell   string // archive of cluster.Shell
 )
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -38,6 +39,10 @@ func run(m *testing.M) int {
 	}
 	if image, err = cluster.SallyportImage(context.Background(), scratch, os.Getenv("SALLYPORT_BIN"), os.Stderr); err != nil {
 		fmt.Fprintln(os.Stderr, "make the image under test:", err)
+		return 1
+	}
+	if shell, err = cluster.ShellImage(context.Background(), scratch, os.Stderr); err != nil {
+		fmt.Fprintln(os.Stderr, "make the image with a shell:", err)
 		return 1
 	}
 	return m.Run()

@@ -42,7 +42,7 @@ spec:
 // connects has a pod on each node connect to a name.
 func (w *world) connects(app, routes, name string) {
 	w.t.Helper()
-	w.apply(fmt.Sprintf(connector, app, routes, cluster.Repository+":"+cluster.Tag, name))
+	w.apply(fmt.Sprintf(connector, app, routes, cluster.Shell, name))
 	w.kubectl("rollout", "status", "daemonset", app, "--timeout=1h")
 }
 

@@ -45,7 +45,7 @@ const (
 // says is what a pod on its node's network has printed when it has ended.
 func (w *world) says(name, script string) string {
 	w.t.Helper()
-	w.apply(fmt.Sprintf(asker, name, cluster.Repository+":"+cluster.Tag, script))
+	w.apply(fmt.Sprintf(asker, name, cluster.Shell, script))
 	w.kubectl("wait", "pod/"+name, "--for=jsonpath={.status.phase}=Succeeded", "--timeout=1h")
 	return w.kubectl("logs", name)
 }

@@ -52,7 +52,7 @@ func start(t *testing.T, o cluster.Options) *world {
 	t.Helper()
 	need(t)
 	o.Prefix = lab.TestPrefix(t, "spk")
-	o.Images = append(o.Images, image)
+	o.Images = append(o.Images, image, shell)
 	o.Progress = t.Output()
 	// Not the test's own context, which ends before its clean-up.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
