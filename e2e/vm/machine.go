@@ -46,7 +46,7 @@ func (m machine) run(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	// With -icount the guest's clock counts instructions while the guest is busy, so slow emulation costs no lease.
-	qemu := exec.CommandContext(ctx, "qemu-system-x86_64", "-accel", "tcg", "-icount", "shift=0"+os.Getenv("ICOUNT"), "-cpu", "max,la57=off,erms=off", "-m", "2G",
+	qemu := exec.CommandContext(ctx, "qemu-system-x86_64", "-accel", "tcg", "-icount", "shift=0", "-cpu", "max,la57=off,erms=off", "-m", "2G",
 		"-nodefaults", "-nic", "none", "-display", "none", "-no-reboot",
 		"-kernel", m.kernel.image(), "-initrd", "initramfs.cpio", "-append", kernelArguments, "-serial", "file:console",
 		"-chardev", "stdio,id=out,signal=off", "-device", "virtio-serial-pci", "-device", "virtserialport,chardev=out",

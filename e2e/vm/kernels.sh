@@ -1,0 +1,23 @@
+#!/bin/sh
+# The area kernels of checks/areas.yaml: each line below boots one virtual machine. docs/kernels.md reports the results.
+status=0
+vm() {
+	echo "== Linux $1${3:+ without $3}: $2"
+	make --no-print-directory vm KERNEL="$1" VMTESTS="^($2)" WITHOUT="$3" || status=1
+}
+smoke='TestVMBoot|TestVMSmoke|TestAPartnerByItsName'
+retries=TestOnlySelectedPodsSYNsAreSentAgainSooner
+
+vm 6.12 "$smoke|TestVMNetwork"
+vm 6.12 $retries
+vm 6.12 TestVMSmoke NF_TABLES_ARP,NFT_FIB_IPV4,NFT_FIB_IPV6,NFT_FIB_NETDEV
+vm 6.12 TestVMLacksANeededOption NFT_CT
+vm 6.1 "$smoke"
+vm 6.1 $retries
+bin/vm 5.10
+if [ $? = 124 ]; then
+	echo "== Linux 5.10 was not tested: Debian no longer serves it"
+else
+	vm 5.10 "$smoke"
+fi
+exit $status
