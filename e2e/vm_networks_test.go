@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// The tests TestVMNetwork… give the nodes what users have on theirs, and needs modules that test machines often lack.
+// The tests TestVMNetwork… give the nodes the networks that users have. These need modules that test machines often lack.
 
 // survives checks full-size packets, a handover and a failover.
 func (tr *tour) survives() {

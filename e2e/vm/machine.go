@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"debug/elf"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -77,9 +78,9 @@ func (m machine) writeInitramfs(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	busybox, err := exec.LookPath("busybox")
+	busybox, err := staticBusybox()
 	if err != nil {
-		return fmt.Errorf("%w: install busybox-static", err)
+		return err
 	}
 	needed, err := output(ctx, "", "modprobe", "-d", m.kernel.root, "-S", m.kernel.release, "-a", "--show-depends",
 		"virtio_pci", "virtio_console", "9pnet_virtio", "9p", "overlay")
@@ -104,6 +105,23 @@ func (m machine) writeInitramfs(ctx context.Context, dir string) error {
 	}
 	_, err = output(ctx, root, "sh", "-c", "find . | busybox cpio -o -H newc >../initramfs.cpio")
 	return errors.Join(append(errs, err)...)
+}
+
+// staticBusybox returns the path of a busybox that the guest can run before it has the host's libraries.
+func staticBusybox() (string, error) {
+	path, err := exec.LookPath("busybox")
+	if err != nil {
+		return "", fmt.Errorf("%w: install busybox-static", err)
+	}
+	f, err := elf.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	if f.Machine != elf.EM_X86_64 || f.Section(".interp") != nil {
+		return "", fmt.Errorf("%s: not a static program for amd64: install busybox-static, on an amd64 host", path)
+	}
+	return path, nil
 }
 
 // job returns the script that runs the command in the guest. Its other files go into dir.
