@@ -25,7 +25,8 @@ type fastPath struct {
 	loop  *fastpath.Loop
 
 	local6   netip.Addr // this node's IPv6 tunnel end
-	path     *tcx.Path  // nil: off, or not possible here
+	path     *tcx.Path  // nil: off, not possible here, or not needed
+	loadable bool       // the kernel has accepted the programs
 	state    tcx.State  // applied last
 	index    int        // of the tunnel's device at the last apply
 	listedAt time.Time  // time of the last apply
@@ -68,7 +69,11 @@ const relistEvery = 10 * time.Second
 
 func (f *fastPath) set(s tcx.State, now time.Time) {
 	device, err := netlink.LinkByName(f.cfg.Device)
-	if err == nil && f.loop.Works() && device.Attrs().Index == f.index && s.Equal(f.state) && now.Sub(f.listedAt) < relistEvery {
+	if err == nil && len(s.Homes) == 0 {
+		f.loop.Note(f.standBy())
+		return
+	}
+	if err == nil && f.path != nil && f.loop.Works() && device.Attrs().Index == f.index && s.Equal(f.state) && now.Sub(f.listedAt) < relistEvery {
 		return
 	}
 	err = f.open()
@@ -77,6 +82,19 @@ func (f *fastPath) set(s tcx.State, now time.Time) {
 		f.state, f.index, f.listedAt = s, f.path.Device().Index, now
 	}
 	f.loop.Note(err)
+}
+
+// standBy frees the programs and their maps, on a node without a selected pod. It returns the error that would keep
+// them from loading, so that the status reports it before the first pod comes.
+func (f *fastPath) standBy() error {
+	f.loop.StandBy()
+	f.path = nil
+	err := f.mode.Barred()
+	if err == nil && !f.loadable {
+		err = tcx.Check()
+		f.loadable = err == nil
+	}
+	return err
 }
 
 // open loads the programs, and replaces them when the device has changed.
@@ -94,7 +112,7 @@ func (f *fastPath) open() error {
 	err = f.loop.Replace(func() (fastpath.Programs, error) {
 		path, err := tcx.Open(d)
 		if err == nil {
-			f.path = path
+			f.path, f.loadable = path, true
 		}
 		return programs{path}, err
 	})

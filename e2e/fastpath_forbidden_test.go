@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -129,7 +130,8 @@ func (w *world) startChatter(c *net.UDPConn) *chatter {
 
 func (t *chatter) last() time.Time { return time.Unix(0, t.heard.Load()) }
 
-// What others forbid of an established connection ends it within a second, whichever direction they forbid and wherever.
+// What others forbid ends an established connection within a second, whichever direction they forbid and wherever. It
+// ends new TCP connections too, whose tunnel packets skip INPUT and OUTPUT.
 func TestABanEndsWhatGoesBesideNetfilter(t *testing.T) {
 	t.Parallel()
 	for _, f := range variants(1, families) {
@@ -144,12 +146,21 @@ func (w *world) bans(f side) {
 	pod := selected(2)
 	w.seenEventually(pod, f.partner, f.vip)
 	flow := w.startChatter(w.speakerTo(pod, f.partner))
+	connects, err := w.StartConnects(pod, f.partner, 20*time.Millisecond)
+	w.must(err)
+	defer connects.Stop()
 	stood := w.witness()
 	for _, b := range bans {
 		w.t.Run(b.what, func(t *testing.T) {
 			w := &world{Lab: w.Lab, t: t}
-			node, gateway := w.beside(2), w.besideAt(1)
+			node, gateway, began := w.beside(2), w.besideAt(1), time.Now()
+			last := func() time.Time {
+				return slices.MaxFunc(append(connects.Since(began).Answers(), flow.last()), time.Time.Compare)
+			}
 			w.await(func() error {
+				if n := len(connects.Since(began).Answers()); n < 3 {
+					return fmt.Errorf("%d new connections were answered", n)
+				}
 				n, g := w.beside(2), w.besideAt(1)
 				if min(n.PacketsOut-node.PacketsOut, n.PacketsIn-node.PacketsIn, g.PacketsOut-gateway.PacketsOut, g.PacketsIn-gateway.PacketsIn) < 100 {
 					return fmt.Errorf("n2 %+v, n1 %+v, before %+v and %+v", n, g, node, gateway)
@@ -159,10 +170,10 @@ func (w *world) bans(f side) {
 			lift := b.make(w, pod, f)
 			made := time.Now()
 			allowed := func() time.Duration { return time.Second + 50*time.Millisecond + stood.Within(made, time.Now()) }
-			for time.Since(flow.last()) < 300*time.Millisecond && flow.last().Sub(made) < allowed() {
+			for time.Since(last()) < 300*time.Millisecond && last().Sub(made) < allowed() {
 				time.Sleep(10 * time.Millisecond)
 			}
-			if lasted := flow.last().Sub(made); lasted > allowed() {
+			if lasted := last().Sub(made); lasted > allowed() {
 				t.Errorf("it is still answered after %v", lasted)
 			} else {
 				t.Logf("it was answered for another %v", lasted)

@@ -71,6 +71,7 @@ type Loop struct {
 
 	mu         sync.Mutex
 	programs   Programs          // nil: off, or not possible here
+	standsBy   bool              // there are no programs only because nothing needs them
 	closing    bool              // the programs are gone, and a last LetNext may still run
 	counters   map[uint16]int    // by route
 	pastCounts map[uint16]Counts // by route, of programs that were closed
@@ -150,12 +151,22 @@ func (l *Loop) note(last *error, err error) {
 	*last = err
 }
 
-// Works reports whether programs are attached and no error is noted.
+// StandBy closes the programs of a host that has no traffic for them. The fast path still counts as on.
+func (l *Loop) StandBy() {
+	l.Detach()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.standsBy = true
+}
+
+// Works reports whether programs are attached or stand by, and no error is noted.
 func (l *Loop) Works() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.programs != nil && l.notedErr == nil
+	return l.works()
 }
+
+func (l *Loop) works() bool { return (l.programs != nil || l.standsBy) && l.notedErr == nil }
 
 // Counter returns a route's counter, and assigns one on first use. It reports false if all are taken, or if the programs are being closed.
 func (l *Loop) Counter(route uint16) (int, bool) {
@@ -205,12 +216,13 @@ func (l *Loop) Describe(s *host.Status) map[uint16]Counts {
 	}
 	s.FastPath = &host.FastPath{PacketsOut: sum.Out.Packets, BytesOut: sum.Out.Bytes, PacketsIn: sum.In.Packets, BytesIn: sum.In.Bytes}
 	err = errors.Join(l.notedErr, l.letErr, l.correctErr, l.lookErr, err)
+	s.FastPath.On = l.works()
 	slow := l.pastSlow
 	if l.programs != nil {
 		flows, flowsErr := l.programs.Flows()
 		passed, slowErr := l.programs.Slow()
 		err = errors.Join(err, flowsErr, slowErr)
-		s.FastPath.On, s.FastPath.Flows = l.notedErr == nil, flows
+		s.FastPath.Flows = flows
 		slow += passed
 		for where, why := range l.programs.Aside() {
 			s.FastPath.Aside = append(s.FastPath.Aside, host.Aside{Where: where, Why: why})
@@ -247,7 +259,7 @@ func (l *Loop) Detach() {
 		passed, _ := p.Slow()
 		l.pastSlow += passed
 	}
-	l.programs, l.counters, l.closing = nil, map[uint16]int{}, true
+	l.programs, l.standsBy, l.counters, l.closing = nil, false, map[uint16]int{}, true
 	l.mu.Unlock()
 	if p != nil {
 		close(l.done)

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"errors"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -83,7 +84,7 @@ func (f *fastPath) apply(plan cluster.Plan, local6 netip.Addr, now time.Time) {
 		f.listedAt = now
 	}
 	if err == nil && restricted {
-		err = f.end(func(netip.Addr, uint16) bool { return false })
+		err = errors.Join(f.path.KeepNodes(plan.Peers), f.end(func(netip.Addr, uint16) bool { return false }))
 	}
 	f.loop.Note(err)
 }

@@ -76,7 +76,8 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		return nil, err
 	}
 	for _, v := range g.VIPs {
-		if err := p.kernel.SallyVips.Put(v.VIP.As16(), uint32(0)); err != nil {
+		at := inside{VIP: pass.numbers[v.VIP], Interface: uint32(v.Inner)}
+		if err := errors.Join(p.kernel.SallyVips.Put(v.VIP.As16(), uint32(0)), p.kernel.SallyInsides.Put(v.Inside.As16(), at)); err != nil {
 			return nil, fmt.Errorf("write the VIPs to a BPF map: %w", err)
 		}
 	}
@@ -87,7 +88,7 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		return nil, fmt.Errorf("read a BPF map: %w", err)
 	}
 	k := p.kernel.gatewayPrograms
-	if err := p.own.register(k.SallyFromTun, k.SallyFromWire, k.SallyLendWire, k.SallyLendOut, k.SallyReplies); err != nil {
+	if err := p.own.register(k.SallyFromTun, k.SallyToTun, k.SallyFromWire, k.SallyLendWire, k.SallyLendOut, k.SallyReplies); err != nil {
 		return nil, err
 	}
 	type place struct {
@@ -97,6 +98,7 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 	}
 	places := map[place]bool{ // a set, because VIPs may share interfaces
 		{k.SallyFromTun, ebpf.AttachTCXIngress, g.Index}:    true,
+		{k.SallyToTun, ebpf.AttachTCXEgress, g.Index}:       true,
 		{k.SallyLendWire, ebpf.AttachTCXEgress, g.Underlay}: true,
 	}
 	for _, v := range g.VIPs {
@@ -227,6 +229,9 @@ func (p *Gateway) End(over func(Known) bool) error {
 	}
 	return errors.Join(errs...)
 }
+
+// KeepNodes ends at once the leases by which tunnel packets from and to any other node skip the host's rules.
+func (p *Gateway) KeepNodes(nodes []netip.Addr) error { return keepWires(p.kernel.SallyWires, nodes) }
 
 // Counts returns a route's traffic on the fast path since OpenGateway, out of pods and into them.
 func (p *Gateway) Counts(counter int) (out, in Count, err error) {

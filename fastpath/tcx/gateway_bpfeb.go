@@ -17,6 +17,7 @@ import (
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
 	gatewayMapSallyHome      = "sally_home"
+	gatewayMapSallyInsides   = "sally_insides"
 	gatewayMapSallyLong      = "sally_long"
 	gatewayMapSallyOut       = "sally_out"
 	gatewayMapSallyPass      = "sally_pass"
@@ -25,11 +26,13 @@ const (
 	gatewayMapSallyStale     = "sally_stale"
 	gatewayMapSallyVips      = "sally_vips"
 	gatewayMapSallyWays      = "sally_ways"
+	gatewayMapSallyWires     = "sally_wires"
 	gatewayProgSallyFromTun  = "sally_from_tun"
 	gatewayProgSallyFromWire = "sally_from_wire"
 	gatewayProgSallyLendOut  = "sally_lend_out"
 	gatewayProgSallyLendWire = "sally_lend_wire"
 	gatewayProgSallyReplies  = "sally_replies"
+	gatewayProgSallyToTun    = "sally_to_tun"
 	gatewayVarSeal           = "seal"
 	gatewayVarTunnel         = "tunnel"
 )
@@ -81,21 +84,24 @@ type gatewayProgramSpecs struct {
 	SallyLendOut  *ebpf.ProgramSpec `ebpf:"sally_lend_out"`
 	SallyLendWire *ebpf.ProgramSpec `ebpf:"sally_lend_wire"`
 	SallyReplies  *ebpf.ProgramSpec `ebpf:"sally_replies"`
+	SallyToTun    *ebpf.ProgramSpec `ebpf:"sally_to_tun"`
 }
 
 // gatewayMapSpecs contains maps before they are loaded into the kernel.
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type gatewayMapSpecs struct {
-	SallyHome   *ebpf.MapSpec `ebpf:"sally_home"`
-	SallyLong   *ebpf.MapSpec `ebpf:"sally_long"`
-	SallyOut    *ebpf.MapSpec `ebpf:"sally_out"`
-	SallyPass   *ebpf.MapSpec `ebpf:"sally_pass"`
-	SallyRoutes *ebpf.MapSpec `ebpf:"sally_routes"`
-	SallySlow   *ebpf.MapSpec `ebpf:"sally_slow"`
-	SallyStale  *ebpf.MapSpec `ebpf:"sally_stale"`
-	SallyVips   *ebpf.MapSpec `ebpf:"sally_vips"`
-	SallyWays   *ebpf.MapSpec `ebpf:"sally_ways"`
+	SallyHome    *ebpf.MapSpec `ebpf:"sally_home"`
+	SallyInsides *ebpf.MapSpec `ebpf:"sally_insides"`
+	SallyLong    *ebpf.MapSpec `ebpf:"sally_long"`
+	SallyOut     *ebpf.MapSpec `ebpf:"sally_out"`
+	SallyPass    *ebpf.MapSpec `ebpf:"sally_pass"`
+	SallyRoutes  *ebpf.MapSpec `ebpf:"sally_routes"`
+	SallySlow    *ebpf.MapSpec `ebpf:"sally_slow"`
+	SallyStale   *ebpf.MapSpec `ebpf:"sally_stale"`
+	SallyVips    *ebpf.MapSpec `ebpf:"sally_vips"`
+	SallyWays    *ebpf.MapSpec `ebpf:"sally_ways"`
+	SallyWires   *ebpf.MapSpec `ebpf:"sally_wires"`
 }
 
 // gatewayVariableSpecs contains global variables before they are loaded into the kernel.
@@ -126,20 +132,23 @@ func (o *gatewayObjects) Close() error {
 //
 // It can be passed to loadGatewayObjects or ebpf.CollectionSpec.LoadAndAssign.
 type gatewayMaps struct {
-	SallyHome   *ebpf.Map `ebpf:"sally_home"`
-	SallyLong   *ebpf.Map `ebpf:"sally_long"`
-	SallyOut    *ebpf.Map `ebpf:"sally_out"`
-	SallyPass   *ebpf.Map `ebpf:"sally_pass"`
-	SallyRoutes *ebpf.Map `ebpf:"sally_routes"`
-	SallySlow   *ebpf.Map `ebpf:"sally_slow"`
-	SallyStale  *ebpf.Map `ebpf:"sally_stale"`
-	SallyVips   *ebpf.Map `ebpf:"sally_vips"`
-	SallyWays   *ebpf.Map `ebpf:"sally_ways"`
+	SallyHome    *ebpf.Map `ebpf:"sally_home"`
+	SallyInsides *ebpf.Map `ebpf:"sally_insides"`
+	SallyLong    *ebpf.Map `ebpf:"sally_long"`
+	SallyOut     *ebpf.Map `ebpf:"sally_out"`
+	SallyPass    *ebpf.Map `ebpf:"sally_pass"`
+	SallyRoutes  *ebpf.Map `ebpf:"sally_routes"`
+	SallySlow    *ebpf.Map `ebpf:"sally_slow"`
+	SallyStale   *ebpf.Map `ebpf:"sally_stale"`
+	SallyVips    *ebpf.Map `ebpf:"sally_vips"`
+	SallyWays    *ebpf.Map `ebpf:"sally_ways"`
+	SallyWires   *ebpf.Map `ebpf:"sally_wires"`
 }
 
 func (m *gatewayMaps) Close() error {
 	return _GatewayClose(
 		m.SallyHome,
+		m.SallyInsides,
 		m.SallyLong,
 		m.SallyOut,
 		m.SallyPass,
@@ -148,6 +157,7 @@ func (m *gatewayMaps) Close() error {
 		m.SallyStale,
 		m.SallyVips,
 		m.SallyWays,
+		m.SallyWires,
 	)
 }
 
@@ -168,6 +178,7 @@ type gatewayPrograms struct {
 	SallyLendOut  *ebpf.Program `ebpf:"sally_lend_out"`
 	SallyLendWire *ebpf.Program `ebpf:"sally_lend_wire"`
 	SallyReplies  *ebpf.Program `ebpf:"sally_replies"`
+	SallyToTun    *ebpf.Program `ebpf:"sally_to_tun"`
 }
 
 func (p *gatewayPrograms) Close() error {
@@ -177,6 +188,7 @@ func (p *gatewayPrograms) Close() error {
 		p.SallyLendOut,
 		p.SallyLendWire,
 		p.SallyReplies,
+		p.SallyToTun,
 	)
 }
 

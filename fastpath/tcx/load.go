@@ -13,7 +13,10 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-//go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types -cflags "-mcpu=v3 -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu"
+// Without CAP_PERFMON the verifier refuses a 32-bit write to a stack slot that has held a pointer, so the compiler must
+// not share slots between spilled registers.
+//
+//go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types -cflags "-mcpu=v3 -mllvm -no-stack-slot-sharing -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu"
 //go:generate bpf2go node node.c
 //go:generate bpf2go gateway gateway.c
 //go:generate bpf2go turn turn.c

@@ -69,6 +69,9 @@ type half struct {
 	Hop             hop
 }
 
+// inside is struct inside of gateway.c.
+type inside struct{ VIP, Interface uint32 }
+
 // hop is struct hop of hop.h.
 type hop struct {
 	TOS, TTL, DSCP, _ uint8

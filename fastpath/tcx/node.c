@@ -7,6 +7,7 @@
 #include "seal.h"
 #include "stale.h"
 #include "tunnel.h"
+#include "wire.h"
 
 #define MOST_HOSTS (1 << 14)
 
@@ -154,7 +155,7 @@ int sally_from_pod(struct __sk_buff *skb)
 	/* The tunnel device takes the packet if the VIP is moving or is on this host, or if the host's own rules may
 	 * have blocked the tunnel. */
 	struct ethhdr ethernet;
-	if (by_wire && can_wrap(skb, &p) && by_underlay(skb, &p, &ends, &ethernet))
+	if (by_wire && can_wrap(skb, &p, ETH_HLEN) && by_underlay(skb, &p, &ends, &ethernet))
 		return wrap(skb, &p, &ends, &ethernet);
 	return by_device(skb, &p, &ends);
 }
@@ -163,10 +164,12 @@ int sally_from_pod(struct __sk_buff *skb)
  * unchanged gets a lease, so one that this node translates never does. */
 static __always_inline int to_pod(struct __sk_buff *skb, __u32 at)
 {
-	struct key flow;
+	struct key flow = {};
 	struct packet p;
 	struct flow *f = flow_of(skb, at, true, &flow, &p);
-	if (!f || !comes_in(&f->in, &p) || !f->home.interface || !is_fresh(f, &f->home_until))
+	if (!f || !f->open)
+		return at == ON_WIRE && flow.protocol == IPPROTO_TCP ? SHORT_FLOW : NEXT;
+	if (!comes_in(&f->in, &p) || !f->home.interface || !is_fresh(f, &f->home_until))
 		return NEXT;
 	struct home home = ONCE(f->home);
 	if (ONCE(f->home_seal) != sealed(&flow, &home, sizeof(home)))
@@ -187,11 +190,15 @@ int sally_from_tun(struct __sk_buff *skb)
 {
 	struct key flow;
 	struct packet p;
+	struct ends ends;
 	int verdict = to_pod(skb, IN_TUNNEL);
-	if (verdict == NEXT && parse(skb, IN_TUNNEL, true, &flow, &p) != OTHER &&
-	    bpf_map_lookup_elem(&sally_homes, &flow.src))
-		count(&sally_fast, SLOWLY_IN, skb, &p);
-	return verdict;
+	if (verdict != NEXT || parse(skb, IN_TUNNEL, true, &flow, &p) == OTHER ||
+	    !bpf_map_lookup_elem(&sally_homes, &flow.src))
+		return verdict;
+	count(&sally_fast, SLOWLY_IN, skb, &p);
+	if (in_device(skb, false, &ends) && !is_local(skb, &ends.far))
+		wire_came(skb, &ends);
+	return NEXT;
 }
 
 /* Ingress of the underlay. Decapsulates tunnel packets to this node, from the same peers that the slow path's rules
@@ -202,7 +209,8 @@ int sally_from_wire(struct __sk_buff *skb)
 	struct ends ends;
 	if (!came_on_wire(skb, &ends) || !is_local(skb, &ends.near))
 		return NEXT;
-	return bpf_map_lookup_elem(&sally_peers, &ends.far) ? to_pod(skb, ON_WIRE) : NEXT;
+	int verdict = bpf_map_lookup_elem(&sally_peers, &ends.far) ? to_pod(skb, ON_WIRE) : NEXT;
+	return verdict == SHORT_FLOW ? wire_in(skb, &ends) : verdict;
 }
 
 /* Egress towards a pod. A reply that arrives here has passed netfilter, so the replies of the next second may skip
@@ -215,13 +223,41 @@ int sally_to_pod(struct __sk_buff *skb)
 	if (parse(skb, ETH_HLEN, true, &flow, &p) != CARRIED)
 		return NEXT;
 	struct flow *f = bpf_map_lookup_elem(&sally_flows, &flow);
-	if (f && f->home.interface == skb->ifindex && leaves_unchanged(skb, &f->in, &p))
+	if (f && f->open && f->home.interface == skb->ifindex && leaves_unchanged(skb, &f->in, &p))
 		ONCE(f->home_until) = bpf_ktime_get_coarse_ns() + LEASE;
 	return NEXT;
 }
 
-/* Egress of the tunnel device. A packet that the fast path did not send has passed netfilter and was routed into the
- * tunnel, so the flow's packets of the next second may skip both. */
+/* Records a packet that has passed netfilter and was routed into the tunnel, so that the flow's packets of the next
+ * second may skip both. It reports whether the flow is open. */
+static __always_inline bool learn(struct __sk_buff *skb, const struct key *flow, const struct packet *p,
+				  const struct ends *ends)
+{
+	struct flow new = {
+		.until = bpf_ktime_get_coarse_ns() + LEASE,
+		.ends = *ends,
+		.ends_seal = sealed(flow, ends, sizeof(*ends)),
+		/* Only TCP has windows that conntrack checks. SYNs are not learned, so conntrack has seen both directions by
+		 * the time a TCP flow is. */
+		.open = flow->protocol != IPPROTO_TCP,
+	};
+	struct flow *f = bpf_map_lookup_elem(&sally_flows, flow);
+	if (!f) {
+		bpf_map_update_elem(&sally_flows, flow, &new, BPF_ANY);
+		return new.open;
+	}
+	ONCE(f->ends) = new.ends;
+	ONCE(f->ends_seal) = new.ends_seal;
+	if (leaves_unchanged(skb, &f->out, p) && sets_size(skb, p, &f->largest, is_fresh(f, &f->until)))
+		ONCE(f->until) = new.until;
+	if (f->open)
+		return true;
+	if (++f->slow % LONG == 0)
+		bpf_ringbuf_output(&sally_long, (void *)flow, sizeof(*flow), 0);
+	return false;
+}
+
+/* Egress of the tunnel device. The packets of an open flow go on to the device, to renew the lease wire_until. */
 SEC("tcx/egress")
 int sally_learn(struct __sk_buff *skb)
 {
@@ -239,30 +275,12 @@ int sally_learn(struct __sk_buff *skb)
 	if (!interface)
 		return NEXT;
 	count(&sally_fast, SLOWLY_OUT, skb, &p);
-	if (kind != CARRIED || !*interface || !in_device(skb, true, &ends))
+	if (!in_device(skb, true, &ends))
 		return NEXT;
-	if (flow.dst_port == bpf_htons(53)) /* the agent inspects DNS responses in netfilter */
+	bool dns = flow.dst_port == bpf_htons(53); /* the agent inspects DNS responses in netfilter */
+	if (kind == CARRIED && *interface && !dns && learn(skb, &flow, &p, &ends))
 		return NEXT;
-	struct flow new = {
-		.until = bpf_ktime_get_coarse_ns() + LEASE,
-		.ends = ends,
-		.ends_seal = sealed(&flow, &ends, sizeof(ends)),
-		/* Only TCP has windows that conntrack checks. SYNs are not learned, so conntrack has seen both directions by
-		 * the time a TCP flow is. */
-		.open = flow.protocol != IPPROTO_TCP,
-	};
-	struct flow *f = bpf_map_lookup_elem(&sally_flows, &flow);
-	if (!f) {
-		bpf_map_update_elem(&sally_flows, &flow, &new, BPF_ANY);
-		return NEXT;
-	}
-	ONCE(f->ends) = new.ends;
-	ONCE(f->ends_seal) = new.ends_seal;
-	if (leaves_unchanged(skb, &f->out, &p) && sets_size(skb, &p, &f->largest, is_fresh(f, &f->until)))
-		ONCE(f->until) = new.until;
-	if (!f->open && ++f->slow % LONG == 0)
-		bpf_ringbuf_output(&sally_long, &flow, sizeof(flow), 0);
-	return NEXT;
+	return wire_out(skb, &flow, &p, &ends);
 }
 
 /* Egress of the underlay. A tunnel packet that the fast path did not send has passed the host's output rules, so the
@@ -273,7 +291,15 @@ int sally_to_wire(struct __sk_buff *skb)
 	struct key flow;
 	struct packet p;
 	struct ends ends;
-	if (is_ours(skb) || !on_wire(skb, true, &ends) || parse(skb, ON_WIRE, false, &flow, &p) != CARRIED)
+	if (is_ours(skb) || !on_wire(skb, true, &ends))
+		return NEXT;
+	enum kind kind = parse(skb, ON_WIRE, false, &flow, &p);
+	/* Tunnel packets to a node are those of a gateway on this host, and may have skipped the rules. */
+	if (kind != OTHER && bpf_map_lookup_elem(&sally_homes, &flow.src) && !bpf_map_lookup_elem(&sally_peers, &ends.far)) {
+		add_wire(&ends);
+		wire_left(skb, &p, &ends);
+	}
+	if (kind != CARRIED)
 		return NEXT;
 	struct flow *f = bpf_map_lookup_elem(&sally_flows, &flow);
 	if (f && same(&f->ends.far, &ends.far) && !has_outer_dscp(skb) && skb->priority == ONCE(f->out.priority) &&

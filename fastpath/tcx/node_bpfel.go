@@ -23,6 +23,7 @@ const (
 	nodeMapSallyPeers     = "sally_peers"
 	nodeMapSallyStale     = "sally_stale"
 	nodeMapSallyWays      = "sally_ways"
+	nodeMapSallyWires     = "sally_wires"
 	nodeProgSallyFromPod  = "sally_from_pod"
 	nodeProgSallyFromTun  = "sally_from_tun"
 	nodeProgSallyFromWire = "sally_from_wire"
@@ -94,6 +95,7 @@ type nodeMapSpecs struct {
 	SallyPeers *ebpf.MapSpec `ebpf:"sally_peers"`
 	SallyStale *ebpf.MapSpec `ebpf:"sally_stale"`
 	SallyWays  *ebpf.MapSpec `ebpf:"sally_ways"`
+	SallyWires *ebpf.MapSpec `ebpf:"sally_wires"`
 }
 
 // nodeVariableSpecs contains global variables before they are loaded into the kernel.
@@ -131,6 +133,7 @@ type nodeMaps struct {
 	SallyPeers *ebpf.Map `ebpf:"sally_peers"`
 	SallyStale *ebpf.Map `ebpf:"sally_stale"`
 	SallyWays  *ebpf.Map `ebpf:"sally_ways"`
+	SallyWires *ebpf.Map `ebpf:"sally_wires"`
 }
 
 func (m *nodeMaps) Close() error {
@@ -142,6 +145,7 @@ func (m *nodeMaps) Close() error {
 		m.SallyPeers,
 		m.SallyStale,
 		m.SallyWays,
+		m.SallyWires,
 	)
 }
 

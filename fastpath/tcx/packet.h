@@ -35,8 +35,9 @@ char _license[] SEC("license") = "Dual MIT/GPL";
 #define SECOND 1000000000ull
 /* How long the slow path's verdict on a flow stays valid. */
 #define LEASE SECOND
-/* Flows of fewer packets are not worth the agent's or the gateway's work. */
-#define LONG 8
+/* A flow moves to the fast path after this many packets of its pod. The move costs agent and gateway as much as dozens
+ * of fast packets save, and an HTTPS request has about a dozen. It must be a power of two. */
+#define LONG 32
 
 #define MOST_FLOWS (1 << 16) /* the least recently used are evicted, and learned again */
 

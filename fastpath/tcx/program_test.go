@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 		}
 		_, gatewayErr := OpenGateway(Front{Device: lo, VIPs: []Address{{VIP: theVIP, Inside: theVIP, Outer: 1, Inner: 1}}}, pass)
 		_, turnErr := OpenTurn(1, 0, nil, pass)
-		fmt.Println(err, gatewayErr, turnErr)
+		fmt.Println(err, gatewayErr, turnErr, Check())
 		return
 	}
 	os.Exit(m.Run())
@@ -351,7 +351,7 @@ func TestTheRightsThatAreNeeded(t *testing.T) {
 	netns.Test(t)
 	for want, rights := range map[string][]uintptr{
 		"it needs the capabilities BPF and NET_ADMIN": nil,
-		"<nil> <nil> <nil>\n":                         {unix.CAP_BPF, unix.CAP_NET_ADMIN},
+		"<nil> <nil> <nil> <nil>\n":                   {unix.CAP_BPF, unix.CAP_NET_ADMIN},
 	} {
 		cmd := exec.Command("/proc/self/exe")
 		cmd.Env = append(os.Environ(), attachEnv+"=yes")

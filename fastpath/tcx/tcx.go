@@ -2,7 +2,7 @@
 // gateway (Gateway). The slow path, netfilter and routing, decides on the first packets of every flow, and then on one
 // packet a second. BPF programs send the other packets the same way, and deliver the replies. On a node they can send a
 // pod's packet only into the tunnel, to the end that the slow path chose. A flow that they do not know, or whose lease
-// is over, takes the slow path.
+// is over, takes the slow path. For TCP on the slow path, the programs only write and remove the tunnel's headers.
 //
 // It needs Linux 6.6 (tcx). The programs live as long as the process, and leave nothing behind.
 package tcx
@@ -110,6 +110,31 @@ func Open(d Device) (_ *Path, err error) {
 	return p, p.attach(p.kernel.SallyLearn, ebpf.AttachTCXEgress, d.Index, link.Head())
 }
 
+// Check returns the error that Open would return for a kernel or a process that cannot use the programs. It leaves
+// nothing in the kernel.
+func Check() error {
+	spec, err := loadNode()
+	if err != nil {
+		return err
+	}
+	for _, m := range spec.Maps {
+		if m.Type == ebpf.Hash || m.Type == ebpf.LRUHash {
+			m.MaxEntries = 1
+		}
+	}
+	const lo = 1
+	var kernel nodeObjects
+	if err := load(spec, Device{Index: lo, Underlay: lo}, newSeal(), &kernel, nil); err != nil {
+		return explain(err)
+	}
+	defer kernel.Close()
+	// A kernel without tcx accepts the programs, and fails here.
+	if _, err := link.QueryPrograms(link.QueryOptions{Target: lo, Attach: ebpf.AttachTCXIngress}); err != nil {
+		return explain(fmt.Errorf("list the BPF programs of lo: %w", err))
+	}
+	return nil
+}
+
 func (p *Path) attach(prog *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) error {
 	l, err := attach(prog, at, index, anchor)
 	if err == nil {
@@ -148,6 +173,7 @@ func (p *Path) Look() error {
 
 // apply brings the maps and the attachments in line with s. Interfaces with a reason in why are left to the slow path.
 func (p *Path) apply(s State, why map[int]string) error {
+	endsChanged := !slices.Equal(s.Peers, p.state.Peers) || !slices.Equal(s.Remotes, p.state.Remotes)
 	p.state, p.why = s, why
 	homes, peers := map[[16]byte]uint32{}, map[[16]byte]uint32{}
 	for a, index := range s.Homes {
@@ -162,6 +188,9 @@ func (p *Path) apply(s State, why map[int]string) error {
 	_, err := bpf.Equal(p.kernel.SallyPeers, peers, "nodes")
 	needsSweep, homesErr := bpf.Equal(p.kernel.SallyHomes, homes, "pods")
 	errs := []error{err, homesErr}
+	if endsChanged {
+		errs = append(errs, keepWires(p.kernel.SallyWires, slices.Concat(s.Peers, s.Remotes)))
+	}
 	for index, links := range p.pods {
 		if reason, wanted := why[index]; !wanted || reason != "" {
 			_ = closeAll(links) // if the interface is gone, the kernel has detached them already

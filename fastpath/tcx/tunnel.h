@@ -131,10 +131,16 @@ static __always_inline bool came_on_wire(struct __sk_buff *skb, struct ends *end
 	       on_wire(skb, false, ends) && congestion_of(skb) != 3;
 }
 
+/* Returns this node's own tunnel end, in the packet's family. */
+static __always_inline struct address local_end(struct __sk_buff *skb)
+{
+	return is_ipv6(skb) ? tunnel.local_v6 : tunnel.local;
+}
+
 /* Reports whether a tunnel end is this node's own. */
 static __always_inline bool is_local(struct __sk_buff *skb, const struct address *end)
 {
-	struct address local = is_ipv6(skb) ? tunnel.local_v6 : tunnel.local;
+	struct address local = local_end(skb);
 	return same(end, &local);
 }
 
@@ -207,16 +213,16 @@ static __always_inline __be16 source_port(struct __sk_buff *skb)
 }
 
 /* Reports whether the outer headers can be written here. Over IPv6 the inner checksum must cover the whole payload,
- * because the outer checksum is derived from it. */
-static __always_inline bool can_wrap(struct __sk_buff *skb, const struct packet *p)
+ * because the outer checksum is derived from it. at is p->at as a constant, for the verifier. */
+static __always_inline bool can_wrap(struct __sk_buff *skb, const struct packet *p, __u32 at)
 {
 	if (!p->v6)
 		return true;
-	struct ipv6hdr *ip = bytes_at(skb, ETH_HLEN);
+	struct ipv6hdr *ip = bytes_at(skb, at);
 	struct udphdr *udp = (void *)(ip + 1);
 	if (skb->gso_size || (void *)(udp + 1) > end_of(skb))
 		return false;
-	return bpf_ntohs(ip->payload_len) + sizeof(*ip) + ETH_HLEN == skb->len &&
+	return bpf_ntohs(ip->payload_len) + sizeof(*ip) + at == skb->len &&
 	       (ip->nexthdr == IPPROTO_TCP || (udp->check && udp->len == ip->payload_len));
 }
 

@@ -1,0 +1,42 @@
+package tcx
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/cilium/ebpf"
+)
+
+// ends is struct ends of tunnel.h.
+type ends struct{ Far, Near [16]byte }
+
+// wire is struct wire of wire.h.
+type wire struct {
+	OutUntil, InUntil                  uint64
+	OutMark, Priority, Largest, InMark uint32
+}
+
+// keepWires deletes the pairs of tunnel ends whose far end is not listed.
+func keepWires(wires *ebpf.Map, far []netip.Addr) error {
+	kept := make(map[[16]byte]bool, len(far))
+	for _, a := range far {
+		kept[a.As16()] = true
+	}
+	var gone []ends
+	var e ends
+	entries := wires.Iterate()
+	for entries.Next(&e, new(wire)) {
+		if !kept[e.Far] {
+			gone = append(gone, e)
+		}
+	}
+	errs := []error{entries.Err()}
+	for _, e := range gone {
+		errs = append(errs, wires.Delete(e))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("remove tunnel ends from the fast path: %w", err)
+	}
+	return nil
+}
