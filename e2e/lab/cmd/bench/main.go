@@ -51,7 +51,8 @@ var sections = []section{
 	{"handover", "what it costs to move a VIP on purpose", (*bench).handover},
 	{"quiet", "whether a busy machine causes a failover", (*bench).quiet},
 	{"throughput", "what the packet path carries", (*bench).throughput},
-	{"path", "what a packet costs on it", (*bench).path},
+	{"path", "what a packet and a short connection cost on it, and what unselected pods pay", (*bench).path},
+	{"idle", "what the processes use without traffic", (*bench).idle},
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
 	{"crash", "a crash among 50,000 connections", (*bench).crash},
 	{"young", "how old a connection must be to survive a crash", (*bench).young},
@@ -91,7 +92,7 @@ func newCommand() *cobra.Command {
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
 	f.StringVar(&b.out, "out", "docs/benchmarks.md", "document to write to; - prints")
 	f.StringVar(&b.binary, "binary", "bin/sallyport", "the sallyport program")
-	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of throughput and path; go run ./released/build prints a release's")
+	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of throughput, path and idle; go run ./released/build prints a release's")
 	f.StringVar(&b.prefix, "prefix", "spb", "first part of the names of all namespaces")
 	c.AddCommand(spinCommand(), instrumentCommand())
 	return c

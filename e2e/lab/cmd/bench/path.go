@@ -74,9 +74,19 @@ type stretch struct {
 	there, back, large, connect trials // medians of rounds, seconds
 }
 
-// path measures what a packet costs: the time of one send, which holds all that the
-// kernel does with it and nothing that other work on the machine does.
-func (b *bench) path(ctx context.Context) (_ string, err error) {
+// path measures what a packet costs, and then what a whole connection costs.
+func (b *bench) path(ctx context.Context) (string, error) {
+	packets, err := b.packetCosts(ctx)
+	if err != nil {
+		return "", err
+	}
+	connections, err := b.connectionCosts(ctx)
+	return packets + connections, err
+}
+
+// packetCosts measures the time of one send, which holds all that the
+// kernel does with the packet and nothing that other work on the machine does.
+func (b *bench) packetCosts(ctx context.Context) (_ string, err error) {
 	measured := append(slices.Insert(b.ways(), 2, byHand), called, manyVIPs)
 	results := map[string]*stretch{}
 	defer func() {
@@ -97,12 +107,15 @@ func (b *bench) path(ctx context.Context) (_ string, err error) {
 		w.own = v.own
 		s := &stretch{world: w, asker: -1, answerer: -1, listener: -1, stream: -1, sink: -1}
 		results[v.name] = s
-		if err := v.make(w); err != nil {
+		if err := errors.Join(v.make(w), w.asSeparateHosts()); err != nil {
 			return "", fmt.Errorf("%s: %w\n%s", v.title, err, w.LogTails(10))
 		}
 		if err := s.open(v.name == called.name); err != nil {
 			return "", fmt.Errorf("%s: %w", v.title, err)
 		}
+	}
+	if len(results) == 0 {
+		return "", nil
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

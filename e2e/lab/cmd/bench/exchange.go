@@ -1,0 +1,243 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/internal/netns"
+)
+
+// pair is a pod and a server at the partner's host. One thread is both, and whoever sends carries the packet to the
+// other end's queue. The thread's CPU time is therefore that of all kernels on the way.
+type pair struct {
+	*world
+	from                      *netns.NS
+	to                        netip.AddrPort
+	listener, asker, answerer int
+}
+
+func (w *world) pair(pod string, to netip.AddrPort) (*pair, error) {
+	from, err1 := w.Namespace(pod)
+	at, err2 := w.Namespace(lab.PartnerHost)
+	if err := errors.Join(err1, err2); err != nil {
+		return nil, err
+	}
+	p := &pair{world: w, from: from, to: to}
+	var errs [3]error
+	p.listener, errs[0] = p.socket(at, unix.SOCK_STREAM)
+	p.answerer, errs[1] = p.socket(at, unix.SOCK_DGRAM)
+	p.asker, errs[2] = p.socket(from, unix.SOCK_DGRAM)
+	_, addr := sockaddr(to)
+	err := errors.Join(errors.Join(errs[:]...), unix.Bind(p.listener, addr), unix.Listen(p.listener, 8), unix.Bind(p.answerer, addr), unix.Connect(p.asker, addr))
+	if err != nil {
+		p.close()
+		return nil, fmt.Errorf("open sockets from %s to %s: %w", pod, to, err)
+	}
+	return p, nil
+}
+
+func (p *pair) close() {
+	for _, fd := range []int{p.listener, p.asker, p.answerer} {
+		_ = unix.Close(fd)
+	}
+}
+
+func (p *pair) socket(in *netns.NS, kind int) (int, error) {
+	family, _ := sockaddr(p.to)
+	fd := -1
+	err := in.Do(func() (err error) {
+		fd, err = unix.Socket(family, kind|unix.SOCK_CLOEXEC, 0)
+		return err
+	})
+	late := unix.NsecToTimeval(int64(patience))
+	err = cmp.Or(err, unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &late), unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &late))
+	if kind == unix.SOCK_STREAM { // BBR would send from timers
+		err = cmp.Or(err, unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, cubic), unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1))
+	}
+	return fd, err
+}
+
+// again repeats a system call that the runtime's signals have interrupted.
+func again(call func() error) (err error) {
+	for err = call(); errors.Is(err, unix.EINTR) || errors.Is(err, unix.EALREADY); err = call() {
+	}
+	return err
+}
+
+var scratch = make([]byte, 1<<12)
+
+// say writes messages of the given sizes at one end, and reads them at the other.
+func say(from, to int, sizes ...int) error {
+	left := 0
+	for _, size := range sizes {
+		if _, err := unix.Write(from, scratch[:size]); err != nil {
+			return err
+		}
+		left += size
+	}
+	for left > 0 {
+		var n int
+		if err := again(func() (err error) { n, err = unix.Read(to, scratch); return err }); err != nil || n == 0 {
+			return cmp.Or(err, io.ErrUnexpectedEOF)
+		}
+		left -= n
+	}
+	return nil
+}
+
+// datagram sends one datagram there and back, and returns the CPU time.
+func (p *pair) datagram() (float64, error) {
+	began := threadTime()
+	var from unix.Sockaddr
+	_, err := unix.Write(p.asker, scratch[:64])
+	if err == nil {
+		err = again(func() (err error) { _, from, err = unix.Recvfrom(p.answerer, scratch, 0); return err })
+	}
+	if err == nil {
+		err = unix.Sendto(p.answerer, scratch[:64], 0, from)
+	}
+	if err == nil {
+		err = again(func() error { _, err := unix.Read(p.asker, scratch); return err })
+	}
+	return threadTime() - began, err
+}
+
+// exchange is one connection with the writes of TLS 1.3 and one request, about 4 KB each way.
+type exchange struct {
+	*pair
+	client, server int
+	done           int     // flights
+	used           float64 // CPU time
+}
+
+// flights are the parts of an exchange, between which a round trip passes.
+var flights = []func(*exchange) error{
+	func(e *exchange) error {
+		_, addr := sockaddr(e.to)
+		if err := again(func() error { return unix.Connect(e.client, addr) }); err != nil && !errors.Is(err, unix.EISCONN) {
+			return err
+		}
+		err := again(func() (err error) { e.server, _, err = unix.Accept4(e.listener, unix.SOCK_CLOEXEC); return err })
+		if err != nil {
+			return err
+		}
+		return say(e.client, e.server, 1500) // ClientHello
+	},
+	func(e *exchange) error { // certificate, Finished and the request, session tickets
+		return cmp.Or(say(e.server, e.client, 3000), say(e.client, e.server, 80, 120, 2400), say(e.server, e.client, 300))
+	},
+	func(e *exchange) error { return say(e.server, e.client, 800) },
+	func(e *exchange) error { return cmp.Or(say(e.client, e.server, 24), unix.Close(e.client)) }, // close_notify
+	func(e *exchange) error { return unix.Close(e.server) },
+}
+
+// exchanges returns connections that have not begun.
+func (p *pair) exchanges(n int) ([]*exchange, error) {
+	all := make([]*exchange, n)
+	for i := range all {
+		fd, err := p.socket(p.from, unix.SOCK_STREAM)
+		if err != nil {
+			return nil, err
+		}
+		all[i] = &exchange{pair: p, client: fd}
+	}
+	return all, nil
+}
+
+// next sends the next flight.
+func (e *exchange) next() error {
+	began := threadTime()
+	err := flights[e.done](e)
+	e.used += threadTime() - began
+	if e.done++; err != nil {
+		return fmt.Errorf("flight %d to %s: %w", e.done, e.to, err)
+	}
+	return nil
+}
+
+// https carries one whole exchange, and returns the CPU time.
+func (p *pair) https() (float64, error) {
+	one, err := p.exchanges(1)
+	if err != nil {
+		return 0, err
+	}
+	for err == nil && one[0].done < len(flights) {
+		err = one[0].next()
+	}
+	return one[0].used, err
+}
+
+const (
+	atOnce     = 200 // connections in step
+	perSecond  = 50
+	digestTime = 150 * time.Millisecond // for the processes to replicate a flight
+)
+
+// inStep carries the exchanges flight by flight. The processes are paused during a flight, so they find its events in
+// one batch, as at several thousand connections per second.
+func (p *pair) inStep(all []*exchange) error {
+	for range flights {
+		err := p.rest()
+		for _, e := range all {
+			if err == nil {
+				err = e.next()
+			}
+		}
+		if err = errors.Join(err, p.resume()); err != nil {
+			return err
+		}
+		time.Sleep(digestTime)
+	}
+	return nil
+}
+
+// paced begins perSecond exchanges in one second. The round trip is a little longer than the time between two
+// exchanges, so that the flights of different exchanges do not coincide.
+func (p *pair) paced(all []*exchange) error {
+	const between = time.Second / perSecond
+	step, began := between/time.Duration(len(flights)), time.Now()
+	for slot := range (perSecond + len(flights)) * len(flights) {
+		flight := slot % len(flights)
+		time.Sleep(time.Until(began.Add(time.Duration(slot) * step)))
+		if i := slot/len(flights) - flight; 0 <= i && i < len(all) {
+			if err := all[i].next(); err != nil {
+				return err
+			}
+		}
+	}
+	time.Sleep(digestTime)
+	return nil
+}
+
+// withProcesses returns the CPU time of one of n exchanges, in all kernels and all of Sallyport's processes. It
+// subtracts what the processes use in the same procedure without any exchange.
+func (p *pair) withProcesses(n int, carry func([]*exchange) error) (float64, error) {
+	all, err := p.exchanges(n)
+	if err != nil {
+		return 0, err
+	}
+	used := func() (sum float64) {
+		for _, program := range p.programs() {
+			sum += processTime(program.Pid)
+		}
+		return sum
+	}
+	first := used()
+	if len(p.programs()) > 0 {
+		err = carry(nil)
+	}
+	second := used()
+	err = errors.Join(err, carry(all))
+	sum := used() - second - (second - first)
+	for _, e := range all {
+		sum += e.used
+	}
+	return sum / float64(n), err
+}
