@@ -114,7 +114,7 @@ func (f *fastPath) open() error {
 		if err == nil {
 			f.path, f.loadable = path, true
 		}
-		return programs{path}, err
+		return programs{path, f.loop}, err
 	})
 	if err != nil {
 		return err
@@ -127,7 +127,10 @@ func (f *fastPath) open() error {
 // nodeRoute is the route ID under which all connections of the node are counted together.
 const nodeRoute = 0
 
-type programs struct{ *tcx.Path }
+type programs struct {
+	*tcx.Path
+	loop *fastpath.Loop
+}
 
 // LetNext moves the next long-lived connection to the fast path. It first turns off conntrack's TCP window checks for
 // the connection, because conntrack will miss packets from then on.
@@ -136,9 +139,13 @@ func (p programs) LetNext() error {
 	if err != nil {
 		return err
 	}
-	if err := conntrack.Update(conntrack.Entry{Original: conntrack.Tuple{
+	table, err := p.loop.Table()
+	if err != nil {
+		return err
+	}
+	if err := table.Loosen(conntrack.Tuple{
 		Src: flow.Src.Addr(), Dst: flow.Dst.Addr(), SrcPort: flow.Src.Port(), DstPort: flow.Dst.Port(), Protocol: unix.IPPROTO_TCP,
-	}}); err != nil {
+	}, 0); err != nil {
 		return err
 	}
 	return p.Let(flow)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/fastpath/tcx"
+	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/priority"
 )
@@ -67,7 +68,8 @@ type Loop struct {
 	log  *slog.Logger
 
 	following sync.WaitGroup
-	tender    *tender // nil: no entries are tended
+	tender    *tender           // nil: no entries are tended
+	table     *conntrack.Writer // nil until Table is called
 
 	mu         sync.Mutex
 	programs   Programs          // nil: off, or not possible here
@@ -133,6 +135,15 @@ func (l *Loop) follow(next func() error, last *error) {
 		}
 		l.note(last, err)
 	}
+}
+
+// Table returns the conntrack socket for LetNext. Opening one for each connection would cost more than the move itself.
+// Only LetNext may call it.
+func (l *Loop) Table() (_ *conntrack.Writer, err error) {
+	if l.table == nil {
+		l.table, err = conntrack.NewWriter()
+	}
+	return l.table, err
 }
 
 // Note records the error that keeps the programs from working. nil clears it.
@@ -266,6 +277,10 @@ func (l *Loop) Detach() {
 		_ = p.Close() // the kernel detaches them anyway when the process ends
 	}
 	l.following.Wait()
+	if l.table != nil {
+		l.table.Close()
+		l.table = nil
+	}
 	l.mu.Lock()
 	l.closing = false
 	l.mu.Unlock()

@@ -166,7 +166,11 @@ func (p programs) CorrectNext() error {
 // audited. The audit reads the counters of the conntrack entry, which miss the packets on the fast path.
 func (f *fastPath) offload(p *tcx.Gateway, seen tcx.Seen) error {
 	t := conntrack.Tuple{Src: seen.Partner.Addr(), SrcPort: seen.Partner.Port(), Dst: seen.VIP.Addr(), DstPort: seen.VIP.Port(), Protocol: seen.Protocol}
-	e, err := conntrack.Find(t, f.cfg.Zone)
+	table, err := f.loop.Table()
+	if err != nil {
+		return err
+	}
+	e, err := table.Find(t, f.cfg.Zone)
 	if err != nil {
 		return err
 	}
@@ -187,7 +191,7 @@ func (f *fastPath) offload(p *tcx.Gateway, seen tcx.Seen) error {
 		return nil
 	}
 	if t.Protocol == unix.IPPROTO_TCP { // conntrack will miss packets, so it must stop checking TCP windows
-		if err := conntrack.Update(conntrack.Entry{Original: e.Original, Zone: e.Zone}); err != nil {
+		if err := table.Loosen(e.Original, e.Zone); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package conntrack
 
 import (
+	"cmp"
 	"fmt"
 
 	"golang.org/x/sys/unix"
@@ -9,7 +10,7 @@ import (
 )
 
 // Find returns the entry of a zone that has the given reply tuple. If there is none, the error matches fs.ErrNotExist.
-func Find(reply Tuple, zone uint16) (found Entry, err error) {
+func (w *Writer) Find(reply Tuple, zone uint16) (found Entry, err error) {
 	var r netlink.Request
 	r.BeginNetfilter(getEntries, unix.NLM_F_ACK, 1, reply.family())
 	reply.put(&r, ctaTupleReply)
@@ -17,11 +18,22 @@ func Find(reply Tuple, zone uint16) (found Entry, err error) {
 		r.Put16(ctaZone, zone)
 	}
 	r.End()
-	if err := dump(&r, func(m []byte) (err error) {
+	if err := w.sock.Ask(&r, func(m []byte) (err error) {
 		found, err = parse(m)
 		return err
 	}); err != nil {
 		return Entry{}, fmt.Errorf("find the conntrack entry with reply tuple %s in zone %d: %w", reply, zone, err)
 	}
 	return found, nil
+}
+
+// Loosen turns off the window checks of the TCP entry with the given original tuple. If there is none, the error matches
+// fs.ErrNotExist.
+func (w *Writer) Loosen(original Tuple, zone uint16) error {
+	e := Entry{Original: original, Zone: zone}
+	refused, err := w.each([]Entry{e}, (*Entry).update)
+	if err = cmp.Or(err, refused[0]); err != nil {
+		return e.wrap("update", err)
+	}
+	return nil
 }

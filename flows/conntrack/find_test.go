@@ -14,6 +14,11 @@ import (
 
 func TestFindReadsTheOneThatAnswers(t *testing.T) {
 	track(t)
+	w, err := conntrack.NewWriter()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
 	for i, proto := range []uint8{unix.IPPROTO_TCP, unix.IPPROTO_UDP} {
 		original := conntrack.Tuple{Src: netip.MustParseAddr(podA), Dst: netip.MustParseAddr("203.0.113.5"), Protocol: proto, SrcPort: 4000, DstPort: 53}
 		reply := original.Inverse()
@@ -25,15 +30,18 @@ func TestFindReadsTheOneThatAnswers(t *testing.T) {
 		if err := conntrack.Insert(e); err != nil {
 			t.Fatal(err)
 		}
-		got, err := conntrack.Find(reply, zone)
+		got, err := w.Find(reply, zone)
 		if err != nil || got.Original != original || got.Reply != reply || got.Mark != e.Mark || got.Zone != zone || got.TCPState != e.TCPState {
 			t.Errorf("found %+v, %v, want %+v", got, err, e)
 		}
-		if _, err := conntrack.Find(reply, zone+1); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := w.Find(reply, zone+1); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("in another zone: %v", err)
 		}
+		if there, gone := w.Loosen(original, zone), w.Loosen(original, zone+1); there != nil || !errors.Is(gone, fs.ErrNotExist) {
+			t.Errorf("loosening it: %v, and in another zone: %v", there, gone)
+		}
 		reply.DstPort++
-		if _, err := conntrack.Find(reply, zone); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := w.Find(reply, zone); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("of another port: %v", err)
 		}
 	}
