@@ -3,7 +3,9 @@ package boottime
 import (
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -11,52 +13,88 @@ import (
 )
 
 // Alarm rings at a set time. A Go timer belongs to one of the runtime's processors (Ps), and can be 20 ms late, even on
-// an idle machine, while a thread in a system call occupies that P. An Alarm's thread instead sleeps in the kernel
-// until the exact time (timerfd_create(2)).
+// an idle machine, while a thread in a system call occupies that P. An Alarm uses two timers of the kernel instead
+// (timerfd_create(2)).
+//
+// The runtime's network poller waits for the first timer, which is cheap, but late while no thread polls. A thread of
+// its own waits for the second, which is set a little later and so rarely expires. If that thread woke at every ring, it
+// would hold a P each time, and the runtime's sysmon thread would never sleep.
 type Alarm struct {
 	// C receives a value when the set time has come. The value may be left over from an earlier Set.
 	C <-chan struct{}
 
-	rings chan struct{}
-	fd    int
-	ended atomic.Bool
-	over  chan struct{} // closed when its thread has ended
+	rings            chan struct{}
+	polled, backstop int
+	file             *os.File // owns polled
+	at               time.Duration
+	ended            atomic.Bool
+	readers          sync.WaitGroup
 }
+
+// backstopAfter is how late an Alarm may ring while the network poller is held up.
+const backstopAfter = time.Millisecond
 
 // NewAlarm returns an alarm that is not set yet. The caller must close it.
 func NewAlarm() (*Alarm, error) {
-	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC)
-	if err != nil {
+	polled, err1 := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
+	backstop, err2 := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC)
+	if err := errors.Join(err1, err2); err != nil {
+		_, _ = unix.Close(polled), unix.Close(backstop) // one of them is -1
 		return nil, fmt.Errorf("make a timer of CLOCK_BOOTTIME: %w", err)
 	}
 	rings := make(chan struct{}, 1)
-	a := &Alarm{C: rings, rings: rings, fd: fd, over: make(chan struct{})}
-	go a.run()
+	a := &Alarm{C: rings, rings: rings, polled: polled, backstop: backstop, file: os.NewFile(uintptr(polled), "timerfd")}
+	a.readers.Go(a.poll)
+	a.readers.Go(a.block)
 	return a, nil
 }
 
-func (a *Alarm) run() {
+func (a *Alarm) poll() {
+	for count := make([]byte, 8); ; a.ring() {
+		if _, err := a.file.Read(count); err != nil {
+			return
+		}
+	}
+}
+
+func (a *Alarm) block() {
 	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
-	defer close(a.over)
 	for count := make([]byte, 8); ; {
-		if _, err := unix.Read(a.fd, count); errors.Is(err, unix.EINTR) {
+		if _, err := unix.Read(a.backstop, count); errors.Is(err, unix.EINTR) {
 			continue
 		}
 		if a.ended.Load() {
 			return
 		}
-		select {
-		case a.rings <- struct{}{}:
+		if a.ring() {
 			runtime.Gosched() // let the receiver run before this thread blocks again
-		default:
 		}
 	}
 }
 
-// Set makes the alarm ring when Now reaches at, or immediately if that time has passed.
+func (a *Alarm) ring() bool {
+	select {
+	case a.rings <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// Set makes the alarm ring when Now reaches at, or immediately if that time has passed. It is not safe for concurrent
+// use.
 func (a *Alarm) Set(at time.Duration) {
+	if at == a.at && at > Now() {
+		return
+	}
+	a.at = at
+	arm(a.polled, at)
+	arm(a.backstop, max(at, at+backstopAfter)) // the sum overflows for a time that means never
+}
+
+func arm(timer int, at time.Duration) {
 	to := unix.ItimerSpec{Value: unix.NsecToTimespec(max(at, 1).Nanoseconds())} // 0 would disarm the timer
-	if err := unix.TimerfdSettime(a.fd, unix.TFD_TIMER_ABSTIME, &to, nil); err != nil {
+	if err := unix.TimerfdSettime(timer, unix.TFD_TIMER_ABSTIME, &to, nil); err != nil {
 		panic("set a timer of CLOCK_BOOTTIME: " + err.Error()) // only a wrong descriptor or value can fail
 	}
 }
@@ -64,7 +102,8 @@ func (a *Alarm) Set(at time.Duration) {
 // Close stops the alarm and its thread. Set must not be called afterwards.
 func (a *Alarm) Close() {
 	a.ended.Store(true)
-	a.Set(0)
-	<-a.over
-	_ = unix.Close(a.fd)
+	arm(a.backstop, 0)
+	_ = a.file.Close()
+	a.readers.Wait()
+	_ = unix.Close(a.backstop)
 }
