@@ -152,7 +152,7 @@ func qdiscReasons() (map[int]string, error) {
 
 // slowReasons returns, for each pod's interface, why its packets take the slow path, or "" if they need not.
 func (p *Path) slowReasons(homes map[netip.Addr]int) (map[int]string, error) {
-	reasons, err := qdiscReasons()
+	reasons, err := p.qdiscs.read()
 	if err != nil {
 		return nil, err
 	}

@@ -80,3 +80,18 @@ func TestOnlyOthersProgramsKeepTheUnderlayFree(t *testing.T) {
 		t.Errorf("with somebody else's: %+v, %v", d, err)
 	}
 }
+
+func TestALookFindsANewQdisc(t *testing.T) {
+	p, pod := open(t)
+	if err := p.Apply(state(pod)); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ command, why string }{
+		{"true", ""}, {"tc qdisc add dev pod root pfifo", whyShaped}, {"tc qdisc del dev pod root", ""}, {"tc qdisc add dev pod clsact", whyFiltered},
+	} {
+		reroute(t, c.command)
+		if err := p.Look(); err != nil || p.Aside()["pod"] != c.why {
+			t.Errorf("after %s: %q, %v, want %q", c.command, p.Aside()["pod"], err, c.why)
+		}
+	}
+}

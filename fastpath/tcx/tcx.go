@@ -61,13 +61,14 @@ type Path struct {
 	long   *ringbuf.Reader
 	stale  *ringbuf.Reader
 
-	mu    sync.Mutex
-	state State
-	names map[int]string      // of the host's interfaces
-	unfit map[int]string      // interfaces that can never have our programs, and why
-	why   map[int]string      // pods' interfaces, and why their packets take the slow path
-	pods  map[int][]link.Link // by interface
-	ends  map[[16]byte]bool   // remote tunnel ends that flows may use
+	mu     sync.Mutex
+	qdiscs *qdiscs
+	state  State
+	names  map[int]string      // of the host's interfaces
+	unfit  map[int]string      // interfaces that can never have our programs, and why
+	why    map[int]string      // pods' interfaces, and why their packets take the slow path
+	pods   map[int][]link.Link // by interface
+	ends   map[[16]byte]bool   // remote tunnel ends that flows may use
 }
 
 // Open loads the programs and attaches them to the tunnel device and the underlay. They know no flow yet.
@@ -83,6 +84,9 @@ func Open(d Device) (_ *Path, err error) {
 		return nil, err
 	}
 	if err := load(spec, d, p.seal, &p.kernel, nil); err != nil {
+		return nil, err
+	}
+	if p.qdiscs, err = watchQdiscs(); err != nil {
 		return nil, err
 	}
 	k := p.kernel.nodePrograms
@@ -152,6 +156,7 @@ func (p *Path) Apply(s State) error {
 	if p.names, p.unfit, err = interfaces(); err != nil {
 		return err
 	}
+	p.qdiscs.reasons = nil // the kernel sends no event for the qdisc that a new interface gets
 	why, err := p.slowReasons(s.Homes)
 	if err != nil {
 		return err
@@ -164,6 +169,9 @@ func (p *Path) Apply(s State) error {
 func (p *Path) Look() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if len(p.state.Homes) == 0 {
+		return nil
+	}
 	why, err := p.slowReasons(p.state.Homes)
 	if err != nil || maps.Equal(why, p.why) {
 		return err
@@ -295,6 +303,9 @@ func (p *Path) Close() error {
 	errs := []error{closeAll(p.links), p.own.close()}
 	for _, links := range p.pods {
 		errs = append(errs, closeAll(links))
+	}
+	if p.qdiscs != nil {
+		errs = append(errs, p.qdiscs.events.Close())
 	}
 	p.state, p.why = State{}, nil // so that a late Look does nothing
 	for _, ring := range []*ringbuf.Reader{p.long, p.stale} {

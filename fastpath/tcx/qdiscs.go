@@ -1,0 +1,42 @@
+package tcx
+
+import (
+	"errors"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
+)
+
+// qdiscs caches the result of qdiscReasons until the kernel reports a change. The dump visits every interface of the
+// host, and Look needs the result several times a second.
+type qdiscs struct {
+	events  *netlink.Socket
+	reasons map[int]string // nil: not known
+}
+
+func watchQdiscs() (*qdiscs, error) {
+	events, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_ROUTE, Groups: unix.RTMGRP_TC})
+	if err != nil {
+		return nil, fmt.Errorf("watch queueing disciplines: %w", err)
+	}
+	return &qdiscs{events: events}, nil
+}
+
+func (q *qdiscs) read() (_ map[int]string, err error) {
+	for {
+		err := q.events.ReceiveQueued(func(netlink.Header, []byte) error { return nil })
+		if errors.Is(err, netlink.ErrNothingQueued) {
+			break
+		}
+		q.reasons = nil
+		if err != nil && !errors.Is(err, unix.ENOBUFS) {
+			return nil, fmt.Errorf("watch queueing disciplines: %w", err)
+		}
+	}
+	if q.reasons == nil {
+		q.reasons, err = qdiscReasons()
+	}
+	return q.reasons, err
+}
