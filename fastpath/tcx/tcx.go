@@ -117,6 +117,9 @@ func Open(d Device) (_ *Path, err error) {
 // Check returns the error that Open would return for a kernel or a process that cannot use the programs. It leaves
 // nothing in the kernel.
 func Check() error {
+	if lacksTCX() {
+		return errNoTCX
+	}
 	spec, err := loadNode()
 	if err != nil {
 		return err
@@ -131,12 +134,7 @@ func Check() error {
 	if err := load(spec, Device{Index: lo, Underlay: lo}, newSeal(), &kernel, nil); err != nil {
 		return explain(err)
 	}
-	defer kernel.Close()
-	// A kernel without tcx accepts the programs, and fails here.
-	if _, err := link.QueryPrograms(link.QueryOptions{Target: lo, Attach: ebpf.AttachTCXIngress}); err != nil {
-		return explain(fmt.Errorf("list the BPF programs of lo: %w", err))
-	}
-	return nil
+	return kernel.Close()
 }
 
 func (p *Path) attach(prog *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) error {
