@@ -144,7 +144,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.fence.Stop()
 	a.retry.attach()
 	defer a.retry.close()
-	defer a.fast.loop.Close()
+	defer a.fast.close()
 	a.told = a.toldBefore()
 	g, ctx := errgroup.WithContext(ctx)
 	if a.cfg.Teller != nil {

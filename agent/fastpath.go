@@ -3,6 +3,7 @@ package agent
 import (
 	"log/slog"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -24,6 +25,13 @@ type fastPath struct {
 	log   *slog.Logger
 	loop  *fastpath.Loop
 
+	// While the programs are loaded in the background, the loader owns the fields from unneeded on.
+	loader  sync.WaitGroup
+	mu      sync.Mutex
+	loading bool
+	next    func() // the latest update that waits for the loader
+
+	unneeded bool       // the last state had no selected pod
 	local6   netip.Addr // this node's IPv6 tunnel end
 	path     *tcx.Path  // nil: off, not possible here, or not needed
 	loadable bool       // the kernel has accepted the programs
@@ -43,12 +51,49 @@ func (f *fastPath) apply(plan cluster.Plan, tenancy *cluster.Tenancy, ways []tun
 		marks[i] = w.Mark
 	}
 	f.loop.Tend(0, f.cfg.Marks.Mask, marks)
-	if f.mode != fastpath.Off {
+	if f.mode == fastpath.Off {
+		return
+	}
+	s := fastPathState(plan, tenancy.Homes(), ways)
+	f.update(len(s.Homes) > 0, func() {
 		if f.local6 != local6 {
 			f.local6, f.listedAt = local6, time.Time{}
 		}
-		f.set(fastPathState(plan, tenancy.Homes(), ways), time.Now())
+		f.set(s, time.Now())
+	})
+}
+
+// update runs do, in the background if a node gets its first selected pod. The verifier takes a while to load the
+// programs, and the rules of new pods must not wait for it. Of the updates that come meanwhile, only the last one runs.
+func (f *fastPath) update(needed bool, do func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case f.loading:
+		f.next = do
+	case needed && f.unneeded:
+		f.loading, f.next = true, do
+		f.loader.Go(func() {
+			for do := f.take(); do != nil; do = f.take() {
+				do()
+			}
+		})
+	default:
+		do()
 	}
+}
+
+// take returns the waiting update. If there is none, the loader is done.
+func (f *fastPath) take() (do func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	do, f.next, f.loading = f.next, nil, f.next != nil
+	return do
+}
+
+func (f *fastPath) close() {
+	f.loader.Wait()
+	f.loop.Close()
 }
 
 // fastPathState returns the part of a view that the fast path needs.
@@ -69,7 +114,7 @@ const relistEvery = 10 * time.Second
 
 func (f *fastPath) set(s tcx.State, now time.Time) {
 	device, err := netlink.LinkByName(f.cfg.Device)
-	if err == nil && len(s.Homes) == 0 {
+	if f.unneeded = len(s.Homes) == 0; err == nil && f.unneeded {
 		f.loop.Note(f.standBy())
 		return
 	}

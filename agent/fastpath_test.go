@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
+	"slices"
 	"testing"
 	"time"
 
@@ -75,5 +76,26 @@ func TestTheFastPathLooksWhenSomethingChanged(t *testing.T) {
 		}
 		run("tc qdisc del dev pod root")
 		f.listedAt = time.Time{}
+	}
+}
+
+func TestTheFirstSelectedPodDoesNotWaitForThePrograms(t *testing.T) {
+	f := &fastPath{unneeded: true}
+	var ran []int
+	began, loaded := make(chan struct{}), make(chan struct{})
+	f.update(true, func() {
+		close(began)
+		<-loaded
+		f.unneeded, ran = false, append(ran, 1)
+	})
+	<-began
+	for n := 2; n <= 3; n++ {
+		f.update(true, func() { ran = append(ran, n) })
+	}
+	close(loaded)
+	f.loader.Wait()
+	f.update(true, func() { ran = append(ran, 4) })
+	if want := []int{1, 3, 4}; !slices.Equal(ran, want) {
+		t.Errorf("the updates %v ran, want %v", ran, want)
 	}
 }

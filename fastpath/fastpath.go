@@ -73,7 +73,7 @@ type Loop struct {
 
 	mu         sync.Mutex
 	programs   Programs          // nil: off, or not possible here
-	standsBy   bool              // there are no programs only because nothing needs them
+	standsBy   bool              // nothing has needed the programs since StandBy
 	closing    bool              // the programs are gone, and a last LetNext may still run
 	counters   map[uint16]int    // by route
 	pastCounts map[uint16]Counts // by route, of programs that were closed
@@ -99,7 +99,7 @@ func (l *Loop) Replace(attach func() (Programs, error)) error {
 	}
 	done := make(chan struct{})
 	l.mu.Lock()
-	l.programs, l.done = p, done
+	l.programs, l.done, l.standsBy = p, done, false
 	l.mu.Unlock()
 	l.following.Go(func() { priority.Ordinary(func() { l.follow(p.LetNext, &l.letErr) }) })
 	if c, is := p.(corrector); is {
@@ -162,12 +162,13 @@ func (l *Loop) note(last *error, err error) {
 	*last = err
 }
 
-// StandBy closes the programs of a host that has no traffic for them. The fast path still counts as on.
+// StandBy closes the programs of a host that has no traffic for them. Unless an error is noted, the fast path counts
+// as on until the next programs are attached.
 func (l *Loop) StandBy() {
-	l.Detach()
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.standsBy = true
+	l.mu.Unlock()
+	l.Detach()
 }
 
 // Works reports whether programs are attached or stand by, and no error is noted.
@@ -270,7 +271,7 @@ func (l *Loop) Detach() {
 		passed, _ := p.Slow()
 		l.pastSlow += passed
 	}
-	l.programs, l.standsBy, l.counters, l.closing = nil, false, map[uint16]int{}, true
+	l.programs, l.counters, l.closing = nil, map[uint16]int{}, true
 	l.mu.Unlock()
 	if p != nil {
 		close(l.done)
