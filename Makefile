@@ -7,6 +7,9 @@ COMMANDS  := iptables-nft iptables-legacy ipset nft ip conntrack ping sysctl eth
 # What a cluster of the tests runs besides.
 PACKAGES_E2E := gcc libc6-dev prometheus chromium fonts-dejavu-core containerd runc containernetworking-plugins debootstrap util-linux
 COMMANDS_E2E := gcc prometheus promtool chromium containerd runc /usr/lib/cni/bridge debootstrap nsenter
+# What the virtual machine needs, on the host and inside.
+PACKAGES_VM := qemu-system-x86 busybox-static kmod xz-utils debian-archive-keyring ipvsadm wireguard-tools
+COMMANDS_VM := qemu-system-x86_64 busybox modprobe xz ipvsadm wg
 LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 CONTROLLER_GEN := sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0
 VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.8.0
@@ -14,6 +17,9 @@ VERSION   ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo de
 FUZZTIME  ?= 10s
 # Which scenarios of e2e/k8s are run, as a pattern of go test.
 SCENARIOS ?= ^TestInstallToUninstall$$|^TestDifferencesOfRights
+# Which of Debian's kernels `make vm` boots, and which tests of e2e it runs there.
+KERNEL    ?= 6.12
+VMTESTS   ?= ^TestVMBoot
 # How many labs stand at a time.
 LABS      ?= 7
 # All targets compile alike, so that what one has compiled is there for the next.
@@ -24,7 +30,7 @@ export CGO_ENABLED ?= 0
 # The last ones mostly wait, and so go first.
 UNITS     = $$($(GO) list ./... | grep -Ev '/(charts|e2e|e2e/cluster|e2e/kube|e2e/k8s)$$' | tac)
 
-.PHONY: help build test e2e scenarios test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release deps deps-e2e root clean
+.PHONY: help build test e2e scenarios vm test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release deps deps-e2e root clean
 
 help: ## Show the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -54,6 +60,12 @@ e2e: root deps-e2e build ## Run the tests that need Kubernetes (gets it first, o
 
 scenarios: root deps-e2e build ## Run scenarios on a real cluster (SCENARIOS=TestWaves)
 	@$(KUBERNETES) && $(BIN)/checks test -vet=off -count=1 -parallel=1 '-run=$(SCENARIOS)' ./e2e/k8s
+
+vm: PACKAGES += $(PACKAGES_VM)
+vm: COMMANDS += $(COMMANDS_VM)
+vm: root deps build ## Run tests on another kernel, under QEMU (KERNEL=6.1 VMTESTS=TestVMSmoke WITHOUT=NFT_FIB_IPV4)
+	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test -tags=vm -vet=off -count=1 -short -parallel=1 \
+	  '-exec=$(CURDIR)/$(BIN)/vm --without=$(WITHOUT) $(KERNEL)' '-run=$(VMTESTS)' ./e2e
 
 test-all: root deps-e2e build ## Run the longer checks: races, fuzzing, chaos, other CNIs, … (AREA=cni for one)
 	$(BIN)/checks area $(AREA)

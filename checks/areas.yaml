@@ -97,6 +97,12 @@
   run: make bpf && git diff --exit-code -- fastpath
   minutes: 1
   files: [fastpath]
+- name: kernels
+  proves: the main guarantees hold on Linux 5.10, 6.1 and 6.12, without optional kernel features, and with bonds, VLANs, VRFs, IPIP, IPVS, WireGuard, SCTP and netem
+  run: e2e/vm/kernels.sh
+  minutes: 25
+  packages: [./fastpath/..., ./netfilter/..., ./steer, ./snat, ./vip/...]
+  files: [fastpath, e2e/vm]
 - name: guide
   proves: the guide for Kubernetes does what it says
   run: make scenarios SCENARIOS=TestGettingStarted
