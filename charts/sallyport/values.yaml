@@ -2,8 +2,12 @@
 # A null stands for the value of the detected platform, or else for the default in files/defaults.yaml.
 
 gateway:
-  # Required. The egress IPs, each as `ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]]`. Each must be a free address in the gateway nodes' subnet, outside the DHCP range
+  # Required. The egress IPs, each as `ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]]`, or as a [range](../../docs/pools.md#ranges-and-free-vips) `FIRST-LAST[@INTERFACE][,gateway=ROUTER]`. Each must be a free address in the gateway nodes' subnet, outside the DHCP range
   vips: []
+  # [Spread](../../docs/pools.md#spreading) the VIPs that routes use evenly over the gateways, by handovers. Always off without replication
+  spread: true
+  # How long all gateways must be up, without a failover, before VIPs are spread
+  spreadDelaySeconds: 60
   # Number of gateways, each on its own node. A VIP has a holder only while more than half are up
   replicas: 3
   # Allow an even number of gateways. It tolerates no more failures than the next lower odd number

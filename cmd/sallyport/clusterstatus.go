@@ -89,14 +89,14 @@ func (c *clusterStatus) run(cmd *cobra.Command, output string) error {
 
 func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "VIP\tHOLDER\tNODE\tSINCE\tTERM\tVOTERS\tNOTE")
+	fmt.Fprintln(t, "VIP\tHOLDER\tNODE\tSINCE\tTERM\tVOTERS\tROUTES\tNOTE")
 	for _, v := range o.VIPs {
 		since := "-"
 		if !v.Since.IsZero() {
 			since = now.Sub(v.Since).Round(time.Second).String()
 		}
-		say(t, "%s\t%s\t%s\t%s\t%d\t%d of %d: %s\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
-			len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), v.Note)
+		say(t, "%s\t%s\t%s\t%s\t%d\t%d of %d: %s\t%s\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
+			len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), usedBy(v.Routes, v.Free), v.Note)
 	}
 	fmt.Fprintln(t, "\nROUTE\tVIP\tHOLDER\tPODS\tREADY\tNOTE")
 	for _, r := range o.Routes {
@@ -106,7 +106,7 @@ func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) err
 	if pods {
 		fmt.Fprintln(t, "\nPOD\tADDRESS\tNODE\tROUTES")
 		for _, p := range o.Pods {
-			say(t, "%s/%s\t%s\t%s\t%s\n", p.Namespace, p.Name, p.Addr, p.Node, strings.Join(p.Routes, ","))
+			say(t, "%s/%s\t%s\t%s\t%s\n", p.Namespace, p.Name, p.Addr, p.Node, p.RouteList())
 		}
 	}
 	fmt.Fprintln(t, "\nDROPPED\tPACKETS")

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -151,11 +150,10 @@ func (c *nodeFlags) resolve(program, podsOf string, log *slog.Logger) (nodeConfi
 
 func (c *nodeFlags) tunnelConfig() (tunnel.Config, error) {
 	t := tunnel.Config{Device: c.device, Port: c.port, VNI: c.vni, TableBase: c.tableBase, RulePriority: c.rulePriority}
-	mask, err := strconv.ParseUint(strings.TrimPrefix(strings.ToLower(c.markMask), "0x"), 16, 32)
-	if err != nil {
-		return t, fmt.Errorf("--mark-mask %s: give a hexadecimal number of 32 bits, such as 0x1f00", c.markMask)
+	var err error
+	if t.Marks, err = parseMarks(c.markMask); err != nil {
+		return t, err
 	}
-	t.Marks.Mask = uint32(mask)
 	return t, t.Validate()
 }
 

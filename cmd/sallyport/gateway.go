@@ -34,9 +34,9 @@ func gatewayCommand() *cobra.Command {
 	var auditing auditFlags
 	var replicas int
 	var gossipPort, flowsPort, zone uint16
-	var replicate bool
+	var replicate, spread bool
 	var fast fastpath.Mode
-	var handover time.Duration
+	var handover, spreadDelay time.Duration
 	var join, members, voteOnly []string
 	var name, keyFile, timing, scheduling, nodePorts, allowlist string
 	cmd := &cobra.Command{
@@ -83,6 +83,12 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 			if !replicate {
 				flowsPort = 0
 			}
+			if spreadDelay < time.Second {
+				errs = append(errs, fmt.Errorf("--spread-delay %v: give at least 1s, normally 1m; or --spread=false", spreadDelay))
+			}
+			if !spread || !replicate { // without replication, a move would end the VIP's connections
+				spreadDelay = 0
+			}
 			if handover <= 0 {
 				errs = append(errs, fmt.Errorf("--handover-timeout %v: give more than zero, normally 5s", handover))
 			}
@@ -122,7 +128,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 				KeyFile:  keyFile,
 				SNAT:     snat.Config{Tunnel: r.tunnel, Zone: zone, NodePorts: ports, NamesPort: c.namesPort},
 				Internal: r.internal, Netfilter: c.netfilter, HTTP: c.http, TokenFile: c.tokenFile, StateDir: filepath.Clean(c.stateDir),
-				FlowsPort: flowsPort, Audit: recorded, HandoverTimeout: handover, FastPath: fast, Resolver: r.resolver,
+				FlowsPort: flowsPort, Audit: recorded, HandoverTimeout: handover, SpreadDelay: spreadDelay, FastPath: fast, Resolver: r.resolver,
 			}, r.source, log)
 			if err != nil {
 				return err
@@ -132,7 +138,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 	}
 	f := cmd.Flags()
 	c.register(f, "127.0.0.1:9871",
-		"VIP (egress IP) to hold: ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]] (repeatable); default interface: the one whose subnet contains ADDR")
+		"VIP (egress IP) to hold: ADDR[-LAST][@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]] (repeatable); default interface: the one whose subnet contains ADDR")
 	f.IntVar(&replicas, "replicas", 3, "number of gateways, the same on each; a quorum is more than half of them")
 	f.StringSliceVar(&join, "join", nil,
 		"addresses of all gateways, ADDR[:PORT]; or kube:NAMESPACE/LABELSELECTOR for the nodes of the matching pods")
@@ -146,6 +152,8 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 	f.Uint16Var(&flowsPort, "flows-port", defaultFlowsPort, "TCP port for conntrack replication, the same on all gateways")
 	f.DurationVar(&handover, "handover-timeout", 5*time.Second,
 		"how long a shutdown or handover waits for an eligible successor")
+	f.BoolVar(&spread, "spread", true, "spread the VIPs that routes use evenly over the gateways, by handovers; always off with --replicate=false")
+	f.DurationVar(&spreadDelay, "spread-delay", time.Minute, "how long all gateways must be up, without a failover, before VIPs are spread; the same on all gateways")
 	f.StringVar(&scheduling, "priority", "auto", "scheduling priority of the election: nice, realtime (SCHED_RR), or auto (realtime with --timing fast, otherwise nice)")
 	f.StringVar(&timing, "timing", "default", "failover timing profile, the same on all gateways: "+profiles())
 	f.Uint16Var(&zone, "conntrack-zone", defaultZone, "conntrack zone of SNATed connections")

@@ -119,7 +119,7 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if s.Program == "gateway" {
-		fmt.Fprintln(t, "\nVIP\tHOLDER\tSINCE\tTERM\tVOTERS\tLEASE\tNOTE")
+		fmt.Fprintln(t, "\nVIP\tHOLDER\tSINCE\tTERM\tVOTERS\tLEASE\tROUTES\tNOTE")
 		for _, v := range s.VIPs {
 			since, lease := "-", "-"
 			if !v.Since.IsZero() {
@@ -128,8 +128,8 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 			if v.Held {
 				lease = fmt.Sprintf("%.0f ms left", v.LeaseSeconds*1000)
 			}
-			say(t, "%s\t%s\t%s\t%d\t%d of %d: %s\t%s\t%s\n", v.Addr, cmp.Or(v.Holder, "nobody"), since, v.Term,
-				len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), lease, vipNote(v))
+			say(t, "%s\t%s\t%s\t%d\t%d of %d: %s\t%s\t%s\t%s\n", v.Addr, cmp.Or(v.Holder, "nobody"), since, v.Term,
+				len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), lease, usedBy(v.Routes, v.Free), vipNote(v))
 		}
 		printReplication(t, s.VIPs)
 	}
@@ -140,7 +140,7 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 	printNames(t, s.Names, now)
 	fmt.Fprintln(t, "\nPOD\tADDRESS\tNODE\tROUTES")
 	for _, p := range s.Pods {
-		say(t, "%s/%s\t%s\t%s\t%s\n", p.Namespace, p.Name, p.Addr, p.Node, strings.Join(p.Routes, ","))
+		say(t, "%s/%s\t%s\t%s\t%s\n", p.Namespace, p.Name, p.Addr, p.Node, p.RouteList())
 	}
 	fmt.Fprintln(t, "\nDROPPED\tPACKETS")
 	for _, reason := range slices.Sorted(maps.Keys(s.Dropped)) {
@@ -153,6 +153,14 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 	well := fmt.Sprintf("No problems of the %s on %s. Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST", s.Program, s.Node)
 	printSummary(w, append(doctorFindings(s), problemTexts(s.Problems)...), well, s.Notes)
 	return nil
+}
+
+// usedBy formats the routes that use a VIP. A gateway of an earlier release reports neither routes nor free.
+func usedBy(routes []string, free bool) string {
+	if free {
+		return "(free)"
+	}
+	return cmp.Or(abbreviate(routes), "-")
 }
 
 // vipNote returns why the VIP is not held, as far as this replica can tell.

@@ -142,6 +142,7 @@ func TestTroubleshootingPageHasWhatAStartRefuses(t *testing.T) {
 		{"gateway", "--source", "nowhere", "--vip", "here", "--replicas", "0", "--timing", "slow", "--gossip-port", "0", "--flows-port", "0", "--handover-timeout", "0s", "--conntrack-zone", "0"},
 		{"gateway", "--node-ip", "192.0.2.1", "--source", "dir:/", "--vip", "192.0.2.10", "--vip", "192.0.2.10@eth0", "--gossip-key-file", key},
 		{"gateway", "--node-ports", "all"},
+		{"gateway", "--vip", "192.0.2.23-192.0.2.16", "--spread-delay", "0s"},
 		{"gateway", "--source", "kube", "--kubeconfig", "/nonexistent"},
 		{"agent", "--mark-mask", "0x5", "--node-ip", "192.0.2.1", "--source", "dir:/"},
 		{"agent", "--log-level", "loud"},

@@ -23,6 +23,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"time"
 )
 
 // Masquerade is how the nodes' CNI gives pods the node's address on their way out.
@@ -85,6 +86,8 @@ type Options struct {
 	// Retries are the agents' --syn-retry and --request-retry; the lab's process is then in a
 	// control group of the lab's.
 	Retries []string
+	// Spread is the gateways' --spread-delay. By default they do not spread, so that a VIP stays where a test has put it.
+	Spread time.Duration
 	// GatewayArgs and AgentArgs are further flags for the programs.
 	GatewayArgs, AgentArgs []string
 	// Env is added to the programs' environment, as "NAME=value".

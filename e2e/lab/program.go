@@ -84,7 +84,7 @@ func (l *Lab) run(key programKey, line []string) (*Program, error) {
 	}
 	defer out.Close()
 	cmd := node.Command(line[0], line[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.Env = out, out, append(os.Environ(), l.Options.Env...)
+	cmd.Stdout, cmd.Stderr, cmd.Env = out, out, slices.Concat(os.Environ(), l.spreadEnv(), l.Options.Env)
 	if slices.Contains(line, inheritedCgroup) {
 		cgroup, err := l.openCgroup()
 		if err != nil {
@@ -129,6 +129,14 @@ func (l *Lab) arguments(key programKey) []string {
 	}
 	return slices.Concat(args, []string{"--http", GatewayHTTP, "--replicas", strconv.Itoa(len(peers)),
 		"--join", strings.Join(peers, ","), "--gossip-key-file", l.gossipKeyFile()}, o.GatewayArgs)
+}
+
+// spreadEnv returns Options.Spread as variables, because releases without spreading would reject the flags.
+func (l *Lab) spreadEnv() []string {
+	if l.Options.Spread == 0 {
+		return []string{"SALLYPORT_SPREAD=false"}
+	}
+	return []string{"SALLYPORT_SPREAD_DELAY=" + l.Options.Spread.String()}
 }
 
 // endOf is the tunnel end that node j's programs are given.

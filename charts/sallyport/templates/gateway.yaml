@@ -59,6 +59,9 @@ spec:
             - --gossip-port={{ int .Values.gossip.port }}
             - --gossip-key-file=/etc/sallyport/gossip/{{ include "sallyport.gossipKey" . }}
             - --replicate={{ .Values.replication.enabled }}
+            {{- /* --reuse-values omits these two values if the release before did not have them. */}}
+            - --spread={{ ne (toString .Values.gateway.spread) "false" }}
+            - --spread-delay={{ .Values.gateway.spreadDelaySeconds | default 60 | int64 | duration }}
             - --flows-port={{ int .Values.replication.port }}
             - --timing={{ .Values.gateway.timing }}
             - --priority={{ .Values.gateway.priority }}
