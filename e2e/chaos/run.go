@@ -54,6 +54,9 @@ func Run(ctx context.Context, o Options) (err error) {
 		}
 		r.steps++
 	}
+	if err := r.spreadOut(ctx); err != nil {
+		return r.report(r.now, err)
+	}
 	r.say("%d steps, all held but for %d times connections lost where several faults met; %d words for a VIP came late (seed %d)",
 		r.steps, r.lost, r.late, o.Seed)
 	return ctx.Err()

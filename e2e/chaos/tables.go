@@ -8,6 +8,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
@@ -47,9 +48,9 @@ func (w *world) everywhere() error {
 			if err := t.known(); err != nil {
 				return err
 			}
-			tuple := t.pings()
-			if got, ok := has[tuple]; !ok || got.Addr() != udpVIP || pings[tuple].IsValid() && got != pings[tuple] {
-				return fmt.Errorf("n%d has %s as %s, want %s as everywhere (%s)", j, tuple, got, udpVIP, pings[tuple])
+			tuple, vip := t.pings(), cluster.PlannedRoute{VIPs: pingPool}.VIPOf("default", selected(t.node))
+			if got, ok := has[tuple]; !ok || got.Addr() != vip || pings[tuple].IsValid() && got != pings[tuple] {
+				return fmt.Errorf("n%d has %s as %s, want %s as everywhere (%s)", j, tuple, got, vip, pings[tuple])
 			}
 			pings[tuple] = has[tuple]
 			for tuple, seen := range t.tuples() {

@@ -16,10 +16,11 @@ const (
 	connectEvery = 100 * time.Millisecond
 )
 
-// The first VIP is for TCP, the second for UDP, so that each has its own holder.
+// The first VIP is for TCP, the second for UDP, so that each has its own holder. Pings use a pool.
 var (
-	tcpVIP = netip.MustParseAddr("192.0.2.10")
-	udpVIP = netip.MustParseAddr("192.0.2.11")
+	tcpVIP   = netip.MustParseAddr("192.0.2.10")
+	udpVIP   = netip.MustParseAddr("192.0.2.11")
+	pingPool = []netip.Addr{netip.MustParseAddr("192.0.2.12"), netip.MustParseAddr("192.0.2.13"), netip.MustParseAddr("192.0.2.14"), netip.MustParseAddr("192.0.2.15")}
 )
 
 func selected(j int) string   { return fmt.Sprintf("pod-%d-1", j) }

@@ -42,10 +42,10 @@ destinations:
   ports: [{protocol: UDP, port: %d}]
 %s`, udpVIP, lab.PartnerAddr, lab.UDPPort, more)),
 		w.Manifests.WriteRoute("ping", fmt.Sprintf(`
-vip: %s
+vips: [%s, %s, %s, %s]
 namespaceSelector: {}
 destinations: [{cidr: %s/32}]
-`, udpVIP, lab.PartnerAddr)))
+`, pingPool[0], pingPool[1], pingPool[2], pingPool[3], lab.PartnerAddr)))
 }
 
 // world is a lab with everything running, traffic from every node, and somebody who
@@ -58,7 +58,7 @@ type world struct {
 }
 
 func build(ctx context.Context, o lab.Options) (_ *world, err error) {
-	o.VIPs, o.Nodes = []netip.Addr{tcpVIP, udpVIP}, len(Roles)
+	o.VIPs, o.Nodes, o.Spread = append([]netip.Addr{tcpVIP, udpVIP}, pingPool...), len(Roles), spreadDelay
 	l, err := lab.Up(o)
 	if err != nil {
 		return nil, err
