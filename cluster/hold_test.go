@@ -23,7 +23,10 @@ func TestNewHold(t *testing.T) {
 		return out
 	}
 	view := func(podCIDRs ...string) Snapshot {
-		return Snapshot{Routes: []Route{{Name: "r", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}}, Nodes: []Node{{Name: "n2", PodCIDRs: ranges("10.244.2.0/24")}, {Name: "n1", PodCIDRs: ranges(podCIDRs...)}}}
+		return Snapshot{
+			Routes: []Route{{Name: "r", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}},
+			Nodes:  []Node{{Name: "n2", PodCIDRs: ranges("10.244.2.0/24")}, {Name: "n1", PodCIDRs: ranges(podCIDRs...)}},
+		}
 	}
 	open := view()
 	open.Routes[0].FailOpen = true

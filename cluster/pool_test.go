@@ -43,10 +43,10 @@ func TestAddingAVIPMovesOnlyThePodsThatGoToIt(t *testing.T) {
 
 // Partners may know a pod by its VIP, so an upgrade must not change the choice.
 func TestTheChoiceOfAVIPNeverChanges(t *testing.T) {
-	var got []byte
+	var got []int
 	for _, first := range []string{"192.0.2.0", "2001:db8:2::"} {
 		for i := range 6 {
-			got = append(got, poolOf(first, 16).VIPOf("shop", fmt.Sprint("web-", i)).As16()[15])
+			got = append(got, int(poolOf(first, 16).VIPOf("shop", fmt.Sprint("web-", i)).As16()[15]))
 		}
 	}
 	if want := "[11 12 14 9 14 11 15 4 7 5 7 6]"; fmt.Sprint(got) != want {
@@ -75,7 +75,7 @@ func TestANodeClassifiesAPodByItsOwnVIP(t *testing.T) {
 }
 
 func TestAnUnknownVIPOfAPoolComesWithTheFreeOnes(t *testing.T) {
-	known := append(poolOf("192.0.2.16", 3).VIPs, addr("2001:db8:2::10"))
+	known := slices.Concat(poolOf("192.0.2.16", 3).VIPs, poolOf("2001:db8:2::10", 1).VIPs)
 	_, found := Build(Snapshot{Routes: []Route{{Name: "crawler", VIPs: []netip.Addr{known[0], addr("192.0.2.30")}}}}, known)
 	wantProblems(t, found, "EgressRoute crawler: spec.vips: no gateway holds 192.0.2.30, so the traffic of the pods that use it is dropped: "+
 		"start the gateways with --vip 192.0.2.30, or correct spec.vips (free VIPs: 192.0.2.17, 192.0.2.18)")

@@ -74,9 +74,10 @@ func (m *Machine) noteLoss(now time.Duration) {
 	if m.cfg.SpreadDelay == 0 {
 		return
 	}
-	losses := slices.DeleteFunc(m.unrest.losses, func(at time.Duration) bool { return now-at >= lossMemory*m.cfg.SpreadDelay })
-	if n := len(losses); n > 0 && now-losses[n-1] < pauseTurns*m.cfg.SpreadTurn() {
-		losses = losses[:n-1]
+	u := &m.unrest
+	u.losses = slices.DeleteFunc(u.losses, func(at time.Duration) bool { return now-at >= lossMemory*m.cfg.SpreadDelay })
+	if n := len(u.losses); n > 0 && now-u.losses[n-1] < pauseTurns*m.cfg.SpreadTurn() {
+		u.losses = u.losses[:n-1]
 	}
-	m.unrest.losses = append(losses, now)
+	u.losses = append(u.losses, now)
 }
