@@ -18,7 +18,7 @@ func (s Set) ipset(exists bool, want []Address) string {
 	// Reuse a set that an interrupted restore left behind.
 	fmt.Fprintf(&b, "create %s %s comment -exist\nflush %s\n", next, s.kernelType(), next)
 	for _, a := range want {
-		fmt.Fprintf(&b, "add %s %s comment %q\n", next, a.Addr, s.comment(a))
+		fmt.Fprintf(&b, "add %s %s comment %q\n", next, a.Addr, s.Comment(a))
 	}
 	fmt.Fprintf(&b, "swap %s %s\ndestroy %s\n", next, name, next)
 	return b.String()

@@ -117,7 +117,7 @@ func (s Set) Compare(f Found, want []Address, adopt bool) (Change, error) {
 		if !has {
 			c.Added = append(c.Added, a.Addr)
 		}
-		c.Needed = c.Needed || !has || comment != s.comment(a)
+		c.Needed = c.Needed || !has || comment != s.Comment(a)
 		delete(left, a.Addr)
 	}
 	for a := range left {
@@ -138,29 +138,9 @@ func (s Set) Restore(exists bool, want []Address) string {
 	return s.nft(exists, want)
 }
 
-// Program returns the command that reads the text from Restore.
-func (s Sets) Program() []string {
-	if s.Table == "" {
-		return []string{"ipset", "restore"}
-	}
-	return []string{"nft", "-f", "-"}
-}
-
-// Listing returns the command that prints the set.
-func (s Set) Listing() []string {
-	if s.Table == "" {
-		return []string{"ipset", "save", s.Full()}
-	}
-	return []string{"nft", "-j", "list", "set", s.Family, s.Table, s.Full()}
-}
-
-// Parse parses the output of the Listing command.
-func (s Set) Parse(text []byte) (Found, error) {
-	parse := parseNFT
-	if s.Table == "" {
-		parse = parseIPSet
-	}
-	found, err := parse(s, text)
+// ParseIPSet parses the output of `ipset save`.
+func (s Set) ParseIPSet(text []byte) (Found, error) {
+	found, err := parseIPSet(s, text)
 	if err != nil {
 		return Found{}, fmt.Errorf("read %s: %w", s, err)
 	}
@@ -179,8 +159,8 @@ func (s Set) kernelType() string {
 	return "ipv6_addr"
 }
 
-// comment returns an element's comment, which names the entries that have the address.
-func (s Set) comment(a Address) string {
+// Comment returns an element's comment, which names the entries that have the address.
+func (s Set) Comment(a Address) string {
 	text := strings.Join(a.Names, ",")
 	if s.Table == "" {
 		text = Mark + " " + text

@@ -88,11 +88,8 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// The texts are what nft 1.0.6 and ipset 7.17 printed.
+// The texts are what ipset 7.17 printed.
 func TestParseListings(t *testing.T) {
-	nft := func(set string) string {
-		return `{"nftables": [{"metainfo": {"version": "1.0.6"}}, {"set": {"family": "inet", "name": "partners4", "table": "filter", ` + set + `}}]}`
-	}
 	a, b := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11")
 	for _, c := range []struct {
 		name string
@@ -100,11 +97,6 @@ func TestParseListings(t *testing.T) {
 		text string
 		want Found
 	}{
-		{"nft", nft4, nft(`"type": "ipv4_addr", "handle": 1, "comment": "sallyport", "elem": [{"elem": {"val": "192.0.2.10", "comment": "payments"}}, "192.0.2.11"]`),
-			Found{true, "ipv4_addr", true, map[netip.Addr]string{a: "payments", b: ""}, nil}},
-		{"nft, ranges", nft4, nft(`"type": "ipv4_addr", "flags": ["interval"], "elem": ["192.0.2.10", {"prefix": {"addr": "10.0.0.0", "len": 8}}, {"range": ["192.0.2.1", "192.0.2.5"]}]`),
-			Found{true, "ipv4_addr", false, map[netip.Addr]string{a: ""}, []string{`{"prefix": {"addr": "10.0.0.0", "len": 8}}`, `{"range": ["192.0.2.1", "192.0.2.5"]}`}}},
-		{"nft, another type", nft4, nft(`"type": ["ipv4_addr", "inet_service"]`), Found{true, "[ipv4_addr inet_service]", false, map[netip.Addr]string{}, nil}},
 		{"ipset", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536 comment bucketsize 12 initval 0x55b66176\nadd partners4 192.0.2.10 comment \"sallyport payments\"\n",
 			Found{true, "hash:ip family inet", true, map[netip.Addr]string{a: "sallyport payments"}, nil}},
 		{"ipset, another's comment", ipset4, "create partners4 hash:ip family inet hashsize 1024 maxelem 65536 comment\n" +
@@ -117,7 +109,7 @@ func TestParseListings(t *testing.T) {
 		{"ipset, of ports", ipset4, "create partners4 bitmap:port range 0-1024\n", Found{true, "bitmap:port", false, map[netip.Addr]string{}, nil}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := c.set.Parse([]byte(c.text))
+			got, err := c.set.ParseIPSet([]byte(c.text))
 			says(t, err)
 			if !reflect.DeepEqual(got, c.want) {
 				t.Errorf("%+v, want %+v", got, c.want)
@@ -127,20 +119,17 @@ func TestParseListings(t *testing.T) {
 	for _, c := range []struct {
 		set  Set
 		text string
-	}{{nft4, ""}, {nft4, "{}"}, {nft4, `{"nftables":[{"set":{"name":"other4"}}]}`}, {ipset4, ""}, {ipset4, "create other4 hash:ip family inet\n"}, {ipset4, "add partners4 192.0.2.1\n"}} {
-		_, err := c.set.Parse([]byte(c.text))
+	}{{ipset4, ""}, {ipset4, "create other4 hash:ip family inet\n"}, {ipset4, "add partners4 192.0.2.1\n"}} {
+		_, err := c.set.ParseIPSet([]byte(c.text))
 		says(t, err, "partners4")
 	}
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add(`{"nftables": [{"set": {"name": "partners4", "type": "ipv4_addr", "elem": ["192.0.2.11", {"elem": {"val": "::1"}}]}}]}`)
 	f.Add("create partners4 hash:ip family inet comment\nadd partners4 192.0.2.10 comment \"sallyport payments\"\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, s := range []Set{nft4, ipset4} {
-			if found, err := s.Parse([]byte(text)); found.Exists != (err == nil) {
-				t.Errorf("%+v with %v", found, err)
-			}
+		if found, err := ipset4.ParseIPSet([]byte(text)); found.Exists != (err == nil) {
+			t.Errorf("%+v with %v", found, err)
 		}
 	})
 }

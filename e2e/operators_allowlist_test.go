@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -115,18 +116,15 @@ func (s *syncs) hold(want ...string) {
 	for kind, sets := range s.kinds {
 		s.await(func() error {
 			set := allowlist.Set{Sets: sets, Version: 4}
-			out, err := s.Exec(lab.PartnerHost, set.Listing()[0], set.Listing()[1:]...)
+			list := []string{"ipset", "save", set.Full()}
+			if sets.Table != "" {
+				list = []string{"nft", "list", "set", sets.Family, sets.Table, set.Full()}
+			}
+			out, err := s.Exec(lab.PartnerHost, list[0], list[1:]...)
 			if err != nil {
 				return err
 			}
-			found, err := set.Parse([]byte(out))
-			if err != nil {
-				return err
-			}
-			var got []string
-			for a := range found.Addresses {
-				got = append(got, a.String())
-			}
+			got := regexp.MustCompile(`\d+(\.\d+){3}`).FindAllString(out, -1)
 			if slices.Sort(got); !slices.Equal(got, want) {
 				return fmt.Errorf("%s holds %v, want %v", kind, got, want)
 			}

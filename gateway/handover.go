@@ -122,7 +122,7 @@ func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (hos
 	}
 }
 
-// putUpRelay runs an external program, at ordinary priority so that it does not delay packets in flight.
+// putUpRelay runs at ordinary priority, so that its transaction does not delay packets in flight.
 func (r *Replica) putUpRelay(ctx context.Context, addr netip.Addr) (err error) {
 	priority.Ordinary(func() { err = r.relay.Up(ctx, addr, r.otherGatewayAddrs()) })
 	return err

@@ -26,7 +26,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	var err error
 	priority.Ordinary(func() { err = r.fence.Install(ctx, all, r.lease) })
 	if err != nil {
-		return err
+		return r.filter.Explain(ctx, err)
 	}
 	stale, err := r.host.Reap(all)
 	if err != nil {
@@ -65,6 +65,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { return r.keeper.run(after) })
 	g.Go(func() error { return r.announcer.Follow(after) })
+	g.Go(func() error { return r.fence.Follow(after, r.log) })
 	g.Go(func() error {
 		return r.host.WatchGone(after, vip.Addrs(r.watch.holdable()), r.log, r.keeper.reclaimMissing)
 	})
@@ -140,8 +141,8 @@ func (r *Replica) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// guard extends the fence to the announcements on an interface. That runs an external program, which at the election's
-// priority would take the processor from packets for tens of milliseconds.
+// guard extends the fence to the announcements on an interface. It runs at ordinary priority, so that the
+// transaction does not take the CPU from packets.
 func (r *Replica) guard(ctx context.Context, iface string) (err error) {
 	priority.Ordinary(func() { err = r.fence.Guard(ctx, iface) })
 	return err

@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -83,11 +85,23 @@ func (f *Filter) failClosed(ctx context.Context, table netfilter.Table, refusal 
 	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(refusal, nft.ErrNotPermitted) {
 		return refusal
 	}
+	refusal = f.Explain(ctx, refusal)
 	f.noFallback[table.IPv6] = false
 	if err := f.applier.Apply(ctx, steer.Fallback(table, f.wall.accepts.Tunnel.Device)); err != nil {
 		return fmt.Errorf("%w; selected pods may use the node's IP as their source: %w", refusal, err)
 	}
-	return fmt.Errorf("%w; selected pods' connections that are not steered yet are rejected; check that the kernel has nf_nat and nft_chain_nat for this address family", refusal)
+	return fmt.Errorf("%w; selected pods' connections that are not steered yet are rejected", refusal)
+}
+
+// Explain adds to an error of nftables the kernel options that are missing, if that may be its cause.
+func (f *Filter) Explain(ctx context.Context, err error) error {
+	if !wire.Unsupported(err) {
+		return err
+	}
+	if missing := f.Missing(ctx); len(missing) > 0 {
+		return fmt.Errorf("%w: the kernel lacks %s", err, strings.Join(missing, ", "))
+	}
+	return err
 }
 
 // removeFallback removes the table of failClosed, also that of an earlier process.

@@ -132,6 +132,7 @@ func (m Match) String() string {
 	add(m.OriginalDstSet != "", "originally to %s", m.OriginalDstSet)
 	add(m.NotSrcSocket != "", "from a socket not in %s", m.NotSrcSocket)
 	add(m.DstLocal, "to this host")
+	add(m.Percent != 0, "%d%% at random", m.Percent)
 	add(len(m.Protocol) > 0, "%s", strings.Join(m.Protocol, "|"))
 	add(m.SrcPorts != Ports{}, "source port %s", m.SrcPorts)
 	add(m.SrcPortIn != nil, "source port in %v", m.SrcPortIn)

@@ -112,7 +112,7 @@ type Match struct {
 	SrcSet    string
 	NotSrcSet string // source is not in the set
 	DstSet    string
-	DstLocal  bool // destination is an address of this host (fib type local)
+	DstLocal  bool // destination is an address of this host
 	// OriginalDstSet matches connections whose destination before DNAT is in the set.
 	OriginalDstSet string
 	// NotSrcSocket matches packets whose source address, protocol and source port are not in the SocketSet. It needs
@@ -124,6 +124,8 @@ type Match struct {
 	Protocol Protocols
 	SrcPorts Ports  // needs Protocol
 	DstPort  uint16 // needs Protocol
+	// Percent matches that share of the packets, at random. 0 matches all.
+	Percent uint8
 	// Ping matches an ICMP echo: Original is the request, Reply the reply.
 	Ping Direction
 	// Asks matches the name in the question of a DNS message over UDP.
@@ -176,6 +178,9 @@ type Queue struct {
 // Protocols is a choice of transport protocols by their IANA names in lower case:
 // one of "tcp", "udp", "sctp", "icmp", "icmpv6".
 type Protocols []string
+
+// ProtocolNumbers has the IANA number of each name in Protocols.
+var ProtocolNumbers = map[string]uint8{"icmp": 1, "tcp": 6, "udp": 17, "icmpv6": 58, "sctp": 132}
 
 // ICMP returns the ICMP protocol of an address family. In IPv6 it also carries neighbour discovery.
 func ICMP(v6 bool) Protocols {

@@ -75,6 +75,14 @@ func (t Table) Validate() error {
 			if len(r.Match.Protocol) == 0 && (r.Match.DstPort != 0 || r.Match.SrcPorts != Ports{} || r.Match.SrcPortIn != nil || r.Match.NotSrcSocket != "") {
 				bad("%s: a port needs a protocol", at)
 			}
+			if r.Match.Percent > 99 {
+				bad("%s: %d%% is no share from 1%% to 99%%", at, r.Match.Percent)
+			}
+			for _, p := range r.Match.Protocol {
+				if ProtocolNumbers[p] == 0 {
+					bad("%s: there is no protocol %s", at, p)
+				}
+			}
 			for _, to := range chainsOf(r.Action) {
 				if !regular[to] {
 					bad("%s: there is no regular chain %s to go to", at, to)

@@ -21,15 +21,10 @@ type Sets struct {
 
 // NewSets returns the Firewall for sets. adopt allows it to take over sets that are not ours.
 func NewSets(sets allowlist.Sets, adopt bool) (*Sets, error) {
-	if program := sets.Program()[0]; !installed(program) {
-		return nil, fmt.Errorf("%s is not installed on this host: install the package of that name", program)
+	if _, err := exec.LookPath("ipset"); err != nil && sets.Table == "" {
+		return nil, errors.New("ipset is not installed on this host: install the package of that name")
 	}
 	return &Sets{sets, adopt}, nil
-}
-
-func installed(program string) bool {
-	_, err := exec.LookPath(program)
-	return err == nil
 }
 
 // Apply makes each set equal to the addresses of its IP version, atomically. An error in one set does not keep the
@@ -48,7 +43,10 @@ func (f *Sets) Apply(ctx context.Context, all []allowlist.Address) (added, remov
 }
 
 func (f *Sets) apply(ctx context.Context, s allowlist.Set, want []allowlist.Address) (allowlist.Change, error) {
-	found, err := readSet(ctx, s)
+	if s.Table != "" {
+		return f.applyNFT(s, want)
+	}
+	found, err := readIPSet(ctx, s)
 	if err != nil {
 		return allowlist.Change{}, err
 	}
@@ -56,18 +54,18 @@ func (f *Sets) apply(ctx context.Context, s allowlist.Set, want []allowlist.Addr
 	if err != nil || !c.Needed {
 		return c, err
 	}
-	if _, err := run(ctx, s.Program(), s.Restore(found.Exists, want)); err != nil {
+	if _, err := run(ctx, []string{"ipset", "restore"}, s.Restore(found.Exists, want)); err != nil {
 		return allowlist.Change{}, fmt.Errorf("change %s: %w", s, err)
 	}
 	return c, nil
 }
 
-func readSet(ctx context.Context, s allowlist.Set) (allowlist.Found, error) {
-	out, err := run(ctx, s.Listing(), "")
+func readIPSet(ctx context.Context, s allowlist.Set) (allowlist.Found, error) {
+	out, err := run(ctx, []string{"ipset", "save", s.Full()}, "")
 	switch {
 	case err == nil:
-		return s.Parse(out)
-	case strings.Contains(err.Error(), "No such file or directory"), strings.Contains(err.Error(), "does not exist"):
+		return s.ParseIPSet(out)
+	case strings.Contains(err.Error(), "does not exist"):
 		return allowlist.Found{}, nil
 	}
 	return allowlist.Found{}, fmt.Errorf("look at %s: %w", s, err)

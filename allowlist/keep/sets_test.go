@@ -144,6 +144,25 @@ func TestASetOfAnotherTypeIsNamed(t *testing.T) {
 	})
 }
 
+func TestASetOfRangesIsAdopted(t *testing.T) {
+	netns.Test(t)
+	sh(t, "nft 'table inet filter { set partners4 { type ipv4_addr; flags interval; elements = { 10.0.0.0/8, 192.0.2.10, 192.0.2.20-192.0.2.21 }; }; }'")
+	f, err := keep.NewSets(kinds["nft"].sets, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := admit("192.0.2.10", "192.0.2.11", "192.0.2.20")
+	for _, wantAdded := range []string{"[192.0.2.11 192.0.2.20]", "[]"} {
+		if added, removed, err := f.Apply(t.Context(), want); err != nil || fmt.Sprint(added) != wantAdded || len(removed) > 0 {
+			t.Fatalf("added %v, removed %v, %v", added, removed, err)
+		}
+	}
+	got := strings.Join(strings.Fields(sh(t, "nft list set inet filter partners4")), " ")
+	if !strings.Contains(got, `{ 192.0.2.10 comment "payments", 192.0.2.11 comment "payments", 192.0.2.20 comment "payments" }`) {
+		t.Error(got)
+	}
+}
+
 // A restore that ended in its middle leaves the set that was to be swapped in.
 func TestALeftoverOfIPSetIsUsed(t *testing.T) {
 	netns.Test(t)
@@ -170,16 +189,16 @@ func TestThePrintedTextsAreTaken(t *testing.T) {
 		{Name: "payments", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("2001:db8::1")}},
 	}}
 	for format, show := range map[string]string{allowlist.NFT: "nft list ruleset", allowlist.IPSet: "ipset list"} {
-		sets := allowlist.DefaultNFT
+		program := "nft -f -"
 		if format == allowlist.IPSet {
-			sets = allowlist.DefaultIPSet
+			program = "ipset restore"
 		}
 		for range 2 { // twice is once
 			text, err := allowlist.Print(l, format, allowlist.Sets{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			cmd := exec.Command(sets.Program()[0], sets.Program()[1:]...)
+			cmd := exec.Command("sh", "-c", program)
 			cmd.Stdin = strings.NewReader(string(text))
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip/fence"
@@ -86,6 +87,9 @@ Stop the agent and the gateway first, or they will restore everything.`,
 }
 
 func cleanVIPs(log *slog.Logger) error {
+	if _, err := nft.Generation(); errors.Is(err, wire.ErrNoNFTables) {
+		return nil // no VIP is added without a fence
+	}
 	h, err := layer2.Open()
 	if err != nil {
 		return err
@@ -102,8 +106,15 @@ func cleanVIPs(log *slog.Logger) error {
 	}
 	defer r.Stop()
 	// The addresses go before the fence: without it, this host would answer for them.
-	_, err = h.Reap(nil)
-	return errors.Join(err, f.Remove(), r.Remove())
+	// Before Linux 5.18 an address does not show who added it, and only the fence knows the VIPs.
+	vips, err := f.Addrs()
+	if err == nil {
+		_, err = h.Reap(vips)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; the fence stays", err)
+	}
+	return errors.Join(f.Remove(), r.Remove())
 }
 
 // forget deletes the conntrack entries whose mark matches one of the ip rules.
@@ -120,9 +131,7 @@ func forget(marked []tunnel.Rule) error {
 func cleanNFT(ctx context.Context, log *slog.Logger) error {
 	a, err := nft.New(log)
 	if err != nil {
-		// We cannot have made any rules here: making them needs the same nft program.
-		log.Warn("nftables is unavailable, skipping its rules", "error", err)
-		return nil
+		return err
 	}
-	return a.Cleanup(ctx)
+	return a.Cleanup(ctx, fence.TableName) // the fence goes only with its VIPs
 }

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // Gateways of different releases must map a client to the same endpoint, so these two constants and the hash in ringOf
@@ -25,7 +25,7 @@ const (
 // affinity adds the chains and sets of a spread's ports with affinity. Each endpoint has a set of its clients, which is
 // deleted with the endpoint. A client that is in no set gets its endpoint from a hash ring.
 func (w *wanted) affinity(s netfilter.Spread) {
-	var ports []string
+	ports, client := map[string]string{}, w.family.Src()
 	for _, p := range s.Ports {
 		if !w.ours(p.Addr) || p.Affinity == 0 || len(p.By) == 0 {
 			continue
@@ -33,27 +33,26 @@ func (w *wanted) affinity(s netfilter.Spread) {
 		port := wantedChain{name: digestName("affinity", s.Name, p.Addr, p.Protocol, p.Port)}
 		chains := make([]string, len(p.By))
 		for i, to := range p.By {
-			set := digestName("clients", s.Name, p.Addr, p.Group, to.Addr())
-			w.sets[set], chains[i] = wantedSet{kind: clients}, digestName("endpoint", port.name, to)
-			port.lines = append(port.lines, newLine(fmt.Sprintf("%s saddr @%s goto %s", w.family, set, chains[i]), ""))
+			set := w.set(digestName("clients", s.Name, p.Addr, p.Group, to.Addr()), clients)
+			w.sets[set.Name], chains[i] = wantedSet{kind: clients}, digestName("endpoint", port.name, to)
+			port.lines = append(port.lines, w.line("send known clients to "+to.String(), "", set.Has(client), wire.Goto(chains[i])))
 			w.chains = append(w.chains, wantedChain{name: chains[i], lines: []line{
 				// A rule of its own: if the set is full, the update fails and ends its rule.
-				newLine(fmt.Sprintf("update @%s { %s saddr timeout %ds }", set, w.family, int(p.Affinity.Seconds())), p.Group),
-				newLine(fmt.Sprintf("meta l4proto %d dnat to %s", p.Protocol, to), ""),
+				w.line("remember the client", p.Group, set.Update(client, p.Affinity)),
+				w.line("DNAT to "+to.String(), "", wire.Protocol.Is(wire.Byte(p.Protocol)), w.family.DNAT(to)),
 			}})
 		}
-		var arcs []string
+		arcs := map[uint32]string{}
 		for _, a := range ringOf(p.By) {
-			arcs = append(arcs, fmt.Sprintf("%d-%d : goto %s", a.first, a.last, chains[a.endpoint]))
+			arcs[uint32(a.first)] = chains[a.endpoint]
 		}
-		ring := fmt.Sprintf("jhash %s saddr mod %d seed %#x vmap { %s }", w.family, shares, ringSeed, strings.Join(arcs, ", "))
-		port.lines = append(port.lines, newLine(ring, "a client without session affinity yet"))
+		port.lines = append(port.lines, w.line("", "a client without session affinity yet", wire.GotoByRange(arcs, shares, client.Hash(shares, ringSeed))))
 		w.chains = append(w.chains, port)
-		ports = append(ports, fmt.Sprintf("%s . %d . %d : goto %s", p.Addr, p.Protocol, p.Port, port.name))
+		ports[rawPorts(p.Addr, p.Protocol, p.Port)] = port.name
 	}
 	entry := wantedChain{name: affinityChain(s.Name)}
 	if len(ports) > 0 {
-		entry.lines = []line{newLine(fmt.Sprintf("%s daddr . meta l4proto . th dport vmap { %s }", w.family, strings.Join(ports, ", ")), "")}
+		entry.lines = []line{w.line("choose a port with session affinity", "", wire.GotoBy(ports, w.family.Dst(), wire.Protocol, wire.DstPort))}
 	}
 	w.chains = append(w.chains, entry)
 }

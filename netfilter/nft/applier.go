@@ -1,7 +1,7 @@
 // Package nft makes the kernel's nftables equal to a netfilter.Table. It reads the table over netlink, keeps that copy
-// current from the kernel's events, and applies the difference in one transaction: over netlink if only a few elements
-// change, otherwise by running nft. It compares with the kernel, not with what it last wrote, so the next Apply repairs
-// whatever others do to our tables, and an Apply with nothing to do writes nothing.
+// current from the kernel's events, and applies the difference in one transaction. It compares with the kernel, not
+// with what it last wrote, so the next Apply repairs whatever others do to our tables, and an Apply with nothing to do
+// writes nothing.
 package nft
 
 import (
@@ -9,43 +9,40 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
 
-	"sigs.k8s.io/knftables"
+	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // Applier applies tables in the network namespace of the calling thread.
 type Applier struct {
 	log *slog.Logger
-	nft knftables.Interface
 	mu  sync.Mutex // one transaction at a time: two would undo each other
 
-	mirrors map[string]*mirror // by table and family
+	mirrors map[wire.Table]*mirror
 	cache   *flattenCache
-	owners  map[string]*owner // by table and family; nil if tables get no owner
+	owning  bool // tables get this process as their owner
+	commit  func(*wire.Conn, *wire.Transaction) error
 }
 
-// New checks that nft is there and that the kernel takes rules from it.
+// New checks that this process may use nftables. A kernel without nftables is no error yet: Apply fails on it.
 func New(log *slog.Logger) (*Applier, error) {
-	run, err := knftables.New("", "", knftables.NoObjectCommentEmulation)
-	if err != nil {
-		return nil, fmt.Errorf("try nftables: %w", err)
+	if _, err := Generation(); errors.Is(err, unix.EPERM) {
+		return nil, fmt.Errorf("use nftables: %w: run as root, or with the capability NET_ADMIN", unix.EPERM)
 	}
-	return &Applier{log: log, nft: run, mirrors: map[string]*mirror{}, cache: newFlattenCache()}, nil
+	return &Applier{log: log, mirrors: map[wire.Table]*mirror{}, cache: newFlattenCache(), commit: (*wire.Conn).Commit}, nil
 }
 
 // Apply makes the kernel's table equal to t. Counters go on counting.
-func (a *Applier) Apply(ctx context.Context, t netfilter.Table) error {
+func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	f := ipv4
-	if t.IPv6 {
-		f = ipv6
-	}
 	var want *wanted
 	var invalid error
 	compiled := make(chan struct{})
@@ -54,126 +51,138 @@ func (a *Applier) Apply(ctx context.Context, t netfilter.Table) error {
 		want, invalid = compileWith(t, a.cache)
 		close(compiled)
 	}()
-	var refused error
-	mirror := a.mirror(f, t.Name)
-	load := mirror.current
+	m := a.mirror(wire.Table{Family: wire.IP(t.IPv6), Name: t.Name})
+	have, err := m.current()
+	if <-compiled; invalid != nil {
+		return invalid
+	}
 	// Another program may change the table between our read and our write. The kernel then refuses the whole
 	// transaction, and a fresh read shows what is left to do.
-	for range 3 {
-		have, err := load()
-		<-compiled
-		if err := errors.Join(invalid, err); err != nil {
-			return err
-		}
-		want.number(have)
-		if have, refused = a.makeOwnable(ctx, t, mirror, want, have); refused != nil {
-			load = mirror.read
-			continue
-		}
-		d := difference(a.nft.NewTransaction(), want, have)
-		if d.tx.NumOperations() == 0 {
-			mirror.appliedUpTo = mirror.generation
-			a.own(mirror)
-			return nil
-		}
-		if d.rebuilt { // a rebuild keeps the counters' values, which the mirror does not follow
-			if have, err = mirror.read(); err != nil {
-				return err
-			}
-			want.number(have)
-			d = difference(a.nft.NewTransaction(), want, have)
-		}
-		a.disown(mirror)
-		if d.small() {
-			refused = d.send(f, t.Name)
-		} else {
-			refused = a.nft.Run(ctx, d.tx)
-		}
-		if refused == nil {
-			mirror.noteApplied()
-			a.log.Info("rules changed", "table", t.Name, "family", f.String(), "rebuilt", d.rebuilt,
-				"chains", d.chains, "elements_added", d.added, "elements_removed", d.removed)
-			a.own(mirror)
-			return nil
-		}
-		if ctx.Err() != nil {
+	for attempt := 1; err == nil; attempt++ {
+		if err = a.write(m, want, have); err == nil || attempt == 3 {
 			break
 		}
-		load = mirror.read
+		have, err = m.read()
 	}
-	a.own(mirror)
-	return fmt.Errorf("apply table %s %s: %w", f, t.Name, withOwnerHint(refused))
+	if err == nil {
+		a.own(m)
+		err = m.removeStandIn()
+	}
+	m.refused = err != nil
+	if err != nil {
+		return fmt.Errorf("apply table %s: %w", m.table, withOwnerHint(err))
+	}
+	return nil
 }
 
-func (a *Applier) mirror(f family, table string) *mirror {
-	name := f.String() + " " + table
-	if a.mirrors[name] == nil {
-		a.mirrors[name] = &mirror{family: f, table: table, bufferSize: eventBufferSize}
+// write brings the table from have to want.
+func (a *Applier) write(m *mirror, want *wanted, have *kernelTable) (err error) {
+	want.number(have)
+	flags := have.flags
+	if !have.exists || !want.fits(have) || a.owning && flags&wire.Persist == 0 {
+		flags = a.flagsOfNewTables(m.conn)
 	}
-	return a.mirrors[name]
+	var d *change
+	replace := have.exists && (!want.fits(have) || flags&^have.flags&wire.Persist != 0)
+	switch {
+	case replace:
+		d, err = a.replace(m, want, flags)
+	default:
+		if d = difference(m.table, want, have, flags); d.tx.Empty() {
+			m.checkedUpTo = m.generation
+			return nil
+		}
+		err = a.commit(m.conn, d.tx)
+	}
+	if err != nil {
+		return err
+	}
+	if replace || !have.exists {
+		m.owned = flags&wire.Owner != 0
+	}
+	m.checkedUpTo = m.generation
+	a.log.Info("rules changed", "table", m.table.Name, "family", m.table.Family.String(), "rebuilt", replace,
+		"chains", d.chains, "elements_added", d.added, "elements_removed", d.removed)
+	return nil
+}
+
+func (a *Applier) mirror(t wire.Table) *mirror {
+	if a.mirrors[t] == nil {
+		a.mirrors[t] = &mirror{table: t, bufferSize: eventBufferSize}
+	}
+	return a.mirrors[t]
 }
 
 // Counters reads the counters of a table, of both families together. A table that
 // is not there has none.
 func (a *Applier) Counters(_ context.Context, table string) (map[string]netfilter.Counts, error) {
-	sum := map[string]netfilter.Counts{}
-	for _, f := range []family{ipv4, ipv6} {
-		counters, err := readCounters(f, table)
-		if err != nil {
-			return nil, fmt.Errorf("read the counters of table %s %s: %w", f, table, err)
+	return connected(func(c *wire.Conn) (map[string]netfilter.Counts, error) {
+		sum := map[string]netfilter.Counts{}
+		for _, t := range []wire.Table{{Family: ipv4, Name: table}, {Family: ipv6, Name: table}} {
+			counters, err := c.Counters(t)
+			if err != nil {
+				return nil, fmt.Errorf("read the counters of table %s: %w", t, err)
+			}
+			for name, n := range counters {
+				name = modelName(name)
+				sum[name] = netfilter.Counts{Packets: sum[name].Packets + n.Packets, Bytes: sum[name].Bytes + n.Bytes}
+			}
 		}
-		for name, n := range counters {
-			name = modelName(name)
-			sum[name] = netfilter.Counts{Packets: sum[name].Packets + n.Packets, Bytes: sum[name].Bytes + n.Bytes}
-		}
-	}
-	return sum, nil
+		return sum, nil
+	})
 }
 
 // Remove takes a table of ours out of the kernel, in one address family.
-func (a *Applier) Remove(ctx context.Context, table string, v6 bool) error {
+func (a *Applier) Remove(_ context.Context, table string, v6 bool) error {
 	if !strings.HasPrefix(table, "sally") {
 		return fmt.Errorf("remove table %s: not a Sallyport table", table)
 	}
-	f := ipv4
-	if v6 {
-		f = ipv6
-	}
-	return a.remove(ctx, func(name string) bool { return name == table }, f)
+	return a.remove(func(name string) bool { return name == table || name == table+standInSuffix }, wire.IP(v6))
 }
 
-// Cleanup takes every table of ours out of the kernel, whatever version made it.
-func (a *Applier) Cleanup(ctx context.Context) error {
-	return a.remove(ctx, func(name string) bool { return strings.HasPrefix(name, "sally_") }, ipv4, ipv6, arp)
+// Cleanup takes every table of ours out of the kernel, whatever version made it, except those that are named.
+func (a *Applier) Cleanup(_ context.Context, except ...string) error {
+	return a.remove(func(name string) bool { return strings.HasPrefix(name, "sally_") && !slices.Contains(except, name) }, ipv4, ipv6, wire.ARP, wire.Netdev)
 }
 
-func (a *Applier) remove(ctx context.Context, which func(string) bool, families ...family) error {
+func (a *Applier) remove(which func(string) bool, families ...family) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var errs []error
-	for _, f := range families {
-		tables, err := listTables(f)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("list the tables of family %s: %w", f, err))
-			continue
-		}
-		var names []string
-		for name := range tables {
-			if which(name) {
-				names = append(names, name)
+	_, err := connected(func(c *wire.Conn) (none struct{}, err error) {
+		var errs []error
+		for _, f := range families {
+			tables, err := c.Tables(f)
+			if err != nil {
+				errs = append(errs, fmt.Errorf("list the tables of family %s: %w", f, err))
+			}
+			for _, name := range slices.Sorted(maps.Keys(tables)) {
+				if which(name) {
+					errs = append(errs, a.removeTable(c, wire.Table{Family: f, Name: name}))
+				}
 			}
 		}
-		slices.Sort(names)
-		for _, name := range names {
-			a.disown(&mirror{family: f, table: name})
-			tx := a.nft.NewTransaction()
-			tx.Delete(&knftables.Table{Family: knftables.Family(f.String()), Name: name})
-			if err := a.nft.Run(ctx, tx); err != nil && !knftables.IsNotFound(err) {
-				errs = append(errs, fmt.Errorf("delete table %s %s: %w", f, name, withOwnerHint(err)))
-				continue
-			}
-			a.log.Info("rules removed", "table", name, "family", f.String())
-		}
+		return none, errors.Join(errs...)
+	})
+	if errors.Is(err, wire.ErrNoNFTables) {
+		return nil
 	}
-	return errors.Join(errs...)
+	return err
+}
+
+func (a *Applier) removeTable(c *wire.Conn, t wire.Table) error {
+	m := a.mirrors[t]
+	if m != nil {
+		if err := m.connect(); err != nil {
+			return err
+		}
+		c = m.conn // it may own the table
+	}
+	if err := c.DeleteTable(t); err != nil {
+		return withOwnerHint(err)
+	}
+	if m != nil {
+		m.owned = false
+	}
+	a.log.Info("rules removed", "table", t.Name, "family", t.Family.String())
+	return nil
 }

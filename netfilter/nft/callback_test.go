@@ -161,8 +161,8 @@ func TestAffinity(t *testing.T) {
 		t.Errorf("with more endpoints the clients reach %v, before %v", kept, moved)
 	}
 	l.run(l.router, "nft", "flush", "chain", "ip", tableName, "_answer")
-	if repaired := reached(time.Hour, 0, 1, 2); !slices.Equal(repaired, hashed) { // the repair rebuilds the table
-		t.Errorf("after a repair the clients reach %v, want %v", repaired, hashed)
+	if repaired := reached(time.Hour, 0, 1, 2); !slices.Equal(repaired, moved) {
+		t.Errorf("after a repair the clients reach %v, want %v", repaired, moved)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // entry is an element of a classifier's maps, without the class number that begins its key.
@@ -52,7 +53,7 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (com
 	}
 	data := func(value uint32) (string, error) {
 		if use.To == nil {
-			return rawNative(value), nil
+			return wire.Native(value), nil
 		}
 		if to, known := use.To[value]; known {
 			return objectName(to), nil
@@ -90,7 +91,7 @@ func (w *wanted) number(have *kernelTable) {
 		ids := numbers(c, have.elements[names[0]], have.elements[names[1]], have.elements[names[2]])
 		data, inOrder := make([]string, len(ids)), make([]int, 0, len(ids))
 		for i, id := range ids {
-			if data[i] = rawNative(id); id != 0 {
+			if data[i] = wire.Native(id); id != 0 {
 				inOrder = append(inOrder, i)
 			}
 		}
@@ -214,7 +215,7 @@ func numbersByFingerprint(ports, hosts elements) map[string]uint32 {
 	there := map[uint32]*class{}
 	collect := func(have elements, into func(*class) *[]entry) {
 		for _, e := range have {
-			id := be32(e.first[:4])
+			id := wire.Uint32(e.first[:4])
 			if there[id] == nil {
 				there[id] = &class{}
 			}

@@ -3,69 +3,55 @@ package nft
 import (
 	"maps"
 	"slices"
-	"strconv"
 
-	"sigs.k8s.io/knftables"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
-// change is a transaction and a summary of its contents.
+// change is a transaction for one table, and a summary of its contents.
 type change struct {
-	tx             *knftables.Transaction
-	rebuilt        bool
+	tx             *wire.Transaction
+	table          wire.Table
 	chains         int
 	added, removed int
-	edits          []edit // the transaction's changes of elements
 }
 
-// difference fills the transaction with the operations that turn have into w. If an existing object has another shape
-// (a chain at another hook, a set of another type), which only another program or another release can have caused, the
-// same transaction replaces the whole table. Counters keep their values.
-func difference(tx *knftables.Transaction, w *wanted, have *kernelTable) *change {
-	d := &change{tx: tx}
-	family := knftables.Family(w.family.String())
-	table := &knftables.Table{Family: family, Name: w.name}
-	if have.exists && !w.fits(have) {
-		d.rebuilt = true
-		tx.Delete(table)
-		have = &kernelTable{counters: have.counters}
-	}
-	counters := have.counters
+// difference returns the change that turns have into w. If the table has to be created, it gets the flags.
+func difference(t wire.Table, w *wanted, have *kernelTable, flags uint32) *change {
+	d := &change{tx: &wire.Transaction{}, table: t}
+	d.fill(w, have, flags)
+	return d
+}
+
+// fill adds the operations that turn have into w. If have does not exist, its counters are the values to start from.
+func (d *change) fill(w *wanted, have *kernelTable, flags uint32) {
+	tx, counters := d.tx, have.counters
 	if !have.exists {
-		tx.Add(table)
-	}
-	if !have.exists || have.empty {
+		tx.AddTable(d.table, flags)
 		counters = nil
 	}
 	kept := map[string]bool{}
 	for _, name := range w.counters {
 		kept[name] = true
-		if _, there := counters[name]; there {
-			continue
+		if _, there := counters[name]; !there {
+			tx.AddCounter(d.table, name, have.counters[name])
 		}
-		c := &knftables.Counter{Family: family, Table: w.name, Name: name}
-		if n, counted := have.counters[name]; counted {
-			c.Packets, c.Bytes = &n.Packets, &n.Bytes
-		}
-		tx.Add(c)
 	}
 	chains := map[string]bool{}
 	for _, c := range w.chains {
 		chains[c.name] = true
 		if _, there := have.chains[c.name]; !there {
-			tx.Add(declare(family, w.name, c))
+			tx.AddChain(d.table, c.name, c.shape.onWire())
 		}
 	}
-	names := slices.Sorted(maps.Keys(w.sets))
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(w.sets)) {
+		set := w.set(name, w.sets[name].kind)
 		if _, there := have.sets[name]; !there {
-			tx.Add(w.declareSet(family, name))
+			tx.AddSet(d.table, set)
 		}
-	}
-	for _, name := range names {
-		d.elements(w, family, name, have.elements[name])
+		d.elements(set, w.sets[name].elements, have.elements[name])
 	}
 	for _, c := range w.chains {
-		d.rules(family, w.name, c, have)
+		d.rules(c, have)
 	}
 	// Now delete what is no longer referenced: first the rules of stale chains, which refer to maps, then the maps,
 	// which refer to chains and counters.
@@ -73,115 +59,71 @@ func difference(tx *knftables.Transaction, w *wanted, have *kernelTable) *change
 	for _, name := range slices.Sorted(maps.Keys(have.chains)) {
 		if !chains[name] {
 			stale = append(stale, name)
-			tx.Flush(&knftables.Chain{Family: family, Table: w.name, Name: name})
+			tx.FlushChain(d.table, name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(have.sets)) {
 		if _, wanted := w.sets[name]; !wanted {
-			tx.Delete(&knftables.Set{Family: family, Table: w.name, Name: name})
+			tx.DeleteSet(d.table, name)
 		}
 	}
 	for _, name := range stale {
-		tx.Delete(&knftables.Chain{Family: family, Table: w.name, Name: name})
+		tx.DeleteChain(d.table, name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(counters)) {
 		if !kept[name] {
-			tx.Delete(&knftables.Counter{Family: family, Table: w.name, Name: name})
+			tx.DeleteCounter(d.table, name)
 		}
 	}
-	return d
 }
 
-// fits reports whether the kernel's table can be changed into the wanted one without a rebuild.
+// fits reports whether the kernel's table can be changed into the wanted one. It cannot if an object has another shape,
+// such as a chain at another hook, which only another program or another release can have caused.
 func (w *wanted) fits(have *kernelTable) bool {
-	if have.flags&^(tableOwner|tablePersist) != 0 {
+	if have.flags&^(wire.Owner|wire.Persist) != 0 {
 		return false // dormant
 	}
 	for _, c := range w.chains {
 		if shape, there := have.chains[c.name]; there && shape != c.shape {
 			return false
 		}
-		if _, there := have.sets[c.answers]; there && !c.isIn(have) {
-			return false
-		}
 	}
 	for name, set := range w.sets {
-		if shape, there := have.sets[name]; there && !shape.same(set.kind.shape(w.family)) {
+		if declared, there := have.sets[name]; there && !declared.Fits(w.set(name, set.kind)) {
 			return false
 		}
 	}
 	return true
 }
 
-var hookNames = []knftables.BaseChainHook{
-	knftables.PreroutingHook, knftables.InputHook, knftables.ForwardHook, knftables.OutputHook, knftables.PostroutingHook,
-}
-
-func declare(family knftables.Family, table string, c wantedChain) *knftables.Chain {
-	chain := &knftables.Chain{Family: family, Table: table, Name: c.name}
-	if c.shape.kind != "" {
-		chain.Type = knftables.PtrTo(knftables.BaseChainType(c.shape.kind))
-		chain.Hook = knftables.PtrTo(hookNames[c.shape.hook])
-		chain.Priority = knftables.PtrTo(knftables.BaseChainPriority(strconv.Itoa(int(c.shape.priority))))
-	}
-	return chain
-}
-
-func (w *wanted) declareSet(family knftables.Family, name string) knftables.Object {
-	k := w.sets[name].kind
-	if !k.isMap() {
-		set := &knftables.Set{Family: family, Table: w.name, Name: name, Type: k.declaration(w.family)}
-		if k == clients { // without a size, for which the kernel would allocate buckets at once: it then allows 65,535
-			set.Flags = []knftables.SetFlag{knftables.DynamicFlag, knftables.TimeoutFlag}
-		}
-		return set
-	}
-	m := &knftables.Map{Family: family, Table: w.name, Name: name}
-	if k == portAnswer {
-		m.TypeOf = k.declaration(w.family)
-	} else {
-		m.Type = k.declaration(w.family)
-	}
-	if k.isInterval() {
-		m.Flags = []knftables.SetFlag{knftables.IntervalFlag}
-	}
-	return m
-}
+// manyRanges is the number of ranges from which it may be faster to flush a map than to delete them.
+const manyRanges = 512
 
 // elements brings one set up to date. Removals come first: an interval that is to
 // be replaced overlaps the one replacing it, and a map's datum cannot be changed.
-func (d *change) elements(w *wanted, family knftables.Family, name string, have elements) {
-	set := w.sets[name]
-	if set.kind == clients {
+func (d *change) elements(set wire.Set, want, have elements) {
+	if set.Dynamic {
 		return
 	}
-	spelled := func(e element) *knftables.Element {
-		out := &knftables.Element{Family: family, Table: w.name, Key: []string{set.kind.text(w.family, e.key)}}
-		if set.kind.isMap() {
-			out.Map, out.Value = name, []string{set.kind.data(e.data)}
-		} else {
-			out.Set = name
-		}
-		return out
-	}
-	gone, added := set.elements.diff(have)
+	gone, added := want.diff(have)
 	// Deleting thousands of ranges one by one takes seconds. A flush costs about a quarter as much for each element.
-	if set.kind.isInterval() && len(gone) > max(maxNetlinkElements, len(have)/4) {
-		d.tx.Flush(&knftables.Map{Family: family, Table: w.name, Name: name})
+	if set.Interval && len(gone) > max(manyRanges, len(have)/4) {
+		d.tx.FlushSet(d.table, set.Name)
 		d.removed += len(have)
-		gone, added = nil, set.elements
+		gone, added = nil, want
 	}
-	for _, e := range gone {
-		d.tx.Delete(spelled(e))
-	}
-	for _, e := range added {
-		d.tx.Add(spelled(e))
-	}
-	if len(gone)+len(added) > 0 {
-		d.edits = append(d.edits, edit{set: name, kind: set.kind, gone: gone, added: added})
-	}
+	d.tx.DeleteElements(d.table, set, gone.onWire()...)
+	d.tx.AddElements(d.table, set, added.onWire()...)
 	d.removed += len(gone)
 	d.added += len(added)
+}
+
+func (e elements) onWire() []wire.Element {
+	list := make([]wire.Element, len(e))
+	for i, el := range e {
+		list[i] = wire.Element{Key: el.first, KeyEnd: el.last, Data: el.data}
+	}
+	return list
 }
 
 // isIn reports whether the kernel's chain has exactly these rules.
@@ -190,14 +132,14 @@ func (c wantedChain) isIn(have *kernelTable) bool {
 }
 
 // rules rewrites a chain unless it has exactly the wanted rules, in the wanted order.
-func (d *change) rules(family knftables.Family, table string, c wantedChain, have *kernelTable) {
+func (d *change) rules(c wantedChain, have *kernelTable) {
 	if c.isIn(have) {
 		return
 	}
 	d.chains++
 	// Also a chain that was empty: the host's other program may be filling the same table.
-	d.tx.Flush(&knftables.Chain{Family: family, Table: table, Name: c.name})
+	d.tx.FlushChain(d.table, c.name)
 	for _, l := range c.lines {
-		d.tx.Add(&knftables.Rule{Family: family, Table: table, Chain: c.name, Rule: l.text, Comment: knftables.PtrTo(l.comment)})
+		d.tx.AddRule(d.table, c.name, l.comment, l.statement)
 	}
 }

@@ -5,7 +5,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // Droppers names other programs' chains at the given hook that may drop packets: those with a drop policy, and those
@@ -27,12 +29,12 @@ func Droppers(at netfilter.Hook) ([]string, error) {
 // drops reports whether the rule drops or rejects: by a verdict, by nft's reject, or by iptables' REJECT target.
 func drops(expressions string) bool {
 	found := false
-	_ = each(expressions, func(_ uint16, element string) error {
+	_ = netlink.Attributes(expressions, func(_ uint16, element string) error {
 		name := ""
-		return each(element, func(kind uint16, value string) error {
+		return netlink.Attributes(element, func(kind uint16, value string) error {
 			switch kind {
 			case unix.NFTA_EXPR_NAME:
-				name = text(value)
+				name = wire.Text(value)
 				found = found || name == "reject"
 			case unix.NFTA_EXPR_DATA:
 				found = found || name == "target" && strings.Contains(value, "REJECT") || name == "immediate" && verdictOf(value) == verdictDrop
@@ -47,15 +49,15 @@ const verdictDrop = "\x00\x00\x00\x00" // NF_DROP
 
 // verdictOf returns the code of the verdict that an immediate expression loads, or "" if it loads something else.
 func verdictOf(immediate string) (code string) {
-	_ = each(immediate, func(kind uint16, value string) error {
+	_ = netlink.Attributes(immediate, func(kind uint16, value string) error {
 		if kind != unix.NFTA_IMMEDIATE_DATA {
 			return nil
 		}
-		return each(value, func(kind uint16, value string) error {
+		return netlink.Attributes(value, func(kind uint16, value string) error {
 			if kind != unix.NFTA_DATA_VERDICT {
 				return nil
 			}
-			return each(value, func(kind uint16, value string) error {
+			return netlink.Attributes(value, func(kind uint16, value string) error {
 				if kind == unix.NFTA_VERDICT_CODE {
 					code = value
 				}

@@ -2,25 +2,15 @@ package nft
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"strings"
 	"testing"
 
-	"sigs.k8s.io/knftables"
-
 	"github.com/sallyport/sallyport/internal/netns"
 	nf "github.com/sallyport/sallyport/netfilter"
 )
-
-// noProgram is an nft that cannot be run.
-type noProgram struct{ knftables.Interface }
-
-var errRun = errors.New("nft was run")
-
-func (noProgram) Run(context.Context, *knftables.Transaction) error { return errRun }
 
 // selections is a table with every kind of set that pods and routes change:
 // where vmap, its classifier leads to chains, else to marks.
@@ -82,40 +72,26 @@ func another(t *nf.Table, random *rand.Rand) {
 	}
 }
 
-// TestElementsGoWithoutTheProgram changes elements of every kind, many times, with no
-// nft to run, and then all at once with it: what the one wrote, the other must be able
-// to take away.
-func TestElementsGoWithoutTheProgram(t *testing.T) {
+// TestElementsOfEveryKindChange applies many changes in turn by two appliers: what one wrote, the other must find right.
+func TestElementsOfEveryKindChange(t *testing.T) {
 	for _, vmap := range []bool{true, false} {
 		t.Run(fmt.Sprintf("verdicts=%t", vmap), func(t *testing.T) {
 			netns.Test(t)
 			ctx, random := context.Background(), rand.New(rand.NewPCG(1, 2))
-			with, without := applier(t), applier(t)
-			without.nft = noProgram{without.nft}
+			writer, reader := applier(t), applier(t)
 			table := selections(vmap)
-			if err := with.Apply(ctx, table); err != nil {
-				t.Fatal(err)
-			}
 			for n := range 60 {
 				another(&table, random)
-				if err := without.Apply(ctx, table); err != nil {
+				if err := writer.Apply(ctx, table); err != nil {
 					t.Fatalf("change %d: %v", n, err)
 				}
 				before := now(t)
-				if err := with.Apply(ctx, table); err != nil || now(t) != before {
+				if err := reader.Apply(ctx, table); err != nil || now(t) != before {
 					t.Fatalf("change %d left something to do (%v):\n%s", n, err, nft(t, "list", "table", "ip", table.Name))
 				}
 			}
 			if text := nft(t, "list", "table", "ip", table.Name); !strings.Contains(text, "203.0.") || !strings.Contains(text, "10.244.0.") {
 				t.Errorf("nft does not list what was written:\n%s", text)
-			}
-			another(&table, random)
-			table.Chains[0].Rules = append(table.Chains[0].Rules, nf.Rule{Action: nf.Return{}})
-			if err := without.Apply(ctx, table); !errors.Is(err, errRun) {
-				t.Errorf("a change of rules without nft: %v", err)
-			}
-			if err := with.Apply(ctx, table); err != nil {
-				t.Errorf("nft cannot change what was written without it: %v", err)
 			}
 		})
 	}
@@ -126,7 +102,7 @@ func TestManyElementsAtOnce(t *testing.T) {
 	netns.Test(t)
 	ctx, a, table := context.Background(), applier(t), selections(true)
 	table.Classifiers[0].Classes = [][]nf.Target{{{CIDR: netip.MustParsePrefix("203.0.113.0/24"), Value: 1}}}
-	for _, pods := range []int{0, maxNetlinkElements / 2, maxNetlinkElements, 20 * maxNetlinkElements, 1} {
+	for _, pods := range []int{0, 256, 30000, 1} {
 		table.Classifiers[0].Sources = nil
 		for i := range pods {
 			source := nf.Source{Addr: netip.AddrFrom4([4]byte{10, 244, byte(i >> 8), byte(i)})}
@@ -135,7 +111,7 @@ func TestManyElementsAtOnce(t *testing.T) {
 		if err := a.Apply(ctx, table); err != nil {
 			t.Fatalf("%d pods: %v", pods, err)
 		}
-		have, _, err := read(ipv4, table.Name)
+		have, err := readTable(table.Name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"sigs.k8s.io/knftables"
-
 	"github.com/sallyport/sallyport/internal/netns"
+	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // What a kernel without it says is had from what no kernel has.
@@ -15,14 +15,20 @@ func TestMissingNamesWhatTheKernelHasNot(t *testing.T) {
 	netns.Test(t)
 	a := applier(t)
 	before := now(t)
-	missing, err := a.missing(t.Context(), slices.Concat(features, []feature{ruleFeature("translation in forward", knftables.NATType, knftables.ForwardHook, "accept")}))
-	if err != nil || !slices.Equal(missing, []string{"translation in forward"}) {
-		t.Errorf("%q, %v", missing, err)
+	for _, f := range []family{ipv4, ipv6} {
+		got, err := connected(func(c *wire.Conn) ([]string, error) {
+			return missing(c, f, append(features(f),
+				feature{option: "an unknown set", hook: nf.ForwardFilter, rule: wire.Set{Name: "unknown"}.Has(wire.Mark)},
+				feature{option: "more of it", basis: "an unknown set", hook: nf.ForwardFilter, rule: wire.Set{Name: "unknown"}.Has(wire.Mark)}))
+		})
+		if err != nil || !slices.Equal(got, []string{"an unknown set"}) {
+			t.Errorf("%s: %q, %v", f, got, err)
+		}
 	}
 	if missing, err := a.Missing(t.Context()); err != nil || len(missing) > 0 {
 		t.Errorf("%q, %v", missing, err)
 	}
-	if tables := nft(t, "list", "tables"); strings.Contains(tables, trialTable) || now(t) != before {
+	if tables := nft(t, "list", "tables"); strings.Contains(tables, trialTable(ipv4).Name) || now(t) != before {
 		t.Errorf("something was committed:\n%s", tables)
 	}
 }

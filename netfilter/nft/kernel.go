@@ -1,42 +1,26 @@
 package nft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/netfilter"
-)
-
-// family is the address family of a table, by the kernel's number.
-type family uint8
-
-const (
-	ipv4 family = unix.NFPROTO_IPV4
-	ipv6 family = unix.NFPROTO_IPV6
-	arp  family = unix.NFPROTO_ARP
-)
-
-func (f family) String() string { return map[family]string{ipv4: "ip", ipv6: "ip6", arp: "arp"}[f] }
-
-// Attributes of include/uapi/linux/netfilter/nf_tables.h that x/sys/unix lacks.
-const (
-	elemObjRef = 9
-	elemKeyEnd = 10
+	"github.com/sallyport/sallyport/internal/netlink"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // kernelTable is a table as the kernel has it.
 type kernelTable struct {
 	exists   bool
-	empty    bool // just created; counters has the values of the table that it replaces
 	flags    uint32
 	chains   map[string]chainShape
-	rules    map[string][]string // the comments of each chain's rules, in order
-	sets     map[string]setShape // sets and maps
+	rules    map[string][]string      // the comments of each chain's rules, in order
+	sets     map[string]wire.Declared // sets and maps
 	elements map[string]elements
-	counters map[string]netfilter.Counts
+	counters map[string]wire.Counts
 }
 
 // chainShape is what cannot be changed in a chain that exists.
@@ -47,12 +31,8 @@ type chainShape struct {
 	policy   uint32
 }
 
-// setShape is what cannot be changed in a set that exists.
-type setShape struct {
-	flags    uint32
-	keyLen   uint32
-	dataType uint32
-	object   uint32
+func (s chainShape) onWire() wire.Hook {
+	return wire.Hook{Type: s.kind, Number: s.hook, Priority: s.priority}
 }
 
 // maxReads bounds the attempts to read a table while the rules keep changing.
@@ -60,17 +40,17 @@ const maxReads = 20
 
 // read reads the whole table, and returns it with the generation of the ruleset. It starts again if the rules changed
 // meanwhile, because the kernel's dumps are only consistent within one generation.
-func read(f family, table string) (p *kernelTable, of uint32, err error) {
+func read(c *wire.Conn, t wire.Table) (p *kernelTable, of uint32, err error) {
 	for range maxReads {
-		before, err := Generation()
+		before, err := generation(c)
 		if err != nil {
 			return nil, 0, err
 		}
-		p, err := readOnce(f, table)
+		p, err := readOnce(c, t)
 		if err != nil && !errors.Is(err, nl.ErrDumpInterrupted) {
-			return nil, 0, fmt.Errorf("read table %s %s: %w", f, table, err)
+			return nil, 0, fmt.Errorf("read table %s: %w", t, err)
 		}
-		after, errAfter := Generation()
+		after, errAfter := generation(c)
 		if errAfter != nil {
 			return nil, 0, errAfter
 		}
@@ -78,14 +58,16 @@ func read(f family, table string) (p *kernelTable, of uint32, err error) {
 			return p, after, nil
 		}
 	}
-	return nil, 0, fmt.Errorf("read table %s %s: the ruleset kept changing", f, table)
+	return nil, 0, fmt.Errorf("read table %s: the ruleset kept changing", t)
 }
 
 // Generation returns a number that changes with every transaction of nftables, whoever makes it.
-func Generation() (id uint32, err error) {
-	err = request(unix.NFT_MSG_GETGEN, 0, 0, nil, func(kind uint16, value string) error {
+func Generation() (uint32, error) { return connected(generation) }
+
+func generation(c *wire.Conn) (id uint32, err error) {
+	err = c.Ask(wire.Query{Message: unix.NFT_MSG_GETGEN, One: true}, func(kind uint16, value string) error {
 		if kind == unix.NFTA_GEN_ID {
-			id = be32(value)
+			id = wire.Uint32(value)
 		}
 		return nil
 	}, func() {})
@@ -95,177 +77,92 @@ func Generation() (id uint32, err error) {
 	return id, nil
 }
 
-func readOnce(f family, table string) (*kernelTable, error) {
-	p := &kernelTable{
-		chains: map[string]chainShape{}, rules: map[string][]string{}, sets: map[string]setShape{},
-		elements: map[string]elements{}, counters: map[string]netfilter.Counts{},
-	}
-	tables, err := listTables(f)
+func readOnce(c *wire.Conn, t wire.Table) (*kernelTable, error) {
+	p := &kernelTable{rules: map[string][]string{}, elements: map[string]elements{}}
+	tables, err := c.Tables(t.Family)
 	if err != nil {
 		return nil, err
 	}
-	if p.flags, p.exists = tables[table]; !p.exists {
+	if p.flags, p.exists = tables[t.Name]; !p.exists {
 		return p, nil
 	}
-	if err := p.readChains(f, table); err != nil {
+	if p.chains, err = readChains(c, t); err != nil {
 		return nil, fmt.Errorf("chains: %w", err)
 	}
-	if err := p.readRules(f, table); err != nil {
+	if err := p.readRules(c, t); err != nil {
 		return nil, fmt.Errorf("rules: %w", err)
 	}
-	if err := p.readSets(f, table); err != nil {
+	if p.sets, err = c.Sets(t); err != nil {
 		return nil, fmt.Errorf("sets: %w", err)
 	}
-	for name, shape := range p.sets {
-		if shape.flags&unix.NFT_SET_EVAL != 0 { // rules fill it, not the applier
+	for name, set := range p.sets {
+		if set.Flags&unix.NFT_SET_EVAL != 0 { // rules fill it, not the applier
 			continue
 		}
-		if p.elements[name], err = readElements(f, table, name); err != nil {
+		found := []element{}
+		if err := c.Elements(t, name, func(e wire.Element) { found = append(found, elementOf(e)) }); err != nil {
 			return nil, fmt.Errorf("elements of %s: %w", name, err)
 		}
+		p.elements[name] = sortElements(found)
 	}
-	p.counters, err = readCounters(f, table)
+	p.counters, err = c.Counters(t)
 	return p, err
 }
 
-func listTables(f family) (map[string]uint32, error) {
-	tables := map[string]uint32{}
-	var name string
-	var flags uint32
-	err := request(unix.NFT_MSG_GETTABLE, f, unix.NLM_F_DUMP, nil, func(kind uint16, value string) error {
-		switch kind {
-		case unix.NFTA_TABLE_NAME:
-			name = text(value)
-		case unix.NFTA_TABLE_FLAGS:
-			flags = be32(value)
-		}
-		return nil
-	}, func() { tables[name], flags = flags, 0 })
-	return tables, err
-}
+func elementOf(e wire.Element) element { return element{key{e.Key, cmp.Or(e.KeyEnd, e.Key)}, e.Data} }
 
-func (p *kernelTable) readChains(f family, table string) error {
+func readChains(c *wire.Conn, t wire.Table) (map[string]chainShape, error) {
+	chains := map[string]chainShape{}
 	var name, of string
 	var shape chainShape
 	// Not every kernel filters chains by table.
-	return request(unix.NFT_MSG_GETCHAIN, f, unix.NLM_F_DUMP, nil, func(kind uint16, value string) error {
+	return chains, c.Ask(wire.Query{Message: unix.NFT_MSG_GETCHAIN, Family: t.Family}, func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_CHAIN_TABLE:
-			of = text(value)
+			of = wire.Text(value)
 		case unix.NFTA_CHAIN_NAME:
-			name = text(value)
+			name = wire.Text(value)
 		case unix.NFTA_CHAIN_TYPE:
-			shape.kind = text(value)
+			shape.kind = wire.Text(value)
 		case unix.NFTA_CHAIN_POLICY:
-			shape.policy = be32(value)
+			shape.policy = wire.Uint32(value)
 		case unix.NFTA_CHAIN_HOOK:
-			return each(value, func(kind uint16, value string) error {
+			return netlink.Attributes(value, func(kind uint16, value string) error {
 				switch kind {
 				case unix.NFTA_HOOK_HOOKNUM:
-					shape.hook = be32(value)
+					shape.hook = wire.Uint32(value)
 				case unix.NFTA_HOOK_PRIORITY:
-					shape.priority = int32(be32(value))
+					shape.priority = int32(wire.Uint32(value))
 				}
 				return nil
 			})
 		}
 		return nil
 	}, func() {
-		if of == table {
-			p.chains[name] = shape
+		if of == t.Name {
+			chains[name] = shape
 		}
 		shape = chainShape{}
 	})
 }
 
-func (p *kernelTable) readRules(f family, table string) error {
+func (p *kernelTable) readRules(c *wire.Conn, t wire.Table) error {
 	var chain, of, comment string
-	return request(unix.NFT_MSG_GETRULE, f, unix.NLM_F_DUMP, named(unix.NFTA_RULE_TABLE, table), func(kind uint16, value string) error {
+	rules := wire.Query{Message: unix.NFT_MSG_GETRULE, Family: t.Family, Names: map[uint16]string{unix.NFTA_RULE_TABLE: t.Name}}
+	return c.Ask(rules, func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_RULE_TABLE:
-			of = text(value)
+			of = wire.Text(value)
 		case unix.NFTA_RULE_CHAIN:
-			chain = text(value)
+			chain = wire.Text(value)
 		case unix.NFTA_RULE_USERDATA:
-			comment = commentOf(value)
+			comment = wire.RuleComment(value)
 		}
 		return nil
 	}, func() {
-		if of == table {
+		if of == t.Name {
 			p.rules[chain] = append(p.rules[chain], comment)
 		}
 		comment = ""
 	})
-}
-
-// commentOf finds the comment in a rule's user data: type, length, value, as
-// libnftnl's udata.h lays them out.
-func commentOf(data string) string {
-	for len(data) >= 2 && len(data) >= 2+int(data[1]) {
-		value := data[2 : 2+int(data[1])]
-		if data[0] == 0 {
-			return text(value)
-		}
-		data = data[2+len(value):]
-	}
-	return ""
-}
-
-func (p *kernelTable) readSets(f family, table string) error {
-	var name string
-	var shape setShape
-	return request(unix.NFT_MSG_GETSET, f, unix.NLM_F_DUMP, named(unix.NFTA_SET_TABLE, table), func(kind uint16, value string) error {
-		switch kind {
-		case unix.NFTA_SET_NAME:
-			name = text(value)
-		case unix.NFTA_SET_FLAGS:
-			shape.flags = be32(value)
-		case unix.NFTA_SET_KEY_LEN:
-			shape.keyLen = be32(value)
-		case unix.NFTA_SET_DATA_TYPE:
-			shape.dataType = be32(value)
-		case unix.NFTA_SET_OBJ_TYPE:
-			shape.object = be32(value)
-		}
-		return nil
-	}, func() {
-		if shape.flags&unix.NFT_SET_ANONYMOUS == 0 {
-			p.sets[name] = shape
-		}
-		shape = setShape{}
-	})
-}
-
-func readCounters(f family, table string) (map[string]netfilter.Counts, error) {
-	counters := map[string]netfilter.Counts{}
-	var name, of string
-	var object uint32
-	var counts netfilter.Counts
-	err := request(unix.NFT_MSG_GETOBJ, f, unix.NLM_F_DUMP, named(unix.NFTA_OBJ_TABLE, table), func(kind uint16, value string) error {
-		switch kind {
-		case unix.NFTA_OBJ_TABLE:
-			of = text(value)
-		case unix.NFTA_OBJ_NAME:
-			name = text(value)
-		case unix.NFTA_OBJ_TYPE:
-			object = be32(value)
-		case unix.NFTA_OBJ_DATA:
-			return each(value, func(kind uint16, value string) error {
-				switch kind {
-				case unix.NFTA_COUNTER_BYTES:
-					counts.Bytes = be64(value)
-				case unix.NFTA_COUNTER_PACKETS:
-					counts.Packets = be64(value)
-				}
-				return nil
-			})
-		}
-		return nil
-	}, func() {
-		if of == table && object == unix.NFT_OBJECT_COUNTER {
-			counters[name] = counts
-		}
-		counts = netfilter.Counts{}
-	})
-	return counters, err
 }

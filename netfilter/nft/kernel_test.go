@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/netns"
 	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
@@ -37,6 +38,13 @@ func nft(t interface{ Fatal(...any) }, args ...string) string {
 		t.Fatal(fmt.Errorf("nft %s: %w: %s", strings.Join(args, " "), err, out))
 	}
 	return string(out)
+}
+
+func readTable(name string) (*kernelTable, error) {
+	return connected(func(c *wire.Conn) (*kernelTable, error) {
+		have, _, err := read(c, wire.Table{Family: ipv4, Name: name})
+		return have, err
+	})
 }
 
 func applier(t *testing.T) *Applier {
@@ -197,7 +205,7 @@ func TestNumbersStay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		have, _, err := read(ipv4, "sally_class")
+		have, err := readTable("sally_class")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -232,7 +240,7 @@ func sortedLines(s string) string {
 }
 
 // TestApplyFromAnywhere walks between tables at random: where it came from must
-// leave no trace, and no step may be refused by nft or the kernel.
+// leave no trace, and no step may be refused by the kernel.
 func TestApplyFromAnywhere(t *testing.T) {
 	netns.Test(t)
 	a, ctx := applier(t), context.Background()

@@ -6,11 +6,10 @@ import (
 	"net/netip"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
-// kind is the type of a set's elements. It decides the set's declaration, the layout of its raw keys and data, and how
-// they are written for nft.
+// kind is the type of a set's elements. It decides the set's declaration, and the layout of its raw keys and data.
 type kind int
 
 const (
@@ -27,74 +26,46 @@ const (
 	counterOfMark             // a connection's mark : the counter
 )
 
-// declaration returns the set's type as nft spells it. A class is kept in the packet's priority, which nft reads and
-// writes as a tc handle: major:minor, hexadecimal.
-func (k kind) declaration(f family) string {
-	addr := map[family]string{ipv4: "ipv4_addr", ipv6: "ipv6_addr"}[f]
-	return map[kind]string{
-		addresses:     addr,
-		sourceClass:   addr + " : classid",
-		portVerdict:   "classid . " + addr + " . inet_proto . inet_service : verdict",
-		portMark:      "classid . " + addr + " . inet_proto . inet_service : mark",
-		hostVerdict:   "classid . " + addr + " : verdict",
-		hostMark:      "classid . " + addr + " : mark",
-		portAnswer:    fmt.Sprintf("%s . %s daddr . meta l4proto . th dport : %[2]s daddr . th dport", shareField, f),
-		sockets:       addr + " . inet_proto . inet_service",
-		socketClass:   addr + " . inet_proto . inet_service : classid",
-		clients:       addr,
-		counterOfMark: "mark : counter",
-	}[k]
+// set returns the declaration of a set of the table. A class is kept in the packet's priority, so it has that type.
+// A share has the type of a mark, because nft cannot list a plain number in a key.
+func (w *wanted) set(name string, k kind) wire.Set {
+	type types = []wire.Type
+	addr, class, mark, protocol, port := w.family.AddrType(), wire.ClassType, wire.MarkType, wire.ProtocolType, wire.PortType
+	s := wire.Set{Name: name, Interval: k.isInterval()}
+	switch k {
+	case addresses:
+		s.Key = types{addr}
+	case sourceClass:
+		s.Key, s.Value = types{addr}, types{class}
+	case portVerdict:
+		s.Key, s.Chains = types{class, addr, protocol, port}, true
+	case portMark:
+		s.Key, s.Value = types{class, addr, protocol, port}, types{mark}
+	case hostVerdict:
+		s.Key, s.Chains = types{class, addr}, true
+	case hostMark:
+		s.Key, s.Value = types{class, addr}, types{mark}
+	case portAnswer:
+		s.Key, s.Value = types{mark, addr, protocol, port}, types{addr, port}
+	case sockets:
+		s.Key = types{addr, protocol, port}
+	case socketClass:
+		s.Key, s.Value = types{addr, protocol, port}, types{class}
+	case clients: // without a size, for which the kernel would allocate buckets at once: it then allows 65,535
+		s.Key, s.Dynamic, s.Expires = types{addr}, true, true
+	case counterOfMark:
+		s.Key, s.Counters = types{mark}, true
+	}
+	return s
 }
-
-// shareField declares the type of a share in a key. nft has no plain integer type, so a field of the same
-// width stands in for it.
-const shareField = "tcp sequence"
-
-func (k kind) isMap() bool { return k != addresses && k != sockets && k != clients }
 
 func (k kind) isInterval() bool { return k >= portVerdict && k <= portAnswer }
 
 func (k kind) hasPort() bool { return k == portVerdict || k == portMark || k == portAnswer }
 
-// setConcat is NFT_SET_CONCAT; kernels before 5.6 do not report it.
-const setConcat = 0x80
-
-func (k kind) shape(f family) setShape {
-	addr := uint32(4)
-	if f == ipv6 {
-		addr = 16
-	}
-	s := map[kind]setShape{
-		addresses:     {keyLen: addr},
-		sourceClass:   {keyLen: addr, flags: unix.NFT_SET_MAP},
-		portVerdict:   {keyLen: addr + 12, flags: unix.NFT_SET_MAP | unix.NFT_SET_INTERVAL},
-		portMark:      {keyLen: addr + 12, flags: unix.NFT_SET_MAP | unix.NFT_SET_INTERVAL},
-		hostVerdict:   {keyLen: addr + 4, flags: unix.NFT_SET_MAP | unix.NFT_SET_INTERVAL},
-		hostMark:      {keyLen: addr + 4, flags: unix.NFT_SET_MAP | unix.NFT_SET_INTERVAL},
-		portAnswer:    {keyLen: addr + 12, flags: unix.NFT_SET_MAP | unix.NFT_SET_INTERVAL},
-		sockets:       {keyLen: addr + 8},
-		socketClass:   {keyLen: addr + 8, flags: unix.NFT_SET_MAP},
-		clients:       {keyLen: addr, flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL},
-		counterOfMark: {keyLen: 4, flags: unix.NFT_SET_OBJECT, object: unix.NFT_OBJECT_COUNTER},
-	}[k]
-	if k == portVerdict || k == hostVerdict {
-		s.dataType = unix.NFT_DATA_VERDICT
-	}
-	return s
-}
-
-// same reports whether a set in the kernel has the wanted shape.
-func (s setShape) same(want setShape) bool {
-	verdict := s.dataType == unix.NFT_DATA_VERDICT
-	return s.flags&^setConcat == want.flags && s.keyLen == want.keyLen && s.object == want.object &&
-		verdict == (want.dataType == unix.NFT_DATA_VERDICT)
-}
-
 // rawClass encodes a class as a field of a concatenated key. Such fields are padded to four bytes and in network byte
-// order; a value on its own is in the byte order of the packet's register (rawNative).
+// order; a value on its own is in the byte order of the packet's register (wire.Native).
 func rawClass(class uint32) string { return string(binary.BigEndian.AppendUint32(nil, class)) }
-
-func rawNative(v uint32) string { return string(binary.NativeEndian.AppendUint32(nil, v)) }
 
 func nativeValue(raw string) uint32 {
 	if len(raw) != 4 {
@@ -115,7 +86,7 @@ func rawPorts(addr netip.Addr, protocol uint8, port uint16) string {
 	return string(append(raw, protocol, 0, 0, 0, byte(port>>8), byte(port), 0, 0))
 }
 
-// text writes a key for nft.
+// text returns a key as nft lists it.
 func (k kind) text(f family, e key) string {
 	size := 4
 	if f == ipv6 {
@@ -144,9 +115,8 @@ func (k kind) text(f family, e key) string {
 		number = func(share uint32) string { return fmt.Sprint(share) }
 	}
 	fields := []string{
-		span(number(be32(e.first[:4])), number(be32(e.last[:4]))),
-		// Always as a range: nft 1.0.6 does not find an element to delete when no field is one.
-		addr(e.first[4:4+size]) + "-" + addr(e.last[4:4+size]),
+		span(number(wire.Uint32(e.first[:4])), number(wire.Uint32(e.last[:4]))),
+		span(addr(e.first[4:4+size]), addr(e.last[4:4+size])),
 	}
 	if k.hasPort() {
 		first, last := e.first[4+size:], e.last[4+size:]
@@ -154,25 +124,6 @@ func (k kind) text(f family, e key) string {
 		fields = append(fields, span(fmt.Sprint(first[0]), fmt.Sprint(last[0])), span(port(first), port(last)))
 	}
 	return strings.Join(fields, " . ")
-}
-
-// data writes a map's datum for nft.
-func (k kind) data(raw string) string {
-	switch k {
-	case sourceClass, socketClass:
-		return classText(nativeValue(raw))
-	case portVerdict, hostVerdict:
-		return "goto " + raw
-	case portMark, hostMark:
-		return fmt.Sprintf("%#x", nativeValue(raw))
-	case portAnswer:
-		size := len(raw) - 4
-		a, _ := netip.AddrFromSlice([]byte(raw[:size]))
-		return fmt.Sprintf("%s . %d", a, binary.BigEndian.Uint16([]byte(raw[size:])))
-	case counterOfMark:
-		return `"` + raw + `"`
-	}
-	return ""
 }
 
 func classText(class uint32) string { return fmt.Sprintf("%x:%x", class>>16, class&0xffff) }

@@ -3,11 +3,11 @@ package nft
 import (
 	"errors"
 	"fmt"
-	"os"
-	"syscall"
 
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // mirror is a copy of one table in the kernel. It follows the kernel's events for set elements, whoever
@@ -15,16 +15,19 @@ import (
 // is trusted only while its generation equals the kernel's. After any other change to the table, and
 // after lost events, the whole table is read again.
 type mirror struct {
-	family     family
-	table      string
-	bufferSize int // of the socket, in bytes; other programs' events queue there too
+	table      wire.Table
+	bufferSize int // of the event socket, in bytes; other programs' events queue there too
 
-	socket      *os.File                  // nil if not subscribed
-	namespace   uint64                    // inode of the socket's network namespace
+	namespace uint64          // inode of the network namespace of conn and socket
+	conn      *wire.Conn      // reads and writes the table; nil before the first use
+	socket    *netlink.Socket // receives events; nil if not subscribed
+
 	have        *kernelTable              // nil if the table must be read again
 	events      map[string][]elementEvent // by set; received, but not yet merged into have
 	generation  uint32                    // the generation of the ruleset that have reflects
-	appliedUpTo uint32                    // up to this generation the table is known to be as it was applied
+	checkedUpTo uint32                    // up to this generation, changes by other programs have been repaired
+	owned       bool                      // conn owns the table
+	refused     bool                      // the last Apply failed
 	standInGone bool                      // no stand-in copy of the table is left in the kernel
 }
 
@@ -39,7 +42,7 @@ func (m *mirror) current() (*kernelTable, error) {
 	}
 	if m.have != nil {
 		m.readEvents()
-		now, err := Generation()
+		now, err := generation(m.conn)
 		if err != nil {
 			return nil, err
 		}
@@ -58,38 +61,37 @@ func (m *mirror) read() (have *kernelTable, err error) {
 	if err := m.subscribe(); err != nil {
 		return nil, err
 	}
-	have, m.generation, err = read(m.family, m.table)
+	have, m.generation, err = read(m.conn, m.table)
 	m.have = have
 	return have, err
 }
 
-// subscribe opens the event socket in the network namespace of the calling thread, unless it is open there already.
-func (m *mirror) subscribe() error {
+// connect opens the connection in the network namespace of the calling thread, unless it is open there already.
+func (m *mirror) connect() (err error) {
 	var ns unix.Stat_t
 	if err := unix.Stat("/proc/thread-self/ns/net", &ns); err != nil {
 		return fmt.Errorf("find the network namespace: %w", err)
 	}
-	if m.socket != nil && m.namespace == ns.Ino {
+	if m.conn != nil && m.namespace == ns.Ino {
 		return nil
 	}
-	m.unsubscribe()
-	// The socket is blocking, which keeps it out of the runtime's poller: the kernel would wake that at every event.
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
+	if m.unsubscribe(); m.conn != nil {
+		_ = m.conn.Close()
+	}
+	m.namespace, m.owned = ns.Ino, false
+	m.conn, err = wire.Open()
+	return err
+}
+
+// subscribe connects, and opens the event socket unless it is open already.
+func (m *mirror) subscribe() (err error) {
+	if err := m.connect(); err != nil || m.socket != nil {
+		return err
+	}
+	m.socket, err = netlink.Open(netlink.Config{Protocol: unix.NETLINK_NETFILTER, Groups: 1 << (unix.NFNLGRP_NFTABLES - 1), ReceiveBuffer: m.bufferSize})
 	if err != nil {
-		return fmt.Errorf("open a netlink socket: %w", err)
-	}
-	socket := os.NewFile(uintptr(fd), "nftables")
-	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, m.bufferSize) != nil {
-		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, m.bufferSize)
-	}
-	if err == nil {
-		err = unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: 1 << (unix.NFNLGRP_NFTABLES - 1)})
-	}
-	if err != nil {
-		_ = socket.Close()
 		return fmt.Errorf("subscribe to changes of the rules: %w", err)
 	}
-	m.socket, m.namespace = socket, ns.Ino
 	return nil
 }
 
@@ -102,23 +104,15 @@ func (m *mirror) unsubscribe() {
 }
 
 // readEvents processes all queued events. It closes a socket that has overrun, because the kernel reports no further
-// losses until the socket is empty (net/netlink/af_netlink.c, netlink_overrun).
+// losses until the socket is empty.
 func (m *mirror) readEvents() {
 	defer m.mergeEvents()
-	buf := make([]byte, 64<<10)
 	for m.socket != nil {
-		n, from, err := unix.Recvfrom(int(m.socket.Fd()), buf, unix.MSG_DONTWAIT|unix.MSG_TRUNC)
-		sender, _ := from.(*unix.SockaddrNetlink)
-		switch {
-		case errors.Is(err, unix.EINTR):
-		case errors.Is(err, unix.EAGAIN):
+		switch err := m.socket.ReceiveQueued(m.takeMessage); {
+		case errors.Is(err, netlink.ErrNothingQueued):
 			return
-		case err != nil || n > len(buf):
+		case err != nil:
 			m.unsubscribe()
-			return
-		case sender != nil && sender.Pid != 0: // any process may send to a netlink socket
-		default:
-			m.takeDatagram(buf[:n])
 		}
 	}
 }
@@ -133,25 +127,11 @@ func (m *mirror) mergeEvents() {
 	m.events = nil
 }
 
-// takeDatagram processes one datagram of events.
-func (m *mirror) takeDatagram(datagram []byte) {
-	messages, err := syscall.ParseNetlinkMessage(datagram)
-	if err != nil {
-		m.unsubscribe()
-		return
+func (m *mirror) takeMessage(h netlink.Header, body []byte) error {
+	if m.have == nil || h.Type>>8 != unix.NFNL_SUBSYS_NFTABLES || len(body) < wire.GenericHeaderLen {
+		return nil
 	}
-	for _, msg := range messages {
-		if m.have == nil {
-			return
-		}
-		kind := msg.Header.Type
-		if kind>>8 != unix.NFNL_SUBSYS_NFTABLES || len(msg.Data) < nl.SizeofNfgenmsg {
-			continue
-		}
-		if err := m.takeEvent(int(kind&0xff), family(msg.Data[0]), string(msg.Data[nl.SizeofNfgenmsg:])); err != nil {
-			m.have = nil
-		}
-	}
+	return m.takeEvent(int(h.Type&0xff), family(body[0]), string(body[wire.GenericHeaderLen:]))
 }
 
 // takeEvent processes one event. In every message but NEWGEN, attribute 1 is the name of the table
@@ -160,16 +140,16 @@ func (m *mirror) takeEvent(message int, f family, attrs string) error {
 	const tableName = 1
 	var set, list string
 	ours := true
-	if err := each(attrs, func(kind uint16, value string) error {
+	if err := netlink.Attributes(attrs, func(kind uint16, value string) error {
 		switch {
 		case message == unix.NFT_MSG_NEWGEN:
 			if kind == unix.NFTA_GEN_ID {
-				m.generation = be32(value)
+				m.generation = wire.Uint32(value)
 			}
 		case kind == tableName:
-			ours = f == m.family && text(value) == m.table
+			ours = m.table == wire.Table{Family: f, Name: wire.Text(value)}
 		case kind == unix.NFTA_SET_ELEM_LIST_SET:
-			set = text(value)
+			set = wire.Text(value)
 		case kind == unix.NFTA_SET_ELEM_LIST_ELEMENTS:
 			list = value
 		}
@@ -184,12 +164,10 @@ func (m *mirror) takeEvent(message int, f family, attrs string) error {
 		m.have = nil
 		return nil
 	}
-	return each(list, func(_ uint16, e string) error {
-		is, err := elementOf(e)
-		if m.events == nil {
-			m.events = map[string][]elementEvent{}
-		}
-		m.events[set] = append(m.events[set], elementEvent{is, message == unix.NFT_MSG_DELSETELEM})
-		return err
+	if m.events == nil {
+		m.events = map[string][]elementEvent{}
+	}
+	return wire.DecodeElements(list, func(e wire.Element) {
+		m.events[set] = append(m.events[set], elementEvent{elementOf(e), message == unix.NFT_MSG_DELSETELEM})
 	})
 }

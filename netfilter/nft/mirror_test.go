@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // sameAsRead fails unless the mirror shows what a reading of the kernel gives.
@@ -20,7 +21,7 @@ func sameAsRead(t *testing.T, m *mirror, after string) *kernelTable {
 	if err != nil {
 		t.Fatalf("after %s: %v", after, err)
 	}
-	have, _, err := read(m.family, m.table)
+	have, err := readTable(m.table.Name)
 	if err != nil {
 		t.Fatalf("after %s: %v", after, err)
 	}
@@ -45,7 +46,7 @@ func TestMirrorFollowsEverybody(t *testing.T) {
 		t.Run(fmt.Sprintf("verdicts=%t", vmap), func(t *testing.T) {
 			netns.Test(t)
 			ctx, a, random, table := context.Background(), applier(t), rand.New(rand.NewPCG(3, 4)), selections(vmap)
-			m := &mirror{family: ipv4, table: table.Name, bufferSize: eventBufferSize}
+			m := &mirror{table: wire.Table{Family: ipv4, Name: table.Name}, bufferSize: eventBufferSize}
 			for n := range 150 {
 				what := "an Apply"
 				if random.IntN(2) == 0 {
@@ -69,7 +70,7 @@ func TestMirrorReadsNothingAnewForElements(t *testing.T) {
 	if err := a.Apply(ctx, table); err != nil {
 		t.Fatal(err)
 	}
-	m := &mirror{family: ipv4, table: table.Name, bufferSize: eventBufferSize}
+	m := &mirror{table: wire.Table{Family: ipv4, Name: table.Name}, bufferSize: eventBufferSize}
 	first := sameAsRead(t, m, "nothing")
 	nft(t, "add", "table", "ip", "beside") // another generation
 	for i := range 20 {
@@ -87,7 +88,7 @@ func TestMirrorReadsNothingAnewForElements(t *testing.T) {
 func TestMirrorThatMissedSomething(t *testing.T) {
 	netns.Test(t)
 	nft(t, "add table ip sally_edit { set peers { type ipv4_addr; }; }")
-	m := &mirror{family: ipv4, table: "sally_edit", bufferSize: 1}
+	m := &mirror{table: wire.Table{Family: ipv4, Name: "sally_edit"}, bufferSize: 1}
 	sameAsRead(t, m, "nothing")
 	for i := range 50 {
 		nft(t, fmt.Sprintf("add element ip sally_edit peers { 10.0.%d.1, 10.1.%d.1, 10.2.%d.1, 10.3.%d.1 }", i, i, i, i))

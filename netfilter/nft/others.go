@@ -10,19 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // families are the table families whose rules a pod's packet can meet.
-var families = map[family]string{
-	ipv4: "ip", ipv6: "ip6", unix.NFPROTO_INET: "inet", unix.NFPROTO_BRIDGE: "bridge", unix.NFPROTO_NETDEV: "netdev",
-}
+var families = []family{ipv4, ipv6, wire.Inet, wire.Bridge, wire.Netdev}
 
 // Others returns the mark bits and conntrack zones that other programs' rules write, chain by chain, including the
 // rules of iptables-nft. It decodes the kernel's expressions, because nft's listing of them changes with its version.
 func Others() ([]netfilter.Writes, error) {
 	var list []netfilter.Writes
-	for f := range families {
+	for _, f := range families {
 		found := map[place]*netfilter.Writes{}
 		err := retryInterrupted(func() error {
 			clear(found)
@@ -33,7 +33,7 @@ func Others() ([]netfilter.Writes, error) {
 				}
 				w := found[at]
 				if w == nil {
-					w = &netfilter.Writes{Where: fmt.Sprintf("nftables table %s %s, chain %s", families[f], at.table, at.chain)}
+					w = &netfilter.Writes{Where: fmt.Sprintf("nftables table %s %s, chain %s", f, at.table, at.chain)}
 					found[at] = w
 				}
 				w.Mark |= rule.mark
@@ -70,12 +70,12 @@ func retryInterrupted(read func() error) error {
 func everyRule(f family, visit func(at place, expressions string) error) error {
 	at, expressions := place{family: f}, ""
 	var bad error
-	err := request(unix.NFT_MSG_GETRULE, f, unix.NLM_F_DUMP, nil, func(kind uint16, value string) error {
+	err := ask(wire.Query{Message: unix.NFT_MSG_GETRULE, Family: f}, func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_RULE_TABLE:
-			at.table = text(value)
+			at.table = wire.Text(value)
 		case unix.NFTA_RULE_CHAIN:
-			at.chain = text(value)
+			at.chain = wire.Text(value)
 		case unix.NFTA_RULE_EXPRESSIONS:
 			expressions = value
 		}
@@ -87,7 +87,7 @@ func everyRule(f family, visit func(at place, expressions string) error) error {
 		at, expressions = place{family: f}, ""
 	})
 	if err := cmp.Or(err, bad); err != nil {
-		return fmt.Errorf("read the rules of family %s: %w", families[f], err)
+		return fmt.Errorf("read the rules of family %s: %w", f, err)
 	}
 	return nil
 }
@@ -126,15 +126,15 @@ const allBits = ^uint32(0)
 func writes(expressions string) (effect, error) {
 	var e effect
 	regs := map[uint32]register{}
-	err := each(expressions, func(_ uint16, element string) error {
+	err := netlink.Attributes(expressions, func(_ uint16, element string) error {
 		var name string
 		attrs := map[uint16]string{}
-		err := each(element, func(kind uint16, value string) error {
+		err := netlink.Attributes(element, func(kind uint16, value string) error {
 			switch kind {
 			case unix.NFTA_EXPR_NAME:
-				name = text(value)
+				name = wire.Text(value)
 			case unix.NFTA_EXPR_DATA:
-				return each(value, func(kind uint16, value string) error {
+				return netlink.Attributes(value, func(kind uint16, value string) error {
 					attrs[kind] = value
 					return nil
 				})
@@ -148,7 +148,7 @@ func writes(expressions string) (effect, error) {
 }
 
 func (e *effect) expression(name string, attrs map[uint16]string, regs map[uint32]register) {
-	num := func(kind uint16) uint32 { return be32(attrs[kind]) }
+	num := func(kind uint16) uint32 { return wire.Uint32(attrs[kind]) }
 	mark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK ||
 		name == "ct" && num(unix.NFTA_CT_KEY) == unix.NFT_CT_MARK
 	load := func(dreg uint16) {
@@ -189,7 +189,7 @@ func (e *effect) expression(name string, attrs map[uint16]string, regs map[uint3
 		}
 		regs[num(unix.NFTA_BITWISE_DREG)] = r
 	case "target":
-		e.target(text(attrs[unix.NFTA_TARGET_NAME]), num(unix.NFTA_TARGET_REV), attrs[unix.NFTA_TARGET_INFO])
+		e.target(wire.Text(attrs[unix.NFTA_TARGET_NAME]), num(unix.NFTA_TARGET_REV), attrs[unix.NFTA_TARGET_INFO])
 	default:
 		clear(regs)
 	}
@@ -223,7 +223,7 @@ func (e *effect) target(name string, revision uint32, info string) {
 }
 
 func dataValue(data string) (v string) {
-	_ = each(data, func(kind uint16, value string) error {
+	_ = netlink.Attributes(data, func(kind uint16, value string) error {
 		if kind == unix.NFTA_DATA_VALUE {
 			v = value
 		}
@@ -238,7 +238,7 @@ func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
 // whether the chain's scope has a rule that matches. scope maps a chain to itself or to its whole table.
 func chainsOfOthers(scope func(place) place, matches func(expressions string) bool, describe func(c chainShape, has bool) string) ([]string, error) {
 	var found []string
-	for _, f := range []family{ipv4, ipv6, unix.NFPROTO_INET} {
+	for _, f := range []family{ipv4, ipv6, wire.Inet} {
 		has := map[place]bool{}
 		err := retryInterrupted(func() error {
 			clear(has)
@@ -252,18 +252,20 @@ func chainsOfOthers(scope func(place) place, matches func(expressions string) bo
 		if err != nil {
 			return nil, err
 		}
-		tables, err := listTables(f)
+		tables, err := connected(func(c *wire.Conn) (map[string]uint32, error) { return c.Tables(f) })
 		if err != nil {
-			return nil, fmt.Errorf("list the tables of family %s: %w", families[f], err)
+			return nil, fmt.Errorf("list the tables of family %s: %w", f, err)
 		}
 		for table := range tables {
-			p := &kernelTable{chains: map[string]chainShape{}}
-			if err := p.readChains(f, table); err != nil {
-				return nil, fmt.Errorf("list the chains of table %s %s: %w", families[f], table, err)
+			chains, err := connected(func(c *wire.Conn) (map[string]chainShape, error) {
+				return readChains(c, wire.Table{Family: f, Name: table})
+			})
+			if err != nil {
+				return nil, fmt.Errorf("list the chains of table %s %s: %w", f, table, err)
 			}
-			for chain, c := range p.chains {
+			for chain, c := range chains {
 				if word := describe(c, has[scope(place{f, table, chain})]); word != "" && !ours(table, chain) {
-					found = append(found, fmt.Sprintf("nftables table %s %s, chain %s, %s", families[f], table, chain, word))
+					found = append(found, fmt.Sprintf("nftables table %s %s, chain %s, %s", f, table, chain, word))
 				}
 			}
 		}

@@ -9,10 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"sigs.k8s.io/knftables"
-
 	"github.com/sallyport/sallyport/internal/netns"
 	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // TestWhatIsOwnedStays has others do what takes a table away, or part of it.
@@ -49,7 +48,7 @@ func TestWhatIsOwnedStays(t *testing.T) {
 		t.Errorf("flush ruleset leaves\n%s", after)
 	}
 
-	// It can still be changed, by nft and by netlink, and does what it is told after all.
+	// It can still be changed by its owner, and does what it is told after all.
 	for i := range 3 {
 		tables[0].Sets[0].Addrs = tables[0].Sets[0].Addrs[:0:0]
 		for n := range i {
@@ -64,7 +63,7 @@ func TestWhatIsOwnedStays(t *testing.T) {
 
 	// Who comes after a process that has died goes on with what it left.
 	for _, table := range tables {
-		a.disown(a.mirror(ipv4, table.Name))
+		_ = a.mirror(wire.Table{Family: ipv4, Name: table.Name}).conn.Close()
 	}
 	left := now(t)
 	b := applier(t)
@@ -101,26 +100,15 @@ func TestTwoProgramsShareATable(t *testing.T) {
 	}
 }
 
-// overtaken has another program act between an applier's read and its write.
-type overtaken struct {
-	knftables.Interface
-	by func()
-}
-
-func (o overtaken) Run(ctx context.Context, tx *knftables.Transaction) error {
-	o.by()
-	return o.Interface.Run(ctx, tx)
-}
-
 func TestTwoProgramsThatFillATableAtOnceWriteEachRuleOnce(t *testing.T) {
 	netns.Test(t)
 	table, first, second := realTables(t)[0], applier(t), applier(t)
-	second.Own()
-	second.nft = overtaken{second.nft, func() {
+	second.commit = func(c *wire.Conn, tx *wire.Transaction) error { // the first acts between the second's read and its write
 		if err := first.Apply(t.Context(), table); err != nil {
 			t.Error(err)
 		}
-	}}
+		return c.Commit(tx)
+	}
 	if err := second.Apply(t.Context(), table); err != nil {
 		t.Fatal(err)
 	}

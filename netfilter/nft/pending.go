@@ -9,20 +9,21 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // Pending returns what the kernel's table lacks of t now. Of the set elements it reports only those that concern the
 // given addresses, because other sources come and go all the time.
 func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
-	f := ipv4
-	if t.IPv6 {
-		f = ipv6
-	}
+	f := wire.IP(t.IPv6)
 	want, err := compile(t)
 	if err != nil {
 		return nil, err
 	}
-	have, _, err := read(f, t.Name)
+	have, err := connected(func(c *wire.Conn) (*kernelTable, error) {
+		have, _, err := read(c, wire.Table{Family: f, Name: t.Name})
+		return have, err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +35,7 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	add := func(set bool, kind, name, format string, args ...any) {
 		out = append(out, netfilter.Pending{Set: set, Object: fmt.Sprintf("%s %s %s %s", kind, f, t.Name, name), Text: fmt.Sprintf(format, args...)})
 	}
-	if have.flags&^(tableOwner|tablePersist) != 0 {
+	if have.flags&^(wire.Owner|wire.Persist) != 0 {
 		add(false, "table", "", "is dormant")
 	}
 	for _, c := range want.chains {
@@ -56,13 +57,13 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(want.sets)) {
-		shape, there := have.sets[name]
+		declared, there := have.sets[name]
 		set := want.sets[name]
 		switch {
 		case !there:
 			add(true, "set", name, "is missing")
 			continue
-		case !shape.same(set.kind.shape(f)):
+		case !declared.Fits(want.set(name, set.kind)):
 			add(true, "set", name, "is of another type")
 		}
 		concerns := want.concerns(about, have.elements)
@@ -74,7 +75,7 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		}
 	}
 	slices.SortFunc(out, func(a, b netfilter.Pending) int { return strings.Compare(a.String(), b.String()) })
-	return out, nil
+	return slices.Compact(out), nil // a rule of the model may be several in the kernel
 }
 
 // concerns returns a function that reports whether an element belongs to one of the addresses, or to one
@@ -100,7 +101,7 @@ func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kin
 		case kind == portAnswer:
 			return addrs[k.first[4:len(k.first)-8]]
 		case kind.isInterval():
-			return classes[be32(k.first[:4])]
+			return classes[wire.Uint32(k.first[:4])]
 		}
 		return addrs[kind.addressOf(k)]
 	}

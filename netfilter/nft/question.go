@@ -1,17 +1,17 @@
 package nft
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // maxCompareBytes is the most bytes that the kernel compares in one expression.
 const maxCompareBytes = 16
 
 // question returns the matches for a name, in any letter case.
-func question(q netfilter.Question) (parts []string) {
+func question(q netfilter.Question) (matches wire.Statement) {
 	at := q.At
 	for part := range slices.Chunk(q.Wire(), maxCompareBytes) {
 		mask := make([]byte, len(part))
@@ -21,8 +21,8 @@ func question(q netfilter.Question) (parts []string) {
 			}
 			part[i] &= mask[i]
 		}
-		parts = append(parts, fmt.Sprintf("@th,%d,%d & 0x%x == 0x%x", 8*at, 8*len(part), mask, part))
+		matches = append(matches, wire.Transport(at, len(part)).Masked(string(mask)).Is(string(part))...)
 		at += len(part)
 	}
-	return parts
+	return matches
 }

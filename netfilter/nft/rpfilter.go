@@ -5,6 +5,9 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // StrictReversePath names other programs' chains in family inet that drop a packet unless the route to its source, for
@@ -27,17 +30,17 @@ func StrictReversePath() ([]string, error) {
 // looksUpSourceStrictly reports whether a rule has the expression "fib saddr . mark . iif".
 func looksUpSourceStrictly(expressions string) (found bool) {
 	const strict = unix.NFTA_FIB_F_SADDR | unix.NFTA_FIB_F_MARK | unix.NFTA_FIB_F_IIF
-	_ = each(expressions, func(_ uint16, element string) error {
+	_ = netlink.Attributes(expressions, func(_ uint16, element string) error {
 		name := ""
-		return each(element, func(kind uint16, value string) error {
+		return netlink.Attributes(element, func(kind uint16, value string) error {
 			if kind == unix.NFTA_EXPR_NAME {
-				name = text(value)
+				name = wire.Text(value)
 			}
 			if kind != unix.NFTA_EXPR_DATA || name != "fib" {
 				return nil
 			}
-			return each(value, func(kind uint16, value string) error {
-				found = found || kind == unix.NFTA_FIB_FLAGS && be32(value)&strict == strict
+			return netlink.Attributes(value, func(kind uint16, value string) error {
+				found = found || kind == unix.NFTA_FIB_FLAGS && wire.Uint32(value)&strict == strict
 				return nil
 			})
 		})

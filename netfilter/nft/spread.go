@@ -2,9 +2,9 @@ package nft
 
 import (
 	"encoding/binary"
-	"fmt"
 
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // shares is the number of equal parts into which a port's new connections are divided. Each endpoint of the port gets
@@ -33,8 +33,9 @@ func (w *wanted) answers(s netfilter.Spread) elements {
 }
 
 // spreadRule returns the rule that draws a random share for a connection and translates it to that share's endpoint.
-func spreadRule(f family, answers string) string {
-	return fmt.Sprintf("meta l4proto %s dnat %s to numgen random mod %d . %[2]s daddr . %[4]s . th dport map @%s", trackedProtocol.of, f, shares, trackedProtocol.field, answers)
+func (w *wanted) spreadRule(answers string) wire.Statement {
+	endpoint := w.set(answers, portAnswer).At(wire.RandomBelow(shares), w.family.Dst(), wire.Protocol, wire.DstPort)
+	return wire.All(wire.Protocol.OneOf(portProtocols...), w.family.DNATBy(endpoint))
 }
 
 func answersMap(spread string) string { return spread + "-answers" }

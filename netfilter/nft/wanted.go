@@ -9,11 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // wanted is a table as it should be in the kernel.
 type wanted struct {
-	name     string
 	family   family
 	chains   []wantedChain
 	sets     map[string]wantedSet
@@ -31,9 +31,6 @@ type wantedChain struct {
 	name  string
 	shape chainShape
 	lines []line
-	// answers is the map of a DNAT rule in the chain, or "". nft 1.0.6 can add such a rule only in the transaction
-	// that creates the map: it misreads the type of an existing one.
-	answers string
 }
 
 type wantedSet struct {
@@ -77,11 +74,8 @@ func compileWith(t netfilter.Table, known *flattenCache) (*wanted, error) {
 		return nil, err
 	}
 	w := &wanted{
-		name: t.Name, family: ipv4, sets: map[string]wantedSet{}, cache: known,
+		family: wire.IP(t.IPv6), sets: map[string]wantedSet{}, cache: known,
 		classifyTargets: map[string]bool{}, hasOthers: map[string]bool{}, inbound: map[string]bool{}, counterMaps: map[string]map[uint32]string{},
-	}
-	if t.IPv6 {
-		w.family = ipv6
 	}
 	for _, name := range t.CounterNames() {
 		w.counters = append(w.counters, objectName(name))
@@ -134,7 +128,7 @@ func compileWith(t netfilter.Table, known *flattenCache) (*wanted, error) {
 	for name, counters := range w.counterMaps {
 		list := make([]element, 0, len(counters))
 		for mark, counter := range counters {
-			raw := rawNative(mark)
+			raw := wire.Native(mark)
 			list = append(list, element{key{raw, raw}, objectName(counter)})
 		}
 		w.sets[name] = wantedSet{kind: counterOfMark, elements: sortElements(list)}
@@ -171,7 +165,7 @@ func (w *wanted) chain(c netfilter.Chain) error {
 	}
 	classifies := false
 	if w.classifyTargets[c.Name] {
-		out.lines = append(out.lines, newLine(clearClass, clearClassWhy))
+		out.lines = append(out.lines, w.line("", clearClassWhy, clearClass))
 	}
 	for i, r := range c.Rules {
 		lines, err := w.lines(r)
@@ -180,8 +174,6 @@ func (w *wanted) chain(c netfilter.Chain) error {
 		}
 		out.lines = append(out.lines, lines...)
 		switch a := r.Action.(type) {
-		case netfilter.DNAT:
-			out.answers = answersMap(a.By)
 		case netfilter.Classify:
 			classifies = true
 		case netfilter.CountConnMark:
@@ -191,7 +183,7 @@ func (w *wanted) chain(c netfilter.Chain) error {
 		}
 	}
 	if classifies {
-		out.lines = append(out.lines, newLine(clearClass, clearClassWhy))
+		out.lines = append(out.lines, w.line("", clearClassWhy, clearClass))
 	}
 	w.chains = append(w.chains, out)
 	return nil

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // Watch calls changed with the table's name when another program has changed the table, which is possible only while
@@ -29,7 +31,7 @@ func (a *Applier) follower(table string, changed func(what string)) listed.Follo
 			switch {
 			case made != 0:
 				for f := range touched {
-					if !a.accountedFor(f, table, made) {
+					if !a.accountedFor(wire.Table{Family: f, Name: table}, made, m.Header.Pid) {
 						changed(fmt.Sprintf("table %s %s", f, table))
 					}
 				}
@@ -53,30 +55,23 @@ func decodeEvent(m syscall.NetlinkMessage) (f family, table string, made uint32)
 	}
 	const tableName = 1 // the attribute's type in every message but NEWGEN
 	generation := m.Header.Type&0xff == unix.NFT_MSG_NEWGEN
-	_ = each(string(m.Data[nl.SizeofNfgenmsg:]), func(kind uint16, value string) error {
+	_ = netlink.Attributes(string(m.Data[nl.SizeofNfgenmsg:]), func(kind uint16, value string) error {
 		switch {
 		case generation && kind == unix.NFTA_GEN_ID:
-			made = be32(value)
+			made = wire.Uint32(value)
 		case !generation && kind == tableName:
-			table = text(value)
+			table = wire.Text(value)
 		}
 		return nil
 	})
 	return family(m.Data[0]), table, made
 }
 
-// accountedFor reports whether a generation of the ruleset needs no repair: this applier does not keep the table, owns
-// it, made that generation itself, or has checked the table since.
-func (a *Applier) accountedFor(f family, table string, generation uint32) bool {
-	a.mu.Lock() // waits for an Apply that is about to record this generation
+// accountedFor reports whether a generation of the ruleset, which the socket with the given port made, needs no repair:
+// this applier does not keep the table, owns it, made that generation itself, or has checked the table since.
+func (a *Applier) accountedFor(t wire.Table, generation, port uint32) bool {
+	a.mu.Lock() // waits for an Apply that is about to check this generation
 	defer a.mu.Unlock()
-	m := a.mirrors[f.String()+" "+table]
-	return m == nil || a.owners[m.name()] != nil || int32(m.appliedUpTo-generation) >= 0
-}
-
-// noteApplied records that the table is as it was applied, unless another transaction has happened since it was read.
-func (m *mirror) noteApplied() {
-	if now, err := Generation(); err == nil && now == m.generation+1 {
-		m.appliedUpTo = now
-	}
+	m := a.mirrors[t]
+	return m == nil || m.conn == nil || m.owned || m.conn.Port() == port || int32(m.checkedUpTo-generation) >= 0
 }

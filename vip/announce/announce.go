@@ -55,7 +55,11 @@ func (a *Announcer) Claim(v vip.VIP) error {
 		return fmt.Errorf("claim %s: %w", v, err)
 	}
 	for _, e := range ends {
-		if err := a.host.Add(e); err != nil {
+		err := a.relay.Leave(e.Addr)
+		if err == nil {
+			err = a.host.Add(e)
+		}
+		if err != nil {
 			return errors.Join(fmt.Errorf("claim %s: %w", v, err), a.remove(v))
 		}
 	}

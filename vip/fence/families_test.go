@@ -24,7 +24,7 @@ func TestTheFenceOfOneFamilyIsMendedWithoutTheOther(t *testing.T) {
 	segment.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, six}, time.Minute))
 	for lost, other := range map[netip.Addr]netip.Addr{addr: six, six: addr} {
 		segment.Must(t, a.fence.Renew([]netip.Addr{addr, six}, time.Minute))
-		a.Sh(t, "nft delete table "+layer2.FamilyOf(lost).IP+" sally_fence")
+		a.Sh(t, "nft delete table "+layer2.FamilyOf(lost).NFT.String()+" sally_fence")
 		if err := a.fence.Renew([]netip.Addr{lost}, time.Minute); !errors.Is(err, ErrNotTaken) {
 			t.Errorf("%s has no fence: %v", lost, err)
 		}

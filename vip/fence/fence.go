@@ -10,10 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
-	"sigs.k8s.io/knftables"
 
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -28,8 +27,8 @@ import (
 type Fence struct {
 	host *layer2.Host
 
-	nftMu sync.Mutex // guards nft; separate from mu, so that a renewal never waits for a reader
-	nft   *nftables.Conn
+	nft          *wire.Conn
+	hasARPFamily func() bool
 
 	rulesMu sync.Mutex
 	guards  map[string]string // chain by interface
@@ -51,16 +50,17 @@ type Fence struct {
 // New returns a handle on the host's fence, whichever process installed it.
 func New(h *layer2.Host) (*Fence, error) {
 	f := &Fence{
-		host: h, guards: map[string]string{}, raw: map[*layer2.Family]int{}, missing: map[*layer2.Family]error{},
+		host: h, raw: map[*layer2.Family]int{}, missing: map[*layer2.Family]error{},
 		until: map[netip.Addr]time.Duration{}, sureUntil: map[netip.Addr]time.Duration{}, passAllowed: map[netip.Addr]bool{}, spared: map[netip.Addr]bool{},
 	}
 	err := h.Inside(func() (err error) {
-		f.nft, err = nftables.New(nftables.AsLasting())
+		f.nft, err = wire.Open()
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("open nfnetlink: %w", err)
+		return nil, err
 	}
+	f.hasARPFamily = sync.OnceValue(f.probeARPFamily)
 	return f, nil
 }
 
@@ -68,7 +68,7 @@ func New(h *layer2.Host) (*Fence, error) {
 func (f *Fence) Stop() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	errs := []error{f.nft.CloseLasting()}
+	errs := []error{f.nft.Close()}
 	for _, socket := range f.raw {
 		errs = append(errs, unix.Close(socket))
 	}
@@ -79,12 +79,12 @@ func (f *Fence) Stop() error {
 // Install replaces any earlier fence by a closed one for the addresses: a gateway holds nothing when it starts. Longest
 // is the longest time that Renew will be asked for, a lease. If only one of two families fails, Install succeeds and
 // Renew returns the error for that family's addresses.
-func (f *Fence) Install(ctx context.Context, addrs []netip.Addr, longest time.Duration) error {
+func (f *Fence) Install(_ context.Context, addrs []netip.Addr, longest time.Duration) error {
 	f.rulesMu.Lock()
 	defer f.rulesMu.Unlock()
 	rungs, missing := ladder(longest), map[*layer2.Family]error{}
 	for _, family := range []*layer2.Family{layer2.IPv4, layer2.IPv6} {
-		if err := f.installFamily(ctx, family, family.Of(addrs), rungs); err != nil {
+		if err := f.installFamily(family, family.Of(addrs), rungs); err != nil {
 			missing[family] = err
 		}
 	}
@@ -100,7 +100,7 @@ func (f *Fence) Install(ctx context.Context, addrs []netip.Addr, longest time.Du
 }
 
 // Mend reinstalls, closed, a fence that somebody removed.
-func (f *Fence) Mend(ctx context.Context) error {
+func (f *Fence) Mend(_ context.Context) error {
 	f.rulesMu.Lock()
 	defer f.rulesMu.Unlock()
 	var errs []error
@@ -111,7 +111,7 @@ func (f *Fence) Mend(ctx context.Context) error {
 		if !gone {
 			continue
 		}
-		if err := f.installFamily(ctx, family, own, rungs); err != nil {
+		if err := f.installFamily(family, own, rungs); err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -128,36 +128,28 @@ func (f *Fence) Mend(ctx context.Context) error {
 }
 
 // installFamily recreates a family's tables in one transaction. A family without addresses has no tables.
-func (f *Fence) installFamily(ctx context.Context, family *layer2.Family, addrs []netip.Addr, rungs []time.Duration) error {
-	if family == layer2.IPv4 {
-		f.dropTable(guardTable) // its rung numbers may stand for other durations
-		clear(f.guards)
-	}
+func (f *Fence) installFamily(family *layer2.Family, addrs []netip.Addr, rungs []time.Duration) (err error) {
 	if len(addrs) == 0 {
-		for _, t := range tables {
-			if t.ipFamily == family {
-				f.dropTable(t)
-			}
-		}
-		return nil
+		return f.removeTables(family)
 	}
 	if err := f.openSocket(family); err != nil {
 		return err
 	}
-	fenced := f.withoutSpared(addrs)
-	err := f.host.Rules(ctx, func(tx *knftables.Transaction) error {
-		for _, t := range []table{arpTable, ipv4Table, ipv6Table} {
-			if t.ipFamily == family {
-				t.replace(tx, len(addrs), fenced, rungs[0])
-				t.ladder(tx, rungs)
-				t.silence(tx, t)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("install the fence (nft tables %s for %s): %w", TableName, family.IP, err)
+	var tx wire.Transaction
+	packets, guards := ipv6Table, f.guards
+	if family == layer2.IPv4 {
+		packets, f.guards = ipv4Table, nil
+		guards, err = f.fenceARP(&tx, addrs, rungs)
 	}
+	if err == nil {
+		packets.replace(&tx, len(addrs), f.withoutSpared(addrs), rungs)
+		packets.silencePackets(&tx)
+		err = f.nft.Commit(&tx)
+	}
+	if err != nil {
+		return fmt.Errorf("install the fence (nft tables %s for %s): %w", TableName, family.NFT, err)
+	}
+	f.guards = guards
 	return nil
 }
 
@@ -184,12 +176,18 @@ func (f *Fence) openSocket(family *layer2.Family) error {
 	})
 }
 
-// dropTable removes a table if it exists.
-func (f *Fence) dropTable(t table) {
-	f.nftMu.Lock()
-	defer f.nftMu.Unlock()
-	f.nft.DelTable(t.kernel())
-	_ = f.nft.Flush() // the table does not exist, or the kernel lacks its family
+// removeTables removes the tables of a family. The caller holds rulesMu.
+func (f *Fence) removeTables(family *layer2.Family) error {
+	if family == layer2.IPv4 {
+		f.guards = nil
+	}
+	var errs []error
+	for _, t := range tables {
+		if t.ipFamily == family {
+			errs = append(errs, f.nft.DeleteTable(t.Table))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // Remove takes the fence down. It is no error if there is none.
@@ -202,15 +200,6 @@ func (f *Fence) Remove() error {
 	errs := []error{f.updatePassForAll()}
 	f.mu.Unlock()
 	f.rulesMu.Lock()
-	clear(f.guards)
-	f.rulesMu.Unlock()
-	f.nftMu.Lock()
-	defer f.nftMu.Unlock()
-	for _, t := range tables {
-		f.nft.DelTable(t.kernel())
-		if err := f.nft.Flush(); err != nil && !errors.Is(err, unix.ENOENT) {
-			errs = append(errs, fmt.Errorf("remove table %s %s of the fence: %w", t.family, TableName, err))
-		}
-	}
-	return errors.Join(errs...)
+	defer f.rulesMu.Unlock()
+	return errors.Join(append(errs, f.removeTables(layer2.IPv4), f.removeTables(layer2.IPv6))...)
 }

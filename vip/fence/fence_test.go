@@ -227,7 +227,7 @@ func testRenewSaysWhenItWasNotHeard(t *testing.T, addr netip.Addr) {
 	// What kube-proxy drops must not pass for heard.
 	const firewall = "nft 'add table ip kube; add chain ip kube out { type filter hook output priority 0; }; add rule ip kube out ip saddr != 127.0.0.0/8 ip daddr 127.0.0.0/8 drop'"
 	a.Sh(t, firewall)
-	a.Sh(t, "nft flush set "+layer2.FamilyOf(addr).IP+" sally_fence held")
+	a.Sh(t, "nft flush set "+layer2.FamilyOf(addr).NFT.String()+" sally_fence held")
 	segment.Must(t, a.fence.Renew(only, time.Second))
 	if held, err := a.fence.Held(); err != nil || len(held) != 1 {
 		t.Errorf("held after somebody emptied the fence's set and the next renewal: %v, %v", held, err)

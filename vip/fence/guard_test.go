@@ -145,7 +145,7 @@ func TestALateRenewalOpensNothing(t *testing.T) {
 	// An interface that comes while the address is held: its guard is new and knows nothing of that.
 	segment.Must(t, a.fence.Renew(only, 10*time.Second))
 	a.Sh(t, "nft delete table netdev sally_fence")
-	clear(a.fence.guards)
+	a.fence.guards = nil
 	segment.Must(t, a.fence.Guard(t.Context(), "eth0"))
 	segment.Must(t, a.fence.Renew(only, 10*time.Second))
 	if got := b.asks(t); got != a.MAC {

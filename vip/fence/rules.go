@@ -3,12 +3,11 @@ package fence
 import (
 	"net/netip"
 	"slices"
-	"strconv"
 	"time"
 
-	"github.com/google/nftables"
-	"sigs.k8s.io/knftables"
+	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -21,81 +20,109 @@ const (
 	vipsSet       = "vips"   // addresses that move
 )
 
-// table describes one of the fence's nft tables, and the expressions with which its rules read a renewal.
+// table describes one of the fence's tables, and the fields in which its rules read a renewal.
 type table struct {
-	family    knftables.Family
-	nftFamily nftables.TableFamily // family, for netlink
-	ipFamily  *layer2.Family
-	addr      string // the field with the address to renew
-	rung      string // the field with the rung number
-	verdict   string // the verdict on a renewal
+	wire.Table
+	ipFamily *layer2.Family
+	frame    wire.Statement // matches the frames that have the fields, in a table that sees others too
+	addr     wire.Field     // the address to renew
+	rung     func(number uint16) wire.Statement
+	verdict  wire.Statement // on a renewal
 	// lossy is set if renewals may be lost on their way to the table. Then a renewal that extends also opens.
-	lossy   bool
-	silence func(*knftables.Transaction, table) // adds the rules that drop traffic of addresses not held
+	lossy bool
 }
 
 var (
-	arpTable  = table{knftables.ARPFamily, nftables.TableFamilyARP, layer2.IPv4, "arp saddr ip", "arp operation", "drop", true, silenceARP}
-	ipv4Table = table{knftables.IPv4Family, nftables.TableFamilyIPv4, layer2.IPv4, "ip daddr", "ip id", "drop", false, silencePackets}
-	ipv6Table = table{knftables.IPv6Family, nftables.TableFamilyIPv6, layer2.IPv6, "ip6 daddr", "ip6 flowlabel", "drop", false, silencePackets}
-	// guardTable sees the ARP frame of a renewal on its way to arpTable: one frame renews both, guardTable first.
-	guardTable = table{knftables.NetDevFamily, nftables.TableFamilyNetdev, layer2.IPv4, "arp saddr ip", "arp operation", "", false, nil}
+	arpOperation, ipID = wire.Network(6, 2), wire.Network(4, 2)
 
-	tables = []table{arpTable, ipv4Table, ipv6Table, guardTable}
+	arpTable  = table{Table: named(wire.ARP), ipFamily: layer2.IPv4, addr: wire.ARP.Src(), rung: numberIn(arpOperation), verdict: wire.Drop, lossy: true}
+	ipv4Table = table{Table: named(wire.IPv4), ipFamily: layer2.IPv4, addr: wire.IPv4.Dst(), rung: numberIn(ipID), verdict: wire.Drop}
+	ipv6Table = table{Table: named(wire.IPv6), ipFamily: layer2.IPv6, addr: wire.IPv6.Dst(), rung: flowLabel, verdict: wire.Drop}
+	// guardTable sees the ARP frame of a renewal on its way to arpTable: one frame renews both, guardTable first.
+	guardTable = table{Table: named(wire.Netdev), ipFamily: layer2.IPv4, frame: wire.Carries(wire.ARP), addr: wire.ARP.Src(), rung: numberIn(arpOperation)}
+
+	tables = []*table{&arpTable, &ipv4Table, &ipv6Table, &guardTable}
+
+	drop = wire.All(wire.Count(fencedCounter), wire.Drop)
 )
 
-func (t table) kernel() *nftables.Table { return &nftables.Table{Name: TableName, Family: t.nftFamily} }
+func named(f wire.Family) wire.Table { return wire.Table{Family: f, Name: TableName} }
 
-// replace recreates the table, closed and without rules. The sets are sized for room addresses.
-func (t table) replace(tx *knftables.Transaction, room int, addrs []netip.Addr, longest time.Duration) {
-	table := &knftables.Table{Family: t.family, Name: TableName}
-	tx.Add(table)
-	tx.Delete(table)
-	tx.Add(table)
-	tx.Add(&knftables.Counter{Family: t.family, Table: TableName, Name: fencedCounter})
-	tx.Add(&knftables.Set{
-		Family: t.family, Table: TableName, Name: vipsSet, Type: t.ipFamily.Set,
-		// Every packet is looked up in it; a set of known size gets the kernel's fastest hash.
-		Size: knftables.PtrTo(uint64(max(1, room))),
-	})
-	tx.Add(&knftables.Set{
-		Family: t.family, Table: TableName, Name: heldSet, Type: t.ipFamily.Set,
-		Flags: []knftables.SetFlag{knftables.DynamicFlag, knftables.TimeoutFlag},
-		// Expired elements take room until the kernel collects them. More room is not free: the kernel makes two
-		// buckets for each element, and walks all of them whenever the agent lists the set.
-		Size: knftables.PtrTo(uint64(min(1024*max(1, room), 65535))),
-		// Without a timeout of the set's own, an element added without one would stay forever.
-		Timeout: knftables.PtrTo(max(longest, time.Second).Round(time.Second)),
-	})
+func numberIn(f wire.Field) func(uint16) wire.Statement {
+	return func(number uint16) wire.Statement { return f.Is(wire.Big16(number)) }
+}
+
+func flowLabel(number uint16) wire.Statement {
+	return wire.Network(1, 3).Masked("\x0f\xff\xff").Is("\x00" + wire.Big16(number))
+}
+
+func (t table) vips() wire.Set {
+	return wire.Set{Name: vipsSet, Key: []wire.Type{t.ipFamily.NFT.AddrType()}}
+}
+
+func (t table) held() wire.Set {
+	return wire.Set{Name: heldSet, Key: []wire.Type{t.ipFamily.NFT.AddrType()}, Dynamic: true, Expires: true}
+}
+
+// unheld matches if the field is a VIP for which the fence is closed.
+func (t table) unheld(f wire.Field) wire.Statement {
+	return wire.All(t.vips().Has(f), t.held().Lacks(f))
+}
+
+// replace recreates the table, closed and with no rules but the ladder. The sets are sized for room addresses.
+func (t table) replace(tx *wire.Transaction, room int, addrs []netip.Addr, rungs []time.Duration) {
+	tx.ReplaceTable(t.Table)
+	tx.AddCounter(t.Table, fencedCounter, wire.Counts{})
+	vips, held := t.vips(), t.held()
+	// Every packet is looked up in vips. A set of known size gets the kernel's fastest hash.
+	vips.Size = max(1, room)
+	// Expired elements take room until the kernel collects them. More room is not free: the kernel makes two
+	// buckets for each element, and walks all of them whenever the agent lists the set.
+	held.Size = min(1024*max(1, room), 65535)
+	// Without a timeout of the set's own, an element added without one would stay forever.
+	held.Timeout = max(rungs[0], time.Second).Round(time.Second)
+	tx.AddSet(t.Table, vips)
+	tx.AddSet(t.Table, held)
 	for _, a := range slices.SortedFunc(slices.Values(addrs), netip.Addr.Compare) {
-		tx.Add(&knftables.Element{Family: t.family, Table: TableName, Set: vipsSet, Key: []string{a.String()}})
+		tx.AddElements(t.Table, vips, wire.Element{Key: wire.Addr(a)})
 	}
+	t.ladder(tx, rungs)
 }
 
 // ladder adds a rule for each number that a renewal may carry.
-func (t table) ladder(tx *knftables.Transaction, rungs []time.Duration) {
-	t.chain(tx, "ladder", "", 0)
-	t.rule(tx, "ladder", t.rung, firstRung-1, "delete @held {", t.addr, "}", t.verdict)
+func (t table) ladder(tx *wire.Transaction, rungs []time.Duration) {
+	held := t.held()
+	tx.AddChain(t.Table, "ladder", wire.Hook{})
+	t.rule(tx, "ladder", t.rung(firstRung-1), held.Delete(t.addr), t.verdict)
 	for i, d := range rungs {
-		keep, open := rungNumber(rungs, i, false), rungNumber(rungs, i, true)
-		update := knftables.Concat("update @held {", t.addr, "timeout", strconv.FormatInt(d.Milliseconds(), 10)+"ms }", t.verdict)
-		if t.lossy {
-			t.rule(tx, "ladder", t.rung, "{", keep, ",", open, "}", update)
-			continue
+		keep, open := t.rung(rungNumber(rungs, i, false)), t.rung(rungNumber(rungs, i, true))
+		if !t.lossy {
+			keep = wire.All(keep, held.Has(t.addr))
 		}
-		t.rule(tx, "ladder", t.rung, keep, t.addr, "@held", update)
-		t.rule(tx, "ladder", t.rung, open, update)
+		t.rule(tx, "ladder", keep, held.Update(t.addr, d), t.verdict)
+		t.rule(tx, "ladder", open, held.Update(t.addr, d), t.verdict)
 	}
 }
 
+// toLadder sends the ARP frame of a renewal to the ladder.
+func (t table) toLadder() wire.Statement {
+	return wire.All(arpOperation.AtLeast(wire.Big16(firstRung-1)), t.vips().Has(t.addr), wire.Goto("ladder"))
+}
+
+// The hooks of family arp (include/uapi/linux/netfilter_arp.h).
+const arpIn, arpOut = 0, 1
+
 // silenceARP drops outgoing ARP for addresses that are not held. Its renewals are frames that this host sends to itself
 // through lo. If a late renewal opens this table, the guard still drops the frames.
-func silenceARP(tx *knftables.Transaction, t table) {
-	t.chain(tx, "input", knftables.InputHook, -10) // before any arptables rules that drop unknown operations
-	t.rule(tx, "input", `iifname "lo" arp operation >=`, firstRung-1, "arp saddr ip @vips goto ladder")
-	t.chain(tx, "output", knftables.OutputHook, 0)
-	t.rule(tx, "output", "arp saddr ip @vips arp saddr ip != @held counter name fenced drop")
+func (t table) silenceARP(tx *wire.Transaction) {
+	tx.AddChain(t.Table, "input", wire.Filter(arpIn, -10)) // before any arptables rules that drop unknown operations
+	t.rule(tx, "input", wire.In("lo"), t.toLadder())
+	tx.AddChain(t.Table, "output", wire.Filter(arpOut, 0))
+	t.rule(tx, "output", t.unheld(t.addr), drop)
 }
+
+// Bits of a connection's status (include/uapi/linux/netfilter/nf_conntrack_common.h).
+const sourceNAT, destinationNAT = 1 << 4, 1 << 5
 
 // silencePackets drops packets to and from addresses that are not held. IPv6 needs nothing else: a host sends all
 // advertisements and solicitations that reveal an address from that address (RFC 4861, sections 7.2.2 and 7.2.4).
@@ -104,40 +131,32 @@ func silenceARP(tx *knftables.Transaction, t table) {
 // they never leave the output hook. Only root can send them. In the other direction, kube-proxy would drop those that
 // match no rung (KUBE-FIREWALL drops packets to 127.0.0.0/8 from elsewhere), and the sender would take that for a
 // match.
-func silencePackets(tx *knftables.Transaction, t table) {
-	ip, renewal := t.ipFamily.IP, "ip saddr 127.0.0.1 ip protocol"
+func (t table) silencePackets(tx *wire.Transaction) {
+	src, dst := t.Family.Src(), t.Family.Dst()
+	loopback, protocol := netip.AddrFrom4([4]byte{127, 0, 0, 1}), wire.Network(9, 1)
 	if t.ipFamily == layer2.IPv6 {
-		renewal = "ip6 saddr ::1 ip6 nexthdr"
+		loopback, protocol = netip.IPv6Loopback(), wire.Network(6, 1)
 	}
-	renewal = knftables.Concat(renewal, renewProtocol, ip, "daddr @vips")
+	renewal := wire.All(src.Is(wire.Addr(loopback)), protocol.Is(wire.Byte(renewProtocol)), t.vips().Has(dst))
 	// Before all our other chains, which begin at -301.
-	t.chain(tx, "renew", knftables.OutputHook, -310)
-	t.rule(tx, "renew", renewal, "goto ladder")
-	t.chain(tx, "prerouting", knftables.PreroutingHook, -310)
-	t.rule(tx, "prerouting", renewal, "drop") // no rung matched, as the sender already knows
-	t.rule(tx, "prerouting", ip, "daddr @vips", ip, "daddr != @held fib daddr type local counter name fenced drop")
+	tx.AddChain(t.Table, "renew", wire.Filter(unix.NF_INET_LOCAL_OUT, -310))
+	t.rule(tx, "renew", renewal, wire.Goto("ladder"))
+	tx.AddChain(t.Table, "prerouting", wire.Filter(unix.NF_INET_PRE_ROUTING, -310))
+	t.rule(tx, "prerouting", renewal, wire.Drop) // no rung matched, as the sender already knows
+	t.rule(tx, "prerouting", t.unheld(dst), wire.DstLocal, drop)
 	// After NAT at 100, to catch packets that were translated before the fence closed, and those that this host itself
 	// sends from the address.
-	t.chain(tx, "postrouting", knftables.PostroutingHook, 110)
-	t.chain(tx, "unheld", "", 0)
-	t.rule(tx, "postrouting", ip, "saddr @vips", ip, "saddr != @held goto unheld")
+	tx.AddChain(t.Table, "postrouting", wire.Filter(unix.NF_INET_POST_ROUTING, 110))
+	tx.AddChain(t.Table, "unheld", wire.Hook{})
+	t.rule(tx, "postrouting", t.unheld(src), wire.Goto("unheld"))
 	// A pod of this node may call the VIP wherever it is held, and the replies have the VIP as their source. Such a
 	// connection is translated in conntrack's default zone, where a gateway has no connections. While the VIP is an
 	// address of this host, nothing is exempt.
-	t.rule(tx, "unheld", "ct zone 0 ct direction reply ct status snat,dnat ct original", ip, "daddr @vips fib saddr type != local return")
-	t.rule(tx, "unheld", "counter name fenced drop")
+	t.rule(tx, "unheld", wire.ConnZone.Is(wire.Zone(0)), wire.ConnDirection.Is(wire.Reply), wire.ConnStatus.HasAny(sourceNAT|destinationNAT),
+		t.vips().Has(t.Family.OriginalDst()), wire.SrcNotLocal, wire.Return)
+	t.rule(tx, "unheld", drop)
 }
 
-func (t table) chain(tx *knftables.Transaction, name string, hook knftables.BaseChainHook, priority int) {
-	chain := &knftables.Chain{Family: t.family, Table: TableName, Name: name}
-	if hook != "" {
-		chain.Type = knftables.PtrTo(knftables.FilterType)
-		chain.Hook = knftables.PtrTo(hook)
-		chain.Priority = knftables.PtrTo(knftables.BaseChainPriority(strconv.Itoa(priority)))
-	}
-	tx.Add(chain)
-}
-
-func (t table) rule(tx *knftables.Transaction, chain string, parts ...any) {
-	tx.Add(&knftables.Rule{Family: t.family, Table: TableName, Chain: chain, Rule: knftables.Concat(parts...)})
+func (t table) rule(tx *wire.Transaction, chain string, parts ...wire.Statement) {
+	tx.AddRule(t.Table, chain, "", t.frame, wire.All(parts...))
 }

@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -20,23 +20,19 @@ func (f *Fence) Spare(addr netip.Addr, spared bool) error {
 	f.mu.Lock()
 	f.spared[addr] = spared
 	f.mu.Unlock()
-	f.nftMu.Lock()
-	defer f.nftMu.Unlock()
-	change := f.nft.SetAddElements
-	if spared {
-		change = f.nft.SetDeleteElements
-	}
 	var errs []error
 	for _, t := range tables {
 		if t.ipFamily != layer2.FamilyOf(addr) {
 			continue
 		}
-		set := &nftables.Set{Table: t.kernel(), Name: vipsSet, KeyType: t.ipFamily.Key}
-		err := change(set, []nftables.SetElement{{Key: addr.AsSlice()}})
-		if err == nil {
-			err = f.nft.Flush()
+		var tx wire.Transaction
+		change := tx.AddElements
+		if spared {
+			change = tx.DeleteElements
 		}
-		if err != nil && !errors.Is(err, unix.ENOENT) { // not every kernel has the guard's table
+		change(t.Table, t.vips(), wire.Element{Key: wire.Addr(addr)})
+		err := f.nft.Commit(&tx)
+		if err != nil && !errors.Is(err, unix.ENOENT) { // not every kernel has all tables
 			errs = append(errs, fmt.Errorf("change set %s of the fence for %s: %w", vipsSet, addr, err))
 		}
 	}

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -193,17 +191,6 @@ func (h *Host) ours(a address, vips []netip.Addr) bool {
 		return true
 	}
 	return a.proto == 0 && a.asAdded && slices.Contains(vips, a.addr)
-}
-
-// keepsProtocol reports whether a kernel of this release keeps IFA_PROTO.
-func keepsProtocol(release string) bool {
-	parts := strings.SplitN(release, ".", 3)
-	if len(parts) < 2 {
-		return false
-	}
-	major, err1 := strconv.Atoi(parts[0])
-	minor, err2 := strconv.Atoi(strings.TrimRight(parts[1], "-+abcdefghijklmnopqrstuvwxyz"))
-	return err1 == nil && err2 == nil && (major > 5 || major == 5 && minor >= 18)
 }
 
 // Reap removes and returns the addresses that a dead process of ours left. Vips are the addresses that may be ours on a

@@ -4,23 +4,22 @@ import (
 	"errors"
 	"net/netip"
 
-	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // Family has the kernel's names and numbers for IPv4 or for IPv6.
 type Family struct {
-	Number     uint8                // AF_INET or AF_INET6
-	IP         string               // a packet's header, in nft's rules
-	Set        string               // the type of a set of addresses
-	Key        nftables.SetDatatype // Set, for netlink
-	Neighbours string               // the name of the neighbour table
+	Number     uint8 // AF_INET or AF_INET6
+	NFT        wire.Family
+	Neighbours string // the name of the neighbour table
 }
 
 // The families of addresses.
 var (
-	IPv4 = &Family{unix.AF_INET, "ip", "ipv4_addr", nftables.TypeIPAddr, "arp_cache"}
-	IPv6 = &Family{unix.AF_INET6, "ip6", "ipv6_addr", nftables.TypeIP6Addr, "ndisc_cache"}
+	IPv4 = &Family{unix.AF_INET, wire.IPv4, "arp_cache"}
+	IPv6 = &Family{unix.AF_INET6, wire.IPv6, "ndisc_cache"}
 )
 
 // ErrNoIPv6 says that the kernel was booted with IPv6 disabled.

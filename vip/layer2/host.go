@@ -3,7 +3,6 @@
 package layer2
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -14,7 +13,6 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
-	"sigs.k8s.io/knftables"
 
 	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/vip"
@@ -29,12 +27,6 @@ type Host struct {
 
 	icmpMu     sync.Mutex
 	icmpSocket int // ICMPv6, sends only; -1 until it is needed
-
-	// keepsProto is set if the kernel keeps the protocol of an address.
-	keepsProto bool
-
-	nftMu sync.Mutex
-	nft   knftables.Interface
 }
 
 // Open returns the Host of the process's network namespace.
@@ -44,11 +36,6 @@ func Open() (*Host, error) { return OpenAt(netns.None()) }
 // ns open for as long as the Host.
 func OpenAt(ns netns.NsHandle) (*Host, error) {
 	h := &Host{ns: ns, packetSocket: -1, icmpSocket: -1}
-	var u unix.Utsname
-	if err := unix.Uname(&u); err != nil {
-		return nil, fmt.Errorf("ask for the kernel's release: %w", err)
-	}
-	h.keepsProto = keepsProtocol(unix.ByteSliceToString(u.Release[:]))
 	err := h.Inside(func() error {
 		var err error
 		if h.links, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
@@ -85,26 +72,6 @@ func (h *Host) Close() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// Rules runs a transaction with the nft program. Only the first call asks nft for its version.
-func (h *Host) Rules(ctx context.Context, fill func(tx *knftables.Transaction) error) error {
-	return h.Inside(func() error {
-		h.nftMu.Lock()
-		var err error
-		if h.nft == nil {
-			h.nft, err = knftables.New("", "")
-		}
-		h.nftMu.Unlock()
-		if err != nil {
-			return err
-		}
-		tx := h.nft.NewTransaction()
-		if err := fill(tx); err != nil {
-			return err
-		}
-		return h.nft.Run(ctx, tx)
-	})
 }
 
 // Inside runs f in the host's network namespace.

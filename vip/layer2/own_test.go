@@ -11,9 +11,6 @@ import (
 
 func TestWhatTheHostHasOfTheVIPs(t *testing.T) {
 	a := stations(t, "a")["a"]
-	if !a.keepsProto {
-		t.Skip("this kernel keeps no protocol of addresses")
-	}
 	a.Sh(t, `ip link add link eth0 name eth1 type macvlan && ip link set eth1 up && ip addr add 192.0.2.101/24 dev eth1
 ip link add link eth0 name cloud type macvlan && ip link set cloud up && ip addr add 198.51.100.7/32 dev cloud
 ip addr add 192.0.2.20/32 dev eth0 && ip addr add 192.0.2.21/24 dev eth0 && ip addr add 192.0.2.22/32 dev lo

@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,18 +8,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/nftables"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
-	"sigs.k8s.io/knftables"
 
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// leavingTimeout is how long the removal of an address may take. If the address stays after all, it loses its packets
-// for that long.
-const leavingTimeout = 20 * time.Millisecond
+// leavingTimeout outlasts a handover. It ends the relay of a process that was killed during one.
+const leavingTimeout = time.Minute
 
 // familyRelay is the relay of one address family.
 type familyRelay struct {
@@ -32,35 +28,33 @@ type familyRelay struct {
 	log    *slog.Logger
 
 	mu         sync.Mutex
-	nft        *nftables.Conn
+	nft        *wire.Conn
+	leaving    map[netip.Addr]bool // the addresses that were put into leavingSet
 	users      int
 	savedSizes map[int]uint32 // the original sizes of the enlarged neighbour queues, by interface
 }
 
 func (f *familyRelay) open() error {
-	err := f.host.Inside(func() (err error) {
-		f.nft, err = nftables.New(nftables.AsLasting())
+	f.leaving = map[netip.Addr]bool{}
+	return f.host.Inside(func() (err error) {
+		f.nft, err = wire.Open()
 		return err
 	})
-	if err != nil {
-		return fmt.Errorf("open nfnetlink: %w", err)
-	}
-	return nil
 }
 
 func (f *familyRelay) close() error {
 	if f.nft == nil {
 		return nil
 	}
-	return f.nft.CloseLasting()
+	return f.nft.Close()
 }
 
-func (f *familyRelay) up(ctx context.Context, others []netip.Addr) error {
+func (f *familyRelay) up(others []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before, err := f.install(ctx, others)
+	before, err := f.install(others)
 	if err != nil {
-		return fmt.Errorf("install the relay (table %s; needs nft_fwd_netdev and nft_fib_netdev): %w", f.name, err)
+		return fmt.Errorf("install the relay (table %s; needs CONFIG_NF_TABLES_NETDEV and CONFIG_NFT_FWD_NETDEV): %w", f.name, err)
 	}
 	f.users++
 	for index, bytes := range before {
@@ -74,26 +68,24 @@ func (f *familyRelay) up(ctx context.Context, others []netip.Addr) error {
 
 // install installs the rules. It records the original queue sizes in the table, so that a later process can restore
 // them, and returns them.
-func (f *familyRelay) install(ctx context.Context, others []netip.Addr) (before map[int]uint32, err error) {
-	err = f.host.Rules(ctx, func(tx *knftables.Transaction) (err error) {
-		if f.users == 0 {
-			ends, err := f.ends()
-			if err != nil {
-				return err
-			}
-			if before, err = f.queueSizes(ends); err != nil {
-				return err
-			}
-			if err := f.fill(tx, ends, before); err != nil {
-				return err
-			}
+func (f *familyRelay) install(others []netip.Addr) (before map[int]uint32, err error) {
+	var tx wire.Transaction
+	if f.users == 0 {
+		ends, err := f.ends()
+		if err != nil {
+			return nil, err
 		}
-		for _, a := range f.family.Of(others) {
-			tx.Add(&knftables.Element{Family: knftables.NetDevFamily, Table: f.name, Set: gatewaysSet, Key: []string{a.String()}})
+		if before, err = f.queueSizes(ends); err != nil {
+			return nil, err
 		}
-		return nil
-	})
-	return before, err
+		if err := f.fill(&tx, ends, before); err != nil {
+			return nil, err
+		}
+	}
+	for _, a := range f.family.Of(others) {
+		tx.AddElements(f.table(), f.addrSet(gatewaysSet), wire.Element{Key: wire.Addr(a)})
+	}
+	return before, f.nft.Commit(&tx)
 }
 
 // ends returns the ends of the family's VIPs.
@@ -117,14 +109,27 @@ func (f *familyRelay) take(addr netip.Addr) error {
 	if f.users == 0 {
 		return nil
 	}
-	set := &nftables.Set{Table: f.table(), Name: leavingSet, KeyType: f.family.Key, HasTimeout: true}
-	err := f.nft.SetAddElements(set, []nftables.SetElement{{Key: addr.AsSlice(), Timeout: leavingTimeout}})
-	if err == nil {
-		err = f.nft.Flush()
-	}
-	if err != nil {
+	var tx wire.Transaction
+	tx.AddElements(f.table(), f.addrSet(leavingSet), wire.Element{Key: wire.Addr(addr), Timeout: leavingTimeout})
+	if err := f.nft.Commit(&tx); err != nil {
 		return fmt.Errorf("relay packets for %s: %w", addr, err)
 	}
+	f.leaving[addr] = true
+	return nil
+}
+
+func (f *familyRelay) leave(addr netip.Addr) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.leaving[addr] {
+		return nil
+	}
+	var tx wire.Transaction
+	tx.DeleteElements(f.table(), f.addrSet(leavingSet), wire.Element{Key: wire.Addr(addr)})
+	if err := f.nft.Commit(&tx); err != nil && !errors.Is(err, unix.ENOENT) {
+		return fmt.Errorf("stop relaying packets for %s: %w", addr, err)
+	}
+	delete(f.leaving, addr)
 	return nil
 }
 
@@ -146,28 +151,25 @@ func (f *familyRelay) clear() error {
 
 func (f *familyRelay) remove() error {
 	restored := f.restoreQueues()
-	f.nft.DelTable(f.table())
-	if err := f.nft.Flush(); err != nil && !errors.Is(err, unix.ENOENT) {
-		return errors.Join(restored, fmt.Errorf("remove table %s of the relay: %w", f.name, err))
+	if err := f.nft.DeleteTable(f.table()); err != nil {
+		return errors.Join(restored, fmt.Errorf("remove the relay: %w", err))
 	}
+	clear(f.leaving)
 	return restored
 }
 
-func (f *familyRelay) table() *nftables.Table {
-	return &nftables.Table{Name: f.name, Family: nftables.TableFamilyNetdev}
-}
+func (f *familyRelay) table() wire.Table { return wire.Table{Family: wire.Netdev, Name: f.name} }
 
 func (f *familyRelay) passed() (uint64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	obj, err := f.nft.GetObject(&nftables.NamedObj{Table: f.table(), Name: relayedCounter, Type: nftables.ObjTypeCounter})
+	counters, err := f.nft.Counters(f.table())
+	n, there := counters[relayedCounter]
+	if err == nil && !there {
+		err = unix.ENOENT
+	}
 	if err != nil {
 		return 0, fmt.Errorf("read counter %s of the relay: %w", relayedCounter, err)
 	}
-	if n, ok := obj.(*nftables.NamedObj); ok {
-		if c, ok := n.Obj.(*expr.Counter); ok {
-			return c.Packets, nil
-		}
-	}
-	return 0, fmt.Errorf("read counter %s of the relay: it is no counter", relayedCounter)
+	return n.Packets, nil
 }

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/google/nftables"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -50,14 +50,8 @@ func (f *familyRelay) queueSizes(ends []layer2.End) (map[int]uint32, error) {
 func (f *familyRelay) restoreQueues() error {
 	before := maps.Clone(f.savedSizes)
 	clear(f.savedSizes)
-	if set, err := f.nft.GetSetByName(f.table(), queuesMap); err == nil {
-		elements, err := f.nft.GetSetElements(set)
-		if err != nil {
-			return fmt.Errorf("read map %s of the relay: %w", queuesMap, err)
-		}
-		for _, e := range elements {
-			recordQueue(before, e)
-		}
+	if err := f.nft.Elements(f.table(), queuesMap.Name, func(e wire.Element) { recordQueue(before, e) }); err != nil {
+		return fmt.Errorf("read map %s of the relay: %w", queuesMap.Name, err)
 	}
 	var errs []error
 	for index, bytes := range before {
@@ -66,9 +60,9 @@ func (f *familyRelay) restoreQueues() error {
 	return errors.Join(errs...)
 }
 
-func recordQueue(before map[int]uint32, e nftables.SetElement) {
-	if len(e.Key) == 4 && len(e.Val) == 4 {
-		before[int(binary.NativeEndian.Uint32(e.Key))] = binary.NativeEndian.Uint32(e.Val)
+func recordQueue(before map[int]uint32, e wire.Element) {
+	if len(e.Key) == 4 && len(e.Data) == 4 {
+		before[int(binary.NativeEndian.Uint32([]byte(e.Key)))] = binary.NativeEndian.Uint32([]byte(e.Data))
 	}
 }
 

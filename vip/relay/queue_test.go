@@ -16,9 +16,9 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// wire is an interface whose frames the test takes and gives: no queue on the way but
+// tap is an interface whose frames the test takes and gives: no queue on the way but
 // its own, which has room for all.
-func wire(t *testing.T, n *ns.NS) *os.File {
+func tap(t *testing.T, n *ns.NS) *os.File {
 	t.Helper()
 	var fd int
 	segment.Must(t, n.Do(func() (err error) {
@@ -45,13 +45,14 @@ func TestManyPacketsWaitForTheHeir(t *testing.T) { segment.Both(t, testManyPacke
 func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
 	const many = 2000
 	n := segment.Namespace(t, "queue")
-	w := wire(t, n)
+	w := tap(t, n)
 	before := segment.Open(t, n)
 	before.Sh(t, "ip ntable change name "+layer2.FamilyOf(addr).Neighbours+" dev eth0 queue 150")
 	was := room(t, before, addr)
 	r, _ := open(t, before, addr)
 	segment.Must(t, r.Up(t.Context(), addr, nil))
 	segment.Must(t, r.Up(t.Context(), addr, nil)) // of another VIP, meanwhile
+	segment.Must(t, r.Take(addr))
 	own, err := net.ParseMAC(before.MAC)
 	segment.Must(t, err)
 	partner, heir := net.HardwareAddr{2, 0, 0, 0, 0, 9}, net.HardwareAddr{2, 0, 0, 0, 0, 2}

@@ -18,8 +18,8 @@ import (
 // not lost.
 //
 // The relay acts before routing: a packet that is forwarded normally would meet this host's rules, and its sender would
-// get an ICMP redirect. Nothing is translated and nothing leaves with the VIP as source. A VIP that this host has is
-// left alone, so a relay that outlives its purpose does no harm.
+// get an ICMP redirect. Nothing is translated and nothing leaves with the VIP as source. The relay acts on an
+// address from Take until Leave.
 //
 // Tunnel packets from the heir's own node would return to it with its own address as source, which no kernel accepts
 // from outside in IPv4 (martian source). Such a packet gets this host's address as source instead.
@@ -49,10 +49,10 @@ func (r *Relay) of(addr netip.Addr) *familyRelay {
 // Stop closes the relay's sockets.
 func (r *Relay) Stop() error { return errors.Join(r.ipv4.close(), r.ipv6.close()) }
 
-// Up installs the relay for the VIP until Down has been called as often as Up. The relay changes nothing while this
-// host has the VIP. Others are the addresses of all hosts that may be the heir.
-func (r *Relay) Up(ctx context.Context, addr netip.Addr, others []netip.Addr) error {
-	return r.of(addr).up(ctx, others)
+// Up installs the relay for the VIP until Down has been called as often as Up. The relay changes nothing before
+// Take. Others are the addresses of all hosts that may be the heir.
+func (r *Relay) Up(_ context.Context, addr netip.Addr, others []netip.Addr) error {
+	return r.of(addr).up(others)
 }
 
 // Take starts relaying an address's packets just before the address is removed, if the relay is up. Otherwise a packet
@@ -62,6 +62,14 @@ func (r *Relay) Take(addr netip.Addr) error {
 		return nil
 	}
 	return r.of(addr).take(addr)
+}
+
+// Leave stops relaying an address's packets. Call it before the address is added again.
+func (r *Relay) Leave(addr netip.Addr) error {
+	if r == nil {
+		return nil
+	}
+	return r.of(addr).leave(addr)
 }
 
 // Down removes the relay when no VIP of the family needs it any more.

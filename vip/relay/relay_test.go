@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
@@ -37,6 +36,7 @@ func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
 	if got := segment.Read(t, home); got != "home" {
 		t.Errorf("a relay of an address that is here passed on: got %q", got)
 	}
+	segment.Must(t, r.Take(addr))
 	before.Sh(t, "ip addr del "+addr.String()+" dev eth0")
 
 	// What is for another card is heard by all of the segment, and not passed on.
@@ -91,9 +91,10 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 	// Somebody's rules stand between the relay and the routes.
 	a.Sh(t, `sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
 		{ echo 'table inet strays { chain few {'; yes 'meta mark 77 accept' | head -1000; echo '}; chain pre { type filter hook prerouting priority -320; jump few; }
-		chain forward { type filter hook forward priority 0; `+layer2.FamilyOf(addr).IP+` daddr `+addr.String()+` counter drop; }; }'; } | nft -f -`)
+		chain forward { type filter hook forward priority 0; `+layer2.FamilyOf(addr).NFT.String()+` daddr `+addr.String()+` counter drop; }; }'; } | nft -f -`)
 	b.Sends(t, addr, a.MAC)
 	segment.Must(t, r.Up(t.Context(), addr, nil))
+	segment.Must(t, r.Take(addr))
 	far, vipAt := b.UDP(t, b.Self(addr), 8), netip.AddrPortFrom(addr, 7)
 	over, ended := make(chan struct{}), make(chan struct{})
 	var sent atomic.Int64
@@ -117,18 +118,12 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 		}
 		return err
 	}
-	const tick = 10 * time.Millisecond // of the kernel's clock, at the longest
-	late := 0                          // releases that may have outlasted the relay's hold, each with a packet on its way
 	for range 50 {
 		ends, err := h.Ends(vip.VIP{Addr: addr, Interface: "eth0"})
 		segment.Must(t, err)
 		segment.Must(t, h.Add(ends[0]))
-		time.Sleep(leavingTimeout + tick) // to take an address again does not prolong the hold
-		began := time.Now()
+		segment.Must(t, r.Leave(addr))
 		segment.Must(t, h.TakeOff([]netip.Addr{addr}, take))
-		if time.Since(began) > leavingTimeout-tick {
-			late++
-		}
 	}
 	passed, err := r.Passed(addr)
 	segment.Must(t, err)
@@ -141,7 +136,7 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 	_, counted, _ := strings.Cut(a.Sh(t, "nft list chain inet strays forward"), "packets ")
 	_, err = fmt.Sscan(counted, &strays)
 	segment.Must(t, err)
-	if strays > late {
-		t.Errorf("%d packets for the address were forwarded as any other, and %d releases were late", strays, late)
+	if strays > 0 {
+		t.Errorf("%d packets for the address were forwarded as any other", strays)
 	}
 }

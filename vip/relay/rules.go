@@ -6,8 +6,9 @@ import (
 	"slices"
 	"strconv"
 
-	"sigs.k8s.io/knftables"
+	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -15,25 +16,26 @@ import (
 const (
 	relayedCounter = "relayed"  // counts forwarded packets
 	gatewaysSet    = "gateways" // addresses that other gateways send from
-	queuesMap      = "queues"   // the original size of the neighbour queue, by interface
-	leavingSet     = "leaving"  // addresses that are about to be removed
+	leavingSet     = "leaving"  // addresses whose packets are relayed
 )
 
+// queuesMap has the original size of the neighbour queue, by interface.
+var queuesMap = wire.Set{Name: "queues", Key: []wire.Type{wire.IndexType}, Value: []wire.Type{wire.MarkType}}
+
+func (f *familyRelay) addrSet(name string) wire.Set {
+	return wire.Set{Name: name, Key: []wire.Type{f.family.NFT.AddrType()}, Expires: name == leavingSet}
+}
+
 // fill recreates the table.
-func (f *familyRelay) fill(tx *knftables.Transaction, ends []layer2.End, before map[int]uint32) error {
-	table := &knftables.Table{Family: knftables.NetDevFamily, Name: f.name}
-	tx.Add(table)
-	tx.Delete(table)
-	tx.Add(table)
-	tx.Add(&knftables.Counter{Family: knftables.NetDevFamily, Table: f.name, Name: relayedCounter})
-	tx.Add(&knftables.Set{Family: knftables.NetDevFamily, Table: f.name, Name: gatewaysSet, Type: f.family.Set})
-	tx.Add(&knftables.Set{Family: knftables.NetDevFamily, Table: f.name, Name: leavingSet, Type: f.family.Set, Flags: []knftables.SetFlag{knftables.TimeoutFlag}})
-	tx.Add(&knftables.Map{Family: knftables.NetDevFamily, Table: f.name, Name: queuesMap, Type: "iface_index : mark"})
+func (f *familyRelay) fill(tx *wire.Transaction, ends []layer2.End, before map[int]uint32) error {
+	t, ip, gateways, leaving := f.table(), f.family.NFT, f.addrSet(gatewaysSet), f.addrSet(leavingSet)
+	tx.ReplaceTable(t)
+	tx.AddCounter(t, relayedCounter, wire.Counts{})
+	for _, set := range []wire.Set{gateways, leaving, queuesMap} {
+		tx.AddSet(t, set)
+	}
 	for index, bytes := range before {
-		tx.Add(&knftables.Element{
-			Family: knftables.NetDevFamily, Table: f.name, Map: queuesMap,
-			Key: []string{strconv.Itoa(index)}, Value: []string{strconv.FormatUint(uint64(bytes), 10)},
-		})
+		tx.AddElements(t, queuesMap, wire.Element{Key: wire.Native(uint32(index)), Data: wire.Native(bytes)})
 	}
 	here, err := f.host.Interfaces()
 	if err != nil {
@@ -43,30 +45,19 @@ func (f *familyRelay) fill(tx *knftables.Transaction, ends []layer2.End, before 
 	for _, e := range ends {
 		if chains[e.Interface] == "" {
 			chains[e.Interface] = "in" + strconv.Itoa(len(chains))
-			tx.Add(&knftables.Chain{
-				Family: knftables.NetDevFamily, Table: f.name, Name: chains[e.Interface],
-				Type: knftables.PtrTo(knftables.FilterType), Hook: knftables.PtrTo(knftables.IngressHook),
-				Priority: knftables.PtrTo(knftables.BaseChainPriority("-500")), Device: knftables.PtrTo(e.Interface),
-			})
+			tx.AddChain(t, chains[e.Interface], wire.Filter(unix.NF_NETDEV_INGRESS, -500).On(e.Interface))
 		}
-		ip := f.family.IP
-		then := []string{knftables.Concat("counter name", relayedCounter, "fwd", ip, "to", e.Addr, "device", strconv.Quote(e.Interface))}
+		// The packet type leaves out frames that a card overhears in promiscuous mode.
+		moved := wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), ip.Dst().Is(wire.Addr(e.Addr)), leaving.Has(ip.Dst()))
 		if f.family == layer2.IPv4 {
 			own, err := f.sourceAddr(here, e)
 			if err != nil {
 				return err
 			}
-			then = []string{knftables.Concat("ip saddr @"+gatewaysSet, "udp dport", f.port, "ip saddr set", own), then[0]}
+			tx.AddRule(t, chains[e.Interface], "", moved,
+				gateways.Has(ip.Src()), wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.DstPort.Is(wire.Big16(f.port)), wire.RewriteSrc(own))
 		}
-		// "pkttype host" leaves out frames that a card overhears in promiscuous mode.
-		for _, moved := range []string{ip + " daddr @" + leavingSet, "fib daddr type != local"} {
-			for _, what := range then {
-				tx.Add(&knftables.Rule{
-					Family: knftables.NetDevFamily, Table: f.name, Chain: chains[e.Interface],
-					Rule: knftables.Concat("meta pkttype host", ip, "daddr", e.Addr, moved, what),
-				})
-			}
-		}
+		tx.AddRule(t, chains[e.Interface], "", moved, wire.Count(relayedCounter), wire.Forward(e.Addr, e.Index))
 	}
 	return nil
 }

@@ -1,0 +1,147 @@
+package nft
+
+import (
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+)
+
+// Flags of TCP (RFC 9293, section 3.1).
+const fin, syn, rst, ack = 0x01, 0x02, 0x04, 0x10
+
+var (
+	isTCP = wire.Protocol.Is(wire.Byte(unix.IPPROTO_TCP))
+
+	states = map[netfilter.State]wire.Statement{
+		netfilter.New:         wire.ConnState.HasAny(expr.CtStateBitNEW),
+		netfilter.Established: wire.ConnState.HasAny(expr.CtStateBitESTABLISHED),
+		netfilter.Invalid:     wire.ConnState.HasAny(expr.CtStateBitINVALID),
+		netfilter.Midway:      wire.All(wire.ConnState.HasAny(expr.CtStateBitNEW), isTCP, wire.TCPFlags.Masked(wire.Byte(fin|syn|rst|ack)).IsNot(wire.Byte(syn))),
+	}
+	directions = map[netfilter.Direction]wire.Statement{
+		netfilter.Original: wire.ConnDirection.Is(wire.Original),
+		netfilter.Reply:    wire.ConnDirection.Is(wire.Reply),
+	}
+	pings = map[family]map[netfilter.Direction]wire.Statement{
+		ipv4: {netfilter.Original: icmp(unix.IPPROTO_ICMP, 8), netfilter.Reply: icmp(unix.IPPROTO_ICMP, 0)},
+		ipv6: {netfilter.Original: icmp(unix.IPPROTO_ICMPV6, 128), netfilter.Reply: icmp(unix.IPPROTO_ICMPV6, 129)},
+	}
+	// noDNSAnswer tests ANCOUNT and TC (RFC 1035, section 4.1.1), after the 8 bytes of the UDP header.
+	noDNSAnswer = wire.All(wire.Transport(14, 2).Is(wire.Big16(0)), wire.Transport(10, 1).Masked(wire.Byte(2)).Is(wire.Byte(0)))
+)
+
+func icmp(protocol, kind uint8) wire.Statement {
+	return wire.All(wire.Protocol.Is(wire.Byte(protocol)), wire.Transport(0, 1).Is(wire.Byte(kind)))
+}
+
+// match returns the rule's matches, the cheapest and most selective first, because every packet that the host forwards,
+// ours or not, is tested until one fails. Comparing a register is nearly free, an interface name is a string copy, a
+// set is a hash look-up, and a local address is a look-up in the routing table.
+func (w *wanted) match(m netfilter.Match) wire.Statement {
+	return wire.All(masked(wire.Mark, m.Mark, m.NotMark), w.matchHeaders(m), matchConnection(m), w.matchByName(m))
+}
+
+// masked matches a mark that has the value is, and not the value isNot. Either may be nil.
+func masked(mark wire.Field, is, isNot *netfilter.Masked) (s wire.Statement) {
+	if is != nil {
+		s = mark.Masked(wire.Native(is.Mask)).Is(wire.Native(is.Value))
+	}
+	if isNot != nil {
+		s = append(s, mark.Masked(wire.Native(isNot.Mask)).IsNot(wire.Native(isNot.Value))...)
+	}
+	return s
+}
+
+func (w *wanted) matchHeaders(m netfilter.Match) (s wire.Statement) {
+	src, dst := w.family.Src(), w.family.Dst()
+	if m.SrcNet.Bits() > 0 {
+		s = append(s, src.Within(m.SrcNet)...)
+	}
+	if m.DstNet.Bits() > 0 {
+		s = append(s, dst.Within(m.DstNet)...)
+	}
+	if m.Src.IsValid() {
+		s = append(s, src.Is(wire.Addr(m.Src))...)
+	}
+	if m.Dst.IsValid() {
+		s = append(s, dst.Is(wire.Addr(m.Dst))...)
+	}
+	if len(m.Protocol) > 0 {
+		s = append(s, wire.Protocol.OneOf(protocols(m.Protocol)...)...)
+	}
+	if m.SrcPorts != (netfilter.Ports{}) {
+		s = append(s, wire.SrcPort.Between(wire.Big16(m.SrcPorts.First), wire.Big16(m.SrcPorts.Last))...)
+	}
+	if m.SrcPortIn != nil {
+		var ports []string
+		for _, port := range m.SrcPortIn {
+			ports = append(ports, wire.Big16(port))
+		}
+		s = append(s, wire.SrcPort.OneOf(ports...)...)
+	}
+	if m.DstPort != 0 {
+		s = append(s, wire.DstPort.Is(wire.Big16(m.DstPort))...)
+	}
+	s = append(s, pings[w.family][m.Ping]...)
+	if m.NoDNSAnswer {
+		s = append(s, noDNSAnswer...)
+	}
+	if m.Asks != nil {
+		s = append(s, question(*m.Asks)...)
+	}
+	if m.Percent != 0 {
+		s = append(s, wire.Random.Below(uint32(uint64(m.Percent)<<32/100))...)
+	}
+	return s
+}
+
+func matchConnection(m netfilter.Match) (s wire.Statement) {
+	if m.Zone != 0 || m.HostZone {
+		s = wire.ConnZone.Is(wire.Zone(m.Zone))
+	}
+	if m.NotZone != 0 {
+		s = append(s, wire.ConnZone.IsNot(wire.Zone(m.NotZone))...)
+	}
+	s = wire.All(s, states[m.State], directions[m.Direction], masked(wire.ConnMark, m.ConnMark, m.NotConnMark))
+	if m.Unselected != "" {
+		s = append(s, wire.Priority.Is(wire.Native(0))...)
+	}
+	return s
+}
+
+// matchByName returns the matches of interfaces, of sets and of local addresses.
+func (w *wanted) matchByName(m netfilter.Match) (s wire.Statement) {
+	src, dst := w.family.Src(), w.family.Dst()
+	add := func(name string, match func(string) wire.Statement) {
+		if name != "" {
+			s = append(s, match(name)...)
+		}
+	}
+	lookUp := func(name string, test func(wire.Set, ...wire.Field) wire.Statement, key ...wire.Field) {
+		if name != "" {
+			s = append(s, test(wire.Set{Name: objectName(name)}, key...)...)
+		}
+	}
+	add(m.In, wire.In)
+	add(m.NotIn, wire.NotIn)
+	add(m.Out, wire.Out)
+	add(m.NotOut, wire.NotOut)
+	lookUp(m.SrcSet, wire.Set.Has, src)
+	lookUp(m.NotSrcSet, wire.Set.Lacks, src)
+	lookUp(m.DstSet, wire.Set.Has, dst)
+	lookUp(m.OriginalDstSet, wire.Set.Has, w.family.OriginalDst())
+	lookUp(m.NotSrcSocket, wire.Set.Lacks, src, wire.Protocol, wire.SrcPort)
+	if m.DstLocal {
+		s = append(s, wire.DstLocal...)
+	}
+	return s
+}
+
+func protocols(names netfilter.Protocols) (raw []string) {
+	for _, name := range names {
+		raw = append(raw, wire.Byte(netfilter.ProtocolNumbers[name]))
+	}
+	return raw
+}

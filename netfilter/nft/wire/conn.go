@@ -1,0 +1,144 @@
+// Package wire speaks nftables over netlink, so that no nft program is needed. It is the one encoder of Sallyport's
+// rules: a rule is a list of Statements, and a Transaction changes tables, sets and rules in one step.
+//
+// google/nftables encodes the expressions. This package frames the messages itself, because the library cannot write
+// table flags or maps of counters, and waits for an acknowledgement of every message, which overflows a socket in a
+// large transaction.
+package wire
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
+)
+
+// Conn is a connection to nftables. It is safe for concurrent use.
+type Conn struct {
+	mu    sync.Mutex
+	sock  *netlink.Socket
+	lacks map[string]bool // the kernel options for which Commit has had to use a substitute
+}
+
+// ErrNoNFTables means that the kernel has no nftables at all.
+var ErrNoNFTables = errors.New("the kernel lacks CONFIG_NF_TABLES")
+
+// Open connects to nftables in the network namespace of the calling thread.
+func Open() (*Conn, error) {
+	sock, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_NETFILTER})
+	if errors.Is(err, unix.EPROTONOSUPPORT) {
+		return nil, ErrNoNFTables
+	}
+	if err != nil {
+		return nil, fmt.Errorf("connect to nftables: %w", err)
+	}
+	return &Conn{sock: sock, lacks: map[string]bool{}}, nil
+}
+
+// Close ends the connection, and with it the ownership of tables.
+func (c *Conn) Close() error { return c.sock.Close() }
+
+// Port returns the netlink port that the kernel names in the events of this connection's transactions.
+func (c *Conn) Port() uint32 { return c.sock.Port() }
+
+// Commit carries out all of a transaction, or nothing. It returns the kernel's first refusal.
+func (c *Conn) Commit(tx *Transaction) error { return c.run(tx, true) }
+
+// Check returns the error that Commit would, and changes nothing.
+func (c *Conn) Check(tx *Transaction) error { return c.run(tx, false) }
+
+// run sends the transaction. If the kernel does not know an expression that has a substitute, run sends the
+// transaction again with the substitute.
+func (c *Conn) run(tx *Transaction, commit bool) error {
+	if tx.Empty() {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	refusals, err := c.send(tx, c.lacks, commit)
+	if err != nil || len(refusals) == 0 {
+		return err
+	}
+	lacks := maps.Clone(c.lacks)
+	for _, r := range refusals {
+		if errors.Is(r.err, unix.ENOENT) {
+			for _, option := range r.of.options {
+				lacks[option] = true
+			}
+		}
+	}
+	if len(lacks) > len(c.lacks) {
+		if again, err := c.send(tx, lacks, commit); err == nil && len(again) == 0 {
+			c.lacks = lacks
+			return nil
+		}
+	}
+	return fmt.Errorf("%s: %w", refusals[0].of.what, refusals[0].err)
+}
+
+// refusal is the kernel's error for one operation.
+type refusal struct {
+	of  operation
+	err error
+}
+
+// send sends one batch. It asks for no acknowledgement, which not every kernel gives for a batch: the kernel has done
+// the work and queued its errors when the system call returns.
+func (c *Conn) send(tx *Transaction, lacks map[string]bool, commit bool) (refusals []refusal, err error) {
+	batch, err := tx.encode(lacks, commit)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.sock.Send(batch); err != nil {
+		return nil, fmt.Errorf("send a transaction of %d bytes: %w", len(batch), err)
+	}
+	note := func(h netlink.Header, body []byte) error {
+		if h.Type != unix.NLMSG_ERROR {
+			return nil
+		}
+		r := refusal{operation{what: "run the transaction"}, netlink.Refusal(h, body)}
+		if i := int(h.Seq) - 1; 0 <= i && i < len(tx.operations) {
+			r.of = tx.operations[i]
+		} else if errors.Is(r.err, unix.EOPNOTSUPP) { // for the batch as a whole
+			r.err = ErrNoNFTables
+		}
+		if r.err != nil {
+			refusals = append(refusals, r)
+		}
+		return nil
+	}
+	for {
+		switch err := c.sock.ReceiveQueued(note); {
+		case errors.Is(err, netlink.ErrNothingQueued):
+			return refusals, nil
+		case err != nil && !errors.Is(err, unix.ENOBUFS): // an overflow loses only the later refusals
+			return nil, err
+		}
+	}
+}
+
+// DeleteTable deletes a table. It is no error if there is none.
+func (c *Conn) DeleteTable(t Table) error {
+	// Asking first is cheaper: the kernel waits for an RCU grace period when it rolls a transaction back.
+	tables, err := c.Tables(t.Family)
+	if _, exists := tables[t.Name]; !exists {
+		return err
+	}
+	var tx Transaction
+	tx.DeleteTable(t)
+	if err := c.Commit(&tx); !errors.Is(err, unix.ENOENT) {
+		return err
+	}
+	return nil
+}
+
+// Unsupported reports whether an error is the one that a kernel gives for a family, hook or expression that it lacks.
+// A reference to a missing object gives the same error.
+func Unsupported(err error) bool {
+	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT) ||
+		errors.Is(err, ErrNoNFTables)
+}

@@ -1,0 +1,162 @@
+package wire
+
+import (
+	"encoding/binary"
+	"net/netip"
+
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
+)
+
+// Field is a value that a rule reads: a part of the packet, of its metadata or of its connection.
+type Field struct {
+	typ   Type
+	load  func(register uint32) Statement
+	store func(register uint32) Statement // nil if the field cannot be set
+}
+
+// firstRegister is where a statement loads its first field. Further fields follow it, four bytes to a register.
+const firstRegister = unix.NFT_REG32_00
+
+// Native returns the raw form of a number that the kernel keeps in the host's byte order, such as a mark.
+func Native(v uint32) string { return string(binary.NativeEndian.AppendUint32(nil, v)) }
+
+// Big16 returns the raw form of a 16-bit field of a packet, such as a port.
+func Big16(v uint16) string { return string(binary.BigEndian.AppendUint16(nil, v)) }
+
+// Byte returns the raw form of an 8-bit field, such as a protocol.
+func Byte(v uint8) string { return string([]byte{v}) }
+
+// Addr returns the raw form of an address.
+func Addr(a netip.Addr) string { return string(a.AsSlice()) }
+
+// Fields of the packet's metadata and of its connection.
+var (
+	Mark       = meta(expr.MetaKeyMARK, MarkType)
+	Priority   = meta(expr.MetaKeyPRIORITY, ClassType)
+	Protocol   = meta(expr.MetaKeyL4PROTO, ProtocolType)
+	EtherType  = meta(expr.MetaKeyPROTOCOL, bytesType(2))
+	PacketType = meta(expr.MetaKeyPKTTYPE, bytesType(1))
+	Random     = meta(expr.MetaKeyPRANDOM, numberType)
+	inName     = meta(expr.MetaKeyIIFNAME, bytesType(unix.IFNAMSIZ))
+	outName    = meta(expr.MetaKeyOIFNAME, bytesType(unix.IFNAMSIZ))
+
+	ConnMark      = conntrack(expr.CtKeyMARK, MarkType)
+	ConnState     = conntrack(expr.CtKeySTATE, numberType)
+	ConnStatus    = conntrack(expr.CtKeySTATUS, numberType)
+	ConnDirection = conntrack(expr.CtKeyDIRECTION, bytesType(1))
+	ConnZone      = conntrack(expr.CtKeyZONE, bytesType(2))
+
+	SrcPort  = payload(expr.PayloadBaseTransportHeader, 0, PortType)
+	DstPort  = payload(expr.PayloadBaseTransportHeader, 2, PortType)
+	TCPFlags = Transport(13, 1)
+)
+
+// Zone returns the raw form of a conntrack zone.
+func Zone(id uint16) string { return string(binary.NativeEndian.AppendUint16(nil, id)) }
+
+// Values of ConnDirection.
+var Original, Reply = Byte(0), Byte(1)
+
+func meta(key expr.MetaKey, t Type) Field {
+	return Field{t,
+		func(r uint32) Statement { return of(&expr.Meta{Key: key, Register: r}) },
+		func(r uint32) Statement { return of(&expr.Meta{Key: key, Register: r, SourceRegister: true}) },
+	}
+}
+
+func conntrack(key expr.CtKey, t Type) Field {
+	return Field{t,
+		func(r uint32) Statement { return of(&expr.Ct{Key: key, Register: r}) },
+		func(r uint32) Statement { return of(&expr.Ct{Key: key, Register: r, SourceRegister: true}) },
+	}
+}
+
+func payload(base expr.PayloadBase, offset int, t Type) Field {
+	return Field{typ: t, load: func(r uint32) Statement {
+		return of(&expr.Payload{Base: base, Offset: uint32(offset), Len: t.nft.Bytes, DestRegister: r})
+	}}
+}
+
+// Network returns bytes of the IP or ARP header.
+func Network(offset, size int) Field {
+	return payload(expr.PayloadBaseNetworkHeader, offset, bytesType(size))
+}
+
+// Transport returns bytes at an offset from the start of the transport header.
+func Transport(offset, size int) Field {
+	return payload(expr.PayloadBaseTransportHeader, offset, bytesType(size))
+}
+
+// Src returns the source address of a packet of IPv4 or IPv6, or the sender's IP address in ARP.
+func (f Family) Src() Field {
+	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 12, IPv6: 8, ARP: 14}[f], f.AddrType())
+}
+
+// Dst returns the destination address of a packet of IPv4 or IPv6.
+func (f Family) Dst() Field {
+	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 16, IPv6: 24}[f], f.AddrType())
+}
+
+// OriginalDst returns the connection's destination address before DNAT.
+func (f Family) OriginalDst() Field {
+	key := map[Family]uint32{IPv4: unix.NFT_CT_DST_IP, IPv6: unix.NFT_CT_DST_IP6}[f]
+	return Field{typ: f.AddrType(), load: func(register uint32) Statement {
+		return own("ct", func(r *netlink.Request) {
+			r.Put32(unix.NFTA_CT_KEY, key)
+			r.Put32(unix.NFTA_CT_DREG, register)
+			r.PutRaw(unix.NFTA_CT_DIRECTION, Original)
+		})
+	}}
+}
+
+// Value returns a constant.
+func Value(raw string) Field {
+	return Field{typ: bytesType(len(raw)), load: func(r uint32) Statement { return of(&expr.Immediate{Register: r, Data: []byte(raw)}) }}
+}
+
+// RandomBelow returns a number from 0 to n-1, drawn anew for each packet.
+func RandomBelow(n uint32) Field {
+	return Field{typ: numberType, load: func(r uint32) Statement {
+		return of(&expr.Numgen{Register: r, Modulus: n, Type: unix.NFT_NG_RANDOM})
+	}}
+}
+
+// then returns the field after an expression has changed its register.
+func (f Field) then(t Type, change func(register uint32) expr.Any) Field {
+	return Field{typ: t, load: func(r uint32) Statement { return All(f.load(r), of(change(r))) }}
+}
+
+// Bits returns the field's bits under a mask, with the bits of xor inverted.
+func (f Field) Bits(mask, xor string) Field {
+	return f.then(f.typ, func(r uint32) expr.Any {
+		return &expr.Bitwise{SourceRegister: r, DestRegister: r, Len: uint32(len(mask)), Mask: []byte(mask), Xor: []byte(xor)}
+	})
+}
+
+// Masked returns the field's bits under a mask.
+func (f Field) Masked(mask string) Field { return f.Bits(mask, string(make([]byte, len(mask)))) }
+
+// Hash returns a number from 0 to n-1 that depends on the field and the seed alone.
+func (f Field) Hash(n, seed uint32) Field {
+	return f.then(numberType, func(r uint32) expr.Any {
+		return &expr.Hash{SourceRegister: r, DestRegister: r, Length: f.typ.nft.Bytes, Modulus: n, Seed: seed, Type: expr.HashTypeJenkins}
+	})
+}
+
+// ordered returns the field in network byte order, in which the kernel compares ranges.
+func (f Field) ordered() Field {
+	if !f.typ.hostOrder {
+		return f
+	}
+	return f.then(Type{nft: f.typ.nft}, func(r uint32) expr.Any {
+		return &expr.Byteorder{SourceRegister: r, DestRegister: r, Op: expr.ByteorderHton, Len: f.typ.nft.Bytes, Size: f.typ.nft.Bytes}
+	})
+}
+
+// SetTo returns the action that gives the field a value.
+func (f Field) SetTo(value Field) Statement {
+	return All(value.load(firstRegister), f.store(firstRegister))
+}

@@ -1,0 +1,71 @@
+package fence
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/internal/segment"
+)
+
+// withoutFamily gives a table a family that no kernel has. The kernel refuses it as it does one that it was built
+// without.
+func withoutFamily(t *testing.T, of *table) {
+	family := of.Family
+	of.Family = 4
+	t.Cleanup(func() { of.Family = family })
+}
+
+func TestWithoutTheARPFamilyEveryInterfaceIsSilent(t *testing.T) {
+	withoutFamily(t, &arpTable)
+	s := stations(t, addr, "a", "b")
+	a, b := s["a"], s["b"]
+	a.Sh(t, "ip addr add 192.0.2.10/32 dev eth0; ip link add link eth0 name second type macvlan mode bridge; ip link set second up")
+	answers := func(when string, want bool) {
+		t.Helper()
+		if got := b.asks(t); (got != "") != want {
+			t.Errorf("%s: %q answers", when, got)
+		}
+	}
+	answers("without a fence", true)
+	segment.Must(t, a.fence.Install(t.Context(), only, 10*time.Second))
+	answers("installed", false)
+	segment.Must(t, a.fence.Renew(only, 10*time.Second))
+	answers("renewed", true)
+	segment.Must(t, a.fence.Close(only))
+	answers("closed", false)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- a.fence.Follow(ctx, slog.Default()) }()
+	a.Sh(t, "ip link add link eth0 name third type macvlan mode bridge; ip link set third up; ip link add pod type veth peer name far")
+	segment.Eventually(t, "the new interface is guarded", func() bool { return strings.Contains(a.Sh(t, "nft list ruleset"), `"third"`) })
+	answers("with a new interface", false)
+	cancel()
+	segment.Must(t, <-ended)
+	if rules := a.Sh(t, "nft list ruleset"); strings.Contains(rules, "table arp") || strings.Contains(rules, `"pod"`) {
+		t.Error(rules)
+	}
+
+	a.Sh(t, "nft flush ruleset")
+	_ = a.fence.Renew(only, time.Second) // notices it
+	segment.Must(t, a.fence.Mend(t.Context()))
+	answers("mended", false)
+	segment.Must(t, a.fence.Remove())
+	answers("removed", true)
+}
+
+func TestAKernelThatCannotFilterARPHoldsNoVIP(t *testing.T) {
+	withoutFamily(t, &arpTable)
+	withoutFamily(t, &guardTable)
+	a := stations(t, addr, "a")["a"]
+	err := a.fence.Install(t.Context(), only, time.Second)
+	if err == nil || !strings.Contains(err.Error(), "CONFIG_NF_TABLES_ARP") || !strings.Contains(err.Error(), "CONFIG_NF_TABLES_NETDEV") {
+		t.Errorf("Install: %v", err)
+	}
+	if err := a.fence.Renew(only, time.Second); err == nil {
+		t.Error("the fence was opened")
+	}
+}
