@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -16,54 +13,55 @@ import (
 	"github.com/sallyport/sallyport/steer"
 )
 
-// refusingNFT is a script that behaves like nft on a kernel without NAT for IPv6, for as long as a file exists.
-const refusingNFT = `#!/bin/sh
-case "$*" in *-f*) ;; *) exec %[1]s "$@";; esac
-rules=$(cat)
-if [ -e %[2]s ] && printf '%%s\n' "$rules" | grep -q 'ip6 sally_node .*type nat'; then
-	echo "Error: Could not process rule: No such file or directory" >&2
-	exit 1
-fi
-printf '%%s\n' "$rules" | %[1]s "$@"
-`
+// fillHook attaches chains to a hook of IPv6 until it has the 1,024 that the kernel allows. The kernel then refuses
+// every table that has a chain there.
+const fillHook = `nft add table ip6 full_$0
+add() { for i in $(seq $1 $2); do echo "add chain ip6 full_$0 c$i { type filter hook $0 priority 500; }"; done | nft -f - 2>/dev/null; }
+n=0; for step in 1000 16 8 4 2 1; do if add $((n + 1)) $((n + step)); then n=$((n + step)); fi; done`
 
 func TestARefusedTableFailsClosed(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	refuse := filepath.Join(dir, "refuse")
-	nft, err := exec.LookPath("nft")
-	if err := errors.Join(err, os.WriteFile(refuse, nil, 0o644), os.WriteFile(filepath.Join(dir, "nft"), fmt.Appendf(nil, refusingNFT, nft, refuse), 0o755)); err != nil {
-		t.Fatal(err)
+	w := prepareFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families)
+	on2 := func(command ...string) string {
+		out, err := w.Exec(lab.NodeName(2), command[0], command[1:]...)
+		w.must(err)
+		return out
 	}
-	w := prepareFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, Env: []string{"PATH=" + dir + ":" + os.Getenv("PATH")}}, families)
+	// The agent's table has chains at both hooks, and the fallback table at forward.
+	on2("sh", "-ec", fillHook, "output")
+	on2("sh", "-ec", fillHook, "forward")
 	w.must(w.StartAll())
-	w.await(func() error {
-		if refusal := w.status(lab.Agent, 2).Apply.Error; !strings.Contains(refusal, "ip6 sally_node") {
-			return fmt.Errorf("the last apply ended with %q", refusal)
-		}
-		return nil
-	})
-	w.seenEventually(selected(2), partner, theVIP)
-	w.await(func() error {
-		c, err := w.Dial(selected(2), netip.AddrPortFrom(partner6, lab.DiscardPort), 5*time.Second) // TCP may heed only the error for its second SYN
-		if err == nil {
-			t.Fatalf("the pod has connected from %s", c.LocalAddr())
-		}
-		w.noLeak()
-		if timeout := net.Error(nil); !t.Failed() && errors.As(err, &timeout) && timeout.Timeout() {
-			return fmt.Errorf("the connection is not rejected: %w", err)
-		}
-		return nil
-	})
-	w.seenEventually(unselected(2), families[1].public, families[1].node(2))
-
-	w.must(os.Remove(refuse))
+	failsClosed := func(how string) {
+		w.await(func() error {
+			if refusal := w.status(lab.Agent, 2).Apply.Error; !strings.Contains(refusal, "ip6 sally_node") || !strings.Contains(refusal, how) {
+				return fmt.Errorf("the last apply ended with %q", refusal)
+			}
+			return nil
+		})
+		w.seenEventually(selected(2), partner, theVIP)
+		w.await(func() error {
+			c, err := w.Dial(selected(2), netip.AddrPortFrom(partner6, lab.DiscardPort), 5*time.Second) // TCP may heed only the error for its second SYN
+			if err == nil {
+				t.Fatalf("%s: the pod has connected from %s", how, c.LocalAddr())
+			}
+			w.noLeak()
+			if timeout := net.Error(nil); !t.Failed() && errors.As(err, &timeout) && timeout.Timeout() {
+				return fmt.Errorf("the connection is not rejected: %w", err)
+			}
+			return nil
+		})
+		w.seenEventually(unselected(2), families[1].public, families[1].node(2))
+	}
+	failsClosed("blocked by prohibit routes")
+	on2("nft", "delete table ip6 full_forward")
+	failsClosed("are rejected")
+	on2("nft", "delete table ip6 full_output")
 	w.seenEventually(selected(2), partner6, theVIP6)
 	w.await(func() error {
-		tables, err := w.Exec(lab.NodeName(2), "nft", "list", "tables")
-		if err == nil && strings.Contains(tables, steer.FallbackName) {
-			err = errors.New("the fallback table is still there")
+		if left := on2("sh", "-c", "nft list tables; ip -6 route show table all; ip -6 rule"); strings.Contains(left, steer.FallbackName) ||
+			strings.Contains(left, "prohibit") || strings.Contains(left, "lookup 5300") {
+			return fmt.Errorf("a fallback is still there:\n%s", left)
 		}
-		return err
+		return nil
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/prohibit"
 )
 
 // The choices of --netfilter.
@@ -87,10 +88,15 @@ func (f *Filter) failClosed(ctx context.Context, table netfilter.Table, refusal 
 	}
 	refusal = f.Explain(ctx, refusal)
 	f.noFallback[table.IPv6] = false
-	if err := f.applier.Apply(ctx, steer.Fallback(table, f.wall.accepts.Tunnel.Device)); err != nil {
+	cfg := f.wall.accepts.Tunnel
+	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
+		return errors.Join(fmt.Errorf("%w; selected pods' connections that are not steered yet are rejected", refusal), prohibit.Apply(cfg, table.IPv6, nil, nil))
+	}
+	sources, destinations := steer.Blocked(table)
+	if err := prohibit.Apply(cfg, table.IPv6, sources, destinations); err != nil {
 		return fmt.Errorf("%w; selected pods may use the node's IP as their source: %w", refusal, err)
 	}
-	return fmt.Errorf("%w; selected pods' connections that are not steered yet are rejected", refusal)
+	return fmt.Errorf("%w; the routes' destinations are blocked by prohibit routes", refusal)
 }
 
 // Explain adds to an error of nftables the kernel options that are missing, if that may be its cause.
@@ -104,12 +110,12 @@ func (f *Filter) Explain(ctx context.Context, err error) error {
 	return err
 }
 
-// removeFallback removes the table of failClosed, also that of an earlier process.
+// removeFallback removes what failClosed installed, also in an earlier process.
 func (f *Filter) removeFallback(ctx context.Context, v6 bool) error {
 	if f.table != steer.TableName || f.noFallback[v6] {
 		return nil
 	}
-	err := f.applier.Remove(ctx, steer.FallbackName, v6)
+	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, v6), prohibit.Apply(f.wall.accepts.Tunnel, v6, nil, nil))
 	f.noFallback[v6] = err == nil
 	return err
 }

@@ -1,6 +1,7 @@
 package steer
 
 import (
+	"net/netip"
 	"slices"
 
 	nf "github.com/sallyport/sallyport/netfilter"
@@ -42,4 +43,33 @@ func Fallback(t nf.Table, device string) nf.Table {
 		return c.Name != classifier && c.Name != held && c.Name != exclusive
 	})
 	return out
+}
+
+// Blocked returns what to block by routing while the kernel refuses Fallback too: the destinations of all routes, on
+// every port, for the selected pods of t and for the pods that it does not know yet.
+func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
+	single := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
+	var from, to []nf.Target
+	for _, c := range t.Classifiers {
+		if c.Name == classifier || c.Name == held {
+			to = slices.Concat(to, slices.Concat(c.Classes...), c.Others)
+		}
+		for _, s := range c.Sources {
+			if c.Name == classifier {
+				from = append(from, nf.Target{CIDR: single(s.Addr)})
+			}
+		}
+	}
+	var knownPods []netip.Prefix
+	for _, a := range t.Sets[slices.IndexFunc(t.Sets, func(s nf.Set) bool { return s.Name == known })].Addrs {
+		knownPods = append(knownPods, single(a))
+	}
+	for _, c := range t.Chains {
+		for _, r := range c.Rules {
+			if to, is := r.Action.(nf.Goto); is && to.Chain == "pods" && r.Match.SrcNet.IsValid() {
+				from = append(from, nf.Target{CIDR: r.Match.SrcNet, Except: knownPods})
+			}
+		}
+	}
+	return nf.Cover(from), nf.Cover(to)
 }
