@@ -14,7 +14,10 @@ func TestHairpinFlowsEndWithTheirEndpointAndTheirService(t *testing.T) {
 	a := &Agent{cfg: Config{NodeName: "n1"}}
 	callbacks := func(protocol cluster.Protocol, endpoints ...netip.AddrPort) []cluster.PlannedCallback {
 		return a.savedHairpins(cluster.Snapshot{
-			Routes:     []cluster.Route{{Name: "logs", VIPs: []netip.Addr{vip}, Callbacks: []cluster.Callback{{From: []netip.Prefix{pods}, Ports: []cluster.Port{{Protocol: protocol, First: 514, Last: 514}}}}}},
+			Routes: []cluster.Route{{
+				Name: "logs", VIPs: []netip.Addr{vip},
+				Callbacks: []cluster.Callback{{From: []netip.Prefix{pods}, Ports: []cluster.Port{{Protocol: protocol, First: 514, Last: 514}}}},
+			}},
 			Namespaces: []cluster.Namespace{{Name: "shop"}},
 			Nodes:      []cluster.Node{{Name: "n1", PodCIDRs: []netip.Prefix{pods}}},
 			Services:   []cluster.Service{{Namespace: "shop", Name: "syslog", Annotation: "logs", Ports: []cluster.ServicePort{{Protocol: protocol, Port: 514, Pods: endpoints}}}},
