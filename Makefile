@@ -5,15 +5,15 @@ BIN       := bin
 PACKAGES  := iptables ipset nftables iproute2 conntrack iputils-ping procps ethtool
 COMMANDS  := iptables-nft iptables-legacy ipset nft ip conntrack ping sysctl ethtool
 # What a cluster of the tests runs besides.
-PACKAGES_E2E := gcc libc6-dev prometheus chromium fonts-dejavu-core containerd runc containernetworking-plugins debootstrap util-linux
-COMMANDS_E2E := gcc prometheus promtool chromium containerd runc /usr/lib/cni/bridge debootstrap nsenter
+PACKAGES_E2E := gcc libc6-dev prometheus chromium fonts-dejavu-core containerd runc containernetworking-plugins debootstrap buildah util-linux
+COMMANDS_E2E := gcc prometheus promtool chromium containerd runc /usr/lib/cni/bridge debootstrap buildah nsenter
 # What the virtual machine needs, on the host and inside.
 PACKAGES_VM := qemu-system-x86 busybox-static kmod xz-utils debian-archive-keyring ipvsadm wireguard-tools
 COMMANDS_VM := qemu-system-x86_64 busybox modprobe xz ipvsadm wg
 LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 CONTROLLER_GEN := sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0
 VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.8.0
-VERSION   ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
+VERSION   ?= $(shell packaging/version.sh)
 FUZZTIME  ?= 10s
 # Which scenarios of e2e/k8s are run, as a pattern of go test.
 SCENARIOS ?= ^TestInstallToUninstall$$|^TestDifferencesOfRights
@@ -28,9 +28,9 @@ export CGO_ENABLED ?= 0
 
 # Packages whose tests run no program that was built before, so that Go knows when to run them again.
 # The last ones mostly wait, and so go first.
-UNITS     = $$($(GO) list ./... | grep -Ev '/(charts|e2e|e2e/cluster|e2e/kube|e2e/k8s)$$' | tac)
+UNITS     = $$($(GO) list ./... | grep -Ev '/(charts|e2e|e2e/cluster|e2e/dist|e2e/kube|e2e/k8s)$$' | tac)
 
-.PHONY: help build test e2e scenarios vm test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release deps deps-e2e root clean
+.PHONY: help build test e2e scenarios vm test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release dist deps-dist publish deps deps-e2e root clean
 
 help: ## Show the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -114,6 +114,9 @@ deps: ## Install what the tests and the demo need, or name it
 deps-e2e:
 	@$(MAKE) --no-print-directory deps PACKAGES="$(PACKAGES) $(PACKAGES_E2E)" COMMANDS="$(COMMANDS) $(COMMANDS_E2E)"
 
+deps-dist:
+	@$(MAKE) --no-print-directory deps PACKAGES="qemu-user systemd-container" COMMANDS="qemu-aarch64 systemd-nspawn"
+
 root:
 	@[ "$$(id -u)" = 0 ] || { echo "needs root (network namespaces): run it as root, for example: sudo make $(MAKECMDGOALS)" >&2; exit 1; }
 
@@ -156,5 +159,15 @@ release: root deps build ## Record what users may build on from now on (RELEASE=
 	SALLYPORT_RECORD_RELEASE=$(RELEASE) $(GO) test -vet=off -count 1 -run '^TestReleased' $$(grep -rl --include=*_test.go 'sallyport/released"' . | grep -v '^./e2e/' | xargs -n 1 dirname | sort -u)
 	SALLYPORT_RECORD_RELEASE=$(RELEASE) SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(GO) test -vet=off -count 1 -run '^TestRecordWhatAReleaseStores$$' ./e2e
 
+dist: PACKAGES := buildah debootstrap
+dist: COMMANDS := buildah debootstrap
+dist: root deps ## Build a release into dist/ (IMAGE=registry.example.com/sallyport)
+	packaging/dist.sh
+
+publish: PACKAGES := skopeo gh
+publish: COMMANDS := skopeo gh
+publish: deps ## Publish dist/ and sign the image (the GitHub workflow runs this on a tag)
+	packaging/publish.sh
+
 clean: ## Remove what was built
-	rm -rf $(BIN)
+	rm -rf $(BIN) dist

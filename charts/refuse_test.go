@@ -60,7 +60,7 @@ func TestRefusals(t *testing.T) {
 		{"mark mask with a gap", []string{"--set-string", "kernel.markMask=0x5"}, []string{"/kernel/markMask", "0x5"}},
 		{"mark mask of one bit", []string{"--set-string", "kernel.markMask=0x100"}, []string{"/kernel/markMask", "0x100"}},
 		{"mark mask of 40 bits", []string{"--set-string", "kernel.markMask=0xff00000000"}, []string{"/kernel/markMask"}},
-		{"mark mask as a number", []string{"--set", "kernel.markMask=16128"}, []string{"/kernel/markMask", "want string"}},
+		{"mark mask as a number", []string{"--set", "kernel.markMask=16128"}, []string{"/kernel/markMask", "got number"}},
 		{"rule priority after main", []string{"--set", "kernel.rulePriority=32766"}, []string{"/kernel/rulePriority", "maximum"}},
 		{"zone 0", []string{"--set", "gateway.conntrackZone=0"}, []string{"/gateway/conntrackZone", "minimum"}},
 		{"packet filter that is none", []string{"--set", "kernel.netfilter=ebpf"}, []string{"/kernel/netfilter", "'nftables'"}},

@@ -72,10 +72,10 @@
   packages: [./proxy/...]
   files: [charts]
 - name: cluster
-  proves: the nodes of the test cluster die as real ones do and leave nothing; its image follows the Dockerfile
+  proves: the nodes of the test cluster die as real ones do and leave nothing
   run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) bin/checks test -vet=off -count=1 ./e2e/cluster
   minutes: 1
-  files: [e2e/cluster, Dockerfile]
+  files: [e2e/cluster]
 - name: boot
   proves: after a boot no pod starts before its node has its rules; kubelet, API server and etcd come and go
   run: make scenarios SCENARIOS='^(TestBoot|TestFaults)$$'
@@ -108,6 +108,13 @@
   run: make scenarios SCENARIOS=TestGettingStarted
   minutes: 4
   files: [docs, examples, charts, README.md, Dockerfile]
+- name: dist
+  proves: the packages, the image, the chart and install.yaml of a release work outside the checkout
+  run: >-
+    make deps-dist && SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) SALLYPORT_BIN=$PWD/bin/sallyport packaging/try.sh
+    bin/checks test -vet=off -count=1 ./e2e/dist -- -vet=off -count=1 -run=TestTheReleaseInstalls ./e2e/k8s
+  minutes: 12
+  files: [packaging, e2e/dist, Dockerfile, .github]
 - name: scale
   proves: 20,000 pods in the API server cost agents and gateways what they should
   run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) bin/checks test -vet=off -count=1 -run '^TestMany' ./e2e/kube

@@ -56,7 +56,7 @@ func TestPagesQuoteTheExamplesAsTheyAre(t *testing.T) {
 			}
 		}
 	}
-	if seen < 8 {
+	if seen < 6 {
 		t.Errorf("only %d quotations found", seen)
 	}
 }

@@ -19,7 +19,7 @@ import (
 // of other kinds.
 var others = map[string][]string{
 	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --dry-run --field-selector --for --force --from-file --from-literal --help --ignore-daemonsets --image
-		--match-set --no-hooks --now --permanent --profile --proxy --reload --reset-then-reuse-values --reuse-values --service-node-port-range --tag --take-ownership --type --wait --zone`),
+		--match-set --no-hooks --now --permanent --profile --proxy --reload --reset-then-reuse-values --reuse-values --service-node-port-range --tag --take-ownership --type --all --zone`),
 	"field": strings.Fields(`spec.egressIPs spec.egressNodeSelector spec.podCIDRs status.hostIPs status.items[].node`),
 }
 

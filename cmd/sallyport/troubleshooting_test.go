@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/gateway"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/inspect/report"
 	"github.com/sallyport/sallyport/inspect/trace"
@@ -87,7 +88,7 @@ func entries(t *testing.T, section string) (has []string) {
 
 // Each reason, check and step has an entry, and nothing else has.
 func TestTroubleshootingPageHasEveryEntry(t *testing.T) {
-	var checks []string
+	checks := []string{host.PreflightCheck}
 	for _, c := range doctor.Checks {
 		checks = append(checks, c.Name)
 	}
