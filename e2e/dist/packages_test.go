@@ -29,7 +29,8 @@ func (p packageTool) installs(r release) string {
 
 // configure does what docs/install.md says. It takes the examples in the package's file, which are the lab's addresses.
 const configure = `
-	sed -i -E -e 's/^#(SALLYPORT_(VIP|JOIN)=)/\1/' -e 's/^#(SALLYPORT_NODE_IP=).*/\1%s/' -e 's/^#(SALLYPORT_TIMING=).*/\1%s/' /etc/sallyport/env
+	sed -i -E -e 's/^#(SALLYPORT_(VIP|JOIN)=)/\1/' -e 's/^#(SALLYPORT_NODE_NAME=).*/\1%s/' -e 's/^#(SALLYPORT_NODE_IP=).*/\1%s/' \
+		-e 's/^#(SALLYPORT_TIMING=).*/\1%s/' /etc/sallyport/env
 	cp /mnt/manifests/*.yaml /etc/sallyport/cluster/
 	(umask 077; echo '%s' > /etc/sallyport/key)
 	sallyport doctor --preflight --vip 192.0.2.10`
@@ -60,14 +61,17 @@ func lifeOfAPackage(t *testing.T, tool packageTool) {
 		if out := m.run("systemd-analyze verify /usr/lib/systemd/system/sallyport-*.service"); out != "" {
 			t.Errorf("systemd-analyze verify: %s", out)
 		}
-		m.run(fmt.Sprintf(configure, l.NodeIP(i+1), election.ForTests, key))
+		m.run(fmt.Sprintf(configure, lab.NodeName(i+1), l.NodeIP(i+1), election.ForTests, key))
 	}
 	for _, m := range machines {
 		m.run("systemctl enable --now sallyport-agent sallyport-gateway")
 	}
 	ready := func() {
 		for _, m := range machines {
-			m.run("sallyport status --wait 1h; sallyport status --wait 1h --http " + lab.AgentHTTP)
+			await.Until(t, func() error {
+				_, err := m.try("sallyport status --wait 1s; sallyport status --wait 1s --http " + lab.AgentHTTP)
+				return err
+			})
 		}
 	}
 	ready()

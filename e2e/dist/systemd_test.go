@@ -47,9 +47,9 @@ func boot(t *testing.T, l *lab.Lab, j int) machine {
 	name, path := l.FullName(lab.NodeName(j)), filepath.Join(t.TempDir(), "root")
 	must(t, cluster.Builder(t.Context(), t.Output(), rootScript, name, path))
 	nspawn := exec.Command("sh", "-ec", bootScript, filepath.Join(l.Options.Prefix, lab.NodeName(j)),
-		"--directory", strings.TrimSpace(string(read(t, path))), "--machine", name, "--hostname", lab.NodeName(j), "--network-namespace-path", "/run/netns/"+name,
+		"--directory", strings.TrimSpace(string(read(t, path))), "--machine", name, "--network-namespace-path", "/run/netns/"+name,
 		"--bind-ro", filepath.Dir(current.dir(t))+":/mnt/releases", "--bind-ro", l.Manifests.Dir+":/mnt/manifests")
-	nspawn.Stdout, nspawn.Stderr = os.Stderr, os.Stderr
+	nspawn.Stdout, nspawn.Stderr = t.Output(), t.Output()
 	must(t, nspawn.Start())
 	m := machine{t: t}
 	t.Cleanup(func() {
