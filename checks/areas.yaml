@@ -21,6 +21,12 @@
   run: SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 '-run=^TestMany' ./e2e
   minutes: 1
   packages: [./flows/..., ./election/..., ./host/priority, ./proxy/..., ./steer]
+- name: ports
+  proves: 450 new connections a second to one port of a partner all succeed, for five minutes
+  run: SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -v '-run=^TestSourcePortsLastUnderLoad$' ./e2e
+  minutes: 6
+  packages: [./snat]
+  files: [gateway/census.go]
 - name: slowpath
   proves: the tests of packets pass with --fast-path=false, too
   run: >-

@@ -80,6 +80,7 @@ func (r *Replica) want(v6 bool, snap cluster.Snapshot, plan cluster.Plan) *host.
 		r.cfg.SNAT.Tunnel.Callbacks(&down, w, familyPlan.Called(w.VIP))
 	}
 	cfg := r.cfg.SNAT
+	cfg.Crowded = r.census.crowds()
 	if len(familyPlan.Callbacks) > 0 {
 		var local []cluster.Pod
 		for i := range snap.Pods {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,6 +37,8 @@ type census struct {
 	// used is called with the outside addresses that have connections.
 	used func(map[netip.Addr]bool)
 	log  *slog.Logger
+	// reapply is called when the result of crowds has changed. It may be nil.
+	reapply func()
 
 	mu          sync.Mutex
 	trend       snat.Trend
@@ -43,6 +46,7 @@ type census struct {
 	ports       map[netip.Addr][]snat.Forecast
 	routes      map[uint16]routeUse // by the route's number
 	silent      map[partner]silence
+	crowded     []snat.Crowded
 }
 
 // partner is a destination that a route's pods connect to through a VIP.
@@ -105,7 +109,7 @@ func (c *census) count(now time.Duration) error {
 			var to snat.Destination // zero for a callback, which takes no source port of the VIP
 			if !e.Callback() {
 				to = snat.Destination{Addr: e.Reply.Src, Port: e.Reply.SrcPort, Protocol: e.Reply.Protocol}
-				ports.Add(e.VIP(), to, e.Reply.DstPort)
+				ports.Add(e.VIP(), to, snat.Port{Number: e.Reply.DstPort, TimeWait: e.TimeWait(), Expiring: e.Timeout < countEvery})
 			}
 			connections[e.VIP()]++
 			f := partner{snat.RouteOf(e.Mark), e.VIP(), to}
@@ -142,7 +146,18 @@ func (c *census) count(now time.Duration) error {
 		}
 	}
 	c.connections, c.routes, c.ports, c.silent = connections, routes, c.trend.Note(now, uses), silent
+	before := c.crowded
+	if c.crowded = ports.Crowded(); c.reapply != nil && !slices.Equal(c.crowded, before) {
+		c.reapply()
+	}
 	return nil
+}
+
+// crowds returns the destinations that were crowded at the last count.
+func (c *census) crowds() []snat.Crowded {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.crowded
 }
 
 // notes reports the partners that do not answer.

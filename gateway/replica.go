@@ -160,6 +160,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 		records:   map[string]*election.Record{}, metrics: metrics, span: timing.Span(),
 	}
 	r.census = newCensus(cfg.SNAT, r.electorate.states, r.names.Used, log)
+	r.census.reapply = r.loop.Kick
 	if cfg.FlowsPort != 0 {
 		if r.mirror, err = mirror.New(mirror.Config{
 			Name: cfg.Gossip.Name, At: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,

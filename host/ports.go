@@ -12,13 +12,15 @@ var (
 	descConnections = desc("connections", "SNATed conntrack entries on this gateway, counted every few seconds.", "vip")
 	descPortsUsed   = desc("snat_ports_used",
 		"SNAT source ports of the VIP in use towards the destination, in the fullest port range. The holder reports its busiest destinations only.", "vip", "destination")
+	descPortsTimeWait = desc("snat_ports_time_wait",
+		"The part of sallyport_snat_ports_used that closed TCP connections hold in TIME_WAIT.", "vip", "destination")
 	descPortsUsable = desc("snat_ports_usable", "SNAT source ports available per destination in this port range of the VIP.", "vip", "destination")
 	descPortsLeft   = desc("snat_ports_exhausted_in_seconds",
 		"Estimated time until the SNAT source ports are exhausted, from the growth in the last ten minutes. Infinite without growth.", "vip", "destination")
 )
 
 func describePorts(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descConnections, descPortsUsed, descPortsUsable, descPortsLeft} {
+	for _, d := range []*prometheus.Desc{descConnections, descPortsUsed, descPortsTimeWait, descPortsUsable, descPortsLeft} {
 		ch <- d
 	}
 }
@@ -37,6 +39,7 @@ func collectPorts(v inspect.VIP, gauge func(*prometheus.Desc, float64, ...string
 			left = *u.ExhaustedInSeconds
 		}
 		gauge(descPortsUsed, float64(u.Used), vip, u.Destination)
+		gauge(descPortsTimeWait, float64(u.TimeWait), vip, u.Destination)
 		gauge(descPortsUsable, float64(u.Usable), vip, u.Destination)
 		gauge(descPortsLeft, left, vip, u.Destination)
 	}

@@ -7,11 +7,12 @@ type Ports struct {
 	Destination string `json:"destination"` // ADDRESS:PORT/PROTOCOL
 	Used        int    `json:"used"`
 	Usable      int    `json:"usable"`
+	TimeWait    int    `json:"timeWait"` // the part of Used that closed TCP connections still hold
 }
 
 // NewPorts converts a count to the form that a status has.
 func NewPorts(u snat.PortUse) *Ports {
-	return &Ports{Destination: u.String(), Used: u.Used, Usable: u.Usable}
+	return &Ports{Destination: u.String(), Used: u.Used, Usable: u.Usable, TimeWait: u.TimeWait}
 }
 
 // PortUse is Ports with a forecast.

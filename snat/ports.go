@@ -30,6 +30,8 @@ func (c Config) pools() []nf.Ports {
 	return pools
 }
 
+func size(p nf.Ports) int { return int(p.Last) - int(p.First) + 1 }
+
 // Destination is the far end of a translated connection. Connections of one VIP can share a source port unless their
 // destinations are equal.
 type Destination struct {
@@ -52,6 +54,7 @@ type PortUse struct {
 	Destination
 	Range        nf.Ports
 	Used, Usable int
+	TimeWait     int // the part of Used that closed TCP connections still hold
 }
 
 // Share returns the fraction of the range that is in use, from 0 to 1.
@@ -60,7 +63,16 @@ func (u PortUse) Share() float64 { return float64(u.Used) / float64(u.Usable) }
 // PortCount counts the source ports that translated connections use.
 type PortCount struct {
 	pools []nf.Ports
-	used  map[poolKey]int
+	used  map[poolKey]tally
+}
+
+type tally struct{ all, timeWait, lasting int }
+
+// Port is the source port of a translated connection.
+type Port struct {
+	Number   uint16
+	TimeWait bool // the connection is closed, and its conntrack entry waits for late packets
+	Expiring bool // the entry expires before the next count, unless a packet renews it
 }
 
 type poolKey struct {
@@ -76,21 +88,29 @@ func NewPortCount(c Config) *PortCount {
 		// The range from which the kernel picks a port by itself (net/netfilter/nf_nat_core.c).
 		pools = []nf.Ports{{First: 1024, Last: 65535}}
 	}
-	return &PortCount{pools: pools, used: map[poolKey]int{}}
+	return &PortCount{pools: pools, used: map[poolKey]tally{}}
 }
 
 // Add counts one connection of the VIP with the given source port.
-func (c *PortCount) Add(vip netip.Addr, to Destination, port uint16) {
+func (c *PortCount) Add(vip netip.Addr, to Destination, port Port) {
 	switch to.Protocol {
 	case 6, 17, 132:
 	default:
 		return
 	}
 	for i, p := range c.pools {
-		if p.First <= port && port <= p.Last {
-			c.used[poolKey{vip, to, i}]++
-			return
+		if port.Number < p.First || p.Last < port.Number {
+			continue
 		}
+		t := c.used[poolKey{vip, to, i}]
+		t.all++
+		if port.TimeWait {
+			t.timeWait++
+		}
+		if !port.Expiring {
+			t.lasting++
+		}
+		c.used[poolKey{vip, to, i}] = t
 	}
 }
 
@@ -115,10 +135,10 @@ func (c *PortCount) Worst(vip netip.Addr, n int) []PortUse {
 func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, some bool) {
 	for i, p := range c.pools {
 		used := c.used[poolKey{vip, to, i}]
-		if used == 0 {
+		if used.all == 0 {
 			continue
 		}
-		u := PortUse{Destination: to, Range: p, Used: used, Usable: int(p.Last) - int(p.First) + 1}
+		u := PortUse{Destination: to, Range: p, Used: used.all, TimeWait: used.timeWait, Usable: size(p)}
 		if !some || u.Compare(use) < 0 {
 			use, some = u, true
 		}

@@ -19,19 +19,19 @@ func TestPortsAreCountedByDestinationAndRange(t *testing.T) {
 	udp.Protocol = 17
 	other := netip.MustParseAddr("192.0.2.11")
 	for port := uint16(32768); port < 32868; port++ {
-		c.Add(countedVIP, bank, port)
-		c.Add(other, bank, port)
+		c.Add(countedVIP, bank, Port{Number: port, TimeWait: port%4 == 0})
+		c.Add(other, bank, Port{Number: port})
 	}
-	c.Add(other, bank, 40000)
+	c.Add(other, bank, Port{Number: 40000})
 	for port := uint16(1024); port < 1084; port++ {
-		c.Add(countedVIP, bank, port)
-		c.Add(countedVIP, udp, port)
+		c.Add(countedVIP, bank, Port{Number: port})
+		c.Add(countedVIP, udp, Port{Number: port})
 	}
-	c.Add(countedVIP, bank, 31000) // of no range
-	c.Add(countedVIP, Destination{Addr: bank.Addr, Protocol: 1}, 40000)
+	c.Add(countedVIP, bank, Port{Number: 31000}) // of no range
+	c.Add(countedVIP, Destination{Addr: bank.Addr, Protocol: 1}, Port{Number: 40000})
 	got := c.Worst(countedVIP, 10)
 	want := []PortUse{
-		{Destination: bank, Range: nf.Ports{First: 32768, Last: 65535}, Used: 100, Usable: 32768},
+		{Destination: bank, Range: nf.Ports{First: 32768, Last: 65535}, Used: 100, TimeWait: 25, Usable: 32768},
 		{Destination: udp, Range: nf.Ports{First: 1024, Last: 29999}, Used: 60, Usable: 28976},
 	}
 	if len(got) != len(want) || got[0] != want[0] || got[1] != want[1] {
@@ -53,8 +53,8 @@ func TestPortsAreCountedByDestinationAndRange(t *testing.T) {
 	for _, p := range []nf.Ports{{First: 1024, Last: 29999}, {First: 32768, Last: 65535}} {
 		ends := NewPortCount(Config{NodePorts: nf.Ports{First: 30000, Last: 32767}})
 		sctp := Destination{Addr: bank.Addr, Port: 3868, Protocol: 132}
-		ends.Add(countedVIP, sctp, p.First)
-		ends.Add(countedVIP, sctp, p.Last)
+		ends.Add(countedVIP, sctp, Port{Number: p.First})
+		ends.Add(countedVIP, sctp, Port{Number: p.Last})
 		if got, _ := ends.Towards(countedVIP, sctp); got.Used != 2 || got.Range != p {
 			t.Errorf("of the ends of %s %v are counted", p, got)
 		}
@@ -67,7 +67,7 @@ func TestPortsAreCountedByDestinationAndRange(t *testing.T) {
 func TestPortsWithoutNodePorts(t *testing.T) {
 	for _, c := range []Config{{}, {NodePorts: nf.Ports{First: 1, Last: 65535}}} {
 		count := NewPortCount(c)
-		count.Add(countedVIP, bank, 31000)
+		count.Add(countedVIP, bank, Port{Number: 31000})
 		if got := count.Worst(countedVIP, 1); len(got) != 1 || got[0].Usable != 64512 {
 			t.Errorf("with NodePorts %s: %v, want 64512 usable ports", c.NodePorts, got)
 		}
@@ -145,15 +145,15 @@ func TestATrendForgetsWhatIsOld(t *testing.T) {
 	}
 }
 
-// A destination's use is of the range that is fullest: another one has a trend of its own.
-func TestATrendIsOfOneRange(t *testing.T) {
+// The two ranges of a crowded destination take turns at being the fullest.
+func TestATrendContinuesInAnotherRange(t *testing.T) {
 	var trend Trend
 	last := Forecast{}
-	for i, first := range []uint16{1024, 1024, 32768, 32768, 32768} {
-		use := PortUse{Destination: bank, Range: nf.Ports{First: first, Last: first + 999}, Used: 100 * (i + 1), Usable: 1000}
+	for i, usable := range []int{1000, 2000, 1000, 2000, 1000} {
+		use := PortUse{Destination: bank, Range: nf.Ports{First: uint16(usable)}, Used: usable * (i + 1) / 10, Usable: usable}
 		last = trend.Note(time.Duration(i)*15*time.Second, map[netip.Addr][]PortUse{countedVIP: {use}})[countedVIP][0]
 	}
-	if last.Growth != 0 || last.Left != Never {
-		t.Errorf("three counts of a range make %+v", last)
+	if (last.Left - 75*time.Second).Abs() > time.Second {
+		t.Errorf("half full, and a tenth more every 15 s, makes %+v", last)
 	}
 }

@@ -51,6 +51,8 @@ type Config struct {
 	NamesPort uint16
 	// Hairpin has the calls to VIPs that the agent of this node translates. It is of the table's address family.
 	Hairpin cluster.Hairpin
+	// Crowded lists the destinations whose connections also get source ports below the NodePorts.
+	Crowded []Crowded
 }
 
 // RouteMask is the part of a connection's mark, in the gateway's own zone, that
@@ -123,7 +125,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 				{Match: nf.Match{Unselected: classifier}, Count: RefusedSource, Action: nf.Drop{}},
 				{Count: RefusedDestination, Action: nf.Drop{}},
 			})},
-			nf.Chain{Name: as[end.Mark], Rules: append(reserve, translate(cfg, end.VIP)...)},
+			nf.Chain{Name: as[end.Mark], Rules: slices.Concat(reserve, relieve(cfg, end.VIP, plan.Callbacks), translate(cfg, end.VIP))},
 		)
 	}
 	// A packet costs the same however many VIPs there are: no chain on its path has a rule per VIP.

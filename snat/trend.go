@@ -18,14 +18,14 @@ const minSamples = 4
 type Trend struct{ seen map[trendKey][]sample }
 
 type trendKey struct {
-	vip   netip.Addr
-	to    Destination
-	first uint16 // of the range
+	vip netip.Addr
+	to  Destination
 }
 
 type sample struct {
-	at   time.Duration
-	used int
+	at time.Duration
+	// share is of the fullest range. Unlike a number of ports, it does not jump when another range becomes the fullest.
+	share float64
 }
 
 // Forecast is a PortUse with its expected development.
@@ -45,8 +45,8 @@ func (t *Trend) Note(now time.Duration, uses map[netip.Addr][]PortUse) map[netip
 	seen, out := map[trendKey][]sample{}, make(map[netip.Addr][]Forecast, len(uses))
 	for vip, list := range uses {
 		for _, u := range list {
-			key := trendKey{vip, u.Destination, u.Range.First}
-			samples := slices.Concat(t.seen[key], []sample{{now, u.Used}})
+			key := trendKey{vip, u.Destination}
+			samples := slices.Concat(t.seen[key], []sample{{now, u.Share()}})
 			for samples[0].at < now-TrendOver {
 				samples = samples[1:]
 			}
@@ -59,7 +59,7 @@ func (t *Trend) Note(now time.Duration, uses map[netip.Addr][]PortUse) map[netip
 }
 
 func forecast(u PortUse, samples []sample) Forecast {
-	f := Forecast{PortUse: u, Growth: slope(samples), Left: Never}
+	f := Forecast{PortUse: u, Growth: slope(samples) * float64(u.Usable), Left: Never}
 	free := u.Usable - u.Used
 	if free <= 0 {
 		f.Left = 0
@@ -70,20 +70,20 @@ func forecast(u PortUse, samples []sample) Forecast {
 	return f
 }
 
-// slope returns the slope of the least-squares line through the samples, in ports per second.
+// slope returns the slope of the least-squares line through the samples, per second.
 func slope(samples []sample) float64 {
 	if len(samples) < minSamples {
 		return 0
 	}
-	var t, n float64
+	var t float64
 	for _, c := range samples {
-		t, n = t+c.at.Seconds(), n+float64(c.used)
+		t += c.at.Seconds()
 	}
-	t, n = t/float64(len(samples)), n/float64(len(samples))
+	t /= float64(len(samples))
 	var rise, run float64
 	for _, c := range samples {
 		dt := c.at.Seconds() - t
-		rise, run = rise+dt*(float64(c.used)-n), run+dt*dt
+		rise, run = rise+dt*(c.share-samples[0].share), run+dt*dt // exactly 0 for equal shares
 	}
 	if run == 0 {
 		return 0

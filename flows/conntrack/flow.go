@@ -21,6 +21,9 @@ const (
 // Over reports whether a TCP connection has ended: both sides have closed it, or one has reset it.
 func (e *Entry) Over() bool { return e.TCPState == tcpTimeWait || e.TCPState == tcpClose }
 
+// TimeWait reports whether both sides have closed a TCP connection, whose entry only waits for late packets.
+func (e *Entry) TimeWait() bool { return e.TCPState == tcpTimeWait }
+
 // Broken reports whether a reset ended a TCP connection.
 func (e *Entry) Broken() bool { return e.TCPState == tcpClose }
 
@@ -86,6 +89,9 @@ func (s Scope) candidate(e *Entry) (flows.Flow, bool) {
 // takes over learns the states between the last two from packets, and until then its timeout is just as short. A
 // Destroyed event is replicated only if the connection had not closed. Updates that this process requested, such as a
 // new timeout, stay local.
+//
+// Without the first FIN, a new holder would never see a half-closed connection end. A caller that then reconnects from
+// the same port would lose its first SYN.
 func (s Scope) Change(ev *Event) (flows.Change, bool) {
 	e := &ev.Entry
 	switch {

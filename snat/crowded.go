@@ -1,0 +1,80 @@
+package snat
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/netfilter"
+)
+
+// Crowded is a destination that uses many of a VIP's source ports. Linux gives pods source ports above the NodePorts,
+// so the range below them would stay idle while the range above runs out.
+type Crowded struct {
+	VIP netip.Addr
+	To  Destination
+	// Percent of the new connections from ports above the NodePorts get a port below them, from 1 to 99.
+	Percent uint8
+}
+
+// crowdedFrom is the share of the upper range from which a destination is crowded. It leaves room for the connections
+// that begin until the next count. A lower share would do harm: a pod that reuses its own port frees the VIP's port
+// early, and if that port was another one, the next pod to get it may meet the partner's TIME_WAIT.
+const crowdedFrom = 0.5
+
+// halves returns the unprivileged ranges below and above the NodePorts, as indexes into pools.
+func halves(pools []nf.Ports) (lower, upper int, both bool) {
+	lower, upper = len(pools)-2, len(pools)-1
+	return lower, upper, lower >= 0 && pools[lower].First >= 1024
+}
+
+// Crowded returns the crowded destinations, sorted. New connections are divided so that both ranges are equally full.
+func (c *PortCount) Crowded() []Crowded {
+	lower, upper, both := halves(c.pools)
+	var all []Crowded
+	for key, above := range c.used {
+		if !both || key.pool != upper {
+			continue
+		}
+		below := c.used[poolKey{key.vip, key.to, lower}]
+		if float64(above.all+below.all) < crowdedFrom*float64(size(c.pools[upper])) {
+			continue
+		}
+		toLower, toUpper := weight(c.pools[lower], below), weight(c.pools[upper], above)
+		percent := 100 * toLower / max(1, toLower+toUpper)
+		all = append(all, Crowded{VIP: key.vip, To: key.to, Percent: uint8(min(max(percent, 1), 99))})
+	}
+	slices.SortFunc(all, func(a, b Crowded) int {
+		return cmp.Or(a.VIP.Compare(b.VIP), a.To.Addr.Compare(b.To.Addr), cmp.Compare(a.To.Port, b.To.Port), cmp.Compare(a.To.Protocol, b.To.Protocol))
+	})
+	return all
+}
+
+// weight returns a range's share of new connections, in no unit. It is the number of ports that are free until the next
+// count, times the fraction that they are of the range. Without that factor, a range that is ahead would stay ahead.
+func weight(pool nf.Ports, t tally) float64 {
+	free := float64(size(pool) - t.lasting)
+	return free * free / float64(size(pool))
+}
+
+// relieve returns the SNAT rules that move some connections to a VIP's crowded destinations into the lower range.
+//
+// It leaves UDP and SCTP alone if the VIP has callbacks in that protocol. Their endpoints must keep their source ports,
+// and other pods must not get those ports (see reservePorts). A TCP client does not connect from its listening port.
+func relieve(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule) {
+	pools := cfg.pools()
+	lower, upper, both := halves(pools)
+	for _, c := range cfg.Crowded {
+		protocol := cluster.Protocol(c.To.Protocol)
+		called := func(b cluster.PlannedCallback) bool { return b.VIP == vip && b.Protocol == protocol }
+		if !both || c.VIP != vip || protocol != cluster.TCP && slices.ContainsFunc(callbacks, called) {
+			continue
+		}
+		rules = append(rules, nf.Rule{
+			Match:  nf.Match{Dst: c.To.Addr, Protocol: nf.Protocols{protocol.String()}, SrcPorts: pools[upper], DstPort: c.To.Port, Percent: c.Percent},
+			Action: nf.SNAT{To: vip, Ports: pools[lower]}, Why: "the destination is crowded",
+		})
+	}
+	return rules
+}
