@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/sallyport/sallyport/e2e/debian"
 )
 
 //go:embed init.sh
@@ -82,7 +84,7 @@ func (m machine) writeInitramfs(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	needed, err := output(ctx, "", "modprobe", "-d", m.kernel.root, "-S", m.kernel.release, "-a", "--show-depends",
+	needed, err := debian.Output(ctx, "", "modprobe", "-d", m.kernel.root, "-S", m.kernel.release, "-a", "--show-depends",
 		"virtio_pci", "virtio_console", "9pnet_virtio", "9p", "overlay")
 	if err != nil {
 		return err
@@ -103,7 +105,7 @@ func (m machine) writeInitramfs(ctx context.Context, dir string) error {
 			errs = append(errs, copyFile(f[1], filepath.Join(root, "modules", fmt.Sprintf("%03d.ko", len(modules)))))
 		}
 	}
-	_, err = output(ctx, root, "sh", "-c", "find . | busybox cpio -o -H newc >../initramfs.cpio")
+	_, err = debian.Output(ctx, root, "sh", "-c", "find . | busybox cpio -o -H newc >../initramfs.cpio")
 	return errors.Join(append(errs, err)...)
 }
 

@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/sallyport/sallyport/e2e/debian"
 )
 
 // Exit statuses of vm itself. Any other status is the command's.
@@ -46,7 +48,7 @@ loaded on demand, as on a host that has just booted. Kernels are kept in ~/.cach
 	c.Flags().SetInterspersed(false)
 	c.Flags().StringSliceVar(&without, "without", nil, "build options that the kernel is to lack, such as NFT_CT or NF_TABLES_ARP")
 	switch err := c.Execute(); {
-	case errors.Is(err, errNotServed):
+	case errors.Is(err, debian.ErrNotServed):
 		status = statusNotServed
 	case err != nil:
 		status = statusFailed

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/e2e/debian"
 )
 
 // lack makes the guest's kernel lack a build option. It returns a shell command for the guest, and may put a file for
@@ -22,7 +24,7 @@ func (k kernel) lack(ctx context.Context, option, job string) (string, error) {
 	if option == "NF_TABLES_ARP" {
 		name = "nf_tables"
 	}
-	path, err := output(ctx, "", "modinfo", "-b", k.root, "-k", k.release, "-n", name)
+	path, err := debian.Output(ctx, "", "modinfo", "-b", k.root, "-k", k.release, "-n", name)
 	if path = strings.TrimSpace(path); err != nil || !filepath.IsAbs(path) {
 		return "", fmt.Errorf("--without %s: Linux %s has no module %s", option, k.release, name)
 	}
