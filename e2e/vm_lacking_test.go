@@ -4,21 +4,50 @@ package e2e
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// On a kernel without an option that Sallyport needs, nothing leaks, the agent is not ready, and doctor names the
-// option.
 func TestVMLacksANeededOption(t *testing.T) {
 	w := prepareFor(t, lab.Options{Nodes: 1}, families)
 	lacks := w.kernelLacks()
 	if len(lacks) == 0 {
 		t.Fatal("this test needs `vm --without NFT_CT`, or another option that the agent needs")
 	}
+	w.failsClosedWithout(slices.Collect(maps.Keys(lacks))...)
+	w.noLeak()
+}
+
+// The lab's own nftables rules are left out here. The partner therefore accepts every source, and a leak would be a
+// connection that succeeds.
+func TestVMLacksNFTables(t *testing.T) {
+	if exec.Command("nft", "list", "tables").Run() == nil {
+		t.Fatal("this test needs `vm --without NF_TABLES`")
+	}
+	dir := t.TempDir()
+	if err := os.Symlink("/bin/true", filepath.Join(dir, "nft")); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	w := prepareFor(t, lab.Options{Nodes: 1, Masquerade: lab.MasqueradeIptablesLegacy}, families)
+	for _, s := range families {
+		w.sees(selected(1), s.partner, s.node(1))
+	}
+	w.failsClosedWithout("NF_TABLES")
+}
+
+// failsClosedWithout starts an agent, and checks that it blocks the route's destinations and no others, that it is not
+// ready, and that doctor names the build options.
+func (w *world) failsClosedWithout(options ...string) {
+	t := w.t
 	agent, err := w.StartAgent(1)
 	w.must(err)
 	w.await(func() error {
@@ -38,13 +67,12 @@ func TestVMLacksANeededOption(t *testing.T) {
 		t.Log(err)
 		w.sees(unselected(1), s.public, s.node(1)) // takes the same path, so the partner has counted any earlier packet
 	}
-	w.noLeak()
 	if w.ready(lab.Agent, 1)() == nil {
 		t.Error("the agent is ready")
 	}
 	found := fmt.Sprintf("%+v", w.diagnose(1, "--http", lab.AgentHTTP).Findings)
 	t.Log(found)
-	for option := range lacks {
+	for _, option := range options {
 		if !strings.Contains(found, option) {
 			t.Errorf("doctor does not name %s", option)
 		}

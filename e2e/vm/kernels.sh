@@ -12,6 +12,7 @@ vm 6.12 "$smoke|TestVMNetwork"
 vm 6.12 $retries
 vm 6.12 "$smoke" NF_TABLES_ARP,NFT_FIB_IPV4,NFT_FIB_IPV6,NFT_FIB_NETDEV
 vm 6.12 TestVMLacksANeededOption NFT_CT
+vm 6.12 TestVMLacksNFTables NF_TABLES
 vm 6.1 "$smoke"
 vm 6.1 $retries
 bin/vm 5.10
