@@ -60,6 +60,31 @@ struct {
 	__type(value, struct ports);
 } sally_dests SEC(".maps");
 
+/* The arguments of helpers, each in stack slots of its own. Without CAP_PERFMON, the verifier of Linux 6.1 rejects a
+ * second write of less than 8 bytes to a slot ("attempt to corrupt spilled pointer on stack"). */
+struct arguments {
+	__u64 pod[2];         /* struct address */
+	__u64 destination[3]; /* struct destination */
+	__u64 option;         /* an int for bpf_setsockopt */
+	int retries;          /* from bpf_getsockopt */
+};
+
+/* Writes two words to a slot with one instruction. */
+static __always_inline void put(volatile __u64 *slot, __u32 first, __u32 second)
+{
+#if __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
+	*slot = (__u64)second << 32 | first;
+#else
+	*slot = (__u64)first << 32 | second;
+#endif
+}
+
+static __always_inline bool set_option(struct bpf_sock_ops *socket, struct arguments *a, int name, int value)
+{
+	put(&a->option, value, 0);
+	return bpf_setsockopt(socket, IPPROTO_TCP, name, &a->option, sizeof(int)) >= 0;
+}
+
 /* The kernel calls the program just before it sends a SYN, when the addresses are known. It also calls it at each
  * retransmission, when packets_out is set (retransmits_timed_out, net/ipv4/tcp_timer.c), and for servers' SYN-ACKs,
  * whose sockets are in another state. */
@@ -68,18 +93,18 @@ static __always_inline bool sends_first_syn(struct bpf_sock_ops *socket)
 	return socket->op == BPF_SOCK_OPS_TIMEOUT_INIT && socket->state == BPF_TCP_SYN_SENT && !socket->packets_out;
 }
 
-static __always_inline bool of_a_route(struct bpf_sock_ops *socket)
+/* The socket is volatile, because the kernel lets a program read its addresses only 4 bytes at a time. */
+static __always_inline bool of_a_route(volatile struct bpf_sock_ops *socket, struct arguments *a)
 {
-	struct address pod = {{socket->local_ip6[0], socket->local_ip6[1], socket->local_ip6[2], socket->local_ip6[3]}};
-	__u32 *class = bpf_map_lookup_elem(&sally_pods, &pod);
+	put(&a->pod[0], socket->local_ip6[0], socket->local_ip6[1]);
+	put(&a->pod[1], socket->local_ip6[2], socket->local_ip6[3]);
+	__u32 *class = bpf_map_lookup_elem(&sally_pods, a->pod);
 	if (!class)
 		return false;
-	struct destination to = {
-		.bits = 8 * (sizeof(to) - sizeof(to.bits)),
-		.class = *class,
-		.address = {{socket->remote_ip6[0], socket->remote_ip6[1], socket->remote_ip6[2], socket->remote_ip6[3]}},
-	};
-	struct ports *ports = bpf_map_lookup_elem(&sally_dests, &to);
+	put(&a->destination[0], 8 * (sizeof(struct destination) - sizeof(__u32)), *class);
+	put(&a->destination[1], socket->remote_ip6[0], socket->remote_ip6[1]);
+	put(&a->destination[2], socket->remote_ip6[2], socket->remote_ip6[3]);
+	struct ports *ports = bpf_map_lookup_elem(&sally_dests, a->destination);
 	if (!ports)
 		return false;
 	__u32 port = bpf_ntohl(socket->remote_port);
@@ -90,36 +115,34 @@ static __always_inline bool of_a_route(struct bpf_sock_ops *socket)
 }
 
 /* A connection that tries sooner must not give up sooner. */
-static __always_inline bool raise_retries(struct bpf_sock_ops *socket)
+static __always_inline bool raise_retries(struct bpf_sock_ops *socket, struct arguments *a)
 {
-	int retries = 0;
-	if (bpf_getsockopt(socket, IPPROTO_TCP, TCP_SYNCNT, &retries, sizeof(retries)) < 0)
+	if (bpf_getsockopt(socket, IPPROTO_TCP, TCP_SYNCNT, &a->retries, sizeof(a->retries)) < 0)
 		return false;
-	retries += more_retries;
+	int retries = a->retries + more_retries;
 	if (retries > MAX_TCP_SYNCNT)
 		retries = MAX_TCP_SYNCNT;
-	return bpf_setsockopt(socket, IPPROTO_TCP, TCP_SYNCNT, &retries, sizeof(retries)) >= 0;
+	return set_option(socket, a, TCP_SYNCNT, retries);
 }
 
 /* Lowers the minimum RTO. Linear timeouts keep the wait from doubling during the first retransmissions, while a VIP
  * moves. */
-static __always_inline bool ask_sooner(struct bpf_sock_ops *socket)
+static __always_inline bool ask_sooner(struct bpf_sock_ops *socket, struct arguments *a)
 {
-	int on = 1, least = least_wait;
-	return bpf_setsockopt(socket, IPPROTO_TCP, TCP_BPF_RTO_MIN, &least, sizeof(least)) >= 0 &&
-	       bpf_setsockopt(socket, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, &on, sizeof(on)) >= 0;
+	return set_option(socket, a, TCP_BPF_RTO_MIN, least_wait) && set_option(socket, a, TCP_THIN_LINEAR_TIMEOUTS, 1);
 }
 
 /* Tells the kernel how long a connection waits before it sends its SYN again. */
 SEC("sockops")
 int sally_syn_retry(struct bpf_sock_ops *socket)
 {
-	if (sends_first_syn(socket) && of_a_route(socket)) {
+	struct arguments a;
+	if (sends_first_syn(socket) && of_a_route(socket, &a)) {
 		if (least_wait)
-			__sync_fetch_and_add(ask_sooner(socket) ? &asking : &refused, 1);
+			__sync_fetch_and_add(ask_sooner(socket, &a) ? &asking : &refused, 1);
 		if (!first_wait)
 			return 1;
-		if (raise_retries(socket)) {
+		if (raise_retries(socket, &a)) {
 			socket->reply = first_wait;
 			__sync_fetch_and_add(&sooner, 1);
 		} else {
