@@ -6,6 +6,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -197,7 +198,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg, ways, err := a.reserveMarks(ctx, a.remotes(vips))
+	cfg, ways, unmarked, err := a.reserveMarks(ctx, plan, vips)
 	if err != nil {
 		return err
 	}
@@ -208,7 +209,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	families.Four, problems4 = a.want(cfg, false, snap, local.Pods, plan, ways, responses)
 	families.Six, problems6 = a.want(cfg, true, snap, local.Pods, plan, ways, responses)
 	own := cluster.OwnNode("agent", a.cfg.NodeName, a.cfg.NodeIP, snap.Nodes, plan.Peers)
-	problems = cluster.SortProblems(slices.Concat(problems, problems4, problems6, own))
+	problems = cluster.SortProblems(slices.Concat(problems, unmarked, problems4, problems6, own))
 	a.mu.Lock()
 	a.plan, a.problems = plan, problems
 	a.wanted = &wanted{view: local, own: own, ways: ways, Families: families}
@@ -250,15 +251,26 @@ func (a *Agent) want(cfg tunnel.Config, v6 bool, snap cluster.Snapshot, pods []c
 }
 
 // reserveMarks reserves the VIPs' marks on this host. It returns the tunnel configuration with those marks, and the
-// resulting ways.
-func (a *Agent) reserveMarks(ctx context.Context, ends []tunnel.Remote) (cfg tunnel.Config, ways []tunnel.Way, err error) {
+// resulting ways. If the VIPs do not fit the mask, some get no way, and their routes get a problem.
+func (a *Agent) reserveMarks(ctx context.Context, plan cluster.Plan, vips []netip.Addr) (cfg tunnel.Config, ways []tunnel.Way, problems []cluster.Problem, err error) {
 	cfg = a.cfg.Tunnel
-	a.marks, err = a.tunnel.Reserve(ctx, a.marks, func(m tunnel.Marks) (plan tunnel.Plan, err error) {
-		cfg.Marks = m
-		ways, err = cfg.Ways(ends)
-		return cfg.Up(a.cfg.NodeIP, ways), err
+	var full error // Reserve needs this error to release unused slots
+	a.marks, err = a.tunnel.Reserve(ctx, a.marks, func(m tunnel.Marks) (tunnel.Plan, error) {
+		cfg.Marks, problems = m, nil
+		if ways, full = cfg.Ways(a.remotes(vips)); full != nil {
+			var marked []netip.Addr
+			for _, w := range ways {
+				marked = append(marked, w.VIP)
+			}
+			marked, problems = plan.FitVIPs(marked, m.Fit)
+			ways, _ = cfg.Ways(a.remotes(marked))
+		}
+		return cfg.Up(a.cfg.NodeIP, ways), full
 	})
-	return cfg, ways, err
+	if errors.Is(err, full) {
+		err = nil
+	}
+	return cfg, ways, problems, err
 }
 
 // local returns the part of the view that concerns this node.

@@ -69,7 +69,10 @@ func (f *formerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 	}); err != nil {
 		return err
 	}
-	maps.DeleteFunc(f.had, func(vip netip.Addr, _ map[string]bool) bool { return !alive[marks.Value(marks.Given[vip])] })
+	maps.DeleteFunc(f.had, func(vip netip.Addr, _ map[string]bool) bool {
+		slot, marked := marks.Given[vip] // a VIP that did not fit the mask has no slot and no connection
+		return !marked || !alive[marks.Value(slot)]
+	})
 	return nil
 }
 

@@ -103,15 +103,25 @@ func (r PlannedRoute) Pool(v6 bool) PlannedRoute {
 	return r
 }
 
-// OversizedPools returns a Problem for each route with a pool, if tooMany says that the plan has more VIPs than fwmarks.
-func OversizedPools(plan Plan, tooMany error) []Problem {
+// FitVIPs returns the VIPs that get a fwmark, and a Problem for each route that has others. The VIPs in marked keep
+// theirs. Then each route, by precedence, gets fwmarks for all its other VIPs or for none, so an oversized route takes
+// no fwmark from a later one. fit returns an error if there are too few fwmarks for its VIPs.
+func (p Plan) FitVIPs(marked []netip.Addr, fit func([]netip.Addr) error) ([]netip.Addr, []Problem) {
 	var found problems
-	for _, r := range plan.Routes {
-		if tooMany != nil && r.Pooled() {
-			found.add(routeObject(r.Name), "spec.vips", Misconfigured, "the routes' %v, or use smaller pools", tooMany)
+	marked = SortedAddrs(marked)
+	for _, r := range p.Routes {
+		with := SortedAddrs(slices.Concat(marked, r.VIPs))
+		if len(with) == len(marked) {
+			continue
 		}
+		if err := fit(with); err != nil {
+			found.add(routeObject(r.Name), (&Route{VIPs: r.VIPs}).vipField(), Misconfigured,
+				"connections through this route's new VIPs are rejected, because the routes' %v, or use fewer VIPs", err)
+			continue
+		}
+		marked = with
 	}
-	return found
+	return marked, found
 }
 
 // reportUnknownVIPs adds a Problem for each VIP of a route that the gateways do not hold.

@@ -83,6 +83,7 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	s.Problems = append(s.Problems, r.tunnel.Check()...)
 	s.Problems = append(s.Problems, r.rpFilterProblems(r.electorate.vips, plan)...)
 	s.Problems = append(s.Problems, r.clash.Problems()...)
+	s.Problems = append(s.Problems, snat.MaskProblems(r.cfg.SNAT.Tunnel.Marks)...)
 	s.Problems = append(s.Problems, host.Obstacles(s.Program, s.VIPs)...)
 	s.Problems = append(s.Problems, r.watch.problems()...)
 	s.Problems = append(s.Problems, r.listings.problems()...)

@@ -60,6 +60,12 @@ func (m Marks) Slots(vips []netip.Addr) (map[netip.Addr]int, error) {
 	return slots, nil
 }
 
+// Fit returns an error if there are too few slots for the VIPs.
+func (m Marks) Fit(vips []netip.Addr) error {
+	_, err := m.Slots(vips)
+	return err
+}
+
 // Remote pairs a VIP with the address nodes send its tunnel packets to: the VIP
 // itself, or the inside address that moves with it.
 type Remote struct{ VIP, Inside netip.Addr }

@@ -69,7 +69,8 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	}
 	plan, found := cluster.Build(snap, g.VIPs)
 	if g.Fit != nil {
-		found = append(found, cluster.OversizedPools(plan, g.Fit(plan.VIPs))...)
+		_, unmarked := plan.FitVIPs(g.VIPs, g.Fit)
+		found = append(found, unmarked...)
 	}
 	found = append(found, cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })...)
 	if !slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool { return len(p.Addrs) > 0 }) {

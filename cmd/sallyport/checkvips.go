@@ -1,14 +1,15 @@
 package main
 
 import (
+	"errors"
 	"fmt"
-	"net/netip"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/sallyport/sallyport/cluster/manifest"
+	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -33,6 +34,9 @@ func (g *gatewayVIPs) parse() (known manifest.Gateways, err error) {
 	if err := marks.Validate(); err != nil {
 		return known, err
 	}
+	if problems := snat.MaskProblems(marks); len(problems) > 0 {
+		return known, errors.New(problems[0].Object.Name + ": " + problems[0].Message)
+	}
 	vips, err := vip.ParseAll(g.vips)
 	if err != nil {
 		return known, err
@@ -40,10 +44,7 @@ func (g *gatewayVIPs) parse() (known manifest.Gateways, err error) {
 	for _, v := range vips {
 		known.VIPs = append(known.VIPs, v.Addr)
 	}
-	known.Fit = func(vips []netip.Addr) error {
-		_, err := marks.Slots(vips)
-		return err
-	}
+	known.Fit = marks.Fit
 	return known, known.Fit(known.VIPs)
 }
 

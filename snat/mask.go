@@ -1,0 +1,22 @@
+package snat
+
+import (
+	"fmt"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// MaskProblems returns a Problem if the marks overlap RouteMask. A gateway still starts with such a mask, because a
+// route whose ID has none of the shared bits works.
+func MaskProblems(marks tunnel.Marks) []cluster.Problem {
+	shared := marks.Mask & RouteMask
+	if shared == 0 {
+		return nil
+	}
+	return []cluster.Problem{{
+		Object: cluster.Object{Name: fmt.Sprintf("--mark-mask %#x", marks.Mask)}, Reason: cluster.Misconfigured,
+		Message: fmt.Sprintf("bits %#x also hold the route's ID in the ct mark, so gateways drop the traffic of some or all routes: "+
+			"give all gateways and agents a mask within 0xffff, such as 0x1f00", shared),
+	}}
+}
