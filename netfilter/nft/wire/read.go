@@ -10,6 +10,7 @@ import (
 	"github.com/google/nftables/userdata"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -22,7 +23,8 @@ type Query struct {
 }
 
 // Ask calls visit for each attribute of each object, and end after each object. visit may keep the values. A missing
-// object gives no answer and no error.
+// object gives no answer and no error. Any transaction in the network namespace interrupts a dump, so Ask repeats an
+// interrupted one, and visits only the objects of a whole one.
 func (c *Conn) Ask(q Query, visit func(kind uint16, value string) error, end func()) error {
 	var r netlink.Request
 	flags := uint16(unix.NLM_F_DUMP)
@@ -36,20 +38,31 @@ func (c *Conn) Ask(q Query, visit func(kind uint16, value string) error, end fun
 	r.End()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err := c.sock.Ask(&r, func(body []byte) error {
-		if len(body) < GenericHeaderLen {
-			return netlink.ErrTruncated
-		}
-		defer end()
-		return netlink.Attributes(string(body[GenericHeaderLen:]), visit)
+	objects, err := listed.Whole(func() (objects []string, err error) {
+		err = c.sock.Ask(&r, func(body []byte) error {
+			if len(body) < GenericHeaderLen {
+				return netlink.ErrTruncated
+			}
+			objects = append(objects, string(body[GenericHeaderLen:]))
+			return nil
+		})
+		return objects, err
 	})
 	switch {
 	case errors.Is(err, unix.ENOENT):
 		return nil
 	case errors.Is(err, unix.EINVAL) && q.Names == nil: // nfnetlink's answer for a subsystem that it does not have
 		return ErrNoNFTables
+	case err != nil:
+		return err
 	}
-	return err
+	for _, attributes := range objects {
+		if err := netlink.Attributes(attributes, visit); err != nil {
+			return err
+		}
+		end()
+	}
+	return nil
 }
 
 // GenericHeaderLen is the size of the struct nfgenmsg that begins the body of a message.
