@@ -62,6 +62,9 @@ func readNFT(conn *wire.Conn, table wire.Table, name string) (found allowlist.Fo
 	}
 	ranges = set.Flags&unix.NFT_SET_INTERVAL != 0
 	found = allowlist.Found{Exists: true, Type: set.KeyType(), Ours: set.Comment == allowlist.Mark, Addresses: map[netip.Addr]string{}}
+	if set.Flags&(unix.NFT_SET_MAP|unix.NFT_SET_OBJECT) != 0 {
+		found.Type = "map of " + found.Type
+	}
 	var all []wire.Element
 	if err := conn.Elements(table, name, func(e wire.Element) { all = append(all, e) }); err != nil {
 		return found, ranges, err
@@ -74,6 +77,8 @@ func readNFT(conn *wire.Conn, table wire.Table, name string) (found allowlist.Fo
 		_, single := slices.BinarySearchFunc(ends, wire.Addr(a.Next()), byKey)
 		switch {
 		case e.IntervalEnd:
+		case !a.IsValid():
+			found.Odd = append(found.Odd, "the catch-all element")
 		case !ranges || single || !a.Next().IsValid():
 			found.Addresses[a] = e.Comment
 		default:
