@@ -37,7 +37,11 @@ func Apply(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) err
 	if err != nil && !errors.Is(err, unix.EAFNOSUPPORT) {
 		return fmt.Errorf("list ip rules: %w", err)
 	}
-	rules = slices.DeleteFunc(rules, func(r netlink.Rule) bool { return r.Table != cfg.TableBase || r.Protocol != vxlan.Protocol })
+	// A gateway on this host has its own routes in the table, and a rule for packets from the tunnel (vip/wayout).
+	routes = slices.DeleteFunc(routes, func(r netlink.Route) bool { return r.Type != unix.RTN_PROHIBIT })
+	rules = slices.DeleteFunc(rules, func(r netlink.Rule) bool {
+		return r.Table != cfg.TableBase || r.Protocol != vxlan.Protocol || r.IifName != ""
+	})
 
 	route := func(to netip.Prefix) *netlink.Route {
 		return &netlink.Route{Family: family, Table: cfg.TableBase, Protocol: vxlan.Protocol, Type: unix.RTN_PROHIBIT, Dst: ipNet(to)}
