@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport/sallyport/agent/gate"
 	"github.com/sallyport/sallyport/agent/wiring"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/arrivals"
 	"github.com/sallyport/sallyport/fastpath"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/reconcile"
@@ -83,6 +84,8 @@ type Agent struct {
 	reaper *layer2.Reaper
 	gate   *gate.Gate
 	names  *nameService
+	// arrivals are the new pods that the CNI plugin has announced.
+	arrivals *arrivals.List
 
 	mu       sync.Mutex
 	plan     cluster.Plan
@@ -120,6 +123,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	a.kernel = &host.Carrier{Tunnel: a.tunnel, Filter: a.filter, Port: cfg.Tunnel.Port, Tables: cfg.Tunnel.Up(netip.Addr{}, nil)}
 	a.clash = host.NewClashes(cfg.Tunnel.Marks, 0, a.tunnel, log)
 	a.loop = reconcile.New("agent", log, a.reconcile)
+	a.arrivals = arrivals.New(a.loop.Kick)
 	a.vipProbe = newVIPProbe(a.loop.Kick)
 	a.wiring = wiring.New(a.loop.Kick, log)
 	a.retry = retrier{Retry: cfg.Retry, node: cfg.NodeName, log: log}
@@ -165,6 +169,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	g.Go(func() error { return a.clash.Run(ctx) })
 	g.Go(func() error { return a.filter.Run(ctx) })
 	g.Go(func() error { return a.gate.Run(ctx) })
+	g.Go(func() error { return a.gate.Listen(ctx, a.welcome) })
 	g.Go(func() error { return a.names.run(ctx, a.loop.Kick) })
 	g.Go(func() error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) })
 	g.Go(func() error { return host.Serve(ctx, a.cfg.HTTP, a.cfg.TokenFile, a, a.metrics, a.log) })
@@ -189,7 +194,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	live := a.view.Live()
 	snap, _ := a.view.Snapshot()
 	local := a.local(snap)
-	local.Pods = a.tenants(local.Pods)
+	local.Pods = a.tenants(a.arrivals.Into(local.Pods))
 	local.Routes = a.names.Want(snap.Routes)
 	local.Names = a.names.Take()
 	plan, problems := cluster.Build(local, nil)
@@ -227,6 +232,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	if err := a.forgetHairpins(snap, local.Pods, plan); err != nil {
 		return err
 	}
+	a.arrivals.Applied()
 	a.tell(local.Pods, plan, problems)
 	if !live {
 		// Keep the gate as it is: a route may be newer than the saved view. Besides, the kubelet has no pods to start

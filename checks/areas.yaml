@@ -88,6 +88,11 @@
   minutes: 7
   packages: [./cmd/sallyport-cni, ./agent/gate]
   files: [e2e/k8s]
+- name: newpods
+  proves: a new pod's first SYN is answered, and its postStart hook reaches the partner
+  run: make scenarios SCENARIOS=TestNewPods
+  minutes: 3
+  packages: [./cmd/sallyport-cni, ./agent/gate, ./cluster/arrivals, ./names/endpoint]
 - name: waves
   proves: pods that come and go by the hundred are never seen as another
   run: make scenarios SCENARIOS=TestWaves

@@ -39,6 +39,7 @@ func (r *Replica) applyView(ctx context.Context) error {
 		known = append(known, v.Addr)
 	}
 	snap.Internal = append(slices.Clone(snap.Internal), r.cfg.Internal...)
+	snap.Pods = r.arrivals.Into(snap.Pods)
 	snap.Routes = r.names.Want(snap.Routes)
 	snap.Names = r.names.Take()
 	plan, problems := cluster.Build(snap, known)
@@ -65,6 +66,7 @@ func (r *Replica) applyView(ctx context.Context) error {
 	}
 	r.names.Applied()
 	r.fast.apply(plan, r.nodeEnd(true), time.Now())
+	defer r.arrivals.Applied() // after the sweep, which ends the connections of an address's previous pod
 	return r.sweeper.follow(snap.Pods, plan)
 }
 

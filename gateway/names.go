@@ -4,10 +4,8 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/names/endpoint"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -21,24 +19,8 @@ func (r *Replica) tendNames(ctx context.Context, addr netip.Addr) {
 	}
 	at := netip.AddrPortFrom(r.cfg.VIPs[i].Inside(), r.cfg.SNAT.NamesPort)
 	from := r.nodeEnd(at.Addr().Is6())
-	server := endpoint.Server{InForce: r.names.InForce, Heard: r.followers.heard, Log: r.log}
-	server.Confirm = func(ctx context.Context, vip netip.Addr, claim names.Claim) (names.Name, error) {
-		return r.names.LookUp(ctx, vip, claim, r.cfg.Resolver)
-	}
-	ended := make(chan struct{})
-	defer func() { <-ended }()
-	go func() {
-		defer close(ended)
-		for ctx.Err() == nil {
-			if err := server.Run(ctx, addr, at); err != nil {
-				r.log.Error("cannot serve the addresses of FQDN destinations to the agents", "vip", addr, "error", err)
-			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(listenRetryAfter):
-			}
-		}
-	}()
+	r.tended.Store(addr, true)
+	defer r.tended.Delete(addr)
 	for ctx.Err() == nil {
 		holds := func() bool { return r.electorate.State(addr).Role == election.Holder }
 		changed, held := r.electorate.Changed(), holds()
@@ -64,9 +46,6 @@ func (r *Replica) tendNames(ctx context.Context, addr netip.Addr) {
 		end()
 	}
 }
-
-// listenRetryAfter is the pause before another try at a port that was in use.
-const listenRetryAfter = 10 * time.Second
 
 // nodeEnd returns this node's address of a family, as other nodes know it.
 func (r *Replica) nodeEnd(v6 bool) netip.Addr {

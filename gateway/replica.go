@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/allowlist"
 	"github.com/sallyport/sallyport/allowlist/endpoint"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/arrivals"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/flows/mirror"
@@ -84,6 +85,8 @@ type Replica struct {
 	fast       *fastPath
 	agentProbe *agentProbe
 	names      *store.Store
+	tended     sync.Map // the VIPs whose names this replica keeps
+	arrivals   *arrivals.List
 	followers  followers
 }
 
@@ -120,6 +123,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	r.loop = reconcile.New("gateway", log, r.reconcile)
 	r.view = host.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
 	saved, _ := r.view.Saved()
+	r.arrivals = arrivals.New(r.loop.Kick)
 	r.names = store.New(store.Config{Routes: saved.Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), Admits: true, Changed: r.loop.Kick, Log: log})
 	if r.host, err = layer2.Open(); err != nil {
 		return nil, err

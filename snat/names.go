@@ -1,13 +1,11 @@
 package snat
 
 import (
-	"slices"
-
 	"github.com/sallyport/sallyport/cluster"
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
-// nameRules let nodes ask a VIP for the addresses of partners' names. There are none unless a route has a host name.
+// nameRules let nodes ask a VIP for the addresses of partners' names, and report their new pods.
 type nameRules struct {
 	outer, input, out []nf.Rule
 	chains            []nf.Chain
@@ -16,7 +14,7 @@ type nameRules struct {
 // nameRulesOf returns the rules for queries to the VIPs' tunnel addresses. The queries bypass conntrack, where the
 // host's firewall would take them for other traffic to the VIP.
 func nameRulesOf(cfg Config, plan cluster.Plan) (t nameRules) {
-	if cfg.NamesPort == 0 || !slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return len(r.Hosts) > 0 }) {
+	if cfg.NamesPort == 0 || len(plan.Routes) == 0 {
 		return t
 	}
 	tcp, port := nf.Protocols{"tcp"}, cfg.NamesPort

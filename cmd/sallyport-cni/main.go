@@ -1,18 +1,22 @@
 // Sallyport-cni is a CNI plugin that is chained after all others. It lets no pod start before the rules of its node are
-// in place, and changes nothing. Package gate installs it.
+// in place, tells the agent the pod's addresses, and changes nothing. Package gate installs it.
 package main
 
 import (
 	"encoding/json"
 	"errors"
+	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
+	current "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/cni/pkg/version"
 
 	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/cluster"
 )
 
 // release is set by the linker.
@@ -47,7 +51,28 @@ func add(args *skel.CmdArgs) error {
 		return types.NewError(types.ErrTryAgainLater,
 			"sallyport: the node's rules are not in place yet after the boot, so the pod's traffic could bypass them. The kubelet will retry. "+link.Cure(), err.Error())
 	}
+	if arrival := (cluster.Arrival{UID: pod.UID, Addrs: podAddrs(conf.PrevResult, args.IfName)}); arrival.Valid() {
+		link.Announce(arrival)
+	}
 	return types.PrintResult(conf.PrevResult, conf.CNIVersion)
+}
+
+// podAddrs returns the first address of each family on the pod's interface, as a container runtime reports them.
+func podAddrs(previous types.Result, iface string) (addrs []netip.Addr) {
+	result, err := current.NewResultFromResult(previous)
+	if err != nil {
+		return nil
+	}
+	for _, ip := range result.IPs {
+		if at := ip.Interface; at != nil && 0 <= *at && *at < len(result.Interfaces) && result.Interfaces[*at].Name != iface {
+			continue
+		}
+		addr, _ := netip.AddrFromSlice(ip.Address.IP)
+		if addr = addr.Unmap(); !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.Is4() == addr.Is4() }) {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
 }
 
 // argument returns one of the container runtime's arguments, which come as KEY=VALUE;KEY=VALUE.

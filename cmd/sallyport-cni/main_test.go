@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -12,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/agent/gate"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
 )
@@ -151,6 +154,34 @@ func TestConfigurationsThatCannotWorkAreNamed(t *testing.T) {
 		got, ok := ask(t, "ADD", c)
 		if ok || !strings.Contains(fmt.Sprint(got["msg"]), want) || !strings.HasPrefix(fmt.Sprint(got["msg"]), "sallyport: ") {
 			t.Errorf("%s: %t, %v", want, ok, got)
+		}
+	}
+}
+
+func TestTheAgentIsToldThePodsAddresses(t *testing.T) {
+	for _, agent := range []string{"answers", "hangs"} {
+		mark, told := marked(t), make(chan cluster.Arrival, 1)
+		ctx, stop := context.WithCancel(t.Context())
+		g, ended := gate.New(gate.Config{ConfDir: t.TempDir(), BinDir: t.TempDir(), RunDir: filepath.Dir(mark), Node: "n1"}, slog.Default()), make(chan error)
+		go func() {
+			ended <- g.Listen(ctx, func(ctx context.Context, a cluster.Arrival, ready func()) {
+				if told <- a; agent == "answers" {
+					ready()
+				}
+				<-ctx.Done()
+			})
+		}()
+		for len(told) == 0 { // the agent may not listen yet
+			if answer, ok := ask(t, "ADD", conf("1.0.0", mark, "1s", `, "prevResult": `+made("1.0.0"))); !ok {
+				t.Fatalf("with an agent that %s the pod is refused: %v", agent, answer)
+			}
+		}
+		if got := fmt.Sprint(<-told); got != "{u1 [10.244.1.7] n1}" {
+			t.Errorf("the agent was told %s", got)
+		}
+		stop()
+		if err := <-ended; err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (c *nodeFlags) register(f *pflag.FlagSet, http, vipUsage string) {
 	f.IntVar(&c.tableBase, "table-base", d.TableBase, "number of Sallyport's first routing table; it uses one table for each fwmark value")
 	f.StringSliceVar(&c.internal, "internal-cidr", nil, "CIDRs to exclude from all routes in addition to nodes, pods and VIPs, such as the Service CIDR")
 	f.Uint16Var(&c.namesPort, "names-port", 7966,
-		"TCP port at the VIPs for the addresses of FQDN destinations, and the agents' NFQUEUE number; the same on all nodes")
+		"TCP port at the VIPs for new pods and the addresses of FQDN destinations, and the agents' NFQUEUE number; the same on all nodes")
 	f.StringSliceVar(&c.namesServers, "names-server", nil, "DNS servers that resolve FQDN destinations, ADDR[:PORT]; default: those in /etc/resolv.conf")
 	f.IntVar(&c.rulePriority, "rule-priority", d.RulePriority, "priority of Sallyport's ip rules; must be below 32766")
 }

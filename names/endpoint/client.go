@@ -44,7 +44,7 @@ func NewClient(userAgent string, from netip.Addr, at netip.AddrPort) *Client {
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3},
 	}
 	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 4, ResponseHeaderTimeout: pollTimeout + 5*time.Second}
-	return &Client{userAgent: userAgent, claims: make(chan struct{}, mostOfOneHost/2), base: "http://" + at.String() + path, http: &http.Client{Transport: transport}}
+	return &Client{userAgent: userAgent, claims: make(chan struct{}, mostOfOneHost/2), base: "http://" + at.String(), http: &http.Client{Transport: transport}}
 }
 
 // Close closes the idle connections.
@@ -59,7 +59,7 @@ func (c *Client) Next(ctx context.Context) (*names.Book, error) {
 	if c.Problems != nil {
 		header.Set(reportHeader, encodeReport(c.Problems()))
 	}
-	response, err := c.get(ctx, c.base, header)
+	response, err := c.do(ctx, http.MethodGet, c.base+path, header)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (c *Client) Confirm(ctx context.Context, claim names.Claim) (*names.Name, e
 	for _, addr := range claim.Addrs[:min(len(claim.Addrs), maxClaimed)] {
 		query.Add("address", addr.String())
 	}
-	response, err := c.get(ctx, c.base+"?"+query.Encode(), http.Header{})
+	response, err := c.do(ctx, http.MethodGet, c.base+path+"?"+query.Encode(), http.Header{})
 	if err != nil {
 		return nil, err
 	}
@@ -115,8 +115,8 @@ func (c *Client) Confirm(ctx context.Context, claim names.Claim) (*names.Name, e
 	return nil, refusal(response)
 }
 
-func (c *Client) get(ctx context.Context, address string, header http.Header) (*http.Response, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+func (c *Client) do(ctx context.Context, method, address string, header http.Header) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, method, address, nil)
 	if err != nil {
 		return nil, err
 	}

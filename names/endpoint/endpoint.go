@@ -1,5 +1,5 @@
-// Package endpoint serves a VIP's names to standby gateways and agents, and has the client for that. It listens at the
-// VIP itself: a host that cannot reach the VIP has no use for the names.
+// Package endpoint serves a VIP's names to standby gateways and agents, takes the agents' reports of new pods, and has
+// the client for both. It listens at the VIP itself: a host that cannot reach the VIP has no use for either.
 package endpoint
 
 import (
@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/places"
 	"github.com/sallyport/sallyport/names"
 )
@@ -53,7 +54,11 @@ type Server struct {
 	Confirm func(ctx context.Context, vip netip.Addr, claim names.Claim) (names.Name, error)
 	// Heard is called each time an agent asks for the book. It may be nil.
 	Heard func(vip, agent netip.Addr, report Report)
-	Log   *slog.Logger
+	// HasNames reports whether the gateway keeps a book for the VIP now. It may be nil, which means always.
+	HasNames func(vip netip.Addr) bool
+	// Arrived returns once the traffic of a new pod is admitted. from is the address of the node that reports it.
+	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
+	Log     *slog.Logger
 
 	waiting *places.Places
 }
@@ -74,7 +79,8 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	}
 	s.waiting = places.New(mostWaiting, mostOfOneHost)
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, vip) })
+	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
+	mux.HandleFunc("PUT "+podsPath, s.limited(s.takeReport))
 	server := &http.Server{
 		Handler: mux, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: readTimeout, IdleTimeout: 2 * pollTimeout,
 		ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
@@ -86,21 +92,32 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	return nil
 }
 
-func (s *Server) serve(w http.ResponseWriter, r *http.Request, vip netip.Addr) {
-	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	leave := s.waiting.Take(from.Addr())
-	if leave == nil {
-		w.Header().Set("Retry-After", "1")
-		http.Error(w, "too many requests are waiting", http.StatusServiceUnavailable)
+// limited bounds the requests that wait at a time.
+func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from netip.Addr)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		from, _ := netip.ParseAddrPort(r.RemoteAddr)
+		leave := s.waiting.Take(from.Addr())
+		if leave == nil {
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "too many requests are waiting", http.StatusServiceUnavailable)
+			return
+		}
+		defer leave()
+		serve(w, r, from.Addr().Unmap())
+	}
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.Addr) {
+	if s.HasNames != nil && !s.HasNames(vip) {
+		http.Error(w, "the holder has no route with an FQDN destination for this VIP", http.StatusServiceUnavailable)
 		return
 	}
-	defer leave()
 	if r.URL.Query().Get("name") != "" {
 		s.confirm(w, r, vip)
 		return
 	}
 	if s.Heard != nil && r.UserAgent() == Agent {
-		s.Heard(vip, from.Addr().Unmap(), reportOf(r))
+		s.Heard(vip, from, reportOf(r))
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
 	defer cancel()

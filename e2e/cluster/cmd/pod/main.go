@@ -1,6 +1,6 @@
 // Pod is the program of the tests' pods. As "pause" it holds a pod's namespaces; as
 // "client" it talks to the partner and tells over HTTP what it lived through; as "partner" it
-// is one; as "web" it answers to who calls.
+// is one; as "web" it answers to who calls; as "call PARTNER SOURCE" it fails unless the partner sees that source.
 package main
 
 import (
@@ -32,6 +32,10 @@ func main() {
 	case "client":
 		if err := client(os.Args[2:]); err != nil {
 			log.Fatal("pod: ", err)
+		}
+	case "call":
+		if got := lab.Here().Connect(lab.HerePod, netip.MustParseAddr(os.Args[2])); got.Source.Addr().String() != os.Args[3] {
+			log.Fatalf("pod: seen as %s: %v", got.Source, got.Err)
 		}
 	case "partner":
 		log.Fatal("pod: ", partner())

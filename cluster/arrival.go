@@ -1,0 +1,82 @@
+package cluster
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// Arrival is a new pod's addresses, as the CNI of its node has assigned them. The kubelet publishes them in the API only
+// after the pod's containers have started and their postStart hooks have ended.
+type Arrival struct {
+	UID   string       `json:"uid"`
+	Addrs []netip.Addr `json:"addresses"`
+	Node  string       `json:"-"` // the node that reports it, which the receiver finds out by itself
+}
+
+// Valid reports whether the arrival names a pod and at most one address of each family.
+func (a Arrival) Valid() bool {
+	unusable := func(addr netip.Addr) bool { return !addr.IsGlobalUnicast() || addr.Is4In6() || addr.Zone() != "" }
+	return a.UID != "" && len(a.UID) <= 64 && !slices.ContainsFunc(a.Addrs, unusable) &&
+		(len(a.Addrs) == 1 || len(a.Addrs) == 2 && a.Addrs[0].Is4() != a.Addrs[1].Is4())
+}
+
+// Fate says what a view makes of an Arrival.
+type Fate int
+
+// The fates.
+const (
+	// Unconfirmed means that the view has no such pod on the node, or that another pod has one of the addresses.
+	Unconfirmed Fate = iota
+	// Believed means that the pod has the addresses until the API reports some.
+	Believed
+	// Obsolete means that the API has reported the pod's addresses or its end.
+	Obsolete
+)
+
+// WithArrivals returns the pods with the addresses of those arrivals that can be believed, and the fate of each arrival.
+// It does not change pods.
+//
+// A node is believed only about a pod that the API shows on that node without an address, and only about addresses that
+// no other pod has. The exception is a terminating pod of the same node, whose address the node may have reused. Of two
+// arrivals with one address, the first wins.
+func WithArrivals(pods []Pod, arrivals []Arrival) ([]Pod, []Fate) {
+	fates := make([]Fate, len(arrivals))
+	if len(arrivals) == 0 {
+		return pods, fates
+	}
+	byUID, users := map[string]int{}, map[netip.Addr][]int{}
+	for _, a := range arrivals {
+		byUID[a.UID] = -1
+		for _, addr := range a.Addrs {
+			users[addr] = nil
+		}
+	}
+	for i := range pods {
+		if _, wanted := byUID[pods[i].UID]; wanted {
+			byUID[pods[i].UID] = i
+		}
+		for _, addr := range pods[i].Addrs {
+			if others, wanted := users[addr]; wanted && !pods[i].Ended {
+				users[addr] = append(others, i)
+			}
+		}
+	}
+	out := slices.Clone(pods)
+	for n, a := range arrivals {
+		i := byUID[a.UID]
+		inUse := func(addr netip.Addr) bool {
+			return slices.ContainsFunc(users[addr], func(other int) bool { return !pods[other].Terminating || pods[other].Node != a.Node })
+		}
+		switch {
+		case i < 0 || pods[i].Node != a.Node:
+		case len(pods[i].Addrs) > 0 || pods[i].Ended || pods[i].HostNetwork:
+			fates[n] = Obsolete
+		case !slices.ContainsFunc(a.Addrs, inUse):
+			fates[n], out[i].Addrs = Believed, a.Addrs
+			for _, addr := range a.Addrs {
+				users[addr] = append(users[addr], i)
+			}
+		}
+	}
+	return out, fates
+}

@@ -1,0 +1,121 @@
+// Package arrivals keeps the addresses that nodes report for new pods, until the API reports them. Agents and gateways
+// add them to their view before they apply it.
+package arrivals
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// ErrUnconfirmed means that the view did not confirm an arrival in time.
+var ErrUnconfirmed = errors.New("the cluster state does not show the pod on this node, or shows another pod with its address")
+
+// List is safe for concurrent use.
+type List struct {
+	changed func()
+
+	mu      sync.Mutex
+	entries []*entry // the oldest first
+}
+
+type entry struct {
+	cluster.Arrival
+	fate    cluster.Fate  // in the view that is being applied
+	applied chan struct{} // closed when the kernel has a view that confirms the arrival
+	done    bool          // applied is closed
+	waiting int           // calls of Add
+}
+
+// New returns an empty list, which calls changed when the view has to be applied again.
+func New(changed func()) *List { return &List{changed: changed} }
+
+// Add returns once the pod's rules are in the kernel. An arrival that the view has not confirmed when ctx ends is
+// forgotten. It replaces the node's earlier arrivals of the same pod or with the same address.
+func (l *List) Add(ctx context.Context, a cluster.Arrival) error {
+	e := l.enter(a)
+	defer l.leave(e)
+	select {
+	case <-e.applied:
+		return nil
+	case <-ctx.Done():
+		return ErrUnconfirmed
+	}
+}
+
+func (l *List) enter(a cluster.Arrival) *entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e := l.find(a); e != nil {
+		e.waiting++
+		return e
+	}
+	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool {
+		return e.Node == a.Node && (e.UID == a.UID || slices.ContainsFunc(e.Addrs, func(addr netip.Addr) bool { return slices.Contains(a.Addrs, addr) }))
+	})
+	e := &entry{Arrival: a, applied: make(chan struct{}), waiting: 1}
+	l.entries = append(l.entries, e)
+	l.changed()
+	return e
+}
+
+func (l *List) find(a cluster.Arrival) *entry {
+	for _, e := range l.entries {
+		if e.UID == a.UID && e.Node == a.Node && slices.Equal(e.Addrs, a.Addrs) {
+			return e
+		}
+	}
+	return nil
+}
+
+func (l *List) leave(e *entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e.waiting--
+	l.prune()
+}
+
+// prune drops the entries that have no effect and for which nobody waits.
+func (l *List) prune() {
+	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.waiting == 0 && e.fate != cluster.Believed })
+}
+
+// Believed reports whether the arrival still stands in for the API.
+func (l *List) Believed(a cluster.Arrival) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.find(a)
+	return e != nil && e.fate == cluster.Believed
+}
+
+// Into returns the pods with the addresses that can be believed. Call Applied when their rules are in the kernel.
+func (l *List) Into(pods []cluster.Pod) []cluster.Pod {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := make([]cluster.Arrival, len(l.entries))
+	for i, e := range l.entries {
+		all[i] = e.Arrival
+	}
+	pods, fates := cluster.WithArrivals(pods, all)
+	for i, e := range l.entries {
+		e.fate = fates[i]
+	}
+	l.prune()
+	return pods
+}
+
+// Applied ends the calls of Add whose pods the last call of Into confirmed.
+func (l *List) Applied() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.entries {
+		if e.fate != cluster.Unconfirmed && !e.done {
+			e.done = true
+			close(e.applied)
+		}
+	}
+}
