@@ -22,7 +22,7 @@ COPY --from=build /programs/ /
 FROM --platform=$BUILDPLATFORM $DEBIAN_IMAGE AS tools
 COPY packaging/image/unpack.sh /
 ARG TARGETARCH
-RUN /unpack.sh /rootfs "$TARGETARCH" iptables ipset nftables
+RUN /unpack.sh /rootfs "$TARGETARCH" iptables ipset
 
 FROM scratch
 COPY --from=tools /rootfs/ /
