@@ -7,13 +7,14 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ -n "${SALLYPORT_DIST:-}" ]; then dir=$(realpath "$SALLYPORT_DIST"); else dir=$(mktemp -d); trap 'rm -rf "$dir"' EXIT; fi
 commit=$(git -c user.name=try -c user.email=try@sallyport.test stash create)
+commit=${commit:-$(git rev-parse HEAD)} # once: a commit during the run must not change the later builds
 
 # release NAME VERSION STEP... builds into $dir/NAME/dist.
 release() {
 	[ ! -e "$dir/$1/done" ] || return 0
 	rm -rf "${dir:?}/$1"
 	git clone --quiet --shared --no-tags --no-checkout . "$dir/$1"
-	git -C "$dir/$1" checkout --quiet --detach "${commit:-$(git rev-parse HEAD)}"
+	git -C "$dir/$1" checkout --quiet --detach "$commit"
 	git -C "$dir/$1" tag "v$2"
 	IMAGE=release.sallyport.test/sallyport "$dir/$1/packaging/dist.sh" "${@:3}"
 	touch "$dir/$1/done"
