@@ -111,11 +111,16 @@ func (c *Conn) send(tx *Transaction, lacks map[string]bool, commit bool) (refusa
 		}
 		return nil
 	}
+	var lost error
 	for {
 		switch err := c.sock.ReceiveQueued(note); {
+		case errors.Is(err, unix.ENOBUFS): // an overflow loses only the later refusals
+			lost = err
+		case errors.Is(err, netlink.ErrNothingQueued) && len(refusals) == 0:
+			return nil, lost
 		case errors.Is(err, netlink.ErrNothingQueued):
 			return refusals, nil
-		case err != nil && !errors.Is(err, unix.ENOBUFS): // an overflow loses only the later refusals
+		case err != nil:
 			return nil, err
 		}
 	}
