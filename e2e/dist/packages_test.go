@@ -142,6 +142,26 @@ func lifeOfAPackage(t *testing.T, tool packageTool) {
 	}
 }
 
+func TestThePackageObeysPolicyAndIsRemovedOffline(t *testing.T) {
+	current.dir(t)
+	m := boot(t, lab.Test(t, lab.Options{Prefix: lab.TestPrefix(t, "spd"), Nodes: 1, PodsPerNode: 1}), 1)
+	const pid = "systemctl show --property MainPID sallyport-agent"
+	m.run(dpkg.installs(previous) + `
+		echo SALLYPORT_NODE_IP=192.0.2.1 >> /etc/sallyport/env
+		systemctl enable --now sallyport-agent
+		printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d`)
+	before := m.run(pid)
+	wantText(t, "the upgrade's output", m.run(dpkg.installs(current)), "policy-rc.d forbids a restart")
+	if after := m.run(pid); after != before {
+		t.Errorf("the agent was restarted: %s, then %s", before, after)
+	}
+
+	m.run("systemctl stop sallyport-agent; unshare --mount sh -ec 'mount -t tmpfs none /run; " + dpkg.remove + "'")
+	if left := m.run("find /etc/systemd -name 'sallyport*'"); left != "" {
+		t.Errorf("a removal without systemd leaves %s", left)
+	}
+}
+
 // A Kubernetes node may have the package for its commands alone.
 func TestRemovingAnUnusedPackageKeepsTheRules(t *testing.T) {
 	l := lab.Test(t, lab.Options{Prefix: lab.TestPrefix(t, "spd"), Nodes: 1, PodsPerNode: 1, Binary: current.unpack(t, nativeArchive) + "/sallyport"})
