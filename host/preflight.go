@@ -113,7 +113,15 @@ func (p *preflight) report(vips []vip.VIP) doctor.Report {
 }
 
 func (p *preflight) checkPorts(ports []Port) {
+	flags := map[string]string{} // by network and port number
 	for _, port := range ports {
+		if _, number, err := net.SplitHostPort(port.Addr); err == nil && number != "0" {
+			name := strings.ToUpper(port.Network) + " port " + number
+			if other, used := flags[name]; used && other != port.Flag {
+				p.fail(cluster.Object{Name: port.Flag}, name+" is also that of "+other, "choose different ports")
+			}
+			flags[name] = port.Flag
+		}
 		var socket io.Closer
 		var err error
 		if port.Network == "udp" {
