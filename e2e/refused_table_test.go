@@ -59,7 +59,7 @@ func TestARefusedTableFailsClosed(t *testing.T) {
 	w.seenEventually(selected(2), partner6, theVIP6)
 	w.await(func() error {
 		if left := on2("sh", "-c", "nft list tables; ip -6 route show table all; ip -6 rule"); strings.Contains(left, steer.FallbackName) ||
-			strings.Contains(left, "prohibit") || strings.Contains(left, "lookup 5300") {
+			strings.Contains(left, "prohibit") || strings.Contains(left, "lookup 5363") {
 			return fmt.Errorf("a fallback is still there:\n%s", left)
 		}
 		return nil

@@ -17,7 +17,7 @@ import (
 const listenRetryAfter = 10 * time.Second
 
 // serveAgents answers agents at every VIP, until the context ends. Only the VIP's holder is reached.
-func (r *Replica) serveAgents(ctx context.Context) error {
+func (r *Replica) serveAgents(ctx context.Context) {
 	var servers sync.WaitGroup
 	for _, v := range r.cfg.VIPs {
 		server := endpoint.Server{InForce: r.names.InForce, Heard: r.followers.heard, Arrived: r.arrived, Log: r.log}
@@ -41,7 +41,6 @@ func (r *Replica) serveAgents(ctx context.Context) error {
 		})
 	}
 	servers.Wait()
-	return nil
 }
 
 // arrived takes a node's report of a new pod. The address that the report comes from says which node that is.

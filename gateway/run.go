@@ -137,9 +137,9 @@ func (r *Replica) Run(ctx context.Context) error {
 			return host.ServeOnly(ctx, "--allowlist-listen", r.cfg.Allowlist, r.Handlers(), r.log)
 		})
 	}
-	g.Go(func() (err error) {
-		priority.Ordinary(func() { err = r.serveAgents(ctx) })
-		return err
+	g.Go(func() error {
+		priority.Ordinary(func() { r.serveAgents(ctx) })
+		return nil
 	})
 	g.Go(func() error { return host.Serve(ctx, r.cfg.HTTP, r.cfg.TokenFile, r, r.metrics, r.log) })
 	return g.Wait()

@@ -86,22 +86,28 @@ func (f *Filter) failClosed(ctx context.Context, table netfilter.Table, refusal 
 	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(refusal, nft.ErrNotPermitted) {
 		return refusal
 	}
-	refusal = f.Explain(ctx, refusal)
 	f.noFallback[table.IPv6] = false
+	consequence := f.block(ctx, table) // first, because the probes of Explain take time
+	return fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence)
+}
+
+// block installs the best substitute for the agent's table that the kernel takes, and says what that means for pods.
+func (f *Filter) block(ctx context.Context, table netfilter.Table) string {
 	cfg := f.wall.accepts.Tunnel
 	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
-		return errors.Join(fmt.Errorf("%w; selected pods' connections that are not steered yet are rejected", refusal), prohibit.Apply(cfg, table.IPv6, nil, nil))
+		_ = prohibit.Apply(cfg, table.IPv6, nil, nil) // if the routes stay, they only block more
+		return "selected pods' connections that are not steered yet are rejected"
 	}
 	sources, destinations := steer.Blocked(table)
 	if err := prohibit.Apply(cfg, table.IPv6, sources, destinations); err != nil {
-		return fmt.Errorf("%w; selected pods may use the node's IP as their source: %w", refusal, err)
+		return "selected pods may use the node's IP as their source: " + err.Error()
 	}
-	return fmt.Errorf("%w; the routes' destinations are blocked by prohibit routes", refusal)
+	return "the routes' destinations are blocked by prohibit routes"
 }
 
 // Explain adds to an error of nftables the kernel options that are missing, if that may be its cause.
 func (f *Filter) Explain(ctx context.Context, err error) error {
-	if !wire.Unsupported(err) {
+	if !wire.Unsupported(err) || errors.Is(err, wire.ErrNoNFTables) {
 		return err
 	}
 	if missing := f.Missing(ctx); len(missing) > 0 {

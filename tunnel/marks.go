@@ -134,6 +134,9 @@ func isIPv6(local netip.Addr, ways []Way) bool {
 // lastTable is the highest number that the kernel has for a routing table.
 const lastTable = 1<<32 - 1
 
+// ProhibitTable returns the routing table in which an agent blocks destinations. It follows the tables of a gateway.
+func (c Config) ProhibitTable() int { return min(c.TableBase+2*c.Marks.Down()+1, lastTable) }
+
 // Downward returns a gateway's plan for the pods of one address family: one table with a route to each pod, through the
 // tunnel to its node. nodeOf yields each pod and its node, fastest in the order of the pods' addresses; nil means no
 // pods. ways are those of the VIPs that the gateway translates to.

@@ -40,7 +40,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		return Attributes(string(body), collect)
 	})
 	if err != nil || len(got) != 3 || got[2] != "abcd\x00" || got[3] != "\x01\x02" || got[4] != "\x05" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("%#v, %v", got, err)
 	}
 }
 

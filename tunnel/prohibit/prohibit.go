@@ -20,35 +20,29 @@ import (
 // Apply makes the host reject the packets of one address family that go from one of the sources to one of the
 // destinations. Packets that an earlier table still steers are not affected. Without sources and destinations, Apply
 // removes the block.
-//
-// It uses the routing table of mark slot 0, which no VIP has.
 func Apply(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) error {
-	family := netlink.FAMILY_V4
+	table, family := cfg.ProhibitTable(), netlink.FAMILY_V4
 	if v6 {
 		family = netlink.FAMILY_V6
 	}
 	routes, err := listed.Whole(func() ([]netlink.Route, error) {
-		return netlink.RouteListFiltered(family, &netlink.Route{Table: cfg.TableBase, Protocol: vxlan.Protocol}, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
+		return netlink.RouteListFiltered(family, &netlink.Route{Table: table, Protocol: vxlan.Protocol}, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	})
 	if err != nil {
-		return fmt.Errorf("list routing table %d: %w", cfg.TableBase, err)
+		return fmt.Errorf("list routing table %d: %w", table, err)
 	}
 	rules, err := listed.Whole(func() ([]netlink.Rule, error) { return netlink.RuleList(family) })
 	if err != nil && !errors.Is(err, unix.EAFNOSUPPORT) {
 		return fmt.Errorf("list ip rules: %w", err)
 	}
-	// A gateway on this host has its own routes in the table, and a rule for packets from the tunnel (vip/wayout).
-	routes = slices.DeleteFunc(routes, func(r netlink.Route) bool { return r.Type != unix.RTN_PROHIBIT })
-	rules = slices.DeleteFunc(rules, func(r netlink.Rule) bool {
-		return r.Table != cfg.TableBase || r.Protocol != vxlan.Protocol || r.IifName != ""
-	})
+	rules = slices.DeleteFunc(rules, func(r netlink.Rule) bool { return r.Table != table || r.Protocol != vxlan.Protocol })
 
 	route := func(to netip.Prefix) *netlink.Route {
-		return &netlink.Route{Family: family, Table: cfg.TableBase, Protocol: vxlan.Protocol, Type: unix.RTN_PROHIBIT, Dst: ipNet(to)}
+		return &netlink.Route{Family: family, Table: table, Protocol: vxlan.Protocol, Type: unix.RTN_PROHIBIT, Dst: ipNet(to)}
 	}
 	rule := func(from netip.Prefix) *netlink.Rule {
 		r := netlink.NewRule()
-		r.Family, r.Table, r.Protocol, r.Priority, r.Src = family, cfg.TableBase, vxlan.Protocol, cfg.Unmarked(), ipNet(from)
+		r.Family, r.Table, r.Protocol, r.Priority, r.Src = family, table, vxlan.Protocol, cfg.Unmarked(), ipNet(from)
 		return r
 	}
 	var haveSources, haveDestinations []netip.Prefix

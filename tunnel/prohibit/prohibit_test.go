@@ -1,6 +1,7 @@
 package prohibit
 
 import (
+	"errors"
 	"log/slog"
 	"net/netip"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
+	"github.com/sallyport/sallyport/vip/wayout"
 )
 
 func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
@@ -19,6 +21,11 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 		return string(out)
 	}
 	sh("ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 10.0.0.1/24 dev eth0; ip addr add 10.0.0.2/24 dev eth0; ip route add default dev eth0")
+	ways, err := wayout.New(tunnel.DefaultConfig()) // a gateway on the same host
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ways.Close()
 	prefixes := func(text string) (all []netip.Prefix) {
 		for _, p := range strings.Fields(text) {
 			all = append(all, netip.MustParsePrefix(p))
@@ -40,7 +47,8 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 		{"10.0.0.2/31", "203.0.113.0/24", "203.0.113.5 from 10.0.0.2"},
 	} {
 		for range 2 {
-			if err := Apply(tunnel.DefaultConfig(), false, prefixes(c.sources), prefixes(c.destinations)); err != nil {
+			if err := errors.Join(Apply(tunnel.DefaultConfig(), false, prefixes(c.sources), prefixes(c.destinations)),
+				ways.Apply(false, []wayout.Way{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}})); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -51,7 +59,7 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 	if err := vxlan.Cleanup(t.Context(), slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
-	if left := sh("ip rule; ip route show table all"); strings.Contains(left, "5300") {
+	if left := sh("ip rule; ip route show table all"); strings.Contains(left, "5363") {
 		t.Errorf("cleanup leaves\n%s", left)
 	}
 }

@@ -58,7 +58,10 @@ var (
 func Zone(id uint16) string { return string(binary.NativeEndian.AppendUint16(nil, id)) }
 
 // Values of ConnDirection.
-var Original, Reply = Byte(0), Byte(1)
+var (
+	Original = Byte(0)
+	Reply    = Byte(1)
+)
 
 func meta(key expr.MetaKey, t Type) Field {
 	return Field{t,

@@ -19,7 +19,9 @@ func compare(op expr.CmpOp, raw string) Statement {
 }
 
 // Is matches if the field has the value.
-func (f Field) Is(raw string) Statement { return All(f.load(firstRegister), compare(expr.CmpOpEq, raw)) }
+func (f Field) Is(raw string) Statement {
+	return All(f.load(firstRegister), compare(expr.CmpOpEq, raw))
+}
 
 // IsNot matches if the field has another value.
 func (f Field) IsNot(raw string) Statement {
