@@ -53,6 +53,13 @@ func TestNoGatewayIsPutOnALostNode(t *testing.T) {
 	}
 }
 
+func TestNullMeansNoTolerations(t *testing.T) {
+	gateways := find(t, render(t, "--set", "gateway.tolerations=null"), "StatefulSet", "egress-sallyport-gateway")
+	if tolerations, _, _ := unstructured.NestedSlice(gateways.Object, "spec", "template", "spec", "tolerations"); len(tolerations) > 0 {
+		t.Errorf("%v", tolerations)
+	}
+}
+
 func TestTheNodesAddressIsNotOfTheFirstFamilyAlone(t *testing.T) {
 	objects := render(t)
 	for name, kind := range map[string]string{"gateway": "StatefulSet", "agent": "DaemonSet"} {

@@ -33,7 +33,7 @@ func values(t *testing.T, node *yaml.Node, defaults map[string]any, path string)
 			t.Fatal(err)
 		}
 		note := ""
-		if usual, has := defaults[key.Value]; has != (plain == nil) {
+		if usual, has := defaults[key.Value]; has != (plain == nil || name == "gateway.tolerations" && plain == "auto") {
 			t.Errorf("%s: a value is null in values.yaml if, and only if, files/defaults.yaml has it", name)
 		} else if has {
 			plain, note = usual, ", or the platform's"

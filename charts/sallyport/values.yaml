@@ -1,5 +1,5 @@
 # Each comment becomes its value's line in README.md (make generate), and an object with a comment is one value.
-# A null stands for the value of the detected platform, or else for the default in files/defaults.yaml.
+# A null, or `auto` for gateway.tolerations, stands for the value of the detected platform, or else for the default in files/defaults.yaml.
 
 gateway:
   # Required. The egress IPs, each as `ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]]`, or as a [range](../../docs/pools.md#ranges-and-free-vips) `FIRST-LAST[@INTERFACE][,gateway=ROUTER]`. Each must be a free address in the gateway nodes' subnet, outside the DHCP range
@@ -39,7 +39,7 @@ gateway:
   # Additional affinity of the gateway pods
   affinity: {}
   # Tolerations of the gateway pods. By default a gateway stays on a node that is not ready, because that node may still forward traffic and a replacement would be an extra voter. No new gateway is scheduled there
-  tolerations: null
+  tolerations: auto
   # The CPU request sets the gateway's share on a busy node. Too little delays heartbeats and causes needless failovers. Do not set a CPU limit. Realtime priority needs about 70 MB more [memory](../../docs/sizing.md#memory)
   resources:
     requests:

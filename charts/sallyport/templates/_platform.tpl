@@ -32,7 +32,8 @@ setting, neither of an installation with a record nor of one without. */}}
     {{- if kindIs "map" $given }}
       {{- include "sallyport.fill" (dict "p" $.p "path" (print $path ".") "values" $given "picked" (dig $key dict $.picked) "defaults" $default) }}
     {{- end }}
-  {{- else if kindIs "invalid" $given }}
+  {{- else if ternary (eq (toString $given) "auto") (kindIs "invalid" $given) (eq $key "tolerations") }}
+    {{- /* Null is taken for tolerations: it has always meant none. */}}
     {{- $_ := set $.values $key (dig $key $default $.picked) }}
     {{- if hasKey $.picked $key }}
       {{- $_ := set $.p "applied" (append $.p.applied (printf "%s: %s" $path (get $.picked $key | toJson))) }}
