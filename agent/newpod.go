@@ -20,6 +20,8 @@ const (
 // welcome steers a pod that the CNI plugin has announced, and reports it to the holders of its VIPs until the API shows
 // its addresses. It calls ready once the holders have had their first report.
 func (a *Agent) welcome(ctx context.Context, pod cluster.Arrival, ready func()) {
+	a.tenancy.Assigned(pod, time.Now())
+	a.loop.Kick()
 	confirm, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	if a.arrivals.Add(confirm, pod) != nil {

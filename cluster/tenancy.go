@@ -14,6 +14,8 @@ type Tenancy struct {
 	homes map[Tenant]Home
 	gone  map[Tenant]*absence
 	addrs map[netip.Addr]bool // the addresses in homes and gone; where the network shows no pods, most are in neither
+
+	assigned assignments
 }
 
 // Tenant is a pod at one of its addresses.
@@ -44,6 +46,8 @@ type absence struct {
 	home  Home      // the home that is gone; zero after a boot
 	other Home      // where the address has appeared since
 	since time.Time // when other last changed
+	// replaced means that the CNI has given the address to another pod.
+	replaced bool
 }
 
 // Settled is the result of Settle.
@@ -68,6 +72,7 @@ const UnseenAfter = time.Minute
 // shown, it trusts the view. live says that the view is the API server's current one; if it is not, no pod gets its
 // address back behind another interface.
 func (t *Tenancy) Settle(pods []Pod, network Network, live bool, now time.Time) Settled {
+	t.takeAssignments(pods, now)
 	var out Settled
 	homes, gone := make(map[Tenant]Home, len(t.homes)), map[Tenant]*absence{}
 	addrs := make(map[netip.Addr]bool, len(t.addrs))
@@ -90,10 +95,11 @@ func (t *Tenancy) Settle(pods []Pod, network Network, live bool, now time.Time) 
 				continue
 			}
 			addrs[addr] = true
-			who := Tenant{Addr: addr, Pod: p.Namespace + "/" + p.Name + "/" + p.UID}
+			who := tenantOf(p, addr)
 			away, was := t.gone[who], t.gone[who] != nil
 			home, housed := t.homes[who]
 			switch {
+			case was && away.replaced:
 			case was && at == away.home && seen: // the address is back behind the same interface, so it is the same sandbox
 				home, housed, away = at, true, nil
 			case was:
