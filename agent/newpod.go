@@ -21,10 +21,9 @@ const (
 // its addresses. It calls ready once the holders have had their first report.
 func (a *Agent) welcome(ctx context.Context, pod cluster.Arrival, ready func()) {
 	a.tenancy.Assigned(pod, time.Now())
-	a.loop.Kick()
 	confirm, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
-	if a.arrivals.Add(confirm, pod) != nil {
+	if a.arrivals.Renew(confirm, pod) != nil {
 		return
 	}
 	for ctx.Err() == nil && a.arrivals.Believed(pod) {

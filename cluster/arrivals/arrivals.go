@@ -37,7 +37,15 @@ func New(changed func()) *List { return &List{changed: changed} }
 // Add returns once the pod's rules are in the kernel. An arrival that the view has not confirmed when ctx ends is
 // forgotten. It replaces the node's earlier arrivals of the same pod or with the same address.
 func (l *List) Add(ctx context.Context, a cluster.Arrival) error {
-	e := l.enter(a)
+	return l.wait(ctx, l.enter(a, false))
+}
+
+// Renew is Add for a new sandbox. It waits for the next view to be applied, even if the pod has had these addresses before.
+func (l *List) Renew(ctx context.Context, a cluster.Arrival) error {
+	return l.wait(ctx, l.enter(a, true))
+}
+
+func (l *List) wait(ctx context.Context, e *entry) error {
 	defer l.leave(e)
 	select {
 	case <-e.applied:
@@ -47,10 +55,10 @@ func (l *List) Add(ctx context.Context, a cluster.Arrival) error {
 	}
 }
 
-func (l *List) enter(a cluster.Arrival) *entry {
+func (l *List) enter(a cluster.Arrival, anew bool) *entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if e := l.find(a); e != nil {
+	if e := l.find(a); e != nil && !anew {
 		e.waiting++
 		return e
 	}

@@ -34,6 +34,12 @@ func TestAnArrivalLastsUntilTheAPIReportsThePod(t *testing.T) {
 		if err := errors.Join(<-ended, l.Add(t.Context(), a)); err != nil {
 			t.Error(err)
 		}
+		go func() { ended <- l.Renew(t.Context(), a) }()
+		step("a new sandbox, before the kernel has the rules", []cluster.Pod{pod}, false, false, true)
+		step("a new sandbox, applied", []cluster.Pod{pod}, true, true, true)
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
 		step("published", []cluster.Pod{{UID: "u1", Node: "n1", Addrs: addrs}}, true, false, false)
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
