@@ -47,7 +47,7 @@ func TestProgramsHaveOnlyTheChartsCapabilities(t *testing.T) {
 
 func TestTheSystemdUnitsHaveTheChartsCapabilities(t *testing.T) {
 	for _, role := range []string{"gateway", "agent"} {
-		unit, err := os.ReadFile("../../examples/hosts/sallyport-" + role + ".service")
+		unit, err := os.ReadFile("../../packaging/linux/sallyport-" + role + ".service")
 		if err != nil {
 			t.Fatal(err)
 		}

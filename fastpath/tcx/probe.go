@@ -13,7 +13,10 @@ var errNoTCX = errors.New("the kernel has no tcx hook: it needs to be Linux 6.6 
 // lacksTCX reports whether the kernel has no tcx hook. Such a kernel may reject a map or a program first, with an
 // error that points to a capability or to the verifier.
 func lacksTCX() bool {
+	if _, _, errno := unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_QUERY, 0, 0); errno == unix.ENOSYS {
+		return true
+	}
 	const loopback = 1 // its index in every network namespace
 	_, err := link.QueryPrograms(link.QueryOptions{Target: loopback, Attach: ebpf.AttachTCXIngress})
-	return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) || errors.Is(err, ebpf.ErrNotSupported)
+	return errors.Is(err, unix.EINVAL) // the library says ErrNotSupported when a capability is missing
 }

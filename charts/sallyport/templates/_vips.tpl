@@ -36,7 +36,9 @@
 {{- . }}
 {{- else if ne (eq (first $first) "-") (eq (first $last) "-") }}
 {{- fail (printf "gateway.vips: %s: the range's ends are of two address families: give one range for each" .) }}
-{{- else if or (ne (first $first) (first $last)) (gt $count 256) }}
+{{- else if ne (first $first) (first $last) }}
+{{- fail (printf "gateway.vips: %s: the range has more than 256 addresses, or its ends differ before the last two groups: give a smaller one, or two" .) }}
+{{- else if gt $count 256 }}
 {{- fail (printf "gateway.vips: %s: the range has more than 256 addresses: give a smaller one" .) }}
 {{- else if lt $count 1 }}
 {{- fail (printf "gateway.vips: %s: the range is reversed: write %s-%s" . (last $ends) (first $ends)) }}
