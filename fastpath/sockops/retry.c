@@ -66,7 +66,10 @@ struct arguments {
 	__u64 pod[2];         /* struct address */
 	__u64 destination[3]; /* struct destination */
 	__u64 option;         /* an int for bpf_setsockopt */
-	int retries;          /* from bpf_getsockopt */
+	union {               /* from bpf_getsockopt */
+		__u64 slot;
+		int value;
+	} retries;
 };
 
 /* Writes two words to a slot with one instruction. */
@@ -117,9 +120,10 @@ static __always_inline bool of_a_route(volatile struct bpf_sock_ops *socket, str
 /* A connection that tries sooner must not give up sooner. */
 static __always_inline bool raise_retries(struct bpf_sock_ops *socket, struct arguments *a)
 {
-	if (bpf_getsockopt(socket, IPPROTO_TCP, TCP_SYNCNT, &a->retries, sizeof(a->retries)) < 0)
+	put(&a->retries.slot, 0, 0); /* newer verifiers want the buffer initialised */
+	if (bpf_getsockopt(socket, IPPROTO_TCP, TCP_SYNCNT, &a->retries, sizeof(int)) < 0)
 		return false;
-	int retries = a->retries + more_retries;
+	int retries = a->retries.value + more_retries;
 	if (retries > MAX_TCP_SYNCNT)
 		retries = MAX_TCP_SYNCNT;
 	return set_option(socket, a, TCP_SYNCNT, retries);
