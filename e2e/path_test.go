@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -250,4 +251,25 @@ func TestAConnectionThatTheNodeForgotKeepsItsWay(t *testing.T) {
 		s.Stop()
 	}
 	w.noLeak()
+}
+
+// The holder listens for agents at TCP 7966 of the VIP, which is a source port of SNAT too.
+func TestAConnectionMayHaveTheAgentsPortAsItsSource(t *testing.T) {
+	t.Parallel()
+	w := start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, GatewayArgs: unhurried})
+	w.seenEventually(selected(2), partner, theVIP)
+	ns, err := w.Namespace(selected(2))
+	w.must(err)
+	w.must(ns.Do(func() error {
+		c, err := net.DialTCP("tcp", &net.TCPAddr{Port: 7966}, net.TCPAddrFromAddrPort(netip.AddrPortFrom(partner, lab.TCPPort)))
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		seen, err := bufio.NewReader(c).ReadString('\n')
+		if err == nil && seen != theVIP.String()+":7966\n" {
+			err = fmt.Errorf("the partner has seen %q", seen)
+		}
+		return errors.Join(err, c.SetLinger(0)) // the lab is used again
+	}))
 }

@@ -71,9 +71,13 @@ func relieve(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (r
 		if !both || c.VIP != vip || protocol != cluster.TCP && slices.ContainsFunc(callbacks, called) {
 			continue
 		}
+		ports := pools[lower]
+		if port := cfg.Tunnel.Port; protocol == cluster.UDP && ports.First <= port && port < ports.Last {
+			ports.First = port + 1 // a reply to the tunnel's port would be taken for a forged tunnel packet
+		}
 		rules = append(rules, nf.Rule{
 			Match:  nf.Match{Dst: c.To.Addr, Protocol: nf.Protocols{protocol.String()}, SrcPorts: pools[upper], DstPort: c.To.Port, Percent: c.Percent},
-			Action: nf.SNAT{To: vip, Ports: pools[lower]}, Why: "the destination is crowded",
+			Action: nf.SNAT{To: vip, Ports: ports}, Why: "the destination is crowded",
 		})
 	}
 	return rules
