@@ -49,7 +49,7 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 		}
 		for _, l := range c.lines {
 			if !slices.Contains(have.rules[c.name], l.comment) {
-				add(false, "chain", c.name, "rule %q is missing", l.text)
+				add(false, "chain", c.name, "rule %q is missing", l.about)
 			}
 		}
 		if len(have.rules[c.name]) > len(c.lines) {

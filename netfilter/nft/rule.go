@@ -17,23 +17,28 @@ import (
 type line struct {
 	statement wire.Statement
 	comment   string
-	text      string // describes the rule in a message
+	// about is a string or a netfilter.Rule that describes the rule in a message. A rule is formatted only then, because
+	// one with a thousand counters takes milliseconds.
+	about any
 }
 
-// line returns a rule. why is for the reader of a listing, and also describes the rule if text is empty.
-func (w *wanted) line(text, why string, parts ...wire.Statement) line {
+// line returns a rule. why is for the reader of a listing, and also describes the rule if about is "".
+func (w *wanted) line(about any, why string, parts ...wire.Statement) line {
 	statement := wire.All(parts...)
 	sum := statement.Digest(w.family)
 	comment := hex.EncodeToString(sum[:6])
 	if why != "" {
 		comment += " " + strings.ReplaceAll(why, `"`, "'")
 	}
-	return line{statement, plain.Brief(comment, 120), cmp.Or(text, why)}
+	if text, is := about.(string); is {
+		about = cmp.Or(text, why)
+	}
+	return line{statement, plain.Brief(comment, 120), about}
 }
 
 // lines translates a rule of the model into rules of the kernel.
 func (w *wanted) lines(r netfilter.Rule) ([]line, error) {
-	text := netfilter.Rule{Match: r.Match, Count: r.Count, Action: r.Action}.String()
+	var about any = netfilter.Rule{Match: r.Match, Count: r.Count, Action: r.Action}
 	match := w.match(r.Match)
 	counted := match
 	if r.Count != "" {
@@ -44,19 +49,19 @@ func (w *wanted) lines(r netfilter.Rule) ([]line, error) {
 		if len(counted) == 0 {
 			return nil, nil
 		}
-		return []line{w.line(text, r.Why, counted)}, nil
+		return []line{w.line(about, r.Why, counted)}, nil
 	case netfilter.Classify:
 		first, lookups := w.classify(a)
-		lines := []line{w.line(text, r.Why, counted, first)}
+		lines := []line{w.line(about, r.Why, counted, first)}
 		for _, lookup := range lookups {
-			lines = append(lines, w.line(text, "", match, lookup))
+			lines = append(lines, w.line(about, "", match, lookup))
 		}
 		return lines, nil
 	case netfilter.DNAT:
-		return []line{w.line(text, "", counted, wire.Jump(affinityChain(a.By))), w.line(text, r.Why, counted, w.spreadRule(answersMap(a.By)))}, nil
+		return []line{w.line(about, "", counted, wire.Jump(affinityChain(a.By))), w.line(about, r.Why, counted, w.spreadRule(answersMap(a.By)))}, nil
 	default:
 		action, err := w.action(a)
-		return []line{w.line(text, r.Why, counted, action)}, err
+		return []line{w.line(about, r.Why, counted, action)}, err
 	}
 }
 
