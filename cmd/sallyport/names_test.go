@@ -18,8 +18,9 @@ import (
 // others are names in the pages that are not ours: flags of kubectl, Helm and others, fields
 // of other kinds.
 var others = map[string][]string{
-	"flag": strings.Fields(`--archive --manifest --add-interface --add-port --build-arg --cascade --dry-run --field-selector --for --force --force-confold --from-file --from-literal --help --ignore-daemonsets --image
-		--match-set --no-hooks --now --permanent --profile --proxy --reload --reset-then-reuse-values --reuse-values --service-node-port-range --tag --take-ownership --type --all --zone`),
+	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --dry-run --field-selector --for --force --force-confold --from-file --from-literal --help --ignore-daemonsets --image
+		--archive --manifest --match-set --no-hooks --now --permanent --profile --proxy --reload --reset-then-reuse-values --reuse-values --service-node-port-range
+		--tag --take-ownership --type --all --zone`),
 	"field": strings.Fields(`spec.egressIPs spec.egressNodeSelector spec.podCIDRs status.hostIPs status.items[].node`),
 }
 
