@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/steer"
 )
 
 func TestARouteWithTooManyVIPsBlocksNoOther(t *testing.T) {
@@ -33,6 +35,12 @@ func TestARouteWithTooManyVIPsBlocksNoOther(t *testing.T) {
 			return nil
 		})
 	}
+	w.await(func() error { // an agent reports a problem before the rules are in the kernel
+		if _, err := w.SeenAs(selected(2), lab.PublicAddr, time.Second); w.status(lab.Agent, 2).Dropped[steer.Shut].Packets == 0 {
+			return errors.Join(errors.New("the agent has rejected nothing"), err)
+		}
+		return nil
+	})
 	if seen, err := w.SeenAs(selected(2), lab.PublicAddr, time.Second); err == nil {
 		t.Fatalf("a pod of the route without fwmarks got out as %s", seen)
 	}
