@@ -41,6 +41,8 @@ func TestRefusals(t *testing.T) {
 		{"an IPv6 VIP in a range", []string{"--set", "gateway.vips={2001:0DB8:0::1A,2001:db8::19-2001:db8::20}"}, []string{`2001:db8::1a is in "2001:0DB8:0::1A" and in`}},
 		{"a range of two families", []string{"--set", "gateway.vips={192.0.2.16-2001:db8::20}"}, []string{"two address families"}},
 		{"a huge range", []string{"--set", "gateway.vips={2001:db8::1-2001:db9::1}"}, []string{"more than 256 addresses"}},
+		{"spreading without a delay", []string{"--set", "gateway.spreadDelaySeconds=-1"}, []string{"/gateway/spreadDelaySeconds", "minimum"}},
+		{"tolerations that are a word", []string{"--set", "gateway.tolerations=all"}, []string{"/gateway/tolerations", "does not match pattern"}},
 		{"a range with via", []string{"--set", `gateway.vips={192.0.2.16-192.0.2.17\,via=10.0.0.10}`}, []string{"a range cannot have via="}},
 		{"more VIPs than marks", []string{"--set", "gateway.vips={192.0.2.10-192.0.2.40}"}, []string{"31 VIPs do not fit kernel.markMask 0x1f00, which has room for 30"}},
 		{"a VIP inside of another", []string{"--set", `gateway.vips={192.0.2.10,192.0.2.11\,via=192.0.2.10}`}, []string{"gateway.vips: 192.0.2.10 is in"}},
