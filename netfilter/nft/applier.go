@@ -78,12 +78,12 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 // write brings the table from have to want.
 func (a *Applier) write(m *mirror, want *wanted, have *kernelTable) (err error) {
 	want.number(have)
-	flags := have.flags
-	if !have.exists || !want.fits(have) || a.owning && flags&wire.Persist == 0 {
+	flags, fits := have.flags, want.fits(have)
+	if !have.exists || !fits || a.owning && flags&wire.Persist == 0 {
 		flags = a.flagsOfNewTables(m.conn)
 	}
 	var d *change
-	replace := have.exists && (!want.fits(have) || flags&^have.flags&wire.Persist != 0)
+	replace := have.exists && (!fits || flags&^have.flags&wire.Persist != 0)
 	switch {
 	case replace:
 		d, err = a.replace(m, want, flags)
