@@ -55,10 +55,10 @@ func (l *List) wait(ctx context.Context, e *entry) error {
 	}
 }
 
-func (l *List) enter(a cluster.Arrival, anew bool) *entry {
+func (l *List) enter(a cluster.Arrival, replace bool) *entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if e := l.find(a); e != nil && !anew {
+	if e := l.find(a); e != nil && !replace {
 		e.waiting++
 		return e
 	}

@@ -14,7 +14,7 @@ func standInOf(t wire.Table) wire.Table {
 	return wire.Table{Family: t.Family, Name: t.Name + standInSuffix}
 }
 
-// replace deletes a table that cannot be changed into the wanted one, and creates it anew. Counters keep their values.
+// replace deletes a table that cannot be changed into the wanted one, and recreates it. Counters keep their values.
 //
 // One transaction alone would leave a gap: the kernel switches to the new rules at the start of a commit, but fills a
 // new map of ranges at its end (net/netfilter/nft_set_pipapo.c, nft_pipapo_commit). So a copy under another name

@@ -120,7 +120,7 @@ func Value(raw string) Field {
 	return Field{typ: bytesType(len(raw)), load: func(r uint32) Statement { return of(&expr.Immediate{Register: r, Data: []byte(raw)}) }}
 }
 
-// RandomBelow returns a number from 0 to n-1, drawn anew for each packet.
+// RandomBelow returns a number from 0 to n-1, drawn at random for each packet.
 func RandomBelow(n uint32) Field {
 	return Field{typ: numberType, load: func(r uint32) Statement {
 		return of(&expr.Numgen{Register: r, Modulus: n, Type: unix.NFT_NG_RANDOM})
