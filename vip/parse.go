@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -11,7 +12,7 @@ import (
 // Example is quoted by every error about a --vip flag.
 const Example = "192.0.2.10, 192.0.2.10@eth0, 2001:db8::10@eth0, 192.0.2.10@eth0,gateway=192.0.2.1 or 192.0.2.10@eth0,via=10.0.0.10@eth1"
 
-// Parse reads one value of --vip: the address, optionally its interface, and optionally via= and gateway=. It accepts
+// Parse reads one value of --vip: the address, optionally its interface, and its options. It accepts
 // both families; the program decides which it can serve.
 func Parse(s string) (VIP, error) {
 	v, err := parse(s)
@@ -36,24 +37,76 @@ func parse(s string) (VIP, error) {
 			return VIP{}, err
 		}
 	}
+	if v.Routed {
+		v.Interface, v.Uplink = SegmentDevice, v.Interface
+	}
+	switch {
+	case v.Routed && v.Via.IsValid():
+		return VIP{}, errors.New("a routed VIP cannot have via=: leave it out, and use cloud if the nodes have no route to the VIP")
+	case v.Uplink == SegmentDevice || v.Interface == SegmentDevice && !v.Routed:
+		return VIP{}, fmt.Errorf("%s is Sallyport's own device: name the uplink, or leave @%[1]s out", SegmentDevice)
+	case v.Routed && v.Gateway.IsValid() && v.Uplink == "" && v.AnchorRanges == nil:
+		return VIP{}, fmt.Errorf("gateway= needs the uplink: name it, as in %s@eth0", v.Addr)
+	}
 	return v, nil
 }
 
 // addOption reads one option that follows a comma.
-func (v *VIP) addOption(option string) (err error) {
-	name, value, _ := strings.Cut(option, "=")
-	var addr netip.Addr
-	var iface string
-	switch name {
-	case "via", "gateway":
-		if addr, iface, err = parseEnd(value); err == nil && (name == "via" || !addr.Is6() || !addr.IsLinkLocalUnicast()) {
-			err = checkUnicast(addr) // skipped for a link-local IPv6 router: most are known by that address
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
+func (v *VIP) addOption(option string) error {
+	switch name, value, _ := strings.Cut(option, "="); {
+	case option == "routed":
+		v.Routed = true
+	case option == "cloud":
+		v.Routed, v.Cloud = true, true
+	case name == "anchor":
+		return v.addAnchorRange(value)
+	case name == "zone":
+		return v.setZone(value)
+	case name == "via", name == "gateway":
+		return v.addAddress(option)
 	default:
-		return errors.New("after a comma comes via=ADDRESS[@INTERFACE] or gateway=ADDRESS; give the flag again for another VIP")
+		return errors.New("after a comma comes via=ADDRESS[@INTERFACE], gateway=ADDRESS, routed, cloud, anchor=RANGE or zone=NAME; give the flag again for another VIP")
+	}
+	return nil
+}
+
+func (v *VIP) addAnchorRange(value string) error {
+	within, err := netip.ParsePrefix(value)
+	switch {
+	case err != nil:
+		return fmt.Errorf("anchor=%s is not an address range: give the subnet of the gateways' anchors, as in anchor=10.0.255.0/24", value)
+	case v.Addr.Is6() || !within.Addr().Is4():
+		return errors.New("anchor= is for IPv4 only: clouds do not translate IPv6 addresses")
+	case within.Contains(v.Addr):
+		return fmt.Errorf("anchor=%s contains the VIP: give the range of the gateways' private addresses", value)
+	}
+	v.Routed, v.Cloud, v.AnchorRanges = true, true, append(v.AnchorRanges, within.Masked())
+	return nil
+}
+
+// labelValue matches the values of a Kubernetes label that are not empty.
+var labelValue = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)
+
+func (v *VIP) setZone(value string) error {
+	switch {
+	case !labelValue.MatchString(value):
+		return fmt.Errorf("zone=%q is not a zone name: give the value of the nodes' label topology.kubernetes.io/zone", value)
+	case v.Zone != "":
+		return errors.New("zone= is given twice: remove one of the two")
+	}
+	v.Zone = value
+	return nil
+}
+
+// addAddress reads via= or gateway=.
+func (v *VIP) addAddress(option string) error {
+	name, value, _ := strings.Cut(option, "=")
+	addr, iface, err := parseEnd(value)
+	if err == nil && (name == "via" || !addr.Is6() || !addr.IsLinkLocalUnicast()) {
+		err = checkUnicast(addr) // skipped for a link-local IPv6 router: most are known by that address
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
 	}
 	switch {
 	case addr.Is4() != v.Addr.Is4():
@@ -118,7 +171,19 @@ func validInterface(name string) bool {
 
 // String returns the text that Parse reads back as v.
 func (v VIP) String() string {
-	s := formatEnd(v.Addr, v.Interface)
+	s := formatEnd(v.Addr, v.Outside())
+	switch {
+	case v.Cloud:
+		s += ",cloud"
+	case v.Routed:
+		s += ",routed"
+	}
+	for _, within := range v.AnchorRanges {
+		s += ",anchor=" + within.String()
+	}
+	if v.Zone != "" {
+		s += ",zone=" + v.Zone
+	}
 	if v.Gateway.IsValid() {
 		s += ",gateway=" + v.Gateway.String()
 	}

@@ -10,7 +10,7 @@ import (
 // MostInRange limits the addresses of one range. The default fwmark mask has room for far fewer.
 const MostInRange = 256
 
-// parseRange reads one value of --vip, whose address may be a range FIRST-LAST. The interface and gateway= apply to each
+// parseRange reads one value of --vip, whose address may be a range FIRST-LAST. The interface and the options apply to each
 // address of a range.
 func parseRange(s string) ([]VIP, error) {
 	end := strings.IndexAny(s+"@", "@,")

@@ -17,6 +17,9 @@ type Interface struct {
 // routing, the longest prefix wins. A named interface must exist, but its subnet need not contain the address: a
 // segment may carry a VIP although its hosts have no addresses in that subnet.
 func Resolve(v VIP, seen []Interface) (VIP, error) {
+	if v.Routed {
+		return v, checkRouted(v, seen)
+	}
 	var err error
 	if v.Interface, err = resolve(v.Addr, v.Interface, seen); err != nil {
 		return VIP{}, fmt.Errorf("--vip %q: %w", v, err)
@@ -27,6 +30,21 @@ func Resolve(v VIP, seen []Interface) (VIP, error) {
 		}
 	}
 	return v, nil
+}
+
+// checkRouted returns an error if a routed VIP's uplink is missing, or if neighbours would look for the VIP by ARP.
+func checkRouted(v VIP, seen []Interface) error {
+	if v.Uplink != "" && !slices.ContainsFunc(seen, func(i Interface) bool { return i.Name == v.Uplink }) {
+		return fmt.Errorf("--vip %q: this host has no interface %s; it has %s", v, v.Uplink, describeInterfaces(seen))
+	}
+	for _, i := range seen {
+		for _, p := range i.Prefixes {
+			if !v.Cloud && !p.IsSingleIP() && p.Contains(v.Addr) {
+				return fmt.Errorf("--vip %q: %s is in the subnet of %s (%s), where hosts find it by ARP or NDP: leave routed out, or choose an address outside the gateways' subnets", v, v.Addr, i.Name, p)
+			}
+		}
+	}
+	return nil
 }
 
 func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {

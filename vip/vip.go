@@ -3,6 +3,7 @@
 package vip
 
 import (
+	"cmp"
 	"net/netip"
 )
 
@@ -17,6 +18,34 @@ type VIP struct {
 	// Gateway is the next hop, on the VIP's interface, for packets that leave with the VIP as source. The zero Addr
 	// means the next hop of that interface's own default route, or else the host's routes.
 	Gateway netip.Addr
+
+	// Routed means that the network delivers the VIP by a route, to any gateway. Interface is then SegmentDevice.
+	Routed bool
+	// Uplink is the interface by which a routed VIP's packets arrive and leave; "": those that have a default route.
+	Uplink string
+	// Cloud is Routed for a VIP that nodes cannot reach through the network. They join the segment instead.
+	Cloud bool
+	// AnchorRanges contain each gateway's anchor: an address of its own that the cloud maps 1:1 to the VIP.
+	AnchorRanges []netip.Prefix
+	// Anchor is this host's address in AnchorRanges, once it is resolved.
+	Anchor netip.Addr
+
+	// Zone is the topology zone whose pods prefer this VIP of a pool.
+	Zone string
+}
+
+// SegmentDevice is the VXLAN device that joins the gateways, and on which routed VIPs live.
+const SegmentDevice = "sally-vip"
+
+// Source returns the address that this host SNATs to.
+func (v VIP) Source() netip.Addr { return cmp.Or(v.Anchor, v.Addr) }
+
+// Outside returns the interface by which partners' packets arrive. It is "" for a routed VIP without a named uplink.
+func (v VIP) Outside() string {
+	if v.Routed {
+		return v.Uplink
+	}
+	return v.Interface
 }
 
 // Inside returns the address to which nodes send tunnel packets for the VIP's holder.

@@ -2,6 +2,7 @@ package vip
 
 import (
 	"net/netip"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -18,10 +19,16 @@ func TestParse(t *testing.T) {
 		"192.0.2.10@very-long-name0":                 {Addr: addr("192.0.2.10"), Interface: "very-long-name0"},
 		"192.0.2.10@eth0,gateway=192.0.2.1":          {Addr: addr("192.0.2.10"), Interface: "eth0", Gateway: addr("192.0.2.1")},
 		"192.0.2.10,gateway=192.0.2.1,via=10.0.0.10": {Addr: addr("192.0.2.10"), Gateway: addr("192.0.2.1"), Via: addr("10.0.0.10")},
-		"192.0.2.10,via=10.0.0.10@wlp0s20f3.10":      {Addr: addr("192.0.2.10"), Via: addr("10.0.0.10"), ViaInterface: "wlp0s20f3.10"},
+		"198.51.100.10,routed":                       {Addr: addr("198.51.100.10"), Interface: SegmentDevice, Routed: true},
+		"2001:db8::10@eth0,routed,zone=eu-1a":        {Addr: addr("2001:db8::10"), Interface: SegmentDevice, Routed: true, Uplink: "eth0", Zone: "eu-1a"},
+		"198.51.100.10,cloud,anchor=10.0.1.0/24,anchor=10.0.2.0/24": {
+			Addr: addr("198.51.100.10"), Interface: SegmentDevice, Routed: true, Cloud: true,
+			AnchorRanges: []netip.Prefix{netip.MustParsePrefix("10.0.1.0/24"), netip.MustParsePrefix("10.0.2.0/24")},
+		},
+		"192.0.2.10,via=10.0.0.10@wlp0s20f3.10": {Addr: addr("192.0.2.10"), Via: addr("10.0.0.10"), ViaInterface: "wlp0s20f3.10"},
 	} {
 		got, err := Parse(s)
-		if err != nil || got != want {
+		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("Parse(%q) = %+v, %v; want %+v", s, got, err, want)
 		}
 		if got.String() != s {
@@ -62,6 +69,15 @@ func TestParseNamesValueAndCure(t *testing.T) {
 		"192.0.2.10,gateway=1.1.1.1@eth0": "leave @eth0 out",
 		"192.0.2.10,gateway=1.1.1.1,gateway=1.1.1.2": "given twice",
 		"192.0.2.10,router=192.0.2.1":                "gateway=ADDRESS",
+		"192.0.2.10,routed,via=10.0.0.1":             "cannot have via=",
+		"192.0.2.10,routed=yes":                      "routed, cloud",
+		"192.0.2.10,routed,gateway=10.0.0.1":         "needs the uplink",
+		"192.0.2.10@sally-vip,routed":                "name the uplink",
+		"192.0.2.10,anchor=10.0.0.5":                 "not an address range",
+		"192.0.2.10,anchor=192.0.2.0/24":             "contains the VIP",
+		"2001:db8::10,anchor=fd00::/64":              "IPv4 only",
+		"192.0.2.10,zone=":                           "not a zone name",
+		"192.0.2.10,zone=a,zone=b":                   "given twice",
 		"192.0.2.10,via=fd00::1":                     "two families",
 		"192.0.2.10,via=10.0.0.1,via=10":             "not an IP address",
 		"127.0.0.1":                                  "unicast",
@@ -168,19 +184,20 @@ func TestAnnounceAt(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	for _, s := range []string{"192.0.2.10", "192.0.2.10@eth0", "192.0.2.10@eth0,via=10.0.0.10@eth1", "2001:db8::10@e", "fe80::1%e", ",via=@", "::ffff:1.2.3.4"} {
+	for _, s := range []string{"192.0.2.10", "192.0.2.10@eth0", "192.0.2.10@eth0,via=10.0.0.10@eth1", "2001:db8::10@e", "fe80::1%e", ",via=@", "::ffff:1.2.3.4",
+		"198.51.100.10@e,routed,zone=a", "198.51.100.10,anchor=10.0.0.0/8"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		v, err := Parse(s)
 		if err != nil {
-			if v != (VIP{}) {
+			if !reflect.DeepEqual(v, VIP{}) {
 				t.Fatalf("Parse(%q) gave %+v beside an error", s, v)
 			}
 			return
 		}
 		again, err := Parse(v.String())
-		if err != nil || again != v {
+		if err != nil || !reflect.DeepEqual(again, v) {
 			t.Fatalf("%q reads as %+v, written %q, read again %+v, %v", s, v, v, again, err)
 		}
 	})
