@@ -13,8 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sallyport/sallyport/agent/gate"
 	"github.com/sallyport/sallyport/agent/wiring"
 	"github.com/sallyport/sallyport/cluster"
@@ -151,29 +149,33 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.retry.close()
 	defer a.fast.close()
 	a.told = a.toldBefore()
-	g, ctx := errgroup.WithContext(ctx)
-	if a.cfg.Teller != nil {
-		g.Go(func() error {
-			a.cfg.Teller.Run(ctx)
-			return nil
-		})
+	return host.RunTasks(ctx, a.tasks())
+}
+
+func (a *Agent) tasks() []host.Task {
+	tasks := []host.Task{
+		{Name: "wiring", Run: a.wiring.Run},
+		{Name: "VIP probe", Run: a.vipProbe.Run},
+		{Name: "path probe", Run: a.probePaths},
+		{Name: "tunnel watch", Run: func(ctx context.Context) error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Mend) }},
+		{Name: "rule watch", Run: func(ctx context.Context) error { return a.filter.Watch(ctx, a.loop.Mend) }},
+		{Name: "view", Run: a.view.Run},
+		{Name: "reconcile", Run: a.loop.Run},
+		{Name: "reaper", Run: a.reaper.Run},
+		{Name: "clashes", Run: a.clash.Run},
+		{Name: "firewall", Run: a.filter.Run},
+		{Name: "gate", Run: a.gate.Run},
+		{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.welcome) }},
+		{Name: "names", Run: func(ctx context.Context) error { return a.names.run(ctx, a.loop.Kick) }},
+		{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
+		{Name: "HTTP", Run: func(ctx context.Context) error {
+			return host.Serve(ctx, a.cfg.HTTP, a.cfg.TokenFile, a, a.metrics, a.log)
+		}},
 	}
-	g.Go(func() error { return a.wiring.Run(ctx) })
-	g.Go(func() error { return a.vipProbe.Run(ctx) })
-	g.Go(func() error { return a.probePaths(ctx) })
-	g.Go(func() error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Mend) })
-	g.Go(func() error { return a.filter.Watch(ctx, a.loop.Mend) })
-	g.Go(func() error { return a.view.Run(ctx) })
-	g.Go(func() error { return a.loop.Run(ctx) })
-	g.Go(func() error { return a.reaper.Run(ctx) })
-	g.Go(func() error { return a.clash.Run(ctx) })
-	g.Go(func() error { return a.filter.Run(ctx) })
-	g.Go(func() error { return a.gate.Run(ctx) })
-	g.Go(func() error { return a.gate.Listen(ctx, a.welcome) })
-	g.Go(func() error { return a.names.run(ctx, a.loop.Kick) })
-	g.Go(func() error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) })
-	g.Go(func() error { return host.Serve(ctx, a.cfg.HTTP, a.cfg.TokenFile, a, a.metrics, a.log) })
-	return g.Wait()
+	if a.cfg.Teller != nil {
+		tasks = append(tasks, host.Task{Name: "events", Run: host.Infallible(a.cfg.Teller.Run)})
+	}
+	return tasks
 }
 
 func (a *Agent) reconcile(ctx context.Context) error {
@@ -366,23 +368,34 @@ func (a *Agent) Status(ctx context.Context) host.Status {
 			delete(dropped, name)
 		}
 	}
-	s.Problems = append(s.Problems, a.filter.Problems()...)
-	s.Problems = append(s.Problems, host.Undone(a.loop.Undone())...)
-	s.Problems = append(s.Problems, a.tunnel.Check()...)
-	s.Problems = append(s.Problems, a.routingProblems()...)
 	paths, portless := a.probed.get()
-	s.Problems = append(s.Problems, doctor.Narrows(paths)...)
 	s.Notes = doctor.Notes(usesIPVS(), paths, portless)
-	s.Problems = append(s.Problems, host.TokenProblems(a.cfg.TokenFile)...)
-	s.Problems = append(s.Problems, host.Exposed(a.cfg.TokenFile)...)
-	s.Problems = append(s.Problems, a.clash.Problems()...)
-	s.Problems = append(s.Problems, host.Obstacles(s.Program, s.VIPs)...)
-	s.Problems = append(s.Problems, host.LeftBehind(a.host, a.floating())...)
+	s.Collect(a.problemSources(s.VIPs))
 	a.retry.describe(&s)
 	a.fast.describe(&s)
-	s.Problems = append(s.Problems, a.gate.Problems()...)
 	a.names.describe(&s, plan)
 	return s
+}
+
+// problemSources lists the parts of an agent that may find something wrong.
+func (a *Agent) problemSources(vips []inspect.VIP) []host.ProblemSource {
+	type problems = []cluster.Problem
+	return []host.ProblemSource{
+		a.filter.Problems,
+		func() problems { return host.Undone(a.loop.Undone()) },
+		a.tunnel.Check,
+		a.routingProblems,
+		func() problems {
+			paths, _ := a.probed.get()
+			return doctor.Narrows(paths)
+		},
+		func() problems { return host.TokenProblems(a.cfg.TokenFile) },
+		func() problems { return host.Exposed(a.cfg.TokenFile) },
+		a.clash.Problems,
+		func() problems { return host.Obstacles("agent", vips) },
+		func() problems { return host.LeftBehind(a.host, a.floating()) },
+		a.gate.Problems,
+	}
 }
 
 // Healthy implements host.Program.

@@ -7,14 +7,14 @@
   # The detector multiplies the processor time that these two measure.
   run: CGO_ENABLED=1 bin/checks test -race -vet=off '-skip=^(TestTimeGrowsAsTheInputDoes|TestATenantCostsOthersNothing)$' $TOUCHED
   minutes: 4
-  packages: [./cmd/..., ./agent/..., ./allowlist/..., ./audit/..., ./cluster/..., ./election/..., ./flows/..., ./gateway, ./host/..., ./proxy/...]
+  packages: [./cmd/..., ./agent/..., ./allowlist/..., ./audit/..., ./cluster/..., ./election/..., ./flows/..., ./gateway/..., ./host/..., ./proxy/...]
 - name: variants
   proves: the promises of the labs hold in the other circumstances, too, such as IPv6, other masquerades and clients, and the way back from an upgrade
   run: >-
     SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=7
     "-run=^($(awk -F'[ (]' '/^func / {name = $2} / variants\(/ {print name}' e2e/*_test.go | paste -sd'|'))$" ./e2e
   minutes: 2
-  packages: [./flows/..., ./fastpath/tcx, ./netfilter/..., ./proxy/..., ./gateway]
+  packages: [./flows/..., ./fastpath/tcx, ./netfilter/..., ./proxy/..., ./gateway/...]
   files: [e2e/lab]
 - name: load
   proves: thousands of connections move no VIP; hundreds of names and thousands of idle tunnels cost little
@@ -59,7 +59,7 @@
   proves: nothing breaks in half an hour of faults, in either timing
   run: make chaos DURATION=15m && make chaos DURATION=15m TIMING=fast
   minutes: 31
-  packages: [./election/..., ./vip/..., ./flows/..., ./gateway]
+  packages: [./election/..., ./vip/..., ./flows/..., ./gateway/...]
 - name: cni
   proves: flannel, Calico, MetalLB, an ingress controller and each mode of kube-proxy beside us; partners call back
   run: make scenarios SCENARIOS='^(TestOtherCNIs|TestMetalLB)$$' NEIGHBOURS=1

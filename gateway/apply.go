@@ -13,7 +13,6 @@ import (
 	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/vip"
 )
 
 func (r *Replica) reconcile(ctx context.Context) error {
@@ -45,9 +44,8 @@ func (r *Replica) applyView(ctx context.Context) error {
 	plan, problems := cluster.Build(snap, known)
 	problems = append(problems, plan.SparePorts(r.cfg.SNAT.Tunnel.Port, r.cfg.SNAT.NamesPort)...)
 	own := cluster.OwnNode("gateway", r.cfg.NodeName, r.cfg.NodeIP, snap.Nodes, plan.Peers)
-	r.listings.learn(snap.Nodes, vip.Addrs(r.cfg.VIPs))
-	r.watch.changed()
-	problems = cluster.SortProblems(slices.Concat(problems, own, cluster.MisplacedVIPs(snap, r.listings.wasHeldOn),
+	r.owner.Learn(snap.Nodes)
+	problems = cluster.SortProblems(slices.Concat(problems, own, cluster.MisplacedVIPs(snap, r.owner.WasHeldOn),
 		cluster.ServiceDestinations(snap), names.Problems(plan.Routes, r.names.Entries())))
 	r.mu.Lock()
 	r.plan, r.problems = plan, problems
@@ -61,7 +59,7 @@ func (r *Replica) applyView(ctx context.Context) error {
 	r.wanted = &wanted{view: snap, own: own, notes: sync.OnceValue(func() []cluster.Problem { return cluster.Notes(snap) }), Families: families}
 	r.mu.Unlock()
 	// One pod without a route must not keep the others from getting their rules.
-	if err := errors.Join(r.applyWaysOut(plan), r.kernel.Apply(ctx, families, r.watch.translated)); err != nil {
+	if err := errors.Join(r.applyWaysOut(plan), r.kernel.Apply(ctx, families, r.owner.Translated)); err != nil {
 		return err
 	}
 	r.names.Applied()

@@ -83,7 +83,7 @@ func (r *Replica) followerProblems(plan cluster.Plan) (problems []cluster.Proble
 		addrs[n.Name] = n.Addrs
 	}
 	for i, route := range plan.Routes {
-		state := r.electorate.State(route.VIP())
+		state := r.owner.State(route.VIP())
 		if len(route.Hosts) == 0 || state.Role != election.Holder || boottime.Now()-state.Since < endpoint.Silence {
 			continue
 		}

@@ -9,7 +9,7 @@ import (
 
 // muteProblems reports the sysctls that would keep this host's kernel from answering ARP for a VIP.
 func (r *Replica) muteProblems() (problems []cluster.Problem) {
-	for _, v := range r.watch.holdable() {
+	for _, v := range r.owner.Holdable() {
 		setting, err := r.host.Mute(v)
 		name, value, _ := strings.Cut(setting, " ")
 		switch {

@@ -22,14 +22,14 @@ func (r *Replica) tendNames(ctx context.Context, addr netip.Addr) {
 	r.tended.Store(addr, true)
 	defer r.tended.Delete(addr)
 	for ctx.Err() == nil {
-		holds := func() bool { return r.electorate.State(addr).Role == election.Holder }
-		changed, held := r.electorate.Changed(), holds()
+		holds := func() bool { return r.owner.State(addr).Role == election.Holder }
+		changed, held := r.owner.Changed(), holds()
 		turn, end := context.WithCancel(ctx)
 		go func() {
 			for holds() == held && turn.Err() == nil {
 				select {
 				case <-changed:
-					changed = r.electorate.Changed()
+					changed = r.owner.Changed()
 				case <-turn.Done():
 				}
 			}

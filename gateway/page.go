@@ -8,10 +8,6 @@ import (
 	"github.com/sallyport/sallyport/inspect/page"
 )
 
-// spellsKept is how many spells of each VIP the status page shows: some weeks of a healthy cluster, and enough of an
-// unhealthy one to see what is wrong.
-const spellsKept = 64
-
 // Page returns the handlers of the status page and of the event stream that keeps it current.
 func (r *Replica) Page() (document, events http.HandlerFunc) {
 	return r.page.Document, r.page.Events
@@ -25,7 +21,7 @@ func (r *Replica) pageView(ctx context.Context) (v page.View) {
 		for _, n := range snap.Nodes {
 			nodes = append(nodes, n.Name)
 		}
-		v = page.See(r.Status(ctx), r.electorate.spells, nodes)
+		v = page.See(r.Status(ctx), r.owner.Spells, nodes)
 	})
 	return v
 }

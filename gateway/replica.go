@@ -20,8 +20,8 @@ import (
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/flows/mirror"
+	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect/page"
@@ -29,10 +29,8 @@ import (
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
-	"github.com/sallyport/sallyport/vip/announce"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
-	"github.com/sallyport/sallyport/vip/relay"
 	"github.com/sallyport/sallyport/vip/wayout"
 )
 
@@ -45,9 +43,6 @@ type Replica struct {
 	started  time.Time
 	priority string
 	raised   bool
-	lease    time.Duration
-	// spreadTurn is the length of this replica's turn to spread the VIPs; 0: spreading is off.
-	spreadTurn time.Duration
 
 	view   *host.View
 	loop   *reconcile.Loop
@@ -56,18 +51,11 @@ type Replica struct {
 	kernel *host.Carrier
 	clash  *host.Clashes
 
-	gossip     *gossip.Gossip
-	host       *layer2.Host
-	fence      *fence.Fence
-	announcer  *announce.Announcer
-	relay      *relay.Relay
-	handovers  handovers
-	keeper     *keeper
-	electorate *electorate
-	watch      *watch
-	listings   *nodeListings
-	out        wayOut
-	conflicts  *conflicts
+	gossip *gossip.Gossip
+	host   *layer2.Host
+	fence  *fence.Fence
+	owner  *owner.Owner
+	out    wayOut
 
 	mu        sync.Mutex
 	plan      cluster.Plan
@@ -101,7 +89,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	}
 	host.WarnExposed(log, cfg.KeyFile, cfg.TokenFile)
 	metrics := host.NewMetrics()
-	r := &Replica{cfg: cfg, log: log, metrics: metrics, applied: host.NewApplied(metrics), started: time.Now(), lease: timing.Lease}
+	r := &Replica{cfg: cfg, log: log, metrics: metrics, applied: host.NewApplied(metrics), started: time.Now()}
 	var err error
 	if r.filter, err = host.OpenFilter(ctx, cfg.Netfilter, snat.TableName, cfg.SNAT.Tunnel, cfg.SNAT.NamesPort, log); err != nil {
 		return nil, err
@@ -131,45 +119,11 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	if r.fence, err = fence.New(r.host); err != nil {
 		return nil, err
 	}
-	r.announcer = announce.New(r.host, r.fence, log)
-	r.keeper = newKeeper(r.fence, r.announcer, boottime.Now, log)
-
-	names := make([]string, 0, len(cfg.VIPs))
-	for _, v := range cfg.VIPs {
-		names = append(names, v.Addr.String())
-	}
-	electors, err := cfg.electors()
-	if err != nil {
-		return nil, err
-	}
-	r.watch = newWatch(r.host, cfg.VIPs, cfg.VoteOnly, r.guard, log)
-	seed := incarnation()
-	rules := election.Config{
-		ID: cfg.Gossip.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: timing, VIPs: names, Own: r.watch.ownVIPs(),
-		SpreadDelay: cfg.SpreadDelay,
-	}
-	r.spreadTurn = rules.SpreadTurn()
-	machine, err := election.New(rules, boottime.Now())
-	if err != nil {
-		return nil, err
-	}
-	r.listings = &nodeListings{holds: r.holdsOn, held: map[listing]bool{}}
-	r.watch.foreign, r.watch.spare = r.foreign, r.fence.Spare
-	r.keeper.unfit, r.keeper.mend = r.watch.bar, r.putUpFence
-	r.electorate = &electorate{
-		messenger: r.gossip, keeper: r.keeper, now: boottime.Now, log: log, vips: r.watch.vips(),
-		eligibility: r.watch.changes, turns: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
-		id: cfg.Gossip.Name, electors: electors, strangers: map[string]time.Time{},
-		chronicle: election.NewChronicle(names, spellsKept, r.started),
-		records:   map[string]*election.Record{}, metrics: metrics, span: timing.Span(),
-	}
-	r.census = newCensus(cfg.SNAT, r.electorate.states, r.names.Used, log)
-	r.census.reapply = r.loop.Kick
 	if cfg.FlowsPort != 0 {
 		if r.mirror, err = mirror.New(mirror.Config{
 			Name: cfg.Gossip.Name, At: netip.AddrPortFrom(cfg.NodeIP, cfg.FlowsPort), Keys: cfg.Gossip.Keys, Zone: cfg.SNAT.Zone,
 			Ways: cfg.ways, Mask: cfg.SNAT.Tunnel.Marks.Mask,
-			Holds: r.electorate, Members: r.gossip.Members, Lag: metrics.Replicates(), Recorder: cfg.Audit,
+			Holds: r, Members: r.gossip.Members, Lag: metrics.Replicates(), Recorder: cfg.Audit,
 		}, log); err != nil {
 			return nil, err
 		}
@@ -177,23 +131,23 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	if r.out.table, err = wayout.New(cfg.SNAT.Tunnel); err != nil {
 		return nil, err
 	}
-	if r.relay, err = relay.New(r.host, r.watch.holdable(), cfg.SNAT.Tunnel.Port, log); err != nil {
+	if r.owner, err = owner.New(owner.Config{
+		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
+		VoteOnly: cfg.VoteOnly, Timing: timing, HandoverTimeout: cfg.HandoverTimeout, SpreadDelay: cfg.SpreadDelay,
+		Host: r.host, Fence: r.fence, Gossip: r.gossip, GossipPort: cfg.Gossip.Bind.Port(), Mirror: r.mirror, Metrics: metrics,
+		View: r.planAndLatestView, Changed: r.page.Changed,
+	}, log); err != nil {
 		return nil, err
 	}
-	r.announcer.SetRelay(r.relay)
-	r.fast = newFastPath(cfg, r.watch.holdable(), r.fence, log)
+	if err := r.addAnnouncers(); err != nil {
+		return nil, err
+	}
+	r.census = newCensus(cfg.SNAT, r.owner.States, r.names.Used, log)
+	r.census.reapply = r.loop.Kick
+	r.fast = newFastPath(cfg, r.owner.Holdable(), r.fence, log)
 	r.sweeper = &sweeper{zone: cfg.SNAT.Zone, vips: vip.Addrs(cfg.VIPs), mirror: r.mirror, fast: r.fast, again: r.loop.Kick}
-	r.conflicts = &conflicts{
-		host: r.host, vips: r.watch.holdable(), since: r.electorate.heldSince, now: boottime.Now, defend: r.announcer.Defend, log: log,
-		seen: map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
-	}
-	r.keeper.onClaim = r.conflicts.probe
 	r.agentProbe = &agentProbe{
-		tunnel: cfg.SNAT.Tunnel, node: cfg.NodeName, local: cfg.NodeIP, states: r.electorate.states, vips: r.electorate.vips, view: r.planAndView, log: log,
-	}
-	for _, name := range names {
-		r.electorate.record(name)
-		metrics.Holds(name)
+		tunnel: cfg.SNAT.Tunnel, node: cfg.NodeName, local: cfg.NodeIP, states: r.owner.States, vips: r.owner.VIPs(), view: r.planAndView, log: log,
 	}
 	if r.priority, r.raised = priority.Raise(cfg.Priority); r.raised {
 		log.Info("priority", "in_force", r.priority)

@@ -4,11 +4,8 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/inspect/report"
 )
@@ -81,31 +78,4 @@ func poolProblems(plan cluster.Plan, vips []inspect.VIP) []cluster.Problem {
 	}
 	slices.Sort(old)
 	return cluster.GatewaysWithoutPools(plan, slices.Compact(old), holders)
-}
-
-// vips returns the state of each VIP. Status, trace and the Reporter all use it.
-func (r *Replica) vips() (all []inspect.VIP) {
-	conflicts, unclaimed := r.conflicts.problems(), r.keeper.failures()
-	now, boot := time.Now(), boottime.Now()
-	states, transitions, _ := r.electorate.status()
-	for _, state := range states {
-		v := r.electorate.vips[state.VIP]
-		out := inspect.VIP{
-			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
-			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: r.cfg.Replicas,
-			LeaseSeconds: max(0, state.Until-boot).Seconds(), HeartbeatSeconds: state.RTT.Seconds(), Transitions: transitions[state.VIP],
-			DuplicateOwners: r.conflicts.count(v.Addr), Barred: state.Why, Unclaimed: unclaimed[state.VIP],
-		}
-		if out.Since.Before(r.started) { // nothing was known before
-			out.Since = r.started
-		}
-		for _, p := range conflicts {
-			if slices.ContainsFunc(v.Addrs(), func(a netip.Addr) bool { return p.Object == vipObject(a) }) {
-				out.Conflict = p.Message
-			}
-		}
-		r.electorate.describe(state.VIP, &out)
-		all = append(all, out)
-	}
-	return all
 }

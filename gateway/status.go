@@ -3,13 +3,13 @@ package gateway
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/snat"
@@ -51,7 +51,8 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	}
 	r.fast.describe(&s, plan.Routes)
 
-	s.VIPs = r.vips()
+	var announcing []cluster.Problem
+	s.VIPs, announcing = r.owner.Describe()
 	for i := range s.VIPs {
 		if v := &s.VIPs[i]; v.Holder == "" {
 			v.Since = time.Time{} // in the JSON of every release, Since refers to a holder
@@ -62,58 +63,56 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	s.Notes = append(s.Notes, r.census.notes(plan.Routes)...)
 	if r.mirror != nil {
 		r.mirror.Describe(s.VIPs)
-		s.Problems = append(s.Problems, r.mirror.Problems()...)
-		s.Problems = slices.Concat(s.Problems, callbackProblems(plan, s.VIPs), poolProblems(plan, s.VIPs))
 		s.Audit = r.mirror.Recorder().Describe()
-		s.Problems = append(s.Problems, r.mirror.Recorder().Problems()...)
 	}
 	s.Names = r.names.Entries()
-	s.Problems = append(s.Problems, r.names.Problems()...)
-	s.Problems = slices.Concat(s.Problems, r.followerProblems(plan), r.followers.problems(plan))
 	s.Notes = append(s.Notes, r.names.Notes()...)
-	s.Problems = append(s.Problems, unaudited(r.cfg, plan)...)
-	s.Problems = append(s.Problems, r.agentProbe.problems(plan)...)
-	s.Problems = append(s.Problems, host.TokenProblems(r.cfg.TokenFile)...)
-	s.Problems = append(s.Problems, host.Exposed(r.cfg.KeyFile, r.cfg.TokenFile)...)
 	if r.cfg.Peers != nil { // its problems may duplicate the view's
 		s.Problems = cluster.SortProblems(append(s.Problems, r.cfg.Peers.Problems()...))
 	}
-	s.Problems = append(s.Problems, r.filter.Problems()...)
-	s.Problems = append(s.Problems, host.Undone(r.loop.Undone())...)
-	s.Problems = append(s.Problems, r.tunnel.Check()...)
-	s.Problems = append(s.Problems, r.rpFilterProblems(r.electorate.vips, plan)...)
-	s.Problems = append(s.Problems, r.clash.Problems()...)
-	s.Problems = append(s.Problems, snat.MaskProblems(r.cfg.SNAT.Tunnel.Marks)...)
-	s.Problems = append(s.Problems, host.Obstacles(s.Program, s.VIPs)...)
-	s.Problems = append(s.Problems, r.watch.problems()...)
-	s.Problems = append(s.Problems, r.listings.problems()...)
-	s.Problems = append(s.Problems, r.muteProblems()...)
+	s.Collect(r.problemSources(plan, s.VIPs))
+	s.Problems = append(s.Problems, announcing...)
 	r.out.describe(&s)
-	s.Problems = append(s.Problems, host.LeftBehind(r.host, r.watch.floating())...)
-	s.Problems = append(s.Problems, r.conflicts.problems()...)
-	for _, p := range r.gossip.Problems() {
-		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.Object{Name: p.Object}, Reason: cluster.Reason(p.Reason), Message: p.Message})
-	}
-	for _, text := range r.electorate.problems() {
-		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.KindGateway.Named(r.cfg.NodeName), Reason: cluster.Misconfigured, Message: text})
-	}
-	if r.cfg.Replicas%2 == 0 {
-		s.Problems = append(s.Problems, cluster.Problem{
-			Object: cluster.KindGateway.Named(r.cfg.NodeName), Field: "--replicas", Reason: cluster.Misconfigured, Message: evenReplicas(r.cfg.Replicas),
-		})
-	}
 	return s
 }
 
-// stuckAfter is how long the election loop may go without a turn before the gateway is unhealthy.
-const stuckAfter = 10 * time.Second
-
-// Healthy implements host.Program.
-func (r *Replica) Healthy() error {
-	if _, _, turned := r.electorate.status(); turned != 0 && boottime.Now()-turned > stuckAfter {
-		return fmt.Errorf("the election has been stalled for %v", boottime.Now()-turned)
+// problemSources lists the parts of a gateway that may find something wrong.
+func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []host.ProblemSource {
+	type problems = []cluster.Problem
+	return []host.ProblemSource{
+		func() problems { return r.replicationProblems(plan, vips) },
+		r.names.Problems,
+		func() problems { return r.followerProblems(plan) },
+		func() problems { return r.followers.problems(plan) },
+		func() problems { return unaudited(r.cfg, plan) },
+		func() problems { return r.agentProbe.problems(plan) },
+		func() problems { return host.TokenProblems(r.cfg.TokenFile) },
+		func() problems { return host.Exposed(r.cfg.KeyFile, r.cfg.TokenFile) },
+		r.filter.Problems,
+		func() problems { return host.Undone(r.loop.Undone()) },
+		r.tunnel.Check,
+		func() problems { return r.rpFilterProblems(r.owner.VIPs(), plan) },
+		r.clash.Problems,
+		func() problems { return snat.MaskProblems(r.cfg.SNAT.Tunnel.Marks) },
+		func() problems { return host.Obstacles("gateway", vips) },
+		r.muteProblems,
+		r.owner.Problems,
+		r.replicaProblems,
 	}
-	return nil
+}
+
+func (r *Replica) replicationProblems(plan cluster.Plan, vips []inspect.VIP) []cluster.Problem {
+	if r.mirror == nil {
+		return nil
+	}
+	return slices.Concat(r.mirror.Problems(), callbackProblems(plan, vips), poolProblems(plan, vips), r.mirror.Recorder().Problems())
+}
+
+func (r *Replica) replicaProblems() []cluster.Problem {
+	if r.cfg.Replicas%2 != 0 {
+		return nil
+	}
+	return []cluster.Problem{{Object: cluster.KindGateway.Named(r.cfg.NodeName), Field: "--replicas", Reason: cluster.Misconfigured, Message: evenReplicas(r.cfg.Replicas)}}
 }
 
 // followTimeout is how long after its start a gateway stays unready while it lacks the holders' connections. A holder
@@ -129,7 +128,11 @@ func (r *Replica) Ready() error {
 	if err := r.applied.Ready(); err != nil {
 		return err
 	}
-	states, _, _ := r.electorate.status()
+	return r.followsHolders(r.owner.States())
+}
+
+// followsHolders returns an error if a VIP has no holder, or if this standby lacks a holder's connections.
+func (r *Replica) followsHolders(states []election.Status) error {
 	follows := r.mirror != nil && time.Since(r.started) < followTimeout
 	for _, s := range states {
 		if s.Holder == "" && !s.Unshared {
@@ -138,13 +141,10 @@ func (r *Replica) Ready() error {
 		if !follows || s.Holder == "" || s.Holder == r.cfg.Gossip.Name {
 			continue
 		}
-		v := []inspect.VIP{{Addr: r.electorate.vips[s.VIP].Addr}}
+		v := []inspect.VIP{{Addr: netip.MustParseAddr(s.VIP)}}
 		if r.mirror.Describe(v); !v[0].Replication.InStep {
 			return fmt.Errorf("the connections of VIP %s are still being replicated from gateway %s", s.VIP, s.Holder)
 		}
 	}
 	return nil
 }
-
-// incarnation returns a number that distinguishes this run of the process from others. It is never zero.
-func incarnation() uint64 { return rand.Uint64() | 1 }

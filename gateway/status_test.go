@@ -1,8 +1,8 @@
 package gateway
 
 import (
-	"context"
 	"log/slog"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -10,7 +10,6 @@ import (
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/flows/mirror"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
@@ -20,6 +19,7 @@ import (
 // A holder that it cannot follow does not keep it from being ready for ever.
 func TestAStandbyIsReadyOnceItFollowed(t *testing.T) {
 	netns.Test(t)
+	one := vip.VIP{Addr: netip.MustParseAddr("192.0.2.10")}
 	name, timing := one.Addr.String(), election.Profiles["default"]
 	machine, err := election.New(election.Config{ID: "a", Incarnation: 1, Replicas: 3, Timing: timing, VIPs: []string{name}}, 0)
 	if err != nil {
@@ -31,25 +31,19 @@ func TestAStandbyIsReadyOnceItFollowed(t *testing.T) {
 			Entries: []election.Entry{{Kind: election.Heartbeat, VIP: name, Term: 1, Sent: now}},
 		})
 	}
-	r := &Replica{
-		cfg: Config{Gossip: gossip.Config{Name: "a"}}, applied: host.NewApplied(host.NewMetrics()), started: time.Now(),
-		electorate: &electorate{machine: machine, vips: map[string]vip.VIP{name: one}},
-	}
+	r := &Replica{cfg: Config{Gossip: gossip.Config{Name: "a"}}, started: time.Now()}
 	if r.mirror, err = mirror.New(mirror.Config{Name: "a", Keys: [][]byte{make([]byte, 32)}, Ways: []tunnel.Way{{Remote: tunnel.Remote{VIP: one.Addr}}}}, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.applied.Run(t.Context(), func(context.Context) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.Ready(); err == nil || !strings.Contains(err.Error(), "the connections of VIP "+name+" are still being replicated from gateway b") {
+	if err := r.followsHolders(machine.Status()); err == nil || !strings.Contains(err.Error(), "the connections of VIP "+name+" are still being replicated from gateway b") {
 		t.Errorf("without the connections: %v", err)
 	}
 	r.started = time.Now().Add(-followTimeout)
-	if err := r.Ready(); err != nil {
+	if err := r.followsHolders(machine.Status()); err != nil {
 		t.Errorf("long after the start: %v", err)
 	}
 	r.started, r.mirror = time.Now(), nil
-	if err := r.Ready(); err != nil {
+	if err := r.followsHolders(machine.Status()); err != nil {
 		t.Errorf("where connections are not replicated: %v", err)
 	}
 }

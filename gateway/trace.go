@@ -68,7 +68,7 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 	if out.View.Addr.IsValid() {
 		kernel := host.Kernel{Filter: r.filter, Tunnel: r.tunnel, Zone: r.cfg.SNAT.Zone, Want: want.Of(q.Packet.Dst)}
 		kernel.Look(ctx, &out.Common, q.Packet, about, out.View.Addr, cfg.Marks.Value(cfg.Marks.Down()))
-		for _, p := range slices.Concat(r.rpFilterProblems(r.electorate.vips, plan), r.muteProblems(), host.Obstacles("gateway", nil)) {
+		for _, p := range slices.Concat(r.rpFilterProblems(r.owner.VIPs(), plan), r.muteProblems(), host.Obstacles("gateway", nil)) {
 			out.Settings = append(out.Settings, p.Object.String()+" "+p.Message)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/sallyport/sallyport/allowlist/endpoint"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/processor"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/hosttest"
 	"github.com/sallyport/sallyport/host/reconcile"
@@ -70,13 +72,16 @@ func BenchmarkView(b *testing.B) {
 	r.view = host.NewView(views, b.TempDir(), "gateway", func() { delivered <- struct{}{} }, log)
 	r.loop = reconcile.New("gateway", log, nil)
 	r.allowlist = endpoint.New(r.currentAllowlist)
-	r.watch = &watch{kick: make(chan struct{}, 1)}
-	r.listings = &nodeListings{holds: func(netip.Addr, cluster.Node) bool { return false }, held: map[listing]bool{}}
 	if err := ns.Do(func() (err error) {
 		if r.filter, err = host.OpenFilter(b.Context(), host.NFTables, snat.TableName, tunnel.DefaultConfig(), 0, log); err != nil {
 			return err
 		}
 		if r.host, err = layer2.Open(); err != nil {
+			return err
+		}
+		if r.owner, err = owner.New(owner.Config{
+			Name: "a", Replicas: 1, VoteOnly: true, VIPs: r.cfg.VIPs, Timing: election.Profiles["default"], Host: r.host, Metrics: host.NewMetrics(),
+		}, log); err != nil {
 			return err
 		}
 		if r.out.table, err = wayout.New(r.cfg.SNAT.Tunnel); err != nil {

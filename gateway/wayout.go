@@ -73,7 +73,7 @@ func (r *Replica) applyFamilyWaysOut(v6 bool, plan cluster.Plan, seen []vip.Inte
 		return nil, nil, err
 	}
 	h := wayout.Host{Interfaces: map[netip.Addr]string{}, Given: map[netip.Addr]netip.Addr{}, Routers: routers, Segments: map[string][]netip.Prefix{}}
-	for _, v := range r.watch.holdable() {
+	for _, v := range r.owner.Holdable() {
 		h.Interfaces[v.Addr] = v.Interface
 		if v.Gateway.IsValid() {
 			h.Given[v.Addr] = v.Gateway

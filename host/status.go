@@ -175,3 +175,8 @@ func (s *Status) DescribeUse(plan cluster.Plan) {
 		v.Free = len(v.Routes) == 0 && s.Apply.Done
 	}
 }
+
+// VIP returns the entry of a VIP, which the status must list.
+func (s *Status) VIP(addr netip.Addr) *inspect.VIP {
+	return &s.VIPs[slices.IndexFunc(s.VIPs, func(v inspect.VIP) bool { return v.Addr == addr })]
+}

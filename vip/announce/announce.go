@@ -20,11 +20,17 @@ import (
 type Announcer struct {
 	host  *layer2.Host
 	fence *fence.Fence
-	relay *relay.Relay // nil: none
+	relay Relay
 	log   *slog.Logger
 
 	mu     sync.Mutex
 	claims map[netip.Addr]claim // by VIP
+}
+
+// Relay forwards an address's packets from Take until Leave.
+type Relay interface {
+	Take(addr netip.Addr) error
+	Leave(addr netip.Addr) error
 }
 
 type claim struct {
@@ -37,12 +43,12 @@ type claim struct {
 // New returns an Announcer and starts nothing. The Announcer announces an address only while this process's own
 // renewals keep the fence open for it.
 func New(h *layer2.Host, f *fence.Fence, log *slog.Logger) *Announcer {
-	return &Announcer{host: h, fence: f, log: log, claims: map[netip.Addr]claim{}}
+	return &Announcer{host: h, fence: f, relay: (*relay.Relay)(nil), log: log, claims: map[netip.Addr]claim{}}
 }
 
 // SetRelay sets a relay that takes over an address's packets just before the address is removed. Call it before any
 // Claim.
-func (a *Announcer) SetRelay(r *relay.Relay) { a.relay = r }
+func (a *Announcer) SetRelay(r Relay) { a.relay = r }
 
 // Claim adds the VIP's addresses and announces them: once before it returns, and then by vip.Schedule until Release.
 // The fence must be open for them. Claiming again adds any missing address and restarts the announcements.

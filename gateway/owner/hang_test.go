@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"context"
@@ -60,8 +60,6 @@ func (k *kernel) Close(addrs []netip.Addr) error {
 	}
 	return nil
 }
-
-func (k *kernel) AllowPass([]netip.Addr, bool) error { return nil }
 
 func (k *kernel) Claim(v vip.VIP) error {
 	k.mu.Lock()

@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"fmt"
@@ -73,7 +73,7 @@ func (l *nodeListings) problems() (problems []cluster.Problem) {
 	for _, addr := range listed {
 		if node := l.owner(addr); node != "" {
 			problems = append(problems, cluster.Problem{
-				Object: vipObject(addr), Field: "--vip", Reason: cluster.Misconfigured,
+				Object: cluster.KindVIP.Named(addr.String()), Field: "--vip", Reason: cluster.Misconfigured,
 				Message: fmt.Sprintf("%s is %s: choose an unused address on the gateways' layer 2 network", addr, ofNode(node)),
 			})
 		}
@@ -86,12 +86,12 @@ func ofNode(node string) string {
 }
 
 // holdsOn implements nodeListings.holds.
-func (r *Replica) holdsOn(vip netip.Addr, n cluster.Node) bool {
-	holder := r.electorate.State(vip).Holder
-	if holder == r.cfg.Gossip.Name {
-		return n.Name == r.cfg.NodeName
+func (o *Owner) holdsOn(vip netip.Addr, n cluster.Node) bool {
+	holder := o.electorate.State(vip).Holder
+	if holder == o.cfg.Name {
+		return n.Name == o.cfg.NodeName
 	}
-	for _, m := range r.gossip.Members() {
+	for _, m := range o.cfg.Gossip.Members() {
 		if holder != "" && m.Name == holder {
 			return slices.Contains(n.Addrs, m.Addr.Addr())
 		}
@@ -101,11 +101,11 @@ func (r *Replica) holdsOn(vip netip.Addr, n cluster.Node) bool {
 
 // foreign returns why an address is another host's own, according to the view or to the gateway on that host. It
 // returns "" if the address is not.
-func (r *Replica) foreign(addr netip.Addr) string {
-	if node := r.listings.owner(addr); node != "" && node != r.cfg.NodeName {
+func (o *Owner) foreign(addr netip.Addr) string {
+	if node := o.listings.owner(addr); node != "" && node != o.cfg.NodeName {
 		return ofNode(node)
 	}
-	if owner := r.electorate.State(addr).Owner; owner != "" {
+	if owner := o.electorate.State(addr).Owner; owner != "" {
 		return "the host address of gateway " + owner
 	}
 	return ""

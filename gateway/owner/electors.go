@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"fmt"
@@ -45,13 +45,13 @@ func (c Config) electors() (electors, error) {
 			return electors{}, fmt.Errorf("--members %q: name each gateway once", c.Members)
 		case len(names) != c.Replicas:
 			return electors{}, fmt.Errorf("--members names %d gateways where --replicas says %d: name all of them, the same on each", len(names), c.Replicas)
-		case !slices.Contains(names, c.Gossip.Name):
-			return electors{}, fmt.Errorf("--members %q: does not name this gateway, %s: name all of them, the same on each, or correct --name", c.Members, c.Gossip.Name)
+		case !slices.Contains(names, c.Name):
+			return electors{}, fmt.Errorf("--members %q: does not name this gateway, %s: name all of them, the same on each, or correct --name", c.Members, c.Name)
 		}
 		return electors{names: names}, nil
 	}
 	addrs := map[netip.Addr]bool{c.NodeIP: true}
-	for _, j := range c.Gossip.Join {
+	for _, j := range c.Join {
 		addr, err := netip.ParseAddr(j)
 		if err != nil {
 			withPort, err := netip.ParseAddrPort(j)

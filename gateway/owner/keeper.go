@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"context"
@@ -19,8 +19,6 @@ import (
 type opener interface {
 	RenewUntil(addrs []netip.Addr, until time.Duration) error
 	Close(addrs []netip.Addr) error
-	// AllowPass sets whether packets may bypass the fence's tables on the fast path while the fence is open.
-	AllowPass(addrs []netip.Addr, may bool) error
 }
 
 // claimer puts a VIP on this host's interfaces and announces it.
@@ -39,8 +37,6 @@ type keeper struct {
 	claimer claimer
 	now     func() time.Duration // CLOCK_BOOTTIME
 	log     *slog.Logger
-	// onClaim is called in a goroutine of its own after each successful claim. It may be nil.
-	onClaim func(ctx context.Context, v vip.VIP)
 	// unfit is called when the VIP cannot be held here, with the reason and how long to leave the VIP to other
 	// gateways. It may be nil.
 	unfit func(v vip.VIP, why string, pause time.Duration)
@@ -149,7 +145,7 @@ func (k *keeper) reconcile(ctx context.Context) (busy bool) {
 		case p.busy:
 		case p.wantsClaim(now):
 			p.begin(now)
-			k.jobs.Go(func() { k.claim(ctx, p) })
+			k.jobs.Go(func() { k.claim(p) })
 		case p.until <= now && p.claimed:
 			off := p.withdrawn
 			p.begin(now)
@@ -164,12 +160,9 @@ func (k *keeper) reconcile(ctx context.Context) (busy bool) {
 	return busy
 }
 
-func (k *keeper) claim(ctx context.Context, p *vipState) {
+func (k *keeper) claim(p *vipState) {
 	defer k.kick()
 	err := k.claimer.Claim(p.vip)
-	if err == nil {
-		err = k.fence.AllowPass(p.vip.Addrs(), true)
-	}
 	k.mu.Lock()
 	fresh, recovered, pause := p.noteClaim(k.now(), err)
 	k.mu.Unlock()
@@ -181,9 +174,6 @@ func (k *keeper) claim(ctx context.Context, p *vipState) {
 	}
 	if pause > 0 && k.unfit != nil {
 		k.unfit(p.vip, err.Error(), pause)
-	}
-	if err == nil && k.onClaim != nil {
-		go k.onClaim(ctx, p.vip)
 	}
 }
 
@@ -201,7 +191,7 @@ func (k *keeper) release(p *vipState, off bool) {
 	k.fenceMu.Unlock()
 	var err error
 	if !leased && !off {
-		err = errors.Join(k.fence.AllowPass(p.vip.Addrs(), false), k.claimer.Release(p.vip))
+		err = k.claimer.Release(p.vip)
 	}
 	k.mu.Lock()
 	p.busy, p.claimed, p.reclaim, p.failed = false, leased, leased, ""
@@ -248,7 +238,7 @@ func (k *keeper) withdraw(v vip.VIP) error {
 	p.withdrawn = true
 	k.mu.Unlock()
 	defer k.kick()
-	err := errors.Join(k.fence.AllowPass(v.Addrs(), false), k.claimer.Release(v))
+	err := k.claimer.Release(v)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	p.busy, p.withdrawn = false, err == nil

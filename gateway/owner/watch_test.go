@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"net/netip"

@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"context"
@@ -39,6 +39,8 @@ type watch struct {
 	foreign func(addr netip.Addr) string
 	// spare exempts another host's own address from the fence, or ends the exemption.
 	spare func(addr netip.Addr, spared bool) error
+	// unannounceable returns why a VIP cannot be announced here now, or "". It may be nil.
+	unannounceable func(v vip.VIP) string
 
 	kick      chan struct{} // signals a change of the fields below
 	mu        sync.Mutex
@@ -75,7 +77,7 @@ func newWatch(h *layer2.Host, vips []vip.VIP, voteOnly bool, guard func(context.
 		}
 		if err != nil {
 			w.misconfigured = append(w.misconfigured, cluster.Problem{
-				Object: vipObject(v.Addr), Field: "--vip", Reason: cluster.Misconfigured,
+				Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: cluster.Misconfigured,
 				Message: err.Error() + "; this gateway is not eligible to hold it",
 			})
 			log.Error("VIP cannot be held here", "vip", v.String(), "error", err)
@@ -287,6 +289,11 @@ func (w *watch) judge(name, barred string) eligibility {
 	for _, iface := range []string{v.Interface, v.ViaInterface} {
 		if iface != "" && w.linkFault[iface] != "" {
 			return eligibility{vip: name, reason: iface + ": " + w.linkFault[iface]}
+		}
+	}
+	if w.unannounceable != nil {
+		if why := w.unannounceable(v); why != "" {
+			return eligibility{vip: name, reason: why}
 		}
 	}
 	return eligibility{vip: name, ok: w.unfit[name] == "", reason: w.unfit[name]}

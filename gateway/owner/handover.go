@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -27,10 +26,6 @@ const (
 	// timeout must leave room for an election within the 3 s after which the kernel drops the queue (three probes,
 	// retrans_time apart: neigh_timer_handler, net/core/neighbour.c).
 	pauseTimeout = 2 * time.Second
-	// quietFor is how long the relay must be idle before the segment counts as having learnt the new holder.
-	// lingerTimeout limits the wait for that to the period in which the VIP is announced frequently.
-	quietFor      = 300 * time.Millisecond
-	lingerTimeout = 3 * time.Second
 )
 
 // errAlone means that no other gateway could hold the VIP.
@@ -41,8 +36,6 @@ type handovers struct {
 	mu     sync.Mutex
 	active map[netip.Addr]bool
 	heirs  map[string]string // by VIP, for the active handovers that have one
-	// lingering counts the relays that stay up after a hand-over, because packets may still arrive here.
-	lingering sync.WaitGroup
 }
 
 func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
@@ -69,79 +62,72 @@ func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
 // Nothing changes until the heir has all connections but the latest. Then the address is removed and packets wait at
 // the relay; the heir gets the remaining connections; the fence closes; the heir is elected, announces itself, and
 // receives the waiting packets.
-func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
-	done := host.Handover{VIP: addr, From: r.cfg.Gossip.Name}
+func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
+	done := host.Handover{VIP: addr, From: o.cfg.Name}
 	fail := func(err error) (host.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
-	v, known := r.electorate.vips[addr.String()]
+	v, known := o.electorate.vips[addr.String()]
 	if !known {
-		return fail(fmt.Errorf("it is not one of this gateway's VIPs (%v)", vip.Addrs(r.cfg.VIPs)))
+		return fail(fmt.Errorf("it is not one of this gateway's VIPs (%v)", vip.Addrs(o.cfg.VIPs)))
 	}
-	if holder := r.electorate.State(addr).Holder; holder != r.cfg.Gossip.Name {
+	if holder := o.electorate.State(addr).Holder; holder != o.cfg.Name {
 		if holder == "" {
 			return fail(errors.New("it has no holder now"))
 		}
 		return fail(fmt.Errorf("%s holds it: run the command there", holder))
 	}
-	to, err := r.resolveGateway(to)
+	to, err := o.resolveGateway(to)
 	if err != nil {
 		return fail(err)
 	}
-	end, ok := r.handovers.begin(addr)
+	end, ok := o.handovers.begin(addr)
 	if !ok {
 		return fail(errors.New("it is being handed over already"))
 	}
 	defer end()
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.HandoverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, o.cfg.HandoverTimeout)
 	defer cancel()
-	if err := r.putUpRelay(ctx, addr); err != nil {
-		r.log.Warn("cannot install the handover relay: some packets will be lost while the VIP moves", "vip", addr, "error", err)
+	if relayed, err := o.announcers.byVIP[addr].Relay(ctx, v); err != nil {
+		o.log.Warn("cannot install the handover relay: some packets will be lost while the VIP moves", "vip", addr, "error", err)
 	} else {
-		r.handovers.lingering.Add(1)
-		defer func() { go r.linger(addr) }()
+		defer relayed()
 	}
 	for {
-		heir, err := r.awaitHeir(ctx, v, to)
+		heir, err := o.awaitHeir(ctx, v, to)
 		if err != nil {
 			return fail(err)
 		}
-		began, err := r.transfer(ctx, v, heir)
+		began, err := o.transfer(ctx, v, heir)
 		if err == nil {
-			done.To, err = r.electorate.awaitHolder(ctx, addr)
+			done.To, err = o.electorate.awaitHolder(ctx, addr)
 			done.Milliseconds = float64(time.Since(began).Microseconds()) / 1000
 			if err != nil {
 				return fail(err)
 			}
-			done.Uneven = r.wouldSpread(done.To, r.electorate.State(addr).Voters)
-			r.log.Info("VIP handed over", "vip", addr, "to", done.To, "took_ms", done.Milliseconds)
+			done.Uneven = o.wouldSpread(done.To, o.electorate.State(addr).Voters)
+			o.log.Info("VIP handed over", "vip", addr, "to", done.To, "took_ms", done.Milliseconds)
 			return done, nil
 		}
-		r.log.Warn("handover failed, will retry", "vip", addr, "to", heir, "error", err)
+		o.log.Warn("handover failed, will retry", "vip", addr, "to", heir, "error", err)
 		if ctx.Err() != nil {
 			return fail(err)
 		}
 	}
 }
 
-// putUpRelay runs at ordinary priority, so that its transaction does not delay packets in flight.
-func (r *Replica) putUpRelay(ctx context.Context, addr netip.Addr) (err error) {
-	priority.Ordinary(func() { err = r.relay.Up(ctx, addr, r.otherGatewayAddrs()) })
-	return err
-}
-
 // resolveGateway returns the name of the gateway that has the given name or runs on the node of that name.
-func (r *Replica) resolveGateway(to string) (string, error) {
+func (o *Owner) resolveGateway(to string) (string, error) {
 	if to == "" {
 		return "", nil
 	}
 	var at []netip.Addr
-	snap, _ := r.view.Snapshot()
+	_, snap := o.cfg.View()
 	for _, n := range snap.Nodes {
 		if n.Name == to {
 			at = n.Addrs
 		}
 	}
 	var names []string
-	for _, m := range r.gossip.Members() {
+	for _, m := range o.cfg.Gossip.Members() {
 		switch {
 		case m.Name == to || slices.Contains(at, m.Addr.Addr()):
 			if m.Self {
@@ -155,11 +141,11 @@ func (r *Replica) resolveGateway(to string) (string, error) {
 	return "", fmt.Errorf("no gateway is called %s or runs on a node of that name: there are %s", to, strings.Join(names, ", "))
 }
 
-// otherGatewayAddrs returns all addresses of the other gateways' nodes.
-func (r *Replica) otherGatewayAddrs() []netip.Addr {
+// OtherGateways implements Election.
+func (o *Owner) OtherGateways() []netip.Addr {
 	var addrs []netip.Addr
-	snap, _ := r.view.Snapshot()
-	for _, m := range r.gossip.Members() {
+	_, snap := o.cfg.View()
+	for _, m := range o.cfg.Gossip.Members() {
 		if m.Self {
 			continue
 		}
@@ -174,28 +160,28 @@ func (r *Replica) otherGatewayAddrs() []netip.Addr {
 }
 
 // awaitHeir waits for a gateway that is willing to take the VIP and has its connections.
-func (r *Replica) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, error) {
-	began := r.electorate.now()
+func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, error) {
+	began := o.electorate.now()
 	for {
-		r.electorate.offer(v.Addr)
+		o.electorate.offer(v.Addr)
 		select {
 		case <-ctx.Done():
 		case <-time.After(offerEvery):
 		}
-		s := r.electorate.State(v.Addr)
+		s := o.electorate.State(v.Addr)
 		if s.Role != election.Holder {
 			return "", errors.New("this gateway no longer holds it")
 		}
-		if !slices.ContainsFunc(r.gossip.Members(), func(m gossip.Member) bool { return m.Alive && !m.Self }) {
+		if !slices.ContainsFunc(o.cfg.Gossip.Members(), func(m gossip.Member) bool { return m.Alive && !m.Self }) {
 			return "", errAlone
 		}
 		var why, able []string
-		willing := r.electorate.accepted(v.Addr, began)
+		willing := o.electorate.accepted(v.Addr, began)
 		for _, name := range s.Voters {
-			if name == r.cfg.Gossip.Name || to != "" && name != to {
+			if name == o.cfg.Name || to != "" && name != to {
 				continue
 			}
-			switch lack := r.mirror.WhyNotReady(v.Addr, name); {
+			switch lack := o.cfg.Mirror.WhyNotReady(v.Addr, name); {
 			case !slices.Contains(willing, name):
 				why = append(why, name+" is not eligible: it is starting or stopping, its link is down, or it only votes")
 			case lack != "":
@@ -205,82 +191,43 @@ func (r *Replica) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, 
 			}
 		}
 		// A gateway of an earlier release drops a pool's traffic, so it is the last resort.
-		switch current := r.withPools(v.Addr, able); {
+		switch current := o.withPools(v.Addr, able); {
 		case len(current) > 0:
-			return r.chooseHeir(v.Addr, current), nil
-		case len(able) > 0 && (why == nil || r.electorate.now()-began > r.cfg.HandoverTimeout/2):
-			return r.chooseHeir(v.Addr, able), nil
+			return o.chooseHeir(v.Addr, current), nil
+		case len(able) > 0 && (why == nil || o.electorate.now()-began > o.cfg.HandoverTimeout/2):
+			return o.chooseHeir(v.Addr, able), nil
 		}
 		if why == nil {
 			why = []string{"no voting gateway is reachable"}
 		}
 		if ctx.Err() != nil {
-			return "", fmt.Errorf("no gateway was eligible within %v: %s", r.cfg.HandoverTimeout, strings.Join(why, "; "))
+			return "", fmt.Errorf("no gateway was eligible within %v: %s", o.cfg.HandoverTimeout, strings.Join(why, "; "))
 		}
 	}
 }
 
 // transfer lets the heir catch up, withdraws the address, and gives up the lease. It returns the time at which packets
 // began to wait. After an error the VIP is held as before, unless it was lost in the meantime.
-func (r *Replica) transfer(ctx context.Context, v vip.VIP, heir string) (since time.Time, err error) {
+func (o *Owner) transfer(ctx context.Context, v vip.VIP, heir string) (since time.Time, err error) {
 	// Let the heir work off its present backlog before packets have to wait.
 	before, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
-	if err := r.mirror.Finish(before, v.Addr, heir); err != nil {
+	if err := o.cfg.Mirror.Finish(before, v.Addr, heir); err != nil {
 		return since, err
 	}
 	ctx, cancel = context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
-	r.electorate.offer(v.Addr) // the heir's earlier acceptance may be too old by the time it is needed
+	o.electorate.offer(v.Addr) // the heir's earlier acceptance may be too old by the time it is needed
 	since = time.Now()
-	err = r.keeper.withdraw(v)
+	err = o.keeper.withdraw(v)
 	if err == nil {
-		err = r.mirror.Finish(ctx, v.Addr, heir)
+		err = o.cfg.Mirror.Finish(ctx, v.Addr, heir)
 	}
 	if err == nil {
-		err = r.electorate.handOver(ctx, v.Addr, heir)
+		err = o.electorate.handOver(ctx, v.Addr, heir)
 	}
 	if err != nil {
-		r.keeper.restore(v)
+		o.keeper.restore(v)
 	}
 	return since, err
-}
-
-// linger keeps the relay up until the segment has learnt the new holder.
-func (r *Replica) linger(addr netip.Addr) {
-	defer r.handovers.lingering.Done()
-	tick := time.NewTicker(quietFor)
-	defer tick.Stop()
-	begun, last := time.Now(), ^uint64(0)
-	for range tick.C {
-		passed, err := r.relay.Passed(addr)
-		if err != nil || passed == last || time.Since(begun) > lingerTimeout {
-			break
-		}
-		last = passed
-	}
-	if err := r.relay.Down(addr); err != nil {
-		r.log.Warn("cannot remove the handover relay, it stays until the next start", "error", err)
-	}
-}
-
-// leave hands over all held VIPs, and waits until no more packets arrive for them. The caller releases the VIPs that no
-// gateway takes in time.
-func (r *Replica) leave(ctx context.Context) {
-	var all sync.WaitGroup
-	for _, s := range r.electorate.states() {
-		addr := r.electorate.vips[s.VIP].Addr
-		if s.Role != election.Holder {
-			r.electorate.bar(addr, "stopping")
-			continue
-		}
-		all.Go(func() {
-			if _, err := r.HandOver(ctx, addr, ""); err != nil {
-				r.log.Warn("no successor, the VIP is released", "vip", addr, "error", err)
-			}
-			r.electorate.bar(addr, "stopping")
-		})
-	}
-	all.Wait()
-	r.handovers.lingering.Wait()
 }

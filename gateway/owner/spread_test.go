@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"net/netip"
@@ -18,7 +18,10 @@ func TestSimultaneousHandoversGoToDifferentHeirs(t *testing.T) {
 	for a := one.Addr; len(pool) < 4; a = a.Next() {
 		pool = append(pool, a)
 	}
-	r := &Replica{electorate: &electorate{machine: machine}, wanted: &wanted{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{VIPs: pool}}}}
+	view := func() (cluster.Plan, cluster.Snapshot) {
+		return cluster.Plan{Routes: []cluster.PlannedRoute{{VIPs: pool}}}, cluster.Snapshot{}
+	}
+	r := &Owner{electorate: &electorate{machine: machine}, cfg: Config{View: view}}
 	given := map[string]int{}
 	for _, addr := range pool {
 		r.handovers.begin(addr)

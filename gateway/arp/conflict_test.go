@@ -1,10 +1,12 @@
-package gateway
+package arp
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
+	"os/exec"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/mdlayher/packet"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/vip"
@@ -19,6 +22,8 @@ import (
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
+
+var one = vip.VIP{Addr: netip.MustParseAddr("192.0.2.10"), Interface: "eth0"}
 
 // neighbour is a foreign host on the segment: it speaks as it likes and counts what it is told.
 type neighbour struct {
@@ -60,7 +65,9 @@ func TestAForeignClaimIsDefendedOncePerInterval(t *testing.T) {
 	schedule := vip.Schedule
 	vip.Schedule = []time.Duration{0, time.Hour} // what is told besides is the defence
 	defer func() { vip.Schedule = schedule }()
-	sh(t, "ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 192.0.2.1/24 dev eth0")
+	if out, err := exec.Command("sh", "-ec", "ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 192.0.2.1/24 dev eth0").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
 	h, err := layer2.Open()
 	if err != nil {
 		t.Fatal(err)
@@ -87,10 +94,11 @@ func TestAForeignClaimIsDefendedOncePerInterval(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hand := &clock{}
+	var hand atomic.Int64 // the clock
 	var defended atomic.Int32
 	c := &conflicts{
-		host: h, vips: []vip.VIP{one}, now: hand.now, log: log, since: func(netip.Addr) (time.Duration, bool) { return time.Hour, true },
+		host: h, vips: []vip.VIP{one}, now: func() time.Duration { return time.Duration(hand.Load()) }, log: log,
+		since:  func(netip.Addr) (time.Duration, bool) { return time.Hour, true },
 		defend: func(v vip.VIP) { say.Defend(v); defended.Add(1) },
 		seen:   map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
 	}
@@ -138,4 +146,14 @@ func TestAForeignClaimIsDefendedOncePerInterval(t *testing.T) {
 	if p := c.problems(); len(p) != 3 {
 		t.Errorf("names %d hosts, want the 3 that are foreign: %v", len(p), p)
 	}
+}
+
+func eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	await.Until(t, func() error {
+		if !ok() {
+			return errors.New(what)
+		}
+		return nil
+	})
 }

@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"log/slog"
@@ -8,7 +8,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -30,7 +29,7 @@ func TestGatewaysKeepOffANodesOwnAddress(t *testing.T) {
 		{"this Node", "n1", false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := &Replica{cfg: Config{NodeName: "n1", Gossip: gossip.Config{Name: "a"}}, electorate: &electorate{machine: machine}}
+			r := &Owner{cfg: Config{NodeName: "n1", Name: "a"}, electorate: &electorate{machine: machine}}
 			r.listings = &nodeListings{holds: func(netip.Addr, cluster.Node) bool { return c.held }, held: map[listing]bool{}}
 			r.listings.learn([]cluster.Node{{Name: "n3", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.3")}}, {Name: c.node, Addrs: []netip.Addr{addr}}}, []netip.Addr{addr})
 			spared := map[netip.Addr]bool{}

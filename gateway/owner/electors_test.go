@@ -1,4 +1,4 @@
-package gateway
+package owner
 
 import (
 	"net/netip"
@@ -35,7 +35,7 @@ func TestElectors(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			cfg := Config{
 				NodeIP: netip.MustParseAddr("192.0.2.1"), Replicas: c.replicas, Members: c.members,
-				Gossip: gossip.Config{Name: "a", Join: c.join},
+				Name: "a", Join: c.join,
 			}
 			e, err := cfg.electors()
 			if c.err == "" && err != nil || c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) {

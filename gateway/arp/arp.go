@@ -1,0 +1,81 @@
+// Package arp announces VIPs on a layer 2 network, by gratuitous ARP and by neighbour advertisements.
+package arp
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/relay"
+)
+
+// quietFor is how long the relay must be idle before the segment counts as having learnt the new holder.
+// lingerTimeout limits the wait for that to the period in which the VIP is announced frequently.
+const (
+	quietFor      = 300 * time.Millisecond
+	lingerTimeout = 3 * time.Second
+)
+
+// Announcer implements owner.Announcer.
+type Announcer struct {
+	*Station
+	relay *relay.Relay
+	// lingering counts the relays that stay up after a handover, because packets may still arrive here.
+	lingering sync.WaitGroup
+}
+
+// New returns an Announcer. Port is the tunnel's UDP port.
+func New(env owner.Env, port uint16) (*Announcer, error) {
+	r, err := relay.New(env.Host, env.VIPs, port, env.Log)
+	if err != nil {
+		return nil, err
+	}
+	return &Announcer{Station: NewStation(env, r), relay: r}, nil
+}
+
+// Start implements owner.Announcer.
+func (a *Announcer) Start(context.Context) error { return a.relay.Remove() }
+
+// Run implements owner.Announcer.
+func (a *Announcer) Run(ctx context.Context) error {
+	defer a.relay.Stop()
+	return a.Station.Run(ctx)
+}
+
+// Unfit implements owner.Announcer. A link is all that ARP needs, and the owner watches that.
+func (a *Announcer) Unfit(vip.VIP) string { return "" }
+
+// Relay implements owner.Announcer. It runs at ordinary priority, so that its transaction does not delay packets in flight.
+func (a *Announcer) Relay(ctx context.Context, v vip.VIP) (done func(), err error) {
+	priority.Ordinary(func() { err = a.relay.Up(ctx, v.Addr, a.env.Election.OtherGateways()) })
+	if err != nil {
+		return nil, err
+	}
+	a.lingering.Add(1)
+	return func() { go a.linger(v.Addr) }, nil
+}
+
+// linger keeps the relay up until the segment has learnt the new holder.
+func (a *Announcer) linger(addr netip.Addr) {
+	defer a.lingering.Done()
+	tick := time.NewTicker(quietFor)
+	defer tick.Stop()
+	begun, last := time.Now(), ^uint64(0)
+	for range tick.C {
+		passed, err := a.relay.Passed(addr)
+		if err != nil || passed == last || time.Since(begun) > lingerTimeout {
+			break
+		}
+		last = passed
+	}
+	if err := a.relay.Down(addr); err != nil {
+		a.env.Log.Warn("cannot remove the handover relay, it stays until the next start", "error", err)
+	}
+}
+
+// Drain implements owner.Announcer.
+func (a *Announcer) Drain(context.Context) { a.lingering.Wait() }

@@ -1,0 +1,95 @@
+package arp
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/announce"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Station is this host on the segment of its VIPs. It claims, announces and defends them.
+type Station struct {
+	env       owner.Env
+	announcer *announce.Announcer
+	conflicts *conflicts
+	claimed   chan vip.VIP // wait for their probes
+}
+
+// NewStation returns a Station. The relay takes over an address's packets just before the address is removed.
+func NewStation(env owner.Env, r announce.Relay) *Station {
+	s := &Station{env: env, announcer: announce.New(env.Host, env.Fence, env.Log), claimed: make(chan vip.VIP, len(env.VIPs))}
+	s.announcer.SetRelay(r)
+	s.conflicts = &conflicts{
+		host: env.Host, vips: env.VIPs, since: env.Election.HeldSince, now: boottime.Now, defend: s.announcer.Defend, log: env.Log,
+		seen: map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
+	}
+	return s
+}
+
+// Run follows the interfaces' MACs and other hosts' claims until the context ends.
+func (s *Station) Run(ctx context.Context) error {
+	defer s.announcer.Close()
+	return host.RunTasks(ctx, []host.Task{
+		{Name: "announcements", Run: s.announcer.Follow},
+		{Name: "conflicts", Run: s.conflicts.run},
+		{Name: "probes", Run: host.Infallible(s.probeClaimed)},
+	})
+}
+
+func (s *Station) probeClaimed(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case v := <-s.claimed:
+			go s.conflicts.probe(ctx, v)
+		}
+	}
+}
+
+// Claim is Place, and lets the VIP's packets take the fast path.
+func (s *Station) Claim(v vip.VIP) error {
+	if err := s.Place(v); err != nil {
+		return err
+	}
+	return s.env.Fence.AllowPass(v.Addrs(), true)
+}
+
+// Place adds the VIP's addresses and announces them.
+func (s *Station) Place(v vip.VIP) error {
+	if err := s.announcer.Claim(v); err != nil {
+		return err
+	}
+	select {
+	case s.claimed <- v:
+	default: // earlier probes are still waiting
+	}
+	return nil
+}
+
+// Release implements owner.Announcer.
+func (s *Station) Release(v vip.VIP) error {
+	return errors.Join(s.env.Fence.AllowPass(v.Addrs(), false), s.announcer.Release(v))
+}
+
+// Describe implements owner.Announcer.
+func (s *Station) Describe(status *host.Status) {
+	conflicts := s.conflicts.problems()
+	for _, v := range s.env.VIPs {
+		out := status.VIP(v.Addr)
+		out.DuplicateOwners = s.conflicts.count(v.Addr)
+		for _, p := range conflicts {
+			if slices.ContainsFunc(v.Addrs(), func(a netip.Addr) bool { return p.Object == vipObject(a) }) {
+				out.Conflict = p.Message
+			}
+		}
+	}
+	status.Problems = append(status.Problems, conflicts...)
+}

@@ -1,0 +1,243 @@
+// Package owner decides which VIPs a gateway holds, and carries that into the kernel: it runs the election, opens the
+// fence for each lease, has an Announcer claim the VIP, and hands VIPs over.
+package owner
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/flows/mirror"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/fence"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Config of an Owner. The fields that gateway.Config has too are explained there.
+type Config struct {
+	Name            string // in the election
+	NodeName        string
+	NodeIP          netip.Addr
+	VIPs            []vip.VIP
+	Replicas        int
+	Members, Join   []string
+	VoteOnly        bool
+	Timing          election.Timing
+	HandoverTimeout time.Duration
+	SpreadDelay     time.Duration
+
+	Host       *layer2.Host
+	Fence      *fence.Fence
+	Gossip     *gossip.Gossip // the Owner runs it
+	GossipPort uint16
+	Mirror     *mirror.Mirror // nil: connections are not replicated
+	Metrics    *host.Metrics
+	// View returns the current plan and the view that it was made of.
+	View func() (cluster.Plan, cluster.Snapshot)
+	// Changed is called when the holder or the term of a VIP has changed.
+	Changed func()
+}
+
+// Owner owns a gateway's VIPs.
+type Owner struct {
+	cfg     Config
+	log     *slog.Logger
+	started time.Time
+	lease   time.Duration
+	// spreadTurn is the length of this replica's turn to spread the VIPs; 0: spreading is off.
+	spreadTurn time.Duration
+
+	announcers announcers
+	watch      *watch
+	electorate *electorate
+	keeper     *keeper
+	handovers  handovers
+	listings   *nodeListings
+}
+
+// spellsKept is how many spells of each VIP the status page shows: some weeks of a healthy cluster, and enough of an
+// unhealthy one to see what is wrong.
+const spellsKept = 64
+
+// New returns an Owner without Announcers. It starts nothing.
+func New(cfg Config, log *slog.Logger) (*Owner, error) {
+	electors, err := cfg.electors()
+	if err != nil {
+		return nil, err
+	}
+	o := &Owner{cfg: cfg, log: log, started: time.Now(), lease: cfg.Timing.Lease, announcers: announcers{byVIP: map[netip.Addr]Announcer{}}}
+	o.listings = &nodeListings{holds: o.holdsOn, held: map[listing]bool{}}
+	o.watch = newWatch(cfg.Host, cfg.VIPs, cfg.VoteOnly, o.guard, log)
+	o.watch.foreign, o.watch.spare, o.watch.unannounceable = o.foreign, cfg.Fence.Spare, o.announcers.unfit
+	o.keeper = newKeeper(cfg.Fence, &o.announcers, boottime.Now, log)
+	o.keeper.unfit, o.keeper.mend = o.watch.bar, o.putUpFence
+
+	names := make([]string, 0, len(cfg.VIPs))
+	for _, v := range cfg.VIPs {
+		names = append(names, v.Addr.String())
+	}
+	seed := rand.Uint64() | 1 // distinguishes this run of the process from others, and is never zero
+	rules := election.Config{
+		ID: cfg.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: cfg.Timing, VIPs: names, Own: o.watch.ownVIPs(),
+		SpreadDelay: cfg.SpreadDelay,
+	}
+	o.spreadTurn = rules.SpreadTurn()
+	machine, err := election.New(rules, boottime.Now())
+	if err != nil {
+		return nil, err
+	}
+	o.electorate = &electorate{
+		messenger: cfg.Gossip, keeper: o.keeper, now: boottime.Now, log: log, vips: o.watch.vips(),
+		eligibility: o.watch.changes, turns: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
+		id: cfg.Name, electors: electors, strangers: map[string]time.Time{},
+		chronicle: election.NewChronicle(names, spellsKept, o.started),
+		records:   map[string]*election.Record{}, metrics: cfg.Metrics, span: cfg.Timing.Span(),
+	}
+	for _, name := range names {
+		o.electorate.record(name)
+		cfg.Metrics.Holds(name)
+	}
+	return o, nil
+}
+
+// Start installs the fence, closed, and removes what an earlier run left.
+func (o *Owner) Start(ctx context.Context) (err error) {
+	all := o.watch.floating()
+	// Install the fence at ordinary priority: no VIP is held yet, and other hosts' packets may be passing through.
+	priority.Ordinary(func() { err = o.cfg.Fence.Install(ctx, all, o.lease) })
+	if err != nil {
+		return err
+	}
+	stale, err := o.cfg.Host.Reap(all)
+	if err != nil {
+		return fmt.Errorf("remove VIPs that an earlier run left on this host: %w", err)
+	}
+	if len(stale) > 0 {
+		o.log.Warn("removed VIPs that an earlier run left on this host", "vips", stale)
+	}
+	for _, a := range o.announcers.all {
+		if err := a.Start(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Run takes part in the election. When stop ends, it hands the VIPs over and returns. When ctx ends, it releases them
+// at once and returns.
+func (o *Owner) Run(ctx, stop context.Context) error {
+	ctx, leave := context.WithCancel(ctx)
+	defer leave()
+	// Gossip and keeper outlive the election, which needs both to resign. The announcers outlive the keeper.
+	elected, endElection := context.WithCancel(context.WithoutCancel(ctx))
+	defer endElection()
+	kept, endKeeper := context.WithCancel(context.WithoutCancel(ctx))
+	defer endKeeper()
+	tasks := []host.Task{
+		{Name: "spread", Run: func(ctx context.Context) error {
+			defer leave()
+			stop, end := either(stop, ctx)
+			defer end()
+			if o.spread(ctx, stop); ctx.Err() == nil {
+				o.leave(ctx)
+			}
+			return nil
+		}},
+		{Name: "gossip", Run: func(context.Context) error {
+			return host.PortTaken(host.PortTaken(o.cfg.Gossip.Run(elected), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
+		}},
+		{Name: "keeper", Run: func(context.Context) error {
+			defer endKeeper()
+			return o.keeper.run(elected)
+		}},
+		{Name: "fence", Run: func(context.Context) error { return o.cfg.Fence.Follow(elected, o.log) }},
+		{Name: "addresses", Run: func(context.Context) error {
+			return o.cfg.Host.WatchGone(elected, vip.Addrs(o.Holdable()), o.log, o.keeper.reclaimMissing)
+		}},
+		{Name: "election", Run: func(ctx context.Context) error {
+			defer endElection()
+			return o.electorate.run(ctx)
+		}},
+		{Name: "eligibility", Run: func(ctx context.Context) error {
+			ctx, end := either(ctx, stop)
+			defer end()
+			return o.watch.run(ctx)
+		}},
+		{Name: "holders", Run: host.Infallible(func(ctx context.Context) {
+			o.electorate.follow(ctx, func() {
+				o.watch.changed() // a new holder may reveal whether a VIP is a Node's own address
+				o.cfg.Changed()
+			})
+		})},
+	}
+	for _, a := range o.announcers.all {
+		tasks = append(tasks, host.Task{Name: "announcer", Run: func(context.Context) error { return a.Run(kept) }})
+	}
+	return host.RunTasks(ctx, tasks)
+}
+
+// either returns a context that ends with a or with b.
+func either(a, b context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(a)
+	stop := context.AfterFunc(b, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// leave hands over all held VIPs, and waits until no more packets arrive for them. The caller releases the VIPs that no
+// gateway takes in time.
+func (o *Owner) leave(ctx context.Context) {
+	var all sync.WaitGroup
+	for _, s := range o.electorate.states() {
+		addr := o.electorate.vips[s.VIP].Addr
+		if s.Role != election.Holder {
+			o.electorate.bar(addr, "stopping")
+			continue
+		}
+		all.Go(func() {
+			if _, err := o.HandOver(ctx, addr, ""); err != nil {
+				o.log.Warn("no successor, the VIP is released", "vip", addr, "error", err)
+			}
+			o.electorate.bar(addr, "stopping")
+		})
+	}
+	all.Wait()
+	for _, a := range o.announcers.all {
+		all.Go(func() { a.Drain(ctx) })
+	}
+	all.Wait()
+}
+
+// guard extends the fence to the announcements on an interface. It runs at ordinary priority, so that the
+// transaction does not take the CPU from packets.
+func (o *Owner) guard(ctx context.Context, iface string) (err error) {
+	priority.Ordinary(func() { err = o.cfg.Fence.Guard(ctx, iface) })
+	return err
+}
+
+// putUpFence reinstalls the fence, closed, after another program removed it.
+func (o *Owner) putUpFence(ctx context.Context) error {
+	if err := o.cfg.Fence.Mend(ctx); err != nil {
+		return err
+	}
+	o.watch.guardAll(ctx)
+	return nil
+}
+
+// Learn takes note of the Nodes that list a VIP as their address.
+func (o *Owner) Learn(nodes []cluster.Node) {
+	o.listings.learn(nodes, vip.Addrs(o.cfg.VIPs))
+	o.watch.changed()
+}
+
+// Translated reports that a family's SNAT rules are in the kernel. Until then this gateway holds no VIP of the family.
+func (o *Owner) Translated(v6 bool) { o.watch.translated(v6) }

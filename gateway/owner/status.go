@@ -1,0 +1,90 @@
+package owner
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// VIPs returns all VIPs by their names in the election, with their interfaces filled in.
+func (o *Owner) VIPs() map[string]vip.VIP { return o.watch.vips() }
+
+// Holdable returns the VIPs that have an interface here.
+func (o *Owner) Holdable() []vip.VIP { return o.watch.holdable() }
+
+// State returns the election's state of one VIP.
+func (o *Owner) State(addr netip.Addr) election.Status { return o.electorate.State(addr) }
+
+// States returns the election's state of every VIP.
+func (o *Owner) States() []election.Status { return o.electorate.states() }
+
+// Changed returns a channel that is closed when the holder or term of any VIP next changes.
+func (o *Owner) Changed() <-chan struct{} { return o.electorate.Changed() }
+
+// HeldSince implements Election.
+func (o *Owner) HeldSince(addr netip.Addr) (since time.Duration, held bool) {
+	return o.electorate.heldSince(addr)
+}
+
+// Spells returns the history of a VIP's holders as this gateway saw it.
+func (o *Owner) Spells(addr netip.Addr) []election.Spell { return o.electorate.spells(addr) }
+
+// WasHeldOn reports whether a gateway on the node was seen to hold the VIP.
+func (o *Owner) WasHeldOn(addr netip.Addr, node string) bool { return o.listings.wasHeldOn(addr, node) }
+
+// stuckAfter is how long the election loop may go without a turn before the gateway is unhealthy.
+const stuckAfter = 10 * time.Second
+
+// Healthy returns an error if the election hangs.
+func (o *Owner) Healthy() error {
+	if _, _, turned := o.electorate.status(); turned != 0 && boottime.Now()-turned > stuckAfter {
+		return fmt.Errorf("the election has been stalled for %v", boottime.Now()-turned)
+	}
+	return nil
+}
+
+// Describe returns the state of each VIP, and what the announcers find wrong.
+func (o *Owner) Describe() ([]inspect.VIP, []cluster.Problem) {
+	var s host.Status
+	unclaimed := o.keeper.failures()
+	now, boot := time.Now(), boottime.Now()
+	states, transitions, _ := o.electorate.status()
+	for _, state := range states {
+		v := o.electorate.vips[state.VIP]
+		out := inspect.VIP{
+			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
+			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: o.cfg.Replicas,
+			LeaseSeconds: max(0, state.Until-boot).Seconds(), HeartbeatSeconds: state.RTT.Seconds(), Transitions: transitions[state.VIP],
+			Barred: state.Why, Unclaimed: unclaimed[state.VIP],
+		}
+		if out.Since.Before(o.started) { // nothing was known before
+			out.Since = o.started
+		}
+		o.electorate.describe(state.VIP, &out)
+		s.VIPs = append(s.VIPs, out)
+	}
+	for _, a := range o.announcers.all {
+		a.Describe(&s)
+	}
+	return s.VIPs, s.Problems
+}
+
+// Problems returns what keeps this gateway from holding VIPs or from voting.
+func (o *Owner) Problems() []cluster.Problem {
+	problems := slices.Concat(o.watch.problems(), o.listings.problems(), host.LeftBehind(o.cfg.Host, o.watch.floating()))
+	for _, p := range o.cfg.Gossip.Problems() {
+		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: p.Object}, Reason: cluster.Reason(p.Reason), Message: p.Message})
+	}
+	for _, text := range o.electorate.problems() {
+		problems = append(problems, cluster.Problem{Object: cluster.KindGateway.Named(o.cfg.NodeName), Reason: cluster.Misconfigured, Message: text})
+	}
+	return problems
+}

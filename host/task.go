@@ -1,0 +1,53 @@
+package host
+
+import (
+	"context"
+	"runtime/pprof"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// Task is a part of a daemon that runs until its context ends. Its failure ends the daemon.
+type Task struct {
+	Name string // labels its goroutines in profiles
+	// Priority runs the task in a scheduling class, as priority.Ordinary does; nil: in that of the process.
+	Priority func(run func())
+	Run      func(ctx context.Context) error
+}
+
+// Infallible adapts a function that returns no error to Task.Run.
+func Infallible(run func(context.Context)) func(context.Context) error {
+	return func(ctx context.Context) error {
+		run(ctx)
+		return nil
+	}
+}
+
+// RunTasks returns the first failure when all tasks have returned. A failure ends the context of the others.
+func RunTasks(ctx context.Context, tasks []Task) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for _, t := range tasks {
+		g.Go(func() (err error) {
+			run := func() { pprof.Do(ctx, pprof.Labels("task", t.Name), func(ctx context.Context) { err = t.Run(ctx) }) }
+			if t.Priority == nil {
+				run()
+			} else {
+				t.Priority(run)
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+// ProblemSource returns what one part of a daemon finds wrong at present.
+type ProblemSource func() []cluster.Problem
+
+// Collect adds the sources' problems to the status, in their order.
+func (s *Status) Collect(sources []ProblemSource) {
+	for _, source := range sources {
+		s.Problems = append(s.Problems, source()...)
+	}
+}
