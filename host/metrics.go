@@ -132,6 +132,7 @@ func (c statusCollector) Describe(ch chan<- *prometheus.Desc) {
 	describeFastPath(ch)
 	describeAudit(ch)
 	describeNames(ch)
+	describeCloud(ch)
 }
 
 func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
@@ -185,6 +186,7 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 			}
 		}
 		collectReplication(s.VIPs, gauge, total)
+		collectCloud(s.VIPs, gauge, total)
 		collectAudit(s.Audit, total)
 		collectNames(s.VIPs, s.Names, gauge)
 		for _, r := range s.Routes {

@@ -38,6 +38,8 @@ type VIP struct {
 	Ports       []PortUse `json:"ports,omitempty"`
 	// Replication of the VIP's connections; nil: there is none.
 	Replication *Replication `json:"replication,omitempty"`
+	// Cloud is nil unless the VIP has a mover.
+	Cloud *Cloud `json:"cloud,omitempty"`
 
 	// Routes are the names of the routes that use the VIP. Free is true if the gateway knows that there are none.
 	Routes []string `json:"routes,omitempty"`

@@ -132,6 +132,7 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 				len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), lease, usedBy(v.Routes, v.Free), vipNote(v))
 		}
 		printReplication(t, s.VIPs)
+		printCloud(t, s.VIPs)
 	}
 	fmt.Fprintln(t, "\nROUTE\tVIP\tPODS\tPACKETS\tBYTES")
 	for _, r := range s.Routes {

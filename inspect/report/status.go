@@ -222,8 +222,20 @@ func (s ReplicaState) vipCondition(v inspect.VIP, lost string) Condition {
 		return not(ClaimFailed, "node %s: %s", s.Node, v.Unclaimed)
 	case v.Conflict != "":
 		return not(VIPConflict, "%s: %s", v.Addr, v.Conflict)
+	case v.Cloud != nil && len(v.Cloud.Problems) > 0:
+		return cloudCondition(v)
 	}
 	return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("node %s holds %s and has applied the SNAT rules", s.Node, v.Addr)}
+}
+
+// cloudCondition reports the first problem of a VIP's mover. A mover that fails does no harm while the cloud delivers.
+func cloudCondition(v inspect.VIP) Condition {
+	p := v.Cloud.Problems[0]
+	c := Condition{Status: False, Reason: string(p.Reason), Message: fmt.Sprintf("%s: %s", v.Addr, p.Message)}
+	if p.Reason == cluster.MoverFails && len(v.Cloud.Problems) == 1 {
+		c.Status, c.Reason = True, Programmed
+	}
+	return c
 }
 
 // addresses formats a route's VIPs for display.

@@ -1,0 +1,8 @@
+package cluster
+
+// Reasons of the Problems of VIPs in a cloud.
+const (
+	NotDelivered Reason = "NotDelivered" // the cloud does not deliver a VIP to its holder
+	MoverFails   Reason = "MoverFails"   // a gateway's mover fails
+	Contested    Reason = "Contested"    // other software keeps moving a VIP away from its holder
+)

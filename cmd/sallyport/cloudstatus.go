@@ -1,0 +1,27 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/sallyport/sallyport/inspect"
+)
+
+// printCloud prints what this gateway's mover knows about each VIP.
+func printCloud(w io.Writer, vips []inspect.VIP) {
+	if !slices.ContainsFunc(vips, func(v inspect.VIP) bool { return v.Cloud != nil }) {
+		return
+	}
+	fmt.Fprintln(w, "\nIN THE CLOUD\tANCHOR\tSTATE")
+	for _, v := range vips {
+		if v.Cloud == nil {
+			continue
+		}
+		anchor := "none"
+		if v.Cloud.Anchor.IsValid() {
+			anchor = v.Cloud.Anchor.String()
+		}
+		say(w, "%s\t%s\t%s\n", v.Addr, anchor, string(v.Cloud.State))
+	}
+}

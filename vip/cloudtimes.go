@@ -1,0 +1,57 @@
+package vip
+
+import "time"
+
+// CloudTimes are the intervals of a Delivery.
+type CloudTimes struct {
+	// Soonest is the first pause between two checks. The pause doubles up to Unsettled on a new holder, and up to Settled
+	// for each of the gateway's VIPs on a settled holder. Standby is the pause on other gateways.
+	Soonest, Unsettled, Settled, Standby time.Duration
+	// Settle outlasts a former holder's last call, and the time by which a cloud's packets lag behind its API.
+	Settle time.Duration
+	// Patience is how long a holder waits for the cloud before it hands over, and a stopping gateway before it exits.
+	Patience time.Duration
+	// Memory is how long a failed move or a contested address is reported.
+	Memory time.Duration
+	// CallCost is the least average time between two runs of the mover on one gateway, for all VIPs together. Three
+	// gateways with four requests in a run stay below Hetzner's 3,600 requests an hour, the lowest of the limits.
+	CallCost time.Duration
+}
+
+// DefaultCloudTimes suit clouds that move an address within seconds.
+var DefaultCloudTimes = CloudTimes{
+	Soonest: time.Second, Unsettled: 4 * time.Second, Settled: 30 * time.Second, Standby: 5 * time.Minute,
+	Settle: 10 * time.Second, Patience: 30 * time.Second, Memory: 10 * time.Minute, CallCost: 15 * time.Second,
+}
+
+// LabCloudTimes are for this project's tests, whose cloud is faster and has no rate limit.
+var LabCloudTimes = CloudTimes{
+	Soonest: 200 * time.Millisecond, Unsettled: 800 * time.Millisecond, Settled: 6 * time.Second, Standby: 10 * time.Second,
+	Settle: 2 * time.Second, Patience: 10 * time.Second, Memory: 2 * time.Minute, CallCost: 200 * time.Millisecond,
+}
+
+// A gateway's movers may run allBursts times ahead of their budget, which for three gateways also fits into Hetzner's
+// limit. Each VIP gets its share, but at least the calls of a few failovers.
+const allBursts, leastBurst, mostBurst = 280, 20, 40
+
+// budget limits the rate of one VIP's calls, as a token bucket does.
+type budget struct {
+	cost  time.Duration // of one call
+	burst time.Duration // how far spent may be ahead of the time
+	spent time.Duration // the time up to which the calls so far have used the budget
+}
+
+func newBudget(now, cost time.Duration, vips int) budget {
+	cost *= time.Duration(vips)
+	return budget{cost: cost, burst: cost * time.Duration(min(max(allBursts/vips, leastBurst), mostBurst)-1), spent: now}
+}
+
+// allows returns the earliest time of the next call. Checks leave a quarter of the burst to the moves of a failover.
+func (b budget) allows(verb Verb) time.Duration {
+	if verb == Move {
+		return b.spent - b.burst
+	}
+	return b.spent - b.burst/4*3
+}
+
+func (b *budget) spend(now time.Duration) { b.spent = max(b.spent, now) + b.cost }

@@ -1,0 +1,273 @@
+package vip
+
+import (
+	"slices"
+	"time"
+)
+
+// Verb is the argument with which a mover is run.
+type Verb string
+
+// The verbs of a mover.
+const (
+	Check Verb = "check" // changes nothing
+	Move  Verb = "move"  // asks the cloud to deliver the VIP to this host
+)
+
+// Answer is the result of one run of a mover.
+type Answer string
+
+// The answers of a mover.
+const (
+	Yes       Answer = "ok"        // check: the cloud delivers here; move: the cloud has accepted the request
+	Elsewhere Answer = "elsewhere" // the cloud delivers to another host, or to none
+	Unsafe    Answer = "unsafe"    // this host's packets could leave the cloud with another source than the VIP
+	Failed    Answer = "failed"    // nothing is known
+)
+
+// The exit statuses of a mover, apart from 0 for Yes. Any other means Failed.
+const (
+	ExitElsewhere = 3
+	ExitUnsafe    = 78 // EX_CONFIG of sysexits.h, which a script does not pass on from curl or jq by accident
+)
+
+// Delivery decides when one gateway runs the mover for one VIP, and what follows from the answers. It never asks to
+// detach the address, because that call could land after the next holder's move.
+//
+// All times are of one monotonic clock. At most one call runs at a time.
+type Delivery struct {
+	times  CloudTimes
+	budget budget
+
+	next    Verb
+	due     time.Duration
+	pause   time.Duration // between the next check and the one after it
+	running Verb          // "": none
+
+	answer   Answer // of the last check; "": none since the start or the last change of lease
+	passed   bool   // a check has succeeded on this host, and no run has answered Unsafe since
+	failures map[Verb]failure
+
+	lease    *tenure // nil on a standby
+	stopping bool
+	// drained is when a gateway that had the address may stop. It is unset until the cloud delivers elsewhere.
+	drained moment
+	retaken []time.Duration // when the address was found elsewhere although the cloud had confirmed this holder
+}
+
+// tenure is what a holder has learnt during one lease.
+type tenure struct {
+	began     time.Duration
+	checked   time.Duration // when the last check ended
+	confirmed bool          // a check has answered Yes
+	settled   bool
+	relayed   bool   // another gateway has relayed a packet since the last check
+	lastRelay moment // of such a packet
+	here      moment // since when all checks answer Yes and nothing is relayed
+	astray    moment // since when the cloud is not known to deliver here
+	doubted   moment // since when packets are relayed although the checks answer Yes
+	retry     moment // when to repeat a handover that has failed
+}
+
+// failure is the latest of one verb's consecutive failed runs.
+type failure struct {
+	count  int
+	at     time.Duration
+	output string
+}
+
+// moment is a time that may be unset.
+type moment struct {
+	at  time.Duration
+	set bool
+}
+
+func (m *moment) mark(now time.Duration) {
+	if !m.set {
+		*m = moment{now, true}
+	}
+}
+
+func (m moment) older(now, age time.Duration) bool { return m.set && now-m.at >= age }
+
+// NewDelivery returns the schedule of a standby whose first check is due. The gateway has the given number of VIPs,
+// which share its budget of calls. Passed says that a check succeeded in an earlier run of the gateway.
+func NewDelivery(now time.Duration, times CloudTimes, vips int, passed bool) *Delivery {
+	times.Settled *= time.Duration(vips)
+	times.Standby = max(times.Standby, times.Settled)
+	return &Delivery{
+		times: times, budget: newBudget(now, times.CallCost, vips),
+		next: Check, due: now, pause: times.Soonest, passed: passed, failures: map[Verb]failure{}, drained: moment{now, true},
+	}
+}
+
+// Hold begins a new lease. The caller must kill a running call, and must not report its answer.
+func (d *Delivery) Hold(now time.Duration) {
+	d.lease = &tenure{began: now, astray: moment{now, true}}
+	d.restart(Move, now)
+}
+
+// Release ends the lease. The caller must kill a running call, and must not report its answer.
+func (d *Delivery) Release(now time.Duration) {
+	d.lease = nil
+	d.restart(Check, now+d.times.Soonest)
+}
+
+func (d *Delivery) restart(verb Verb, due time.Duration) {
+	d.next, d.due, d.pause, d.running = verb, due, d.times.Soonest, ""
+	d.answer, d.drained = "", moment{}
+}
+
+// Stop says that the gateway is stopping, and waits for Drained.
+func (d *Delivery) Stop(now time.Duration) {
+	d.stopping = true
+	if !d.drained.set {
+		d.hurry(now + d.times.Soonest)
+	}
+}
+
+func (d *Delivery) hurry(due time.Duration) { d.due, d.pause = min(d.due, due), d.times.Soonest }
+
+// Relayed says that another gateway has relayed packets from the cloud to this one. That proves that the cloud
+// delivered them elsewhere, whatever its API says.
+func (d *Delivery) Relayed(now time.Duration) {
+	l := d.lease
+	if l == nil {
+		return
+	}
+	if l.settled {
+		d.hurry(now)
+	}
+	if l.lastRelay.older(now, d.times.Patience) {
+		l.doubted = moment{}
+	}
+	if d.answer == Yes {
+		l.doubted.mark(now)
+	}
+	l.settled, l.relayed, l.lastRelay, l.here = false, true, moment{now, true}, moment{}
+	l.astray.mark(now)
+}
+
+// Next returns when the next call is due. While a call runs, ok is false.
+func (d *Delivery) Next() (at time.Duration, ok bool) {
+	return max(d.due, d.budget.allows(d.next)), d.running == ""
+}
+
+// Start returns the verb to run now, or "". The caller reports the answer with Done.
+func (d *Delivery) Start(now time.Duration) Verb {
+	if at, ok := d.Next(); !ok || now < at {
+		return ""
+	}
+	d.budget.spend(now)
+	d.running = d.next
+	return d.running
+}
+
+// Done takes the answer of the running call, and the mover's output.
+func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
+	verb := d.running
+	d.running, d.next = "", Check
+	if verb == Move && answer == Elsewhere {
+		answer = Failed
+	}
+	if answer == Failed || answer == Unsafe {
+		d.failures[verb] = failure{count: d.failures[verb].count + 1, at: now, output: output}
+	} else {
+		delete(d.failures, verb)
+	}
+	d.passed = answer != Unsafe && (d.passed || verb == Check && answer != Failed)
+	if verb == Check && d.checked(now, answer) {
+		d.next, d.due = Move, now
+		return
+	}
+	d.pause = min(d.pause, d.longestPause())
+	d.due, d.pause = now+d.pause, 2*d.pause
+	if d.lease == nil && d.answer == Elsewhere {
+		d.due = now + d.times.Standby
+	}
+}
+
+// checked records the answer of a check, and reports whether a move must follow.
+func (d *Delivery) checked(now time.Duration, answer Answer) (move bool) {
+	before, l := d.answer, d.lease
+	if d.answer = answer; before != "" && before != answer {
+		d.pause = d.times.Soonest
+	}
+	if answer == Yes {
+		d.drained = moment{}
+	}
+	if l == nil {
+		if answer == Elsewhere {
+			d.drained.mark(now + d.times.Settle)
+		}
+		return false
+	}
+	switch answer {
+	case Yes:
+		delete(d.failures, Move)
+		l.here.mark(now)
+		l.confirmed, l.settled = true, l.here.older(now, d.times.Settle)
+		if !l.relayed {
+			l.astray = moment{}
+		}
+	case Elsewhere, Unsafe:
+		if l.confirmed && before != Elsewhere && answer == Elsewhere {
+			d.noteRetaken(now)
+		}
+		l.settled, l.here, l.doubted = false, moment{}, moment{}
+		l.astray.mark(now)
+	}
+	l.relayed, l.checked = false, now
+	// If the API does not answer, the address stays where it is. A move is then only worth a try if that is not here.
+	return answer == Elsewhere || answer == Failed && l.astray.set
+}
+
+// noteRetaken ignores the answers that follow a move closely, because the API's reads may be stale for that long.
+func (d *Delivery) noteRetaken(now time.Duration) {
+	d.retaken = slices.DeleteFunc(d.retaken, func(at time.Duration) bool { return now-at > d.times.Memory })
+	last := d.lease.began
+	if n := len(d.retaken); n > 0 {
+		last = max(last, d.retaken[n-1])
+	}
+	if now-last >= d.times.Settle {
+		d.retaken = append(d.retaken, now)
+	}
+}
+
+func (d *Delivery) longestPause() time.Duration {
+	switch {
+	case d.lease != nil && !d.lease.settled, d.stopping:
+		return d.times.Unsettled
+	case d.lease == nil && d.answer == Yes:
+		return d.times.Standby
+	}
+	return d.times.Settled
+}
+
+// Settled reports whether this gateway holds the VIP, and the cloud has delivered it here for a while.
+func (d *Delivery) Settled() bool { return d.lease != nil && d.lease.settled }
+
+// Eligible reports whether this gateway may hold the VIP. A check that merely fails does not end that, because an
+// outage of the API must not leave the VIP without a holder.
+func (d *Delivery) Eligible() bool { return d.passed }
+
+// GiveUp reports whether to hand the VIP over now, because the cloud does not follow this holder, or contradicts its
+// own API. The next holder's call is a real move. After true, the answer is false for a while.
+func (d *Delivery) GiveUp(now time.Duration) bool {
+	l := d.lease
+	if l == nil || l.retry.set && now < l.retry.at {
+		return false
+	}
+	// Only answers count, not time: a holder that waits for its budget would otherwise use up that of the others.
+	unconfirmed := (!l.confirmed || d.answer == Elsewhere) && l.astray.older(l.checked, d.times.Patience)
+	contradicted := d.answer == Yes && l.astray.set && l.doubted.older(l.lastRelay.at, d.times.Patience)
+	if !unconfirmed && !contradicted {
+		return false
+	}
+	l.retry = moment{now + d.times.Patience, true}
+	return true
+}
+
+// Drained returns from when on this gateway's node may be shut down without a loss. While the cloud may still deliver
+// here, ok is false.
+func (d *Delivery) Drained() (at time.Duration, ok bool) { return d.drained.at, d.drained.set }

@@ -1,0 +1,74 @@
+package vip
+
+import "time"
+
+// CloudState says where the cloud delivers a VIP, as far as one gateway knows.
+type CloudState string
+
+// The values of CloudState.
+const (
+	CloudMoving    CloudState = "moving"    // this gateway holds the VIP, and waits for the cloud
+	CloudHere      CloudState = "here"      // the cloud's API says that it delivers here
+	CloudSettled   CloudState = "settled"   // this gateway holds the VIP, and the cloud has delivered here for a while
+	CloudElsewhere CloudState = "elsewhere" // this gateway is a standby, and the cloud does not deliver here
+	CloudUnknown   CloudState = "unknown"   // the last check failed, or none has ended yet
+)
+
+// CloudStates lists every CloudState.
+var CloudStates = []CloudState{CloudMoving, CloudHere, CloudSettled, CloudElsewhere, CloudUnknown}
+
+// contestedAfter is how often an address must have been moved back to count as contested.
+const contestedAfter = 3
+
+// DeliveryReport is what a Delivery has to tell an operator.
+type DeliveryReport struct {
+	State CloudState
+	// Verb and Error are those of the failed run that explains most; "": none.
+	Verb  Verb
+	Error string
+	// Failing is true if that failure is more than a single one, which any API has now and then.
+	Failing bool
+	// Undelivered is how long the holder has waited for the cloud. It is 0 unless that is longer than a move takes.
+	Undelivered time.Duration
+	// Contradicted is true if packets arrive at another gateway although the API says that they arrive here.
+	Contradicted bool
+	// Contested is how often the address was moved back lately. It is 0 unless late calls cannot explain that.
+	Contested int
+}
+
+// Report returns the state at the given time.
+func (d *Delivery) Report(now time.Duration) DeliveryReport {
+	r := DeliveryReport{State: d.state()}
+	for _, verb := range []Verb{Check, Move} {
+		// A standby runs no move that could succeed, so it forgets a failed one.
+		if f, failed := d.failures[verb]; failed && (verb == Check || now-f.at <= d.times.Memory) && !r.Failing {
+			r.Verb, r.Error, r.Failing = verb, f.output, f.count > 1 || !d.passed
+		}
+	}
+	if l := d.lease; l != nil && l.astray.older(now, d.times.Patience/2) {
+		r.Undelivered, r.Contradicted = now-l.astray.at, d.answer == Yes
+	}
+	for _, at := range d.retaken {
+		if now-at <= d.times.Memory {
+			r.Contested++
+		}
+	}
+	if r.Contested < contestedAfter {
+		r.Contested = 0
+	}
+	return r
+}
+
+func (d *Delivery) state() CloudState {
+	switch {
+	case d.Settled():
+		return CloudSettled
+	case d.answer == Yes:
+		return CloudHere
+	case d.lease != nil && (d.answer == "" || d.answer == Elsewhere):
+		return CloudMoving
+	case d.answer == Elsewhere:
+		return CloudElsewhere
+	}
+	return CloudUnknown
+}

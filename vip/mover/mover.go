@@ -1,0 +1,204 @@
+package mover
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/vip"
+)
+
+// runner runs one verb of the program. It returns soon after the context ends.
+type runner func(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer, string)
+
+// Mover runs the program for one VIP. Its exported methods do not block, and on a nil Mover they behave as for a VIP
+// that needs no moving.
+type Mover struct {
+	cfg     Config
+	vip     vip.VIP
+	times   vip.CloudTimes
+	call    runner
+	memory  memory
+	log     *slog.Logger
+	started time.Time
+	wake    chan struct{}
+
+	mu       sync.Mutex
+	delivery *vip.Delivery
+	term     uint64
+	kill     context.CancelFunc // ends the running call
+	state    vip.CloudState
+	since    time.Time
+	checked  time.Time
+	calls    map[string]map[string]uint64 // by verb and answer
+	logged   map[vip.Verb]string          // the failure that was logged last
+}
+
+func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vips int, call runner, log *slog.Logger) *Mover {
+	m := &Mover{
+		cfg: cfg, vip: v, times: times, call: call, memory: newMemory(cfg, v), log: log.With("vip", v.Addr), started: time.Now(), wake: make(chan struct{}, 1),
+		kill: func() {}, state: vip.CloudUnknown, since: time.Now(), logged: map[vip.Verb]string{},
+		calls: map[string]map[string]uint64{
+			string(vip.Check): {string(vip.Yes): 0, string(vip.Elsewhere): 0, string(vip.Unsafe): 0, string(vip.Failed): 0},
+			string(vip.Move):  {string(vip.Yes): 0, string(vip.Unsafe): 0, string(vip.Failed): 0},
+		},
+	}
+	m.delivery = vip.NewDelivery(0, times, vips, m.memory.passed())
+	return m
+}
+
+func (m *Mover) now() time.Duration { return time.Since(m.started) }
+
+// Hold sets the election term in which this gateway holds the VIP; 0: it does not hold it. A change kills a running
+// program.
+func (m *Mover) Hold(term uint64) {
+	if m == nil {
+		return
+	}
+	m.step(func(now time.Duration) {
+		if term == m.term {
+			return
+		}
+		m.kill()
+		if m.term = term; term == 0 {
+			m.delivery.Release(now)
+		} else {
+			m.delivery.Hold(now)
+		}
+	})
+}
+
+// Relayed says that another gateway has relayed packets from the cloud to this one since the last call.
+func (m *Mover) Relayed() {
+	if m != nil {
+		m.step(m.delivery.Relayed)
+	}
+}
+
+// Settled reports whether this gateway holds the VIP, and the cloud reliably delivers it here. Until then the other
+// gateways must also send the holder's packets.
+func (m *Mover) Settled() bool {
+	if m == nil {
+		return true
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.delivery.Settled()
+}
+
+// Barred returns why this gateway must neither hold the VIP nor send packets for its holder, or "".
+func (m *Mover) Barred() string {
+	if m == nil {
+		return ""
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.delivery.Eligible() {
+		return ""
+	}
+	return "the mover's check has not passed on this node" // constant, because it can become a metric's label
+}
+
+// step changes the schedule, and then tells those who follow it.
+func (m *Mover) step(change func(now time.Duration)) {
+	m.mu.Lock()
+	d, now := m.delivery, m.now()
+	settled, eligible := d.Settled(), d.Eligible()
+	change(now)
+	changed := settled != d.Settled() || eligible != d.Eligible()
+	if state := d.Report(now).State; state != m.state {
+		m.state, m.since = state, time.Now()
+	}
+	m.mu.Unlock()
+	if changed && m.cfg.Changed != nil {
+		m.cfg.Changed(m.vip.Addr)
+	}
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (m *Mover) run(ctx context.Context) {
+	for logged := vip.CloudUnknown; ctx.Err() == nil; {
+		call, kill := context.WithCancel(ctx)
+		m.mu.Lock()
+		now, state := m.now(), m.state
+		var verb vip.Verb
+		giveUp := m.delivery.GiveUp(now)
+		if !giveUp {
+			verb, m.kill = m.delivery.Start(now), kill
+		}
+		next, _ := m.delivery.Next()
+		m.mu.Unlock()
+		if state != logged {
+			logged = state
+			m.log.Info("cloud state changed", "state", state)
+		}
+		switch {
+		case giveUp:
+			m.log.Warn("the cloud does not deliver the VIP to this gateway: handing it over")
+			if err := m.cfg.HandOver(ctx, m.vip.Addr); err != nil {
+				m.log.Warn("no gateway took the undelivered VIP, will retry", "error", err)
+			}
+		case verb != "":
+			m.runVerb(call, verb)
+		default:
+			select {
+			case <-ctx.Done():
+			case <-m.wake:
+			case <-time.After(next - now):
+			}
+		}
+		kill()
+	}
+}
+
+func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
+	answer, text := m.call(ctx, m.vip, verb)
+	var fresh, passed, passes bool
+	m.step(func(now time.Duration) {
+		if ctx.Err() != nil { // the answer belongs to an earlier lease
+			return
+		}
+		passed = m.delivery.Eligible()
+		m.delivery.Done(now, answer, text)
+		passes = m.delivery.Eligible()
+		m.calls[string(verb)][string(answer)]++
+		fresh, m.logged[verb] = text != "" && text != m.logged[verb], text
+		if verb == vip.Check && answer != vip.Failed {
+			m.checked = time.Now()
+		}
+	})
+	if fresh {
+		m.log.Warn("the mover failed, will retry", "verb", verb, "error", text)
+	}
+	if passes != passed {
+		if err := m.memory.set(passes); err != nil {
+			m.log.Warn("cannot save the result of the mover's check", "error", err)
+		}
+	}
+}
+
+func (m *Mover) awaitDrained(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, m.times.Patience)
+	defer cancel()
+	m.step(m.delivery.Stop)
+	for {
+		m.mu.Lock()
+		at, ok := m.delivery.Drained()
+		m.mu.Unlock()
+		if ok && m.now() >= at {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			if !ok {
+				m.log.Warn("stopping although the cloud may still deliver the VIP to this node")
+			}
+			return
+		case <-time.After(m.times.Soonest / 4):
+		}
+	}
+}
