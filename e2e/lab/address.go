@@ -49,8 +49,13 @@ func OutsideAddr(j int) netip.Addr { return host(outsideNet, j) }
 // NodeIP is the address that node j's programs are given: the inside one where
 // there are two networks.
 func (l *Lab) NodeIP(j int) netip.Addr {
-	if l.Options.TwoNetworks {
+	switch {
+	case l.Options.TwoNetworks:
 		return host(insideNet, j)
+	case l.Options.TwoUplinks:
+		return loopbackAddr(j)
+	case l.Options.Routed:
+		return uplink{j, 0}.nodeAddr()
 	}
 	return host(outsideNet, j)
 }
@@ -65,6 +70,12 @@ func (l *Lab) InsideOf(vip netip.Addr) netip.Addr {
 
 // VIPFlag is the value of --vip.
 func (l *Lab) VIPFlag(vip netip.Addr) string {
+	switch {
+	case l.IsRouted(vip):
+		return vip.String() + ",routed"
+	case l.Options.Routed:
+		return fmt.Sprintf("%s@eth2,gateway=%s", vip, inFamilyOf(vip, routerShared))
+	}
 	flag := vip.String() + "@eth0"
 	if l.Options.NextHop.IsValid() {
 		flag += ",gateway=" + l.Options.NextHop.String()

@@ -26,10 +26,10 @@ COMMIT
 `
 
 // addEverydayRules gives the node the firewall and the Service of Options.Everyday, in both families.
-func (m *machine) addEverydayRules() error {
+func (m *machine) addEverydayRules(nodes netip.Prefix) error {
 	for command, rules := range map[string]string{
-		"iptables-nft-restore":  fmt.Sprintf(everydayRules, podNet, PartnerService, PartnerAddr, outsideNet),
-		"ip6tables-nft-restore": fmt.Sprintf(everydayRules, TwinRange(podNet), Twin(PartnerService), Twin(PartnerAddr), TwinRange(outsideNet)),
+		"iptables-nft-restore":  fmt.Sprintf(everydayRules, podNet, PartnerService, PartnerAddr, nodes),
+		"ip6tables-nft-restore": fmt.Sprintf(everydayRules, TwinRange(podNet), Twin(PartnerService), Twin(PartnerAddr), TwinRange(nodes)),
 	} {
 		if _, err := m.Feed(rules, command, "--noflush"); err != nil {
 			return err

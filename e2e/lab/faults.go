@@ -41,6 +41,11 @@ func (l *Lab) Restore(j int) error {
 	for _, port := range l.ports(j) {
 		errs = append(errs, l.setCarrier(port, true), l.setPort(port, portForwarding))
 	}
+	if l.Options.Routed {
+		for _, u := range l.uplinks(j) {
+			errs = append(errs, l.setCarrier(u.routerPort(), true))
+		}
+	}
 	l.Options.Log.Info("restored", "node", NodeName(j))
 	return errors.Join(errs...)
 }
@@ -92,7 +97,7 @@ func (l *Lab) HealGossip() error { return l.onSwitch("flush set bridge lab mute\
 
 // CutOneWay drops what node from sends to node to, but not what it hears from it.
 func (l *Lab) CutOneWay(from, to int) error {
-	return l.onSwitch(elements("cut", l.pairs(from, to)...))
+	return l.changeCuts(elements("cut", l.pairs(from, to)...))
 }
 
 // Lose drops that share, in percent from 1 to 100, of what node j sends and of what is
@@ -126,7 +131,7 @@ func (l *Lab) Partition(groups ...[]int) error {
 		}
 	}
 	l.Options.Log.Info("partition", "groups", groups)
-	return l.onSwitch("flush set bridge lab cut\n" + elements("cut", cut...))
+	return l.changeCuts("flush set bridge lab cut\n" + elements("cut", cut...))
 }
 
 // Isolate keeps every node from every other.
@@ -135,7 +140,7 @@ func (l *Lab) Isolate() error { return l.Partition() }
 // Heal ends every fault made at the switch. Programs and rebooted nodes stay as
 // they are.
 func (l *Lab) Heal() error {
-	errs := []error{l.onSwitch("flush set bridge lab cut\nflush set bridge lab mute\nflush chain bridge lab loss\n")}
+	errs := []error{l.changeCuts("flush set bridge lab cut\n"), l.onSwitch("flush set bridge lab mute\nflush chain bridge lab loss\n")}
 	for j := 1; j <= l.Options.Nodes; j++ {
 		errs = append(errs, l.Restore(j))
 	}
@@ -144,8 +149,10 @@ func (l *Lab) Heal() error {
 
 func (l *Lab) pairs(from, to int) [][]string {
 	var pairs [][]string
-	for i, p := range l.ports(from) {
-		pairs = append(pairs, []string{p, l.ports(to)[i]})
+	for _, p := range l.ports(from) {
+		for _, q := range l.ports(to) {
+			pairs = append(pairs, []string{p, q})
+		}
 	}
 	return pairs
 }

@@ -14,23 +14,28 @@ import (
 
 // openFrames opens a packet socket on an interface of a namespace for frames of
 // one EtherType, or all (unix.ETH_P_ALL). It sees what comes in, whomever it is
-// for, and what goes out (packet(7)).
+// for, and what goes out (packet(7)). The name "" stands for all interfaces.
 func openFrames(ns *netns.NS, ifname string, ethertype uint16) (*os.File, error) {
 	var f *os.File
 	err := ns.Do(func() error {
-		link, err := net.InterfaceByName(ifname)
-		if err != nil {
-			return err
+		link := &net.Interface{}
+		if ifname != "" {
+			var err error
+			if link, err = net.InterfaceByName(ifname); err != nil {
+				return err
+			}
 		}
 		proto := ethertype>>8 | ethertype<<8
 		fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, int(proto))
 		if err != nil {
 			return err
 		}
-		err = errors.Join(
+		if ifname != "" {
+			err = unix.SetsockoptPacketMreq(fd, unix.SOL_PACKET, unix.PACKET_ADD_MEMBERSHIP,
+				&unix.PacketMreq{Ifindex: int32(link.Index), Type: unix.PACKET_MR_PROMISC})
+		}
+		err = errors.Join(err,
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20),
-			unix.SetsockoptPacketMreq(fd, unix.SOL_PACKET, unix.PACKET_ADD_MEMBERSHIP,
-				&unix.PacketMreq{Ifindex: int32(link.Index), Type: unix.PACKET_MR_PROMISC}),
 			unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: proto, Ifindex: link.Index}),
 		)
 		if err != nil {

@@ -53,6 +53,11 @@ type Options struct {
 	// TwoNetworks gives every node a second interface, eth1 in 10.0.0.0/24, for
 	// gossip, tunnel and traffic between pods.
 	TwoNetworks bool
+	// Routed puts each node into a subnet of its own, and makes the VIPs routed ones, except those in SharedNet.
+	// The default is then four nodes, with gateways on the first three.
+	Routed bool
+	// TwoUplinks connects each node of a routed lab by eth0 and eth1, with ECMP, and puts its address on lo.
+	TwoUplinks bool
 	// NextHop is the option gateway= of each --vip; default none.
 	NextHop netip.Addr
 	// VIPs that the gateways hold and the partner admits; default 192.0.2.10.
@@ -99,11 +104,20 @@ type Options struct {
 	Log *slog.Logger
 }
 
+const mostNodes = 9
+
 var prefixForm = regexp.MustCompile(`^[a-z][a-z0-9]{1,7}$`)
 
 func (o Options) withDefaults() Options {
 	if o.Prefix == "" {
 		o.Prefix = "spl"
+	}
+	o.Routed = o.Routed || o.TwoUplinks
+	if o.Routed && o.Nodes == 0 {
+		o.Nodes = 4
+		if o.GatewayNodes == nil {
+			o.GatewayNodes = []int{1, 2, 3}
+		}
 	}
 	if o.Nodes == 0 {
 		o.Nodes = 3
@@ -144,7 +158,7 @@ func (o Options) Validate() error {
 	if !prefixForm.MatchString(o.Prefix) {
 		errs = append(errs, fmt.Errorf("prefix %q: give 2 to 8 lower-case letters and digits, a letter first", o.Prefix))
 	}
-	if o.Nodes < 1 || o.Nodes > 9 {
+	if o.Nodes < 1 || o.Nodes > mostNodes {
 		errs = append(errs, fmt.Errorf("%d nodes: give 1 to 9", o.Nodes))
 	}
 	if o.PodsPerNode > 200 {
@@ -156,10 +170,13 @@ func (o Options) Validate() error {
 		}
 	}
 	for _, v := range o.VIPs {
-		in, bytes := outsideNet.Contains(v) || TwinRange(outsideNet).Contains(v), v.AsSlice()
+		in, bytes := inBoth(outsideNet, v) || o.Routed && (inBoth(spareVIPNet, v) || inBoth(SharedNet, v)), v.AsSlice()
 		if last := bytes[len(bytes)-1]; !in || last < 10 || last > 250 {
 			errs = append(errs, fmt.Errorf("VIP %s: give one of 192.0.2.10 to 192.0.2.250, or a twin of one", v))
 		}
+	}
+	if o.Routed && o.TwoNetworks {
+		errs = append(errs, errors.New("a routed lab has no second network: choose one of the two"))
 	}
 	ways := []Masquerade{MasqueradeNft, MasqueradeIptablesNft, MasqueradeIptablesLegacy, NoMasquerade}
 	if !slices.Contains(ways, o.Masquerade) {

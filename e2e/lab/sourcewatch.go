@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"bytes"
 	"net"
 	"net/netip"
 	"os"
@@ -20,7 +21,7 @@ type Packet struct {
 
 // SourceWatch hears, at the router's port, who sends as a VIP.
 type SourceWatch struct {
-	frames *os.File
+	frames []*os.File
 	done   sync.WaitGroup
 	once   sync.Once
 
@@ -28,44 +29,74 @@ type SourceWatch struct {
 	sent []Packet
 }
 
-// WatchSource begins to listen for packets from the lab's VIPs.
+// WatchSource begins to listen for packets from the lab's VIPs: the IPv4 ones, and in a routed lab the IPv6 ones too.
 func (l *Lab) WatchSource() (*SourceWatch, error) {
 	m, err := l.machine(Router)
 	if err != nil {
 		return nil, err
 	}
-	nodes := map[string]int{}
-	for j := 1; j <= l.Options.Nodes; j++ {
-		nodes[NodeMAC(j).String()] = j
+	// sourceAt is where a frame of each EtherType has its source address.
+	ifname, sourceAt := "eth0", map[uint16][2]int{unix.ETH_P_IP: {26, 30}}
+	if l.Options.Routed {
+		ifname, sourceAt[unix.ETH_P_IPV6] = "", [2]int{22, 38}
 	}
 	w := &SourceWatch{}
-	if w.frames, err = openFrames(m.NS, "eth0", unix.ETH_P_IP); err != nil {
-		return nil, err
-	}
-	w.done.Go(func() {
-		readFrames(w.frames, func(at time.Time, frame []byte) {
-			if len(frame) < 34 {
-				return
-			}
-			source := netip.AddrFrom4([4]byte(frame[26:30]))
-			if node := nodes[net.HardwareAddr(frame[6:12]).String()]; node != 0 && slices.Contains(l.Options.VIPs, source) {
-				w.mu.Lock()
-				w.sent = append(w.sent, Packet{At: at, VIP: source, Node: node})
-				w.mu.Unlock()
-			}
-		})
-	})
 	l.onClose(func() error { w.Stop(); return nil })
+	for ethertype, span := range sourceAt {
+		frames, err := openFrames(m.NS, ifname, ethertype)
+		if err != nil {
+			return nil, err
+		}
+		w.frames = append(w.frames, frames)
+		w.done.Go(func() {
+			readFrames(frames, func(at time.Time, frame []byte) {
+				if len(frame) < span[1] {
+					return
+				}
+				source, _ := netip.AddrFromSlice(frame[span[0]:span[1]])
+				if node := nodeOfMAC(frame[6:12]); node != 0 && slices.Contains(l.Options.VIPs, source) {
+					w.mu.Lock()
+					w.sent = append(w.sent, Packet{At: at, VIP: source, Node: node})
+					w.mu.Unlock()
+				}
+			})
+		})
+	}
 	return w, nil
+}
+
+// nodeOfMAC returns the node that has an Ethernet address of the lab, or 0.
+func nodeOfMAC(hw net.HardwareAddr) int {
+	if j := int(hw[5]); j <= mostNodes && bytes.Equal(hw, mac(j, int(hw[4]))) {
+		return j
+	}
+	return 0
 }
 
 // Stop ends the watch; what it saw can still be read.
 func (w *SourceWatch) Stop() {
 	w.once.Do(func() {
-		_ = w.frames.SetReadDeadline(time.Now())
+		for _, f := range w.frames {
+			_ = f.SetReadDeadline(time.Now())
+		}
 		w.done.Wait()
-		_ = w.frames.Close()
+		for _, f := range w.frames {
+			_ = f.Close()
+		}
 	})
+}
+
+// Senders returns the nodes that sent with a VIP as the source, with one entry for each change of the sender.
+// After one failover it has two entries, unless two gateways sent at the same time.
+func (w *SourceWatch) Senders(vip netip.Addr) (nodes []int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.sent {
+		if p.VIP == vip {
+			nodes = append(nodes, p.Node)
+		}
+	}
+	return slices.Compact(nodes)
 }
 
 // Since are the packets of node j after a moment.

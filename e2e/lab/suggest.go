@@ -39,7 +39,11 @@ func (l *Lab) Suggest(programs bool) string {
 		try("give it back", "%s reboot 2; %[1]s start gateway 2; %[1]s start agent 2", lab)
 	}
 	try("a node's rules", "ip netns exec %s nft list ruleset", l.FullName("n1"))
-	try("whom the router takes for the VIP's holder", "ip netns exec %s ip neigh show %s", l.FullName(Router), l.Options.VIPs[0])
+	if l.IsRouted(l.Options.VIPs[0]) {
+		try("make the router deliver the VIP to another gateway", "%s route 2", lab)
+	} else {
+		try("whom the router takes for the VIP's holder", "ip netns exec %s ip neigh show %s", l.FullName(Router), l.Options.VIPs[0])
+	}
 	try("all faults there are", "%s --help", lab)
 	return b.String()
 }

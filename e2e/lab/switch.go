@@ -112,7 +112,26 @@ func (l *Lab) ports(j int) []string {
 	if l.Options.TwoNetworks {
 		return []string{NodeName(j), insidePort(j)}
 	}
-	return []string{NodeName(j)}
+	var ports []string
+	for _, u := range l.uplinks(j) {
+		ports = append(ports, u.port())
+	}
+	if l.hasSharedNet() {
+		ports = append(ports, sharedPort(j))
+	}
+	return ports
+}
+
+// changeCuts runs a script on the set "cut" of the switch, and on that of a routed lab's router.
+func (l *Lab) changeCuts(script string) error {
+	if err := l.onSwitch(script); err != nil || !l.Options.Routed {
+		return err
+	}
+	r, err := l.machine(Router)
+	if err != nil {
+		return err
+	}
+	return r.nft(strings.ReplaceAll(script, " bridge lab ", " inet lab "))
 }
 
 // unplug removes node j's links, so that their names are free at once.

@@ -49,6 +49,11 @@ func (l *Lab) build() error {
 	}
 	var g errgroup.Group
 	g.Go(l.buildOutside)
+	if l.Options.Routed { // the nodes connect to segments that are made with the router
+		if err := g.Wait(); err != nil {
+			return err
+		}
+	}
 	for j := 1; j <= l.Options.Nodes; j++ {
 		g.Go(func() error {
 			if err := l.buildNode(j); err != nil {
@@ -72,7 +77,7 @@ func (l *Lab) nodeAddrs(j int) []netip.Addr {
 	if l.Options.TwoNetworks {
 		return []netip.Addr{host(insideNet, j), OutsideAddr(j)}
 	}
-	return []netip.Addr{OutsideAddr(j)}
+	return []netip.Addr{l.NodeIP(j)}
 }
 
 // buildSwitch makes the segments. Their frames must not pass the switch's own
@@ -113,8 +118,15 @@ func (l *Lab) buildOutside() error {
 	if err := r.veth("eth1", mac(0xf1, 1), 0, p, "eth0", mac(0xf2, 0)); err != nil {
 		return err
 	}
+	onSegment := routerOutside
+	if l.Options.Routed {
+		onSegment = routerShared
+		if err := l.buildSubnets(r); err != nil {
+			return err
+		}
+	}
 	return errors.Join(
-		r.up("eth0", netip.PrefixFrom(routerOutside, 24)),
+		r.up("eth0", netip.PrefixFrom(onSegment, 24)),
 		r.up("eth1", netip.PrefixFrom(routerPartner, 24)),
 		p.up("eth0", netip.PrefixFrom(PartnerAddr, 24), netip.PrefixFrom(PublicAddr, 24)),
 		p.route(netip.Prefix{}, routerPartner),
@@ -127,6 +139,34 @@ func (l *Lab) buildNode(j int) error {
 	if err != nil {
 		return err
 	}
+	connect, nodes := l.connect, outsideNet
+	if l.Options.Routed {
+		connect, nodes = l.connectRouted, routedNet
+	}
+	errs := []error{connect(n, j)}
+	if l.Options.BareNodes {
+		return errors.Join(errs...)
+	}
+	if err := n.bridge("cni0", mac(j, 2)); err != nil {
+		return err
+	}
+	errs = append(errs, n.up("cni0", netip.PrefixFrom(host(PodCIDR(j), 1), 24)))
+	for k := 1; k <= l.Options.Nodes; k++ {
+		if k != j && !l.Options.Routed { // a routed lab's router has these routes
+			errs = append(errs, n.route(PodCIDR(k), l.NodeIP(k)))
+		}
+	}
+	if !l.Options.MasqueradeLate {
+		errs = append(errs, l.Masquerade(j))
+	}
+	if l.Options.Everyday {
+		errs = append(errs, n.addEverydayRules(nodes), n.setMTU("cni0", EverydayPodMTU))
+	}
+	return errors.Join(errs...)
+}
+
+// connect gives node j its interfaces on the shared segments, and its default routes.
+func (l *Lab) connect(n *machine, j int) error {
 	errs := []error{
 		l.plug("outside", NodeName(j), n, "eth0", NodeMAC(j)),
 		n.up("eth0", netip.PrefixFrom(OutsideAddr(j), 24)),
@@ -136,24 +176,6 @@ func (l *Lab) buildNode(j int) error {
 		errs = append(errs,
 			l.plug("inside", insidePort(j), n, "eth1", mac(j, 1)),
 			n.up("eth1", netip.PrefixFrom(host(insideNet, j), 24)))
-	}
-	if l.Options.BareNodes {
-		return errors.Join(errs...)
-	}
-	if err := n.bridge("cni0", mac(j, 2)); err != nil {
-		return err
-	}
-	errs = append(errs, n.up("cni0", netip.PrefixFrom(host(PodCIDR(j), 1), 24)))
-	for k := 1; k <= l.Options.Nodes; k++ {
-		if k != j {
-			errs = append(errs, n.route(PodCIDR(k), l.NodeIP(k)))
-		}
-	}
-	if !l.Options.MasqueradeLate {
-		errs = append(errs, l.Masquerade(j))
-	}
-	if l.Options.Everyday {
-		errs = append(errs, n.addEverydayRules(), n.setMTU("cni0", EverydayPodMTU))
 	}
 	return errors.Join(errs...)
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -76,6 +77,7 @@ func execCommand(prefix *string) *cobra.Command {
 func upCommand(prefix *string) *cobra.Command {
 	var o lab.Options
 	var byHand, bare bool
+	var follow time.Duration
 	c := &cobra.Command{
 		Use: "up", Short: "Build a lab and keep it until Ctrl-C", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
@@ -96,6 +98,9 @@ func upCommand(prefix *string) *cobra.Command {
 			if err := settle(l, byHand, bare); err != nil {
 				return err
 			}
+			if cmd.Flags().Changed("follow") {
+				l.FollowHolder(follow)
+			}
 			explain(cmd.OutOrStdout(), l, !bare && !byHand)
 			<-cmd.Context().Done()
 			fmt.Fprintln(cmd.OutOrStdout(), "\nremoving the lab")
@@ -103,10 +108,13 @@ func upCommand(prefix *string) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.IntVar(&o.Nodes, "nodes", 3, "nodes, 1 to 9")
+	f.IntVar(&o.Nodes, "nodes", 0, "nodes, 1 to 9 (default 3; in a routed lab 3 gateways and a worker)")
 	f.IntSliceVar(&o.GatewayNodes, "gateways", nil, "nodes that run a gateway (default all)")
 	f.IntVar(&o.PodsPerNode, "pods", 2, "pods on each node")
 	f.BoolVar(&o.TwoNetworks, "two-networks", false, "gossip and tunnel on a second network of the nodes")
+	f.BoolVar(&o.Routed, "routed", false, "a subnet for each node, and a routed VIP")
+	f.BoolVar(&o.TwoUplinks, "two-uplinks", false, "a routed lab with two uplinks for each node, and the node's address on lo")
+	f.DurationVar(&follow, "follow", 0, "in a routed lab, route the VIP to each new holder after this delay (default: only by the command route)")
 	f.StringVar(&o.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
 	f.StringVar((*string)(&o.Masquerade), "masquerade", "", "the CNI's masquerade: nft, iptables-nft, iptables-legacy or none")

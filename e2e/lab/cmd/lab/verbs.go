@@ -87,6 +87,7 @@ func faultCommands(prefix *string) []*cobra.Command {
 		onNode("cut-outside", "Take the carrier from a node's outside link", (*lab.Lab).CutOutside),
 		onNode("cut-silently", "Drop all frames of a node's outside link", (*lab.Lab).CutOutsideSilently),
 		onNode("cut-gossip", "Drop a node's gossip only", (*lab.Lab).CutGossip),
+		onNode("route", "In a routed lab, make the router deliver the VIP to a node", (*lab.Lab).RouteVIPs),
 		onLab("partition GROUP...", "Divide the nodes: partition 1 2,3 (no group: all alone)", cobra.ArbitraryArgs, partition),
 		onLab("heal", "End every fault of links", cobra.NoArgs, func(l *lab.Lab, _ []string) error { return l.Heal() }),
 		onLab("annotate POD ROUTES", "Opt a pod in to routes (a,b); \"\" opts out", cobra.ExactArgs(2),
@@ -138,6 +139,9 @@ func statusCommand(prefix *string) *cobra.Command {
 						return err
 					}
 					fmt.Fprintf(w, "%s is an address of %s\n", vip, nodeNames(holders))
+					if j, err := l.RoutedTo(vip); err == nil {
+						fmt.Fprintf(w, "%s is routed to %s\n", vip, lab.NodeName(j))
+					}
 				}
 				for _, p := range l.Pods() {
 					fmt.Fprintf(w, "%-10s %-13s on n%d  %s\n", p.Name, p.Addr, p.Node, p.Annotations[lab.RoutesAnnotation])
