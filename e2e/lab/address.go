@@ -71,6 +71,10 @@ func (l *Lab) InsideOf(vip netip.Addr) netip.Addr {
 // VIPFlag is the value of --vip.
 func (l *Lab) VIPFlag(vip netip.Addr) string {
 	switch {
+	case l.anchored(vip):
+		return fmt.Sprintf("%s,cloud,anchor=%s", vip, l.AnchorRange(vip))
+	case l.Options.Cloud != nil:
+		return vip.String() + ",cloud"
 	case l.IsRouted(vip):
 		return vip.String() + ",routed"
 	case l.Options.Routed:

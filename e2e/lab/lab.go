@@ -21,6 +21,7 @@ type Lab struct {
 	Options   Options
 	Manifests *Manifests
 	Partner   *Partner
+	Cloud     *Cloud // nil without Options.Cloud, and in an attached lab
 
 	guard    *guard // nil in an attached lab
 	spawner  *spawner
@@ -78,6 +79,11 @@ func Up(o Options) (_ *Lab, err error) {
 	if err := l.build(); err != nil {
 		return nil, err
 	}
+	if o.Cloud != nil {
+		if l.Cloud, err = l.startCloud(); err != nil {
+			return nil, err
+		}
+	}
 	if l.Partner, err = l.startPartner(); err != nil {
 		return nil, err
 	}
@@ -124,6 +130,9 @@ func (l *Lab) Close() error {
 	errs = append(errs, l.killPrograms())
 	if l.Partner != nil {
 		l.Partner.close()
+	}
+	if l.Cloud != nil {
+		errs = append(errs, l.Cloud.close())
 	}
 	l.spawner.close()
 	l.letGo()

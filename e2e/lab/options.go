@@ -58,6 +58,8 @@ type Options struct {
 	Routed bool
 	// TwoUplinks connects each node of a routed lab by eth0 and eth1, with ECMP, and puts its address on lo.
 	TwoUplinks bool
+	// Cloud makes a routed lab a cloud, and its VIPs cloud VIPs. Lab.Cloud is then the cloud's API.
+	Cloud *CloudOptions
 	// NextHop is the option gateway= of each --vip; default none.
 	NextHop netip.Addr
 	// VIPs that the gateways hold and the partner admits; default 192.0.2.10.
@@ -112,7 +114,7 @@ func (o Options) withDefaults() Options {
 	if o.Prefix == "" {
 		o.Prefix = "spl"
 	}
-	o.Routed = o.Routed || o.TwoUplinks
+	o.Routed = o.Routed || o.TwoUplinks || o.Cloud != nil
 	if o.Routed && o.Nodes == 0 {
 		o.Nodes = 4
 		if o.GatewayNodes == nil {
@@ -177,6 +179,9 @@ func (o Options) Validate() error {
 	}
 	if o.Routed && o.TwoNetworks {
 		errs = append(errs, errors.New("a routed lab has no second network: choose one of the two"))
+	}
+	if o.Cloud != nil && (o.TwoUplinks || len(o.GatewayNodes) == 0 || slices.ContainsFunc(o.VIPs, func(v netip.Addr) bool { return inBoth(SharedNet, v) })) {
+		errs = append(errs, errors.New("a cloud needs a gateway, and has neither two uplinks nor VIPs that move by ARP"))
 	}
 	ways := []Masquerade{MasqueradeNft, MasqueradeIptablesNft, MasqueradeIptablesLegacy, NoMasquerade}
 	if !slices.Contains(ways, o.Masquerade) {

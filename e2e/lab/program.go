@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -115,17 +116,23 @@ func (l *Lab) arguments(key programKey) []string {
 	if o.Netfilter != "" {
 		args = append(args, "--netfilter", o.Netfilter)
 	}
-	if key.role == Gateway || o.TwoNetworks {
+	if key.role == Gateway || o.TwoNetworks || o.Cloud != nil {
 		for _, v := range o.VIPs {
 			args = append(args, "--vip", l.VIPFlag(v))
 		}
 	}
-	if key.role == Agent {
-		return slices.Concat(args, []string{"--http", AgentHTTP}, o.AgentArgs)
-	}
 	var peers []string
 	for _, j := range o.GatewayNodes {
 		peers = append(peers, l.endOf(j).String())
+	}
+	if key.role == Agent {
+		if o.Cloud != nil {
+			args = append(args, "--join", strings.Join(peers, ","))
+		}
+		return slices.Concat(args, []string{"--http", AgentHTTP}, o.AgentArgs)
+	}
+	if o.Cloud != nil {
+		args = append(args, "--mover", cmp.Or(o.Cloud.Mover, l.moverPath()))
 	}
 	return slices.Concat(args, []string{"--http", GatewayHTTP, "--replicas", strconv.Itoa(len(peers)),
 		"--join", strings.Join(peers, ","), "--gossip-key-file", l.gossipKeyFile()}, o.GatewayArgs)

@@ -108,10 +108,11 @@ func (l *Lab) buildSubnets(r *machine) error {
 			errs = append(errs, l.routeToNode(r, dst, j))
 		}
 	}
-	for _, v := range l.Options.VIPs {
-		if l.IsRouted(v) && len(l.Options.GatewayNodes) > 0 {
-			errs = append(errs, l.RouteVIP(v, l.Options.GatewayNodes[0]))
-		}
+	if l.Options.Cloud != nil {
+		errs = append(errs, l.buildCloud(r))
+	}
+	if len(l.Options.GatewayNodes) > 0 {
+		errs = append(errs, l.RouteVIPs(l.Options.GatewayNodes[0]))
 	}
 	return errors.Join(errs...)
 }
@@ -143,6 +144,9 @@ func (l *Lab) connectRouted(n *machine, j int) error {
 	}
 	for _, dst := range withTwins([]netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0)}) {
 		errs = append(errs, n.routeByAll(dst, source, routers))
+	}
+	if l.hasAnchors(j) {
+		errs = append(errs, l.connectAnchors(n, j))
 	}
 	if l.hasSharedNet() {
 		errs = append(errs, l.plug("outside", sharedPort(j), n, "eth2", mac(j, 4)), n.up("eth2", netip.PrefixFrom(host(SharedNet, j), 24)))

@@ -30,6 +30,7 @@ type SourceWatch struct {
 }
 
 // WatchSource begins to listen for packets from the lab's VIPs: the IPv4 ones, and in a routed lab the IPv6 ones too.
+// In a cloud, the watch also sees packets from anchors, and the copies that the cloud then drops.
 func (l *Lab) WatchSource() (*SourceWatch, error) {
 	m, err := l.machine(Router)
 	if err != nil {
@@ -54,9 +55,10 @@ func (l *Lab) WatchSource() (*SourceWatch, error) {
 					return
 				}
 				source, _ := netip.AddrFromSlice(frame[span[0]:span[1]])
-				if node := nodeOfMAC(frame[6:12]); node != 0 && slices.Contains(l.Options.VIPs, source) {
+				node := nodeOfMAC(frame[6:12])
+				if i := slices.IndexFunc(l.Options.VIPs, func(v netip.Addr) bool { return l.SourceOf(v, node) == source }); node != 0 && i >= 0 {
 					w.mu.Lock()
-					w.sent = append(w.sent, Packet{At: at, VIP: source, Node: node})
+					w.sent = append(w.sent, Packet{At: at, VIP: l.Options.VIPs[i], Node: node})
 					w.mu.Unlock()
 				}
 			})

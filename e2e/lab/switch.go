@@ -116,6 +116,9 @@ func (l *Lab) ports(j int) []string {
 	for _, u := range l.uplinks(j) {
 		ports = append(ports, u.port())
 	}
+	if l.hasAnchors(j) {
+		ports = append(ports, anchorLink(j).port())
+	}
 	if l.hasSharedNet() {
 		ports = append(ports, sharedPort(j))
 	}

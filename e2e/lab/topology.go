@@ -246,11 +246,16 @@ func (m *machine) veth(name string, hw net.HardwareAddr, master int, far *machin
 
 // up gives an interface its addresses, each with its twin, and brings it up.
 func (m *machine) up(ifname string, addrs ...netip.Prefix) error {
+	return m.upWith(ifname, withTwins(addrs)...)
+}
+
+// upWith gives an interface exactly these addresses, and brings it up.
+func (m *machine) upWith(ifname string, addrs ...netip.Prefix) error {
 	link, err := m.nl.LinkByName(ifname)
 	if err != nil {
 		return fmt.Errorf("find %s in %s: %w", ifname, m.Name, err)
 	}
-	for _, a := range withTwins(addrs) {
+	for _, a := range addrs {
 		if err := m.nl.AddrAdd(link, &netlink.Addr{IPNet: addrNet(a.Addr(), a.Bits()), Flags: nodad(a)}); err != nil {
 			return fmt.Errorf("add %s on %s in %s: %w", a, ifname, m.Name, err)
 		}

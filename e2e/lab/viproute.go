@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// RouteVIP makes the router of a routed lab deliver a VIP's packets to node j, in one step.
+// RouteVIP makes the router of a routed lab deliver a VIP's packets to node j, in one step. In a cloud, node j
+// is also the only one that may then send them.
 func (l *Lab) RouteVIP(vip netip.Addr, j int) error {
 	if !l.IsRouted(vip) {
 		return fmt.Errorf("route %s to %s: it is not a routed VIP", vip, NodeName(j))
@@ -20,7 +21,11 @@ func (l *Lab) RouteVIP(vip netip.Addr, j int) error {
 		return err
 	}
 	l.Options.Log.Info("VIP routed", "vip", vip, "node", NodeName(j))
-	return l.routeToNode(r, netip.PrefixFrom(vip, vip.BitLen()), j)
+	route := func() error { return l.routeToNode(r, netip.PrefixFrom(vip, vip.BitLen()), j) }
+	if l.Options.Cloud != nil {
+		return l.attach(r, vip, j, route)
+	}
+	return route()
 }
 
 // RouteVIPs calls RouteVIP for all routed VIPs.

@@ -78,10 +78,18 @@ func upCommand(prefix *string) *cobra.Command {
 	var o lab.Options
 	var byHand, bare bool
 	var follow time.Duration
+	var cloud string
 	c := &cobra.Command{
 		Use: "up", Short: "Build a lab and keep it until Ctrl-C", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			o.Prefix = *prefix
+			switch cloud {
+			case "":
+			case "nat", "routed":
+				o.Cloud = &lab.CloudOptions{NAT: cloud == "nat", Delay: 2 * time.Second}
+			default:
+				return fmt.Errorf("--cloud %q: give nat or routed", cloud)
+			}
 			if err := lab.Equipped(); err != nil {
 				return err
 			}
@@ -114,6 +122,7 @@ func upCommand(prefix *string) *cobra.Command {
 	f.BoolVar(&o.TwoNetworks, "two-networks", false, "gossip and tunnel on a second network of the nodes")
 	f.BoolVar(&o.Routed, "routed", false, "a subnet for each node, and a routed VIP")
 	f.BoolVar(&o.TwoUplinks, "two-uplinks", false, "a routed lab with two uplinks for each node, and the node's address on lo")
+	f.StringVar(&cloud, "cloud", "", "a cloud whose API moves the VIP in 2 s: nat (as AWS) or routed (as Hetzner)")
 	f.DurationVar(&follow, "follow", 0, "in a routed lab, route the VIP to each new holder after this delay (default: only by the command route)")
 	f.StringVar(&o.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
