@@ -38,6 +38,9 @@ func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	addrs := sel.podAddrs(s.Pods, newNonPodAddrs(nodes, plan.VIPs, known))
 	own := reservedRanges(nodes, plan.VIPs, known, s.Internal)
 	plan.Routes = planRoutes(routes, own, unreserved(addrs, own), s.APIServers, &found)
+	for i := range plan.Routes {
+		plan.Routes[i].Zones = s.VIPZones
+	}
 	assignAddrs(&plan, sel, addrs, nodes)
 	var inCluster reserved
 	if s.OneNode {

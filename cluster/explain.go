@@ -82,7 +82,7 @@ func Explain(s Snapshot, namespace, name string, packet Packet) Explanation {
 		}
 		out.Addr, out.Disputed = p.Addr, p.Disputed
 		if r, taken := plan.RouteOf(p, packet); taken {
-			out.Route, out.VIP = r.Name, r.VIPOf(namespace, name)
+			out.Route, out.VIP = r.Name, r.VIPFor(p)
 			if r.Pooled() {
 				out.Pool = r.VIPs
 			}

@@ -37,6 +37,7 @@ type PlannedRoute struct {
 	ID           uint16
 	Generation   int64        // of the spec that is planned
 	VIPs         []netip.Addr // see Route and Plan.Of
+	Zones        VIPZones     // see In
 	Destinations []Destination
 	Hosts        []string // the host names whose addresses are among Destinations
 	FailOpen     bool     // see Route
@@ -52,7 +53,8 @@ type PlannedPod struct {
 	Name      string
 	UID       string
 	Node      string
-	Routes    []int // indexes into Plan.Routes, ascending, never empty
+	Zone      string // of the node
+	Routes    []int  // indexes into Plan.Routes, ascending, never empty
 	// Disputed means that two live pods with different routes, or on different nodes, have this address, so a packet's
 	// sender is unknown. Nodes steer by the routes of both pods, so that no packet leaves with another source. Gateways
 	// refuse the address (see Plan.Admitted), so that neither pod gets the other's access.

@@ -148,7 +148,7 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 		}
 		plan.Pods = append(plan.Pods, PlannedPod{
 			Addr: first.addr, Namespace: first.pod.Namespace, Name: first.pod.Name, UID: first.pod.UID,
-			Node: first.pod.Node, Routes: routes, Disputed: disputed,
+			Node: first.pod.Node, Zone: nodes[first.pod.Node].zone(), Routes: routes, Disputed: disputed,
 		})
 		for _, c := range rivals {
 			for _, r := range c.routes() {

@@ -17,7 +17,7 @@ func pooled(vips []netip.Addr) bool {
 	return len(addrsOfFamily(false, vips)) > 1 || len(addrsOfFamily(true, vips)) > 1
 }
 
-// VIPOf returns the VIP that a pod's new connections use. The route must be of one address family (see Plan.Of).
+// VIPOf chooses one of the route's VIPs for a pod, regardless of zones (see VIPFor). The route must be of one address family (see Plan.Of).
 //
 // The choice is by rendezvous hashing, so adding or removing a VIP affects only the pods of that VIP. It depends on the
 // pod's name and not on its UID or address, so a StatefulSet's pod keeps its VIP. A change to the hash would give
@@ -78,7 +78,7 @@ func (p Plan) Chosen() Plan {
 		pod := &p.Pods[i]
 		pod.Routes = slices.Clone(pod.Routes)
 		for k, r := range pod.Routes {
-			pod.Routes[k] = first[r] + max(0, slices.Index(pools[r].VIPs, pools[r].VIPOf(pod.Namespace, pod.Name)))
+			pod.Routes[k] = first[r] + max(0, slices.Index(pools[r].VIPs, pools[r].VIPFor(*pod)))
 		}
 	}
 	return p

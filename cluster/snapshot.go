@@ -31,6 +31,8 @@ type Snapshot struct {
 	OneNode bool `json:"-"`
 	// Names are not in the saved view: the code that resolves them saves them.
 	Names Names `json:"-"`
+	// VIPZones come from the flags of the agent or the gateway.
+	VIPZones VIPZones `json:"-"`
 	// Problems the source met while reading objects: files that do not parse,
 	// objects that the API type's validation refuses.
 	Problems []Problem
@@ -122,6 +124,8 @@ type Node struct {
 	// its tunnel end (InternalIP).
 	Addrs    []netip.Addr
 	PodCIDRs []netip.Prefix
+	// Zone is the label topology.kubernetes.io/zone. The saved view has it only if a route has a pool.
+	Zone string `json:",omitempty"`
 }
 
 // Selector is a label selector; the zero value selects everything.

@@ -10,6 +10,19 @@ type Layout struct {
 	Holders map[string]string // by VIP; "" if it has none
 	// Pools lists the VIPs of each route and address family. A VIP that is in no pool is unused, and counts for nothing.
 	Pools [][]string
+	Zones Zones
+}
+
+// Zones has the availability zones of the VIPs and of the members that have one. A VIP's zone is a preference, and
+// never a condition for holding it.
+type Zones struct{ VIPs, Members map[string]string }
+
+// outside returns 1 if the VIP has a zone and the member is not in it, and otherwise 0.
+func (z Zones) outside(vip, member string) int {
+	if zone := z.VIPs[vip]; zone != "" && zone != z.Members[member] {
+		return 1
+	}
+	return 0
 }
 
 // Move is the handover of one VIP.
@@ -19,11 +32,13 @@ type Move struct {
 }
 
 // cost is how much more uneven a move makes the layout, as half the change in the sum of squares of what the members
-// hold. The pools' sums come before that of all used VIPs. Every move of negative cost lowers these sums, so a series
-// of such moves ends.
-type cost struct{ pools, all int }
+// hold. The pools' sums come before that of all used VIPs, and the number of VIPs outside their zones comes before both.
+// Every move of negative cost lowers these sums, so a series of such moves ends.
+type cost struct{ zones, pools, all int }
 
-func (c cost) compare(other cost) int { return cmp.Or(c.pools-other.pools, c.all-other.all) }
+func (c cost) compare(other cost) int {
+	return cmp.Or(c.zones-other.zones, c.pools-other.pools, c.all-other.all)
+}
 
 // Moves returns the moves of a member's VIPs to the other members that make the layout more even, the best first.
 func (l Layout) Moves(from string, members []string) (moves []Move) {
@@ -53,6 +68,7 @@ func (l Layout) used() []string {
 }
 
 func (l Layout) cost(used []string, vip, to string) (c cost) {
+	c.zones = l.Zones.outside(vip, to) - l.Zones.outside(vip, l.Holders[vip])
 	change := func(vips []string) int {
 		if !slices.Contains(vips, vip) {
 			return 0

@@ -68,3 +68,29 @@ func TestTheBestHeirHasTheFewestOfThePool(t *testing.T) {
 		}
 	}
 }
+
+func TestMovesEndWithEachVIPInItsZone(t *testing.T) {
+	members := []string{"a1", "a2", "b1"}
+	zones := Zones{
+		VIPs:    map[string]string{"1": "a", "2": "a", "3": "b", "4": "b", "5": "b", "6": "c"}, // zone c has no member
+		Members: map[string]string{"a1": "a", "a2": "a", "b1": "b"},
+	}
+	for seed := range uint64(200) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		l := Layout{Holders: map[string]string{}, Pools: [][]string{{"1", "2", "3", "4", "5"}, {"6"}}, Zones: zones}
+		for _, v := range l.used() {
+			l.Holders[v] = members[r.IntN(len(members))]
+		}
+		for n := 0; slices.ContainsFunc(members, func(m string) bool { return len(l.Moves(m, members)) > 0 }); n++ {
+			if n > 1000 {
+				t.Fatalf("seed %d: the moves do not end: %v", seed, l.Holders)
+			}
+			if moves := l.Moves(members[r.IntN(len(members))], members); len(moves) > 0 {
+				l.Holders[moves[0].VIP] = moves[0].To
+			}
+		}
+		if h := l.Holders; h["1"][0] != 'a' || h["2"][0] != 'a' || h["1"] == h["2"] || h["3"] != "b1" || h["4"] != "b1" || h["5"] != "b1" || h["6"] == "b1" {
+			t.Fatalf("seed %d: the VIPs end at %v", seed, h)
+		}
+	}
+}

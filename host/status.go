@@ -150,7 +150,7 @@ func (s *Status) Describe(plan cluster.Plan) {
 			if s.Routes[r].PodsByVIP == nil {
 				continue
 			}
-			if vip := plan.Routes[r].Pool(p.Addr.Is6()).VIPOf(p.Namespace, p.Name); vip.IsValid() {
+			if vip := plan.Routes[r].Pool(p.Addr.Is6()).VIPFor(p); vip.IsValid() {
 				if pod.VIPs == nil {
 					pod.VIPs = map[string]netip.Addr{}
 				}

@@ -2,6 +2,7 @@ package lastview
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
 )
@@ -22,6 +23,13 @@ type savedRoute struct {
 
 func toSaved(s cluster.Snapshot) saved {
 	out := saved{Snapshot: s}
+	if !slices.ContainsFunc(s.Routes, func(r cluster.Route) bool { return r.Pooled() }) {
+		// Zones change no pod's VIP without a pool, and a release without zones would reject the field.
+		out.Nodes = slices.Clone(s.Nodes)
+		for i := range out.Nodes {
+			out.Nodes[i].Zone = ""
+		}
+	}
 	for _, r := range s.Routes {
 		route := savedRoute{Route: r}
 		if !r.Pooled() {

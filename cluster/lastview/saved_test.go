@@ -30,3 +30,20 @@ func TestOnlyAPoolNeedsANewField(t *testing.T) {
 		}
 	}
 }
+
+func TestZonesAreSavedOnlyWithAPool(t *testing.T) {
+	a, b := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11")
+	for want, vips := range map[string][]netip.Addr{"": {a}, "east": {a, b}} {
+		file := filepath.Join(t.TempDir(), "view")
+		view := cluster.Snapshot{Routes: []cluster.Route{{Name: "r", VIPs: vips}}, Nodes: []cluster.Node{{Name: "n1", Zone: "east"}}}
+		if err := Save(file, view); err != nil || view.Nodes[0].Zone != "east" {
+			t.Fatalf("saving has left %+v, %v", view.Nodes, err)
+		}
+		if text, err := os.ReadFile(file); err != nil || bytes.Contains(text, []byte("Zone")) != (want != "") {
+			t.Errorf("with %v the view is saved as %s, %v", vips, text, err)
+		}
+		if view, err := Restore(file); err != nil || view.Nodes[0].Zone != want {
+			t.Errorf("with %v the nodes are restored as %+v, %v", vips, view.Nodes, err)
+		}
+	}
+}

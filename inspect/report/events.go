@@ -54,17 +54,17 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 		objects[cluster.KindPod.Named(p.Namespace+"/"+p.Name)] = Object{Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID}
 	}
 	var events []Event
-	routes := map[Object][]int{}
+	routes, planned := map[Object][]int{}, map[Object]cluster.PlannedPod{}
 	for _, p := range plan.Pods {
 		o := Object{Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID}
-		routes[o] = append(routes[o], p.Routes...)
+		routes[o], planned[o] = append(routes[o], p.Routes...), p
 	}
 	for o, indexes := range routes {
 		slices.Sort(indexes)
 		var ways []string
 		for _, i := range slices.Compact(indexes) {
 			r := plan.Routes[i]
-			vips := []netip.Addr{r.Pool(false).VIPOf(o.Namespace, o.Name), r.Pool(true).VIPOf(o.Namespace, o.Name)}
+			vips := []netip.Addr{r.Pool(false).VIPFor(planned[o]), r.Pool(true).VIPFor(planned[o])}
 			vips = slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !vip.IsValid() })
 			ways = append(ways, fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips)))
 		}

@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// VIPZones has the availability zone of each VIP that was given one. A Node's zone is its label topology.kubernetes.io/zone.
+type VIPZones map[netip.Addr]string
+
+// In returns the route with only the VIPs that pods in a zone choose from: those of the zone, or all if the zone has
+// none. The route must be of one address family (see Plan.Of).
+//
+// The configured zone decides and the present holder does not, so a failover changes no pod's source address.
+func (r PlannedRoute) In(zone string) PlannedRoute {
+	if zone == "" || len(r.Zones) == 0 || len(r.VIPs) < 2 {
+		return r
+	}
+	if near := slices.DeleteFunc(slices.Clone(r.VIPs), func(vip netip.Addr) bool { return r.Zones[vip] != zone }); len(near) > 0 {
+		r.VIPs = near
+	}
+	return r
+}
+
+// VIPFor returns the VIP that a pod's new connections use. The route must be of one address family.
+func (r PlannedRoute) VIPFor(pod PlannedPod) netip.Addr {
+	return r.In(pod.Zone).VIPOf(pod.Namespace, pod.Name)
+}
+
+// ZoneOf returns the zone of the Node that has the address, or "".
+func (s Snapshot) ZoneOf(addr netip.Addr) string {
+	if i := slices.IndexFunc(s.Nodes, func(n Node) bool { return slices.Contains(n.Addrs, addr) }); i >= 0 {
+		return s.Nodes[i].Zone
+	}
+	return ""
+}
+
+// zone returns the node's zone. A pod's node may be missing from the view.
+func (n *Node) zone() string {
+	if n == nil {
+		return ""
+	}
+	return n.Zone
+}
