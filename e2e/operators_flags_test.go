@@ -111,7 +111,7 @@ func TestABadFlagIsNamed(t *testing.T) {
 		{"gateway", "--replicas", "0", []string{"0", "normally 3"}},
 		{"gateway", "--replicas", "three", []string{"three"}},
 		{"gateway", "--replicas", "1000", []string{"1000"}},
-		{"gateway", "--timing", "slow", []string{"slow", "default, fast or wan"}},
+		{"gateway", "--timing", "slow", []string{"slow", "default, fast, cloud or wan"}},
 		{"gateway", "--conntrack-zone", "0", []string{"1 to 65535"}},
 		{"gateway", "--node-ports", "30000", []string{"30000", "FIRST-LAST", "none"}},
 		{"gateway", "--node-ports", "30000-32767x", []string{"30000-32767x", "FIRST-LAST"}},

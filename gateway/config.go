@@ -53,6 +53,8 @@ type Config struct {
 	// SpreadDelay is how long the gateways must be calm before they spread the VIPs; 0 turns spreading off.
 	SpreadDelay time.Duration
 	FastPath    fastpath.Mode // whether established connections bypass netfilter where the kernel allows it
+	// Mover is the program, with its arguments, that has the cloud deliver VIPs to their holder; empty: none.
+	Mover []string
 	// Resolver finds the addresses of partners' names.
 	Resolver lookup.Resolver
 

@@ -82,7 +82,7 @@ type Replica struct {
 func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) (*Replica, error) {
 	timing, ok := election.Profiles[cfg.Timing]
 	if !ok {
-		return nil, fmt.Errorf("--timing %s: choose default, fast or wan", cfg.Timing)
+		return nil, fmt.Errorf("--timing %s: choose default, fast, cloud or wan", cfg.Timing)
 	}
 	if cfg.Replicas%2 == 0 {
 		log.Warn(evenReplicas(cfg.Replicas))

@@ -29,6 +29,8 @@ type VIP struct {
 	AnchorRanges []netip.Prefix
 	// Anchor is this host's address in AnchorRanges, once it is resolved.
 	Anchor netip.Addr
+	// NoAnchor says why this host has none, after ResolveAnchors.
+	NoAnchor string
 
 	// Zone is the topology zone whose pods prefer this VIP of a pool.
 	Zone string

@@ -38,7 +38,7 @@ func gatewayCommand() *cobra.Command {
 	var fast fastpath.Mode
 	var handover, spreadDelay time.Duration
 	var join, members, voteOnly []string
-	var name, keyFile, timing, scheduling, nodePorts, allowlist string
+	var name, keyFile, timing, scheduling, nodePorts, allowlist, moverFlag string
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Run a gateway, which can hold VIPs and SNATs the traffic of selected pods",
@@ -69,8 +69,13 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 			if len(voteOnly) >= max(replicas, 1) {
 				errs = append(errs, fmt.Errorf("--vote-only %s: none of the %d gateways could hold a VIP: list fewer nodes", strings.Join(voteOnly, ","), replicas))
 			}
+			command, err := moverOf(moverFlag, r.vips, slices.Contains(voteOnly, c.nodeName))
+			errs = append(errs, err)
+			if len(command) > 0 && !cmd.Flags().Changed("timing") {
+				timing = "cloud"
+			}
 			if _, ok := election.Profiles[timing]; !ok {
-				errs = append(errs, fmt.Errorf("--timing %s: choose default, fast or wan", timing))
+				errs = append(errs, fmt.Errorf("--timing %s: choose default, fast, cloud or wan", timing))
 			}
 			way, err := priorityOf(scheduling, timing)
 			errs = append(errs, err)
@@ -121,7 +126,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 			}
 			gateway, err := gateway.New(cmd.Context(), gateway.Config{
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Replicas: replicas, Members: members, Timing: timing, Priority: way,
-				Peers: peers, Reporter: reporter, Allowlist: allowlist, VoteOnly: slices.Contains(voteOnly, c.nodeName),
+				Mover: command, Peers: peers, Reporter: reporter, Allowlist: allowlist, VoteOnly: slices.Contains(voteOnly, c.nodeName),
 				Gossip: gossip.Config{
 					Name: name, Bind: netip.AddrPortFrom(r.nodeIP, gossipPort), Join: join, Keys: keys, Log: log,
 				},
@@ -155,7 +160,8 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 	f.BoolVar(&spread, "spread", true, "spread the VIPs that routes use evenly over the gateways, by handovers; always off with --replicate=false")
 	f.DurationVar(&spreadDelay, "spread-delay", time.Minute, "how long all gateways must be up, without a failover, before VIPs are spread; the same on all gateways")
 	f.StringVar(&scheduling, "priority", "auto", "scheduling priority of the election: nice, realtime (SCHED_RR), or auto (realtime with --timing fast, otherwise nice)")
-	f.StringVar(&timing, "timing", "default", "failover timing profile, the same on all gateways: "+profiles())
+	f.StringVar(&timing, "timing", "default", "failover timing profile, the same on all gateways; with --mover the default is cloud: "+profiles())
+	f.StringVar(&moverFlag, "mover", "", "program, with its arguments, that has the cloud deliver cloud VIPs to their holder, such as 'sallyport-cloud aws' (experimental)")
 	f.Uint16Var(&zone, "conntrack-zone", defaultZone, "conntrack zone of SNATed connections")
 	f.StringVar(&allowlist, "allowlist-listen", "", "separate listen address that serves only /allowlist, for partners, such as 192.0.2.1:9873")
 	fastPathFlag(f, &fast, "let established connections of selected pods bypass netfilter")

@@ -1,0 +1,24 @@
+//go:build linux
+
+package main
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/mover"
+)
+
+// moverOf reads --mover. A gateway that only votes never runs the program, and need not have it.
+func moverOf(flag string, vips []vip.VIP, voteOnly bool) ([]string, error) {
+	command := strings.Fields(flag)
+	switch {
+	case len(command) == 0 || voteOnly:
+		return command, nil
+	case len(vips) > 0 && !slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Cloud }):
+		return nil, errors.New("--mover has no VIP to move: add ,cloud to a --vip, as in 198.51.100.10,cloud")
+	}
+	return command, mover.CheckCommand(command)
+}
