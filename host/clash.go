@@ -119,7 +119,7 @@ func rescan[T any](found *[]T, scan func() ([]T, error)) error {
 // judge returns a problem if another program's chain writes our mark bits, and one if it uses our zone.
 func (c *Clashes) judge(w netfilter.Writes) []cluster.Problem {
 	var problems []cluster.Problem
-	if bits := w.Mark & c.marks.Mask; bits != 0 {
+	if bits := w.Mark & c.marks.Field(); bits != 0 {
 		problems = append(problems, cluster.Problem{
 			Object: cluster.Object{Name: w.Where}, Field: "--mark-mask", Reason: cluster.Misconfigured,
 			Message: fmt.Sprintf("its rules write fwmark bits %#x, of which Sallyport uses %#x: change the bits of that software, or choose others, the same for a host's gateway and agent", w.Mark, bits),

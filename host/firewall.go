@@ -33,6 +33,7 @@ type firewall struct {
 	mu      sync.Mutex
 	needed  map[bool]bool         // by family (true: IPv6), whether the table lets anything through
 	vips    map[bool][]netip.Addr // by family
+	inlets  map[bool][]string     // by family
 	problem string
 	losses  [len(lossHooks)]loss
 }
@@ -90,7 +91,7 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	return &firewall{
 		accepts: accepts, applier: applier, log: log,
-		changed: make(chan struct{}, 1), needed: map[bool]bool{}, vips: map[bool][]netip.Addr{},
+		changed: make(chan struct{}, 1), needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{},
 	}
 }
 
@@ -101,7 +102,7 @@ func (w *firewall) want(table netfilter.Table) {
 	w.mu.Lock()
 	before, known := w.needed[table.IPv6]
 	same := known && before == some && slices.Equal(w.vips[table.IPv6], table.VIPs)
-	w.needed[table.IPv6], w.vips[table.IPv6] = some, table.VIPs
+	w.needed[table.IPv6], w.vips[table.IPv6], w.inlets[table.IPv6] = some, table.VIPs, table.Inlets
 	w.mu.Unlock()
 	if same {
 		return
@@ -133,11 +134,13 @@ func (w *firewall) run(ctx context.Context) error {
 
 func (w *firewall) keep(ctx context.Context) {
 	w.mu.Lock()
-	needed, vips := maps.Clone(w.needed), maps.Clone(w.vips)
+	needed, vips, inlets := maps.Clone(w.needed), maps.Clone(w.vips), maps.Clone(w.inlets)
 	w.mu.Unlock()
 	var problem string
 	for ipv6, some := range needed {
-		err := w.accepts.Keep(ipv6, some, vips[ipv6]...)
+		accepts := w.accepts
+		accepts.Inlets = inlets[ipv6]
+		err := accepts.Keep(ipv6, some, vips[ipv6]...)
 		if some { // the other program of this host may need it when this one does not
 			err = errors.Join(err, w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6)))
 		}

@@ -28,7 +28,7 @@ func Flatten(targets []Target) []Box {
 	var edges []edge
 	cut := func(p netip.Prefix, enter int) {
 		edges = append(edges, edge{p.Masked().Addr(), enter})
-		if after := lastOf(p).Next(); after.IsValid() {
+		if after := LastOf(p).Next(); after.IsValid() {
 			edges = append(edges, edge{after, -1})
 		}
 	}
@@ -52,7 +52,7 @@ func Flatten(targets []Target) []Box {
 		}
 		inside = slices.DeleteFunc(inside, func(rank int) bool { return !order[rank].CIDR.Contains(at) })
 		slices.Sort(inside)
-		last := lastOf(netip.PrefixFrom(at, 0))
+		last := LastOf(netip.PrefixFrom(at, 0))
 		if i < len(edges) && edges[i].at.BitLen() == at.BitLen() {
 			last = edges[i].at.Prev()
 		}
@@ -185,8 +185,8 @@ func hasPort(t Target, protocol uint8, port uint16) bool {
 	})
 }
 
-// lastOf returns the highest address of a prefix.
-func lastOf(p netip.Prefix) netip.Addr {
+// LastOf returns the highest address of a prefix.
+func LastOf(p netip.Prefix) netip.Addr {
 	raw := p.Addr().AsSlice()
 	for i := range raw {
 		switch left := p.Bits() - i*8; {

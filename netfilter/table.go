@@ -27,6 +27,8 @@ type Table struct {
 	// VIPs are the tunnel addresses of the VIPs that the program itself queries for names or pings. They are used for
 	// the accept rules in the host's own firewall, and are no part of the kernel's table.
 	VIPs []netip.Addr
+	// Inlets are devices whose packets the CNI has already judged. Like VIPs, they are used only for the accept rules.
+	Inlets []string
 }
 
 // Set is a set of single addresses.
@@ -149,7 +151,13 @@ type Match struct {
 }
 
 // Masked is a value under a mask, in a packet's or a connection's mark.
+//
+// A mask may have further bits above its lowest run. A packet's mark with one of those bits belongs to other software,
+// and matches the Value zero, as if the packet had no mark.
 type Masked struct{ Value, Mask uint32 }
+
+// Field returns the lowest run of the mask's bits.
+func (m Masked) Field() uint32 { return m.Mask &^ (m.Mask + m.Mask&-m.Mask) }
 
 // Question matches labels in DNS wire format, in any letter case, At bytes after the start of the transport header.
 // Further labels may follow them.
@@ -203,6 +211,7 @@ const (
 	// none of these states.
 	Established State = "established"
 	Invalid     State = "invalid"
+	Untracked   State = "untracked"
 	// Midway matches a TCP packet that conntrack takes for a new connection although it is no plain SYN.
 	Midway State = "midway"
 )

@@ -35,10 +35,11 @@ type Responses struct {
 	Aliases []string
 }
 
-// Queue returns the packets to queue. Other packets with the same fwmark go into the tunnel.
+// Queue returns the packets to queue. Other packets with the same fwmark go into the tunnel. The mark leaves
+// tunnel.CiliumMagic alone, by which Cilium recognises the responses of its DNS proxy.
 func (r Responses) Queue(number uint16) nf.Queue {
 	marks := r.Tunnel.Marks
-	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Mask}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
+	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Field()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
 }
 
 // Into adds the rules to the agent's table. It adds none unless a route has a host name.

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"strings"
 )
 
 // Config is what both ends agree on.
@@ -27,8 +26,8 @@ type Config struct {
 
 // DefaultConfig keeps clear of flannel (UDP 8472), Calico (UDP 4789, marks
 // 0xffff0000), kube-proxy (marks 0xc000), the portmap plugin (mark 0x2000), the AWS
-// VPC plugin (mark 0x80) and kube-vip (mark 0x40). Nothing is clear of Cilium but the
-// three bits that the others have taken.
+// VPC plugin (mark 0x80) and kube-vip (mark 0x40). Cilium needs other settings: see
+// CiliumMagic and IsDeviceName.
 func DefaultConfig() Config {
 	return Config{
 		Device: "sally0", Port: 4793, VNI: 51,
@@ -99,8 +98,8 @@ type Route struct {
 // Validate returns everything that is wrong with the configuration.
 func (c Config) Validate() error {
 	var errs []error
-	if !strings.HasPrefix(c.Device, "sally") || len(c.Device) > 15 {
-		errs = append(errs, fmt.Errorf("--tunnel-device %q: its name must begin with sally and have at most 15 characters", c.Device))
+	if !IsDeviceName(c.Device) || len(c.Device) > 15 {
+		errs = append(errs, fmt.Errorf("--tunnel-device %q: its name must begin with sally or cnisally and have at most 15 characters", c.Device))
 	}
 	if c.Port == 0 {
 		errs = append(errs, errors.New("--tunnel-port 0: give a UDP port"))

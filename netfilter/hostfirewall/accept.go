@@ -24,7 +24,8 @@ import (
 type Accepts struct {
 	Table  string // the owner of the rules: a host's agent and gateway each have their own
 	Tunnel tunnel.Config
-	Names  uint16 // the VIPs' port at which nodes ask for the list of names
+	Names  uint16   // the VIPs' port at which nodes ask for the list of names
+	Inlets []string // see netfilter.Table
 }
 
 // commentPrefix begins the comment that marks our rules. It has no character for which iptables would quote it.
@@ -59,6 +60,9 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 			append(ping("echo-reply"), untracked...),
 			append([]string{"-p", "tcp", "--sport", names}, untracked...),
 		},
+	}
+	for _, inlet := range a.Inlets {
+		rules[netfilter.ForwardFilter] = append(rules[netfilter.ForwardFilter], []string{"-i", inlet})
 	}
 	for _, vip := range vips { // the host's own queries and pings to a VIP are tracked
 		to := []string{"-d", netip.PrefixFrom(vip, vip.BitLen()).String()}

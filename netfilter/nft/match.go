@@ -18,6 +18,7 @@ var (
 		netfilter.New:         wire.ConnState.HasAny(expr.CtStateBitNEW),
 		netfilter.Established: wire.ConnState.HasAny(expr.CtStateBitESTABLISHED),
 		netfilter.Invalid:     wire.ConnState.HasAny(expr.CtStateBitINVALID),
+		netfilter.Untracked:   wire.ConnState.HasAny(expr.CtStateBitUNTRACKED),
 		netfilter.Midway:      wire.All(wire.ConnState.HasAny(expr.CtStateBitNEW), isTCP, wire.TCPFlags.Masked(wire.Byte(fin|syn|rst|ack)).IsNot(wire.Byte(syn))),
 	}
 	directions = map[netfilter.Direction]wire.Statement{
@@ -40,7 +41,23 @@ func icmp(protocol, kind uint8) wire.Statement {
 // ours or not, is tested until one fails. Comparing a register is nearly free, an interface name is a string copy, a
 // set is a hash look-up, and a local address is a look-up in the routing table.
 func (w *wanted) match(m netfilter.Match) wire.Statement {
-	return wire.All(masked(wire.Mark, m.Mark, m.NotMark), w.matchHeaders(m), matchConnection(m), w.matchByName(m))
+	return wire.All(matchMark(m.Mark, m.NotMark), w.matchHeaders(m), matchConnection(m), w.matchByName(m))
+}
+
+// matchMark is masked for a packet's mark, where other software's marks can count as zero. See netfilter.Masked.
+func matchMark(is, isNot *netfilter.Masked) (s wire.Statement) {
+	shared := func(m *netfilter.Masked) bool { return m != nil && m.Value == 0 && m.Field() != m.Mask }
+	if shared(is) {
+		var own []string
+		for step, value := is.Mask&-is.Mask, is.Field(); value > 0; value -= step {
+			own = append(own, wire.Native(value))
+		}
+		s, is = wire.Mark.Masked(wire.Native(is.Mask)).NoneOf(own...), nil
+	}
+	if shared(isNot) {
+		s, isNot = wire.All(s, wire.Mark.HasAny(isNot.Field()), wire.Mark.Masked(wire.Native(isNot.Mask&^isNot.Field())).Is(wire.Native(0))), nil
+	}
+	return wire.All(s, masked(wire.Mark, is, isNot))
 }
 
 // masked matches a mark that has the value is, and not the value isNot. Either may be nil.

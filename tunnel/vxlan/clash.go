@@ -36,7 +36,7 @@ func (a *Applier) Clashes() ([]cluster.Problem, error) {
 	if err != nil {
 		return nil, err
 	}
-	down, mask := a.cfg.TableBase+a.cfg.Marks.Down(), a.cfg.Marks.Mask
+	down, mask := a.cfg.TableBase+a.cfg.Marks.Down(), a.cfg.Marks.Field()
 	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
 	for _, r := range rules { // callbacks and package wayout use further tables and priorities
 		if r.protocol == Protocol && (r.Table == first || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {

@@ -13,9 +13,6 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Prefix begins the names of our devices.
-const Prefix = "sally"
-
 // looseFilter is the device's rp_filter. It must be loose, because replies come out of the device from addresses that
 // are routed elsewhere. The kernel uses the larger of this and all.rp_filter, so 2 (loose) overrides 1 (strict).
 const looseFilter = 2
@@ -148,7 +145,7 @@ func (a *Applier) outerMTU(addrs []address, underlay link, ipv6 bool) (int, erro
 }
 
 // ours reports whether the link is a tunnel device of ours, of any release.
-func ours(l link) bool { return l.kind == "vxlan" && strings.HasPrefix(l.name, Prefix) }
+func ours(l link) bool { return l.kind == "vxlan" && tunnel.IsDeviceName(l.name) }
 
 // ensureDevice returns the device, which it creates or rebuilds if necessary. The host's other program may be doing the
 // same at this moment.
