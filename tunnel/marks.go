@@ -17,14 +17,14 @@ func (m Marks) Validate() error {
 	if m.Mask == 0 {
 		return errors.New("--mark-mask 0: give a contiguous field of at least 2 bits, such as 0x1f00")
 	}
-	if field := m.Mask >> bits.TrailingZeros32(m.Mask); field&(field+1) != 0 || field < 3 {
+	if field := m.Field() >> bits.TrailingZeros32(m.Mask); field&(field+1) != 0 || field < 3 {
 		return fmt.Errorf("--mark-mask %#x is not one contiguous field of at least 2 bits, such as 0x1f00", m.Mask)
 	}
 	return nil
 }
 
 // Down returns the slot for replies, which is the highest.
-func (m Marks) Down() int { return int(m.Mask >> bits.TrailingZeros32(m.Mask)) }
+func (m Marks) Down() int { return int(m.Field() >> bits.TrailingZeros32(m.Mask)) }
 
 // Value returns the mark of a slot.
 func (m Marks) Value(slot int) uint32 { return uint32(slot) << bits.TrailingZeros32(m.Mask) }

@@ -21,6 +21,7 @@ func TestMarksValidate(t *testing.T) {
 	for mask, ok := range map[uint32]bool{
 		0: false, 1: false, 0x100: false, 0x300: true, 0x3f00: true, 0x3: true,
 		0x3f01: false, 0xf0f0: false, 0xffffffff: true, 0xc0000000: true, 0x80000000: false,
+		0xf1f: true, 0xf7c: true, 0xf01: false, 0xf15: false, 0x1f1f: false,
 	} {
 		if err := (Marks{Mask: mask}).Validate(); (err == nil) != ok {
 			t.Errorf("mask %#x: %v", mask, err)
