@@ -32,8 +32,9 @@ const (
 // census counts the connections and the source ports of the VIPs, whether this
 // replica holds them or only keeps a copy: a forecast outlives a failover.
 type census struct {
-	snat   snat.Config
-	states func() []election.Status
+	snat    snat.Config
+	anchors conntrack.Anchors
+	states  func() []election.Status
 	// used is called with the outside addresses that have connections.
 	used func(map[netip.Addr]bool)
 	log  *slog.Logger
@@ -106,13 +107,14 @@ func (c *census) count(now time.Duration) error {
 	flows, answered := map[partner]int{}, map[partner]bool{}
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		if e.Zone == c.snat.Zone {
+			vip := c.anchors.VIP(e.VIP())
 			var to snat.Destination // zero for a callback, which takes no source port of the VIP
 			if !e.Callback() {
 				to = snat.Destination{Addr: e.Reply.Src, Port: e.Reply.SrcPort, Protocol: e.Reply.Protocol}
-				ports.Add(e.VIP(), to, snat.Port{Number: e.Reply.DstPort, TimeWait: e.TimeWait(), Expiring: e.Timeout < countEvery})
+				ports.Add(vip, to, snat.Port{Number: e.Reply.DstPort, TimeWait: e.TimeWait(), Expiring: e.Timeout < countEvery})
 			}
-			connections[e.VIP()]++
-			f := partner{snat.RouteOf(e.Mark), e.VIP(), to}
+			connections[vip]++
+			f := partner{snat.RouteOf(e.Mark), vip, to}
 			flows[f]++
 			answered[f] = answered[f] || e.Status&conntrack.SeenReply != 0
 		}

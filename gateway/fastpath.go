@@ -27,8 +27,8 @@ type fastPath struct {
 	mode  fastpath.Mode
 	local netip.Addr
 	cfg   snat.Config
-	vips  []vip.VIP // that can be held here
-	marks map[netip.Addr]uint32
+	vips  []vip.VIP             // that can be held here
+	marks map[netip.Addr]uint32 // by the VIPs' sources, which are all that the programs know of them
 	fence *fence.Fence
 	log   *slog.Logger
 	loop  *fastpath.Loop
@@ -52,11 +52,11 @@ func newFastPath(cfg Config, vips []vip.VIP, tables *fence.Fence, log *slog.Logg
 		loop: fastpath.New(cfg.NodeName, cfg.FastPath, log),
 	}
 	for _, w := range cfg.ways {
-		f.marks[w.VIP] = w.Mark
+		f.marks[w.Source()] = w.Mark
 	}
 	ends := make(map[netip.Addr]tcx.End, len(vips))
 	for _, v := range vips {
-		ends[v.Addr] = tcx.End{Inside: v.Inside(), Mark: f.marks[v.Addr]}
+		ends[v.Source()] = tcx.End{Inside: v.Inside(), Mark: f.marks[v.Source()]}
 	}
 	f.turn = fastpath.NewTurn(cfg.SNAT.Tunnel.Device, cfg.SNAT.Tunnel.Marks.Mask, ends, log)
 	return f
@@ -99,7 +99,21 @@ func (f *fastPath) openPass() (err error) {
 		return err
 	}
 	f.pass = pass
-	return f.fence.SetPass(pass)
+	sources := make(map[netip.Addr]netip.Addr, len(f.vips))
+	for _, v := range f.vips {
+		sources[v.Addr] = v.Source()
+	}
+	return f.fence.SetPass(passBySource{pass, sources})
+}
+
+// passBySource opens the pass for a VIP's source when the fence opens for the VIP.
+type passBySource struct {
+	pass    *tcx.Pass
+	sources map[netip.Addr]netip.Addr
+}
+
+func (p passBySource) Until(vip netip.Addr, until time.Duration) error {
+	return p.pass.Until(p.sources[vip], until)
 }
 
 func audited(plan cluster.Plan) map[uint16]bool {

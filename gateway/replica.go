@@ -19,6 +19,7 @@ import (
 	"github.com/sallyport/sallyport/cluster/arrivals"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/flows/mirror"
 	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/host"
@@ -97,6 +98,12 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	if r.tunnel, err = vxlan.New(cfg.SNAT.Tunnel, log); err != nil {
 		return nil, err
 	}
+	if r.host, err = layer2.Open(); err != nil {
+		return nil, err
+	}
+	if err := cfg.resolveAnchors(r.host); err != nil {
+		return nil, err
+	}
 	if err := cfg.reserveMarks(ctx, r.tunnel); err != nil {
 		return nil, err
 	}
@@ -113,9 +120,6 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	saved, _ := r.view.Saved()
 	r.arrivals = arrivals.New(r.loop.Kick)
 	r.names = store.New(store.Config{Routes: saved.Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), Admits: true, Changed: r.loop.Kick, Log: log})
-	if r.host, err = layer2.Open(); err != nil {
-		return nil, err
-	}
 	if r.fence, err = fence.New(r.host); err != nil {
 		return nil, err
 	}
@@ -143,9 +147,9 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 		return nil, err
 	}
 	r.census = newCensus(cfg.SNAT, r.owner.States, r.names.Used, log)
-	r.census.reapply = r.loop.Kick
+	r.census.reapply, r.census.anchors = r.loop.Kick, conntrack.AnchorsOf(cfg.ways)
 	r.fast = newFastPath(cfg, r.owner.Holdable(), r.fence, log)
-	r.sweeper = &sweeper{zone: cfg.SNAT.Zone, vips: vip.Addrs(cfg.VIPs), mirror: r.mirror, fast: r.fast, again: r.loop.Kick}
+	r.sweeper = &sweeper{zone: cfg.SNAT.Zone, vips: vip.Addrs(cfg.VIPs), anchors: r.census.anchors, mirror: r.mirror, fast: r.fast, again: r.loop.Kick}
 	r.agentProbe = &agentProbe{
 		tunnel: cfg.SNAT.Tunnel, node: cfg.NodeName, local: cfg.NodeIP, states: r.owner.States, vips: r.owner.VIPs(), view: r.planAndView, log: log,
 	}

@@ -33,9 +33,12 @@ func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) [
 	}
 	for _, v := range r.cfg.VIPs {
 		v = vips[v.Addr.String()]
-		inside := v.Interface
-		if v.Via.IsValid() {
+		inside := v.Outside()
+		switch {
+		case v.Via.IsValid():
 			inside = v.ViaInterface
+		case v.Cloud: // nodes' packets arrive on the segment, whose filter is loose
+			inside = ""
 		}
 		for _, node := range plan.Peers[:min(len(plan.Peers), rpFilterSamples)] {
 			check(inside, node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
@@ -46,7 +49,7 @@ func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) [
 			if asked++; asked > rpFilterSamples {
 				return
 			}
-			check(v.Interface, cluster.SampleAddr(within), v.Addr, pod, mark, "partner")
+			check(v.Outside(), cluster.SampleAddr(within), v.Addr, pod, mark, "partner")
 		}
 		for _, c := range plan.Callbacks {
 			for _, from := range c.From {

@@ -20,11 +20,12 @@ const sweepInterval = 500 * time.Millisecond
 // the address must not inherit those connections. A callback also ends when its Service goes, or when its caller is no
 // longer allowed. A UDP flow ends when it is stranded.
 type sweeper struct {
-	zone   uint16
-	vips   []netip.Addr
-	mirror *mirror.Mirror // nil: connections are not replicated
-	fast   *fastPath
-	again  func() // asks for the view to be applied again
+	zone    uint16
+	vips    []netip.Addr
+	anchors conntrack.Anchors
+	mirror  *mirror.Mirror // nil: connections are not replicated
+	fast    *fastPath
+	again   func() // asks for the view to be applied again
 
 	owners   cluster.Owners // nil before the first view
 	pods     []cluster.Pod  // the pods that owners was built from
@@ -76,7 +77,9 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	case urgent || due && time.Since(s.swept) >= sweepInterval:
 		s.swept, s.deferred = time.Now(), false
 		moved := map[netip.Addr]bool{} // the pods of stranded flows
-		removed, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		removed, err := conntrack.Forget(conntrack.Mark{}, func(own *conntrack.Entry) bool {
+			public := s.anchors.Public(own)
+			e := &public
 			if e.Zone == s.zone && stranded(plan.Callbacks, e) {
 				moved[e.Pod()] = true
 				return true

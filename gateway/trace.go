@@ -68,6 +68,9 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 	if out.View.Addr.IsValid() {
 		kernel := host.Kernel{Filter: r.filter, Tunnel: r.tunnel, Zone: r.cfg.SNAT.Zone, Want: want.Of(q.Packet.Dst)}
 		kernel.Look(ctx, &out.Common, q.Packet, about, out.View.Addr, cfg.Marks.Value(cfg.Marks.Down()))
+		for i, c := range out.Connections {
+			out.Connections[i].As = netip.AddrPortFrom(r.census.anchors.VIP(c.As.Addr()), c.As.Port())
+		}
 		for _, p := range slices.Concat(r.rpFilterProblems(r.owner.VIPs(), plan), r.muteProblems(), host.Obstacles("gateway", nil)) {
 			out.Settings = append(out.Settings, p.Object.String()+" "+p.Message)
 		}
@@ -85,7 +88,7 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 // traceCallback adds what this host's kernel lacks on the path from the VIP to the pods that answer a callback.
 func (r *Replica) traceCallback(ctx context.Context, out *trace.Gateway, vip netip.Addr, want *wanted) {
 	wanted := want.Of(vip)
-	about := []netip.Addr{vip}
+	about := []netip.Addr{vip, r.owner.VIPs()[vip.String()].Source()}
 	for _, pod := range out.Call.Pods {
 		about = append(about, pod.Addr())
 		lacks, err := r.tunnel.Pending(wanted.Tunnel, pod.Addr())

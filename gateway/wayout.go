@@ -74,7 +74,7 @@ func (r *Replica) applyFamilyWaysOut(v6 bool, plan cluster.Plan, seen []vip.Inte
 	}
 	h := wayout.Host{Interfaces: map[netip.Addr]string{}, Given: map[netip.Addr]netip.Addr{}, Routers: routers, Segments: map[string][]netip.Prefix{}}
 	for _, v := range r.owner.Holdable() {
-		h.Interfaces[v.Addr] = v.Interface
+		h.Interfaces[v.Addr] = v.Outside()
 		if v.Gateway.IsValid() {
 			h.Given[v.Addr] = v.Gateway
 		}

@@ -8,7 +8,20 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
 )
+
+// resolveAnchors finds this host's anchors. They are fixed from the start, because conntrack entries contain them.
+func (c *Config) resolveAnchors(host *layer2.Host) error {
+	if c.VoteOnly {
+		return nil
+	}
+	seen, err := host.Interfaces()
+	if err == nil {
+		c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
+	}
+	return err
+}
 
 // reserveMarks reserves the VIPs' marks on this host, and sets the ways that the rest of the gateway relies on.
 func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
@@ -21,13 +34,16 @@ func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 	if err != nil {
 		return fmt.Errorf("assign fwmarks to the VIPs: %w", err)
 	}
+	for i, v := range c.VIPs {
+		c.ways[i].Anchor = v.Anchor
+	}
 	return nil
 }
 
 // scopes returns the conntrack scope of each VIP's connections.
 func (r *Replica) scopes() (scopes []conntrack.Scope) {
 	for _, v := range r.cfg.VIPs {
-		scopes = append(scopes, conntrack.Scope{VIP: v.Addr, Zone: r.cfg.SNAT.Zone})
+		scopes = append(scopes, conntrack.Scope{VIP: v.Addr, Anchor: v.Anchor, Zone: r.cfg.SNAT.Zone})
 	}
 	return scopes
 }

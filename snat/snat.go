@@ -76,6 +76,8 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 	device, port := cfg.Tunnel.Device, cfg.Tunnel.Port
 	tcp, udp := nf.Protocols{"tcp"}, nf.Protocols{"udp"}
 
+	plan.Callbacks, cfg.Crowded = atAnchors(vips, plan.Callbacks, cfg.Crowded)
+
 	routes := nf.CountConnMark{Mask: RouteMask, Names: map[uint32]string{}}
 	counters := slices.Clone(refusals)
 	for _, r := range plan.Routes {
@@ -98,9 +100,10 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 	for _, end := range vips {
 		m := mark(end.Mark)
 		vip := end.VIP.String()
-		marks[end.VIP], addrs, insides = end.Mark, append(addrs, end.VIP), append(insides, end.Inside)
+		marks[end.VIP], addrs, insides = end.Mark, append(addrs, end.VIP, end.Source()), append(insides, end.Inside)
+		marks[end.Source()] = end.Mark
 		meant[end.Inside], admits[end.Mark], as[end.Mark] = "outer-"+vip, "from-"+vip, "as-"+vip
-		reserve, own := reservePorts(cfg, end.VIP, plan.Callbacks)
+		reserve, own := reservePorts(cfg, end.Source(), plan.Callbacks)
 		sockets = append(sockets, own...)
 		pooled, pool := admitPools(plan, end.VIP, m, down, routes)
 		ofVIPs = append(ofVIPs, pool...)
@@ -125,7 +128,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 				{Match: nf.Match{Unselected: classifier}, Count: RefusedSource, Action: nf.Drop{}},
 				{Count: RefusedDestination, Action: nf.Drop{}},
 			})},
-			nf.Chain{Name: as[end.Mark], Rules: slices.Concat(reserve, relieve(cfg, end.VIP, plan.Callbacks), translate(cfg, end.VIP))},
+			nf.Chain{Name: as[end.Mark], Rules: slices.Concat(reserve, relieve(cfg, end.Source(), plan.Callbacks), translate(cfg, end.Source()))},
 		)
 	}
 	// A packet costs the same however many VIPs there are: no chain on its path has a rule per VIP.
@@ -144,8 +147,8 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 		source.Rules = []nf.Rule{{Match: nf.Match{NotOut: device}, Action: nf.GotoByConnMark{Mask: none.Mask, To: as}}}
 	}
 	back, names := callbacksOf(cfg, v6, plan, marks, routes), nameRulesOf(cfg, plan)
-	input.Rules = append(names.input, input.Rules...)
-	outer.Rules = slices.Concat(names.outer, outer.Rules, back.down, []nf.Rule{{Match: nf.Match{In: device, NotMark: &none}, Action: nf.Zone{ID: cfg.Zone}}})
+	input.Rules = slices.Concat(leaseRules(vips), names.input, input.Rules)
+	outer.Rules = slices.Concat(leaseRules(vips), names.outer, outer.Rules, back.down, []nf.Rule{{Match: nf.Match{In: device, NotMark: &none}, Action: nf.Zone{ID: cfg.Zone}}})
 	inner.Rules = append(slices.Insert(inner.Rules, 1, back.down...),
 		nf.Rule{Match: nf.Match{Mark: &down, Direction: nf.Reply, NotConnMark: &none}, Action: routes},
 		nf.Rule{Match: nf.Match{Mark: &down, Direction: nf.Reply, NotConnMark: &none}, Action: nf.Return{}},

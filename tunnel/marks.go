@@ -76,6 +76,16 @@ type Way struct {
 	Mark  uint32 // of its packets and connections, within the mask
 	Table int    // the routing table that the mark leads to on nodes
 	Gone  bool   // no gateway has the VIP any more, but connections of this node still use it
+	// Anchor is the gateway's own address that a cloud maps to the VIP. It is the zero Addr if there is none, and on agents.
+	Anchor netip.Addr
+}
+
+// Source returns the address to which a gateway SNATs the VIP's connections, and at which partners' packets arrive.
+func (w Way) Source() netip.Addr {
+	if w.Anchor.IsValid() {
+		return w.Anchor
+	}
+	return w.VIP
 }
 
 // Ways returns the Way of each VIP, in the given order. If the VIPs do not fit, it returns an error and the Ways of

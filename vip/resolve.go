@@ -34,6 +34,9 @@ func Resolve(v VIP, seen []Interface) (VIP, error) {
 
 // checkRouted returns an error if a routed VIP's uplink is missing, or if neighbours would look for the VIP by ARP.
 func checkRouted(v VIP, seen []Interface) error {
+	if v.NoAnchor != "" {
+		return fmt.Errorf("--vip %q: %s", v, v.NoAnchor)
+	}
 	if v.Uplink != "" && !slices.ContainsFunc(seen, func(i Interface) bool { return i.Name == v.Uplink }) {
 		return fmt.Errorf("--vip %q: this host has no interface %s; it has %s", v, v.Uplink, describeInterfaces(seen))
 	}

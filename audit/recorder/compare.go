@@ -17,7 +17,7 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	var present []audit.Sighting
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		if e.Zone == a.zone && d.Concerns(snat.RouteOf(e.Mark)) {
-			s, _ := sighting(&conntrack.Event{Entry: *e})
+			s, _ := a.sighting(&conntrack.Event{Entry: *e})
 			s.Kind = audit.Present
 			present = append(present, s)
 		}

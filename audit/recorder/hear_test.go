@@ -18,10 +18,11 @@ func TestACallbackIsThePodsThatAnswers(t *testing.T) {
 	to := func(from, to netip.Addr, sport, dport uint16) conntrack.Tuple {
 		return conntrack.Tuple{Src: from, Dst: to, SrcPort: sport, DstPort: dport, Protocol: 6}
 	}
-	a := New(Config{Config: journal.Config{Path: t.TempDir() + "/c.jsonl", Gateway: "n1"}, Queue: 9}, 51, nil, slog.New(slog.DiscardHandler))
+	anchor := netip.MustParseAddr("10.0.255.7")
+	a := New(Config{Config: journal.Config{Path: t.TempDir() + "/c.jsonl", Gateway: "n1"}, Queue: 9, Anchors: conntrack.Anchors{anchor: vip}}, 51, nil, slog.New(slog.DiscardHandler))
 	a.Learn(cluster.Plan{Routes: []cluster.PlannedRoute{{ID: 7, Audit: true}}})
 	out := conntrack.Entry{Mark: 7 << 16, Original: to(pod, partner, 40000, 443), Reply: to(partner, vip, 443, 40001)}
-	in := conntrack.Entry{Mark: 7 << 16, Original: to(partner, vip, caller, service), Reply: to(pod, partner, target, seen)}
+	in := conntrack.Entry{Mark: 7 << 16, Original: to(partner, anchor, caller, service), Reply: to(pod, partner, target, seen)}
 	for _, e := range []*conntrack.Entry{&out, &in} {
 		e.Counted, e.Sent.Bytes, e.Received.Bytes = true, 1, 2
 	}

@@ -25,6 +25,8 @@ type Config struct {
 	journal.Config
 	Starts bool // a record at the beginning, too
 	Queue  int  // how many sightings wait for the disk at most
+	// Anchors are recorded as their VIPs.
+	Anchors conntrack.Anchors
 }
 
 // Recorder writes the audit records of connections. It never blocks the goroutine that reads the kernel's events: when

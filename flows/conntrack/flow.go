@@ -1,6 +1,7 @@
 package conntrack
 
 import (
+	"cmp"
 	"net/netip"
 	"time"
 
@@ -33,11 +34,15 @@ type Scope struct {
 	VIP  netip.Addr
 	Zone uint16
 	Mark Mark
+	// Anchor, if valid, stands for the VIP in this host's entries. Flows have the VIP, so that they suit every gateway.
+	Anchor netip.Addr
 }
+
+func (s Scope) source() netip.Addr { return cmp.Or(s.Anchor, s.VIP) }
 
 // Has reports whether the entry belongs to the scope.
 func (s Scope) Has(e *Entry) bool {
-	return e.Zone == s.Zone && e.VIP() == s.VIP && e.Mark&s.Mark.Mask == s.Mark.Value
+	return e.Zone == s.Zone && e.VIP() == s.source() && e.Mark&s.Mark.Mask == s.Mark.Value
 }
 
 // Flow converts an entry to the flow that is replicated, and reports whether it needs replicating. Only TCP, UDP and
@@ -62,7 +67,7 @@ func (s Scope) candidate(e *Entry) (flows.Flow, bool) {
 	callback := e.Callback()
 	switch {
 	case callback:
-		f.To = netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
+		f.Dst, f.To = s.VIP, netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
 	case e.Reply.Src != t.Dst || e.Reply.SrcPort != t.DstPort:
 		return f, false // a Service on this host changed the destination: the entry is not ours
 	}
@@ -125,9 +130,9 @@ func (s Scope) Entry(f flows.Flow) Entry {
 	}
 	e.Reply = e.Original.Inverse()
 	if f.Callback() {
-		e.Reply.Src, e.Reply.SrcPort = f.To.Addr(), f.To.Port()
+		e.Original.Dst, e.Reply.Src, e.Reply.SrcPort = s.source(), f.To.Addr(), f.To.Port()
 	} else {
-		e.Reply.Dst = s.VIP
+		e.Reply.Dst = s.source()
 	}
 	if e.Original.icmp() {
 		e.Reply.ICMPID = f.Port

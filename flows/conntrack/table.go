@@ -56,6 +56,7 @@ func (e *Entry) Callback() bool {
 }
 
 // VIP returns the VIP of a gateway's entry: the original destination of a callback, otherwise the translated source.
+// Where the VIP has an anchor, it returns that (see Anchors).
 func (e *Entry) VIP() netip.Addr {
 	if e.Callback() {
 		return e.Original.Dst

@@ -63,6 +63,7 @@ type Mirror struct {
 
 	replicators []*replicator
 	byVIP       map[netip.Addr]*replicator
+	anchors     conntrack.Anchors
 	overruns    atomic.Uint64
 
 	listener atomic.Pointer[conntrack.Listener]
@@ -82,16 +83,18 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	m := &Mirror{
 		Config: cfg, log: log, ring: ring, timeouts: timeouts,
 		server: stream.NewServer(ring, func() time.Duration { return time.Since(began) }, log),
-		byVIP:  map[netip.Addr]*replicator{},
+		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.Ways),
 	}
 	m.server.Lag = cfg.Lag
 	if cfg.Recorder != nil {
-		m.audit = recorder.New(*cfg.Recorder, m.Zone, m.listener.Load, log)
+		recorded := *cfg.Recorder
+		recorded.Anchors = m.anchors
+		m.audit = recorder.New(recorded, m.Zone, m.listener.Load, log)
 	}
 	for _, w := range cfg.Ways {
 		p := &replicator{
 			mirror: m, reelected: make(chan struct{}, 1), log: log.With("vip", w.VIP.String()),
-			scope: conntrack.Scope{VIP: w.VIP, Zone: m.Zone, Mark: conntrack.Mark{Value: w.Mark, Mask: cfg.Mask}},
+			scope: conntrack.Scope{VIP: w.VIP, Anchor: w.Anchor, Zone: m.Zone, Mark: conntrack.Mark{Value: w.Mark, Mask: cfg.Mask}},
 		}
 		m.replicators, m.byVIP[w.VIP] = append(m.replicators, p), p
 	}
@@ -145,7 +148,7 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 			}
 			continue
 		}
-		if p := m.byVIP[ev.Entry.VIP()]; p != nil {
+		if p := m.byVIP[m.anchors.VIP(ev.Entry.VIP())]; p != nil {
 			if c, ok := p.scope.Change(ev); ok {
 				p.publisher.add(c, ev.Asked)
 			}

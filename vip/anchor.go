@@ -1,0 +1,71 @@
+package vip
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// ResolveAnchors returns the VIPs with this host's anchor, its uplink and its next hop, or with NoAnchor. The node's
+// own address is never an anchor: all of its masqueraded traffic would use the VIP, and the VIP's traffic would leave
+// with the node's public address while the VIP is elsewhere.
+func ResolveAnchors(vips []VIP, nodeIP netip.Addr, seen []Interface) []VIP {
+	vips = slices.Clone(vips)
+	users := map[netip.Addr][]netip.Addr{}
+	for i, v := range vips {
+		if v.AnchorRanges == nil {
+			continue
+		}
+		if anchored, err := resolveAnchor(v, nodeIP, seen); err != nil {
+			vips[i].NoAnchor = err.Error()
+		} else {
+			vips[i], users[anchored.Anchor] = anchored, append(users[anchored.Anchor], v.Addr)
+		}
+	}
+	for i, v := range vips {
+		if all := users[v.Anchor]; len(all) > 1 {
+			vips[i].Anchor = netip.Addr{}
+			vips[i].NoAnchor = fmt.Sprintf("the VIPs %v have the same anchor %s, which a cloud maps to one address only: give each VIP its own CIDR in anchor=", all, v.Anchor)
+		}
+	}
+	return vips
+}
+
+func resolveAnchor(v VIP, nodeIP netip.Addr, seen []Interface) (VIP, error) {
+	within := func(a netip.Addr) bool {
+		return slices.ContainsFunc(v.AnchorRanges, func(p netip.Prefix) bool { return p.Contains(a) })
+	}
+	var found []netip.Addr
+	var uplink Interface
+	for _, i := range seen {
+		for _, p := range i.Prefixes {
+			if a := p.Addr(); within(a) && a != nodeIP && (v.Uplink == "" || v.Uplink == i.Name) && !slices.Contains(found, a) {
+				found, uplink = append(found, a), i
+			}
+		}
+	}
+	switch {
+	case len(found) > 1:
+		return v, fmt.Errorf("this host has several addresses in anchor= (%v): narrow the CIDR to one address of each gateway", found)
+	case len(found) == 0 && within(nodeIP):
+		return v, errors.New("this host's only address in anchor= is --node-ip, which other traffic uses too: add a second private address, and restart the gateway")
+	case len(found) == 0:
+		return v, fmt.Errorf("this host has no address in anchor= (it has %s): add the anchor to the uplink, and restart the gateway", describeInterfaces(seen))
+	}
+	v.Anchor, v.Uplink = found[0], uplink.Name
+	if v.Gateway.IsValid() {
+		return v, nil
+	}
+	// A secondary address is often added as /32, next to a primary one that has the subnet.
+	var subnet netip.Prefix
+	for _, p := range uplink.Prefixes {
+		if !p.IsSingleIP() && p.Contains(v.Anchor) && p.Bits() > subnet.Bits() {
+			subnet = p
+		}
+	}
+	if v.Gateway = subnet.Masked().Addr().Next(); !subnet.IsValid() || v.Gateway == v.Anchor {
+		return v, fmt.Errorf("the next hop of the anchor %s on %s is unknown: add gateway=ROUTER to the VIP", v.Anchor, uplink.Name)
+	}
+	return v, nil
+}
