@@ -27,12 +27,12 @@ type unrest struct {
 func (c Config) SpreadTurn() time.Duration { return c.SpreadDelay / turnsPerDelay }
 
 // Spread returns the moves that this member may begin now, the best first. The caller makes the first one whose heir
-// accepts an Offer. pools are as in Layout, and have been the same since poolsSince.
+// accepts an Offer. pools and zones are as in Layout, and the pools have been the same since poolsSince.
 //
 // There are no moves until the group is whole and has been calm for SpreadDelay. The members then take turns, counted
 // from the last change that all of them saw, so that one VIP moves at a time without a message to agree on it. If two
 // members move at once all the same, a later move corrects the result.
-func (m *Machine) Spread(now time.Duration, pools [][]string, poolsSince time.Duration) []Move {
+func (m *Machine) Spread(now time.Duration, pools [][]string, zones Zones, poolsSince time.Duration) []Move {
 	voters, turn := m.voters(), m.cfg.SpreadTurn()
 	if turn <= 0 || len(voters) < m.cfg.Replicas || now < m.calmFrom(now) {
 		return nil
@@ -41,7 +41,7 @@ func (m *Machine) Spread(now time.Duration, pools [][]string, poolsSince time.Du
 	if since < 0 || voters[int(since/turn)%len(voters)] != m.cfg.ID || since%turn >= turn/2 {
 		return nil
 	}
-	layout := Layout{Holders: map[string]string{}, Pools: pools}
+	layout := Layout{Holders: map[string]string{}, Pools: pools, Zones: zones}
 	for _, c := range m.contests {
 		layout.Holders[c.vip] = c.holder.id
 	}

@@ -48,7 +48,7 @@ func (w *spreading) poll(n *node) {
 	if n.m == nil || n.paused {
 		return
 	}
-	moves := n.m.Spread(n.clock(), twoPools, 0)
+	moves := n.m.Spread(n.clock(), twoPools, Zones{}, 0)
 	for _, move := range moves {
 		n.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, move.VIP) })
 	}

@@ -70,6 +70,13 @@ func (l *Lab) InsideOf(vip netip.Addr) netip.Addr {
 
 // VIPFlag is the value of --vip.
 func (l *Lab) VIPFlag(vip netip.Addr) string {
+	if zone := l.Options.VIPZones[vip]; zone != "" {
+		return l.zonelessFlag(vip) + ",zone=" + zone
+	}
+	return l.zonelessFlag(vip)
+}
+
+func (l *Lab) zonelessFlag(vip netip.Addr) string {
 	switch {
 	case l.anchored(vip):
 		return fmt.Sprintf("%s,cloud,anchor=%s", vip, l.AnchorRange(vip))

@@ -93,7 +93,7 @@ func Up(o Options) (_ *Lab, err error) {
 func newLab(o Options) *Lab {
 	return &Lab{
 		Options:   o,
-		Manifests: &Manifests{Dir: filepath.Join(o.Dir, "manifests"), scratch: filepath.Join(o.Dir, "scratch"), IPv6First: o.IPv6First, ipv4Only: o.IPv4Only, ipv6Only: o.IPv6Only},
+		Manifests: &Manifests{Dir: filepath.Join(o.Dir, "manifests"), scratch: filepath.Join(o.Dir, "scratch"), IPv6First: o.IPv6First, ipv4Only: o.IPv4Only, ipv6Only: o.IPv6Only, zones: o.NodeZones},
 		hosts:     map[string]*machine{}, pods: map[string]*Pod{}, programs: map[programKey]*Program{},
 	}
 }

@@ -27,6 +27,7 @@ type Manifests struct {
 	IPv6First bool
 	ipv4Only  bool
 	ipv6Only  bool
+	zones     map[string]string // by node
 }
 
 // both gives an IPv4 address, or a range, and its twin in the order of the cluster.
@@ -54,9 +55,13 @@ func (m *Manifests) WriteNode(name string, cidr netip.Prefix, addrs []netip.Addr
 		addresses = append(addresses, object{"type": "ExternalIP", "address": a.String()})
 	}
 	ranges := m.both(cidr.String(), TwinRange(cidr).String())
+	var labels map[string]string
+	if zone := m.zones[name]; zone != "" {
+		labels = map[string]string{"topology.kubernetes.io/zone": zone}
+	}
 	return m.Write("Node", "", name, object{
 		"apiVersion": "v1", "kind": "Node",
-		"metadata": object{"name": name},
+		"metadata": metadata("", name, "", labels, nil),
 		"spec":     object{"podCIDR": ranges[0], "podCIDRs": ranges},
 		"status":   object{"addresses": addresses},
 	})

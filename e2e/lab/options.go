@@ -64,6 +64,9 @@ type Options struct {
 	NextHop netip.Addr
 	// VIPs that the gateways hold and the partner admits; default 192.0.2.10.
 	VIPs []netip.Addr
+	// VIPZones are the options zone= of the VIPs, and NodeZones the nodes' labels topology.kubernetes.io/zone.
+	VIPZones  map[netip.Addr]string
+	NodeZones map[string]string
 	// Binary is the sallyport program; needed to start gateways and agents only.
 	Binary string
 	// Netfilter is handed to the programs as --netfilter; "" leaves their default.

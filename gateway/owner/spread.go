@@ -32,7 +32,7 @@ func (o *Owner) spread(ctx, stop context.Context) {
 		if now := o.pools(); !slices.EqualFunc(now, pools, slices.Equal) {
 			pools, since = now, boottime.Now()
 		}
-		move, ok := o.firstPossible(o.electorate.spread(pools, since))
+		move, ok := o.firstPossible(o.electorate.spread(pools, o.zones(), since))
 		if !ok || stop.Err() != nil {
 			continue
 		}
@@ -80,9 +80,26 @@ func (o *Owner) pools() (pools [][]string) {
 	return pools
 }
 
+// zones returns the zones of the VIPs, and those of the gateways' nodes.
+func (o *Owner) zones() election.Zones {
+	z := election.Zones{VIPs: map[string]string{}, Members: map[string]string{}}
+	for name, v := range o.electorate.vips {
+		if v.Zone != "" {
+			z.VIPs[name] = v.Zone
+		}
+	}
+	if len(z.VIPs) > 0 {
+		_, view := o.cfg.View()
+		for _, m := range o.cfg.Gossip.Members() {
+			z.Members[m.Name] = view.ZoneOf(m.Addr.Addr())
+		}
+	}
+	return z
+}
+
 // layout returns where the VIPs are now.
 func (o *Owner) layout() election.Layout {
-	l := election.Layout{Holders: map[string]string{}, Pools: o.pools()}
+	l := election.Layout{Holders: map[string]string{}, Pools: o.pools(), Zones: o.zones()}
 	for _, s := range o.electorate.states() {
 		l.Holders[s.VIP] = s.Holder
 	}
@@ -116,10 +133,10 @@ func (o *Owner) wouldSpread(holder string, voters []string) bool {
 	return o.spreadTurn > 0 && len(o.layout().Moves(holder, voters)) > 0
 }
 
-func (e *electorate) spread(pools [][]string, since time.Duration) []election.Move {
+func (e *electorate) spread(pools [][]string, zones election.Zones, since time.Duration) []election.Move {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.machine.Spread(e.now(), pools, since)
+	return e.machine.Spread(e.now(), pools, zones, since)
 }
 
 func (e *electorate) spreadFailed() {
