@@ -284,7 +284,7 @@ func (a *Agent) reserveMarks(ctx context.Context, plan cluster.Plan, vips []neti
 // local returns the part of the view that concerns this node.
 func (a *Agent) local(snap cluster.Snapshot) cluster.Snapshot {
 	local := snap
-	local.OneNode = true
+	local.OneNode, local.VIPZones = true, vip.Zones(a.cfg.VIPs)
 	local.Internal = append(slices.Clone(snap.Internal), a.cfg.Internal...)
 	here := 0
 	for i := range snap.Pods {

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
 )
 
 func (r *Replica) reconcile(ctx context.Context) error {
@@ -38,6 +39,7 @@ func (r *Replica) applyView(ctx context.Context) error {
 		known = append(known, v.Addr)
 	}
 	snap.Internal = append(slices.Clone(snap.Internal), r.cfg.Internal...)
+	snap.VIPZones = vip.Zones(r.cfg.VIPs)
 	snap.Pods = r.arrivals.Into(snap.Pods)
 	snap.Routes = r.names.Want(snap.Routes)
 	snap.Names = r.names.Take()
