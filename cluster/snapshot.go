@@ -126,6 +126,8 @@ type Node struct {
 	PodCIDRs []netip.Prefix
 	// Zone is the label topology.kubernetes.io/zone. The saved view has it only if a route has a pool.
 	Zone string `json:",omitempty"`
+	// OVNShared means that OVN-Kubernetes runs in shared gateway mode, where pods' packets bypass the node's netfilter.
+	OVNShared bool `json:"-"` // not saved: earlier releases reject a view with an unknown field
 }
 
 // Selector is a label selector; the zero value selects everything.

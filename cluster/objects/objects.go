@@ -147,7 +147,7 @@ func Namespace(n *corev1.Namespace) (cluster.Namespace, field.ErrorList) {
 
 // Node converts an API Node. Its internal addresses come before its external ones.
 func Node(n *corev1.Node) (cluster.Node, field.ErrorList) {
-	node := cluster.Node{Name: n.Name, Zone: n.Labels[corev1.LabelTopologyZone]}
+	node := cluster.Node{Name: n.Name, Zone: n.Labels[corev1.LabelTopologyZone], OVNShared: hasSharedGateway(n)}
 	var errs field.ErrorList
 	path := field.NewPath("status", "addresses")
 	for _, kind := range []corev1.NodeAddressType{corev1.NodeInternalIP, corev1.NodeExternalIP} {
