@@ -19,10 +19,11 @@ COPY --from=build /programs/ /
 
 # Both iptables variants add accept rules to a host firewall whose policy is DROP, and ipset serves
 # "sallyport allowlist sync --ipset". Sallyport starts them directly, and needs no shell.
+# BIRD is the chart's optional BGP speaker.
 FROM --platform=$BUILDPLATFORM $DEBIAN_IMAGE AS tools
 COPY packaging/image/unpack.sh /
 ARG TARGETARCH
-RUN /unpack.sh /rootfs "$TARGETARCH" iptables ipset
+RUN /unpack.sh /rootfs "$TARGETARCH" iptables ipset bird2/alone libreadline8/alone libssh-gcrypt-4 libtinfo6
 
 FROM scratch
 COPY --from=tools /rootfs/ /

@@ -45,6 +45,7 @@ func TestTheImageRunsOnEachArchitecture(t *testing.T) {
 		}
 		wantText(t, "version", emulated(t, arch, root, root+"/usr/local/bin/sallyport", "version"), "sallyport "+current.version+" ", "linux/"+arch)
 		wantText(t, "iptables", emulated(t, arch, root, root+"/usr/sbin/ip6tables-legacy", "--version"), "(legacy)")
+		wantText(t, "BIRD", emulated(t, arch, root, root+"/usr/sbin/bird", "--version"), "BIRD version 2.")
 		wantText(t, "the CA bundle", string(read(t, root, "etc/ssl/certs/ca-certificates.crt")), "BEGIN CERTIFICATE")
 		wantText(t, "the SBOM", string(read(t, current.file(t, "sallyport_VERSION_image_"+arch+".spdx.json"))), "pkg:deb/debian/iptables", "github.com/hashicorp/memberlist")
 		if _, err := os.Lstat(root + "/bin/sh"); err == nil {
