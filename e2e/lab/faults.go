@@ -25,7 +25,7 @@ func (l *Lab) Halt(j int) (time.Time, error) {
 		errs = append(errs, l.setPort(port, portDisabled))
 	}
 	at := time.Now()
-	for _, p := range l.running() {
+	for _, p := range append(l.running(), l.Daemons(j)...) {
 		if p.Node == j {
 			errs = append(errs, p.Signal(syscall.SIGSTOP))
 		}

@@ -29,6 +29,7 @@ type Lab struct {
 	hosts    map[string]*machine
 	pods     map[string]*Pod
 	programs map[programKey]*Program
+	daemons  []*Program
 	closers  []func() error // clients, watches and captures still running
 	// leaveCgroup takes this process out of the lab's control group; nil: it is not in it.
 	leaveCgroup func() error

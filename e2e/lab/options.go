@@ -58,6 +58,8 @@ type Options struct {
 	Routed bool
 	// TwoUplinks connects each node of a routed lab by eth0 and eth1, with ECMP, and puts its address on lo.
 	TwoUplinks bool
+	// Racks gives each gateway of a routed lab a router of its own, for BGP. See StartRouters.
+	Racks bool
 	// Cloud makes a routed lab a cloud, and its VIPs cloud VIPs. Lab.Cloud is then the cloud's API.
 	Cloud *CloudOptions
 	// NextHop is the option gateway= of each --vip; default none.
@@ -117,7 +119,7 @@ func (o Options) withDefaults() Options {
 	if o.Prefix == "" {
 		o.Prefix = "spl"
 	}
-	o.Routed = o.Routed || o.TwoUplinks || o.Cloud != nil
+	o.Routed = o.Routed || o.Racks || o.TwoUplinks || o.Cloud != nil
 	if o.Routed && o.Nodes == 0 {
 		o.Nodes = 4
 		if o.GatewayNodes == nil {
@@ -175,7 +177,7 @@ func (o Options) Validate() error {
 		}
 	}
 	for _, v := range o.VIPs {
-		in, bytes := inBoth(outsideNet, v) || o.Routed && (inBoth(spareVIPNet, v) || inBoth(SharedNet, v)), v.AsSlice()
+		in, bytes := inBoth(outsideNet, v) || o.Routed && (inBoth(spareVIPNet, v) || Covers[1].Contains(v) || inBoth(SharedNet, v)), v.AsSlice()
 		if last := bytes[len(bytes)-1]; !in || last < 10 || last > 250 {
 			errs = append(errs, fmt.Errorf("VIP %s: give one of 192.0.2.10 to 192.0.2.250, or a twin of one", v))
 		}
@@ -185,6 +187,9 @@ func (o Options) Validate() error {
 	}
 	if o.Cloud != nil && (o.TwoUplinks || len(o.GatewayNodes) == 0 || slices.ContainsFunc(o.VIPs, func(v netip.Addr) bool { return inBoth(SharedNet, v) })) {
 		errs = append(errs, errors.New("a cloud needs a gateway, and has neither two uplinks nor VIPs that move by ARP"))
+	}
+	if o.Racks && (o.TwoUplinks || o.Cloud != nil) {
+		errs = append(errs, errors.New("a lab with racks has one uplink for each node, and is no cloud"))
 	}
 	ways := []Masquerade{MasqueradeNft, MasqueradeIptablesNft, MasqueradeIptablesLegacy, NoMasquerade}
 	if !slices.Contains(ways, o.Masquerade) {

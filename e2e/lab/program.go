@@ -295,6 +295,7 @@ func (l *Lab) killPrograms(nodes ...int) error {
 		if len(nodes) > 0 && !slices.Contains(nodes, j) {
 			continue
 		}
+		live = append(live, l.Daemons(j)...)
 		for _, role := range []Role{Gateway, Agent} {
 			if p, err := l.Program(role, j); err == nil && p.Alive() {
 				live = append(live, p)

@@ -12,6 +12,7 @@ var Capabilities = map[string][]string{
 	"agent":   {"NET_ADMIN", "NET_RAW", "BPF"},
 	"cleanup": {"NET_ADMIN", "NET_RAW"},
 	"proxy":   {},
+	"bird":    {"NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW"},
 }
 
 // confine returns the start of a command line that runs a program with the capabilities of the sallyport command,
@@ -26,6 +27,11 @@ func confine(command string, without ...string) []string {
 	return []string{"setpriv", "--no-new-privs", "--inh-caps", "-all", "--bounding-set", set}
 }
 
+// Confined returns a command line that runs a sallyport command with the chart's capabilities.
+func (l *Lab) Confined(command string, args ...string) []string {
+	return slices.Concat(confine(command), []string{l.Options.Binary, command}, args)
+}
+
 // StartWithout starts a program that lacks some of its capabilities. They are named as setpriv(1) names them, and
 // separated by commas: "sys_nice,bpf".
 func (l *Lab) StartWithout(capabilities string, role Role, j int, args ...string) (*Program, error) {
@@ -34,6 +40,6 @@ func (l *Lab) StartWithout(capabilities string, role Role, j int, args ...string
 
 // Cleanup runs `sallyport cleanup` on node j, and returns its output.
 func (l *Lab) Cleanup(j int, args ...string) (string, error) {
-	line := slices.Concat(confine("cleanup"), []string{l.Options.Binary, "cleanup"}, args)
+	line := l.Confined("cleanup", args...)
 	return l.Exec(NodeName(j), line[0], line[1:]...)
 }

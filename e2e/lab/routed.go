@@ -20,7 +20,9 @@ import (
 var (
 	// routedNet has all addresses of the nodes of a routed lab.
 	routedNet = netip.MustParsePrefix("10.0.0.0/12")
-	// spareVIPNet may have the VIPs of a routed lab, besides 192.0.2.0/24. The manual's examples use it.
+	// Covers are those of the manual's examples. The VIPs of a routed lab may be in them, besides 192.0.2.0/24.
+	Covers = []netip.Prefix{netip.MustParsePrefix("198.51.100.8/29"), netip.MustParsePrefix("2001:db8:100::/64")}
+
 	spareVIPNet = netip.MustParsePrefix("198.51.100.0/24")
 	// SharedNet is a layer 2 network that the nodes of a routed lab have on eth2 if a VIP is in it. Such a VIP moves by ARP.
 	SharedNet = netip.MustParsePrefix("172.30.0.0/24")
@@ -97,6 +99,10 @@ var routingSysctls = []string{
 func (l *Lab) buildSubnets(r *machine) error {
 	errs := []error{r.Sysctls("ipv6/conf/default/accept_dad=0"), r.Sysctls(routingSysctls...), r.nft(routerTable)}
 	for j := 1; j <= l.Options.Nodes; j++ {
+		if l.inRack(j) {
+			errs = append(errs, l.buildRack(r, j))
+			continue
+		}
 		for _, u := range l.uplinks(j) {
 			errs = append(errs, l.plugRouter(r, u), r.up(u.port(), netip.PrefixFrom(u.routerAddr(), 24)))
 		}
@@ -111,7 +117,7 @@ func (l *Lab) buildSubnets(r *machine) error {
 	if l.Options.Cloud != nil {
 		errs = append(errs, l.buildCloud(r))
 	}
-	if len(l.Options.GatewayNodes) > 0 {
+	if len(l.Options.GatewayNodes) > 0 && !l.Options.Racks {
 		errs = append(errs, l.RouteVIPs(l.Options.GatewayNodes[0]))
 	}
 	return errors.Join(errs...)

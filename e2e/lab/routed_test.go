@@ -14,7 +14,7 @@ func TestRoutedLabDeliversAVIPOnlyByItsRoute(t *testing.T) {
 	for _, two := range []bool{false, true} {
 		t.Run(fmt.Sprintf("two uplinks %t", two), func(t *testing.T) {
 			vips := []netip.Addr{vip, Twin(vip)}
-			l := Test(t, Options{Prefix: "spltr", Routed: true, TwoUplinks: two, Nodes: 2, PodsPerNode: 1, VIPs: vips, Everyday: true})
+			l := Test(t, Options{Prefix: "spltq", Routed: true, TwoUplinks: two, Nodes: 2, PodsPerNode: 1, VIPs: vips, Everyday: true})
 			succeeds := func(err error) {
 				t.Helper()
 				if err != nil {

@@ -51,13 +51,17 @@ func (l *Lab) RoutedTo(vip netip.Addr) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("look up the router's route to %s: %w", vip, err)
 	}
-	link, err := r.nl.LinkByIndex(routes[0].LinkIndex)
+	return r.nodeBehind(routes[0].LinkIndex)
+}
+
+// nodeBehind returns the node that an interface of the router leads to.
+func (m *machine) nodeBehind(index int) (j int, err error) {
+	link, err := m.nl.LinkByIndex(index)
 	if err != nil {
-		return 0, fmt.Errorf("look up the router's route to %s: %w", vip, err)
+		return 0, fmt.Errorf("find interface %d in %s: %w", index, m.Name, err)
 	}
-	var j int
 	if _, err := fmt.Sscanf(link.Attrs().Name, "n%d", &j); err != nil {
-		return 0, fmt.Errorf("the router sends packets for %s to %s, which leads to no node", vip, link.Attrs().Name)
+		return 0, fmt.Errorf("the router's %s leads to no node", link.Attrs().Name)
 	}
 	return j, nil
 }
