@@ -12,7 +12,7 @@ import (
 
 func TestLabsGiveTheProgramsTheChartsCapabilities(t *testing.T) {
 	unseen := maps.Clone(lab.Capabilities)
-	for _, u := range render(t, proxies(t, wholeProxy)...) {
+	for _, u := range render(t, append(proxies(t, wholeProxy), bgp(onePeer)...)...) {
 		if !slices.Contains([]string{"StatefulSet", "DaemonSet", "Deployment"}, u.GetKind()) {
 			continue
 		}

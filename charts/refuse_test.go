@@ -12,6 +12,13 @@ import (
 	"testing"
 )
 
+const onePeer = `"asn":65100,"peers":[{"address":"10.0.1.1","asn":65001}]`
+
+// bgp returns the options for a routed VIP, and for gateway.bgp with the given JSON fields.
+func bgp(fields string) []string {
+	return []string{"--set", `gateway.vips={198.51.100.10\,routed}`, "--set-json", "gateway.bgp={" + fields + "}"}
+}
+
 func TestRefusals(t *testing.T) {
 	tests := []struct {
 		name    string
@@ -46,6 +53,26 @@ func TestRefusals(t *testing.T) {
 		{"a range with via", []string{"--set", `gateway.vips={192.0.2.16-192.0.2.17\,via=10.0.0.10}`}, []string{"a range cannot have via="}},
 		{"more VIPs than marks", []string{"--set", "gateway.vips={192.0.2.10-192.0.2.40}"}, []string{"31 VIPs do not fit kernel.markMask 0x1f00, which has room for 30"}},
 		{"a VIP inside of another", []string{"--set", `gateway.vips={192.0.2.10,192.0.2.11\,via=192.0.2.10}`}, []string{"gateway.vips: 192.0.2.10 is in"}},
+		{"a routed VIP with via", []string{"--set", `gateway.vips={192.0.2.16\,routed\,via=10.0.0.10}`}, []string{"a routed VIP cannot have via="}},
+		{"two zones", []string{"--set", `gateway.vips={192.0.2.16\,zone=a\,zone=b}`}, []string{"an option is given twice"}},
+		{"the segment on the tunnel's port", []string{"--set", `gateway.vips={192.0.2.16\,routed},tunnel.port=4794`}, []string{"gateway.segmentPort and tunnel.port are both 4794"}},
+		{"BGP without peers", bgp(`"asn":65100`), []string{"needs both asn and peers"}},
+		{"BGP without a routed VIP", []string{"--set-json", `gateway.bgp={` + onePeer + `}`}, []string{"no VIP is routed"}},
+		{"no peer of the VIP's family", bgp(`"asn":1,"peers":[{"address":"2001:db8::1","asn":2}]`), []string{"no peer has an IPv4 address, so 198.51.100.10"}},
+		{"iBGP", bgp(`"asn":1,"peers":[{"address":"10.0.1.1","asn":1}]`), []string{"supports only eBGP"}},
+		{"a peer twice", bgp(`"asn":1,"peers":[{"address":"2001:db8::1","asn":2},{"address":"2001:DB8:0::1","asn":3}]`), []string{"peer 2001:DB8:0::1 is listed twice"}},
+		{"a link-local peer", bgp(`"asn":1,"peers":[{"address":"fe80::1","asn":2}]`), []string{"peer fe80::1 is not a usable address"}},
+		{"a peer out of range", bgp(`"asn":1,"peers":[{"address":"10.0.1.300","asn":2}]`), []string{"gateway.bgp: 10.0.1.300 is not an IPv4 address"}},
+		{"BIRD's syntax in a peer", bgp(`"asn":1,"peers":[{"address":"10.0.1.1 as 2; } #","asn":2}]`), []string{"/gateway/bgp/peers/0/address"}},
+		{"BIRD's syntax in a cover", bgp(onePeer + `,"cover":["198.51.100.8/29\nlog stderr all;"]`), []string{"/gateway/bgp/cover/0"}},
+		{"a cover with host bits", bgp(onePeer + `,"cover":["198.51.100.10/29"]`), []string{"cover 198.51.100.10/29 has bits set"}},
+		{"a default route as the cover", bgp(onePeer + `,"cover":["0.0.0.0/0"]`), []string{"cover 0.0.0.0/0 has a length outside"}},
+		{"the VIP as the cover", bgp(onePeer + `,"cover":["198.51.100.10/32"]`), []string{"cover 198.51.100.10/32 has a length outside"}},
+		{"a cover beside the VIP", bgp(onePeer + `,"cover":["198.51.100.16/29"]`), []string{"cover 198.51.100.16/29 contains no routed VIP"}},
+		{"BGP values that are too low", append(bgp(`"asn":-1,"peers":[{"asn":0,"x":1}],"holdSeconds":2,"x":1,"bfd":{"multiplier":1,"interval":"1s","x":1}`), "--set", "gateway.segmentPort=0"),
+			[]string{"/gateway/bgp/holdSeconds", "/gateway/bgp/bfd/interval"}},
+		{"BGP values that are too high", append(bgp(`"asn":4294967295,"peers":[{"address":"10.0.1.1","asn":4294967295}],"holdSeconds":65536,"bfd":{"multiplier":256},`+
+			`"passwordSecret":"A","cover":["10.0.0.0/24","10.0.0.0/24"]`), "--set", "gateway.segmentPort=65536"), []string{"/gateway/bgp/asn", "/gateway/bgp/passwordSecret"}},
 		{"even replicas", []string{"--set", "gateway.replicas=2"}, []string{"2 gateways survive no more failures than 1", "gateway.acceptEvenReplicas=true"}},
 		{"no replicas", []string{"--set", "gateway.replicas=0"}, []string{"/gateway/replicas", "minimum"}},
 		{"timing that is none", []string{"--set", "gateway.timing=slow"}, []string{"/gateway/timing", "'fast', 'default', 'wan'"}},
@@ -265,6 +292,9 @@ func TestAccepted(t *testing.T) {
 		{"--set", `gateway.vips={192.0.2.10@eth0\,gateway=192.0.2.1,192.0.2.11\,via=10.0.0.11\,gateway=192.0.2.1}`},
 		{"--set", "gateway.replicas=2,gateway.acceptEvenReplicas=true"},
 		{"--set", "gateway.replicas=1"},
+		{"--set", "tunnel.port=4794"},
+		{"--set", `gateway.vips={192.0.2.10,198.51.100.10-198.51.100.12@eth0\,routed\,zone=eu-west-1a,2001:db8::10\,zone=b\,routed}`},
+		bgp(`"asn":4200000000,"peers":[{"address":"10.0.1.1","asn":4200000001}],"cover":["198.51.100.0/24"]`),
 		{"--set", `gateway.vips={192.0.2.10-192.0.2.31@bond-a\,gateway=192.0.2.1,2001:db8::10-2001:db8::17},gateway.spread=false`},
 		{"--set-string", "kernel.markMask=0x3"},
 		{"--set-string", "kernel.markMask=0x6"},

@@ -27,6 +27,11 @@ func gatewaysGoOnHearingEachOther(r release) {
 	secret("both", other, first)
 	secret("copied", first, other)
 	refused("gossip.port=7974", "gossip.port: 7964 cannot become 7974 while gateways run")
+	refused(`gateway.vips={192.0.2.9-192.0.2.11\,routed}`, "gateway.vips: 192.0.2.10 cannot change between ARP and routed while gateways run")
+	if err := r.helm("upgrade", "--set", `gateway.vips={192.0.2.10,198.51.100.10\,routed}`); err != nil {
+		t.Errorf("adding a routed VIP: %v", err)
+	}
+	refused(`gateway.vips={192.0.2.10,198.51.100.10\,routed},gateway.segmentPort=4795`, "gateway.segmentPort: 4794 cannot change while gateways run")
 	refused(secretly("none"), "gossip.existingSecret: key of Secret gossip-gossip cannot become lines of Secret none")
 	refused(secretly("other"), "cannot become lines of Secret other")
 	refused(secretly("both"), "cannot become lines of Secret both") // it begins with one that the first has not

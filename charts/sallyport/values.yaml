@@ -2,7 +2,7 @@
 # A null, or `auto` for gateway.tolerations, stands for the value of the detected platform, or else for the default in files/defaults.yaml.
 
 gateway:
-  # Required. The egress IPs, each as `ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]]`, or as a [range](../../docs/pools.md#ranges-and-free-vips) `FIRST-LAST[@INTERFACE][,gateway=ROUTER]`. Each must be a free address in the gateway nodes' subnet, outside the DHCP range
+  # Required. The egress IPs, each as `ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]]`, or as a [range](../../docs/pools.md#ranges-and-free-vips) `FIRST-LAST[@INTERFACE][,gateway=ROUTER]`. Each must be a free address in the gateway nodes' subnet, outside the DHCP range. A [routed VIP](../../docs/routed.md), `ADDR[@UPLINK],routed`, needs no shared subnet. `,zone=NAME` assigns a pool's VIP to a [zone](../../docs/pools.md#zones)
   vips: []
   # [Spread](../../docs/pools.md#spreading) the VIPs that routes use evenly over the gateways, by handovers. Always off without replication
   spread: true
@@ -18,6 +18,29 @@ gateway:
   priority: auto
   # How long a stopping gateway waits for an eligible successor. The pod's termination grace period is 10 s longer
   handoverSeconds: 5
+  # UDP port on which the gateways relay the packets of [routed VIPs](../../docs/routed.md) to each other
+  segmentPort: 4794
+  bgp:
+    # The gateways' AS number. With peers, it adds a [BIRD sidecar](../../docs/routed.md#the-charts-speaker) that announces the routed VIPs. Use it only if the nodes have no BGP speaker
+    asn: 0
+    # The routers of all gateway nodes, each as `{address: 10.0.1.1, asn: 65001}`. A gateway connects to those in its own subnets
+    peers: []
+    # CIDRs that contain the routed VIPs, and that every gateway announces. Standbys announce a VIP without a cover with a longer AS path
+    cover: []
+    # BGP hold time. Without BFD, it is how long a router keeps the route of a dead node
+    holdSeconds: 9
+    # BFD, which detects a dead node after `interval` times `multiplier`. The routers must enable it too
+    bfd:
+      enabled: true
+      interval: 100ms
+      multiplier: 3
+    # Secret in this namespace with the entry `password`, for TCP MD5 authentication of the sessions
+    passwordSecret: ""
+    # Resources of the sidecar. Do not set a CPU limit, because late BFD packets end the sessions
+    resources:
+      requests:
+        cpu: 50m
+        memory: 16Mi
   audit:
     # Where the [audit log](../../docs/audit.md) goes: `file` (in the directory `audit` of stateDir), `stdout` or `none`. Requires `replication.enabled`
     output: none
@@ -33,7 +56,7 @@ gateway:
   httpPort: 9871
   # Conntrack zone of SNATed connections
   conntrackZone: null
-  # Nodes that may run a gateway. They need an interface in the VIPs' subnet
+  # Nodes that may run a gateway. They need an interface in the VIPs' subnet, unless the VIPs are routed
   nodeSelector:
     kubernetes.io/os: linux
   # Additional affinity of the gateway pods

@@ -2,6 +2,8 @@
 # Unpacks Debian packages, their dependencies and the CA certificates into a root file system. It runs in the Dockerfile.
 #
 #   unpack.sh ROOT ARCHITECTURE PACKAGE...
+#
+# A package written as PACKAGE/alone comes without its dependencies, for one that depends on tools for its installation.
 set -eu
 root=$1 arch=$2; shift 2
 export DEBIAN_FRONTEND=noninteractive
@@ -17,7 +19,12 @@ mkdir -p /debs/partial "$root/var/lib/dpkg/status.d"
 touch /debs/status
 for_target() { apt-get -qq -o APT::Architecture="$arch" -o APT::Architectures="$arch" -o Dir::State::status=/debs/status -o Dir::Cache::archives=/debs "$@"; }
 for_target update
-for_target install -y --download-only --no-install-recommends "$@"
+whole= alone=
+for package; do
+	case $package in */alone) alone="$alone ${package%/alone}" ;; *) whole="$whole $package" ;; esac
+done
+for_target install -y --download-only --no-install-recommends $whole
+[ -z "$alone" ] || (cd /debs && for_target -o APT::Sandbox::User=root download $alone)
 for deb in /debs/*.deb; do
 	dpkg-deb --extract "$deb" "$root"
 	# Vulnerability scanners and syft read the packages' versions here.

@@ -35,6 +35,31 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- end }}
 {{- end }}
 
+{{- if include "sallyport.segment.port" . }}
+{{- range $arg := $args }}
+{{- if and (hasPrefix "--segment-port=" $arg) (ne $arg (print "--segment-port=" (include "sallyport.segment.port" $))) }}
+{{- fail (printf "gateway.segmentPort: %s cannot change while gateways run: gateways with different values cannot relay to each other. Stop all first: %s" (trimPrefix "--segment-port=" $arg) $stop) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- $was := dict }}
+{{- range $arg := $args }}
+{{- if hasPrefix "--vip=" $arg }}
+{{- range trimPrefix "--vip=" $arg | splitList "," | first | splitList "@" | first | include "sallyport.address.expand" | splitList " " }}
+{{- $_ := set $was (include "sallyport.address.split" .) (regexMatch ",(routed|cloud)(,|$)" $arg) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- range $vip := .Values.gateway.vips }}
+{{- range splitList "," $vip | first | splitList "@" | first | include "sallyport.address.expand" | splitList " " }}
+{{- $key := include "sallyport.address.split" . }}
+{{- if and (hasKey $was $key) (ne (get $was $key) (regexMatch ",(routed|cloud)(,|$)" $vip)) }}
+{{- fail (printf "gateway.vips: %s cannot change between ARP and routed while gateways run: old and new gateways would expect it on different interfaces. Stop all first: %s" . $stop) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- $old := "" }}
 {{- range $pod.volumes }}
 {{- if eq .name "gossip" }}

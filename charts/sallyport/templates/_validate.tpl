@@ -14,6 +14,9 @@
 {{- fail (printf "names.zone: %d is gateway.conntrackZone too, and on one host each needs a zone of its own" (int $v.names.zone)) }}
 {{- end }}
 {{- $ports := dict }}
+{{- with include "sallyport.segment.port" . }}
+{{- $_ := set $ports . "gateway.segmentPort" }}
+{{- end }}
 {{- range $name, $port := dict "gateway.httpPort" $v.gateway.httpPort "agent.httpPort" $v.agent.httpPort "gossip.port" $v.gossip.port "replication.port" $v.replication.port "names.port" $v.names.port "allowlist.port" $v.allowlist.port "tunnel.port" $v.tunnel.port }}
 {{- $key := int $port | toString }}
 {{- with get $ports $key }}
@@ -27,7 +30,7 @@
 {{- if regexMatch "^[^@,]*-.*,via=" $vip }}
 {{- fail (printf "gateway.vips: %s: a range cannot have via=, because each VIP needs its own inside address: list the VIPs one by one" $vip) }}
 {{- end }}
-{{- range $part := splitList "," $vip }}
+{{- range $part := regexReplaceAll ",(routed|cloud|zone=|anchor=)[^,]*" $vip "" | splitList "," }}
 {{- range $address := splitList "@" (regexReplaceAll "^(via|gateway)=" $part "") | first | include "sallyport.address.expand" | splitList " " }}
 {{- if regexMatch "^((0|127|22[4-9]|2[3-5][0-9]|169\\.254)\\.|[fF][eE][89abAB][0-9a-fA-F]:|[fF][fF][0-9a-fA-F]{2}:|[0:]*:[01]?$)" $address }}
 {{- fail (printf "gateway.vips: %s is not a usable host address: give a unicast address on the gateways' layer 2 network" $address) }}
@@ -42,6 +45,8 @@
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- include "sallyport.validate.routed" . }}
 
 {{- /* The mask's highest value is for replies, and 0 is no mark. */}}
 {{- $room := sub (int64 $v.kernel.markMask | printf "0b%b" | trimAll "0" | printf "0%s" | int64) 1 }}

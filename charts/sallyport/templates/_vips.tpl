@@ -1,12 +1,18 @@
 {{/* An address as "PREFIX NUMBER", where NUMBER is its last 32 bits. PREFIX is "-" for IPv4, and the first six groups for IPv6. */}}
 {{- define "sallyport.address.split" -}}
-{{- if contains ":" . }}
-{{- $halves := splitList "::" . }}
+{{- include "sallyport.address.parse" (list "gateway.vips" .) }}
+{{- end }}
+
+{{/* The same for an address of any value. Called with the value's name and the address. */}}
+{{- define "sallyport.address.parse" -}}
+{{- $address := last . }}
+{{- if contains ":" $address }}
+{{- $halves := splitList "::" $address }}
 {{- $head := splitList ":" (first $halves) | compact }}
 {{- $tail := splitList ":" (rest $halves | join ":") | compact }}
 {{- $missing := sub 8 (add (len $head) (len $tail)) | int }}
-{{- if or (gt (len $halves) 2) (lt $missing 0) (ne (gt $missing 0) (eq (len $halves) 2)) (regexMatch "[^:]{5}|:::|^:[^:]|[^:]:$" .) }}
-{{- fail (printf "gateway.vips: %s is not an IPv6 address: give one as in 2001:db8::10 or 2001:db8::10@eth0" .) }}
+{{- if or (gt (len $halves) 2) (lt $missing 0) (ne (gt $missing 0) (eq (len $halves) 2)) (regexMatch "[^:]{5}|:::|^:[^:]|[^:]:$" $address) }}
+{{- fail (printf "%s: %s is not an IPv6 address: give one as in 2001:db8::10" (first $) $address) }}
 {{- end }}
 {{- $groups := list }}
 {{- range concat $head (repeat $missing "0 " | splitList " " | compact) $tail }}
@@ -15,9 +21,9 @@
 {{- range slice $groups 0 6 }}{{ printf "%x:" . }}{{ end }} {{ add (mul (index $groups 6) 65536) (index $groups 7) }}
 {{- else }}
 {{- $number := 0 }}
-{{- range $byte := splitList "." . }}
+{{- range $byte := splitList "." $address }}
 {{- if gt (atoi $byte) 255 }}
-{{- fail (printf "gateway.vips: %s is not an IPv4 address: give one as in 192.0.2.10 or 192.0.2.10@eth0" $) }}
+{{- fail (printf "%s: %s is not an IPv4 address: give one as in 192.0.2.10" (first $) $address) }}
 {{- end }}
 {{- $number = add (mul $number 256) (atoi $byte) }}
 {{- end }}

@@ -41,7 +41,7 @@ spec:
           args:
             - agent
             {{- range .Values.gateway.vips }}
-            {{- if contains ",via=" . }}
+            {{- if regexMatch ",(via|zone)=" . }}
             - {{ printf "--vip=%s" . | quote }}
             {{- end }}
             {{- end }}

@@ -37,6 +37,10 @@ spec:
         sallyport.dev/gateways: {{ include "sallyport.fullname" . }}
       annotations:
         kubectl.kubernetes.io/default-container: gateway
+        {{- if include "sallyport.bgp.enabled" . }}
+        # BIRD reads its configuration only when it starts.
+        sallyport.dev/bird-config: {{ include "sallyport.bgp.config" . | sha256sum | quote }}
+        {{- end }}
         {{- with .Values.gateway.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -45,6 +49,10 @@ spec:
       {{- include "sallyport.podSpec" . | nindent 6 }}
       # Time to hand the VIPs over.
       terminationGracePeriodSeconds: {{ add .Values.gateway.handoverSeconds 10 }}
+      {{- if include "sallyport.bgp.enabled" . }}
+      initContainers:
+        {{- include "sallyport.bgp.container" . | nindent 8 }}
+      {{- end }}
       containers:
         - name: gateway
           {{- include "sallyport.image.fields" . | nindent 10 }}
@@ -52,6 +60,9 @@ spec:
             - gateway
             {{- range .Values.gateway.vips }}
             - {{ printf "--vip=%s" . | quote }}
+            {{- end }}
+            {{- with include "sallyport.segment.port" . }}
+            - --segment-port={{ . }}
             {{- end }}
             - --replicas={{ int .Values.gateway.replicas }}
             - --members={{ range $i := until (int .Values.gateway.replicas) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}{{ end }}
@@ -130,6 +141,9 @@ spec:
           secret:
             secretName: {{ include "sallyport.gossipSecret" . }}
             defaultMode: 0400
+        {{- if include "sallyport.bgp.enabled" . }}
+        {{- include "sallyport.bgp.volumes" . | nindent 8 }}
+        {{- end }}
       nodeSelector:
         {{- toYaml .Values.gateway.nodeSelector | nindent 8 }}
       affinity:
@@ -139,6 +153,13 @@ spec:
         {{- $_ := set $anti "requiredDuringSchedulingIgnoredDuringExecution" (append ($anti.requiredDuringSchedulingIgnoredDuringExecution | default list) $apart) }}
         {{- $_ := set $affinity "podAntiAffinity" $anti }}
         {{- toYaml $affinity | nindent 8 }}
+      # A preference: the loss of a zone then leaves a quorum, and a VIP with zone= has a gateway in its zone.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            {{- toYaml $apart.labelSelector | nindent 12 }}
       tolerations:
         {{- toYaml .Values.gateway.tolerations | nindent 8 }}
 ---

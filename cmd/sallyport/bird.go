@@ -1,0 +1,96 @@
+//go:build linux
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport/sallyport/internal/plainfile"
+)
+
+// longestBGPPassword is TCP_MD5SIG_MAXKEYLEN of include/uapi/linux/tcp.h.
+const longestBGPPassword = 80
+
+func birdCommand() *cobra.Command {
+	var config, nodeIP, passwordFile, runDir string
+	cmd := &cobra.Command{
+		Use:   "bird",
+		Short: "Start the BGP speaker BIRD in a gateway's pod",
+		Long: `The Helm chart runs this command when gateway.bgp has peers. It adds the node's router ID
+and the BGP password to a configuration that all gateways share, and then executes "bird".
+The configuration can use the password as the constant BGP_PASSWORD.`,
+		Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			text, err := birdConfig(config, nodeIP, passwordFile)
+			if err != nil {
+				return err
+			}
+			program, err := exec.LookPath("bird")
+			if err != nil {
+				return fmt.Errorf("%w: use Sallyport's image, or install BIRD 2", err)
+			}
+			whole := filepath.Join(runDir, "bird.conf")
+			if err := os.WriteFile(whole, []byte(text), 0o600); err != nil {
+				return fmt.Errorf("--run-dir: %w", err)
+			}
+			return fmt.Errorf("execute %s: %w", program, syscall.Exec(program, []string{"bird", "-f", "-c", whole, "-s", filepath.Join(runDir, "bird.ctl")}, os.Environ()))
+		},
+	}
+	cmd.Flags().StringVar(&config, "config", "", "BIRD configuration without a router ID")
+	cmd.Flags().StringVar(&nodeIP, "node-ip", "", "this node's IP address; the router ID is an IPv4 address itself, or a hash of an IPv6 address")
+	cmd.Flags().StringVar(&passwordFile, "password-file", "", "file with the TCP MD5 password of the BGP sessions")
+	cmd.Flags().StringVar(&runDir, "run-dir", "/run/bird", "directory for the complete configuration and BIRD's control socket")
+	return cmd
+}
+
+// birdConfig returns the shared configuration, preceded by the settings of this node.
+func birdConfig(config, nodeIP, passwordFile string) (string, error) {
+	shared, err := plainfile.Read(config, 1<<20)
+	if err != nil {
+		return "", fmt.Errorf("--config: %w", err)
+	}
+	id, err := parseNodeIP(nodeIP)
+	if err != nil {
+		return "", fmt.Errorf("--node-ip %s: not an IP address", nodeIP)
+	}
+	if !id.Is4() {
+		sum := crc32.ChecksumIEEE(id.AsSlice())
+		id = netip.AddrFrom4([4]byte{10, byte(sum >> 16), byte(sum >> 8), byte(sum)})
+	}
+	text := fmt.Sprintf("router id %s;\n", id)
+	if passwordFile != "" {
+		password, err := readBGPPassword(passwordFile)
+		if err != nil {
+			return "", fmt.Errorf("--password-file: %w", err)
+		}
+		text += `define BGP_PASSWORD = "` + password + "\";\n"
+	}
+	return text + string(shared), nil
+}
+
+// readBGPPassword returns a password that can stand between quotes in BIRD's configuration, which has no escapes.
+// Its errors do not quote the password.
+func readBGPPassword(file string) (string, error) {
+	text, err := plainfile.Read(file, 4<<10)
+	if err != nil {
+		return "", err
+	}
+	password := strings.TrimRight(string(text), "\r\n")
+	switch {
+	case password == "" || len(password) > longestBGPPassword:
+		return "", fmt.Errorf("the password has %d characters: use 1 to %d", len(password), longestBGPPassword)
+	case strings.ContainsFunc(password, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }):
+		return "", errors.New("the password has a character that BIRD cannot read: use printable ASCII without double quotes and backslashes")
+	}
+	return password, nil
+}
