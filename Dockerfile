@@ -27,7 +27,7 @@ RUN /unpack.sh /rootfs "$TARGETARCH" iptables ipset bird2/alone libreadline8/alo
 
 FROM scratch
 COPY --from=tools /rootfs/ /
-COPY --from=programs /sallyport /sallyport-cni /usr/local/bin/
+COPY --from=programs /sallyport /sallyport-cni /sallyport-cloud /usr/local/bin/
 COPY LICENSE /usr/share/doc/sallyport/
 ARG VERSION=devel
 LABEL org.opencontainers.image.title=sallyport \

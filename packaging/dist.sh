@@ -37,7 +37,7 @@ image() {
 	buildah manifest create $list > /dev/null
 	for arch in amd64 arm64; do
 		mkdir -p $work/$arch
-		tar -xzf "dist/sallyport_${VERSION}_linux_$arch.tar.gz" -C $work/$arch sallyport sallyport-cni
+		tar -xzf "dist/sallyport_${VERSION}_linux_$arch.tar.gz" -C $work/$arch sallyport sallyport-cni sallyport-cloud
 		# Without --layers nothing is cached, so that a release has Debian's current packages.
 		build_image $arch --quiet --manifest $list --iidfile $work/$arch.id --timestamp "$SOURCE_DATE_EPOCH" \
 			--build-arg VERSION="$VERSION" --build-context programs=$work/$arch > /dev/null

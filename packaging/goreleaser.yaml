@@ -23,13 +23,17 @@ builds:
     main: ./cmd/sallyport-cni
     binary: sallyport-cni
   - <<: *build
+    id: sallyport-cloud
+    main: ./cmd/sallyport-cloud
+    binary: sallyport-cloud
+  - <<: *build
     id: kubectl-sallyport
     binary: kubectl-sallyport
     goos: [linux, darwin, windows]
 
 archives:
   - id: sallyport
-    ids: [sallyport, sallyport-cni]
+    ids: [sallyport, sallyport-cni, sallyport-cloud]
     builds_info: &file {owner: root, group: root, mtime: "{{ .Env.COMMIT_DATE }}"}
     files:
       - {src: LICENSE, info: *file}
@@ -46,7 +50,7 @@ archives:
       - {goos: windows, formats: [zip]}
 
 nfpms:
-  - ids: [sallyport, sallyport-cni]
+  - ids: [sallyport, sallyport-cni, sallyport-cloud]
     formats: [deb, rpm]
     maintainer: The Sallyport authors
     homepage: https://github.com/sallyport/sallyport

@@ -441,6 +441,40 @@ tests:
           - {labels: '{alertname="SallyportProblem"}', value: 1}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 14m
+  - name: SallyportNotDelivered lasts through the handovers that it causes
+    interval: 15s
+    input_series:
+      - series: 'sallyport_vip_held{vip="v",instance="h"}'
+        values: '1x60'
+      - series: 'sallyport_problems{instance="a",reason="NotDelivered"}'
+        values: '1 stale _ _ 1 stale _ _ 1 stale'
+      - series: 'sallyport_problems{instance="b",reason="NotDelivered"}'
+        values: '_ _ 1 stale _ _ 1 stale'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 119s
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 120s
+        exp_samples:
+          - {labels: '{alertname="SallyportNotDelivered"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 195s
+  - name: SallyportMoverFails
+    interval: 15s
+    input_series:
+      - series: 'sallyport_vip_held{vip="v",instance="h"}'
+        values: '1x60'
+      - series: 'sallyport_problems{instance="a",reason="MoverFails"}'
+        values: '1x10 stale'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 119s
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 120s
+        exp_samples:
+          - {labels: '{alertname="SallyportMoverFails"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 165s
   - name: SallyportCallbacksFail
     interval: 15s
     input_series:

@@ -21,6 +21,7 @@ var others = map[string][]string{
 	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --dry-run --field-selector --for --force --force-confold --from-file --from-literal --help --ignore-daemonsets --image
 		--archive --manifest --match-set --no-hooks --now --permanent --profile --proxy --reload --reset-then-reuse-values --reuse-values --service-node-port-range
 		--tag --take-ownership --type --all --zone`),
+	"value": {"cloud.example"}, // a hostname
 	"field": strings.Fields(`spec.egressIPs spec.egressNodeSelector spec.podCIDRs status.hostIPs status.items[].node`),
 }
 
@@ -40,8 +41,9 @@ func pages(t *testing.T) map[string]string {
 	return all
 }
 
-// ours is a page without what its tables say of other products.
+// ours is a page without what its tables say of other products, and without the calls of clouds' CLIs.
 func ours(text string) string {
+	text = regexp.MustCompile(`(?m)(^ *|\()(aws|eksctl|hcloud) (.*\\\n)*.*`).ReplaceAllString(text, "")
 	return regexp.MustCompile(`(?s)\| [\w ]+ \| Sallyport \|\n.*?\n\n`).ReplaceAllStringFunc(text, func(table string) string {
 		return regexp.MustCompile(`(?m)^\|.*?\|`).ReplaceAllString(table, "|")
 	})

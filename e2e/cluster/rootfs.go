@@ -16,8 +16,10 @@ func SallyportImage(ctx context.Context, dir, binary string, progress io.Writer)
 	if err := os.Mkdir(programs, 0o755); err != nil {
 		return "", fmt.Errorf("make the image under test: %w", err)
 	}
-	if err := goBuild(ctx, modulePath+"/cmd/sallyport-cni", programs); err != nil {
-		return "", err
+	for _, name := range []string{"sallyport-cni", "sallyport-cloud"} {
+		if err := goBuild(ctx, modulePath+"/cmd/"+name, programs); err != nil {
+			return "", err
+		}
 	}
 	if binary == "" {
 		if err := goBuild(ctx, modulePath+"/cmd/sallyport", programs); err != nil {

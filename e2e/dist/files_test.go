@@ -60,7 +60,7 @@ func TestTheArchivesRun(t *testing.T) {
 	for _, arch := range architectures {
 		name := "sallyport_VERSION_linux_" + arch + ".tar.gz"
 		dir := current.unpack(t, name)
-		for _, program := range []string{"sallyport", "sallyport-cni"} {
+		for _, program := range []string{"sallyport", "sallyport-cni", "sallyport-cloud"} {
 			f, err := elf.Open(filepath.Join(dir, program))
 			must(t, err)
 			if f.Section(".interp") != nil {

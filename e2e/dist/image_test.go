@@ -82,7 +82,7 @@ func TestTheDockerfileCompilesTheProgramsOfTheRelease(t *testing.T) {
 		buildah rm "$container" > /dev/null
 		buildah rmi localhost/sallyport-whole localhost/sallyport-golang > /dev/null`, current.dir(t), current.version, built))
 	released := current.unpack(t, nativeArchive)
-	for _, program := range []string{"sallyport", "sallyport-cni"} {
+	for _, program := range []string{"sallyport", "sallyport-cni", "sallyport-cloud"} {
 		if !bytes.Equal(read(t, built, program), read(t, released, program)) {
 			t.Errorf("the Dockerfile and the release have different builds of %s", program)
 		}

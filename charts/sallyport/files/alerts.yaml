@@ -149,6 +149,22 @@ groups:
           summary: 'Selected pods run on nodes without a Sallyport agent'
           description: 'These pods use the node''s IP instead of the VIP. The status of the routes and kubectl sallyport status list the nodes.'
           runbook_url: https://github.com/sallyport/sallyport/blob/main/docs/operations.md#sallyportnoagent
+      - alert: SallyportNotDelivered
+        expr: max(max_over_time(sallyport_problems{reason="NotDelivered"}[1m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The cloud does not deliver a VIP to its holder'
+          description: 'The traffic takes a detour through another gateway, or is lost. kubectl sallyport status shows the VIP and the mover''s error.'
+          runbook_url: https://github.com/sallyport/sallyport/blob/main/docs/operations.md#sallyportnotdelivered
+      - alert: SallyportMoverFails
+        expr: sallyport_problems{reason="MoverFails"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot move a VIP in the cloud'
+          description: 'A failover to this gateway would not move the address. kubectl sallyport status shows the mover''s error.'
+          runbook_url: https://github.com/sallyport/sallyport/blob/main/docs/operations.md#sallyportmoverfails
       - alert: SallyportCallbacksFail
         expr: max by (reason) (sallyport_problems{reason=~"NoReadyPod|PortTaken|Unreached"}) > 0
         for: 5m

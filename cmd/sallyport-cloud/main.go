@@ -1,0 +1,139 @@
+// Command sallyport-cloud is the mover for AWS and Hetzner Cloud. It is a program of its own, so that sallyport links no
+// cloud SDK.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/aws"
+	"github.com/sallyport/sallyport/vip/hetzner"
+)
+
+// release is set by the linker.
+var release = "devel"
+
+// timeout is shorter than the gateway's, so that the error says which request hung.
+const timeout = 18 * time.Second
+
+const usage = `Usage: sallyport-cloud aws|hetzner [FLAGS] check|move
+
+Has a cloud deliver a VIP to this host. A gateway runs it if started with
+--mover 'sallyport-cloud PROVIDER'. Cloud support is experimental.
+
+  check   changes nothing. Exits with 0 if the cloud delivers the VIP here, and 3 if not.
+  move    asks the cloud to deliver the VIP here. Exits with 0 once the cloud has accepted.
+
+Both exit with 78 if this host's packets could leave with another address, and 1 after other errors.
+
+Environment:
+  VIP             the Elastic IP or Floating IP
+  VIP_SOURCE      aws: the anchor, a private address of this host
+  VIP_INTERFACE   aws: the interface that has the anchor
+  VIP_NODE        hetzner: the name of this server
+  AWS_REGION and the other variables of the AWS SDK, or HCLOUD_TOKEN
+
+Flags:
+`
+
+// provider is a cloud's view of one VIP and this host.
+type provider interface {
+	Here() bool
+	Move(ctx context.Context) error
+	CheckPermission(ctx context.Context) error
+	CheckFirewall(ctx context.Context) error
+}
+
+var errElsewhere = errors.New("the cloud delivers the VIP to another host, or to none")
+
+func main() {
+	err := run(os.Args[1:], os.Stdout)
+	if err == nil {
+		return
+	}
+	fmt.Fprintln(os.Stderr, plain.Brief(err.Error(), 2000))
+	if errors.Is(err, errElsewhere) {
+		os.Exit(vip.ExitElsewhere)
+	}
+	if _, is := errors.AsType[vip.UnsafeError](err); is {
+		os.Exit(vip.ExitUnsafe)
+	}
+	os.Exit(1)
+}
+
+func run(args []string, out io.Writer) error {
+	flags := pflag.NewFlagSet("sallyport-cloud", pflag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	server := flags.String("server", "", "hetzner: the name of this server, if it differs from VIP_NODE")
+	resolvConf := flags.String("resolv-conf", "", "file whose DNS servers resolve the API's hostname, instead of those in /etc/resolv.conf")
+	anyFirewall := flags.Bool("skip-firewall-check", false, "pass the check although the cloud's firewall drops partners' packets after a failover")
+	version := flags.Bool("version", false, "print the version")
+	switch err := flags.Parse(args); {
+	case errors.Is(err, pflag.ErrHelp):
+		fmt.Fprint(out, usage, flags.FlagUsages())
+		return nil
+	case err != nil:
+		return fmt.Errorf("%w: see sallyport-cloud --help", err)
+	case *version:
+		fmt.Fprintln(out, "sallyport-cloud", release)
+		return nil
+	}
+	cloud, verb := flags.Arg(0), vip.Verb(flags.Arg(1))
+	if flags.NArg() != 2 || cloud != "aws" && cloud != "hetzner" || verb != vip.Check && verb != vip.Move {
+		return fmt.Errorf("arguments %q: give aws or hetzner, and then check or move: see sallyport-cloud --help", flags.Args())
+	}
+	v, err := fromEnvironment()
+	if err == nil && *resolvConf != "" {
+		err = useServersOf(*resolvConf)
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	var p provider
+	switch name := cmp.Or(*server, os.Getenv("VIP_NODE")); {
+	case cloud == "aws":
+		p, err = aws.Open(ctx, v)
+	case name == "":
+		err = errors.New("VIP_NODE is not set: set it to the name of this server")
+	default:
+		p, err = hetzner.Open(ctx, v, name)
+	}
+	if err != nil || p.Here() { // a repeated move may be billed
+		return err
+	}
+	if verb == vip.Move {
+		return p.Move(ctx)
+	}
+	// Only a host that lacks the address tests its readiness for a failover. On the holder, such a finding would hide
+	// that the cloud delivers there.
+	if err = p.CheckPermission(ctx); err == nil && !*anyFirewall {
+		err = p.CheckFirewall(ctx)
+	}
+	return cmp.Or(err, errElsewhere)
+}
+
+func fromEnvironment() (v vip.VIP, err error) {
+	if v.Addr, err = netip.ParseAddr(os.Getenv("VIP")); err != nil {
+		return v, fmt.Errorf("VIP=%q: set it to an IP address", os.Getenv("VIP"))
+	}
+	source, err := netip.ParseAddr(cmp.Or(os.Getenv("VIP_SOURCE"), v.Addr.String()))
+	if err != nil {
+		return v, fmt.Errorf("VIP_SOURCE=%q: set it to the anchor's IP address", os.Getenv("VIP_SOURCE"))
+	}
+	if v.Uplink = os.Getenv("VIP_INTERFACE"); source != v.Addr {
+		v.Anchor = source
+	}
+	return v, nil
+}

@@ -1,0 +1,9 @@
+# Helm values for an Elastic IP on AWS (experimental).
+gateway:
+  vips: ["198.51.100.10,anchor=10.1.255.0/24"]
+  nodeSelector:
+    egress-gateway: "true"
+cloud:
+  provider: aws
+  env:
+    AWS_REGION: eu-central-1

@@ -1,0 +1,74 @@
+//go:build linux
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/sallyport/sallyport/internal/netns"
+)
+
+func TestTheExampleFollowsTheContract(t *testing.T) {
+	netns.Test(t)
+	const vip, anchor = "198.51.100.10", "10.19.0.5"
+	at, pending := "null", ""
+	api := http.NewServeMux()
+	api.HandleFunc("GET /v2/droplets", func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"droplets":[%s]}`, map[string]string{"n1": `{"id":1}`, "n2": `{"id":2}`, "twin": `{"id":3},{"id":4}`}[r.FormValue("name")])
+	})
+	api.HandleFunc("GET /v2/reserved_ips/"+vip, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"reserved_ip":{"droplet":%s}}`, at) })
+	api.HandleFunc("POST /v2/reserved_ips/"+vip+"/actions", func(w http.ResponseWriter, r *http.Request) {
+		var action map[string]any
+		if json.NewDecoder(r.Body).Decode(&action); pending != "" || action["type"] != "assign" {
+			http.Error(w, `{"message":"pending event"}`, http.StatusUnprocessableEntity)
+			return
+		}
+		pending = fmt.Sprintf(`{"id":%v}`, action["droplet_id"])
+		w.WriteHeader(http.StatusCreated)
+		fmt.Fprint(w, `{"action":{"status":"in-progress"}}`)
+	})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer made-up" {
+			http.Error(w, `{"message":"Unable to authenticate you"}`, http.StatusUnauthorized)
+			return
+		}
+		api.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	expect := func(verb, source, node, token string, want int, says string) {
+		t.Helper()
+		cmd := exec.Command(os.Args[0], verb)
+		cmd.Env = []string{"BE_THE_MOVER=1", "DIGITALOCEAN_ENDPOINT=" + server.URL, "DIGITALOCEAN_TOKEN=" + token, "VIP=" + vip, "VIP_SOURCE=" + source, "VIP_NODE=" + node}
+		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want || !strings.Contains(string(out), says) {
+			t.Errorf("%s on %s: exit status %d, %q; want %d, %q", verb, node, cmd.ProcessState.ExitCode(), out, want, says)
+		}
+	}
+	expect("check", anchor, "n1", "made-up", 3, "")
+	expect("move", anchor, "n1", "made-up", 0, "")
+	expect("move", anchor, "n2", "made-up", 1, "pending event")
+	at, pending = pending, ""
+	expect("check", anchor, "n1", "made-up", 0, "")
+	expect("move", anchor, "n1", "made-up", 0, "")
+	expect("check", anchor, "n2", "made-up", 3, "")
+	expect("check", anchor, "n1", "wrong", 1, "401")
+	expect("move", anchor, "twin", "made-up", 1, "2 Droplets")
+	expect("move", vip, "n2", "made-up", 78, "anchor=")
+	expect("detach", anchor, "n1", "made-up", 1, "check or move")
+	if pending != "" {
+		t.Errorf("an assignment to %s was started", pending)
+	}
+}
+
+func TestMain(m *testing.M) {
+	if os.Getenv("BE_THE_MOVER") != "" {
+		main()
+	}
+	os.Exit(m.Run())
+}

@@ -1,0 +1,113 @@
+// Package aws moves an Elastic IP to the anchor of this host.
+package aws
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/sallyport/sallyport/vip"
+)
+
+// Mover is one run of the mover: it knows the state of the cloud as of Open.
+type Mover struct {
+	api     *api
+	vip     vip.VIP
+	eni     networkInterface
+	address address
+}
+
+// address is an Elastic IP.
+type address struct {
+	Allocation string `xml:"allocationId"`
+	Interface  string `xml:"networkInterfaceId"`
+	Private    string `xml:"privateIpAddress"`
+}
+
+// Open looks up the VIP and its anchor. Its error is a vip.UnsafeError if the anchor has another path to the internet.
+func Open(ctx context.Context, v vip.VIP) (*Mover, error) {
+	if !v.Addr.Is4() {
+		return nil, fmt.Errorf("%s is an IPv6 address, and Elastic IPs are IPv4 only: remove it from the VIPs", v.Addr)
+	}
+	if !v.Anchor.IsValid() {
+		return nil, fmt.Errorf("%s has no anchor, and AWS maps an Elastic IP to a private address: add anchor=CIDR to the VIP", v.Addr)
+	}
+	link, err := net.InterfaceByName(v.Uplink)
+	if err != nil {
+		return nil, fmt.Errorf("VIP_INTERFACE %s: %w", v.Uplink, err)
+	}
+	m := &Mover{vip: v}
+	if m.api, err = openAPI(ctx); err != nil {
+		return nil, err
+	}
+	if err := m.findInterface(ctx, link.HardwareAddr); err != nil {
+		return nil, err
+	}
+	if err := m.eni.checkAnchor(v); err != nil {
+		return nil, err
+	}
+	if err := m.checkRoutes(ctx); err != nil {
+		return nil, err
+	}
+	return m, m.findAddress(ctx)
+}
+
+// findInterface also compares the MAC address, because VPCs of one account may have the same CIDR.
+func (m *Mover) findInterface(ctx context.Context, mac net.HardwareAddr) error {
+	var found struct {
+		Items []networkInterface `xml:"networkInterfaceSet>item"`
+	}
+	if err := m.api.call(ctx, "DescribeNetworkInterfaces", &found, "Filter.1.Name", "addresses.private-ip-address", "Filter.1.Value.1", m.vip.Anchor.String()); err != nil {
+		return err
+	}
+	for _, eni := range found.Items {
+		if strings.EqualFold(eni.MAC, mac.String()) {
+			m.eni = eni
+			return nil
+		}
+	}
+	return fmt.Errorf("no network interface in %s has the anchor %s and the MAC address %s of %s: assign the anchor to that interface in EC2, or correct AWS_REGION",
+		m.api.region, m.vip.Anchor, mac, m.vip.Uplink)
+}
+
+func (m *Mover) findAddress(ctx context.Context) error {
+	var found struct {
+		Items []address `xml:"addressesSet>item"`
+	}
+	err := m.api.call(ctx, "DescribeAddresses", &found, "Filter.1.Name", "public-ip", "Filter.1.Value.1", m.vip.Addr.String())
+	if err != nil {
+		return err
+	}
+	if len(found.Items) != 1 {
+		return fmt.Errorf("%s is not an Elastic IP of this account in %s: correct the VIP or AWS_REGION", m.vip.Addr, m.api.region)
+	}
+	m.address = found.Items[0]
+	return nil
+}
+
+// Here reports whether the Elastic IP is associated with the anchor.
+func (m *Mover) Here() bool {
+	return m.address.Interface == m.eni.ID && m.address.Private == m.vip.Anchor.String()
+}
+
+// Move associates the Elastic IP with the anchor, wherever it is.
+func (m *Mover) Move(ctx context.Context) error { return m.associate(ctx) }
+
+// CheckPermission returns an error if Move would be denied.
+func (m *Mover) CheckPermission(ctx context.Context) error {
+	switch err := m.associate(ctx, "DryRun", "true"); {
+	case refused(err, "DryRunOperation"):
+		return nil
+	case err == nil:
+		return errors.New("ec2:AssociateAddress: the endpoint ignored DryRun: check that it is EC2")
+	default:
+		return err
+	}
+}
+
+func (m *Mover) associate(ctx context.Context, more ...string) error {
+	return m.api.call(ctx, "AssociateAddress", &struct{}{}, append(more,
+		"AllocationId", m.address.Allocation, "NetworkInterfaceId", m.eni.ID, "PrivateIpAddress", m.vip.Anchor.String(), "AllowReassociation", "true")...)
+}

@@ -1,0 +1,142 @@
+package aws
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/sallyport/sallyport/vip"
+)
+
+type networkInterface struct {
+	ID          string   `xml:"networkInterfaceId"`
+	MAC         string   `xml:"macAddress"`
+	Subnet      string   `xml:"subnetId"`
+	VPC         string   `xml:"vpcId"`
+	Description string   `xml:"description"`
+	DeviceIndex string   `xml:"attachment>deviceIndex"`
+	Card        string   `xml:"attachment>networkCardIndex"`
+	Primary     string   `xml:"privateIpAddress"`
+	Public      string   `xml:"association>publicIp"` // of the primary address
+	Groups      []string `xml:"groupSet>item>groupId"`
+	Addresses   []struct {
+		Private string `xml:"privateIpAddress"`
+		Public  string `xml:"association>publicIp"`
+	} `xml:"privateIpAddressesSet>item"`
+	Tags []struct {
+		Key   string `xml:"key"`
+		Value string `xml:"value"`
+	} `xml:"tagSet>item"`
+}
+
+// The tags by which the Amazon VPC CNI marks its interfaces, and is told to ignore one.
+const cniTag, unmanagedTag = "node.k8s.amazonaws.com/instance_id", "node.k8s.amazonaws.com/no_manage"
+
+// checkAnchor returns an error if anything but the gateway uses the anchor.
+func (n networkInterface) checkAnchor(v vip.VIP) error {
+	anchor, public := v.Anchor.String(), ""
+	if n.Primary == anchor {
+		public = n.Public
+	}
+	for _, a := range n.Addresses {
+		if a.Private == anchor {
+			public = cmp.Or(a.Public, public)
+		}
+	}
+	tags := map[string]string{}
+	for _, t := range n.Tags {
+		tags[t.Key] = t.Value
+	}
+	switch {
+	case n.Primary == anchor && n.DeviceIndex == "0" && cmp.Or(n.Card, "0") == "0":
+		return vip.Unsafef("the anchor %s is the instance's primary address, so all of the node's traffic would use the VIP: attach a second network interface for the anchor", anchor)
+	case public != "" && public != v.Addr.String():
+		return vip.Unsafef("the anchor %s has the public address %s, which partners would see: disassociate that address from %s", anchor, public, n.ID)
+	case (tags[cniTag] != "" || strings.HasPrefix(n.Description, "aws-K8S-")) && tags[unmanagedTag] != "true":
+		return vip.Unsafef("the VPC CNI manages %s, and gives its addresses to pods: put the anchor on an interface with the tag %s=true", n.ID, unmanagedTag)
+	}
+	return nil
+}
+
+type routeTable struct {
+	ID           string `xml:"routeTableId"`
+	Associations []struct {
+		Subnet string `xml:"subnetId"`
+		Main   bool   `xml:"main"`
+	} `xml:"associationSet>item"`
+	Routes []struct {
+		CIDR       string `xml:"destinationCidrBlock"`
+		CIDR6      string `xml:"destinationIpv6CidrBlock"`
+		PrefixList string `xml:"destinationPrefixListId"`
+		Gateway    string `xml:"gatewayId"`
+		NAT        string `xml:"natGatewayId"`
+	} `xml:"routeSet>item"`
+}
+
+// checkRoutes returns an error unless the anchor's subnet is public. An internet gateway drops the packets of an anchor
+// without a public address, but a NAT gateway would send them with its own.
+func (m *Mover) checkRoutes(ctx context.Context) error {
+	var found struct {
+		Items []routeTable `xml:"routeTableSet>item"`
+	}
+	if err := m.api.call(ctx, "DescribeRouteTables", &found, "Filter.1.Name", "vpc-id", "Filter.1.Value.1", m.eni.VPC); err != nil {
+		return err
+	}
+	var own, main *routeTable
+	for i, t := range found.Items {
+		for _, a := range t.Associations {
+			if a.Subnet == m.eni.Subnet {
+				own = &found.Items[i]
+			} else if a.Main {
+				main = &found.Items[i]
+			}
+		}
+	}
+	table := cmp.Or(own, main)
+	if table == nil {
+		return fmt.Errorf("%s has no route table that these credentials can see: allow ec2:DescribeRouteTables for all of %s", m.eni.Subnet, m.eni.VPC)
+	}
+	public := false
+	for _, r := range table.Routes {
+		if r.NAT != "" && r.CIDR6 == "" {
+			return vip.Unsafef("%s of the anchor's subnet %s sends %s to %s, whose address partners would see: put the anchor into a subnet without a route to a NAT gateway",
+				table.ID, m.eni.Subnet, cmp.Or(r.CIDR, r.PrefixList), r.NAT)
+		}
+		public = public || r.CIDR == "0.0.0.0/0" && strings.HasPrefix(r.Gateway, "igw-")
+	}
+	if !public {
+		return vip.Unsafef("%s of the anchor's subnet %s does not send 0.0.0.0/0 to an internet gateway: add that route, or put the anchor into a public subnet", table.ID, m.eni.Subnet)
+	}
+	return nil
+}
+
+// CheckFirewall returns an error if no rule of the anchor's security groups could allow a partner's packets for a
+// connection that began on another gateway.
+func (m *Mover) CheckFirewall(ctx context.Context) error {
+	var found struct {
+		Rules []struct {
+			Protocol    string   `xml:"ipProtocol"`
+			From        int      `xml:"fromPort"`
+			To          int      `xml:"toPort"`
+			CIDRs       []string `xml:"ipRanges>item>cidrIp"`
+			PrefixLists []string `xml:"prefixListIds>item>prefixListId"`
+		} `xml:"securityGroupInfo>item>ipPermissions>item"`
+	}
+	var ids []string
+	for i, id := range m.eni.Groups {
+		ids = append(ids, fmt.Sprint("GroupId.", i+1), id)
+	}
+	if err := m.api.call(ctx, "DescribeSecurityGroups", &found, ids...); err != nil {
+		return err
+	}
+	for _, r := range found.Rules {
+		if r.Protocol == "-1" {
+			r.Protocol, r.From, r.To = "tcp", 0, 65535
+		}
+		if (r.Protocol == "tcp" || r.Protocol == "6") && vip.CoversSourcePorts(r.From, r.To) && (len(r.PrefixLists) > 0 || vip.HasPublic(m.vip.Addr, r.CIDRs)) {
+			return nil
+		}
+	}
+	return vip.StrandsConnections(fmt.Sprintf("the security groups of %s (%s)", m.eni.ID, strings.Join(m.eni.Groups, ", ")))
+}

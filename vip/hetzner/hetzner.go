@@ -1,0 +1,149 @@
+// Package hetzner assigns a Floating IP of Hetzner Cloud to this server.
+package hetzner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hetznercloud/hcloud-go/v2/hcloud"
+
+	"github.com/sallyport/sallyport/vip"
+)
+
+// perPage is the largest page that the API returns.
+const perPage = 50
+
+// Mover is one run of the mover: it knows the state of the cloud as of Open.
+type Mover struct {
+	api     *hcloud.Client
+	vip     vip.VIP
+	server  *hcloud.Server
+	address *hcloud.FloatingIP
+}
+
+// Open looks up the VIP and the server of the given name.
+func Open(ctx context.Context, v vip.VIP, server string) (*Mover, error) {
+	token := strings.TrimSpace(os.Getenv("HCLOUD_TOKEN"))
+	if token == "" {
+		return nil, errors.New("HCLOUD_TOKEN is not set: set it to an API token of the project with read and write permission")
+	}
+	if v.Anchor.IsValid() {
+		return nil, vip.Unsafef("%s has the anchor %s, but Hetzner routes a Floating IP without NAT: remove anchor= from the VIP", v.Addr, v.Anchor)
+	}
+	m := &Mover{vip: v, api: hcloud.NewClient(
+		hcloud.WithToken(token), hcloud.WithEndpoint(cmp.Or(os.Getenv("HCLOUD_ENDPOINT"), hcloud.Endpoint)), hcloud.WithApplication("sallyport", ""),
+		hcloud.WithRetryOpts(hcloud.RetryOpts{MaxRetries: 0}), // the gateway decides when to retry
+	)}
+	var err error
+	if m.server, _, err = m.api.Server.GetByName(ctx, server); err != nil {
+		return nil, explain("find the server "+server, err)
+	}
+	if m.server == nil {
+		return nil, fmt.Errorf("the project has no server named %s: give the server and the node the same name, or use the token of the server's project", server)
+	}
+	all, err := m.api.FloatingIP.AllWithOpts(ctx, hcloud.FloatingIPListOpts{ListOpts: hcloud.ListOpts{PerPage: perPage}})
+	if err != nil {
+		return nil, explain("list the Floating IPs", err)
+	}
+	addr := v.Addr.AsSlice()
+	i := slices.IndexFunc(all, func(f *hcloud.FloatingIP) bool {
+		return f.IP.Equal(addr) || f.Network != nil && f.Network.Contains(addr)
+	})
+	if i < 0 {
+		return nil, fmt.Errorf("the project has no Floating IP %s: correct the VIP, or use the token of the address's project", v.Addr)
+	}
+	if m.address = all[i]; m.address.Blocked {
+		return nil, fmt.Errorf("the Floating IP %s is blocked: contact Hetzner's support", v.Addr)
+	}
+	return m, nil
+}
+
+// Here reports whether the Floating IP is assigned to this server.
+func (m *Mover) Here() bool { return m.address.Server != nil && m.address.Server.ID == m.server.ID }
+
+// Move starts the action that assigns the Floating IP to this server. It does not wait: a later check shows the result.
+func (m *Mover) Move(ctx context.Context) error {
+	action, _, err := m.api.FloatingIP.Assign(ctx, m.address, m.server)
+	if err == nil && action != nil {
+		err = action.Error()
+	}
+	return explain("assign the Floating IP", err)
+}
+
+// CheckPermission returns an error if Move would be denied. The API has no dry run and does not describe a token, so
+// this sends an update without any field.
+func (m *Mover) CheckPermission(ctx context.Context) error {
+	if home, at := m.address.HomeLocation, m.server.Location; home != nil && at != nil && home.NetworkZone != at.NetworkZone {
+		return fmt.Errorf("the Floating IP is in the network zone %s, and the server %s in %s: run the gateways in the address's zone", home.NetworkZone, m.server.Name, at.NetworkZone)
+	}
+	_, _, err := m.api.FloatingIP.Update(ctx, m.address, hcloud.FloatingIPUpdateOpts{})
+	if hcloud.IsError(err, hcloud.ErrorCodeLocked, hcloud.ErrorCodeConflict) { // the token was accepted
+		return nil
+	}
+	return explain("test the token's write permission", err)
+}
+
+// CheckFirewall returns an error if the server has firewalls, and none of their rules could allow a partner's packets
+// for a connection that began on another gateway.
+func (m *Mover) CheckFirewall(ctx context.Context) error {
+	applied := m.server.PublicNet.Firewalls
+	if len(applied) == 0 {
+		return nil
+	}
+	all, err := m.api.Firewall.AllWithOpts(ctx, hcloud.FirewallListOpts{ListOpts: hcloud.ListOpts{PerPage: perPage}})
+	if err != nil {
+		return explain("list the firewalls", err)
+	}
+	var names []string
+	for _, f := range all {
+		if !slices.ContainsFunc(applied, func(s *hcloud.ServerFirewallStatus) bool { return s.Firewall.ID == f.ID }) {
+			continue
+		}
+		if slices.ContainsFunc(f.Rules, m.allowsPartners) {
+			return nil
+		}
+		names = append(names, f.Name)
+	}
+	return vip.StrandsConnections(fmt.Sprintf("the firewalls of the server %s (%s)", m.server.Name, strings.Join(names, ", ")))
+}
+
+func (m *Mover) allowsPartners(r hcloud.FirewallRule) bool {
+	if r.Direction != hcloud.FirewallRuleDirectionIn || r.Protocol != hcloud.FirewallRuleProtocolTCP {
+		return false
+	}
+	first, last := 1, 65535
+	if r.Port != nil && *r.Port != "any" {
+		from, to, _ := strings.Cut(*r.Port, "-")
+		first, _ = strconv.Atoi(from)
+		last, _ = strconv.Atoi(to) // 0 for a single port
+	}
+	var cidrs []string
+	for _, source := range r.SourceIPs {
+		cidrs = append(cidrs, source.String())
+	}
+	return vip.CoversSourcePorts(first, last) && vip.HasPublic(m.vip.Addr, cidrs)
+}
+
+// explain adds the fix to the API's errors. It returns nil for nil.
+func explain(doing string, err error) error {
+	fix := ""
+	switch {
+	case err == nil:
+		return nil
+	case hcloud.IsError(err, hcloud.ErrorCodeUnauthorized):
+		fix = ": set HCLOUD_TOKEN to a valid API token"
+	case hcloud.IsError(err, hcloud.ErrorCodeForbidden, "token_readonly"):
+		fix = ": set HCLOUD_TOKEN to a token with read and write permission"
+	case hcloud.IsError(err, hcloud.ErrorCodeRateLimitExceeded):
+		fix = ": all tokens of the project share the limit, so check its other API clients"
+	case hcloud.IsError(err, hcloud.ErrorCodeLocked):
+		fix = ": another action is running on the address or the server"
+	}
+	return fmt.Errorf("%s: %w%s", doing, err, fix)
+}
