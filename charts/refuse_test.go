@@ -76,6 +76,8 @@ func TestRefusals(t *testing.T) {
 		{"even replicas", []string{"--set", "gateway.replicas=2"}, []string{"2 gateways survive no more failures than 1", "gateway.acceptEvenReplicas=true"}},
 		{"no replicas", []string{"--set", "gateway.replicas=0"}, []string{"/gateway/replicas", "minimum"}},
 		{"timing that is none", []string{"--set", "gateway.timing=slow"}, []string{"/gateway/timing", "'fast', 'default', 'wan'"}},
+		{"an unknown cloud", []string{"--set", "cloud.provider=azure,cloud.x=1,cloud.healthPort=-1"}, []string{"/cloud/provider", "'x' not allowed", "minimum"}},
+		{"a health port beyond", []string{"--set", "cloud.healthPort=65536"}, []string{"/cloud/healthPort", "maximum"}},
 		{"gossip on the tunnel's port", []string{"--set", "gossip.port=4793"}, []string{"gossip.port and tunnel.port are both 4793"}},
 		{"two HTTP endpoints on one port", []string{"--set", "agent.httpPort=9871"}, []string{"agent.httpPort and gateway.httpPort are both 9871"}},
 		{"gossip on an HTTP port", []string{"--set", "gossip.port=9872"}, []string{"agent.httpPort and gossip.port are both 9872"}},

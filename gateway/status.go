@@ -96,6 +96,7 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []host.P
 		func() problems { return snat.MaskProblems(r.cfg.SNAT.Tunnel.Marks) },
 		func() problems { return host.Obstacles("gateway", vips) },
 		r.muteProblems,
+		func() problems { return host.LocalRoutes(r.cfg.VIPs) },
 		r.owner.Problems,
 		r.replicaProblems,
 	}

@@ -12,11 +12,11 @@ gateway:
   replicas: 3
   # Allow an even number of gateways. It tolerates no more failures than the next lower odd number
   acceptEvenReplicas: false
-  # The lease, which sets the [failover time](../../docs/sizing.md#failover-timing): `fast` (30 ms), `default` (100 ms) or `wan` (5 s)
+  # The lease, which sets the [failover time](../../docs/sizing.md#failover-timing): `fast` (30 ms), `default` (100 ms), `cloud` (1 s) or `wan` (5 s). With `cloud.provider`, `default` means `cloud`
   timing: default
   # Scheduling priority of the election: `nice`, `realtime` or `auto`. `auto` means realtime with `timing: fast`, and nice otherwise. [Some kernels](../../docs/troubleshooting.md#doctor-priority) deny realtime to pods
   priority: auto
-  # How long a stopping gateway waits for an eligible successor. The pod's termination grace period is 10 s longer
+  # How long a stopping gateway waits for an eligible successor. The pod's termination grace period is 10 s longer, or 40 s with a mover
   handoverSeconds: 5
   # UDP port on which the gateways relay the packets of [routed VIPs](../../docs/routed.md) to each other
   segmentPort: 4794
@@ -74,6 +74,24 @@ gateway:
   podLabels: {}
   # Additional arguments for the gateway, such as `--log-level=debug`
   extraArgs: []
+
+cloud:
+  # The [cloud](../../docs/cloud.md) that delivers the VIPs (experimental): `aws`, `hetzner`, `gcp`, or `command` for your own mover. Empty: none
+  provider: ""
+  # Secret in this namespace whose keys become the mover's environment. Only the gateways get it
+  secret: ""
+  # More variables for the mover, such as `AWS_REGION`. Not for credentials
+  env: {}
+  # Annotations of the gateways' service account, such as `eks.amazonaws.com/role-arn`
+  serviceAccountAnnotations: {}
+  # Let `aws` and `hetzner` accept a [cloud firewall](../../docs/cloud.md#firewalls) that drops partners' packets after a failover
+  skipFirewallCheck: false
+  # With `provider: command`: [your mover](../../docs/cloud.md#your-own-mover) and its arguments, such as `[/mover/run]`
+  command: []
+  # With `provider: command`: an image whose directory `/mover` is copied into the gateways' pods
+  image: ""
+  # TCP port at the VIPs where only the holder answers, for a load balancer's health check. Required for `gcp`. 0 is off
+  healthPort: 0
 
 agent:
   # The agent's HTTP port, for /status, /metrics and the probes

@@ -18,6 +18,7 @@ setting, neither of an installation with a record nor of one without. */}}
     {{- end }}
   {{- end }}
   {{- include "sallyport.fill" (dict "p" $p "path" "" "values" .Values "picked" $p.values "defaults" (.Files.Get "files/defaults.yaml" | fromYaml)) }}
+  {{- include "sallyport.cloud.fill" . }}
   {{- $_ := set .Values "_platform" $p }}
 {{- end }}
 {{- end }}

@@ -47,6 +47,7 @@
 {{- end }}
 
 {{- include "sallyport.validate.routed" . }}
+{{- include "sallyport.validate.cloud" . }}
 
 {{- /* The mask's highest value is for replies, and 0 is no mark. */}}
 {{- $room := sub (int64 $v.kernel.markMask | printf "0b%b" | trimAll "0" | printf "0%s" | int64) 1 }}

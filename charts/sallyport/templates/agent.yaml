@@ -41,9 +41,13 @@ spec:
           args:
             - agent
             {{- range .Values.gateway.vips }}
-            {{- if regexMatch ",(via|zone)=" . }}
+            {{- if regexMatch ",(via=|zone=|cloud)" . }}
             - {{ printf "--vip=%s" . | quote }}
             {{- end }}
+            {{- end }}
+            {{- if include "sallyport.cloud.vips" . }}
+            - --join=kube:{{ .Release.Namespace }}/sallyport.dev/gateways={{ include "sallyport.fullname" . }}
+            - --segment-port={{ include "sallyport.segment.port" . }}
             {{- end }}
             {{- with .Values.cluster.podCIDRs }}
             - --pod-cidr={{ join "," . }}

@@ -1,5 +1,6 @@
 {{- include "sallyport.platform" . }}
 {{- $name := printf "%s-gateway" (include "sallyport.fullname" .) }}
+{{- $mover := include "sallyport.cloud.mover" . }}
 # A StatefulSet alone promises at most one pod of each name, and the names are who has a
 # vote: a Deployment's replacement beside a gateway that is only cut off would be one
 # voter more, and two quorums.
@@ -47,11 +48,16 @@ spec:
     spec:
       serviceAccountName: {{ $name }}
       {{- include "sallyport.podSpec" . | nindent 6 }}
-      # Time to hand the VIPs over.
-      terminationGracePeriodSeconds: {{ add .Values.gateway.handoverSeconds 10 }}
-      {{- if include "sallyport.bgp.enabled" . }}
+      # Time to hand the VIPs over, and for a cloud to follow.
+      terminationGracePeriodSeconds: {{ add .Values.gateway.handoverSeconds (ternary 10 40 (empty $mover)) }}
+      {{- if or .Values.cloud.image (include "sallyport.bgp.enabled" .) }}
       initContainers:
+        {{- if .Values.cloud.image }}
+        {{- include "sallyport.cloud.initContainer" . | nindent 8 }}
+        {{- end }}
+        {{- if include "sallyport.bgp.enabled" . }}
         {{- include "sallyport.bgp.container" . | nindent 8 }}
+        {{- end }}
       {{- end }}
       containers:
         - name: gateway
@@ -63,6 +69,12 @@ spec:
             {{- end }}
             {{- with include "sallyport.segment.port" . }}
             - --segment-port={{ . }}
+            {{- end }}
+            {{- with $mover }}
+            - {{ print "--mover=" . | quote }}
+            {{- end }}
+            {{- with .Values.cloud.healthPort }}
+            - --health-port={{ int . }}
             {{- end }}
             - --replicas={{ int .Values.gateway.replicas }}
             - --members={{ range $i := until (int .Values.gateway.replicas) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}{{ end }}
@@ -99,6 +111,13 @@ spec:
                 fieldRef:
                   fieldPath: metadata.name
             {{- include "sallyport.nodeEnv" . | nindent 12 }}
+            {{- range $name, $value := .Values.cloud.env }}
+            - {name: {{ quote $name }}, value: {{ quote $value }}}
+            {{- end }}
+          {{- with .Values.cloud.secret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           ports:
             - {name: http, containerPort: {{ int .Values.gateway.httpPort }}, protocol: TCP}
             - {name: gossip-tcp, containerPort: {{ int .Values.gossip.port }}, protocol: TCP}
@@ -132,11 +151,17 @@ spec:
           {{- include "sallyport.securityContext" $capabilities | nindent 10 }}
           volumeMounts:
             {{- include "sallyport.mounts" . | nindent 12 }}
+            {{- if $mover }}
+            {{- include "sallyport.cloud.mounts" . | nindent 12 }}
+            {{- end }}
             - name: gossip
               mountPath: /etc/sallyport/gossip
               readOnly: true
       volumes:
         {{- include "sallyport.volumes" . | nindent 8 }}
+        {{- if $mover }}
+        {{- include "sallyport.cloud.volumes" . | nindent 8 }}
+        {{- end }}
         - name: gossip
           secret:
             secretName: {{ include "sallyport.gossipSecret" . }}

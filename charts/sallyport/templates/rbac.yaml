@@ -12,6 +12,10 @@ metadata:
   labels:
     {{- include "sallyport.labels" $ | nindent 4 }}
     app.kubernetes.io/component: {{ $component }}
+  {{- if and (eq $component "gateway") $.Values.cloud.serviceAccountAnnotations }}
+  annotations:
+    {{- toYaml $.Values.cloud.serviceAccountAnnotations | nindent 4 }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
