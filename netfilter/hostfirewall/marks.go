@@ -69,7 +69,10 @@ func writtenBy(rule []string) (mark uint32, zone uint16) {
 		switch rule[i] {
 		case "-j":
 			target = value
-		case "--set-xmark", "--tproxy-mark": // value/mask
+		case "--tproxy-mark": // the packet goes to a local socket, so the bits that the mask clears do not matter
+			v, _, _ := strings.Cut(value, "/")
+			mark |= number(v)
+		case "--set-xmark": // value/mask
 			v, m, masked := strings.Cut(value, "/")
 			mark |= number(v)
 			if !masked {

@@ -29,7 +29,7 @@ COMMIT
 COMMIT
 `
 	want := []netfilter.Writes{
-		{Where: "iptables-legacy table mangle, chain PREROUTING", Mark: 0xfff},
+		{Where: "iptables-legacy table mangle, chain PREROUTING", Mark: 0x539},
 		{Where: "iptables-legacy table mangle, chain VPN", Mark: 0xff0010 | 0x40000},
 		{Where: "iptables-legacy table raw, chain PREROUTING", Zones: []uint16{51, 52}},
 		{Where: "iptables-legacy table nat, chain CNI-HOSTPORT-SETMARK", Mark: 0x2000},

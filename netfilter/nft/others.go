@@ -209,8 +209,10 @@ func (e *effect) target(name string, revision uint32, info string) {
 		mode = 14 // behind the shift
 	}
 	switch {
-	case name == "MARK", name == "TPROXY": // mark and mask, in either order
+	case name == "MARK":
 		e.mark |= word(0) | word(1)
+	case name == "TPROXY": // the packet goes to a local socket, so the bits that the mask clears do not matter
+		e.mark |= word(1)
 	case name == "CONNMARK" && len(info) > mode && info[mode] == set:
 		e.mark |= word(0) | word(1)
 	case name == "CONNMARK": // one mark copied to the other

@@ -38,7 +38,7 @@ func TestWhatOthersWrite(t *testing.T) {
 		{"-t mangle -A PREROUTING -j MARK --or-mark 0x2000", netfilter.Writes{Mark: 0x2000}},
 		{"-t mangle -A PREROUTING -j CONNMARK --set-xmark 0x1/0x3", netfilter.Writes{Mark: 0x3}},
 		{"-t mangle -A PREROUTING -j CONNMARK --restore-mark --nfmask 0xf0 --ctmask 0xf", netfilter.Writes{Mark: 0xff}},
-		{"-t mangle -A PREROUTING -p tcp -j TPROXY --on-port 1 --tproxy-mark 0x539/0xfff", netfilter.Writes{Mark: 0xfff}},
+		{"-t mangle -A PREROUTING -p tcp -j TPROXY --on-port 1 --tproxy-mark 0x539/0xfff", netfilter.Writes{Mark: 0x539}},
 		{"-t raw -A PREROUTING -j CT --zone 7", netfilter.Writes{Zones: []uint16{7}}},
 		{"-t mangle -A PREROUTING -m mark --mark 0x1 -j ACCEPT", netfilter.Writes{}},
 		{"-t mangle -N SALLY-X; iptables-nft -t mangle -A SALLY-X -j MARK --or-mark 0x2000", netfilter.Writes{}},
