@@ -8,6 +8,8 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
+const hairpinSource = "hairpin-source"
+
 // AddHairpin adds the rules that DNAT the calls of this node's pods to a VIP to an endpoint of the port's Service. From
 // there on such a call is ordinary traffic between pods. The calls of pods that are not allowed go on to the holder,
 // which drops and counts them.
@@ -33,7 +35,7 @@ func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 			{Action: nf.DNAT{By: endpoints}},
 			{Action: nf.Drop{}, Why: "no pod is ready: drop, so that the caller retries"},
 		}},
-		nf.Chain{Name: "hairpin-source", Hook: nf.PostroutingNAT, Rules: []nf.Rule{
+		nf.Chain{Name: hairpinSource, Hook: nf.PostroutingNAT, Rules: []nf.Rule{
 			{
 				Match: nf.Match{HostZone: true, DstSet: known, OriginalDstSet: vips}, Action: nf.Masquerade{},
 				Why: "an endpoint on this node could reply to the caller directly, or be the caller",

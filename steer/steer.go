@@ -51,6 +51,7 @@ const (
 	peers      = "peers"
 	remotes    = "remotes"
 	byItsVIP   = "by-its-vip" // chain that sends a packet back by the VIP of its connection
+	toVIP      = "to-"        // begins the name of the chain that marks a packet for a VIP
 )
 
 // Table returns the agent's rules for one address family's part of a plan. vips are the VIPs that this node has routes
@@ -122,7 +123,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 			gone = append(gone, nf.Rule{Match: nf.Match{Mark: &m, Protocol: tcp}, Count: Strayed, Action: nf.Reset{}, Why: "no gateway has the VIP: reset instead of letting the connection hang"})
 		}
 		vip := v.VIP.String()
-		to[v.Mark], fromVIP[v.Inside], called[v.Mark] = "to-"+vip, "at-port-from-"+vip, "called-by-"+vip
+		to[v.Mark], fromVIP[v.Inside], called[v.Mark] = toVIP+vip, "at-port-from-"+vip, "called-by-"+vip
 		sending.To[v.Mark] = to[v.Mark]
 		ways = append(ways,
 			nf.Chain{Name: to[v.Mark], Rules: []nf.Rule{

@@ -1,0 +1,247 @@
+// Package catch hands pods' packets to netfilter beside a CNI that forwards them in BPF, as Cilium does. Its programs
+// run before the CNI's, and decide only whether netfilter sees a packet. Programs and maps are pinned, so they stay when
+// the agent ends, as its rules do.
+package catch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/cilium/ebpf"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/fastpath/bpf"
+	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/steer"
+)
+
+// Without CAP_PERFMON the verifier refuses a 32-bit write to a stack slot that has held a pointer.
+//
+//go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types -cflags "-mcpu=v3 -mllvm -no-stack-slot-sharing -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu"
+//go:generate bpf2go catch catch.c
+
+// checkEvery is how often the order of the programs is checked. The kernel sends no event when a tcx program is attached.
+const checkEvery = 2 * time.Second
+
+// Catch is the programs of one node.
+type Catch struct {
+	dir, tunnel string
+	log         *slog.Logger
+
+	mu      sync.Mutex
+	kernel  *catchObjects // nil before the first Apply
+	hooks   hooks
+	tables  *tables // nil: the maps must be read again
+	caught  *steer.Caught
+	owners  cluster.Owners
+	host    devices
+	settled bool // the last look at the devices has left nothing to do
+}
+
+// New starts nothing. bpfDir is a directory of a BPF file system, and tunnel is the name of the tunnel device.
+func New(bpfDir, tunnel string, log *slog.Logger) *Catch {
+	return &Catch{dir: filepath.Join(bpfDir, "sallyport"), tunnel: tunnel, log: log}
+}
+
+// Load loads the programs, unless it has done so before. It attaches nothing.
+func (c *Catch) Load() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.load()
+}
+
+// Apply makes the programs catch these packets. An address whose owner has changed loses its connections.
+func (c *Catch) Apply(caught *steer.Caught, owners cluster.Owners) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.load(); err != nil {
+		return err
+	}
+	look := !c.settled || hasNames(caught) != hasNames(c.caught) || !c.host.hasTunnel
+	c.caught, c.owners = caught, owners
+	if look {
+		return c.keep()
+	}
+	return c.write()
+}
+
+func hasNames(c *steer.Caught) bool {
+	for _, s := range c.Ranges {
+		if s.Named {
+			return true
+		}
+	}
+	for _, s := range c.Pods {
+		if s.Named {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *Catch) load() error {
+	if c.kernel != nil {
+		return nil
+	}
+	var fs unix.Statfs_t
+	if err := unix.Statfs(filepath.Dir(c.dir), &fs); err != nil || uint32(fs.Type) != unix.BPF_FS_MAGIC {
+		return fmt.Errorf("--bpf-dir %s: no BPF file system is mounted there: run mount -t bpf bpf /sys/fs/bpf on the node", filepath.Dir(c.dir))
+	}
+	spec, err := loadCatch()
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return fmt.Errorf("--bpf-dir: %w", err)
+	}
+	// Another release may have pinned a map with another layout. Its programs keep that map until they are replaced.
+	for name, want := range spec.Maps {
+		if have, err := ebpf.LoadPinnedMap(filepath.Join(c.dir, name), nil); err == nil {
+			if want.Compatible(have) != nil {
+				_ = have.Unpin() // if it stays, the load reports it
+			}
+			_ = have.Close()
+		}
+	}
+	kernel := &catchObjects{}
+	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
+		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), "5.10", "CONFIG_BPF_SYSCALL")
+	}
+	if c.kernel = kernel; c.hooks == nil {
+		c.hooks = hooksOf(c.dir)
+	}
+	return nil
+}
+
+// keep reads the devices, and brings the inlets, the maps and the attachments in line with them.
+func (c *Catch) keep() (err error) {
+	defer func() { c.settled = err == nil }()
+	in, err := keepInlets(c.dir)
+	if err != nil {
+		return err
+	}
+	if err := c.kernel.SallyInlets.Put(uint32(0), in); err != nil {
+		return fmt.Errorf("write the inlets to their BPF map: %w", err)
+	}
+	before := c.host.watched
+	if c.host, err = readDevices(c.tunnel, &c.kernel.catchPrograms, hasNames(c.caught)); err != nil {
+		return err
+	}
+	if err := c.write(); err != nil {
+		return err
+	}
+	if err := attach(c.hooks, c.host.sites); err != nil {
+		return err
+	}
+	if !slices.Equal(before, c.host.watched) {
+		c.log.Info("BPF programs hand pods' packets to netfilter", "devices", c.host.watched)
+	}
+	return nil
+}
+
+func (c *Catch) write() (err error) {
+	if c.tables == nil {
+		c.tables, err = readTables(&c.kernel.catchMaps)
+	}
+	if err == nil {
+		err = c.tables.write(c.caught, c.owners, c.host.addrs)
+	}
+	if err != nil {
+		c.tables = nil
+	}
+	return err
+}
+
+// Run keeps the programs first at every device until the context ends, and leaves them attached. It calls failed when
+// it cannot, and Apply then returns the error.
+func (c *Catch) Run(ctx context.Context, failed func()) {
+	changed := make(chan struct{}, 1)
+	change := func() {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+	var follower sync.WaitGroup
+	defer follower.Wait()
+	follower.Go(func() {
+		_ = listed.Follower{ // it has no error
+			Open: func() (*nl.NetlinkSocket, error) {
+				return nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_TC)
+			},
+			Heard:  func(syscall.NetlinkMessage) { change() },
+			Lost:   change,
+			Failed: func(err error) { c.log.Debug("cannot watch the devices for the BPF programs", "error", err) },
+		}.Run(ctx)
+	})
+	ticker := time.NewTicker(checkEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-ticker.C:
+		}
+		c.mu.Lock()
+		if was := c.settled; c.caught != nil && c.keep() != nil && was {
+			failed()
+		}
+		c.mu.Unlock()
+	}
+}
+
+// Devices returns the names of the devices at which pods' packets are caught, and whether any pod has a netkit device.
+func (c *Catch) Devices() (names []string, netkit bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.host.watched, c.host.netkit
+}
+
+// Servers returns the DNS servers that pods with FQDN destinations have queried past the tunnel, each with one such pod.
+func (c *Catch) Servers() map[netip.Addr]netip.Addr {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	servers := map[netip.Addr]netip.Addr{}
+	if c.kernel != nil {
+		entries, _ := read[address, address](c.kernel.SallyServers) // a part of them serves as well
+		for server, pod := range entries {
+			servers[server.addr()] = pod.addr()
+		}
+	}
+	return servers
+}
+
+// Remove takes the programs, their maps and the inlets out of the kernel. The inlet records where the programs are pinned.
+func Remove(bpfDir string) error {
+	dir, err := pinnedAt()
+	if err != nil {
+		return err
+	}
+	if bpfDir != "" {
+		dir = filepath.Join(bpfDir, "sallyport")
+	}
+	if dir == "" {
+		return nil
+	}
+	var fs unix.Statfs_t
+	if err := unix.Statfs(filepath.Dir(dir), &fs); err != nil || uint32(fs.Type) != unix.BPF_FS_MAGIC {
+		return fmt.Errorf("the programs are pinned in %s, where no BPF file system is mounted: give the mount point of the node's with --bpf-dir", dir)
+	}
+	// The inlets go last: without them, the programs drop the packets that they catch.
+	if err := errors.Join(os.RemoveAll(dir), filters{}.prune(nil)); err != nil {
+		return err
+	}
+	return removeInlets()
+}

@@ -1,0 +1,96 @@
+package catch
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/cilium/ebpf"
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/steer"
+)
+
+// site is the ingress or the egress of a device.
+type site struct {
+	index  int
+	device string
+	egress bool
+}
+
+// program is a loaded program, with the name of its pins and filters.
+type program struct {
+	name string
+	*ebpf.Program
+}
+
+// devices is what the node's devices need.
+type devices struct {
+	sites     map[site][]program
+	addrs     []netip.Addr // the node's own
+	watched   []string     // the devices by which pods' packets may leave the node, sorted
+	hasTunnel bool
+	netkit    bool
+}
+
+// readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that
+// leads out of the node. The programs for DNS are attached only while a route has names.
+func readDevices(tunnel string, p *catchPrograms, names bool) (devices, error) {
+	links, err := listed.Whole(netlink.LinkList)
+	addrs, addrErr := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	if err := errors.Join(err, addrErr); err != nil {
+		return devices{}, fmt.Errorf("list the devices: %w", err)
+	}
+	d := devices{sites: map[site][]program{}}
+	addressed, kinds := map[int]bool{}, map[int]string{}
+	for _, a := range addrs {
+		if addr, _ := netip.AddrFromSlice(a.IP); addr.Unmap().IsGlobalUnicast() {
+			d.addrs, addressed[a.LinkIndex] = append(d.addrs, addr.Unmap()), true
+		}
+	}
+	for _, l := range links {
+		kinds[l.Attrs().Index] = l.Type()
+	}
+	for _, l := range links {
+		attrs := l.Attrs()
+		in, out := site{attrs.Index, attrs.Name, false}, site{attrs.Index, attrs.Name, true}
+		put := func(s site, name string, p *ebpf.Program) { d.sites[s] = append(d.sites[s], program{name, p}) }
+		dns := func(s site, p *ebpf.Program) {
+			if names {
+				put(s, "sally_dns", p)
+			}
+		}
+		hasAddr := addressed[attrs.Index]
+		switch name, kind := attrs.Name, l.Type(); {
+		case name == tunnel:
+			d.hasTunnel = true
+			put(in, "sally_tunnelled", p.SallyTunnelled)
+		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
+		case name == "cilium_host":
+			dns(out, p.SallyDnsBack)
+		case name == "cilium_vxlan", name == "cilium_geneve":
+			dns(in, p.SallyDnsTun)
+		case kind == "netkit" && !hasAddr:
+			d.netkit = true
+			dns(out, p.SallyDnsBack)
+		case kind == "veth" && !hasAddr:
+			dns(in, p.SallyDnsPod)
+			dns(out, p.SallyDnsBack)
+		case attrs.EncapType == "ether":
+			d.watched = append(d.watched, name)
+			put(out, "sally_catch", p.SallyCatch)
+			put(in, "sally_direct", p.SallyDirect)
+			dns(in, p.SallyDnsWire)
+		default:
+			d.watched = append(d.watched, name)
+			put(out, "sally_catch", p.SallyCatchL3)
+			put(in, "sally_direct", p.SallyDirectL3)
+			dns(in, p.SallyDnsL3)
+		}
+	}
+	slices.Sort(d.watched)
+	return d, nil
+}

@@ -1,0 +1,89 @@
+package catch
+
+import (
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/steer"
+)
+
+// inlets has the layout of struct inlets.
+type inlets struct{ Packets, Responses uint32 }
+
+// inletMAC is the destination that hand_in writes.
+var inletMAC = net.HardwareAddr{2, 0x53, 0x41, 0x4c, 0, 1}
+
+func isMissing(err error) bool { return errors.As(err, &netlink.LinkNotFoundError{}) }
+
+// keepInlets creates and configures the inlets as needed. Their alias is dir, which tells Remove where the pins are.
+func keepInlets(dir string) (inlets, error) {
+	if _, err := netlink.LinkByName(steer.Inlet); isMissing(err) {
+		attrs := netlink.NewLinkAttrs()
+		attrs.Name, attrs.HardwareAddr, attrs.MTU = steer.Inlet, inletMAC, 65535
+		pair := netlink.NewVeth(attrs)
+		pair.PeerName, pair.PeerHardwareAddr = steer.ResponseInlet, inletMAC
+		if err := netlink.LinkAdd(pair); err != nil {
+			return inlets{}, fmt.Errorf("create the veth %s: %w", steer.Inlet, err)
+		}
+	}
+	packets, err := keepInlet(steer.Inlet, dir, 1)
+	responses, responsesErr := keepInlet(steer.ResponseInlet, dir, 2)
+	return inlets{packets, responses}, errors.Join(err, responsesErr)
+}
+
+// keepInlet returns the device's index. Packets come in from addresses that are routed elsewhere, so its rp_filter is
+// loose. Even a loose filter needs an address on the device, and one in 127.0.0.0/8 affects nothing else.
+func keepInlet(name, alias string, number byte) (uint32, error) {
+	l, err := netlink.LinkByName(name)
+	if err != nil {
+		return 0, fmt.Errorf("find %s: %w", name, err)
+	}
+	attrs := l.Attrs()
+	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias {
+		return uint32(attrs.Index), nil
+	}
+	const rpFilter, loose, noLinkLocal = 8, 2, 1 // IPV4_DEVCONF_RP_FILTER, its value, and IN6_ADDR_GEN_MODE_NONE
+	req, msg, spec := nl.NewNetlinkRequest(unix.RTM_SETLINK, unix.NLM_F_ACK), nl.NewIfInfomsg(unix.AF_UNSPEC), nl.NewRtAttr(unix.IFLA_AF_SPEC, nil)
+	msg.Index = int32(attrs.Index)
+	spec.AddRtAttr(unix.AF_INET, nil).AddRtAttr(unix.IFLA_INET_CONF, nil).AddRtAttr(rpFilter, nl.Uint32Attr(loose))
+	req.AddData(msg)
+	req.AddData(spec)
+	_, err = req.Execute(unix.NETLINK_ROUTE, 0)
+	_ = netlink.LinkSetIP6AddrGenMode(l, noLinkLocal) // fails on a host without IPv6
+	addr := &netlink.Addr{IPNet: netlink.NewIPNet(net.IP{127, 83, 0, number}), Scope: unix.RT_SCOPE_HOST}
+	if err = errors.Join(err, netlink.AddrReplace(l, addr), netlink.LinkSetAlias(l, alias)); err == nil {
+		err = netlink.LinkSetUp(l)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("set up %s: %w", name, err)
+	}
+	return uint32(attrs.Index), nil
+}
+
+// pinnedAt returns the directory that the inlet names, or "" if there is no inlet.
+func pinnedAt() (string, error) {
+	l, err := netlink.LinkByName(steer.Inlet)
+	switch {
+	case isMissing(err):
+		return "", nil
+	case err != nil:
+		return "", fmt.Errorf("find %s: %w", steer.Inlet, err)
+	}
+	return l.Attrs().Alias, nil
+}
+
+func removeInlets() error {
+	l, err := netlink.LinkByName(steer.Inlet)
+	if err == nil {
+		err = netlink.LinkDel(l)
+	}
+	if err != nil && !isMissing(err) {
+		return fmt.Errorf("delete %s: %w", steer.Inlet, err)
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+/* The maps. entries.go has the same layouts. */
+
+#define SLOTS 4096
+#define MOST_FLOWS (1 << 16)
+
+/* A pod, a range of pods that the agent does not know yet, or an address in such a range that belongs to no pod. */
+struct source {
+	__u64 owner; /* for the agent: tells a pod from the next one with its address */
+	__u32 class; /* of the destinations that netfilter must see; 0: none */
+	__u8 no_pod;
+	__u8 named; /* the agent inspects its DNS responses */
+	__u16 _;
+};
+
+struct range {
+	__u32 bits;
+	struct address at;
+};
+
+struct target {
+	__u32 bits, class;
+	struct address at;
+};
+
+struct port {
+	__u32 bits, set;
+	__u8 zero, protocol;
+	__be16 port;
+};
+
+/* A connection. Without a peer it is a pod's socket. With the protocol DATAGRAM, the ports hold a fragment's ID. */
+struct flow {
+	struct address pod, peer;
+	__be16 pod_port, peer_port;
+	__u32 protocol;
+};
+
+#define DATAGRAM 256
+
+/* The interface indexes of the two inlets. */
+struct inlets {
+	__u32 packets, responses;
+};
+
+/* Where a DNS response came in. */
+struct origin {
+	__u32 interface;
+	__u8 macs[2 * ETH_ALEN];
+};
+
+#define MAP(name, kind, flags, k, v, most)                                                                             \
+	struct {                                                                                                       \
+		__uint(type, BPF_MAP_TYPE_##kind);                                                                     \
+		__uint(map_flags, flags);                                                                              \
+		__uint(max_entries, most);                                                                             \
+		__uint(pinning, LIBBPF_PIN_BY_NAME);                                                                   \
+		__type(key, k);                                                                                        \
+		__type(value, v);                                                                                      \
+	} name SEC(".maps")
+
+/* The agent writes these. */
+MAP(sally_inlets, ARRAY, 0, __u32, struct inlets, 1);
+MAP(sally_pods, HASH, BPF_F_NO_PREALLOC, struct address, struct source, 1 << 14);
+MAP(sally_ranges, LPM_TRIE, BPF_F_NO_PREALLOC, struct range, struct source, 1 << 12);
+MAP(sally_targets, LPM_TRIE, BPF_F_NO_PREALLOC, struct target, __u32, 1 << 22); /* to a set of ports; 0: all */
+MAP(sally_ports, LPM_TRIE, BPF_F_NO_PREALLOC, struct port, __u32, 1 << 20);
+
+/* The programs write these. An entry that is evicted or missing only ever sends more packets to netfilter. */
+
+/* The path of a connection's other direction: BY_TUNNEL, or the time of the last packet on the direct path. */
+MAP(sally_paths, LRU_HASH, 0, struct flow, __u64, MOST_FLOWS);
+#define BY_TUNNEL 0
+/* The TCP connections that no route matched when they were opened. They have their own map, because they are many. */
+MAP(sally_older, LRU_HASH, 0, struct flow, __u64, MOST_FLOWS);
+/* The sockets that have had a callback. Their peers are in no class, so these entries are never evicted. */
+MAP(sally_called, HASH, BPF_F_NO_PREALLOC, struct flow, __u64, MOST_FLOWS);
+/* By the last bits of a pod's address: whether the tunnel has had a packet for it. */
+MAP(sally_served, ARRAY, 0, __u32, __u32, SLOTS);
+/* By the fwmark of a DNS response that is being inspected. */
+MAP(sally_origins, LRU_HASH, 0, __u32, struct origin, 1 << 13);
+/* The time of the last DNS query of each address that is in a range of pods, but on another node. */
+MAP(sally_remote, LRU_HASH, 0, struct address, __u64, 1 << 13);
+/* The DNS servers that pods with FQDN destinations have queried past the tunnel, each with one such pod. */
+MAP(sally_servers, LRU_HASH, 0, struct address, struct address, 1 << 10);
+
+static __always_inline struct source *source_of(const struct address *a)
+{
+	struct source *s = bpf_map_lookup_elem(&sally_pods, a);
+	if (s)
+		return s;
+	struct range r = {128, *a};
+	return bpf_map_lookup_elem(&sally_ranges, &r);
+}
+
+/* Sends a packet to the ingress of an inlet, where netfilter sees it. */
+static __always_inline int hand_in(struct __sk_buff *skb, bool response, bool ethernet)
+{
+	__u32 zero = 0;
+	struct inlets *in = bpf_map_lookup_elem(&sally_inlets, &zero);
+	struct ethhdr e = {.h_dest = {2, 0x53, 0x41, 0x4c, 0, 1}, .h_source = {2}, .h_proto = skb->protocol};
+	if (!in || (!ethernet && bpf_skb_change_head(skb, ETH_HLEN, 0)) || bpf_skb_store_bytes(skb, 0, &e, ETH_HLEN, 0))
+		return DROP;
+	return bpf_redirect(response ? in->responses : in->packets, BPF_F_INGRESS);
+}

@@ -1,0 +1,101 @@
+/* Reads the addresses and ports of a packet. */
+
+#include <stdbool.h>
+
+#include <linux/bpf.h>
+#include <linux/if_ether.h>
+#include <linux/in.h>
+#include <linux/pkt_cls.h>
+
+#include <bpf/bpf_endian.h>
+#include <bpf/bpf_helpers.h>
+
+#define NEXT TC_ACT_UNSPEC
+#define DROP TC_ACT_SHOT
+
+#define SYN 0x02
+#define ACK 0x10
+
+enum { HOP_BY_HOP = 0, ROUTING = 43, FRAGMENT = 44, AUTHENTICATION = 51, ICMPV6 = 58, DESTINATION_OPTIONS = 60 };
+
+struct address {
+	__be32 words[4]; /* IPv4 is mapped into IPv6 */
+};
+
+struct packet {
+	struct address src, dst;
+	__be16 sport, dport; /* of a ping: its identifier */
+	__u32 id;            /* of a fragment */
+	__u32 transport;     /* offset from the network header */
+	__u8 protocol, flags;
+	bool fragment, later; /* later: not the first fragment */
+	/* The packet does not show its connection: it is a later fragment, an ICMP error, too short, or has IPv6
+	 * extension headers. */
+	bool unclear;
+};
+
+/* Offsets are from the network header, so that devices without Ethernet need no other code. */
+static __always_inline bool load(struct __sk_buff *skb, __u32 at, void *to, __u32 size)
+{
+	if (!bpf_skb_load_bytes_relative(skb, at, to, size, BPF_HDR_START_NET))
+		return true;
+	bpf_skb_pull_data(skb, skb->len < 128 ? skb->len : 128); /* the helper reads only the linear part */
+	return !bpf_skb_load_bytes_relative(skb, at, to, size, BPF_HDR_START_NET);
+}
+
+static __always_inline bool read_network(struct __sk_buff *skb, struct packet *p)
+{
+	__u32 h[10] = {};
+	__u8 *bytes = (__u8 *)h;
+	__be16 *halves = (__be16 *)h;
+	if (skb->protocol == bpf_htons(ETH_P_IP) && load(skb, 0, h, 20)) {
+		p->src = (struct address){{0, 0, bpf_htonl(0xffff), h[3]}};
+		p->dst = (struct address){{0, 0, bpf_htonl(0xffff), h[4]}};
+		p->protocol = bytes[9], p->transport = (bytes[0] & 15) * 4, p->id = halves[2];
+		p->fragment = halves[3] & bpf_htons(0x3fff), p->later = halves[3] & bpf_htons(0x1fff);
+		return true;
+	}
+	if (skb->protocol != bpf_htons(ETH_P_IPV6) || !load(skb, 0, h, 40))
+		return false;
+	p->src = *(struct address *)&h[2], p->dst = *(struct address *)&h[6];
+	p->protocol = bytes[6], p->transport = 40;
+	if (p->protocol == FRAGMENT && load(skb, 40, h, 8)) {
+		p->protocol = bytes[0], p->transport = 48, p->id = h[1];
+		p->fragment = true, p->later = halves[1] & bpf_htons(0xfff8);
+	}
+	__u8 next = p->protocol;
+	p->unclear = next == HOP_BY_HOP || next == ROUTING || next == FRAGMENT || next == AUTHENTICATION ||
+		     next == DESTINATION_OPTIONS;
+	return true;
+}
+
+static __always_inline bool has_ports(const struct packet *p)
+{
+	return p->protocol == IPPROTO_TCP || p->protocol == IPPROTO_UDP || p->protocol == IPPROTO_SCTP;
+}
+
+static __always_inline void read_transport(struct __sk_buff *skb, struct packet *p)
+{
+	__be16 h[7] = {};
+	__u8 *bytes = (__u8 *)h;
+	if (p->unclear || p->later) {
+		p->unclear = true;
+	} else if (has_ports(p)) {
+		p->unclear = p->protocol == IPPROTO_TCP ? !load(skb, p->transport, h, 14) : !load(skb, p->transport, h, 4);
+		p->sport = h[0], p->dport = h[1], p->flags = bytes[13];
+	} else if (p->protocol == IPPROTO_ICMP || p->protocol == ICMPV6) {
+		bool read = load(skb, p->transport, h, 6);
+		bool ping = p->protocol == ICMPV6 ? bytes[0] == 128 || bytes[0] == 129 : bytes[0] == 8 || bytes[0] == 0;
+		p->unclear = !read || !ping, p->sport = p->dport = h[2];
+	}
+}
+
+/* Returns the 8 bytes that two words make in memory. */
+static __always_inline __u64 pair(__u32 first, __u32 second)
+{
+#if __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
+	return (__u64)second << 32 | first;
+#else
+	return (__u64)first << 32 | second;
+#endif
+}
