@@ -18,6 +18,10 @@ func TestProgramsAreThoseOfTheirSources(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no program is here: %v", err)
 	}
+	for _, dir := range []string{"steer/catch", "e2e/lab/cilium"} {
+		others, _ := filepath.Glob("../../" + dir + "/*.[cho]") // the pattern is valid
+		files = append(files, others...)
+	}
 	var sums strings.Builder
 	for _, name := range files {
 		text, err := os.ReadFile(name)
