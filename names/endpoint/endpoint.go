@@ -81,6 +81,12 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
 	mux.HandleFunc("PUT "+podsPath, s.limited(s.takeReport))
+	mux.HandleFunc("PUT "+problemsPath, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+		if s.Heard != nil {
+			s.Heard(vip, from, reportOf(r))
+		}
+		w.WriteHeader(http.StatusNoContent)
+	}))
 	server := &http.Server{
 		Handler: mux, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: readTimeout, IdleTimeout: 2 * pollTimeout,
 		ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),

@@ -1,6 +1,7 @@
 package endpoint
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 )
 
 const (
+	problemsPath = "/problems"
 	reportHeader = "Sallyport-Problems"
 	// maxReported limits the problems that one agent reports to a holder.
 	maxReported = 4
@@ -34,4 +36,17 @@ func reportOf(r *http.Request) Report {
 		problems = nil
 	}
 	return Report{Outdated: header == "", Problems: problems[:min(len(problems), maxReported)]}
+}
+
+// Tell reports an agent's problems with the VIP's routes, whether or not those have names.
+func (c *Client) Tell(ctx context.Context, problems []cluster.Problem) error {
+	response, err := c.do(ctx, http.MethodPut, c.base+problemsPath, http.Header{reportHeader: {encodeReport(problems)}})
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusNoContent {
+		return refusal(response)
+	}
+	return nil
 }
