@@ -159,7 +159,9 @@ func (a *Applier) ensureDevice(ctx context.Context, mtu int) (link, error) {
 			switch {
 			case errors.Is(err, unix.EEXIST):
 				if _, err := a.conn.link(a.cfg.Device, 0); err != nil { // the port is taken, not the name
-					return link{}, a.portTaken()
+					if err := a.takeOverPort(ctx); err != nil {
+						return link{}, err
+					}
 				}
 			case err != nil:
 				return link{}, err
@@ -186,6 +188,19 @@ func (a *Applier) ensureDevice(ctx context.Context, mtu int) (link, error) {
 		}
 	}
 	return link{}, fmt.Errorf("device %s keeps changing: does another process on this host use it with another port than %d?", a.cfg.Device, a.cfg.Port)
+}
+
+// takeOverPort deletes the tunnel device that an installation had before it took the settings for Cilium. Any other
+// user of the UDP port is an error. The reverse is not done, so two processes with different names cannot take turns.
+func (a *Applier) takeOverPort(ctx context.Context) error {
+	links, _ := a.conn.links() // portTaken reports the error
+	for _, l := range links {
+		if ours(l) && l.vxlan.port == a.cfg.Port && strings.HasPrefix(a.cfg.Device, tunnel.HiddenPrefix) && !strings.HasPrefix(l.name, tunnel.HiddenPrefix) {
+			a.log.Info("tunnel device removed", "device", l.name)
+			return a.conn.change(ctx, []request{deleteLink(l)})
+		}
+	}
+	return a.portTaken()
 }
 
 // portTaken returns an error that names the user of the UDP port.
