@@ -55,7 +55,7 @@ func (h *Host) Add(e End) error {
 		}
 		defer cleanUp()
 	}
-	req := h.addressRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, e.Addr, e.Index, scope)
+	req := h.addressRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, e.Addr, e.Index, h.besideCilium(scope))
 	lifetimes := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Prefered: 0, Valid: ^uint32(0)}}
 	req.AddData(nl.NewRtAttr(unix.IFA_CACHEINFO, lifetimes.Serialize()))
 	req.AddData(nl.NewRtAttr(unix.IFA_FLAGS, binary.NativeEndian.AppendUint32(nil, flags)))
@@ -177,7 +177,7 @@ func (h *Host) addresses() ([]address, error) {
 		a.secondary = a.addr.Is4() && msg.Flags&unix.IFA_F_SECONDARY != 0 // in IPv6 the flag marks temporary addresses
 		scope, added := scopeAndFlags(a.addr)
 		added |= unix.IFA_F_DEPRECATED | unix.IFA_F_PERMANENT // the kernel derives these from the lifetimes
-		a.asAdded = a.bits == a.addr.BitLen() && msg.Scope == scope && flags&added == added
+		a.asAdded = a.bits == a.addr.BitLen() && min(msg.Scope, unix.RT_SCOPE_HOST) == scope && flags&added == added
 		out = append(out, a)
 	}
 	return out, nil
