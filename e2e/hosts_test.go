@@ -88,10 +88,13 @@ func hosts(t *testing.T, o lab.Options, spec string) (*world, *lab.Zone) {
 	at := fmt.Sprintf("%s:%d", lab.OutsideAddr(o.Nodes), dnsPort)
 	o.Env = append(o.Env, "SALLYPORT_NAMES_SERVER="+at)
 	w := newWorld(t, o)
+	z := lab.NewZone()
+	if w.Options.Cilium != "" { // it delivers the responses of a pod past netfilter
+		at = w.dnsPod(z, o.Nodes).String()
+	}
 	for j := 1; j <= o.Nodes; j++ {
 		w.proxy(j, "nftables", service{"udp", clusterDNS, 53, at}, service{"tcp", clusterDNS, 53, at})
 	}
-	z := lab.NewZone()
 	w.must(z.Serve(w.Lab, lab.NodeName(o.Nodes), atDNS(w, o.Nodes)))
 	t.Cleanup(z.Close)
 	w.must(w.Manifests.WriteRoute("payments", spec))

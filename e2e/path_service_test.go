@@ -32,6 +32,10 @@ type service struct {
 // proxy translates Services on a node as kube-proxy does in its modes nftables and iptables.
 func (w *world) proxy(j int, mode string, services ...service) {
 	w.t.Helper()
+	if w.Options.Cilium != "" {
+		w.ciliumServices(j, services)
+		return
+	}
 	var rules []string
 	for _, s := range services {
 		rules = append(rules, fmt.Sprintf("ip daddr %s %s dport %d dnat to %s", s.addr, s.protocol, s.port, s.endpoint))

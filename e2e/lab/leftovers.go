@@ -27,6 +27,7 @@ func removeLeftovers(prefix, dir string) error {
 			errs = append(errs, fmt.Errorf("remove network namespace %s: %w", name, err))
 		}
 	}
+	removeBPF(dir)
 	if err := os.RemoveAll(dir); err != nil {
 		errs = append(errs, fmt.Errorf("remove the lab's folder: %w", err))
 	}
@@ -93,6 +94,7 @@ for path in /run/netns/"$1"-*; do
 	for pid in $(ip netns pids "$name"); do kill -9 "$pid"; done
 	ip netns del "$name"
 done
+for path in "$2"/bpf/*; do rm -rf "$path"/*; umount -l "$path" 2>/dev/null; done
 rm -rf "$2" "$2.lock"
 ` + removeCgroups
 

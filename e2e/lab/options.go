@@ -75,6 +75,9 @@ type Options struct {
 	Netfilter string
 	// Masquerade of the CNI, default MasqueradeIptablesNft.
 	Masquerade Masquerade
+	// Cilium replaces the bridge CNI with a stand-in for Cilium, and gives the programs its settings; default: the
+	// variable LAB_CILIUM.
+	Cilium CiliumMode
 	// MasqueradeLate leaves the masquerade out until Lab.Masquerade is called, so
 	// that it is made after our rules.
 	MasqueradeLate bool
@@ -143,6 +146,7 @@ func (o Options) withDefaults() Options {
 	if o.Masquerade == "" {
 		o.Masquerade = MasqueradeIptablesNft
 	}
+	o.Cilium = o.ciliumMode()
 	if o.RPFilter == 0 {
 		o.RPFilter = 2
 	}
@@ -161,7 +165,7 @@ func (o Options) withDefaults() Options {
 // Validate joins everything that is wrong with the options.
 func (o Options) Validate() error {
 	o = o.withDefaults()
-	var errs []error
+	errs := []error{o.Cilium.validate()}
 	if !prefixForm.MatchString(o.Prefix) {
 		errs = append(errs, fmt.Errorf("prefix %q: give 2 to 8 lower-case letters and digits, a letter first", o.Prefix))
 	}

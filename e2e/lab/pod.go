@@ -101,6 +101,9 @@ func (l *Lab) wirePod(node *machine, pod *Pod) error {
 		return err
 	}
 	pod.ns = m.NS
+	if l.Options.Cilium != "" {
+		return l.wireCiliumPod(node, m, pod)
+	}
 	cni, err := node.nl.LinkByName("cni0")
 	if err != nil {
 		return fmt.Errorf("find cni0 in %s: %w", node.Name, err)

@@ -85,7 +85,7 @@ func (l *Lab) run(key programKey, line []string) (*Program, error) {
 	}
 	defer out.Close()
 	cmd := node.Command(line[0], line[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.Env = out, out, slices.Concat(os.Environ(), l.spreadEnv(), l.Options.Env)
+	cmd.Stdout, cmd.Stderr, cmd.Env = out, out, slices.Concat(os.Environ(), l.spreadEnv(), l.ciliumEnv(key.node), l.Options.Env)
 	if slices.Contains(line, inheritedCgroup) {
 		cgroup, err := l.openCgroup()
 		if err != nil {

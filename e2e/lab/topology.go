@@ -147,6 +147,9 @@ func (l *Lab) buildNode(j int) error {
 	if l.Options.BareNodes {
 		return errors.Join(errs...)
 	}
+	if l.Options.Cilium != "" {
+		return errors.Join(append(errs, l.buildCilium(n, j))...)
+	}
 	if err := n.bridge("cni0", mac(j, 2)); err != nil {
 		return err
 	}
