@@ -148,11 +148,11 @@ generate: ## Regenerate deepcopy methods, the CRD, the chart's README and, where
 bpf: PACKAGES := clang-19 llvm-19 libbpf-dev linux-libc-dev
 bpf: COMMANDS := clang-19 llvm-strip-19
 bpf: deps ## Compile the BPF programs
-	$(GO) generate ./fastpath/...
+	$(GO) generate ./fastpath/... ./steer/catch ./e2e/lab/cilium
 	$(GO) test -count 1 ./fastpath/bpf -update
 
 check-generated: generate
-	git diff --exit-code -- api charts fastpath
+	git diff --exit-code -- api charts fastpath steer e2e/lab/cilium
 
 release: root deps build ## Record what users may build on from now on (RELEASE=0.2.0)
 	@[ -d "released/$(RELEASE)/manifests" ] || { echo "give RELEASE=VERSION, and write manifests that use what is new in it into released/VERSION/manifests" >&2; exit 1; }

@@ -54,6 +54,7 @@ type Config struct {
 	FastPath  fastpath.Mode // whether established connections bypass netfilter where the kernel allows it
 	Gate      gate.Config
 	Names     Names
+	BPFDir    string // a BPF file system for package catch; "": the CNI does not bypass netfilter
 }
 
 // Teller publishes events about pods for their owners to read. It keeps its failures to itself.
@@ -82,6 +83,7 @@ type Agent struct {
 	reaper *layer2.Reaper
 	gate   *gate.Gate
 	names  *nameService
+	plane  *dataPlane
 	// arrivals are the new pods that the CNI plugin has announced.
 	arrivals *arrivals.List
 
@@ -126,6 +128,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	a.wiring = wiring.New(a.loop.Kick, log)
 	a.retry = retrier{Retry: cfg.Retry, node: cfg.NodeName, log: log}
 	a.fast = newFastPath(cfg, log)
+	a.plane = newDataPlane(cfg, log)
 	a.view = host.NewView(source, cfg.StateDir, "agent", a.loop.Kick, log)
 	if a.host, err = layer2.Open(); err != nil {
 		return nil, err
@@ -167,6 +170,7 @@ func (a *Agent) tasks() []host.Task {
 		{Name: "gate", Run: a.gate.Run},
 		{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.welcome) }},
 		{Name: "names", Run: func(ctx context.Context) error { return a.names.run(ctx, a.loop.Kick) }},
+		{Name: "data plane", Run: a.runDataPlane},
 		{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
 		{Name: "HTTP", Run: func(ctx context.Context) error {
 			return host.Serve(ctx, a.cfg.HTTP, a.cfg.TokenFile, a, a.metrics, a.log)
@@ -209,6 +213,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	ways = a.plane.begin(snap, plan, ways)
 	a.vipProbe.mark(ways, plan.VIPs)
 	responses := a.names.responses(local, plan)
 	var families host.Families
@@ -222,7 +227,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	a.wanted = &wanted{view: local, own: own, ways: ways, Families: families}
 	a.mu.Unlock()
 	a.names.prepare(local, plan, families)
-	if err := a.kernel.Apply(ctx, families, nil); err != nil {
+	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(local.Pods)); err != nil {
 		return err
 	}
 	a.names.applied(local, plan, responses.Pods)
@@ -236,6 +241,9 @@ func (a *Agent) applyView(ctx context.Context) error {
 	}
 	a.arrivals.Applied()
 	a.tell(local.Pods, plan, problems)
+	if err := a.plane.refusal(); err != nil {
+		return err
+	}
 	if !live {
 		// Keep the gate as it is: a route may be newer than the saved view. Besides, the kubelet has no pods to start
 		// while it cannot reach the API server.
@@ -253,8 +261,10 @@ func (a *Agent) want(cfg tunnel.Config, v6 bool, snap cluster.Snapshot, pods []c
 	}
 	hold, problems := cluster.NewHold(snap, a.cfg.NodeName, v6, pods, a.cfg.PodRanges)
 	table := steer.Table(cfg, v6, familyPlan, hold, ways)
-	steer.AddHairpin(&table, cfg, familyPlan.Hairpin(snap, a.cfg.NodeName, hold))
+	hairpin := familyPlan.Hairpin(snap, a.cfg.NodeName, hold)
+	steer.AddHairpin(&table, cfg, hairpin)
 	responses.Into(&table, familyPlan, hold)
+	a.plane.adapt(&table, familyPlan, hold, hairpin, responses)
 	return &host.Wanted{Tunnel: cfg.Up(end, ways), Table: table}, problems
 }
 
@@ -395,6 +405,7 @@ func (a *Agent) problemSources(vips []inspect.VIP) []host.ProblemSource {
 		func() problems { return host.Obstacles("agent", vips) },
 		func() problems { return host.LeftBehind(a.host, a.floating()) },
 		a.gate.Problems,
+		a.plane.Problems,
 	}
 }
 

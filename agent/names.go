@@ -39,6 +39,7 @@ type nameService struct {
 	inspector *answer.Inspector
 	listener  *queue.Listener
 	bypass    dnsBypass
+	plane     *dataPlane
 	// client returns a new client for a VIP's holder.
 	client func(vip netip.Addr) *endpoint.Client
 	log    *slog.Logger
@@ -55,7 +56,7 @@ type nameService struct {
 
 func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
 	s := &nameService{
-		cfg: a.cfg, log: a.log, needed: make(chan struct{}), clients: map[netip.Addr]*endpoint.Client{}, queued: map[bool]bool{},
+		cfg: a.cfg, log: a.log, plane: a.plane, needed: make(chan struct{}), clients: map[netip.Addr]*endpoint.Client{}, queued: map[bool]bool{},
 		Store: store.New(store.Config{File: filepath.Join(a.cfg.StateDir, "agent-names.json"), Routes: saved.Routes, Changed: a.loop.Kick, Log: a.log}),
 		client: func(vip netip.Addr) *endpoint.Client {
 			at := a.inside(vip)
@@ -64,8 +65,13 @@ func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
 	}
 	s.bypass.firstPod = make(chan struct{}, 1)
 	s.inspector = answer.New(s, a.loop.Kick)
-	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: a.cfg.Tunnel}.Queue(a.cfg.Names.Port), Inspect: s.inspector.Inspect}
+	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: a.cfg.Tunnel}.Queue(a.cfg.Names.Port), Inspect: s.inspect}
 	return s
+}
+
+func (s *nameService) inspect(ctx context.Context, pod, server netip.Addr, message []byte) answer.Verdict {
+	s.bypass.answered(server)
+	return s.inspector.Inspect(ctx, pod, server, message)
 }
 
 // responses returns the rules for the DNS responses of a node's pods.
@@ -85,6 +91,7 @@ func (s *nameService) prepare(local cluster.Snapshot, plan cluster.Plan, familie
 	hosts := len(plan.Hosts()) > 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.routes = plan.Routes
 	select {
 	case <-s.needed:
 	default:
@@ -108,9 +115,6 @@ func (s *nameService) applied(local cluster.Snapshot, plan cluster.Plan, inspect
 	s.inspector.Learn(local.Routes, plan, cluster.AddrsOf(local.Pods))
 	s.Applied()
 	s.bypass.learn(local, inspected)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.routes = plan.Routes
 }
 
 // run follows the holders and inspects responses until the context ends. It calls reapply when the queue's table changes.
@@ -178,12 +182,14 @@ func (s *nameService) listen(ctx context.Context) error {
 	}
 }
 
-// ofRoutes returns this node's problems with the FQDN destinations of a VIP's routes, or of all routes for the zero Addr.
+// ofRoutes returns this node's problems with a VIP's routes, or with all routes for the zero Addr. Most are about FQDN
+// destinations.
 func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 	s.mu.Lock()
 	routes, broken := s.routes, errors.Join(s.queueErr, s.tableErr)
 	s.mu.Unlock()
 	problems, bypassed := s.inspector.Findings.Problems(s.cfg.NodeName, routes), s.bypass.found(s.listener.Seen())
+	blind := sync.OnceValue(func() string { return s.bypass.known(s.plane.catch) })
 	for _, r := range routes {
 		add := func(format string, args ...any) {
 			problems = append(problems, cluster.Problem{
@@ -195,12 +201,14 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 		case broken != nil:
 			add("pods on Node %s cannot resolve the route's hosts, because the agent cannot inspect DNS responses: %s; "+
 				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.NodeName, plain.Brief(broken.Error(), 300))
+		case blind() != "":
+			add("connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.NodeName, blind())
 		case bypassed.IsValid():
 			add("connections to the route's hosts may leave Node %s with the node's IP: pod %s connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; "+
 				"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS", s.cfg.NodeName, bypassed)
 		}
 	}
-	return slices.DeleteFunc(problems, func(p cluster.Problem) bool {
+	return slices.DeleteFunc(append(s.plane.ofRoutes(), problems...), func(p cluster.Problem) bool {
 		return vip.IsValid() && !slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool { return r.Name == p.Object.Name && r.VIP() == vip })
 	})
 }

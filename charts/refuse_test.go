@@ -104,6 +104,8 @@ func TestRefusals(t *testing.T) {
 		{"tag that YAML takes for a number", []string{"--set", "image.tag=1"}, []string{"/image/tag", "want string"}},
 		{"argument that is none", []string{"--set", "agent.extraArgs={debug}"}, []string{"/agent/extraArgs/0", "debug"}},
 		{"CNI folder that is no path", []string{"--set", "agent.cni.binDir=opt/cni/bin"}, []string{"/agent/cni/binDir", "opt/cni/bin"}},
+		{"BPF directory that is no path", []string{"--set", "agent.bpfDir=bpf"}, []string{"/agent/bpfDir", "bpf"}},
+		{"more VIPs than marks beside Cilium", []string{"--set", "gateway.vips={192.0.2.10-192.0.2.40}", "--set-string", "kernel.markMask=0xf1f"}, []string{"which has room for 30"}},
 		{"CNI folders of which one is missing", []string{"--set", "agent.cni.confDir="}, []string{"agent.cni: confDir and binDir belong together"}},
 		{"CNI plugin without folders", []string{"--set", "agent.cni.confDir=,agent.cni.binDir="}, []string{"agent.cni: without confDir and binDir", "agent.cni.enabled=false"}},
 		{"a fast path of words", []string{"--set-string", "agent.fastPath=yes"}, []string{"/agent/fastPath"}},

@@ -120,6 +120,8 @@ agent:
   synRetry: ""
   # How soon data that was lost in a failover is retransmitted, such as `30ms` (`--request-retry`). Empty means off. If set, agents mount `/sys/fs/cgroup`
   requestRetry: ""
+  # The nodes' BPF file system, such as `/sys/fs/bpf`. Required beside [Cilium](../../docs/cilium.md). If set, agents pin programs there that hand pods' packets to netfilter
+  bpfDir: null
   # The eBPF [fast path](../../docs/fast-path.md) of both agents and gateways: `auto`, `true` or `false`
   fastPath: auto
   # How many agents an upgrade restarts at a time. Their rules stay in effect meanwhile
@@ -163,16 +165,18 @@ names:
   # DNS servers that resolve FQDN destinations, such as `[10.96.0.10]`. If empty, the cluster's DNS is used
   servers: []
 
-# UDP port, VXLAN network identifier and device of the tunnel. The device name must start with `sally`
 tunnel:
+  # UDP port of the tunnel
   port: 4793
+  # VXLAN network identifier of the tunnel
   vni: 51
-  device: sally0
+  # The tunnel's device. The name must start with `sally` or `cnisally`
+  device: null
 
 kernel:
   # Has no effect: every value means nftables
   netfilter: auto
-  # The contiguous bits of the fwmark and ct mark that Sallyport uses. The default allows [30 VIPs](../../docs/sizing.md#number-of-vips)
+  # The contiguous bits of the fwmark and ct mark that Sallyport uses, or `0xf1f` beside Cilium. The default allows [30 VIPs](../../docs/sizing.md#number-of-vips)
   markMask: null
   # Number of Sallyport's first routing table. Each mark value has its own table
   tableBase: 5300

@@ -18,6 +18,7 @@ func agentCommand() *cobra.Command {
 	var retry agent.Retry
 	var first gateFlags
 	var fast fastpath.Mode
+	var bpfDir string
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Steer the traffic of this node's selected pods to the VIPs",
@@ -25,7 +26,7 @@ func agentCommand() *cobra.Command {
 destinations through a tunnel to the gateway that holds the route's VIP. Without a
 holder, these packets are dropped.
 
-Needs root, or the capabilities NET_ADMIN, NET_RAW and, for the fast path and the retries, BPF.
+Needs root, or the capabilities NET_ADMIN, NET_RAW and, for the fast path, the retries and --bpf-dir, BPF.
 When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes them.`,
 		Example: `  sallyport agent --node-name n1 --node-ip 192.0.2.1 --source dir:/etc/sallyport --http 127.0.0.1:9872`,
 		Args:    cobra.NoArgs,
@@ -47,7 +48,7 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 			agent, err := agent.New(cmd.Context(), agent.Config{
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Tunnel: r.tunnel,
 				Internal: r.internal, PodRanges: ranges, Netfilter: c.netfilter, HTTP: c.http, TokenFile: c.tokenFile, StateDir: c.stateDir,
-				Teller: teller, Retry: retry, FastPath: fast, Gate: waiting,
+				Teller: teller, Retry: retry, FastPath: fast, Gate: waiting, BPFDir: bpfDir,
 				Names: agent.Names{Port: c.namesPort, Resolver: r.resolver},
 			}, r.source, log)
 			if err != nil {
@@ -68,6 +69,8 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 			"20ms to 200ms; 0 is off. A partner that acknowledges later receives duplicate segments. Same requirements as --syn-retry")
 	cmd.Flags().StringVar(&retry.CGroup, "cgroup", "/sys/fs/cgroup", "mount point of the node's cgroup v2, for --syn-retry and --request-retry")
 	fastPathFlag(cmd.Flags(), &fast, "let established connections of selected pods bypass netfilter")
+	cmd.Flags().StringVar(&bpfDir, "bpf-dir", "",
+		"mount point of the node's BPF file system, such as /sys/fs/bpf. Required beside Cilium: the agent pins programs there that hand pods' packets to netfilter. Needs CAP_BPF")
 	cmd.Flags().Uint16("names-zone", 52, "has no effect; accepted so that configurations of 0.2.0 keep working")
 	cmd.Flags().StringSliceVar(&podRanges, "pod-cidr", nil,
 		"pod CIDRs of this node; default: the podCIDRs of its Node object")

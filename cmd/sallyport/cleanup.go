@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/steer/catch"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip/fence"
@@ -25,7 +26,7 @@ import (
 )
 
 func cleanupCommand() *cobra.Command {
-	var stateDir string
+	var stateDir, bpfDir string
 	var stay bool
 	var first gateFlags
 	cmd := &cobra.Command{
@@ -72,6 +73,7 @@ Stop the agent and the gateway first, or they will restore everything.`,
 			step("conntrack entries", forget(marked))
 			step("nftables rules", cleanNFT(ctx, log))
 			step("iptables rules and ipsets", errors.Join(hostfirewall.RemoveAccepts(), hostfirewall.RemoveAllFormer(ctx)))
+			step("pinned BPF programs", catch.Remove(bpfDir))
 			step("saved cluster state", errors.Join(checkFolders(cmd.Flags(), "state-dir"), lastview.Clear(stateDir)))
 			if err := errors.Join(errs...); err != nil || !stay {
 				return err
@@ -81,6 +83,7 @@ Stop the agent and the gateway first, or they will restore everything.`,
 		},
 	}
 	cmd.Flags().StringVar(&stateDir, "state-dir", "/var/lib/sallyport", "directory in which the gateway and the agent saved the cluster state")
+	cmd.Flags().StringVar(&bpfDir, "bpf-dir", "", "mount point of the BPF file system with the agent's pinned programs; default: the agent's --bpf-dir")
 	first.register(cmd.Flags())
 	cmd.Flags().BoolVar(&stay, "stay", false, "after success, keep running until SIGTERM, as a DaemonSet's pod must")
 	return cmd

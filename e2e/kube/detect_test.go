@@ -136,7 +136,7 @@ func detects(t *testing.T, own *cluster.APIServer) {
 		given         string   // by the user
 		files         []string // with these values, they are the expected settings
 		values        string
-		says          string // in the notes, or in the error if files is nil
+		says          string // in the notes
 	}{
 		{"no platform", plainNode, "", []string{}, "", ""},
 		{"k3s", k3sNode, "", []string{"k3s"}, services, `agent.cni.binDir: "/var/lib/rancher/k3s/data/cni"`},
@@ -147,17 +147,14 @@ func detects(t *testing.T, own *cluster.APIServer) {
 		{"RKE2 with Cilium", nodeOf("v1.34.3+rke2r1", "") + ciliumWith("ipam: kubernetes"), "", []string{"rke2", "cilium"}, services + ",cluster.podCIDRs=null", "cni.exclusive=false"},
 		{"OpenShift", plainNode + openShift, "", []string{"openshift"}, "cluster.podCIDRs={10.132.0.0/14},cluster.internalCIDRs={172.31.0.0/16}", "set routingViaHost"},
 		{"Cilium with host routing", plainNode + ciliumWith(`cluster-pool-ipv4-cidr: 10.8.0.0/16 10.9.0.0/16, kube-proxy-replacement: "true", enable-bpf-masquerade: "true"`), "",
-			[]string{"cilium"}, "cluster.podCIDRs={10.8.0.0/16,10.9.0.0/16}", "WARNING: Cilium's eBPF host routing bypasses Sallyport"},
-		{"Cilium with a cluster ID", plainNode + ciliumWith(mesh+`, kube-proxy-replacement: "true"`), "", []string{"cilium", "cilium-cluster-id"}, "cluster.podCIDRs=null", `kernel.markMask: "0xe000"`},
-		{"Cilium with a cluster ID and kube-proxy", plainNode + ciliumWith(mesh), "", nil, "", "leave no fwmark bits free"},
+			[]string{"cilium"}, "cluster.podCIDRs={10.8.0.0/16,10.9.0.0/16}", `agent.bpfDir: "/sys/fs/bpf"`},
+		{"Cilium with a cluster ID and kube-proxy", plainNode + ciliumWith(mesh), "", []string{"cilium"}, "cluster.podCIDRs=null", `kernel.markMask: "0xf1f"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := platform{own, t}
 			defer p.has(c.objects)()
 			got, notes, err := p.helm("install", chartFolder, "--dry-run=server", "--set", c.given)
-			if c.files == nil && err != nil && strings.Contains(err.Error(), c.says) {
-				return
-			} else if c.files == nil || err != nil {
+			if err != nil {
 				t.Fatalf("the installation ended with %v", err)
 			}
 			options := []string{"--dry-run=server", "--set", "detectPlatform=false", "--set", c.values, "--set", c.given}
@@ -209,7 +206,7 @@ func keepsTheSettingsOf(p platform, commitFile string) {
 		if how == "--reuse-values" && err != nil && strings.Contains(err.Error(), "--reset-then-reuse-values") {
 			continue
 		}
-		if err != nil || strings.Contains(notes, "Detected") || !contains(upgraded, "--mark-mask=0x1f00", "--rule-priority=95", "--cni-bin-dir=/opt/cni/bin") {
+		if err != nil || strings.Contains(notes, "Detected") || !contains(upgraded, "--mark-mask=0x1f00", "--rule-priority=95", "--tunnel-device=sally0", "--bpf-dir=/host/bpf", "--cni-bin-dir=/opt/cni/bin") {
 			p.t.Errorf("an upgrade with %s changed the settings: %v\n%s", how, err, notes)
 		}
 	}

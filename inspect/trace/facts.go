@@ -92,6 +92,8 @@ type Agent struct {
 	Mark   uint32     `json:"mark"`
 	Remote netip.Addr `json:"remote,omitzero"` // where packets for the VIP are tunnelled to
 	Left   bool       `json:"left,omitempty"`  // the pod's interface is gone
+	// Caught lists the devices at which BPF programs hand pods' packets to netfilter.
+	Caught []string `json:"caught,omitempty"`
 	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
 	// IPVS is true if kube-proxy runs in mode ipvs, which translates Services after our rules.

@@ -13,6 +13,9 @@ const mendCure = "Sallyport restores it within 30 s; if it disappears again, fin
 func (w *walk) node() bool {
 	a := w.Agent
 	w.at("agent", a.Node).applied(a.Common)
+	if len(a.Caught) > 0 && a.Apply == "" {
+		w.at("BPF programs", a.Node).ok("packets that bypass netfilter are handed to it at %s", strings.Join(a.Caught, ", "))
+	}
 	w.filter(a.Common, "sets", "rules", fmt.Sprintf("%s to %s is found in the kernel, and gets fwmark %#x", a.View.Addr, w.Question.Packet, a.Mark),
 		"all of Sallyport's rules are present")
 	w.lacking("ip rule", a.Tunnel.Rules, fmt.Sprintf("fwmark %#x has its ip rule", a.Mark))

@@ -230,6 +230,7 @@ func TestStepsAreAllThatThereAre(t *testing.T) {
 	for _, spoil := range unasked {
 		walk(spoil)
 	}
+	walk(func(f *Facts) { f.Agent.Caught = []string{"eth0"} })
 	if got, want := slices.Sorted(maps.Keys(seen)), slices.Sorted(slices.Values(Steps)); !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}

@@ -12,12 +12,15 @@ gateway:
     - key: node-role.kubernetes.io/control-plane
       operator: Exists
 agent:
+  bpfDir: ""
   cni:
     enabled: true
     binDir: /opt/cni/bin
     confDir: /etc/cni/net.d
 names:
   zone: 52
+tunnel:
+  device: sally0
 kernel:
   markMask: "0x1f00"
   rulePriority: 95

@@ -1,10 +1,15 @@
-# Cilium with cluster.id 0, its default. Read "Cilium" in docs/compatibility.md first.
-# Set in Cilium: bpf.hostLegacyRouting=true and cni.exclusive=false.
+# Cilium, in any routing mode. See docs/cilium.md.
+agent:
+  # The agents pin BPF programs here, which hand pods' packets to netfilter.
+  bpfDir: /sys/fs/bpf
 kernel:
-  # Cilium marks every packet of a pod with 0xf00, and keeps its cluster ID in the lowest byte.
-  markMask: "0x1f"
+  # Every fwmark of Cilium has a value in 0xf00. The five lowest bits are Sallyport's while those bits are zero.
+  markMask: "0xf1f"
   # Cilium moves the ip rule for local addresses to priority 100. Callbacks arrive only if that rule comes first.
   rulePriority: 105
+tunnel:
+  # Cilium attaches its programs to every device with an address, unless the name begins with "cni".
+  device: cnisally0
 cluster:
   # Cilium's clusterPoolIPv4PodCIDRList. No route matches traffic to these CIDRs: if partners have addresses in
   # 10.0.0.0/8, give Cilium and Sallyport a smaller pool.

@@ -82,12 +82,17 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
 {{- end }}
 {{- end }}
 
-{{/* Cilium's CRDs outlive it, so its ConfigMap decides. */}}
-{{- define "sallyport.detect.cilium" -}}
+{{/* Returns Cilium's settings as JSON, or {} without Cilium. Its CRDs outlive it, so its ConfigMap decides. */}}
+{{- define "sallyport.cilium" -}}
 {{- $config := dict }}
 {{- range list "kube-system" "cilium" "cilium-system" }}
   {{- $config = $config | default (lookup "v1" "ConfigMap" . "cilium-config" | dig "data" dict) }}
 {{- end }}
+{{- toJson $config }}
+{{- end }}
+
+{{- define "sallyport.detect.cilium" -}}
+{{- $config := include "sallyport.cilium" . | fromJson }}
 {{- if $config }}
   {{- $warnings := .p.warnings }}
   {{- $pods := list }}
@@ -98,17 +103,6 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
     {{- $warnings = append $warnings (printf "Cilium's IPAM is %s, so the pod CIDRs are unknown and new pods do not fail closed: set cluster.podCIDRs" $ipam) }}
   {{- end }}
   {{- include "sallyport.pick" (list . "cilium" (dict "podCIDRs" $pods)) }}
-  {{- $replacesProxy := has (get $config "kube-proxy-replacement") (list "true" "strict") }}
-  {{- if ne (dig "cluster-id" "0" $config) "0" }}
-    {{- if and $replacesProxy (ne (get $config "cni-chaining-mode") "portmap") }}
-      {{- include "sallyport.pick" (list . "cilium-cluster-id" dict) }}
-    {{- else if not .root.Values.kernel.markMask }}
-      {{- fail "kernel.markMask: Cilium with a cluster.id, and kube-proxy or portmap, leave no fwmark bits free, and a clash can cut all pods off: set Cilium's kubeProxyReplacement=true and remove portmap, or set kernel.markMask to bits that you know to be free" }}
-    {{- end }}
-  {{- end }}
-  {{- if and $replacesProxy (eq (get $config "enable-bpf-masquerade") "true") (ne (get $config "enable-host-legacy-routing") "true") }}
-    {{- $warnings = append $warnings "Cilium's eBPF host routing bypasses Sallyport, so selected pods use their node's IP: set Cilium's bpf.hostLegacyRouting=true" }}
-  {{- end }}
   {{- if ne (get $config "cni-exclusive") "false" }}
     {{- $warnings = append $warnings "Cilium removes other CNI configurations, so pods do not wait for the agent after a reboot: set Cilium's cni.exclusive=false" }}
   {{- end }}

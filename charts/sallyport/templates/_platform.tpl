@@ -2,7 +2,7 @@
 defaults. Every template that reads one of them includes this first.
 
 The platform is detected once, at the installation, and a ConfigMap records the result. An upgrade therefore changes no
-setting, neither of an installation with a record nor of one without. */}}
+setting, except for agent.bpfDir of an installation without a record. */}}
 {{- define "sallyport.platform" -}}
 {{- if not (hasKey .Values "_platform") }}
   {{- $p := dict "names" list "values" dict "warnings" list "applied" list "overridden" list }}
@@ -14,6 +14,9 @@ setting, neither of an installation with a record nor of one without. */}}
     {{- else }}
       {{- if and .Release.IsInstall (not (lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-agent" $full))) }}
         {{- include "sallyport.detect" (dict "root" . "p" $p) }}
+      {{- else if include "sallyport.cilium" . | fromJson }}
+        {{- /* Agents beside Cilium are not ready without their programs, and turning those on interrupts nothing. */}}
+        {{- $_ := set $p "values" (pick (.Files.Get "platforms/cilium.yaml" | fromYaml) "agent") }}
       {{- end }}
     {{- end }}
   {{- end }}

@@ -49,8 +49,8 @@
 {{- include "sallyport.validate.routed" . }}
 {{- include "sallyport.validate.cloud" . }}
 
-{{- /* The mask's highest value is for replies, and 0 is no mark. */}}
-{{- $room := sub (int64 $v.kernel.markMask | printf "0b%b" | trimAll "0" | printf "0%s" | int64) 1 }}
+{{- /* The mask's highest value is for replies, and 0 is no mark. Only the lowest run of bits counts, as in 0xf1f. */}}
+{{- $room := sub (int64 $v.kernel.markMask | printf "%b" | regexFind "1+0*$" | trimAll "0" | printf "0b%s" | int64) 1 }}
 {{- $count := include "sallyport.vips" . | splitList " " | len }}
 {{- if gt $count $room }}
 {{- fail (printf "gateway.vips: %d VIPs do not fit kernel.markMask %s, which has room for %d: give fewer VIPs, or widen the mask" $count $v.kernel.markMask $room) }}

@@ -93,7 +93,7 @@ spec:
           resources:
             {{- toYaml .Values.agent.resources | nindent 12 }}
           {{- $capabilities := list "NET_ADMIN" "NET_RAW" }}
-          {{- if or $retries .Values.agent.fastPath }}
+          {{- if or $retries .Values.agent.fastPath .Values.agent.bpfDir }}
           {{- $capabilities = append $capabilities "BPF" }}
           {{- end }}
           {{- include "sallyport.securityContext" $capabilities | nindent 10 }}

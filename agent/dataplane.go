@@ -1,0 +1,198 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/names/endpoint"
+	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/steer/catch"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+const (
+	// ciliumDevice is on every node of Cilium.
+	ciliumDevice = "cilium_host"
+	// ciliumMarks are the fwmark bits that Cilium may write to any packet.
+	ciliumMarks = 0xffff0000 | tunnel.CiliumMagic
+	// ciliumLocalRule is the priority to which Cilium moves the ip rule for local addresses.
+	ciliumLocalRule = 100
+)
+
+// dataPlane deals with the CNIs that take pods' packets past netfilter. It has the packets handed back where that is
+// possible, and otherwise says why the node's pods cannot be steered.
+type dataPlane struct {
+	cfg   Config
+	catch *catch.Catch // nil without --bpf-dir
+
+	// These belong to the apply that is running.
+	caught *steer.Caught
+	loaded bool
+
+	mu        sync.Mutex
+	routes    []cluster.PlannedRoute
+	cilium    bool
+	ovnShared bool
+	failed    error // of the programs
+}
+
+func newDataPlane(cfg Config, log *slog.Logger) *dataPlane {
+	d := &dataPlane{cfg: cfg}
+	if cfg.BPFDir != "" {
+		d.catch = catch.New(cfg.BPFDir, cfg.Tunnel.Device, log)
+	}
+	return d
+}
+
+func hasDevice(name string) bool {
+	_, err := netlink.LinkByName(name)
+	return err == nil
+}
+
+// begin starts an apply. It returns the ways that the node can use: none while Cilium's fwmarks would select them.
+func (d *dataPlane) begin(snap cluster.Snapshot, plan cluster.Plan, ways []tunnel.Way) []tunnel.Way {
+	d.caught, d.loaded = steer.NewCaught(), d.catch != nil && d.catch.Load() == nil // apply reports the error
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.routes, d.cilium = plan.Routes, hasDevice(ciliumDevice)
+	d.ovnShared = slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool { return n.Name == d.cfg.NodeName && n.OVNShared })
+	if d.marksClash() {
+		return nil
+	}
+	return ways
+}
+
+func (d *dataPlane) marksClash() bool { return d.cilium && d.cfg.Tunnel.Marks.Field()&ciliumMarks != 0 }
+
+// adapt takes one address family's complete table, and what it was made from.
+func (d *dataPlane) adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpin cluster.Hairpin, r steer.Responses) {
+	if d.loaded {
+		d.caught.Add(t.IPv6, plan, h, hairpin, r)
+		steer.AddInlets(t, d.cfg.Tunnel)
+	}
+	if d.marksClash() { // the steering rules would drop the packets of all pods
+		shut := steer.Fallback(*t, d.cfg.Tunnel.Device)
+		shut.Name, shut.VIPs = t.Name, t.VIPs
+		*t = shut
+	}
+}
+
+// apply runs after the rules are in place.
+func (d *dataPlane) apply(pods []cluster.Pod) (err error) {
+	if d.catch != nil {
+		err = d.catch.Apply(d.caught, cluster.OwnersOf(pods))
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.failed = err
+	return err
+}
+
+// refusal returns why the node's pods cannot be steered although the rules are in place.
+func (d *dataPlane) refusal() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var causes []string
+	if d.ovnShared {
+		causes = append(causes, "OVN-Kubernetes is in shared gateway mode and bypasses netfilter, so selected pods use the node's IP: set its routingViaHost to true")
+	}
+	if d.cilium && d.catch == nil {
+		causes = append(causes, "Cilium (device "+ciliumDevice+") can bypass netfilter, so selected pods may use the node's IP: give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
+	}
+	if d.marksClash() {
+		causes = append(causes, fmt.Sprintf("Cilium's fwmarks overlap --mark-mask %#x, so no pod is steered: give all gateways and agents the settings of platforms/cilium.yaml", d.cfg.Tunnel.Marks.Mask))
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(causes, "; "))
+}
+
+// Problems returns the settings that break a part of Sallyport beside Cilium.
+func (d *dataPlane) Problems() (problems []cluster.Problem) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	add := func(flag, format string, args ...any) {
+		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: "Cilium"}, Field: flag, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...)})
+	}
+	t := d.cfg.Tunnel
+	if d.cilium && t.RulePriority <= ciliumLocalRule {
+		add("--rule-priority", "its ip rule for local addresses comes after priority %d, so callbacks do not reach the pods of this node: give all gateways and agents 105", t.RulePriority)
+	}
+	if d.cilium && !strings.HasPrefix(t.Device, tunnel.HiddenPrefix) {
+		add("--tunnel-device", "it may attach its programs to %s, which cuts selected pods off: give all gateways and agents %s0", t.Device, tunnel.HiddenPrefix)
+	}
+	return problems
+}
+
+// ofRoutes returns a problem for each route with pods on this node, if those cannot be steered.
+func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
+	why := d.refusal()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if why == nil && d.failed != nil {
+		why = fmt.Errorf("selected pods may use the node's IP: %w", d.failed)
+	}
+	for _, r := range d.routes {
+		if why != nil && r.Pods > 0 {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Message: fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.NodeName, why),
+			})
+		}
+	}
+	return problems
+}
+
+// troubledVIPs returns the first VIPs of the routes that have a problem. Their holders write the routes' conditions.
+func (d *dataPlane) troubledVIPs() (vips []netip.Addr) {
+	problems := d.ofRoutes()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, r := range d.routes {
+		if slices.ContainsFunc(problems, func(p cluster.Problem) bool { return p.Object.Name == r.Name }) {
+			vips = append(vips, r.VIP())
+		}
+	}
+	return cluster.SortedAddrs(vips)
+}
+
+// tellEvery is how often the holders hear of the routes' problems, which they forget after endpoint.Silence.
+const tellEvery = endpoint.Silence / 10
+
+// runDataPlane keeps the programs attached, and tells the holders of the routes' problems, until the context ends.
+func (a *Agent) runDataPlane(ctx context.Context) error {
+	var programs sync.WaitGroup
+	defer programs.Wait()
+	if c := a.plane.catch; c != nil {
+		programs.Go(func() { c.Run(ctx, a.loop.Kick) })
+	}
+	ticker := time.NewTicker(tellEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+		for _, vip := range a.plane.troubledVIPs() {
+			round, cancel := context.WithTimeout(ctx, tellEvery)
+			holder := a.names.client(vip)
+			if err := holder.Tell(round, a.names.ofRoutes(vip)); err != nil {
+				a.log.Debug("the holder has not taken the problems of its routes", "vip", vip, "error", err)
+			}
+			holder.Close()
+			cancel()
+		}
+	}
+}
