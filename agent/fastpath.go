@@ -165,7 +165,7 @@ func (f *fastPath) open() error {
 		return err
 	}
 	f.loop.Counter(nodeRoute)
-	f.log.Info("fast path is active: established connections bypass netfilter", "device", f.cfg.Device, "past_the_device", d.Underlay != 0)
+	f.log.Info("fast path is active: established connections bypass netfilter", "device", f.cfg.Device, "past_the_device", len(d.Underlays.All()) > 0)
 	return nil
 }
 

@@ -21,7 +21,7 @@ const mostVIPs = 64
 // Address is a VIP that this gateway may hold.
 type Address struct {
 	VIP, Inside  netip.Addr
-	Outer, Inner int // the interfaces where partners and nodes reach it
+	Outer, Inner Interfaces // the interfaces where partners and nodes reach it
 }
 
 // Front is the configuration that a gateway's programs are loaded with.
@@ -76,7 +76,10 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		return nil, err
 	}
 	for _, v := range g.VIPs {
-		at := inside{VIP: pass.numbers[v.VIP], Interface: uint32(v.Inner)}
+		at := inside{VIP: pass.numbers[v.VIP], Interface: v.Inner[0]}
+		if len(v.Inner.All()) > 1 {
+			at.Interface = 0
+		}
 		if err := errors.Join(p.kernel.SallyVips.Put(v.VIP.As16(), uint32(0)), p.kernel.SallyInsides.Put(v.Inside.As16(), at)); err != nil {
 			return nil, fmt.Errorf("write the VIPs to a BPF map: %w", err)
 		}
@@ -97,14 +100,19 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		index   int
 	}
 	places := map[place]bool{ // a set, because VIPs may share interfaces
-		{k.SallyFromTun, ebpf.AttachTCXIngress, g.Index}:    true,
-		{k.SallyToTun, ebpf.AttachTCXEgress, g.Index}:       true,
-		{k.SallyLendWire, ebpf.AttachTCXEgress, g.Underlay}: true,
+		{k.SallyFromTun, ebpf.AttachTCXIngress, g.Index}: true,
+		{k.SallyToTun, ebpf.AttachTCXEgress, g.Index}:    true,
 	}
+	add := func(program *ebpf.Program, at ebpf.AttachType, interfaces Interfaces) {
+		for _, index := range interfaces.All() {
+			places[place{program, at, index}] = true
+		}
+	}
+	add(k.SallyLendWire, ebpf.AttachTCXEgress, g.Underlays)
 	for _, v := range g.VIPs {
-		places[place{k.SallyFromWire, ebpf.AttachTCXIngress, v.Inner}] = true
-		places[place{k.SallyReplies, ebpf.AttachTCXIngress, v.Outer}] = true
-		places[place{k.SallyLendOut, ebpf.AttachTCXEgress, v.Outer}] = true
+		add(k.SallyFromWire, ebpf.AttachTCXIngress, v.Inner)
+		add(k.SallyReplies, ebpf.AttachTCXIngress, v.Outer)
+		add(k.SallyLendOut, ebpf.AttachTCXEgress, v.Outer)
 	}
 	for where := range places {
 		l, err := attach(where.program, where.at, where.index, nil)

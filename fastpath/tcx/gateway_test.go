@@ -50,7 +50,7 @@ func openGateway(t *testing.T) (*Gateway, Pair) {
 	t.Cleanup(func() { _ = p.Close() })
 	f := aFlow.flow()
 	return p, Pair{
-		Protocol: 17, Pod: f.Src, Partner: f.Dst, VIP: netip.AddrPortFrom(theVIP, 0x4321), Node: podsNode, Interface: g.VIPs[0].Outer, Counter: 5,
+		Protocol: 17, Pod: f.Src, Partner: f.Dst, VIP: netip.AddrPortFrom(theVIP, 0x4321), Node: podsNode, Interface: g.VIPs[0].Outer.All()[0], Counter: 5,
 	}
 }
 
@@ -183,7 +183,7 @@ func TestAVIPOfTwoNetworksHasTwoInterfaces(t *testing.T) {
 		}
 		index[i] = link.Index
 	}
-	if want := (Address{VIP: theVIP, Inside: two.Via, Outer: index[0], Inner: index[1]}); !slices.Equal(g.VIPs, []Address{want}) {
+	if want := (Address{VIP: theVIP, Inside: two.Via, Outer: Interfaces{uint32(index[0])}, Inner: Interfaces{uint32(index[1])}}); !slices.Equal(g.VIPs, []Address{want}) {
 		t.Errorf("%+v, want %+v", g.VIPs, want)
 	}
 }
@@ -417,7 +417,7 @@ func TestWhatAGatewayMakesOfAnIPv6Reply(t *testing.T) {
 	opened(t, err)
 	t.Cleanup(func() { _ = p.Close() })
 	for protocol, sumAt := range map[uint8]int{unix.IPPROTO_TCP: 16, unix.IPPROTO_UDP: 6} {
-		c := Pair{Protocol: protocol, Pod: netip.AddrPortFrom(pod, 0x1234), VIP: netip.AddrPortFrom(vip6, 0x4321), Partner: netip.AddrPortFrom(from, 443), Node: node, Interface: g.VIPs[0].Outer}
+		c := Pair{Protocol: protocol, Pod: netip.AddrPortFrom(pod, 0x1234), VIP: netip.AddrPortFrom(vip6, 0x4321), Partner: netip.AddrPortFrom(from, 443), Node: node, Interface: g.VIPs[0].Outer.All()[0]}
 		if err := p.Let(c); err != nil {
 			t.Fatal(err)
 		}

@@ -40,34 +40,8 @@ func Find(c tunnel.Config, local, local6 netip.Addr) (Device, error) {
 		d.Why = "the host has IPsec policies"
 		return d, nil
 	}
-	d.Why = fmt.Sprintf("%s is on no Ethernet interface", local)
-	addrs, err := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
-	if err != nil {
-		return d, fmt.Errorf("list addresses: %w", err)
-	}
-	for _, a := range addrs {
-		if a.LinkIndex == d.Index || !a.IP.Equal(local.AsSlice()) {
-			continue
-		}
-		l, err := netlink.LinkByIndex(a.LinkIndex)
-		if err != nil {
-			return d, fmt.Errorf("read interface %d: %w", a.LinkIndex, err)
-		}
-		at := l.Attrs()
-		if !isEthernet(at) {
-			continue
-		}
-		others, err := hasForeignFilters(at.Index)
-		if err != nil {
-			return d, err
-		}
-		if others {
-			d.Why = fmt.Sprintf("%s: %s", at.Name, whyFiltered)
-			continue
-		}
-		d.Underlay, d.Why = at.Index, ""
-	}
-	return d, nil
+	d.Underlays, d.Why, err = findUnderlays(local, d.Index)
+	return d, err
 }
 
 func isEthernet(at *netlink.LinkAttrs) bool {
@@ -183,38 +157,25 @@ func FindFront(c tunnel.Config, local, local6 netip.Addr, vips []vip.VIP) (Front
 	if err != nil {
 		return g, err
 	}
-	if d.Underlay == 0 {
+	if d.Underlays == (Interfaces{}) {
 		return g, errors.New(d.Why)
 	}
 	g.Aside = map[string]string{}
-	index := func(name string) (int, error) {
-		l, err := netlink.LinkByName(name)
-		if err != nil {
-			return 0, fmt.Errorf("find %s: %w", name, err)
-		}
-		if !isEthernet(l.Attrs()) {
-			g.Aside[name] = whyNoEthernet
-			return 0, nil
-		}
-		others, err := hasForeignFilters(l.Attrs().Index)
-		if err != nil || others {
-			g.Aside[name] = whyFiltered
-			return 0, err
-		}
-		return l.Attrs().Index, nil
-	}
 	for _, v := range vips {
-		a := Address{VIP: v.Addr, Inside: v.Inside()}
-		if a.Outer, err = index(v.Interface); err != nil {
+		a := Address{VIP: v.Source(), Inside: v.Inside()}
+		if a.Outer, err = usable(v.Outside(), v.Addr.Is6(), g.Aside); err != nil {
 			return g, err
 		}
-		a.Inner = a.Outer
-		if v.Via.IsValid() {
-			if a.Inner, err = index(v.ViaInterface); err != nil {
-				return g, err
-			}
+		switch a.Inner = a.Outer; {
+		case v.Via.IsValid():
+			a.Inner, err = usable(v.ViaInterface, false, g.Aside)
+		case v.Cloud:
+			a.Inner, err = usable(vip.SegmentDevice, false, g.Aside)
 		}
-		if (v.Addr.Is4() || local6.IsValid()) && a.Outer != 0 && a.Inner != 0 {
+		if err != nil {
+			return g, err
+		}
+		if (v.Addr.Is4() || local6.IsValid()) && a.Outer[0] != 0 && a.Inner[0] != 0 {
 			g.VIPs = append(g.VIPs, a)
 		}
 	}

@@ -25,13 +25,15 @@ import (
 func load(spec *ebpf.CollectionSpec, d Device, s seal, into any, with *ebpf.CollectionOptions) error {
 	// The layout is that of the variable tunnel in tunnel.h.
 	built := struct {
-		Interface, Underlay, MTU, MTUv6, VNI uint32
-		Local, Local6                        [16]byte
-		Port                                 [2]byte
-		FirstPort, Ports                     uint16
-		TTL, _                               uint8
+		Interface        uint32
+		Underlays        Interfaces
+		MTU, MTUv6, VNI  uint32
+		Local, Local6    [16]byte
+		Port             [2]byte
+		FirstPort, Ports uint16
+		TTL, _           uint8
 	}{
-		Interface: uint32(d.Index), Underlay: uint32(d.Underlay), MTU: uint32(d.MTU), MTUv6: uint32(max(0, d.MTU-tunnel.OverheadIPv6+tunnel.Overhead)), VNI: d.VNI,
+		Interface: uint32(d.Index), Underlays: d.Underlays, MTU: uint32(d.MTU), MTUv6: uint32(max(0, d.MTU-tunnel.OverheadIPv6+tunnel.Overhead)), VNI: d.VNI,
 		Local: d.Local.As16(), Local6: d.Local6.As16(),
 		FirstPort: d.FirstPort, Ports: d.LastPort - d.FirstPort, TTL: d.TTL,
 	}

@@ -144,7 +144,7 @@ int sally_from_pod(struct __sk_buff *skb)
 	if (ONCE(f->ends_seal) != sealed(&flow, &ends, sizeof(ends)) || !fits(skb, &p))
 		return NEXT;
 	/* Only the slow path tells a pod that its packet is too large for the route to the VIP. */
-	bool by_wire = tunnel.underlay && is_fresh(f, &f->wire_until);
+	bool by_wire = tunnel.underlays[0] && is_fresh(f, &f->wire_until);
 	__u32 size = size_of(skb, &p);
 	if (size > ONCE(f->largest) || (by_wire && size > ONCE(f->wire_largest)))
 		return NEXT;
@@ -154,9 +154,10 @@ int sally_from_pod(struct __sk_buff *skb)
 	skb->priority = ONCE(f->out.priority);
 	/* The tunnel device takes the packet if the VIP is moving or is on this host, or if the host's own rules may
 	 * have blocked the tunnel. */
-	struct ethhdr ethernet;
-	if (by_wire && can_wrap(skb, &p, ETH_HLEN) && by_underlay(skb, &p, &ends, &ethernet))
-		return wrap(skb, &p, &ends, &ethernet);
+	struct ethhdr ethernet = {};
+	__u32 underlay = by_wire && can_wrap(skb, &p, ETH_HLEN) ? by_underlay(skb, &p, &ends, &ethernet) : 0;
+	if (underlay)
+		return wrap(skb, &p, &ends, &ethernet, underlay);
 	return by_device(skb, &p, &ends);
 }
 

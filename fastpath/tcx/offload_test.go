@@ -52,7 +52,7 @@ func TestAReplyReachesItsPodWithTheCardsSumRight(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.Underlay = 1
+	d.Underlays = Interfaces{1}
 	p, err := Open(d)
 	opened(t, err)
 	t.Cleanup(func() { _ = p.Close() })

@@ -71,12 +71,12 @@ func TestOnlyOthersProgramsKeepTheUnderlayFree(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer policy.Close()
-	other, err := attach(policy, ebpf.AttachTCXIngress, p.Front().Underlay, nil)
+	other, err := attach(policy, ebpf.AttachTCXIngress, p.Front().Underlays.All()[0], nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	if d, _, err := look(); d.Underlay != 0 || err == nil || !strings.Contains(err.Error(), "eth0: other software has tc filters or BPF programs there") {
+	if d, _, err := look(); d.Underlays[0] != 0 || err == nil || !strings.Contains(err.Error(), "eth0: other software has tc filters or BPF programs there") {
 		t.Errorf("with somebody else's: %+v, %v", d, err)
 	}
 }

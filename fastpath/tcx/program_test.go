@@ -26,14 +26,14 @@ const attachEnv = "SALLYPORT_TEST_ATTACH"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(attachEnv) != "" {
-		lo := Device{Index: 1, Underlay: 1, MTU: 1464, Local: theVIP}
+		lo := Device{Index: 1, Underlays: Interfaces{1}, MTU: 1464, Local: theVIP}
 		_, err := Open(lo)
 		pass, passErr := OpenPass([]netip.Addr{theVIP})
 		if passErr != nil {
 			fmt.Println(err, passErr)
 			return
 		}
-		_, gatewayErr := OpenGateway(Front{Device: lo, VIPs: []Address{{VIP: theVIP, Inside: theVIP, Outer: 1, Inner: 1}}}, pass)
+		_, gatewayErr := OpenGateway(Front{Device: lo, VIPs: []Address{{VIP: theVIP, Inside: theVIP, Outer: Interfaces{1}, Inner: Interfaces{1}}}}, pass)
 		_, turnErr := OpenTurn(1, 0, nil, pass)
 		fmt.Println(err, gatewayErr, turnErr, Check())
 		return
@@ -332,13 +332,13 @@ func TestWhatIsTakenAwayEndsAtOnce(t *testing.T) {
 
 func TestIPsecKeepsToTheDevice(t *testing.T) {
 	p, _ := open(t)
-	if p.Device().Underlay == 0 {
+	if p.Device().Underlays[0] == 0 {
 		t.Fatal("without IPsec nothing goes past the device")
 	}
 	if out, err := exec.Command("ip", "xfrm", "policy", "add", "dst", "192.0.2.0/24", "dir", "out", "tmpl", "dst", "192.0.2.10", "proto", "esp", "mode", "tunnel").CombinedOutput(); err != nil {
 		t.Skipf("no IPsec here: %s", out)
 	}
-	if d, err := Find(tunnel.DefaultConfig(), nodeIP, netip.Addr{}); err != nil || d.Underlay != 0 {
+	if d, err := Find(tunnel.DefaultConfig(), nodeIP, netip.Addr{}); err != nil || d.Underlays[0] != 0 {
 		t.Errorf("%+v, %v: packets would go past IPsec", d, err)
 	}
 }

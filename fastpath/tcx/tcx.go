@@ -30,9 +30,9 @@ type Device struct {
 	VNI        uint32
 	Local      netip.Addr // the node's tunnel end
 	Local6     netip.Addr // the same for IPv6; if invalid, IPv6 passes netfilter or the tunnel device
-	// Underlay is the interface on which tunnel packets may bypass the host's netfilter; 0: none.
-	Underlay            int
-	Why                 string // why Underlay is 0
+	// Underlays are the interfaces on which tunnel packets may bypass the host's netfilter.
+	Underlays           Interfaces
+	Why                 string // why there are none
 	FirstPort, LastPort uint16 // range of the outer source ports
 	TTL                 uint8
 }
@@ -103,9 +103,9 @@ func Open(d Device) (_ *Path, err error) {
 	if err := p.attach(p.kernel.SallyFromTun, ebpf.AttachTCXIngress, d.Index, nil); err != nil {
 		return nil, err
 	}
-	if d.Underlay != 0 {
-		err := errors.Join(p.attach(p.kernel.SallyFromWire, ebpf.AttachTCXIngress, d.Underlay, nil),
-			p.attach(p.kernel.SallyToWire, ebpf.AttachTCXEgress, d.Underlay, nil))
+	for _, index := range d.Underlays.All() {
+		err := errors.Join(p.attach(p.kernel.SallyFromWire, ebpf.AttachTCXIngress, index, nil),
+			p.attach(p.kernel.SallyToWire, ebpf.AttachTCXEgress, index, nil))
 		if err != nil {
 			return nil, err
 		}
@@ -131,7 +131,7 @@ func Check() error {
 	}
 	const lo = 1
 	var kernel nodeObjects
-	if err := load(spec, Device{Index: lo, Underlay: lo}, newSeal(), &kernel, nil); err != nil {
+	if err := load(spec, Device{Index: lo, Underlays: Interfaces{lo}}, newSeal(), &kernel, nil); err != nil {
 		return explain(err)
 	}
 	return kernel.Close()

@@ -1,10 +1,12 @@
 /* The tunnel between nodes and gateways: VXLAN-GPE, IPv4 in IPv4 and IPv6 in IPv6. Packets may bypass the tunnel
  * device, except GSO packets that leave over IPv6: there UDP needs a checksum, a different one for each segment. */
 
+#define MOST_UNDERLAYS 4
+
 /* Set from tcx.Device when the programs are loaded. */
 const volatile struct {
 	__u32 interface;
-	__u32 underlay; /* where tunnel packets may bypass the host's netfilter; 0: nowhere */
+	__u32 underlays[MOST_UNDERLAYS]; /* where tunnel packets may bypass the host's netfilter; the rest is 0 */
 	__u32 mtu, mtu_v6; /* for inner packets */
 	__u32 vni;
 	struct address local, local_v6;
@@ -190,17 +192,23 @@ static __always_inline int by_device(struct __sk_buff *skb, const struct packet 
 	return bpf_redirect(tunnel.interface, 0);
 }
 
-/* Reports whether the kernel's routes and neighbours lead to the far end by the underlay, and fills in the Ethernet
- * header. */
-static __always_inline bool by_underlay(struct __sk_buff *skb, const struct packet *p, const struct ends *ends,
-					struct ethhdr *ethernet)
+static __always_inline bool is_underlay(__u32 interface)
+{
+	return interface == tunnel.underlays[0] || interface == tunnel.underlays[1] || interface == tunnel.underlays[2] ||
+	       interface == tunnel.underlays[3];
+}
+
+/* Returns the underlay by which the kernel's routes and neighbours lead to the far end, and fills in the Ethernet
+ * header. It returns 0 if they lead by another interface. */
+static __always_inline __u32 by_underlay(struct __sk_buff *skb, const struct packet *p, const struct ends *ends,
+					 struct ethhdr *ethernet)
 {
 	struct key flow = {.src = ends->near, .dst = ends->far, .protocol = IPPROTO_UDP};
 	const struct way *way = find_way(skb, &flow, p->v6, 0, 1); /* 1 is lo, as for the host's own packets */
-	if (!way || way->interface != tunnel.underlay)
-		return false;
+	if (!way || !is_underlay(way->interface))
+		return 0;
 	*ethernet = way->ethernet;
-	return true;
+	return way->interface;
 }
 
 /* Returns the source port that the slow path would choose (udp_flow_src_port, include/net/udp.h), so that a flow
@@ -312,12 +320,12 @@ static __always_inline int wrap_v6(struct __sk_buff *skb, const struct packet *p
 
 /* Writes the tunnel's headers, and sends by the underlay, past the host's netfilter. */
 static __always_inline int wrap(struct __sk_buff *skb, const struct packet *p, const struct ends *ends,
-				const struct ethhdr *ethernet)
+				const struct ethhdr *ethernet, __u32 underlay)
 {
 	if (p->v6 ? wrap_v6(skb, p, ends, ethernet) : wrap_v4(skb, p, ends, ethernet))
 		return DROP;
 	skb->tc_index = OURS;
-	return bpf_redirect(tunnel.underlay, 0);
+	return bpf_redirect(underlay, 0);
 }
 
 /* Removes the tunnel's headers, and keeps the Ethernet header. */

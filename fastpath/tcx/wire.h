@@ -71,9 +71,10 @@ static __always_inline int wire_out(struct __sk_buff *skb, const struct key *flo
 	    skb->mark != ONCE(w->out_mark) || skb->priority != ONCE(w->priority))
 		return NEXT;
 	struct ethhdr ethernet = {};
-	if (!by_underlay(skb, p, ends, &ethernet) || bpf_skb_change_head(skb, ETH_HLEN, 0))
+	__u32 underlay = by_underlay(skb, p, ends, &ethernet);
+	if (!underlay || bpf_skb_change_head(skb, ETH_HLEN, 0))
 		return NEXT;
-	return wrap(skb, p, ends, &ethernet);
+	return wrap(skb, p, ends, &ethernet, underlay);
 }
 
 /* Hands a tunnel packet's payload to the ingress of the tunnel device, as the device would. The payload arrives without

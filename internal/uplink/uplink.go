@@ -1,0 +1,68 @@
+// Package uplink finds the interfaces by which a host reaches the network. It asks the kernel for single routes, because
+// a host that speaks BGP may have too many to list.
+package uplink
+
+import (
+	"net/netip"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+)
+
+// Anywhere returns an address that only a default route leads to (RFC 7600, RFC 9637).
+func Anywhere(v6 bool) netip.Addr {
+	if v6 {
+		return netip.MustParseAddr("3fff::1")
+	}
+	return netip.AddrFrom4([4]byte{192, 0, 0, 8})
+}
+
+// Hop is one next hop of a route.
+type Hop struct {
+	Index  int        // of its interface
+	Router netip.Addr // the zero Addr if the destination is on the link
+}
+
+// Hops returns all next hops of the route to an address, or none if there is no route. A non-zero index restricts the
+// lookup to the routes through that interface.
+func Hops(links *netlink.Handle, to netip.Addr, index int) (hops []Hop) {
+	routes, _ := links.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{FIBMatch: true, OifIndex: index})
+	for _, r := range routes {
+		for _, next := range append([]*netlink.NexthopInfo{{LinkIndex: r.LinkIndex, Gw: r.Gw, Via: r.Via}}, r.MultiPath...) {
+			if via, is := next.Via.(*netlink.Via); is {
+				next.Gw = via.Addr
+			}
+			if router, _ := netip.AddrFromSlice(next.Gw); next.LinkIndex != 0 {
+				hops = append(hops, Hop{next.LinkIndex, router.Unmap()})
+			}
+		}
+	}
+	return hops
+}
+
+// IsOurs reports whether an interface is Sallyport's tunnel or segment.
+func IsOurs(link netlink.Link) bool {
+	return link.Type() == "vxlan" && strings.Contains(link.Attrs().Name, "sally")
+}
+
+// Default returns the next hop of a default route, and its interface. If iface is not "", the route must lead through that interface.
+func Default(links *netlink.Handle, v6 bool, iface string) (hop Hop, name string, found bool) {
+	if iface != "" {
+		link, err := links.LinkByName(iface)
+		if err != nil {
+			return hop, "", false
+		}
+		hop.Index = link.Attrs().Index
+	}
+	for _, h := range Hops(links, Anywhere(v6), hop.Index) {
+		if iface == "" || h.Index == hop.Index {
+			hop = h
+			break
+		}
+	}
+	link, err := links.LinkByIndex(hop.Index)
+	if hop.Index == 0 || err != nil {
+		return hop, "", false
+	}
+	return hop, link.Attrs().Name, true
+}
