@@ -71,14 +71,6 @@ func (f Family) dnat(portRegister uint32) Statement {
 	return of(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister, RegProtoMin: portRegister, Specified: true})
 }
 
-// RewriteSrc replaces the source address of an IPv4 packet without conntrack, and corrects the packet's checksums.
-func RewriteSrc(to netip.Addr) Statement {
-	return All(Value(Addr(to)).load(firstRegister), of(&expr.Payload{
-		OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseNetworkHeader, Offset: 12, Len: 4,
-		CsumType: expr.CsumTypeInet, CsumOffset: 10, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
-	}))
-}
-
 // Forward sends the packet to a neighbour on an interface, in a table of family netdev.
 func Forward(neighbour netip.Addr, index int) Statement {
 	const addrRegister = firstRegister + 4

@@ -1,0 +1,75 @@
+package wire
+
+import (
+	"net"
+	"net/netip"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink"
+)
+
+// MACType is the type of Ethernet addresses.
+var MACType = Type{nft: nftables.TypeEtherAddr}
+
+// The addresses of an Ethernet frame, in a table of family netdev. They can be set.
+var (
+	DstMAC = link(0)
+	SrcMAC = link(6)
+)
+
+// MAC returns the raw form of an Ethernet address.
+func MAC(a net.HardwareAddr) string { return string(a) }
+
+func link(offset uint32) Field {
+	f := payload(expr.PayloadBaseLLHeader, int(offset), MACType)
+	f.store = func(r uint32) Statement {
+		return of(&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: r, Base: expr.PayloadBaseLLHeader, Offset: offset, Len: 6})
+	}
+	return f
+}
+
+// DstNotLocal matches packets to an address that this host does not have. A table of family netdev needs
+// CONFIG_NFT_FIB_NETDEV for it.
+var DstNotLocal = All(of(&expr.Fib{Register: firstRegister, FlagDADDR: true, ResultADDRTYPE: true}), compare(expr.CmpOpNeq, Native(unix.RTN_LOCAL)))
+
+// Send sends the frame out by an interface as it is, in a table of family netdev.
+func Send(index int) Statement { return toDevice("fwd", unix.NFTA_FWD_SREG_DEV, index) }
+
+// SendCopy sends a copy of the frame out by an interface, in a table of family netdev.
+func SendCopy(index int) Statement { return toDevice("dup", unix.NFTA_DUP_SREG_DEV, index) }
+
+func toDevice(name string, attribute uint16, index int) Statement {
+	return All(Value(Native(uint32(index))).load(firstRegister), own(name, func(r *netlink.Request) { r.Put32(attribute, firstRegister) }))
+}
+
+// RewriteSrc replaces the source address of an IPv4 packet without conntrack, and corrects the packet's checksums.
+func RewriteSrc(to netip.Addr) Statement { return rewriteAddr(12, to) }
+
+// RewriteDst is RewriteSrc for the destination address.
+func RewriteDst(to netip.Addr) Statement { return rewriteAddr(16, to) }
+
+func rewriteAddr(offset uint32, to netip.Addr) Statement {
+	return All(Value(Addr(to)).load(firstRegister), of(&expr.Payload{
+		OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4,
+		CsumType: expr.CsumTypeInet, CsumOffset: 10, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
+	}))
+}
+
+// RewriteQuotedSrc matches an ICMP error about an IPv4 packet from one address, and makes it one about a packet from
+// another. It corrects the ICMP checksum. No kernel verifies that of the quoted header.
+func RewriteQuotedSrc(from, to netip.Addr) Statement {
+	const unreachable, timeExceeded, quotedSrc = 3, 11, 8 + 12
+	return All(Protocol.Is(Byte(unix.IPPROTO_ICMP)), Transport(0, 1).OneOf(Byte(unreachable), Byte(timeExceeded)), Transport(quotedSrc, 4).Is(Addr(from)),
+		Value(Addr(to)).load(firstRegister), of(&expr.Payload{
+			OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseTransportHeader, Offset: quotedSrc, Len: 4,
+			CsumType: expr.CsumTypeInet, CsumOffset: 2,
+		}))
+}
+
+// LimitMSS lowers the MSS option of a TCP packet. It never raises it.
+func LimitMSS(mss uint16) Statement {
+	return All(Value(Big16(mss)).load(firstRegister), of(&expr.Exthdr{SourceRegister: firstRegister, Op: expr.ExthdrOpTcpopt, Type: unix.TCP_MAXSEG, Offset: 2, Len: 2}))
+}
