@@ -82,17 +82,34 @@ func (a *Announcer) startAnnouncing(v vip.VIP, ends []layer2.End) {
 	a.claims[v.Addr] = c
 	go func() {
 		defer close(c.done)
-		for n := 1; ; n++ {
+		var prolong <-chan time.Time
+		if v.Routed {
+			prolong = time.Tick(layer2.ProlongEvery)
+		}
+		for n := 1; ; {
 			timer := time.NewTimer(time.Until(begun.Add(vip.AnnounceAt(n))))
 			select {
 			case <-ctx.Done():
 				timer.Stop()
 				return
 			case <-timer.C:
+				n++
 				a.repeat(v)
+			case <-prolong:
+				a.prolong(ends[0])
 			}
 		}
 	}()
+}
+
+// prolong keeps a routed VIP's address while the lease lasts.
+func (a *Announcer) prolong(e layer2.End) {
+	if !a.fence.Open(e.Addr) {
+		return
+	}
+	if err := a.host.Prolong(e); err != nil {
+		a.log.Warn("cannot announce the VIP", "vip", e.Addr, "error", err)
+	}
 }
 
 // Defend announces a claimed VIP once, outside the schedule.

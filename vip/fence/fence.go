@@ -31,7 +31,8 @@ type Fence struct {
 	hasARPFamily func() bool
 
 	rulesMu sync.Mutex
-	guards  map[string]string // chain by interface
+	guards  map[string]string         // chain by interface
+	anchors map[netip.Addr]netip.Addr // the VIP of each
 
 	mu        sync.Mutex
 	raw       map[*layer2.Family]int // raw sockets for renewals, of the families that have a VIP
@@ -144,6 +145,9 @@ func (f *Fence) installFamily(family *layer2.Family, addrs []netip.Addr, rungs [
 	if err == nil {
 		packets.replace(&tx, len(addrs), f.withoutSpared(addrs), rungs)
 		packets.silencePackets(&tx)
+		if family == layer2.IPv4 {
+			packets.silenceAnchors(&tx, f.anchors)
+		}
 		err = f.nft.Commit(&tx)
 	}
 	if err != nil {

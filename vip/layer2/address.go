@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -47,7 +48,6 @@ func scopeAndFlags(vip netip.Addr) (scope uint8, flags uint32) {
 // Add puts the address on its interface. If the address is already there, Add succeeds when it is ours and fails when
 // somebody else added it.
 func (h *Host) Add(e End) error {
-	scope, flags := scopeAndFlags(e.Addr)
 	if e.Addr.Is6() {
 		cleanUp, err := h.addEarlyRoute(e)
 		if err != nil {
@@ -55,12 +55,12 @@ func (h *Host) Add(e End) error {
 		}
 		defer cleanUp()
 	}
-	req := h.addressRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, e.Addr, e.Index, h.besideCilium(scope))
-	lifetimes := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Prefered: 0, Valid: ^uint32(0)}}
-	req.AddData(nl.NewRtAttr(unix.IFA_CACHEINFO, lifetimes.Serialize()))
-	req.AddData(nl.NewRtAttr(unix.IFA_FLAGS, binary.NativeEndian.AppendUint32(nil, flags)))
-	req.AddData(nl.NewRtAttr(ifaProto, []byte{addrProtocol}))
-	_, err := req.Execute(unix.NETLINK_ROUTE, 0)
+	if e.Routed { // or this host would relay to an earlier holder after this process's death
+		if err := h.forgetNeighbour(address{addr: e.Addr, index: e.Index}); err != nil {
+			return err
+		}
+	}
+	err := h.put(e, unix.NLM_F_CREATE|unix.NLM_F_EXCL)
 	if errors.Is(err, unix.EEXIST) {
 		all, listErr := h.addresses()
 		if listErr != nil {
@@ -80,6 +80,36 @@ func (h *Host) Add(e End) error {
 		return fmt.Errorf("add %s on %s: %w", e.Addr, e.Interface, err)
 	}
 	return nil
+}
+
+// SetLease gives routed VIPs a lifetime of the lease and two seconds. If gateway and agent are both dead, the kernel
+// then removes the address, and a BGP speaker withdraws it. Call it before Add.
+func (h *Host) SetLease(lease time.Duration) { h.routedLifetime = uint32(lease/time.Second) + 2 }
+
+// ProlongEvery is how often a routed VIP needs Prolong.
+const ProlongEvery = 500 * time.Millisecond
+
+// Prolong restarts the lifetime of a routed VIP.
+func (h *Host) Prolong(e End) error {
+	if err := h.put(e, unix.NLM_F_REPLACE); err != nil {
+		return fmt.Errorf("renew the lifetime of %s on %s: %w", e.Addr, e.Interface, err)
+	}
+	return nil
+}
+
+func (h *Host) put(e End, how int) error {
+	scope, flags := scopeAndFlags(e.Addr)
+	valid := ^uint32(0)
+	if e.Routed { // FRR makes no connected route of an address with noprefixroute
+		flags, valid = flags&^unix.IFA_F_NOPREFIXROUTE, h.routedLifetime
+	}
+	req := h.addressRequest(unix.RTM_NEWADDR, how, e.Addr, e.Index, h.besideCilium(scope))
+	lifetimes := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Prefered: 0, Valid: valid}}
+	req.AddData(nl.NewRtAttr(unix.IFA_CACHEINFO, lifetimes.Serialize()))
+	req.AddData(nl.NewRtAttr(unix.IFA_FLAGS, binary.NativeEndian.AppendUint32(nil, flags)))
+	req.AddData(nl.NewRtAttr(ifaProto, []byte{addrProtocol}))
+	_, err := req.Execute(unix.NETLINK_ROUTE, 0)
+	return err
 }
 
 // TakeOff removes addresses of ours from whatever interface they are on. It calls before just before each removal.
@@ -177,6 +207,9 @@ func (h *Host) addresses() ([]address, error) {
 		a.secondary = a.addr.Is4() && msg.Flags&unix.IFA_F_SECONDARY != 0 // in IPv6 the flag marks temporary addresses
 		scope, added := scopeAndFlags(a.addr)
 		added |= unix.IFA_F_DEPRECATED | unix.IFA_F_PERMANENT // the kernel derives these from the lifetimes
+		if a.expires {                                        // a routed VIP
+			added &^= unix.IFA_F_NOPREFIXROUTE | unix.IFA_F_PERMANENT
+		}
 		a.asAdded = a.bits == a.addr.BitLen() && min(msg.Scope, unix.RT_SCOPE_HOST) == scope && flags&added == added
 		out = append(out, a)
 	}

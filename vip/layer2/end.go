@@ -14,6 +14,7 @@ type End struct {
 	Interface string
 	Index     int // of the interface
 	MAC       net.HardwareAddr
+	Routed    bool // the address has a lifetime
 }
 
 // Speaks returns an error when the kernel does not have the VIP's family.
@@ -30,7 +31,7 @@ func (h *Host) Speaks(v vip.VIP) error {
 // Ends returns the VIP's ends with their current interface indexes and MACs. The inside end comes first, because nodes
 // send all traffic there.
 func (h *Host) Ends(v vip.VIP) ([]End, error) {
-	ends := []End{{Addr: v.Addr, Interface: v.Interface}}
+	ends := []End{{Addr: v.Addr, Interface: v.Interface, Routed: v.Routed}}
 	if v.Via.IsValid() {
 		ends = []End{{Addr: v.Via, Interface: v.ViaInterface}, ends[0]}
 	}

@@ -24,6 +24,8 @@ type Host struct {
 	links        *netlink.Handle
 	routes       *nl.SocketHandle // for address messages with attributes that netlink.Handle lacks
 	packetSocket int              // AF_PACKET, sends only
+	// routedLifetime is that of a routed VIP's address, in seconds.
+	routedLifetime uint32
 
 	icmpMu     sync.Mutex
 	icmpSocket int // ICMPv6, sends only; -1 until it is needed
@@ -35,7 +37,7 @@ func Open() (*Host, error) { return OpenAt(netns.None()) }
 // OpenAt returns the Host of another network namespace, for tests and the lab. It needs CAP_SYS_ADMIN. The caller keeps
 // ns open for as long as the Host.
 func OpenAt(ns netns.NsHandle) (*Host, error) {
-	h := &Host{ns: ns, packetSocket: -1, icmpSocket: -1}
+	h := &Host{ns: ns, packetSocket: -1, icmpSocket: -1, routedLifetime: 2}
 	err := h.Inside(func() error {
 		var err error
 		if h.links, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {

@@ -28,7 +28,7 @@ func TestSilencedIsWhatTheKernelMeans(t *testing.T) {
 			for _, of := range []vip.VIP{v, far} {
 				b.Sh(t, "ip neigh flush all; ping -c 1 -W 0.2 "+of.Addr.String()+" || true")
 				told := strings.Contains(b.Sh(t, "ip neigh show "+of.Addr.String()), "lladdr")
-				if want := !vip.Silenced(ignore, of == v, localnet); told != want {
+				if want := !vip.Silenced(ignore, of.Addr == v.Addr, localnet); told != want {
 					t.Errorf("arp_ignore %d, route_localnet %v, %s: b is told %v, want %v", ignore, localnet, of.Addr, told, want)
 				}
 				why, err := a.Mute(of)

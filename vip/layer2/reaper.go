@@ -30,6 +30,7 @@ const (
 	reapGrace = 50 * time.Millisecond
 	// A check is due when a fence may have closed, within these bounds: a fence can also be removed.
 	reapSoonest, reapLatest = 50 * time.Millisecond, time.Second
+	reapRoutedSoonest       = 4 * time.Millisecond
 	// reapRetry is the pause after a failed check or a lost subscription.
 	reapRetry = time.Second
 )
@@ -64,7 +65,7 @@ func (r *Reaper) follow(ctx context.Context, events <-chan netlink.AddrUpdate, c
 			r.log.Warn("cannot check for stale VIPs", "error", err)
 			again = time.After(reapRetry)
 		} else if present {
-			again = time.After(max(openFor, reapSoonest))
+			again = time.After(openFor)
 		}
 		if events == nil && retry == nil {
 			retry = time.After(reapRetry)
@@ -87,7 +88,7 @@ func (r *Reaper) follow(ctx context.Context, events <-chan netlink.AddrUpdate, c
 }
 
 // check removes the addresses whose fence has been closed for reapGrace, and reports whether an address of ours
-// remains, and for how long the fence is open for all that do, reapLatest at most.
+// remains, and when to check again. A routed VIP gets no grace: its packets are relayed only once it is gone.
 func (r *Reaper) check(closed map[address]time.Time) (remains bool, openFor time.Duration, err error) {
 	all, err := r.host.addresses()
 	if err != nil {
@@ -111,14 +112,18 @@ func (r *Reaper) check(closed map[address]time.Time) (remains bool, openFor time
 	present, now := map[address]bool{}, time.Now()
 	openFor = reapLatest
 	for _, a := range ours {
-		present[a], openFor = true, min(openFor, open[a.addr])
+		soonest := reapSoonest
+		if a.expires {
+			soonest = reapRoutedSoonest
+		}
+		present[a], openFor = true, min(openFor, max(open[a.addr], soonest))
 		since, known := closed[a]
 		switch _, isOpen := open[a.addr]; {
 		case isOpen:
 			delete(closed, a)
-		case !known:
+		case !known && !a.expires:
 			closed[a] = now
-		case now.Sub(since) >= reapGrace:
+		case now.Sub(since) >= reapGrace || a.expires:
 			if err := r.reap(a); err != nil {
 				return true, 0, err
 			}
@@ -145,7 +150,7 @@ func (r *Reaper) reap(a address) error {
 		return err
 	}
 	if _, isOpen := open[a.addr]; isOpen {
-		return r.host.Add(End{Addr: a.addr, Interface: fmt.Sprintf("interface %d", a.index), Index: a.index})
+		return r.host.Add(End{Addr: a.addr, Interface: fmt.Sprintf("interface %d", a.index), Index: a.index, Routed: a.expires})
 	}
 	r.log.Info("removed a stale VIP whose lease had expired", "address", a.addr)
 	return nil

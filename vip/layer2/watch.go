@@ -21,7 +21,7 @@ func (h *Host) Watch(ctx context.Context, ifaces []string, report func(iface str
 	last := map[string]string{}
 	check := func() {
 		for _, name := range ifaces {
-			reason := h.downReason(name)
+			reason := h.DownReason(name)
 			if before, known := last[name]; known && before == reason {
 				continue
 			}
@@ -76,8 +76,8 @@ func (h *Host) follow(ctx context.Context, events <-chan netlink.LinkUpdate, che
 	}
 }
 
-// downReason returns why a VIP on the interface could not be reached, or "" if it could.
-func (h *Host) downReason(name string) string {
+// DownReason returns why a VIP on the interface could not be reached, or "" if it could.
+func (h *Host) DownReason(name string) string {
 	link, err := h.links.LinkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
 		return "does not exist"

@@ -59,7 +59,7 @@ func (f *familyRelay) up(others []netip.Addr) error {
 	f.users++
 	for index, bytes := range before {
 		f.savedSizes[index] = bytes
-		if err := f.setQueue(index, max(bytes, handoverQueueBytes)); err != nil {
+		if err := setQueue(f.host, f.family, index, max(bytes, handoverQueueBytes)); err != nil {
 			f.log.Warn("cannot enlarge the neighbour queue: a handover may drop packets", "interface", index, "error", err)
 		}
 	}

@@ -55,7 +55,7 @@ func (f *familyRelay) restoreQueues() error {
 	}
 	var errs []error
 	for index, bytes := range before {
-		errs = append(errs, f.setQueue(index, bytes))
+		errs = append(errs, setQueue(f.host, f.family, index, bytes))
 	}
 	return errors.Join(errs...)
 }
@@ -105,15 +105,15 @@ func attributes(b []byte) (map[uint16][]byte, error) {
 }
 
 // setQueue sets the size of an interface's neighbour queue. It is no error if the interface has gone.
-func (f *familyRelay) setQueue(index int, bytes uint32) error {
+func setQueue(h *layer2.Host, family *layer2.Family, index int, bytes uint32) error {
 	req := nl.NewNetlinkRequest(unix.RTM_SETNEIGHTBL, unix.NLM_F_ACK)
-	req.AddData(neighbourTable{f.family})
-	req.AddData(nl.NewRtAttr(ndtaName, []byte(f.family.Neighbours+"\x00")))
+	req.AddData(neighbourTable{family})
+	req.AddData(nl.NewRtAttr(ndtaName, []byte(family.Neighbours+"\x00")))
 	parms := nl.NewRtAttr(ndtaParms|unix.NLA_F_NESTED, nil)
 	parms.AddRtAttr(ndtpaIndex, binary.NativeEndian.AppendUint32(nil, uint32(index)))
 	parms.AddRtAttr(ndtpaQueueLength, binary.NativeEndian.AppendUint32(nil, bytes))
 	req.AddData(parms)
-	err := f.host.Inside(func() error {
+	err := h.Inside(func() error {
 		_, err := req.Execute(unix.NETLINK_ROUTE, 0)
 		return err
 	})

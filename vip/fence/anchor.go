@@ -1,0 +1,30 @@
+package fence
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+)
+
+// SetAnchors makes the fence close for each anchor together with its VIP. An anchor is an IPv4 address of this host's
+// own, so ARP and DHCP go on for it. Call SetAnchors before Install.
+func (f *Fence) SetAnchors(vipByAnchor map[netip.Addr]netip.Addr) { f.anchors = vipByAnchor }
+
+// silenceAnchors adds to the rules of silencePackets.
+func (t table) silenceAnchors(tx *wire.Transaction, vipByAnchor map[netip.Addr]netip.Addr) {
+	const dhcpClient = 68
+	udp := wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP))
+	for _, anchor := range slices.SortedFunc(maps.Keys(vipByAnchor), netip.Addr.Compare) {
+		// The key is the VIP. It is written as bits of a field, because nft cannot list the lookup of a constant.
+		closed := t.held().Lacks(t.Family.Src().Bits("\x00\x00\x00\x00", wire.Addr(vipByAnchor[anchor])))
+		to, from := t.Family.Dst().Is(wire.Addr(anchor)), t.Family.Src().Is(wire.Addr(anchor))
+		t.rule(tx, "prerouting", to, udp, wire.DstPort.Is(wire.Big16(dhcpClient)), wire.Return)
+		t.rule(tx, "prerouting", to, wire.NotIn("lo"), closed, drop)
+		t.rule(tx, "postrouting", from, udp, wire.SrcPort.Is(wire.Big16(dhcpClient)), wire.DstPort.Is(wire.Big16(dhcpClient-1)), wire.Return)
+		t.rule(tx, "postrouting", from, wire.NotOut("lo"), closed, drop)
+	}
+}

@@ -1,0 +1,134 @@
+package relay
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// A cloud delivers a VIP to one gateway, and accepts packets from the VIP only there. The rules in this file make that
+// gateway work for the holder, in both directions:
+//
+//	in:   partner → the gateway that has the address → segment → holder
+//	out:  holder ┬→ its own uplink                     the cloud's source check
+//	             └→ segment → each other gateway's     passes one of them
+//
+// With an anchor, each gateway swaps in its own.
+
+// A relayed packet has relayedPriority inside a host, because no bit of the fwmark is free on every host. On the segment
+// its source MAC begins with relayedMAC. That tells a partner's packet from a node's, which also comes by the segment.
+const (
+	relayedPriority = 0x5353_0001
+	relayedMAC      = 0x06
+)
+
+var (
+	isTagged = wire.Priority.Is(wire.Native(relayedPriority))
+	tag      = wire.Priority.SetTo(wire.Value(wire.Native(relayedPriority)))
+	untag    = wire.Priority.SetTo(wire.Value(wire.Native(0)))
+)
+
+const dhcpClientPort = 68
+
+func nodesOf(ip wire.Family) wire.Set {
+	set := setOf("nodes", ip)
+	set.Value = []wire.Type{wire.MACType}
+	return set
+}
+
+func (l Layout) addNodes(tx *wire.Transaction) {
+	elements := map[wire.Family][]wire.Element{}
+	for _, a := range slices.SortedFunc(maps.Keys(l.Nodes), netip.Addr.Compare) {
+		elements[wire.IP(a.Is6())] = append(elements[wire.IP(a.Is6())], wire.Element{Key: wire.Addr(a), Data: wire.MAC(l.Nodes[a])})
+	}
+	for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
+		tx.AddSet(standingTable, nodesOf(ip))
+		tx.AddElements(standingTable, nodesOf(ip), elements[ip]...)
+	}
+}
+
+// relayInboundInCloud fills the chains for the packets to a cloud VIP. On the segment they carry the VIP, not an anchor.
+func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain string, then wire.Statement)) {
+	network, segment, ip, anchored := v.name(fromNetwork), v.name(fromSegment), wire.Carries(v.ip()), v.Anchor.IsValid()
+	partners := r.chain(v.name("of-partner"), wire.Hook{})
+	if anchored {
+		r.add(partners, ip, wire.RewriteQuotedSrc(v.Anchor, v.Addr))
+		r.add(network, toPort(unix.IPPROTO_UDP, dhcpClientPort), wire.Return) // the anchor may be its interface's only address
+		r.add(network, ip, wire.RewriteDst(v.Addr))
+	} else {
+		// Nodes send by the segment. Anybody on the internet could write a node's address as source.
+		r.add(network, ip, toPort(unix.IPPROTO_UDP, l.TunnelPort), nodesOf(v.ip()).Has(v.ip().Src()), wire.Drop)
+	}
+	r.add(partners, tag, wire.Goto(v.name(sent)))
+	l.keepHealthChecks(r, network)
+	unlessHere(network, wire.Goto(partners))
+
+	relayed := wire.SrcMAC.Masked("\xff\x00\x00\x00\x00\x00").Is(string([]byte{relayedMAC, 5: 0}))
+	unlessHere(segment, wire.All(relayed, wire.Goto(partners)))
+	unlessHere(segment, wire.Goto(v.name(sent)))
+	r.add(segment, relayed, wire.Count(v.name(received)))
+	if anchored {
+		r.add(network, ip, wire.RewriteDst(v.Anchor))
+		r.add(segment, ip, relayed, wire.RewriteQuotedSrc(v.Addr, v.Anchor))
+		r.add(segment, ip, relayed, wire.RewriteDst(v.Anchor))
+	}
+}
+
+// relayOutbound adds the rules for the packets from cloud VIPs. They have passed the holder's fence.
+func (l Layout) relayOutbound(r rules, segmentIn string) {
+	egress, own := wire.Filter(unix.NF_NETDEV_EGRESS, 0), wire.Value(wire.MAC(l.MAC))
+	segmentOut := r.chain("segment-out", egress.On(vip.SegmentDevice))
+	r.add(segmentOut, isTagged, untag, wire.SrcMAC.SetTo(wire.Value(string([]byte{relayedMAC})+wire.MAC(l.MAC[1:]))), wire.Return)
+	// A copy arrives here with the Ethernet header of the uplink.
+	r.add(segmentOut, wire.SrcMAC.IsNot(wire.MAC(l.MAC)), wire.SrcMAC.SetTo(own), wire.DstMAC.SetTo(wire.Value(wire.MAC(l.AllGateways))))
+
+	for i, iface := range l.Underlays {
+		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
+		r.add(out, isTagged, untag, wire.Return) // another gateway's copy
+		for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
+			var vips, copied []string
+			for _, v := range l.VIPs {
+				if v.Cloud && v.ip() == ip {
+					vips = append(vips, wire.Addr(v.Addr))
+				}
+				if v.Exit != nil && v.Exit.Interface == iface && v.ip() == ip {
+					copied = append(copied, wire.Addr(v.Source()))
+				}
+			}
+			if len(vips) > 0 { // the cloud would drop what the VIP sends to a node
+				r.add(out, wire.Carries(ip), ip.Src().OneOf(vips...), wire.DstMAC.SetTo(nodesOf(ip).At(ip.Dst())), wire.SrcMAC.SetTo(own), wire.Send(l.Segment))
+			}
+			if len(copied) > 0 {
+				r.add(out, wire.Carries(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.Segment))
+			}
+		}
+	}
+	for _, v := range l.VIPs {
+		if v.Exit != nil {
+			l.sendCopies(r, segmentIn, v)
+		}
+	}
+}
+
+// sendCopies sends the copies that the holder has made of its packets out by this host's uplink.
+func (l Layout) sendCopies(r rules, segmentIn string, v Routed) {
+	chain, ip := r.chain(v.name(outbound), wire.Hook{}), v.ip()
+	isCopy := wire.All(wire.DstMAC.Is(wire.MAC(l.AllGateways)), wire.Carries(ip))
+	if !v.Anchor.IsValid() {
+		r.add(segmentIn, isCopy, ip.Src().Is(wire.Addr(v.Addr)), wire.Goto(chain))
+	} else {
+		// The holder leaves its own anchor in the copy: at the egress hook, older kernels miscalculate checksums.
+		for _, anchors := range v.AnchorRanges {
+			r.add(segmentIn, isCopy, ip.Src().Within(anchors), wire.Goto(chain))
+		}
+		r.add(chain, wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.SrcPort.Is(wire.Big16(dhcpClientPort)), wire.Drop)
+		r.add(chain, wire.Carries(ip), wire.RewriteSrc(v.Anchor))
+	}
+	r.add(chain, wire.Count(v.name(outbound)), tag, wire.Forward(v.Exit.Router, v.Exit.Index))
+}

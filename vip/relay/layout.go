@@ -1,0 +1,169 @@
+package relay
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// Layout is what the rules of a Standing depend on.
+type Layout struct {
+	VIPs      []Routed
+	Segment   int      // index of vip.SegmentDevice
+	Underlays []string // the interfaces by which packets may arrive
+	// HealthPort is a TCP port at the VIPs that is never relayed, so that only the holder answers there; 0: none.
+	HealthPort uint16
+
+	// The rest is for cloud VIPs.
+	MAC, AllGateways net.HardwareAddr                // on the segment
+	Nodes            map[netip.Addr]net.HardwareAddr // the other hosts on the segment, by each of their addresses
+	TunnelPort       uint16
+}
+
+// Routed is a routed VIP.
+type Routed struct {
+	vip.VIP
+	// Exit is set if the gateways send copies of the holder's packets until the cloud delivers the VIP to the holder.
+	Exit *Exit
+}
+
+// Exit is where a gateway sends packets to partners.
+type Exit struct {
+	Interface string
+	Index     int
+	Router    netip.Addr
+}
+
+// The kinds of a VIP's counters and chains.
+const (
+	sent        = "sent"
+	received    = "received"
+	outbound    = "outbound"
+	fromNetwork = "from-network"
+	fromSegment = "from-segment"
+)
+
+func (v Routed) name(kind string) string {
+	return kind + "-" + strings.ReplaceAll(v.Addr.String(), ":", "_")
+}
+
+func (v Routed) ip() wire.Family { return wire.IP(v.Addr.Is6()) }
+
+func setOf(name string, ip wire.Family) wire.Set {
+	return wire.Set{Name: name + "-" + ip.String(), Key: []wire.Type{ip.AddrType()}}
+}
+
+func leavingOf(a netip.Addr) wire.Set {
+	set := setOf(leavingSet, wire.IP(a.Is6()))
+	set.Expires = true
+	return set
+}
+
+func settledOf(a netip.Addr) wire.Set { return setOf("settled", wire.IP(a.Is6())) }
+
+func (l Layout) hasCloud() bool {
+	return slices.ContainsFunc(l.VIPs, func(v Routed) bool { return v.Cloud })
+}
+
+func (l Layout) needs() string {
+	const always = "CONFIG_NF_TABLES_NETDEV, CONFIG_NFT_FWD_NETDEV and CONFIG_NFT_FIB_NETDEV"
+	if l.hasCloud() {
+		return "Linux 5.16 with CONFIG_NETFILTER_EGRESS, CONFIG_NFT_DUP_NETDEV, " + always
+	}
+	return always
+}
+
+// rules adds rules to the table of a Standing.
+type rules struct{ *wire.Transaction }
+
+func (r rules) add(chain string, parts ...wire.Statement) {
+	r.AddRule(standingTable, chain, "", parts...)
+}
+
+func (r rules) chain(name string, hook wire.Hook) string {
+	r.AddChain(standingTable, name, hook)
+	return name
+}
+
+// fill recreates the table. Its counters continue from those of the former table.
+func (l Layout) fill(tx *wire.Transaction, counters map[string]wire.Counts) {
+	r := rules{tx}
+	tx.ReplaceTable(standingTable)
+	for _, a := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
+		tx.AddSet(standingTable, leavingOf(a))
+		tx.AddSet(standingTable, settledOf(a))
+	}
+	if l.hasCloud() {
+		l.addNodes(tx)
+	}
+	for _, v := range l.VIPs {
+		for _, kind := range []string{sent, received, outbound} {
+			tx.AddCounter(standingTable, v.name(kind), counters[v.name(kind)])
+		}
+		l.relayInbound(r, v)
+	}
+	ingress := wire.Filter(unix.NF_NETDEV_INGRESS, -500)
+	for i, iface := range l.Underlays { // an interface's name may not be a valid chain name
+		l.dispatch(r, r.chain("in"+strconv.Itoa(i), ingress.On(iface)), fromNetwork, Routed.Source)
+	}
+	segment := r.chain("segment-in", ingress.On(vip.SegmentDevice))
+	l.dispatch(r, segment, fromSegment, func(v Routed) netip.Addr { return v.Addr })
+	if l.hasCloud() {
+		l.relayOutbound(r, segment)
+	}
+}
+
+// dispatch sends the packets of each VIP to its chain of a kind. Other packets cost one lookup.
+func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) netip.Addr) {
+	for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
+		chains := map[string]string{}
+		for _, v := range l.VIPs {
+			if v.ip() == ip {
+				chains[wire.Addr(destination(v))] = v.name(kind)
+			}
+		}
+		if len(chains) > 0 {
+			// The packet type leaves out frames that a card overhears in promiscuous mode.
+			r.add(chain, wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), wire.GotoBy(chains, ip.Dst()))
+		}
+	}
+}
+
+// relayInbound adds the chains for the packets to one VIP.
+func (l Layout) relayInbound(r rules, v Routed) {
+	ip := wire.Carries(v.ip())
+	toHolder := r.chain(v.name(sent), wire.Hook{})
+	r.add(toHolder, wire.Count(v.name(sent)), wire.Forward(v.Addr, l.Segment))
+	unlessHere := func(chain string, then wire.Statement) {
+		r.add(chain, ip, leavingOf(v.Addr).Has(v.ip().Dst()), then)
+		r.add(chain, wire.DstNotLocal, then)
+	}
+	network, segment := r.chain(v.name(fromNetwork), wire.Hook{}), r.chain(v.name(fromSegment), wire.Hook{})
+	if v.Cloud {
+		l.relayInboundInCloud(r, v, unlessHere)
+		return
+	}
+	l.keepHealthChecks(r, network)
+	unlessHere(network, wire.Goto(toHolder))
+	unlessHere(segment, wire.Goto(toHolder))
+	r.add(segment, wire.Count(v.name(received)))
+}
+
+// keepHealthChecks drops the health checks for a VIP that this host does not have.
+func (l Layout) keepHealthChecks(r rules, chain string) {
+	const syn, ack = 0x02, 0x10 // other packets may be replies to a source port of SNAT
+	if l.HealthPort != 0 {
+		r.add(chain, toPort(unix.IPPROTO_TCP, l.HealthPort), wire.TCPFlags.Masked(wire.Byte(syn|ack)).Is(wire.Byte(syn)), wire.DstNotLocal, wire.Drop)
+	}
+}
+
+func toPort(protocol uint8, port uint16) wire.Statement {
+	return wire.All(wire.Protocol.Is(wire.Byte(protocol)), wire.DstPort.Is(wire.Big16(port)))
+}

@@ -1,0 +1,134 @@
+package segment
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"net"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// MACOf returns the MAC of the host whose end is addr. Every host can thus address every other without asking.
+func MACOf(addr netip.Addr) net.HardwareAddr {
+	if addr.Is4() {
+		return append(net.HardwareAddr{0x02, 0x53}, addr.AsSlice()...)
+	}
+	sum := fnv.New64a()
+	sum.Write(addr.AsSlice())
+	return append(net.HardwareAddr{0x02}, sum.Sum(nil)[3:]...)
+}
+
+// AllGateways is the multicast address of the gateways. Only gateways may send to it.
+var AllGateways = net.HardwareAddr{0x03, 0x53, 0, 0, 0, 1}
+
+// everybody is the MAC of the entries that get broadcasts.
+var everybody = make(net.HardwareAddr, 6)
+
+// entry of the device's forwarding database.
+type entry struct {
+	mac string
+	to  netip.Addr
+}
+
+// wantedEntries returns the program's entries. An agent's broadcasts only look for the holder. A gateway's tell everybody.
+func (s *Segment) wantedEntries(m Members) map[entry]bool {
+	wanted := map[entry]bool{}
+	for _, g := range m.Gateways {
+		wanted[entry{string(everybody), g}] = true
+		if s.cfg.Program == Gateway {
+			wanted[entry{string(AllGateways), g}] = true
+		}
+	}
+	if s.cfg.Program == Gateway {
+		for _, host := range m.all() {
+			wanted[entry{string(everybody), host}], wanted[entry{string(MACOf(host)), host}] = true, true
+		}
+	}
+	return wanted
+}
+
+// keepEntries adds the program's entries. It keeps those that the host's other program may have added.
+func (s *Segment) keepEntries(index int, m Members) error {
+	have, err := s.entries(index)
+	if err != nil {
+		return err
+	}
+	wanted, members := s.wantedEntries(m), map[netip.Addr]bool{}
+	for _, host := range m.all() {
+		members[host] = true
+	}
+	var errs []error
+	for _, e := range have {
+		formerGateway := s.cfg.Program == Gateway && e.mac == string(AllGateways) && !wanted[e]
+		if !members[e.to] || formerGateway {
+			if err := s.links.NeighDel(e.on(index)); err != nil && !errors.Is(err, unix.ENOENT) {
+				errs = append(errs, fmt.Errorf("remove %s from the hosts of %s: %w", e.to, vip.SegmentDevice, err))
+			}
+		}
+		delete(wanted, e)
+	}
+	for e := range wanted {
+		add := s.links.NeighAppend
+		if e.mac == string(MACOf(e.to)) {
+			add = s.links.NeighSet // replaces a learnt entry
+		}
+		if err := add(e.on(index)); err != nil {
+			errs = append(errs, fmt.Errorf("add %s to the hosts of %s: %w", e.to, vip.SegmentDevice, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (e entry) on(index int) *netlink.Neigh {
+	return &netlink.Neigh{
+		LinkIndex: index, Family: unix.AF_BRIDGE, State: netlink.NUD_PERMANENT, Flags: netlink.NTF_SELF, IP: e.to.AsSlice(), HardwareAddr: net.HardwareAddr(e.mac),
+	}
+}
+
+// entries returns the device's entries, without the learnt ones.
+func (s *Segment) entries(index int) (static []entry, err error) {
+	all, err := listed.Whole(func() ([]netlink.Neigh, error) { return s.links.NeighList(index, unix.AF_BRIDGE) })
+	if err != nil {
+		return nil, fmt.Errorf("list the hosts of %s: %w", vip.SegmentDevice, err)
+	}
+	for _, n := range all {
+		if n.State&netlink.NUD_PERMANENT != 0 && n.IP != nil {
+			static = append(static, entry{string(n.HardwareAddr), addrOf(n.IP)})
+		}
+	}
+	return static, nil
+}
+
+// Former returns the members that an earlier gateway process left in the kernel. Packets of theirs may be passing.
+func (s *Segment) Former() (m Members) {
+	link, err := s.links.LinkByName(vip.SegmentDevice)
+	if err != nil {
+		return m
+	}
+	entries, _ := s.entries(link.Attrs().Index)
+	for _, e := range entries {
+		switch {
+		case e.to.Is4() != s.cfg.Local.Is4():
+		case e.mac == string(AllGateways):
+			m.Gateways = append(m.Gateways, e.to)
+		case e.mac == string(everybody):
+			m.Nodes = append(m.Nodes, e.to)
+		}
+	}
+	return m
+}
+
+// Resolve has the kernel find a VIP's holder before a packet needs it. An heir that queued packets itself during a
+// handover would lose them, because a host is not its own neighbour.
+func (s *Segment) Resolve(d Device, addr netip.Addr) error {
+	if err := s.links.NeighSet(&netlink.Neigh{LinkIndex: d.Index, IP: addr.AsSlice(), Flags: netlink.NTF_USE}); err != nil {
+		return fmt.Errorf("look for the holder of %s on %s: %w", addr, vip.SegmentDevice, err)
+	}
+	return nil
+}

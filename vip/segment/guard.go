@@ -1,0 +1,137 @@
+package segment
+
+import (
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// Refused is the drop reason for packets to the segment's port that came from no member.
+const Refused = "refused_segment"
+
+// guard is what the nftables rules depend on.
+type guard struct {
+	Members
+	underlays []string
+	mtu       int
+}
+
+// keepGuard rewrites the tables if they have changed or are missing.
+func (s *Segment) keepGuard(g guard) error {
+	if reflect.DeepEqual(g, s.guarded) && s.hasTables() {
+		return nil
+	}
+	refused, _ := s.Refused()
+	var tx wire.Transaction
+	for _, t := range s.tables() {
+		tx.ReplaceTable(t)
+		if t == s.underlayTable() {
+			tx.AddCounter(t, Refused, refused)
+			s.admit(&tx, t, g)
+		}
+		s.limitMSS(&tx, t, g.mtu)
+	}
+	if err := s.nft.Commit(&tx); err != nil {
+		return fmt.Errorf("restrict UDP port %d to the segment's members (nft table %s): %w", s.cfg.Port, s.cfg.Program, err)
+	}
+	s.guarded = g
+	return nil
+}
+
+func (s *Segment) underlayTable() wire.Table {
+	return wire.Table{Family: wire.IP(s.cfg.Local.Is6()), Name: string(s.cfg.Program)}
+}
+
+func (s *Segment) tables() []wire.Table {
+	tables := []wire.Table{s.underlayTable()}
+	for _, v := range s.cfg.VIPs {
+		if t := (wire.Table{Family: wire.IP(v.Addr.Is6()), Name: string(s.cfg.Program)}); s.cfg.Program == Gateway && !slices.Contains(tables, t) {
+			tables = append(tables, t)
+		}
+	}
+	return tables
+}
+
+func (s *Segment) hasTables() bool {
+	return !slices.ContainsFunc(s.tables(), func(t wire.Table) bool {
+		have, err := s.nft.Tables(t.Family)
+		_, is := have[t.Name]
+		return err == nil && !is
+	})
+}
+
+// Refused counts the packets that the guard has dropped. Unlike the other methods, it may be called at any time.
+func (s *Segment) Refused() (wire.Counts, error) {
+	counters, err := s.nft.Counters(s.underlayTable())
+	return counters[Refused], err
+}
+
+// admit lets only members send to the segment's port. Whoever can send there can forge ARP and tunnel packets.
+func (s *Segment) admit(tx *wire.Transaction, t wire.Table, g guard) {
+	ip, refuse := t.Family, wire.All(wire.Count(Refused), wire.Drop)
+	members, gateways := addSet(tx, t, "members", g.all()), addSet(tx, t, "gateways", g.Gateways)
+	toPort := wire.All(wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.DstPort.Is(wire.Big16(s.cfg.Port)))
+	local := wire.Addr(s.cfg.Local)
+
+	tx.AddChain(t, "prerouting", wire.Filter(unix.NF_INET_PRE_ROUTING, -300))
+	tx.AddRule(t, "prerouting", "", toPort, ip.Dst().Is(local), members.Has(ip.Src()), wire.NoTrack)
+	tx.AddChain(t, "output", wire.Filter(unix.NF_INET_LOCAL_OUT, -300))
+	tx.AddRule(t, "output", "", toPort, ip.Src().Is(local), members.Has(ip.Dst()), wire.NoTrack)
+	tx.AddChain(t, "forward", wire.Filter(unix.NF_INET_FORWARD, -160))
+	tx.AddRule(t, "forward", "a pod's packet would look like this node's after masquerading", toPort, members.Has(ip.Dst()), refuse)
+
+	tx.AddChain(t, "at-port", wire.Hook{})
+	tx.AddRule(t, "at-port", "", members.Lacks(ip.Src()), refuse)
+	tx.AddRule(t, "at-port", "other nodes guard only this address", ip.Dst().IsNot(local), refuse)
+	if s.cfg.Program == Gateway {
+		const innerDstMAC = 8 + 8 // behind the headers of UDP and VXLAN
+		tx.AddRule(t, "at-port", "", gateways.Lacks(ip.Src()), wire.Transport(innerDstMAC, 6).Is(wire.MAC(AllGateways)), refuse)
+	}
+	for _, name := range g.underlays {
+		tx.AddRule(t, "at-port", "", wire.In(name), wire.Return)
+	}
+	tx.AddRule(t, "at-port", "a pod's packet with a forged source", refuse)
+	tx.AddChain(t, "input", wire.Filter(unix.NF_INET_LOCAL_IN, -10))
+	tx.AddRule(t, "input", "", toPort, wire.Goto("at-port"))
+}
+
+// limitMSS makes the TCP segments of routed VIPs small enough to fit into a tunnel packet on the segment.
+func (s *Segment) limitMSS(tx *wire.Transaction, t wire.Table, mtu int) {
+	var addrs []netip.Addr
+	for _, v := range s.cfg.VIPs {
+		if s.cfg.Program == Gateway && wire.IP(v.Addr.Is6()) == t.Family {
+			addrs = append(addrs, v.Addr, v.Source())
+		}
+	}
+	if len(addrs) == 0 {
+		return
+	}
+	mss := mtu - tunnel.Overhead - 40
+	if t.Family == wire.IPv6 {
+		mss = mtu - tunnel.OverheadIPv6 - 60
+	}
+	const syn = 2
+	isSYN := wire.All(wire.Protocol.Is(wire.Byte(unix.IPPROTO_TCP)), wire.TCPFlags.Masked(wire.Byte(syn)).Is(wire.Byte(syn)))
+	vips := addSet(tx, t, "vips", addrs)
+	tx.AddChain(t, "mss-in", wire.Filter(unix.NF_INET_PRE_ROUTING, -305))
+	tx.AddRule(t, "mss-in", "", isSYN, vips.Has(t.Family.Dst()), wire.LimitMSS(uint16(mss)))
+	tx.AddChain(t, "mss-out", wire.Filter(unix.NF_INET_POST_ROUTING, 120)) // after SNAT
+	tx.AddRule(t, "mss-out", "", isSYN, vips.Has(t.Family.Src()), wire.LimitMSS(uint16(mss)))
+}
+
+func addSet(tx *wire.Transaction, t wire.Table, name string, addrs []netip.Addr) wire.Set {
+	set := wire.Set{Name: name, Key: []wire.Type{t.Family.AddrType()}}
+	tx.AddSet(t, set)
+	elements := make([]wire.Element, len(addrs))
+	for i, a := range addrs {
+		elements[i].Key = wire.Addr(a)
+	}
+	tx.AddElements(t, set, elements...)
+	return set
+}

@@ -1,0 +1,27 @@
+package segment
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// NodesOf returns Members.Nodes and Members.Sources for the node that has the given name and end. It also returns the
+// end of each other node, by that node's tunnel ends of both address families.
+func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sources []netip.Addr, ends map[netip.Addr]netip.Addr) {
+	ends = map[netip.Addr]netip.Addr{}
+	for _, n := range snap.Nodes {
+		node := cluster.Snapshot{Nodes: []cluster.Node{n}}
+		end := node.End(n.Name, netip.Addr{}, local.Is6())
+		if n.Name == name || end == local || !end.IsValid() {
+			continue
+		}
+		nodes, ends[end] = append(nodes, end), end
+		if other := node.End(n.Name, netip.Addr{}, !local.Is6()); other.IsValid() {
+			ends[other] = end
+		}
+	}
+	slices.SortFunc(nodes, netip.Addr.Compare)
+	return slices.Compact(nodes), []netip.Addr{snap.End(name, local, false), snap.End(name, local, true)}, ends
+}

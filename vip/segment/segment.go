@@ -1,0 +1,170 @@
+// Package segment gives hosts that share no layer 2 network an Ethernet segment of their own, on which routed VIPs live.
+// It is a VXLAN device that replicates broadcasts to a list of hosts. Claim, fence and relay work there as on a real
+// segment. All of it is kernel state, and outlives the process.
+//
+// The gateways are on the segment. With a cloud VIP, the nodes are too. A host's gateway and agent share the device,
+// and each has its own nftables table.
+package segment
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/netfilter/hostfirewall"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// DefaultPort is the segment's UDP port. It cannot be the tunnel's, because VXLAN and VXLAN-GPE share no socket.
+const DefaultPort = 4794
+
+// Program is the owner of a Segment, and the name of its tables.
+type Program string
+
+// The programs.
+const (
+	Gateway Program = "sally_segment_gw"
+	Agent   Program = "sally_segment_node"
+)
+
+// Config is what does not change while a program runs.
+type Config struct {
+	Program Program
+	Local   netip.Addr // this host's end
+	Port    uint16
+	VNI     uint32
+	VIPs    []vip.VIP // the routed ones
+}
+
+// Members are the other hosts on the segment, by their ends.
+type Members struct {
+	Gateways []netip.Addr
+	Nodes    []netip.Addr // empty without a cloud VIP
+	// Sources are this node's tunnel ends, one for each address family. It sends to cloud VIPs from these.
+	Sources []netip.Addr
+}
+
+func (m Members) all() []netip.Addr {
+	return slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(m.Gateways, m.Nodes)), netip.Addr.Compare))
+}
+
+// Segment is this host's end of the segment. Its methods must not be called concurrently.
+type Segment struct {
+	cfg       Config
+	links     *netlink.Handle
+	nft       *wire.Conn
+	underlays underlays
+
+	guarded guard // as last written
+	mtu     int   // as last wanted
+	// The entries are listed when the members or the device have changed, and otherwise every verifyEvery.
+	members  Members
+	index    int
+	verified time.Time
+}
+
+// verifyEvery is how often the state that is costly to read is compared with the kernel's.
+const verifyEvery = 5 * time.Second
+
+// Open returns a Segment. It changes nothing in the kernel.
+func Open(cfg Config) (*Segment, error) {
+	links, err := netlink.NewHandle(netlinkRoute)
+	if err != nil {
+		return nil, fmt.Errorf("open rtnetlink: %w", err)
+	}
+	nft, err := wire.Open()
+	if err != nil {
+		links.Close()
+		return nil, err
+	}
+	return &Segment{cfg: cfg, links: links, nft: nft, underlays: underlays{links: links}}, nil
+}
+
+// Close leaves the kernel's state as it is.
+func (s *Segment) Close() error {
+	s.links.Close()
+	return s.nft.Close()
+}
+
+// Device is the segment's device, and how this host reaches the network.
+type Device struct {
+	Index int
+	// Underlays are the interfaces by which packets of the other hosts and of partners may arrive.
+	Underlays []string
+}
+
+// Apply makes the kernel equal to the members, and restores whatever other software has removed. The Device is valid if
+// its Index is set, even beside an error.
+func (s *Segment) Apply(m Members) (Device, error) {
+	underlays, mtu, err := s.underlays.find(s.cfg, m.Gateways)
+	if err != nil {
+		return Device{}, err
+	}
+	mtu -= s.cfg.overhead()
+	// The guard comes first: the device admits everybody.
+	if err := s.keepGuard(guard{Members: m, underlays: underlays, mtu: mtu}); err != nil {
+		return Device{}, err
+	}
+	link, err := s.keepDevice(mtu)
+	if err != nil {
+		return Device{}, err
+	}
+	d := Device{Index: link.Attrs().Index, Underlays: underlays}
+	if d.Index == s.index && reflect.DeepEqual(m, s.members) && time.Since(s.verified) < verifyEvery {
+		return d, nil
+	}
+	err = errors.Join(s.keepAddresses(link), s.keepEntries(d.Index, m), s.keepRoutes(link, m.Sources),
+		hostfirewall.KeepPort(string(s.cfg.Program), s.cfg.Local.Is6(), s.cfg.Port))
+	if err == nil {
+		s.index, s.members, s.verified = d.Index, m, time.Now()
+	}
+	return d, err
+}
+
+// overhead returns the bytes that the segment adds to a packet: IP, UDP, VXLAN and Ethernet headers.
+func (c Config) overhead() int {
+	if c.Local.Is6() {
+		return 70
+	}
+	return 50
+}
+
+// Remove takes a program off the segment, after an earlier run had it there. The device goes with the last program.
+func Remove(program Program) error {
+	nft, err := wire.Open()
+	if err != nil {
+		return err
+	}
+	defer nft.Close()
+	var own []wire.Table
+	shared := false
+	for _, f := range []wire.Family{wire.IPv4, wire.IPv6} {
+		tables, err := nft.Tables(f)
+		if err != nil {
+			return err
+		}
+		for _, p := range []Program{Gateway, Agent} {
+			if _, is := tables[string(p)]; is && p == program {
+				own = append(own, wire.Table{Family: f, Name: string(p)})
+			} else if is {
+				shared = true
+			}
+		}
+	}
+	if link, err := netlink.LinkByName(vip.SegmentDevice); err == nil && !shared && link.Type() == "vxlan" {
+		if err := netlink.LinkDel(link); err != nil {
+			return fmt.Errorf("remove %s: %w", vip.SegmentDevice, err)
+		}
+	}
+	var errs []error
+	for _, t := range own {
+		errs = append(errs, nft.DeleteTable(t), hostfirewall.KeepPort(t.Name, t.Family == wire.IPv6, 0))
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,76 @@
+package segment
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/uplink"
+)
+
+// underlays finds the interfaces that lead to the network. An interface stays one for as long as it exists: packets
+// keep arriving by it while its own routes are withdrawn.
+type underlays struct {
+	links *netlink.Handle
+	known map[int]bool // by index
+}
+
+// find returns the names of the underlays, and the smallest of their MTUs. They are the interface of this host's end, the
+// VIPs' named uplinks, and the interfaces of the default routes and of the routes to the gateways.
+func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu int, err error) {
+	if len(u.known) == 0 {
+		if err := u.addInterfaceOf(cfg.Local); err != nil {
+			return nil, 0, err
+		}
+	}
+	destinations := append(slices.Clone(gateways), uplink.Anywhere(cfg.Local.Is6()))
+	for _, v := range cfg.VIPs {
+		if v.Uplink == "" || cfg.Program == Agent {
+			destinations = append(destinations, uplink.Anywhere(v.Addr.Is6()))
+		} else if link, err := u.links.LinkByName(v.Uplink); err == nil {
+			u.known[link.Attrs().Index] = true
+		}
+	}
+	for _, to := range slices.Compact(slices.SortedFunc(slices.Values(destinations), netip.Addr.Compare)) {
+		for _, hop := range uplink.Hops(u.links, to, 0) {
+			u.known[hop.Index] = true
+		}
+	}
+	mtu = math.MaxInt
+	for _, index := range slices.Sorted(maps.Keys(u.known)) {
+		link, err := u.links.LinkByIndex(index)
+		switch {
+		case errors.As(err, &netlink.LinkNotFoundError{}):
+			delete(u.known, index)
+		case err != nil:
+			return nil, 0, fmt.Errorf("read interface %d: %w", index, err)
+		case link.Attrs().Flags&net.FlagLoopback == 0 && link.Type() != "dummy" && !uplink.IsOurs(link):
+			names, mtu = append(names, link.Attrs().Name), min(mtu, link.Attrs().MTU)
+		}
+	}
+	if len(names) == 0 {
+		return nil, 0, errors.New("this host has no uplink: give it a default route, or name the uplink as in --vip ADDRESS@eth0,routed")
+	}
+	return names, mtu, nil
+}
+
+func (u *underlays) addInterfaceOf(local netip.Addr) error {
+	addrs, err := listed.Whole(func() ([]netlink.Addr, error) { return u.links.AddrList(nil, netlink.FAMILY_ALL) })
+	if err != nil {
+		return fmt.Errorf("list addresses: %w", err)
+	}
+	u.known = map[int]bool{}
+	for _, a := range addrs {
+		if addrOf(a.IP) == local {
+			u.known[a.LinkIndex] = true
+		}
+	}
+	return nil
+}
