@@ -55,6 +55,7 @@ type Config struct {
 	Gate      gate.Config
 	Names     Names
 	BPFDir    string // a BPF file system for package catch; "": the CNI does not bypass netfilter
+	Segment   Segment
 }
 
 // Teller publishes events about pods for their owners to read. It keeps its failures to itself.
@@ -72,18 +73,19 @@ type Agent struct {
 	applied *host.Applied
 	started time.Time
 
-	view   *host.View
-	loop   *reconcile.Loop
-	tunnel *vxlan.Applier
-	filter *host.Filter
-	kernel *host.Carrier
-	clash  *host.Clashes
-	host   *layer2.Host
-	fence  *fence.Fence // the fence of a gateway on this host; the agent only reads it
-	reaper *layer2.Reaper
-	gate   *gate.Gate
-	names  *nameService
-	plane  *dataPlane
+	view    *host.View
+	loop    *reconcile.Loop
+	tunnel  *vxlan.Applier
+	filter  *host.Filter
+	kernel  *host.Carrier
+	clash   *host.Clashes
+	host    *layer2.Host
+	fence   *fence.Fence // the fence of a gateway on this host; the agent only reads it
+	reaper  *layer2.Reaper
+	gate    *gate.Gate
+	names   *nameService
+	plane   *dataPlane
+	segment *segmentEnd
 	// arrivals are the new pods that the CNI plugin has announced.
 	arrivals *arrivals.List
 
@@ -130,6 +132,9 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	a.fast = newFastPath(cfg, log)
 	a.plane = newDataPlane(cfg, log)
 	a.view = host.NewView(source, cfg.StateDir, "agent", a.loop.Kick, log)
+	if a.segment, err = newSegmentEnd(cfg, a.view.Snapshot, log); err != nil {
+		return nil, err
+	}
 	if a.host, err = layer2.Open(); err != nil {
 		return nil, err
 	}
@@ -164,6 +169,7 @@ func (a *Agent) tasks() []host.Task {
 		{Name: "rule watch", Run: func(ctx context.Context) error { return a.filter.Watch(ctx, a.loop.Mend) }},
 		{Name: "view", Run: a.view.Run},
 		{Name: "reconcile", Run: a.loop.Run},
+		{Name: "segment", Run: a.segment.run},
 		{Name: "reaper", Run: a.reaper.Run},
 		{Name: "clashes", Run: a.clash.Run},
 		{Name: "firewall", Run: a.filter.Run},
@@ -226,6 +232,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	a.plan, a.problems = plan, problems
 	a.wanted = &wanted{view: local, own: own, ways: ways, Families: families}
 	a.mu.Unlock()
+	a.segment.apply(ctx)
 	a.names.prepare(local, plan, families)
 	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(local.Pods)); err != nil {
 		return err
@@ -381,6 +388,7 @@ func (a *Agent) Status(ctx context.Context) host.Status {
 	paths, portless := a.probed.get()
 	s.Notes = doctor.Notes(usesIPVS(), paths, portless)
 	s.Collect(a.problemSources(s.VIPs))
+	a.segment.describe(&s)
 	a.retry.describe(&s)
 	a.fast.describe(&s)
 	a.names.describe(&s, plan)

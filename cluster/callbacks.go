@@ -146,15 +146,14 @@ func (p Plan) Called(vip netip.Addr) iter.Seq2[netip.Addr, netip.Addr] {
 // SparePorts removes the callbacks on ports that the gateway itself uses at a VIP, and returns a Problem for each: the
 // tunnel's UDP port, and the TCP port at which nodes ask for the addresses of host names.
 func (p *Plan) SparePorts(tunnel, names uint16) []Problem {
+	return append(p.SparePort(UDP, tunnel, "the tunnel's port"), p.SparePort(TCP, names, "used by --names-port")...)
+}
+
+// SparePort removes the callbacks on one port of the VIPs, and returns a Problem for each that says whose the port is.
+func (p *Plan) SparePort(protocol Protocol, port uint16, whose string) []Problem {
 	var found problems
 	p.Callbacks = slices.DeleteFunc(p.Callbacks, func(c PlannedCallback) bool {
-		var whose string
-		switch {
-		case c.Protocol == UDP && c.Port == tunnel:
-			whose = "the tunnel's port"
-		case c.Protocol == TCP && c.Port == names:
-			whose = "used by --names-port"
-		default:
+		if c.Protocol != protocol || c.Port != port {
 			return false
 		}
 		found.add(KindService.Named(c.Service), fmt.Sprintf("spec.ports[port=%d]", c.Port), PortTaken, "%s %d of %s is %s: choose another port", strings.ToUpper(c.Protocol.String()), c.Port, c.VIP, whose)

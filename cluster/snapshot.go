@@ -183,6 +183,7 @@ const (
 	NoAgent          Reason = "NoAgent"          // selected pods are on a node that steers nothing
 	Outdated         Reason = "Outdated"         // an agent or a gateway rejects a route, because its release lacks a feature of the route
 	NotResolved      Reason = "NotResolved"      // DNS gives no address for a host of a route
+	Relayed          Reason = "Relayed"          // the network delivers a routed VIP to a gateway that does not hold it
 	Misconfigured    Reason = "Misconfigured"    // flags or host settings
 )
 

@@ -45,8 +45,10 @@ func (r *Replica) applyView(ctx context.Context) error {
 	snap.Names = r.names.Take()
 	plan, problems := cluster.Build(snap, known)
 	problems = append(problems, plan.SparePorts(r.cfg.SNAT.Tunnel.Port, r.cfg.SNAT.NamesPort)...)
+	problems = append(problems, plan.SparePort(cluster.TCP, r.cfg.SNAT.HealthPort, "used by --health-port")...)
 	own := cluster.OwnNode("gateway", r.cfg.NodeName, r.cfg.NodeIP, snap.Nodes, plan.Peers)
 	r.owner.Learn(snap.Nodes)
+	r.routed.Learn(snap.Nodes)
 	problems = cluster.SortProblems(slices.Concat(problems, own, cluster.MisplacedVIPs(snap, r.owner.WasHeldOn),
 		cluster.ServiceDestinations(snap), names.Problems(plan.Routes, r.names.Entries())))
 	r.mu.Lock()

@@ -46,6 +46,8 @@ type Config struct {
 	Allowlist string
 	// FlowsPort is the port for replicating connections, the same on all gateways; 0 turns replication off.
 	FlowsPort uint16
+	// SegmentPort is the UDP port of the segment on which routed VIPs live.
+	SegmentPort uint16
 	// Audit configures the audit log of connections, which needs replication; nil turns it off.
 	Audit *recorder.Config
 	// HandoverTimeout is how long a VIP waits for a successor before it is released.

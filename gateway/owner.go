@@ -7,17 +7,45 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/gateway/arp"
+	"github.com/sallyport/sallyport/gateway/cloud"
 	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/gateway/routed"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/mover"
 )
 
 // addAnnouncers gives each kind of VIP its way of being announced.
 func (r *Replica) addAnnouncers() error {
 	_, err := owner.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
 		func(env owner.Env) (*arp.Announcer, error) { return arp.New(env, r.cfg.SNAT.Tunnel.Port) })
+	if err != nil {
+		return err
+	}
+	r.routed, err = owner.Announce(r.owner, func(v vip.VIP) bool { return v.Routed },
+		func(env owner.Env) (*routed.Announcer, error) { return routed.New(env, r.routedConfig()) })
+	if err != nil {
+		return err
+	}
+	movers := mover.Config{Command: r.cfg.Mover, Node: r.cfg.NodeName, StateDir: r.cfg.StateDir, Timing: r.cfg.Timing}
+	_, err = owner.Announce(r.owner, func(v vip.VIP) bool { return v.Cloud && len(r.cfg.Mover) > 0 },
+		func(env owner.Env) (*cloud.Announcer, error) { return cloud.New(env, r.routed, movers), nil })
 	return err
+}
+
+func (r *Replica) routedConfig() routed.Config {
+	cfg := routed.Config{
+		NodeName: r.cfg.NodeName, NodeIP: r.cfg.NodeIP, Tunnel: r.cfg.SNAT.Tunnel, Port: r.cfg.SegmentPort, Members: r.gossip.Members,
+		HealthPort: r.cfg.SNAT.HealthPort, Copies: len(r.cfg.Mover) > 0,
+	}
+	for _, v := range r.cfg.VIPs {
+		if v.Routed {
+			cfg.VIPs = append(cfg.VIPs, r.owner.VIPs()[v.Addr.String()])
+		}
+	}
+	return cfg
 }
 
 // State implements mirror.Holds.
@@ -36,8 +64,9 @@ func (r *Replica) Healthy() error { return r.owner.Healthy() }
 
 // vips returns the state of each VIP. Status, trace and the Reporter all use it.
 func (r *Replica) vips() []inspect.VIP {
-	vips, _ := r.owner.Describe()
-	return vips
+	s := host.Status{Dropped: map[string]netfilter.Counts{}}
+	r.owner.Describe(&s)
+	return s.VIPs
 }
 
 func (r *Replica) planAndLatestView() (cluster.Plan, cluster.Snapshot) {

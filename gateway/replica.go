@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/flows/mirror"
 	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/gateway/routed"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/host/reconcile"
@@ -56,6 +57,7 @@ type Replica struct {
 	host   *layer2.Host
 	fence  *fence.Fence
 	owner  *owner.Owner
+	routed *routed.Announcer
 	out    wayOut
 
 	mu        sync.Mutex

@@ -51,8 +51,7 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	}
 	r.fast.describe(&s, plan.Routes)
 
-	var announcing []cluster.Problem
-	s.VIPs, announcing = r.owner.Describe()
+	r.owner.Describe(&s)
 	for i := range s.VIPs {
 		if v := &s.VIPs[i]; v.Holder == "" {
 			v.Since = time.Time{} // in the JSON of every release, Since refers to a holder
@@ -71,7 +70,6 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 		s.Problems = cluster.SortProblems(append(s.Problems, r.cfg.Peers.Problems()...))
 	}
 	s.Collect(r.problemSources(plan, s.VIPs))
-	s.Problems = append(s.Problems, announcing...)
 	r.out.describe(&s)
 	return s
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/processor"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/gateway/routed"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/hosttest"
 	"github.com/sallyport/sallyport/host/reconcile"
@@ -71,6 +72,7 @@ func BenchmarkView(b *testing.B) {
 	defer close(views)
 	r.view = host.NewView(views, b.TempDir(), "gateway", func() { delivered <- struct{}{} }, log)
 	r.loop = reconcile.New("gateway", log, nil)
+	r.routed = &routed.Announcer{}
 	r.allowlist = endpoint.New(r.currentAllowlist)
 	if err := ns.Do(func() (err error) {
 		if r.filter, err = host.OpenFilter(b.Context(), host.NFTables, snat.TableName, tunnel.DefaultConfig(), 0, log); err != nil {

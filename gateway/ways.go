@@ -4,23 +4,32 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/vishvananda/netlink"
+
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// resolveAnchors finds this host's anchors. They are fixed from the start, because conntrack entries contain them.
+// resolveAnchors finds this host's anchors, and the uplinks of cloud VIPs. Anchors are fixed from the start, because conntrack entries contain them.
 func (c *Config) resolveAnchors(host *layer2.Host) error {
 	if c.VoteOnly {
 		return nil
 	}
 	seen, err := host.Interfaces()
-	if err == nil {
-		c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
+	if err != nil {
+		return err
 	}
-	return err
+	c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
+	for i, v := range c.VIPs {
+		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil { // a mover is told the interface
+			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, v.Addr.Is6(), "")
+		}
+	}
+	return nil
 }
 
 // reserveMarks reserves the VIPs' marks on this host, and sets the ways that the rest of the gateway relies on.

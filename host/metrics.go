@@ -126,6 +126,7 @@ func (c statusCollector) Describe(ch chan<- *prometheus.Desc) {
 		descLease, descRTT, descReplicas, descVoters, descPackets, descBytes, descDropped, descKeptOut, descProblems} {
 		ch <- d
 	}
+	describeRelay(ch)
 	describePorts(ch)
 	describeReplication(ch)
 	describeRetries(ch)
@@ -169,6 +170,7 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 			gauge(descReplicas, float64(v.Replicas), vip)
 			gauge(descVoters, float64(len(v.Voters)), vip)
 			collectPorts(v, gauge)
+			collectRelay(v, gauge, total)
 			ch <- prometheus.MustNewConstMetric(descWithout, prometheus.CounterValue, v.WithoutHolderSeconds, vip)
 			total(descDuplicates, v.DuplicateOwners, vip)
 			if f := v.Failover; f != nil {

@@ -71,7 +71,7 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 			mux.Handle(pattern, refuseRebinding(h))
 		}
 	}
-	return serve(ctx, listener, "--http", mux, log)
+	return ServeOn(ctx, listener, "--http", mux, log)
 }
 
 // ServeOnly serves only the given handlers on addr until the context ends. flag names the flag that gave addr, for
@@ -85,7 +85,7 @@ func ServeOnly(ctx context.Context, flag, addr string, handlers map[string]http.
 	for pattern, h := range handlers {
 		mux.Handle(pattern, h)
 	}
-	return serve(ctx, listener, flag, mux, log)
+	return ServeOn(ctx, listener, flag, mux, log)
 }
 
 func listen(flag, addr string) (net.Listener, error) {
@@ -105,7 +105,8 @@ func listen(flag, addr string) (net.Listener, error) {
 	return nil, fmt.Errorf("listen for %s %s: %w (%s)", flag, addr, err, hint)
 }
 
-func serve(ctx context.Context, listener net.Listener, flag string, handler http.Handler, log *slog.Logger) error {
+// ServeOn serves HTTP on a listener until the context ends. Flag names the listener in errors.
+func ServeOn(ctx context.Context, listener net.Listener, flag string, handler http.Handler, log *slog.Logger) error {
 	server := &http.Server{
 		Handler: handler, ReadHeaderTimeout: readHeaderTimeout, IdleTimeout: 2 * time.Minute,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),

@@ -40,6 +40,8 @@ type VIP struct {
 	Replication *Replication `json:"replication,omitempty"`
 	// Cloud is nil unless the VIP has a mover.
 	Cloud *Cloud `json:"cloud,omitempty"`
+	// Relay counts the detours of a routed VIP's packets; nil: it is not routed.
+	Relay *Relay `json:"relay,omitempty"`
 
 	// Routes are the names of the routes that use the VIP. Free is true if the gateway knows that there are none.
 	Routes []string `json:"routes,omitempty"`
@@ -88,4 +90,13 @@ type Standby struct {
 	Callbacks bool `json:"callbacks"`
 	// WithoutPools is true if the standby runs a release that rejects routes with a pool.
 	WithoutPools bool `json:"-"`
+}
+
+// Relay counts the packets of a routed VIP that the network delivered to a gateway other than the holder.
+type Relay struct {
+	Sent     uint64 `json:"sent"`     // relayed by this gateway to the holder
+	Received uint64 `json:"received"` // relayed to this gateway as the holder
+	Outbound uint64 `json:"outbound"` // copies of the holder's packets that this gateway sent to partners, in a cloud
+	// Seconds is for how long packets have kept being relayed to this holder; 0 while the network delivers here.
+	Seconds float64 `json:"seconds"`
 }

@@ -49,6 +49,8 @@ type Config struct {
 	NodePorts nf.Ports
 	// NamesPort is the VIPs' port at which nodes ask for the addresses of partners' names; 0 turns it off.
 	NamesPort uint16
+	// HealthPort is the VIPs' TCP port for a load balancer's health checks; 0 turns it off.
+	HealthPort uint16
 	// Hairpin has the calls to VIPs that the agent of this node translates. It is of the table's address family.
 	Hairpin cluster.Hairpin
 	// Crowded lists the destinations whose connections also get source ports below the NodePorts.
@@ -147,7 +149,8 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 		source.Rules = []nf.Rule{{Match: nf.Match{NotOut: device}, Action: nf.GotoByConnMark{Mask: none.Mask, To: as}}}
 	}
 	back, names := callbacksOf(cfg, v6, plan, marks, routes), nameRulesOf(cfg, plan)
-	input.Rules = slices.Concat(leaseRules(vips), names.input, input.Rules)
+	healthIn, healthOut := healthRulesOf(cfg)
+	input.Rules = slices.Concat(leaseRules(vips), healthIn, names.input, input.Rules)
 	outer.Rules = slices.Concat(leaseRules(vips), names.outer, outer.Rules, back.down, []nf.Rule{{Match: nf.Match{In: device, NotMark: &none}, Action: nf.Zone{ID: cfg.Zone}}})
 	inner.Rules = append(slices.Insert(inner.Rules, 1, back.down...),
 		nf.Rule{Match: nf.Match{Mark: &down, Direction: nf.Reply, NotConnMark: &none}, Action: routes},
@@ -177,7 +180,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 			outer, inner, input,
 			{Name: "outer-out", Hook: nf.OutputRaw, Rules: append([]nf.Rule{
 				{Match: nf.Match{Protocol: udp, DstPort: port, DstSet: peers}, Action: nf.NoTrack{}},
-			}, slices.Concat(answers, names.out)...)},
+			}, slices.Concat(answers, names.out, healthOut)...)},
 			{Name: "forward", Hook: nf.ForwardMangle, Rules: append([]nf.Rule{
 				{Match: nf.Match{Mark: &down}, Action: nf.Goto{Chain: "reply-out"}},
 			}, back.out...)},

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -30,8 +29,8 @@ type Peers struct {
 	log                 *slog.Logger
 }
 
-// NewPeers parses "kube:NAMESPACE/LABELSELECTOR", an entry of --join.
-func NewPeers(client *Client, join, stateDir string, log *slog.Logger) (*Peers, error) {
+// NewPeers parses "kube:NAMESPACE/LABELSELECTOR", an entry of --join. The addresses are saved in file.
+func NewPeers(client *Client, join, file string, log *slog.Logger) (*Peers, error) {
 	namespace, selector, ok := strings.Cut(strings.TrimPrefix(join, Join), "/")
 	if !ok || namespace == "" || selector == "" {
 		return nil, fmt.Errorf("--join %s: give kube:NAMESPACE/LABELSELECTOR, such as kube:sallyport/app.kubernetes.io/component=gateway", join)
@@ -40,7 +39,7 @@ func NewPeers(client *Client, join, stateDir string, log *slog.Logger) (*Peers, 
 		return nil, fmt.Errorf("--join %s: %q is not a label selector (%w): give one such as app.kubernetes.io/component=gateway", join, selector, err)
 	}
 	return &Peers{
-		client: client, namespace: namespace, selector: selector, file: filepath.Join(stateDir, "gateway-peers.json"), log: log,
+		client: client, namespace: namespace, selector: selector, file: file, log: log,
 	}, nil
 }
 

@@ -19,6 +19,8 @@ func agentCommand() *cobra.Command {
 	var first gateFlags
 	var fast fastpath.Mode
 	var bpfDir string
+	var segmentPort segmentPortFlag
+	var join []string
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Steer the traffic of this node's selected pods to the VIPs",
@@ -38,7 +40,8 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 			r, err := c.resolve("agent", c.nodeName, log)
 			ranges, rangesErr := parsePrefixes("--pod-cidr", podRanges)
 			waiting, waitingErr := first.config()
-			if err := errors.Join(err, rangesErr, waitingErr); err != nil {
+			segment, segmentErr := c.agentSegment(r, segmentPort, join, log)
+			if err := errors.Join(err, rangesErr, waitingErr, segmentErr); err != nil {
 				return err
 			}
 			var teller agent.Teller
@@ -49,7 +52,7 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Tunnel: r.tunnel,
 				Internal: r.internal, PodRanges: ranges, Netfilter: c.netfilter, HTTP: c.http, TokenFile: c.tokenFile, StateDir: c.stateDir,
 				Teller: teller, Retry: retry, FastPath: fast, Gate: waiting, BPFDir: bpfDir,
-				Names: agent.Names{Port: c.namesPort, Resolver: r.resolver},
+				Names: agent.Names{Port: c.namesPort, Resolver: r.resolver}, Segment: segment,
 			}, r.source, log)
 			if err != nil {
 				return err
@@ -58,7 +61,9 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 		},
 	}
 	c.register(cmd.Flags(), "127.0.0.1:9872",
-		"VIP with an inside address, the same as on the gateways: ADDR,via=INSIDE (repeatable)")
+		"VIP with an inside address, a zone, or in a cloud, the same as on the gateways: ADDR[,via=INSIDE][,zone=NAME][,cloud] (repeatable)")
+	segmentPort.register(cmd.Flags())
+	cmd.Flags().StringSliceVar(&join, "join", nil, "addresses of all gateways, as on the gateways; needed with a cloud VIP")
 	first.register(cmd.Flags())
 	cmd.Flags().BoolVar(&first.gate, "cni-gate", true,
 		"after a reboot, make pods wait until the node's rules are in place; false removes the CNI plugin that an earlier agent installed. Needs --cni-conf-dir")

@@ -33,7 +33,8 @@ func gatewayCommand() *cobra.Command {
 	var c nodeFlags
 	var auditing auditFlags
 	var replicas int
-	var gossipPort, flowsPort, zone uint16
+	var gossipPort, flowsPort, healthPort, zone uint16
+	var segmentPort segmentPortFlag
 	var replicate, spread bool
 	var fast fastpath.Mode
 	var handover, spreadDelay time.Duration
@@ -59,7 +60,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 				return err
 			}
 			r, err := c.resolve("gateway", "", log)
-			errs := []error{err}
+			errs := []error{err, segmentPort.check(r, gossipPort), checkHealthPort(healthPort, c.namesPort, r.vips)}
 			if len(c.vips) == 0 {
 				errs = append(errs, errors.New("--vip is missing: give at least one address to hold, such as 192.0.2.10@eth0"))
 			}
@@ -105,7 +106,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 			}
 			recorded, err := auditing.config(name, replicate)
 			errs = append(errs, err)
-			join, peers, err := c.peers(join, log)
+			join, peers, err := c.peers("gateway", join, log)
 			errs = append(errs, err)
 			ports, err := parseNodePorts(nodePorts)
 			errs = append(errs, err)
@@ -131,9 +132,10 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 					Name: name, Bind: netip.AddrPortFrom(r.nodeIP, gossipPort), Join: join, Keys: keys, Log: log,
 				},
 				KeyFile:  keyFile,
-				SNAT:     snat.Config{Tunnel: r.tunnel, Zone: zone, NodePorts: ports, NamesPort: c.namesPort},
+				SNAT:     snat.Config{Tunnel: r.tunnel, Zone: zone, NodePorts: ports, NamesPort: c.namesPort, HealthPort: healthPort},
 				Internal: r.internal, Netfilter: c.netfilter, HTTP: c.http, TokenFile: c.tokenFile, StateDir: filepath.Clean(c.stateDir),
-				FlowsPort: flowsPort, Audit: recorded, HandoverTimeout: handover, SpreadDelay: spreadDelay, FastPath: fast, Resolver: r.resolver,
+				SegmentPort: segmentPort.port,
+				FlowsPort:   flowsPort, Audit: recorded, HandoverTimeout: handover, SpreadDelay: spreadDelay, FastPath: fast, Resolver: r.resolver,
 			}, r.source, log)
 			if err != nil {
 				return err
@@ -143,7 +145,8 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 	}
 	f := cmd.Flags()
 	c.register(f, "127.0.0.1:9871",
-		"VIP (egress IP) to hold: ADDR[-LAST][@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]] (repeatable); default interface: the one whose subnet contains ADDR")
+		"VIP (egress IP) to hold: ADDR[-LAST][@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]][,routed|,cloud][,anchor=RANGE][,zone=NAME] (repeatable); "+
+			"default interface: the one whose subnet contains ADDR")
 	f.IntVar(&replicas, "replicas", 3, "number of gateways, the same on each; a quorum is more than half of them")
 	f.StringSliceVar(&join, "join", nil,
 		"addresses of all gateways, ADDR[:PORT]; or kube:NAMESPACE/LABELSELECTOR for the nodes of the matching pods")
@@ -155,6 +158,8 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 	f.Uint16Var(&gossipPort, "gossip-port", defaultGossipPort, "UDP and TCP port for gossip")
 	f.BoolVar(&replicate, "replicate", true, "replicate conntrack entries to all gateways, so that connections survive a failover")
 	f.Uint16Var(&flowsPort, "flows-port", defaultFlowsPort, "TCP port for conntrack replication, the same on all gateways")
+	segmentPort.register(f)
+	f.Uint16Var(&healthPort, "health-port", 0, "TCP port at routed and cloud VIPs where only the holder answers, for a load balancer's health checks; 0 is off")
 	f.DurationVar(&handover, "handover-timeout", 5*time.Second,
 		"how long a shutdown or handover waits for an eligible successor")
 	f.BoolVar(&spread, "spread", true, "spread the VIPs that routes use evenly over the gateways, by handovers; always off with --replicate=false")

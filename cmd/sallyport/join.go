@@ -5,6 +5,7 @@ package main
 import (
 	"errors"
 	"log/slog"
+	"path/filepath"
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster/kube"
@@ -12,7 +13,7 @@ import (
 )
 
 // peers splits --join into plain addresses and, if it has a kube: entry, a lookup of the gateways in the cluster.
-func (c *nodeFlags) peers(join []string, log *slog.Logger) (addrs []string, peers gateway.Peers, err error) {
+func (c *nodeFlags) peers(program string, join []string, log *slog.Logger) (addrs []string, peers gateway.Peers, err error) {
 	addrs, inCluster := splitJoin(join)
 	switch len(inCluster) {
 	case 0:
@@ -21,11 +22,11 @@ func (c *nodeFlags) peers(join []string, log *slog.Logger) (addrs []string, peer
 	default:
 		return nil, nil, errors.New("--join: give kube:NAMESPACE/LABELSELECTOR once")
 	}
-	cluster, err := c.connect("gateway", log)
+	cluster, err := c.connect(program, log)
 	if err != nil {
 		return nil, nil, err
 	}
-	peers, err = kube.NewPeers(cluster, inCluster[0], c.stateDir, log)
+	peers, err = kube.NewPeers(cluster, inCluster[0], filepath.Join(c.stateDir, program+"-peers.json"), log)
 	return addrs, peers, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -41,7 +42,7 @@ func find(t *testing.T, join, dir string) *found {
 		t.Fatal(err)
 	}
 	f := &found{}
-	if f.Peers, err = kube.NewPeers(client, join, dir, log); err != nil {
+	if f.Peers, err = kube.NewPeers(client, join, filepath.Join(dir, "gateway-peers.json"), log); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -112,7 +112,13 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 
 // Start installs the fence, closed, and removes what an earlier run left.
 func (o *Owner) Start(ctx context.Context) (err error) {
-	all := o.watch.floating()
+	all, anchors := o.watch.floating(), map[netip.Addr]netip.Addr{}
+	for _, v := range o.cfg.VIPs {
+		if v.Anchor.IsValid() {
+			anchors[v.Anchor] = v.Addr
+		}
+	}
+	o.cfg.Fence.SetAnchors(anchors)
 	// Install the fence at ordinary priority: no VIP is held yet, and other hosts' packets may be passing through.
 	priority.Ordinary(func() { err = o.cfg.Fence.Install(ctx, all, o.lease) })
 	if err != nil {

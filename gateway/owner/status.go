@@ -51,9 +51,8 @@ func (o *Owner) Healthy() error {
 	return nil
 }
 
-// Describe returns the state of each VIP, and what the announcers find wrong.
-func (o *Owner) Describe() ([]inspect.VIP, []cluster.Problem) {
-	var s host.Status
+// Describe adds the state of each VIP to a status, and what the announcers have to say.
+func (o *Owner) Describe(s *host.Status) {
 	unclaimed := o.keeper.failures()
 	now, boot := time.Now(), boottime.Now()
 	states, transitions, _ := o.electorate.status()
@@ -72,9 +71,8 @@ func (o *Owner) Describe() ([]inspect.VIP, []cluster.Problem) {
 		s.VIPs = append(s.VIPs, out)
 	}
 	for _, a := range o.announcers.all {
-		a.Describe(&s)
+		a.Describe(s)
 	}
-	return s.VIPs, s.Problems
 }
 
 // Problems returns what keeps this gateway from holding VIPs or from voting.

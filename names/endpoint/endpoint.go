@@ -8,16 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/netip"
 	"strconv"
-	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/freebind"
 	"github.com/sallyport/sallyport/internal/places"
 	"github.com/sallyport/sallyport/names"
 )
@@ -66,14 +63,7 @@ type Server struct {
 // Run serves the VIP's names at the address that moves with it, until the context ends. It can listen before the host
 // has that address.
 func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) error {
-	free := net.ListenConfig{Control: func(network, _ string, c syscall.RawConn) (err error) {
-		level, option := unix.IPPROTO_IP, unix.IP_FREEBIND
-		if network == "tcp6" {
-			level, option = unix.IPPROTO_IPV6, unix.IPV6_FREEBIND
-		}
-		return errors.Join(c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) }), err)
-	}}
-	listener, err := free.Listen(ctx, "tcp", at.String())
+	listener, err := freebind.Listen(ctx, at)
 	if err != nil {
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}

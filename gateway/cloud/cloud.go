@@ -1,0 +1,193 @@
+// Package cloud announces VIPs that a cloud's API moves. They are routed VIPs whose route a mover changes. The lease
+// alone decides who translates, and the gateways relay in both directions until the cloud has caught up.
+package cloud
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/gateway/routed"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/mover"
+)
+
+// Announcer implements owner.Announcer.
+type Announcer struct {
+	env    owner.Env
+	routed *routed.Announcer
+	movers mover.Set
+	wake   chan struct{}
+
+	mu     sync.Mutex
+	states map[netip.Addr]*state
+}
+
+type state struct {
+	claimed  bool
+	settled  bool   // in the kernel
+	received uint64 // packets that other gateways had relayed at the last look
+	failure  string // that was logged last
+}
+
+// New returns an Announcer for VIPs that the routed Announcer also has.
+func New(env owner.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
+	a := &Announcer{env: env, routed: r, wake: make(chan struct{}, 1), states: map[netip.Addr]*state{}}
+	cfg.Changed = func(netip.Addr) {
+		a.kick()
+		r.Wake()
+	}
+	cfg.HandOver = func(ctx context.Context, addr netip.Addr) error {
+		_, err := env.Election.HandOver(ctx, addr, "")
+		return err
+	}
+	a.movers = mover.NewSet(cfg, env.VIPs, env.Log)
+	for _, v := range env.VIPs {
+		a.states[v.Addr] = &state{}
+	}
+	// An unchecked anchor may lead out by another public address.
+	r.SendCopiesIf(func(addr netip.Addr) bool { return a.movers[addr] != nil && a.movers[addr].Barred() == "" })
+	return a
+}
+
+func (a *Announcer) kick() {
+	select {
+	case a.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Start implements owner.Announcer.
+func (a *Announcer) Start(context.Context) error { return nil }
+
+// Run implements owner.Announcer.
+func (a *Announcer) Run(ctx context.Context) error {
+	if len(a.movers) == 0 {
+		return nil
+	}
+	return host.RunTasks(ctx, []host.Task{
+		{Name: "movers", Run: a.movers.Run},
+		{Name: "delivery", Priority: priority.Ordinary, Run: host.Infallible(a.keepFollowing)},
+	})
+}
+
+// lookEvery is how often a holder looks for relayed packets. If the address is moved away, its own packets are lost
+// until it notices.
+const lookEvery = 100 * time.Millisecond
+
+func (a *Announcer) keepFollowing(ctx context.Context) {
+	for {
+		changed := a.env.Election.Changed()
+		var again <-chan time.Time
+		if a.follow() {
+			again = time.After(lookEvery)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-a.wake:
+		case <-again:
+		}
+	}
+}
+
+// follow tells the movers about leases and relayed packets, and the kernel about the movers' results. It reports whether
+// this gateway holds a VIP.
+func (a *Announcer) follow() (holds bool) {
+	counts, _ := a.routed.Counts() // the routed Announcer reports a failure
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, v := range a.env.VIPs {
+		s, m := a.states[v.Addr], a.movers[v.Addr]
+		var term uint64
+		if e := a.env.Election.State(v.Addr); e.Role == election.Holder {
+			term, holds = e.Term+1, true
+		}
+		m.Hold(term)
+		if c, counted := counts[v.Addr]; counted {
+			if c.Received > s.received && term != 0 {
+				m.Relayed()
+			}
+			s.received = c.Received
+		}
+		failure := ""
+		if err := a.settle(v, s.claimed && m.Settled()); err != nil {
+			if failure = err.Error(); failure != s.failure {
+				a.env.Log.Error("cannot change the outbound relay, will retry", "vip", v.Addr, "error", err)
+			}
+		}
+		s.failure = failure
+	}
+	return holds
+}
+
+// settle needs mu.
+func (a *Announcer) settle(v vip.VIP, settled bool) error {
+	s := a.states[v.Addr]
+	if s.settled == settled {
+		return nil
+	}
+	err := a.routed.Settle(v, settled)
+	if err == nil {
+		s.settled = settled
+	}
+	return err
+}
+
+// Unfit implements owner.Announcer.
+func (a *Announcer) Unfit(v vip.VIP) string {
+	if why := a.movers[v.Addr].Barred(); why != "" {
+		return why
+	}
+	return a.routed.Unfit(v)
+}
+
+// Claim implements owner.Announcer. The VIP is unsettled at first.
+func (a *Announcer) Claim(v vip.VIP) error {
+	err := a.routed.Place(v)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.states[v.Addr].claimed = err == nil
+	a.kick()
+	return err
+}
+
+// Release implements owner.Announcer.
+func (a *Announcer) Release(v vip.VIP) error {
+	err := a.routed.Release(v)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.states[v.Addr].claimed = false
+	return errors.Join(err, a.settle(v, false))
+}
+
+// Relay implements owner.Announcer.
+func (a *Announcer) Relay(ctx context.Context, v vip.VIP) (done func(), err error) {
+	return a.routed.Relay(ctx, v)
+}
+
+// Drain implements owner.Announcer. It keeps a drained node until the addresses have left it, unless no gateway is there
+// to move them.
+func (a *Announcer) Drain(ctx context.Context) {
+	a.follow()
+	if slices.ContainsFunc(a.env.VIPs, func(v vip.VIP) bool {
+		s := a.env.Election.State(v.Addr)
+		return s.Holder != "" && s.Role != election.Holder
+	}) {
+		a.movers.AwaitDrained(ctx)
+	}
+}
+
+// Describe implements owner.Announcer.
+func (a *Announcer) Describe(s *host.Status) {
+	a.movers.Describe(s.VIPs)
+	s.Problems = append(s.Problems, a.movers.Problems()...)
+}

@@ -1,0 +1,107 @@
+package routed
+
+import (
+	"bytes"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/segment"
+)
+
+const (
+	// rememberFor is how long a former gateway's host stays on the segment. The network may still deliver there.
+	rememberFor = 10 * time.Minute
+	// silentAfter is how long a living gateway may go unheard on the segment before that is a problem.
+	silentAfter = 10 * time.Second
+)
+
+// members tracks which other hosts are on the segment.
+type members struct {
+	cfg      Config
+	gateways map[netip.Addr]*gateway
+	nodes    []netip.Addr // as an earlier process left them, until there is a view
+}
+
+type gateway struct {
+	name   string
+	listed time.Time // when gossip last had it
+	// quietSince is when it was last heard on the segment, or last known to be down.
+	quietSince time.Time
+}
+
+// nodeMACs has the MAC of each node on the segment, by each of its tunnel ends.
+type nodeMACs = map[netip.Addr]net.HardwareAddr
+
+func newMembers(cfg Config, former segment.Members, now time.Time) members {
+	m := members{cfg: cfg, gateways: map[netip.Addr]*gateway{}, nodes: former.Nodes}
+	for _, addr := range former.Gateways {
+		m.gateways[addr] = &gateway{listed: now, quietSince: now}
+	}
+	return m
+}
+
+// current returns the members as gossip and the view have them now.
+func (m *members) current(snap cluster.Snapshot, viewed bool, now time.Time) (segment.Members, nodeMACs) {
+	alive := map[netip.Addr]bool{}
+	for _, member := range m.cfg.Members() {
+		addr := member.Addr.Addr()
+		if addr == m.cfg.NodeIP || !addr.IsValid() || addr.Is4() != m.cfg.NodeIP.Is4() {
+			continue
+		}
+		if m.gateways[addr] == nil {
+			m.gateways[addr] = &gateway{quietSince: now}
+		}
+		if m.gateways[addr].listed = now; member.Alive && now.Sub(member.LastHeard) < silentAfter/2 {
+			m.gateways[addr].name, alive[addr] = member.Name, true
+		}
+	}
+	for addr, g := range m.gateways {
+		if !alive[addr] {
+			g.quietSince = now
+		}
+		if now.Sub(g.listed) > rememberFor {
+			delete(m.gateways, addr)
+		}
+	}
+	all := segment.Members{Gateways: slices.SortedFunc(maps.Keys(m.gateways), netip.Addr.Compare)}
+	if !slices.ContainsFunc(m.cfg.VIPs, func(v vip.VIP) bool { return v.Cloud }) {
+		return all, nil
+	}
+	macs := nodeMACs{}
+	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; viewed {
+		var ends map[netip.Addr]netip.Addr
+		all.Nodes, all.Sources, ends = segment.NodesOf(snap, m.cfg.NodeName, m.cfg.NodeIP)
+		for addr, end := range ends {
+			macs[addr] = segment.MACOf(end)
+		}
+	}
+	for _, end := range slices.Concat(all.Gateways, all.Nodes) {
+		macs[end] = segment.MACOf(end)
+	}
+	return all, macs
+}
+
+// heard records the greetings of other gateways.
+func (m *members) heard(macs []net.HardwareAddr, now time.Time) {
+	for addr, g := range m.gateways {
+		if slices.ContainsFunc(macs, func(mac net.HardwareAddr) bool { return bytes.Equal(mac, segment.MACOf(addr)) }) {
+			g.quietSince = now
+		}
+	}
+}
+
+// silent returns the names of the gateways that gossip reaches and the segment does not.
+func (m *members) silent(now time.Time) (names []string) {
+	for addr, g := range m.gateways {
+		if now.Sub(g.quietSince) > silentAfter {
+			names = append(names, g.name+" at "+addr.String())
+		}
+	}
+	slices.Sort(names)
+	return names
+}

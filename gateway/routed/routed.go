@@ -1,0 +1,275 @@
+// Package routed announces VIPs that the network delivers by a route. The holder has such a VIP on the gateways' own
+// segment, where a BGP speaker can see it. The network may deliver its packets to any gateway, which relays them to the
+// holder.
+package routed
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/gateway/arp"
+	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/relay"
+	"github.com/sallyport/sallyport/vip/segment"
+)
+
+// Config of an Announcer.
+type Config struct {
+	NodeName string
+	NodeIP   netip.Addr
+	// VIPs are all routed VIPs. A gateway that cannot hold one still relays it.
+	VIPs       []vip.VIP
+	Tunnel     tunnel.Config
+	Port       uint16 // of the segment
+	HealthPort uint16 // 0: none
+	// Copies is true if the cloud accepts packets from a cloud VIP at one gateway only.
+	Copies  bool
+	Members func() []gossip.Member
+}
+
+// Announcer implements owner.Announcer.
+type Announcer struct {
+	*arp.Station
+	cfg     Config
+	env     owner.Env
+	relay   *relay.Standing
+	wake    chan struct{}
+	mayCopy func(vip netip.Addr) bool
+
+	// Only tend uses these.
+	segment *segment.Segment
+	hello   *segment.Hello
+	members members
+	exits   map[netip.Addr]*relay.Exit
+
+	mu      sync.Mutex
+	nodes   []cluster.Node
+	viewed  bool                  // nodes is of a view
+	ready   bool                  // the relay has been installed
+	failure string                // of the last attempt to bring the kernel up to date
+	unfit   map[netip.Addr]string // by VIP
+	silent  []string              // gateways that are alive, but not heard on the segment
+	detours map[netip.Addr]*detour
+}
+
+// New returns an Announcer. It changes nothing in the kernel.
+func New(env owner.Env, cfg Config) (a *Announcer, err error) {
+	a = &Announcer{cfg: cfg, env: env, wake: make(chan struct{}, 1), exits: map[netip.Addr]*relay.Exit{}, detours: map[netip.Addr]*detour{}}
+	if a.relay, err = relay.NewStanding(env.Host); err != nil {
+		return nil, err
+	}
+	a.Station = arp.NewStation(env, a.relay)
+	if len(cfg.VIPs) == 0 {
+		return a, nil
+	}
+	env.Host.SetLease(env.Lease)
+	if a.segment, err = segment.Open(segment.Config{Program: segment.Gateway, Local: cfg.NodeIP, Port: cfg.Port, VNI: cfg.Tunnel.VNI, VIPs: cfg.VIPs}); err != nil {
+		return nil, err
+	}
+	a.hello, err = segment.OpenHello()
+	return a, err
+}
+
+// Start implements owner.Announcer. A failure only keeps this gateway from holding routed VIPs.
+func (a *Announcer) Start(context.Context) error {
+	if a.segment == nil {
+		return errors.Join(a.relay.Remove(), segment.Remove(segment.Gateway))
+	}
+	a.members = newMembers(a.cfg, a.segment.Former(), time.Now())
+	priority.Ordinary(a.tend)
+	return nil
+}
+
+// Run implements owner.Announcer.
+func (a *Announcer) Run(ctx context.Context) error {
+	defer a.relay.Stop()
+	if a.segment == nil {
+		return nil
+	}
+	defer a.segment.Close()
+	defer a.hello.Close()
+	return host.RunTasks(ctx, []host.Task{
+		{Name: "station", Run: a.Station.Run},
+		{Name: "health port", Priority: priority.Ordinary, Run: a.serveHealth},
+		{Name: "links", Run: host.Infallible(func(ctx context.Context) { a.env.Host.WatchLinks(ctx, a.Wake) })},
+		{Name: "segment", Priority: priority.Ordinary, Run: host.Infallible(a.keepTending)},
+	})
+}
+
+// SendCopiesIf sets whether this gateway may send packets of a cloud VIP now. With Config.Copies, call it before Start.
+func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = may }
+
+// Learn takes note of the cluster's nodes.
+func (a *Announcer) Learn(nodes []cluster.Node) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.viewed = true; !slices.EqualFunc(nodes, a.nodes, func(a, b cluster.Node) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }) {
+		a.nodes = nodes
+		a.Wake()
+	}
+}
+
+// Wake has the segment brought up to date now.
+func (a *Announcer) Wake() {
+	select {
+	case a.wake <- struct{}{}:
+	default:
+	}
+}
+
+const (
+	tendEvery = time.Second
+	// tendPause is the least time between two rounds. Every pod that starts changes a link.
+	tendPause = 20 * time.Millisecond
+)
+
+func (a *Announcer) keepTending(ctx context.Context) {
+	tick := time.NewTicker(tendEvery)
+	defer tick.Stop()
+	for {
+		changed := a.env.Election.Changed()
+		a.tend()
+		time.Sleep(tendPause)
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-a.wake:
+		case <-tick.C:
+		}
+	}
+}
+
+// tend brings segment and relay up to date, and takes note of what they show.
+func (a *Announcer) tend() {
+	now := time.Now()
+	a.mu.Lock()
+	snap, viewed := cluster.Snapshot{Nodes: a.nodes}, a.viewed
+	a.mu.Unlock()
+	members, nodes := a.members.current(snap, viewed, now)
+	device, err := a.segment.Apply(members)
+	installed := false
+	if device.Index != 0 {
+		relayErr := a.relay.Apply(a.layout(device, nodes))
+		installed, err = relayErr == nil, errors.Join(err, relayErr)
+	}
+	if installed {
+		heard, helloErr := a.hello.Exchange(device)
+		a.members.heard(heard, now)
+		err = errors.Join(err, helloErr, a.resolveHolders(device), a.countDetours(now))
+	}
+	unfit := map[netip.Addr]string{}
+	for _, v := range a.env.VIPs {
+		unfit[v.Addr] = a.uplinkFault(v, device)
+	}
+	failure := ""
+	if err != nil {
+		failure = strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	a.mu.Lock()
+	fresh := failure != a.failure
+	a.ready, a.failure, a.unfit, a.silent = a.ready || installed, failure, unfit, a.members.silent(now)
+	a.mu.Unlock()
+	if fresh && err != nil {
+		a.env.Log.Error("cannot set up the gateways' segment, will retry", "error", err)
+	}
+	a.env.Changed()
+}
+
+func (a *Announcer) layout(d segment.Device, nodes nodeMACs) relay.Layout {
+	l := relay.Layout{
+		Segment: d.Index, Underlays: d.Underlays, HealthPort: a.cfg.HealthPort,
+		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways, Nodes: nodes, TunnelPort: a.cfg.Tunnel.Port,
+	}
+	for _, v := range a.cfg.VIPs {
+		if v.AnchorRanges != nil && !v.Anchor.IsValid() {
+			continue // the cloud cannot deliver it here
+		}
+		routed := relay.Routed{VIP: v}
+		if v.Cloud && a.cfg.Copies && a.mayCopy(v.Addr) {
+			a.findExit(v)
+			routed.Exit = a.exits[v.Addr]
+		}
+		l.VIPs = append(l.VIPs, routed)
+	}
+	return l
+}
+
+// findExit keeps the former exit while the host has no route.
+func (a *Announcer) findExit(v vip.VIP) {
+	hop, iface, found := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), v.Uplink)
+	if v.Gateway.IsValid() {
+		hop.Router = v.Gateway
+	}
+	if found && hop.Router.IsValid() {
+		a.exits[v.Addr] = &relay.Exit{Interface: iface, Index: hop.Index, Router: hop.Router}
+	}
+}
+
+func (a *Announcer) resolveHolders(d segment.Device) (err error) {
+	for _, v := range a.cfg.VIPs {
+		if s := a.env.Election.State(v.Addr); s.Holder != "" && s.Role != election.Holder {
+			err = errors.Join(err, a.segment.Resolve(d, v.Addr))
+		}
+	}
+	return err
+}
+
+// uplinkFault returns why packets of the VIP cannot leave this host, or "".
+func (a *Announcer) uplinkFault(v vip.VIP, d segment.Device) string {
+	if v.Cloud && a.cfg.Copies && a.exits[v.Addr] == nil {
+		return "this host has no default route for the VIP's uplink: add one, or name the router with gateway= in --vip"
+	}
+	uplinks := d.Underlays
+	if v.Uplink != "" {
+		uplinks = []string{v.Uplink}
+	}
+	var faults []string
+	for _, name := range uplinks {
+		fault := a.env.Host.DownReason(name)
+		if fault == "" {
+			return ""
+		}
+		faults = append(faults, name+": "+fault)
+	}
+	return strings.Join(slices.Compact(faults), "; ")
+}
+
+// Unfit implements owner.Announcer. Once the relay is installed, a failure to update it is only a problem.
+func (a *Announcer) Unfit(v vip.VIP) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.ready {
+		return "the gateways' segment is not set up: " + a.failure
+	}
+	return a.unfit[v.Addr]
+}
+
+// Relay implements owner.Announcer. The relay is always up.
+func (a *Announcer) Relay(context.Context, vip.VIP) (done func(), err error) { return func() {}, nil }
+
+// Drain implements owner.Announcer. The relay goes on without this process.
+func (a *Announcer) Drain(context.Context) {}
+
+// Settle ends or restarts the copies of a cloud VIP's packets. The fast path makes none, so it is open only without them.
+func (a *Announcer) Settle(v vip.VIP, settled bool) error {
+	return errors.Join(a.env.Fence.AllowPass(v.Addrs(), settled), a.relay.Settle(v.Source(), settled))
+}
+
+// Counts returns how many packets of each VIP have taken a detour.
+func (a *Announcer) Counts() (map[netip.Addr]relay.Counts, error) { return a.relay.Counts() }

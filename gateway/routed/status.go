@@ -1,0 +1,94 @@
+package routed
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/relay"
+	"github.com/sallyport/sallyport/vip/segment"
+)
+
+const (
+	// relayedTooLong is when relaying becomes a problem. It is meant for the seconds in which a route moves.
+	relayedTooLong = 30 * time.Second
+	// detourEndsAfter is how long no packet must be relayed for the network to count as delivering to the holder.
+	detourEndsAfter = 15 * time.Second
+)
+
+// detour tracks the packets that other gateways relay to this holder.
+type detour struct {
+	counts      relay.Counts
+	first, last time.Time // of the present detour; zero: there is none
+}
+
+func (d *detour) record(counts relay.Counts, holds bool, now time.Time) {
+	grown := counts.Received > d.counts.Received
+	d.counts = counts
+	if !holds || now.Sub(d.last) > detourEndsAfter {
+		d.first, d.last = time.Time{}, time.Time{}
+	}
+	if holds && grown {
+		if d.last = now; d.first.IsZero() {
+			d.first = now
+		}
+	}
+}
+
+func (d *detour) lasted() time.Duration { return d.last.Sub(d.first) }
+
+func (a *Announcer) countDetours(now time.Time) error {
+	all, err := a.relay.Counts()
+	for addr, counts := range all {
+		holds := a.env.Election.State(addr).Role == election.Holder
+		a.mu.Lock()
+		if a.detours[addr] == nil {
+			a.detours[addr] = &detour{counts: counts}
+		}
+		a.detours[addr].record(counts, holds, now)
+		a.mu.Unlock()
+	}
+	return err
+}
+
+// Describe implements owner.Announcer.
+func (a *Announcer) Describe(s *host.Status) {
+	if a.segment == nil {
+		return
+	}
+	a.Station.Describe(s)
+	if refused, err := a.segment.Refused(); err == nil {
+		s.Dropped[segment.Refused] = netfilter.Counts(refused)
+	}
+	counts, _ := a.relay.Counts() // tend reports a failure
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	problem := func(of cluster.Object, reason cluster.Reason, format string, args ...any) {
+		s.Problems = append(s.Problems, cluster.Problem{Object: of, Reason: reason, Message: fmt.Sprintf(format, args...)})
+	}
+	device := cluster.KindInterface.Named(vip.SegmentDevice)
+	if a.failure != "" {
+		problem(device, cluster.Misconfigured, "cannot set up the gateways' segment: %s", a.failure)
+	}
+	for _, name := range a.silent {
+		problem(device, cluster.Misconfigured, "gateway %s is not heard on the segment, so packets that it relays are lost: "+
+			"allow UDP port %d between the gateways, and give all of them the same routed VIPs and --segment-port", name, a.cfg.Port)
+	}
+	for _, v := range a.cfg.VIPs {
+		d := a.detours[v.Addr]
+		if d == nil {
+			continue
+		}
+		c := counts[v.Addr]
+		s.VIP(v.Addr).Relay = &inspect.Relay{Sent: c.Sent, Received: c.Received, Outbound: c.Outbound, Seconds: d.lasted().Seconds()}
+		if d.lasted() >= relayedTooLong && !(v.Cloud && a.cfg.Copies) { // a mover has its own problems
+			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.Relayed, "the network has been delivering it to another gateway for %d s or more, and relaying is slow: "+
+				"check this node's BGP session or the route to the VIP, or move the VIP with `sallyport handover`", int(relayedTooLong.Seconds()))
+		}
+	}
+}

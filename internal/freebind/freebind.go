@@ -1,0 +1,24 @@
+// Package freebind listens at an address that the host does not have yet.
+package freebind
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// Listen listens for TCP connections.
+func Listen(ctx context.Context, at netip.AddrPort) (net.Listener, error) {
+	free := net.ListenConfig{Control: func(network, _ string, c syscall.RawConn) (err error) {
+		level, option := unix.IPPROTO_IP, unix.IP_FREEBIND
+		if network == "tcp6" {
+			level, option = unix.IPPROTO_IPV6, unix.IPV6_FREEBIND
+		}
+		return errors.Join(c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) }), err)
+	}}
+	return free.Listen(ctx, "tcp", at.String())
+}

@@ -1,0 +1,14 @@
+package snat
+
+import nf "github.com/sallyport/sallyport/netfilter"
+
+// healthRulesOf returns the rules that let a load balancer's health checks reach the holder. A partner's reply to the
+// same port number has been translated before the input hook.
+func healthRulesOf(cfg Config) (input, out []nf.Rule) {
+	if cfg.HealthPort == 0 {
+		return nil, nil
+	}
+	tcp, port := nf.Protocols{"tcp"}, cfg.HealthPort
+	return []nf.Rule{{Match: nf.Match{DstSet: vipSet, Protocol: tcp, DstPort: port}, Action: nf.Return{}}},
+		[]nf.Rule{{Match: nf.Match{SrcSet: vipSet, Protocol: tcp, SrcPorts: nf.Ports{First: port, Last: port}}, Action: nf.Zone{ID: cfg.Zone}}}
+}
