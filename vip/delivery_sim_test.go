@@ -168,6 +168,14 @@ func TestTheAddressEndsAtItsHolderWhateverTheCloudDid(t *testing.T) {
 		c.faulty = false
 		c.run(5 * time.Minute)
 		c.expectDelivered()
+
+		v := c.vips[0]
+		holder := v.holder
+		v.moves = append(v.moves, simMove{(holder + 1) % simGateways, c.now})
+		c.run(3 * time.Minute)
+		if c.expectDelivered(); v.holder != holder {
+			t.Fatalf("seed %d: one late call has cost a handover", seed)
+		}
 	}
 }
 
