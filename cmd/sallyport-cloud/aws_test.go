@@ -51,7 +51,7 @@ func TestTheAWSGuide(t *testing.T) {
 		}
 	}
 	out := admin(script + "aws iam get-role-policy --role-name sallyport-gateway --policy-name move-vip; declare -p VPC NODES VIP TABLE GROUP IGW eni subnet")
-	variables = out[strings.Index(out, "declare "):] + "\n"
+	variables = strings.Join(regexp.MustCompile(`(?m)^declare .*$`).FindAllString(out, -1), "\n") + "\n"
 	api.Allowed = regexp.MustCompile(`ec2:[A-Z]\w+`).FindAllString(out, -1)
 
 	gateway := host{t, cloudapi.AWSEnviron(url, cloudapi.AWSGateway)}.with("VIP=" + admin("echo $VIP"))
