@@ -4,11 +4,13 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/inspect/doctor/ping"
 	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
 )
 
 // Doctor implements host.Program. It also probes the path to each VIP.
@@ -26,6 +28,12 @@ func (a *Agent) path(ctx context.Context, to netip.Addr) (p doctor.Path, ok bool
 		return p, false
 	}
 	size := device.MTU + tunnel.Overhead
+	if slices.ContainsFunc(a.cfg.VIPs, func(v vip.VIP) bool { return v.Cloud && v.Addr == to }) {
+		// The pings take the segment, where TCP's MSS is lowered and other packets are fragmented.
+		if segment, err := net.InterfaceByName(vip.SegmentDevice); err == nil {
+			size = min(size, segment.MTU)
+		}
+	}
 	p = doctor.Path{To: to, Device: device.Name, Size: size}
 	if p.Largest, err = ping.Largest(ctx, to, size, min(size, 1450), min(size, 1400), min(size, 1280), 576); err != nil {
 		p.Error = err.Error()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
 // anchoredAuditor is a cloud with anchors, whose gateways keep audit logs and answer other hosts' commands.
@@ -39,6 +40,7 @@ func TestCloudAnchorsAreReportedAsTheirVIP(t *testing.T) {
 		tools.http += fmt.Sprintf(",%s:9871,%[1]s:9872", w.NodeIP(j))
 	}
 	tools.well(selected(4), netip.AddrPortFrom(partner, lab.TCPPort).String())
+	tools.until(nil, func(r doctor.Report) bool { return !r.Errors() })
 	for _, j := range w.Options.GatewayNodes {
 		w.await(func() error {
 			s := w.status(lab.Gateway, j)
@@ -49,7 +51,6 @@ func TestCloudAnchorsAreReportedAsTheirVIP(t *testing.T) {
 		})
 	}
 
-	// A restart sweeps the entries of VIPs that are gone, and must not take an anchor for one.
 	w.must(w.gateway(holder).Kill())
 	_, err = w.StartGateway(holder, "--audit-log", w.auditLog(holder))
 	w.must(err)

@@ -114,6 +114,9 @@ func (r *Replica) traceVIP(out *trace.Gateway, v vip.VIP) {
 			out.Voters, out.Quorum, out.Barred = seen.Voters, seen.Quorum(), seen.Barred
 		}
 	}
+	if v.Routed {
+		out.Interface = v.Outside() // its packets leave by the uplink, or by any interface if it names none
+	}
 	var err error
 	if out.Open, err = r.fence.Held(); err != nil {
 		out.Errors = append(out.Errors, err.Error())
