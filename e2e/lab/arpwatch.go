@@ -53,11 +53,13 @@ const Settle = 100 * time.Millisecond
 // ARPWatch listens on the outside segment, at the router's port, and keeps asking
 // who has the VIPs. It asks in the name of a host that does not exist, so that the
 // router's own ARP cache learns nothing from the answers: its traffic depends on
-// what the gateways announce.
+// what the gateways announce. It asks for a routed IPv4 VIP by pings.
 type ARPWatch struct {
 	vips   []netip.Addr
 	frames *os.File
 	six    *os.File // those of IPv6; nil: no VIP is of it
+	lab    *Lab     // nil unless it is routed
+	pings  []pingPort
 	quit   chan struct{}
 	wg     sync.WaitGroup
 	once   sync.Once
@@ -90,6 +92,11 @@ func (l *Lab) WatchARP(every time.Duration) (*ARPWatch, error) {
 		}
 		w.wg.Go(w.listenIPv6)
 	}
+	if l.Options.Routed {
+		if err := w.openPings(l); err != nil {
+			return nil, err
+		}
+	}
 	if every > 0 {
 		w.wg.Go(func() { _ = pace(every, w.quit, w.ask) })
 	}
@@ -104,6 +111,9 @@ func (w *ARPWatch) Stop() {
 		open := []*os.File{w.frames}
 		if w.six != nil {
 			open = append(open, w.six)
+		}
+		for _, p := range w.pings {
+			open = append(open, p.frames)
 		}
 		for _, f := range open {
 			_ = f.SetReadDeadline(time.Now())
@@ -122,6 +132,10 @@ func (w *ARPWatch) ask(int) {
 		number := w.last
 		w.asked[number] = time.Now()
 		w.mu.Unlock()
+		if vip.Is4() && w.lab != nil && w.lab.IsRouted(vip) {
+			w.ping(vip, number)
+			continue
+		}
 		if vip.Is6() {
 			_, _ = w.six.Write(ndpQuestion(questionMAC(number), Twin(askerAddr), vip))
 			continue

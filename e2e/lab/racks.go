@@ -120,8 +120,7 @@ func (l *Lab) StartFRR(programs, host, config string) error {
 		if err := os.WriteFile(file(".conf"), []byte(configs[name]+"\n"), 0o644); err != nil {
 			return err
 		}
-		// A real router has CPUs of its own, and does not wait for the lab's traffic.
-		line := []string{"nice", "-n", "-10", filepath.Join(programs, name), "--log", "stdout", "--log-level", "error", "--vty_port", "0", "--vty_socket", dir,
+		line := []string{filepath.Join(programs, name), "--log", "stdout", "--log-level", "error", "--vty_port", "0", "--vty_socket", dir,
 			"--config_file", file(".conf"), "--pid_file", file(".pid"), "--socket", filepath.Join(dir, "zserv")}
 		if name == "bfdd" {
 			line = append(line, "--bfdctl", file(".ctl"))
@@ -181,6 +180,29 @@ func (l *Lab) BFDIsUp(j int) error {
 		err = fmt.Errorf("%s has these BFD sessions: %s", RackName(j), peers)
 	}
 	return err
+}
+
+// DroppedByRouters counts the packets that the spine and the racks' routers have dropped because they had no route, or
+// because the packets' TTL expired. Both happen while the routers disagree about a route.
+func (l *Lab) DroppedByRouters() (sum int, err error) {
+	routers := []string{Router}
+	for _, j := range l.Options.GatewayNodes {
+		routers = append(routers, RackName(j))
+	}
+	for _, r := range routers {
+		out, err := l.Exec(r, "nstat", "--ignore", "--noupdate", "IpInHdrErrors", "Ip6InHdrErrors", "IpExtInNoRoutes", "Ip6InNoRoutes")
+		if err != nil {
+			return 0, err
+		}
+		for line := range strings.Lines(out) {
+			var name string
+			var n int
+			if _, err := fmt.Sscan(line, &name, &n); err == nil {
+				sum += n
+			}
+		}
+	}
+	return sum, nil
 }
 
 // AdaptExample replaces the routers' IPv6 addresses in an example of the manual by those of the lab.

@@ -40,6 +40,10 @@ func TestRoutedLabDeliversAVIPOnlyByItsRoute(t *testing.T) {
 				}
 			}
 			watch.Stop()
+			answers, err := l.WatchARP(time.Millisecond)
+			succeeds(err)
+			await.Until(t, func() error { return onlyIf(len(answers.Proven()) > 0) }) // two nodes have the address
+			answers.Stop()
 			for _, v := range vips {
 				if got := watch.Senders(v); !slices.Equal(got, []int{1, 2, 1}) {
 					t.Errorf("%s was answered by nodes %v, want 1, 2, 1", v, got)
