@@ -14,7 +14,7 @@ func TestPodsUseTheVIPOfTheirZoneAndAFailoverChangesNoSource(t *testing.T) {
 	t.Parallel()
 	pool := vipsFrom(theVIP, 3)
 	w := newWorld(t, lab.Options{
-		Nodes: 4, GatewayNodes: []int{1, 2, 3}, Everyday: true, VIPs: pool, Spread: 2 * time.Second,
+		Routed: true, Everyday: true, VIPs: pool, Spread: 2 * time.Second,
 		VIPZones:  map[netip.Addr]string{pool[0]: "c", pool[1]: "a", pool[2]: "b"},
 		NodeZones: map[string]string{"n1": "a", "n2": "b", "n3": "c", "n4": "a"},
 	})
@@ -39,6 +39,7 @@ func TestPodsUseTheVIPOfTheirZoneAndAFailoverChangesNoSource(t *testing.T) {
 		}
 		return nil
 	}
+	w.FollowHolder(0)
 	w.begin()
 	keepTheirVIPs()
 	w.await(atHome)
