@@ -188,7 +188,7 @@ func (d *demo) report(f fault, s *stroke) {
 	lastWord := "was silent"
 	for _, u := range d.arp.Utterances(d.vip) {
 		if u.Node == s.holder && u.At.After(s.zero) && u.At.Before(s.heir.First) {
-			lastWord = fmt.Sprintf("answered ARP until %+d ms", u.At.Sub(s.zero).Milliseconds())
+			lastWord = fmt.Sprintf("answered %s until %+d ms", d.question(), u.At.Sub(s.zero).Milliseconds())
 		}
 	}
 	d.screen.printf("  %s took over. %s %s, %s since %+d ms.\n", d.screen.paint(bold, heir), old, lastWord, heir, s.heir.First.Sub(s.zero).Milliseconds())

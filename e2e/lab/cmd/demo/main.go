@@ -30,7 +30,7 @@ func main() {
 
 func newCommand() *cobra.Command {
 	var o lab.Options
-	var keep bool
+	var keep, cloud bool
 	c := &cobra.Command{
 		Use: "demo", Short: "Show a failover with real packets", Args: cobra.NoArgs,
 		Long: `Builds three nodes, their pods and a partner out of network namespaces, kills the
@@ -45,6 +45,9 @@ Needs root; takes about half a minute; leaves nothing behind.`,
 			if o.Binary, err = lab.FindBinary(o.Binary); err != nil {
 				return err
 			}
+			if cloud {
+				o.Cloud = &lab.CloudOptions{NAT: true, Delay: cloudDelay}
+			}
 			if err := show(cmd.Context(), newScreen(os.Stdout), o, keep); err != nil {
 				return err
 			}
@@ -54,6 +57,8 @@ Needs root; takes about half a minute; leaves nothing behind.`,
 	}
 	f := c.Flags()
 	f.BoolVar(&keep, "keep", false, "leave the lab running after the summary, until Ctrl-C")
+	f.BoolVar(&o.Routed, "routed", false, "each node in a subnet of its own, and a VIP that moves by a route")
+	f.BoolVar(&cloud, "cloud", false, "a cloud with source checks and 1:1 NAT, whose API moves the VIP in seconds")
 	f.StringVar(&o.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Prefix, "prefix", "spd", "first part of the names of all its namespaces")
 	f.StringVar(&o.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
@@ -62,7 +67,8 @@ Needs root; takes about half a minute; leaves nothing behind.`,
 
 // show plays the whole piece in a lab of its own.
 func show(ctx context.Context, s *screen, o lab.Options, keep bool) (err error) {
-	s.print(introduction)
+	o.Nodes = 3
+	s.print(introduction(o))
 	s.step("building the network")
 	l, err := lab.Up(o)
 	if err != nil {
@@ -72,6 +78,9 @@ func show(ctx context.Context, s *screen, o lab.Options, keep bool) (err error) 
 		s.step("removing the lab")
 		err = errors.Join(err, l.Close())
 	}()
+	if o.Routed && o.Cloud == nil {
+		l.FollowHolder(routeDelay)
+	}
 	d := &demo{Lab: l, screen: s, vip: l.Options.VIPs[0]}
 	if err := d.prepare(ctx); err != nil {
 		return d.withLogs(ctx, err)

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -14,7 +13,7 @@ import (
 
 // patience is how long a change may take before the demo gives up: much, so that a
 // busy machine shows long gaps instead of a failure.
-const patience = 15 * time.Second
+const patience = 30 * time.Second
 
 // demo is what is going on in the lab.
 type demo struct {
@@ -65,7 +64,7 @@ func (d *demo) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.screen.step("%s holds the VIP %s: it alone answers ARP for it", lab.NodeName(holder), d.vip)
+	d.screen.step("%s holds the VIP %s: it alone answers %s for it", lab.NodeName(holder), d.vip, d.question())
 	if err := d.callers(ctx); err != nil {
 		return err
 	}
@@ -110,11 +109,19 @@ func (d *demo) awaitReady(ctx context.Context, j int) error {
 	})
 }
 
-// holder waits until somebody answers ARP for the VIP.
+// question names how the demo asks who holds the VIP.
+func (d *demo) question() string {
+	if d.Options.Routed {
+		return "pings"
+	}
+	return "ARP"
+}
+
+// holder waits until somebody answers for the VIP.
 func (d *demo) holder(ctx context.Context) (j int, err error) {
 	err = lab.AwaitContext(ctx, patience, func() error {
 		if j = d.arp.Owner(d.vip, 100*time.Millisecond); j == 0 {
-			return errors.New("nobody answers ARP for the VIP")
+			return fmt.Errorf("nobody answers %s for the VIP", d.question())
 		}
 		return nil
 	})

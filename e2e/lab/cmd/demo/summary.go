@@ -139,7 +139,7 @@ func (d *demo) owners() string {
 	for _, t := range d.arp.Owners(d.vip) {
 		names = append(names, lab.NodeName(t.Node))
 	}
-	text := fmt.Sprintf("never two: %s, in %d ARP answers", strings.Join(names, " > "), len(d.arp.Utterances(d.vip)))
+	text := fmt.Sprintf("never two: %s, in %d answers to %s", strings.Join(names, " > "), len(d.arp.Utterances(d.vip)), d.question())
 	if v := d.arp.Violations(); len(v) > 0 {
 		text = d.fail("two holders at a time: %s", v[0])
 	}
