@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -41,6 +42,16 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
 	r := &run{Options: o, world: w, began: began, checked: began}
+	if o.Lab.Routed {
+		moving, stop := context.WithCancel(ctx)
+		var mover sync.WaitGroup
+		mover.Go(func() { w.moveRoutes(moving, o.Seed) })
+		defer func() {
+			stop()
+			mover.Wait()
+			r.say("the routes were moved %d times", w.router.moves)
+		}()
+	}
 	r.say("everything runs; seed %d, timing %s", o.Seed, o.Timing)
 	for s := range o.Steps() {
 		if s.Number < o.First {
@@ -103,6 +114,9 @@ func (r *run) step(ctx context.Context, s Step) error {
 		}
 	}
 	struck := time.Now()
+	if err := w.avoid(s.Faults, at); err != nil {
+		return err
+	}
 	if reach := s.Reach(); s.Await && len(reach) > 0 {
 		var nodes []int
 		for _, role := range reach {
@@ -134,7 +148,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 		return fmt.Errorf("all faults have ended, but not all is well: %w", err)
 	}
 	r.say("  whole %.1f s after its end", time.Since(mended).Seconds())
-	return r.check()
+	return errors.Join(w.avoid(nil, at), r.check())
 }
 
 // report writes what is to be seen of a violation.
@@ -145,9 +159,10 @@ func (r *run) report(s Step, err error) error {
 	r.say("VIOLATED in %s: %v", s, err)
 	dir := filepath.Join(r.Reports, fmt.Sprintf("chaos-%d", r.Seed))
 	failed := errors.Join(r.world.WriteReport(dir), r.writeARP(filepath.Join(dir, "arp.txt")), os.WriteFile(filepath.Join(dir, "history.txt"), []byte(strings.Join(r.history, "\n")+"\n"), 0o644))
+	routed := map[bool]string{true: " ROUTED=1"}[r.Lab.Routed]
 	last := r.history[max(0, len(r.history)-12):]
-	return errors.Join(fmt.Errorf("seed %d, %s, at %s: %w\n\nthe last of what was done:\n%s\n\nrules, connections and logs of all nodes: %s\nagain: make chaos SEED=%d DURATION=%s TIMING=%s",
-		r.Seed, s, clock(time.Now()), err, strings.Join(last, "\n"), dir, r.Seed, r.Duration, r.Timing), failed)
+	return errors.Join(fmt.Errorf("seed %d, %s, at %s: %w\n\nthe last of what was done:\n%s\n\nrules, connections and logs of all nodes: %s\nagain: make chaos SEED=%d DURATION=%s TIMING=%s%s",
+		r.Seed, s, clock(time.Now()), err, strings.Join(last, "\n"), dir, r.Seed, r.Duration, r.Timing, routed), failed)
 }
 
 // writeARP lists who spoke for the VIPs in the last minute.

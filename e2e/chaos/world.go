@@ -55,6 +55,7 @@ type world struct {
 	arp        *lab.ARPWatch
 	talkers    map[int]*talker // by node; none for one whose pods are new
 	generation map[int]int
+	router     router
 }
 
 func build(ctx context.Context, o lab.Options) (_ *world, err error) {

@@ -76,6 +76,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.IntVar(&o.First, "first", 1, "number of the first step, to come sooner to a later one")
 	f.BoolVar(&plan, "plan", false, "print the first 50 steps of the seed and do nothing")
 	f.StringVar(&o.Timing, "timing", "default", "of the gateways: fast, default or wan")
+	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
 	f.StringVar(&o.Reports, "reports", os.TempDir(), "folder for the report of a violation")
 	f.StringVar(&o.Lab.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Lab.Prefix, "prefix", "spc", "first part of the names of all its namespaces")
