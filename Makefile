@@ -82,14 +82,14 @@ helm: $(if $(NEIGHBOURS),deps-e2e) build ## Get Helm, with the other programs of
 cluster: root deps-e2e build ## Leave a Kubernetes cluster running to play with, until Ctrl-C
 	$(BIN)/cluster up --binary $(CURDIR)/$(BIN)/sallyport
 
-demo: root deps build ## Show a failover with real packets (KEEP=1 leaves the lab running)
-	$(BIN)/demo $(if $(KEEP),--keep)
+demo: root deps build ## Show a failover with real packets (ROUTED=1 or CLOUD=1 for such a VIP; KEEP=1 leaves the lab running)
+	$(BIN)/demo $(if $(KEEP),--keep) $(if $(ROUTED),--routed) $(if $(CLOUD),--cloud)
 
 lab: root deps build ## Leave a lab running to play with, until Ctrl-C
 	$(BIN)/lab up
 
-chaos: root deps build ## Break a lab at random and watch what holds (DURATION=5m SEED= TIMING=default)
-	$(BIN)/chaos $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(TIMING),--timing $(TIMING))
+chaos: root deps build ## Break a lab at random and watch what holds (DURATION=5m SEED= TIMING=default ROUTED=1)
+	$(BIN)/chaos $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(TIMING),--timing $(TIMING)) $(if $(ROUTED),--routed)
 
 bench: root deps build ## Measure and write docs/benchmarks.md (takes long)
 	@command -v keepalived >/dev/null 2>&1 || { command -v apt-get >/dev/null 2>&1 && \

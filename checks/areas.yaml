@@ -60,6 +60,15 @@
   run: make chaos DURATION=15m && make chaos DURATION=15m TIMING=fast
   minutes: 31
   packages: [./election/..., ./vip/..., ./flows/..., ./gateway/...]
+- name: routed
+  proves: routed VIPs with each documented BGP speaker against FRR routers, and through faults while their routes move at random
+  run: >-
+    HELM=$(bin/cluster bin)/helm SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=4
+    "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/routed*_test.go e2e/bgp_test.go e2e/zones_test.go | cut -c6- | paste -sd'|'))$" ./e2e &&
+    make chaos DURATION=5m ROUTED=1
+  minutes: 9
+  packages: [./gateway/routed, ./vip/segment, ./vip/relay]
+  files: [charts/sallyport/templates/_routed.tpl, examples, e2e/chaos, e2e/bgp_test.go]
 - name: cni
   proves: flannel, Calico, MetalLB, an ingress controller and each mode of kube-proxy beside us; partners call back
   run: make scenarios SCENARIOS='^(TestOtherCNIs|TestMetalLB)$$' NEIGHBOURS=1

@@ -459,6 +459,22 @@ tests:
           - {labels: '{alertname="SallyportNotDelivered"}', value: 1}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 195s
+  - name: SallyportRelayed
+    interval: 15s
+    input_series:
+      - series: 'sallyport_vip_held{vip="v",instance="h"}'
+        values: '1x60'
+      - series: 'sallyport_problems{instance="h",reason="Relayed"}'
+        values: '0 0 1x4 stale'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 29s
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30s
+        exp_samples:
+          - {labels: '{alertname="SallyportRelayed"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 105s
   - name: SallyportMoverFails
     interval: 15s
     input_series:

@@ -149,6 +149,13 @@ groups:
           summary: 'Selected pods run on nodes without a Sallyport agent'
           description: 'These pods use the node''s IP instead of the VIP. The status of the routes and kubectl sallyport status list the nodes.'
           runbook_url: https://github.com/sallyport/sallyport/blob/main/docs/operations.md#sallyportnoagent
+      - alert: SallyportRelayed
+        expr: sallyport_problems{reason="Relayed"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'The network does not deliver a routed VIP to its holder {{ $labels.instance }}'
+          description: 'Another gateway has been relaying the VIP''s packets for 30 seconds, which is slow. Check the BGP sessions of the holder''s node.'
+          runbook_url: https://github.com/sallyport/sallyport/blob/main/docs/operations.md#sallyportrelayed
       - alert: SallyportNotDelivered
         expr: max(max_over_time(sallyport_problems{reason="NotDelivered"}[1m])) > 0
         for: 2m
