@@ -165,7 +165,7 @@ func (g *Gate) Run(ctx context.Context) error {
 			next = checkEvery
 		} else {
 			next = min(2*next, maxCheckBackoff)
-			err = errors.Join(err, fmt.Errorf("%s was removed by other software (Cilium does this unless cni.exclusive=false)", g.file()))
+			err = errors.Join(err, g.removedByOthers())
 		}
 		before = missing
 		g.setProblem(err)
@@ -198,7 +198,7 @@ func (g *Gate) reconcile(open bool) (missing bool, err error) {
 	needed := g.needed
 	g.mu.Unlock()
 	if !needed {
-		return false, remove(g.file())
+		return false, removeConfiguration(g.cfg.ConfDir)
 	}
 	return g.install()
 }
@@ -249,6 +249,9 @@ func (g *Gate) install() (missing bool, err error) {
 	})
 	if err != nil {
 		return false, fmt.Errorf("chain Sallyport's CNI plugin after those of %s: %w: correct that file", path, err)
+	}
+	if err := keepDropIn(g.cfg.ConfDir, dropInOf(g.cfg.ConfDir, theirs), link); err != nil {
+		return false, err
 	}
 	have, err := plainfile.Read(g.file(), mostList)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -332,7 +335,7 @@ func firstList(dir string) (string, error) {
 
 // Remove uninstalls a gate of any version. The mark goes last, so that no pod waits for it in the meantime.
 func Remove(confDir, binDir, runDir string) error {
-	if err := errors.Join(remove(filepath.Join(confDir, File)), remove(filepath.Join(binDir, Plugin))); err != nil {
+	if err := errors.Join(removeConfiguration(confDir), remove(filepath.Join(binDir, Plugin))); err != nil {
 		return fmt.Errorf("remove Sallyport's CNI plugin: %w", err)
 	}
 	return markIn(runDir).clear()
