@@ -60,6 +60,28 @@ func hasDevice(name string) bool {
 	return err == nil
 }
 
+// addHomes adds the interfaces that pods' packets have come from, because Cilium has no kernel route for each pod. It
+// reports whether one of them is gone. Such a home is added this last time, for a tenancy that has not seen it yet.
+func (d *dataPlane) addHomes(n cluster.Network) (gone bool) {
+	if d.catch == nil || n.Interfaces == nil || d.catch.Load() != nil {
+		return false
+	}
+	for addr, index := range d.catch.Homes() {
+		if _, shown := n.Behind[addr]; !shown {
+			n.Behind[addr] = cluster.Home{Interface: index, Learned: true}
+		}
+		if n.Interfaces[index] {
+			continue
+		}
+		if _, err := netlink.LinkByIndex(index); !errors.As(err, &netlink.LinkNotFoundError{}) { // newer than n
+			n.Interfaces[index] = true
+		} else if d.catch.ForgetHome(addr) == nil {
+			gone = true
+		}
+	}
+	return gone
+}
+
 // begin starts an apply. It returns the ways that the node can use: none while Cilium's fwmarks would select them.
 func (d *dataPlane) begin(snap cluster.Snapshot, plan cluster.Plan, ways []tunnel.Way) []tunnel.Way {
 	d.caught, d.loaded = steer.NewCaught(), d.catch != nil && d.catch.Load() == nil // apply reports the error

@@ -1,10 +1,7 @@
 package agent
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -27,35 +24,13 @@ type dnsBypass struct {
 	view   cluster.Snapshot
 	pods   []netip.Addr // whose responses are inspected, sorted
 	sender netip.Addr   // one of them that has opened such a connection
-	// servers are the DNS servers whose responses have been inspected, and asked says since when a query to another one
-	// has been known.
-	servers map[netip.Addr]bool
-	asked   map[netip.Addr]time.Time
 }
 
 // ovsDevices are the devices by which the CNIs that are built on Open vSwitch connect to a node's network stack.
 var ovsDevices = [][2]string{{"antrea-gw0", "Antrea"}, {"ovn-k8s-mp0", "OVN-Kubernetes"}, {"ovn0", "Kube-OVN"}}
 
-const (
-	// maxServers bounds dnsBypass.servers, because pods choose their servers.
-	maxServers = 4096
-	// responseTimeout is how long after a query the lack of a response counts.
-	responseTimeout = 5 * time.Second
-)
-
-func (b *dnsBypass) answered(server netip.Addr) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.servers == nil {
-		b.servers = map[netip.Addr]bool{}
-	}
-	if len(b.servers) < maxServers {
-		b.servers[server] = true
-	}
-}
-
-// known returns a bypass that follows from the node's CNI, with its fix, or "". programs may be nil.
-func (b *dnsBypass) known(programs *catch.Catch) string {
+// knownBypass returns a bypass that follows from the node's CNI, with its fix, or "". programs may be nil.
+func knownBypass(programs *catch.Catch) string {
 	for _, ovs := range ovsDevices {
 		if hasDevice(ovs[0]) {
 			return ovs[1] + " delivers DNS responses inside Open vSwitch, where the agent cannot inspect them; use cidr destinations"
@@ -67,21 +42,7 @@ func (b *dnsBypass) known(programs *catch.Catch) string {
 	if _, netkit := programs.Devices(); netkit {
 		return "the agent cannot inspect the responses of a DNS server that has a netkit device on the same node; set Cilium's bpf.datapathMode=veth, or use cidr destinations"
 	}
-	queried := programs.Servers()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	inside, asked, found := b.view.Inside(), map[netip.Addr]time.Time{}, ""
-	for _, server := range slices.SortedFunc(maps.Keys(queried), netip.Addr.Compare) {
-		if b.servers[server] || inside(server) {
-			continue
-		}
-		if asked[server] = cmp.Or(b.asked[server], time.Now()); found == "" && time.Since(asked[server]) > responseTimeout {
-			found = fmt.Sprintf("pod %s queries the DNS server %s outside the cluster, whose responses the agent has not seen, as happens with Cilium's eBPF host routing; "+
-				"use the cluster's DNS, add the server to the route's destinations, or use cidr destinations", queried[server], server)
-		}
-	}
-	b.asked = asked
-	return found
+	return ""
 }
 
 func (b *dnsBypass) learn(view cluster.Snapshot, pods []netip.Addr) {

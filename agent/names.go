@@ -65,13 +65,8 @@ func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
 	}
 	s.bypass.firstPod = make(chan struct{}, 1)
 	s.inspector = answer.New(s, a.loop.Kick)
-	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: a.cfg.Tunnel}.Queue(a.cfg.Names.Port), Inspect: s.inspect}
+	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: a.cfg.Tunnel}.Queue(a.cfg.Names.Port), Inspect: s.inspector.Inspect}
 	return s
-}
-
-func (s *nameService) inspect(ctx context.Context, pod, server netip.Addr, message []byte) answer.Verdict {
-	s.bypass.answered(server)
-	return s.inspector.Inspect(ctx, pod, server, message)
 }
 
 // responses returns the rules for the DNS responses of a node's pods.
@@ -189,7 +184,7 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 	routes, broken := s.routes, errors.Join(s.queueErr, s.tableErr)
 	s.mu.Unlock()
 	problems, bypassed := s.inspector.Findings.Problems(s.cfg.NodeName, routes), s.bypass.found(s.listener.Seen())
-	blind := sync.OnceValue(func() string { return s.bypass.known(s.plane.catch) })
+	blind := sync.OnceValue(func() string { return knownBypass(s.plane.catch) })
 	for _, r := range routes {
 		add := func(format string, args ...any) {
 			problems = append(problems, cluster.Problem{

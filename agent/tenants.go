@@ -9,6 +9,9 @@ import (
 // tenants returns the node's pods, each with only the addresses that are still its own according to the node's network.
 func (a *Agent) tenants(pods []cluster.Pod) []cluster.Pod {
 	network := a.wiring.Follow(cluster.AddrsOf(pods))
+	if a.plane.addHomes(network) {
+		a.loop.Kick()
+	}
 	network.Closed = a.gate.Closed()
 	s := a.tenancy.Settle(pods, network, a.view.Live(), time.Now())
 	for _, t := range s.Left {

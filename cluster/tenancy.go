@@ -30,6 +30,9 @@ type Home struct {
 	// Routed addresses have a route of their own to the interface; others are behind
 	// a bridge's port, which the bridge forgets when the pod has been silent.
 	Routed bool
+	// Learned homes are known only from the packets of a pod that the agent knows. So the network does not show an
+	// address that has left its pod, as after a boot.
+	Learned bool
 }
 
 // Network is what a node's routes, bridge ports and neighbours show of its pods.
@@ -110,7 +113,7 @@ func (t *Tenancy) Settle(pods []Pod, network Network, live bool, now time.Time) 
 				if !seen {
 					after = UnseenAfter
 				}
-				if (seen || away.home == Home{}) && live && !p.Terminating {
+				if (seen || away.home == Home{} || away.home.Learned) && live && !p.Terminating {
 					left := after - now.Sub(away.since)
 					if left <= 0 {
 						home, housed, away = at, seen, nil

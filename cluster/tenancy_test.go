@@ -26,6 +26,12 @@ func TestTenancy(t *testing.T) {
 	route := func(i int) Home { return Home{Interface: i, Routed: true} }
 	s := time.Second
 	for name, steps := range map[string][]step{
+		"a new sandbox of a pod that the network shows only by its packets": {
+			{pods: "a/1", behind: Home{Interface: 5, Learned: true}, interfaces: []int{5}, want: "a/1"},
+			{pods: "a/1", want: "left a/1"},
+			{at: 1 * s, pods: "a/1", want: "", again: UnseenAfter - s},
+			{at: 60 * s, pods: "a/1", want: "back a/1"},
+		},
 		"a bridge that forgot a silent pod": {
 			{pods: "a/1", behind: port(5), interfaces: []int{5}, want: "a/1"},
 			{pods: "a/1", interfaces: []int{5}, want: "a/1"},

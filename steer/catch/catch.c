@@ -41,11 +41,6 @@ static __always_inline bool is_served(const struct address *pod)
 	return served && *served;
 }
 
-static __always_inline bool is_recent(__u64 time, __u64 lasts)
-{
-	return (__s64)(bpf_ktime_get_ns() - time) < (__s64)lasts;
-}
-
 /* Dismisses most packets at an Ethernet device. Without CAP_PERFMON the kernel puts a speculation barrier after the
  * first write to each word of the stack, which costs more than a lookup. So all keys share three words. */
 static __always_inline bool of_no_interest(struct __sk_buff *skb, bool out)
@@ -125,6 +120,13 @@ static __always_inline bool concerns_netfilter(const struct packet *p, __u32 cla
 	return true;
 }
 
+static __always_inline void note_home(struct __sk_buff *skb, const struct address *pod)
+{
+	__u32 interface = skb->ingress_ifindex;
+	if (interface && !bpf_map_lookup_elem(&sally_homes, pod))
+		bpf_map_update_elem(&sally_homes, pod, &interface, BPF_NOEXIST);
+}
+
 /* Services and the pod's policy are behind the packet, and the CNI's masquerade is ahead. */
 static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 {
@@ -138,7 +140,9 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 	if (!s || s->no_pod)
 		return NEXT;
 	__u32 class = s->class;
-	bool named = s->named && s->owner;
+	bool named = s->named;
+	if (s->owner)
+		note_home(skb, &p.src);
 	read_transport(skb, &p);
 
 	/* Later fragments follow the first one, which the pod has sent before them. */
@@ -157,8 +161,8 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 			bpf_map_update_elem(&sally_paths, &datagram, &now, BPF_ANY);
 	}
 	if (!caught) {
-		if (named && p.dport == DNS && p.protocol == IPPROTO_UDP)
-			bpf_map_update_elem(&sally_servers, &p.dst, &p.src, BPF_NOEXIST);
+		if (named)
+			note_query(skb, &p);
 		return NEXT;
 	}
 	skb->mark = p.fragment ? PASSED : 0;
@@ -179,6 +183,21 @@ int sally_catch_l3(struct __sk_buff *skb)
 {
 	int verdict = send_back(skb, false);
 	return verdict != NEXT ? verdict : leaving(skb, false);
+}
+
+/* Egress of the tunnel device. Without BPF host routing, this is where a steered packet first meets these programs. */
+SEC("tc")
+int sally_steered(struct __sk_buff *skb)
+{
+	struct packet p = {};
+	__u32 zero = 0;
+	struct inlets *in = bpf_map_lookup_elem(&sally_inlets, &zero);
+	if (!in || skb->ingress_ifindex == in->packets || !read_network(skb, &p))
+		return NEXT;
+	struct source *s = bpf_map_lookup_elem(&sally_pods, &p.src);
+	if (s && s->owner)
+		note_home(skb, &p.src);
+	return NEXT;
 }
 
 /* Records the path on which a packet comes to a pod. */

@@ -209,18 +209,23 @@ func (c *Catch) Devices() (names []string, netkit bool) {
 	return c.host.watched, c.host.netkit
 }
 
-// Servers returns the DNS servers that pods with FQDN destinations have queried past the tunnel, each with one such pod.
-func (c *Catch) Servers() map[netip.Addr]netip.Addr {
+// Homes returns the index of the interface from which each pod has sent. It is empty before the programs are loaded.
+func (c *Catch) Homes() map[netip.Addr]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	servers := map[netip.Addr]netip.Addr{}
+	homes := map[netip.Addr]int{}
 	if c.kernel != nil {
-		entries, _ := read[address, address](c.kernel.SallyServers) // a part of them serves as well
-		for server, pod := range entries {
-			servers[server.addr()] = pod.addr()
+		entries, _ := read[address, uint32](c.kernel.SallyHomes) // without a home, the API server decides
+		for pod, index := range entries {
+			homes[pod.addr()] = int(index)
 		}
 	}
-	return servers
+	return homes
+}
+
+// ForgetHome removes an address that Homes has returned.
+func (c *Catch) ForgetHome(pod netip.Addr) error {
+	return c.kernel.SallyHomes.Delete(address(pod.As16()))
 }
 
 // Remove takes the programs, their maps and the inlets out of the kernel. The inlet records where the programs are pinned.

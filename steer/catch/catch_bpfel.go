@@ -16,17 +16,18 @@ import (
 //
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
+	catchMapSallyAsked      = "sally_asked"
 	catchMapSallyCalled     = "sally_called"
+	catchMapSallyHomes      = "sally_homes"
 	catchMapSallyInlets     = "sally_inlets"
+	catchMapSallyNotes      = "sally_notes"
 	catchMapSallyOlder      = "sally_older"
 	catchMapSallyOrigins    = "sally_origins"
 	catchMapSallyPaths      = "sally_paths"
 	catchMapSallyPods       = "sally_pods"
 	catchMapSallyPorts      = "sally_ports"
 	catchMapSallyRanges     = "sally_ranges"
-	catchMapSallyRemote     = "sally_remote"
 	catchMapSallyServed     = "sally_served"
-	catchMapSallyServers    = "sally_servers"
 	catchMapSallyTargets    = "sally_targets"
 	catchProgSallyCatch     = "sally_catch"
 	catchProgSallyCatchL3   = "sally_catch_l3"
@@ -37,6 +38,7 @@ const (
 	catchProgSallyDnsPod    = "sally_dns_pod"
 	catchProgSallyDnsTun    = "sally_dns_tun"
 	catchProgSallyDnsWire   = "sally_dns_wire"
+	catchProgSallySteered   = "sally_steered"
 	catchProgSallyTunnelled = "sally_tunnelled"
 )
 
@@ -91,6 +93,7 @@ type catchProgramSpecs struct {
 	SallyDnsPod    *ebpf.ProgramSpec `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.ProgramSpec `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.ProgramSpec `ebpf:"sally_dns_wire"`
+	SallySteered   *ebpf.ProgramSpec `ebpf:"sally_steered"`
 	SallyTunnelled *ebpf.ProgramSpec `ebpf:"sally_tunnelled"`
 }
 
@@ -98,17 +101,18 @@ type catchProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type catchMapSpecs struct {
+	SallyAsked   *ebpf.MapSpec `ebpf:"sally_asked"`
 	SallyCalled  *ebpf.MapSpec `ebpf:"sally_called"`
+	SallyHomes   *ebpf.MapSpec `ebpf:"sally_homes"`
 	SallyInlets  *ebpf.MapSpec `ebpf:"sally_inlets"`
+	SallyNotes   *ebpf.MapSpec `ebpf:"sally_notes"`
 	SallyOlder   *ebpf.MapSpec `ebpf:"sally_older"`
 	SallyOrigins *ebpf.MapSpec `ebpf:"sally_origins"`
 	SallyPaths   *ebpf.MapSpec `ebpf:"sally_paths"`
 	SallyPods    *ebpf.MapSpec `ebpf:"sally_pods"`
 	SallyPorts   *ebpf.MapSpec `ebpf:"sally_ports"`
 	SallyRanges  *ebpf.MapSpec `ebpf:"sally_ranges"`
-	SallyRemote  *ebpf.MapSpec `ebpf:"sally_remote"`
 	SallyServed  *ebpf.MapSpec `ebpf:"sally_served"`
-	SallyServers *ebpf.MapSpec `ebpf:"sally_servers"`
 	SallyTargets *ebpf.MapSpec `ebpf:"sally_targets"`
 }
 
@@ -138,33 +142,35 @@ func (o *catchObjects) Close() error {
 //
 // It can be passed to loadCatchObjects or ebpf.CollectionSpec.LoadAndAssign.
 type catchMaps struct {
+	SallyAsked   *ebpf.Map `ebpf:"sally_asked"`
 	SallyCalled  *ebpf.Map `ebpf:"sally_called"`
+	SallyHomes   *ebpf.Map `ebpf:"sally_homes"`
 	SallyInlets  *ebpf.Map `ebpf:"sally_inlets"`
+	SallyNotes   *ebpf.Map `ebpf:"sally_notes"`
 	SallyOlder   *ebpf.Map `ebpf:"sally_older"`
 	SallyOrigins *ebpf.Map `ebpf:"sally_origins"`
 	SallyPaths   *ebpf.Map `ebpf:"sally_paths"`
 	SallyPods    *ebpf.Map `ebpf:"sally_pods"`
 	SallyPorts   *ebpf.Map `ebpf:"sally_ports"`
 	SallyRanges  *ebpf.Map `ebpf:"sally_ranges"`
-	SallyRemote  *ebpf.Map `ebpf:"sally_remote"`
 	SallyServed  *ebpf.Map `ebpf:"sally_served"`
-	SallyServers *ebpf.Map `ebpf:"sally_servers"`
 	SallyTargets *ebpf.Map `ebpf:"sally_targets"`
 }
 
 func (m *catchMaps) Close() error {
 	return _CatchClose(
+		m.SallyAsked,
 		m.SallyCalled,
+		m.SallyHomes,
 		m.SallyInlets,
+		m.SallyNotes,
 		m.SallyOlder,
 		m.SallyOrigins,
 		m.SallyPaths,
 		m.SallyPods,
 		m.SallyPorts,
 		m.SallyRanges,
-		m.SallyRemote,
 		m.SallyServed,
-		m.SallyServers,
 		m.SallyTargets,
 	)
 }
@@ -188,6 +194,7 @@ type catchPrograms struct {
 	SallyDnsPod    *ebpf.Program `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.Program `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.Program `ebpf:"sally_dns_wire"`
+	SallySteered   *ebpf.Program `ebpf:"sally_steered"`
 	SallyTunnelled *ebpf.Program `ebpf:"sally_tunnelled"`
 }
 
@@ -202,6 +209,7 @@ func (p *catchPrograms) Close() error {
 		p.SallyDnsPod,
 		p.SallyDnsTun,
 		p.SallyDnsWire,
+		p.SallySteered,
 		p.SallyTunnelled,
 	)
 }

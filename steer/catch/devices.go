@@ -68,6 +68,7 @@ func readDevices(tunnel string, p *catchPrograms, names bool) (devices, error) {
 		case name == tunnel:
 			d.hasTunnel = true
 			put(in, "sally_tunnelled", p.SallyTunnelled)
+			put(out, "sally_steered", p.SallySteered)
 		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
 		case name == "cilium_host":
 			dns(out, p.SallyDnsBack)

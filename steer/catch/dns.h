@@ -1,15 +1,74 @@
 /* Cilium delivers DNS responses to pods without netfilter, where the agent would inspect them. These programs send a
  * response through netfilter before Cilium has seen it, and then back to the interface where it came in. Cilium
  * therefore checks its source and applies its policies as usual. The fwmark carries the interface, because a pod
- * cannot set the fwmark that its node sees. */
+ * cannot set the fwmark that its node sees.
+ *
+ * Cilium has not undone its NAT by then. A response may come from another port than 53, if a Service has such a target
+ * port, and may go to the node's address, if the query was masqueraded. For the detour it gets port 53 and the pod's
+ * address. */
 
 #define DNS bpf_htons(53)
-#define REMOTE_LASTS (60 * 1000000000ull)
+#define QUERY_LASTS (30 * 1000000000ull)
 
 /* No fwmark of Cilium has its lower half zero. PASSED is not among these. */
 static __always_inline __u32 mark_of(__u32 interface)
 {
 	return (interface % 0xfffe + 1) << 16;
+}
+
+static __always_inline bool is_noted(const struct flow *key, struct note *into)
+{
+	struct note *n = bpf_map_lookup_elem(&sally_notes, key);
+	if (!n)
+		return false;
+	*into = *n;
+	return is_recent(into->time, QUERY_LASTS);
+}
+
+static __always_inline bool note(const struct flow *key, struct address address, __be16 port)
+{
+	struct note n = {address, bpf_ktime_get_ns(), port};
+	return !bpf_map_update_elem(&sally_notes, key, &n, BPF_ANY);
+}
+
+/* Reports whether a pod's socket has recently sent a packet to port 53. */
+static __always_inline bool is_asking(const struct address *pod, __be16 port, __u8 protocol)
+{
+	struct flow socket = {.pod = *pod, .pod_port = port, .protocol = protocol};
+	struct note n;
+	return is_noted(&socket, &n);
+}
+
+/* Returns the key of a query, or of its response. The masquerade may change the port, but not the ID in the message. */
+static __always_inline struct flow query_of(struct __sk_buff *skb, const struct packet *p, bool response)
+{
+	struct flow key = {.peer = response ? p->src : p->dst, .pod_port = response ? p->sport : p->dport, .protocol = p->protocol};
+	if (p->protocol == IPPROTO_UDP)
+		load(skb, p->transport + 8, &key.peer_port, 2);
+	else
+		key.peer_port = response ? p->dport : p->sport;
+	return key;
+}
+
+/* Records the pod of a DNS query that leaves by a NIC. */
+static __noinline void note_query(struct __sk_buff *skb, const struct packet *p)
+{
+	if (!p->unclear && (p->dport == DNS || is_asking(&p->src, p->sport, p->protocol))) {
+		struct flow key = query_of(skb, p, false);
+		note(&key, p->src, 0);
+	}
+}
+
+/* Gives a response the source port and the destination that it had before the detour. */
+static __noinline bool restore(struct __sk_buff *skb)
+{
+	struct packet p = {};
+	if (!read_network(skb, &p))
+		return true;
+	read_transport(skb, &p);
+	struct flow key = {p.dst, p.src, p.dport, p.sport, p.protocol};
+	struct note was;
+	return !is_noted(&key, &was) || translate(skb, &p, was.port, was.address);
 }
 
 /* Redirects an inspected response to where it came in. */
@@ -18,23 +77,67 @@ static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 	if (!skb->mark || skb->mark & 0xffff)
 		return NEXT;
 	__u32 mark = skb->mark;
-	struct origin *o = bpf_map_lookup_elem(&sally_origins, &mark);
-	if (!o)
+	struct origin *found = bpf_map_lookup_elem(&sally_origins, &mark);
+	if (!found)
 		return NEXT;
-	struct ethhdr e = {.h_proto = skb->protocol};
-	__builtin_memcpy(&e, o->macs, sizeof(o->macs));
-	if ((!ethernet && bpf_skb_change_head(skb, ETH_HLEN, 0)) || bpf_skb_store_bytes(skb, 0, &e, ETH_HLEN, 0))
+	struct origin o = *found;
+	if (!o.interface) {
+		skb->mark = 0;
+		return !ethernet || restore(skb) ? NEXT : DROP;
+	}
+	if ((!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, o.macs, sizeof(o.macs), 0) || !restore(skb))
 		return DROP;
-	return bpf_redirect(o->interface, BPF_F_INGRESS);
+	return bpf_redirect(o.interface, BPF_F_INGRESS);
 }
 
 /* A response cannot go back to an overlay, whose metadata is lost, nor to a device without Ethernet. It has passed its
  * sender's policy on another node, and is routed to the pod, where Cilium applies the pod's policy. */
 enum entrance { FROM_POD, FROM_WIRE, FROM_OVERLAY, FROM_L3 };
 
+/* Records who queries. A new TCP connection to another port ends the record of its socket. */
+static __noinline void note_asker(const struct packet *p, enum entrance from)
+{
+	struct source *s = p->dport == DNS || p->flags & SYN ? source_of(&p->src) : NULL;
+	if (!s || !s->named)
+		return;
+	struct flow socket = {.pod = p->src, .pod_port = p->sport, .protocol = p->protocol};
+	if (p->dport != DNS) {
+		bpf_map_delete_elem(&sally_notes, &socket);
+	} else if (from == FROM_POD) {
+		__u32 port = p->sport;
+		__u64 *asked = bpf_map_lookup_elem(&sally_asked, &port);
+		if (asked && note(&socket, p->dst, 0))
+			*asked = bpf_ktime_get_ns();
+	} else {
+		note(&(struct flow){.pod = p->src}, p->dst, 0);
+	}
+}
+
+/* Finds the pod that a response is for, and reports whether the agent inspects that pod's responses. */
+static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, enum entrance from, struct address *pod)
+{
+	struct note n;
+	struct source *s = source_of(&p->dst);
+	*pod = p->dst;
+	if (!s || s->no_pod) {
+		struct flow key = query_of(skb, p, true);
+		if (from != FROM_WIRE || p->unclear || !is_noted(&key, &n))
+			return false;
+		*pod = n.address;
+		return true;
+	}
+	/* The pods' ranges may be those of the whole cluster. Then they include the addresses from which gateways query
+	 * the cluster's DNS, and those responses cannot wait for a gateway. */
+	if (!s->named || (from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n)))
+		return false;
+	/* Netfilter needs all fragments, and only the first has the ports. */
+	return p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_asking(&p->dst, p->dport, p->protocol);
+}
+
 static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 {
 	struct packet p = {};
+	struct address pod = {};
 	__u32 mark = mark_of(skb->ifindex);
 	if (skb->mark == mark) {
 		skb->mark = 0;
@@ -43,44 +146,58 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	if (skb->vlan_present || !read_network(skb, &p) || (p.protocol != IPPROTO_UDP && p.protocol != IPPROTO_TCP))
 		return NEXT;
 	read_transport(skb, &p);
-	__u64 now = bpf_ktime_get_ns();
-	if (from != FROM_POD && p.dport == DNS && source_of(&p.src))
-		bpf_map_update_elem(&sally_remote, &p.src, &now, BPF_ANY);
-	/* Netfilter needs all fragments, and only the first has the port. */
-	if (p.sport != DNS && !(p.fragment && p.protocol == IPPROTO_UDP))
+	note_asker(&p, from);
+	if (!find_pod(skb, &p, from, &pod))
 		return NEXT;
-	struct source *s = source_of(&p.dst);
-	if (!s || !s->named)
-		return NEXT;
-	/* The pods' ranges may be those of the whole cluster. Then they include the addresses from which gateways query
-	 * the cluster's DNS, and those responses cannot wait for a gateway. */
-	if (from == FROM_POD && !s->owner) {
-		__u64 *asked = bpf_map_lookup_elem(&sally_remote, &p.dst);
-		if (asked && (__s64)(now - *asked) < (__s64)REMOTE_LASTS)
-			return NEXT;
-	}
+	struct origin o = {};
 	if (from == FROM_POD || from == FROM_WIRE) {
-		struct origin o = {.interface = skb->ifindex};
-		if (bpf_skb_load_bytes(skb, 0, o.macs, sizeof(o.macs)) || bpf_map_update_elem(&sally_origins, &mark, &o, BPF_ANY))
-			return DROP;
-		skb->mark = mark;
+		o.interface = skb->ifindex;
+		bpf_skb_load_bytes(skb, 0, o.macs, sizeof(o.macs));
 	}
-	return hand_in(skb, true, from != FROM_L3);
+	if (bpf_map_update_elem(&sally_origins, &mark, &o, BPF_ANY) || (from == FROM_L3 && !add_ethernet(skb)))
+		return DROP;
+	struct flow key = {pod, p.src, p.dport, DNS, p.protocol};
+	bool masqueraded = pod.words[3] != p.dst.words[3] || pod.words[1] != p.dst.words[1];
+	if (masqueraded && p.fragment) /* the later fragments do not show their pod */
+		return DROP;
+	if (masqueraded || (p.sport != DNS && is_asking(&pod, p.dport, p.protocol))) {
+		if (!note(&key, p.dst, p.sport) || !translate(skb, &p, DNS, pod))
+			return DROP;
+	} else {
+		bpf_map_delete_elem(&sally_notes, &key);
+	}
+	skb->mark = mark;
+	return hand_in(skb, true, true);
 }
 
-/* Dismisses most Ethernet frames without using the stack. */
+/* Dismisses most Ethernet frames with one word of the stack. */
 static __always_inline bool may_be_dns(struct __sk_buff *skb)
 {
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
 	__u8 *ip = data + ETH_HLEN;
 	__be16 *halves = data + ETH_HLEN;
+	__u32 sport, dport;
 	if (skb->mark || data + ETH_HLEN + 24 > end)
 		return true;
-	if (ip[0] == 0x45)
-		return halves[3] & bpf_htons(0x3fff) || halves[10] == DNS || halves[11] == DNS;
-	if (ip[0] >> 4 != 6 || data + ETH_HLEN + 44 > end)
+	if (ip[0] == 0x45) {
+		if (halves[3] & bpf_htons(0x3fff) || (ip[9] == IPPROTO_TCP && (data + ETH_HLEN + 34 > end || ip[33] & SYN)))
+			return true;
+		sport = halves[10], dport = halves[11];
+	} else if (ip[0] >> 4 == 6 && data + ETH_HLEN + 44 <= end) {
+		if (ip[6] == FRAGMENT || (ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || ip[53] & SYN)))
+			return true;
+		sport = halves[20], dport = halves[21];
+	} else {
 		return true;
-	return ip[6] == FRAGMENT || halves[20] == DNS || halves[21] == DNS;
+	}
+	if (sport == DNS || dport == DNS)
+		return true;
+	__u64 *asked = bpf_map_lookup_elem(&sally_asked, &dport);
+	if (!asked || !*asked)
+		return false;
+	if (!is_recent(*asked, QUERY_LASTS))
+		*asked = 0;
+	return true;
 }
 
 /* Ingress of the node's end of a pod's veth. */

@@ -44,8 +44,13 @@ struct inlets {
 
 /* Where a DNS response came in. */
 struct origin {
-	__u32 interface;
+	__u32 interface; /* 0: the response does not go back */
 	__u8 macs[2 * ETH_ALEN];
+};
+
+struct note {
+	struct address address;
+	__u64 time, port;
 };
 
 #define MAP(name, kind, flags, k, v, most)                                                                             \
@@ -76,12 +81,18 @@ MAP(sally_older, LRU_HASH, 0, struct flow, __u64, MOST_FLOWS);
 MAP(sally_called, HASH, BPF_F_NO_PREALLOC, struct flow, __u64, MOST_FLOWS);
 /* By the last bits of a pod's address: whether the tunnel has had a packet for it. */
 MAP(sally_served, ARRAY, 0, __u32, __u32, SLOTS);
+/* The interface from which each known pod has sent first, after the CNI has checked the source address. */
+MAP(sally_homes, HASH, BPF_F_NO_PREALLOC, struct address, __u32, 1 << 14);
 /* By the fwmark of a DNS response that is being inspected. */
 MAP(sally_origins, LRU_HASH, 0, __u32, struct origin, 1 << 13);
-/* The time of the last DNS query of each address that is in a range of pods, but on another node. */
-MAP(sally_remote, LRU_HASH, 0, struct address, __u64, 1 << 13);
-/* The DNS servers that pods with FQDN destinations have queried past the tunnel, each with one such pod. */
-MAP(sally_servers, LRU_HASH, 0, struct address, struct address, 1 << 10);
+/* By source port: the time of a pod's last DNS query, or 0. */
+MAP(sally_asked, ARRAY, 0, __u32, __u64, 1 << 16);
+/* What is known of recent DNS queries. The parts of the key that are set give the kind of the note:
+ *   pod               the address has sent a query from another node
+ *   pod and its port  the socket has sent a query
+ *   peer and ports    the pod of a query that has left by a NIC
+ *   all               the destination and the source port that a response had before its detour */
+MAP(sally_notes, LRU_HASH, 0, struct flow, struct note, 1 << 15);
 
 static __always_inline struct source *source_of(const struct address *a)
 {
@@ -98,7 +109,7 @@ static __always_inline int hand_in(struct __sk_buff *skb, bool response, bool et
 	__u32 zero = 0;
 	struct inlets *in = bpf_map_lookup_elem(&sally_inlets, &zero);
 	struct ethhdr e = {.h_dest = {2, 0x53, 0x41, 0x4c, 0, 1}, .h_source = {2}, .h_proto = skb->protocol};
-	if (!in || (!ethernet && bpf_skb_change_head(skb, ETH_HLEN, 0)) || bpf_skb_store_bytes(skb, 0, &e, ETH_HLEN, 0))
+	if (!in || (!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, &e, ETH_HLEN, 0))
 		return DROP;
 	return bpf_redirect(response ? in->responses : in->packets, BPF_F_INGRESS);
 }

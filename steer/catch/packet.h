@@ -90,6 +90,32 @@ static __always_inline void read_transport(struct __sk_buff *skb, struct packet 
 	}
 }
 
+static __always_inline bool is_recent(__u64 time, __u64 lasts)
+{
+	return (__s64)(bpf_ktime_get_ns() - time) < (__s64)lasts;
+}
+
+static __always_inline bool add_ethernet(struct __sk_buff *skb)
+{
+	__be16 type = skb->protocol;
+	return !bpf_skb_change_head(skb, ETH_HLEN, 0) && !bpf_skb_store_bytes(skb, 2 * ETH_ALEN, &type, sizeof(type), 0);
+}
+
+/* Replaces the source port and the destination of a TCP or UDP packet in an Ethernet frame. */
+static __always_inline bool translate(struct __sk_buff *skb, struct packet *p, __be16 sport, struct address dst)
+{
+	bool udp = p->protocol == IPPROTO_UDP;
+	__u32 diff = bpf_csum_diff(p->dst.words, sizeof(dst), dst.words, sizeof(dst), 0);
+	__u32 transport = ETH_HLEN + p->transport, checksum = transport + (udp ? 6 : 16), flags = udp ? BPF_F_MARK_MANGLED_0 : 0;
+	if (bpf_l4_csum_replace(skb, checksum, 0, diff, flags | BPF_F_PSEUDO_HDR) ||
+	    bpf_l4_csum_replace(skb, checksum, p->sport, sport, flags | sizeof(sport)) ||
+	    bpf_skb_store_bytes(skb, transport, &sport, sizeof(sport), 0))
+		return false;
+	if (skb->protocol == bpf_htons(ETH_P_IP))
+		return !bpf_l3_csum_replace(skb, ETH_HLEN + 10, 0, diff, 0) && !bpf_skb_store_bytes(skb, ETH_HLEN + 16, &dst.words[3], 4, 0);
+	return !bpf_skb_store_bytes(skb, ETH_HLEN + 24, &dst, sizeof(dst), BPF_F_RECOMPUTE_CSUM);
+}
+
 /* Returns the 8 bytes that two words make in memory. */
 static __always_inline __u64 pair(__u32 first, __u32 second)
 {

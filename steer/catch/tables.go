@@ -181,18 +181,13 @@ func (t *tables) forget(next map[address]source) error {
 	}
 	var errs []error
 	for a := range gone {
+		_ = t.kernel.SallyHomes.Delete(a) // a pod that has sent nothing has none
 		if !shared[a.slot()] {
 			errs = append(errs, t.kernel.SallyServed.Put(a.slot(), uint32(0)))
 		}
 	}
 	for _, m := range []*ebpf.Map{t.kernel.SallyPaths, t.kernel.SallyOlder, t.kernel.SallyCalled} {
 		errs = append(errs, deleteFlows(m, gone))
-	}
-	servers, _ := read[address, address](t.kernel.SallyServers) // they only serve a warning
-	for server, pod := range servers {
-		if gone[pod] {
-			_ = t.kernel.SallyServers.Delete(server)
-		}
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("delete the connections of former pods from the BPF maps: %w", err)

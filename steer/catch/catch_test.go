@@ -1,0 +1,152 @@
+package catch
+
+import (
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/link"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/steer"
+)
+
+var thePod, thePartner, theCaller = addrIn(false, pods, 1), addrIn(false, partners, 1), addrIn(false, 3, 1)
+
+func onePod(uid string) (*steer.Caught, cluster.Owners) {
+	c := steer.NewCaught()
+	c.Pods[thePod], c.Classes["a"] = steer.Sender{Class: "a"}, []nf.Target{{CIDR: netip.PrefixFrom(thePartner, 32), Value: 1}}
+	return c, cluster.OwnersOf([]cluster.Pod{{Name: "pod", UID: uid, Addrs: []netip.Addr{thePod}}})
+}
+
+func datagrams(peer netip.Addr) (in, out []byte) {
+	return packet{src: peer, dst: thePod, protocol: unix.IPPROTO_UDP, sport: 7, dport: 8}.frame(plain),
+		packet{src: thePod, dst: peer, protocol: unix.IPPROTO_UDP, sport: 8, dport: 7}.frame(plain)
+}
+
+func TestTheNextPodInheritsNoDirectConnection(t *testing.T) {
+	c := loaded(t)
+	caught, owners := onePod("1")
+	write(t, c, caught, owners)
+	in, out := datagrams(thePartner)
+	run(t, c.kernel.SallyDirect, in)
+	c.tables = nil // a restart keeps the connection
+	write(t, c, caught, owners)
+	if run(t, c.kernel.SallyCatch, out) {
+		t.Error("the reply to a direct datagram is caught")
+	}
+	c.tables = nil // the pod is replaced while the agent is down
+	caught, owners = onePod("2")
+	write(t, c, caught, owners)
+	if !run(t, c.kernel.SallyCatch, out) {
+		t.Error("the next pod's datagram to the partner is not caught")
+	}
+}
+
+func TestACallbackIsCaughtAfterItsEntryIsEvicted(t *testing.T) {
+	c := loaded(t)
+	caught, owners := onePod("1")
+	write(t, c, caught, owners)
+	in, out := datagrams(theCaller)
+	if run(t, c.kernel.SallyCatch, out) {
+		t.Error("a datagram is caught before any callback")
+	}
+	run(t, c.kernel.SallyTunnelled, in)
+	flows, err := read[flow, uint64](c.kernel.SallyPaths)
+	if err != nil || len(flows) != 1 {
+		t.Fatalf("the flows are %v: %v", flows, err)
+	}
+	for f := range flows {
+		_ = c.kernel.SallyPaths.Delete(f)
+	}
+	if !run(t, c.kernel.SallyCatch, out) {
+		t.Error("the reply to the callback is not caught")
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func idOf(t *testing.T, p *ebpf.Program) ebpf.ProgramID {
+	t.Helper()
+	info, err := p.Info()
+	must(t, err)
+	id, _ := info.ID()
+	return id
+}
+
+// Other software puts its program before Sallyport's, a new process takes over, and Remove leaves only the other's.
+func TestTheProgramsStayFirst(t *testing.T) {
+	for _, way := range []string{"tcx", "tc filters"} {
+		t.Run(way, func(t *testing.T) {
+			c := loaded(t)
+			if way != "tcx" {
+				c.hooks = filters{}
+			}
+			if out, err := exec.Command("sh", "-ec", "ip link add eth0 type veth peer name wire; ip addr add 192.0.2.1/24 dev eth0").CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			eth0, err := netlink.LinkByName("eth0")
+			must(t, err)
+			egress := site{index: eth0.Attrs().Index, egress: true}
+			has := func(when string, want ...ebpf.ProgramID) {
+				t.Helper()
+				if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, want) {
+					t.Fatalf("%s the programs are %v, want %v: %v", when, got, want, err)
+				}
+			}
+			must(t, c.Apply(onePod("1")))
+			other, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
+			must(t, err)
+			defer other.Close()
+			if way == "tcx" {
+				l, err := link.AttachTCX(link.TCXOptions{Interface: egress.index, Program: other, Attach: egress.hook(), Anchor: link.Head()})
+				must(t, err)
+				defer l.Close()
+			} else {
+				attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
+				must(t, netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: other.FD(), Name: "other", DirectAction: true}))
+			}
+			has("at first", idOf(t, other), idOf(t, c.kernel.SallyCatch))
+			must(t, c.keep())
+			has("after a check", idOf(t, c.kernel.SallyCatch), idOf(t, other))
+
+			// The next release has another layout of a map.
+			pin := filepath.Join(c.dir, "sally_paths")
+			unlike, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Hash, KeySize: 4, ValueSize: 4, MaxEntries: 1})
+			must(t, err)
+			defer unlike.Close()
+			must(t, os.Remove(pin))
+			must(t, unlike.Pin(pin))
+			next := loadedAt(t, filepath.Dir(c.dir))
+			next.hooks = c.hooks
+			must(t, next.Apply(onePod("1")))
+			has("after a restart", idOf(t, next.kernel.SallyCatch), idOf(t, other))
+
+			must(t, Remove(""))
+			has("after the removal", idOf(t, other))
+			if _, err := netlink.LinkByName(steer.Inlet); !isMissing(err) {
+				t.Errorf("the inlet after the removal: %v", err)
+			}
+		})
+	}
+}
+
+func TestADirectoryThatIsNoBPFFileSystemIsRefused(t *testing.T) {
+	if err := New(t.TempDir(), "cnisally0", nil).Load(); err == nil || !strings.Contains(err.Error(), "mount -t bpf") {
+		t.Errorf("the error is %v", err)
+	}
+}
