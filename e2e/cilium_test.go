@@ -1,11 +1,20 @@
 package e2e
 
 import (
+	"errors"
+	"fmt"
+	"net"
 	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/lab/cilium"
 	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/steer"
 )
 
 // ciliumServices has node j's stand-in translate Services, which Cilium does in BPF even beside kube-proxy.
@@ -26,4 +35,348 @@ func (w *world) dnsPod(z *lab.Zone, j int) netip.AddrPort {
 	at := netip.AddrPortFrom(pod.Addr, 53)
 	w.must(z.Serve(w.Lab, pod.Name, at))
 	return at
+}
+
+// restartCilium has node j's stand-in choose its devices and addresses again. The VIP is a public address for it.
+func (w *world) restartCilium(j int) {
+	w.t.Helper()
+	w.must(w.Cilium(j, func(c cilium.Node) error { return c.Start(theVIP) }))
+}
+
+func (w *world) ciliumPolicy(j int, pod string, peer netip.Addr, p cilium.Policy) {
+	w.t.Helper()
+	addr := w.addrOf(pod)
+	w.must(w.Cilium(j, func(c cilium.Node) error { return c.SetPolicy(addr, peer, p) }))
+}
+
+// ciliumModes returns the mode of LAB_CILIUM, or else the variants.
+func ciliumModes(variants []lab.CiliumMode) []lab.CiliumMode {
+	if mode := os.Getenv("LAB_CILIUM"); mode != "" {
+		return []lab.CiliumMode{lab.CiliumMode(mode)}
+	}
+	return variants
+}
+
+// highPortDNS is a second Service of the cluster's DNS, whose target port is not 53.
+var highPortDNS = netip.MustParseAddr("10.96.0.11")
+
+// besideCilium is a lab behind the stand-in for Cilium. n1 has the gateway, and n2 the cluster's DNS.
+type besideCilium struct {
+	*world
+	zone    *lab.Zone
+	learned byte // names so far
+}
+
+func newBesideCilium(t *testing.T, mode lab.CiliumMode) *besideCilium {
+	// The pods' ranges are those of the whole cluster, as in the chart, and also cover nodes and VIPs.
+	w := prepareFor(t, lab.Options{
+		Cilium: mode, Nodes: 2, GatewayNodes: []int{1}, Everyday: true, Env: []string{"SALLYPORT_NAMES_SERVER=10.244.2.53"},
+		AgentArgs: []string{"--pod-cidr", "10.244.0.0/16,192.0.2.0/24," + lab.TwinRange(netip.MustParsePrefix("10.244.0.0/16")).String()},
+	}, families)
+	c := &besideCilium{world: w, zone: lab.NewZone()}
+	t.Cleanup(c.zone.Close)
+	at := w.dnsPod(c.zone, 2)
+	high := netip.AddrPortFrom(at.Addr(), 5353)
+	w.must(c.zone.Serve(w.Lab, "coredns", high))
+	for j := 1; j <= 2; j++ {
+		w.ciliumServices(j, []service{{"udp", clusterDNS, 53, at.String()}, {"tcp", clusterDNS, 53, at.String()}, {"udp", highPortDNS, 53, high.String()}})
+		_, err := w.Serve(unselected(j))
+		w.must(err)
+	}
+	for _, f := range families {
+		w.must(c.zone.Serve(w.Lab, lab.PartnerHost, netip.AddrPortFrom(f.public, 53)))
+	}
+	w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf(`
+vips: [%s, "%s"]
+namespaceSelector: {}
+destinations: [{cidr: %s/32}, {cidr: "%s/128"}, {host: "*.pay.example"}]
+callbacks: [{from: [%[3]s/32, "%[4]s/128", %[5]s/32], ports: [{port: 443}]}]`, theVIP, theVIP6, partner, partner6, w.addrOf(selected(2)))))
+	w.begin()
+	w.moving()
+	for j := 1; j <= 2; j++ {
+		w.seenEventually(selected(j), partner, theVIP)
+		w.restartCilium(j) // now that the VIP and the tunnel are there
+	}
+	return c
+}
+
+// The main guarantees hold beside Cilium, in each of its modes.
+func TestBesideCilium(t *testing.T) {
+	t.Parallel()
+	for _, mode := range ciliumModes(variants(1, lab.CiliumModes)) {
+		t.Run(string(mode), func(t *testing.T) {
+			c := newBesideCilium(t, mode)
+			c.steers()
+			c.inspectsDNS()
+			c.takesCallbacks()
+			c.keepsPolicies()
+			c.outlivesRestarts()
+			c.noLeak()
+			for role, j := range map[lab.Role]int{lab.Agent: 2, lab.Gateway: 1} {
+				if problems := fmt.Sprint(c.status(role, j).Problems); strings.Contains(problems, "--mark-mask") || strings.Contains(problems, "Cilium") {
+					t.Errorf("problems of the %s: %s", role, problems)
+				}
+			}
+		})
+	}
+}
+
+func (c *besideCilium) steers() {
+	for _, f := range families {
+		for j := 1; j <= 2; j++ {
+			c.seenEventually(selected(j), f.partner, f.vip)
+			c.sees(selected(j), f.public, f.node(j))
+			c.sees(unselected(j), f.public, f.node(j))
+			c.pings(selected(j), f.partner, "-s", "3000")
+		}
+	}
+	c.sees(selected(2), lab.PartnerService, theVIP)
+	c.sees("n2", lab.PublicAddr, c.NodeIP(2))
+	c.young("young", 2)
+	c.blocks("young", steer.Unknown)
+}
+
+// blocks waits until node 2 has dropped a connection of the pod to the partner.
+func (c *besideCilium) blocks(pod, reason string) {
+	c.t.Helper()
+	before := c.dropped(lab.Agent, 2)[reason].Packets
+	c.await(func() error {
+		_, _ = c.SeenAs(pod, partner, 50*time.Millisecond)
+		if c.noLeak(); c.t.Failed() {
+			c.t.FailNow()
+		}
+		if c.dropped(lab.Agent, 2)[reason].Packets == before {
+			return errors.New("nothing is counted as " + reason)
+		}
+		return nil
+	})
+}
+
+// inspectsDNS asks for new names of a wildcard: from the DNS pod's node, from another, and at a server outside.
+func (c *besideCilium) inspectsDNS() {
+	for _, q := range []struct {
+		node    int
+		network string
+		server  netip.Addr
+	}{
+		{2, "udp", clusterDNS}, {1, "udp", clusterDNS}, {2, "tcp", clusterDNS}, {2, "udp", highPortDNS}, {1, "udp", highPortDNS},
+		{2, "udp", lab.PublicAddr}, {2, "tcp", lab.Twin(lab.PublicAddr)},
+	} {
+		if c.Options.Cilium == lab.CiliumNetkit && (q.node == 2 && q.server == clusterDNS || q.server == highPortDNS) {
+			c.says(lab.Agent, 2, "EgressRoute payments", "netkit")
+			continue
+		}
+		c.learned++
+		name, addr := fmt.Sprintf("eu%d.pay.example", c.learned), netip.AddrFrom4([4]byte{203, 0, 113, 20 + c.learned})
+		c.sh(lab.PartnerHost, "ip addr add %s/32 dev eth0", addr)
+		c.zone.Set(name, addr.String())
+		c.await(func() error {
+			if got := c.resolverAt(selected(q.node), q.network, q.server).lossy().addresses(name); got != addr.String() {
+				return fmt.Errorf("%+v: %s is %q", q, name, got)
+			}
+			return nil
+		})
+		if as, err := c.connect(selected(q.node), addr, noLimit); err != nil || as != theVIP.String() {
+			c.t.Errorf("%+v: the partner sees %s: %v", q, as, err)
+		}
+	}
+}
+
+func (c *besideCilium) takesCallbacks() {
+	for j := 2; j >= 1; j-- {
+		c.answer(c.addrOf(unselected(j)), lab.Twin(c.addrOf(unselected(j))))
+		for _, f := range families {
+			c.await(func() error {
+				seen, err := c.calls(f.partner, netip.AddrPortFrom(f.vip, callbackPort))
+				if err == nil && seen != f.partner {
+					c.t.Errorf("the pod sees %s as %s", f.partner, seen)
+				}
+				return err
+			})
+		}
+		c.await(func() error { // a pod calls, too
+			conn, err := c.Dial(selected(2), netip.AddrPortFrom(theVIP, callbackPort), time.Second)
+			if err == nil {
+				err = conn.Close()
+			}
+			return err
+		})
+	}
+}
+
+func (c *besideCilium) keepsPolicies() {
+	pod := selected(2)
+	c.ciliumPolicy(2, pod, partner, cilium.DenyEgress)
+	c.silent(pod)
+	c.ciliumPolicy(2, pod, partner, cilium.DenyIngress)
+	c.sees(pod, partner, theVIP)
+	c.in("n2", func() error {
+		proxy, err := cilium.ListenAsProxy()
+		if err == nil {
+			c.t.Cleanup(func() { proxy.Close() })
+		}
+		return err
+	})
+	c.ciliumPolicy(2, pod, partner, cilium.L7Proxy)
+	c.blocks(pod, steer.Proxied)
+	c.ciliumPolicy(2, pod, partner, 0)
+
+	// A datagram from port 53 makes the detour of DNS responses, and still has to pass its sender's policy.
+	to := netip.AddrPortFrom(c.addrOf(pod), 4000)
+	var receiver *net.UDPConn
+	c.in(pod, func() (err error) {
+		receiver, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(to))
+		return err
+	})
+	defer receiver.Close()
+	c.ciliumPolicy(2, unselected(2), to.Addr(), cilium.DenyEgress)
+	for _, sender := range []string{unselected(2), "young"} {
+		c.in(sender, func() error {
+			conn, err := net.DialUDP("udp", &net.UDPAddr{Port: 53}, net.UDPAddrFromAddrPort(to))
+			if err == nil {
+				_, err = conn.Write(make([]byte, 12)) // without answers, so that the agent does not reorder the two
+				err = errors.Join(err, conn.Close())
+			}
+			return err
+		})
+	}
+	if _, from, err := receiver.ReadFromUDPAddrPort(make([]byte, 12)); err != nil || from.Addr() != c.addrOf("young") {
+		c.t.Errorf("the first datagram is from %s: %v", from, err)
+	}
+}
+
+func (w *world) sh(host, script string, args ...any) {
+	w.t.Helper()
+	_, err := w.Exec(host, "sh", "-ec", fmt.Sprintf(script, args...))
+	w.must(err)
+}
+
+func (w *world) in(host string, do func() error) {
+	w.t.Helper()
+	ns, err := w.Namespace(host)
+	w.must(err)
+	w.must(ns.Do(do))
+}
+
+func (c *besideCilium) outlivesRestarts() {
+	tr := c.startTraffic(2)
+	unknown, err := c.StartConnects("young", partner, pace)
+	c.must(err)
+	c.must(c.agent(2).Kill())
+	c.restartCilium(2)
+	for range 3 { // the kernel takes a moment to detach the programs of a dead process, if they are not pinned
+		c.silent("young")
+	}
+	if c.noLeak(); c.t.Failed() {
+		c.t.FailNow()
+	}
+	c.flowsAgain(tr, time.Now())
+	_, err = c.StartAgent(2)
+	c.must(err)
+	c.await(c.ready(lab.Agent, 2))
+	c.flowsAgain(tr, time.Now())
+	unknown.Stop()
+	c.stop(tr)
+}
+
+// The guarantees also hold with Cilium's installNoConntrackIptablesRules, a new NIC and a deleted inlet.
+func TestHazardsBesideCilium(t *testing.T) {
+	t.Parallel()
+	for _, mode := range ciliumModes(variants(0, []lab.CiliumMode{lab.CiliumLegacy, lab.CiliumNative})) {
+		t.Run(string(mode), func(t *testing.T) {
+			if mode == lab.CiliumDefault {
+				t.Skip("masquerading by iptables needs conntrack")
+			}
+			c := newBesideCilium(t, mode)
+			for j := 1; j <= 2; j++ {
+				for _, side := range []string{"-s", "-d"} {
+					c.sh(lab.NodeName(j), "iptables-nft -t raw -I PREROUTING %s 10.244.0.0/16 -j CT --notrack", side)
+				}
+			}
+			c.steers()
+			c.inspectsDNS()
+			c.takesCallbacks()
+
+			c.must(c.agent(2).Kill())
+			c.sh("n2", "ip link del %s", steer.Inlet)
+			c.silent(selected(2))
+			_, err := c.StartAgent(2)
+			c.must(err)
+			c.seenEventually(selected(2), partner, theVIP)
+
+			c.sh("n2", "ip tuntap add wan0 mode tun; ip link set wan0 up; ip route add %s dev wan0", partner)
+			c.seenEventually(selected(2), partner, theVIP)
+			c.noLeak()
+		})
+	}
+}
+
+// An agent that cannot steer is not ready, and status, doctor, trace and the VIP's holder say why.
+func TestADataPlaneThatCannotBeSteeredIsNamed(t *testing.T) {
+	t.Parallel()
+	type fault struct {
+		name, says string
+		mode       lab.CiliumMode
+		env        []string
+		then       func(*world)
+	}
+	for _, f := range variants(1, []fault{
+		{"Cilium with the default settings", "platforms/cilium.yaml", lab.CiliumDefault,
+			[]string{"SALLYPORT_BPF_DIR=", "SALLYPORT_MARK_MASK=0x1f00", "SALLYPORT_RULE_PRIORITY=95", "SALLYPORT_TUNNEL_DEVICE=sally0"}, func(w *world) {
+				w.says(lab.Agent, 2, "Cilium", "--rule-priority")
+				w.says(lab.Agent, 2, "Cilium", "--tunnel-device")
+				w.silent(selected(2))
+				w.noLeak()
+				if _, err := w.SeenAs(unselected(2), lab.PublicAddr, lostAfter); w.dropped(lab.Agent, 2)[steer.Strayed].Packets > 0 {
+					w.t.Fatal("a pod without a route is cut off:", err)
+				}
+				// The settings are corrected, with the old tunnel device and ip rules still in the kernel.
+				w.Options.Env = nil
+				for _, p := range []*lab.Program{w.gateway(1), w.agent(1), w.agent(2)} {
+					w.must(p.Stop())
+				}
+				w.begin()
+				w.seenEventually(selected(2), partner, theVIP)
+			}},
+		{"Cilium without the programs", "--bpf-dir", lab.CiliumTunnel, []string{"SALLYPORT_BPF_DIR="}, nil},
+		{"Cilium without a BPF file system", "mount -t bpf", lab.CiliumTunnel, []string{"SALLYPORT_BPF_DIR=/var/empty"}, nil},
+		{"OVN-Kubernetes in shared gateway mode", "routingViaHost", "", nil, nil},
+	}) {
+		t.Run(f.name, func(t *testing.T) {
+			w := newWorld(t, lab.Options{Cilium: f.mode, Nodes: 2, GatewayNodes: []int{1}, Env: f.env})
+			if f.mode == "" {
+				w.must(w.Manifests.Write("Node", "", "n2", map[string]any{
+					"apiVersion": "v1", "kind": "Node", "spec": map[string]any{"podCIDR": lab.PodCIDR(2).String()},
+					"metadata": map[string]any{"name": "n2", "annotations": map[string]string{"k8s.ovn.org/l3-gateway-config": `{"default":{"mode":"shared"}}`}},
+					"status":   map[string]any{"addresses": []map[string]string{{"type": "InternalIP", "address": w.NodeIP(2).String()}}},
+				}))
+			}
+			w.must(w.StartAll())
+			w.says(lab.Agent, 2, "EgressRoute payments", f.says)
+			w.says(lab.Gateway, 1, "EgressRoute payments", "Node n2", f.says)
+			if err := w.ready(lab.Agent, 2)(); err == nil || !strings.Contains(err.Error(), f.says) {
+				t.Errorf("the agent's readiness is %v", err)
+			}
+			for _, command := range [][]string{{"doctor"}, {"trace", selected(2), netip.AddrPortFrom(partner, lab.TCPPort).String()}} {
+				if out, err := w.Exec("n2", binary, slices.Concat(command, []string{"--http", lab.AgentHTTP})...); err == nil || !strings.Contains(out, f.says) {
+					t.Errorf("%s ends with %v, and says:\n%s", command[0], err, out)
+				}
+			}
+			if f.then != nil {
+				f.then(w)
+			}
+		})
+	}
+}
+
+// A CNI that is built on Open vSwitch delivers DNS responses itself, which the agent knows by its device.
+func TestFQDNDestinationsBesideOpenVSwitchAreReported(t *testing.T) {
+	t.Parallel()
+	for _, cni := range variants(0, [][2]string{{"antrea-gw0", "Antrea"}, {"ovn-k8s-mp0", "OVN-Kubernetes"}}) {
+		w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
+		z.Set(theHost, partner.String())
+		w.sh("n2", "ip link add %s type bridge", cni[0])
+		w.begin()
+		w.says(lab.Gateway, 1, "EgressRoute payments", "Node n2", cni[1]+" delivers DNS responses")
+	}
 }

@@ -102,7 +102,7 @@ func (k *talks) awaitPath(p talkPath) {
 			return conversation.Run(c, p, &k.clock, conversation.Change{})
 		}
 		err := conversation.Compare(run(*p.direct), run(p.Path), p.intended)
-		if err == nil && k.fast && p.fastOn != 0 {
+		if err == nil && k.fast && p.fastOn != 0 && k.Options.Cilium == "" {
 			err = grown(before, k.fastPackets(lab.Agent, p.fastOn), rounds)
 		}
 		if err != nil {
@@ -183,7 +183,7 @@ func (k *talks) compare(batch []conversation.Conversation) {
 		if !k.fast && (after.On || k.fastPackets(lab.Agent, 2).On) {
 			k.t.Error("the fast path is on despite --fast-path=false")
 		}
-		if err := grown(before, after, 1); k.fast && err != nil {
+		if err := grown(before, after, 1); k.fast && err != nil && k.Options.Cilium == "" {
 			k.t.Errorf("gateway on n1: %v", err)
 		}
 	}

@@ -71,6 +71,9 @@ func dnsLab(t *testing.T) (*world, *quirkyServer) {
 		run(lab.NodeName(j), `ip addr add %[1]s/32 dev lo; nft 'table ip cache { chain in { type filter hook prerouting priority raw; ip daddr %[1]s notrack; }
 			chain out { type filter hook output priority raw; ip saddr %[1]s notrack; }; }'`, nodeLocalDNS)
 		w.serveDNS(lab.NodeName(j), netip.AddrPortFrom(nodeLocalDNS, 53), server)
+		if w.Options.Cilium != "" { // Cilium follows the node's addresses
+			w.restartCilium(j)
+		}
 	}
 	// Release 0.2.0 rejects a route with **, so that has a route of its own, and the rest can be tried on it.
 	hosts := fmt.Sprintf(`{cidr: %s/32}, {host: "*.pay.example"}`, steeredDNS)

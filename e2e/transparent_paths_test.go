@@ -29,8 +29,11 @@ func always(value any) func(conversation.Fact) string {
 }
 
 // oneHopMore is the TTL of a packet that the gateway has forwarded too.
-func oneHopMore(direct conversation.Fact) string {
+func (w *world) oneHopMore(direct conversation.Fact) string {
 	ttl, _ := strconv.Atoi(direct.Value)
+	if w.Options.Cilium.HostRouting() { // only steered packets are forwarded by their node's kernel
+		ttl--
+	}
 	return strconv.Itoa(ttl - 1)
 }
 
@@ -169,7 +172,7 @@ func (w *world) talkPaths(f side, proxy *lab.Proxy) (paths []talkPath) {
 
 	byCIDR, byHost, narrow := port(lab.PartnerHost, partner, talkPort), port(lab.PartnerHost, lab.PublicAddr, talkPort), port(lab.PartnerHost, narrowPartner, talkPort)
 	direct, directNarrow := from(unselected(2), byHost, linkMTU), from(unselected(2), narrow, narrowMTU)
-	egress := conversation.Intended{conversation.Source: always(f.vip), conversation.TTL: oneHopMore}
+	egress := conversation.Intended{conversation.Source: always(f.vip), conversation.TTL: w.oneHopMore}
 	add("pod-on-n1", 1, from(selected(1), byCIDR, tunnelMTU(f)), &direct, egress)
 	add("pod-on-n2", 2, from(selected(2), byCIDR, tunnelMTU(f)), &direct, egress)
 	add("host", 3, from(selected(3), byHost, tunnelMTU(f)), &direct, egress)
@@ -182,7 +185,7 @@ func (w *world) talkPaths(f side, proxy *lab.Proxy) (paths []talkPath) {
 		add("callback-to-"+lab.NodeName(j+1), fastOn, conversation.Path{
 			Client: host(lab.PartnerHost), From: f.partner, Dial: netip.AddrPortFrom(f.vip, uint16(talkPort+j+1)),
 			Server: port(pod, w.addrOf(pod), talkPort), MTU: tunnelMTU(f),
-		}, &directCall, conversation.Intended{conversation.Source: always(f.partner), conversation.TTL: oneHopMore}) // the caller's own address
+		}, &directCall, conversation.Intended{conversation.Source: always(f.partner), conversation.TTL: w.oneHopMore}) // the caller's own address
 	}
 
 	proxied := port(lab.PartnerHost, partner, proxiedPort)

@@ -354,7 +354,9 @@ func (w *world) newServiceRun(seed uint64, port uint16, ports map[string]*atomic
 		add(lab.PartnerHost, 0, partner)
 		add(lab.PartnerHost, 0, lab.PublicAddr)
 		for j, pod := range []string{selected(1), selected(2), unselected(3)} { // the last two are backends themselves
-			add(pod, j+1, w.addrOf(pod), w.NodeIP(j+1))
+			if w.Options.Cilium == "" { // docs/cilium.md has the limits of such calls
+				add(pod, j+1, w.addrOf(pod), w.NodeIP(j+1))
+			}
 		}
 	}
 	return run
@@ -402,6 +404,9 @@ callbacks: [{from: [0.0.0.0/0, "::/0"], ports: [{port: %d, endPort: 65535}, {pro
 	for _, pod := range serviceBackends {
 		for _, port := range serviceTargets {
 			w.serveAsBackend(pod, port)
+		}
+		if w.Options.Cilium != "" {
+			continue
 		}
 		p, err := w.Pod(pod)
 		w.must(err)

@@ -141,23 +141,26 @@ func (l *Lab) buildCilium(n *machine, j int) error {
 		links += "link add cilium_vxlan up type vxlan external dstport 8472\n"
 	}
 	feed(links, "ip", "-batch", "-")
-	own, policy := host(PodCIDR(j), 1), "ACCEPT"
+	if o.Cilium.overlay() {
+		errs = append(errs, n.Sysctls("ipv4/conf/cilium_vxlan/rp_filter=0"))
+	}
+	own, policy, overlayMTU := host(PodCIDR(j), 1), "ACCEPT", 1450
+	if o.Everyday {
+		policy, overlayMTU, errs = "DROP", EverydayPodMTU, append(errs, n.setMTU(cilium.Host, EverydayPodMTU))
+	}
 	four, six := fmt.Sprintf(ciliumDevices, own, 32, PodCIDR(j)), fmt.Sprintf(ciliumDevices, Twin(own), 128, TwinRange(PodCIDR(j)))
 	for k := 1; k <= o.Nodes; k++ {
 		switch {
 		case k == j:
 		case o.Cilium.overlay():
-			four += fmt.Sprintf("route add %s dev cilium_host src %s mtu 1450\n", PodCIDR(k), own)
-			six += fmt.Sprintf("route add %s dev cilium_host src %s mtu 1450\n", TwinRange(PodCIDR(k)), Twin(own))
+			four += fmt.Sprintf("route add %s dev cilium_host src %s mtu %d\n", PodCIDR(k), own, overlayMTU)
+			six += fmt.Sprintf("route add %s dev cilium_host src %s mtu %d\n", TwinRange(PodCIDR(k)), Twin(own), overlayMTU)
 		case !o.Routed:
 			errs = append(errs, n.route(PodCIDR(k), l.NodeIP(k)))
 		}
 	}
 	feed(four, "ip", "-4", "-batch", "-")
 	feed(strings.Replace(six, "dev cilium_host", "dev cilium_host nodad", 1), "ip", "-6", "-batch", "-")
-	if o.Everyday {
-		policy = "DROP"
-	}
 	feed(fmt.Sprintf(ciliumRules, policy), "iptables-nft-restore", "--noflush")
 	feed(fmt.Sprintf(ciliumRules, policy), "ip6tables-nft-restore", "--noflush")
 	if o.Cilium == CiliumDefault && !o.MasqueradeLate {

@@ -3,7 +3,7 @@
 //
 // It has BPF host routing, BPF masquerading, an overlay, ClusterIP Services, policies with connection tracking, the
 // identity mark, the redirect to an L7 proxy, and Cilium's choice of devices and of the masquerade address. It has no
-// NodePorts, DSR, socket load balancing, host firewall or encryption, and does not translate ICMP errors.
+// NodePorts, DSR, socket load balancing, host firewall or encryption, and leaves the TTL alone.
 //
 // All functions act on the network namespace of the calling thread. All state is pinned, as Cilium's is.
 package cilium

@@ -1,15 +1,18 @@
 package cilium
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"syscall"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 )
 
 // The keys and values of standin.c.
@@ -97,4 +100,13 @@ const (
 // SetPolicy replaces the policy between a pod and a peer.
 func (n Node) SetPolicy(pod, peer netip.Addr, p Policy) error {
 	return n.put("policy", [2][16]byte{pod.As16(), peer.As16()}, p)
+}
+
+// ListenAsProxy opens the transparent socket to which L7Proxy redirects IPv4 connections.
+func ListenAsProxy() (net.Listener, error) {
+	transparent := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
+		failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_TRANSPARENT, 1) })
+		return errors.Join(failed, err)
+	}}
+	return transparent.Listen(context.Background(), "tcp4", ":4660")
 }

@@ -86,6 +86,7 @@ struct packet {
 	__u32 l3, l4;
 	__u8 protocol;
 	bool v4, later;
+	bool error; /* of ICMP: the ends are those of the quoted packet, reversed */
 };
 
 static __always_inline struct addr mapped(__be32 a)
@@ -120,6 +121,17 @@ static __always_inline bool parse(struct __sk_buff *skb, __u32 at, struct packet
 	if (!p->later && (icmp || p->protocol == IPPROTO_TCP || p->protocol == IPPROTO_UDP))
 		bpf_skb_load_bytes(skb, p->l4, ports, 6);
 	__u32 both = icmp ? ports[2] * 0x10001 : (__u32)ports[0] << 16 | ports[1];
+	__u8 type = bpf_ntohs(ports[0]) >> 8, protocol = p->protocol;
+	p->error = icmp && !p->later && (p->v4 ? type == 3 || type == 11 : type < 128);
+	if (p->error && p->v4 && !bpf_skb_load_bytes(skb, p->l4 + 8, h, 24)) {
+		p->src.addr = mapped(h[4]), p->dst.addr = mapped(h[3]), protocol = ((__u8 *)h)[9];
+		both = (__u32)((__be16 *)h)[11] << 16 | ((__be16 *)h)[10];
+	} else if (p->error && !bpf_skb_load_bytes(skb, p->l4 + 8, h, 40) && !bpf_skb_load_bytes(skb, p->l4 + 48, ports, 4)) {
+		p->src.addr = *(struct addr *)&h[6], p->dst.addr = *(struct addr *)&h[2], protocol = ((__u8 *)h)[6];
+		if (protocol == FRAGMENT && !bpf_skb_load_bytes(skb, p->l4 + 48, &protocol, 1))
+			bpf_skb_load_bytes(skb, p->l4 + 56, ports, 4);
+		both = (__u32)ports[1] << 16 | ports[0];
+	}
 	d.ends = (struct pair){p->src.addr, p->dst.addr};
 	if (p->later) {
 		__u32 *first = bpf_map_lookup_elem(&fragments, &d);
@@ -128,7 +140,7 @@ static __always_inline bool parse(struct __sk_buff *skb, __u32 at, struct packet
 		bpf_map_update_elem(&fragments, &d, &both, BPF_ANY);
 	}
 	p->src.port = both >> 16, p->dst.port = both;
-	p->src.protocol = p->dst.protocol = bpf_htons(p->protocol);
+	p->src.protocol = p->dst.protocol = bpf_htons(protocol);
 	return true;
 }
 
@@ -138,6 +150,21 @@ static __always_inline void rewrite(struct __sk_buff *skb, struct packet *p, boo
 	struct end *from = source ? &p->src : &p->dst;
 	__u32 sum = bpf_csum_diff(from->addr.w, 16, to.addr.w, 16, 0);
 	__u32 check = p->protocol == IPPROTO_TCP ? 16 : p->protocol == IPPROTO_UDP ? 6 : p->protocol == ICMPV6 ? 2 : 0;
+	if (p->error) {
+		__be32 outer = 0;
+		__u32 quoted = p->l4 + 8;
+		if (p->v4) {
+			bpf_l3_csum_replace(skb, quoted + 10, 0, sum, 0);
+			bpf_skb_store_bytes(skb, quoted + (source ? 16 : 12), &to.addr.w[3], 4, 0);
+		} else {
+			bpf_l4_csum_replace(skb, p->l4 + 2, 0, sum, 0);
+			bpf_skb_store_bytes(skb, quoted + (source ? 24 : 8), &to.addr, 16, 0);
+		}
+		bpf_skb_load_bytes(skb, p->l3 + (p->v4 ? 12 : 20), &outer, 4);
+		if (source && outer != from->addr.w[3]) /* a router has sent it */
+			return;
+		to.port = 0;
+	}
 	__u64 zero = p->protocol == IPPROTO_UDP ? BPF_F_MARK_MANGLED_0 : 0;
 	if (check && !p->later)
 		bpf_l4_csum_replace(skb, p->l4 + check, 0, sum, BPF_F_PSEUDO_HDR | zero);
