@@ -32,6 +32,9 @@ func TestCloudRelease(t *testing.T) {
 	defer ln.Close()
 	go http.Serve(ln, api)
 
+	shop := w.deploy(app{name: "shop", to: public, connects: 100 * time.Millisecond})
+	w.seen(shop, asNode)
+	w.remove(shop) // kube-proxy and the CNI have made their rules by now
 	before := w.hosts()
 	w.kubectl("create", "namespace", namespace)
 	w.kubectl("-n", namespace, "create", "secret", "generic", "hcloud", "--from-literal=HCLOUD_TOKEN="+cloudapi.HetznerToken)
