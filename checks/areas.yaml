@@ -69,6 +69,16 @@
   minutes: 9
   packages: [./gateway/routed, ./vip/segment, ./vip/relay]
   files: [charts/sallyport/templates/_routed.tpl, examples, e2e/chaos, e2e/bgp_test.go]
+- name: clouds
+  proves: failovers in a model of a cloud, the movers and the AWS guide against moto and mocks, and the chart with a mover on a cluster
+  run: >-
+    SALLYPORT_MOTO=1 SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1
+    ./vip ./vip/mover ./cmd/sallyport-cloud ./examples/digitalocean -- -vet=off -count=1 -parallel=4
+    "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/cloud*_test.go | cut -c6- | paste -sd'|'))$" ./e2e &&
+    make scenarios SCENARIOS=TestCloudRelease
+  minutes: 7
+  packages: [./cmd/sallyport-cloud, ./gateway/cloud, ./vip/mover]
+  files: [charts/sallyport/templates/_cloud.tpl, docs/cloud-aws.md, e2e/cloudapi, examples/digitalocean]
 - name: cni
   proves: flannel, Calico, MetalLB, an ingress controller and each mode of kube-proxy beside us; partners call back
   run: make scenarios SCENARIOS='^(TestOtherCNIs|TestMetalLB)$$' NEIGHBOURS=1
