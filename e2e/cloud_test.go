@@ -79,7 +79,7 @@ func TestACloudFailoverDoesNotWaitForTheAPI(t *testing.T) {
 		}
 	}
 	w.pings(selected(4), partner, "-s", "3000")
-	w.pings(lab.PartnerHost, theVIP)
+	w.pings(lab.PartnerHost, theVIP6)
 	if now := w.translated(1); now != before || before == 0 {
 		t.Errorf("the former holder's rules had handled %d packets, and now %d", before, now)
 	}
