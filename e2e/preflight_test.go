@@ -46,6 +46,8 @@ func TestPreflightNamesWhatWouldNotWork(t *testing.T) {
 		"has 192.0.2.1 as this host's own address", lab.NodeMAC(2).String()+" answers for 192.0.2.2 on eth0", "answers for "+six,
 		"192.0.2.254 is this host's router", "198.51.100.1 is not in the subnet of any interface", "eth7")
 	preflight(1, "--vip 192.0.2.10 --gossip-port 7965", "TCP port 7965 is also that of --gossip-port")
+	preflight(0, "--vip 198.51.100.1,routed --vip 198.51.100.2@eth0,cloud", "0 findings")
+	preflight(1, "--vip 192.0.2.10,routed --vip 198.51.100.2,anchor=10.99.0.0/24 --segment-port 4793", "leave routed out", "10.99.0.0/24", "UDP port 4793 is also that of")
 	preflight(2, "--vip 192.0.2", "192.0.2")
 
 	shell("n1", `ip link set eth0 mtu 1300; sysctl -w net.ipv4.ip_forward=0 net.ipv4.conf.eth0.arp_ignore=8 net.ipv4.fwmark_reflect=1

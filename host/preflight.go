@@ -15,13 +15,17 @@ import (
 	"strings"
 	"time"
 
+	"github.com/vishvananda/netlink"
+
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
+	"github.com/sallyport/sallyport/vip/relay"
 )
 
 // PreflightCheck is the name of the doctor's checks that only Preflight runs.
@@ -170,7 +174,7 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 		return err
 	}
 	p.agent.Problems = append(p.agent.Problems, LeftBehind(h, vip.Addrs(vips))...)
-	for _, given := range vips {
+	for _, given := range vip.ResolveAnchors(vips, netip.Addr{}, interfaces) {
 		object := cluster.KindVIP.Named(given.Addr.String())
 		v, err := vip.Resolve(given, interfaces)
 		if err = errors.Join(err, h.Speaks(given)); err != nil {
@@ -181,7 +185,9 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 			p.fail(object, v.Addrs()[i].String()+" is this host's router", chooseAnother)
 			continue
 		}
-		if err := p.checkSegment(ctx, h, v); err != nil {
+		if v.Routed {
+			p.checkRouted(v)
+		} else if err := p.checkSegment(ctx, h, v); err != nil {
 			return err
 		}
 	}
@@ -189,6 +195,17 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 }
 
 const chooseAnother = "choose an unused address on the gateways' layer 2 network, outside the DHCP range"
+
+// checkRouted checks that the host can relay a routed VIP. No probe can tell whether such an address is free.
+func (p *preflight) checkRouted(v vip.VIP) {
+	object := cluster.KindVIP.Named(v.Addr.String())
+	if _, _, found := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), v.Uplink); !found {
+		p.fail(object, "this host has no uplink for it", "give the host a default route, or name the uplink as in "+v.Addr.String()+"@eth0,routed")
+	}
+	if err := relay.Probe(v); err != nil {
+		p.fail(object, err.Error(), "use a kernel that has these options")
+	}
+}
 
 // checkSegment checks the interfaces of a resolved VIP, and that no other host answers for it.
 func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP) error {

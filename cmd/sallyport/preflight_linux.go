@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,6 +19,7 @@ import (
 type preflightFlags struct {
 	node                        nodeFlags
 	gossipPort, flowsPort, zone uint16
+	segment                     segmentPortFlag
 }
 
 func (p *preflightFlags) register(f *pflag.FlagSet) {
@@ -26,7 +28,8 @@ func (p *preflightFlags) register(f *pflag.FlagSet) {
 	planned.Uint16Var(&p.gossipPort, "gossip-port", defaultGossipPort, "UDP and TCP port for gossip")
 	planned.Uint16Var(&p.flowsPort, "flows-port", defaultFlowsPort, "TCP port for conntrack replication")
 	planned.Uint16Var(&p.zone, "conntrack-zone", defaultZone, "conntrack zone of SNATed connections")
-	for _, name := range []string{"vip", "tunnel-port", "mark-mask", "table-base", "rule-priority", "names-port", "gossip-port", "flows-port", "conntrack-zone"} {
+	p.segment.register(planned)
+	for _, name := range []string{"vip", "tunnel-port", "mark-mask", "table-base", "rule-priority", "names-port", "gossip-port", "flows-port", "segment-port", "conntrack-zone"} {
 		flag := planned.Lookup(name)
 		flag.Usage = "with --preflight: " + flag.Usage
 		f.AddFlag(flag)
@@ -51,6 +54,9 @@ func (p *preflightFlags) run(cmd *cobra.Command, httpAddrs []string) (doctor.Rep
 			return doctor.Report{}, fmt.Errorf("--http %s: --preflight checks only this host: run it on the other host", addr)
 		}
 		plan.Ports = append(plan.Ports, host.Port{Network: "tcp", Addr: addr, Flag: "--http"})
+	}
+	if slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Routed }) {
+		listens("udp", p.segment.port, "--segment-port")
 	}
 	if len(vips) > 0 {
 		plan.Zone = p.zone

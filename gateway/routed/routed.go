@@ -193,7 +193,7 @@ func (a *Announcer) tend() {
 
 func (a *Announcer) layout(d segment.Device, nodes nodeMACs) relay.Layout {
 	l := relay.Layout{
-		Segment: d.Index, Underlays: d.Underlays, HealthPort: a.cfg.HealthPort,
+		Device: vip.SegmentDevice, Segment: d.Index, Underlays: d.Underlays, HealthPort: a.cfg.HealthPort,
 		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways, Nodes: nodes, TunnelPort: a.cfg.Tunnel.Port,
 	}
 	for _, v := range a.cfg.VIPs {

@@ -55,12 +55,12 @@ func (h *Host) Add(e End) error {
 		}
 		defer cleanUp()
 	}
-	if e.Routed { // or this host would relay to an earlier holder after this process's death
-		if err := h.forgetNeighbour(address{addr: e.Addr, index: e.Index}); err != nil {
-			return err
-		}
-	}
 	err := h.put(e, unix.NLM_F_CREATE|unix.NLM_F_EXCL)
+	if err == nil && e.Routed {
+		// Otherwise this host would relay to an earlier holder after this process's death. Until the address is there,
+		// packets still need the entry.
+		err = h.forgetNeighbour(address{addr: e.Addr, index: e.Index})
+	}
 	if errors.Is(err, unix.EEXIST) {
 		all, listErr := h.addresses()
 		if listErr != nil {

@@ -43,6 +43,9 @@ func (h *Host) Mute(v vip.VIP) (setting string, err error) {
 		if filter == 0 {
 			continue
 		}
+		if v.Routed { // no host that asks is routed through the segment
+			return fmt.Sprintf("net.ipv4.conf.%s.arp_filter is %d", iface, filter), nil
+		}
 		if from := h.filteredSubnet(here, iface, addr); from.IsValid() {
 			return fmt.Sprintf("net.ipv4.conf.%s.arp_filter is %d, and %s is not routed through %[1]s", iface, filter, from), nil
 		}

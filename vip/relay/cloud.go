@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
-	"github.com/sallyport/sallyport/vip"
 )
 
 // A cloud delivers a VIP to one gateway, and accepts packets from the VIP only there. The rules in this file make that
@@ -83,7 +82,7 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain str
 // relayOutbound adds the rules for the packets from cloud VIPs. They have passed the holder's fence.
 func (l Layout) relayOutbound(r rules, segmentIn string) {
 	egress, own := wire.Filter(unix.NF_NETDEV_EGRESS, 0), wire.Value(wire.MAC(l.MAC))
-	segmentOut := r.chain("segment-out", egress.On(vip.SegmentDevice))
+	segmentOut := r.chain("segment-out", egress.On(l.Device))
 	r.add(segmentOut, isTagged, untag, wire.SrcMAC.SetTo(wire.Value(string([]byte{relayedMAC})+wire.MAC(l.MAC[1:]))), wire.Return)
 	// A copy arrives here with the Ethernet header of the uplink.
 	r.add(segmentOut, wire.SrcMAC.IsNot(wire.MAC(l.MAC)), wire.SrcMAC.SetTo(own), wire.DstMAC.SetTo(wire.Value(wire.MAC(l.AllGateways))))

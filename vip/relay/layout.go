@@ -16,7 +16,8 @@ import (
 // Layout is what the rules of a Standing depend on.
 type Layout struct {
 	VIPs      []Routed
-	Segment   int      // index of vip.SegmentDevice
+	Device    string   // of the segment
+	Segment   int      // its index
 	Underlays []string // the interfaces by which packets may arrive
 	// HealthPort is a TCP port at the VIPs that is never relayed, so that only the holder answers there; 0: none.
 	HealthPort uint16
@@ -113,7 +114,7 @@ func (l Layout) fill(tx *wire.Transaction, counters map[string]wire.Counts) {
 	for i, iface := range l.Underlays { // an interface's name may not be a valid chain name
 		l.dispatch(r, r.chain("in"+strconv.Itoa(i), ingress.On(iface)), fromNetwork, Routed.Source)
 	}
-	segment := r.chain("segment-in", ingress.On(vip.SegmentDevice))
+	segment := r.chain("segment-in", ingress.On(l.Device))
 	l.dispatch(r, segment, fromSegment, func(v Routed) netip.Addr { return v.Addr })
 	if l.hasCloud() {
 		l.relayOutbound(r, segment)

@@ -3,10 +3,10 @@ package relay
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"reflect"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -24,14 +24,15 @@ type Standing struct {
 	nft     *wire.Conn
 	applied Layout
 	// The elements of the sets that change between two layouts.
-	leaving, settled map[netip.Addr]bool
+	leaving map[netip.Addr]time.Time // when each expires
+	settled map[netip.Addr]bool
 }
 
 var standingTable = wire.Table{Family: wire.Netdev, Name: "sally_routed"}
 
 // NewStanding returns a Standing. It changes nothing in the kernel.
 func NewStanding(h *layer2.Host) (*Standing, error) {
-	s := &Standing{host: h, leaving: map[netip.Addr]bool{}, settled: map[netip.Addr]bool{}}
+	s := &Standing{host: h, leaving: map[netip.Addr]time.Time{}, settled: map[netip.Addr]bool{}}
 	return s, h.Inside(func() (err error) {
 		s.nft, err = wire.Open()
 		return err
@@ -54,10 +55,12 @@ func (s *Standing) Apply(l Layout) error {
 	}
 	var tx wire.Transaction
 	l.fill(&tx, counters)
-	for addr := range maps.Keys(s.leaving) {
-		tx.AddElements(standingTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: leavingTimeout})
+	for addr, expires := range s.leaving {
+		if left := time.Until(expires); left > time.Millisecond {
+			tx.AddElements(standingTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: left})
+		}
 	}
-	for addr := range maps.Keys(s.settled) {
+	for addr := range s.settled {
 		tx.AddElements(standingTable, settledOf(addr), wire.Element{Key: wire.Addr(addr)})
 	}
 	if err := s.nft.Commit(&tx); err != nil {
@@ -69,40 +72,55 @@ func (s *Standing) Apply(l Layout) error {
 	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)
 }
 
+// takeFor outlasts the removal of an address. It is short, so that a later claim needs no transaction.
+const takeFor = 2 * time.Second
+
 // Take starts relaying an address's packets just before the address is removed. Otherwise a packet that arrived before
 // the removal and was routed after it would be lost.
 func (s *Standing) Take(addr netip.Addr) error {
-	return s.change(s.leaving, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: leavingTimeout}, addr, true)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.change(leavingOf(addr), addr, true, takeFor)
+	s.leaving[addr] = time.Now().Add(takeFor)
+	return err
 }
 
 // Leave undoes Take. Call it before the address is added again.
 func (s *Standing) Leave(addr netip.Addr) error {
-	return s.change(s.leaving, leavingOf(addr), wire.Element{Key: wire.Addr(addr)}, addr, false)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Now().Before(s.leaving[addr]) {
+		if err := s.change(leavingOf(addr), addr, false, 0); err != nil {
+			return err
+		}
+	}
+	delete(s.leaving, addr)
+	return nil
 }
 
 // Settle ends or restarts the copies of the packets that leave from a VIP's source address.
 func (s *Standing) Settle(source netip.Addr, settled bool) error {
-	return s.change(s.settled, settledOf(source), wire.Element{Key: wire.Addr(source)}, source, settled)
-}
-
-func (s *Standing) change(have map[netip.Addr]bool, set wire.Set, e wire.Element, addr netip.Addr, present bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !present && !have[addr] {
-		return nil
+	if err := s.change(settledOf(source), source, settled, 0); err != nil {
+		return err
 	}
+	if s.settled[source] = true; !settled {
+		delete(s.settled, source)
+	}
+	return nil
+}
+
+// change adds or deletes an element. If the table is missing, the next Apply does it.
+func (s *Standing) change(set wire.Set, addr netip.Addr, add bool, timeout time.Duration) error {
 	var tx wire.Transaction
-	if present {
+	if e := (wire.Element{Key: wire.Addr(addr), Timeout: timeout}); add {
 		tx.AddElements(standingTable, set, e)
 	} else {
 		tx.DeleteElements(standingTable, set, e)
 	}
-	// If the table is missing, the next Apply adds the element.
 	if err := s.nft.Commit(&tx); err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("change %s in set %s of the relay: %w", addr, set.Name, err)
-	}
-	if have[addr] = true; !present {
-		delete(have, addr)
 	}
 	return nil
 }

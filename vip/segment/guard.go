@@ -78,12 +78,16 @@ func (s *Segment) admit(tx *wire.Transaction, t wire.Table, g guard) {
 	members, gateways := addSet(tx, t, "members", g.all()), addSet(tx, t, "gateways", g.Gateways)
 	toPort := wire.All(wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.DstPort.Is(wire.Big16(s.cfg.Port)))
 	local := wire.Addr(s.cfg.Local)
+	var later int32 // on a host with both programs, the gateway counts what both refuse
+	if s.cfg.Program == Agent {
+		later = 1
+	}
 
 	tx.AddChain(t, "prerouting", wire.Filter(unix.NF_INET_PRE_ROUTING, -300))
 	tx.AddRule(t, "prerouting", "", toPort, ip.Dst().Is(local), members.Has(ip.Src()), wire.NoTrack)
 	tx.AddChain(t, "output", wire.Filter(unix.NF_INET_LOCAL_OUT, -300))
 	tx.AddRule(t, "output", "", toPort, ip.Src().Is(local), members.Has(ip.Dst()), wire.NoTrack)
-	tx.AddChain(t, "forward", wire.Filter(unix.NF_INET_FORWARD, -160))
+	tx.AddChain(t, "forward", wire.Filter(unix.NF_INET_FORWARD, -160+later))
 	tx.AddRule(t, "forward", "a pod's packet would look like this node's after masquerading", toPort, members.Has(ip.Dst()), refuse)
 
 	tx.AddChain(t, "at-port", wire.Hook{})
@@ -97,7 +101,7 @@ func (s *Segment) admit(tx *wire.Transaction, t wire.Table, g guard) {
 		tx.AddRule(t, "at-port", "", wire.In(name), wire.Return)
 	}
 	tx.AddRule(t, "at-port", "a pod's packet with a forged source", refuse)
-	tx.AddChain(t, "input", wire.Filter(unix.NF_INET_LOCAL_IN, -10))
+	tx.AddChain(t, "input", wire.Filter(unix.NF_INET_LOCAL_IN, -10+later))
 	tx.AddRule(t, "input", "", toPort, wire.Goto("at-port"))
 }
 

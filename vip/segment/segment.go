@@ -142,6 +142,7 @@ func Remove(program Program) error {
 		return err
 	}
 	defer nft.Close()
+	link, missing := netlink.LinkByName(vip.SegmentDevice) // first, because a starting program creates its table before the device
 	var own []wire.Table
 	shared := false
 	for _, f := range []wire.Family{wire.IPv4, wire.IPv6} {
@@ -157,7 +158,7 @@ func Remove(program Program) error {
 			}
 		}
 	}
-	if link, err := netlink.LinkByName(vip.SegmentDevice); err == nil && !shared && link.Type() == "vxlan" {
+	if missing == nil && !shared && link.Type() == "vxlan" {
 		if err := netlink.LinkDel(link); err != nil {
 			return fmt.Errorf("remove %s: %w", vip.SegmentDevice, err)
 		}

@@ -1,0 +1,30 @@
+package relay
+
+import (
+	"fmt"
+	"net"
+
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// Probe returns an error if the kernel would refuse the rules of a Standing for the VIP. It changes nothing.
+func Probe(v vip.VIP) error {
+	nft, err := wire.Open()
+	if err != nil {
+		return err
+	}
+	defer nft.Close()
+	const lo = 1
+	mac := make(net.HardwareAddr, 6)
+	l := Layout{VIPs: []Routed{{VIP: v}}, Device: "lo", Segment: lo, Underlays: []string{"lo"}, MAC: mac, AllGateways: mac}
+	if v.Cloud {
+		l.VIPs[0].Exit = &Exit{Interface: "lo", Index: lo, Router: v.Addr.Next()}
+	}
+	var tx wire.Transaction
+	l.fill(&tx, nil)
+	if err := nft.Check(&tx); err != nil {
+		return fmt.Errorf("the kernel refuses the relay, which needs %s: %w", l.needs(), err)
+	}
+	return nil
+}
