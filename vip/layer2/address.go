@@ -29,9 +29,10 @@ type address struct {
 	index int // of its interface
 	proto uint8
 	// secondary is set if the host sends from another address of the same subnet. IPv6 has no such addresses.
-	secondary bool
-	expires   bool // it has a limited lifetime
-	asAdded   bool // it has the scope and the flags that Add sets
+	secondary   bool
+	expires     bool // it has a limited lifetime
+	prefixRoute bool // it lacks the flag noprefixroute
+	asAdded     bool // it has the scope and the flags that Add sets
 }
 
 // scopeAndFlags returns those with which Add adds a VIP.
@@ -56,11 +57,6 @@ func (h *Host) Add(e End) error {
 		defer cleanUp()
 	}
 	err := h.put(e, unix.NLM_F_CREATE|unix.NLM_F_EXCL)
-	if err == nil && e.Routed {
-		// Otherwise this host would relay to an earlier holder after this process's death. Until the address is there,
-		// packets still need the entry.
-		err = h.forgetNeighbour(address{addr: e.Addr, index: e.Index})
-	}
 	if errors.Is(err, unix.EEXIST) {
 		all, listErr := h.addresses()
 		if listErr != nil {
@@ -89,19 +85,23 @@ func (h *Host) SetLease(lease time.Duration) { h.routedLifetime = uint32(lease/t
 // ProlongEvery is how often a routed VIP needs Prolong.
 const ProlongEvery = 500 * time.Millisecond
 
-// Prolong restarts the lifetime of a routed VIP.
+// Prolong restarts the lifetime of a routed VIP. It also deletes the VIP's neighbour entry, or this host would relay to an
+// earlier holder after this process's death. Add leaves the entry, because packets that are already routed still need it.
 func (h *Host) Prolong(e End) error {
 	if err := h.put(e, unix.NLM_F_REPLACE); err != nil {
 		return fmt.Errorf("renew the lifetime of %s on %s: %w", e.Addr, e.Interface, err)
 	}
-	return nil
+	return h.forgetNeighbour(address{addr: e.Addr, index: e.Index})
 }
 
 func (h *Host) put(e End, how int) error {
 	scope, flags := scopeAndFlags(e.Addr)
 	valid := ^uint32(0)
-	if e.Routed { // FRR makes no connected route of an address with noprefixroute
-		flags, valid = flags&^unix.IFA_F_NOPREFIXROUTE, h.routedLifetime
+	if e.Routed {
+		valid = h.routedLifetime
+	}
+	if e.PrefixRoute {
+		flags &^= unix.IFA_F_NOPREFIXROUTE
 	}
 	req := h.addressRequest(unix.RTM_NEWADDR, how, e.Addr, e.Index, h.besideCilium(scope))
 	lifetimes := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Prefered: 0, Valid: valid}}
@@ -205,6 +205,7 @@ func (h *Host) addresses() ([]address, error) {
 			}
 		}
 		a.secondary = a.addr.Is4() && msg.Flags&unix.IFA_F_SECONDARY != 0 // in IPv6 the flag marks temporary addresses
+		a.prefixRoute = flags&unix.IFA_F_NOPREFIXROUTE == 0
 		scope, added := scopeAndFlags(a.addr)
 		added |= unix.IFA_F_DEPRECATED | unix.IFA_F_PERMANENT // the kernel derives these from the lifetimes
 		if a.expires {                                        // a routed VIP

@@ -15,6 +15,9 @@ type End struct {
 	Index     int // of the interface
 	MAC       net.HardwareAddr
 	Routed    bool // the address has a lifetime
+	// PrefixRoute is for BGP: FRR ignores an address with noprefixroute. In IPv6 the kernel would take a cloud VIP's route
+	// into the segment for the address's own, and remove it with the address.
+	PrefixRoute bool
 }
 
 // Speaks returns an error when the kernel does not have the VIP's family.
@@ -31,7 +34,7 @@ func (h *Host) Speaks(v vip.VIP) error {
 // Ends returns the VIP's ends with their current interface indexes and MACs. The inside end comes first, because nodes
 // send all traffic there.
 func (h *Host) Ends(v vip.VIP) ([]End, error) {
-	ends := []End{{Addr: v.Addr, Interface: v.Interface, Routed: v.Routed}}
+	ends := []End{{Addr: v.Addr, Interface: v.Interface, Routed: v.Routed, PrefixRoute: v.Routed && !v.Cloud}}
 	if v.Via.IsValid() {
 		ends = []End{{Addr: v.Via, Interface: v.ViaInterface}, ends[0]}
 	}

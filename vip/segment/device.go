@@ -148,7 +148,6 @@ func (s *Segment) keepRoutes(link netlink.Link, sources []netip.Addr) error {
 		}
 		route := &netlink.Route{
 			LinkIndex: link.Attrs().Index, Dst: ipNet(netip.PrefixFrom(v.Addr, v.Addr.BitLen())), Src: sources[i].AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: routeProtocol,
-			Priority: 1, // before the route that IPv6 makes for the holder's address
 		}
 		if err := s.links.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
 			errs = append(errs, fmt.Errorf("route %s into %s: %w", v.Addr, vip.SegmentDevice, err))
