@@ -95,6 +95,7 @@ linters:
         - (io.ReadCloser).Close
         - (*github.com/sallyport/sallyport/vip/fence.Fence).Stop
         - (*github.com/sallyport/sallyport/vip/relay.Relay).Stop
+        - (*github.com/sallyport/sallyport/vip/relay.Standing).Stop
     lll:
       line-length: 199
     misspell:
