@@ -20,14 +20,14 @@ static __always_inline bool listed(__u32 class, const struct address *peer, __be
 {
 	if (!class)
 		return false;
-	struct target t = {32 + 128, class, *peer};
-	__u32 *set = bpf_map_lookup_elem(&sally_targets, &t);
+	__u64 key[3] = {pair(32 + 128, class), peer->high, peer->low};
+	__u32 *set = bpf_map_lookup_elem(&sally_targets, key);
 	if (!set)
 		return false;
 	if (!*set || p->unclear)
 		return true;
-	struct port k = {64, *set, 0, p->protocol, has_ports(p) ? port : 0};
-	return bpf_map_lookup_elem(&sally_ports, &k);
+	key[0] = pair(64, *set), key[1] = pair(bpf_htonl(p->protocol << 16 | (has_ports(p) ? bpf_ntohs(port) : 0)), 0);
+	return bpf_map_lookup_elem(&sally_ports, key);
 }
 
 static __always_inline __u32 slot_of(__be32 last_word)
@@ -37,7 +37,7 @@ static __always_inline __u32 slot_of(__be32 last_word)
 
 static __always_inline bool is_served(const struct address *pod)
 {
-	__u32 slot = slot_of(pod->words[3]), *served = bpf_map_lookup_elem(&sally_served, &slot);
+	__u32 *served = lookup(&sally_served, slot_of(((__be32 *)pod)[3]));
 	return served && *served;
 }
 
@@ -54,12 +54,12 @@ static __always_inline bool of_no_interest(struct __sk_buff *skb, bool out)
 		__u32 *a = data + ETH_HLEN + 12;
 		pod[0] = peer[0] = 0, last_word = a[!out];
 		pod[1] = pair(bpf_htonl(0xffff), last_word), peer[1] = pair(bpf_htonl(0xffff), a[out]);
-		opens = ip[9] == IPPROTO_TCP && (ip[0] != 0x45 || data + ETH_HLEN + 34 > end || ip[33] & SYN);
+		opens = ip[9] == IPPROTO_TCP && (ip[0] != 0x45 || data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN);
 	} else if (skb->protocol == bpf_htons(ETH_P_IPV6) && data + ETH_HLEN + 40 <= end) {
 		__u32 *from = data + ETH_HLEN + (out ? 8 : 24), *to = data + ETH_HLEN + (out ? 24 : 8);
 		pod[0] = pair(from[0], from[1]), pod[1] = pair(from[2], from[3]), last_word = from[3];
 		peer[0] = pair(to[0], to[1]), peer[1] = pair(to[2], to[3]);
-		opens = ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || ip[53] & SYN);
+		opens = ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN);
 	} else {
 		return false;
 	}
@@ -85,7 +85,7 @@ static __always_inline bool of_no_interest(struct __sk_buff *skb, bool out)
  * connections that bypass it, so this function has to know them. */
 static __always_inline bool concerns_netfilter(const struct packet *p, __u32 class)
 {
-	struct flow f = {p->src, p->dst, p->sport, p->dport, p->protocol};
+	struct flow f = flow_of(p->src, p->dst, p->sport, p->dport, p->protocol);
 	bool tcp = p->protocol == IPPROTO_TCP, opens = (p->flags & (SYN | ACK)) == SYN;
 	bool matched = listed(class, &p->dst, p->dport, p);
 	__u64 value = BY_TUNNEL;
@@ -110,7 +110,7 @@ static __always_inline bool concerns_netfilter(const struct packet *p, __u32 cla
 		bpf_map_update_elem(&sally_older, &f, &value, BPF_ANY);
 		return false;
 	}
-	struct flow socket = {.pod = p->src, .pod_port = p->sport, .protocol = p->protocol};
+	struct flow socket = flow_of(p->src, NOBODY, p->sport, 0, p->protocol);
 	if (!matched && !bpf_map_lookup_elem(&sally_called, &socket))
 		return false;
 	if (tcp)
@@ -122,7 +122,7 @@ static __always_inline bool concerns_netfilter(const struct packet *p, __u32 cla
 
 static __always_inline void note_home(struct __sk_buff *skb, const struct address *pod)
 {
-	__u32 interface = skb->ingress_ifindex;
+	__u64 interface = pair(skb->ingress_ifindex, 0);
 	if (interface && !bpf_map_lookup_elem(&sally_homes, pod))
 		bpf_map_update_elem(&sally_homes, pod, &interface, BPF_NOEXIST);
 }
@@ -131,8 +131,7 @@ static __always_inline void note_home(struct __sk_buff *skb, const struct addres
 static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 {
 	struct packet p = {};
-	__u32 zero = 0;
-	struct inlets *in = bpf_map_lookup_elem(&sally_inlets, &zero);
+	struct inlets *in = lookup(&sally_inlets, 0);
 	/* Netfilter has the last word. An input interface of 0 proves nothing: packets out of netkit have it too. */
 	if (!in || skb->ingress_ifindex == in->packets || skb->mark == PASSED || !read_network(skb, &p))
 		return NEXT;
@@ -146,7 +145,7 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 	read_transport(skb, &p);
 
 	/* Later fragments follow the first one, which the pod has sent before them. */
-	struct flow datagram = {p.src, p.dst, p.id >> 16, p.id, DATAGRAM + p.protocol};
+	struct flow datagram = flow_of(p.src, p.dst, p.id >> 16, p.id, DATAGRAM + p.protocol);
 	if (p.later) {
 		__u64 *first = bpf_map_lookup_elem(&sally_paths, &datagram);
 		if (first && is_recent(*first, DATAGRAM_LASTS))
@@ -190,8 +189,7 @@ SEC("tc")
 int sally_steered(struct __sk_buff *skb)
 {
 	struct packet p = {};
-	__u32 zero = 0;
-	struct inlets *in = bpf_map_lookup_elem(&sally_inlets, &zero);
+	struct inlets *in = lookup(&sally_inlets, 0);
 	if (!in || skb->ingress_ifindex == in->packets || !read_network(skb, &p))
 		return NEXT;
 	struct source *s = bpf_map_lookup_elem(&sally_pods, &p.src);
@@ -213,7 +211,7 @@ static __noinline int arriving(struct __sk_buff *skb, bool by_tunnel)
 	read_transport(skb, &p);
 	if (p.unclear || (!by_tunnel && !listed(class, &p.src, p.sport, &p)))
 		return NEXT;
-	struct flow f = {p.dst, p.src, p.dport, p.sport, p.protocol};
+	struct flow f = flow_of(p.dst, p.src, p.dport, p.sport, p.protocol);
 	bool tcp = p.protocol == IPPROTO_TCP, opens = (p.flags & (SYN | ACK)) == SYN;
 	__u64 *path = bpf_map_lookup_elem(&sally_paths, &f), value = BY_TUNNEL;
 	if (!by_tunnel) {
@@ -224,13 +222,13 @@ static __noinline int arriving(struct __sk_buff *skb, bool by_tunnel)
 			*path = value;
 		return NEXT;
 	}
-	__u32 slot = slot_of(p.dst.words[3]), *served = bpf_map_lookup_elem(&sally_served, &slot);
+	__u32 *served = lookup(&sally_served, slot_of(((__be32 *)&p.dst)[3]));
 	if (served && !*served)
 		*served = 1;
 	if (path && *path == BY_TUNNEL)
 		return NEXT;
 	if (tcp ? opens : has_ports(&p)) { /* a callback */
-		struct flow socket = {.pod = p.dst, .pod_port = p.dport, .protocol = p.protocol};
+		struct flow socket = flow_of(p.dst, NOBODY, p.dport, 0, p.protocol);
 		if (!bpf_map_lookup_elem(&sally_called, &socket) && bpf_map_update_elem(&sally_called, &socket, &value, BPF_ANY))
 			return DROP;
 		bpf_map_delete_elem(&sally_older, &f);

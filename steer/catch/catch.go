@@ -26,9 +26,9 @@ import (
 	"github.com/sallyport/sallyport/steer"
 )
 
-// Without CAP_PERFMON the verifier refuses a 32-bit write to a stack slot that has held a pointer.
+// packet.h says why the programs use no 32-bit registers.
 //
-//go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types -cflags "-mcpu=v3 -mllvm -no-stack-slot-sharing -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu"
+//go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types -cflags "-mcpu=v2 -mllvm -no-stack-slot-sharing -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu"
 //go:generate bpf2go catch catch.c
 
 // checkEvery is how often the order of the programs is checked. The kernel sends no event when a tcx program is attached.
@@ -116,7 +116,7 @@ func (c *Catch) load() error {
 	}
 	kernel := &catchObjects{}
 	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
-		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), "5.10", "CONFIG_BPF_SYSCALL")
+		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), "6.1", "CONFIG_BPF_SYSCALL")
 	}
 	if c.kernel = kernel; c.hooks == nil {
 		c.hooks = hooksOf(c.dir)

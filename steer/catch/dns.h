@@ -16,6 +16,11 @@ static __always_inline __u32 mark_of(__u32 interface)
 	return (interface % 0xfffe + 1) << 16;
 }
 
+static __always_inline bool is_detour(__u32 mark)
+{
+	return mark && !(mark & 0xffff);
+}
+
 static __always_inline bool is_noted(const struct flow *key, struct note *into)
 {
 	struct note *n = bpf_map_lookup_elem(&sally_notes, key);
@@ -34,7 +39,7 @@ static __always_inline bool note(const struct flow *key, struct address address,
 /* Reports whether a pod's socket has recently sent a packet to port 53. */
 static __always_inline bool is_asking(const struct address *pod, __be16 port, __u8 protocol)
 {
-	struct flow socket = {.pod = *pod, .pod_port = port, .protocol = protocol};
+	struct flow socket = flow_of(*pod, NOBODY, port, 0, protocol);
 	struct note n;
 	return is_noted(&socket, &n);
 }
@@ -42,12 +47,13 @@ static __always_inline bool is_asking(const struct address *pod, __be16 port, __
 /* Returns the key of a query, or of its response. The masquerade may change the port, but not the ID in the message. */
 static __always_inline struct flow query_of(struct __sk_buff *skb, const struct packet *p, bool response)
 {
-	struct flow key = {.peer = response ? p->src : p->dst, .pod_port = response ? p->sport : p->dport, .protocol = p->protocol};
-	if (p->protocol == IPPROTO_UDP)
-		load(skb, p->transport + 8, &key.peer_port, 2);
-	else
-		key.peer_port = response ? p->dport : p->sport;
-	return key;
+	__u64 id = response ? p->dport : p->sport;
+	if (p->protocol == IPPROTO_UDP) {
+		__u64 word = 0;
+		load(skb, p->transport + 8, &word, 2);
+		id = *(__be16 *)&word;
+	}
+	return flow_of(NOBODY, response ? p->src : p->dst, response ? p->sport : p->dport, id, p->protocol);
 }
 
 /* Records the pod of a DNS query that leaves by a NIC. */
@@ -66,7 +72,7 @@ static __noinline bool restore(struct __sk_buff *skb)
 	if (!read_network(skb, &p))
 		return true;
 	read_transport(skb, &p);
-	struct flow key = {p.dst, p.src, p.dport, p.sport, p.protocol};
+	struct flow key = flow_of(p.dst, p.src, p.dport, p.sport, p.protocol);
 	struct note was;
 	return !is_noted(&key, &was) || translate(skb, &p, was.port, was.address);
 }
@@ -74,10 +80,9 @@ static __noinline bool restore(struct __sk_buff *skb)
 /* Redirects an inspected response to where it came in. */
 static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 {
-	if (!skb->mark || skb->mark & 0xffff)
+	if (!is_detour(skb->mark))
 		return NEXT;
-	__u32 mark = skb->mark;
-	struct origin *found = bpf_map_lookup_elem(&sally_origins, &mark);
+	struct origin *found = lookup(&sally_origins, skb->mark);
 	if (!found)
 		return NEXT;
 	struct origin o = *found;
@@ -85,14 +90,15 @@ static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 		skb->mark = 0;
 		return !ethernet || restore(skb) ? NEXT : DROP;
 	}
-	if ((!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, o.macs, sizeof(o.macs), 0) || !restore(skb))
+	if ((!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, o.macs, 2 * ETH_ALEN, 0) || !restore(skb))
 		return DROP;
 	return bpf_redirect(o.interface, BPF_F_INGRESS);
 }
 
 /* A response cannot go back to an overlay, whose metadata is lost, nor to a device without Ethernet. It has passed its
- * sender's policy on another node, and is routed to the pod, where Cilium applies the pod's policy. */
-enum entrance { FROM_POD, FROM_WIRE, FROM_OVERLAY, FROM_L3 };
+ * sender's policy on another node, and is routed to the pod, where Cilium applies the pod's policy. The node's own
+ * responses pass netfilter anyway, and need the detour only if they are not from port 53. */
+enum entrance { FROM_POD, FROM_WIRE, FROM_OVERLAY, FROM_L3, FROM_NODE };
 
 /* Records who queries. A new TCP connection to another port ends the record of its socket. */
 static __noinline void note_asker(const struct packet *p, enum entrance from)
@@ -100,12 +106,11 @@ static __noinline void note_asker(const struct packet *p, enum entrance from)
 	struct source *s = p->dport == DNS || p->flags & SYN ? source_of(&p->src) : NULL;
 	if (!s || !s->named)
 		return;
-	struct flow socket = {.pod = p->src, .pod_port = p->sport, .protocol = p->protocol};
+	struct flow socket = flow_of(p->src, NOBODY, p->sport, 0, p->protocol);
 	if (p->dport != DNS) {
 		bpf_map_delete_elem(&sally_notes, &socket);
 	} else if (from == FROM_POD) {
-		__u32 port = p->sport;
-		__u64 *asked = bpf_map_lookup_elem(&sally_asked, &port);
+		__u64 *asked = lookup(&sally_asked, p->sport);
 		if (asked && note(&socket, p->dst, 0))
 			*asked = bpf_ktime_get_ns();
 	} else {
@@ -146,18 +151,25 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	if (skb->vlan_present || !read_network(skb, &p) || (p.protocol != IPPROTO_UDP && p.protocol != IPPROTO_TCP))
 		return NEXT;
 	read_transport(skb, &p);
-	note_asker(&p, from);
+	if (from == FROM_NODE) {
+		struct source *s = bpf_map_lookup_elem(&sally_pods, &p.src);
+		if (p.sport == DNS || p.fragment || !s || !s->no_pod)
+			return NEXT;
+	} else {
+		note_asker(&p, from);
+	}
 	if (!find_pod(skb, &p, from, &pod))
 		return NEXT;
 	struct origin o = {};
+	__u64 word = pair(mark, 0);
 	if (from == FROM_POD || from == FROM_WIRE) {
 		o.interface = skb->ifindex;
-		bpf_skb_load_bytes(skb, 0, o.macs, sizeof(o.macs));
+		bpf_skb_load_bytes(skb, 0, o.macs, 2 * ETH_ALEN);
 	}
-	if (bpf_map_update_elem(&sally_origins, &mark, &o, BPF_ANY) || (from == FROM_L3 && !add_ethernet(skb)))
+	if (bpf_map_update_elem(&sally_origins, &word, &o, BPF_ANY) || (from == FROM_L3 && !add_ethernet(skb)))
 		return DROP;
-	struct flow key = {pod, p.src, p.dport, DNS, p.protocol};
-	bool masqueraded = pod.words[3] != p.dst.words[3] || pod.words[1] != p.dst.words[1];
+	struct flow key = flow_of(pod, p.src, p.dport, DNS, p.protocol);
+	bool masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
 	if (masqueraded && p.fragment) /* the later fragments do not show their pod */
 		return DROP;
 	if (masqueraded || (p.sport != DNS && is_asking(&pod, p.dport, p.protocol))) {
@@ -177,22 +189,22 @@ static __always_inline bool may_be_dns(struct __sk_buff *skb)
 	__u8 *ip = data + ETH_HLEN;
 	__be16 *halves = data + ETH_HLEN;
 	__u32 sport, dport;
-	if (skb->mark || data + ETH_HLEN + 24 > end)
+	if (is_detour(skb->mark) || data + ETH_HLEN + 24 > end)
 		return true;
 	if (ip[0] == 0x45) {
-		if (halves[3] & bpf_htons(0x3fff) || (ip[9] == IPPROTO_TCP && (data + ETH_HLEN + 34 > end || ip[33] & SYN)))
+		if (halves[3] & bpf_htons(0x3fff) || (ip[9] == IPPROTO_TCP && (data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN)))
 			return true;
-		sport = halves[10], dport = halves[11];
+		sport = READ(halves[10]), dport = READ(halves[11]);
 	} else if (ip[0] >> 4 == 6 && data + ETH_HLEN + 44 <= end) {
-		if (ip[6] == FRAGMENT || (ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || ip[53] & SYN)))
+		if (ip[6] == FRAGMENT || (ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN)))
 			return true;
-		sport = halves[20], dport = halves[21];
+		sport = READ(halves[20]), dport = READ(halves[21]);
 	} else {
 		return true;
 	}
 	if (sport == DNS || dport == DNS)
 		return true;
-	__u64 *asked = bpf_map_lookup_elem(&sally_asked, &dport);
+	__u64 *asked = lookup(&sally_asked, dport);
 	if (!asked || !*asked)
 		return false;
 	if (!is_recent(*asked, QUERY_LASTS))
@@ -232,5 +244,7 @@ int sally_dns_l3(struct __sk_buff *skb)
 SEC("tc")
 int sally_dns_back(struct __sk_buff *skb)
 {
+	if (!skb->ingress_ifindex && !is_detour(skb->mark))
+		return may_be_dns(skb) ? inspect(skb, FROM_NODE) : NEXT;
 	return send_back(skb, true);
 }

@@ -29,9 +29,8 @@ type (
 		At        [4]byte // zero, protocol, port
 	}
 	flow struct {
-		Pod, Peer         address
-		PodPort, PeerPort [2]byte
-		Protocol          uint32
+		Pod, Peer        address
+		PortsAndProtocol uint64
 	}
 )
 

@@ -47,10 +47,18 @@ func keepInlet(name, alias string, number byte) (uint32, error) {
 	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias {
 		return uint32(attrs.Index), nil
 	}
-	const rpFilter, loose, noLinkLocal = 8, 2, 1 // IPV4_DEVCONF_RP_FILTER, its value, and IN6_ADDR_GEN_MODE_NONE
+	const (
+		rpFilter, loose = 8, 2 // IPV4_DEVCONF_RP_FILTER
+		acceptLocal     = 23   // IPV4_DEVCONF_ACCEPT_LOCAL
+		noLinkLocal     = 1    // IN6_ADDR_GEN_MODE_NONE
+	)
 	req, msg, spec := nl.NewNetlinkRequest(unix.RTM_SETLINK, unix.NLM_F_ACK), nl.NewIfInfomsg(unix.AF_UNSPEC), nl.NewRtAttr(unix.IFLA_AF_SPEC, nil)
 	msg.Index = int32(attrs.Index)
-	spec.AddRtAttr(unix.AF_INET, nil).AddRtAttr(unix.IFLA_INET_CONF, nil).AddRtAttr(rpFilter, nl.Uint32Attr(loose))
+	conf := spec.AddRtAttr(unix.AF_INET, nil).AddRtAttr(unix.IFLA_INET_CONF, nil)
+	conf.AddRtAttr(rpFilter, nl.Uint32Attr(loose))
+	if name == steer.ResponseInlet { // the DNS server may be the node itself
+		conf.AddRtAttr(acceptLocal, nl.Uint32Attr(1))
+	}
 	req.AddData(msg)
 	req.AddData(spec)
 	_, err = req.Execute(unix.NETLINK_ROUTE, 0)

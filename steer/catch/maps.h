@@ -14,12 +14,12 @@ struct source {
 
 struct range {
 	__u32 bits;
-	struct address at;
+	__u8 at[16];
 };
 
 struct target {
 	__u32 bits, class;
-	struct address at;
+	__u8 at[16];
 };
 
 struct port {
@@ -31,10 +31,15 @@ struct port {
 /* A connection. Without a peer it is a pod's socket. With the protocol DATAGRAM, the ports hold a fragment's ID. */
 struct flow {
 	struct address pod, peer;
-	__be16 pod_port, peer_port;
-	__u32 protocol;
+	__u64 ports_and_protocol;
 };
 
+static __always_inline struct flow flow_of(struct address pod, struct address peer, __u16 pod_port, __u16 peer_port, __u32 protocol)
+{
+	return (struct flow){pod, peer, (__u64)pod_port << 48 | (__u64)peer_port << 32 | protocol};
+}
+
+#define NOBODY ((struct address){})
 #define DATAGRAM 256
 
 /* The interface indexes of the two inlets. */
@@ -44,8 +49,8 @@ struct inlets {
 
 /* Where a DNS response came in. */
 struct origin {
-	__u32 interface; /* 0: the response does not go back */
-	__u8 macs[2 * ETH_ALEN];
+	__u64 interface; /* 0: the response does not go back */
+	__u64 macs[2];   /* 12 bytes */
 };
 
 struct note {
@@ -94,22 +99,28 @@ MAP(sally_asked, ARRAY, 0, __u32, __u64, 1 << 16);
  *   all               the destination and the source port that a response had before its detour */
 MAP(sally_notes, LRU_HASH, 0, struct flow, struct note, 1 << 15);
 
+/* Looks up a key of 32 bits. */
+static __always_inline void *lookup(void *map, __u32 key)
+{
+	__u64 word = pair(key, 0);
+	return bpf_map_lookup_elem(map, &word);
+}
+
 static __always_inline struct source *source_of(const struct address *a)
 {
 	struct source *s = bpf_map_lookup_elem(&sally_pods, a);
 	if (s)
 		return s;
-	struct range r = {128, *a};
-	return bpf_map_lookup_elem(&sally_ranges, &r);
+	__u64 range[3] = {pair(0, 128), a->high, a->low};
+	return bpf_map_lookup_elem(&sally_ranges, (void *)range + 4);
 }
 
 /* Sends a packet to the ingress of an inlet, where netfilter sees it. */
 static __always_inline int hand_in(struct __sk_buff *skb, bool response, bool ethernet)
 {
-	__u32 zero = 0;
-	struct inlets *in = bpf_map_lookup_elem(&sally_inlets, &zero);
-	struct ethhdr e = {.h_dest = {2, 0x53, 0x41, 0x4c, 0, 1}, .h_source = {2}, .h_proto = skb->protocol};
-	if (!in || (!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, &e, ETH_HLEN, 0))
+	struct inlets *in = lookup(&sally_inlets, 0);
+	__u64 macs[2] = {pair(bpf_htonl(0x0253414c), bpf_htonl(0x00010200))}; /* to inletMAC, from 02:00:00:00:00:00 */
+	if (!in || (!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, macs, 2 * ETH_ALEN, 0))
 		return DROP;
-	return bpf_redirect(response ? in->responses : in->packets, BPF_F_INGRESS);
+	return bpf_redirect(response ? READ(in->responses) : READ(in->packets), BPF_F_INGRESS);
 }

@@ -1,4 +1,7 @@
-/* Reads the addresses and ports of a packet. */
+/* Reads the addresses and ports of a packet.
+ *
+ * Without CAP_PERFMON, verifiers before Linux 6.12 reject a second write of less than 8 bytes to a word of the stack.
+ * So everything on the stack consists of whole words, and the programs are compiled without 32-bit registers. */
 
 #include <stdbool.h>
 
@@ -16,22 +19,53 @@
 #define SYN 0x02
 #define ACK 0x10
 
+/* Reads a field of the packet. The compiler would otherwise merge the reads of the two address families into one with a
+ * variable offset, which older verifiers reject without CAP_PERFMON. */
+#define READ(field)                                                                                                    \
+	({                                                                                                             \
+		__u32 value = field;                                                                                   \
+		asm volatile("" : "+r"(value) : "i"(__COUNTER__));                                                     \
+		value;                                                                                                 \
+	})
+
 enum { HOP_BY_HOP = 0, ROUTING = 43, FRAGMENT = 44, AUTHENTICATION = 51, ICMPV6 = 58, DESTINATION_OPTIONS = 60 };
 
+/* Returns the word that two halves make in memory. */
+static __always_inline __u64 pair(__u32 first, __u32 second)
+{
+#if __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
+	return (__u64)second << 32 | first;
+#else
+	return (__u64)first << 32 | second;
+#endif
+}
+
+/* Returns a word that begins with a field of 16 bits. */
+static __always_inline __u64 word_of(__be16 field)
+{
+	return pair(bpf_htonl((__u32)bpf_ntohs(field) << 16), 0);
+}
+
+/* IPv4 is mapped into IPv6. */
 struct address {
-	__be32 words[4]; /* IPv4 is mapped into IPv6 */
+	__u64 high, low;
 };
+
+static __always_inline struct address mapped(__be32 four)
+{
+	return (struct address){0, pair(bpf_htonl(0xffff), four)};
+}
 
 struct packet {
 	struct address src, dst;
-	__be16 sport, dport; /* of a ping: its identifier */
-	__u32 id;            /* of a fragment */
-	__u32 transport;     /* offset from the network header */
-	__u8 protocol, flags;
-	bool fragment, later; /* later: not the first fragment */
+	__u64 sport, dport; /* in network byte order; of a ping: its identifier */
+	__u64 id;           /* of a fragment */
+	__u64 transport;    /* offset from the network header */
+	__u64 protocol, flags;
+	__u64 fragment, later; /* later: not the first fragment */
 	/* The packet does not show its connection: it is a later fragment, an ICMP error, too short, or has IPv6
 	 * extension headers. */
-	bool unclear;
+	__u64 unclear;
 };
 
 /* Offsets are from the network header, so that devices without Ethernet need no other code. */
@@ -45,12 +79,12 @@ static __always_inline bool load(struct __sk_buff *skb, __u32 at, void *to, __u3
 
 static __always_inline bool read_network(struct __sk_buff *skb, struct packet *p)
 {
-	__u32 h[10] = {};
+	__u64 words[5] = {};
+	__u32 *h = (__u32 *)words;
 	__u8 *bytes = (__u8 *)h;
 	__be16 *halves = (__be16 *)h;
 	if (skb->protocol == bpf_htons(ETH_P_IP) && load(skb, 0, h, 20)) {
-		p->src = (struct address){{0, 0, bpf_htonl(0xffff), h[3]}};
-		p->dst = (struct address){{0, 0, bpf_htonl(0xffff), h[4]}};
+		p->src = mapped(h[3]), p->dst = mapped(h[4]);
 		p->protocol = bytes[9], p->transport = (bytes[0] & 15) * 4, p->id = halves[2];
 		p->fragment = halves[3] & bpf_htons(0x3fff), p->later = halves[3] & bpf_htons(0x1fff);
 		return true;
@@ -76,7 +110,8 @@ static __always_inline bool has_ports(const struct packet *p)
 
 static __always_inline void read_transport(struct __sk_buff *skb, struct packet *p)
 {
-	__be16 h[7] = {};
+	__u64 words[2] = {};
+	__be16 *h = (__be16 *)words;
 	__u8 *bytes = (__u8 *)h;
 	if (p->unclear || p->later) {
 		p->unclear = true;
@@ -97,31 +132,22 @@ static __always_inline bool is_recent(__u64 time, __u64 lasts)
 
 static __always_inline bool add_ethernet(struct __sk_buff *skb)
 {
-	__be16 type = skb->protocol;
-	return !bpf_skb_change_head(skb, ETH_HLEN, 0) && !bpf_skb_store_bytes(skb, 2 * ETH_ALEN, &type, sizeof(type), 0);
+	__u64 type = word_of(skb->protocol);
+	return !bpf_skb_change_head(skb, ETH_HLEN, 0) && !bpf_skb_store_bytes(skb, 2 * ETH_ALEN, &type, 2, 0);
 }
 
 /* Replaces the source port and the destination of a TCP or UDP packet in an Ethernet frame. */
 static __always_inline bool translate(struct __sk_buff *skb, struct packet *p, __be16 sport, struct address dst)
 {
 	bool udp = p->protocol == IPPROTO_UDP;
-	__u32 diff = bpf_csum_diff(p->dst.words, sizeof(dst), dst.words, sizeof(dst), 0);
+	__u32 diff = bpf_csum_diff((__be32 *)&p->dst, sizeof(dst), (__be32 *)&dst, sizeof(dst), 0);
+	__u64 port = word_of(sport);
 	__u32 transport = ETH_HLEN + p->transport, checksum = transport + (udp ? 6 : 16), flags = udp ? BPF_F_MARK_MANGLED_0 : 0;
 	if (bpf_l4_csum_replace(skb, checksum, 0, diff, flags | BPF_F_PSEUDO_HDR) ||
 	    bpf_l4_csum_replace(skb, checksum, p->sport, sport, flags | sizeof(sport)) ||
-	    bpf_skb_store_bytes(skb, transport, &sport, sizeof(sport), 0))
+	    bpf_skb_store_bytes(skb, transport, &port, sizeof(sport), 0))
 		return false;
 	if (skb->protocol == bpf_htons(ETH_P_IP))
-		return !bpf_l3_csum_replace(skb, ETH_HLEN + 10, 0, diff, 0) && !bpf_skb_store_bytes(skb, ETH_HLEN + 16, &dst.words[3], 4, 0);
+		return !bpf_l3_csum_replace(skb, ETH_HLEN + 10, 0, diff, 0) && !bpf_skb_store_bytes(skb, ETH_HLEN + 16, (__be32 *)&dst + 3, 4, 0);
 	return !bpf_skb_store_bytes(skb, ETH_HLEN + 24, &dst, sizeof(dst), BPF_F_RECOMPUTE_CSUM);
-}
-
-/* Returns the 8 bytes that two words make in memory. */
-static __always_inline __u64 pair(__u32 first, __u32 second)
-{
-#if __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
-	return (__u64)second << 32 | first;
-#else
-	return (__u64)first << 32 | second;
-#endif
 }

@@ -1,0 +1,41 @@
+package catch
+
+import (
+	"errors"
+	"os"
+	"runtime"
+	"testing"
+
+	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
+)
+
+// Without CAP_PERFMON the verifier is stricter, and more so on older kernels. e2e/vm/kernels.sh runs this test there.
+func TestTheProgramsLoadWithTheChartsCapabilities(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	runtime.LockOSThread() // for good: the thread ends with the test
+	caps := [2]unix.CapUserData{{Effective: 1 << unix.CAP_NET_ADMIN}, {Effective: 1 << (unix.CAP_BPF - 32)}}
+	caps[0].Permitted, caps[1].Permitted = caps[0].Effective, caps[1].Effective
+	must(t, unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &caps[0]))
+	all, err := loadCatch()
+	must(t, err)
+	for name, program := range all.Programs {
+		spec := all.Copy()
+		spec.Programs = map[string]*ebpf.ProgramSpec{name: program}
+		for _, m := range spec.Maps {
+			m.Pinning, m.MaxEntries = ebpf.PinNone, 1
+		}
+		loaded, err := ebpf.NewCollection(spec)
+		var rejected *ebpf.VerifierError
+		switch {
+		case errors.As(err, &rejected):
+			t.Errorf("%s: %-6v", name, rejected)
+		case err != nil:
+			t.Errorf("%s: %v", name, err)
+		default:
+			loaded.Close()
+		}
+	}
+}
