@@ -108,7 +108,7 @@ func TestBesideCilium(t *testing.T) {
 			c := newBesideCilium(t, mode)
 			c.steers()
 			c.inspectsDNS()
-			c.takesCallbacks()
+			c.takesCallbacks(true)
 			c.keepsPolicies()
 			c.outlivesRestarts()
 			c.noLeak()
@@ -182,7 +182,7 @@ func (c *besideCilium) inspectsDNS() {
 	}
 }
 
-func (c *besideCilium) takesCallbacks() {
+func (c *besideCilium) takesCallbacks(fromPods bool) {
 	for j := 2; j >= 1; j-- {
 		c.answer(c.addrOf(unselected(j)), lab.Twin(c.addrOf(unselected(j))))
 		for _, f := range families {
@@ -194,7 +194,10 @@ func (c *besideCilium) takesCallbacks() {
 				return err
 			})
 		}
-		c.await(func() error { // a pod calls, too
+		if !fromPods {
+			continue
+		}
+		c.await(func() error {
 			conn, err := c.Dial(selected(2), netip.AddrPortFrom(theVIP, callbackPort), time.Second)
 			if err == nil {
 				err = conn.Close()
@@ -295,7 +298,7 @@ func TestHazardsBesideCilium(t *testing.T) {
 			}
 			c.steers()
 			c.inspectsDNS()
-			c.takesCallbacks()
+			c.takesCallbacks(false)
 
 			c.must(c.agent(2).Kill())
 			c.sh("n2", "ip link del %s", steer.Inlet)

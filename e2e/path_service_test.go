@@ -125,6 +125,9 @@ func TestRoutesLookBehindServices(t *testing.T) {
 			ipvs := netip.MustParseAddr("10.96.0.20")
 			_, err = w.Exec(lab.NodeName(2), "ip", "addr", "add", ipvs.String()+"/32", "dev", "lo")
 			w.must(err)
+			if w.Options.Cilium != "" { // Cilium follows the node's addresses
+				w.restartCilium(2)
+			}
 			w.serve(2, 6443)
 			for _, pod := range []string{selected(2), unselected(2), "young"} {
 				p, err := w.Pod(pod)
@@ -182,7 +185,7 @@ func TestWhatLeavesAsAVIPLeavesByItsInterface(t *testing.T) {
 	w.Options.GatewayArgs[1] = theVIP.String() + "@partners"
 	on("ip route add default via 192.0.2.254 dev partners onlink metric 1000") // it stays when the VIP, its only address, leaves
 	leaves("with a default route")
-	on("ip rule del iif sally0 lookup 5300")
+	on("ip rule del iif " + w.TunnelDevice() + " lookup 5300")
 	w.await(func() error {
 		if !strings.Contains(on("ip rule"), "lookup 5300") {
 			return errors.New("the rule of the VIPs' ways out is not put back")

@@ -161,7 +161,7 @@ func TestTheTunnelFollowsAnotherMTU(t *testing.T) {
 			w.must(err)
 			w.await(func() error {
 				return ns.Do(func() error {
-					device, err := net.InterfaceByName("sally0")
+					device, err := net.InterfaceByName(w.TunnelDevice())
 					if err == nil && device.MTU != mtu-tunnel.Overhead {
 						err = fmt.Errorf("n%d: with an MTU of %d the tunnel's is %d", j, mtu, device.MTU)
 					}

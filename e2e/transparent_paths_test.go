@@ -107,6 +107,10 @@ callbacks: [{from: ["%[3]s/32", "%[4]s/128"], ports: [{port: %[8]d, endPort: %[9
 		hosts = append(hosts, lab.NodeName(j), selected(j), unselected(j))
 		node, err := w.Namespace(lab.NodeName(j))
 		w.must(err)
+		marked := lab.PodCIDR(j)
+		if w.Options.Cilium.HostRouting() { // the direct path bypasses such rules
+			marked = lab.PodCIDR(0)
+		}
 		// Calico's DSCP annotation makes such a rule. kube-proxy drops invalid packets, which a node would answer with a reset.
 		_, err = node.Feed(fmt.Sprintf(`table inet host {
 	chain forward { type filter hook forward priority 0; ct state invalid drop; }
@@ -117,7 +121,7 @@ callbacks: [{from: ["%[3]s/32", "%[4]s/128"], ports: [{port: %[8]d, endPort: %[9
 		ip6 saddr %[2]s th sport %[3]d-%[4]d ip6 dscp set ef
 		ip6 saddr %[2]s th dport %[3]d-%[4]d ip6 dscp set ef
 	}
-}`, lab.PodCIDR(j), lab.TwinRange(lab.PodCIDR(j)), conversation.FirstMarkedPort, conversation.LastMarkedPort), "nft", "-f", "-")
+}`, marked, lab.TwinRange(marked), conversation.FirstMarkedPort, conversation.LastMarkedPort), "nft", "-f", "-")
 		w.must(err)
 		pod := w.addrOf(calledPod(j))
 		w.must(w.Manifests.WriteService(fmt.Sprint("talk", j), "payments", []netip.Addr{pod, lab.Twin(pod)},

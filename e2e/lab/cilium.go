@@ -60,7 +60,15 @@ func (l *Lab) ciliumEnv(j int) []string {
 	if l.Options.Cilium == "" {
 		return nil
 	}
-	return []string{"SALLYPORT_MARK_MASK=0xf1f", "SALLYPORT_RULE_PRIORITY=105", "SALLYPORT_TUNNEL_DEVICE=cnisally0", "SALLYPORT_BPF_DIR=" + l.BPFDir(j)}
+	return []string{"SALLYPORT_MARK_MASK=0xf1f", "SALLYPORT_RULE_PRIORITY=105", "SALLYPORT_TUNNEL_DEVICE=" + l.TunnelDevice(), "SALLYPORT_BPF_DIR=" + l.BPFDir(j)}
+}
+
+// TunnelDevice is the name of the programs' tunnel device.
+func (l *Lab) TunnelDevice() string {
+	if l.Options.Cilium != "" {
+		return "cnisally0"
+	}
+	return "sally0"
 }
 
 // BPFDir is node j's BPF file system in a lab with Options.Cilium.
