@@ -37,3 +37,15 @@ func BGP(ctx context.Context) (string, error) {
 	}
 	return root + "/scripts", nil
 }
+
+// BIRD1 returns the path of BIRD 1.6 for IPv4, from which Calico's own BIRD is forked.
+func BIRD1(ctx context.Context) (string, error) {
+	root, err := Release{Suite: "bookworm", Architecture: runtime.GOARCH}.Cached(ctx, "bird1/bookworm", func(apt Apt) error {
+		_, err := apt("apt-get", "download", "bird")
+		return err
+	}, `dpkg-deb -x ./*.deb tree`)
+	if err != nil {
+		return "", fmt.Errorf("get BIRD 1.6: %w", err)
+	}
+	return root + "/usr/sbin/bird", nil
+}
