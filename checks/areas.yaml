@@ -65,10 +65,10 @@
   run: >-
     HELM=$(bin/cluster bin)/helm SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=4
     "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/routed*_test.go e2e/bgp_test.go e2e/zones_test.go | cut -c6- | paste -sd'|'))$" ./e2e &&
-    make chaos DURATION=5m ROUTED=1
-  minutes: 9
+    make chaos DURATION=5m ROUTED=1 && make scenarios SCENARIOS='^TestBGP' NEIGHBOURS=1
+  minutes: 14
   packages: [./gateway/routed, ./vip/segment, ./vip/relay]
-  files: [charts/sallyport/templates/_routed.tpl, examples, e2e/chaos, e2e/bgp_test.go]
+  files: [charts/sallyport/templates/_routed.tpl, examples, e2e/chaos, e2e/bgp_test.go, e2e/k8s/bgp_test.go]
 - name: clouds
   proves: failovers in a model of a cloud, the movers and the AWS guide against moto and mocks, and the chart with a mover on a cluster
   run: >-
