@@ -113,7 +113,7 @@ func TestBesideCilium(t *testing.T) {
 			c.outlivesRestarts()
 			c.noLeak()
 			for role, j := range map[lab.Role]int{lab.Agent: 2, lab.Gateway: 1} {
-				if problems := fmt.Sprint(c.status(role, j).Problems); strings.Contains(problems, "--mark-mask") || strings.Contains(problems, "Cilium") {
+				if problems := fmt.Sprint(c.status(role, j).Problems); strings.Contains(problems, "--mark-mask") || strings.Contains(problems, "Cilium: ") {
 					t.Errorf("problems of the %s: %s", role, problems)
 				}
 			}

@@ -15,6 +15,15 @@ char _license[] SEC("license") = "Apache-2.0";
 #define DIRECT_LASTS (120 * 1000000000ull)
 #define DATAGRAM_LASTS 1000000000ull
 
+/* The UDP ports of Sallyport's tunnels, in the host's byte order. Netfilter drops a pod's packets to these ports of
+ * nodes and VIPs, which would look like the node's own after the masquerade. */
+const volatile __u32 tunnel_ports[2];
+
+static __always_inline bool is_tunnel_port(__be16 port)
+{
+	return bpf_ntohs(port) == tunnel_ports[0] || bpf_ntohs(port) == tunnel_ports[1];
+}
+
 /* Reports whether the class has the peer's address, and the port if the packet shows it. */
 static __always_inline bool listed(__u32 class, const struct address *peer, __be16 port, const struct packet *p)
 {
@@ -49,17 +58,23 @@ static __always_inline bool of_no_interest(struct __sk_buff *skb, bool out)
 	__u64 pod[2], peer[2];
 	__u32 last_word;
 	__u8 *ip = data + ETH_HLEN;
-	bool opens; /* it may be a TCP SYN */
+	bool opens; /* it may be a TCP SYN, or a tunnel packet */
 	if (skb->protocol == bpf_htons(ETH_P_IP) && data + ETH_HLEN + 20 <= end) {
 		__u32 *a = data + ETH_HLEN + 12;
 		pod[0] = peer[0] = 0, last_word = a[!out];
 		pod[1] = pair(bpf_htonl(0xffff), last_word), peer[1] = pair(bpf_htonl(0xffff), a[out]);
-		opens = ip[9] == IPPROTO_TCP && (ip[0] != 0x45 || data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN);
+		if (ip[9] == IPPROTO_TCP)
+			opens = ip[0] != 0x45 || data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN;
+		else
+			opens = ip[0] != 0x45 || data + ETH_HLEN + 24 > end || is_tunnel_port(READ(*(__be16 *)(ip + 22)));
 	} else if (skb->protocol == bpf_htons(ETH_P_IPV6) && data + ETH_HLEN + 40 <= end) {
 		__u32 *from = data + ETH_HLEN + (out ? 8 : 24), *to = data + ETH_HLEN + (out ? 24 : 8);
 		pod[0] = pair(from[0], from[1]), pod[1] = pair(from[2], from[3]), last_word = from[3];
 		peer[0] = pair(to[0], to[1]), peer[1] = pair(to[2], to[3]);
-		opens = ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN);
+		if (ip[6] == IPPROTO_TCP)
+			opens = data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN;
+		else
+			opens = ip[6] != IPPROTO_UDP || data + ETH_HLEN + 44 > end || is_tunnel_port(READ(*(__be16 *)(ip + 42)));
 	} else {
 		return false;
 	}
@@ -152,6 +167,8 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 			return NEXT;
 	}
 	bool caught = p.unclear ? listed(class, &p.dst, 0, &p) || is_served(&p.src) : concerns_netfilter(&p, class);
+	if (p.unclear ? !p.later && p.protocol != IPPROTO_ICMP && p.protocol != ICMPV6 : p.protocol == IPPROTO_UDP && is_tunnel_port(p.dport))
+		caught = true;
 	if (p.fragment && !p.later) {
 		__u64 now = bpf_ktime_get_ns();
 		if (caught)

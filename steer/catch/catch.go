@@ -24,6 +24,7 @@ import (
 	"github.com/sallyport/sallyport/fastpath/bpf"
 	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 // packet.h says why the programs use no 32-bit registers.
@@ -36,8 +37,10 @@ const checkEvery = 2 * time.Second
 
 // Catch is the programs of one node.
 type Catch struct {
-	dir, tunnel string
-	log         *slog.Logger
+	dir    string
+	tunnel tunnel.Config
+	other  uint16
+	log    *slog.Logger
 
 	mu      sync.Mutex
 	kernel  *catchObjects // nil before the first Apply
@@ -49,9 +52,10 @@ type Catch struct {
 	settled bool // the last look at the devices has left nothing to do
 }
 
-// New starts nothing. bpfDir is a directory of a BPF file system, and tunnel is the name of the tunnel device.
-func New(bpfDir, tunnel string, log *slog.Logger) *Catch {
-	return &Catch{dir: filepath.Join(bpfDir, "sallyport"), tunnel: tunnel, log: log}
+// New starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port that netfilter keeps
+// pods from, like the tunnel's.
+func New(bpfDir string, t tunnel.Config, otherPort uint16, log *slog.Logger) *Catch {
+	return &Catch{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, other: otherPort, log: log}
 }
 
 // Load loads the programs, unless it has done so before. It attaches nothing.
@@ -114,6 +118,9 @@ func (c *Catch) load() error {
 			_ = have.Close()
 		}
 	}
+	if err := spec.Variables["tunnel_ports"].Set([2]uint32{uint32(c.tunnel.Port), uint32(c.other)}); err != nil {
+		return err
+	}
 	kernel := &catchObjects{}
 	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
 		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), "6.1", "CONFIG_BPF_SYSCALL")
@@ -135,7 +142,7 @@ func (c *Catch) keep() (err error) {
 		return fmt.Errorf("write the inlets to their BPF map: %w", err)
 	}
 	before := c.host.watched
-	if c.host, err = readDevices(c.tunnel, &c.kernel.catchPrograms, hasNames(c.caught)); err != nil {
+	if c.host, err = readDevices(c.tunnel.Device, &c.kernel.catchPrograms, hasNames(c.caught)); err != nil {
 		return err
 	}
 	if err := c.write(); err != nil {

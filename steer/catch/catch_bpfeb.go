@@ -40,6 +40,7 @@ const (
 	catchProgSallyDnsWire   = "sally_dns_wire"
 	catchProgSallySteered   = "sally_steered"
 	catchProgSallyTunnelled = "sally_tunnelled"
+	catchVarTunnelPorts     = "tunnel_ports"
 )
 
 // loadCatch returns the embedded CollectionSpec for catch.
@@ -120,6 +121,7 @@ type catchMapSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type catchVariableSpecs struct {
+	TunnelPorts *ebpf.VariableSpec `ebpf:"tunnel_ports"`
 }
 
 // catchObjects contains all objects after they have been loaded into the kernel.
@@ -179,6 +181,7 @@ func (m *catchMaps) Close() error {
 //
 // It can be passed to loadCatchObjects or ebpf.CollectionSpec.LoadAndAssign.
 type catchVariables struct {
+	TunnelPorts *ebpf.Variable `ebpf:"tunnel_ports"`
 }
 
 // catchPrograms contains all programs after they have been loaded into the kernel.

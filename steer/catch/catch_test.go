@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	nf "github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 var thePod, thePartner, theCaller = addrIn(false, pods, 1), addrIn(false, partners, 1), addrIn(false, 3, 1)
@@ -70,6 +71,23 @@ func TestACallbackIsCaughtAfterItsEntryIsEvicted(t *testing.T) {
 	}
 	if !run(t, c.kernel.SallyCatch, out) {
 		t.Error("the reply to the callback is not caught")
+	}
+}
+
+// Netfilter drops a pod's forged tunnel packets, which the CNI would masquerade as the node's.
+func TestTunnelPacketsOfAnyPodAreCaught(t *testing.T) {
+	c, caught := loaded(t), steer.NewCaught()
+	caught.Pods[addrIn(false, pods, 1)], caught.Pods[addrIn(true, pods, 1)] = steer.Sender{}, steer.Sender{}
+	write(t, c, caught, nil)
+	for _, v6 := range []bool{false, true} {
+		for port, want := range map[uint16]bool{4792: false, 4793: true, 4794: true} {
+			for _, form := range []string{plain, withOptions, first} {
+				p := packet{src: addrIn(v6, pods, 1), dst: addrIn(v6, 0, 10), protocol: unix.IPPROTO_UDP, sport: 7, dport: port}
+				if got := run(t, c.kernel.SallyCatch, p.frame(form)); got != (want || v6 && form == withOptions) {
+					t.Errorf("%+v, %s: caught is %t", p, form, got)
+				}
+			}
+		}
 	}
 }
 
@@ -146,7 +164,7 @@ func TestTheProgramsStayFirst(t *testing.T) {
 }
 
 func TestADirectoryThatIsNoBPFFileSystemIsRefused(t *testing.T) {
-	if err := New(t.TempDir(), "cnisally0", nil).Load(); err == nil || !strings.Contains(err.Error(), "mount -t bpf") {
+	if err := New(t.TempDir(), tunnel.DefaultConfig(), 0, nil).Load(); err == nil || !strings.Contains(err.Error(), "mount -t bpf") {
 		t.Errorf("the error is %v", err)
 	}
 }

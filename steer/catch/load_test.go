@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Without CAP_PERFMON the verifier is stricter, and more so on older kernels. e2e/vm/kernels.sh runs this test there.
+// Without CAP_PERFMON the verifier is stricter, and more so on older kernels. bin/vm runs this test there.
 func TestTheProgramsLoadWithTheChartsCapabilities(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")

@@ -33,7 +33,7 @@ func loaded(t *testing.T) *Catch {
 
 func loadedAt(t *testing.T, dir string) *Catch {
 	t.Helper()
-	c := New(dir, "cnisally0", slog.New(slog.DiscardHandler))
+	c := New(dir, tunnel.DefaultConfig(), 4794, slog.New(slog.DiscardHandler))
 	if err := c.Load(); err != nil {
 		t.Fatal(err)
 	}
