@@ -13,7 +13,10 @@ vm 6.12 $retries
 vm 6.12 "$smoke" NF_TABLES_ARP,NFT_FIB_IPV4,NFT_FIB_IPV6,NFT_FIB_NETDEV
 vm 6.12 TestVMLacksANeededOption NFT_CT
 vm 6.12 TestVMLacksNFTables NF_TABLES
-vm 6.1 "$smoke"
+export LAB_CILIUM=netkit
+vm 6.12 TestBesideCilium
+unset LAB_CILIUM
+vm 6.1 "$smoke|TestBesideCilium"
 vm 6.1 $retries
 bin/vm 5.10
 if [ $? = 124 ]; then
