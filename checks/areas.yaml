@@ -40,6 +40,12 @@
   minutes: 15
   packages: [./steer, ./snat, ./fastpath/..., ./flows/..., ./proxy/..., ./names/...]
   files: [e2e/conversation]
+- name: cilium
+  proves: the tests of packets and the differential suite pass behind each mode of the stand-in for Cilium
+  run: e2e/lab/cilium/modes.sh && make scenarios SCENARIOS=TestTheCheckForCilium NEIGHBOURS=1
+  minutes: 25
+  packages: [./steer/...]
+  files: [e2e/lab/cilium, examples/cilium-check.sh]
 - name: breaks
   proves: the tests go red for each promise that is broken on purpose
   run: make breaks
@@ -124,9 +130,9 @@
   packages: [./fastpath/sockops]
 - name: bpf
   proves: the BPF programs are what the pinned compiler makes of their sources
-  run: make bpf && git diff --exit-code -- fastpath
+  run: make bpf && git diff --exit-code -- fastpath steer e2e/lab/cilium
   minutes: 1
-  files: [fastpath]
+  files: [fastpath, steer/catch, e2e/lab/cilium]
 - name: kernels
   proves: the main guarantees hold on Linux 5.10, 6.1 and 6.12, without optional kernel features, and with bonds, VLANs, VRFs, IPIP, IPVS, WireGuard, SCTP and netem
   run: e2e/vm/kernels.sh

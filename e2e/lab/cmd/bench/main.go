@@ -53,6 +53,7 @@ var sections = []section{
 	{"quiet", "whether a busy machine causes a failover", (*bench).quiet},
 	{"throughput", "what the packet path carries", (*bench).throughput},
 	{"path", "what a packet and a short connection cost on it, and what unselected pods pay", (*bench).path},
+	{"cilium", "what steered and unselected pods pay behind the stand-in for Cilium", (*bench).cilium},
 	{"idle", "what the processes use without traffic", (*bench).idle},
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
 	{"crash", "a crash among 50,000 connections", (*bench).crash},
