@@ -58,7 +58,8 @@ func (c *nodeFlags) register(f *pflag.FlagSet, http, vipUsage string) {
 	f.StringVar(&c.device, "tunnel-device", d.Device, "name of the tunnel device; must begin with sally, or with cnisally to hide it from Cilium")
 	f.Uint16Var(&c.port, "tunnel-port", d.Port, "UDP port of the tunnel, the same on all nodes")
 	f.Uint32Var(&c.vni, "tunnel-vni", d.VNI, "VXLAN network identifier, the same on all nodes")
-	f.StringVar(&c.markMask, "mark-mask", fmt.Sprintf("%#x", d.Marks.Mask), "bits of the fwmark and ct mark that Sallyport uses; must be contiguous, except that 0xf00 may be added beside Cilium, as in 0xf1f")
+	f.StringVar(&c.markMask, "mark-mask", fmt.Sprintf("%#x", d.Marks.Mask),
+		"bits of the fwmark and ct mark that Sallyport uses; must be contiguous, except that 0xf00 may be added beside Cilium, as in 0xf1f")
 	f.IntVar(&c.tableBase, "table-base", d.TableBase, "number of Sallyport's first routing table; it uses one table for each fwmark value")
 	f.StringSliceVar(&c.internal, "internal-cidr", nil, "CIDRs to exclude from all routes in addition to nodes, pods and VIPs, such as the Service CIDR")
 	f.Uint16Var(&c.namesPort, "names-port", 7966,

@@ -206,7 +206,8 @@ func keepsTheSettingsOf(p platform, commitFile string) {
 		if how == "--reuse-values" && err != nil && strings.Contains(err.Error(), "--reset-then-reuse-values") {
 			continue
 		}
-		if err != nil || strings.Contains(notes, "Detected") || !contains(upgraded, "--mark-mask=0x1f00", "--rule-priority=95", "--tunnel-device=sally0", "--bpf-dir=/host/bpf", "--cni-bin-dir=/opt/cni/bin") {
+		if err != nil || strings.Contains(notes, "Detected") ||
+			!contains(upgraded, "--mark-mask=0x1f00", "--rule-priority=95", "--tunnel-device=sally0", "--bpf-dir=/host/bpf", "--cni-bin-dir=/opt/cni/bin") {
 			p.t.Errorf("an upgrade with %s changed the settings: %v\n%s", how, err, notes)
 		}
 	}

@@ -152,10 +152,11 @@ func (l *Lab) buildCilium(n *machine, j int) error {
 	if o.Cilium.overlay() {
 		errs = append(errs, n.Sysctls("ipv4/conf/cilium_vxlan/rp_filter=0"))
 	}
-	own, policy, overlayMTU := host(PodCIDR(j), 1), "ACCEPT", 1450
+	own, policy, podMTU, overlayMTU := host(PodCIDR(j), 1), "ACCEPT", 1500, 1450
 	if o.Everyday {
-		policy, overlayMTU, errs = "DROP", EverydayPodMTU, append(errs, n.setMTU(cilium.Host, EverydayPodMTU))
+		policy, podMTU, overlayMTU = "DROP", EverydayPodMTU, EverydayPodMTU
 	}
+	errs = append(errs, n.setMTU(cilium.Host, podMTU))
 	four, six := fmt.Sprintf(ciliumDevices, own, 32, PodCIDR(j)), fmt.Sprintf(ciliumDevices, Twin(own), 128, TwinRange(PodCIDR(j)))
 	for k := 1; k <= o.Nodes; k++ {
 		switch {
@@ -219,7 +220,10 @@ func (m *machine) netkit(name string, pod *machine) error {
 	attrs, peer := netlink.NewLinkAttrs(), netlink.NewLinkAttrs()
 	attrs.Name, attrs.Flags = name, net.FlagUp
 	peer.Name, peer.Namespace = "eth0", netlink.NsFd(pod.FD())
-	pair := &netlink.Netkit{LinkAttrs: attrs, Mode: netlink.NETKIT_MODE_L3, Policy: netlink.NETKIT_POLICY_FORWARD, PeerPolicy: netlink.NETKIT_POLICY_BLACKHOLE, Scrub: netlink.NETKIT_SCRUB_DEFAULT, PeerScrub: netlink.NETKIT_SCRUB_DEFAULT}
+	pair := &netlink.Netkit{
+		LinkAttrs: attrs, Mode: netlink.NETKIT_MODE_L3, Policy: netlink.NETKIT_POLICY_FORWARD, PeerPolicy: netlink.NETKIT_POLICY_BLACKHOLE,
+		Scrub: netlink.NETKIT_SCRUB_DEFAULT, PeerScrub: netlink.NETKIT_SCRUB_DEFAULT,
+	}
 	pair.SetPeerAttrs(&peer)
 	if err := m.nl.LinkAdd(pair); err != nil {
 		return fmt.Errorf("add netkit %s in %s: %w", name, m.Name, err)
