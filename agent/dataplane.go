@@ -28,8 +28,6 @@ const (
 	ciliumMarks = 0xffff0000 | tunnel.CiliumMagic
 	// ciliumLocalRule is the priority to which Cilium moves the ip rule for local addresses.
 	ciliumLocalRule = 100
-	// routedPort is the default UDP port of the device of routed VIPs.
-	routedPort = 4794
 )
 
 // dataPlane deals with the CNIs that take pods' packets past netfilter. It has the packets handed back where that is
@@ -52,7 +50,7 @@ type dataPlane struct {
 func newDataPlane(cfg Config, log *slog.Logger) *dataPlane {
 	d := &dataPlane{cfg: cfg}
 	if cfg.BPFDir != "" {
-		d.catch = catch.New(cfg.BPFDir, cfg.Tunnel, routedPort, log)
+		d.catch = catch.New(cfg.BPFDir, cfg.Tunnel, cfg.Segment.Port, log)
 	}
 	return d
 }

@@ -77,7 +77,7 @@ func (s *Segment) configure(link netlink.Link, mtu int) error {
 }
 
 // linkAddr is on every host's device. With its last IPv4 address a device would lose its neighbours, and the packets that
-// wait for them. The address has link scope, so that no BGP speaker, CNI or kubelet takes it for one of the node's.
+// wait for them. The address has link scope, so that no CNI or kubelet takes it for one of the node's.
 var linkAddr = netip.MustParsePrefix("169.254.83.1/32")
 
 // keepAddresses gives the device what it needs to resolve neighbours and to accept relayed packets.
