@@ -47,7 +47,9 @@ spec:
             {{- end }}
             {{- if include "sallyport.cloud.vips" . }}
             - --join=kube:{{ .Release.Namespace }}/sallyport.dev/gateways={{ include "sallyport.fullname" . }}
-            - --segment-port={{ include "sallyport.segment.port" . }}
+            {{- end }}
+            {{- with include "sallyport.segment.port" . }}
+            - --segment-port={{ . }}
             {{- end }}
             {{- with .Values.cluster.podCIDRs }}
             - --pod-cidr={{ join "," . }}
