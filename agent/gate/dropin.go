@@ -34,11 +34,23 @@ func dropInOf(confDir string, list []byte) string {
 	return filepath.Join(confDir, network.Name, dropInFile)
 }
 
+func dropInsIn(confDir string) []string {
+	paths, _ := filepath.Glob(filepath.Join(confDir, "*", dropInFile)) // a directory with a pattern in its name has none
+	return paths
+}
+
+// isDropInUsed reports whether the container runtime is known to start the plugin from a drop-in.
+func isDropInUsed(confDir string) bool {
+	return slices.ContainsFunc(dropInsIn(confDir), func(path string) bool {
+		_, err := os.Stat(path + usedSuffix)
+		return err == nil
+	})
+}
+
 // keepDropIn writes the drop-in at path, unless that is "", and removes any other.
 func keepDropIn(confDir, path string, l Link) error {
 	var errs []error
-	others, _ := filepath.Glob(filepath.Join(confDir, "*", dropInFile)) // a directory with a pattern in its name has none
-	for _, other := range others {
+	for _, other := range dropInsIn(confDir) {
 		if other != path {
 			errs = append(errs, remove(other), remove(other+usedSuffix))
 			_ = os.Remove(filepath.Dir(other)) // it stays if other software has files there
@@ -67,18 +79,19 @@ func (l Link) noteUse() {
 
 // removedByOthers returns the problem that the copy keeps disappearing, or nil if the drop-in is known to replace it.
 func (g *Gate) removedByOthers() error {
-	dropIns, _ := filepath.Glob(filepath.Join(g.cfg.ConfDir, "*", dropInFile))
+	dropIns := dropInsIn(g.cfg.ConfDir)
 	if len(dropIns) == 0 {
 		return fmt.Errorf("%s was removed by other software (Cilium does this unless cni.exclusive=false)", g.file())
 	}
-	if _, err := os.Stat(dropIns[0] + usedSuffix); err == nil {
+	if isDropInUsed(g.cfg.ConfDir) {
 		return nil
 	}
 	return fmt.Errorf("%s was removed by Cilium, and the container runtime has not used %s yet: start a pod on this node, and if this problem stays, set Cilium's cni.exclusive=false",
 		g.file(), dropIns[0])
 }
 
-// removeConfiguration removes the copy, also under the name that Cilium gives it, and the drop-in.
+// removeConfiguration removes the drop-in and the copy, also under the name that Cilium gives it. The drop-in goes
+// first, because containerd reloads only after a change in confDir itself.
 func removeConfiguration(confDir string) error {
-	return errors.Join(remove(filepath.Join(confDir, File)), remove(filepath.Join(confDir, File+renamedSuffix)), keepDropIn(confDir, "", Link{}))
+	return errors.Join(keepDropIn(confDir, "", Link{}), remove(filepath.Join(confDir, File)), remove(filepath.Join(confDir, File+renamedSuffix)))
 }
