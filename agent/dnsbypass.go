@@ -9,7 +9,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/steer/catch"
 )
 
 // The pause between two scans of conntrack doubles from the first to the last.
@@ -29,18 +28,12 @@ type dnsBypass struct {
 // ovsDevices are the devices by which the CNIs that are built on Open vSwitch connect to a node's network stack.
 var ovsDevices = [][2]string{{"antrea-gw0", "Antrea"}, {"ovn-k8s-mp0", "OVN-Kubernetes"}, {"ovn0", "Kube-OVN"}}
 
-// knownBypass returns a bypass that follows from the node's CNI, with its fix, or "". programs may be nil.
-func knownBypass(programs *catch.Catch) string {
+// knownBypass returns a bypass that follows from the node's CNI, with its fix, or "".
+func knownBypass() string {
 	for _, ovs := range ovsDevices {
 		if hasDevice(ovs[0]) {
 			return ovs[1] + " delivers DNS responses inside Open vSwitch, where the agent cannot inspect them; use cidr destinations"
 		}
-	}
-	if programs == nil {
-		return ""
-	}
-	if _, netkit := programs.Devices(); netkit {
-		return "the agent cannot inspect the responses of a DNS server that has a netkit device on the same node; set Cilium's bpf.datapathMode=veth, or use cidr destinations"
 	}
 	return ""
 }

@@ -184,7 +184,7 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 	routes, broken := s.routes, errors.Join(s.queueErr, s.tableErr)
 	s.mu.Unlock()
 	problems, bypassed := s.inspector.Findings.Problems(s.cfg.NodeName, routes), s.bypass.found(s.listener.Seen())
-	blind := sync.OnceValue(func() string { return knownBypass(s.plane.catch) })
+	blind := sync.OnceValue(knownBypass)
 	for _, r := range routes {
 		add := func(format string, args ...any) {
 			problems = append(problems, cluster.Problem{

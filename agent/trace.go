@@ -63,7 +63,7 @@ func (a *Agent) Trace(ctx context.Context, q trace.Question, _ netip.Addr) host.
 		out.Settings = append(out.Settings, p.String())
 	}
 	if a.plane.catch != nil {
-		out.Caught, _ = a.plane.catch.Devices()
+		out.Caught = a.plane.catch.Devices()
 	}
 	if path, ok := a.path(ctx, out.Remote); ok {
 		out.Path = &path

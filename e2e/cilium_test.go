@@ -60,6 +60,9 @@ func ciliumModes(variants []lab.CiliumMode) []lab.CiliumMode {
 // highPortDNS is a second Service of the cluster's DNS, whose target port is not 53.
 var highPortDNS = netip.MustParseAddr("10.96.0.11")
 
+// highPortOutside is such a Service with a backend outside the cluster.
+var highPortOutside = netip.MustParseAddr("10.96.0.12")
+
 // besideCilium is a lab behind the stand-in for Cilium. n1 has the gateway, and n2 the cluster's DNS.
 type besideCilium struct {
 	*world
@@ -77,9 +80,11 @@ func newBesideCilium(t *testing.T, mode lab.CiliumMode) *besideCilium {
 	t.Cleanup(c.zone.Close)
 	at := w.dnsPod(c.zone, 2)
 	high := netip.AddrPortFrom(at.Addr(), 5353)
-	w.must(c.zone.Serve(w.Lab, "coredns", high))
+	outside := netip.AddrPortFrom(lab.PublicAddr, 5353)
+	w.must(errors.Join(c.zone.Serve(w.Lab, "coredns", high), c.zone.Serve(w.Lab, lab.PartnerHost, outside)))
 	for j := 1; j <= 2; j++ {
 		w.ciliumServices(j, []service{{"udp", clusterDNS, 53, at.String()}, {"tcp", clusterDNS, 53, at.String()}, {"udp", highPortDNS, 53, high.String()}})
+		w.ciliumServices(j, []service{{"udp", highPortOutside, 53, outside.String()}, {"tcp", highPortOutside, 53, outside.String()}})
 		_, err := w.Serve(unselected(j))
 		w.must(err)
 	}
@@ -110,6 +115,7 @@ func TestBesideCilium(t *testing.T) {
 			c.inspectsDNS()
 			c.takesCallbacks(true)
 			c.keepsPolicies()
+			c.guardsTheTunnel()
 			c.outlivesRestarts()
 			c.noLeak()
 			for role, j := range map[lab.Role]int{lab.Agent: 2, lab.Gateway: 1} {
@@ -160,10 +166,9 @@ func (c *besideCilium) inspectsDNS() {
 		server  netip.Addr
 	}{
 		{2, "udp", clusterDNS}, {1, "udp", clusterDNS}, {2, "tcp", clusterDNS}, {2, "udp", highPortDNS}, {1, "udp", highPortDNS},
-		{2, "udp", lab.PublicAddr}, {2, "tcp", lab.Twin(lab.PublicAddr)},
+		{2, "udp", lab.PublicAddr}, {2, "tcp", lab.Twin(lab.PublicAddr)}, {2, "udp", highPortOutside}, {2, "tcp", highPortOutside},
 	} {
-		if c.Options.Cilium == lab.CiliumNetkit && (q.node == 2 && q.server == clusterDNS || q.server == highPortDNS) {
-			c.says(lab.Agent, 2, "EgressRoute payments", "netkit")
+		if c.Options.Cilium == lab.CiliumNetkit && (q.node == 1 && q.server == highPortDNS || q.server == highPortOutside) { // docs/cilium.md has this limit
 			continue
 		}
 		c.learned++
@@ -245,6 +250,20 @@ func (c *besideCilium) keepsPolicies() {
 	}
 	if _, from, err := receiver.ReadFromUDPAddrPort(make([]byte, 12)); err != nil || from.Addr() != c.addrOf("young") {
 		c.t.Errorf("the first datagram is from %s: %v", from, err)
+	}
+}
+
+// guardsTheTunnel has a pod send to the tunnel's port, where it would arrive with its node's address.
+func (c *besideCilium) guardsTheTunnel() {
+	for _, end := range []netip.Addr{theVIP, c.NodeIP(1)} {
+		before := c.dropped(lab.Agent, 2)[steer.Stranger].Packets
+		c.sendTunnelled(unselected(2), end, c.inner(selected(1)))
+		c.await(func() error {
+			if c.dropped(lab.Agent, 2)[steer.Stranger].Packets == before {
+				return fmt.Errorf("the pod's node has not dropped its packet to %s", end)
+			}
+			return nil
+		})
 	}
 }
 

@@ -25,9 +25,9 @@ type hooks interface {
 }
 
 // hooksOf returns tcx where the kernel has it. Cilium attaches there at the tail, and tcx runs before tc filters.
-func hooksOf(dir string) hooks {
+func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) hooks {
 	const loopback = 1 // its index in every network namespace
-	tcx := links{filepath.Join(dir, "links")}
+	tcx := links{filepath.Join(dir, "links"), twin}
 	if _, err := tcx.list(site{index: loopback}); errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported) {
 		return filters{}
 	}
@@ -71,7 +71,10 @@ func attach(h hooks, want map[site][]program) error {
 }
 
 // links attaches programs by tcx, and pins the links in dir.
-type links struct{ dir string }
+type links struct {
+	dir  string
+	twin func(*ebpf.Program) (*ebpf.Program, error)
+}
 
 func (s site) hook() ebpf.AttachType {
 	if s.egress {
@@ -94,27 +97,39 @@ func (links) list(s site) (ids []ebpf.ProgramID, _ error) {
 }
 
 func (h links) put(s site, p program, isFirst func() bool) error {
-	pin := filepath.Join(h.dir, pinOf(s, p))
-	if earlier, err := link.LoadPinnedLink(pin, nil); err == nil {
+	pin, head := filepath.Join(h.dir, pinOf(s, p)), p.Program
+	earlier, err := link.LoadPinnedLink(pin, nil)
+	moves := err == nil
+	if moves {
 		defer earlier.Close()
 		if earlier.Update(p.Program) == nil && isFirst() {
 			return nil
 		}
-		// tcx takes a program only once at a site, so the link has to go first. That gap is no new one: other
-		// software's program has been running before this one.
-		_ = earlier.Detach() // fails if the link's device is gone
-		if err := earlier.Unpin(); err != nil {
+		// tcx cannot move a link, and takes a program only once at a site. The earlier link may still be catching
+		// packets, so a twin of the program takes the first place before that link goes.
+		if head, err = h.twin(p.Program); err != nil {
 			return err
 		}
+		defer head.Close()
 	}
 	if err := os.MkdirAll(h.dir, 0o700); err != nil {
 		return err
 	}
-	l, err := link.AttachTCX(link.TCXOptions{Interface: s.index, Program: p.Program, Attach: s.hook(), Anchor: link.Head()})
+	l, err := link.AttachTCX(link.TCXOptions{Interface: s.index, Program: head, Attach: s.hook(), Anchor: link.Head()})
 	if err != nil {
 		return err
 	}
-	return errors.Join(l.Pin(pin), l.Close())
+	defer l.Close()
+	next := pin + "-next"
+	_ = os.Remove(next) // only a killed agent leaves one
+	if err := l.Pin(next); err != nil {
+		return err
+	}
+	if err := os.Rename(next, pin); err != nil || !moves {
+		return err
+	}
+	_ = earlier.Detach() // fails if the link's device is gone
+	return l.Update(p.Program)
 }
 
 func (h links) prune(want map[site][]program) error {

@@ -181,7 +181,7 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 			note_query(skb, &p);
 		return NEXT;
 	}
-	skb->mark = p.fragment ? PASSED : 0;
+	skb->mark = p.fragment || p.unclear ? PASSED : 0; /* a fragment header may follow another extension header */
 	return hand_in(skb, false, ethernet);
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -102,7 +103,7 @@ func (c *Catch) load() error {
 	if err := unix.Statfs(filepath.Dir(c.dir), &fs); err != nil || uint32(fs.Type) != unix.BPF_FS_MAGIC {
 		return fmt.Errorf("--bpf-dir %s: no BPF file system is mounted there: run mount -t bpf bpf /sys/fs/bpf on the node", filepath.Dir(c.dir))
 	}
-	spec, err := loadCatch()
+	spec, err := c.spec()
 	if err != nil {
 		return err
 	}
@@ -118,17 +119,38 @@ func (c *Catch) load() error {
 			_ = have.Close()
 		}
 	}
-	if err := spec.Variables["tunnel_ports"].Set([2]uint32{uint32(c.tunnel.Port), uint32(c.other)}); err != nil {
-		return err
-	}
 	kernel := &catchObjects{}
 	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
 		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), "6.1", "CONFIG_BPF_SYSCALL")
 	}
 	if c.kernel = kernel; c.hooks == nil {
-		c.hooks = hooksOf(c.dir)
+		c.hooks = hooksOf(c.dir, c.twin)
 	}
 	return nil
+}
+
+func (c *Catch) spec() (*ebpf.CollectionSpec, error) {
+	spec, err := loadCatch()
+	if err != nil {
+		return nil, err
+	}
+	return spec, spec.Variables["tunnel_ports"].Set([2]uint32{uint32(c.tunnel.Port), uint32(c.other)})
+}
+
+// twin loads a program a second time, with the same maps.
+func (c *Catch) twin(p *ebpf.Program) (*ebpf.Program, error) {
+	info, infoErr := p.Info()
+	spec, err := c.spec()
+	if err := errors.Join(infoErr, err); err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(spec.Programs, func(name string, _ *ebpf.ProgramSpec) bool { return name != info.Name })
+	loaded, err := ebpf.NewCollectionWithOptions(spec, ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}})
+	if err != nil {
+		return nil, err
+	}
+	defer loaded.Close()
+	return loaded.DetachProgram(info.Name), nil
 }
 
 // keep reads the devices, and brings the inlets, the maps and the attachments in line with them.
@@ -209,11 +231,11 @@ func (c *Catch) Run(ctx context.Context, failed func()) {
 	}
 }
 
-// Devices returns the names of the devices at which pods' packets are caught, and whether any pod has a netkit device.
-func (c *Catch) Devices() (names []string, netkit bool) {
+// Devices returns the names of the devices at which pods' packets are caught.
+func (c *Catch) Devices() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.host.watched, c.host.netkit
+	return c.host.watched
 }
 
 // Homes returns the index of the interface from which each pod has sent. It is empty before the programs are loaded.

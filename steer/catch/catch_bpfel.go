@@ -35,6 +35,7 @@ const (
 	catchProgSallyDirectL3  = "sally_direct_l3"
 	catchProgSallyDnsBack   = "sally_dns_back"
 	catchProgSallyDnsL3     = "sally_dns_l3"
+	catchProgSallyDnsNk     = "sally_dns_nk"
 	catchProgSallyDnsPod    = "sally_dns_pod"
 	catchProgSallyDnsTun    = "sally_dns_tun"
 	catchProgSallyDnsWire   = "sally_dns_wire"
@@ -91,6 +92,7 @@ type catchProgramSpecs struct {
 	SallyDirectL3  *ebpf.ProgramSpec `ebpf:"sally_direct_l3"`
 	SallyDnsBack   *ebpf.ProgramSpec `ebpf:"sally_dns_back"`
 	SallyDnsL3     *ebpf.ProgramSpec `ebpf:"sally_dns_l3"`
+	SallyDnsNk     *ebpf.ProgramSpec `ebpf:"sally_dns_nk"`
 	SallyDnsPod    *ebpf.ProgramSpec `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.ProgramSpec `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.ProgramSpec `ebpf:"sally_dns_wire"`
@@ -194,6 +196,7 @@ type catchPrograms struct {
 	SallyDirectL3  *ebpf.Program `ebpf:"sally_direct_l3"`
 	SallyDnsBack   *ebpf.Program `ebpf:"sally_dns_back"`
 	SallyDnsL3     *ebpf.Program `ebpf:"sally_dns_l3"`
+	SallyDnsNk     *ebpf.Program `ebpf:"sally_dns_nk"`
 	SallyDnsPod    *ebpf.Program `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.Program `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.Program `ebpf:"sally_dns_wire"`
@@ -209,6 +212,7 @@ func (p *catchPrograms) Close() error {
 		p.SallyDirectL3,
 		p.SallyDnsBack,
 		p.SallyDnsL3,
+		p.SallyDnsNk,
 		p.SallyDnsPod,
 		p.SallyDnsTun,
 		p.SallyDnsWire,

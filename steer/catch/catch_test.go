@@ -1,18 +1,24 @@
 package catch
 
 import (
+	"encoding/binary"
+	"errors"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	"github.com/cilium/ebpf/link"
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -91,6 +97,44 @@ func TestTunnelPacketsOfAnyPodAreCaught(t *testing.T) {
 	}
 }
 
+// A fragment header may follow another extension header. Without the fwmark, such fragments would be caught again and again.
+func TestAPacketWithAnExtensionHeaderIsCaughtOnce(t *testing.T) {
+	c, caught := loaded(t), steer.NewCaught()
+	caught.Pods[addrIn(true, pods, 1)] = steer.Sender{}
+	write(t, c, caught, nil)
+	frame := packet{src: addrIn(true, pods, 1), dst: addrIn(true, partners, 1), protocol: unix.IPPROTO_FRAGMENT}.frame(withOptions)
+	var after, again [64]uint32 // struct __sk_buff
+	first, err := c.kernel.SallyCatch.Run(&ebpf.RunOptions{Data: frame, Context: after, ContextOut: &after})
+	must(t, err)
+	again[markWord] = after[markWord]
+	if second, err := c.kernel.SallyCatch.Run(&ebpf.RunOptions{Data: frame, Context: again}); err != nil || first != redirect || second == redirect {
+		t.Errorf("the verdicts are %d and %d: %v", first, second, err)
+	}
+}
+
+const (
+	redirect              = 7    // TC_ACT_REDIRECT
+	markWord, ingressWord = 2, 9 // of struct __sk_buff
+)
+
+// Tailscale gives the packets that it forwards the fwmark 0x40000, which is also that of a DNS response from interface 3.
+func TestAnotherProgramsMarkIsNotTakenForADetour(t *testing.T) {
+	c := loaded(t)
+	caught, owners := onePod("1")
+	write(t, c, caught, owners)
+	const mark = 0x40000
+	must(t, c.kernel.SallyOrigins.Put(uint32(mark), append(binary.NativeEndian.AppendUint32(nil, 3), make([]byte, c.kernel.SallyOrigins.ValueSize()-4)...)))
+	frame, _ := datagrams(theCaller)
+	for from, goesBack := range map[uint32]bool{0: false, 5: false, 101: true} { // 101 is the inlet of responses
+		skb := [10]uint32{markWord: mark, ingressWord: from}
+		for _, p := range []*ebpf.Program{c.kernel.SallyCatch, c.kernel.SallyDnsBack} {
+			if verdict, err := p.Run(&ebpf.RunOptions{Data: frame, Context: skb}); err != nil || (verdict == redirect) != goesBack {
+				t.Errorf("%s, from interface %d: the verdict is %d: %v", p, from, verdict, err)
+			}
+		}
+	}
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -160,6 +204,46 @@ func TestTheProgramsStayFirst(t *testing.T) {
 				t.Errorf("the inlet after the removal: %v", err)
 			}
 		})
+	}
+}
+
+// Tools that only observe, such as Beyla, attach at the head and pass all packets on. Those must still be caught.
+func TestAProgramMovesToTheHeadWithoutAGap(t *testing.T) {
+	c := loaded(t)
+	must(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}))
+	eth0, err := netlink.LinkByName("eth0")
+	must(t, err)
+	egress := site{index: eth0.Attrs().Index, egress: true}
+	must(t, c.Apply(onePod("1")))
+	observer, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, -1), asm.Return()}})
+	must(t, err)
+	defer observer.Close()
+	here, err := netns.Get()
+	must(t, err)
+	defer here.Close()
+	id := idOf(t, observer)
+	var done atomic.Bool
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer done.Store(true)
+	watcher.Go(func() {
+		runtime.LockOSThread() // for good: the thread ends with the goroutine
+		err := netns.Set(here)
+		for there := []ebpf.ProgramID{}; err == nil && !done.Load(); {
+			if there, err = c.hooks.list(egress); errors.Is(err, unix.ENOSPC) {
+				err = nil // the list has changed between two system calls
+			} else if err == nil && !slices.ContainsFunc(there, func(p ebpf.ProgramID) bool { return p != id }) {
+				err = errors.New("no program of Sallyport is attached")
+			}
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	for range 5 {
+		l, err := link.AttachTCX(link.TCXOptions{Interface: egress.index, Program: observer, Attach: egress.hook(), Anchor: link.Head()})
+		must(t, err)
+		must(t, errors.Join(c.keep(), l.Detach(), l.Close()))
 	}
 }
 

@@ -33,7 +33,6 @@ type devices struct {
 	addrs     []netip.Addr // the node's own
 	watched   []string     // the devices by which pods' packets may leave the node, sorted
 	hasTunnel bool
-	netkit    bool
 }
 
 // readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that
@@ -75,8 +74,7 @@ func readDevices(tunnel string, p *catchPrograms, names bool) (devices, error) {
 		case name == "cilium_vxlan", name == "cilium_geneve":
 			dns(in, p.SallyDnsTun)
 		case kind == "netkit" && !hasAddr:
-			d.netkit = true
-			dns(out, p.SallyDnsBack)
+			dns(out, p.SallyDnsNk)
 		case kind == "veth" && !hasAddr:
 			dns(in, p.SallyDnsPod)
 			dns(out, p.SallyDnsBack)

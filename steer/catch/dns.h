@@ -77,10 +77,20 @@ static __noinline bool restore(struct __sk_buff *skb)
 	return !is_noted(&key, &was) || translate(skb, &p, was.port, was.address);
 }
 
+/* Other software, such as Tailscale, uses the same fwmarks. IPv6 forgets the input interface when it fragments. */
+static __noinline bool is_from_inlet(struct __sk_buff *skb)
+{
+	struct packet p = {};
+	struct inlets *in = lookup(&sally_inlets, 0);
+	if (skb->ingress_ifindex)
+		return in && skb->ingress_ifindex == in->responses;
+	return read_network(skb, &p) && p.fragment;
+}
+
 /* Redirects an inspected response to where it came in. */
 static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 {
-	if (!is_detour(skb->mark))
+	if (!is_detour(skb->mark) || !is_from_inlet(skb))
 		return NEXT;
 	struct origin *found = lookup(&sally_origins, skb->mark);
 	if (!found)
@@ -92,13 +102,13 @@ static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 	}
 	if ((!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, o.macs, 2 * ETH_ALEN, 0) || !restore(skb))
 		return DROP;
-	return bpf_redirect(o.interface, BPF_F_INGRESS);
+	return bpf_redirect(o.interface, o.direction);
 }
 
 /* A response cannot go back to an overlay, whose metadata is lost, nor to a device without Ethernet. It has passed its
- * sender's policy on another node, and is routed to the pod, where Cilium applies the pod's policy. The node's own
- * responses pass netfilter anyway, and need the detour only if they are not from port 53. */
-enum entrance { FROM_POD, FROM_WIRE, FROM_OVERLAY, FROM_L3, FROM_NODE };
+ * sender's policy on another node, and is routed to the pod, where Cilium applies the pod's policy. Responses that
+ * the node sends or routes pass netfilter anyway, and need the detour only if they are not from port 53. */
+enum entrance { FROM_POD, FROM_WIRE, FROM_OVERLAY, FROM_L3, FROM_NODE, TO_NETKIT };
 
 /* Records who queries. A new TCP connection to another port ends the record of its socket. */
 static __noinline void note_asker(const struct packet *p, enum entrance from)
@@ -139,6 +149,21 @@ static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, e
 	return p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_asking(&p->dst, p->dport, p->protocol);
 }
 
+/* Reports whether a packet that the node routes to a pod cannot have been recognised as a response before. It is the
+ * node's own, or iptables has masqueraded its query, which note_query therefore has not seen. */
+static __noinline bool has_passed_unseen(struct __sk_buff *skb, const struct packet *p)
+{
+	struct inlets *in = lookup(&sally_inlets, 0);
+	if (p->sport == DNS || p->unclear || !in || skb->ingress_ifindex == in->responses)
+		return false;
+	struct source *s = bpf_map_lookup_elem(&sally_pods, &p->src);
+	if (s)
+		return s->no_pod;
+	struct flow query = query_of(skb, p, true);
+	struct note n;
+	return skb->ingress_ifindex && !is_noted(&query, &n);
+}
+
 static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 {
 	struct packet p = {};
@@ -152,18 +177,19 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 		return NEXT;
 	read_transport(skb, &p);
 	if (from == FROM_NODE) {
-		struct source *s = bpf_map_lookup_elem(&sally_pods, &p.src);
-		if (p.sport == DNS || p.fragment || !s || !s->no_pod)
+		if (!has_passed_unseen(skb, &p))
 			return NEXT;
-	} else {
+		if (p.fragment) /* the later fragments do not take the detour */
+			return is_asking(&p.dst, p.dport, p.protocol) ? DROP : NEXT;
+	} else if (from != TO_NETKIT) {
 		note_asker(&p, from);
 	}
 	if (!find_pod(skb, &p, from, &pod))
 		return NEXT;
 	struct origin o = {};
 	__u64 word = pair(mark, 0);
-	if (from == FROM_POD || from == FROM_WIRE) {
-		o.interface = skb->ifindex;
+	if (from == FROM_POD || from == FROM_WIRE || from == TO_NETKIT) {
+		o.interface = skb->ifindex, o.direction = from == TO_NETKIT ? 0 : BPF_F_INGRESS;
 		bpf_skb_load_bytes(skb, 0, o.macs, 2 * ETH_ALEN);
 	}
 	if (bpf_map_update_elem(&sally_origins, &word, &o, BPF_ANY) || (from == FROM_L3 && !add_ethernet(skb)))
@@ -244,7 +270,24 @@ int sally_dns_l3(struct __sk_buff *skb)
 SEC("tc")
 int sally_dns_back(struct __sk_buff *skb)
 {
-	if (!skb->ingress_ifindex && !is_detour(skb->mark))
+	if (!is_detour(skb->mark))
 		return may_be_dns(skb) ? inspect(skb, FROM_NODE) : NEXT;
 	return send_back(skb, true);
+}
+
+/* Egress of the node's end of a pod's netkit device. A packet from another netkit device passes no ingress. Cilium has
+ * applied both pods' policies and undone its NAT by now, so a response comes back here after its detour. */
+SEC("tc")
+int sally_dns_nk(struct __sk_buff *skb)
+{
+	if (skb->mark == mark_of(skb->ifindex)) {
+		skb->mark = 0;
+		return NEXT;
+	}
+	if (skb->ingress_ifindex || is_detour(skb->mark))
+		return send_back(skb, true);
+	/* The node's own packets have passed netfilter, and Cilium still needs their fwmarks. */
+	__u32 magic = skb->mark & 0xf00;
+	bool from_node = magic == 0xa00 || magic == 0xb00 || magic == 0xc00;
+	return !from_node && may_be_dns(skb) ? inspect(skb, TO_NETKIT) : NEXT;
 }

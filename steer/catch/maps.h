@@ -50,6 +50,7 @@ struct inlets {
 /* Where a DNS response came in. */
 struct origin {
 	__u64 interface; /* 0: the response does not go back */
+	__u64 direction; /* the flags of bpf_redirect */
 	__u64 macs[2];   /* 12 bytes */
 };
 

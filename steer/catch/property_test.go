@@ -176,7 +176,6 @@ type failer interface{ Fatal(args ...any) }
 
 // run reports whether the program redirects the frame.
 func run(t failer, p *ebpf.Program, frame []byte) bool {
-	const redirect = 7 // TC_ACT_REDIRECT
 	verdict, err := p.Run(&ebpf.RunOptions{Data: frame})
 	if err != nil {
 		t.Fatal(err)

@@ -9,8 +9,6 @@ skip="$skip|TestDNSThatBypassesNetfilterIsReported|TestAHostWithoutIPv6ServesIPv
 status=0
 for mode in ${*:-default legacy tunnel native}; do
 	echo "== $mode"
-	limit=
-	[ "$mode" != default ] || limit='|TestTransparentDNS' # its DNS Service leads to port 5300 of a node: see the limits in docs/cilium.md
-	LAB_CILIUM=$mode SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -short -parallel=7 "-run=^($tests)$" "-skip=^($skip$limit)$" ./e2e || status=1
+	LAB_CILIUM=$mode SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -short -parallel=7 "-run=^($tests)$" "-skip=^($skip)$" ./e2e || status=1
 done
 exit $status
