@@ -3,10 +3,14 @@
 package uplink
 
 import (
+	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/internal/listed"
 )
 
 // Anywhere returns an address that only a default route leads to (RFC 7600, RFC 9637).
@@ -25,8 +29,16 @@ type Hop struct {
 
 // Hops returns all next hops of the route to an address, or none if there is no route. A non-zero index restricts the
 // lookup to the routes through that interface.
-func Hops(links *netlink.Handle, to netip.Addr, index int) (hops []Hop) {
+func Hops(links *netlink.Handle, to netip.Addr, index int) []Hop {
 	routes, _ := links.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{FIBMatch: true, OifIndex: index})
+	if len(routes) > 0 && len(hopsOf(routes)) == 0 {
+		// With nexthop_compat_mode=0, a route names only its nexthop object. An ordinary lookup gives one of its hops.
+		routes, _ = links.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{OifIndex: index})
+	}
+	return hopsOf(routes)
+}
+
+func hopsOf(routes []netlink.Route) (hops []Hop) {
 	for _, r := range routes {
 		for _, next := range append([]*netlink.NexthopInfo{{LinkIndex: r.LinkIndex, Gw: r.Gw, Via: r.Via}}, r.MultiPath...) {
 			if via, is := next.Via.(*netlink.Via); is {
@@ -38,6 +50,22 @@ func Hops(links *netlink.Handle, to netip.Addr, index int) (hops []Hop) {
 		}
 	}
 	return hops
+}
+
+// WithDefault returns the indexes of all interfaces that have a default route of any metric, except those in a VRF. It
+// costs one lookup for each interface of the host.
+func WithDefault(links *netlink.Handle, v6 bool) (indexes []int, err error) {
+	all, err := listed.Whole(links.LinkList)
+	if err != nil {
+		return nil, fmt.Errorf("list interfaces: %w", err)
+	}
+	for _, link := range all {
+		a := link.Attrs()
+		if a.MasterIndex == 0 && link.Type() != "vrf" && slices.ContainsFunc(Hops(links, Anywhere(v6), a.Index), func(h Hop) bool { return h.Index == a.Index }) {
+			indexes = append(indexes, a.Index)
+		}
+	}
+	return indexes, nil
 }
 
 // IsOurs reports whether an interface is Sallyport's tunnel or segment.

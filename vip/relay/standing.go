@@ -23,6 +23,7 @@ type Standing struct {
 	mu      sync.Mutex
 	nft     *wire.Conn
 	applied Layout
+	rules   int // how many rules that was
 	// The elements of the sets that change between two layouts.
 	leaving map[netip.Addr]time.Time // when each expires
 	settled map[netip.Addr]bool
@@ -45,14 +46,15 @@ func (s *Standing) Stop() error { return s.nft.Close() }
 // Remove removes the rules that an earlier process left. It is no error if there are none.
 func (s *Standing) Remove() error { return s.nft.DeleteTable(standingTable) }
 
-// Apply replaces the rules in one transaction, if the layout has changed or other software has removed them.
+// Apply replaces the rules in one transaction, if the layout has changed or rules are missing. Other software may remove
+// them, and older kernels remove a chain together with its interface.
 func (s *Standing) Apply(l Layout) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	counters, err := s.nft.Counters(standingTable)
-	if err == nil && len(counters) > 0 && reflect.DeepEqual(l, s.applied) {
+	if reflect.DeepEqual(l, s.applied) && !s.nft.LacksRules(s.rules, standingTable) {
 		return nil
 	}
+	counters, _ := s.nft.Counters(standingTable) // without them, counting restarts
 	var tx wire.Transaction
 	l.fill(&tx, counters)
 	for addr, expires := range s.leaving {
@@ -66,7 +68,7 @@ func (s *Standing) Apply(l Layout) error {
 	if err := s.nft.Commit(&tx); err != nil {
 		return fmt.Errorf("install the relay (nft table %s; needs %s): %w", standingTable, l.needs(), err)
 	}
-	s.applied = l
+	s.applied, s.rules = l, tx.Rules()
 	// A kernel without IPv6 has no such queue.
 	_ = setQueue(s.host, layer2.IPv6, l.Segment, handoverQueueBytes)
 	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)

@@ -22,9 +22,9 @@ type guard struct {
 	mtu       int
 }
 
-// keepGuard rewrites the tables if they have changed or are missing.
+// keepGuard rewrites the tables if they have changed, or if other software has removed rules.
 func (s *Segment) keepGuard(g guard) error {
-	if reflect.DeepEqual(g, s.guarded) && s.hasTables() {
+	if reflect.DeepEqual(g, s.guarded) && !s.nft.LacksRules(s.rules, s.tables()...) {
 		return nil
 	}
 	refused, _ := s.Refused()
@@ -40,7 +40,7 @@ func (s *Segment) keepGuard(g guard) error {
 	if err := s.nft.Commit(&tx); err != nil {
 		return fmt.Errorf("restrict UDP port %d to the segment's members (nft table %s): %w", s.cfg.Port, s.cfg.Program, err)
 	}
-	s.guarded = g
+	s.guarded, s.rules = g, tx.Rules()
 	return nil
 }
 
@@ -56,14 +56,6 @@ func (s *Segment) tables() []wire.Table {
 		}
 	}
 	return tables
-}
-
-func (s *Segment) hasTables() bool {
-	return !slices.ContainsFunc(s.tables(), func(t wire.Table) bool {
-		have, err := s.nft.Tables(t.Family)
-		_, is := have[t.Name]
-		return err == nil && !is
-	})
 }
 
 // Refused counts the packets that the guard has dropped. Unlike the other methods, it may be called at any time.

@@ -62,6 +62,7 @@ type Segment struct {
 	underlays underlays
 
 	guarded guard // as last written
+	rules   int   // how many rules that was
 	mtu     int   // as last wanted
 	// The entries are listed when the members or the device have changed, and otherwise every verifyEvery.
 	members  Members
@@ -71,6 +72,9 @@ type Segment struct {
 
 // verifyEvery is how often the state that is costly to read is compared with the kernel's.
 const verifyEvery = 5 * time.Second
+
+// leastMTU is the smallest MTU of IPv6. Below it, the kernel turns IPv6 off on the device.
+const leastMTU = 1280
 
 // Open returns a Segment. It changes nothing in the kernel.
 func Open(cfg Config) (*Segment, error) {
@@ -111,7 +115,7 @@ func (s *Segment) Apply(m Members) (Device, error) {
 	if err := s.keepGuard(guard{Members: m, underlays: underlays, mtu: mtu}); err != nil {
 		return Device{}, err
 	}
-	link, err := s.keepDevice(mtu)
+	link, err := s.keepDevice(max(mtu, leastMTU))
 	if err != nil {
 		return Device{}, err
 	}

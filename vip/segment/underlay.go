@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -18,8 +19,9 @@ import (
 // underlays finds the interfaces that lead to the network. An interface stays one for as long as it exists: packets
 // keep arriving by it while its own routes are withdrawn.
 type underlays struct {
-	links *netlink.Handle
-	known map[int]bool // by index
+	links   *netlink.Handle
+	known   map[int]bool // by index
+	scanned time.Time    // when all interfaces were last checked for a default route
 }
 
 // find returns the names of the underlays, and the smallest of their MTUs. They are the interface of this host's end, the
@@ -38,9 +40,20 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 			u.known[link.Attrs().Index] = true
 		}
 	}
+	scan := time.Since(u.scanned) >= verifyEvery
 	for _, to := range slices.Compact(slices.SortedFunc(slices.Values(destinations), netip.Addr.Compare)) {
 		for _, hop := range uplink.Hops(u.links, to, 0) {
 			u.known[hop.Index] = true
+		}
+		if scan && to == uplink.Anywhere(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup
+			indexes, err := uplink.WithDefault(u.links, to.Is6())
+			if err != nil {
+				return nil, 0, err
+			}
+			for _, index := range indexes {
+				u.known[index] = true
+			}
+			u.scanned = time.Now()
 		}
 	}
 	mtu = math.MaxInt

@@ -12,7 +12,10 @@ import (
 
 // Transaction is a list of changes that take effect together. Adding a table, chain, set, counter or element that
 // exists already is no error. The zero Transaction is empty.
-type Transaction struct{ operations []operation }
+type Transaction struct {
+	operations []operation
+	rules      int
+}
 
 // operation is one change. Its messages have the operation's place in the transaction as their sequence number.
 type operation struct {
@@ -24,6 +27,9 @@ type operation struct {
 
 // Empty reports whether the transaction changes nothing.
 func (tx *Transaction) Empty() bool { return len(tx.operations) == 0 }
+
+// Rules returns how many rules the transaction adds.
+func (tx *Transaction) Rules() int { return tx.rules }
 
 func (tx *Transaction) add(t Table, what string, encode func(*encoder)) {
 	tx.operations = append(tx.operations, operation{what: what, table: t, encode: encode})
@@ -90,6 +96,7 @@ func (tx *Transaction) DeleteChain(t Table, name string) {
 // AddRule appends a rule to a chain. The comment may be empty.
 func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Statement) {
 	rule := All(statements...)
+	tx.rules++
 	tx.operations = append(tx.operations, operation{what: "add a rule to chain " + chain, options: rule.options(), table: t, encode: func(e *encoder) {
 		expressions := e.expressions(rule) // first, because it declares the rule's anonymous sets
 		e.message(unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, func() {
