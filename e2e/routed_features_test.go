@@ -82,6 +82,21 @@ func TestRoutedVIPsWorkWithTwoUplinks(t *testing.T) {
 	w.keptConnections()
 }
 
+// The holder's uplink fails, and the gateways still reach each other by another interface.
+func TestARoutedVIPLeavesAHolderWithoutADefaultRoute(t *testing.T) {
+	t.Parallel()
+	w := startRelayWorld(t, lab.Options{TwoUplinks: true}, families[:1])
+	w.moveTo(2)
+	w.startLoads(4)
+	_, err := w.Exec("n2", "sh", "-ec", "ip route add 10.0.0.0/12 via 10.0.2.1 src 10.2.0.2; ip route replace default via 10.1.2.1 src 10.2.0.2")
+	w.must(err)
+	w.flows()
+	w.must(w.CutUplink(2, "eth1"))
+	w.awaitHolders(1, 3)
+	w.flows()
+	w.keptConnections()
+}
+
 func TestAPoolHasRoutedAndARPVIPs(t *testing.T) {
 	t.Parallel()
 	pool := []netip.Addr{theVIP, theVIP.Next(), netip.MustParseAddr("172.30.0.10")}

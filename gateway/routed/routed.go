@@ -6,6 +6,7 @@ package routed
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -173,9 +174,9 @@ func (a *Announcer) tend() {
 		a.members.heard(heard, now)
 		err = errors.Join(err, helloErr, a.resolveHolders(device), a.countDetours(now))
 	}
-	unfit := map[netip.Addr]string{}
+	unfit, defaults := map[netip.Addr]string{}, map[bool][]string{false: defaultUplinks(false), true: defaultUplinks(true)}
 	for _, v := range a.env.VIPs {
-		unfit[v.Addr] = a.uplinkFault(v, device)
+		unfit[v.Addr] = a.uplinkFault(v, defaults[v.Addr.Is6()])
 	}
 	failure := ""
 	if err != nil {
@@ -230,14 +231,27 @@ func (a *Announcer) resolveHolders(d segment.Device) (err error) {
 	return err
 }
 
-// uplinkFault returns why packets of the VIP cannot leave this host, or "".
-func (a *Announcer) uplinkFault(v vip.VIP, d segment.Device) string {
+// defaultUplinks returns the interfaces of the default route that the kernel uses now.
+func defaultUplinks(v6 bool) (names []string) {
+	for _, hop := range uplink.Hops(&netlink.Handle{}, uplink.Anywhere(v6), 0) {
+		if link, err := netlink.LinkByIndex(hop.Index); err == nil {
+			names = append(names, link.Attrs().Name)
+		}
+	}
+	return names
+}
+
+// uplinkFault returns why packets of the VIP cannot leave this host, or "". Uplinks are those of its family's default
+// route. Another underlay does not count, because it may lead only to the other gateways.
+func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
 	if v.Cloud && a.cfg.Copies && a.exits[v.Addr] == nil {
 		return "this host has no default route for the VIP's uplink: add one, or name the router with gateway= in --vip"
 	}
-	uplinks := d.Underlays
 	if v.Uplink != "" {
 		uplinks = []string{v.Uplink}
+	}
+	if len(uplinks) == 0 {
+		return fmt.Sprintf("this host has no default route for the VIP: add one, or name the uplink as in --vip %s@eth0,routed", v.Addr)
 	}
 	var faults []string
 	for _, name := range uplinks {
