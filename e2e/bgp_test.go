@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -32,6 +33,7 @@ type fabric struct {
 	programs     string
 	covered      bool
 	startSpeaker func(j int) error
+	probes       map[int]func() error // the readiness probes of the chart's sidecars, by node
 }
 
 func TestBGPLeadsToTheHolderThroughEveryFault(t *testing.T) {
@@ -80,6 +82,9 @@ func (f *fabric) goesThroughFaults() {
 	f.begin()
 	f.gather(1)
 	f.announcesNothingElse()
+	for _, probe := range f.probes {
+		f.await(probe)
+	}
 	senders, err := f.WatchSource()
 	f.must(err)
 	var streams []*lab.Stream
@@ -131,6 +136,18 @@ func (f *fabric) goesThroughFaults() {
 		f.t.Errorf("BFD has not ended the dead node's sessions: %s, %v", neighbours, err)
 	}
 	f.noLeak()
+	if probe := f.probes[1]; probe != nil {
+		f.t.Log("the router ends one family's session, and the sidecar is no longer ready")
+		_, err := f.Exec(lab.RackName(1), "nft", "table ip6 wall { chain in { type filter hook input priority 0; meta l4proto { tcp, udp } drop; }; }")
+		f.must(err)
+		f.awaitRoutes(f.fallback(announced[1]), 2)
+		f.await(func() error {
+			if err := probe(); err == nil || !strings.Contains(err.Error(), "no BGP session is established for ipv6") {
+				return errors.Join(errors.New("the probe does not name the lost session"), err)
+			}
+			return nil
+		})
+	}
 	for _, v := range announced {
 		if got := senders.Senders(v); len(got) > 5 { // the first holder, and four changes
 			f.t.Errorf("nodes sent as %s in this order, so two did at the same time: %v", v, got)
@@ -244,6 +261,7 @@ func (f *fabric) chartsSpeaker(options ...string) func(j int) error {
 	}
 	pod := set.Spec.Template.Spec
 	sidecar := pod.InitContainers[0]
+	f.probes = map[int]func() error{}
 	return func(j int) error {
 		root := f.t.TempDir()
 		for _, mount := range sidecar.VolumeMounts {
@@ -259,12 +277,18 @@ func (f *fabric) chartsSpeaker(options ...string) func(j int) error {
 				f.must(os.WriteFile(filepath.Join(root, mount.MountPath, name), []byte(text), 0o400))
 			}
 		}
-		var args []string
-		for _, arg := range sidecar.Args[1:] {
-			args = append(args, strings.Replace(arg, "=/", "="+root+"/", 1))
+		inRoot := func(line []string) (args []string) {
+			for _, arg := range line {
+				args = append(args, strings.Replace(arg, "=/", "="+root+"/", 1))
+			}
+			return args
+		}
+		f.probes[j] = func() error {
+			_, err := f.Exec(lab.NodeName(j), binary, inRoot(sidecar.ReadinessProbe.Exec.Command[1:])...)
+			return err
 		}
 		env := []string{"env", "PATH=" + f.programs + ":" + os.Getenv("PATH"), fmt.Sprintf("%s=%s,%s", sidecar.Env[0].Name, f.NodeIP(j), lab.Twin(f.NodeIP(j)))}
-		_, err := f.StartDaemon(lab.NodeName(j), sidecar.Name, append(env, f.Confined(sidecar.Args[0], args...)...)...)
+		_, err := f.StartDaemon(lab.NodeName(j), sidecar.Name, append(env, f.Confined(sidecar.Args[0], inRoot(sidecar.Args[1:])...)...)...)
 		return err
 	}
 }

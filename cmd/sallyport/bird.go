@@ -3,15 +3,21 @@
 package main
 
 import (
+	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +29,7 @@ const longestBGPPassword = 80
 
 func birdCommand() *cobra.Command {
 	var config, nodeIP, passwordFile, runDir string
+	var check bool
 	cmd := &cobra.Command{
 		Use:   "bird",
 		Short: "Start the BGP speaker BIRD in a gateway's pod",
@@ -30,7 +37,11 @@ func birdCommand() *cobra.Command {
 and the BGP password to a configuration that all gateways share, and then executes "bird".
 The configuration can use the password as the constant BGP_PASSWORD.`,
 		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			socket := filepath.Join(runDir, "bird.ctl")
+			if check {
+				return checkSessions(cmd.Context(), socket)
+			}
 			text, err := birdConfig(config, nodeIP, passwordFile)
 			if err != nil {
 				return err
@@ -43,14 +54,45 @@ The configuration can use the password as the constant BGP_PASSWORD.`,
 			if err := os.WriteFile(whole, []byte(text), 0o600); err != nil {
 				return fmt.Errorf("--run-dir: %w", err)
 			}
-			return fmt.Errorf("execute %s: %w", program, syscall.Exec(program, []string{"bird", "-f", "-c", whole, "-s", filepath.Join(runDir, "bird.ctl")}, os.Environ()))
+			return fmt.Errorf("execute %s: %w", program, syscall.Exec(program, []string{"bird", "-f", "-c", whole, "-s", socket}, os.Environ()))
 		},
 	}
 	cmd.Flags().StringVar(&config, "config", "", "BIRD configuration without a router ID")
 	cmd.Flags().StringVar(&nodeIP, "node-ip", "", "this node's IP address; the router ID is an IPv4 address itself, or a hash of an IPv6 address")
 	cmd.Flags().StringVar(&passwordFile, "password-file", "", "file with the TCP MD5 password of the BGP sessions")
 	cmd.Flags().StringVar(&runDir, "run-dir", "/run/bird", "directory for the complete configuration and BIRD's control socket")
+	cmd.Flags().BoolVar(&check, "check-sessions", false, "start nothing, and fail unless the running BIRD has an established BGP session in each address family")
 	return cmd
+}
+
+// checkSessions is the sidecar's readiness probe. The chart names each BGP protocol FAMILY_peerN.
+func checkSessions(ctx context.Context, socket string) error {
+	c, err := new(net.Dialer).DialContext(ctx, "unix", socket)
+	if err != nil {
+		return fmt.Errorf("ask BIRD: %w", err)
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+	if _, err := c.Write([]byte("show protocols\n")); err != nil {
+		return fmt.Errorf("ask BIRD: %w", err)
+	}
+	established := map[string]bool{} // by family
+	lines := bufio.NewScanner(c)
+	for lines.Scan() && !strings.HasPrefix(lines.Text(), "0000") { // the code that ends a reply
+		if fields := strings.Fields(strings.TrimPrefix(lines.Text(), "1002-")); len(fields) > 1 && fields[1] == "BGP" {
+			family, _, _ := strings.Cut(fields[0], "_")
+			established[family] = established[family] || slices.Contains(fields, "Established")
+		}
+	}
+	if !strings.HasPrefix(lines.Text(), "0000") {
+		return errors.Join(errors.New("ask BIRD: its reply is incomplete"), lines.Err())
+	}
+	for _, family := range slices.Sorted(maps.Keys(established)) {
+		if !established[family] {
+			return fmt.Errorf("no BGP session is established for %s: see `birdc show protocols`, and compare gateway.bgp with this node's router", family)
+		}
+	}
+	return nil
 }
 
 // birdConfig returns the shared configuration, preceded by the settings of this node.

@@ -154,7 +154,7 @@ filter announce_{{ $family }} {
 # A peer that is in none of this node's subnets stays idle.
 {{- range $i, $peer := $bgp.peers }}
 {{- if eq (contains ":" .address) $v6 }}
-protocol bgp peer{{ add1 $i }} from rack { neighbor {{ .address }} as {{ int64 .asn }}; {{ $family }} { import none; export filter announce_{{ $family }}; next hop self; }; }
+protocol bgp {{ $family }}_peer{{ add1 $i }} from rack { neighbor {{ .address }} as {{ int64 .asn }}; {{ $family }} { import none; export filter announce_{{ $family }}; next hop self; }; }
 {{- end }}
 {{- end }}
 {{- end }}
@@ -180,6 +180,12 @@ protocol bgp peer{{ add1 $i }} from rack { neighbor {{ .address }} as {{ int64 .
           fieldPath: status.hostIPs
   ports:
     - {name: bgp, containerPort: 179, protocol: TCP}
+  # A rolling update waits for the sessions, so a wrong peer or password reaches only one gateway.
+  readinessProbe:
+    exec:
+      command: [sallyport, bird, --run-dir=/run/bird, --check-sessions]
+    periodSeconds: 5
+    timeoutSeconds: 5
   resources:
     {{- toYaml .Values.gateway.bgp.resources | nindent 4 }}
   # NET_ADMIN and NET_RAW: BIRD sets the priority and the interface of its sockets.
