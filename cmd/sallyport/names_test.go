@@ -20,8 +20,8 @@ import (
 var others = map[string][]string{
 	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --dry-run --field-selector --for --force --force-confold --from-file --from-literal --help --ignore-daemonsets --image
 		--archive --manifest --match-set --no-hooks --now --permanent --profile --proxy --reload --reset-then-reuse-values --reuse-values --service-node-port-range
-		--tag --take-ownership --type --all --zone`),
-	"value": {"cloud.example"}, // a hostname
+		--tag --take-ownership --type --all --zone --on-partner --restart`),
+	"value": {"cloud.example", "cluster.local"}, // domain names
 	"field": strings.Fields(`spec.egressIPs spec.egressNodeSelector spec.podCIDRs status.hostIPs status.items[].node`),
 }
 
