@@ -42,7 +42,7 @@ func TestACloudsSettings(t *testing.T) {
 			[]string{"--mover=/mover/run -v", "image:example.com/mover:1", "command:[cp -R /mover/. /copy]", "mountPath:/mover "}, []string{join}, nil,
 		},
 		"routed": {[]string{"--set-json", `gateway.vips=["203.0.113.1,routed"]`, "--set", "gateway.segmentPort=5000"}, nil, []string{"--segment-port=5000"}, []string{"--mover"}},
-		"none": {nil, []string{"--timing=default"}, nil, []string{",cloud", "--mover", "resolv.conf", "envFrom"}},
+		"none":   {nil, []string{"--timing=default"}, nil, []string{",cloud", "--mover", "resolv.conf", "envFrom"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
