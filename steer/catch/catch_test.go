@@ -229,7 +229,8 @@ func TestAProgramMovesToTheHeadWithoutAGap(t *testing.T) {
 	watcher.Go(func() {
 		runtime.LockOSThread() // for good: the thread ends with the goroutine
 		err := netns.Set(here)
-		for there := []ebpf.ProgramID{}; err == nil && !done.Load(); {
+		for err == nil && !done.Load() {
+			var there []ebpf.ProgramID
 			if there, err = c.hooks.list(egress); errors.Is(err, unix.ENOSPC) {
 				err = nil // the list has changed between two system calls
 			} else if err == nil && !slices.ContainsFunc(there, func(p ebpf.ProgramID) bool { return p != id }) {
