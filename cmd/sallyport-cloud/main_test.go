@@ -94,7 +94,7 @@ func TestAResponseThatIsNotFromEC2IsAnError(t *testing.T) {
 	}
 }
 
-// The namespace has no other DNS server than the test's, and the first one in the file is down.
+// The namespace has no other DNS server than the test's, and all others in the file are down.
 func TestTheAPIIsFoundByTheNodesDNS(t *testing.T) {
 	url := serve(t, cloudapi.NewHetzner(floating))
 	conn, err := net.ListenPacket("udp", "127.0.0.153:53")
@@ -111,7 +111,7 @@ func TestTheAPIIsFoundByTheNodesDNS(t *testing.T) {
 		w.WriteMsg(response)
 	}))
 	file := filepath.Join(t.TempDir(), "resolv.conf")
-	os.WriteFile(file, []byte("# the node's\nnameserver 127.0.0.152\nnameserver 127.0.0.153\n"), 0o644)
+	os.WriteFile(file, []byte("# the node's\n"+strings.Repeat("nameserver 127.0.0.152\nnameserver 2001:db8::53\n", 2)+"nameserver 127.0.0.153\n"), 0o644)
 	h := hetznerHost(t, strings.Replace(url, "127.0.0.1", "api.cloud.test", 1), "n1")
 	h.expect("hetzner check", 1, "lookup api.cloud.test")
 	h.expect("hetzner --resolv-conf "+file+" check", 3, "")
