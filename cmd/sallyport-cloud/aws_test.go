@@ -109,6 +109,9 @@ func TestTheAWSGuide(t *testing.T) {
 	for _, fault := range []struct{ script, says string }{
 		{`aws ec2 delete-route --route-table-id $TABLE --destination-cidr-block 0.0.0.0/0`, "does not send 0.0.0.0/0 to an internet gateway"},
 		{`aws ec2 create-route --route-table-id $TABLE --destination-cidr-block 0.0.0.0/0 --gateway-id $IGW
+		  aws ec2 create-route --route-table-id $TABLE --destination-cidr-block 172.16.0.0/12 --network-interface-id $eni
+		  aws ec2 create-route --route-table-id $TABLE --destination-cidr-block 198.18.0.0/15 --network-interface-id $eni`, "sends 198.18.0.0/15 to eni-"},
+		{`aws ec2 delete-route --route-table-id $TABLE --destination-cidr-block 198.18.0.0/15
 		  aws ec2 create-route --route-table-id $TABLE --destination-cidr-block 203.0.113.0/24 \
 		    --nat-gateway-id $(aws ec2 create-nat-gateway --subnet-id $NODES --query NatGateway.NatGatewayId --output text)`, "sends 203.0.113.0/24 to nat-"},
 		{`aws ec2 create-tags --resources $eni --tags Key=node.k8s.amazonaws.com/instance_id,Value=i-1 Key=node.k8s.amazonaws.com/no_manage,Value=false`, "the VPC CNI manages"},

@@ -72,6 +72,7 @@ func TestHetznerSaysWhatToChange(t *testing.T) {
 		"failed action":     {func(h *cloudapi.Hetzner) { h.FailAction = true }, "", "move", 1, "action_failed", 4},
 		"blocked":           {func(h *cloudapi.Hetzner) { h.Addresses[60].Blocked = true }, "", "check", 1, "is blocked", 3},
 		"other zone":        {func(h *cloudapi.Hetzner) { h.Servers[0].Location.NetworkZone = "us-east" }, "", "check", 1, "in the address's zone", 3},
+		"private server":    {func(h *cloudapi.Hetzner) { h.Servers[0].PublicNet.IPv4.IP = "" }, "", "check", 1, "no Primary IP of the type ipv4", 3},
 		"only SSH":          {firewall("22", "0.0.0.0/0"), "", "check", 1, strands, 5},
 		"only nodes":        {firewall("any", "10.0.0.0/8"), "", "check", 1, strands, 5},
 		"only IPv6":         {firewall("any", "::/0"), "", "check", 1, strands, 5},

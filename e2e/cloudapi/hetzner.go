@@ -46,7 +46,9 @@ type Hetzner struct {
 func NewHetzner(vips ...netip.Addr) *Hetzner {
 	h, zone := &Hetzner{Remaining: 3600, running: map[int]int64{}}, schema.Location{NetworkZone: "eu-central"}
 	for id := int64(1); id <= 3; id++ {
-		h.Servers = append(h.Servers, schema.Server{ID: id, Name: fmt.Sprint("n", id), Location: zone})
+		s := schema.Server{ID: id, Name: fmt.Sprint("n", id), Location: zone}
+		s.PublicNet.IPv4.IP, s.PublicNet.IPv6.IP = fmt.Sprint("198.19.0.", id), fmt.Sprintf("2001:db8:%d::/64", id)
+		h.Servers = append(h.Servers, s)
 	}
 	var all []netip.Addr
 	for i := range byte(60) {

@@ -41,15 +41,31 @@ func run(verb, vip, source, node string) (int, error) {
 	if len(named.Droplets) != 1 {
 		return failed, fmt.Errorf("%d Droplets are named %s: give the Droplet and the node the same, unique name", len(named.Droplets), node)
 	}
-	var found struct {
-		ReservedIP struct{ Droplet droplet } `json:"reserved_ip"`
+	self, found, here := named.Droplets[0], false, false
+	for page, more := 1, true; more; page++ {
+		var list struct {
+			ReservedIPs []struct {
+				IP      string
+				Droplet droplet
+			} `json:"reserved_ips"`
+			Links struct{ Pages struct{ Next string } }
+		}
+		if err := call(http.MethodGet, fmt.Sprint("/v2/reserved_ips?per_page=200&page=", page), nil, &list); err != nil {
+			return failed, err
+		}
+		for _, r := range list.ReservedIPs {
+			if r.IP == vip {
+				found, here = true, r.Droplet == self
+			} else if r.Droplet == self { // a Droplet has one anchor IP
+				return unsafe, fmt.Errorf("the Droplet %s has the Reserved IP %s, which partners would see: unassign that address", node, r.IP)
+			}
+		}
+		more = list.Links.Pages.Next != ""
 	}
-	if err := call(http.MethodGet, "/v2/reserved_ips/"+vip, nil, &found); err != nil {
-		return failed, err
-	}
-	self := named.Droplets[0]
 	switch {
-	case found.ReservedIP.Droplet == self:
+	case !found:
+		return failed, fmt.Errorf("the team has no Reserved IP %s: correct the VIP, or use a token of the address's team", vip)
+	case here:
 		return ok, nil
 	case verb == "check":
 		return elsewhere, nil
@@ -73,7 +89,7 @@ func call(method, path string, body []byte, result any) error {
 		return err
 	}
 	defer resp.Body.Close()
-	response := json.NewDecoder(io.LimitReader(resp.Body, 1<<20))
+	response := json.NewDecoder(io.LimitReader(resp.Body, 8<<20))
 	if resp.StatusCode/100 != 2 {
 		var refusal struct{ Message string }
 		_ = response.Decode(&refusal) // the status alone is enough

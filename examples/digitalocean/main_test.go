@@ -21,9 +21,15 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 	at, pending := "null", ""
 	api := http.NewServeMux()
 	api.HandleFunc("GET /v2/droplets", func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprintf(w, `{"droplets":[%s]}`, map[string]string{"n1": `{"id":1}`, "n2": `{"id":2}`, "twin": `{"id":3},{"id":4}`}[r.FormValue("name")])
+		fmt.Fprintf(w, `{"droplets":[%s]}`, map[string]string{"n1": `{"id":1}`, "n2": `{"id":2}`, "used": `{"id":5}`, "twin": `{"id":3},{"id":4}`}[r.FormValue("name")])
 	})
-	api.HandleFunc("GET /v2/reserved_ips/"+vip, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"reserved_ip":{"droplet":%s}}`, at) })
+	api.HandleFunc("GET /v2/reserved_ips", func(w http.ResponseWriter, r *http.Request) {
+		if r.FormValue("page") == "1" {
+			fmt.Fprintf(w, `{"reserved_ips":[{"ip":%q,"droplet":%s}],"links":{"pages":{"next":"/v2/reserved_ips?page=2"}}}`, vip, at)
+		} else {
+			fmt.Fprint(w, `{"reserved_ips":[{"ip":"198.51.100.99","droplet":{"id":5}}],"links":{}}`)
+		}
+	})
 	api.HandleFunc("POST /v2/reserved_ips/"+vip+"/actions", func(w http.ResponseWriter, r *http.Request) {
 		var action map[string]any
 		if json.NewDecoder(r.Body).Decode(&action); pending != "" || action["type"] != "assign" {
@@ -60,6 +66,8 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 	expect("check", anchor, "n1", "wrong", 1, "401")
 	expect("move", anchor, "twin", "made-up", 1, "2 Droplets")
 	expect("move", vip, "n2", "made-up", 78, "anchor=")
+	expect("check", anchor, "used", "made-up", 78, "has the Reserved IP 198.51.100.99")
+	expect("move", anchor, "used", "made-up", 78, "has the Reserved IP 198.51.100.99")
 	expect("detach", anchor, "n1", "made-up", 1, "check or move")
 	if pending != "" {
 		t.Errorf("an assignment to %s was started", pending)

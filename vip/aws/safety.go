@@ -71,6 +71,9 @@ type routeTable struct {
 		PrefixList string `xml:"destinationPrefixListId"`
 		Gateway    string `xml:"gatewayId"`
 		NAT        string `xml:"natGatewayId"`
+		Interface  string `xml:"networkInterfaceId"` // of a NAT instance or an appliance
+		Instance   string `xml:"instanceId"`
+		Transit    string `xml:"transitGatewayId"`
 	} `xml:"routeSet>item"`
 }
 
@@ -102,6 +105,10 @@ func (m *Mover) checkRoutes(ctx context.Context) error {
 		if r.NAT != "" && r.CIDR6 == "" {
 			return vip.Unsafef("%s of the anchor's subnet %s sends %s to %s, whose address partners would see: put the anchor into a subnet without a route to a NAT gateway",
 				table.ID, m.eni.Subnet, cmp.Or(r.CIDR, r.PrefixList), r.NAT)
+		}
+		if hop := cmp.Or(r.Interface, r.Instance, r.Transit); hop != "" && vip.HasPublic(m.vip.Addr, []string{r.CIDR}) {
+			return vip.Unsafef("%s of the anchor's subnet %s sends %s to %s, so partners would not see the Elastic IP: send all public CIDRs to the internet gateway",
+				table.ID, m.eni.Subnet, r.CIDR, hop)
 		}
 		public = public || r.CIDR == "0.0.0.0/0" && strings.HasPrefix(r.Gateway, "igw-")
 	}
