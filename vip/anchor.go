@@ -12,24 +12,25 @@ import (
 // with the node's public address while the VIP is elsewhere.
 func ResolveAnchors(vips []VIP, nodeIP netip.Addr, seen []Interface) []VIP {
 	vips = slices.Clone(vips)
-	users := map[netip.Addr][]netip.Addr{}
 	for i, v := range vips {
 		if v.AnchorRanges == nil {
 			continue
 		}
-		if anchored, err := resolveAnchor(v, nodeIP, seen); err != nil {
+		if j := slices.IndexFunc(vips, v.sharesAnchors); j >= 0 {
+			vips[i].NoAnchor = fmt.Sprintf("its anchor= overlaps that of %s, so packets could leave with the wrong VIP: give each VIP its own CIDRs in anchor=", vips[j].Addr)
+		} else if anchored, err := resolveAnchor(v, nodeIP, seen); err != nil {
 			vips[i].NoAnchor = err.Error()
 		} else {
-			vips[i], users[anchored.Anchor] = anchored, append(users[anchored.Anchor], v.Addr)
-		}
-	}
-	for i, v := range vips {
-		if all := users[v.Anchor]; len(all) > 1 {
-			vips[i].Anchor = netip.Addr{}
-			vips[i].NoAnchor = fmt.Sprintf("the VIPs %v have the same anchor %s, which a cloud maps to one address only: give each VIP its own CIDR in anchor=", all, v.Anchor)
+			vips[i] = anchored
 		}
 	}
 	return vips
+}
+
+// sharesAnchors reports whether an address could be an anchor of both VIPs, on any host. A gateway finds the VIP of the
+// holder's copies by these CIDRs alone.
+func (v VIP) sharesAnchors(other VIP) bool {
+	return v.Addr != other.Addr && slices.ContainsFunc(v.AnchorRanges, func(p netip.Prefix) bool { return slices.ContainsFunc(other.AnchorRanges, p.Overlaps) })
 }
 
 func resolveAnchor(v VIP, nodeIP netip.Addr, seen []Interface) (VIP, error) {

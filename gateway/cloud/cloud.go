@@ -3,11 +3,13 @@
 package cloud
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/election"
@@ -35,6 +37,8 @@ type state struct {
 	settled  bool   // in the kernel
 	received uint64 // packets that other gateways had relayed at the last look
 	failure  string // that was logged last
+
+	anchorLost atomic.Bool // needs no mu, which is held during transactions
 }
 
 // New returns an Announcer for VIPs that the routed Announcer also has.
@@ -75,6 +79,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 	return host.RunTasks(ctx, []host.Task{
 		{Name: "movers", Run: a.movers.Run},
 		{Name: "delivery", Priority: priority.Ordinary, Run: host.Infallible(a.keepFollowing)},
+		{Name: "anchors", Priority: priority.Ordinary, Run: host.Infallible(a.watchAnchors)},
 	})
 }
 
@@ -144,10 +149,7 @@ func (a *Announcer) settle(v vip.VIP, settled bool) error {
 
 // Unfit implements owner.Announcer.
 func (a *Announcer) Unfit(v vip.VIP) string {
-	if why := a.movers[v.Addr].Barred(); why != "" {
-		return why
-	}
-	return a.routed.Unfit(v)
+	return cmp.Or(a.anchorFault(v), a.movers[v.Addr].Barred(), a.routed.Unfit(v))
 }
 
 // Claim implements owner.Announcer. The VIP is unsettled at first.
@@ -189,5 +191,5 @@ func (a *Announcer) Drain(ctx context.Context) {
 // Describe implements owner.Announcer.
 func (a *Announcer) Describe(s *host.Status) {
 	a.movers.Describe(s.VIPs)
-	s.Problems = append(s.Problems, a.movers.Problems()...)
+	s.Problems = slices.Concat(s.Problems, a.anchorProblems(), a.movers.Problems())
 }

@@ -71,12 +71,28 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain str
 	relayed := wire.SrcMAC.Masked("\xff\x00\x00\x00\x00\x00").Is(string([]byte{relayedMAC, 5: 0}))
 	unlessHere(segment, wire.All(relayed, wire.Goto(partners)))
 	unlessHere(segment, wire.Goto(v.name(sent)))
-	r.add(segment, relayed, wire.Count(v.name(received)))
+	r.add(segment, relayed, v.cameByTheCloud(), wire.Count(v.name(received)))
 	if anchored {
 		r.add(network, ip, wire.RewriteDst(v.Anchor))
 		r.add(segment, ip, relayed, wire.RewriteQuotedSrc(v.Addr, v.Anchor))
 		r.add(segment, ip, relayed, wire.RewriteDst(v.Anchor))
 	}
+}
+
+// inside has the sources that do not come from the internet (RFC 1918, RFC 6598, RFC 3927).
+var inside = []string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16"}
+
+// cameByTheCloud matches the relayed packets that show where the cloud delivers the VIP. Hosts in the cloud's own
+// network, such as a monitoring system, reach every gateway's anchor directly.
+func (v Routed) cameByTheCloud() wire.Statement {
+	if !v.Anchor.IsValid() || v.Addr.IsPrivate() {
+		return nil
+	}
+	match := wire.Carries(v.ip())
+	for _, cidr := range inside {
+		match = wire.All(match, v.ip().Src().NotWithin(netip.MustParsePrefix(cidr)))
+	}
+	return match
 }
 
 // relayOutbound adds the rules for the packets from cloud VIPs. They have passed the holder's fence.
@@ -91,7 +107,7 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
 		r.add(out, isTagged, untag, wire.Return) // another gateway's copy
 		for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
-			var vips, copied []string
+			var vips, copied, strayed []string
 			for _, v := range l.VIPs {
 				if v.Cloud && v.ip() == ip {
 					vips = append(vips, wire.Addr(v.Addr))
@@ -99,6 +115,12 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 				if v.Exit != nil && v.Exit.Interface == iface && v.ip() == ip {
 					copied = append(copied, wire.Addr(v.Source()))
 				}
+				if v.Anchor.IsValid() && v.Uplink != iface && v.ip() == ip {
+					strayed = append(strayed, wire.Addr(v.Anchor))
+				}
+			}
+			if len(strayed) > 0 { // the mover has checked only the anchor's interface, and this one may lead to a NAT gateway
+				r.add(out, wire.Carries(ip), ip.Src().OneOf(strayed...), wire.Untagged, wire.Drop)
 			}
 			if len(vips) > 0 { // the cloud would drop what the VIP sends to a node
 				r.add(out, wire.Carries(ip), ip.Src().OneOf(vips...), wire.DstMAC.SetTo(nodesOf(ip).At(ip.Dst())), wire.SrcMAC.SetTo(own), wire.Send(l.Segment))

@@ -20,6 +20,9 @@ var (
 	SrcMAC = link(6)
 )
 
+// Untagged matches the frames without a VLAN tag. A VLAN's frames also pass the hooks of its parent interface.
+var Untagged = payload(expr.PayloadBaseLLHeader, 12, bytesType(2)).IsNot(Big16(unix.ETH_P_8021Q))
+
 // MAC returns the raw form of an Ethernet address.
 func MAC(a net.HardwareAddr) string { return string(a) }
 

@@ -51,6 +51,11 @@ func (f Field) Within(p netip.Prefix) Statement {
 	return f.Masked(string(net.CIDRMask(p.Bits(), p.Addr().BitLen()))).Is(Addr(p.Masked().Addr()))
 }
 
+// NotWithin matches the addresses outside a prefix.
+func (f Field) NotWithin(p netip.Prefix) Statement {
+	return f.Masked(string(net.CIDRMask(p.Bits(), p.Addr().BitLen()))).IsNot(Addr(p.Masked().Addr()))
+}
+
 // OneOf matches if the field has one of the values.
 func (f Field) OneOf(values ...string) Statement {
 	if len(values) == 1 {
