@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,7 +58,7 @@ func TestCloudGatewaysThatLoseTheirAnchorGiveTheVIPUp(t *testing.T) {
 	w.keptConnections()
 }
 
-// A restart of systemd-networkd removes the rule that leads to the anchor's interface. Without the cloud's source check,
+// Other software can remove the routes that lead to the anchor's interface. Without the cloud's source check,
 // which many CNIs need off, the node's own interface would lead to a NAT gateway.
 func TestCloudAnchorsLeaveByTheirOwnInterfaceOnly(t *testing.T) {
 	w := settledAnchors(t)
@@ -128,8 +129,11 @@ func TestCloudPartnersReachNeitherTheNodeNorTheTunnel(t *testing.T) {
 		w.must(errors.Join(w.gateway(1).Kill(), w.gateway(3).Kill()))
 		w.await(func() error { // the kernel reports an unreachable host when ARP has failed
 			w.sendDatagram(lab.PartnerHost, udpTo(theVIP), []byte("late"))
-			_, err := w.Exec("n2", "sh", "-c", "ip neighbour show dev sally-vip nud failed | grep "+theVIP.String())
-			return err
+			events, _ := w.Exec("n2", "sh", "-c", "timeout 4 ip monitor neigh dev sally-vip; ip neighbour show dev sally-vip; ip neighbour flush dev sally-vip")
+			if !strings.Contains(events, "FAILED") {
+				return fmt.Errorf("n2 has not given up on the holder: %s", events)
+			}
+			return nil
 		})
 		listing, err := w.Exec(lab.Router, "nft", "list table ip errors")
 		if w.must(err); w.numberAfter(listing, "counter packets ") > 0 {

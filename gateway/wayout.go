@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -19,6 +20,7 @@ import (
 type wayOut struct {
 	table *wayout.Table
 
+	applying  sync.Mutex             // guards the kernel's table, and the fields up to mu
 	routes    []cluster.PlannedRoute // as of the last successful apply
 	callbacks []cluster.PlannedCallback
 	done      time.Time
@@ -35,6 +37,8 @@ const wayOutRefreshAfter = 10 * time.Second
 
 // applyWaysOut brings the ways out of a plan into the kernel.
 func (r *Replica) applyWaysOut(plan cluster.Plan) error {
+	r.out.applying.Lock()
+	defer r.out.applying.Unlock()
 	same := slices.EqualFunc(plan.Routes, r.out.routes, func(a, b cluster.PlannedRoute) bool {
 		return slices.Equal(a.VIPs, b.VIPs) && slices.EqualFunc(a.Destinations, b.Destinations, func(a, b cluster.Destination) bool {
 			return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except)
@@ -64,6 +68,23 @@ func (r *Replica) applyWaysOut(plan cluster.Plan) error {
 		r.out.routes, r.out.callbacks, r.out.done, r.out.ruled = plan.Routes, plan.Callbacks, time.Now(), r.out.table.RuleCount()
 	}
 	return err
+}
+
+// watchWaysOut has the ways out applied again when their interface has lost them.
+func (r *Replica) watchWaysOut(ctx context.Context) {
+	for tick := time.Tick(time.Second); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		r.out.applying.Lock()
+		if lost := r.out.table.Lost(r.out.ways); lost != "" { // only applyWaysOut writes ways
+			r.out.done = time.Time{}
+			r.loop.Mend("the VIPs' routes through interface " + lost)
+		}
+		r.out.applying.Unlock()
+	}
 }
 
 // applyFamilyWaysOut is applyWaysOut for one address family.

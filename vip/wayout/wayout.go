@@ -95,6 +95,26 @@ func (t *Table) Apply(v6 bool, ways []Way) error {
 	return errors.Join(errs...)
 }
 
+// Lost returns an interface whose ways have vanished, or "". The kernel removes them without an event when the interface
+// goes down or loses its last address. Lost tries to add one way of each interface again, because a host that speaks BGP
+// may have too many routes to list.
+func (t *Table) Lost(ways []Way) string {
+	type key struct {
+		name string
+		v6   bool
+	}
+	tried := map[key]bool{}
+	for _, w := range ways {
+		if k := (key{w.Interface, w.Dst.Addr().Is6()}); w.Interface != "" && !tried[k] {
+			tried[k] = true
+			if r, err := t.route(w); err == nil && t.kernel.RouteAdd(r) == nil {
+				return w.Interface
+			}
+		}
+	}
+	return ""
+}
+
 // RuleCount returns how many address families have the ip rule.
 func (t *Table) RuleCount() (families int) {
 	rules, _ := listed.Whole(func() ([]netlink.Rule, error) {

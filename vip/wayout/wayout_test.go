@@ -89,3 +89,26 @@ func TestWhatLeavesTheTunnelIsLedOut(t *testing.T) {
 		})
 	}
 }
+
+func TestWaysThatWentWithTheirInterfaceAreNoticed(t *testing.T) {
+	netns.Test(t)
+	for _, line := range []string{"link add eth1 type veth peer name peer", "link set peer up", "link set eth1 up"} {
+		ip(t, line)
+	}
+	table, err := New(tunnel.DefaultConfig())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer table.Close()
+	for dst, via := range map[string]string{"203.0.113.0/24": "198.51.100.254", "2001:db8:5::/48": "2001:db8:3::fe"} {
+		ways := []Way{{netip.MustParsePrefix(dst), "eth1", netip.MustParseAddr(via)}}
+		if err := table.Apply(ways[0].Via.Is6(), ways); err != nil {
+			t.Fatal(err)
+		}
+		for _, step := range [][2]string{{"up", ""}, {"down", ""}, {"up", "eth1"}} {
+			if ip(t, "link set eth1 "+step[0]); table.Lost(ways) != step[1] {
+				t.Errorf("%s: after eth1 is set %s, the lost interface is not %q", dst, step[0], step[1])
+			}
+		}
+	}
+}
