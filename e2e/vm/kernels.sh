@@ -18,6 +18,7 @@ vm 6.12 TestBesideCilium
 unset LAB_CILIUM
 vm 6.1 "$smoke|TestBesideCilium"
 vm 6.1 $retries
+vm 6.1 TestVMRelays
 bin/vm 5.10
 if [ $? = 124 ]; then
 	echo "== Linux 5.10 was not tested: Debian no longer serves it"
