@@ -26,8 +26,8 @@ programs() {
 	mkdir -p $work/completions
 	go build -buildvcs=false -o $work/ ./cmd/sallyport
 	for shell in bash zsh fish; do $work/sallyport completion $shell > $work/completions/sallyport.$shell; done
-	# A snapshot uploads nothing, and takes its version from us.
-	goreleaser release --snapshot --config packaging/goreleaser.yaml
+	# A snapshot uploads nothing, and takes its version from us. An archive lists the programs in the order in which their builds end.
+	goreleaser release --parallelism 1 --snapshot --config packaging/goreleaser.yaml
 	mv $work/goreleaser/*.{tar.gz,zip,deb,rpm,spdx.json} dist/
 	mv $work/goreleaser/krew/sallyport.yaml dist/krew.yaml
 }
