@@ -49,6 +49,11 @@ func (l Layout) addNodes(tx *wire.Transaction) {
 	for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
 		tx.AddSet(standingTable, nodesOf(ip))
 		tx.AddElements(standingTable, nodesOf(ip), elements[ip]...)
+		addrs := setOf("node-addresses", ip) // Linux 6.1 cannot test whether a map has a key
+		tx.AddSet(standingTable, addrs)
+		for _, e := range elements[ip] {
+			tx.AddElements(standingTable, addrs, wire.Element{Key: e.Key})
+		}
 	}
 }
 
@@ -62,7 +67,7 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain str
 		r.add(network, ip, wire.RewriteDst(v.Addr))
 	} else {
 		// Nodes send by the segment. Anybody on the internet could write a node's address as source.
-		r.add(network, ip, toPort(unix.IPPROTO_UDP, l.TunnelPort), nodesOf(v.ip()).Has(v.ip().Src()), wire.Drop)
+		r.add(network, ip, toPort(unix.IPPROTO_UDP, l.TunnelPort), setOf("node-addresses", v.ip()).Has(v.ip().Src()), wire.Drop)
 	}
 	r.add(partners, tag, wire.Goto(v.name(sent)))
 	l.keepHealthChecks(r, network)
