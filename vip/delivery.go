@@ -260,7 +260,7 @@ func (d *Delivery) GiveUp(now time.Duration) bool {
 	}
 	// Only answers count, not time: a holder that waits for its budget would otherwise use up that of the others.
 	unconfirmed := (!l.confirmed || d.answer == Elsewhere) && l.astray.older(l.checked, d.times.Patience)
-	contradicted := d.answer == Yes && l.astray.set && l.doubted.older(l.lastRelay.at, d.times.Patience)
+	contradicted := d.answer == Yes && l.astray.set && l.doubted.older(min(l.lastRelay.at, l.checked), d.times.Patience)
 	if !unconfirmed && !contradicted {
 		return false
 	}

@@ -74,7 +74,7 @@ func TestWhenAHolderHandsOver(t *testing.T) {
 		"its credentials are refused":         {Failed, Failed, Failed, false, "handover@32"},
 		"the cloud ignores its moves":         {Elsewhere, Elsewhere, Yes, false, "handover@32"},
 		"it cannot move the address back":     {Yes, Elsewhere, Failed, false, "handover@67"},
-		"packets contradict the API":          {Yes, Yes, Yes, true, "handover@50"},
+		"packets contradict the API":          {Yes, Yes, Yes, true, "handover@52"},
 		"the API is down after it confirmed":  {Yes, Failed, Failed, false, ""},
 		"the API is down, and packets detour": {Yes, Failed, Failed, true, ""},
 	} {
@@ -142,4 +142,16 @@ func TestAFormerHolderIsDrainedAWhileAfterTheAddressHasLeft(t *testing.T) {
 	if at, ok := d.Drained(); !ok || at != 68*time.Second {
 		t.Errorf("drained at %v, %v", at, ok)
 	}
+}
+
+// The API says "here" before the packets follow, so the first of two moves leaves a doubt behind.
+func TestAnOldDoubtCausesNoHandoverBeforeANewCheck(t *testing.T) {
+	d := holder(Yes, Yes)
+	d.until(2)
+	d.relaying = true
+	d.until(10)
+	d.relaying = false
+	d.until(35)
+	d.check, d.relaying = Elsewhere, true
+	d.expect(t, 36, "check@35 move@35", CloudMoving)
 }
