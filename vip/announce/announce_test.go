@@ -208,7 +208,10 @@ func testNothingIsLeftOnTheHost(t *testing.T, addr netip.Addr) {
 	a := stations(t, addr, "a")["a"]
 	a.Sh(t, `nft 'table arp mine { chain c { type filter hook output priority 0; }; }; table ip mine { set s { type ipv4_addr; elements = { 192.0.2.10 }; }; }; table ip6 mine { chain c { }; }'`)
 	a.Sh(t, "ip addr add 198.51.100.7/32 dev lo")
-	state := func() string { return a.Sh(t, "nft list ruleset; ip addr; ip route show table all; ip link") }
+	// ip warns about the namespaces that other tests are creating at that moment.
+	state := func() string {
+		return a.Sh(t, "{ nft list ruleset; ip addr; ip route show table all; ip link; } 2>/dev/null")
+	}
 	segment.Eventually(t, "the kernel has settled its IPv6 address", func() bool { return !strings.Contains(state(), "tentative") })
 	before := state()
 	a.install(t)
