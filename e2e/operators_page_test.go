@@ -78,7 +78,7 @@ func TestThePageShowsAFailoverLive(t *testing.T) {
 	}
 
 	w.must(w.Manifests.Remove("EgressRoute", "", "strange"))
-	w.must(p.Await(`document.querySelectorAll(".problem").length === 1`))
+	w.must(p.Await(`[...document.querySelectorAll(".problem")].filter(p => !p.textContent.includes("Unreachable")).length === 1`)) // the killed gateway may be reported by now
 	w.restartGateway(holder)
 	w.must(p.Await(`document.querySelector("[data-vip='192.0.2.10']").textContent.includes("3 of 3 gateways reach each other")`))
 	if heir == 1 {

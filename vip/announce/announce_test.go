@@ -66,7 +66,7 @@ func TestClaimAndReleaseCanBeRepeated(t *testing.T) {
 	a.Sh(t, "sysctl -qw net.ipv6.conf.all.disable_ipv6=1 && ip link add link eth0 name eth1 type macvlan && ip link set eth1 up && ip addr add 10.0.0.1/24 dev eth1")
 	two := vip.VIP{Addr: addr, Interface: "eth0", Via: netip.MustParseAddr("10.0.0.10"), ViaInterface: "eth1"}
 	segment.Must(t, a.fence.Install(t.Context(), two.Addrs(), time.Minute))
-	before := a.Sh(t, "ip addr; ip route show table all")
+	before := a.Sh(t, "ip addr 2>/dev/null; ip route show table all")
 	segment.Must(t, a.say.Release(two))
 	for range 2 {
 		segment.Must(t, a.fence.Renew(two.Addrs(), time.Minute))
@@ -82,7 +82,7 @@ func TestClaimAndReleaseCanBeRepeated(t *testing.T) {
 	for range 2 {
 		segment.Must(t, a.say.Release(two))
 	}
-	if after := a.Sh(t, "ip addr; ip route show table all"); after != before {
+	if after := a.Sh(t, "ip addr 2>/dev/null; ip route show table all"); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)
 	}
 	a.Sh(t, "ip link del eth1")
