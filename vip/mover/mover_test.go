@@ -111,6 +111,12 @@ func TestAHolderSettlesAndAStoppingOneWaitsForTheAddressToLeave(t *testing.T) {
 	})
 }
 
+func (b *bench) handedOver() int {
+	b.lock.Lock()
+	defer b.lock.Unlock()
+	return b.handovers
+}
+
 func TestAHolderWhoseMovesAreRefusedReportsItAndHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, "", anchored, vip.Elsewhere, vip.Failed)
@@ -118,11 +124,11 @@ func TestAHolderWhoseMovesAreRefusedReportsItAndHandsOver(t *testing.T) {
 		pass(20 * time.Second)
 		want := "[VIP 198.51.100.10: node n1 cannot have the cloud move it: move: denied " +
 			"VIP 198.51.100.10: node n1 holds it, and has waited 20s for the cloud to deliver it there: move: denied]"
-		if got := fmt.Sprint(b.set.Problems()); got != want || b.handovers != 0 {
-			t.Errorf("%d handovers, %s", b.handovers, got)
+		if got := fmt.Sprint(b.set.Problems()); got != want || b.handedOver() != 0 {
+			t.Errorf("%d handovers, %s", b.handedOver(), got)
 		}
-		if pass(12 * time.Second); b.handovers != 1 || len(b.set.Problems()) != 1 {
-			t.Errorf("%d handovers, %v", b.handovers, b.set.Problems())
+		if pass(12 * time.Second); b.handedOver() != 1 || len(b.set.Problems()) != 1 {
+			t.Errorf("%d handovers, %v", b.handedOver(), b.set.Problems())
 		}
 		if pass(11 * time.Minute); len(b.set.Problems()) != 0 {
 			t.Errorf("still %v", b.set.Problems())
