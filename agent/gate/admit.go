@@ -20,7 +20,6 @@ type Newcomer struct{ Namespace, Name, UID string }
 
 // Admit returns nil once the pod may start, or an error that says why the runtime must try again.
 func (l Link) Admit(pod Newcomer) error {
-	l.noteUse()
 	mark := Mark(l.Mark)
 	if mark.Check() == nil {
 		return nil
@@ -90,5 +89,5 @@ func maybeSteered(view cluster.Snapshot, pod Newcomer) bool {
 func (l Link) Cure() string {
 	return fmt.Sprintf("If this persists, check the node's Sallyport agent: `kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=%[1]s`. "+
 		"If Sallyport was removed, clean the node: `kubectl -n kube-system debug node/%[1]s --profile=sysadmin --image=busybox -- rm %[2]s`",
-		l.Node, path.Join("/host", cmp.Or(l.File, l.DropIn, path.Join(UsualConfDir, File))))
+		l.Node, path.Join("/host", cmp.Or(l.File, path.Join(UsualConfDir, File))))
 }
