@@ -166,7 +166,11 @@ func TestTheProgramsStayFirst(t *testing.T) {
 			egress := site{index: eth0.Attrs().Index, egress: true}
 			has := func(when string, want ...ebpf.ProgramID) {
 				t.Helper()
-				if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, want) {
+				got, err := c.hooks.list(egress)
+				if way != "tcx" && len(want) > 1 { // the placeholder is last
+					got = got[:len(got)-1]
+				}
+				if err != nil || !slices.Equal(got, want) {
 					t.Fatalf("%s the programs are %v, want %v: %v", when, got, want, err)
 				}
 			}
@@ -179,7 +183,7 @@ func TestTheProgramsStayFirst(t *testing.T) {
 				must(t, err)
 				defer l.Close()
 			} else {
-				attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
+				attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 2, Priority: 1, Protocol: unix.ETH_P_ALL}
 				must(t, netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: other.FD(), Name: "other", DirectAction: true}))
 			}
 			has("at first", idOf(t, other), idOf(t, c.kernel.SallyCatch))
@@ -204,6 +208,30 @@ func TestTheProgramsStayFirst(t *testing.T) {
 				t.Errorf("the inlet after the removal: %v", err)
 			}
 		})
+	}
+}
+
+// Without tcx, Cilium may first come to a device while the agent is down.
+func TestCiliumsFirstFilterComesAfterThePrograms(t *testing.T) {
+	c := loaded(t)
+	c.hooks = filters{}
+	must(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}))
+	eth0, err := netlink.LinkByName("eth0")
+	must(t, err)
+	egress := site{index: eth0.Attrs().Index, egress: true}
+	must(t, c.Apply(onePod("1")))
+	must(t, c.keep())
+	cilium, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
+	must(t, err)
+	defer cilium.Close()
+	attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
+	must(t, netlink.FilterReplace(&netlink.BpfFilter{FilterAttrs: attrs, Fd: cilium.FD(), Name: "cil_to_netdev-eth0", DirectAction: true}))
+	if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, c.kernel.SallyCatch), idOf(t, cilium)}) {
+		t.Errorf("the programs are %v: %v", got, err)
+	}
+	must(t, Remove(""))
+	if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, cilium)}) {
+		t.Errorf("after the removal, the programs are %v: %v", got, err)
 	}
 }
 

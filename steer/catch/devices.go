@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
@@ -13,6 +14,9 @@ import (
 	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/steer"
 )
+
+// ciliumPodPrefix begins the names of the devices that lead to Cilium's own pods.
+const ciliumPodPrefix = "lxc"
 
 // site is the ingress or the egress of a device.
 type site struct {
@@ -78,6 +82,10 @@ func readDevices(tunnel string, p *catchPrograms, names bool) (devices, error) {
 		case kind == "veth" && !hasAddr:
 			dns(in, p.SallyDnsPod)
 			dns(out, p.SallyDnsBack)
+			if attrs.MasterIndex == 0 && !strings.HasPrefix(name, ciliumPodPrefix) { // another CNI's pod, or an unnumbered uplink
+				put(out, "sally_catch", p.SallyCatch)
+				put(in, "sally_direct", p.SallyDirect)
+			}
 		case attrs.EncapType == "ether":
 			d.watched = append(d.watched, name)
 			put(out, "sally_catch", p.SallyCatch)

@@ -5,7 +5,8 @@
  *
  * Cilium has not undone its NAT by then. A response may come from another port than 53, if a Service has such a target
  * port, and may go to the node's address, if the query was masqueraded. For the detour it gets port 53 and the pod's
- * address. */
+ * address. With socket load balancing the query does not go to port 53 either, so messages are also recognised by
+ * their content. */
 
 #define DNS bpf_htons(53)
 #define QUERY_LASTS (30 * 1000000000ull)
@@ -36,7 +37,53 @@ static __always_inline bool note(const struct flow *key, struct address address,
 	return !bpf_map_update_elem(&sally_notes, key, &n, BPF_ANY);
 }
 
-/* Reports whether a pod's socket has recently sent a packet to port 53. */
+enum message { NO_MESSAGE, QUERY, RESPONSE };
+
+/* A name with more labels is not read to its end. */
+#define MOST_LABELS 12
+
+/* Reports whether the DNS header at this offset of the frame says that there is one question. */
+static __always_inline bool has_one_question(struct __sk_buff *skb, __u32 header, __u64 *word)
+{
+	return !bpf_skb_load_bytes(skb, header, word, 8) && ((__be16 *)word)[2] == bpf_htons(1) && !(((__u8 *)word)[2] & 0x78);
+}
+
+/* Returns the kind of DNS message with which a packet's payload begins (RFC 1035, 4.1). The whole question is checked,
+ * because the agent resets a TCP connection that it cannot follow. */
+static __noinline enum message message_in(struct __sk_buff *skb, const struct packet *p, __u32 network)
+{
+	__u64 word = 0;
+	__u8 *bytes = (__u8 *)&word;
+	__u32 at = network + p->payload + (p->protocol == IPPROTO_TCP ? 2 : 0);
+	if (p->unclear || !has_ports(p) || !has_one_question(skb, at, &word))
+		return NO_MESSAGE;
+	enum message kind = bytes[2] & 0x80 ? RESPONSE : QUERY;
+	if (kind == QUERY && ((__be16 *)&word)[3]) /* it has answers */
+		return NO_MESSAGE;
+	at += 12;
+#pragma unroll
+	for (int label = 0; label < MOST_LABELS; label++) {
+		if (bpf_skb_load_bytes(skb, at, &word, 5) || bytes[0] > 63)
+			return NO_MESSAGE;
+		if (!bytes[0]) /* the type follows, and the class IN */
+			return label && (bytes[1] || bytes[2]) && !bytes[3] && bytes[4] == 1 ? kind : NO_MESSAGE;
+		if (bytes[1] <= ' ' || bytes[1] > '~')
+			return NO_MESSAGE;
+		at += 1 + bytes[0];
+	}
+	return kind;
+}
+
+/* Records that a pod's socket is a DNS client. */
+static __always_inline void note_asking(const struct address *pod, __be16 port, __u8 protocol)
+{
+	struct flow socket = flow_of(*pod, NOBODY, port, 0, protocol);
+	__u64 *asked = lookup(&sally_asked, port);
+	if (asked && note(&socket, NOBODY, 0))
+		*asked = bpf_ktime_get_ns();
+}
+
+/* Reports whether a pod's socket has recently been a DNS client. */
 static __always_inline bool is_asking(const struct address *pod, __be16 port, __u8 protocol)
 {
 	struct flow socket = flow_of(*pod, NOBODY, port, 0, protocol);
@@ -57,8 +104,10 @@ static __always_inline struct flow query_of(struct __sk_buff *skb, const struct 
 }
 
 /* Records the pod of a DNS query that leaves by a NIC. */
-static __noinline void note_query(struct __sk_buff *skb, const struct packet *p)
+static __noinline void note_query(struct __sk_buff *skb, const struct packet *p, enum message kind)
 {
+	if (kind == QUERY) /* out of a netkit device, it has passed no other program */
+		note_asking(&p->src, p->sport, p->protocol);
 	if (!p->unclear && (p->dport == DNS || is_asking(&p->src, p->sport, p->protocol))) {
 		struct flow key = query_of(skb, p, false);
 		note(&key, p->src, 0);
@@ -105,38 +154,39 @@ static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 	return bpf_redirect(o.interface, o.direction);
 }
 
-/* A response cannot go back to an overlay, whose metadata is lost, nor to a device without Ethernet. It has passed its
- * sender's policy on another node, and is routed to the pod, where Cilium applies the pod's policy. Responses that
- * the node sends or routes pass netfilter anyway, and need the detour only if they are not from port 53. */
+/* A response cannot go back to an overlay, whose metadata is lost. It has passed its sender's policy on another node,
+ * and is routed to the pod, where Cilium applies the pod's policy. The same goes for a device without Ethernet, unless
+ * Cilium has a masquerade to undo there. Responses that the node sends or routes pass netfilter anyway, and need the
+ * detour only if they are not from port 53. */
 enum entrance { FROM_POD, FROM_WIRE, FROM_OVERLAY, FROM_L3, FROM_NODE, TO_NETKIT };
 
 /* Records who queries. A new TCP connection to another port ends the record of its socket. */
-static __noinline void note_asker(const struct packet *p, enum entrance from)
+static __noinline void note_asker(const struct packet *p, enum entrance from, enum message kind)
 {
-	struct source *s = p->dport == DNS || p->flags & SYN ? source_of(&p->src) : NULL;
+	bool queries = p->dport == DNS || kind == QUERY;
+	struct source *s = queries || p->flags & SYN ? source_of(&p->src) : NULL;
 	if (!s || !s->named)
 		return;
-	struct flow socket = flow_of(p->src, NOBODY, p->sport, 0, p->protocol);
-	if (p->dport != DNS) {
-		bpf_map_delete_elem(&sally_notes, &socket);
-	} else if (from == FROM_POD) {
-		__u64 *asked = lookup(&sally_asked, p->sport);
-		if (asked && note(&socket, p->dst, 0))
-			*asked = bpf_ktime_get_ns();
-	} else {
-		note(&(struct flow){.pod = p->src}, p->dst, 0);
+	if (queries && (from == FROM_POD || from == TO_NETKIT)) {
+		note_asking(&p->src, p->sport, p->protocol);
+		return;
 	}
+	struct flow key = flow_of(p->src, NOBODY, queries ? 0 : p->sport, 0, queries ? 0 : p->protocol);
+	if (queries)
+		note(&key, p->dst, 0);
+	else
+		bpf_map_delete_elem(&sally_notes, &key);
 }
 
 /* Finds the pod that a response is for, and reports whether the agent inspects that pod's responses. */
-static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, enum entrance from, struct address *pod)
+static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, enum entrance from, enum message kind, struct address *pod)
 {
 	struct note n;
 	struct source *s = source_of(&p->dst);
 	*pod = p->dst;
 	if (!s || s->no_pod) {
 		struct flow key = query_of(skb, p, true);
-		if (from != FROM_WIRE || p->unclear || !is_noted(&key, &n))
+		if ((from != FROM_WIRE && from != FROM_L3) || p->unclear || !is_noted(&key, &n))
 			return false;
 		*pod = n.address;
 		return true;
@@ -145,6 +195,8 @@ static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, e
 	 * the cluster's DNS, and those responses cannot wait for a gateway. */
 	if (!s->named || (from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n)))
 		return false;
+	if (kind == RESPONSE && p->sport != DNS) /* its query may have left a netkit device for the overlay */
+		note_asking(&p->dst, p->dport, p->protocol);
 	/* Netfilter needs all fragments, and only the first has the ports. */
 	return p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_asking(&p->dst, p->dport, p->protocol);
 }
@@ -176,26 +228,25 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	if (skb->vlan_present || !read_network(skb, &p) || (p.protocol != IPPROTO_UDP && p.protocol != IPPROTO_TCP))
 		return NEXT;
 	read_transport(skb, &p);
-	if (from == FROM_NODE) {
-		if (!has_passed_unseen(skb, &p))
-			return NEXT;
-		if (p.fragment) /* the later fragments do not take the detour */
-			return is_asking(&p.dst, p.dport, p.protocol) ? DROP : NEXT;
-	} else if (from != TO_NETKIT) {
-		note_asker(&p, from);
-	}
-	if (!find_pod(skb, &p, from, &pod))
+	enum message kind = message_in(skb, &p, from == FROM_L3 ? 0 : ETH_HLEN);
+	if (from != FROM_NODE)
+		note_asker(&p, from, kind);
+	else if (!has_passed_unseen(skb, &p))
 		return NEXT;
+	if (!find_pod(skb, &p, from, kind, &pod))
+		return NEXT;
+	if (from == FROM_NODE && p.fragment) /* the later fragments do not take the detour */
+		return is_asking(&p.dst, p.dport, p.protocol) ? DROP : NEXT;
+	bool masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
 	struct origin o = {};
 	__u64 word = pair(mark, 0);
-	if (from == FROM_POD || from == FROM_WIRE || from == TO_NETKIT) {
+	if (from == FROM_POD || from == FROM_WIRE || from == TO_NETKIT || masqueraded) {
 		o.interface = skb->ifindex, o.direction = from == TO_NETKIT ? 0 : BPF_F_INGRESS;
 		bpf_skb_load_bytes(skb, 0, o.macs, 2 * ETH_ALEN);
 	}
 	if (bpf_map_update_elem(&sally_origins, &word, &o, BPF_ANY) || (from == FROM_L3 && !add_ethernet(skb)))
 		return DROP;
 	struct flow key = flow_of(pod, p.src, p.dport, DNS, p.protocol);
-	bool masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
 	if (masqueraded && p.fragment) /* the later fragments do not show their pod */
 		return DROP;
 	if (masqueraded || (p.sport != DNS && is_asking(&pod, p.dport, p.protocol))) {
@@ -208,28 +259,43 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	return hand_in(skb, true, true);
 }
 
-/* Dismisses most Ethernet frames with one word of the stack. */
+/* Dismisses most Ethernet frames with two words of the stack. */
 static __always_inline bool may_be_dns(struct __sk_buff *skb)
 {
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
 	__u8 *ip = data + ETH_HLEN;
 	__be16 *halves = data + ETH_HLEN;
-	__u32 sport, dport;
+	__u32 sport, dport, header = ETH_HLEN + 8;
 	if (is_detour(skb->mark) || data + ETH_HLEN + 24 > end)
 		return true;
 	if (ip[0] == 0x45) {
-		if (halves[3] & bpf_htons(0x3fff) || (ip[9] == IPPROTO_TCP && (data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN)))
+		if (halves[3] & bpf_htons(0x3fff))
 			return true;
-		sport = READ(halves[10]), dport = READ(halves[11]);
+		if (ip[9] == IPPROTO_TCP) {
+			if (data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN)
+				return true;
+			header = ETH_HLEN + (READ(ip[32]) >> 4) * 4 + 2;
+		}
+		sport = READ(halves[10]), dport = READ(halves[11]), header += 20;
 	} else if (ip[0] >> 4 == 6 && data + ETH_HLEN + 44 <= end) {
-		if (ip[6] == FRAGMENT || (ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN)))
+		if (ip[6] == FRAGMENT)
 			return true;
-		sport = READ(halves[20]), dport = READ(halves[21]);
+		if (ip[6] == IPPROTO_TCP) {
+			if (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN)
+				return true;
+			header = ETH_HLEN + (READ(ip[52]) >> 4) * 4 + 2;
+		}
+		sport = READ(halves[20]), dport = READ(halves[21]), header += 40;
 	} else {
 		return true;
 	}
 	if (sport == DNS || dport == DNS)
 		return true;
+	if (skb->len > header + 12) {
+		__u64 word = 0;
+		if (has_one_question(skb, header, &word))
+			return true;
+	}
 	__u64 *asked = lookup(&sally_asked, dport);
 	if (!asked || !*asked)
 		return false;

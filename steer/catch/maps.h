@@ -91,7 +91,7 @@ MAP(sally_served, ARRAY, 0, __u32, __u32, SLOTS);
 MAP(sally_homes, HASH, BPF_F_NO_PREALLOC, struct address, __u32, 1 << 14);
 /* By the fwmark of a DNS response that is being inspected. */
 MAP(sally_origins, LRU_HASH, 0, __u32, struct origin, 1 << 13);
-/* By source port: the time of a pod's last DNS query, or 0. */
+/* By source port: when a pod's socket last was a DNS client, or 0. */
 MAP(sally_asked, ARRAY, 0, __u32, __u64, 1 << 16);
 /* What is known of recent DNS queries. The parts of the key that are set give the kind of the note:
  *   pod               the address has sent a query from another node
