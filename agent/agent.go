@@ -234,7 +234,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	a.mu.Unlock()
 	a.segment.apply(ctx)
 	a.names.prepare(local, plan, families)
-	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(local.Pods)); err != nil {
+	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(local.Pods, families)); err != nil {
 		return err
 	}
 	a.names.applied(local, plan, responses.Pods)

@@ -14,11 +14,13 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/names/endpoint"
 	nf "github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/steer/catch"
 	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/prohibit"
 )
 
 const (
@@ -39,12 +41,14 @@ type dataPlane struct {
 	// These belong to the apply that is running.
 	caught *steer.Caught
 	loaded bool
+	clear  bool // the kernel is known to have no block
 
 	mu        sync.Mutex
 	routes    []cluster.PlannedRoute
 	cilium    bool
 	ovnShared bool
 	failed    error // of the programs
+	unblocked error // why the packets that bypass netfilter are not blocked
 }
 
 func newDataPlane(cfg Config, log *slog.Logger) *dataPlane {
@@ -110,15 +114,45 @@ func (d *dataPlane) adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpi
 	}
 }
 
-// apply runs after the rules are in place.
-func (d *dataPlane) apply(pods []cluster.Pod) (err error) {
+// apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules.
+func (d *dataPlane) apply(pods []cluster.Pod, families host.Families) (err error) {
 	if d.catch != nil {
 		err = d.catch.Apply(d.caught, cluster.OwnersOf(pods))
 	}
+	if !d.cilium || d.catch != nil && err == nil {
+		families = host.Families{}
+	}
+	unblocked := d.block(families)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failed = err
+	d.failed, d.unblocked = err, unblocked
+	return errors.Join(err, unblocked)
+}
+
+func (d *dataPlane) block(families host.Families) error {
+	none := families == host.Families{}
+	if none && d.clear {
+		return nil
+	}
+	var errs []error
+	for v6, w := range map[bool]*host.Wanted{false: families.Four, true: families.Six} {
+		var sources, destinations []netip.Prefix
+		if w != nil {
+			sources, destinations = steer.Blocked(w.Table)
+		}
+		errs = append(errs, prohibit.Bypassing(d.cfg.Tunnel, v6, d.cfg.NodeIP, sources, destinations))
+	}
+	err := errors.Join(errs...)
+	d.clear = none && err == nil
 	return err
+}
+
+// consequence says what happens to selected pods' packets that Cilium takes past netfilter. The caller holds mu.
+func (d *dataPlane) consequence() string {
+	if !d.cilium || d.unblocked != nil {
+		return "selected pods may use the node's IP"
+	}
+	return "selected pods' traffic that bypasses netfilter is blocked"
 }
 
 // refusal returns why the node's pods cannot be steered although the rules are in place.
@@ -130,7 +164,7 @@ func (d *dataPlane) refusal() error {
 		causes = append(causes, "OVN-Kubernetes is in shared gateway mode and bypasses netfilter, so selected pods use the node's IP: set its routingViaHost to true")
 	}
 	if d.cilium && d.catch == nil {
-		causes = append(causes, "Cilium (device "+ciliumDevice+") can bypass netfilter, so selected pods may use the node's IP: give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
+		causes = append(causes, "Cilium (device "+ciliumDevice+") runs without the agent's BPF programs, so "+d.consequence()+": give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
 	}
 	if d.marksClash() {
 		causes = append(causes, fmt.Sprintf("Cilium's fwmarks overlap --mark-mask %#x, so no pod is steered: give all gateways and agents the settings of platforms/cilium.yaml", d.cfg.Tunnel.Marks.Mask))
@@ -164,7 +198,7 @@ func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if why == nil && d.failed != nil {
-		why = fmt.Errorf("selected pods may use the node's IP: %w", d.failed)
+		why = fmt.Errorf("%s: %w", d.consequence(), d.failed)
 	}
 	for _, r := range d.routes {
 		if why != nil && r.Pods > 0 {
