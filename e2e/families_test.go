@@ -81,9 +81,12 @@ func TestPartnersOfBothFamiliesSeeTheVIPs(t *testing.T) {
 		}
 	}
 	for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
-		if s := w.status(role, 1); len(s.Problems) > 0 {
-			t.Errorf("problems of the %s: %v", role, s.Problems)
-		}
+		w.await(func() error { // the holder may have probed a node before its agent had the IPv6 rules
+			if s := w.status(role, 1); len(s.Problems) > 0 {
+				return fmt.Errorf("problems of the %s: %v", role, s.Problems)
+			}
+			return nil
+		})
 	}
 	w.noLeak()
 }

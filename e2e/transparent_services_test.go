@@ -411,7 +411,7 @@ callbacks: [{from: [0.0.0.0/0, "::/0"], ports: [{port: %d, endPort: 65535}, {pro
 		p, err := w.Pod(pod)
 		w.must(err)
 		// The bridge plugin's hairpinMode, without which a pod cannot reach itself through any Service.
-		_, err = w.Exec(lab.NodeName(p.Node), "bridge", "link", "set", "dev", fmt.Sprint("pod", p.Addr.As4()[3]), "hairpin", "on")
+		_, err = w.Exec(lab.NodeName(p.Node), "bridge", "link", "set", "dev", fmt.Sprint("lxc", p.Addr.As4()[3]), "hairpin", "on")
 		w.must(err)
 	}
 	steps := 8 // the VIPs are handed over after half of them

@@ -44,6 +44,9 @@ type Node struct {
 	Number                  int
 	HostRouting, Masquerade bool
 	Ends                    []netip.Addr // of the overlay, by the nodes' numbers
+	// OnlyNIC is the index of the device to which pods' packets go without a route lookup, or 0. Some releases of Cilium
+	// do so on a node with one NIC.
+	OnlyNIC int
 }
 
 // Start does what Cilium's agent does when it starts or sees a change: it chooses devices and addresses, and replaces
@@ -69,7 +72,7 @@ func (n Node) Start(public netip.Addr) error {
 			errs = append(errs, n.attach(objects.FromHost, at.Index, ebpf.AttachTCXEgress))
 		case at.Name == Overlay:
 			errs = append(errs, n.attach(objects.FromOverlay, at.Index, ebpf.AttachTCXIngress))
-		case strings.HasPrefix(at.Name, "pod") && l.Type() == "veth":
+		case strings.HasPrefix(at.Name, "lxc") && l.Type() == "veth":
 			errs = append(errs, n.attach(objects.FromPod, at.Index, ebpf.AttachTCXIngress))
 		case (n.HostRouting || n.Masquerade) && len(addrs) > 0 && isSelected(l):
 			d := device{Masquerade: [2][16]byte{primary(addrs, true, public), primary(addrs, false, public)}}
@@ -111,9 +114,9 @@ func (n Node) loadInto(objects any) error {
 		return err
 	}
 	settings := struct {
-		HostRouting, Masquerade, Overlay, IdentityMark, Node uint32
-		Ends                                                 [16]uint32
-	}{IdentityMark: identityMark, Node: uint32(n.Number)}
+		HostRouting, Masquerade, Overlay, IdentityMark, Node, OnlyNIC uint32
+		Ends                                                          [16]uint32
+	}{IdentityMark: identityMark, Node: uint32(n.Number), OnlyNIC: uint32(n.OnlyNIC)}
 	if n.HostRouting {
 		settings.HostRouting = 1
 	}
