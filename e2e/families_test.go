@@ -277,7 +277,7 @@ func TestIPv6FailsClosed(t *testing.T) {
 func TestAHostWithoutIPv6ServesIPv4(t *testing.T) {
 	t.Parallel()
 	w := prepareFor(t, lab.Options{GatewayArgs: unhurried}, families)
-	for _, name := range []string{"all", "default", "eth0", "cni0"} {
+	for _, name := range []string{"all", "default"} {
 		_, err := w.Exec("n1", "sysctl", "-w", "net.ipv6.conf."+name+".disable_ipv6=1")
 		w.must(err)
 	}
