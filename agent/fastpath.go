@@ -147,7 +147,7 @@ func (f *fastPath) standBy() error {
 func (f *fastPath) barred() error {
 	err := f.mode.Barred()
 	if err == nil && hasDevice(ciliumDevice) {
-		err = errors.New("Cilium has to see every packet of a pod")
+		err = errors.New("it would bypass Cilium, which has to see every packet of a pod")
 	}
 	return err
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
+	"github.com/cilium/ebpf/rlimit"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -131,7 +132,7 @@ func (n Node) loadInto(objects any) error {
 			settings.Ends[j] = binary.BigEndian.Uint32(a.AsSlice())
 		}
 	}
-	if err := errors.Join(os.MkdirAll(n.Dir, 0o700), spec.Variables["set"].Set(settings)); err != nil {
+	if err := errors.Join(rlimit.RemoveMemlock(), os.MkdirAll(n.Dir, 0o700), spec.Variables["set"].Set(settings)); err != nil {
 		return err
 	}
 	if err := spec.LoadAndAssign(objects, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: n.Dir}}); err != nil {
