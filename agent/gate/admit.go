@@ -12,7 +12,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
-	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
 // Newcomer is a pod that is about to start, as a container runtime names it.
@@ -50,7 +49,7 @@ func (l Link) checkCurrent() error {
 	if err != nil {
 		return err
 	}
-	text, _ := plainfile.Read(filepath.Join(dir, source), mostList) // an unreadable list counts as a different one
+	text, _ := readSource(dir, source) // an unreadable list counts as a different one
 	if _, now, err := appendLink(text, l); err != nil || now.Sum != l.Sum {
 		return fmt.Errorf("the node's CNI network has changed since boot, and is now configured by %s", filepath.Join(dir, source))
 	}

@@ -44,3 +44,19 @@ func TestTheGateStaysBesideAnExclusiveCilium(t *testing.T) {
 		t.Errorf("after the removal: %s", left)
 	}
 }
+
+// Whoever removes Cilium gives all *.cilium_bak their old names, so the directory must not stay without our file.
+func TestNothingStaysWhenCiliumsListIsGone(t *testing.T) {
+	c := host(t)
+	list := filepath.Join(c.ConfDir, "10-cluster.conflist")
+	write(t, list, `{"cniVersion": "0.3.1", "name": "cilium", "plugins": [{"type": "bridge"}, {"type": "cilium-cni"}]}`)
+	run(t, c, func(g *Gate, pass func(time.Duration)) {
+		open(t, g)
+		if err := os.Remove(list); err != nil {
+			t.Fatal(err)
+		}
+		if pass(checkEvery); names(t, c.ConfDir) != "" {
+			t.Errorf("left: %s", names(t, c.ConfDir))
+		}
+	})
+}

@@ -234,13 +234,13 @@ func (g *Gate) install() (missing bool, err error) {
 	source, err := g.source()
 	if err != nil {
 		// Our copy would keep an obsolete network in force, or let no pod start.
-		return false, errors.Join(err, remove(g.file()))
+		return false, errors.Join(err, remove(g.file()), keepFromRenaming(g.cfg.ConfDir, nil))
 	}
 	if err := g.copyPlugin(); err != nil {
 		return false, err
 	}
 	path := filepath.Join(g.cfg.ConfDir, source)
-	theirs, err := plainfile.Read(path, mostList)
+	theirs, err := readSource(g.cfg.ConfDir, source)
 	if err != nil {
 		return false, err
 	}
