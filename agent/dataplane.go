@@ -25,8 +25,6 @@ import (
 )
 
 const (
-	// ciliumDevice is on every node of Cilium.
-	ciliumDevice = "cilium_host"
 	// ciliumMarks are the fwmark bits that Cilium may write to any packet.
 	ciliumMarks = 0xffff0000 | tunnel.CiliumMagic
 	// ciliumLocalRule is the priority to which Cilium moves the ip rule for local addresses.
@@ -49,7 +47,7 @@ type dataPlane struct {
 	cilium    bool
 	ovnShared bool
 	failed    error // of the programs
-	unblocked error // why the packets that bypass netfilter are not blocked
+	blocks    bool  // the packets that bypass netfilter are blocked
 }
 
 func newDataPlane(cfg Config, log *slog.Logger) *dataPlane {
@@ -92,7 +90,7 @@ func (d *dataPlane) begin(snap cluster.Snapshot, plan cluster.Plan, ways []tunne
 	d.caught, d.loaded = steer.NewCaught(), d.catch != nil && d.catch.Load() == nil // apply reports the error
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.routes, d.cilium = plan.Routes, hasDevice(ciliumDevice)
+	d.routes, d.cilium = plan.Routes, hasDevice(tunnel.CiliumHost)
 	d.ovnShared = slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool { return n.Name == d.cfg.NodeName && n.OVNShared })
 	if d.marksClash() {
 		return nil
@@ -115,19 +113,32 @@ func (d *dataPlane) adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpi
 	}
 }
 
-// apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules.
-func (d *dataPlane) apply(pods []cluster.Pod, families host.Families) (err error) {
+// apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It
+// returns an error only if packets can get past them.
+func (d *dataPlane) apply(pods []cluster.Pod, families host.Families) error {
+	var failed error
 	if d.catch != nil {
-		err = d.catch.Apply(d.caught, cluster.OwnersOf(pods))
+		failed = d.catch.Apply(d.caught, cluster.OwnersOf(pods))
 	}
-	if !d.cilium || d.catch != nil && err == nil {
+	blocks := d.cilium && (d.catch == nil || failed != nil)
+	if !blocks {
 		families = host.Families{}
 	}
-	unblocked := d.block(families)
+	err := d.block(families)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failed, d.unblocked = err, unblocked
-	return errors.Join(err, unblocked)
+	d.failed, d.blocks = failed, blocks && err == nil
+	if d.blocks {
+		return nil
+	}
+	return errors.Join(failed, err)
+}
+
+// blocking reports whether the last apply has blocked the packets that bypass netfilter.
+func (d *dataPlane) blocking() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.blocks
 }
 
 func (d *dataPlane) block(families host.Families) error {
@@ -141,7 +152,7 @@ func (d *dataPlane) block(families host.Families) error {
 		if w != nil {
 			sources, destinations = steer.Blocked(w.Table)
 		}
-		errs = append(errs, prohibit.Bypassing(d.cfg.Tunnel, v6, d.cfg.NodeIP, sources, destinations))
+		errs = append(errs, prohibit.Bypassing(d.cfg.Tunnel, v6, sources, destinations))
 	}
 	err := errors.Join(errs...)
 	d.clear = none && err == nil
@@ -150,7 +161,7 @@ func (d *dataPlane) block(families host.Families) error {
 
 // consequence says what happens to selected pods' packets that Cilium takes past netfilter. The caller holds mu.
 func (d *dataPlane) consequence() string {
-	if !d.cilium || d.unblocked != nil {
+	if !d.blocks {
 		return "selected pods may use the node's IP"
 	}
 	return "selected pods' traffic that bypasses netfilter is blocked"
@@ -165,7 +176,10 @@ func (d *dataPlane) refusal() error {
 		causes = append(causes, "OVN-Kubernetes is in shared gateway mode and bypasses netfilter, so selected pods use the node's IP: set its routingViaHost to true")
 	}
 	if d.cilium && d.catch == nil {
-		causes = append(causes, "Cilium (device "+ciliumDevice+") runs without the agent's BPF programs, so "+d.consequence()+": give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
+		causes = append(causes, "Cilium (device "+tunnel.CiliumHost+") runs without the agent's BPF programs, so "+d.consequence()+": give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
+	}
+	if d.failed != nil {
+		causes = append(causes, fmt.Sprintf("%s: %v", d.consequence(), d.failed))
 	}
 	if d.marksClash() {
 		causes = append(causes, fmt.Sprintf("Cilium's fwmarks overlap --mark-mask %#x, so no pod is steered: give all gateways and agents the settings of platforms/cilium.yaml", d.cfg.Tunnel.Marks.Mask))
@@ -226,15 +240,15 @@ func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 	why := d.refusal()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if why == nil && d.failed != nil {
-		why = fmt.Errorf("%s: %w", d.consequence(), d.failed)
-	}
 	for _, r := range d.routes {
-		if why != nil && r.Pods > 0 {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Message: fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.NodeName, why),
-			})
+		if why == nil || r.Pods == 0 {
+			continue
 		}
+		message := fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.NodeName, why)
+		if d.blocks && len(r.Hosts) > 0 {
+			message += "; until then, connections to an FQDN destination's new addresses use the node's IP"
+		}
+		problems = append(problems, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Message: message})
 	}
 	return problems
 }
@@ -262,6 +276,13 @@ func (a *Agent) runDataPlane(ctx context.Context) error {
 	if c := a.plane.catch; c != nil {
 		programs.Go(func() { c.Run(ctx, a.loop.Kick) })
 	}
+	programs.Go(func() { // a device that goes down loses the routes of the block
+		a.host.WatchLinks(ctx, func() {
+			if a.plane.blocking() {
+				a.loop.Kick()
+			}
+		})
+	})
 	ticker := time.NewTicker(tellEvery)
 	defer ticker.Stop()
 	for {

@@ -146,7 +146,7 @@ func (f *fastPath) standBy() error {
 // barred returns why no connection of this node may take the fast path, or nil.
 func (f *fastPath) barred() error {
 	err := f.mode.Barred()
-	if err == nil && hasDevice(ciliumDevice) {
+	if err == nil && hasDevice(tunnel.CiliumHost) {
 		err = errors.New("it would bypass Cilium, which has to see every packet of a pod")
 	}
 	return err

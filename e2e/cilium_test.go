@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miekg/dns"
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -165,7 +167,7 @@ func (c *besideCilium) blocks(pod, reason string) {
 // inspectsDNS asks for new names of a wildcard: from the DNS pod's node, from another, and at a server outside.
 func (c *besideCilium) inspectsDNS() {
 	at := func(a netip.Addr) netip.AddrPort { return netip.AddrPortFrom(a, 53) }
-	// With socket load balancing, a query goes straight to a Service's backend.
+	// With socket load balancing, a query goes straight to a Service's backend. Its UDP response shows that it is one.
 	backend, outside := netip.AddrPortFrom(c.addrOf("coredns"), 5353), netip.AddrPortFrom(lab.PublicAddr, 5353)
 	for _, q := range []query{
 		{2, "udp", at(clusterDNS)}, {1, "udp", at(clusterDNS)}, {2, "tcp", at(clusterDNS)}, {2, "udp", at(highPortDNS)}, {1, "udp", at(highPortDNS)},
@@ -198,6 +200,36 @@ func (c *besideCilium) learns(q query) {
 	})
 	if as, err := c.connect(selected(q.node), addr, noLimit); err != nil || as != theVIP.String() {
 		c.t.Errorf("%+v: the partner sees %s: %v", q, as, err)
+	}
+}
+
+// leavesLookalikesAlone sends a DNS query in the middle of a TCP connection that is not DNS.
+func (c *besideCilium) leavesLookalikesAlone() {
+	at := netip.AddrPortFrom(lab.PublicAddr, 9000)
+	var server net.Listener
+	c.in(lab.PartnerHost, func() (err error) {
+		server, err = net.Listen("tcp", at.String())
+		return err
+	})
+	defer server.Close()
+	client, err := c.Dial(selected(2), at, noLimit)
+	c.must(err)
+	defer client.Close()
+	accepted, err := server.Accept()
+	c.must(err)
+	defer accepted.Close()
+	query, err := new(dns.Msg).SetQuestion("eu.pay.example.", dns.TypeA).Pack()
+	c.must(err)
+	for _, upload := range [][]byte{[]byte("HELLO"), append([]byte{0, byte(len(query))}, query...)} {
+		for _, step := range []struct {
+			from, to net.Conn
+			data     []byte
+		}{{client, accepted, upload}, {accepted, client, []byte("stored, thank you")}} {
+			_, err := step.from.Write(step.data)
+			c.must(err)
+			_, err = io.ReadFull(step.to, make([]byte, len(step.data)))
+			c.must(err)
+		}
 	}
 }
 
@@ -331,6 +363,12 @@ func TestHazardsBesideCilium(t *testing.T) {
 			}
 			c.steers()
 			c.inspectsDNS()
+			c.leavesLookalikesAlone()
+			cache := netip.MustParseAddrPort("169.254.20.10:5353")
+			c.sh("n2", "ip addr add %s/32 dev lo", cache.Addr())
+			c.restartCilium(2)
+			c.must(c.zone.Serve(c.Lab, "n2", cache))
+			c.learns(query{2, "udp", cache})
 			c.takesCallbacks(false)
 
 			c.must(c.agent(2).Kill())
@@ -387,8 +425,11 @@ func TestNothingLeaksWithoutTheProgramsBesideCilium(t *testing.T) {
 			w.must(err)
 			_, err = w.StartAgent(2)
 			w.must(err)
-			agent, err := w.StartWithout("bpf", lab.Agent, 1)
+			cni := t.TempDir()
+			w.sh("n1", `cd %s; touch cilium-cni; echo '{"name": "cilium", "plugins": [{"type": "cilium-cni"}]}' > 05-cilium.conflist`, cni)
+			agent, err := w.StartWithout("bpf", lab.Agent, 1, "--cni-conf-dir", cni, "--cni-bin-dir", cni, "--run-dir", cni)
 			w.must(err)
+			w.logs(lab.Agent, 1, "pods wait for this node's rules after a reboot")
 			w.says(lab.Agent, 1, "EgressRoute payments", "bypasses netfilter is blocked")
 			w.await(w.ready(lab.Agent, 2))
 			w.young("young", 1)
@@ -421,6 +462,11 @@ func TestNothingLeaksWithoutTheProgramsBesideCilium(t *testing.T) {
 				c.OnlyNIC = nic.Index
 				return c.Start(theVIP)
 			}))
+			w.sh("n1", "ip route flush table 5364 type multicast; ip link set eth0 alias flapped") // as when the NIC goes down and up
+			w.await(func() error {
+				_, err := w.Exec("n1", "sh", "-c", "ip route show table 5364 | grep multicast")
+				return err
+			})
 			w.must(agent.Kill())
 			holds()
 

@@ -28,6 +28,7 @@ const (
 	catchMapSallyPorts      = "sally_ports"
 	catchMapSallyRanges     = "sally_ranges"
 	catchMapSallyServed     = "sally_served"
+	catchMapSallyServers    = "sally_servers"
 	catchMapSallyTargets    = "sally_targets"
 	catchProgSallyCatch     = "sally_catch"
 	catchProgSallyCatchL3   = "sally_catch_l3"
@@ -116,6 +117,7 @@ type catchMapSpecs struct {
 	SallyPorts   *ebpf.MapSpec `ebpf:"sally_ports"`
 	SallyRanges  *ebpf.MapSpec `ebpf:"sally_ranges"`
 	SallyServed  *ebpf.MapSpec `ebpf:"sally_served"`
+	SallyServers *ebpf.MapSpec `ebpf:"sally_servers"`
 	SallyTargets *ebpf.MapSpec `ebpf:"sally_targets"`
 }
 
@@ -158,6 +160,7 @@ type catchMaps struct {
 	SallyPorts   *ebpf.Map `ebpf:"sally_ports"`
 	SallyRanges  *ebpf.Map `ebpf:"sally_ranges"`
 	SallyServed  *ebpf.Map `ebpf:"sally_served"`
+	SallyServers *ebpf.Map `ebpf:"sally_servers"`
 	SallyTargets *ebpf.Map `ebpf:"sally_targets"`
 }
 
@@ -175,6 +178,7 @@ func (m *catchMaps) Close() error {
 		m.SallyPorts,
 		m.SallyRanges,
 		m.SallyServed,
+		m.SallyServers,
 		m.SallyTargets,
 	)
 }

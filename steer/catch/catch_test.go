@@ -219,11 +219,24 @@ func TestCiliumsFirstFilterComesAfterThePrograms(t *testing.T) {
 	eth0, err := netlink.LinkByName("eth0")
 	must(t, err)
 	egress := site{index: eth0.Attrs().Index, egress: true}
-	must(t, c.Apply(onePod("1")))
-	must(t, c.keep())
 	cilium, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
 	must(t, err)
 	defer cilium.Close()
+	tc := func(script string) {
+		t.Helper()
+		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	tc("tc qdisc add dev eth0 clsact; tc filter add dev eth0 egress prio 1 u32 match u32 0 0 classid 1:1")
+	if err := c.Apply(onePod("1")); err == nil || !strings.Contains(err.Error(), "u32 filter") {
+		t.Errorf("beside a u32 filter: %v", err)
+	}
+	// A monitor has Cilium's handle at another priority.
+	tc("tc filter del dev eth0 egress prio 1; tc filter add dev eth0 egress prio 10 handle 1 bpf bytecode '1,6 0 0 0' classid 1:1")
+	must(t, c.Apply(onePod("1")))
+	must(t, c.keep())
+	tc("tc filter del dev eth0 egress prio 10")
 	attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
 	must(t, netlink.FilterReplace(&netlink.BpfFilter{FilterAttrs: attrs, Fd: cilium.FD(), Name: "cil_to_netdev-eth0", DirectAction: true}))
 	if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, c.kernel.SallyCatch), idOf(t, cilium)}) {

@@ -5,11 +5,13 @@
  *
  * Cilium has not undone its NAT by then. A response may come from another port than 53, if a Service has such a target
  * port, and may go to the node's address, if the query was masqueraded. For the detour it gets port 53 and the pod's
- * address. With socket load balancing the query does not go to port 53 either, so messages are also recognised by
- * their content. */
+ * address. With socket load balancing the query does not go to port 53 either. A server on another port is then
+ * recognised by the content of a UDP response. The content of a TCP stream decides nothing, because the agent has to
+ * follow a connection from its start. */
 
 #define DNS bpf_htons(53)
 #define QUERY_LASTS (30 * 1000000000ull)
+#define FOR_EVER (1ull << 62) /* a time that stays recent */
 
 /* No fwmark of Cilium has its lower half zero. PASSED is not among these. */
 static __always_inline __u32 mark_of(__u32 interface)
@@ -48,14 +50,13 @@ static __always_inline bool has_one_question(struct __sk_buff *skb, __u32 header
 	return !bpf_skb_load_bytes(skb, header, word, 8) && ((__be16 *)word)[2] == bpf_htons(1) && !(((__u8 *)word)[2] & 0x78);
 }
 
-/* Returns the kind of DNS message with which a packet's payload begins (RFC 1035, 4.1). The whole question is checked,
- * because the agent resets a TCP connection that it cannot follow. */
+/* Returns the kind of DNS message in a UDP datagram (RFC 1035, 4.1). network is the offset of the IP header. */
 static __noinline enum message message_in(struct __sk_buff *skb, const struct packet *p, __u32 network)
 {
 	__u64 word = 0;
 	__u8 *bytes = (__u8 *)&word;
-	__u32 at = network + p->payload + (p->protocol == IPPROTO_TCP ? 2 : 0);
-	if (p->unclear || !has_ports(p) || !has_one_question(skb, at, &word))
+	__u32 at = network + p->transport + 8;
+	if (p->unclear || p->protocol != IPPROTO_UDP || !has_one_question(skb, at, &word))
 		return NO_MESSAGE;
 	enum message kind = bytes[2] & 0x80 ? RESPONSE : QUERY;
 	if (kind == QUERY && ((__be16 *)&word)[3]) /* it has answers */
@@ -74,16 +75,22 @@ static __noinline enum message message_in(struct __sk_buff *skb, const struct pa
 	return kind;
 }
 
-/* Records that a pod's socket is a DNS client. */
-static __always_inline void note_asking(const struct address *pod, __be16 port, __u8 protocol)
+/* Records that the sender of a response is a DNS server. */
+static __always_inline void note_server(const struct packet *p)
 {
-	struct flow socket = flow_of(*pod, NOBODY, port, 0, protocol);
-	__u64 *asked = lookup(&sally_asked, port);
-	if (asked && note(&socket, NOBODY, 0))
-		*asked = bpf_ktime_get_ns();
+	struct flow server = flow_of(NOBODY, p->src, 0, p->sport, 0);
+	__u64 *asked = lookup(&sally_asked, p->sport), ever = FOR_EVER;
+	if (asked && (bpf_map_lookup_elem(&sally_servers, &server) || !bpf_map_update_elem(&sally_servers, &server, &ever, BPF_ANY)))
+		*asked = FOR_EVER;
 }
 
-/* Reports whether a pod's socket has recently been a DNS client. */
+static __always_inline bool is_server(const struct address *a, __be16 port)
+{
+	struct flow server = flow_of(NOBODY, *a, 0, port, 0);
+	return port == DNS || bpf_map_lookup_elem(&sally_servers, &server);
+}
+
+/* Reports whether a pod's socket has recently sent a packet to port 53. */
 static __always_inline bool is_asking(const struct address *pod, __be16 port, __u8 protocol)
 {
 	struct flow socket = flow_of(*pod, NOBODY, port, 0, protocol);
@@ -91,24 +98,30 @@ static __always_inline bool is_asking(const struct address *pod, __be16 port, __
 	return is_noted(&socket, &n);
 }
 
+static __always_inline __u64 id_of(struct __sk_buff *skb, const struct packet *p)
+{
+	__u64 word = 0;
+	load(skb, p->transport + 8, &word, 2);
+	return *(__be16 *)&word;
+}
+
+/* Returns the key of a response on its detour. A socket may have queried two ports of one server. */
+static __always_inline struct flow detour_of(struct __sk_buff *skb, const struct packet *p, struct address pod, __be16 sport)
+{
+	return flow_of(pod, p->src, p->dport, sport, p->protocol | (p->protocol == IPPROTO_UDP ? id_of(skb, p) << 16 : 0));
+}
+
 /* Returns the key of a query, or of its response. The masquerade may change the port, but not the ID in the message. */
 static __always_inline struct flow query_of(struct __sk_buff *skb, const struct packet *p, bool response)
 {
-	__u64 id = response ? p->dport : p->sport;
-	if (p->protocol == IPPROTO_UDP) {
-		__u64 word = 0;
-		load(skb, p->transport + 8, &word, 2);
-		id = *(__be16 *)&word;
-	}
+	__u64 id = p->protocol == IPPROTO_UDP ? id_of(skb, p) : response ? p->dport : p->sport;
 	return flow_of(NOBODY, response ? p->src : p->dst, response ? p->sport : p->dport, id, p->protocol);
 }
 
 /* Records the pod of a DNS query that leaves by a NIC. */
 static __noinline void note_query(struct __sk_buff *skb, const struct packet *p, enum message kind)
 {
-	if (kind == QUERY) /* out of a netkit device, it has passed no other program */
-		note_asking(&p->src, p->sport, p->protocol);
-	if (!p->unclear && (p->dport == DNS || is_asking(&p->src, p->sport, p->protocol))) {
+	if (!p->unclear && (kind == QUERY || is_server(&p->dst, p->dport) || is_asking(&p->src, p->sport, p->protocol))) {
 		struct flow key = query_of(skb, p, false);
 		note(&key, p->src, 0);
 	}
@@ -121,7 +134,7 @@ static __noinline bool restore(struct __sk_buff *skb)
 	if (!read_network(skb, &p))
 		return true;
 	read_transport(skb, &p);
-	struct flow key = flow_of(p.dst, p.src, p.dport, p.sport, p.protocol);
+	struct flow key = detour_of(skb, &p, p.dst, p.sport);
 	struct note was;
 	return !is_noted(&key, &was) || translate(skb, &p, was.port, was.address);
 }
@@ -163,19 +176,26 @@ enum entrance { FROM_POD, FROM_WIRE, FROM_OVERLAY, FROM_L3, FROM_NODE, TO_NETKIT
 /* Records who queries. A new TCP connection to another port ends the record of its socket. */
 static __noinline void note_asker(const struct packet *p, enum entrance from, enum message kind)
 {
-	bool queries = p->dport == DNS || kind == QUERY;
+	bool queries = kind == QUERY || is_server(&p->dst, p->dport);
 	struct source *s = queries || p->flags & SYN ? source_of(&p->src) : NULL;
 	if (!s || !s->named)
 		return;
-	if (queries && (from == FROM_POD || from == TO_NETKIT)) {
-		note_asking(&p->src, p->sport, p->protocol);
-		return;
+	struct flow socket = flow_of(p->src, NOBODY, p->sport, 0, p->protocol);
+	if (queries && from != FROM_POD) {
+		note(&(struct flow){.pod = p->src}, p->dst, 0);
+	} else if (p->dport == DNS) {
+		__u64 *asked = lookup(&sally_asked, p->sport);
+		if (asked && note(&socket, p->dst, 0) && *asked != FOR_EVER)
+			*asked = bpf_ktime_get_ns();
+	} else if (p->flags & SYN) {
+		bpf_map_delete_elem(&sally_notes, &socket);
 	}
-	struct flow key = flow_of(p->src, NOBODY, queries ? 0 : p->sport, 0, queries ? 0 : p->protocol);
-	if (queries)
-		note(&key, p->dst, 0);
-	else
-		bpf_map_delete_elem(&sally_notes, &key);
+}
+
+/* Reports whether a packet to a pod is a response from another port than 53. */
+static __noinline bool is_from_other_port(const struct packet *p, const struct address *pod)
+{
+	return p->sport != DNS && (is_server(&p->src, p->sport) || is_asking(pod, p->dport, p->protocol));
 }
 
 /* Finds the pod that a response is for, and reports whether the agent inspects that pod's responses. */
@@ -189,16 +209,15 @@ static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, e
 		if ((from != FROM_WIRE && from != FROM_L3) || p->unclear || !is_noted(&key, &n))
 			return false;
 		*pod = n.address;
-		return true;
-	}
-	/* The pods' ranges may be those of the whole cluster. Then they include the addresses from which gateways query
-	 * the cluster's DNS, and those responses cannot wait for a gateway. */
-	if (!s->named || (from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n)))
+	} else if (!s->named || (from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n))) {
+		/* The pods' ranges may be those of the whole cluster. Then they include the addresses from which gateways
+		 * query the cluster's DNS, and those responses cannot wait for a gateway. */
 		return false;
-	if (kind == RESPONSE && p->sport != DNS) /* its query may have left a netkit device for the overlay */
-		note_asking(&p->dst, p->dport, p->protocol);
+	}
+	if (kind == RESPONSE && p->sport != DNS)
+		note_server(p);
 	/* Netfilter needs all fragments, and only the first has the ports. */
-	return p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_asking(&p->dst, p->dport, p->protocol);
+	return !s || s->no_pod || p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_from_other_port(p, pod);
 }
 
 /* Reports whether a packet that the node routes to a pod cannot have been recognised as a response before. It is the
@@ -229,14 +248,14 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 		return NEXT;
 	read_transport(skb, &p);
 	enum message kind = message_in(skb, &p, from == FROM_L3 ? 0 : ETH_HLEN);
-	if (from != FROM_NODE)
-		note_asker(&p, from, kind);
-	else if (!has_passed_unseen(skb, &p))
+	if (from == FROM_NODE && !has_passed_unseen(skb, &p))
 		return NEXT;
+	if (from != FROM_NODE && from != TO_NETKIT)
+		note_asker(&p, from, kind);
 	if (!find_pod(skb, &p, from, kind, &pod))
 		return NEXT;
 	if (from == FROM_NODE && p.fragment) /* the later fragments do not take the detour */
-		return is_asking(&p.dst, p.dport, p.protocol) ? DROP : NEXT;
+		return is_from_other_port(&p, &pod) ? DROP : NEXT;
 	bool masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
 	struct origin o = {};
 	__u64 word = pair(mark, 0);
@@ -246,10 +265,10 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	}
 	if (bpf_map_update_elem(&sally_origins, &word, &o, BPF_ANY) || (from == FROM_L3 && !add_ethernet(skb)))
 		return DROP;
-	struct flow key = flow_of(pod, p.src, p.dport, DNS, p.protocol);
+	struct flow key = detour_of(skb, &p, pod, DNS);
 	if (masqueraded && p.fragment) /* the later fragments do not show their pod */
 		return DROP;
-	if (masqueraded || (p.sport != DNS && is_asking(&pod, p.dport, p.protocol))) {
+	if (masqueraded || is_from_other_port(&p, &pod)) {
 		if (!note(&key, p.dst, p.sport) || !translate(skb, &p, DNS, pod))
 			return DROP;
 	} else {
@@ -259,43 +278,36 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	return hand_in(skb, true, true);
 }
 
-/* Dismisses most Ethernet frames with two words of the stack. */
+/* Dismisses most Ethernet frames with a few words of the stack. */
 static __always_inline bool may_be_dns(struct __sk_buff *skb)
 {
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
 	__u8 *ip = data + ETH_HLEN;
 	__be16 *halves = data + ETH_HLEN;
-	__u32 sport, dport, header = ETH_HLEN + 8;
+	__u32 sport, dport, protocol, header;
 	if (is_detour(skb->mark) || data + ETH_HLEN + 24 > end)
 		return true;
 	if (ip[0] == 0x45) {
-		if (halves[3] & bpf_htons(0x3fff))
+		if (halves[3] & bpf_htons(0x3fff) || (ip[9] == IPPROTO_TCP && (data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN)))
 			return true;
-		if (ip[9] == IPPROTO_TCP) {
-			if (data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN)
-				return true;
-			header = ETH_HLEN + (READ(ip[32]) >> 4) * 4 + 2;
-		}
-		sport = READ(halves[10]), dport = READ(halves[11]), header += 20;
+		sport = READ(halves[10]), dport = READ(halves[11]), protocol = READ(ip[9]), header = ETH_HLEN + 20 + 8;
 	} else if (ip[0] >> 4 == 6 && data + ETH_HLEN + 44 <= end) {
-		if (ip[6] == FRAGMENT)
+		if (ip[6] == FRAGMENT || (ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN)))
 			return true;
-		if (ip[6] == IPPROTO_TCP) {
-			if (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN)
-				return true;
-			header = ETH_HLEN + (READ(ip[52]) >> 4) * 4 + 2;
-		}
-		sport = READ(halves[20]), dport = READ(halves[21]), header += 40;
+		sport = READ(halves[20]), dport = READ(halves[21]), protocol = READ(ip[6]), header = ETH_HLEN + 40 + 8;
 	} else {
 		return true;
 	}
 	if (sport == DNS || dport == DNS)
 		return true;
-	if (skb->len > header + 12) {
+	if (protocol == IPPROTO_UDP && skb->len > header + 12) {
 		__u64 word = 0;
 		if (has_one_question(skb, header, &word))
 			return true;
 	}
+	__u64 *serves = lookup(&sally_asked, sport);
+	if (serves && *serves == FOR_EVER)
+		return true;
 	__u64 *asked = lookup(&sally_asked, dport);
 	if (!asked || !*asked)
 		return false;

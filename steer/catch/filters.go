@@ -64,7 +64,7 @@ func (filters) put(s site, p program, _ func() bool) error {
 		return err
 	}
 	taken := func(handle uint32) bool {
-		return slices.ContainsFunc(there, func(f *netlink.BpfFilter) bool { return f.Handle == handle })
+		return slices.ContainsFunc(there, func(f *netlink.BpfFilter) bool { return f.Priority == 1 && f.Handle == handle })
 	}
 	if !taken(ciliumHandle) {
 		if err := addPlaceholder(s); err != nil && !errors.Is(err, unix.EEXIST) {
@@ -88,7 +88,17 @@ func (filters) put(s site, p program, _ func() bool) error {
 
 func addFilter(s site, handle uint32, p program) error {
 	attrs := netlink.FilterAttrs{LinkIndex: s.index, Parent: s.parent(), Handle: handle, Priority: 1, Protocol: unix.ETH_P_ALL}
-	return netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: p.FD(), Name: p.name, DirectAction: true})
+	err := netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: p.FD(), Name: p.name, DirectAction: true})
+	if !errors.Is(err, unix.EINVAL) {
+		return err
+	}
+	others, _ := netlink.FilterList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: s.index}}, s.parent()) // without the list, err stands
+	for _, f := range others {
+		if at := f.Attrs(); at.Priority == 1 && (f.Type() != "bpf" || at.Protocol != unix.ETH_P_ALL) {
+			return fmt.Errorf("a %s filter of other software has the tc priority 1: give that filter another priority", f.Type())
+		}
+	}
+	return err
 }
 
 func addPlaceholder(s site) error {

@@ -91,8 +91,10 @@ MAP(sally_served, ARRAY, 0, __u32, __u32, SLOTS);
 MAP(sally_homes, HASH, BPF_F_NO_PREALLOC, struct address, __u32, 1 << 14);
 /* By the fwmark of a DNS response that is being inspected. */
 MAP(sally_origins, LRU_HASH, 0, __u32, struct origin, 1 << 13);
-/* By source port: when a pod's socket last was a DNS client, or 0. */
+/* By port: the time of a pod's last DNS query from it, FOR_EVER if sally_servers has it, or 0. */
 MAP(sally_asked, ARRAY, 0, __u32, __u64, 1 << 16);
+/* The peers and ports, other than 53, from which pods have had a DNS response. */
+MAP(sally_servers, LRU_HASH, 0, struct flow, __u64, 1 << 12);
 /* What is known of recent DNS queries. The parts of the key that are set give the kind of the note:
  *   pod               the address has sent a query from another node
  *   pod and its port  the socket has sent a query

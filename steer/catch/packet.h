@@ -61,7 +61,6 @@ struct packet {
 	__u64 sport, dport; /* in network byte order; of a ping: its identifier */
 	__u64 id;           /* of a fragment */
 	__u64 transport;    /* offset from the network header */
-	__u64 payload;      /* offset of a TCP or UDP payload from the network header */
 	__u64 protocol, flags;
 	__u64 fragment, later; /* later: not the first fragment */
 	/* The packet does not show its connection: it is a later fragment, an ICMP error, too short, or has IPv6
@@ -119,7 +118,6 @@ static __always_inline void read_transport(struct __sk_buff *skb, struct packet 
 	} else if (has_ports(p)) {
 		p->unclear = p->protocol == IPPROTO_TCP ? !load(skb, p->transport, h, 14) : !load(skb, p->transport, h, 4);
 		p->sport = h[0], p->dport = h[1], p->flags = bytes[13];
-		p->payload = p->transport + (p->protocol == IPPROTO_TCP ? (bytes[12] >> 4) * 4 : 8);
 	} else if (p->protocol == IPPROTO_ICMP || p->protocol == ICMPV6) {
 		bool read = load(skb, p->transport, h, 6);
 		bool ping = p->protocol == ICMPV6 ? bytes[0] == 128 || bytes[0] == 129 : bytes[0] == 8 || bytes[0] == 0;
