@@ -185,6 +185,10 @@ type query struct {
 	server  netip.AddrPort
 }
 
+func (q query) String() string {
+	return fmt.Sprintf("from n%d by %s to %s", q.node, q.network, q.server)
+}
+
 // learns asks for a new name of the wildcard, and connects to its address.
 func (c *besideCilium) learns(q query) {
 	c.t.Helper()
@@ -194,12 +198,12 @@ func (c *besideCilium) learns(q query) {
 	c.zone.Set(name, addr.String())
 	c.await(func() error {
 		if got := c.resolverTo(selected(q.node), q.network, q.server).lossy().addresses(name); got != addr.String() {
-			return fmt.Errorf("%+v: %s is %q", q, name, got)
+			return fmt.Errorf("%s: %s is %q", q, name, got)
 		}
 		return nil
 	})
 	if as, err := c.connect(selected(q.node), addr, noLimit); err != nil || as != theVIP.String() {
-		c.t.Errorf("%+v: the partner sees %s: %v", q, as, err)
+		c.t.Errorf("%s: the partner sees %s: %v", q, as, err)
 	}
 }
 
@@ -447,7 +451,9 @@ func TestNothingLeaksWithoutTheProgramsBesideCilium(t *testing.T) {
 						t.Errorf("the pod has reached the partner as %s", as)
 					}
 				}
-				w.noLeak()
+				if w.noLeak(); t.Failed() {
+					t.FailNow()
+				}
 			}
 			holds()
 			w.sh("n1", "ip route get %s from %s | grep -q 'via .* dev eth0'", partner, w.NodeIP(1))

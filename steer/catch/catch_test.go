@@ -17,6 +17,7 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	"github.com/cilium/ebpf/link"
+	"github.com/miekg/dns"
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
@@ -131,6 +132,33 @@ func TestAnotherProgramsMarkIsNotTakenForADetour(t *testing.T) {
 			if verdict, err := p.Run(&ebpf.RunOptions{Data: frame, Context: skb}); err != nil || (verdict == redirect) != goesBack {
 				t.Errorf("%s, from interface %d: the verdict is %d: %v", p, from, verdict, err)
 			}
+		}
+	}
+}
+
+// A response alone does not make its sender a DNS server. Anybody could otherwise have a partner's TCP taken for DNS.
+func TestAServerOnAnotherPortIsKnownByItsAnswerToAQuery(t *testing.T) {
+	c := loaded(t)
+	caught, owners := onePod("1")
+	caught.Pods[thePod] = steer.Sender{Named: true}
+	write(t, c, caught, owners)
+	message := func(p packet, id uint16, response bool) []byte {
+		m := new(dns.Msg).SetQuestion("eu.pay.example.", dns.TypeA)
+		m.Id, m.Response = id, response
+		text, err := m.Pack()
+		must(t, err)
+		return append(p.frame(plain)[:14+20+8], text...)
+	}
+	out := packet{src: thePod, dst: theCaller, protocol: unix.IPPROTO_UDP, sport: 40000, dport: 8053}
+	in := packet{src: theCaller, dst: thePod, protocol: unix.IPPROTO_UDP, sport: 8053, dport: 40000}
+	segment := packet{src: theCaller, dst: thePod, protocol: unix.IPPROTO_TCP, sport: 8053, dport: 40001, flags: 0x10}.frame(plain)
+	run(t, c.kernel.SallyDnsPod, message(out, 1, false))
+	for _, id := range []uint16{2, 1} {
+		if !run(t, c.kernel.SallyDnsWire, message(in, id, true)) {
+			t.Errorf("response %d is not inspected", id)
+		}
+		if got := run(t, c.kernel.SallyDnsWire, segment); got != (id == 1) {
+			t.Errorf("after response %d to query 1, that TCP is inspected is %t", id, got)
 		}
 	}
 }

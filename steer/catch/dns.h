@@ -5,9 +5,9 @@
  *
  * Cilium has not undone its NAT by then. A response may come from another port than 53, if a Service has such a target
  * port, and may go to the node's address, if the query was masqueraded. For the detour it gets port 53 and the pod's
- * address. With socket load balancing the query does not go to port 53 either. A server on another port is then
- * recognised by the content of a UDP response. The content of a TCP stream decides nothing, because the agent has to
- * follow a connection from its start. */
+ * address. With socket load balancing the query does not go to port 53 either. A UDP response is then recognised
+ * by its content, and TCP by a server that has answered over UDP. The content of a TCP stream decides nothing, because
+ * the agent has to follow a connection from its start. */
 
 #define DNS bpf_htons(53)
 #define QUERY_LASTS (30 * 1000000000ull)
@@ -75,15 +75,6 @@ static __noinline enum message message_in(struct __sk_buff *skb, const struct pa
 	return kind;
 }
 
-/* Records that the sender of a response is a DNS server. */
-static __always_inline void note_server(const struct packet *p)
-{
-	struct flow server = flow_of(NOBODY, p->src, 0, p->sport, 0);
-	__u64 *asked = lookup(&sally_asked, p->sport), ever = FOR_EVER;
-	if (asked && (bpf_map_lookup_elem(&sally_servers, &server) || !bpf_map_update_elem(&sally_servers, &server, &ever, BPF_ANY)))
-		*asked = FOR_EVER;
-}
-
 static __always_inline bool is_server(const struct address *a, __be16 port)
 {
 	struct flow server = flow_of(NOBODY, *a, 0, port, 0);
@@ -118,9 +109,32 @@ static __always_inline struct flow query_of(struct __sk_buff *skb, const struct 
 	return flow_of(NOBODY, response ? p->src : p->dst, response ? p->sport : p->dport, id, p->protocol);
 }
 
+/* Records a pod's query to another port than 53. The response to it shows that its sender is a DNS server. A response
+ * alone would not, because anybody can send one. */
+static __noinline void note_exchange(struct __sk_buff *skb, const struct packet *p, enum message kind)
+{
+	if (kind == NO_MESSAGE || (kind == QUERY ? p->dport : p->sport) == DNS)
+		return;
+	struct flow key = query_of(skb, p, kind == RESPONSE);
+	key.ports_and_protocol |= DATAGRAM;
+	if (kind == QUERY) {
+		note(&key, NOBODY, 0);
+		return;
+	}
+	struct note n;
+	__u64 *asked = lookup(&sally_asked, p->sport), ever = FOR_EVER;
+	if (!asked || !is_noted(&key, &n))
+		return;
+	key = flow_of(NOBODY, p->src, 0, p->sport, 0);
+	if (bpf_map_lookup_elem(&sally_servers, &key) || !bpf_map_update_elem(&sally_servers, &key, &ever, BPF_ANY))
+		*asked = FOR_EVER;
+}
+
 /* Records the pod of a DNS query that leaves by a NIC. */
 static __noinline void note_query(struct __sk_buff *skb, const struct packet *p, enum message kind)
 {
+	if (kind == QUERY)
+		note_exchange(skb, p, kind);
 	if (!p->unclear && (kind == QUERY || is_server(&p->dst, p->dport) || is_asking(&p->src, p->sport, p->protocol))) {
 		struct flow key = query_of(skb, p, false);
 		note(&key, p->src, 0);
@@ -193,9 +207,9 @@ static __noinline void note_asker(const struct packet *p, enum entrance from, en
 }
 
 /* Reports whether a packet to a pod is a response from another port than 53. */
-static __noinline bool is_from_other_port(const struct packet *p, const struct address *pod)
+static __noinline bool is_from_other_port(const struct packet *p, const struct address *pod, enum message kind)
 {
-	return p->sport != DNS && (is_server(&p->src, p->sport) || is_asking(pod, p->dport, p->protocol));
+	return p->sport != DNS && (kind == RESPONSE || is_server(&p->src, p->sport) || is_asking(pod, p->dport, p->protocol));
 }
 
 /* Finds the pod that a response is for, and reports whether the agent inspects that pod's responses. */
@@ -214,10 +228,10 @@ static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, e
 		 * query the cluster's DNS, and those responses cannot wait for a gateway. */
 		return false;
 	}
-	if (kind == RESPONSE && p->sport != DNS)
-		note_server(p);
+	if (kind == RESPONSE)
+		note_exchange(skb, p, kind);
 	/* Netfilter needs all fragments, and only the first has the ports. */
-	return !s || s->no_pod || p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_from_other_port(p, pod);
+	return !s || s->no_pod || p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_from_other_port(p, pod, kind);
 }
 
 /* Reports whether a packet that the node routes to a pod cannot have been recognised as a response before. It is the
@@ -252,10 +266,12 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 		return NEXT;
 	if (from != FROM_NODE && from != TO_NETKIT)
 		note_asker(&p, from, kind);
+	if (kind == QUERY && (from == FROM_POD || from == TO_NETKIT))
+		note_exchange(skb, &p, kind);
 	if (!find_pod(skb, &p, from, kind, &pod))
 		return NEXT;
 	if (from == FROM_NODE && p.fragment) /* the later fragments do not take the detour */
-		return is_from_other_port(&p, &pod) ? DROP : NEXT;
+		return is_from_other_port(&p, &pod, kind) ? DROP : NEXT;
 	bool masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
 	struct origin o = {};
 	__u64 word = pair(mark, 0);
@@ -268,7 +284,7 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	struct flow key = detour_of(skb, &p, pod, DNS);
 	if (masqueraded && p.fragment) /* the later fragments do not show their pod */
 		return DROP;
-	if (masqueraded || is_from_other_port(&p, &pod)) {
+	if (masqueraded || is_from_other_port(&p, &pod, kind)) {
 		if (!note(&key, p.dst, p.sport) || !translate(skb, &p, DNS, pod))
 			return DROP;
 	} else {
