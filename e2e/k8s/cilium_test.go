@@ -88,7 +88,7 @@ func TestTheRouteSaysWhyCiliumIsNotSteered(t *testing.T) {
 	_, err := w.Run(1, "ip", "link", "add", "cilium_host", "up", "type", "veth", "peer", "name", "cilium_net")
 	w.must(err)
 	for _, step := range []struct{ says, object, path string }{
-		{"False Cilium agent.bpfDir", "egressroute", `{.items[0].status.conditions[?(@.type=="Programmed")]['status', 'message']}`},
+		{"Misconfigured Cilium agent.bpfDir", "egressroute", `{.items[0].status.conditions[?(@.type=="Accepted")]['reason', 'message']}`},
 		{"false", "pod --all-namespaces -l app.kubernetes.io/component=agent", "{.items[0].status.containerStatuses[0].ready}"},
 	} {
 		w.await(func() error {
