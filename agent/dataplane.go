@@ -136,6 +136,15 @@ func (d *dataPlane) blocking() bool {
 	return d.blocks
 }
 
+// followsLinks reports whether a change of the devices needs an apply: Cilium has come or gone, or a device that was
+// set down may have lost the routes of the block.
+func (d *dataPlane) followsLinks() bool {
+	cilium := hasDevice(tunnel.CiliumHost)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.blocks || cilium != d.cilium
+}
+
 func (d *dataPlane) block(families host.Families) error {
 	none := families == host.Families{}
 	if none && d.clear {
@@ -226,9 +235,9 @@ func (a *Agent) runDataPlane(ctx context.Context) error {
 	if c := a.plane.catch; c != nil {
 		programs.Go(func() { c.Run(ctx, a.loop.Kick) })
 	}
-	programs.Go(func() { // a device that goes down loses the routes of the block
+	programs.Go(func() {
 		a.host.WatchLinks(ctx, func() {
-			if a.plane.blocking() {
+			if a.plane.followsLinks() {
 				a.loop.Kick()
 			}
 		})
