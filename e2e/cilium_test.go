@@ -430,10 +430,12 @@ func TestNothingLeaksWithoutTheProgramsBesideCilium(t *testing.T) {
 			_, err = w.StartAgent(2)
 			w.must(err)
 			cni := t.TempDir()
-			w.sh("n1", `cd %s; touch cilium-cni; echo '{"name": "cilium", "plugins": [{"type": "cilium-cni"}]}' > 05-cilium.conflist`, cni)
 			agent, err := w.StartWithout("bpf", lab.Agent, 1, "--cni-conf-dir", cni, "--cni-bin-dir", cni, "--run-dir", cni)
 			w.must(err)
-			w.logs(lab.Agent, 1, "pods wait for this node's rules after a reboot")
+			w.await(func() error { // the CNI plugin lets pods start
+				_, err := os.Stat(cni + "/steering")
+				return err
+			})
 			w.says(lab.Agent, 1, "EgressRoute payments", "bypasses netfilter is blocked")
 			w.await(w.ready(lab.Agent, 2))
 			w.young("young", 1)
