@@ -37,6 +37,7 @@ const (
 	catchProgSallyDnsBack   = "sally_dns_back"
 	catchProgSallyDnsL3     = "sally_dns_l3"
 	catchProgSallyDnsNk     = "sally_dns_nk"
+	catchProgSallyDnsOut    = "sally_dns_out"
 	catchProgSallyDnsPod    = "sally_dns_pod"
 	catchProgSallyDnsTun    = "sally_dns_tun"
 	catchProgSallyDnsWire   = "sally_dns_wire"
@@ -94,6 +95,7 @@ type catchProgramSpecs struct {
 	SallyDnsBack   *ebpf.ProgramSpec `ebpf:"sally_dns_back"`
 	SallyDnsL3     *ebpf.ProgramSpec `ebpf:"sally_dns_l3"`
 	SallyDnsNk     *ebpf.ProgramSpec `ebpf:"sally_dns_nk"`
+	SallyDnsOut    *ebpf.ProgramSpec `ebpf:"sally_dns_out"`
 	SallyDnsPod    *ebpf.ProgramSpec `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.ProgramSpec `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.ProgramSpec `ebpf:"sally_dns_wire"`
@@ -201,6 +203,7 @@ type catchPrograms struct {
 	SallyDnsBack   *ebpf.Program `ebpf:"sally_dns_back"`
 	SallyDnsL3     *ebpf.Program `ebpf:"sally_dns_l3"`
 	SallyDnsNk     *ebpf.Program `ebpf:"sally_dns_nk"`
+	SallyDnsOut    *ebpf.Program `ebpf:"sally_dns_out"`
 	SallyDnsPod    *ebpf.Program `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.Program `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.Program `ebpf:"sally_dns_wire"`
@@ -217,6 +220,7 @@ func (p *catchPrograms) Close() error {
 		p.SallyDnsBack,
 		p.SallyDnsL3,
 		p.SallyDnsNk,
+		p.SallyDnsOut,
 		p.SallyDnsPod,
 		p.SallyDnsTun,
 		p.SallyDnsWire,

@@ -149,16 +149,19 @@ func TestAServerOnAnotherPortIsKnownByItsAnswerToAQuery(t *testing.T) {
 		must(t, err)
 		return append(p.frame(plain)[:14+20+8], text...)
 	}
-	out := packet{src: thePod, dst: theCaller, protocol: unix.IPPROTO_UDP, sport: 40000, dport: 8053}
-	in := packet{src: theCaller, dst: thePod, protocol: unix.IPPROTO_UDP, sport: 8053, dport: 40000}
-	segment := packet{src: theCaller, dst: thePod, protocol: unix.IPPROTO_TCP, sport: 8053, dport: 40001, flags: 0x10}.frame(plain)
-	run(t, c.kernel.SallyDnsPod, message(out, 1, false))
-	for _, id := range []uint16{2, 1} {
-		if !run(t, c.kernel.SallyDnsWire, message(in, id, true)) {
-			t.Errorf("response %d is not inspected", id)
-		}
-		if got := run(t, c.kernel.SallyDnsWire, segment); got != (id == 1) {
-			t.Errorf("after response %d to query 1, that TCP is inspected is %t", id, got)
+	for i, leaves := range []*ebpf.Program{c.kernel.SallyDnsPod, c.kernel.SallyCatch, c.kernel.SallyDnsOut} {
+		port := uint16(8053 + i)
+		out := packet{src: thePod, dst: theCaller, protocol: unix.IPPROTO_UDP, sport: 40000, dport: port}
+		in := packet{src: theCaller, dst: thePod, protocol: unix.IPPROTO_UDP, sport: port, dport: 40000}
+		segment := packet{src: theCaller, dst: thePod, protocol: unix.IPPROTO_TCP, sport: port, dport: 40001, flags: 0x10}.frame(plain)
+		run(t, leaves, message(out, 1, false))
+		for _, id := range []uint16{2, 1} {
+			if !run(t, c.kernel.SallyDnsWire, message(in, id, true)) {
+				t.Errorf("%s: response %d is not inspected", leaves, id)
+			}
+			if got := run(t, c.kernel.SallyDnsWire, segment); got != (id == 1) {
+				t.Errorf("%s: after response %d to query 1, that TCP is inspected is %t", leaves, id, got)
+			}
 		}
 	}
 }

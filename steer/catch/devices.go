@@ -80,6 +80,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, er
 			dns(out, p.SallyDnsBack)
 		case name == "cilium_vxlan", name == "cilium_geneve":
 			dns(in, p.SallyDnsTun)
+			dns(out, p.SallyDnsOut)
 		case kind == "netkit" && !hasAddr:
 			dns(out, p.SallyDnsNk)
 		case kind == "veth" && !hasAddr:

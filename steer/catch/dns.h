@@ -353,6 +353,19 @@ int sally_dns_tun(struct __sk_buff *skb)
 	return may_be_dns(skb) ? inspect(skb, FROM_OVERLAY) : NEXT;
 }
 
+/* Egress of Cilium's VXLAN or Geneve device. A query out of a netkit device has passed no other program. */
+SEC("tc")
+int sally_dns_out(struct __sk_buff *skb)
+{
+	struct packet p = {};
+	if (!may_be_dns(skb) || !read_network(skb, &p))
+		return NEXT;
+	read_transport(skb, &p);
+	if (message_in(skb, &p, ETH_HLEN) == QUERY)
+		note_exchange(skb, &p, QUERY);
+	return NEXT;
+}
+
 /* Ingress of the node's other devices. */
 SEC("tc")
 int sally_dns_l3(struct __sk_buff *skb)
