@@ -223,15 +223,18 @@ static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, e
 		if ((from != FROM_WIRE && from != FROM_L3) || p->unclear || !is_noted(&key, &n))
 			return false;
 		*pod = n.address;
-	} else if (!s->named || (from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n))) {
-		/* The pods' ranges may be those of the whole cluster. Then they include the addresses from which gateways
-		 * query the cluster's DNS, and those responses cannot wait for a gateway. */
-		return false;
+		if (kind == RESPONSE)
+			note_exchange(skb, p, kind);
+		return true;
 	}
+	/* The pods' ranges may be those of the whole cluster. Then they include the addresses from which gateways query
+	 * the cluster's DNS, and those responses cannot wait for a gateway. */
+	if (!s->named || (from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n)))
+		return false;
 	if (kind == RESPONSE)
 		note_exchange(skb, p, kind);
 	/* Netfilter needs all fragments, and only the first has the ports. */
-	return !s || s->no_pod || p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_from_other_port(p, pod, kind);
+	return p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_from_other_port(p, pod, kind);
 }
 
 /* Reports whether a packet that the node routes to a pod cannot have been recognised as a response before. It is the
