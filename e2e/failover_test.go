@@ -83,13 +83,8 @@ var faults = []fault{
 			return w.Others(holder)
 		},
 		mend: func(w *world, holder int) { w.must(w.Heal()) },
-		from: func(w *world, holder int) []int {
-			if w.Options.Cilium.HostRouting() { // Cilium drops a packet whose next hop does not answer
-				return w.Others(holder)
-			}
-			return everyNode(w, holder)
-		},
-		two: true,
+		from: everyNode,
+		two:  true,
 	},
 	{
 		name: "another MAC on the holder's interface",

@@ -111,15 +111,11 @@ func TestManyElementsAtOnce(t *testing.T) {
 		if err := a.Apply(ctx, table); err != nil {
 			t.Fatalf("%d pods: %v", pods, err)
 		}
-		got := -1
-		for try := 0; got != pods && try < 20; try++ { // a dump misses elements while the kernel resizes the hash table
-			have, err := readTable(table.Name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got = len(have.elements[sourcesMap("routes")])
+		have, err := readTable(table.Name)
+		if err != nil {
+			t.Fatal(err)
 		}
-		if got != pods {
+		if got := len(have.elements[sourcesMap("routes")]); got != pods {
 			t.Errorf("%d pods are in the kernel, not %d", got, pods)
 		}
 	}
