@@ -234,7 +234,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	a.mu.Unlock()
 	a.segment.apply(ctx)
 	a.names.prepare(local, plan, families)
-	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(local.Pods)); err != nil {
+	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(local.Pods, families)); err != nil {
 		return err
 	}
 	a.names.applied(local, plan, responses.Pods)
@@ -248,15 +248,13 @@ func (a *Agent) applyView(ctx context.Context) error {
 	}
 	a.arrivals.Applied()
 	a.tell(local.Pods, plan, problems)
-	if err := a.plane.refusal(); err != nil {
-		return err
+	refusal := a.plane.refusal()
+	// A saved view keeps the gate as it is: a route may be newer. Besides, the kubelet has no pods to start while it
+	// cannot reach the API server.
+	if !live || refusal != nil && !a.plane.blocking() {
+		return refusal
 	}
-	if !live {
-		// Keep the gate as it is: a route may be newer than the saved view. Besides, the kubelet has no pods to start
-		// while it cannot reach the API server.
-		return nil
-	}
-	return a.gate.Open(snap)
+	return errors.Join(refusal, a.gate.Open(snap))
 }
 
 // want returns the desired kernel state of one address family, or nil if the family needs none. IPv4 is set up even

@@ -14,21 +14,17 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/names/endpoint"
 	nf "github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/steer/catch"
 	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/prohibit"
 )
 
-const (
-	// ciliumDevice is on every node of Cilium.
-	ciliumDevice = "cilium_host"
-	// ciliumMarks are the fwmark bits that Cilium may write to any packet.
-	ciliumMarks = 0xffff0000 | tunnel.CiliumMagic
-	// ciliumLocalRule is the priority to which Cilium moves the ip rule for local addresses.
-	ciliumLocalRule = 100
-)
+// ciliumMarks are the fwmark bits that Cilium may write to any packet.
+const ciliumMarks = 0xffff0000 | tunnel.CiliumMagic
 
 // dataPlane deals with the CNIs that take pods' packets past netfilter. It has the packets handed back where that is
 // possible, and otherwise says why the node's pods cannot be steered.
@@ -39,12 +35,14 @@ type dataPlane struct {
 	// These belong to the apply that is running.
 	caught *steer.Caught
 	loaded bool
+	clear  bool // the kernel is known to have no block
 
 	mu        sync.Mutex
 	routes    []cluster.PlannedRoute
 	cilium    bool
 	ovnShared bool
 	failed    error // of the programs
+	blocks    bool  // the packets that bypass netfilter are blocked
 }
 
 func newDataPlane(cfg Config, log *slog.Logger) *dataPlane {
@@ -87,7 +85,7 @@ func (d *dataPlane) begin(snap cluster.Snapshot, plan cluster.Plan, ways []tunne
 	d.caught, d.loaded = steer.NewCaught(), d.catch != nil && d.catch.Load() == nil // apply reports the error
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.routes, d.cilium = plan.Routes, hasDevice(ciliumDevice)
+	d.routes, d.cilium = plan.Routes, hasDevice(tunnel.CiliumHost)
 	d.ovnShared = slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool { return n.Name == d.cfg.NodeName && n.OVNShared })
 	if d.marksClash() {
 		return nil
@@ -110,15 +108,67 @@ func (d *dataPlane) adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpi
 	}
 }
 
-// apply runs after the rules are in place.
-func (d *dataPlane) apply(pods []cluster.Pod) (err error) {
+// apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It
+// returns an error only if packets can get past them.
+func (d *dataPlane) apply(pods []cluster.Pod, families host.Families) error {
+	var failed error
 	if d.catch != nil {
-		err = d.catch.Apply(d.caught, cluster.OwnersOf(pods))
+		failed = d.catch.Apply(d.caught, cluster.OwnersOf(pods))
 	}
+	blocks := d.cilium && (d.catch == nil || failed != nil)
+	if !blocks {
+		families = host.Families{}
+	}
+	err := d.block(families)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failed = err
+	d.failed, d.blocks = failed, blocks && err == nil
+	if d.blocks {
+		return nil
+	}
+	return errors.Join(failed, err)
+}
+
+// blocking reports whether the last apply has blocked the packets that bypass netfilter.
+func (d *dataPlane) blocking() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.blocks
+}
+
+// followsLinks reports whether a change of the devices needs an apply: Cilium has come or gone, or a device that was
+// set down may have lost the routes of the block.
+func (d *dataPlane) followsLinks() bool {
+	cilium := hasDevice(tunnel.CiliumHost)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.blocks || cilium != d.cilium
+}
+
+func (d *dataPlane) block(families host.Families) error {
+	none := families == host.Families{}
+	if none && d.clear {
+		return nil
+	}
+	var errs []error
+	for v6, w := range map[bool]*host.Wanted{false: families.Four, true: families.Six} {
+		var sources, destinations []netip.Prefix
+		if w != nil {
+			sources, destinations = steer.Blocked(w.Table)
+		}
+		errs = append(errs, prohibit.Bypassing(d.cfg.Tunnel, v6, sources, destinations))
+	}
+	err := errors.Join(errs...)
+	d.clear = none && err == nil
 	return err
+}
+
+// consequence says what happens to selected pods' packets that Cilium takes past netfilter. The caller holds mu.
+func (d *dataPlane) consequence() string {
+	if !d.blocks {
+		return "selected pods may use the node's IP"
+	}
+	return "selected pods' traffic that bypasses netfilter is blocked"
 }
 
 // refusal returns why the node's pods cannot be steered although the rules are in place.
@@ -130,7 +180,10 @@ func (d *dataPlane) refusal() error {
 		causes = append(causes, "OVN-Kubernetes is in shared gateway mode and bypasses netfilter, so selected pods use the node's IP: set its routingViaHost to true")
 	}
 	if d.cilium && d.catch == nil {
-		causes = append(causes, "Cilium (device "+ciliumDevice+") can bypass netfilter, so selected pods may use the node's IP: give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
+		causes = append(causes, "Cilium (device "+tunnel.CiliumHost+") runs without the agent's BPF programs, so "+d.consequence()+": give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
+	}
+	if d.failed != nil {
+		causes = append(causes, fmt.Sprintf("%s: %v", d.consequence(), d.failed))
 	}
 	if d.marksClash() {
 		causes = append(causes, fmt.Sprintf("Cilium's fwmarks overlap --mark-mask %#x, so no pod is steered: give all gateways and agents the settings of platforms/cilium.yaml", d.cfg.Tunnel.Marks.Mask))
@@ -141,37 +194,20 @@ func (d *dataPlane) refusal() error {
 	return errors.New(strings.Join(causes, "; "))
 }
 
-// Problems returns the settings that break a part of Sallyport beside Cilium.
-func (d *dataPlane) Problems() (problems []cluster.Problem) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	add := func(flag, format string, args ...any) {
-		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: "Cilium"}, Field: flag, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...)})
-	}
-	t := d.cfg.Tunnel
-	if d.cilium && t.RulePriority <= ciliumLocalRule {
-		add("--rule-priority", "its ip rule for local addresses comes after priority %d, so callbacks do not reach the pods of this node: give all gateways and agents 105", t.RulePriority)
-	}
-	if d.cilium && !strings.HasPrefix(t.Device, tunnel.HiddenPrefix) {
-		add("--tunnel-device", "it may attach its programs to %s, which cuts selected pods off: give all gateways and agents %s0", t.Device, tunnel.HiddenPrefix)
-	}
-	return problems
-}
-
 // ofRoutes returns a problem for each route with pods on this node, if those cannot be steered.
 func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 	why := d.refusal()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if why == nil && d.failed != nil {
-		why = fmt.Errorf("selected pods may use the node's IP: %w", d.failed)
-	}
 	for _, r := range d.routes {
-		if why != nil && r.Pods > 0 {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Message: fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.NodeName, why),
-			})
+		if why == nil || r.Pods == 0 {
+			continue
 		}
+		message := fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.NodeName, why)
+		if d.blocks && len(r.Hosts) > 0 {
+			message += "; until then, connections to an FQDN destination's new addresses use the node's IP"
+		}
+		problems = append(problems, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Message: message})
 	}
 	return problems
 }
@@ -199,6 +235,13 @@ func (a *Agent) runDataPlane(ctx context.Context) error {
 	if c := a.plane.catch; c != nil {
 		programs.Go(func() { c.Run(ctx, a.loop.Kick) })
 	}
+	programs.Go(func() {
+		a.host.WatchLinks(ctx, func() {
+			if a.plane.followsLinks() {
+				a.loop.Kick()
+			}
+		})
+	})
 	ticker := time.NewTicker(tellEvery)
 	defer ticker.Stop()
 	for {

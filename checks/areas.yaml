@@ -42,10 +42,12 @@
   files: [e2e/conversation]
 - name: cilium
   proves: the tests of packets and the differential suite pass behind each mode of the stand-in for Cilium
-  run: e2e/lab/cilium/modes.sh && make scenarios SCENARIOS=TestTheCheckForCilium NEIGHBOURS=1
+  run: >-
+    e2e/lab/cilium/modes.sh &&
+    make scenarios SCENARIOS='TestTheCheckForCilium|TestTheRouteSaysWhyCilium|TestBootBesideAnExclusiveCilium' NEIGHBOURS=1
   minutes: 25
   packages: [./steer/...]
-  files: [e2e/lab/cilium, examples/cilium-check.sh]
+  files: [e2e/lab/cilium, e2e/k8s/cilium_test.go, examples/cilium-check.sh]
 - name: breaks
   proves: the tests go red for each promise that is broken on purpose
   run: make breaks

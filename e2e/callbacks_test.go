@@ -1,18 +1,21 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/released"
+	"github.com/sallyport/sallyport/snat"
 	question "github.com/sallyport/sallyport/steer/ask"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -248,5 +251,42 @@ func TestACallbackOutlivesItsHolder(t *testing.T) {
 			t.Errorf("a pod saw its caller as %s", seen)
 		}
 	}
+	w.noLeak()
+}
+
+// A call that arrives while a Service's endpoint changes reaches one of the two pods, and is answered through the VIP.
+func TestCallsWhileTheEndpointChanges(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{GatewayNodes: []int{1}, GatewayArgs: unhurried}) // its nodes forward everything
+	w.begin()
+	at := netip.AddrPortFrom(theVIP, callbackPort)
+	for _, j := range []int{2, 3} {
+		_, err := w.Serve(unselected(j))
+		w.must(err)
+	}
+	w.called(families[:1], 2)
+	w.await(func() error {
+		_, err := w.calls(partner, at)
+		return err
+	})
+	ctx, stop := context.WithCancel(t.Context())
+	var caller sync.WaitGroup
+	caller.Go(func() {
+		for ctx.Err() == nil {
+			if c, err := w.Call(partner, at, time.Millisecond); err == nil { // it does not wait for a late answer
+				c.Close()
+			}
+		}
+	})
+	for i := range 10 {
+		next := w.addrOf(unselected(3 - i%2))
+		w.answer(next)
+		w.await(func() error {
+			_, err := w.Exec("n1", "nft", "get", "element", "ip", snat.TableName, "_called", "{"+next.String()+"}")
+			return err
+		})
+	}
+	stop()
+	caller.Wait()
 	w.noLeak()
 }

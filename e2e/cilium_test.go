@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -10,6 +11,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/miekg/dns"
+	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/lab/cilium"
@@ -63,6 +67,9 @@ var highPortDNS = netip.MustParseAddr("10.96.0.11")
 // highPortOutside is such a Service with a backend outside the cluster.
 var highPortOutside = netip.MustParseAddr("10.96.0.12")
 
+// wideRanges gives agents the pods' ranges of the whole cluster, as the chart does. They also cover nodes and VIPs.
+var wideRanges = []string{"--pod-cidr", "10.244.0.0/16,192.0.2.0/24," + lab.TwinRange(netip.MustParsePrefix("10.244.0.0/16")).String()}
+
 // besideCilium is a lab behind the stand-in for Cilium. n1 has the gateway, and n2 the cluster's DNS.
 type besideCilium struct {
 	*world
@@ -71,10 +78,9 @@ type besideCilium struct {
 }
 
 func newBesideCilium(t *testing.T, mode lab.CiliumMode) *besideCilium {
-	// The pods' ranges are those of the whole cluster, as in the chart, and also cover nodes and VIPs.
 	w := prepareFor(t, lab.Options{
 		Cilium: mode, Nodes: 2, GatewayNodes: []int{1}, Everyday: true, Env: []string{"SALLYPORT_NAMES_SERVER=10.244.2.53"},
-		AgentArgs: []string{"--pod-cidr", "10.244.0.0/16,192.0.2.0/24," + lab.TwinRange(netip.MustParsePrefix("10.244.0.0/16")).String()},
+		AgentArgs: wideRanges,
 	}, families)
 	c := &besideCilium{world: w, zone: lab.NewZone()}
 	t.Cleanup(c.zone.Close)
@@ -160,29 +166,73 @@ func (c *besideCilium) blocks(pod, reason string) {
 
 // inspectsDNS asks for new names of a wildcard: from the DNS pod's node, from another, and at a server outside.
 func (c *besideCilium) inspectsDNS() {
-	for _, q := range []struct {
-		node    int
-		network string
-		server  netip.Addr
-	}{
-		{2, "udp", clusterDNS}, {1, "udp", clusterDNS}, {2, "tcp", clusterDNS}, {2, "udp", highPortDNS}, {1, "udp", highPortDNS},
-		{2, "udp", lab.PublicAddr}, {2, "tcp", lab.Twin(lab.PublicAddr)}, {2, "udp", highPortOutside}, {2, "tcp", highPortOutside},
+	at := func(a netip.Addr) netip.AddrPort { return netip.AddrPortFrom(a, 53) }
+	// With socket load balancing, a query goes straight to a Service's backend. Its UDP response shows that it is one.
+	backend, outside := netip.AddrPortFrom(c.addrOf("coredns"), 5353), netip.AddrPortFrom(lab.PublicAddr, 5353)
+	for _, q := range []query{
+		{2, "udp", at(clusterDNS)}, {1, "udp", at(clusterDNS)}, {2, "tcp", at(clusterDNS)}, {2, "udp", at(highPortDNS)}, {1, "udp", at(highPortDNS)},
+		{2, "udp", at(lab.PublicAddr)}, {2, "tcp", at(lab.Twin(lab.PublicAddr))}, {2, "udp", at(highPortOutside)}, {2, "tcp", at(highPortOutside)},
+		{2, "udp", backend}, {1, "udp", backend}, {2, "tcp", backend}, {1, "tcp", backend}, {2, "udp", outside}, {2, "tcp", outside},
 	} {
-		if c.Options.Cilium == lab.CiliumNetkit && (q.node == 1 && q.server == highPortDNS || q.server == highPortOutside) { // docs/cilium.md has this limit
-			continue
+		c.learns(q)
+	}
+}
+
+// query is how the selected pod of a node asks a DNS server.
+type query struct {
+	node    int
+	network string
+	server  netip.AddrPort
+}
+
+func (q query) String() string {
+	return fmt.Sprintf("from n%d by %s to %s", q.node, q.network, q.server)
+}
+
+// learns asks for a new name of the wildcard, and connects to its address.
+func (c *besideCilium) learns(q query) {
+	c.t.Helper()
+	c.learned++
+	name, addr := fmt.Sprintf("eu%d.pay.example", c.learned), netip.AddrFrom4([4]byte{203, 0, 113, 20 + c.learned})
+	c.sh(lab.PartnerHost, "ip addr add %s/32 dev eth0", addr)
+	c.zone.Set(name, addr.String())
+	c.await(func() error {
+		if got := c.resolverTo(selected(q.node), q.network, q.server).lossy().addresses(name); got != addr.String() {
+			return fmt.Errorf("%s: %s is %q", q, name, got)
 		}
-		c.learned++
-		name, addr := fmt.Sprintf("eu%d.pay.example", c.learned), netip.AddrFrom4([4]byte{203, 0, 113, 20 + c.learned})
-		c.sh(lab.PartnerHost, "ip addr add %s/32 dev eth0", addr)
-		c.zone.Set(name, addr.String())
-		c.await(func() error {
-			if got := c.resolverAt(selected(q.node), q.network, q.server).lossy().addresses(name); got != addr.String() {
-				return fmt.Errorf("%+v: %s is %q", q, name, got)
-			}
-			return nil
-		})
-		if as, err := c.connect(selected(q.node), addr, noLimit); err != nil || as != theVIP.String() {
-			c.t.Errorf("%+v: the partner sees %s: %v", q, as, err)
+		return nil
+	})
+	if as, err := c.connect(selected(q.node), addr, noLimit); err != nil || as != theVIP.String() {
+		c.t.Errorf("%s: the partner sees %s: %v", q, as, err)
+	}
+}
+
+// leavesLookalikesAlone sends a DNS query in the middle of a TCP connection that is not DNS.
+func (c *besideCilium) leavesLookalikesAlone() {
+	at := netip.AddrPortFrom(lab.PublicAddr, 9000)
+	var server net.Listener
+	c.in(lab.PartnerHost, func() (err error) {
+		server, err = net.Listen("tcp", at.String())
+		return err
+	})
+	defer server.Close()
+	client, err := c.Dial(selected(2), at, noLimit)
+	c.must(err)
+	defer client.Close()
+	accepted, err := server.Accept()
+	c.must(err)
+	defer accepted.Close()
+	query, err := new(dns.Msg).SetQuestion("eu.pay.example.", dns.TypeA).Pack()
+	c.must(err)
+	for _, upload := range [][]byte{[]byte("HELLO"), append([]byte{0, byte(len(query))}, query...)} {
+		for _, step := range []struct {
+			from, to net.Conn
+			data     []byte
+		}{{client, accepted, upload}, {accepted, client, []byte("stored, thank you")}} {
+			_, err := step.from.Write(step.data)
+			c.must(err)
+			_, err = io.ReadFull(step.to, make([]byte, len(step.data)))
+			c.must(err)
 		}
 	}
 }
@@ -301,7 +351,7 @@ func (c *besideCilium) outlivesRestarts() {
 	c.stop(tr)
 }
 
-// The guarantees also hold with Cilium's installNoConntrackIptablesRules, a new NIC and a deleted inlet.
+// The guarantees also hold with Cilium's installNoConntrackIptablesRules, a deleted inlet and new uplinks.
 func TestHazardsBesideCilium(t *testing.T) {
 	t.Parallel()
 	for _, mode := range ciliumModes(variants(0, []lab.CiliumMode{lab.CiliumLegacy, lab.CiliumNative})) {
@@ -317,6 +367,12 @@ func TestHazardsBesideCilium(t *testing.T) {
 			}
 			c.steers()
 			c.inspectsDNS()
+			c.leavesLookalikesAlone()
+			cache := netip.MustParseAddrPort("169.254.20.10:5353")
+			c.sh("n2", "ip addr add %s/32 dev lo", cache.Addr())
+			c.restartCilium(2)
+			c.must(c.zone.Serve(c.Lab, "n2", cache))
+			c.learns(query{2, "udp", cache})
 			c.takesCallbacks(false)
 
 			c.must(c.agent(2).Kill())
@@ -326,9 +382,110 @@ func TestHazardsBesideCilium(t *testing.T) {
 			c.must(err)
 			c.seenEventually(selected(2), partner, theVIP)
 
-			c.sh("n2", "ip tuntap add wan0 mode tun; ip link set wan0 up; ip route add %s dev wan0", partner)
+			// Two new uplinks lead to the partner: a veth without an address, and then a device without Ethernet.
+			c.sh("n2", "ip link add wan0 type veth peer name wan0-far; ip link set wan0 arp off up; ip link set wan0-far up; ip route add %s dev wan0", partner)
 			c.seenEventually(selected(2), partner, theVIP)
+			c.tunUplink(2, lab.PublicAddr)
+			c.sh("n2", "ip route replace %s dev tun0", partner)
+			c.seenEventually(selected(2), partner, theVIP)
+			c.learns(query{2, "udp", netip.AddrPortFrom(lab.PublicAddr, 53)})
+			c.learns(query{2, "tcp", netip.AddrPortFrom(lab.PublicAddr, 5353)})
 			c.noLeak()
+		})
+	}
+}
+
+// tunUplink joins node j and the router by two tun devices, and routes the node's traffic to one address through them.
+func (c *besideCilium) tunUplink(j int, to netip.Addr) {
+	var ends []*os.File
+	for i, host := range []string{lab.NodeName(j), lab.Router} {
+		tun := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: "tun0"}, Mode: netlink.TUNTAP_MODE_TUN, Flags: netlink.TUNTAP_NO_PI, Queues: 1}
+		c.in(host, func() error { return netlink.LinkAdd(tun) })
+		c.t.Cleanup(func() { tun.Fds[0].Close() })
+		ends = append(ends, tun.Fds[0])
+		c.sh(host, "ip addr add 198.18.0.%d/24 dev tun0; ip link set tun0 up", i+1)
+	}
+	for i := range ends {
+		go func() {
+			packet := make([]byte, 2000)
+			for n, err := ends[i].Read(packet); err == nil; n, err = ends[i].Read(packet) {
+				_, _ = ends[1-i].Write(packet[:n]) // as a wire, it may lose one
+			}
+		}()
+	}
+	c.sh(lab.NodeName(j), "ip route add %s dev tun0", to)
+	c.restartCilium(j)
+	c.sees(unselected(j), to, netip.MustParseAddr("198.18.0.1"))
+	c.logs(lab.Agent, j, "tun0")
+}
+
+// An agent without its programs, as on a kernel that rejects them, blocks what Cilium would take past netfilter.
+func TestNothingLeaksWithoutTheProgramsBesideCilium(t *testing.T) {
+	t.Parallel()
+	for _, mode := range ciliumModes(variants(1, []lab.CiliumMode{lab.CiliumTunnel, lab.CiliumLegacy})) {
+		t.Run(string(mode), func(t *testing.T) {
+			w := prepareFor(t, lab.Options{Cilium: mode, Nodes: 2, GatewayNodes: []int{1}, AgentArgs: wideRanges}, families)
+			_, err := w.StartGateway(1)
+			w.must(err)
+			_, err = w.StartAgent(2)
+			w.must(err)
+			cni := t.TempDir()
+			agent, err := w.StartWithout("bpf", lab.Agent, 1, "--cni-conf-dir", cni, "--cni-bin-dir", cni, "--run-dir", cni)
+			w.must(err)
+			w.await(func() error { // the CNI plugin lets pods start
+				_, err := os.Stat(cni + "/steering")
+				return err
+			})
+			w.says(lab.Agent, 1, "EgressRoute payments", "bypasses netfilter is blocked")
+			w.await(w.ready(lab.Agent, 2))
+			w.young("young", 1)
+			holds := func() {
+				t.Helper()
+				for _, f := range families {
+					w.seenEventually(selected(2), f.partner, f.vip) // through the gateway on that node
+					for _, pod := range []string{selected(1), unselected(1), "young"} {
+						w.sees(pod, f.public, f.node(1))
+					}
+					_, _ = w.SeenAs("young", f.partner, 200*time.Millisecond)
+					if !mode.HostRouting() {
+						w.sees(selected(1), f.partner, f.vip)
+					} else if as, err := w.SeenAs(selected(1), f.partner, 200*time.Millisecond); err == nil {
+						t.Errorf("the pod has reached the partner as %s", as)
+					}
+				}
+				if w.noLeak(); t.Failed() {
+					t.FailNow()
+				}
+			}
+			holds()
+			w.sh("n1", "ip route get %s from %s | grep -q 'via .* dev eth0'", partner, w.NodeIP(1))
+
+			// Without a route, the kernel would ask the router for the partner's MAC.
+			w.sh(lab.Router, "sysctl -w net.ipv4.conf.all.proxy_arp=1 net.ipv4.neigh.eth0.proxy_delay=0")
+			w.must(w.Cilium(1, func(c cilium.Node) error {
+				nic, err := net.InterfaceByName("eth0")
+				if err != nil {
+					return err
+				}
+				c.OnlyNIC = nic.Index
+				return c.Start(theVIP)
+			}))
+			w.sh("n1", "ip route flush table 5364 type multicast; ip link set eth0 alias flapped") // as when the NIC goes down and up
+			w.await(func() error {
+				_, err := w.Exec("n1", "sh", "-c", "ip route show table 5364 | grep multicast")
+				return err
+			})
+			w.must(agent.Kill())
+			holds()
+
+			_, err = w.StartAgent(1)
+			w.must(err)
+			for _, f := range families {
+				w.seenEventually(selected(1), f.partner, f.vip)
+			}
+			w.await(w.ready(lab.Agent, 1))
+			w.sh("n1", "! (ip rule; ip -6 rule; ip route show table all) | grep 5364")
+			w.noLeak()
 		})
 	}
 }

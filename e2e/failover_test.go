@@ -83,8 +83,13 @@ var faults = []fault{
 			return w.Others(holder)
 		},
 		mend: func(w *world, holder int) { w.must(w.Heal()) },
-		from: everyNode,
-		two:  true,
+		from: func(w *world, holder int) []int {
+			if w.Options.Cilium.HostRouting() { // Cilium drops a packet whose next hop does not answer
+				return w.Others(holder)
+			}
+			return everyNode(w, holder)
+		},
+		two: true,
 	},
 	{
 		name: "another MAC on the holder's interface",

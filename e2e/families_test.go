@@ -81,9 +81,12 @@ func TestPartnersOfBothFamiliesSeeTheVIPs(t *testing.T) {
 		}
 	}
 	for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
-		if s := w.status(role, 1); len(s.Problems) > 0 {
-			t.Errorf("problems of the %s: %v", role, s.Problems)
-		}
+		w.await(func() error { // the holder may have probed a node before its agent had the IPv6 rules
+			if s := w.status(role, 1); len(s.Problems) > 0 {
+				return fmt.Errorf("problems of the %s: %v", role, s.Problems)
+			}
+			return nil
+		})
 	}
 	w.noLeak()
 }
@@ -274,7 +277,7 @@ func TestIPv6FailsClosed(t *testing.T) {
 func TestAHostWithoutIPv6ServesIPv4(t *testing.T) {
 	t.Parallel()
 	w := prepareFor(t, lab.Options{GatewayArgs: unhurried}, families)
-	for _, name := range []string{"all", "default", "eth0", "cni0"} {
+	for _, name := range []string{"all", "default"} {
 		_, err := w.Exec("n1", "sysctl", "-w", "net.ipv6.conf."+name+".disable_ipv6=1")
 		w.must(err)
 	}

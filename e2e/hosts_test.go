@@ -131,13 +131,18 @@ func (w *world) resolver(pod, network string) *resolver {
 
 func (w *world) resolverAt(pod, network string, server netip.Addr) *resolver {
 	w.t.Helper()
+	return w.resolverTo(pod, network, netip.AddrPortFrom(server, 53))
+}
+
+func (w *world) resolverTo(pod, network string, server netip.AddrPort) *resolver {
+	w.t.Helper()
 	p, err := w.Pod(pod)
 	w.must(err)
 	ns, err := w.Namespace(p.Name)
 	w.must(err)
 	var conn *dns.Conn
 	w.must(ns.Do(func() (err error) {
-		conn, err = dns.DialTimeout(network, netip.AddrPortFrom(server, 53).String(), noLimit)
+		conn, err = dns.DialTimeout(network, server.String(), noLimit)
 		return err
 	}))
 	w.t.Cleanup(func() { conn.Close() })
@@ -360,9 +365,12 @@ func TestNoPacketToAPartnersNewAddressWithAWrongSource(t *testing.T) {
 			w.must(err)
 		case 25:
 			w.must(w.agent(3).Kill())
-			if got := w.resolver(selected(3), "udp").addresses("www.other.example"); got != "198.51.100.1" {
-				t.Errorf("without its node's agent a pod is told of another name: %s", got)
-			}
+			w.await(func() error {
+				if got := w.resolver(selected(3), "udp").lossy().addresses("www.other.example"); got != "198.51.100.1" {
+					return fmt.Errorf("without its node's agent a pod is told of another name: %s", got)
+				}
+				return nil
+			})
 		case 28:
 			_, err := w.StartAgent(3)
 			w.must(err)

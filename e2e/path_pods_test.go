@@ -379,7 +379,7 @@ func TestUnsteeredConnectionsEndWithTheirPod(t *testing.T) {
 	w.must(w.Manifests.WriteRoute("public", publicRoute))
 	w.must(w.Annotate(unselected(2), "public"))
 	w.seenEventually(unselected(2), lab.PublicAddr, theVIP)
-	if s.Broken() != nil || tracked() == "" {
+	if s.Broken() != nil || tracked() == "" && !w.Options.Cilium.HostRouting() { // there it bypasses conntrack
 		t.Fatalf("the connection ended with the route: %v", s.Broken())
 	}
 	s.Stop()

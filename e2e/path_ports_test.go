@@ -72,12 +72,13 @@ func reuse(_, _ string, c syscall.RawConn) error {
 	}), err)
 }
 
+// The tunnel's port is no UDP source port either, because the replies would be taken for tunnel packets.
 func TestNodePortsAreNeverSourcePorts(t *testing.T) {
 	t.Parallel()
 	w := start(t, lab.Options{GatewayArgs: unhurried})
 	w.seenEventually(selected(1), partner, theVIP)
 	for _, network := range []string{"udp4", "tcp4"} {
-		for port, kept := range map[uint16]bool{20000: true, 29999: true, 30000: false, 30500: false, 32767: false, 32768: true, 50000: true} {
+		for port, kept := range map[uint16]bool{4793: false, 7966: true, 20000: true, 29999: true, 30000: false, 30500: false, 32767: false, 32768: true, 50000: true} {
 			seen := w.fromPort(selected(1), network, port)
 			nodePort := 30000 <= seen.Port() && seen.Port() <= 32767
 			if seen.Addr() != theVIP || nodePort || kept && seen.Port() != port {

@@ -252,7 +252,7 @@ func (c *serviceCaller) call(conn net.Conn, network string, expected []string) (
 		return conn, "", fmt.Errorf("%s: answered by %q, want one of %q", network, got, expected)
 	}
 	source := c.known[0]
-	if c.node != 0 && strings.HasPrefix(endpoint, fmt.Sprint("pod-", c.node)) { // "Source address of a hairpin call"
+	if c.node != 0 && (c.w.Options.Cilium != "" || strings.HasPrefix(endpoint, fmt.Sprint("pod-", c.node))) { // "Source address of a hairpin call"
 		source = lab.PodCIDR(c.node).Addr().Next()
 	}
 	if source = inFamilyOf(c.to.Addr(), source); endpoint != noAnswer && seen != source.String() {
@@ -354,7 +354,7 @@ func (w *world) newServiceRun(seed uint64, port uint16, ports map[string]*atomic
 		add(lab.PartnerHost, 0, partner)
 		add(lab.PartnerHost, 0, lab.PublicAddr)
 		for j, pod := range []string{selected(1), selected(2), unselected(3)} { // the last two are backends themselves
-			if w.Options.Cilium == "" { // docs/cilium.md has the limits of such calls
+			if !w.Options.Cilium.HostRouting() { // docs/cilium.md has the limits of such calls
 				add(pod, j+1, w.addrOf(pod), w.NodeIP(j+1))
 			}
 		}
@@ -411,7 +411,7 @@ callbacks: [{from: [0.0.0.0/0, "::/0"], ports: [{port: %d, endPort: 65535}, {pro
 		p, err := w.Pod(pod)
 		w.must(err)
 		// The bridge plugin's hairpinMode, without which a pod cannot reach itself through any Service.
-		_, err = w.Exec(lab.NodeName(p.Node), "bridge", "link", "set", "dev", fmt.Sprint("pod", p.Addr.As4()[3]), "hairpin", "on")
+		_, err = w.Exec(lab.NodeName(p.Node), "bridge", "link", "set", "dev", fmt.Sprint("lxc", p.Addr.As4()[3]), "hairpin", "on")
 		w.must(err)
 	}
 	steps := 8 // the VIPs are handed over after half of them

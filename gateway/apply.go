@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -62,14 +63,30 @@ func (r *Replica) applyView(ctx context.Context) error {
 	r.mu.Lock()
 	r.wanted = &wanted{view: snap, own: own, notes: sync.OnceValue(func() []cluster.Problem { return cluster.Notes(snap) }), Families: families}
 	r.mu.Unlock()
+	applied := func(v6 bool) {
+		for _, w := range tunnel.OfFamily(v6, r.cfg.ways) {
+			r.called[w.VIP] = maps.Collect(plan.Called(w.VIP))
+		}
+		r.owner.Translated(v6)
+	}
 	// One pod without a route must not keep the others from getting their rules.
-	if err := errors.Join(r.applyWaysOut(plan), r.kernel.Apply(ctx, families, r.owner.Translated)); err != nil {
+	if err := errors.Join(r.applyWaysOut(plan), r.kernel.Apply(ctx, families, applied)); err != nil {
 		return err
 	}
 	r.names.Applied()
 	r.fast.apply(plan, r.nodeEnd(true), time.Now())
 	defer r.arrivals.Applied() // after the sweep, which ends the connections of an address's previous pod
 	return r.sweeper.follow(snap.Pods, plan)
+}
+
+// calledPods returns the pods to which a VIP's callbacks need a route, with their nodes. The routes change before the
+// rules do, so that includes the pods of the rules in the kernel. A call without a route would take the CNI's network,
+// and the pod would answer with its own address.
+func (r *Replica) calledPods(plan cluster.Plan, vip netip.Addr) map[netip.Addr]netip.Addr {
+	pods := map[netip.Addr]netip.Addr{}
+	maps.Copy(pods, r.called[vip])
+	maps.Insert(pods, plan.Called(vip))
+	return pods
 }
 
 // want returns the desired kernel state of one address family, or nil if no VIP is of that family.
@@ -81,7 +98,7 @@ func (r *Replica) want(v6 bool, snap cluster.Snapshot, plan cluster.Plan) *host.
 	down := r.cfg.SNAT.Tunnel.Downward(snap.End(r.cfg.NodeName, r.cfg.NodeIP, v6), familyPlan.Nodes(), ways...)
 	down.MTU = r.podMTU(familyPlan, down.Local)
 	for _, w := range ways {
-		r.cfg.SNAT.Tunnel.Callbacks(&down, w, familyPlan.Called(w.VIP))
+		r.cfg.SNAT.Tunnel.Callbacks(&down, w, maps.All(r.calledPods(familyPlan, w.VIP)))
 	}
 	cfg := r.cfg.SNAT
 	cfg.Crowded = r.census.crowds()

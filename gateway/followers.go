@@ -75,7 +75,7 @@ func (f *followers) problems(plan cluster.Plan) (problems []cluster.Problem) {
 }
 
 // followerProblems reports the nodes whose agents do not follow the names of a VIP that this replica holds. Their pods
-// reach the partner with the node's address.
+// reach the partner with the node's address. It adds what the agents have reported themselves.
 func (r *Replica) followerProblems(plan cluster.Plan) (problems []cluster.Problem) {
 	snap, _ := r.view.Snapshot()
 	addrs := map[string][]netip.Addr{}
@@ -97,5 +97,5 @@ func (r *Replica) followerProblems(plan cluster.Plan) (problems []cluster.Proble
 			problems = append(problems, cluster.NodesWithoutNames(route.Name, route.VIP(), r.cfg.SNAT.NamesPort, silent))
 		}
 	}
-	return problems
+	return append(problems, r.followers.problems(plan)...)
 }

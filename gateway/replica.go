@@ -59,6 +59,8 @@ type Replica struct {
 	owner  *owner.Owner
 	routed *routed.Announcer
 	out    wayOut
+	// called has, for each VIP, the pods that the rules in the kernel call, with their nodes. Only applies use it.
+	called map[netip.Addr]map[netip.Addr]netip.Addr
 
 	mu        sync.Mutex
 	plan      cluster.Plan
@@ -93,6 +95,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	host.WarnExposed(log, cfg.KeyFile, cfg.TokenFile)
 	metrics := host.NewMetrics()
 	r := &Replica{cfg: cfg, log: log, metrics: metrics, applied: host.NewApplied(metrics), started: time.Now()}
+	r.called = map[netip.Addr]map[netip.Addr]netip.Addr{}
 	var err error
 	if r.filter, err = host.OpenFilter(ctx, cfg.Netfilter, snat.TableName, cfg.SNAT.Tunnel, cfg.SNAT.NamesPort, log); err != nil {
 		return nil, err

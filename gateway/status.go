@@ -81,7 +81,6 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []host.P
 		func() problems { return r.replicationProblems(plan, vips) },
 		r.names.Problems,
 		func() problems { return r.followerProblems(plan) },
-		func() problems { return r.followers.problems(plan) },
 		func() problems { return unaudited(r.cfg, plan) },
 		func() problems { return r.agentProbe.problems(plan) },
 		func() problems { return host.TokenProblems(r.cfg.TokenFile) },

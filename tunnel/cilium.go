@@ -22,3 +22,6 @@ const HiddenPrefix = "cnisally"
 func IsDeviceName(name string) bool {
 	return strings.HasPrefix(name, "sally") || strings.HasPrefix(name, HiddenPrefix)
 }
+
+// CiliumHost is a device that every node of Cilium has.
+const CiliumHost = "cilium_host"

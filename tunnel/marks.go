@@ -147,6 +147,9 @@ const lastTable = 1<<32 - 1
 // ProhibitTable returns the routing table in which an agent blocks destinations. It follows the tables of a gateway.
 func (c Config) ProhibitTable() int { return min(c.TableBase+2*c.Marks.Down()+1, lastTable) }
 
+// BypassTable returns the routing table in which an agent blocks the packets that bypass netfilter.
+func (c Config) BypassTable() int { return min(c.ProhibitTable()+1, lastTable) }
+
 // Downward returns a gateway's plan for the pods of one address family: one table with a route to each pod, through the
 // tunnel to its node. nodeOf yields each pod and its node, fastest in the order of the pods' addresses; nil means no
 // pods. ways are those of the VIPs that the gateway translates to.

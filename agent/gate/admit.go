@@ -12,7 +12,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
-	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
 // Newcomer is a pod that is about to start, as a container runtime names it.
@@ -20,7 +19,6 @@ type Newcomer struct{ Namespace, Name, UID string }
 
 // Admit returns nil once the pod may start, or an error that says why the runtime must try again.
 func (l Link) Admit(pod Newcomer) error {
-	l.noteUse()
 	mark := Mark(l.Mark)
 	if mark.Check() == nil {
 		return nil
@@ -51,7 +49,7 @@ func (l Link) checkCurrent() error {
 	if err != nil {
 		return err
 	}
-	text, _ := plainfile.Read(filepath.Join(dir, source), mostList) // an unreadable list counts as a different one
+	text, _ := readSource(dir, source) // an unreadable list counts as a different one
 	if _, now, err := appendLink(text, l); err != nil || now.Sum != l.Sum {
 		return fmt.Errorf("the node's CNI network has changed since boot, and is now configured by %s", filepath.Join(dir, source))
 	}
@@ -90,5 +88,5 @@ func maybeSteered(view cluster.Snapshot, pod Newcomer) bool {
 func (l Link) Cure() string {
 	return fmt.Sprintf("If this persists, check the node's Sallyport agent: `kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=%[1]s`. "+
 		"If Sallyport was removed, clean the node: `kubectl -n kube-system debug node/%[1]s --profile=sysadmin --image=busybox -- rm %[2]s`",
-		l.Node, path.Join("/host", cmp.Or(l.File, l.DropIn, path.Join(UsualConfDir, File))))
+		l.Node, path.Join("/host", cmp.Or(l.File, path.Join(UsualConfDir, File))))
 }

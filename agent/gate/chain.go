@@ -26,8 +26,6 @@ type Link struct {
 	// File is the path of the configuration that contains this link, and Node the node's name.
 	File string `json:"file,omitempty"`
 	Node string `json:"node,omitempty"`
-	// DropIn is the path of the file that has only this link. It takes the place of File.
-	DropIn string `json:"dropIn,omitempty"`
 	// Source is the file that the rest of the configuration was copied from, and Sum the hash of its content. While
 	// both are unchanged our file is not rewritten, so plugins that others chained after ours stay.
 	Source string `json:"source"`

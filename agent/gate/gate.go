@@ -99,7 +99,7 @@ func New(cfg Config, log *slog.Logger) *Gate {
 	}
 	text, err := plainfile.Read(g.file(), mostList)
 	_, ours := linkIn(text)
-	g.closed = (err == nil && ours || isDropInUsed(cfg.ConfDir)) && g.mark.Check() != nil
+	g.closed = err == nil && ours && g.mark.Check() != nil
 	return g
 }
 
@@ -165,7 +165,7 @@ func (g *Gate) Run(ctx context.Context) error {
 			next = checkEvery
 		} else {
 			next = min(2*next, maxCheckBackoff)
-			err = errors.Join(err, g.removedByOthers())
+			err = errors.Join(err, fmt.Errorf("%s was removed by other software (if that is Cilium, set its cni.exclusive=false)", g.file()))
 		}
 		before = missing
 		g.setProblem(err)
@@ -234,13 +234,13 @@ func (g *Gate) install() (missing bool, err error) {
 	source, err := g.source()
 	if err != nil {
 		// Our copy would keep an obsolete network in force, or let no pod start.
-		return false, errors.Join(err, remove(g.file()))
+		return false, errors.Join(err, remove(g.file()), keepFromRenaming(g.cfg.ConfDir, nil))
 	}
 	if err := g.copyPlugin(); err != nil {
 		return false, err
 	}
 	path := filepath.Join(g.cfg.ConfDir, source)
-	theirs, err := plainfile.Read(path, mostList)
+	theirs, err := readSource(g.cfg.ConfDir, source)
 	if err != nil {
 		return false, err
 	}
@@ -250,7 +250,7 @@ func (g *Gate) install() (missing bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("chain Sallyport's CNI plugin after those of %s: %w: correct that file", path, err)
 	}
-	if err := keepDropIn(g.cfg.ConfDir, dropInOf(g.cfg.ConfDir, theirs), link); err != nil {
+	if err := keepFromRenaming(g.cfg.ConfDir, theirs); err != nil {
 		return false, err
 	}
 	have, err := plainfile.Read(g.file(), mostList)
@@ -343,7 +343,7 @@ func Remove(confDir, binDir, runDir string) error {
 
 // CheckAbsent returns an error if a file shows that a gate is installed on this host.
 func CheckAbsent(confDir, runDir string) error {
-	for _, file := range append(dropInsIn(confDir), filepath.Join(confDir, File), string(markIn(runDir))) {
+	for _, file := range []string{filepath.Join(confDir, File), string(markIn(runDir))} {
 		if _, err := os.Lstat(file); err == nil {
 			return fmt.Errorf("%s still exists: without an agent, no pod can start after a reboot. Give the --cni-conf-dir and --cni-bin-dir that the agent used", file)
 		}

@@ -14,7 +14,11 @@ import (
 // its pods are put off, and no packet of theirs goes past the rules that are not there.
 func TestBoot(t *testing.T) {
 	t.Parallel()
-	w := start(t, cluster.Options{Nodes: 2})
+	boots(t, &cluster.Bridge)
+}
+
+func boots(t *testing.T, cni *cluster.CNI) {
+	w := start(t, cluster.Options{Nodes: 2, CNI: cni})
 	w.kubectl("label", "node", "--all", "steered=yes")
 	w.install(slow, "gateway.replicas=1", "agent.nodeSelector.steered=yes")
 	w.route()

@@ -144,7 +144,7 @@ func detects(t *testing.T, own *cluster.APIServer) {
 		{"k3s, without detection", k3sNode, "detectPlatform=false", []string{}, "", ""},
 		{"k3s with Calico", nodeOf("v1.34.3+k3s1", `["server","--flannel-backend","none"]`) + calicoPools + calicoBlock, "", []string{"calico"}, "cluster.podCIDRs={10.48.0.0/16}", "installation: calico."},
 		{"RKE2 with Canal", nodeOf("v1.34.3+rke2r1", "") + calicoPools, "", []string{"rke2"}, services, "installation: rke2."},
-		{"RKE2 with Cilium", nodeOf("v1.34.3+rke2r1", "") + ciliumWith("ipam: kubernetes"), "", []string{"rke2", "cilium"}, services + ",cluster.podCIDRs=null", "cni.exclusive=false"},
+		{"RKE2 with Cilium", nodeOf("v1.34.3+rke2r1", "") + ciliumWith("ipam: kubernetes"), "", []string{"rke2", "cilium"}, services + ",cluster.podCIDRs=null", "installation: rke2, cilium."},
 		{"OpenShift", plainNode + openShift, "", []string{"openshift"}, "cluster.podCIDRs={10.132.0.0/14},cluster.internalCIDRs={172.31.0.0/16}", "set routingViaHost"},
 		{"Cilium with host routing", plainNode + ciliumWith(`cluster-pool-ipv4-cidr: 10.8.0.0/16 10.9.0.0/16, kube-proxy-replacement: "true", enable-bpf-masquerade: "true"`), "",
 			[]string{"cilium"}, "cluster.podCIDRs={10.8.0.0/16,10.9.0.0/16}", `agent.bpfDir: "/sys/fs/bpf"`},

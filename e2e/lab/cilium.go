@@ -127,7 +127,7 @@ COMMIT
 :FORWARD %s [0:0]
 -A FORWARD -o cilium_host -j ACCEPT
 -A FORWARD -i cilium_host -j ACCEPT
--A FORWARD -i pod+ -j ACCEPT
+-A FORWARD -i lxc+ -j ACCEPT
 -A OUTPUT -m mark ! --mark 0x400/0xf00 -m mark ! --mark 0xa00/0xe00 -m mark ! --mark 0xf00/0xf00 -j MARK --set-xmark 0xc00/0xf00
 COMMIT
 `

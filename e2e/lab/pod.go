@@ -123,8 +123,8 @@ func (l *Lab) wirePod(node *machine, pod *Pod) error {
 	)
 }
 
-// podPort is the pod's interface on the node's side.
-func podPort(a netip.Addr) string { return fmt.Sprintf("pod%d", a.As4()[3]) }
+// podPort is the pod's interface on the node's side. It has the prefix of Cilium's, which no other CNI minds.
+func podPort(a netip.Addr) string { return fmt.Sprintf("lxc%d", a.As4()[3]) }
 
 // RemovePod removes a pod and its manifest; its address is free at once.
 func (l *Lab) RemovePod(name string) error {

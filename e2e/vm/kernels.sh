@@ -23,6 +23,6 @@ bin/vm 5.10
 if [ $? = 124 ]; then
 	echo "== Linux 5.10 was not tested: Debian no longer serves it"
 else
-	vm 5.10 "$smoke"
+	vm 5.10 "$smoke|TestVMRejectsTheProgramsForCilium"
 fi
 exit $status

@@ -111,11 +111,15 @@ func TestManyElementsAtOnce(t *testing.T) {
 		if err := a.Apply(ctx, table); err != nil {
 			t.Fatalf("%d pods: %v", pods, err)
 		}
-		have, err := readTable(table.Name)
-		if err != nil {
-			t.Fatal(err)
+		got := -1
+		for try := 0; got != pods && try < 20; try++ { // a dump misses elements while the kernel resizes the hash table
+			have, err := readTable(table.Name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = len(have.elements[sourcesMap("routes")])
 		}
-		if got := len(have.elements[sourcesMap("routes")]); got != pods {
+		if got != pods {
 			t.Errorf("%d pods are in the kernel, not %d", got, pods)
 		}
 	}

@@ -178,7 +178,7 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 	}
 	if (!caught) {
 		if (named)
-			note_query(skb, &p);
+			note_query(skb, &p, message_in(skb, &p, ethernet ? ETH_HLEN : 0));
 		return NEXT;
 	}
 	skb->mark = p.fragment || p.unclear ? PASSED : 0; /* a fragment header may follow another extension header */

@@ -121,7 +121,7 @@ func (c *Catch) load() error {
 	}
 	kernel := &catchObjects{}
 	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
-		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), "6.1", "CONFIG_BPF_SYSCALL")
+		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter, which need Linux 6.1: %w", err), "6.1", "CONFIG_BPF_SYSCALL")
 	}
 	if c.kernel = kernel; c.hooks == nil {
 		c.hooks = hooksOf(c.dir, c.twin)

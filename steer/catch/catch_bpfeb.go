@@ -28,6 +28,7 @@ const (
 	catchMapSallyPorts      = "sally_ports"
 	catchMapSallyRanges     = "sally_ranges"
 	catchMapSallyServed     = "sally_served"
+	catchMapSallyServers    = "sally_servers"
 	catchMapSallyTargets    = "sally_targets"
 	catchProgSallyCatch     = "sally_catch"
 	catchProgSallyCatchL3   = "sally_catch_l3"
@@ -36,6 +37,7 @@ const (
 	catchProgSallyDnsBack   = "sally_dns_back"
 	catchProgSallyDnsL3     = "sally_dns_l3"
 	catchProgSallyDnsNk     = "sally_dns_nk"
+	catchProgSallyDnsOut    = "sally_dns_out"
 	catchProgSallyDnsPod    = "sally_dns_pod"
 	catchProgSallyDnsTun    = "sally_dns_tun"
 	catchProgSallyDnsWire   = "sally_dns_wire"
@@ -93,6 +95,7 @@ type catchProgramSpecs struct {
 	SallyDnsBack   *ebpf.ProgramSpec `ebpf:"sally_dns_back"`
 	SallyDnsL3     *ebpf.ProgramSpec `ebpf:"sally_dns_l3"`
 	SallyDnsNk     *ebpf.ProgramSpec `ebpf:"sally_dns_nk"`
+	SallyDnsOut    *ebpf.ProgramSpec `ebpf:"sally_dns_out"`
 	SallyDnsPod    *ebpf.ProgramSpec `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.ProgramSpec `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.ProgramSpec `ebpf:"sally_dns_wire"`
@@ -116,6 +119,7 @@ type catchMapSpecs struct {
 	SallyPorts   *ebpf.MapSpec `ebpf:"sally_ports"`
 	SallyRanges  *ebpf.MapSpec `ebpf:"sally_ranges"`
 	SallyServed  *ebpf.MapSpec `ebpf:"sally_served"`
+	SallyServers *ebpf.MapSpec `ebpf:"sally_servers"`
 	SallyTargets *ebpf.MapSpec `ebpf:"sally_targets"`
 }
 
@@ -158,6 +162,7 @@ type catchMaps struct {
 	SallyPorts   *ebpf.Map `ebpf:"sally_ports"`
 	SallyRanges  *ebpf.Map `ebpf:"sally_ranges"`
 	SallyServed  *ebpf.Map `ebpf:"sally_served"`
+	SallyServers *ebpf.Map `ebpf:"sally_servers"`
 	SallyTargets *ebpf.Map `ebpf:"sally_targets"`
 }
 
@@ -175,6 +180,7 @@ func (m *catchMaps) Close() error {
 		m.SallyPorts,
 		m.SallyRanges,
 		m.SallyServed,
+		m.SallyServers,
 		m.SallyTargets,
 	)
 }
@@ -197,6 +203,7 @@ type catchPrograms struct {
 	SallyDnsBack   *ebpf.Program `ebpf:"sally_dns_back"`
 	SallyDnsL3     *ebpf.Program `ebpf:"sally_dns_l3"`
 	SallyDnsNk     *ebpf.Program `ebpf:"sally_dns_nk"`
+	SallyDnsOut    *ebpf.Program `ebpf:"sally_dns_out"`
 	SallyDnsPod    *ebpf.Program `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.Program `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.Program `ebpf:"sally_dns_wire"`
@@ -213,6 +220,7 @@ func (p *catchPrograms) Close() error {
 		p.SallyDnsBack,
 		p.SallyDnsL3,
 		p.SallyDnsNk,
+		p.SallyDnsOut,
 		p.SallyDnsPod,
 		p.SallyDnsTun,
 		p.SallyDnsWire,

@@ -17,6 +17,7 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	"github.com/cilium/ebpf/link"
+	"github.com/miekg/dns"
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
@@ -135,6 +136,36 @@ func TestAnotherProgramsMarkIsNotTakenForADetour(t *testing.T) {
 	}
 }
 
+// A response alone does not make its sender a DNS server. Anybody could otherwise have a partner's TCP taken for DNS.
+func TestAServerOnAnotherPortIsKnownByItsAnswerToAQuery(t *testing.T) {
+	c := loaded(t)
+	caught, owners := onePod("1")
+	caught.Pods[thePod] = steer.Sender{Named: true}
+	write(t, c, caught, owners)
+	message := func(p packet, id uint16, response bool) []byte {
+		m := new(dns.Msg).SetQuestion("eu.pay.example.", dns.TypeA)
+		m.Id, m.Response = id, response
+		text, err := m.Pack()
+		must(t, err)
+		return append(p.frame(plain)[:14+20+8], text...)
+	}
+	for i, leaves := range []*ebpf.Program{c.kernel.SallyDnsPod, c.kernel.SallyCatch, c.kernel.SallyDnsOut} {
+		port := uint16(8053 + i)
+		out := packet{src: thePod, dst: theCaller, protocol: unix.IPPROTO_UDP, sport: 40000, dport: port}
+		in := packet{src: theCaller, dst: thePod, protocol: unix.IPPROTO_UDP, sport: port, dport: 40000}
+		segment := packet{src: theCaller, dst: thePod, protocol: unix.IPPROTO_TCP, sport: port, dport: 40001, flags: 0x10}.frame(plain)
+		run(t, leaves, message(out, 1, false))
+		for _, id := range []uint16{2, 1} {
+			if !run(t, c.kernel.SallyDnsWire, message(in, id, true)) {
+				t.Errorf("%s: response %d is not inspected", leaves, id)
+			}
+			if got := run(t, c.kernel.SallyDnsWire, segment); got != (id == 1) {
+				t.Errorf("%s: after response %d to query 1, that TCP is inspected is %t", leaves, id, got)
+			}
+		}
+	}
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -166,7 +197,11 @@ func TestTheProgramsStayFirst(t *testing.T) {
 			egress := site{index: eth0.Attrs().Index, egress: true}
 			has := func(when string, want ...ebpf.ProgramID) {
 				t.Helper()
-				if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, want) {
+				got, err := c.hooks.list(egress)
+				if way != "tcx" && len(want) > 1 { // the placeholder is last
+					got = got[:len(got)-1]
+				}
+				if err != nil || !slices.Equal(got, want) {
 					t.Fatalf("%s the programs are %v, want %v: %v", when, got, want, err)
 				}
 			}
@@ -179,7 +214,7 @@ func TestTheProgramsStayFirst(t *testing.T) {
 				must(t, err)
 				defer l.Close()
 			} else {
-				attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
+				attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 2, Priority: 1, Protocol: unix.ETH_P_ALL}
 				must(t, netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: other.FD(), Name: "other", DirectAction: true}))
 			}
 			has("at first", idOf(t, other), idOf(t, c.kernel.SallyCatch))
@@ -204,6 +239,43 @@ func TestTheProgramsStayFirst(t *testing.T) {
 				t.Errorf("the inlet after the removal: %v", err)
 			}
 		})
+	}
+}
+
+// Without tcx, Cilium may first come to a device while the agent is down.
+func TestCiliumsFirstFilterComesAfterThePrograms(t *testing.T) {
+	c := loaded(t)
+	c.hooks = filters{}
+	must(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}))
+	eth0, err := netlink.LinkByName("eth0")
+	must(t, err)
+	egress := site{index: eth0.Attrs().Index, egress: true}
+	cilium, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
+	must(t, err)
+	defer cilium.Close()
+	tc := func(script string) {
+		t.Helper()
+		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	tc("tc qdisc add dev eth0 clsact; tc filter add dev eth0 egress prio 1 u32 match u32 0 0 classid 1:1")
+	if err := c.Apply(onePod("1")); err == nil || !strings.Contains(err.Error(), "u32 filter") {
+		t.Errorf("beside a u32 filter: %v", err)
+	}
+	// A monitor has Cilium's handle at another priority.
+	tc("tc filter del dev eth0 egress prio 1; tc filter add dev eth0 egress prio 10 handle 1 bpf bytecode '1,6 0 0 0' classid 1:1")
+	must(t, c.Apply(onePod("1")))
+	must(t, c.keep())
+	tc("tc filter del dev eth0 egress prio 10")
+	attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
+	must(t, netlink.FilterReplace(&netlink.BpfFilter{FilterAttrs: attrs, Fd: cilium.FD(), Name: "cil_to_netdev-eth0", DirectAction: true}))
+	if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, c.kernel.SallyCatch), idOf(t, cilium)}) {
+		t.Errorf("the programs are %v: %v", got, err)
+	}
+	must(t, Remove(""))
+	if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, cilium)}) {
+		t.Errorf("after the removal, the programs are %v: %v", got, err)
 	}
 }
 

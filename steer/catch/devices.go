@@ -6,13 +6,18 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
 )
+
+// ciliumPodPrefix begins the names of the devices that lead to Cilium's own pods.
+const ciliumPodPrefix = "lxc"
 
 // site is the ingress or the egress of a device.
 type site struct {
@@ -37,7 +42,7 @@ type devices struct {
 
 // readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that
 // leads out of the node. The programs for DNS are attached only while a route has names.
-func readDevices(tunnel string, p *catchPrograms, names bool) (devices, error) {
+func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, error) {
 	links, err := listed.Whole(netlink.LinkList)
 	addrs, addrErr := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err := errors.Join(err, addrErr); err != nil {
@@ -48,6 +53,8 @@ func readDevices(tunnel string, p *catchPrograms, names bool) (devices, error) {
 	for _, a := range addrs {
 		if addr, _ := netip.AddrFromSlice(a.IP); addr.Unmap().IsGlobalUnicast() {
 			d.addrs, addressed[a.LinkIndex] = append(d.addrs, addr.Unmap()), true
+		} else if addr.Unmap().Is4() && addr.IsLinkLocalUnicast() { // such as that of a node-local DNS cache
+			d.addrs = append(d.addrs, addr.Unmap())
 		}
 	}
 	for _, l := range links {
@@ -64,20 +71,25 @@ func readDevices(tunnel string, p *catchPrograms, names bool) (devices, error) {
 		}
 		hasAddr := addressed[attrs.Index]
 		switch name, kind := attrs.Name, l.Type(); {
-		case name == tunnel:
+		case name == tunnelDevice:
 			d.hasTunnel = true
 			put(in, "sally_tunnelled", p.SallyTunnelled)
 			put(out, "sally_steered", p.SallySteered)
 		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
-		case name == "cilium_host":
+		case name == tunnel.CiliumHost:
 			dns(out, p.SallyDnsBack)
 		case name == "cilium_vxlan", name == "cilium_geneve":
 			dns(in, p.SallyDnsTun)
+			dns(out, p.SallyDnsOut)
 		case kind == "netkit" && !hasAddr:
 			dns(out, p.SallyDnsNk)
 		case kind == "veth" && !hasAddr:
 			dns(in, p.SallyDnsPod)
 			dns(out, p.SallyDnsBack)
+			if attrs.MasterIndex == 0 && !strings.HasPrefix(name, ciliumPodPrefix) { // another CNI's pod, or an unnumbered uplink
+				put(out, "sally_catch", p.SallyCatch)
+				put(in, "sally_direct", p.SallyDirect)
+			}
 		case attrs.EncapType == "ether":
 			d.watched = append(d.watched, name)
 			put(out, "sally_catch", p.SallyCatch)

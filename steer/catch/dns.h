@@ -5,10 +5,13 @@
  *
  * Cilium has not undone its NAT by then. A response may come from another port than 53, if a Service has such a target
  * port, and may go to the node's address, if the query was masqueraded. For the detour it gets port 53 and the pod's
- * address. */
+ * address. With socket load balancing the query does not go to port 53 either. A UDP response is then recognised
+ * by its content, and TCP by a server that has answered over UDP. The content of a TCP stream decides nothing, because
+ * the agent has to follow a connection from its start. */
 
 #define DNS bpf_htons(53)
 #define QUERY_LASTS (30 * 1000000000ull)
+#define FOR_EVER (1ull << 62) /* a time that stays recent */
 
 /* No fwmark of Cilium has its lower half zero. PASSED is not among these. */
 static __always_inline __u32 mark_of(__u32 interface)
@@ -36,6 +39,48 @@ static __always_inline bool note(const struct flow *key, struct address address,
 	return !bpf_map_update_elem(&sally_notes, key, &n, BPF_ANY);
 }
 
+enum message { NO_MESSAGE, QUERY, RESPONSE };
+
+/* A name with more labels is not read to its end. */
+#define MOST_LABELS 12
+
+/* Reports whether the DNS header at this offset of the frame says that there is one question. */
+static __always_inline bool has_one_question(struct __sk_buff *skb, __u32 header, __u64 *word)
+{
+	return !bpf_skb_load_bytes(skb, header, word, 8) && ((__be16 *)word)[2] == bpf_htons(1) && !(((__u8 *)word)[2] & 0x78);
+}
+
+/* Returns the kind of DNS message in a UDP datagram (RFC 1035, 4.1). network is the offset of the IP header. */
+static __noinline enum message message_in(struct __sk_buff *skb, const struct packet *p, __u32 network)
+{
+	__u64 word = 0;
+	__u8 *bytes = (__u8 *)&word;
+	__u32 at = network + p->transport + 8;
+	if (p->unclear || p->protocol != IPPROTO_UDP || !has_one_question(skb, at, &word))
+		return NO_MESSAGE;
+	enum message kind = bytes[2] & 0x80 ? RESPONSE : QUERY;
+	if (kind == QUERY && ((__be16 *)&word)[3]) /* it has answers */
+		return NO_MESSAGE;
+	at += 12;
+#pragma unroll
+	for (int label = 0; label < MOST_LABELS; label++) {
+		if (bpf_skb_load_bytes(skb, at, &word, 5) || bytes[0] > 63)
+			return NO_MESSAGE;
+		if (!bytes[0]) /* the type follows, and the class IN */
+			return label && (bytes[1] || bytes[2]) && !bytes[3] && bytes[4] == 1 ? kind : NO_MESSAGE;
+		if (bytes[1] <= ' ' || bytes[1] > '~')
+			return NO_MESSAGE;
+		at += 1 + bytes[0];
+	}
+	return kind;
+}
+
+static __always_inline bool is_server(const struct address *a, __be16 port)
+{
+	struct flow server = flow_of(NOBODY, *a, 0, port, 0);
+	return port == DNS || bpf_map_lookup_elem(&sally_servers, &server);
+}
+
 /* Reports whether a pod's socket has recently sent a packet to port 53. */
 static __always_inline bool is_asking(const struct address *pod, __be16 port, __u8 protocol)
 {
@@ -44,22 +89,53 @@ static __always_inline bool is_asking(const struct address *pod, __be16 port, __
 	return is_noted(&socket, &n);
 }
 
+static __always_inline __u64 id_of(struct __sk_buff *skb, const struct packet *p)
+{
+	__u64 word = 0;
+	load(skb, p->transport + 8, &word, 2);
+	return *(__be16 *)&word;
+}
+
+/* Returns the key of a response on its detour. A socket may have queried two ports of one server. */
+static __always_inline struct flow detour_of(struct __sk_buff *skb, const struct packet *p, struct address pod, __be16 sport)
+{
+	return flow_of(pod, p->src, p->dport, sport, p->protocol | (p->protocol == IPPROTO_UDP ? id_of(skb, p) << 16 : 0));
+}
+
 /* Returns the key of a query, or of its response. The masquerade may change the port, but not the ID in the message. */
 static __always_inline struct flow query_of(struct __sk_buff *skb, const struct packet *p, bool response)
 {
-	__u64 id = response ? p->dport : p->sport;
-	if (p->protocol == IPPROTO_UDP) {
-		__u64 word = 0;
-		load(skb, p->transport + 8, &word, 2);
-		id = *(__be16 *)&word;
-	}
+	__u64 id = p->protocol == IPPROTO_UDP ? id_of(skb, p) : response ? p->dport : p->sport;
 	return flow_of(NOBODY, response ? p->src : p->dst, response ? p->sport : p->dport, id, p->protocol);
 }
 
-/* Records the pod of a DNS query that leaves by a NIC. */
-static __noinline void note_query(struct __sk_buff *skb, const struct packet *p)
+/* Records a pod's query to another port than 53. The response to it shows that its sender is a DNS server. A response
+ * alone would not, because anybody can send one. */
+static __noinline void note_exchange(struct __sk_buff *skb, const struct packet *p, enum message kind)
 {
-	if (!p->unclear && (p->dport == DNS || is_asking(&p->src, p->sport, p->protocol))) {
+	if (kind == NO_MESSAGE || (kind == QUERY ? p->dport : p->sport) == DNS)
+		return;
+	struct flow key = query_of(skb, p, kind == RESPONSE);
+	key.ports_and_protocol |= DATAGRAM;
+	if (kind == QUERY) {
+		note(&key, NOBODY, 0);
+		return;
+	}
+	struct note n;
+	__u64 *asked = lookup(&sally_asked, p->sport), ever = FOR_EVER;
+	if (!asked || !is_noted(&key, &n))
+		return;
+	key = flow_of(NOBODY, p->src, 0, p->sport, 0);
+	if (bpf_map_lookup_elem(&sally_servers, &key) || !bpf_map_update_elem(&sally_servers, &key, &ever, BPF_ANY))
+		*asked = FOR_EVER;
+}
+
+/* Records the pod of a DNS query that leaves by a NIC. */
+static __noinline void note_query(struct __sk_buff *skb, const struct packet *p, enum message kind)
+{
+	if (kind == QUERY)
+		note_exchange(skb, p, kind);
+	if (!p->unclear && (kind == QUERY || is_server(&p->dst, p->dport) || is_asking(&p->src, p->sport, p->protocol))) {
 		struct flow key = query_of(skb, p, false);
 		note(&key, p->src, 0);
 	}
@@ -72,7 +148,7 @@ static __noinline bool restore(struct __sk_buff *skb)
 	if (!read_network(skb, &p))
 		return true;
 	read_transport(skb, &p);
-	struct flow key = flow_of(p.dst, p.src, p.dport, p.sport, p.protocol);
+	struct flow key = detour_of(skb, &p, p.dst, p.sport);
 	struct note was;
 	return !is_noted(&key, &was) || translate(skb, &p, was.port, was.address);
 }
@@ -105,48 +181,60 @@ static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 	return bpf_redirect(o.interface, o.direction);
 }
 
-/* A response cannot go back to an overlay, whose metadata is lost, nor to a device without Ethernet. It has passed its
- * sender's policy on another node, and is routed to the pod, where Cilium applies the pod's policy. Responses that
- * the node sends or routes pass netfilter anyway, and need the detour only if they are not from port 53. */
+/* A response cannot go back to an overlay, whose metadata is lost. It has passed its sender's policy on another node,
+ * and is routed to the pod, where Cilium applies the pod's policy. The same goes for a device without Ethernet, unless
+ * Cilium has a masquerade to undo there. Responses that the node sends or routes pass netfilter anyway, and need the
+ * detour only if they are not from port 53. */
 enum entrance { FROM_POD, FROM_WIRE, FROM_OVERLAY, FROM_L3, FROM_NODE, TO_NETKIT };
 
 /* Records who queries. A new TCP connection to another port ends the record of its socket. */
-static __noinline void note_asker(const struct packet *p, enum entrance from)
+static __noinline void note_asker(const struct packet *p, enum entrance from, enum message kind)
 {
-	struct source *s = p->dport == DNS || p->flags & SYN ? source_of(&p->src) : NULL;
+	bool queries = kind == QUERY || is_server(&p->dst, p->dport);
+	struct source *s = queries || p->flags & SYN ? source_of(&p->src) : NULL;
 	if (!s || !s->named)
 		return;
 	struct flow socket = flow_of(p->src, NOBODY, p->sport, 0, p->protocol);
-	if (p->dport != DNS) {
-		bpf_map_delete_elem(&sally_notes, &socket);
-	} else if (from == FROM_POD) {
-		__u64 *asked = lookup(&sally_asked, p->sport);
-		if (asked && note(&socket, p->dst, 0))
-			*asked = bpf_ktime_get_ns();
-	} else {
+	if (queries && from != FROM_POD) {
 		note(&(struct flow){.pod = p->src}, p->dst, 0);
+	} else if (p->dport == DNS) {
+		__u64 *asked = lookup(&sally_asked, p->sport);
+		if (asked && note(&socket, p->dst, 0) && *asked != FOR_EVER)
+			*asked = bpf_ktime_get_ns();
+	} else if (p->flags & SYN) {
+		bpf_map_delete_elem(&sally_notes, &socket);
 	}
 }
 
+/* Reports whether a packet to a pod is a response from another port than 53. */
+static __noinline bool is_from_other_port(const struct packet *p, const struct address *pod, enum message kind)
+{
+	return p->sport != DNS && (kind == RESPONSE || is_server(&p->src, p->sport) || is_asking(pod, p->dport, p->protocol));
+}
+
 /* Finds the pod that a response is for, and reports whether the agent inspects that pod's responses. */
-static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, enum entrance from, struct address *pod)
+static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, enum entrance from, enum message kind, struct address *pod)
 {
 	struct note n;
 	struct source *s = source_of(&p->dst);
 	*pod = p->dst;
 	if (!s || s->no_pod) {
 		struct flow key = query_of(skb, p, true);
-		if (from != FROM_WIRE || p->unclear || !is_noted(&key, &n))
+		if ((from != FROM_WIRE && from != FROM_L3) || p->unclear || !is_noted(&key, &n))
 			return false;
 		*pod = n.address;
+		if (kind == RESPONSE)
+			note_exchange(skb, p, kind);
 		return true;
 	}
 	/* The pods' ranges may be those of the whole cluster. Then they include the addresses from which gateways query
 	 * the cluster's DNS, and those responses cannot wait for a gateway. */
 	if (!s->named || (from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n)))
 		return false;
+	if (kind == RESPONSE)
+		note_exchange(skb, p, kind);
 	/* Netfilter needs all fragments, and only the first has the ports. */
-	return p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_asking(&p->dst, p->dport, p->protocol);
+	return p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_from_other_port(p, pod, kind);
 }
 
 /* Reports whether a packet that the node routes to a pod cannot have been recognised as a response before. It is the
@@ -176,29 +264,30 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	if (skb->vlan_present || !read_network(skb, &p) || (p.protocol != IPPROTO_UDP && p.protocol != IPPROTO_TCP))
 		return NEXT;
 	read_transport(skb, &p);
-	if (from == FROM_NODE) {
-		if (!has_passed_unseen(skb, &p))
-			return NEXT;
-		if (p.fragment) /* the later fragments do not take the detour */
-			return is_asking(&p.dst, p.dport, p.protocol) ? DROP : NEXT;
-	} else if (from != TO_NETKIT) {
-		note_asker(&p, from);
-	}
-	if (!find_pod(skb, &p, from, &pod))
+	enum message kind = message_in(skb, &p, from == FROM_L3 ? 0 : ETH_HLEN);
+	if (from == FROM_NODE && !has_passed_unseen(skb, &p))
 		return NEXT;
+	if (from != FROM_NODE && from != TO_NETKIT)
+		note_asker(&p, from, kind);
+	if (kind == QUERY && (from == FROM_POD || from == TO_NETKIT))
+		note_exchange(skb, &p, kind);
+	if (!find_pod(skb, &p, from, kind, &pod))
+		return NEXT;
+	if (from == FROM_NODE && p.fragment) /* the later fragments do not take the detour */
+		return is_from_other_port(&p, &pod, kind) ? DROP : NEXT;
+	bool masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
 	struct origin o = {};
 	__u64 word = pair(mark, 0);
-	if (from == FROM_POD || from == FROM_WIRE || from == TO_NETKIT) {
+	if (from == FROM_POD || from == FROM_WIRE || from == TO_NETKIT || masqueraded) {
 		o.interface = skb->ifindex, o.direction = from == TO_NETKIT ? 0 : BPF_F_INGRESS;
 		bpf_skb_load_bytes(skb, 0, o.macs, 2 * ETH_ALEN);
 	}
 	if (bpf_map_update_elem(&sally_origins, &word, &o, BPF_ANY) || (from == FROM_L3 && !add_ethernet(skb)))
 		return DROP;
-	struct flow key = flow_of(pod, p.src, p.dport, DNS, p.protocol);
-	bool masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
+	struct flow key = detour_of(skb, &p, pod, DNS);
 	if (masqueraded && p.fragment) /* the later fragments do not show their pod */
 		return DROP;
-	if (masqueraded || (p.sport != DNS && is_asking(&pod, p.dport, p.protocol))) {
+	if (masqueraded || is_from_other_port(&p, &pod, kind)) {
 		if (!note(&key, p.dst, p.sport) || !translate(skb, &p, DNS, pod))
 			return DROP;
 	} else {
@@ -208,27 +297,35 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	return hand_in(skb, true, true);
 }
 
-/* Dismisses most Ethernet frames with one word of the stack. */
+/* Dismisses most Ethernet frames with a few words of the stack. */
 static __always_inline bool may_be_dns(struct __sk_buff *skb)
 {
 	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
 	__u8 *ip = data + ETH_HLEN;
 	__be16 *halves = data + ETH_HLEN;
-	__u32 sport, dport;
+	__u32 sport, dport, protocol, header;
 	if (is_detour(skb->mark) || data + ETH_HLEN + 24 > end)
 		return true;
 	if (ip[0] == 0x45) {
 		if (halves[3] & bpf_htons(0x3fff) || (ip[9] == IPPROTO_TCP && (data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN)))
 			return true;
-		sport = READ(halves[10]), dport = READ(halves[11]);
+		sport = READ(halves[10]), dport = READ(halves[11]), protocol = READ(ip[9]), header = ETH_HLEN + 20 + 8;
 	} else if (ip[0] >> 4 == 6 && data + ETH_HLEN + 44 <= end) {
 		if (ip[6] == FRAGMENT || (ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN)))
 			return true;
-		sport = READ(halves[20]), dport = READ(halves[21]);
+		sport = READ(halves[20]), dport = READ(halves[21]), protocol = READ(ip[6]), header = ETH_HLEN + 40 + 8;
 	} else {
 		return true;
 	}
 	if (sport == DNS || dport == DNS)
+		return true;
+	if (protocol == IPPROTO_UDP && skb->len > header + 12) {
+		__u64 word = 0;
+		if (has_one_question(skb, header, &word))
+			return true;
+	}
+	__u64 *serves = lookup(&sally_asked, sport);
+	if (serves && *serves == FOR_EVER)
 		return true;
 	__u64 *asked = lookup(&sally_asked, dport);
 	if (!asked || !*asked)
@@ -257,6 +354,19 @@ SEC("tc")
 int sally_dns_tun(struct __sk_buff *skb)
 {
 	return may_be_dns(skb) ? inspect(skb, FROM_OVERLAY) : NEXT;
+}
+
+/* Egress of Cilium's VXLAN or Geneve device. A query out of a netkit device has passed no other program. */
+SEC("tc")
+int sally_dns_out(struct __sk_buff *skb)
+{
+	struct packet p = {};
+	if (!may_be_dns(skb) || !read_network(skb, &p))
+		return NEXT;
+	read_transport(skb, &p);
+	if (message_in(skb, &p, ETH_HLEN) == QUERY)
+		note_exchange(skb, &p, QUERY);
+	return NEXT;
 }
 
 /* Ingress of the node's other devices. */

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -15,11 +16,14 @@ import (
 
 // filters attaches programs as tc filters, before Linux 6.6. Cilium's filters have the best priority, 1. Among filters of
 // one priority, the one that was added last runs first, and a filter that is replaced keeps its place
-// (net/sched/cls_bpf.c). So a restart of Cilium keeps the order, and Run restores it when Cilium adds a filter.
+// (net/sched/cls_bpf.c). Cilium replaces the filter with its handle, so a placeholder with that handle keeps the order
+// even if Cilium comes to a device while the agent is down.
 type filters struct{}
 
 const (
 	filterPrefix = "sally_"
+	placeholder  = filterPrefix + "place"
+	ciliumHandle = 1
 	firstHandle  = 0x5300
 )
 
@@ -59,11 +63,19 @@ func (filters) put(s site, p program, _ func() bool) error {
 	if err != nil {
 		return err
 	}
-	attrs := netlink.FilterAttrs{LinkIndex: s.index, Parent: s.parent(), Handle: firstHandle, Priority: 1, Protocol: unix.ETH_P_ALL}
-	for slices.ContainsFunc(there, func(f *netlink.BpfFilter) bool { return f.Handle == attrs.Handle }) {
-		attrs.Handle++
+	taken := func(handle uint32) bool {
+		return slices.ContainsFunc(there, func(f *netlink.BpfFilter) bool { return f.Priority == 1 && f.Handle == handle })
 	}
-	if err := netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: p.FD(), Name: p.name, DirectAction: true}); err != nil {
+	if !taken(ciliumHandle) {
+		if err := addPlaceholder(s); err != nil && !errors.Is(err, unix.EEXIST) {
+			return err
+		}
+	}
+	handle := uint32(firstHandle)
+	for taken(handle) {
+		handle++
+	}
+	if err := addFilter(s, handle, p); err != nil {
 		return err
 	}
 	for _, f := range there {
@@ -74,6 +86,31 @@ func (filters) put(s site, p program, _ func() bool) error {
 	return err
 }
 
+func addFilter(s site, handle uint32, p program) error {
+	attrs := netlink.FilterAttrs{LinkIndex: s.index, Parent: s.parent(), Handle: handle, Priority: 1, Protocol: unix.ETH_P_ALL}
+	err := netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: p.FD(), Name: p.name, DirectAction: true})
+	if !errors.Is(err, unix.EINVAL) {
+		return err
+	}
+	others, _ := netlink.FilterList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: s.index}}, s.parent()) // without the list, err stands
+	for _, f := range others {
+		if at := f.Attrs(); at.Priority == 1 && (f.Type() != "bpf" || at.Protocol != unix.ETH_P_ALL) {
+			return fmt.Errorf("a %s filter of other software has the tc priority 1: give that filter another priority", f.Type())
+		}
+	}
+	return err
+}
+
+func addPlaceholder(s site) error {
+	const next = -1 // TC_ACT_UNSPEC
+	nothing, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, next), asm.Return()}})
+	if err != nil {
+		return err
+	}
+	defer nothing.Close()
+	return addFilter(s, ciliumHandle, program{placeholder, nothing})
+}
+
 func (filters) prune(want map[site][]program) error {
 	devices, err := listed.Whole(netlink.LinkList)
 	errs := []error{err}
@@ -82,7 +119,7 @@ func (filters) prune(want map[site][]program) error {
 			s := site{l.Attrs().Index, l.Attrs().Name, egress}
 			there, _ := filtersAt(s) // a device that is gone has none
 			for _, f := range there {
-				if !strings.HasPrefix(f.Name, filterPrefix) || slices.ContainsFunc(want[s], func(p program) bool { return p.name == f.Name }) {
+				if !strings.HasPrefix(f.Name, filterPrefix) || slices.ContainsFunc(want[s], func(p program) bool { return p.name == f.Name || f.Name == placeholder }) {
 					continue
 				}
 				if err := netlink.FilterDel(f); err != nil && !errors.Is(err, unix.ENODEV) {

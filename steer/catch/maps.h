@@ -91,12 +91,15 @@ MAP(sally_served, ARRAY, 0, __u32, __u32, SLOTS);
 MAP(sally_homes, HASH, BPF_F_NO_PREALLOC, struct address, __u32, 1 << 14);
 /* By the fwmark of a DNS response that is being inspected. */
 MAP(sally_origins, LRU_HASH, 0, __u32, struct origin, 1 << 13);
-/* By source port: the time of a pod's last DNS query, or 0. */
+/* By port: the time of a pod's last DNS query from it, FOR_EVER if sally_servers has it, or 0. */
 MAP(sally_asked, ARRAY, 0, __u32, __u64, 1 << 16);
+/* The peers and ports, other than 53, that have answered a pod's DNS query. */
+MAP(sally_servers, LRU_HASH, 0, struct flow, __u64, 1 << 12);
 /* What is known of recent DNS queries. The parts of the key that are set give the kind of the note:
  *   pod               the address has sent a query from another node
  *   pod and its port  the socket has sent a query
  *   peer and ports    the pod of a query that has left by a NIC
+ *   with DATAGRAM     a pod has sent this query to another port than 53
  *   all               the destination and the source port that a response had before its detour */
 MAP(sally_notes, LRU_HASH, 0, struct flow, struct note, 1 << 15);
 

@@ -1,5 +1,5 @@
-// Package prohibit blocks destinations by policy routing. It is the agent's last way to fail closed, on a kernel that
-// takes none of its nftables rules.
+// Package prohibit blocks destinations by policy routing. It is the agent's last way to fail closed: on a kernel that
+// takes none of its nftables rules, and beside a CNI that takes packets past them.
 package prohibit
 
 import (
@@ -21,57 +21,121 @@ import (
 // destinations. Packets that an earlier table still steers are not affected. Without sources and destinations, Apply
 // removes the block.
 func Apply(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) error {
-	table, family := cfg.ProhibitTable(), netlink.FAMILY_V4
-	if v6 {
-		family = netlink.FAMILY_V6
+	b := block{table: cfg.ProhibitTable(), v6: v6}
+	for _, to := range destinations {
+		b.routes = append(b.routes, route{to: to, kind: unix.RTN_PROHIBIT})
 	}
-	routes, err := listed.Whole(func() ([]netlink.Route, error) {
-		return netlink.RouteListFiltered(family, &netlink.Route{Table: table, Protocol: vxlan.Protocol}, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
-	})
-	if err != nil {
-		return fmt.Errorf("list routing table %d: %w", table, err)
+	for _, from := range sources {
+		b.rules = append(b.rules, rule{priority: cfg.Unmarked(), from: from})
 	}
-	rules, err := listed.Whole(func() ([]netlink.Rule, error) { return netlink.RuleList(family) })
-	if err != nil && !errors.Is(err, unix.EAFNOSUPPORT) {
-		return fmt.Errorf("list ip rules: %w", err)
-	}
-	rules = slices.DeleteFunc(rules, func(r netlink.Rule) bool { return r.Table != table || r.Protocol != vxlan.Protocol })
+	return b.apply()
+}
 
-	route := func(to netip.Prefix) *netlink.Route {
-		return &netlink.Route{Family: family, Table: table, Protocol: vxlan.Protocol, Type: unix.RTN_PROHIBIT, Dst: ipNet(to)}
+// block is a routing table of one address family, with the ip rules that lead to it in the order of their priorities.
+type block struct {
+	table  int
+	v6     bool
+	routes []route
+	rules  []rule
+}
+
+type route struct {
+	to                   netip.Prefix
+	kind, device, metric int
+}
+
+func (r route) String() string { return "the route to " + r.to.String() }
+
+// rule looks the table up, unless it skips to a later priority.
+type rule struct {
+	priority, skipsTo int
+	from              netip.Prefix
+	in                string
+	unmarked          bool // it matches only the fwmark 0
+}
+
+func (r rule) String() string { return fmt.Sprintf("the ip rule %d from %s", r.priority, r.from) }
+
+func (b block) family() int {
+	if b.v6 {
+		return netlink.FAMILY_V6
 	}
-	rule := func(from netip.Prefix) *netlink.Rule {
-		r := netlink.NewRule()
-		r.Family, r.Table, r.Protocol, r.Priority, r.Src = family, table, vxlan.Protocol, cfg.Unmarked(), ipNet(from)
-		return r
+	return netlink.FAMILY_V4
+}
+
+// apply makes the kernel equal to the block. It adds before it deletes.
+func (b block) apply() error {
+	have, err := b.read()
+	if err != nil {
+		return err
 	}
-	var haveSources, haveDestinations []netip.Prefix
-	for _, r := range routes {
-		haveDestinations = append(haveDestinations, prefix(r.Dst, v6))
-	}
-	for _, r := range rules {
-		haveSources = append(haveSources, prefix(r.Src, v6))
-	}
-	return errors.Join( // add before delete
-		each("add a prohibit route to", destinations, haveDestinations, func(p netip.Prefix) error { return netlink.RouteAdd(route(p)) }),
-		each("add an ip rule from", sources, haveSources, func(p netip.Prefix) error { return netlink.RuleAdd(rule(p)) }),
-		each("remove the ip rule from", haveSources, sources, func(p netip.Prefix) error { return netlink.RuleDel(rule(p)) }),
-		each("remove the prohibit route to", haveDestinations, destinations, func(p netip.Prefix) error { return netlink.RouteDel(route(p)) }),
+	slices.Reverse(have.rules) // an exemption goes after the rules that it skips
+	return errors.Join(
+		each("add", b.routes, have.routes, func(r route) error { return netlink.RouteAdd(b.kernelRoute(r)) }),
+		each("add", b.rules, have.rules, func(r rule) error { return netlink.RuleAdd(b.kernelRule(r)) }),
+		each("remove", have.rules, b.rules, func(r rule) error { return netlink.RuleDel(b.kernelRule(r)) }),
+		each("remove", have.routes, b.routes, func(r route) error { return netlink.RouteDel(b.kernelRoute(r)) }),
 	)
 }
 
-// each calls change for the prefixes of all that are not in except, and returns the first error.
-func each(doing string, all, except []netip.Prefix, change func(netip.Prefix) error) (first error) {
-	skip := make(map[netip.Prefix]bool, len(except))
-	for _, p := range except {
-		skip[p] = true
+func (b block) read() (have block, _ error) {
+	routes, err := listed.Whole(func() ([]netlink.Route, error) {
+		return netlink.RouteListFiltered(b.family(), &netlink.Route{Table: b.table, Protocol: vxlan.Protocol}, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
+	})
+	if err != nil {
+		return have, fmt.Errorf("list routing table %d: %w", b.table, err)
 	}
-	for _, p := range all {
-		if skip[p] {
+	for _, r := range routes {
+		found := route{to: b.prefix(r.Dst), kind: r.Type}
+		if r.Type != unix.RTN_PROHIBIT { // IPv6 gives that type a device and a metric of its own
+			found.device, found.metric = r.LinkIndex, r.Priority
+		}
+		have.routes = append(have.routes, found)
+	}
+	rules, err := listed.Whole(func() ([]netlink.Rule, error) { return netlink.RuleList(b.family()) })
+	if err != nil && !errors.Is(err, unix.EAFNOSUPPORT) {
+		return have, fmt.Errorf("list ip rules: %w", err)
+	}
+	for _, r := range rules {
+		if r.Table == b.table && r.Protocol == vxlan.Protocol {
+			have.rules = append(have.rules, rule{priority: r.Priority, skipsTo: max(r.Goto, 0), from: b.prefix(r.Src), in: r.IifName, unmarked: r.Mask != nil})
+		}
+	}
+	return have, nil
+}
+
+func (b block) kernelRoute(r route) *netlink.Route {
+	return &netlink.Route{Family: b.family(), Table: b.table, Protocol: vxlan.Protocol, Dst: ipNet(r.to), Type: r.kind, LinkIndex: r.device, Priority: r.metric}
+}
+
+func (b block) kernelRule(r rule) *netlink.Rule {
+	k := netlink.NewRule()
+	k.Family, k.Table, k.Protocol, k.Priority, k.IifName = b.family(), b.table, vxlan.Protocol, r.priority, r.in
+	if r.from.Bits() > 0 {
+		k.Src = ipNet(r.from)
+	}
+	if r.skipsTo != 0 {
+		k.Goto = r.skipsTo
+	}
+	if r.unmarked {
+		k.Mask = new(^uint32(0))
+	}
+	return k
+}
+
+// each calls change for the items of all that are not in except, and returns the first error.
+func each[T comparable](doing string, all, except []T, change func(T) error) (first error) {
+	skip := make(map[T]bool, len(except))
+	for _, item := range except {
+		skip[item] = true
+	}
+	for _, item := range all {
+		if skip[item] {
 			continue
 		}
-		if err := change(p); err != nil && first == nil {
-			first = fmt.Errorf("%s %s: %w", doing, p, err)
+		skip[item] = true
+		if err := change(item); err != nil && first == nil {
+			first = fmt.Errorf("%s %v: %w", doing, item, err)
 		}
 	}
 	return first
@@ -82,9 +146,9 @@ func ipNet(p netip.Prefix) *net.IPNet {
 }
 
 // prefix converts a network of netlink, in which nil stands for all addresses.
-func prefix(n *net.IPNet, v6 bool) netip.Prefix {
+func (b block) prefix(n *net.IPNet) netip.Prefix {
 	addr, bits := netip.IPv4Unspecified(), 0
-	if v6 {
+	if b.v6 {
 		addr = netip.IPv6Unspecified()
 	}
 	if n != nil {

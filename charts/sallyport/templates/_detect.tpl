@@ -103,9 +103,6 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
     {{- $warnings = append $warnings (printf "Cilium's IPAM is %s, so the pod CIDRs are unknown and new pods do not fail closed: set cluster.podCIDRs" $ipam) }}
   {{- end }}
   {{- include "sallyport.pick" (list . "cilium" (dict "podCIDRs" $pods)) }}
-  {{- if ne (get $config "cni-exclusive") "false" }}
-    {{- $warnings = append $warnings "Cilium removes other CNI configurations, so with a container runtime older than libcni 1.3, pods do not wait for the agent after a reboot: if sallyport status reports that, set Cilium's cni.exclusive=false" }}
-  {{- end }}
   {{- $_ := set .p "warnings" $warnings }}
 {{- end }}
 {{- end }}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
+	"github.com/cilium/ebpf/rlimit"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -44,6 +45,9 @@ type Node struct {
 	Number                  int
 	HostRouting, Masquerade bool
 	Ends                    []netip.Addr // of the overlay, by the nodes' numbers
+	// OnlyNIC is the index of the device to which pods' packets go without a route lookup, or 0. Some releases of Cilium
+	// do so on a node with one NIC.
+	OnlyNIC int
 }
 
 // Start does what Cilium's agent does when it starts or sees a change: it chooses devices and addresses, and replaces
@@ -69,7 +73,7 @@ func (n Node) Start(public netip.Addr) error {
 			errs = append(errs, n.attach(objects.FromHost, at.Index, ebpf.AttachTCXEgress))
 		case at.Name == Overlay:
 			errs = append(errs, n.attach(objects.FromOverlay, at.Index, ebpf.AttachTCXIngress))
-		case strings.HasPrefix(at.Name, "pod") && l.Type() == "veth":
+		case strings.HasPrefix(at.Name, "lxc") && l.Type() == "veth":
 			errs = append(errs, n.attach(objects.FromPod, at.Index, ebpf.AttachTCXIngress))
 		case (n.HostRouting || n.Masquerade) && len(addrs) > 0 && isSelected(l):
 			d := device{Masquerade: [2][16]byte{primary(addrs, true, public), primary(addrs, false, public)}}
@@ -111,9 +115,9 @@ func (n Node) loadInto(objects any) error {
 		return err
 	}
 	settings := struct {
-		HostRouting, Masquerade, Overlay, IdentityMark, Node uint32
-		Ends                                                 [16]uint32
-	}{IdentityMark: identityMark, Node: uint32(n.Number)}
+		HostRouting, Masquerade, Overlay, IdentityMark, Node, OnlyNIC uint32
+		Ends                                                          [16]uint32
+	}{IdentityMark: identityMark, Node: uint32(n.Number), OnlyNIC: uint32(n.OnlyNIC)}
 	if n.HostRouting {
 		settings.HostRouting = 1
 	}
@@ -128,7 +132,7 @@ func (n Node) loadInto(objects any) error {
 			settings.Ends[j] = binary.BigEndian.Uint32(a.AsSlice())
 		}
 	}
-	if err := errors.Join(os.MkdirAll(n.Dir, 0o700), spec.Variables["set"].Set(settings)); err != nil {
+	if err := errors.Join(rlimit.RemoveMemlock(), os.MkdirAll(n.Dir, 0o700), spec.Variables["set"].Set(settings)); err != nil {
 		return err
 	}
 	if err := spec.LoadAndAssign(objects, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: n.Dir}}); err != nil {

@@ -57,6 +57,7 @@ struct connection {
 
 struct settings {
 	__u32 host_routing, bpf_masquerade, overlay, identity_mark, node;
+	__u32 only_nic; /* 0: look the route up */
 	__u32 nodes[16]; /* the overlay's ends */
 };
 
@@ -261,6 +262,8 @@ static __always_inline int leave_pod(struct __sk_buff *skb, bool at_ingress)
 		skb->mark = set.identity_mark;
 		return TC_ACT_OK;
 	}
+	if (set.only_nic)
+		return bpf_redirect_neigh(set.only_nic, 0, 0, 0);
 	struct bpf_fib_lookup fib = {.family = p.v4 ? 2 : 10, .ifindex = skb->ifindex};
 	if (p.v4) {
 		fib.ipv4_src = p.src.addr.w[3], fib.ipv4_dst = p.dst.addr.w[3];
