@@ -8,6 +8,10 @@ vm() {
 smoke='TestVMBoot|TestVMSmoke|TestAPartnerByItsName'
 retries=TestOnlySelectedPodsSYNsAreSentAgainSooner
 
+for kernel in 6.12 6.1; do
+	echo "== Linux $kernel: the programs for Cilium load with the chart's capabilities"
+	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $kernel" -run '^TestTheProgramsLoad' ./steer/catch || status=1
+done
 vm 6.12 "$smoke|TestVMNetwork"
 vm 6.12 $retries
 vm 6.12 "$smoke" NF_TABLES_ARP,NFT_FIB_IPV4,NFT_FIB_IPV6,NFT_FIB_NETDEV

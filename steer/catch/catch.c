@@ -177,8 +177,12 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 			bpf_map_update_elem(&sally_paths, &datagram, &now, BPF_ANY);
 	}
 	if (!caught) {
-		if (named)
-			note_query(skb, &p, message_in(skb, &p, ethernet ? ETH_HLEN : 0));
+		if (!named)
+			return NEXT;
+		enum message kind = message_in(skb, &p, ethernet ? ETH_HLEN : 0);
+		if (kind == QUERY)
+			note_exchange(skb, &p);
+		note_query(skb, &p, kind);
 		return NEXT;
 	}
 	skb->mark = p.fragment || p.unclear ? PASSED : 0; /* a fragment header may follow another extension header */

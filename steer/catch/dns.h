@@ -109,21 +109,24 @@ static __always_inline struct flow query_of(struct __sk_buff *skb, const struct 
 	return flow_of(NOBODY, response ? p->src : p->dst, response ? p->sport : p->dport, id, p->protocol);
 }
 
-/* Records a pod's query to another port than 53. The response to it shows that its sender is a DNS server. A response
- * alone would not, because anybody can send one. */
-static __noinline void note_exchange(struct __sk_buff *skb, const struct packet *p, enum message kind)
+/* Records a pod's query to another port than 53, for note_server. */
+static __noinline void note_exchange(struct __sk_buff *skb, const struct packet *p)
 {
-	if (kind == NO_MESSAGE || (kind == QUERY ? p->dport : p->sport) == DNS)
-		return;
-	struct flow key = query_of(skb, p, kind == RESPONSE);
+	struct flow key = query_of(skb, p, false);
 	key.ports_and_protocol |= DATAGRAM;
-	if (kind == QUERY) {
+	if (p->dport != DNS)
 		note(&key, NOBODY, 0);
-		return;
-	}
+}
+
+/* The response to a pod's query shows that its sender is a DNS server. A response alone would not, because anybody can
+ * send one. */
+static __noinline void note_server(struct __sk_buff *skb, const struct packet *p)
+{
+	struct flow key = query_of(skb, p, true);
+	key.ports_and_protocol |= DATAGRAM;
 	struct note n;
 	__u64 *asked = lookup(&sally_asked, p->sport), ever = FOR_EVER;
-	if (!asked || !is_noted(&key, &n))
+	if (p->sport == DNS || !asked || !is_noted(&key, &n))
 		return;
 	key = flow_of(NOBODY, p->src, 0, p->sport, 0);
 	if (bpf_map_lookup_elem(&sally_servers, &key) || !bpf_map_update_elem(&sally_servers, &key, &ever, BPF_ANY))
@@ -133,8 +136,6 @@ static __noinline void note_exchange(struct __sk_buff *skb, const struct packet 
 /* Records the pod of a DNS query that leaves by a NIC. */
 static __noinline void note_query(struct __sk_buff *skb, const struct packet *p, enum message kind)
 {
-	if (kind == QUERY)
-		note_exchange(skb, p, kind);
 	if (!p->unclear && (kind == QUERY || is_server(&p->dst, p->dport) || is_asking(&p->src, p->sport, p->protocol))) {
 		struct flow key = query_of(skb, p, false);
 		note(&key, p->src, 0);
@@ -213,7 +214,7 @@ static __noinline bool is_from_other_port(const struct packet *p, const struct a
 }
 
 /* Finds the pod that a response is for, and reports whether the agent inspects that pod's responses. */
-static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, enum entrance from, enum message kind, struct address *pod)
+static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, enum entrance from, struct address *pod)
 {
 	struct note n;
 	struct source *s = source_of(&p->dst);
@@ -223,18 +224,11 @@ static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, e
 		if ((from != FROM_WIRE && from != FROM_L3) || p->unclear || !is_noted(&key, &n))
 			return false;
 		*pod = n.address;
-		if (kind == RESPONSE)
-			note_exchange(skb, p, kind);
 		return true;
 	}
 	/* The pods' ranges may be those of the whole cluster. Then they include the addresses from which gateways query
 	 * the cluster's DNS, and those responses cannot wait for a gateway. */
-	if (!s->named || (from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n)))
-		return false;
-	if (kind == RESPONSE)
-		note_exchange(skb, p, kind);
-	/* Netfilter needs all fragments, and only the first has the ports. */
-	return p->sport == DNS || (p->fragment && p->protocol == IPPROTO_UDP) || is_from_other_port(p, pod, kind);
+	return s->named && !(from == FROM_POD && !s->owner && is_noted(&(struct flow){.pod = p->dst}, &n));
 }
 
 /* Reports whether a packet that the node routes to a pod cannot have been recognised as a response before. It is the
@@ -270,12 +264,17 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	if (from != FROM_NODE && from != TO_NETKIT)
 		note_asker(&p, from, kind);
 	if (kind == QUERY && (from == FROM_POD || from == TO_NETKIT))
-		note_exchange(skb, &p, kind);
-	if (!find_pod(skb, &p, from, kind, &pod))
+		note_exchange(skb, &p);
+	if (!find_pod(skb, &p, from, &pod))
+		return NEXT;
+	if (kind == RESPONSE)
+		note_server(skb, &p);
+	bool other_port = is_from_other_port(&p, &pod, kind), masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
+	/* Netfilter needs all fragments, and only the first has the ports. */
+	if (p.sport != DNS && !other_port && !masqueraded && !(p.fragment && p.protocol == IPPROTO_UDP))
 		return NEXT;
 	if (from == FROM_NODE && p.fragment) /* the later fragments do not take the detour */
-		return is_from_other_port(&p, &pod, kind) ? DROP : NEXT;
-	bool masqueraded = pod.high != p.dst.high || pod.low != p.dst.low;
+		return other_port ? DROP : NEXT;
 	struct origin o = {};
 	__u64 word = pair(mark, 0);
 	if (from == FROM_POD || from == FROM_WIRE || from == TO_NETKIT || masqueraded) {
@@ -287,7 +286,7 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 	struct flow key = detour_of(skb, &p, pod, DNS);
 	if (masqueraded && p.fragment) /* the later fragments do not show their pod */
 		return DROP;
-	if (masqueraded || is_from_other_port(&p, &pod, kind)) {
+	if (masqueraded || other_port) {
 		if (!note(&key, p.dst, p.sport) || !translate(skb, &p, DNS, pod))
 			return DROP;
 	} else {
@@ -365,7 +364,7 @@ int sally_dns_out(struct __sk_buff *skb)
 		return NEXT;
 	read_transport(skb, &p);
 	if (message_in(skb, &p, ETH_HLEN) == QUERY)
-		note_exchange(skb, &p, QUERY);
+		note_exchange(skb, &p);
 	return NEXT;
 }
 

@@ -1,7 +1,8 @@
 /* Reads the addresses and ports of a packet.
  *
  * Without CAP_PERFMON, verifiers before Linux 6.12 reject a second write of less than 8 bytes to a word of the stack.
- * So everything on the stack consists of whole words, and the programs are compiled without 32-bit registers. */
+ * So everything on the stack consists of whole words, and the programs are compiled without 32-bit registers.
+ * Nested calls share 512 bytes of stack there, so calls go only two levels deep. */
 
 #include <stdbool.h>
 
