@@ -113,10 +113,18 @@ func (t Timeouts) tended(e *Entry, idle time.Duration) (Entry, bool) {
 		c.change.value, c.change.mask = prolongable, c.change.mask|prolongable
 	case e.Timeout > short && e.Timeout <= ending && marked:
 		c.change.mask |= prolongable
-	case e.Timeout <= short-idle && marked && normal > ending:
+	case e.Timeout <= short && marked && normal > ending && t.hasIdled(e, idle):
 		c.Timeout = normal
 	}
 	return c, c.change.mask != 0 || c.Timeout != 0
+}
+
+// hasIdled reports whether an entry with a short timeout has seen no packet for idle, whichever short timeout its last
+// packet has set. The kernel reports the time left in whole seconds, rounded down.
+func (t Timeouts) hasIdled(e *Entry, idle time.Duration) bool {
+	return idle == 0 || !slices.ContainsFunc([]time.Duration{t.unacknowledged, t.retransmitted, t.tcp[tcpClose]}, func(set time.Duration) bool {
+		return e.Timeout <= set && e.Timeout+time.Second > set-idle
+	})
 }
 
 // covering returns filters that together match all the marks, and no entry without a mark. Each dump walks the whole

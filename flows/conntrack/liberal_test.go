@@ -10,7 +10,7 @@ import (
 
 func defaultTimeouts() Timeouts {
 	t := Timeouts{unacknowledged: 300 * time.Second, retransmitted: 300 * time.Second}
-	t.tcp[TCPEstablished] = 120 * time.Hour
+	t.tcp[TCPEstablished], t.tcp[tcpClose] = 120*time.Hour, 10*time.Second
 	return t
 }
 
@@ -51,6 +51,21 @@ func TestTendGivesAnIdleConnectionOneOrdinaryTimeout(t *testing.T) {
 		c.change(&e, &timeouts)
 		if got := lifetime(timeouts, e); got != c.want {
 			t.Errorf("%s: the entry lasts %s, want %s", c.what, got, c.want)
+		}
+	}
+}
+
+// The packet may have been an RST whose report is still on its way.
+func TestTendLeavesAnEntryThatHasJustSeenAPacket(t *testing.T) {
+	timeouts := defaultTimeouts()
+	timeouts.retransmitted = time.Minute
+	for left, prolonged := range map[time.Duration]bool{300: false, 294: false, 293: true, 61: true, 59: false, 53: true, 10: false, 9: false, 3: true} {
+		e := Entry{Original: Tuple{Protocol: unix.IPPROTO_TCP}, TCPState: TCPEstablished, Status: SeenReply, Timeout: left * time.Second, tcpFlags: liberal.value}
+		if _, must := timeouts.tended(&e, 6*time.Second); must != prolonged {
+			t.Errorf("with %s left, the entry is prolonged: %t", e.Timeout, must)
+		}
+		if _, must := timeouts.tended(&e, 0); !must {
+			t.Errorf("with %s left, the last pass does not prolong the entry", e.Timeout)
 		}
 	}
 }
