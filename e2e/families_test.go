@@ -289,6 +289,7 @@ func TestAHostWithoutIPv6ServesIPv4(t *testing.T) {
 			w.seenEventually(selected(j), f.partner, f.vip)
 		}
 	}
+	w.logs(lab.Agent, 1, "disable_ipv6") // it never becomes ready, and has no rules before its first apply
 	w.seenEventually(selected(1), partner, theVIP)
 	if holder := w.holderOf(theVIP6, 2, 3); holder == 1 {
 		t.Error("n1 holds the IPv6 VIP")
