@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"errors"
 	"log/slog"
 	"net/netip"
 	"sync"
@@ -135,7 +134,7 @@ func (f *fastPath) set(s tcx.State, now time.Time) {
 func (f *fastPath) standBy() error {
 	f.loop.StandBy()
 	f.path = nil
-	err := f.barred()
+	err := f.mode.Barred()
 	if err == nil && !f.loadable {
 		err = tcx.Check()
 		f.loadable = err == nil
@@ -143,18 +142,9 @@ func (f *fastPath) standBy() error {
 	return err
 }
 
-// barred returns why no connection of this node may take the fast path, or nil.
-func (f *fastPath) barred() error {
-	err := f.mode.Barred()
-	if err == nil && hasDevice(tunnel.CiliumHost) {
-		err = errors.New("it would bypass Cilium, which has to see every packet of a pod")
-	}
-	return err
-}
-
 // open loads the programs, and replaces them when the device has changed.
 func (f *fastPath) open() error {
-	if err := f.barred(); err != nil {
+	if err := f.mode.Barred(); err != nil {
 		f.loop.Detach()
 		f.path = nil
 		return err

@@ -7,6 +7,10 @@ import (
 	"os"
 	"strconv"
 	"strings"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 // Mode is the value of --fast-path.
@@ -46,6 +50,9 @@ var errCounted = errors.New("net.netfilter.nf_conntrack_acct is 1, and the fast 
 
 // Barred returns why this host must not use the fast path in this mode, or nil if it may.
 func (m Mode) Barred() error {
+	if _, err := netlink.LinkByName(tunnel.CiliumHost); err == nil {
+		return errors.New("it would bypass Cilium, which has to see every packet of a pod")
+	}
 	if m != Auto {
 		return nil
 	}
