@@ -78,13 +78,3 @@ func (w *world) failsClosedWithout(options ...string) {
 		}
 	}
 }
-
-// Linux 5.10 rejects the programs that the agent needs beside Cilium.
-func TestVMRejectsTheProgramsForCilium(t *testing.T) {
-	w := prepareFor(t, lab.Options{Nodes: 1, Cilium: lab.CiliumTunnel}, families)
-	for _, s := range families {
-		w.sees(selected(1), s.public, s.node(1))
-	}
-	w.failsClosedWithout("BPF")
-	w.noLeak()
-}

@@ -57,7 +57,7 @@ type Program struct {
 
 // Start starts a program on node j, with the chart's capabilities. Further arguments come last on its command line.
 func (l *Lab) Start(role Role, j int, args ...string) (*Program, error) {
-	return l.start(role, j, append(confine(string(role)), l.Options.Binary), args)
+	return l.start(role, j, append(l.confine(string(role)), l.Options.Binary), args)
 }
 
 // start appends the role's arguments to a command line that ends with the sallyport binary. Each program before the

@@ -49,7 +49,7 @@ func (l *Lab) StartProxy(pod, route string, users map[string]string, args ...str
 		return nil, err
 	}
 	defer out.Close()
-	line := slices.Concat(confine("proxy"), []string{l.Options.Binary, "proxy", "--route", route, "--source", "dir:" + l.Manifests.Dir,
+	line := slices.Concat(l.confine("proxy"), []string{l.Options.Binary, "proxy", "--route", route, "--source", "dir:" + l.Manifests.Dir,
 		"--state-dir", folder, "--users", secret, "--http", proxyHTTP}, args)
 	cmd := p.ns.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr = out, out

@@ -17,25 +17,30 @@ var Capabilities = map[string][]string{
 
 // confine returns the start of a command line that runs a program with the capabilities of the sallyport command,
 // except those named in without.
-func confine(command string, without ...string) []string {
-	set := "-all"
-	for _, c := range Capabilities[command] {
+func (l *Lab) confine(command string, without ...string) []string {
+	set, capabilities := "-all", Capabilities[command]
+	var limits []string
+	if command == string(Agent) && l.Options.Cilium != "" {
+		capabilities = append(slices.Clone(capabilities), "SYS_RESOURCE") // as with agent.bpfDir
+		limits = []string{"prlimit", "--memlock=65536"}                   // the stand-in has lifted the lab's own limit
+	}
+	for _, c := range capabilities {
 		if c = strings.ToLower(c); !slices.Contains(without, c) {
 			set += ",+" + c
 		}
 	}
-	return []string{"setpriv", "--no-new-privs", "--inh-caps", "-all", "--bounding-set", set}
+	return append(limits, "setpriv", "--no-new-privs", "--inh-caps", "-all", "--bounding-set", set)
 }
 
 // Confined returns a command line that runs a sallyport command with the chart's capabilities.
 func (l *Lab) Confined(command string, args ...string) []string {
-	return slices.Concat(confine(command), []string{l.Options.Binary, command}, args)
+	return slices.Concat(l.confine(command), []string{l.Options.Binary, command}, args)
 }
 
 // StartWithout starts a program that lacks some of its capabilities. They are named as setpriv(1) names them, and
 // separated by commas: "sys_nice,bpf".
 func (l *Lab) StartWithout(capabilities string, role Role, j int, args ...string) (*Program, error) {
-	return l.start(role, j, append(confine(string(role), strings.Split(capabilities, ",")...), l.Options.Binary), args)
+	return l.start(role, j, append(l.confine(string(role), strings.Split(capabilities, ",")...), l.Options.Binary), args)
 }
 
 // Cleanup runs `sallyport cleanup` on node j, and returns its output.

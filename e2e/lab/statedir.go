@@ -21,7 +21,7 @@ const onAFullDisk = `mkdir -p "$0" && mount -t tmpfs -o size=4k full "$0" && hea
 // StartOnFullDisk starts a program on node j whose state directory takes nothing, and has
 // nothing of an earlier run.
 func (l *Lab) StartOnFullDisk(role Role, j int) (*Program, error) {
-	return l.start(role, j, slices.Concat([]string{"sh", "-c", onAFullDisk, l.StateDir(role, j)}, confine(string(role)), []string{l.Options.Binary}), nil)
+	return l.start(role, j, slices.Concat([]string{"sh", "-c", onAFullDisk, l.StateDir(role, j)}, l.confine(string(role)), []string{l.Options.Binary}), nil)
 }
 
 // SpoilState puts a text in the place of the view that a program on node j has saved, or is

@@ -5,13 +5,14 @@ vm() {
 	echo "== Linux $1${3:+ without $3}: $2"
 	make --no-print-directory vm KERNEL="$1" VMTESTS="^($2)" WITHOUT="$3" || status=1
 }
+loads() {
+	echo "== Linux $1: the programs for Cilium load with the chart's capabilities"
+	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^TestTheProgramsLoad' ./steer/catch || status=1
+}
 smoke='TestVMBoot|TestVMSmoke|TestAPartnerByItsName'
 retries=TestOnlySelectedPodsSYNsAreSentAgainSooner
 
-for kernel in 6.12 6.1; do
-	echo "== Linux $kernel: the programs for Cilium load with the chart's capabilities"
-	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $kernel" -run '^TestTheProgramsLoad' ./steer/catch || status=1
-done
+loads 6.12
 vm 6.12 "$smoke|TestVMNetwork"
 vm 6.12 $retries
 vm 6.12 "$smoke" NF_TABLES_ARP,NFT_FIB_IPV4,NFT_FIB_IPV6,NFT_FIB_NETDEV
@@ -20,6 +21,7 @@ vm 6.12 TestVMLacksNFTables NF_TABLES
 export LAB_CILIUM=netkit
 vm 6.12 TestBesideCilium
 unset LAB_CILIUM
+loads 6.1
 vm 6.1 "$smoke|TestBesideCilium"
 vm 6.1 $retries
 vm 6.1 TestVMRelays
@@ -27,6 +29,7 @@ bin/vm 5.10
 if [ $? = 124 ]; then
 	echo "== Linux 5.10 was not tested: Debian no longer serves it"
 else
-	vm 5.10 "$smoke|TestVMRejectsTheProgramsForCilium"
+	loads 5.10
+	vm 5.10 "$smoke|TestBesideCilium"
 fi
 exit $status

@@ -63,7 +63,7 @@ func attach(h hooks, want map[site][]program) error {
 				continue
 			}
 			if err := h.put(s, p, isFirst); err != nil && !errors.Is(err, unix.ENODEV) {
-				errs = append(errs, bpf.Explain(fmt.Errorf("attach the BPF program %s to %s: %w", p.name, s.device, err), "6.1", "CONFIG_NET_CLS_BPF and CONFIG_NET_SCH_INGRESS"))
+				errs = append(errs, bpf.Explain(fmt.Errorf("attach the BPF program %s to %s: %w", p.name, s.device, err), oldestKernel, "CONFIG_NET_CLS_BPF and CONFIG_NET_SCH_INGRESS"))
 			}
 		}
 	}

@@ -51,34 +51,28 @@ static __always_inline bool is_served(const struct address *pod)
 }
 
 /* Dismisses most packets at an Ethernet device. Without CAP_PERFMON the kernel puts a speculation barrier after the
- * first write to each word of the stack, which costs more than a lookup. So all keys share three words. */
+ * first write to each word of the stack, which costs more than a lookup. So all keys reuse the words of the headers. */
 static __always_inline bool of_no_interest(struct __sk_buff *skb, bool out)
 {
-	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
+	union headers h;
 	__u64 pod[2], peer[2];
 	__u32 last_word;
-	__u8 *ip = data + ETH_HLEN;
 	bool opens; /* it may be a TCP SYN, or a tunnel packet */
-	if (skb->protocol == bpf_htons(ETH_P_IP) && data + ETH_HLEN + 20 <= end) {
-		__u32 *a = data + ETH_HLEN + 12;
-		pod[0] = peer[0] = 0, last_word = a[!out];
-		pod[1] = pair(bpf_htonl(0xffff), last_word), peer[1] = pair(bpf_htonl(0xffff), a[out]);
-		if (ip[9] == IPPROTO_TCP)
-			opens = ip[0] != 0x45 || data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN;
-		else
-			opens = ip[0] != 0x45 || data + ETH_HLEN + 24 > end || is_tunnel_port(READ(*(__be16 *)(ip + 22)));
-	} else if (skb->protocol == bpf_htons(ETH_P_IPV6) && data + ETH_HLEN + 40 <= end) {
-		__u32 *from = data + ETH_HLEN + (out ? 8 : 24), *to = data + ETH_HLEN + (out ? 24 : 8);
-		pod[0] = pair(from[0], from[1]), pod[1] = pair(from[2], from[3]), last_word = from[3];
-		peer[0] = pair(to[0], to[1]), peer[1] = pair(to[2], to[3]);
-		if (ip[6] == IPPROTO_TCP)
-			opens = data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN;
-		else
-			opens = ip[6] != IPPROTO_UDP || data + ETH_HLEN + 44 > end || is_tunnel_port(READ(*(__be16 *)(ip + 42)));
+	if (peek(skb, ETH_P_IP, &h)) {
+		opens = out && (h.bytes[0] != 0x45 || (h.bytes[9] == IPPROTO_TCP ? may_be_syn(skb, 20, &h) : is_tunnel_port(READ(h.halves[11]))));
+		__u32 *a = (__u32 *)&h.bytes[12];
+		pod[0] = peer[0] = 0, last_word = READ(a[!out]);
+		pod[1] = pair(bpf_htonl(0xffff), last_word), peer[1] = pair(bpf_htonl(0xffff), READ(a[out]));
+	} else if (peek(skb, ETH_P_IPV6, &h)) {
+		opens = out && (h.bytes[6] == IPPROTO_TCP ? may_be_syn(skb, 40, &h) : h.bytes[6] != IPPROTO_UDP || is_tunnel_port(READ(h.halves[21])));
+		__u64 *from = &h.words[out ? 1 : 3], *to = &h.words[out ? 3 : 1];
+		pod[0] = from[0], pod[1] = from[1], last_word = ((__u32 *)from)[3];
+		peer[0] = to[0], peer[1] = to[1];
 	} else {
 		return false;
 	}
-	__u64 key[3] = {pair(slot_of(last_word), 128), pod[0], pod[1]};
+	__u64 *key = h.words;
+	key[0] = pair(slot_of(last_word), 128), key[1] = pod[0], key[2] = pod[1];
 	struct source *s = bpf_map_lookup_elem(&sally_pods, &key[1]);
 	if (!s)
 		return !bpf_map_lookup_elem(&sally_ranges, (void *)key + 4);

@@ -33,6 +33,9 @@ import (
 //go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types -cflags "-mcpu=v2 -mllvm -no-stack-slot-sharing -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu"
 //go:generate bpf2go catch catch.c
 
+// oldestKernel is the oldest Linux on which the programs are tested.
+const oldestKernel = "5.10"
+
 // checkEvery is how often the order of the programs is checked. The kernel sends no event when a tcx program is attached.
 const checkEvery = 2 * time.Second
 
@@ -119,14 +122,21 @@ func (c *Catch) load() error {
 			_ = have.Close()
 		}
 	}
+	liftMemlock()
 	kernel := &catchObjects{}
 	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
-		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter, which need Linux 6.1: %w", err), "6.1", "CONFIG_BPF_SYSCALL")
+		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), oldestKernel, "CONFIG_BPF_SYSCALL")
 	}
 	if c.kernel = kernel; c.hooks == nil {
 		c.hooks = hooksOf(c.dir, c.twin)
 	}
 	return nil
+}
+
+// liftMemlock removes the limit that BPF maps count against before Linux 5.11. That needs CAP_SYS_RESOURCE.
+func liftMemlock() {
+	// Where a failure matters, the error of the load names the limit.
+	_ = unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
 }
 
 func (c *Catch) spec() (*ebpf.CollectionSpec, error) {

@@ -297,32 +297,23 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 }
 
 /* Dismisses most Ethernet frames with a few words of the stack. */
-static __always_inline bool may_be_dns(struct __sk_buff *skb)
+static __noinline bool may_be_dns(struct __sk_buff *skb)
 {
-	void *data = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
-	__u8 *ip = data + ETH_HLEN;
-	__be16 *halves = data + ETH_HLEN;
-	__u32 sport, dport, protocol, header;
-	if (is_detour(skb->mark) || data + ETH_HLEN + 24 > end)
+	union headers h;
+	__u32 sport, dport, protocol, transport;
+	if (is_detour(skb->mark))
 		return true;
-	if (ip[0] == 0x45) {
-		if (halves[3] & bpf_htons(0x3fff) || (ip[9] == IPPROTO_TCP && (data + ETH_HLEN + 34 > end || READ(ip[33]) & SYN)))
-			return true;
-		sport = READ(halves[10]), dport = READ(halves[11]), protocol = READ(ip[9]), header = ETH_HLEN + 20 + 8;
-	} else if (ip[0] >> 4 == 6 && data + ETH_HLEN + 44 <= end) {
-		if (ip[6] == FRAGMENT || (ip[6] == IPPROTO_TCP && (data + ETH_HLEN + 54 > end || READ(ip[53]) & SYN)))
-			return true;
-		sport = READ(halves[20]), dport = READ(halves[21]), protocol = READ(ip[6]), header = ETH_HLEN + 40 + 8;
-	} else {
+	if (peek(skb, ETH_P_IP, &h) && h.bytes[0] == 0x45 && !(h.halves[3] & bpf_htons(0x3fff)))
+		sport = READ(h.halves[10]), dport = READ(h.halves[11]), protocol = READ(h.bytes[9]), transport = 20;
+	else if (peek(skb, ETH_P_IPV6, &h) && h.bytes[6] != FRAGMENT)
+		sport = READ(h.halves[20]), dport = READ(h.halves[21]), protocol = READ(h.bytes[6]), transport = 40;
+	else
 		return true;
-	}
-	if (sport == DNS || dport == DNS)
+	if (sport == DNS || dport == DNS || (protocol == IPPROTO_TCP && may_be_syn(skb, transport, &h)))
 		return true;
-	if (protocol == IPPROTO_UDP && skb->len > header + 12) {
-		__u64 word = 0;
-		if (has_one_question(skb, header, &word))
-			return true;
-	}
+	__u32 header = ETH_HLEN + transport + 8;
+	if (protocol == IPPROTO_UDP && skb->len > header + 12 && has_one_question(skb, header, h.words))
+		return true;
 	__u64 *serves = lookup(&sally_asked, sport);
 	if (serves && *serves == FOR_EVER)
 		return true;

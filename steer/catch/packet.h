@@ -69,6 +69,29 @@ struct packet {
 	__u64 unclear;
 };
 
+/* An IP header without options, and the ports after it. */
+union headers {
+	__u64 words[6];
+	__be16 halves[24];
+	__u8 bytes[48];
+};
+
+/* Copies the headers of an Ethernet frame of this type. Without CAP_PERFMON, older verifiers reject the bounds check
+ * that direct packet access needs. */
+static __always_inline bool peek(struct __sk_buff *skb, __u16 type, union headers *h)
+{
+	if (skb->protocol != bpf_htons(type))
+		return false;
+	__builtin_memset(h, 0, type == ETH_P_IP ? 24 : 48); /* newer verifiers do not count the helper's write */
+	return !bpf_skb_load_bytes(skb, ETH_HLEN, h, type == ETH_P_IP ? 24 : 44);
+}
+
+/* Reads the flags of the TCP header at this offset from the IP header. It overwrites the first byte of scratch. */
+static __always_inline bool may_be_syn(struct __sk_buff *skb, __u32 transport, union headers *scratch)
+{
+	return bpf_skb_load_bytes(skb, ETH_HLEN + transport + 13, scratch, 1) || scratch->bytes[0] & SYN;
+}
+
 /* Offsets are from the network header, so that devices without Ethernet need no other code. */
 static __always_inline bool load(struct __sk_buff *skb, __u32 at, void *to, __u32 size)
 {
