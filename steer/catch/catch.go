@@ -217,7 +217,7 @@ func (c *Catch) Run(ctx context.Context, failed func()) {
 	follower.Go(func() {
 		_ = listed.Follower{ // it has no error
 			Open: func() (*nl.NetlinkSocket, error) {
-				return nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_TC)
+				return nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_TC)
 			},
 			Heard:  func(syscall.NetlinkMessage) { change() },
 			Lost:   change,

@@ -4,6 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -44,7 +47,8 @@ func keepInlet(name, alias string, number byte) (uint32, error) {
 		return 0, fmt.Errorf("find %s: %w", name, err)
 	}
 	attrs := l.Attrs()
-	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias {
+	acceptsLocal := name == steer.ResponseInlet // the DNS server may be the node itself
+	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias && !differs(name, "rp_filter", "2") && (!acceptsLocal || !differs(name, "accept_local", "1")) {
 		return uint32(attrs.Index), nil
 	}
 	const (
@@ -56,7 +60,7 @@ func keepInlet(name, alias string, number byte) (uint32, error) {
 	msg.Index = int32(attrs.Index)
 	conf := spec.AddRtAttr(unix.AF_INET, nil).AddRtAttr(unix.IFLA_INET_CONF, nil)
 	conf.AddRtAttr(rpFilter, nl.Uint32Attr(loose))
-	if name == steer.ResponseInlet { // the DNS server may be the node itself
+	if acceptsLocal {
 		conf.AddRtAttr(acceptLocal, nl.Uint32Attr(1))
 	}
 	req.AddData(msg)
@@ -71,6 +75,13 @@ func keepInlet(name, alias string, number byte) (uint32, error) {
 		return 0, fmt.Errorf("set up %s: %w", name, err)
 	}
 	return uint32(attrs.Index), nil
+}
+
+// differs reports whether an IPv4 sysctl of the device is known to have another value. udev applies the host's sysctl.d
+// to a new device, possibly after the agent has set it up.
+func differs(device, sysctl, want string) bool {
+	have, err := os.ReadFile(filepath.Join("/proc/sys/net/ipv4/conf", device, sysctl))
+	return err == nil && strings.TrimSpace(string(have)) != want
 }
 
 // pinnedAt returns the directory that the inlet names, or "" if there is no inlet.
