@@ -166,6 +166,35 @@ func TestAServerOnAnotherPortIsKnownByItsAnswerToAQuery(t *testing.T) {
 	}
 }
 
+// Cilium's masquerade changes a source port that is below 32768 or in use.
+func TestDNSOverTCPIsInspectedAfterTheMasqueradeChangesItsPort(t *testing.T) {
+	c := loaded(t)
+	caught, owners := onePod("1")
+	caught.Pods[thePod] = steer.Sender{Named: true}
+	write(t, c, caught, owners)
+	const syn, ack, sequenceAt, ackAt = 0x02, 0x10, 14 + 20 + 4, 14 + 20 + 8
+	opening := packet{src: thePod, dst: theCaller, protocol: unix.IPPROTO_TCP, sport: 20000, dport: 53, flags: syn}.frame(plain)
+	binary.BigEndian.PutUint32(opening[sequenceAt:], 0x1234ffff)
+	run(t, c.kernel.SallyCatch, opening)
+	for _, step := range []struct {
+		what      string
+		flags     byte
+		ack       uint32
+		inspected bool
+	}{
+		{"the pod's SYN-ACK", syn | ack, 0x12350000, true},
+		{"the pod's response", ack, 0x12350020, true},
+		{"the SYN-ACK of the node's own connection", syn | ack, 7, false},
+		{"the node's response", ack, 39, false},
+	} {
+		segment := packet{src: theCaller, dst: addrIn(false, 0, 1), protocol: unix.IPPROTO_TCP, sport: 53, dport: 62000, flags: step.flags}.frame(plain)
+		binary.BigEndian.PutUint32(segment[ackAt:], step.ack)
+		if got := run(t, c.kernel.SallyDnsWire, segment); got != step.inspected {
+			t.Errorf("%s: inspected is %t", step.what, got)
+		}
+	}
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

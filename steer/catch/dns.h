@@ -133,12 +133,45 @@ static __noinline void note_server(struct __sk_buff *skb, const struct packet *p
 		*asked = FOR_EVER;
 }
 
+/* Returns the key of a TCP SYN, or of its SYN-ACK. The masquerade does not change the sequence number. */
+static __always_inline struct flow handshake_of(struct __sk_buff *skb, const struct packet *p, bool response)
+{
+	__u64 word = 0;
+	load(skb, p->transport + (response ? 8 : 4), &word, 4);
+	__u32 sequence = bpf_ntohl(*(__be32 *)&word) - response;
+	return flow_of(NOBODY, response ? p->src : p->dst, sequence >> 16, sequence, HANDSHAKE);
+}
+
+/* Returns the key of a TCP connection to a DNS server, by a response that still has the port of the masquerade. */
+static __always_inline struct flow masqueraded_of(const struct packet *p)
+{
+	return flow_of(NOBODY, p->src, p->sport, p->dport, MASQUERADED + p->protocol);
+}
+
+/* Records the pod of the connection that a DNS server accepts. */
+static __noinline void note_handshake(struct __sk_buff *skb, const struct packet *p)
+{
+	struct flow key = handshake_of(skb, p, true);
+	struct note n;
+	bool of_pod = is_noted(&key, &n);
+	key = masqueraded_of(p), n.time = FOR_EVER;
+	if (of_pod)
+		bpf_map_update_elem(&sally_notes, &key, &n, BPF_ANY);
+	else
+		bpf_map_delete_elem(&sally_notes, &key);
+}
+
 /* Records the pod of a DNS query that leaves by a NIC. */
 static __noinline void note_query(struct __sk_buff *skb, const struct packet *p, enum message kind)
 {
-	if (!p->unclear && (kind == QUERY || is_server(&p->dst, p->dport) || is_asking(&p->src, p->sport, p->protocol))) {
-		struct flow key = query_of(skb, p, false);
-		note(&key, p->src, 0);
+	if (p->unclear || (kind != QUERY && !is_server(&p->dst, p->dport) && !is_asking(&p->src, p->sport, p->protocol)))
+		return;
+	struct flow key = query_of(skb, p, false);
+	struct note n = {p->src, bpf_ktime_get_ns()};
+	bpf_map_update_elem(&sally_notes, &key, &n, BPF_ANY);
+	if (p->flags & SYN) {
+		key = handshake_of(skb, p, false);
+		bpf_map_update_elem(&sally_notes, &key, &n, BPF_ANY);
 	}
 }
 
@@ -220,9 +253,14 @@ static __noinline bool find_pod(struct __sk_buff *skb, const struct packet *p, e
 	struct source *s = source_of(&p->dst);
 	*pod = p->dst;
 	if (!s || s->no_pod) {
-		struct flow key = query_of(skb, p, true);
-		if ((from != FROM_WIRE && from != FROM_L3) || p->unclear || !is_noted(&key, &n))
+		if ((from != FROM_WIRE && from != FROM_L3) || p->unclear)
 			return false;
+		struct flow key = masqueraded_of(p);
+		if (!is_noted(&key, &n)) {
+			key = query_of(skb, p, true);
+			if (!is_noted(&key, &n))
+				return false;
+		}
 		*pod = n.address;
 		return true;
 	}
@@ -265,6 +303,8 @@ static __noinline int inspect(struct __sk_buff *skb, enum entrance from)
 		note_asker(&p, from, kind);
 	if (kind == QUERY && (from == FROM_POD || from == TO_NETKIT))
 		note_exchange(skb, &p);
+	if ((p.flags & (SYN | ACK)) == (SYN | ACK) && (from == FROM_WIRE || from == FROM_L3))
+		note_handshake(skb, &p);
 	if (!find_pod(skb, &p, from, &pod))
 		return NEXT;
 	if (kind == RESPONSE)

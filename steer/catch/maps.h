@@ -41,6 +41,8 @@ static __always_inline struct flow flow_of(struct address pod, struct address pe
 
 #define NOBODY ((struct address){})
 #define DATAGRAM 256
+#define HANDSHAKE 512
+#define MASQUERADED 1024
 
 /* The interface indexes of the two inlets. */
 struct inlets {
@@ -100,6 +102,8 @@ MAP(sally_servers, LRU_HASH, 0, struct flow, __u64, 1 << 12);
  *   pod and its port  the socket has sent a query
  *   peer and ports    the pod of a query that has left by a NIC
  *   with DATAGRAM     a pod has sent this query to another port than 53
+ *   with HANDSHAKE    the pod of a TCP SYN, whose sequence number is in the ports
+ *   with MASQUERADED  the pod of a TCP connection, by the port that it has on the wire
  *   all               the destination and the source port that a response had before its detour */
 MAP(sally_notes, LRU_HASH, 0, struct flow, struct note, 1 << 15);
 
