@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/sallyport/sallyport/internal/netns"
@@ -48,6 +49,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		family, plan = "-6 ", upIPv6(t, cfg)
 	}
 	var a *Applier
+	var moved atomic.Bool
 	apply := func() {
 		t.Helper()
 		if err := ns.Do(func() error {
@@ -62,7 +64,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		if a, err = New(cfg, slog.New(slog.DiscardHandler)); err != nil {
 			return err
 		}
-		f := (&watch{applier: a, mtus: mtus{}, moved: func() {}, mend: func(what string) { told <- what }}).follower()
+		f := (&watch{applier: a, mtus: mtus{}, moved: func() { moved.Store(true) }, mend: func(what string) { told <- what }}).follower()
 		sock, err := f.Open()
 		if err != nil {
 			return err
@@ -116,6 +118,19 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 	ip(fmt.Sprintf("%srule del pref %d lookup %d", family, cfg.RulePriority, plan.FirstTable))
 	if what := <-told; !strings.Contains(what, "lookup 5331") {
 		t.Errorf("told of %q, which the gateway took away", what)
+	}
+	// The blocks of package prohibit.
+	for _, table := range []int{cfg.ProhibitTable(), cfg.BypassTable()} {
+		for _, object := range []string{"rule %s pref 200 lookup %d proto 83", "route %s prohibit default table %d proto 83"} {
+			apply()
+			moved.Store(false)
+			ip(family + fmt.Sprintf(object, "add", table))
+			ip(family + fmt.Sprintf(object, "del", table))
+			ip(fmt.Sprintf("%srule del pref %d lookup %d", family, cfg.RulePriority, plan.FirstTable)) // its event comes last
+			if <-told; !moved.Load() {
+				t.Errorf("no apply follows %s", fmt.Sprintf(object, "del", table))
+			}
+		}
 	}
 	cancel()
 	if err := <-ended; err != nil {
