@@ -108,6 +108,14 @@ func (d *dataPlane) adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpi
 	}
 }
 
+// skip takes an address family that needs no table.
+func (d *dataPlane) skip(v6 bool, snap cluster.Snapshot, pods []cluster.Pod) {
+	if d.loaded {
+		hold, _ := cluster.NewHold(snap, d.cfg.NodeName, v6, pods, d.cfg.PodRanges) // its problems concern the rules
+		d.caught.AddWithoutRules(hold)
+	}
+}
+
 // apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It
 // returns an error only if packets can get past them.
 func (d *dataPlane) apply(pods []cluster.Pod, families host.Families) error {

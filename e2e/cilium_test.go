@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -392,6 +393,34 @@ func TestHazardsBesideCilium(t *testing.T) {
 			c.learns(query{2, "tcp", netip.AddrPortFrom(lab.PublicAddr, 5353)})
 			c.noLeak()
 		})
+	}
+}
+
+// The agent has no IPv6 rules before the first IPv6 route, and still has to know which connections are older.
+func TestTheFirstRouteEndsNoConnectionBesideCilium(t *testing.T) {
+	t.Parallel()
+	for _, mode := range ciliumModes(variants(0, []lab.CiliumMode{lab.CiliumTunnel})) {
+		w := prepareFor(t, lab.Options{Cilium: mode, Nodes: 2, GatewayNodes: []int{1}, AgentArgs: wideRanges}, families)
+		w.must(w.Manifests.Remove("EgressRoute", "", "payments"))
+		w.begin()
+		var older []net.Conn
+		for _, f := range families {
+			conn, err := w.Dial(selected(2), netip.AddrPortFrom(f.public, lab.TCPPort), noLimit)
+			w.must(err)
+			t.Cleanup(func() { conn.Close() })
+			_, err = bufio.NewReader(conn).ReadString('\n')
+			w.must(err)
+			older = append(older, conn)
+		}
+		w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf(`{vips: [%s, "%s"], namespaceSelector: {}, destinations: [{cidr: %s/32}, {cidr: "%s/128"}]}`,
+			theVIP, theVIP6, lab.PublicAddr, lab.Twin(lab.PublicAddr))))
+		for i, f := range families {
+			w.seenEventually(selected(2), f.public, f.vip)
+			_, err := older[i].Write([]byte{1})
+			w.must(err)
+			_, err = older[i].Read(make([]byte, 1))
+			w.must(err)
+		}
 	}
 }
 

@@ -9,7 +9,8 @@ struct source {
 	__u32 class; /* of the destinations that netfilter must see; 0: none */
 	__u8 no_pod;
 	__u8 named; /* the agent inspects its DNS responses */
-	__u16 _;
+	__u8 no_rules; /* its address family has none, so its connections are only recorded */
+	__u8 _;
 };
 
 struct range {
