@@ -122,10 +122,13 @@ func (c *Catch) load() error {
 			_ = have.Close()
 		}
 	}
-	liftMemlock()
-	kernel := &catchObjects{}
+	kernel, limited := &catchObjects{}, liftMemlock() != nil
 	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
-		return bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), oldestKernel, "CONFIG_BPF_SYSCALL")
+		err = bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), oldestKernel, "CONFIG_BPF_SYSCALL")
+		if limited && errors.Is(err, unix.EPERM) {
+			return fmt.Errorf("%w; on Linux 5.10 it also needs SYS_RESOURCE (Helm: agent.liftMemlock=true)", err)
+		}
+		return err
 	}
 	if c.kernel = kernel; c.hooks == nil {
 		c.hooks = hooksOf(c.dir, c.twin)
@@ -134,9 +137,8 @@ func (c *Catch) load() error {
 }
 
 // liftMemlock removes the limit that BPF maps count against before Linux 5.11. That needs CAP_SYS_RESOURCE.
-func liftMemlock() {
-	// Where a failure matters, the error of the load names the limit.
-	_ = unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
+func liftMemlock() error {
+	return unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
 }
 
 func (c *Catch) spec() (*ebpf.CollectionSpec, error) {

@@ -152,7 +152,7 @@ static __always_inline struct flow masqueraded_of(const struct packet *p)
 static __noinline void note_handshake(struct __sk_buff *skb, const struct packet *p)
 {
 	struct flow key = handshake_of(skb, p, true);
-	struct note n;
+	struct note n = {};
 	bool of_pod = is_noted(&key, &n);
 	key = masqueraded_of(p), n.time = FOR_EVER;
 	if (of_pod)
@@ -212,7 +212,7 @@ static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 	}
 	if ((!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, o.macs, 2 * ETH_ALEN, 0) || !restore(skb))
 		return DROP;
-	return bpf_redirect(o.interface, o.direction);
+	return o.direction ? redirect_to_ingress(skb, o.interface) : bpf_redirect(o.interface, 0);
 }
 
 /* A response cannot go back to an overlay, whose metadata is lost. It has passed its sender's policy on another node,
@@ -369,6 +369,7 @@ static __noinline bool may_be_dns(struct __sk_buff *skb)
 SEC("tc")
 int sally_dns_pod(struct __sk_buff *skb)
 {
+	recover_mark(skb);
 	return may_be_dns(skb) ? inspect(skb, FROM_POD) : NEXT;
 }
 
@@ -376,6 +377,7 @@ int sally_dns_pod(struct __sk_buff *skb)
 SEC("tc")
 int sally_dns_wire(struct __sk_buff *skb)
 {
+	recover_mark(skb);
 	return may_be_dns(skb) ? inspect(skb, FROM_WIRE) : NEXT;
 }
 
@@ -403,6 +405,7 @@ int sally_dns_out(struct __sk_buff *skb)
 SEC("tc")
 int sally_dns_l3(struct __sk_buff *skb)
 {
+	recover_mark(skb);
 	return inspect(skb, FROM_L3);
 }
 

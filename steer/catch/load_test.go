@@ -15,11 +15,11 @@ func TestTheProgramsLoadWithTheChartsCapabilities(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}
+	_ = liftMemlock() // only Linux 5.10 needs it
 	runtime.LockOSThread() // for good: the thread ends with the test
-	caps := [2]unix.CapUserData{{Effective: 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_SYS_RESOURCE}, {Effective: 1 << (unix.CAP_BPF - 32)}}
+	caps := [2]unix.CapUserData{{Effective: 1 << unix.CAP_NET_ADMIN}, {Effective: 1 << (unix.CAP_BPF - 32)}}
 	caps[0].Permitted, caps[1].Permitted = caps[0].Effective, caps[1].Effective
 	must(t, unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &caps[0]))
-	liftMemlock()
 	all, err := loadCatch()
 	must(t, err)
 	for name, program := range all.Programs {
