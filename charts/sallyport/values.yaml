@@ -122,6 +122,8 @@ agent:
   requestRetry: ""
   # The nodes' BPF file system, such as `/sys/fs/bpf`. Required beside [Cilium](../../docs/cilium.md). If set, agents pin programs there that hand pods' packets to netfilter
   bpfDir: null
+  # Gives agents the capability `SYS_RESOURCE`, so that they can lift `RLIMIT_MEMLOCK`. `agent.bpfDir` needs this on Linux 5.10
+  liftMemlock: null
   # The eBPF [fast path](../../docs/fast-path.md) of both agents and gateways: `auto`, `true` or `false`
   fastPath: auto
   # How many agents an upgrade restarts at a time. Their rules stay in effect meanwhile

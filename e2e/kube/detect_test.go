@@ -22,6 +22,8 @@ func nodeOf(version, args string) string {
 	return fmt.Sprintf("---\n{apiVersion: v1, kind: Node, metadata: {name: n1, annotations: {k3s.io/node-args: '%s'}}, status: {nodeInfo: {kubeletVersion: %s}}}\n", args, version)
 }
 
+const oldNode = "---\n{apiVersion: v1, kind: Node, metadata: {name: n2}, status: {nodeInfo: {kernelVersion: 5.10.0-46-amd64}}}\n"
+
 func ciliumWith(data string) string {
 	return "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: cilium-config, namespace: kube-system}, data: {" + data + "}}\n"
 }
@@ -148,6 +150,7 @@ func detects(t *testing.T, own *cluster.APIServer) {
 		{"OpenShift", plainNode + openShift, "", []string{"openshift"}, "cluster.podCIDRs={10.132.0.0/14},cluster.internalCIDRs={172.31.0.0/16}", "set routingViaHost"},
 		{"Cilium with host routing", plainNode + ciliumWith(`cluster-pool-ipv4-cidr: 10.8.0.0/16 10.9.0.0/16, kube-proxy-replacement: "true", enable-bpf-masquerade: "true"`), "",
 			[]string{"cilium"}, "cluster.podCIDRs={10.8.0.0/16,10.9.0.0/16}", `agent.bpfDir: "/sys/fs/bpf"`},
+		{"Cilium with a node on Linux 5.10", plainNode + oldNode + ciliumWith(mesh), "", []string{"cilium"}, "cluster.podCIDRs=null,agent.liftMemlock=true", "agent.liftMemlock: true"},
 		{"Cilium with a cluster ID and kube-proxy", plainNode + ciliumWith(mesh), "", []string{"cilium"}, "cluster.podCIDRs=null", `kernel.markMask: "0xf1f"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -198,7 +201,7 @@ func keepsTheSettingsOf(p platform, commitFile string) {
 	if out, err := exec.Command("bash", "-c", `set -o pipefail; git -C ../.. archive "$0" charts/sallyport | tar -x -C "$1"`, strings.TrimSpace(string(commit)), old).CombinedOutput(); err != nil {
 		p.t.Skipf("the release is not in this clone: run git fetch --unshallow: %s", out)
 	}
-	defer p.has(k3sNode + ciliumWith("ipam: kubernetes"))()
+	defer p.has(k3sNode + oldNode + ciliumWith("ipam: kubernetes"))()
 	p.must("install", filepath.Join(old, "charts/sallyport"))
 	defer p.uninstall()
 	for _, how := range []string{"--reuse-values", "--reset-then-reuse-values", "--reset-values"} {
@@ -207,7 +210,7 @@ func keepsTheSettingsOf(p platform, commitFile string) {
 			continue
 		}
 		if err != nil || strings.Contains(notes, "Detected") ||
-			!contains(upgraded, "--mark-mask=0x1f00", "--rule-priority=95", "--tunnel-device=sally0", "--bpf-dir=/host/bpf", "--cni-bin-dir=/opt/cni/bin") {
+			!contains(upgraded, "--mark-mask=0x1f00", "--rule-priority=95", "--tunnel-device=sally0", "--bpf-dir=/host/bpf", "SYS_RESOURCE", "--cni-bin-dir=/opt/cni/bin") {
 			p.t.Errorf("an upgrade with %s changed the settings: %v\n%s", how, err, notes)
 		}
 	}

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"os"
 	"slices"
 	"strings"
 )
@@ -20,8 +21,8 @@ var Capabilities = map[string][]string{
 func (l *Lab) confine(command string, without ...string) []string {
 	set, capabilities := "-all", Capabilities[command]
 	var limits []string
-	if command == string(Agent) && l.Options.Cilium != "" {
-		capabilities = append(slices.Clone(capabilities), "SYS_RESOURCE") // as with agent.bpfDir
+	if command == string(Agent) && l.Options.Cilium != "" && countsMemlock() {
+		capabilities = append(slices.Clone(capabilities), "SYS_RESOURCE") // as with agent.liftMemlock
 		limits = []string{"prlimit", "--memlock=65536"}                   // the stand-in has lifted the lab's own limit
 	}
 	for _, c := range capabilities {
@@ -30,6 +31,12 @@ func (l *Lab) confine(command string, without ...string) []string {
 		}
 	}
 	return append(limits, "setpriv", "--no-new-privs", "--inh-caps", "-all", "--bounding-set", set)
+}
+
+// countsMemlock reports whether the kernel counts BPF maps against RLIMIT_MEMLOCK, by the same test as the chart.
+func countsMemlock() bool {
+	release, _ := os.ReadFile("/proc/sys/kernel/osrelease") // no lab works without /proc
+	return strings.HasPrefix(string(release), "5.10.")
 }
 
 // Confined returns a command line that runs a sallyport command with the chart's capabilities.

@@ -13,6 +13,7 @@ gateway:
       operator: Exists
 agent:
   bpfDir: ""
+  liftMemlock: false
   cni:
     enabled: true
     binDir: /opt/cni/bin

@@ -103,6 +103,17 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
     {{- $warnings = append $warnings (printf "Cilium's IPAM is %s, so the pod CIDRs are unknown and new pods do not fail closed: set cluster.podCIDRs" $ipam) }}
   {{- end }}
   {{- include "sallyport.pick" (list . "cilium" (dict "podCIDRs" $pods)) }}
+  {{- include "sallyport.detect.memlock" . }}
   {{- $_ := set .p "warnings" $warnings }}
+{{- end }}
+{{- end }}
+
+{{/* Linux 5.10 counts BPF maps against RLIMIT_MEMLOCK. Other clusters do not get the capability that lifts the limit,
+because a node that is itself a container may be unable to grant it. */}}
+{{- define "sallyport.detect.memlock" -}}
+{{- range .nodes }}
+  {{- if dig "status" "nodeInfo" "kernelVersion" "" . | hasPrefix "5.10." }}
+    {{- $_ := set $.p.values.agent "liftMemlock" true }}
+  {{- end }}
 {{- end }}
 {{- end }}

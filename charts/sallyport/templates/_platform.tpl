@@ -2,7 +2,7 @@
 defaults. Every template that reads one of them includes this first.
 
 The platform is detected once, at the installation, and a ConfigMap records the result. An upgrade therefore changes no
-setting, except for agent.bpfDir of an installation without a record. */}}
+setting, except for agent.bpfDir and agent.liftMemlock of an installation without a record. */}}
 {{- define "sallyport.platform" -}}
 {{- if not (hasKey .Values "_platform") }}
   {{- $p := dict "names" list "values" dict "warnings" list "applied" list "overridden" list }}
@@ -17,6 +17,7 @@ setting, except for agent.bpfDir of an installation without a record. */}}
       {{- else if include "sallyport.cilium" . | fromJson }}
         {{- /* Agents beside Cilium are not ready without their programs, and turning those on interrupts nothing. */}}
         {{- $_ := set $p "values" (pick (.Files.Get "platforms/cilium.yaml" | fromYaml) "agent") }}
+        {{- include "sallyport.detect.memlock" (dict "p" $p "nodes" (lookup "v1" "Node" "" "").items) }}
       {{- end }}
     {{- end }}
   {{- end }}

@@ -98,8 +98,7 @@ spec:
           {{- if or $retries .Values.agent.fastPath .Values.agent.bpfDir }}
           {{- $capabilities = append $capabilities "BPF" }}
           {{- end }}
-          {{- if .Values.agent.bpfDir }}
-          # SYS_RESOURCE: on Linux 5.10, BPF maps count against RLIMIT_MEMLOCK.
+          {{- if .Values.agent.liftMemlock }}
           {{- $capabilities = append $capabilities "SYS_RESOURCE" }}
           {{- end }}
           {{- include "sallyport.securityContext" $capabilities | nindent 10 }}
