@@ -251,7 +251,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	refusal := a.plane.refusal()
 	// A saved view keeps the gate as it is: a route may be newer. Besides, the kubelet has no pods to start while it
 	// cannot reach the API server.
-	if !live || refusal != nil && !a.plane.blocking() {
+	if !live || a.plane.failsOpen() {
 		return refusal
 	}
 	return errors.Join(refusal, a.gate.Open(snap))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -29,6 +30,9 @@ func (d *dataPlane) Problems() (problems []cluster.Problem) {
 	}
 	if d.cilium && !strings.HasPrefix(t.Device, tunnel.HiddenPrefix) {
 		add("--tunnel-device", "it may attach its programs to %s, which cuts selected pods off: give all gateways and agents %s0", t.Device, tunnel.HiddenPrefix)
+	}
+	if d.catch == nil && hasDevice(steer.Inlet) {
+		add("--bpf-dir", "an earlier agent's BPF programs are still attached, and can cut pods off from the routes' destinations: give the flag again, or reboot the node")
 	}
 	if d.cilium {
 		for _, vip := range masqueradeAddresses(d.routes) {

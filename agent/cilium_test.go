@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -34,5 +35,27 @@ func TestAnIPv6VIPThatCiliumWouldMasqueradeAsIsReported(t *testing.T) {
 		if found := d.Problems(); (len(found) == 1 && strings.Contains(found[0].Message, vip)) != step.reported {
 			t.Errorf("after %s, the problems are %v", step.command, found)
 		}
+	}
+}
+
+func TestProgramsThatNoAgentUpdatesAreReported(t *testing.T) {
+	netns.Test(t)
+	d := &dataPlane{}
+	if problems := d.Problems(); len(problems) > 0 {
+		t.Errorf("without programs, the problems are %v", problems)
+	}
+	if out, err := exec.Command("ip", "link", "add", steer.Inlet, "type", "veth").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if problems := d.Problems(); len(problems) != 1 || problems[0].Field != "--bpf-dir" {
+		t.Errorf("the problems are %v", problems)
+	}
+}
+
+// An exclusive route concerns every node, also one without any of its pods.
+func TestAnExclusiveRouteHasTheProblemOfAnyNode(t *testing.T) {
+	d := &dataPlane{cilium: true, blocks: true, routes: []cluster.PlannedRoute{{Name: "shared"}, {Name: "ledger", Exclusive: true}}}
+	if problems := d.ofRoutes(); len(problems) != 1 || problems[0].Object.Name != "ledger" || !strings.Contains(problems[0].Message, "exclusive") {
+		t.Errorf("the problems are %v", problems)
 	}
 }

@@ -137,11 +137,11 @@ func (d *dataPlane) apply(pods []cluster.Pod, families host.Families) error {
 	return errors.Join(failed, err)
 }
 
-// blocking reports whether the last apply has blocked the packets that bypass netfilter.
-func (d *dataPlane) blocking() bool {
+// failsOpen reports whether selected pods use the node's IP even after an apply without an error.
+func (d *dataPlane) failsOpen() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.blocks
+	return d.ovnShared
 }
 
 // followsLinks reports whether a change of the devices needs an apply: Cilium has come or gone, or a device that was
@@ -202,18 +202,21 @@ func (d *dataPlane) refusal() error {
 	return errors.New(strings.Join(causes, "; "))
 }
 
-// ofRoutes returns a problem for each route with pods on this node, if those cannot be steered.
+// ofRoutes returns a problem for each route that is exclusive or has pods on this node, if pods cannot be steered.
 func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 	why := d.refusal()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, r := range d.routes {
-		if why == nil || r.Pods == 0 {
+		if why == nil || r.Pods == 0 && !r.Exclusive {
 			continue
 		}
 		message := fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.NodeName, why)
 		if d.blocks && len(r.Hosts) > 0 {
 			message += "; until then, connections to an FQDN destination's new addresses use the node's IP"
+		}
+		if d.blocks && r.Exclusive {
+			message += "; with eBPF host routing, exclusive is not enforced on that node"
 		}
 		problems = append(problems, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Message: message})
 	}

@@ -16,6 +16,8 @@ import (
 	"github.com/miekg/dns"
 	"github.com/vishvananda/netlink"
 
+	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/lab/cilium"
 	nf "github.com/sallyport/sallyport/netfilter"
@@ -424,6 +426,41 @@ func TestTheFirstRouteEndsNoConnectionBesideCilium(t *testing.T) {
 	}
 }
 
+// Cilium shows no interface for a pod that has sent nothing, so only the CNI plugin reveals that its address has moved.
+func TestAReusedAddressIsSteeredBesideCilium(t *testing.T) {
+	t.Parallel()
+	for _, mode := range ciliumModes(variants(0, []lab.CiliumMode{lab.CiliumDefault, lab.CiliumTunnel})) {
+		w := prepareFor(t, lab.Options{Cilium: mode, Nodes: 2, GatewayNodes: []int{1}}, families)
+		w.begin()
+		mark := w.restartWithCNIPlugin(2)
+		old, err := w.Pod(unselected(2))
+		w.must(err)
+		addr, terminating := old.Addr, old.Manifest()
+		terminating.Deleting = true
+		w.must(errors.Join(w.Manifests.WritePod(terminating), w.LosePod(old.Name)))
+		heir, err := w.AddPod(lab.PodSpec{Name: "heir", Node: 2, Addr: addr, Unlisted: true, Annotations: map[string]string{"sallyport.dev/egress-routes": "payments"}})
+		w.must(err)
+		pending := heir.Manifest()
+		pending.Addr = netip.Addr{}
+		w.must(w.Manifests.WritePod(pending))
+		gate.Link{Mark: mark}.Announce(cluster.Arrival{UID: heir.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
+		w.awaitSelected(2, "heir", true) // the plugin does not wait for a stalled machine
+		w.seenEventually("heir", partner, theVIP)
+		w.noLeak()
+	}
+}
+
+// restartWithCNIPlugin returns the plugin's mark, once the new agent of node j lets pods start.
+func (w *world) restartWithCNIPlugin(j int) (mark string) {
+	w.t.Helper()
+	w.must(w.agent(j).Stop())
+	dir := w.t.TempDir()
+	_, err := w.StartAgent(j, "--cni-conf-dir", dir, "--cni-bin-dir", dir, "--run-dir", dir)
+	w.must(err)
+	w.await(gate.Mark(dir + "/steering").Check)
+	return dir + "/steering"
+}
+
 // tunUplink joins node j and the router by two tun devices, and routes the node's traffic to one address through them.
 func (c *besideCilium) tunUplink(j int, to netip.Addr) {
 	var ends []*os.File
@@ -546,6 +583,14 @@ func TestADataPlaneThatCannotBeSteeredIsNamed(t *testing.T) {
 				w.begin()
 				w.seenEventually(selected(2), partner, theVIP)
 			}},
+		{"Cilium with the programs and the default mask", "platforms/cilium.yaml", lab.CiliumTunnel, []string{"SALLYPORT_MARK_MASK=0x1f00"}, func(w *world) {
+			w.restartWithCNIPlugin(2)
+			w.young("young", 2)
+			w.silent(selected(2))
+			w.silent("young")
+			w.sees(unselected(2), lab.PublicAddr, w.NodeIP(2))
+			w.noLeak()
+		}},
 		{"Cilium without the programs", "--bpf-dir", lab.CiliumTunnel, []string{"SALLYPORT_BPF_DIR="}, nil},
 		{"Cilium without a BPF file system", "mount -t bpf", lab.CiliumTunnel, []string{"SALLYPORT_BPF_DIR=/var/empty"}, nil},
 		{"OVN-Kubernetes in shared gateway mode", "routingViaHost", "", nil, nil},
