@@ -347,10 +347,8 @@ int from_overlay(struct __sk_buff *skb)
 	if (!parse(skb, ETH_HLEN, &p))
 		return TC_ACT_OK;
 	struct endpoint *e = bpf_map_lookup_elem(&endpoints, &p.dst.addr);
-	if (e && e->index)
-		return deliver(skb, &p, e, false, true);
-	bpf_skb_change_type(skb, 0);
-	return TC_ACT_OK;
+	bpf_skb_change_type(skb, 0); /* on Linux 5.10, bpf_redirect_peer leaves the packet for another host */
+	return e && e->index ? deliver(skb, &p, e, false, true) : TC_ACT_OK;
 }
 
 /* The peer of a pod's netkit device, where the packet is still being sent. */
