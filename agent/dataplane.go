@@ -212,7 +212,7 @@ func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 			continue
 		}
 		message := fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.NodeName, why)
-		if d.blocks && len(r.Hosts) > 0 {
+		if (d.blocks || d.marksClash()) && len(r.Hosts) > 0 {
 			message += "; until then, connections to an FQDN destination's new addresses use the node's IP"
 		}
 		if d.blocks && r.Exclusive {
