@@ -5,6 +5,7 @@
 
 #include "packet.h"
 #include "maps.h"
+#include "queries.h"
 #include "dns.h"
 
 char _license[] SEC("license") = "Apache-2.0";
