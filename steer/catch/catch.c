@@ -202,14 +202,6 @@ int sally_catch_l3(struct __sk_buff *skb)
 	return verdict != NEXT ? verdict : leaving(skb, false);
 }
 
-/* Ingress of the inlets. */
-SEC("tc")
-int sally_inlet(struct __sk_buff *skb)
-{
-	recover_mark(skb);
-	return NEXT;
-}
-
 /* Egress of the tunnel device. Without BPF host routing, this is where a steered packet first meets these programs. */
 SEC("tc")
 int sally_steered(struct __sk_buff *skb)

@@ -41,7 +41,6 @@ const (
 	catchProgSallyDnsPod    = "sally_dns_pod"
 	catchProgSallyDnsTun    = "sally_dns_tun"
 	catchProgSallyDnsWire   = "sally_dns_wire"
-	catchProgSallyInlet     = "sally_inlet"
 	catchProgSallySteered   = "sally_steered"
 	catchProgSallyTunnelled = "sally_tunnelled"
 	catchVarTunnelPorts     = "tunnel_ports"
@@ -100,7 +99,6 @@ type catchProgramSpecs struct {
 	SallyDnsPod    *ebpf.ProgramSpec `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.ProgramSpec `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.ProgramSpec `ebpf:"sally_dns_wire"`
-	SallyInlet     *ebpf.ProgramSpec `ebpf:"sally_inlet"`
 	SallySteered   *ebpf.ProgramSpec `ebpf:"sally_steered"`
 	SallyTunnelled *ebpf.ProgramSpec `ebpf:"sally_tunnelled"`
 }
@@ -209,7 +207,6 @@ type catchPrograms struct {
 	SallyDnsPod    *ebpf.Program `ebpf:"sally_dns_pod"`
 	SallyDnsTun    *ebpf.Program `ebpf:"sally_dns_tun"`
 	SallyDnsWire   *ebpf.Program `ebpf:"sally_dns_wire"`
-	SallyInlet     *ebpf.Program `ebpf:"sally_inlet"`
 	SallySteered   *ebpf.Program `ebpf:"sally_steered"`
 	SallyTunnelled *ebpf.Program `ebpf:"sally_tunnelled"`
 }
@@ -227,7 +224,6 @@ func (p *catchPrograms) Close() error {
 		p.SallyDnsPod,
 		p.SallyDnsTun,
 		p.SallyDnsWire,
-		p.SallyInlet,
 		p.SallySteered,
 		p.SallyTunnelled,
 	)

@@ -75,9 +75,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, er
 			d.hasTunnel = true
 			put(in, "sally_tunnelled", p.SallyTunnelled)
 			put(out, "sally_steered", p.SallySteered)
-		case name == steer.Inlet, name == steer.ResponseInlet:
-			put(in, "sally_inlet", p.SallyInlet)
-		case attrs.Flags&net.FlagLoopback != 0, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
+		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
 		case name == tunnel.CiliumHost:
 			dns(out, p.SallyDnsBack)
 		case name == "cilium_vxlan", name == "cilium_geneve":

@@ -63,7 +63,7 @@ static __always_inline int send_back(struct __sk_buff *skb, bool ethernet)
 	}
 	if ((!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, o.macs, 2 * ETH_ALEN, 0) || !restore(skb))
 		return DROP;
-	return o.direction ? redirect_to_ingress(skb, o.interface) : bpf_redirect(o.interface, 0);
+	return bpf_redirect(o.interface, o.direction);
 }
 
 /* A response cannot go back to an overlay, whose metadata is lost. It has passed its sender's policy on another node,
@@ -220,7 +220,6 @@ static __noinline bool may_be_dns(struct __sk_buff *skb)
 SEC("tc")
 int sally_dns_pod(struct __sk_buff *skb)
 {
-	recover_mark(skb);
 	return may_be_dns(skb) ? inspect(skb, FROM_POD) : NEXT;
 }
 
@@ -228,7 +227,6 @@ int sally_dns_pod(struct __sk_buff *skb)
 SEC("tc")
 int sally_dns_wire(struct __sk_buff *skb)
 {
-	recover_mark(skb);
 	return may_be_dns(skb) ? inspect(skb, FROM_WIRE) : NEXT;
 }
 
@@ -256,7 +254,6 @@ int sally_dns_out(struct __sk_buff *skb)
 SEC("tc")
 int sally_dns_l3(struct __sk_buff *skb)
 {
-	recover_mark(skb);
 	return inspect(skb, FROM_L3);
 }
 

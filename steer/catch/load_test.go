@@ -15,7 +15,7 @@ func TestTheProgramsLoadWithTheChartsCapabilities(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}
-	_ = liftMemlock() // only Linux 5.10 needs it
+	_ = liftMemlock()      // only Linux 5.10 needs it
 	runtime.LockOSThread() // for good: the thread ends with the test
 	caps := [2]unix.CapUserData{{Effective: 1 << unix.CAP_NET_ADMIN}, {Effective: 1 << (unix.CAP_BPF - 32)}}
 	caps[0].Permitted, caps[1].Permitted = caps[0].Effective, caps[1].Effective

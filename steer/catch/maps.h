@@ -131,5 +131,5 @@ static __always_inline int hand_in(struct __sk_buff *skb, bool response, bool et
 	__u64 macs[2] = {pair(bpf_htonl(0x0253414c), bpf_htonl(0x00010200))}; /* to inletMAC, from 02:00:00:00:00:00 */
 	if (!in || (!ethernet && !add_ethernet(skb)) || bpf_skb_store_bytes(skb, 0, macs, 2 * ETH_ALEN, 0))
 		return DROP;
-	return redirect_to_ingress(skb, response ? READ(in->responses) : READ(in->packets));
+	return bpf_redirect(response ? READ(in->responses) : READ(in->packets), BPF_F_INGRESS);
 }

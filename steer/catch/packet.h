@@ -154,21 +154,6 @@ static __always_inline bool is_recent(__u64 time, __u64 lasts)
 	return (__s64)(bpf_ktime_get_ns() - time) < (__s64)lasts;
 }
 
-/* Before Linux 5.14, a redirect to an ingress clears the fwmark. The control buffer carries it to recover_mark. */
-#define CARRIES_MARK 0x53414c4d
-
-static __always_inline int redirect_to_ingress(struct __sk_buff *skb, __u32 interface)
-{
-	skb->cb[0] = CARRIES_MARK, skb->cb[1] = skb->mark;
-	return bpf_redirect(interface, BPF_F_INGRESS);
-}
-
-static __always_inline void recover_mark(struct __sk_buff *skb)
-{
-	if (skb->cb[0] == CARRIES_MARK)
-		skb->mark = skb->cb[1], skb->cb[0] = skb->cb[1] = 0;
-}
-
 static __always_inline bool add_ethernet(struct __sk_buff *skb)
 {
 	__u64 type = word_of(skb->protocol);
