@@ -261,8 +261,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 // before there are routes.
 func (a *Agent) want(cfg tunnel.Config, v6 bool, snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way, responses steer.Responses) (*host.Wanted, []cluster.Problem) {
 	familyPlan, ways, end := plan.Of(v6), tunnel.OfFamily(v6, ways), snap.End(a.cfg.NodeName, a.cfg.NodeIP, v6)
-	if v6 && !plan.Has(true) && len(ways) == 0 || !end.IsValid() && len(familyPlan.Pods) == 0 {
-		a.plane.skip(v6, snap, pods)
+	if v6 && !plan.Has(true) && len(ways) == 0 && !a.plane.needsIPv6(snap, pods) || !end.IsValid() && len(familyPlan.Pods) == 0 {
 		return nil, nil
 	}
 	hold, problems := cluster.NewHold(snap, a.cfg.NodeName, v6, pods, a.cfg.PodRanges)

@@ -108,12 +108,14 @@ func (d *dataPlane) adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpi
 	}
 }
 
-// skip takes an address family that needs no table.
-func (d *dataPlane) skip(v6 bool, snap cluster.Snapshot, pods []cluster.Pod) {
-	if d.loaded {
-		hold, _ := cluster.NewHold(snap, d.cfg.NodeName, v6, pods, d.cfg.PodRanges) // its problems concern the rules
-		d.caught.AddWithoutRules(hold)
+// needsIPv6 reports whether the node needs the IPv6 rules before it has an IPv6 route. Beside Cilium nothing else may be
+// tracking the pods' connections, and the first route would steer them midway.
+func (d *dataPlane) needsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
+	if !d.loaded {
+		return false
 	}
+	hold, _ := cluster.NewHold(snap, d.cfg.NodeName, true, pods, d.cfg.PodRanges) // want reports its problems
+	return len(hold.Ranges)+len(hold.Known) > 0
 }
 
 // apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It

@@ -61,10 +61,10 @@ func TestHazardsBesideCilium(t *testing.T) {
 	}
 }
 
-// The agent has no IPv6 rules before the first IPv6 route, and still has to know which connections are older.
+// With BPF masquerading, only Sallyport tracks the connections that are older than the first route.
 func TestTheFirstRouteEndsNoConnectionBesideCilium(t *testing.T) {
 	t.Parallel()
-	for _, mode := range ciliumModes(variants(0, []lab.CiliumMode{lab.CiliumTunnel})) {
+	for _, mode := range ciliumModes(variants(0, []lab.CiliumMode{lab.CiliumTunnel, lab.CiliumLegacy})) {
 		w := prepareFor(t, lab.Options{Cilium: mode, Nodes: 2, GatewayNodes: []int{1}, AgentArgs: wideRanges}, families)
 		w.must(w.Manifests.Remove("EgressRoute", "", "payments"))
 		w.begin()

@@ -37,8 +37,6 @@ type Caught struct {
 type Sender struct {
 	Class string // "": netfilter needs to see no destination
 	Named bool   // its DNS responses are inspected
-	// NoRules means that the agent has no rules for its address family, so none of its packets is caught.
-	NoRules bool
 }
 
 // NewCaught returns a Caught without any packet.
@@ -80,17 +78,6 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.Hold, hairpin cluster
 		c.Pods[pod.Addr] = Sender{Class: class(names.String(), routes.Classes[routes.Sources[i].Class]), Named: slices.Contains(r.Pods, pod.Addr)}
 	}
 	c.NoPods = append(c.NoPods, plan.VIPs...)
-}
-
-// AddWithoutRules adds the pods of an address family that has no rules. Their connections are recorded, so that they
-// keep their path when the first route comes.
-func (c *Caught) AddWithoutRules(h cluster.Hold) {
-	for _, pods := range h.Ranges {
-		c.Ranges[pods] = Sender{NoRules: true}
-	}
-	for _, pod := range h.Known {
-		c.Pods[pod] = Sender{NoRules: true}
-	}
 }
 
 // AddInlets adapts a complete table of the agent to packets that come in by the inlets, and to Cilium's own rules.

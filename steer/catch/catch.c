@@ -149,7 +149,7 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 	if (!s || s->no_pod)
 		return NEXT;
 	__u32 class = s->class;
-	bool named = s->named, no_rules = s->no_rules;
+	bool named = s->named;
 	if (s->owner)
 		note_home(skb, &p.src);
 	read_transport(skb, &p);
@@ -162,8 +162,6 @@ static __noinline int leaving(struct __sk_buff *skb, bool ethernet)
 			return NEXT;
 	}
 	bool caught = p.unclear ? listed(class, &p.dst, 0, &p) || is_served(&p.src) : concerns_netfilter(&p, class);
-	if (no_rules)
-		return NEXT;
 	if (p.unclear ? !p.later && p.protocol != IPPROTO_ICMP && p.protocol != ICMPV6 : p.protocol == IPPROTO_UDP && is_tunnel_port(p.dport))
 		caught = true;
 	if (p.fragment && !p.later) {

@@ -195,18 +195,6 @@ func TestDNSOverTCPIsInspectedAfterTheMasqueradeChangesItsPort(t *testing.T) {
 	}
 }
 
-// Without rules, nothing would let a caught packet pass a FORWARD policy of DROP.
-func TestNothingIsCaughtInAnAddressFamilyWithoutRules(t *testing.T) {
-	c, pod, caught := loaded(t), addrIn(true, pods, 1), steer.NewCaught()
-	caught.AddWithoutRules(cluster.Hold{Known: []netip.Addr{pod}})
-	write(t, c, caught, nil)
-	for _, form := range []string{plain, withOptions} {
-		if run(t, c.kernel.SallyCatch, packet{src: pod, dst: addrIn(true, partners, 1), protocol: unix.IPPROTO_UDP, dport: c.tunnel.Port}.frame(form)) {
-			t.Errorf("a datagram to the tunnel's port is caught: %s", form)
-		}
-	}
-}
-
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 type (
 	address [16]byte
 	source  struct {
-		Owner                 uint64
-		Class                 uint32
-		NoPod, Named, NoRules bool
-		_                     uint8
+		Owner        uint64
+		Class        uint32
+		NoPod, Named bool
+		_            uint16
 	}
 	addrRange struct {
 		Bits uint32

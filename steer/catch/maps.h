@@ -9,8 +9,7 @@ struct source {
 	__u32 class; /* of the destinations that netfilter must see; 0: none */
 	__u8 no_pod;
 	__u8 named; /* the agent inspects its DNS responses */
-	__u8 no_rules; /* its address family has none, so its connections are only recorded */
-	__u8 _;
+	__u16 _;
 };
 
 struct range {

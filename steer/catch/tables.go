@@ -115,10 +115,10 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 	for a, s := range c.Pods {
 		owner := fnv.New64a()
 		_, _ = fmt.Fprint(owner, owners[a]) // a hash has no errors
-		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, Named: s.Named, NoRules: s.NoRules}
+		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, Named: s.Named}
 	}
 	for p, s := range c.Ranges {
-		ranges[addrRange{bitsOf(p), p.Addr().As16()}] = source{Class: classes[s.Class].number, Named: s.Named, NoRules: s.NoRules}
+		ranges[addrRange{bitsOf(p), p.Addr().As16()}] = source{Class: classes[s.Class].number, Named: s.Named}
 	}
 	if err := t.forget(pods); err != nil {
 		return err
