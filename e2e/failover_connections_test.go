@@ -293,11 +293,12 @@ func TestAJoinerCatchesUp(t *testing.T) {
 		t.Fatal("no connections")
 	}
 	joiner, other := rest[0], rest[1]
+	w.noLeak()
 	w.must(w.Reboot(joiner))
 	if n := len(w.kept(joiner)); n != 0 {
 		t.Fatalf("%d connections after a reboot", n)
 	}
-	w.restart(joiner)
+	w.startAfterBoot(joiner)
 	w.inStep(holder, rest...)
 	// Now the joiner is the only one left to take over.
 	w.must(w.gateway(other).Pause())

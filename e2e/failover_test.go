@@ -36,8 +36,9 @@ var faults = []fault{
 			return w.Others(holder)
 		},
 		mend: func(w *world, holder int) {
+			w.noLeak()
 			w.must(w.Reboot(holder))
-			w.restart(holder)
+			w.startAfterBoot(holder)
 		},
 	},
 	{
@@ -181,12 +182,15 @@ func (w *world) restartGateway(j int) {
 	w.await(w.ready(lab.Gateway, j))
 }
 
-func (w *world) restart(j int) {
+// startAfterBoot starts the programs of a rebooted node. The lab has no CNI plugin that makes pods wait for the agent, so
+// until then they answer the partner's retransmissions with RSTs from their own address.
+func (w *world) startAfterBoot(j int) {
 	w.t.Helper()
 	w.restartGateway(j)
 	_, err := w.StartAgent(j)
 	w.must(err)
 	w.await(w.ready(lab.Agent, j))
+	w.must(w.Partner.ForgetRefused())
 }
 
 // TestTrafficGoesOnAfter one fault after the other, which all strike one lab.
