@@ -31,7 +31,17 @@ func newSocket(fd int, v6 bool, dog *watchdog) (*socket, error) {
 
 func (s *socket) close() {
 	if s != nil {
+		_ = s.raw.Control(leavePeer) // fails if the socket is closed already
 		_ = s.file.Close()
+	}
+}
+
+// leavePeer connects a UDP socket to itself. A child process has a copy of it between fork and exec, which would
+// otherwise take the datagrams for the next socket on its port.
+func leavePeer(fd uintptr) {
+	kind, _ := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_TYPE)
+	if own, err := unix.Getsockname(int(fd)); err == nil && kind == unix.SOCK_DGRAM {
+		_ = unix.Connect(int(fd), own)
 	}
 }
 
