@@ -158,8 +158,15 @@ destinations: [{cidr: %s/32}, {cidr: "%s/128"}]
 	if !strings.Contains(out, "ip6 "+steer.TableName) {
 		t.Errorf("tables are %s", out)
 	}
-	// Without the destination nothing of IPv6 is left.
+	// Without the destination nothing of IPv6 is left, except beside Cilium, where the table tracks connections.
 	w.must(w.Manifests.WriteRoute("payments", payments))
+	if w.Options.Cilium != "" {
+		w.await(func() error {
+			_, err := w.Exec(lab.NodeName(2), "sh", "-c", fmt.Sprintf(`rules=$(nft list table ip6 %s) && ! echo "$rules" | grep %s`, steer.TableName, partner6))
+			return err
+		})
+		return
+	}
 	w.await(func() error {
 		out, err := w.Exec(lab.NodeName(2), "nft", "list", "tables")
 		if err == nil && strings.Contains(out, "ip6 "+steer.TableName) {
