@@ -91,14 +91,15 @@ func relayed(t *testing.T, direct Path, back func(client, server *net.TCPConn)) 
 	return path
 }
 
+// loopback gives the server an address of its own, so that no other socket gets its port while it is not listening.
 func loopback(t *testing.T) Path {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", "127.0.83.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	at := netip.MustParseAddrPort(l.Addr().String())
-	return Path{Client: netns.Own(), From: at.Addr(), Dial: at, Server: &Port{Host: netns.Own(), Addr: at}}
+	return Path{Client: netns.Own(), From: netip.MustParseAddr("127.0.0.1"), Dial: at, Server: &Port{Host: netns.Own(), Addr: at}}
 }
 
 func TestCompareFindsWhatARelayChanges(t *testing.T) {

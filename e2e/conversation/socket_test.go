@@ -24,7 +24,6 @@ func TestACopyOfAClosedSocketTakesNoDatagram(t *testing.T) {
 		}
 	}()
 	path := loopback(t)
-	path.From = path.From.Next()
 	run := func(between Step) Transcript {
 		return Run(Conversation{UDP: true, SourcePort: path.Dial.Port(), Steps: []Step{Begin{}, between, Begin{}}}, path, &clock, Change{})
 	}
