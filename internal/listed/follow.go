@@ -23,6 +23,18 @@ type Follower struct {
 	Failed func(error)
 }
 
+// burstSize has room for a burst of events, in bytes.
+const burstSize = 1 << 20
+
+// Subscribe is nl.Subscribe with a larger buffer, as far as the process may have one.
+func Subscribe(protocol int, groups ...uint) (*nl.NetlinkSocket, error) {
+	sock, err := nl.Subscribe(protocol, groups...)
+	if err == nil && sock.SetReceiveBufferSize(burstSize, true) != nil {
+		_ = sock.SetReceiveBufferSize(burstSize, false)
+	}
+	return sock, err
+}
+
 // resubscribeAfter is the pause between the end of a subscription and the next.
 const resubscribeAfter = 500 * time.Millisecond
 

@@ -24,7 +24,7 @@ func (a *Applier) follower(table string, changed func(what string)) listed.Follo
 	return listed.Follower{
 		Open: func() (*nl.NetlinkSocket, error) {
 			clear(touched)
-			return nl.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
+			return listed.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
 		},
 		Heard: func(m syscall.NetlinkMessage) {
 			f, of, made := decodeEvent(m)

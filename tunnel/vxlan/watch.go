@@ -11,9 +11,6 @@ import (
 	"github.com/sallyport/sallyport/internal/listed"
 )
 
-// watchBufferSize has room for a burst of events, in bytes.
-const watchBufferSize = 1 << 20
-
 // Watch follows the kernel's events until ctx is done.
 //
 // It calls moved when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
@@ -48,13 +45,10 @@ type watch struct {
 
 // open subscribes, and then lists the interfaces to catch changes from before the subscription.
 func (w *watch) open() (*nl.NetlinkSocket, error) {
-	sock, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV4_RULE,
+	sock, err := listed.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV4_RULE,
 		unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV6_RULE)
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to changes of interfaces, routes and ip rules: %w", err)
-	}
-	if sock.SetReceiveBufferSize(watchBufferSize, true) != nil {
-		_ = sock.SetReceiveBufferSize(watchBufferSize, false)
 	}
 	w.applier.mu.Lock()
 	links, err := w.applier.conn.links()
