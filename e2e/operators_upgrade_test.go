@@ -36,6 +36,11 @@ func TestUpgradesFromRelease020BreakNothing(t *testing.T) {
 	upgrade(t, "0.2.0", lab.Options{}, variants(1, bothWays))
 }
 
+func TestUpgradesFromRelease030BreakNothing(t *testing.T) {
+	t.Parallel()
+	upgrade(t, "0.3.0", lab.Options{}, variants(1, bothWays))
+}
+
 var bothWays = []string{"upgrade", "downgrade"}
 
 // upgrade goes node by node, gateways first, from a release's programs to today's and back, while pods of every node

@@ -32,6 +32,9 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 		for _, p := range plan.Pods {
 			for rank, r := range p.Routes {
 				lines = append(lines, fmt.Sprintf("pod %s/%s at %s on %s leaves by %s, as choice %d", p.Namespace, p.Name, p.Addr, p.Node, plan.Routes[r].Name, rank+1))
+				if pool := plan.Routes[r].Pool(p.Addr.Is6()); pool.Pooled() {
+					lines = append(lines, fmt.Sprintf("pod %s/%s at %s uses %s of the pool of %s", p.Namespace, p.Name, p.Addr, pool.VIPFor(p), pool.Name))
+				}
 			}
 		}
 		for _, m := range plan.Members {
@@ -39,6 +42,9 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 		}
 		for _, c := range plan.Callbacks {
 			lines = append(lines, fmt.Sprintf("callers %v of %s, protocol %d, port %d reach Service %s at %v", c.From, c.VIP, c.Protocol, c.Port, c.Service, c.Pods))
+			if c.Affinity > 0 {
+				lines = append(lines, fmt.Sprintf("callers of %s, port %d keep their pod for %s", c.VIP, c.Port, c.Affinity))
+			}
 		}
 		released.Means(t, path, "plan", lines)
 	})
