@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -44,15 +45,15 @@ const (
 )
 
 // StartAPIServer starts one on loopback, with programs from the folder that Programs
-// gives. The caller closes it.
-func StartAPIServer(ctx context.Context, programs string) (*APIServer, error) {
+// gives, and with further flags of kube-apiserver. The caller closes it.
+func StartAPIServer(ctx context.Context, programs string, flags ...string) (*APIServer, error) {
 	dir, err := os.MkdirTemp("", "sallyport-apiserver-")
 	if err != nil {
 		return nil, fmt.Errorf("make the API server's folder: %w", err)
 	}
 	a := &APIServer{Dir: dir, programs: programs, daemons: map[string]*daemon{}, progress: os.Stderr, place: place{
 		address: "127.0.0.1", command: exec.Command, dial: new(net.Dialer).DialContext,
-		options: alone,
+		options: slices.Concat(alone, flags),
 	}}
 	if err = freePorts(&a.place.port, &a.place.etcdPort, &a.place.etcdPeer); err == nil {
 		err = a.up(ctx)
@@ -65,7 +66,7 @@ func StartAPIServer(ctx context.Context, programs string) (*APIServer, error) {
 
 // TestAPIServer gives the test an API server that ends with it. It skips where
 // ProgramsEnv is not set: building the programs takes minutes, and `make e2e` does it.
-func TestAPIServer(t testing.TB) *APIServer {
+func TestAPIServer(t testing.TB, flags ...string) *APIServer {
 	t.Helper()
 	if os.Getenv(ProgramsEnv) == "" {
 		t.Skipf("needs the Kubernetes programs: set %s to what `go run ./e2e/cluster/cmd/cluster bin` prints", ProgramsEnv)
@@ -74,7 +75,7 @@ func TestAPIServer(t testing.TB) *APIServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err := StartAPIServer(t.Context(), programs)
+	a, err := StartAPIServer(t.Context(), programs, flags...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,11 +10,24 @@ import (
 )
 
 // condaPackages have the programs that the module in programs/ builds, of the same minor version of Kubernetes.
-var condaPackages = []string{"kubernetes-server=1.34.3", "kubernetes-node=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=3.19.0", "etcd=3.4.16"}
+var condaPackages = []string{"kubernetes-server=1.34.3", "kubernetes-node=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=3.19.0"}
 
-// prebuilt installs them from conda-forge, once, and returns the folder with the programs.
+// pinnedEtcd is the etcd that this version of Kubernetes requires. The newest one of conda-forge is 3.4.16. With that
+// etcd, the API server streams no lists, and a watch without a resource version fails with status 504.
+var pinnedEtcd = module{folder: "programs", programs: map[string]string{Etcd: "go.etcd.io/etcd/server/v3"}}
+
+// prebuilt returns a directory with the programs from conda-forge, and with an etcd that is compiled once.
 func prebuilt(ctx context.Context, progress io.Writer) (string, error) {
-	return cached("cluster-"+hash(condaPackages), func(dir string) error {
+	downloaded, err := download(ctx, progress)
+	if err != nil {
+		return "", err
+	}
+	return built(ctx, "cluster", progress, downloaded, pinnedEtcd)
+}
+
+// download installs condaPackages once, and returns the directory with their programs.
+func download(ctx context.Context, progress io.Writer) (string, error) {
+	return cached("conda-"+hash(condaPackages), func(dir string) error {
 		_, _ = fmt.Fprintln(progress, "downloading the Kubernetes programs from conda-forge, once")
 		env := filepath.Join(dir, "env")
 		args := append([]string{"create", "--yes", "--quiet", "--prefix", env, "--override-channels", "--channel", "conda-forge"}, condaPackages...)

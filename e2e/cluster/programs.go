@@ -23,11 +23,11 @@ const ProgramsEnv = "SALLYPORT_CLUSTER_BIN"
 
 const modulePath = "github.com/sallyport/sallyport"
 
-// names that the multi-call program is called by.
-var names = []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "kubectl", "etcd"}
+// names of the Kubernetes programs. The multi-call program is called by these, and by "etcd".
+var names = []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "kubectl"}
 
-// Programs returns the folder with the Kubernetes programs, etcd and helm. They are installed from conda-forge where
-// micromamba is there, and else built once for each version of the module that names them. That takes some minutes,
+// Programs returns the folder with the Kubernetes programs, etcd and helm. All but etcd are installed from conda-forge
+// where micromamba is there, and else built once for each version of the module that names them. That takes some minutes,
 // whose progress goes to the writer. A build that was broken off leaves nothing that a later one would take for whole.
 func Programs(ctx context.Context, progress io.Writer) (string, error) {
 	if dir := os.Getenv(ProgramsEnv); dir != "" {
@@ -90,7 +90,7 @@ func build(ctx context.Context, module, dir string, progress io.Writer) error {
 			return fmt.Errorf("build %s: %w\n%s", program, err, w.tail())
 		}
 	}
-	for _, name := range names {
+	for _, name := range append([]string{Etcd}, names...) {
 		if err := os.Symlink("kubernetes", filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("name the program %s: %w", name, err)
 		}
