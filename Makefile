@@ -1,19 +1,29 @@
 # Sallyport. `make help` lists the targets.
 GO        ?= go
 BIN       := bin
-# What the programs and their tests run, and the packages of Debian that have it.
-PACKAGES  := iptables ipset nftables iproute2 conntrack iputils-ping procps ethtool
-COMMANDS  := iptables-nft iptables-legacy ipset nft ip conntrack ping sysctl ethtool
-# What a cluster of the tests runs besides.
-PACKAGES_E2E := gcc libc6-dev prometheus chromium fonts-dejavu-core containerd runc containernetworking-plugins debootstrap buildah util-linux
-COMMANDS_E2E := gcc prometheus promtool chromium containerd runc /usr/lib/cni/bridge debootstrap buildah nsenter
-# What the virtual machine needs, on the host and inside.
-PACKAGES_VM := qemu-system-x86 busybox-static kmod xz-utils debian-archive-keyring ipvsadm wireguard-tools
-COMMANDS_VM := qemu-system-x86_64 busybox modprobe xz ipvsadm wg
+# sudo resets PATH, and the Go of a distribution is usually too old.
+ifeq ($(filter-out /usr/bin/go /bin/go,$(shell command -v go)),)
+export PATH := /usr/local/go/bin:$(PATH)
+endif
+export PATH := $(PATH):/usr/sbin:/sbin
+# Installs what is missing of a list of COMMAND:PACKAGE or FILE:PACKAGE.
+INSTALL   := e2e/deps/install.sh
+NEEDS_LAB := iptables-nft:iptables iptables-legacy:iptables ipset:ipset nft:nftables ip:iproute2 conntrack:conntrack \
+  ping:iputils-ping sysctl:procps ethtool:ethtool
+NEEDS_DEBIAN := /usr/share/keyrings/debian-archive-keyring.gpg:debian-archive-keyring
+NEEDS_TEST := $(NEEDS_DEBIAN) prometheus:prometheus promtool:prometheus
+# Ubuntu's Chromium is a snap, which brings services with it. Without a browser, the tests of the status page are skipped.
+ifeq ($(shell grep -sE '^ID(_LIKE)?=.*ubuntu' /etc/os-release),)
+NEEDS_TEST += chromium,chromium-browser,google-chrome:chromium /usr/share/fonts/truetype/dejavu,/usr/share/fonts/dejavu-sans-fonts,/usr/share/fonts/TTF/DejaVuSans.ttf:fonts-dejavu-core
+endif
+NEEDS_IMAGE := $(NEEDS_DEBIAN) debootstrap:debootstrap buildah:buildah
+NEEDS_E2E := $(NEEDS_IMAGE) gcc:gcc /usr/include/stdio.h:libc6-dev containerd:containerd ctr:containerd runc:runc \
+  /usr/lib/cni/bridge:containernetworking-plugins nsenter:util-linux
+NEEDS_VM  := $(NEEDS_DEBIAN) qemu-system-x86_64:qemu-system-x86 busybox:busybox-static modprobe:kmod xz:xz-utils ipvsadm:ipvsadm wg:wireguard-tools
 LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 CONTROLLER_GEN := sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0
 VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.8.0
-VERSION   ?= $(shell packaging/version.sh)
+VERSION   ?= $(shell GIT_OPTIONAL_LOCKS=0 packaging/version.sh)
 FUZZTIME  ?= 10s
 # Which scenarios of e2e/k8s are run, as a pattern of go test.
 SCENARIOS ?= ^TestInstallToUninstall$$|^TestDifferencesOfRights
@@ -25,25 +35,26 @@ LABS      ?= 7
 # All targets compile alike, so that what one has compiled is there for the next.
 export GOFLAGS ?= -trimpath
 export CGO_ENABLED ?= 0
+# Under sudo, git status would otherwise leave an index that belongs to root.
+export GIT_OPTIONAL_LOCKS := 0
 
 # Packages whose tests run no program that was built before, so that Go knows when to run them again.
 # The last ones mostly wait, and so go first.
 UNITS     = $$($(GO) list ./... | grep -Ev '/(charts|e2e|e2e/cluster|e2e/dist|e2e/kube|e2e/k8s)$$' | tac)
 
-.PHONY: help build test e2e scenarios vm test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release dist deps-dist publish deps deps-e2e root clean
+.PHONY: help build test e2e scenarios vm test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release dist deps-dist publish deps deps-test deps-e2e deps-vm lint-programs shellcheck root clean
 
 help: ## Show the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## Build the programs, static, into bin/
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags "-X main.release=$(VERSION)" -o $(BIN)/ ./cmd/... ./e2e/... ./checks
+	@[ -z "$$SUDO_UID" ] || chown -R --reference=. $(BIN) # so that a later make without sudo can write there
 
-test: PACKAGES += chromium fonts-dejavu-core prometheus
-test: COMMANDS += chromium prometheus promtool
 # Packets on their way take no compiler beside them: what is tested at the same time is compiled
 # first (not linked, which Go leaves out where nothing changed), and the labs come last, LABS of them
 # at a time: they mostly wait. Go does not see that the binary they run changed.
-test: root deps build ## Run all tests that need no Kubernetes (root: they make network namespaces)
+test: root deps-test build ## Run all tests that need no Kubernetes (root: they make network namespaces)
 	@$(GO) run ./released/build || echo "upgrades from releases are not tested"
 	$(GO) list -test -export $(UNITS) ./e2e > /dev/null
 	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test \
@@ -61,9 +72,7 @@ e2e: root deps-e2e build ## Run the tests that need Kubernetes (gets it first, o
 scenarios: root deps-e2e build ## Run scenarios on a real cluster (SCENARIOS=TestWaves)
 	@$(KUBERNETES) && $(BIN)/checks test -vet=off -count=1 -parallel=1 '-run=$(SCENARIOS)' ./e2e/k8s
 
-vm: PACKAGES += $(PACKAGES_VM)
-vm: COMMANDS += $(COMMANDS_VM)
-vm: root deps build ## Run tests on another kernel, under QEMU (KERNEL=6.1 VMTESTS=TestVMSmoke WITHOUT=NFT_FIB_IPV4)
+vm: root deps-vm build ## Run tests on another kernel, under QEMU (KERNEL=6.1 VMTESTS=TestVMSmoke WITHOUT=NFT_FIB_IPV4)
 	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test -tags=vm -vet=off -count=1 -short -parallel=1 \
 	  '-exec=$(CURDIR)/$(BIN)/vm --without=$(WITHOUT) $(KERNEL)' '-run=$(VMTESTS)' ./e2e
 
@@ -73,7 +82,7 @@ test-all: root deps-e2e build ## Run the longer checks: races, fuzzing, chaos, o
 touched: $(if $(WITHIN),build) ## Name the longer checks that the change since BASE is worth (BASE=HEAD^1)
 	@$(GO) run ./checks touched $(if $(BASE),--base $(BASE)) $(if $(WITHIN),--within $(WITHIN))
 
-breaks: root deps build ## Break each promise on purpose, and see the tests go red (BREAK=quorum for one)
+breaks: root deps-test build ## Break each promise on purpose, and see the tests go red (BREAK=quorum for one)
 	$(BIN)/checks breaks $(BREAK)
 
 helm: $(if $(NEIGHBOURS),deps-e2e) build ## Get Helm, with the other programs of the test cluster, and print where it is
@@ -92,36 +101,44 @@ chaos: root deps build ## Break a lab at random and watch what holds (DURATION=5
 	$(BIN)/chaos $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(TIMING),--timing $(TIMING)) $(if $(ROUTED),--routed)
 
 bench: root deps build ## Measure and write docs/benchmarks.md (takes long)
-	@command -v keepalived >/dev/null 2>&1 || { command -v apt-get >/dev/null 2>&1 && \
-	  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends keepalived >/dev/null; } || \
-	  echo "keepalived is not to be had: it is left out of the comparison"
+	@$(INSTALL) keepalived:keepalived || echo "keepalived is left out of the comparison"
 	$(BIN)/bench
 
 bench-peers: root deps build ## Measure every fault beside keepalived with conntrackd (TRIALS=15)
-	@missing=; for c in keepalived conntrackd; do command -v $$c >/dev/null 2>&1 || missing="$$missing $$c"; done; \
-	[ -z "$$missing" ] || DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $$missing >/dev/null || \
-	  echo "not to be had, and left out of the comparison:$$missing"
+	@$(INSTALL) keepalived:keepalived conntrackd:conntrackd || echo "the missing programs are left out of the comparison"
 	$(BIN)/bench peers $(if $(TRIALS),--trials $(TRIALS))
 
-deps: ## Install what the tests and the demo need, or name it
-	@missing=; for c in $(COMMANDS); do command -v $$c >/dev/null 2>&1 || missing="$$missing $$c"; done; \
-	if [ -n "$$missing" ]; then \
-	  if command -v apt-get >/dev/null 2>&1; then \
-	    echo "installing $(PACKAGES) (missing:$$missing)"; \
-	    apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(PACKAGES) >/dev/null; \
-	  else echo "missing commands:$$missing. Install the packages $(PACKAGES)." >&2; exit 1; fi; fi
+deps: ## Install the missing programs that a lab needs
+	@$(INSTALL) $(NEEDS_LAB)
 
-deps-e2e:
-	@$(MAKE) --no-print-directory deps PACKAGES="$(PACKAGES) $(PACKAGES_E2E)" COMMANDS="$(COMMANDS) $(COMMANDS_E2E)"
+deps-test: deps
+	@$(INSTALL) $(NEEDS_TEST)
+
+deps-e2e: deps-test
+	@$(INSTALL) $(NEEDS_E2E)
+
+deps-vm: deps
+	@$(INSTALL) $(NEEDS_VM)
 
 deps-dist:
-	@$(MAKE) --no-print-directory deps PACKAGES="qemu-user systemd-container" COMMANDS="qemu-aarch64 systemd-nspawn"
+	@$(INSTALL) qemu-aarch64:qemu-user systemd-nspawn:systemd-container
 
 root:
 	@[ "$$(id -u)" = 0 ] || { echo "needs root (network namespaces): run it as root, for example: sudo make $(MAKECMDGOALS)" >&2; exit 1; }
 
+LINT_RUN = $(GO) run $(LINT) run --allow-parallel-runners --max-issues-per-linter 0 --max-same-issues 0
+# Go ignores the build constraints of files that it is given by name, so the files for macOS need no cross-compiling.
 lint: ## Run golangci-lint: go vet, gofmt, and that the pure packages stay pure
-	$(GO) run $(LINT) run --allow-parallel-runners --max-issues-per-linter 0 --max-same-issues 0 ./...
+	$(LINT_RUN) ./...
+	@for dir in $$(grep -rl --include=*.go '^//go:build !linux' . | xargs -n 1 dirname | sort -u); do echo "lint $$dir for macOS"; \
+	  $(LINT_RUN) --disable unused,unparam $$(GOOS=darwin $(GO) list -f '{{range .GoFiles}}{{$$.Dir}}/{{.}} {{end}}' $$dir) || exit 1; done
+
+lint-programs: ## Run golangci-lint on the nested module e2e/cluster/programs (compiles Kubernetes)
+	cd e2e/cluster/programs && $(LINT_RUN) ./...
+
+shellcheck: ## Run ShellCheck on the shell scripts
+	@$(INSTALL) shellcheck:shellcheck
+	.ci/shellcheck.sh
 
 # Without a failing input, a passed deadline is Go's own (go.dev/issue/75804, until 1.27).
 fuzz: ## Fuzz every parser for FUZZTIME each
@@ -145,9 +162,8 @@ generate: ## Regenerate deepcopy methods, the CRD, the chart's README and, where
 	@if command -v clang-19 >/dev/null 2>&1; then $(MAKE) --no-print-directory bpf; \
 	else echo "clang-19 is missing, the BPF programs stay as they are (make bpf installs it)"; fi
 
-bpf: PACKAGES := clang-19 llvm-19 libbpf-dev linux-libc-dev
-bpf: COMMANDS := clang-19 llvm-strip-19
-bpf: deps ## Compile the BPF programs
+bpf: ## Compile the BPF programs
+	@$(INSTALL) clang-19:clang-19 llvm-strip-19:llvm-19 /usr/include/bpf/bpf_helpers.h:libbpf-dev /usr/include/linux/bpf.h:linux-libc-dev
 	$(GO) generate ./fastpath/... ./steer/catch ./e2e/lab/cilium
 	$(GO) test -count 1 ./fastpath/bpf -update
 
@@ -159,14 +175,12 @@ release: root deps build ## Record what users may build on from now on (RELEASE=
 	SALLYPORT_RECORD_RELEASE=$(RELEASE) $(GO) test -vet=off -count 1 -run '^TestReleased' $$(grep -rl --include=*_test.go 'sallyport/released"' . | grep -v '^./e2e/' | xargs -n 1 dirname | sort -u)
 	SALLYPORT_RECORD_RELEASE=$(RELEASE) SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(GO) test -vet=off -count 1 -run '^TestRecordWhatAReleaseStores$$' ./e2e
 
-dist: PACKAGES := buildah debootstrap
-dist: COMMANDS := buildah debootstrap
-dist: root deps ## Build a release into dist/ (IMAGE=registry.example.com/sallyport)
+dist: root ## Build a release into dist/ (IMAGE=registry.example.com/sallyport)
+	@$(INSTALL) $(NEEDS_IMAGE)
 	packaging/dist.sh
 
-publish: PACKAGES := skopeo gh
-publish: COMMANDS := skopeo gh
-publish: deps ## Publish dist/ and sign the image (the GitHub workflow runs this on a tag)
+publish: ## Publish dist/ and sign the image (the GitHub workflow runs this on a tag)
+	@$(INSTALL) skopeo:skopeo gh:gh
 	packaging/publish.sh
 
 clean: ## Remove what was built

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	_ "embed"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -153,9 +154,10 @@ func touchedCommand() *cobra.Command {
 }
 
 func areaCommand() *cobra.Command {
-	return &cobra.Command{
+	var list bool
+	c := &cobra.Command{
 		Use: "area [NAME...]", Short: "Run areas, or all of them",
-		RunE: func(_ *cobra.Command, names []string) error {
+		RunE: func(cmd *cobra.Command, names []string) error {
 			all, err := readAreas()
 			if err != nil {
 				return err
@@ -163,6 +165,9 @@ func areaCommand() *cobra.Command {
 			var known []string
 			for _, a := range all {
 				known = append(known, a.Name)
+			}
+			if list {
+				return json.NewEncoder(cmd.OutOrStdout()).Encode(known)
 			}
 			if len(names) == 0 {
 				names = known
@@ -178,6 +183,8 @@ func areaCommand() *cobra.Command {
 			return errors.Join(errs...)
 		},
 	}
+	c.Flags().BoolVar(&list, "list", false, "run nothing, and print the names of all areas as a JSON array")
+	return c
 }
 
 func (a area) run(touched []string) error {

@@ -4,12 +4,15 @@ on:
   push:
     branches: [main]
     tags: ["v*"]
+  schedule:
+    - cron: "17 2 * * 0"
 
 permissions:
   contents: read
 
 jobs:
   test:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
@@ -21,6 +24,45 @@ jobs:
         with:
           go-version: "1.26"
       - run: sudo env "PATH=$PATH" .ci/run
+
+  # .ci/run has time for few of the areas in checks/areas.yaml, and never for the long ones. Once a week, each gets a job.
+  areas:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+      - id: list
+        run: |
+          names=$(go run ./checks area --list)
+          echo "names=$names" >> "$GITHUB_OUTPUT"
+
+  area:
+    needs: areas
+    strategy:
+      fail-fast: false
+      matrix:
+        name: ${{ fromJSON(needs.areas.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+      - run: sudo env "PATH=$PATH" make test-all AREA="$AREA"
+        env:
+          AREA: ${{ matrix.name }}
 
   release:
     if: github.ref_type == 'tag'
