@@ -5,22 +5,38 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/host/boottime"
 )
 
 func TestAnAlarmRingsNotBeforeItsInstant(t *testing.T) {
+	for _, in := range []time.Duration{20 * time.Millisecond, time.Millisecond, 0, -time.Hour} {
+		a, err := boottime.NewAlarm() // a used alarm's second timer may still ring for the previous instant
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer a.Close()
+		at := boottime.Now() + in
+		a.Set(boottime.Now() + time.Hour) // and then sooner
+		a.Set(at)
+		await.From(t, a.C)
+		if now := boottime.Now(); now < at {
+			t.Errorf("set %v ahead it rings %v too early", in, at-now)
+		}
+	}
+}
+
+func TestAnAlarmRingsAgainForEachInstant(t *testing.T) {
 	a, err := boottime.NewAlarm()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	for _, in := range []time.Duration{20 * time.Millisecond, time.Millisecond, 0, -time.Hour} {
-		at := boottime.Now() + in
-		a.Set(boottime.Now() + time.Hour) // and then sooner
+	for range 5 {
+		at := boottime.Now() + 5*time.Millisecond
 		a.Set(at)
-		<-a.C
-		if now := boottime.Now(); now < at {
-			t.Errorf("set %v ahead it rings %v too early", in, at-now)
+		for boottime.Now() < at { // an early ring is left over from the previous instant
+			await.From(t, a.C)
 		}
 	}
 }

@@ -3,6 +3,8 @@ package boottime
 import (
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 func TestEachTimerOfAnAlarmRingsIt(t *testing.T) {
@@ -14,6 +16,6 @@ func TestEachTimerOfAnAlarmRingsIt(t *testing.T) {
 	for _, silent := range []int{a.polled, a.backstop} {
 		a.Set(Now() + 20*time.Millisecond)
 		arm(silent, Now()+time.Hour)
-		<-a.C
+		await.From(t, a.C)
 	}
 }
