@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 
@@ -88,7 +90,7 @@ func TestTheFirstSelectedPodDoesNotWaitForThePrograms(t *testing.T) {
 		<-loaded
 		f.unneeded, ran = false, append(ran, 1)
 	})
-	<-began
+	await.From(t, began)
 	for n := 2; n <= 3; n++ {
 		f.update(true, func() { ran = append(ran, n) })
 	}

@@ -69,7 +69,7 @@ func TestAProxysAccountSuffices(t *testing.T) {
 	says := func(want string) {
 		t.Helper()
 		await.Until(t, func() error {
-			_, err := proxy.Read(<-views, "payments", r.namespace)
+			_, err := proxy.Read(await.From(t, views), "payments", r.namespace)
 			if said := fmt.Sprint(err); !strings.Contains(said, want) {
 				return fmt.Errorf("the proxy says %s, want %s", said, want)
 			}
@@ -84,7 +84,7 @@ func TestAProxysAccountSuffices(t *testing.T) {
 	r.kubectl("delete", "egressroute", "payments")
 	says("there is no EgressRoute payments")
 	cancel()
-	if err := <-done; err != nil || log.Len() > 0 {
+	if err := await.From(t, done); err != nil || log.Len() > 0 {
 		t.Errorf("%v: %s", err, log.String())
 	}
 }

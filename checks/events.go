@@ -9,22 +9,26 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
+
+	"github.com/sallyport/sallyport/e2e/witness"
 )
 
 // event is what `go test -json` says of a test or a package (go doc test2json).
 type event struct {
-	Time    time.Time
-	Action  string
-	Package string
-	Test    string
-	Output  string
+	Time       time.Time
+	Action     string
+	Package    string
+	Test       string
+	Output     string
+	Key, Value string // of an attribute
 }
 
 // failure is a failed test with its subtests, and when it ran.
 type failure struct {
 	pkg, test string
 	from, to  time.Time
+	witness.Terms
+	said string
 }
 
 // results are those of one run of go test, as they come in.
@@ -32,12 +36,13 @@ type results struct {
 	out      io.Writer // what go test prints without -v: packages, and what failed tests have said
 	progress func()    // told whenever a test begins, ends, or says something
 
-	mu      sync.Mutex // guards the fields below, which the progress report reads
-	passed  int
-	skipped []string // tests and subtests, each with the reason that it gave
-	failed  []failure
-	broken  []string // packages that failed without a failed test: not built, or ended early
-	running map[[2]string]*test
+	mu       sync.Mutex // guards the fields below, which the progress report reads
+	passed   int
+	skipped  []string // tests and subtests, each with the reason that it gave
+	repeated []string // steps that tests repeated by themselves after a stall
+	failed   []failure
+	broken   []string // packages that failed without a failed test: not built, or ended early
+	running  map[[2]string]*test
 }
 
 // test is one that runs, with its subtests.
@@ -45,21 +50,7 @@ type test struct {
 	began time.Time
 	said  strings.Builder
 	last  string // its last line that is not go test's own
-	// waited has the reasons that it gave for waiting, without their numbers, which may change for ever.
-	waited map[string]bool
-}
-
-// waitsAnew reports whether the line gives a reason for waiting that the test has not given before.
-func (t *test) waitsAnew(said string) bool {
-	what := strings.Map(func(r rune) rune {
-		if unicode.IsDigit(r) {
-			return -1
-		}
-		return r
-	}, said)
-	before := t.waited[what]
-	t.waited[what] = true
-	return !before
+	witness.Terms
 }
 
 // follow reads events to their end.
@@ -150,25 +141,25 @@ func (r *results) ofTest(e event) {
 	id := [2]string{e.Package, name}
 	t := r.running[id]
 	if t == nil {
-		t = &test{began: e.Time, waited: map[string]bool{}}
+		t = &test{began: e.Time}
 		r.running[id] = t
 	}
-	if e.Action == "output" {
+	r.progress()
+	switch e.Action {
+	case "output":
 		t.said.WriteString(e.Output)
 		if line := strings.TrimSpace(e.Output); !strings.HasPrefix(line, "--- ") && !strings.HasPrefix(line, "=== ") {
 			t.last = line
 		}
-		waiting := strings.Contains(e.Output, waits)
-		if waiting {
+		if strings.Contains(e.Output, waits) {
 			fmt.Fprint(r.out, e.Output)
 		}
-		if !waiting || t.waitsAnew(e.Output) { // other output is progress: the test may be building its programs
-			r.progress()
+	case "attr":
+		t.Note(e.Key, e.Value)
+		if e.Key == witness.RepeatedAttr {
+			r.repeated = append(r.repeated, e.Test+": "+e.Value)
 		}
-		return
-	}
-	r.progress()
-	if e.Action == "skip" {
+	case "skip":
 		r.skipped = append(r.skipped, e.Test+": "+t.last)
 	}
 	if sub {
@@ -185,7 +176,7 @@ func (r *results) ofTest(e event) {
 	case "skip":
 		delete(r.running, id)
 	case "fail":
-		r.failed = append(r.failed, failure{e.Package, name, t.began, e.Time})
+		r.failed = append(r.failed, failure{e.Package, name, t.began, e.Time, t.Terms, t.said.String()})
 		fmt.Fprint(r.out, t.said.String())
 		delete(r.running, id)
 	}

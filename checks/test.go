@@ -24,9 +24,6 @@ var errRed = errors.New("tests failed")
 // they take as a whole is not limited.
 var noProgress = 10 * time.Minute
 
-// leaseEndingStandstill is long enough to end a lease of the default timing, and so to fail a test without a fault.
-const leaseEndingStandstill = 70 * time.Millisecond
-
 // notRunFlag is followed by a text for the last line: what these tests leave out.
 const notRunFlag = "--not-run="
 
@@ -35,8 +32,8 @@ func testCommand() *cobra.Command {
 		Use:   "test [--not-run=TEXT] GO-TEST-ARGUMENTS... [-- GO-TEST-ARGUMENTS...]...",
 		Short: "Run go test until it is done, or nothing has moved for ten minutes",
 		Long: `Runs go test without its time limit, once for each group of arguments. A failed test is run a second
-time only where the machine stood still while it ran, as a thread of the highest priority saw. The last
-line counts these and the skipped tests, and ends in the text of --not-run.`,
+time only if the machine stalled for long enough to end a lease in the test's lab, and never after a leak.
+The last line counts the retries and the skipped tests, and ends in the text of --not-run.`,
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w, err := witness.Start()
@@ -82,10 +79,11 @@ func runTests(ctx context.Context, out io.Writer, args []string, stoodStill stan
 type tally struct {
 	passed, secondTries int
 	skipped, red        []string
+	repeated            []string
 	notRun              string
 }
 
-// run runs go test, and once more each failed test during which the machine stood still.
+// run runs go test, and once more each failed test whose failure a stall of the machine could explain.
 func (t *tally) run(ctx context.Context, out io.Writer, args []string, stoodStill standstill) error {
 	r, err := goTest(ctx, out, args)
 	if err != nil {
@@ -93,10 +91,11 @@ func (t *tally) run(ctx context.Context, out io.Writer, args []string, stoodStil
 	}
 	t.passed += r.passed
 	t.skipped = append(t.skipped, r.skipped...)
+	t.repeated = append(t.repeated, r.repeated...)
 	t.red = append(t.red, r.broken...)
 	for _, f := range r.failed {
 		still := stoodStill(f.from, f.to)
-		if still < leaseEndingStandstill {
+		if !f.AllowRetry(still) {
 			t.red = append(t.red, f.pkg+" "+f.test)
 			continue
 		}
@@ -105,7 +104,8 @@ func (t *tally) run(ctx context.Context, out io.Writer, args []string, stoodStil
 		if err != nil {
 			return err
 		}
-		if len(again.failed)+len(again.broken) > 0 {
+		t.repeated = append(t.repeated, again.repeated...)
+		if again.passed == 0 || len(again.failed)+len(again.broken) > 0 {
 			t.red = append(t.red, f.pkg+" "+f.test+" (twice)")
 			continue
 		}
@@ -119,8 +119,11 @@ func (t *tally) print(out io.Writer) error {
 	if len(t.skipped) > 0 {
 		fmt.Fprintf(out, "skipped:\n  %s\n", strings.Join(t.skipped, "\n  "))
 	}
-	line := fmt.Sprintf("%d tests passed, %d of them at a second try after a standstill of the machine; %d skipped",
-		t.passed, t.secondTries, len(t.skipped))
+	if len(t.repeated) > 0 {
+		fmt.Fprintf(out, "repeated after a stall:\n  %s\n", strings.Join(t.repeated, "\n  "))
+	}
+	line := fmt.Sprintf("%d tests passed, %d of them at a second try after a stall of the machine; %d steps repeated after a stall; %d skipped",
+		t.passed, t.secondTries, len(t.repeated), len(t.skipped))
 	if t.notRun != "" {
 		line += "; not run: " + t.notRun
 	}

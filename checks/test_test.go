@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/e2e/witness"
 )
 
 // module makes a module whose tests are the given ones, and makes it the working folder.
@@ -29,22 +32,31 @@ func module(t *testing.T, tests string) {
 func never(time.Time, time.Time) time.Duration  { return 0 }
 func always(time.Time, time.Time) time.Duration { return time.Second }
 
+func attr(key, value string) string { return fmt.Sprintf("t.Attr(%q, %q)", key, value) }
+
+var shortLease = attr(witness.StallAttr, "70ms")
+
 func TestOnlyAStandstillGivesASecondTry(t *testing.T) {
 	const once = `
 func TestOnce(t *testing.T) {
+	ATTRS
 	if os.Mkdir("tried", 0o700) == nil { t.Error("the first time") }
 }
 func TestGood(t *testing.T) {}
 `
+	with := func(attrs ...string) string { return strings.Replace(once, "ATTRS", strings.Join(attrs, ";"), 1) }
 	for _, c := range []struct {
 		what, tests string
 		still       func(from, to time.Time) time.Duration
 		red         bool
 		says        string
 	}{
-		{"the machine ran", once, never, true, "1 failed:\n  sample TestOnce\n"},
-		{"the machine stood still", once, always, false, "2 tests passed, 1 of them at a second try"},
-		{"it fails twice", `func TestBad(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("bad") }) }`, always, true, "sample TestBad (twice)"},
+		{"the machine ran", with(shortLease), never, true, "1 failed:\n  sample TestOnce\n"},
+		{"the machine stood still", with(shortLease), always, false, "2 tests passed, 1 of them at a second try"},
+		{"the test has no lease", with(), always, true, "1 failed:\n  sample TestOnce\n"},
+		{"the lease outlasts the stall", with(attr(witness.StallAttr, "4s")), always, true, "1 failed:\n  sample TestOnce\n"},
+		{"the test saw a leak", with(shortLease, attr(witness.FinalAttr, "leak")), always, true, "1 failed:\n  sample TestOnce\n"},
+		{"it fails twice", `func TestBad(t *testing.T) { ` + shortLease + `; t.Run("part", func(t *testing.T) { t.Error("bad") }) }`, always, true, "sample TestBad (twice)"},
 		{"the program ends in a test", `func TestEnds(t *testing.T) { t.Log("so far"); os.Exit(1) }`, always, true, "so far"},
 		{"it is not compiled", `func TestWrong(t *testing.T) { nothing() }`, always, true, "undefined: nothing"},
 	} {
@@ -63,8 +75,8 @@ func TestGood(t *testing.T) {}
 }
 
 func TestTheLastLineSumsUpAllRuns(t *testing.T) {
-	module(t, `func TestOnce(t *testing.T) { if os.Mkdir("tried", 0o700) == nil { t.Error("the first time") } }
-func TestGood(t *testing.T) { t.Run("part", func(t *testing.T) { t.Skip("needs a moon") }) }
+	module(t, `func TestOnce(t *testing.T) { `+shortLease+`; if os.Mkdir("tried", 0o700) == nil { t.Error("the first time") } }
+func TestGood(t *testing.T) { `+attr(witness.RepeatedAttr, "seed 7")+`; t.Run("part", func(t *testing.T) { t.Skip("needs a moon") }) }
 func TestSkipped(t *testing.T) { t.Skip("needs a sun") }`)
 	var out strings.Builder
 	args := []string{"--not-run=the stars", "-count=1", "-run=Once", "./...", "--", "-count=1", "-skip=Once", "./..."}
@@ -74,7 +86,9 @@ func TestSkipped(t *testing.T) { t.Skip("needs a sun") }`)
 	want := regexp.MustCompile(`skipped:
   TestGood/part: .*needs a moon
   TestSkipped: .*needs a sun
-2 tests passed, 1 of them at a second try after a standstill of the machine; 2 skipped; not run: the stars
+repeated after a stall:
+  TestGood: seed 7
+2 tests passed, 1 of them at a second try after a stall of the machine; 1 steps repeated after a stall; 2 skipped; not run: the stars
 $`)
 	if !want.MatchString(out.String()) {
 		t.Errorf("it does not end in\n%s\nbut says\n%s", want, out.String())
@@ -85,7 +99,7 @@ func TestWhatHangsSaysWhatItDoes(t *testing.T) {
 	module(t, `func TestBad(t *testing.T) { t.Error("bad") }
 func TestSpeaks(t *testing.T) { for i := 0; i < 8; i++ { time.Sleep(300 * time.Millisecond); t.Log("a part is built") } }
 func TestWaits(t *testing.T) { for i := 0; i < 8; i++ { time.Sleep(300 * time.Millisecond); t.Logf("TestWaits waits for 20s: pod %c", 'a'+i) } }
-func TestHangs(t *testing.T) { for i := 0; ; i++ { time.Sleep(300 * time.Millisecond); t.Logf("TestHangs waits for %ds: %d packets", i, i) } }
+func TestHangs(t *testing.T) { time.Sleep(time.Hour) }
 func TestMoves(t *testing.T) {}`)
 	defer func(was time.Duration) { noProgress = was }(noProgress)
 	noProgress = time.Second

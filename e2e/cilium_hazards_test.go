@@ -9,6 +9,8 @@ import (
 	"os"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/agent/gate"
@@ -70,7 +72,7 @@ func TestTheFirstRouteEndsNoConnectionBesideCilium(t *testing.T) {
 		w.begin()
 		var older []net.Conn
 		for _, f := range families {
-			conn, err := w.Dial(selected(2), netip.AddrPortFrom(f.public, lab.TCPPort), noLimit)
+			conn, err := w.Dial(selected(2), netip.AddrPortFrom(f.public, lab.TCPPort), await.Limit)
 			w.must(err)
 			t.Cleanup(func() { conn.Close() })
 			_, err = bufio.NewReader(conn).ReadString('\n')

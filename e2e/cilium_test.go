@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/miekg/dns"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -200,7 +202,7 @@ func (c *besideCilium) learns(q query) {
 		}
 		return nil
 	})
-	if as, err := c.connect(selected(q.node), addr, noLimit); err != nil || as != theVIP.String() {
+	if as, err := c.connect(selected(q.node), addr, await.Limit); err != nil || as != theVIP.String() {
 		c.t.Errorf("%s: the partner sees %s: %v", q, as, err)
 	}
 }
@@ -214,7 +216,7 @@ func (c *besideCilium) leavesLookalikesAlone() {
 		return err
 	})
 	defer server.Close()
-	client, err := c.Dial(selected(2), at, noLimit)
+	client, err := c.Dial(selected(2), at, await.Limit)
 	c.must(err)
 	defer client.Close()
 	accepted, err := server.Accept()

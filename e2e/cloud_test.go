@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/vip"
@@ -157,7 +158,7 @@ func TestALateCallAndAForeignMoveAreRepaired(t *testing.T) {
 		w.startLoads(4)
 		late := w.Cloud.HoldNextMove()
 		w.moveTo(2)
-		<-late.Arrived
+		await.From(t, late.Arrived)
 		w.moveTo(3)
 		w.settles()
 		for _, away := range []func(){late.Land, func() { w.Cloud.Assign(theVIP, 1) }} {

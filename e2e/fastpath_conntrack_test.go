@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
@@ -50,7 +51,7 @@ func (w *world) transfer(from, to net.Conn, size int) {
 		_, err := io.ReadFull(to, buf)
 		w.must(err)
 	}
-	w.must(<-sent)
+	w.must(await.From(w.t, sent))
 }
 
 // converse exchanges requests and answers until the connection uses the fast path on n2 and on the gateway of n1.
@@ -176,7 +177,7 @@ func TestAnRSTArrivesAfterGigabytesOnTheFastPath(t *testing.T) {
 	if refused() != before {
 		t.Fatal("the RST was dropped")
 	}
-	if err := <-read; !errors.Is(err, syscall.ECONNRESET) {
+	if err := await.From(t, read); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the pod reads %v, want a reset", err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
 )
@@ -223,7 +224,7 @@ func (c *content) goesOn() {
 func (c *content) stop() {
 	c.w.t.Helper()
 	c.quit.Store(true)
-	if err := <-c.done; err != nil {
+	if err := await.From(c.w.t, c.done); err != nil {
 		c.w.t.Errorf("the stream: %v", err)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/cilium/ebpf"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -92,7 +94,7 @@ func (w *world) bulk(pod string) (stop func() error) {
 			return err
 		default:
 			c.Close()
-			<-broke
+			await.From(w.t, broke)
 			return nil
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/florianl/go-nfqueue/v2"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -24,7 +26,7 @@ func (w *world) resolves(pod, name string, addr netip.Addr) {
 		}
 		return nil
 	})
-	if as, err := w.connect(pod, addr, noLimit); err != nil || as != theVIP.String() {
+	if as, err := w.connect(pod, addr, await.Limit); err != nil || as != theVIP.String() {
 		w.t.Errorf("%s at %s sees %s as %s: %v", name, addr, pod, as, err)
 	}
 }
@@ -121,7 +123,7 @@ func TestAPodsOwnDNSServerAddsNoDestination(t *testing.T) {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}
 	}
-	if as, err := w.connect(selected(2), lab.PublicAddr, noLimit); err != nil || as != w.NodeIP(2).String() {
+	if as, err := w.connect(selected(2), lab.PublicAddr, await.Limit); err != nil || as != w.NodeIP(2).String() {
 		t.Errorf("the address of the pod's own server sees %s: %v", as, err)
 	}
 	for role, j := range map[lab.Role]int{lab.Agent: 2, lab.Gateway: 1} {
@@ -158,7 +160,7 @@ func TestDNSThatBypassesNetfilterIsReported(t *testing.T) {
 	w.await(reported(true))
 	bridgeCallsNetfilter("1")
 	w.await(reported(false))
-	if as, err := w.connect(selected(2), lab.PublicAddr, noLimit); err != nil || as != theVIP.String() {
+	if as, err := w.connect(selected(2), lab.PublicAddr, await.Limit); err != nil || as != theVIP.String() {
 		t.Errorf("after the fix the partner sees %s: %v", as, err)
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/miekg/dns"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -142,11 +144,11 @@ func (w *world) resolverTo(pod, network string, server netip.AddrPort) *resolver
 	w.must(err)
 	var conn *dns.Conn
 	w.must(ns.Do(func() (err error) {
-		conn, err = dns.DialTimeout(network, server.String(), noLimit)
+		conn, err = dns.DialTimeout(network, server.String(), await.Limit)
 		return err
 	}))
 	w.t.Cleanup(func() { conn.Close() })
-	return &resolver{w, conn, noLimit}
+	return &resolver{w, conn, await.Limit}
 }
 
 // ask one question, from the resolver's one port.
@@ -253,7 +255,7 @@ func TestAPartnerByItsName(t *testing.T) {
 		t.Errorf("the cluster's DNS was asked %d times", n-before)
 	}
 	for _, to := range []netip.Addr{partner, lab.PublicAddr} {
-		if as, err := w.connect(selected(3), to, noLimit); err != nil || as != theVIP.String() {
+		if as, err := w.connect(selected(3), to, await.Limit); err != nil || as != theVIP.String() {
 			t.Errorf("%s sees the pod as %s, %v", to, as, err)
 		}
 	}
@@ -299,7 +301,7 @@ func TestAPartnerOfBothFamiliesByItsName(t *testing.T) {
 			return err
 		})
 		for to, vip := range map[netip.Addr]netip.Addr{addr: theVIP, lab.Twin(addr): theVIP6} {
-			if as, err := w.connect(selected(3), to, noLimit); err != nil || as != vip.String() {
+			if as, err := w.connect(selected(3), to, await.Limit); err != nil || as != vip.String() {
 				t.Errorf("%s at %s sees the pod as %s, %v", name, to, as, err)
 			}
 		}
@@ -433,15 +435,15 @@ func TestAProxyTakesARoutesHosts(t *testing.T) {
 	go func() { ended <- cmd.Wait() }()
 	defer func() {
 		_ = cmd.Process.Kill()
-		<-ended
+		await.From(t, ended)
 	}()
 	ask := func(host string) (status, seen string, err error) {
-		c, err := w.Dial(lab.NodeName(2), netip.AddrPortFrom(w.addrOf(selected(3)), lab.ProxyPort), noLimit)
+		c, err := w.Dial(lab.NodeName(2), netip.AddrPortFrom(w.addrOf(selected(3)), lab.ProxyPort), await.Limit)
 		if err != nil {
 			return "", "", err
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(noLimit))
+		_ = c.SetDeadline(time.Now().Add(await.Limit))
 		fmt.Fprintf(c, "CONNECT %[1]s:%[2]d HTTP/1.1\r\nHost: %[1]s:%[2]d\r\n\r\n", host, movingPort)
 		in := bufio.NewReader(c)
 		if status, err = in.ReadString('\n'); err != nil || !strings.Contains(status, " 200 ") {

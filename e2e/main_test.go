@@ -236,6 +236,7 @@ func (w *world) sees(pod string, to, as netip.Addr) {
 		return err
 	})
 	if got != as {
+		witness.Final(w.t, "wrong source")
 		w.t.Errorf("%s is seen at %s as %s, want %s", pod, to, got, as)
 	}
 }
@@ -260,16 +261,20 @@ func (w *world) pings(from string, to netip.Addr, args ...string) {
 	})
 }
 
-// noLimit is the timeout of something good that is tried once: the runner ends what hangs.
-const noLimit = time.Hour
-
 // noLeak demands that the partner refused nothing: no packet came with a source
 // other than the VIP.
 func (w *world) noLeak() {
 	w.t.Helper()
+	w.noLeakExcept(func(lab.Refusal) bool { return false })
+}
+
+// noLeakExcept is noLeak for a lab in which the partner also refuses packets that no route selects.
+func (w *world) noLeakExcept(unselected func(lab.Refusal) bool) {
+	w.t.Helper()
 	refused, err := w.Partner.Refused()
 	w.must(err)
-	if len(refused) > 0 {
+	if refused = slices.DeleteFunc(refused, unselected); len(refused) > 0 {
+		witness.Final(w.t, "wrong source")
 		w.t.Errorf("packets with a wrong source at the partner: %+v", refused)
 	}
 }
@@ -278,6 +283,7 @@ func (w *world) noLeak() {
 func (w *world) oneHolder() {
 	w.t.Helper()
 	if v := w.arp.Proven(); len(v) > 0 {
+		witness.Final(w.t, "two holders")
 		w.t.Errorf("two holders on the partner's segment: %v (%d times)", v[0], len(v))
 	}
 }
@@ -375,6 +381,7 @@ func (w *world) stop(tr *traffic) {
 		for what, seen := range map[string]map[netip.Addr]int{"echo": echo.Sources(), "connections": connects.Sources()} {
 			for source := range seen {
 				if source != tr.as {
+					witness.Final(w.t, "wrong source")
 					w.t.Errorf("%s of client %d seen from %s", what, i, source)
 				}
 			}

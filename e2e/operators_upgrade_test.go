@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/guide"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/released"
@@ -116,7 +117,7 @@ func TestGettingStartedDoesWhatItSays(t *testing.T) {
 		t.Skip("needs root for network namespaces")
 	}
 	r := guide.Reader{
-		Dir: "..", Env: []string{"LAB_PREFIX=" + lab.TestPrefix(t, "spe")}, Patience: time.Hour, Tell: t.Logf,
+		Dir: "..", Env: []string{"LAB_PREFIX=" + lab.TestPrefix(t, "spe")}, Patience: 5 * await.Limit, Tell: t.Logf,
 		Command: func(_, name string, args ...string) (*exec.Cmd, error) { return exec.Command(name, args...), nil },
 	}
 	if err := r.Read(t.Context(), "../docs/getting-started.md"); err != nil {
@@ -130,7 +131,7 @@ func TestThreeHostsDoWhatThePageSays(t *testing.T) {
 	w := newWorld(t, lab.Options{PodsPerNode: 1})
 	dir, state := t.TempDir(), t.TempDir()
 	r := guide.Reader{
-		Dir: dir, Patience: time.Hour, Tell: t.Logf,
+		Dir: dir, Patience: 5 * await.Limit, Tell: t.Logf,
 		Command: func(host, name string, args ...string) (*exec.Cmd, error) {
 			if host == "holder" {
 				host = lab.NodeName(w.holder())

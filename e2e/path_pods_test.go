@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/steer"
 )
@@ -181,7 +182,7 @@ func TestExclusiveKeepsOthersOut(t *testing.T) {
 // speaks no HTTP it is the error.
 func (w *world) fetched(from string, port int) string {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), noLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), await.Limit)
 	defer cancel()
 	_, body, err := w.Fetch(ctx, from, fmt.Sprintf("http://%s:%d/", lab.PublicAddr, port))
 	switch {

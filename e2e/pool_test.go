@@ -65,7 +65,7 @@ func borrow(t *testing.T, kind lab.Options) *world {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(s.LogTails(30))
+			s.ReportFailure(t)
 		}
 		if t.Failed() || !s.isAsItWas(t) {
 			s.remove(t)
@@ -91,7 +91,7 @@ func erect(t *testing.T, kind lab.Options) *pooled {
 	well := false
 	defer func() {
 		if !well {
-			t.Log(s.LogTails(30))
+			s.ReportFailure(t)
 			s.remove(t)
 		}
 	}()

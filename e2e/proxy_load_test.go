@@ -70,7 +70,7 @@ func crowd(t testing.TB) *lab.Lab {
 
 // opened is a tunnel to the server by the proxy at the address.
 func opened(l *lab.Lab, proxy netip.AddrPort) (tunnelled, error) {
-	conn, err := l.Dial(unselected(1), proxy, noLimit)
+	conn, err := l.Dial(unselected(1), proxy, await.Limit)
 	if err != nil {
 		return tunnelled{}, err
 	}

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	socks "golang.org/x/net/proxy"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -79,9 +81,9 @@ func (t tunnelled) echoes(text string) error {
 // byProxy is as whom the partner, or a mock, sees a client that asks a proxy by HTTP, or by SOCKS5.
 func (w *world) byProxy(from, protocol string, p *lab.Proxy, to netip.Addr) (netip.Addr, error) {
 	at := netip.AddrPortFrom(to, lab.TCPPort)
-	dial := func(context.Context, string, string) (net.Conn, error) { return w.Dial(from, p.Addr, noLimit) }
+	dial := func(context.Context, string, string) (net.Conn, error) { return w.Dial(from, p.Addr, await.Limit) }
 	if protocol == "http" {
-		conn, err := w.Dial(from, p.Addr, noLimit)
+		conn, err := w.Dial(from, p.Addr, await.Limit)
 		if err != nil {
 			return netip.Addr{}, err
 		}
@@ -148,7 +150,7 @@ func TestAProxysClientsLeaveByTheVIP(t *testing.T) {
 	cloud, err := w.ServeAt(selected(2), metadata)
 	w.must(err)
 	for from, to := range map[string]netip.Addr{selected(1): inCluster.Addr, selected(2): metadata} {
-		if _, err := w.SeenAs(from, to, noLimit); err != nil {
+		if _, err := w.SeenAs(from, to, await.Limit); err != nil {
 			t.Fatalf("the mock at %s: %v", to, err)
 		}
 	}

@@ -11,8 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/conversation"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/e2e/witness"
 	"github.com/sallyport/sallyport/host"
 )
 
@@ -38,10 +40,12 @@ type talks struct {
 	fast, handover bool
 	paths          []talkPath
 	clock          conversation.Clock
+	stalls         *witness.W
 }
 
 func newTalks(t *testing.T, fast, handover bool) *talks {
 	k := &talks{world: startTalkLab(t, fast), fast: fast, handover: handover}
+	k.stalls = k.witness()
 	k.moveVIPs(1)
 	proxy := k.startTalkProxy()
 	k.startClock(netip.AddrPortFrom(proxy.Addr.Addr(), clockPort))
@@ -70,7 +74,7 @@ func (k *talks) moveVIPs(to int) {
 // startClock runs the clock's control connection through the proxy and the holder to the partner's echo server.
 func (k *talks) startClock(forward netip.AddrPort) {
 	k.seenEventually(selected(3), partner, theVIP)
-	conn, err := k.Dial(unselected(1), forward, noLimit)
+	conn, err := k.Dial(unselected(1), forward, await.Limit)
 	k.must(err)
 	var ticking sync.WaitGroup
 	k.t.Cleanup(func() {
@@ -149,8 +153,8 @@ func (k *talks) compareAll() {
 	}
 }
 
-// compare reports the differences of a batch. If the machine stalled meanwhile, or a gateway lost its lease,
-// the conversations that differed have no determined result, and run again.
+// compare reports the differences of a batch. If the machine stalled meanwhile, the conversations that differed have
+// no determined result, and run again. Every try is checked for leaks.
 func (k *talks) compare(batch []conversation.Conversation) {
 	const mostTries = 4
 	for try := 1; len(batch) > 0; try++ {
@@ -162,7 +166,10 @@ func (k *talks) compare(batch []conversation.Conversation) {
 			terms += uint64(len(families))
 		}
 		stalled, elections := k.clock.Stalled()-stalled, k.terms()-terms
-		disturbed := stalled > 0 || elections > 0
+		disturbed := stalled > 0
+		if elections > 0 { // an election stalls the control connection too, so only the machine can excuse it
+			disturbed = k.stalls.Within(began, time.Now()) >= k.LeaseEndingStall()
+		}
 		k.t.Logf("%d conversations took %v, with %v of stalls and %d unplanned elections",
 			len(batch), time.Since(began).Round(time.Second), stalled.Round(time.Second), elections)
 		batch = nil
@@ -171,14 +178,13 @@ func (k *talks) compare(batch []conversation.Conversation) {
 			case report == "":
 			case disturbed && try < mostTries:
 				k.t.Logf("runs again after:\n%s", report)
+				witness.Repeated(k.t, fmt.Sprintf("seed %d, %s", c.Seed, c.Protocol()))
 				batch = append(batch, c.Again())
 			default:
 				k.t.Errorf("\n%sconversation: %s\nrepeat: %s=%d go test -count=1 -run '^%s$' ./e2e", report, c.Conversation, seedsVariable, c.Seed, k.t.Name())
 			}
 		}
-		if !disturbed { // else the packets of an expired callback may have left as the node
-			k.noLeak()
-		}
+		k.noLeakExcept(func(r lab.Refusal) bool { return disturbed && k.ofExpiredCallback(r) })
 		k.must(k.Partner.ForgetRefused())
 		if !k.fast && (after.On || k.fastPackets(lab.Agent, 2).On) {
 			k.t.Error("the fast path is on despite --fast-path=false")
@@ -187,6 +193,13 @@ func (k *talks) compare(batch []conversation.Conversation) {
 			k.t.Errorf("gateway on n1: %v", err)
 		}
 	}
+}
+
+// ofExpiredCallback reports whether the packets are the replies of n3's called pod, after a stall has let their conntrack
+// entry expire. No route selects that pod, so it then uses its node's IP. Selected pods send only to the servers' ports.
+func (k *talks) ofExpiredCallback(r lab.Refusal) bool {
+	fromNode := r.Source == k.NodeIP(3) || r.Source == lab.Twin(k.NodeIP(3))
+	return fromNode && !slices.Contains([]uint16{talkPort, proxiedPort, lab.TCPPort}, r.Port)
 }
 
 // terms is the sum of the VIPs' election terms.

@@ -187,9 +187,9 @@ func (w *world) serveDNS(host string, at netip.AddrPort, handler dns.Handler) {
 			return err
 		}
 		w.t.Cleanup(func() { tcp.Close() })
-		forEver := func() time.Duration { return noLimit }
+		forEver := func() time.Duration { return time.Hour }
 		go (&dns.Server{PacketConn: udp, Handler: handler}).ActivateAndServe()
-		go (&dns.Server{Listener: streamListener{tcp}, Handler: handler, ReadTimeout: noLimit, IdleTimeout: forEver, MaxTCPQueries: -1}).ActivateAndServe()
+		go (&dns.Server{Listener: streamListener{tcp}, Handler: handler, ReadTimeout: time.Hour, IdleTimeout: forEver, MaxTCPQueries: -1}).ActivateAndServe()
 		return nil
 	}))
 }

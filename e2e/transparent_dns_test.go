@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
 
 	"github.com/miekg/dns"
 
@@ -31,11 +32,8 @@ var (
 
 const (
 	dnsWorkers = 6
-	// heldAtMost is how long an agent waits for the holder. A response that took as long proves nothing: the machine was
-	// too busy, and the query is repeated.
+	// heldAtMost is how long an agent waits for the holder. A later response may have been released without the holder.
 	heldAtMost = 3 * time.Second
-	// afterFailedLookup is how long a holder's lookup may take to fail, and how long it then offers the old addresses.
-	afterFailedLookup = 10 * time.Second
 )
 
 var (
@@ -168,28 +166,23 @@ func (w *world) exchangeDNS(pod string, c dnsCase) (wire []byte, err error) {
 		query.SetEdns0(c.udpSize, false)
 	}
 	ns, err := w.Namespace(pod)
-	for err == nil {
-		var conn *dns.Conn
-		if err = ns.Do(func() (err error) {
-			conn, err = dns.DialTimeout(c.network, netip.AddrPortFrom(c.server, 53).String(), noLimit)
-			return err
-		}); err != nil {
-			break
-		}
-		conn.UDPSize = dns.MaxMsgSize
-		began := time.Now()
-		_ = conn.SetDeadline(began.Add(heldAtMost))
-		if err = conn.WriteMsg(query); err == nil {
-			wire, err = conn.ReadMsgHeader(nil)
-		}
-		if conn.Close(); !errors.Is(err, os.ErrDeadlineExceeded) && time.Since(began) < heldAtMost {
-			break
-		}
-		w.t.Logf("no response in time, asked again: %s", c)
-		time.Sleep(afterFailedLookup)
-		err = nil
+	if err != nil {
+		return nil, err
 	}
-	return wire, err
+	var conn *dns.Conn
+	if err := ns.Do(func() (err error) {
+		conn, err = dns.DialTimeout(c.network, netip.AddrPortFrom(c.server, 53).String(), await.Limit)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	conn.UDPSize = dns.MaxMsgSize
+	_ = conn.SetDeadline(time.Now().Add(heldAtMost))
+	if err := conn.WriteMsg(query); err != nil {
+		return nil, err
+	}
+	return conn.ReadMsgHeader(nil)
 }
 
 // compareDNS resolves a name in a selected and an unselected pod, and returns how their responses differ. The selected
@@ -212,7 +205,7 @@ func (w *world) compareDNS(c dnsCase) error {
 	}
 	addrs := addressesIn(&got)
 	for _, addr := range slices.Compact(append(addrs[:min(1, len(addrs)):min(1, len(addrs))], addrs[max(0, len(addrs)-1):]...)) {
-		as, err := w.connect(c.pod, addr, noLimit)
+		as, err := w.connect(c.pod, addr, await.Limit)
 		switch vip := map[bool]netip.Addr{false: theVIP, true: theVIP6}[addr.Is6()].String(); {
 		case c.how != "" && c.pod == unselected(3) && addr.Is6():
 			if !errors.Is(err, syscall.ECONNREFUSED) {
@@ -351,7 +344,7 @@ func TestTransparentDNSOnALongLivedSocket(t *testing.T) {
 					addr, err = netip.ParseAddr(r.addresses(name))
 					return err
 				})
-				if as, err := w.connect(selected(j), addr, noLimit); err != nil || as != theVIP.String() {
+				if as, err := w.connect(selected(j), addr, await.Limit); err != nil || as != theVIP.String() {
 					t.Errorf("%s sees %s: %v", name, as, err)
 				}
 			}

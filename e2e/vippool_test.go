@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -171,7 +173,7 @@ func TestPools(t *testing.T) {
 			return nil
 		})
 		began := time.Now()
-		if as, err := w.connect(pod, addr, noLimit); err != nil || as != pool[i].String() {
+		if as, err := w.connect(pod, addr, await.Limit); err != nil || as != pool[i].String() {
 			t.Errorf("%s sees %s as %s, want %s: %v", name, pod, as, pool[i], err)
 		}
 		t.Logf("the first connection to %s took %v", name, time.Since(began))

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // remote is a connection from an address that only says so.
@@ -106,7 +108,7 @@ func TestWhoAsksAtATimeSharesOneAnswer(t *testing.T) {
 		answers <- w.Body.String()
 	}
 	asking.Go(ask)
-	<-begun
+	await.From(t, begun)
 	for range 4 {
 		asking.Go(ask)
 	}
@@ -115,7 +117,7 @@ func TestWhoAsksAtATimeSharesOneAnswer(t *testing.T) {
 	ask() // soon after
 	for range 6 {
 		var got map[string]int
-		if err := json.Unmarshal([]byte(<-answers), &got); err != nil || got["made"] != 1 {
+		if err := json.Unmarshal([]byte(await.From(t, answers)), &got); err != nil || got["made"] != 1 {
 			t.Errorf("the answer is of %v (%v), want one for all", got, err)
 		}
 	}

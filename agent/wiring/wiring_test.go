@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"go.uber.org/goleak"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -54,7 +56,7 @@ func newNode(t *testing.T, spoken *strings.Replacer) *node {
 	go func() { done <- n.ns.Do(func() error { return n.watch.Run(ctx) }) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := await.From(t, done); err != nil {
 			t.Error(err)
 		}
 	})
@@ -127,7 +129,7 @@ func (n *node) await(addr netip.Addr, want cluster.Home) cluster.Network {
 		if got.Interfaces != nil && got.Behind[addr] == want {
 			return got
 		}
-		<-n.changed
+		await.From(n.t, n.changed)
 	}
 }
 
@@ -135,7 +137,7 @@ func (n *node) await(addr netip.Addr, want cluster.Home) cluster.Network {
 func (n *node) awaitEnd(addr netip.Addr, index int) {
 	n.t.Helper()
 	for n.await(addr, cluster.Home{}).Interfaces[index] {
-		<-n.changed
+		await.From(n.t, n.changed)
 	}
 }
 
@@ -225,12 +227,12 @@ func whatIsThereAlready(n *node) {
 	}
 	done := make(chan error)
 	go func() { done <- n.ns.Do(func() error { return late.Run(ctx) }) }()
-	<-told
+	await.From(n.t, told)
 	if got := late.Follow([]netip.Addr{addr}); got.Behind[addr] != home {
 		t.Errorf("behind %+v, want %+v", got.Behind[addr], home)
 	}
 	cancel()
-	if err := <-done; err != nil {
+	if err := await.From(n.t, done); err != nil {
 		t.Error(err)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"encoding/pem"
 
 	"github.com/sallyport/sallyport/allowlist"
@@ -85,7 +87,7 @@ func follow(t *testing.T, urls ...string) (next func(want string)) {
 	go func() { ended <- g.Run(ctx, func(l allowlist.List) { lists <- text(l) }) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := await.From(t, ended); err != nil {
 			t.Error(err)
 		}
 		close(lists)
@@ -95,7 +97,7 @@ func follow(t *testing.T, urls ...string) (next func(want string)) {
 	})
 	return func(want string) {
 		t.Helper()
-		if got := <-lists; got != want {
+		if got := await.From(t, lists); got != want {
 			t.Fatalf("delivered %q, want %q", got, want)
 		}
 	}

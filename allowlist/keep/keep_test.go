@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport/sallyport/allowlist"
 	"github.com/sallyport/sallyport/allowlist/keep"
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // firewall remembers what it was last made equal to.
@@ -86,7 +87,7 @@ func run(t *testing.T, cfg keep.Config) (from source, fw *firewall, log *journal
 	go func() { ended <- k.Run(ctx) }()
 	stop = sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := await.From(t, ended); err != nil {
 			t.Error(err)
 		}
 	})
@@ -97,7 +98,7 @@ func run(t *testing.T, cfg keep.Config) (from source, fw *firewall, log *journal
 // next waits for what is applied.
 func (f *firewall) next(t *testing.T, want string) {
 	t.Helper()
-	if got := <-f.applied; got != want {
+	if got := await.From(t, f.applied); got != want {
 		t.Fatalf("applied %q, want %q", got, want)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport/sallyport/allowlist"
 	"github.com/sallyport/sallyport/allowlist/keep"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/netns"
 )
 
@@ -258,7 +259,7 @@ func TestWatchTellsOfWhatOthersChange(t *testing.T) {
 				t.Error("nobody was told")
 			}
 			cancel()
-			if err := <-ended; err != nil {
+			if err := await.From(t, ended); err != nil {
 				t.Error(err)
 			}
 		})

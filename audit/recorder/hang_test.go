@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/audit"
@@ -51,7 +53,7 @@ func TestADiskThatHangsIsNamedAndHoldsUpNothing(t *testing.T) {
 		t.Errorf("it says %s", said)
 	}
 	letGo()
-	<-written
+	await.From(t, written)
 	if p, s := a.Problems(), a.Describe(); len(p) > 0 || s.Lines != 1 {
 		t.Errorf("once it goes on there are %v, and %+v", p, s)
 	}

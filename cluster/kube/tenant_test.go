@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
@@ -56,7 +58,7 @@ func TestATenantCostsOthersNothing(t *testing.T) {
 	}()
 	defer func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := await.From(t, done); err != nil {
 			t.Error(err)
 		}
 	}()
@@ -79,7 +81,7 @@ func TestATenantCostsOthersNothing(t *testing.T) {
 		s.namespaces.Replace([]any{namespace("shop"), namespace("tenant")}, ""), s.pods.Replace([]any{shop("first")}, "")); err != nil {
 		t.Fatal(err)
 	}
-	<-known
+	await.From(t, known)
 
 	before := inUse()
 	const pods, changes, between = 300, 1000, 100
@@ -104,7 +106,7 @@ func TestATenantCostsOthersNothing(t *testing.T) {
 		if err := s.pods.Add(shop(name)); err != nil {
 			t.Fatal(err)
 		}
-		for <-known != name {
+		for await.From(t, known) != name {
 		}
 		waited += processor.Used(t) - begun
 		worst = nil

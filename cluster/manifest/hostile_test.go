@@ -100,7 +100,7 @@ func TestASourceThatIsStuckSaysSo(t *testing.T) {
 	go func() { ended <- s.Run(ctx, func(cluster.Snapshot) { <-ctx.Done() }) }()
 	defer func() {
 		cancel()
-		must(t, <-ended)
+		must(t, await.From(t, ended))
 	}()
 	await.Until(t, func() error {
 		for _, p := range s.Problems() {

@@ -12,12 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"go.uber.org/goleak"
 
 	"github.com/sallyport/sallyport/cluster"
 )
 
-const patient = time.Hour // none is set: what hangs is ended with the whole run
+var patient = await.Limit
 
 func podYAML(name, addr string) string {
 	return fmt.Sprintf(`apiVersion: v1
@@ -71,7 +73,7 @@ func start(t *testing.T, dir string, change ...func(*Source)) *running {
 	go func() { ended <- s.Run(ctx, func(s cluster.Snapshot) { r.seen <- s }) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := await.From(t, ended); err != nil {
 			t.Errorf("Run ended with %v", err)
 		}
 		goleak.VerifyNone(t, before)

@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/agent/gate"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // TestMain is the plugin itself where a test has started it as one.
@@ -176,11 +177,11 @@ func TestTheAgentIsToldThePodsAddresses(t *testing.T) {
 				t.Fatalf("with an agent that %s the pod is refused: %v", agent, answer)
 			}
 		}
-		if got := fmt.Sprint(<-told); got != "{u1 [10.244.1.7] n1}" {
+		if got := fmt.Sprint(await.From(t, told)); got != "{u1 [10.244.1.7] n1}" {
 			t.Errorf("the agent was told %s", got)
 		}
 		stop()
-		if err := <-ended; err != nil {
+		if err := await.From(t, ended); err != nil {
 			t.Error(err)
 		}
 	}

@@ -201,7 +201,7 @@ func scrape(t *testing.T, s host.Status) (text string) {
 	go func() {
 		done <- host.Serve(ctx, addr, "", program{status: s}, host.NewMetrics(), slog.New(slog.DiscardHandler))
 	}()
-	defer func() { cancel(); <-done }()
+	defer func() { cancel(); await.From(t, done) }()
 	await.Until(t, func() error {
 		resp, err := http.Get("http://" + addr + "/metrics")
 		if err != nil {

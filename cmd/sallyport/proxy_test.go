@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/spf13/pflag"
 )
 
@@ -91,7 +93,7 @@ status: {addresses: [{type: InternalIP, address: 192.0.2.1}]}
 			}
 		}
 		cancel()
-		if err := <-ended; err != nil {
+		if err := await.From(t, ended); err != nil {
 			t.Error(err)
 		}
 	}

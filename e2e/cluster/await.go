@@ -5,34 +5,21 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // patience is how long what is awaited may take before it is said that it is.
 const patience = 20 * time.Second
 
-// Await looks at a condition until it holds, however long that takes, or the context ends.
-// From time to time it says what it waits for.
+// WaitLimit is the least limit of a wait on a cluster, whose own timeouts last minutes.
+const WaitLimit = 10 * time.Minute
+
+// Await polls the condition until it holds, the context ends or the limit has passed. It reports long waits to tell.
 func Await(ctx context.Context, tell io.Writer, condition func() error) error {
-	begin := time.Now()
-	tick, speak := time.NewTicker(200*time.Millisecond), time.NewTicker(patience)
-	defer tick.Stop()
-	defer speak.Stop()
-	for {
-		err := condition()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-speak.C:
-			_, _ = fmt.Fprintf(tell, "the cluster waits for %s: %v\n", time.Since(begin).Round(time.Second), err)
-		default:
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w while waiting: %w", ctx.Err(), err)
-		case <-tick.C:
-		}
-	}
+	return await.Poll(ctx, max(await.Limit, WaitLimit), func(waited time.Duration, err error) {
+		_, _ = fmt.Fprintf(tell, "the cluster waits for %s: %v\n", waited, err)
+	}, condition)
 }
 
 // still says from time to time that something goes on, until the function is called.

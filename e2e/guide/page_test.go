@@ -8,7 +8,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 const page = `Say it:
@@ -101,7 +102,7 @@ func read(t *testing.T, page string) error {
 	if err := os.WriteFile(file, []byte(strings.ReplaceAll(page, "~~~", "```")), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	r := Reader{Dir: dir, Patience: time.Hour, Tell: t.Logf,
+	r := Reader{Dir: dir, Patience: await.Limit, Tell: t.Logf,
 		Command: func(_, name string, args ...string) (*exec.Cmd, error) { return exec.Command(name, args...), nil }}
 	return r.Read(context.WithoutCancel(t.Context()), file)
 }

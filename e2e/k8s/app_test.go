@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/e2e/cluster/traffic"
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -148,7 +149,7 @@ func (w *world) hear(p pod, since time.Time) (traffic.Report, error) {
 func (w *world) heardOf(p pod, since time.Time) (r traffic.Report) {
 	w.t.Helper()
 	w.await(func() (err error) {
-		r, err = w.ask(p, since, time.Hour)
+		r, err = w.ask(p, since, await.Limit)
 		return err
 	})
 	return r

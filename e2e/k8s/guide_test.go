@@ -6,8 +6,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/e2e/guide"
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -21,7 +21,7 @@ func TestGettingStartedDoesWhatItSays(t *testing.T) {
 	repository, err := filepath.Abs("../..")
 	w.must(err)
 	r := guide.Reader{
-		Dir: repository, Env: []string{"IMAGE=" + cluster.Repository, "TAG=" + cluster.Tag}, Patience: time.Hour, Tell: t.Logf,
+		Dir: repository, Env: []string{"IMAGE=" + cluster.Repository, "TAG=" + cluster.Tag}, Patience: await.Limit, Tell: t.Logf,
 		Command: func(host, name string, args ...string) (*exec.Cmd, error) {
 			switch host {
 			case "":

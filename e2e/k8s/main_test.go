@@ -16,6 +16,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/cluster"
 )
 
@@ -28,6 +29,7 @@ var (
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
+	await.Limit = max(await.Limit, cluster.WaitLimit)
 	var err error
 	if scratch, err = os.MkdirTemp("", "sallyport-k8s-"); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -114,7 +114,6 @@ func (w *world) must(err error) {
 	}
 }
 
-// await takes as long as it takes: what is measured is in the benchmarks.
 func (w *world) await(condition func() error) {
 	w.t.Helper()
 	await.Until(w.t, condition)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/host"
 )
 
@@ -31,7 +32,7 @@ func hostView(t *testing.T, dir string) (v *host.View, applied func() []cluster.
 		cancel()
 		if !stopped {
 			stopped = true
-			if err := <-ended; err != nil {
+			if err := await.From(t, ended); err != nil {
 				t.Error(err)
 			}
 		}
@@ -47,24 +48,24 @@ func TestTheSavedViewServesUntilTheServerAnswers(t *testing.T) {
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
 	dir := t.TempDir()
 	_, applied, stop := hostView(t, dir)
-	eventually(t, "a view", func() bool { return len(applied()) > 0 })
+	await.True(t, "a view", func() bool { return len(applied()) > 0 })
 	stop() // and saved
 
 	up := down(t)
 	v, applied, _ := hostView(t, dir)
-	eventually(t, "the saved view", func() bool { return len(applied()) > 0 })
+	await.True(t, "the saved view", func() bool { return len(applied()) > 0 })
 	if v.Live() {
 		t.Error("a view of a server that is down is called live")
 	}
-	eventually(t, "the problem", func() bool { return len(v.Problems()) > 0 })
+	await.True(t, "the problem", func() bool { return len(v.Problems()) > 0 })
 	if p := v.Problems()[0]; !contains(p.Object.Name, server.URL) || !contains(p.Message, "start it") {
 		t.Errorf("problem %+v", p)
 	}
 	up()
-	eventually(t, "the live view", v.Live)
-	eventually(t, "the problem's end", func() bool { return len(v.Problems()) == 0 })
+	await.True(t, "the live view", v.Live)
+	await.True(t, "the problem's end", func() bool { return len(v.Problems()) == 0 })
 	addRoute(t, "kyc", "192.0.2.11", "198.51.100.0/24")
-	eventually(t, "a new route", func() bool { all := applied(); return routes(all[len(all)-1]) == "kyc payments" })
+	await.True(t, "a new route", func() bool { all := applied(); return routes(all[len(all)-1]) == "kyc payments" })
 	for i, s := range applied() {
 		if !contains(routes(s), "payments") || pods(s) != "a@n1" || nodes(s) != "n1" {
 			t.Errorf("view %d lacks something: routes %q, pods %q, nodes %q", i, routes(s), pods(s), nodes(s))
@@ -78,16 +79,16 @@ func TestAServerThatGoesAndComesChangesNothing(t *testing.T) {
 	must(t, api.addPod(t.Context(), pod("a", "n1"), "10.244.1.2", "10.0.0.1"))
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
 	v := watch(t, server.Kubeconfig, "n1")
-	eventually(t, "the first view", func() bool { return pods(v.last()) == "a@n1" })
+	await.True(t, "the first view", func() bool { return pods(v.last()) == "a@n1" })
 	before := v.delivered()
 
 	up := down(t)
-	eventually(t, "the problem", func() bool {
+	await.True(t, "the problem", func() bool {
 		message, is := v.problem("API server " + server.URL)
 		return is && contains(message, "stays in effect")
 	})
 	up()
-	eventually(t, "the problem's end", func() bool { return len(v.Problems()) == 0 })
+	await.True(t, "the problem's end", func() bool { return len(v.Problems()) == 0 })
 	if more := v.since(before); len(more) > 0 {
 		t.Errorf("%d views although nothing changed: %+v", len(more), more)
 	}
@@ -98,7 +99,7 @@ func TestAServerThatGoesAndComesChangesNothing(t *testing.T) {
 		t.Errorf("its end was said %d times", n)
 	}
 	must(t, api.addPod(t.Context(), pod("b", "n1"), "10.244.1.3", "10.0.0.1"))
-	eventually(t, "a pod made afterwards", func() bool { return pods(v.last()) == "a@n1 b@n1" })
+	await.True(t, "a pod made afterwards", func() bool { return pods(v.last()) == "a@n1 b@n1" })
 }
 
 // A store that was emptied, or another cluster's, has no nodes; this program runs on one.
@@ -108,19 +109,19 @@ func TestAServerWithoutNodesIsNotBelieved(t *testing.T) {
 	must(t, api.addPod(t.Context(), pod("a", "n1"), "10.244.1.2", "10.0.0.1"))
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
 	v := watch(t, server.Kubeconfig, "")
-	eventually(t, "the first view", func() bool { return routes(v.last()) == "payments" })
+	await.True(t, "the first view", func() bool { return routes(v.last()) == "payments" })
 	api.remove(t, "nodes", "", "n1")
 	object := "API server " + server.URL
-	eventually(t, "the problem", func() bool { message, is := v.problem(object); return is && contains(message, "no node") })
+	await.True(t, "the problem", func() bool { message, is := v.problem(object); return is && contains(message, "no node") })
 	api.remove(t, "pods", "default", "a")
 	kubectl(t, "", "delete", "egressroute", "payments")
 	late := watch(t, server.Kubeconfig, "") // started in the middle of it
-	eventually(t, "the problem of the late one", func() bool { _, is := late.problem(object); return is })
+	await.True(t, "the problem of the late one", func() bool { _, is := late.problem(object); return is })
 	if s := v.last(); routes(s) != "payments" || nodes(s) != "n1" || late.delivered() > 0 {
 		t.Errorf("routes %q, nodes %q, and %d views of the late one", routes(s), nodes(s), late.delivered())
 	}
 	api.addNode(t, 2)
-	eventually(t, "it is believed again", func() bool {
+	await.True(t, "it is believed again", func() bool {
 		return routes(v.last()) == "" && nodes(v.last()) == "n2" && nodes(late.last()) == "n2" && len(v.Problems()) == 0
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/inspect/report"
 )
 
@@ -49,29 +50,29 @@ func TestServicesAreFollowedOnceARouteHasCallbacks(t *testing.T) {
 	kubectl(t, "{apiVersion: v1, kind: Service, metadata: {name: others}, spec: {type: LoadBalancer, ports: [{port: 443}]}}", "apply", "-f", "-")
 	t.Cleanup(func() { kubectl(t, "", "delete", "service", "others") })
 	v := watch(t, as(t, gatewayAccount), "")
-	eventually(t, "the first view", func() bool { return v.delivered() > 0 })
+	await.True(t, "the first view", func() bool { return v.delivered() > 0 })
 	if s := v.last(); len(s.Services) > 0 {
 		t.Errorf("followed without callbacks: %+v", s.Services)
 	}
 	consent(t, "payments")
-	eventually(t, "the Service", func() bool { return services(v.last()) == "hooks[{tcp 443 [10.244.1.2:8443]}]" })
+	await.True(t, "the Service", func() bool { return services(v.last()) == "hooks[{tcp 443 [10.244.1.2:8443]}]" })
 	ready(t, "hooks", "10.244.1.2", "10.244.1.3")
-	eventually(t, "the second pod", func() bool { return strings.Contains(services(v.last()), "10.244.1.3:8443") })
+	await.True(t, "the second pod", func() bool { return strings.Contains(services(v.last()), "10.244.1.3:8443") })
 
 	before := v.delivered()
 	ready(t, "others", "10.244.1.9")
 	ready(t, "hooks", "10.244.1.3")
-	eventually(t, "that the first pod is gone", func() bool { return services(v.last()) == "hooks[{tcp 443 [10.244.1.3:8443]}]" })
+	await.True(t, "that the first pod is gone", func() bool { return services(v.last()) == "hooks[{tcp 443 [10.244.1.3:8443]}]" })
 	if s := v.since(before)[0]; services(s) != services(v.last()) {
 		t.Errorf("another Service's pods made a view: %s", services(s))
 	}
 	kubectl(t, "", "delete", "service", "hooks")
-	eventually(t, "that the Service is gone", func() bool { return services(v.last()) == "" })
+	await.True(t, "that the Service is gone", func() bool { return services(v.last()) == "" })
 
 	// All are in the first view of a gateway that starts anew: what it does not see it would cut off.
 	addService(t, "hooks", 443)
 	again := watch(t, as(t, gatewayAccount), "")
-	eventually(t, "its first view", func() bool { return again.delivered() > 0 })
+	await.True(t, "its first view", func() bool { return again.delivered() > 0 })
 	if s := services(again.since(0)[0]); s != "hooks[{tcp 443 [10.244.1.3:8443]}]" {
 		t.Errorf("the first view has Services %q", s)
 	}
@@ -91,12 +92,12 @@ func TestAnAgentFollowsServicesForHairpin(t *testing.T) {
 	ready(t, "hooks", "10.244.2.2")
 	kubectl(t, "", "patch", "endpointslice", "hooks-1", "-p", `{"endpoints":[{"addresses":["10.244.2.2"],"conditions":{"ready":false,"serving":true,"terminating":true}}]}`)
 	v := watch(t, as(t, agentAccount), "n1")
-	eventually(t, "the first view", func() bool { return v.delivered() > 0 })
+	await.True(t, "the first view", func() bool { return v.delivered() > 0 })
 	if s := v.last(); len(s.Services) > 0 || len(s.Problems) > 0 {
 		t.Errorf("although only a partner may call: Services %+v, problems %v", s.Services, s.Problems)
 	}
 	kubectl(t, "", "patch", "egressroute", "payments", "--type=json", "-p", `[{"op":"add","path":"/spec/callbacks/0/from/-","value":"10.244.0.0/16"}]`)
-	eventually(t, "the Service", func() bool { return services(v.last()) == "hooks[{tcp 443 [10.244.2.2:8443]}]" })
+	await.True(t, "the Service", func() bool { return services(v.last()) == "hooks[{tcp 443 [10.244.2.2:8443]}]" })
 	if s := v.last().Services[0]; fmt.Sprint(s.Affinity, s.Sources) != "1m0s [10.244.0.0/16]" {
 		t.Errorf("affinity %s, sources %v", s.Affinity, s.Sources)
 	}
@@ -111,15 +112,15 @@ func TestWhoMayNotReadServicesDoesWithout(t *testing.T) {
 	kubectl(t, "", "patch", "clusterrole", "partly", "--type=json", "-p", granted)
 	v := watch(t, as(t, "partly"), "")
 	for _, plural := range []string{"services", "endpointslices"} {
-		eventually(t, "the problem of "+plural, func() bool {
+		await.True(t, "the problem of "+plural, func() bool {
 			message, is := v.problem("API resource " + plural)
 			return is && contains(message, "partly", "list", "watch", "account")
 		})
 	}
-	eventually(t, "a view all the same", func() bool { return routes(v.last()) == "payments" })
+	await.True(t, "a view all the same", func() bool { return routes(v.last()) == "payments" })
 	kubectl(t, "", "patch", "clusterrole", "partly", "--type=json", "-p",
 		`[{"op":"add","path":"/rules/-","value":{"apiGroups":["","discovery.k8s.io"],"resources":["services","endpointslices"],"verbs":["list","watch"]}}]`)
-	eventually(t, "the Service", func() bool { return services(v.last()) == "hooks[{tcp 443 []}]" && len(v.Problems()) == 0 })
+	await.True(t, "the Service", func() bool { return services(v.last()) == "hooks[{tcp 443 []}]" && len(v.Problems()) == 0 })
 }
 
 // answersAt makes the replica's plan have the Services answer at the VIP.
@@ -161,13 +162,13 @@ func TestTheHolderSaysAtWhichVIPAServiceAnswers(t *testing.T) {
 		write(t, e)
 	}
 	const proxy = "192.0.2.10 Proxy"
-	eventually(t, "the VIP", func() bool { at, _, _ := service(t, "hooks"); return at == proxy })
+	await.True(t, "the VIP", func() bool { at, _, _ := service(t, "hooks"); return at == proxy })
 	out, err := server.Kubectl(t.Context(), "", "get", "service", "hooks")
 	if err != nil || !contains(out, " 192.0.2.10 ") {
 		t.Errorf("kubectl get: %v\n%s", err, out)
 	}
 	at, _, uid := service(t, "refused")
-	eventually(t, "the event", func() bool { return told(t, uid) == "map[NotAllowed by n1:1]" })
+	await.True(t, "the event", func() bool { return told(t, uid) == "map[NotAllowed by n1:1]" })
 	if at != "" {
 		t.Errorf("the refused Service answers at %s", at)
 	}
@@ -182,9 +183,9 @@ func TestTheHolderSaysAtWhichVIPAServiceAnswers(t *testing.T) {
 	first.see(standby("gw-1"))
 	second.see(func(s *report.ReplicaState) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
 	second.see(answersAt())
-	eventually(t, "no VIP", func() bool { at, _, _ := service(t, "hooks"); return at == "" })
+	await.True(t, "no VIP", func() bool { at, _, _ := service(t, "hooks"); return at == "" })
 	second.see(answersAt("hooks"))
-	eventually(t, "the VIP again", func() bool { at, _, _ := service(t, "hooks"); return at == proxy })
+	await.True(t, "the VIP again", func() bool { at, _, _ := service(t, "hooks"); return at == proxy })
 
 	// A class can only change by way of another type, with which the API server takes the status away.
 	kubectl(t, "", "patch", "service", "hooks", "--type=merge", "-p", `{"spec":{"type":"ClusterIP","loadBalancerClass":null,"allocateLoadBalancerNodePorts":null}}`)
@@ -206,12 +207,12 @@ func TestAVIPThatNobodyAnswersAtIsTakenBack(t *testing.T) {
 		kubectl(t, "", "patch", "service", name, "--subresource=status", "--type=merge", "-p", `{"status":{"loadBalancer":{"ingress":[{"ip":"192.0.2.10","ipMode":"Proxy"}]}}}`)
 	}
 	write(t, holder("gw-0", "n1", "payments"))
-	eventually(t, "no VIP", func() bool { at, _, _ := service(t, "hooks"); return at == "" })
+	await.True(t, "no VIP", func() bool { at, _, _ := service(t, "hooks"); return at == "" })
 	if at, _, _ := service(t, "others"); at != "192.0.2.10 Proxy" {
 		t.Errorf("the Service of another class answers at %q", at)
 	}
 	v := watch(t, as(t, gatewayAccount), "")
-	eventually(t, "why nobody reaches it", func() bool {
+	await.True(t, "why nobody reaches it", func() bool {
 		return contains(fmt.Sprint(v.last().Problems), "Service default/hooks", "no EgressRoute has callbacks") && !contains(fmt.Sprint(v.last().Problems), "others")
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/internal/netns"
 )
@@ -77,7 +78,7 @@ func newPartner(t *testing.T) *partner {
 		for _, pair := range [][2]net.Conn{{c, to}, {to, c}} {
 			go func() { _, _ = io.Copy(pair[0], pair[1]); done <- true }()
 		}
-		<-done
+		await.From(t, done)
 	})
 	p.listen("10.0.0.254:443", func(net.Conn) {})
 	return p
@@ -160,7 +161,7 @@ func (p *partner) admits(node int) bool {
 // admitted waits until these nodes and no others can connect.
 func (p *partner) admitted(nodes ...int) {
 	p.t.Helper()
-	eventually(p.t, fmt.Sprintf("nodes %v admitted, and no others", nodes), func() bool {
+	await.True(p.t, fmt.Sprintf("nodes %v admitted, and no others", nodes), func() bool {
 		want, got := fmt.Sprint(nodes), []int{}
 		for n := 1; n <= 3; n++ {
 			if p.admits(n) {
@@ -186,7 +187,7 @@ func TestAPartnerAdmitsTheNodes(t *testing.T) {
 	p.admitted(1)
 
 	up := down(t)
-	eventually(t, "that it misses the API server", func() bool { return p.missed.Load() > 0 })
+	await.True(t, "that it misses the API server", func() bool { return p.missed.Load() > 0 })
 	p.admitted(1)
 	p.boot() // the firewall is loaded anew, with the API server away
 	p.admitted(1)
@@ -202,7 +203,7 @@ func TestAPartnerAdmitsTheNodes(t *testing.T) {
 	api.remove(t, "nodes", "", "n1")
 	p.admitted(2)
 	api.remove(t, "nodes", "", "n2")
-	eventually(t, "that it does not believe it", func() bool { return strings.Contains(log.String(), "no address") })
+	await.True(t, "that it does not believe it", func() bool { return strings.Contains(log.String(), "no address") })
 	p.admitted(2)
 	api.addNode(t, 3)
 	p.admitted(3)
@@ -214,7 +215,7 @@ func TestAPartnerWithoutTheRightIsTold(t *testing.T) {
 	p := newPartner(t)
 	p.kubeconfig = as(t, "nobody")
 	log, _ := p.sync()
-	eventually(t, "what is missing", func() bool { return contains(log.String(), "not allowed", "nodes", "grant") })
+	await.True(t, "what is missing", func() bool { return contains(log.String(), "not allowed", "nodes", "grant") })
 	out, err := p.host.Run(p.program, "allowlist", "--nodes", "--kubeconfig", p.kubeconfig)
 	if err == nil || !contains(out, "not allowed", "grant") {
 		t.Errorf("%v: %s", err, out)

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -60,7 +62,7 @@ func find(t *testing.T, join, dir string) *found {
 	}()
 	f.stop = sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := await.From(t, ended); err != nil {
 			t.Error(err)
 		}
 	})
@@ -82,22 +84,22 @@ func TestGatewaysFindEachOther(t *testing.T) {
 	const join = "kube:default/app.kubernetes.io/name=sallyport,part=gateway"
 	dir := t.TempDir()
 	f := find(t, join, dir)
-	eventually(t, "the first", func() bool { return f.last() == "10.0.0.1" })
+	await.True(t, "the first", func() bool { return f.last() == "10.0.0.1" })
 
 	pending.Status.Phase, pending.Status.HostIP, pending.Status.HostIPs = corev1.PodRunning, "10.0.0.2", []corev1.HostIP{{IP: "10.0.0.2"}}
 	must(t, api.status(t.Context(), "pods", "default", "gw-1", pending))
-	eventually(t, "the second", func() bool { return f.last() == "10.0.0.1 10.0.0.2" })
+	await.True(t, "the second", func() bool { return f.last() == "10.0.0.1 10.0.0.2" })
 	api.patch(t, "pods", "default", "gw-0", `{"status":{"phase":"Failed"}}`, "status") // its namesake comes elsewhere
-	eventually(t, "only the second", func() bool { return f.last() == "10.0.0.2" })
+	await.True(t, "only the second", func() bool { return f.last() == "10.0.0.2" })
 	must(t, api.addPod(t.Context(), member("gw-2"), "10.0.0.3", "10.0.0.3"))
-	eventually(t, "the third", func() bool { return f.last() == "10.0.0.2 10.0.0.3" })
+	await.True(t, "the third", func() bool { return f.last() == "10.0.0.2 10.0.0.3" })
 
 	// Nobody is no news: the asker is one of them.
 	api.remove(t, "pods", "default", "gw-1")
-	eventually(t, "the third alone", func() bool { return f.last() == "10.0.0.3" })
+	await.True(t, "the third alone", func() bool { return f.last() == "10.0.0.3" })
 	api.remove(t, "pods", "default", "gw-2")
 	api.remove(t, "pods", "default", "gw-0")
-	eventually(t, "the problem", func() bool {
+	await.True(t, "the problem", func() bool {
 		p := f.Problems()
 		return len(p) == 1 && p[0].Object.String() == "--join "+join && contains(p[0].Message, "no scheduled pod")
 	})
@@ -105,19 +107,19 @@ func TestGatewaysFindEachOther(t *testing.T) {
 		t.Errorf("told of nobody: %q", f.last())
 	}
 	must(t, api.addPod(t.Context(), member("gw-3"), "10.0.0.4", "10.0.0.4"))
-	eventually(t, "the fourth, and no problem", func() bool { return f.last() == "10.0.0.4" && len(f.Problems()) == 0 })
+	await.True(t, "the fourth, and no problem", func() bool { return f.last() == "10.0.0.4" && len(f.Problems()) == 0 })
 	f.stop()
 
 	// The last known ones serve while the server is away.
 	up := down(t)
 	f = find(t, join, dir)
-	eventually(t, "the saved ones", func() bool { return f.last() == "10.0.0.4" })
-	eventually(t, "the problem of the server", func() bool {
+	await.True(t, "the saved ones", func() bool { return f.last() == "10.0.0.4" })
+	await.True(t, "the problem of the server", func() bool {
 		return slices.ContainsFunc(f.Problems(), func(p cluster.Problem) bool { return contains(p.Object.Name, server.URL) })
 	})
 	up()
 	must(t, api.addPod(t.Context(), member("gw-4"), "10.0.0.5", "10.0.0.5"))
-	eventually(t, "the fifth", func() bool { return f.last() == "10.0.0.4 10.0.0.5" && len(f.Problems()) == 0 })
+	await.True(t, "the fifth", func() bool { return f.last() == "10.0.0.4 10.0.0.5" && len(f.Problems()) == 0 })
 	f.mu.Lock()
 	if !slices.Equal(f.all, []string{"10.0.0.4", "10.0.0.4 10.0.0.5"}) {
 		t.Errorf("told %q", f.all)
@@ -132,5 +134,5 @@ func TestGatewaysFindEachOther(t *testing.T) {
 	}
 	must(t, os.WriteFile(dir+"/"+files[0].Name(), []byte(`["10.0.0.`), 0o644))
 	f = find(t, join, dir)
-	eventually(t, "the server's own", func() bool { return f.last() == "10.0.0.4 10.0.0.5" })
+	await.True(t, "the server's own", func() bool { return f.last() == "10.0.0.4 10.0.0.5" })
 }

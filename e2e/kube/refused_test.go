@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // partly may read all but pods; then those too.
@@ -31,7 +32,7 @@ func TestAMissingRightIsNamedAndItsGrantIsSeen(t *testing.T) {
 	api.addNode(t, 1)
 	kubectl(t, partly, "apply", "-f", "-")
 	v := watch(t, as(t, "partly"), "")
-	eventually(t, "the problem", func() bool {
+	await.True(t, "the problem", func() bool {
 		message, is := v.problem("API resource pods")
 		return is && contains(message, "partly", "list", "watch", "account")
 	})
@@ -39,7 +40,7 @@ func TestAMissingRightIsNamedAndItsGrantIsSeen(t *testing.T) {
 		t.Errorf("%d views without pods", n)
 	}
 	kubectl(t, "", "patch", "clusterrole", "partly", "--type=json", "-p", granted)
-	eventually(t, "the view", func() bool { return v.delivered() > 0 && len(v.Problems()) == 0 })
+	await.True(t, "the view", func() bool { return v.delivered() > 0 && len(v.Problems()) == 0 })
 	if n := v.log.count("not allowed to read it"); n != 1 {
 		t.Errorf("the same was said %d times", n)
 	}
@@ -51,7 +52,7 @@ func TestAMissingDefinitionIsNamedAndItsInstallationIsSeen(t *testing.T) {
 	kubectl(t, "", "delete", "crd", v1alpha1.Plural+"."+v1alpha1.Group)
 	t.Cleanup(func() { must(t, install(context.WithoutCancel(t.Context()))) })
 	v := watch(t, server.Kubeconfig, "n1")
-	eventually(t, "the problem", func() bool {
+	await.True(t, "the problem", func() bool {
 		message, is := v.problem("API resource " + v1alpha1.Plural)
 		return is && contains(message, "helm upgrade")
 	})
@@ -60,5 +61,5 @@ func TestAMissingDefinitionIsNamedAndItsInstallationIsSeen(t *testing.T) {
 	}
 	must(t, install(t.Context())) // as the problem says
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
-	eventually(t, "the view", func() bool { return routes(v.last()) == "payments" && len(v.Problems()) == 0 })
+	await.True(t, "the view", func() bool { return routes(v.last()) == "payments" && len(v.Problems()) == 0 })
 }

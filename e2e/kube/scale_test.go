@@ -19,6 +19,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // fill gives the server pods as a cluster has them: of deployments, with what their
@@ -105,7 +106,7 @@ func TestManyPods(t *testing.T) {
 			}
 		})
 	})
-	eventually(t, "the first view", func() bool { mu.Lock(); defer mu.Unlock(); return len(last.Pods) == many })
+	await.True(t, "the first view", func() bool { mu.Lock(); defer mu.Unlock(); return len(last.Pods) == many })
 	t.Logf("first view after %v", time.Since(begun).Round(time.Millisecond))
 	mu.Lock()
 	last = cluster.Snapshot{} // what a program keeps besides is its own
@@ -142,7 +143,7 @@ func TestManyPods(t *testing.T) {
 	}
 	must(t, writers.Wait())
 	span := time.Since(begun)
-	eventually(t, "all changes", func() bool { mu.Lock(); defer mu.Unlock(); return len(seen) == changes })
+	await.True(t, "all changes", func() bool { mu.Lock(); defer mu.Unlock(); return len(seen) == changes })
 	mu.Lock()
 	defer mu.Unlock()
 	var took []time.Duration

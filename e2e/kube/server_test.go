@@ -4,7 +4,6 @@ package kube_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,7 +12,6 @@ import (
 
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/cluster"
 )
 
@@ -113,17 +111,6 @@ func down(t testing.TB) (up func()) {
 	}
 	t.Cleanup(up)
 	return up
-}
-
-// eventually waits for a condition; what says which, while it does not come true.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	await.Until(t, func() error {
-		if !cond() {
-			return errors.New(what)
-		}
-		return nil
-	})
 }
 
 func contains(text string, parts ...string) bool {

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 func TestEveryKindIsFollowed(t *testing.T) {
@@ -22,7 +23,7 @@ func TestEveryKindIsFollowed(t *testing.T) {
 	must(t, api.addPod(t.Context(), payer, "10.244.1.2", "10.0.0.1"))
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
 	v := watch(t, as(t, gatewayAccount), "")
-	eventually(t, "the first view", func() bool { return v.delivered() > 0 })
+	await.True(t, "the first view", func() bool { return v.delivered() > 0 })
 	first := v.since(0)[0]
 	if routes(first) != "payments" || pods(first) != "a@n1" || nodes(first) != "n1" || len(first.Problems) > 0 {
 		t.Fatalf("the first view is not the whole: %+v", first)
@@ -36,7 +37,7 @@ func TestEveryKindIsFollowed(t *testing.T) {
 	}
 
 	// Kubernetes makes the object soon after the API server's start.
-	eventually(t, "the range of Services", func() bool {
+	await.True(t, "the range of Services", func() bool {
 		return len(v.last().ServiceRanges) == 1 && v.last().ServiceRanges[0].Contains(netip.MustParseAddr("10.96.0.1"))
 	})
 
@@ -44,7 +45,7 @@ func TestEveryKindIsFollowed(t *testing.T) {
 	kubectl(t, `{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: outside, labels: {kubernetes.io/service-name: kubernetes}},
 		addressType: IPv4, endpoints: [{addresses: [198.51.100.77]}], ports: [{name: https, port: 6443}]}`, "apply", "-f", "-")
 	t.Cleanup(func() { kubectl(t, "", "delete", "endpointslice", "outside") })
-	eventually(t, "where the API server is", func() bool {
+	await.True(t, "where the API server is", func() bool {
 		return slices.Equal(v.last().APIServers, []netip.AddrPort{netip.MustParseAddrPort("198.51.100.77:6443")})
 	})
 
@@ -62,7 +63,7 @@ func TestEveryKindIsFollowed(t *testing.T) {
 		}
 		return nil
 	}
-	eventually(t, "what was added", func() bool {
+	await.True(t, "what was added", func() bool {
 		s := v.last()
 		return routes(s) == "kyc payments" && pods(s) == "a@n1 b@n2" && nodes(s) == "n1 n2" && shop() != nil
 	})
@@ -72,7 +73,7 @@ func TestEveryKindIsFollowed(t *testing.T) {
 	api.patch(t, "namespaces", "", "shop", `{"metadata":{"labels":{"team":"checkout"}}}`)
 	api.patch(t, "nodes", "", "n2", `{"status":{"addresses":[{"type":"InternalIP","address":"10.0.0.22"}]}}`, "status")
 	addRoute(t, "kyc", "192.0.2.12", "198.51.100.0/24")
-	eventually(t, "what was changed", func() bool {
+	await.True(t, "what was changed", func() bool {
 		s, ok := v.last(), 0
 		for _, p := range s.Pods {
 			if p.Name == "a" && p.Annotation == "kyc" {
@@ -96,7 +97,7 @@ func TestEveryKindIsFollowed(t *testing.T) {
 	api.remove(t, "pods", "default", "a")
 	api.remove(t, "nodes", "", "n2")
 	kubectl(t, "", "delete", "egressroute", "kyc")
-	eventually(t, "what was deleted", func() bool {
+	await.True(t, "what was deleted", func() bool {
 		s := v.last()
 		return routes(s) == "payments" && pods(s) == "b@n2" && nodes(s) == "n1"
 	})
@@ -109,14 +110,14 @@ func TestWhatIsNotUsedIsNoChange(t *testing.T) {
 	must(t, api.addPod(t.Context(), pod("a", "n1"), "10.244.1.2", "10.0.0.1"))
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
 	v := watch(t, server.Kubeconfig, "")
-	eventually(t, "the first view", func() bool { return v.delivered() > 0 })
+	await.True(t, "the first view", func() bool { return v.delivered() > 0 })
 	n := v.delivered()
 	kubectl(t, "", "annotate", "node", "n1", "heartbeat=1")
 	kubectl(t, "", "annotate", "pod", "a", "other=1")
 	kubectl(t, "", "annotate", "egressroute", "payments", "other=1")
 	kubectl(t, "", "patch", "egressroute", "payments", "--subresource=status", "--type=merge", "-p", `{"status":{"pods":7}}`)
 	must(t, api.addPod(t.Context(), pod("b", "n1"), "10.244.1.3", "10.0.0.1")) // behind all of that on the pods' watch
-	eventually(t, "the pod that follows", func() bool { return pods(v.last()) == "a@n1 b@n1" })
+	await.True(t, "the pod that follows", func() bool { return pods(v.last()) == "a@n1 b@n1" })
 	// The new pod is two changes: made, and given its address.
 	if more := len(v.since(n)); more > 2 {
 		t.Errorf("%d views for two changes that matter", more)
@@ -129,10 +130,10 @@ func TestAnAgentSeesItsOwnNodesPods(t *testing.T) {
 	api.addNode(t, 2)
 	must(t, api.addPod(t.Context(), pod("a", "n1"), "10.244.1.2", "10.0.0.1"))
 	v := watch(t, as(t, agentAccount), "n2")
-	eventually(t, "the first view", func() bool { return v.delivered() > 0 })
+	await.True(t, "the first view", func() bool { return v.delivered() > 0 })
 	must(t, api.addPod(t.Context(), pod("b", "n1"), "10.244.1.3", "10.0.0.1"))
 	must(t, api.addPod(t.Context(), pod("c", "n2"), "10.244.2.2", "10.0.0.1"))
-	eventually(t, "its own pod", func() bool { return pods(v.last()) == "c@n2" })
+	await.True(t, "its own pod", func() bool { return pods(v.last()) == "c@n2" })
 	for _, s := range v.since(0) {
 		if got := pods(s); got != "" && got != "c@n2" || nodes(s) != "n1 n2" {
 			t.Errorf("pods %q, nodes %q", got, nodes(s))
@@ -163,11 +164,11 @@ func TestARefusedRouteStaysWhatItWas(t *testing.T) {
 	api.addNode(t, 1)
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
 	v := watch(t, server.Kubeconfig, "")
-	eventually(t, "the first view", func() bool { return routes(v.last()) == "payments" })
+	await.True(t, "the first view", func() bool { return routes(v.last()) == "payments" })
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/33")
 	addRoute(t, "bad", "192.0.2.10.5", "203.0.113.0/24")
 	addRoute(t, "good", "192.0.2.11", "198.51.100.0/24")
-	eventually(t, "the good one, and both problems", func() bool {
+	await.True(t, "the good one, and both problems", func() bool {
 		_, bad := v.problem("EgressRoute bad")
 		message, is := v.problem("EgressRoute payments")
 		return is && bad && contains(message, "203.0.113.0/33") && routes(v.last()) == "good payments"
@@ -179,7 +180,7 @@ func TestARefusedRouteStaysWhatItWas(t *testing.T) {
 	}
 	addRoute(t, "payments", "192.0.2.12", "203.0.113.0/25")
 	kubectl(t, "", "delete", "egressroute", "bad")
-	eventually(t, "it is sound again", func() bool {
+	await.True(t, "it is sound again", func() bool {
 		for _, r := range v.last().Routes {
 			if r.Name == "payments" && r.VIP() == netip.MustParseAddr("192.0.2.12") {
 				return len(v.last().Problems) == 0

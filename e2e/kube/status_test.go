@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	eventsv1 "k8s.io/api/events/v1"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
@@ -61,7 +63,7 @@ func (e *eyes) looked(t *testing.T, more int) {
 		return e.looks
 	}
 	from := count()
-	eventually(t, "further rounds", func() bool { return count() >= from+more })
+	await.True(t, "further rounds", func() bool { return count() >= from+more })
 }
 
 // holder sees itself hold the VIP, and the routes in its kernel.
@@ -98,7 +100,7 @@ func write(t *testing.T, e *eyes) {
 	}()
 	t.Cleanup(func() {
 		cancel()
-		<-done
+		await.From(t, done)
 	})
 }
 
@@ -149,7 +151,7 @@ func TestTheHolderWritesTheStatusAndNothingTwice(t *testing.T) {
 		`{"status":{"conditions":[{"type":"Audited","status":"True","reason":"ByHand","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`)
 	e := holder("gw-0", "n1", "payments")
 	write(t, e)
-	eventually(t, "a status", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "True/Programmed" })
+	await.True(t, "a status", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "True/Programmed" })
 	r := getRoute(t, "payments")
 	if r.Status.Holder != "n1" || r.Status.Pods != 3 || r.Status.ObservedGeneration != 1 || condition(r, "Accepted") != "True/Accepted" {
 		t.Errorf("status %+v", r.Status)
@@ -161,7 +163,7 @@ func TestTheHolderWritesTheStatusAndNothingTwice(t *testing.T) {
 	if err != nil || !contains(strings.Join(strings.Fields(out), " "), "NAME VIP HOLDER PODS READY AGE VIPS payments 192.0.2.10 n1 3 True") {
 		t.Errorf("kubectl get: %v\n%s", err, out)
 	}
-	eventually(t, "two events", func() bool {
+	await.True(t, "two events", func() bool {
 		return told(t, string(r.UID)) == "map[Accepted by n1:1 Programmed by n1:1]"
 	})
 	e.looked(t, 3)
@@ -173,11 +175,11 @@ func TestTheHolderWritesTheStatusAndNothingTwice(t *testing.T) {
 	e.see(func(s *report.ReplicaState) {
 		s.Plan.Routes = []cluster.PlannedRoute{{Name: "payments", Generation: 1, VIPs: []netip.Addr{vip}}}
 	})
-	eventually(t, "the count 0", func() bool { return getRoute(t, "payments").Status.Pods == 0 })
+	await.True(t, "the count 0", func() bool { return getRoute(t, "payments").Status.Pods == 0 })
 	// Nor is a message; the status of a condition moves its time, and only that one's.
 	e.see(func(s *report.ReplicaState) { s.ApplyError = "nft: no space left" })
-	eventually(t, "the failure", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "False/ApplyFailed" })
-	eventually(t, "one more event", func() bool {
+	await.True(t, "the failure", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "False/ApplyFailed" })
+	await.True(t, "one more event", func() bool {
 		return told(t, string(r.UID)) == "map[Accepted by n1:1 ApplyFailed by n1:1 Programmed by n1:1]"
 	})
 	for _, c := range getRoute(t, "payments").Status.Conditions {
@@ -196,11 +198,11 @@ func TestTheNewHolderWritesAndTheOldDoesNotFightIt(t *testing.T) {
 	second.see(standby("gw-0"))
 	write(t, first)
 	write(t, second)
-	eventually(t, "a status", func() bool { return getRoute(t, "payments").Status.Holder == "n1" })
+	await.True(t, "a status", func() bool { return getRoute(t, "payments").Status.Holder == "n1" })
 
 	first.see(standby("gw-1"))
 	second.see(func(s *report.ReplicaState) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
-	eventually(t, "the new holder", func() bool { return getRoute(t, "payments").Status.Holder == "n2" })
+	await.True(t, "the new holder", func() bool { return getRoute(t, "payments").Status.Holder == "n2" })
 	r := getRoute(t, "payments")
 	first.looked(t, 3)
 	second.looked(t, 3)
@@ -208,7 +210,7 @@ func TestTheNewHolderWritesAndTheOldDoesNotFightIt(t *testing.T) {
 		t.Errorf("written again: %+v", again.Status)
 	}
 	const want = "map[Accepted by n1:1 HolderMoved by n2:1 Programmed by n1:1]"
-	eventually(t, "one event of the move", func() bool { return told(t, string(r.UID)) == want })
+	await.True(t, "one event of the move", func() bool { return told(t, string(r.UID)) == want })
 }
 
 // A holder that hangs after its decision, and comes back when it has long lost the
@@ -219,13 +221,13 @@ func TestAHolderThatHungIsRefused(t *testing.T) {
 	hung := holder("gw-0", "n1", "payments")
 	hung.hangAt, hung.hang = 2, make(chan struct{}) // the look just before the write
 	write(t, hung)
-	eventually(t, "the hang", func() bool {
+	await.True(t, "the hang", func() bool {
 		hung.mu.Lock()
 		defer hung.mu.Unlock()
 		return hung.looks == 2
 	})
 	write(t, holder("gw-1", "n2", "payments"))
-	eventually(t, "the new holder", func() bool { return getRoute(t, "payments").Status.Holder == "n2" })
+	await.True(t, "the new holder", func() bool { return getRoute(t, "payments").Status.Holder == "n2" })
 	hung.see(standby("gw-1")) // from its next look on
 	close(hung.hang)
 	hung.looked(t, 3)
@@ -233,7 +235,7 @@ func TestAHolderThatHungIsRefused(t *testing.T) {
 	if r.Status.Holder != "n2" {
 		t.Errorf("holder %s: a late write went through", r.Status.Holder)
 	}
-	eventually(t, "the events", func() bool {
+	await.True(t, "the events", func() bool {
 		return told(t, string(r.UID)) == "map[Accepted by n2:1 Programmed by n2:1]"
 	})
 }
@@ -243,15 +245,15 @@ func TestStatusAndEventsCatchUpWithAServerThatWasAway(t *testing.T) {
 	addRoute(t, "payments", vip.String(), "203.0.113.0/24")
 	e := holder("gw-0", "n1", "payments")
 	write(t, e)
-	eventually(t, "a status", func() bool { return getRoute(t, "payments").Status.Pods == 3 })
+	await.True(t, "a status", func() bool { return getRoute(t, "payments").Status.Pods == 3 })
 	uid := string(getRoute(t, "payments").UID)
-	eventually(t, "its events", func() bool { return told(t, uid) == "map[Accepted by n1:1 Programmed by n1:1]" })
+	await.True(t, "its events", func() bool { return told(t, uid) == "map[Accepted by n1:1 Programmed by n1:1]" })
 	up := down(t)
 	e.see(func(s *report.ReplicaState) { s.VIPs[0].Conflict = "the host with MAC 02:00:00:00:00:66 claims it" })
 	e.looked(t, 3) // tried and failed
 	up()
-	eventually(t, "the conflict", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "False/VIPConflict" })
-	eventually(t, "its event", func() bool {
+	await.True(t, "the conflict", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "False/VIPConflict" })
+	await.True(t, "its event", func() bool {
 		return told(t, uid) == "map[Accepted by n1:1 Programmed by n1:1 VIPConflict by n1:1]"
 	})
 }
@@ -278,14 +280,14 @@ func TestAnEventThatIsToldAgainIsTheSame(t *testing.T) {
 		}()
 		t.Cleanup(func() {
 			cancel()
-			<-done
+			await.From(t, done)
 		})
 		e.Tell(events)
 	}
 	tell(event)
-	eventually(t, "the event", func() bool { return told(t, uid) == "map[Steered by n1:1]" })
+	await.True(t, "the event", func() bool { return told(t, uid) == "map[Steered by n1:1]" })
 	tell(event, other) // in this order
-	eventually(t, "the other event alone", func() bool { return told(t, uid) == "map[Steered by n1:2]" })
+	await.True(t, "the other event alone", func() bool { return told(t, uid) == "map[Steered by n1:2]" })
 }
 
 // However many pods come and go, the API server is written to at a bounded rate, and
@@ -330,7 +332,7 @@ func TestManyPodChangesAreFewWrites(t *testing.T) {
 	}
 	begun := time.Now()
 	write(t, e)
-	eventually(t, "every route's first status", same)
+	await.True(t, "every route's first status", same)
 	t.Logf("%d routes written at first in %v", routes, time.Since(begun).Round(100*time.Millisecond))
 
 	writes := 0
@@ -370,5 +372,5 @@ func TestManyPodChangesAreFewWrites(t *testing.T) {
 	if most := 10*took.Seconds() + 10; float64(writes) > most {
 		t.Errorf("%d writes, want at most %.0f", writes, most)
 	}
-	eventually(t, "the last counts", same)
+	await.True(t, "the last counts", same)
 }

@@ -116,7 +116,7 @@ func TestUninstallWaitsUntilEveryNodeIsClean(t *testing.T) {
 	l.pod("clean-a", cleanNode)
 	l.pod("clean-b", noRoom)
 	done := make(chan error, 1)
-	go func() { done <- l.run(time.Hour, time.Millisecond) }()
+	go func() { done <- l.run(await.Limit, time.Millisecond) }()
 	l.do("", "wait", "--for=delete", "statefulset/gateway", "daemonset/agent", "--timeout=1h")
 	select {
 	case err := <-done:
@@ -124,7 +124,7 @@ func TestUninstallWaitsUntilEveryNodeIsClean(t *testing.T) {
 	default:
 	}
 	l.status("clean-b", cleanNode)
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Fatal(err)
 	}
 	if left := l.do("", "get", "daemonset", "-o", "name"); left != "daemonset.apps/cleanup\n" {
@@ -139,7 +139,7 @@ func TestUninstallNamesAndLeavesANodeThatIsNotReady(t *testing.T) {
 	l.pod("absent-a", cleanNode)
 	l.pod("absent-b", `{}`)
 	l.pod("absent-c", `{}`) // its Node is gone
-	if err := l.run(time.Hour, time.Millisecond); err != nil {
+	if err := l.run(await.Limit, time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
 	for _, node := range []string{"absent-b", "absent-c"} {
@@ -174,7 +174,7 @@ func TestAnUninstallTakesTheVIPsFromServices(t *testing.T) {
 	}
 	l := newLeaving(t, 1)
 	l.pod("clean-a", cleanNode)
-	if err := l.run(time.Hour, time.Hour); err != nil {
+	if err := l.run(await.Limit, time.Hour); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"hooks": "", "others": "192.0.2.10 VIP"} {

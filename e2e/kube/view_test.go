@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // journal is a log kept in memory.
@@ -66,7 +67,7 @@ func watch(t testing.TB, kubeconfig, node string) *view {
 	go func() { v.ended <- v.Run(ctx, v.deliver) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-v.ended; err != nil {
+		if err := await.From(t, v.ended); err != nil {
 			t.Error(err)
 		}
 	})

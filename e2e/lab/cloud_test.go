@@ -52,7 +52,7 @@ func TestCloudPassesOnlyTheGatewayThatHasTheAddress(t *testing.T) {
 	c.Cloud.Fail()
 	held, mover := c.Cloud.HoldNextMove(), c.mover(1, "move", vip)
 	c.must(mover.Start())
-	<-held.Arrived
+	await.From(t, held.Arrived)
 	c.must(mover.Process.Kill())
 	_ = mover.Wait()
 	if at := c.Cloud.Assigned(vip); at != 2 {

@@ -112,7 +112,7 @@ func Test(t testing.TB, o Options) *Lab {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(l.LogTails(30))
+			l.ReportFailure(t)
 		}
 		if err := l.Close(); err != nil {
 			t.Errorf("remove the lab: %v", err)

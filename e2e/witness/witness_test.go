@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -48,7 +50,7 @@ func TestItSeesAProcessorThatIsTaken(t *testing.T) {
 		to = time.Now()
 		done <- err
 	}()
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Skip(err)
 	}
 	if seen := w.Within(from, to); seen < 40*time.Millisecond || seen > to.Sub(from) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/hashicorp/memberlist"
 )
 
@@ -109,7 +111,7 @@ func TestReplaceKeysLeavesReadersAlone(t *testing.T) {
 		if err := replaceKeys(ring, want); err != nil {
 			t.Fatal(err)
 		}
-		<-done
+		await.From(t, done)
 		now := ring.GetKeys()
 		if len(now) != len(want) || !bytes.Equal(now[0], want[0]) {
 			t.Errorf("after %q: %d keys, the first is right: %v", step, len(now), bytes.Equal(now[0], want[0]))

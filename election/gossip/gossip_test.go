@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/witness"
 )
 
@@ -19,7 +20,7 @@ func TestMembersFindEachOtherWhateverStartsFirst(t *testing.T) {
 	a := l.start(0) // no peer answers yet
 	b := l.start(1)
 	c := l.start(2)
-	eventually(t, "all see all", func() bool {
+	await.True(t, "all see all", func() bool {
 		return a.sees("n1", "n2") && b.sees("n0", "n2") && c.sees("n0", "n1")
 	})
 	hears(t, b, a, "hello")
@@ -27,7 +28,7 @@ func TestMembersFindEachOtherWhateverStartsFirst(t *testing.T) {
 	if err := a.Send("n2", []byte("for n2")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "n2 hears what was sent to it", func() bool {
+	await.True(t, "n2 hears what was sent to it", func() bool {
 		select {
 		case m := <-c.Messages():
 			return m.From == "n0" && m.Addr == l.addr(0) && string(m.Payload) == "for n2" && m.At > 0
@@ -43,7 +44,7 @@ func TestMembersFindEachOtherWhateverStartsFirst(t *testing.T) {
 	}
 
 	c.stop()
-	eventually(t, "a member that leaves is seen to", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "a member that leaves is seen to", func() bool { return a.sees("n1") && b.sees("n0") })
 	if err := c.Broadcast([]byte("from the grave")); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("broadcast after the end: %v, want %v", err, ErrNotRunning)
 	}
@@ -57,16 +58,16 @@ func TestPartitionHeals(t *testing.T) {
 			l := newLAN(t, 3)
 			quick := func(c *Config) { c.GossipToTheDead = forget }
 			a, b, c := l.start(0, quick), l.start(1, quick), l.start(2, quick)
-			eventually(t, "all see all", func() bool {
+			await.True(t, "all see all", func() bool {
 				return a.sees("n1", "n2") && b.sees("n0", "n2") && c.sees("n0", "n1")
 			})
 			l.cut(2)
-			eventually(t, "each side buries the other", func() bool {
+			await.True(t, "each side buries the other", func() bool {
 				return a.sees("n1") && b.sees("n0") && c.sees()
 			})
 			if forget < time.Second {
 				// memberlist forgets the dead when a round of probes is through.
-				eventually(t, "memberlist forgets n2", func() bool {
+				await.True(t, "memberlist forgets n2", func() bool {
 					return a.list.Load().NumMembers() == 2 && !strings.Contains(fmt.Sprint(a.list.Load().Members()), "n2")
 				})
 			}
@@ -74,7 +75,7 @@ func TestPartitionHeals(t *testing.T) {
 			healed := time.Now()
 			hears(t, a, c, "I am back")
 			t.Logf("heard %s after the heal", time.Since(healed).Round(time.Millisecond))
-			eventually(t, "all see all again", func() bool {
+			await.True(t, "all see all again", func() bool {
 				return a.sees("n1", "n2") && b.sees("n0", "n2") && c.sees("n0", "n1")
 			})
 			t.Logf("joined %s after the heal", time.Since(healed).Round(time.Millisecond))
@@ -89,25 +90,25 @@ func TestTheBuriedAreSentToAndHeard(t *testing.T) {
 	// memberlist itself heals what it has not yet stopped to gossip to.
 	never := func(c *Config) { c.RejoinEvery, c.GossipToTheDead = 24*time.Hour, time.Millisecond }
 	a, b := l.start(0, never), l.start(1, never)
-	eventually(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	// Dropped and not merely cut: the kernel keeps some datagrams for a neighbour it
 	// cannot resolve, and memberlist could refute its death with those.
 	for _, h := range l.hosts {
 		l.run(h, "nft", "add table inet cut; add chain inet cut in { type filter hook input priority 0; policy drop; }")
 	}
-	eventually(t, "each buries the other", func() bool { return a.sees() && b.sees() })
+	await.True(t, "each buries the other", func() bool { return a.sees() && b.sees() })
 	for _, h := range l.hosts {
 		l.run(h, "nft", "delete table inet cut")
 	}
 	hears(t, a, b, "I am back")
-	eventually(t, "they join", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "they join", func() bool { return a.sees("n1") && b.sees("n0") })
 }
 
 func TestRestartOnAnotherAddress(t *testing.T) {
 	l := newLAN(t, 3)
 	a, b := l.start(0), l.start(1)
 	c := l.start(2)
-	eventually(t, "all see all", func() bool {
+	await.True(t, "all see all", func() bool {
 		return a.sees("n1", "n2") && b.sees("n0", "n2") && c.sees("n0", "n1")
 	})
 	// It dies with its link, so that no farewell gets out.
@@ -126,7 +127,7 @@ func TestRestartOnAnotherAddress(t *testing.T) {
 		}
 		return false
 	}
-	eventually(t, "n2 is accepted at its new address", func() bool { return at(a) && at(b) && c.sees("n0", "n1") })
+	await.True(t, "n2 is accepted at its new address", func() bool { return at(a) && at(b) && c.sees("n0", "n1") })
 	hears(t, a, c, "moved")
 	if text, is := a.problem("Member n2", NameTaken); is {
 		t.Errorf("a restart is no conflict of names: %s", text)
@@ -137,7 +138,7 @@ func TestRestartOnAnotherAddress(t *testing.T) {
 func TestTwoMembersChangePlaces(t *testing.T) {
 	l := newLAN(t, 3)
 	a, b, c := l.start(0), l.start(1), l.start(2)
-	eventually(t, "all see all", func() bool {
+	await.True(t, "all see all", func() bool {
 		return a.sees("n1", "n2") && b.sees("n0", "n2") && c.sees("n0", "n1")
 	})
 	hears(t, a, b, "in its place")
@@ -146,16 +147,16 @@ func TestTwoMembersChangePlaces(t *testing.T) {
 		l.run(l.hosts[i], "nft", "add table inet f; add chain inet f o { type filter hook output priority 0; policy drop; }")
 		m.stop()
 	}
-	eventually(t, "both are buried", func() bool { return a.sees() })
+	await.True(t, "both are buried", func() bool { return a.sees() })
 	for i := 1; i <= 2; i++ {
 		l.run(l.hosts[i], "nft", "delete table inet f")
 	}
 	c = l.start(1, func(c *Config) { c.Name = "n2" })
-	eventually(t, "the first is accepted", func() bool { return a.sees("n2") })
+	await.True(t, "the first is accepted", func() bool { return a.sees("n2") })
 	b = l.start(2, func(c *Config) { c.Name = "n1" })
 	hears(t, a, c, "from where n1 was")
 	hears(t, a, b, "from where n2 was")
-	eventually(t, "all see all again", func() bool {
+	await.True(t, "all see all again", func() bool {
 		return a.sees("n1", "n2") && b.sees("n0", "n2") && c.sees("n0", "n1")
 	})
 	for _, name := range []string{"n1", "n2"} {
@@ -170,7 +171,7 @@ func TestMembersChangePlacesAtOnce(t *testing.T) {
 	l := newLAN(t, 4)
 	a, moving := l.start(0), []*member{l.start(1), l.start(2), l.start(3)}
 	names := []string{"n1", "n2", "n3"}
-	eventually(t, "all see all", func() bool {
+	await.True(t, "all see all", func() bool {
 		for i, m := range moving {
 			if !m.sees("n0", names[(i+1)%3], names[(i+2)%3]) {
 				return false
@@ -192,7 +193,7 @@ func TestMembersChangePlacesAtOnce(t *testing.T) {
 	for i := range moving {
 		moving[i] = l.start(i+1, func(c *Config) { c.Name = names[(i+1)%3] })
 	}
-	eventually(t, "all are where they are now", func() bool {
+	await.True(t, "all are where they are now", func() bool {
 		for i, name := range names {
 			at := l.addr((i+2)%3 + 1)
 			if !slices.ContainsFunc(a.Members(), func(m Member) bool { return m.Name == name && m.Alive && m.Addr == at }) {
@@ -221,14 +222,14 @@ func TestWrongKeyIsNamedOnBothSides(t *testing.T) {
 	l := newLAN(t, 3)
 	a, b := l.start(0), l.start(1)
 	c := l.start(2, func(c *Config) { c.Keys = keysOf("quite another secret") })
-	eventually(t, "the right ones see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "the right ones see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	for _, m := range []*member{a, b} {
-		eventually(t, m.cfg.Name+" names the stranger", func() bool {
+		await.True(t, m.cfg.Name+" names the stranger", func() bool {
 			text, is := m.problem("Member 10.55.0.3:7946", WrongKey)
 			return is && strings.Contains(text, m.KeyFingerprint()) && strings.Contains(text, "key file")
 		})
 	}
-	eventually(t, "the wrong one names the others and itself", func() bool {
+	await.True(t, "the wrong one names the others and itself", func() bool {
 		_, first := c.problem("Member 10.55.0.1:7946", WrongKey)
 		_, second := c.problem("Member 10.55.0.2:7946", WrongKey)
 		_, own := c.problem("Member n2", WrongKey)
@@ -246,29 +247,29 @@ func TestWrongKeyIsNamedOnBothSides(t *testing.T) {
 	if err := c.SetKeys(keysOf("the common secret of the lan")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it joins with the right key", func() bool { return c.sees("n0", "n1") && a.sees("n1", "n2") })
-	eventually(t, "the problem ceases", func() bool {
+	await.True(t, "it joins with the right key", func() bool { return c.sees("n0", "n1") && a.sees("n1", "n2") })
+	await.True(t, "the problem ceases", func() bool {
 		return len(a.Problems()) == 0 && len(b.Problems()) == 0 && len(c.Problems()) == 0
 	})
-	eventually(t, "that is logged", func() bool { return strings.Contains(a.log.String(), "gossip problem ended") })
+	await.True(t, "that is logged", func() bool { return strings.Contains(a.log.String(), "gossip problem ended") })
 }
 
 func TestTwoMembersOfOneName(t *testing.T) {
 	l := newLAN(t, 3)
 	a, b := l.start(0), l.start(1)
-	eventually(t, "the first two see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "the first two see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	// The elder by more than the margin, so that age decides and not the address.
-	eventually(t, "n0 has some age", func() bool { return time.Since(a.started) > 2*elderMargin })
+	await.True(t, "n0 has some age", func() bool { return time.Since(a.started) > 2*elderMargin })
 	double := l.start(2, func(c *Config) { c.Name = "n0" })
 	for _, m := range []*member{a, b, double} {
-		eventually(t, m.cfg.Bind.String()+" names both addresses", func() bool {
+		await.True(t, m.cfg.Bind.String()+" names both addresses", func() bool {
 			_ = a.Broadcast([]byte("elder"))
 			_ = double.Broadcast([]byte("younger"))
 			text, is := m.problem("Member n0", NameTaken)
 			return is && strings.Contains(text, "10.55.0.1:7946") && strings.Contains(text, "10.55.0.3:7946")
 		})
 	}
-	eventually(t, "the one that started later sends nothing", func() bool {
+	await.True(t, "the one that started later sends nothing", func() bool {
 		return errors.Is(double.Broadcast([]byte("younger")), ErrNameTaken)
 	})
 	if err := a.Broadcast([]byte("elder")); err != nil {
@@ -276,7 +277,7 @@ func TestTwoMembersOfOneName(t *testing.T) {
 	}
 	hears(t, b, a, "still the one")
 	for len(b.Messages()) > 0 {
-		if m := <-b.Messages(); string(m.Payload) == "younger" {
+		if m := await.From(t, b.Messages()); string(m.Payload) == "younger" {
 			t.Error("n1 took a message of the younger for the elder's")
 		}
 	}
@@ -284,7 +285,7 @@ func TestTwoMembersOfOneName(t *testing.T) {
 	if !b.sees("n0") {
 		t.Error("the younger's end had the elder buried")
 	}
-	eventually(t, "the problem ceases", func() bool {
+	await.True(t, "the problem ceases", func() bool {
 		_, one := a.problem("Member n0", NameTaken)
 		_, two := b.problem("Member n0", NameTaken)
 		return !one && !two
@@ -297,13 +298,13 @@ func TestUnreachableJoinAddressIsNamed(t *testing.T) {
 		c.Join = append(c.Join, "10.55.0.99")
 		c.UnreachableAfter = time.Second
 	})
-	eventually(t, "both are named, each with its cause", func() bool {
+	await.True(t, "both are named, each with its cause", func() bool {
 		refused, one := a.problem("Member 10.55.0.2:7946", Unreachable)
 		silent, two := a.problem("Member 10.55.0.99:7946", Unreachable)
 		return one && strings.Contains(refused, "refuses the connection") && two && strings.Contains(silent, "no ")
 	})
 	l.start(1)
-	eventually(t, "the problem of the one that came ceases", func() bool {
+	await.True(t, "the problem of the one that came ceases", func() bool {
 		_, one := a.problem("Member n1", Unreachable)
 		_, two := a.problem("Member 10.55.0.2:7946", Unreachable)
 		return a.sees("n1") && !one && !two
@@ -313,9 +314,9 @@ func TestUnreachableJoinAddressIsNamed(t *testing.T) {
 func TestUDPBlockedIsNamed(t *testing.T) {
 	l := newLAN(t, 2)
 	a, b := l.start(0), l.start(1)
-	eventually(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	l.run(l.hosts[1], "nft", "add table inet f; add chain inet f i { type filter hook input priority 0; }; add rule inet f i meta l4proto udp drop")
-	eventually(t, "n0 says that UDP is missing", func() bool {
+	await.True(t, "n0 says that UDP is missing", func() bool {
 		text, is := a.problem("Member n1", Unreachable)
 		return is && strings.Contains(text, "not over UDP")
 	})
@@ -324,7 +325,7 @@ func TestUDPBlockedIsNamed(t *testing.T) {
 func TestPayloadTooLargeIsRefusedAndNamed(t *testing.T) {
 	l := newLAN(t, 2)
 	a, b := l.start(0), l.start(1)
-	eventually(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	if err := a.Broadcast(make([]byte, a.MaxPayload()+1)); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("one byte too many: %v, want %v", err, ErrTooLarge)
 	}
@@ -344,22 +345,22 @@ func TestSlowReaderLosesTheOldest(t *testing.T) {
 	l := newLAN(t, 2)
 	a := l.start(0)
 	b := l.start(1, func(c *Config) { c.Queue = 4 })
-	eventually(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	for i := range uint64(100) {
 		// Each is sent once and waited for: of two under way the newer could come first.
 		if err := a.Send("n1", fmt.Appendf(nil, "%d", i)); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "it arrives", func() bool { return b.Counts().Received == i+1 })
+		await.True(t, "it arrives", func() bool { return b.Counts().Received == i+1 })
 	}
-	eventually(t, "all that arrived is counted", func() bool {
+	await.True(t, "all that arrived is counted", func() bool {
 		c := b.Counts()
 		return c.Dropped > 0 && c.Received-c.Dropped == 4
 	})
 	for range 3 {
-		<-b.Messages()
+		await.From(t, b.Messages())
 	}
-	if m := <-b.Messages(); string(m.Payload) != "99" {
+	if m := await.From(t, b.Messages()); string(m.Payload) != "99" {
 		t.Errorf("the newest kept is %q, want 99", m.Payload)
 	}
 	if !a.sees("n1") {
@@ -373,7 +374,7 @@ func TestKeysRotateWithoutLosingAMessage(t *testing.T) {
 	l := newLAN(t, 2)
 	a := l.start(0, func(c *Config) { c.Keys = keysOf(old, oldest); c.Queue = 1 << 14 })
 	b := l.start(1, func(c *Config) { c.Keys = keysOf(old, oldest); c.Queue = 1 << 14 })
-	eventually(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -402,12 +403,12 @@ func TestKeysRotateWithoutLosingAMessage(t *testing.T) {
 				t.Fatal(err)
 			}
 			count := a.Counts().Received
-			eventually(t, "the stream goes on", func() bool { return a.Counts().Received > count+20 })
+			await.True(t, "the stream goes on", func() bool { return a.Counts().Received > count+20 })
 		}
 	}
 	cancel()
-	total := <-sent + <-sent
-	eventually(t, "every message of the stream arrived", func() bool {
+	total := await.From(t, sent) + await.From(t, sent)
+	await.True(t, "every message of the stream arrived", func() bool {
 		return a.Counts().Received+b.Counts().Received == total
 	})
 	if n := a.Counts().Undecryptable + b.Counts().Undecryptable; n > 0 {
@@ -443,7 +444,7 @@ func TestRunNamesTheAddressItCannotBind(t *testing.T) {
 func TestEndsSoonWithPeersThatDoNotAnswer(t *testing.T) {
 	l := newLAN(t, 2)
 	a, b := l.start(0), l.start(1)
-	eventually(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
+	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	l.cut(1)
 	stood, err := witness.Start()
 	if err != nil {

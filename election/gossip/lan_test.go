@@ -3,7 +3,6 @@ package gossip
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -143,7 +142,7 @@ func (l *lan) start(i int, change ...func(*Config)) *member {
 	m := &member{Gossip: g, log: rec}
 	m.stop = sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := await.From(l.t, ended); err != nil {
 			l.t.Errorf("run %s: %v", cfg.Name, err)
 		}
 	})
@@ -188,17 +187,6 @@ func keysOf(secrets ...string) [][]byte {
 	return keys
 }
 
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	await.Until(t, func() error {
-		if !cond() {
-			return errors.New(what)
-		}
-		return nil
-	})
-}
-
 // sees says whether memberlist holds all these members alive, and no others.
 func (m *member) sees(names ...string) bool {
 	alive := map[string]bool{}
@@ -229,7 +217,7 @@ func (m *member) problem(object string, reason Reason) (string, bool) {
 // be lost.
 func hears(t *testing.T, to, from *member, payload string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s hears %q from %s", to.cfg.Name, payload, from.cfg.Name), func() bool {
+	await.True(t, fmt.Sprintf("%s hears %q from %s", to.cfg.Name, payload, from.cfg.Name), func() bool {
 		_ = from.Broadcast([]byte(payload))
 		for {
 			select {

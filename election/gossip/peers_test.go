@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // Members that were told of nobody find each other by SetPeers alone, and follow one
@@ -19,7 +21,7 @@ func TestPeersAreJoinedAndFollowed(t *testing.T) {
 		return out
 	}
 	a.SetPeers(ips(1, 2, 3)) // its own address is among them
-	eventually(t, "all see all", func() bool {
+	await.True(t, "all see all", func() bool {
 		return a.sees("n1", "n2") && b.sees("n0", "n2") && c.sees("n0", "n1")
 	})
 
@@ -27,7 +29,7 @@ func TestPeersAreJoinedAndFollowed(t *testing.T) {
 	c.stop()
 	l.run(l.hosts[2], "ip", "address", "flush", "dev", "eth0")
 	l.run(l.hosts[2], "ip", "address", "add", "10.55.0.77/24", "dev", "eth0")
-	eventually(t, "the lost peer is named", func() bool {
+	await.True(t, "the lost peer is named", func() bool {
 		_, is := a.problem("Member n2", Unreachable)
 		return is
 	})
@@ -43,11 +45,11 @@ func TestPeersAreJoinedAndFollowed(t *testing.T) {
 		}
 		return false
 	}
-	eventually(t, "n2 is accepted where it is now", func() bool {
+	await.True(t, "n2 is accepted where it is now", func() bool {
 		return at(a, "10.55.0.77") && at(b, "10.55.0.77") && c.sees("n0", "n1")
 	})
 	hears(t, a, c, "moved")
-	eventually(t, "the address that is no peer's any more is forgotten", func() bool {
+	await.True(t, "the address that is no peer's any more is forgotten", func() bool {
 		for _, p := range a.Problems() {
 			if p.Reason == Unreachable {
 				return false

@@ -6,19 +6,21 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // Somebody without the key has recorded what a member said, and sends it again when the member is elsewhere.
 func TestOldDatagramsSilenceNobody(t *testing.T) {
 	l := newLAN(t, 4)
 	a, moving := l.start(0), l.start(2)
-	eventually(t, "both see each other", func() bool { return a.sees("n2") && moving.sees("n0") })
+	await.True(t, "both see each other", func() bool { return a.sees("n2") && moving.sees("n0") })
 	recorder, err := nsNetwork{l.hosts[3]}.listenUDP(l.addr(3)) // one of those that a member looks for
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer recorder.Close()
-	eventually(t, "n2 has some age", func() bool { return time.Since(moving.started) > 2*elderMargin })
+	await.True(t, "n2 has some age", func() bool { return time.Since(moving.started) > 2*elderMargin })
 	var recorded [][]byte
 	buf := make([]byte, 1<<16)
 	for len(recorded) < 3 {
@@ -49,9 +51,9 @@ func TestOldDatagramsSilenceNobody(t *testing.T) {
 			}
 		}
 	}()
-	defer func() { cancel(); <-done }()
+	defer func() { cancel(); await.From(t, done) }()
 	moving = l.start(2, func(c *Config) { c.Bind = moved })
-	eventually(t, "it has heard its old self a hundred times", func() bool {
+	await.True(t, "it has heard its old self a hundred times", func() bool {
 		if err := moving.Broadcast([]byte("new")); errors.Is(err, ErrNameTaken) {
 			t.Fatal(err)
 		}

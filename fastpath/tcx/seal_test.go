@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/cilium/ebpf"
 )
 
@@ -110,7 +112,7 @@ func TestAnElementThatIsGivenAwayWhileItIsRead(t *testing.T) {
 		}
 	}
 	close(stop)
-	if err := <-stopped; err != nil || asItself == 0 || asAnother > 0 {
+	if err := await.From(t, stopped); err != nil || asItself == 0 || asAnother > 0 {
 		t.Errorf("%v; of 50000 packets %d left as they should, %d with another's port", err, asItself, asAnother)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
@@ -36,7 +37,7 @@ func flush(t *testing.T, l *conntrack.Listener) (both func() error) {
 			t.Fatal("it does not wait for what is being handed on")
 		}
 	}
-	return func() error { return errors.Join(<-done, <-done) }
+	return func() error { return errors.Join(await.From(t, done), await.From(t, done)) }
 }
 
 // Whoever hands a VIP over tells the heir of all connections first: what happened before a
@@ -60,7 +61,7 @@ func TestFlushReturnsWhenAllIsHandedOn(t *testing.T) {
 		})
 	}()
 	send(t, 9002)
-	<-handing
+	await.From(t, handing)
 	// It has read all that there was, and hands it on, when more happens and is asked for.
 	const flows = 600 // several batches
 	for range flows - 1 {
@@ -79,7 +80,7 @@ func TestFlushReturnsWhenAllIsHandedOn(t *testing.T) {
 		t.Errorf("nothing has happened since: %v", err)
 	}
 	cancel()
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Error(err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/internal/netns"
 )
@@ -24,13 +25,14 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 //	10.244.1.10, .11 ── a ── 203.0.113.5
 //	                 ── b ──
 const (
-	zone     = 7
-	podA     = "10.244.1.10"
-	podB     = "10.244.1.11"
-	server   = "203.0.113.5"
-	port     = 7000
-	patience = time.Hour // none is set: what hangs is ended with the whole run
+	zone   = 7
+	podA   = "10.244.1.10"
+	podB   = "10.244.1.11"
+	server = "203.0.113.5"
+	port   = 7000
 )
+
+var patience = await.Limit
 
 var vip = netip.MustParseAddr("192.0.2.10")
 

@@ -35,7 +35,7 @@ func hear(t *testing.T, l *conntrack.Listener) <-chan conntrack.Event {
 	}()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := await.From(t, done); err != nil {
 			t.Error(err)
 		}
 	})
@@ -174,7 +174,7 @@ func TestEventsOfManyConnectionsAreReadTogether(t *testing.T) {
 	for range flows {
 		send(t, 9002)
 	}
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Fatal(err)
 	}
 	if took := time.Since(began); readings > int(took/conntrack.Together)+2 {
@@ -189,7 +189,7 @@ func TestListenerEndsWhileItWaits(t *testing.T) {
 	done, quiet := make(chan error, 1), make(chan struct{}, 1<<10)
 	go func() { done <- l.Run(ctx, func([]conntrack.Event) { quiet <- struct{}{} }) }()
 	send(t, 9002)
-	<-quiet // from here on it waits, for more or for others
+	await.From(t, quiet) // from here on it waits, for more or for others
 	cancel()
 	late, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()

@@ -109,7 +109,7 @@ func TestInsertedConnectionIsLiberalAboutWindows(t *testing.T) {
 			})
 			_ = pod.Close()
 			_ = srv.Close()
-			if err, n := <-done, l.invalid(l.b); (n > 0) != c.invalid || (!c.invalid && err != nil) {
+			if err, n := await.From(t, done), l.invalid(l.b); (n > 0) != c.invalid || (!c.invalid && err != nil) {
 				t.Errorf("%d packets were invalid, transfer %v; want invalid ones: %t", n, err, c.invalid)
 			}
 		})

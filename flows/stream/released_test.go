@@ -46,7 +46,7 @@ func startReleased(t *testing.T, role string, at netip.AddrPort) *oldGateway {
 	}()
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		<-done
+		await.From(t, done)
 		_ = cmd.Wait()
 	})
 	return r

@@ -166,7 +166,7 @@ func holdAnd(t *testing.T, r *stream.Ring, term uint64, log *slog.Logger) *holde
 	go func() { done <- h.server.Run(ctx, h.at) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := await.From(t, done); err != nil {
 			t.Error(err)
 		}
 	})
@@ -232,7 +232,7 @@ func (w *following) run(t *testing.T) {
 			}
 		}
 	}()
-	t.Cleanup(func() { cancel(); <-done })
+	t.Cleanup(func() { cancel(); await.From(t, done) })
 }
 
 // ended is why the next stream ends.
@@ -349,7 +349,7 @@ func TestAwaitIsForOneStandbyWithEverything(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- h.feed.Await(t.Context(), "slow") }()
 	goOn()
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Error(err)
 	}
 	if n := len(slow.table.copy()); n != 1 {

@@ -2,7 +2,6 @@ package arp
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -135,25 +134,15 @@ func TestAForeignClaimIsDefendedOncePerInterval(t *testing.T) {
 		before, said := n.told.Load(), defended.Load()
 		mac++ // one that goes on is heard anew only after a while
 		n.claims(t, mac)
-		eventually(t, step.name+" is heard", func() bool { return heard.Load() == int32(mac) })
+		await.True(t, step.name+" is heard", func() bool { return heard.Load() == int32(mac) })
 		if defended.Load() != step.defended || c.count(one.Addr) != step.count {
 			t.Errorf("%s: defended %d times, counted %d, want %d, %d", step.name, defended.Load(), c.count(one.Addr), step.defended, step.count)
 		}
 		if defended.Load() > said {
-			eventually(t, "the segment hears it", func() bool { return n.told.Load() >= before+2 })
+			await.True(t, "the segment hears it", func() bool { return n.told.Load() >= before+2 })
 		}
 	}
 	if p := c.problems(); len(p) != 3 {
 		t.Errorf("names %d hosts, want the 3 that are foreign: %v", len(p), p)
 	}
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	await.Until(t, func() error {
-		if !ok() {
-			return errors.New(what)
-		}
-		return nil
-	})
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/mdlayher/packet"
 
 	"github.com/sallyport/sallyport/host/boottime"
@@ -60,13 +62,13 @@ func TestAClaimIsTriedAgainUntilTheInterfaceIsThere(t *testing.T) {
 	k, _, v, _ := keep(t)
 	sh(t, "ip link del eth0")
 	heartbeats(t, k, v)
-	eventually(t, "the claim fails", func() bool { return strings.Contains(k.failures()[v.Addr.String()], "eth0") })
+	await.True(t, "the claim fails", func() bool { return strings.Contains(k.failures()[v.Addr.String()], "eth0") })
 	sh(t, "ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 192.0.2.1/24 dev eth0; ip addr add 10.0.0.1/24 dev far")
 	announced(t, "far", v.Addr)
 	if !has(t, v.Addr) || !has(t, v.Via) {
 		t.Error("announced without the addresses")
 	}
-	eventually(t, "no failure is told any more", func() bool { return len(k.failures()) == 0 })
+	await.True(t, "no failure is told any more", func() bool { return len(k.failures()) == 0 })
 }
 
 // Somebody else's address is in the way and stays: the keeper says that it cannot.
@@ -77,7 +79,7 @@ func TestAKeeperThatCannotClaimSaysSo(t *testing.T) {
 	})
 	sh(t, "ip addr add 192.0.2.10/32 dev eth0")
 	heartbeats(t, k, v)
-	if why := <-unfit; !strings.Contains(why, "the host already has this address from another source: remove it there") {
+	if why := await.From(t, unfit); !strings.Contains(why, "the host already has this address from another source: remove it there") {
 		t.Errorf("says %q, want the cure", why)
 	}
 }

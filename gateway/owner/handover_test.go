@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/election"
 )
 
@@ -21,7 +22,7 @@ func TestAnHeirIsAskedAgain(t *testing.T) {
 		return ""
 	}
 	var first string
-	eventually(t, "a holder", func() bool { first = holder(); return first != "" })
+	await.True(t, "a holder", func() bool { first = holder(); return first != "" })
 	heir, other := names[0], names[1]
 	if heir == first {
 		heir, other = other, names[2]
@@ -39,12 +40,12 @@ func TestAnHeirIsAskedAgain(t *testing.T) {
 	}
 	// What it said while the other was asked is to be too old.
 	elected[heir].bar(one.Addr, "of the test")
-	eventually(t, "what was said before is too old", func() bool { return len(elected[first].State(one.Addr).Willing) == 0 })
+	await.True(t, "what was said before is too old", func() bool { return len(elected[first].State(one.Addr).Willing) == 0 })
 	elected[heir].ask(func(now time.Duration) election.Ready {
 		return elected[heir].machine.SetEligible(now, one.Addr.String(), true, "")
 	})
 	if err := elected[first].handOver(t.Context(), one.Addr, heir); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the heir holds", func() bool { return holder() == heir })
+	await.True(t, "the heir holds", func() bool { return holder() == heir })
 }

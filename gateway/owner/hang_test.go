@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/host/boottime"
@@ -146,7 +147,7 @@ func serve(t *testing.T, k *keeper) (stop context.CancelFunc) {
 	go func() { done <- k.run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := await.From(t, done); err != nil {
 			t.Error(err)
 		}
 	})
@@ -179,7 +180,7 @@ func TestAClaimThatHangsHoldsUpNothingElse(t *testing.T) {
 		}
 	}
 	beat(0)
-	eventually(t, "the other VIP is claimed", func() bool { return host.has(two) })
+	await.True(t, "the other VIP is claimed", func() bool { return host.has(two) })
 	for ms := int64(20); ms < 1000; ms += 20 {
 		beat(ms)
 		for _, v := range []vip.VIP{one, two} {
@@ -188,12 +189,12 @@ func TestAClaimThatHangsHoldsUpNothingElse(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+	await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
 	if why := gaveUp.of(one); len(why) != 0 {
 		t.Errorf("gave up within its patience: %q", why)
 	}
 	beat(1020)
-	eventually(t, "the VIP is left to another", func() bool {
+	await.True(t, "the VIP is left to another", func() bool {
 		why := gaveUp.of(one)
 		return len(why) == 1 && why[0] == "2s "+hangReason
 	})
@@ -202,9 +203,9 @@ func TestAClaimThatHangsHoldsUpNothingElse(t *testing.T) {
 	}
 	// It is elected again, and still hangs: for longer now.
 	k.lease(one, 0)
-	eventually(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+	await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
 	beat(5000)
-	eventually(t, "the VIP is left to another at once", func() bool { return len(gaveUp.of(one)) == 2 && gaveUp.of(one)[1] == "4s "+hangReason })
+	await.True(t, "the VIP is left to another at once", func() bool { return len(gaveUp.of(one)) == 2 && gaveUp.of(one)[1] == "4s "+hangReason })
 	if why := gaveUp.of(two); len(why) != 0 {
 		t.Errorf("the other VIP was given up: %q", why)
 	}
@@ -218,7 +219,7 @@ func TestALeaseWhoseFenceIsNotRenewedIsGivenUp(t *testing.T) {
 	beat := func(ms int64) {
 		hand.Store(int64(time.Hour) + ms*int64(time.Millisecond))
 		k.lease(one, hand.now()+100*time.Millisecond)
-		eventually(t, "the keeper has looked", func() bool { return k.idle() })
+		await.True(t, "the keeper has looked", func() bool { return k.idle() })
 	}
 	beat(0)
 	beat(20)
@@ -231,7 +232,7 @@ func TestALeaseWhoseFenceIsNotRenewedIsGivenUp(t *testing.T) {
 	}
 	beat(140)
 	beat(160)
-	eventually(t, "it is given up", func() bool { return len(gaveUp.of(one)) > 0 })
+	await.True(t, "it is given up", func() bool { return len(gaveUp.of(one)) > 0 })
 	if why := gaveUp.of(one); len(why) != 1 || why[0] != "2s no buffer space" {
 		t.Errorf("gave up %q, want once, with the cause", why)
 	}
@@ -239,7 +240,7 @@ func TestALeaseWhoseFenceIsNotRenewedIsGivenUp(t *testing.T) {
 		t.Errorf("says of the VIP %q", why)
 	}
 	k.lease(one, 0)
-	eventually(t, "the address is off", func() bool { return !host.has(one) })
+	await.True(t, "the address is off", func() bool { return !host.has(one) })
 	host.refuse(fence.ErrTooLate)
 	beat(5000)
 	beat(5200)
@@ -259,8 +260,8 @@ func TestANewLeaseOutlivesTheReleaseOfTheLast(t *testing.T) {
 		k.lease(one, 0)
 		until := boottime.Now() + time.Minute
 		k.lease(one, until)
-		eventually(t, "the keeper has done", k.idle)
-		eventually(t, "the address is in place", func() bool { return host.has(one) })
+		await.True(t, "the keeper has done", k.idle)
+		await.True(t, "the address is in place", func() bool { return host.has(one) })
 		if opened, _ := host.opened(one); opened != until {
 			t.Fatalf("round %d: the fence is open until %v, the lease lasts until %v", i, opened, until)
 		}
@@ -277,8 +278,8 @@ func TestAFenceThatIsGoneIsPutUpAgain(t *testing.T) {
 	})
 	host.refuse(fmt.Errorf("renew: %w", fence.ErrNotTaken))
 	k.lease(one, hand.now()+100*time.Millisecond)
-	eventually(t, "it is put up", func() bool { return mended.Load() == 1 })
-	eventually(t, "the VIP is claimed", func() bool { return host.has(one) })
+	await.True(t, "it is put up", func() bool { return mended.Load() == 1 })
+	await.True(t, "the VIP is claimed", func() bool { return host.has(one) })
 	if why := gaveUp.of(one); len(why) != 0 || len(k.failures()) != 0 {
 		t.Errorf("gave up %q, failures %v", why, k.failures())
 	}
@@ -367,18 +368,18 @@ func TestAReplicaWhoseRenewalHangsLosesItsVIPs(t *testing.T) {
 		return ""
 	}
 	var first, second string
-	eventually(t, "a holder", func() bool { first = holder(""); return first != "" })
+	await.True(t, "a holder", func() bool { first = holder(""); return first != "" })
 	hung := kernels[first]
 	hung.mu.Lock()
 	hung.renewing = hang
 	hung.mu.Unlock()
-	eventually(t, "another holder", func() bool { second = holder(first); return second != "" })
+	await.True(t, "another holder", func() bool { second = holder(first); return second != "" })
 	if until, _ := hung.opened(one); until > boottime.Now() {
 		t.Errorf("%s holds while %s may still speak", second, first)
 	}
 	_, before := hung.opened(one)
 	free.Do(func() { close(hang) })
-	eventually(t, "the first one follows", func() bool { return elected[first].State(one.Addr).Holder == second && !hung.has(one) })
+	await.True(t, "the first one follows", func() bool { return elected[first].State(one.Addr).Holder == second && !hung.has(one) })
 	if until, after := hung.opened(one); until > boottime.Now() {
 		t.Errorf("%s speaks again, after %d renewals", first, after-before)
 	}

@@ -2,7 +2,6 @@ package owner
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net/netip"
 	"os/exec"
@@ -29,16 +28,6 @@ func sh(t *testing.T, command string) string {
 		t.Fatalf("%s: %v: %s", command, err, out)
 	}
 	return string(out)
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	await.Until(t, func() error {
-		if !ok() {
-			return errors.New(what)
-		}
-		return nil
-	})
 }
 
 // keep runs a keeper on a host of its own, with a real fence and real addresses.
@@ -82,7 +71,7 @@ func has(t *testing.T, addr netip.Addr) bool {
 func TestALeaseIsHeldUntilItIsGivenBack(t *testing.T) {
 	k, f, v, _ := keep(t)
 	k.lease(v, boottime.Now()+30*time.Second)
-	eventually(t, "both addresses are on their interfaces", func() bool { return has(t, v.Addr) && has(t, v.Via) })
+	await.True(t, "both addresses are on their interfaces", func() bool { return has(t, v.Addr) && has(t, v.Via) })
 	held, err := f.Held()
 	if err != nil || held[v.Addr] == 0 || held[v.Via] == 0 {
 		t.Fatalf("held %v, %v: the fence is not open for both", held, err)
@@ -94,7 +83,7 @@ func TestALeaseIsHeldUntilItIsGivenBack(t *testing.T) {
 	if held, err := f.Held(); err != nil || len(held) != 0 {
 		t.Errorf("held %v, %v after it was given back", held, err)
 	}
-	eventually(t, "the addresses are gone", func() bool { return !has(t, v.Addr) && !has(t, v.Via) })
+	await.True(t, "the addresses are gone", func() bool { return !has(t, v.Addr) && !has(t, v.Via) })
 }
 
 // watched notices a renewal while nothing is leased.
@@ -125,7 +114,7 @@ func TestGivenBackIsSilentAtOnce(t *testing.T) {
 		if held, err := f.Held(); err != nil || len(held) != 0 {
 			t.Fatalf("round %d: held %v, %v after it was given back", i, held, err)
 		}
-		eventually(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+		await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
 		if w.reopened.Load() {
 			t.Fatalf("round %d: a renewal opened the fence again", i)
 		}
@@ -136,7 +125,7 @@ func TestALeaseThatIsOverIsNotHeld(t *testing.T) {
 	k, f, v, _ := keep(t)
 	k.lease(v, boottime.Now()-time.Millisecond)
 	k.lease(v, boottime.Now()-time.Millisecond)
-	eventually(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+	await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
 	if held, err := f.Held(); err != nil || len(held) != 0 || has(t, v.Addr) {
 		t.Errorf("held %v, %v, address there: %v", held, err, has(t, v.Addr))
 	}
@@ -145,10 +134,10 @@ func TestALeaseThatIsOverIsNotHeld(t *testing.T) {
 func TestTheEndOfTheProgramReleases(t *testing.T) {
 	k, f, v, cancel := keep(t)
 	k.lease(v, boottime.Now()+30*time.Second)
-	eventually(t, "the address is there", func() bool { return has(t, v.Addr) })
+	await.True(t, "the address is there", func() bool { return has(t, v.Addr) })
 	cancel()
-	eventually(t, "the address is gone", func() bool { return !has(t, v.Addr) })
-	eventually(t, "the fence is closed", func() bool { held, err := f.Held(); return err == nil && len(held) == 0 })
+	await.True(t, "the address is gone", func() bool { return !has(t, v.Addr) })
+	await.True(t, "the fence is closed", func() bool { held, err := f.Held(); return err == nil && len(held) == 0 })
 }
 
 // Addresses that somebody takes off are put back, again and again; not one that is off on purpose.
@@ -173,16 +162,16 @@ func TestAnAddressThatIsTakenOffIsPutBack(t *testing.T) {
 			looks <- len(present)
 		})
 	}()
-	<-looks
+	await.From(t, looks)
 	k.lease(v, boottime.Now()+30*time.Second)
 	both := func() bool { return has(t, v.Addr) && has(t, v.Via) }
-	eventually(t, "both addresses are on their interfaces", both)
+	await.True(t, "both addresses are on their interfaces", both)
 	for _, command := range []string{"ip addr del 192.0.2.10/32 dev eth0", "ip addr flush dev far", "ip addr del 192.0.2.10/32 dev eth0"} {
 		sh(t, command)
-		eventually(t, "both are back after "+command, both)
+		await.True(t, "both are back after "+command, both)
 	}
-	eventually(t, "it is withdrawn", func() bool { return k.withdraw(v) == nil })
-	for <-looks > 0 { // until none is there
+	await.True(t, "it is withdrawn", func() bool { return k.withdraw(v) == nil })
+	for await.From(t, looks) > 0 { // until none is there
 	}
 	k.mu.Lock()
 	again := k.states[v.Addr.String()].reclaim
@@ -191,9 +180,9 @@ func TestAnAddressThatIsTakenOffIsPutBack(t *testing.T) {
 		t.Error("what was withdrawn is put back")
 	}
 	k.restore(v)
-	eventually(t, "both are restored", both)
+	await.True(t, "both are restored", both)
 	stop()
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Error(err)
 	}
 }
@@ -236,11 +225,11 @@ func TestWhatIsWithdrawnIsNotTakenOffAgain(t *testing.T) {
 	k, _, v, _ := keep(t, func(k *keeper) { r.claimer, k.claimer = k.claimer, r })
 	for range 3 {
 		k.lease(v, boottime.Now()+30*time.Second)
-		eventually(t, "the address is there", func() bool { return has(t, v.Addr) })
+		await.True(t, "the address is there", func() bool { return has(t, v.Addr) })
 		r.times.Store(0)
-		eventually(t, "it is withdrawn", func() bool { return k.withdraw(v) == nil })
+		await.True(t, "it is withdrawn", func() bool { return k.withdraw(v) == nil })
 		k.lease(v, 0)
-		eventually(t, "nothing is held", func() bool { return !k.holds(v) })
+		await.True(t, "nothing is held", func() bool { return !k.holds(v) })
 		if n := r.times.Load(); n != 1 {
 			t.Fatalf("it was taken off %d times", n)
 		}
@@ -252,10 +241,10 @@ func TestWhatIsWithdrawnIsNotTakenOffAgain(t *testing.T) {
 func TestTheEndOfWhatIsWithdrawnClosesTheFence(t *testing.T) {
 	k, f, v, stop := keep(t)
 	k.lease(v, boottime.Now()+time.Minute)
-	eventually(t, "the address is there", func() bool { return has(t, v.Addr) })
-	eventually(t, "it is withdrawn", func() bool { return k.withdraw(v) == nil })
+	await.True(t, "the address is there", func() bool { return has(t, v.Addr) })
+	await.True(t, "it is withdrawn", func() bool { return k.withdraw(v) == nil })
 	stop()
-	eventually(t, "nothing is held", func() bool { return !k.holds(v) })
+	await.True(t, "nothing is held", func() bool { return !k.holds(v) })
 	if held, err := f.Held(); err != nil || len(held) > 0 {
 		t.Errorf("the fence is open for %v, %v", held, err)
 	}

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // Every test runs in a child process: the test's own process keeps its priority.
@@ -85,7 +87,7 @@ func needsRealTime(t *testing.T) {
 		runtime.LockOSThread() // for good
 		refused <- set(0, realtime)
 	}()
-	if err := <-refused; err != nil {
+	if err := await.From(t, refused); err != nil {
 		t.Skipf("real time: %v", err)
 	}
 }

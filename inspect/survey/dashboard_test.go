@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -91,7 +93,7 @@ func serves(t *testing.T, d *Dashboard, i *installation) string {
 	go func() { done <- d.Serve(ctx, listener) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := await.From(t, done); err != nil {
 			t.Error(err)
 		}
 	})

@@ -2,7 +2,6 @@
 package segment
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -167,12 +166,7 @@ func Must(t testing.TB, err error) {
 // Eventually polls until ok returns true. It is for what the kernel or another goroutine does asynchronously.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	await.Until(t, func() error {
-		if !ok() {
-			return errors.New(what)
-		}
-		return nil
-	})
+	await.True(t, what, ok)
 }
 
 // Report adds the median, the 99th percentile and the maximum of the durations to a benchmark's results.

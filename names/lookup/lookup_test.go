@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/miekg/dns"
 
 	"github.com/sallyport/sallyport/names"
@@ -33,7 +35,7 @@ func serve(t *testing.T, answer func(q dns.Question, tcp bool) *dns.Msg) netip.A
 		started := make(chan bool)
 		s.NotifyStartedFunc = func() { close(started) }
 		go s.ActivateAndServe()
-		<-started
+		await.From(t, started)
 		t.Cleanup(func() { _ = s.Shutdown() })
 	}
 	return netip.MustParseAddrPort(listener.Addr().String())
@@ -137,7 +139,7 @@ func TestTheNextServerIsAskedAndTroubleHasOneText(t *testing.T) {
 	if _, err := resolve(slow); err != nil {
 		t.Errorf("a slow server: %v", err)
 	}
-	if first, second := <-failures, <-failures; first == nil || second == nil || first.Error() != second.Error() {
+	if first, second := await.From(t, failures), await.From(t, failures); first == nil || second == nil || first.Error() != second.Error() {
 		t.Errorf("%v, then %v", first, second)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/miekg/dns"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -164,7 +166,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	if err := holder.await(ctx, vip, host, resolved); err != nil {
 		t.Error(err)
 	}
-	if from := <-heard; from != loopback {
+	if from := await.From(t, heard); from != loopback {
 		t.Errorf("%s was heard", from)
 	}
 	hears := func(name string) {
@@ -224,7 +226,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	}
 	cancel()
 	for range 3 {
-		if err := <-ended; err != nil {
+		if err := await.From(t, ended); err != nil {
 			t.Error(err)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
@@ -119,7 +121,7 @@ func TestSwap(t *testing.T) {
 		l.apply(tables[i%len(tables)])
 	}
 	close(stop)
-	got := <-done
+	got := await.From(t, done)
 	t.Logf("%d packets right, %d wrong, %d lost", got[0], got[1], got[2])
 	if got[0] < 30 || got[1] > 0 || got[2] > 0 {
 		t.Errorf("%d packets right, %d wrong, %d lost, want some, none, none", got[0], got[1], got[2])

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // answer is what a server says: which of the three it is and whom it saw.
@@ -20,9 +22,10 @@ type answer struct {
 
 // Patience for an answer that must come, and for one that must not.
 const (
-	patience = time.Hour // none is set: what hangs is ended with the whole run
-	silence  = 250 * time.Millisecond
+	silence = 250 * time.Millisecond
 )
+
+var patience = await.Limit
 
 // serve starts the server of one way on all addresses and ports, UDP and TCP.
 func (l *lab) serve(way string) {

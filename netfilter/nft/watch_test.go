@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/netns"
 )
 
@@ -36,19 +37,19 @@ func TestOthersChangesAreTold(t *testing.T) {
 		nft(t, "add table ip beside")
 		nft(t, "delete table ip beside")
 		if len(told) > 0 {
-			t.Errorf("told of %s without need", <-told)
+			t.Errorf("told of %s without need", await.From(t, told))
 		}
 		nft(t, line)
-		if what := <-told; what != "table ip "+table.Name {
+		if what := await.From(t, told); what != "table ip "+table.Name {
 			t.Errorf("after %s told of %s", line, what)
 		}
 		apply()
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := await.From(t, ended); err != nil {
 		t.Error(err)
 	}
 	if len(told) > 0 {
-		t.Errorf("told of %s at the end", <-told)
+		t.Errorf("told of %s at the end", await.From(t, told))
 	}
 }

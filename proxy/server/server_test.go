@@ -27,6 +27,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/proxy"
 )
 
@@ -153,12 +154,7 @@ func (b *bench) tunnel() (client *net.TCPConn, in *bufio.Reader, partner *net.TC
 
 func (b *bench) await(what string, is func() bool) {
 	b.t.Helper()
-	for !is() {
-		time.Sleep(time.Millisecond)
-		if b.t.Context().Err() != nil {
-			b.t.Fatal(what)
-		}
-	}
+	await.True(b.t, what, is)
 }
 
 // last is the last record of a tunnel.

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/netns"
@@ -200,7 +202,7 @@ func TestTwoProgramsRace(t *testing.T) {
 		errs := make(chan error)
 		go func() { errs <- agent.Apply(context.Background(), upward) }()
 		go func() { errs <- gate.Apply(context.Background(), down) }()
-		if err := errors.Join(<-errs, <-errs); err != nil {
+		if err := errors.Join(await.From(t, errs), await.From(t, errs)); err != nil {
 			t.Fatal(err)
 		}
 		shell(t, "ip link del sally0")

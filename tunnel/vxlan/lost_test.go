@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -88,10 +89,10 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		ip(family + "rule add pref 5 lookup 77 proto 3")
 		ip(family + "rule del pref 5")
 		if len(told) > 0 {
-			t.Fatalf("before %s told of %s without need", c.line, <-told)
+			t.Fatalf("before %s told of %s without need", c.line, await.From(t, told))
 		}
 		ip(c.line)
-		if what := <-told; !strings.Contains(what, c.want) {
+		if what := await.From(t, told); !strings.Contains(what, c.want) {
 			t.Errorf("after %s told of %q, want %q", c.line, what, c.want)
 		}
 		apply()
@@ -99,7 +100,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 			t.Errorf("after %s pending %v, %v", c.line, pending, err)
 		}
 		for len(told) > 0 { // one command takes away several things
-			<-told
+			await.From(t, told)
 		}
 	}
 	// The gateway's rule of the ways out, which package wayout takes away behind the last of them.
@@ -109,14 +110,14 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 	ip(family + "route add " + way)
 	ip(family + "rule add " + out)
 	ip(family + "rule del " + out)
-	if what := <-told; !strings.Contains(what, "lookup 5300") {
+	if what := await.From(t, told); !strings.Contains(what, "lookup 5300") {
 		t.Errorf("without the rule of the ways out told of %q", what)
 	}
 	ip(family + "rule add " + out)
 	ip(family + "route del " + way)
 	ip(family + "rule del " + out)
 	ip(fmt.Sprintf("%srule del pref %d lookup %d", family, cfg.RulePriority, plan.FirstTable))
-	if what := <-told; !strings.Contains(what, "lookup 5331") {
+	if what := await.From(t, told); !strings.Contains(what, "lookup 5331") {
 		t.Errorf("told of %q, which the gateway took away", what)
 	}
 	// The blocks of package prohibit.
@@ -127,13 +128,13 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 			ip(family + fmt.Sprintf(object, "add", table))
 			ip(family + fmt.Sprintf(object, "del", table))
 			ip(fmt.Sprintf("%srule del pref %d lookup %d", family, cfg.RulePriority, plan.FirstTable)) // its event comes last
-			if <-told; !moved.Load() {
+			if await.From(t, told); !moved.Load() {
 				t.Errorf("no apply follows %s", fmt.Sprintf(object, "del", table))
 			}
 		}
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := await.From(t, ended); err != nil {
 		t.Error(err)
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/netns"
@@ -171,7 +173,7 @@ func (l *lab) echo(s *stack, mark uint32) {
 			_, _ = server.WriteTo(buf[:n], from) // a packet that cannot be sent is one that is lost
 		}
 	}()
-	l.t.Cleanup(func() { _ = server.Close(); <-done })
+	l.t.Cleanup(func() { _ = server.Close(); await.From(l.t, done) })
 }
 
 // dial gives the pod a socket to the partner whose packets may not be fragmented.
@@ -201,9 +203,10 @@ func (l *lab) dial(s *stack) *net.UDPConn {
 // An answer that should come may take long on a busy machine; one that should not
 // come is waited for only so long as to see it on an idle one.
 const (
-	patience   = time.Hour // none is set: what hangs is ended with the whole run
 	impatience = 400 * time.Millisecond
 )
+
+var patience = await.Limit
 
 // answered sends a packet of so many payload bytes and waits for its echo.
 func (l *lab) answered(s *stack, size int, wait time.Duration) error {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -76,7 +77,7 @@ func TestAnotherMTUIsTold(t *testing.T) {
 		}
 	}
 	cancel()
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Error(err)
 	}
 }

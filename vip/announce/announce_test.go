@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/segment"
@@ -138,11 +140,11 @@ func testNothingIsAnnouncedOnceTheLeaseIsOver(t *testing.T, addr netip.Addr) {
 	case <-time.After(400 * time.Millisecond): // the schedule's repeats at 100 and 300 ms
 	}
 	segment.Must(t, a.fence.Renew(only, time.Minute))
-	if c := <-heard; c.MAC.String() != a.MAC || c.Addr != addr || c.Interface != "eth0" { // the schedule goes on when the lease does
+	if c := await.From(t, heard); c.MAC.String() != a.MAC || c.Addr != addr || c.Interface != "eth0" { // the schedule goes on when the lease does
 		t.Errorf("heard %+v", c)
 	}
 	cancel()
-	segment.Must(t, <-done)
+	segment.Must(t, await.From(t, done))
 }
 
 // The host's own connections keep the host's own source, whatever it has besides.

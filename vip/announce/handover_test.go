@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
@@ -86,8 +87,8 @@ func TestNothingIsLostWhileAVIPMoves(t *testing.T) {
 			from, to = to, from
 		}
 		close(over)
-		<-ended
-		<-busy
+		await.From(t, ended)
+		await.From(t, busy)
 		segment.Eventually(t, "all arrive", func() bool {
 			mu.Lock()
 			defer mu.Unlock()

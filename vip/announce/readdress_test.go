@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/mdlayher/packet"
 	"golang.org/x/sys/unix"
 
@@ -62,7 +64,7 @@ func testAVIPIsAnnouncedAnewWhenItsInterfaceGetsAnotherMAC(t *testing.T, addr ne
 	}
 	segment.Eventually(t, "the host answers with its new MAC", func() bool { return b.asks(t) == another })
 	cancel()
-	segment.Must(t, <-done)
+	segment.Must(t, await.From(t, done))
 	a.Sh(t, "ip link set eth0 address "+a.MAC)
 	a.say.Defend(v) // each announcement looks for itself, should the kernel's word of the change be lost
 	segment.Eventually(t, "the MAC is read for each announcement", func() bool { return says(t, ears, addr, time.Minute) == a.MAC })

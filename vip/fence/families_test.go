@@ -9,6 +9,8 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
@@ -101,7 +103,7 @@ func TestAKernelWithoutIPv6FencesIPv4(t *testing.T) {
 			t.Errorf("with IPv6 VIPs only: %v", err)
 		}
 	}()
-	<-over
+	await.From(t, over)
 }
 
 // refuseIPv6 is for this thread and what it starts.

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"pgregory.net/rapid"
 
 	"github.com/sallyport/sallyport/host/boottime"
@@ -185,7 +187,7 @@ func testALateRenewalLeavesTheFenceOpen(t *testing.T, addr netip.Addr) {
 		}
 	}
 	close(over)
-	n := <-sent
+	n := await.From(t, sent)
 	after, err := a.fence.Dropped()
 	segment.Must(t, err)
 	t.Logf("%d of 100 renewals were made again, %d packets sent", again, n)

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/segment"
@@ -36,7 +38,7 @@ func (s station) hears(t *testing.T) <-chan byte {
 	go func() { done <- ears.Run(ctx, func(c layer2.Conflict) { heard <- c.MAC[5] }) }()
 	t.Cleanup(func() {
 		cancel()
-		segment.Must(t, <-done)
+		segment.Must(t, await.From(t, done))
 	})
 	return heard
 }
@@ -57,7 +59,7 @@ func TestGuardStopsWhatIsAnnouncedLate(t *testing.T) {
 			passes := func(what string, as byte) {
 				t.Helper()
 				segment.Must(t, a.announces(t, name, addr, as))
-				if got := <-heard; got != as {
+				if got := await.From(t, heard); got != as {
 					t.Errorf("%s: %d was heard first", what, got)
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 )
 
@@ -44,7 +45,7 @@ func TestWithoutTheARPFamilyEveryInterfaceIsSilent(t *testing.T) {
 	segment.Eventually(t, "the new interface is guarded", func() bool { return strings.Contains(a.Sh(t, "nft list ruleset"), `"third"`) })
 	answers("with a new interface", false)
 	cancel()
-	segment.Must(t, <-ended)
+	segment.Must(t, await.From(t, ended))
 	if rules := a.Sh(t, "nft list ruleset"); strings.Contains(rules, "table arp") || strings.Contains(rules, `"pod"`) {
 		t.Error(rules)
 	}

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/segment"
@@ -128,6 +130,6 @@ func TestPacketsAreTakenOnceAnAddressIsAdded(t *testing.T) {
 			segment.Must(t, a.TakeOff([]netip.Addr{addr}, nobody))
 		}
 		close(over)
-		<-busy
+		await.From(t, busy)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -44,17 +45,17 @@ func TestAnAnnouncementHidesNoAnswer(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { done <- ears.Run(ctx, func(c Conflict) { heard <- c }) }()
 		b.Says(t, segment.Announcement(addr, b.end(t, v).MAC))
-		if c := <-heard; c.Answered {
+		if c := await.From(t, heard); c.Answered {
 			t.Errorf("an announcement is taken for an answer: %+v", c)
 		}
 		_, _, err = a.Probe(t.Context(), v, time.Hour) // returns with b's answer, which the ears hear, too
 		segment.Must(t, err)
 		b.Says(t, segment.Announcement(addr, []byte{2, 0, 0, 0, 0, 7}))
-		if c := <-heard; !c.Answered {
+		if c := await.From(t, heard); !c.Answered {
 			t.Errorf("after b's answer comes %+v", c)
 		}
 		cancel()
-		segment.Must(t, <-done)
+		segment.Must(t, await.From(t, done))
 	})
 }
 
@@ -88,11 +89,11 @@ func testConflictsAreReportedOncePerMAC(t *testing.T, addr netip.Addr) {
 		return len(heard) >= 3
 	})
 	cancel()
-	segment.Must(t, <-done)
+	segment.Must(t, await.From(t, done))
 	if len(heard) != 3 {
 		t.Errorf("%d reports, want 3", len(heard))
 	}
-	for first, second := <-heard, <-heard; first == second || first == a.MAC || second == a.MAC; {
+	for first, second := await.From(t, heard), await.From(t, heard); first == second || first == a.MAC || second == a.MAC; {
 		t.Fatalf("reported %s and %s; own is %s", first, second, a.MAC)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 )
 
@@ -19,13 +20,13 @@ func TestAnAddressThatGoesIsToldOf(t *testing.T) {
 		go func() {
 			done <- a.WatchGone(ctx, []netip.Addr{addr}, slog.New(slog.DiscardHandler), func(present []netip.Addr) { looks <- len(present) })
 		}()
-		if <-looks != 1 {
+		if await.From(t, looks) != 1 {
 			t.Error("the address is not seen")
 		}
 		a.Sh(t, "ip addr del "+addr.String()+" dev eth0")
-		for <-looks > 0 { // until it is told
+		for await.From(t, looks) > 0 { // until it is told
 		}
 		cancel()
-		segment.Must(t, <-done)
+		segment.Must(t, await.From(t, done))
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/fence"
@@ -80,5 +81,5 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 	segment.Must(t, holder.Remove())
 	segment.Eventually(t, "the address is removed with the fence gone", func() bool { return !a.Has(t, addr) })
 	cancel()
-	segment.Must(t, <-done)
+	segment.Must(t, await.From(t, done))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 )
 
@@ -26,7 +27,7 @@ func TestWatchTellsWhyAVIPCannotBeReached(t *testing.T) {
 	next := func(want ...state) {
 		t.Helper()
 		for {
-			got := <-states
+			got := await.From(t, states)
 			if slices.Contains(want[:len(want)-1], got) {
 				continue // a step on the way that the kernel may or may not show
 			}
@@ -49,7 +50,7 @@ func TestWatchTellsWhyAVIPCannotBeReached(t *testing.T) {
 	a.Sh(t, "ip link del eth7")
 	next(state{"eth7", "is set down"}, state{"eth7", "has no carrier"}, state{"eth7", "does not exist"})
 	cancel()
-	segment.Must(t, <-done)
+	segment.Must(t, await.From(t, done))
 }
 
 func TestInterfacesAreWhatResolveWants(t *testing.T) {

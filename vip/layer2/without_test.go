@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 )
 
@@ -28,11 +29,11 @@ func TestWithoutAnAddress(t *testing.T) {
 	case <-time.After(2 * time.Second):
 	}
 	cancel()
-	segment.Must(t, <-done)
+	segment.Must(t, await.From(t, done))
 	a.Sh(t, "ip addr add 192.0.2.1/24 dev eth0")
 	done = without(t.Context(), time.Millisecond)
 	a.Sh(t, "ip addr del 192.0.2.1/24 dev eth0; ip addr add 192.0.2.77/24 dev eth0")
-	if err := <-done; err == nil || !strings.Contains(err.Error(), "without 192.0.2.1") {
+	if err := await.From(t, done); err == nil || !strings.Contains(err.Error(), "without 192.0.2.1") {
 		t.Errorf("ended with %v", err)
 	}
 }

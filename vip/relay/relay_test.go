@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -128,7 +129,7 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 	passed, err := r.Passed(addr)
 	segment.Must(t, err)
 	close(over)
-	<-ended
+	await.From(t, ended)
 	if passed < 50 {
 		t.Errorf("%d packets passed in 50 releases: the test sees nothing", passed)
 	}

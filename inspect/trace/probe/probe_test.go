@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/await"
+
 	"go.uber.org/goleak"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -46,7 +48,7 @@ func TestAReflectorSaysWhoAsked(t *testing.T) {
 		t.Error("two listen on one port")
 	}
 	cancel()
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Error(err)
 	}
 }
@@ -77,7 +79,7 @@ func TestAReflectorSendsNoMoreThanItGot(t *testing.T) {
 		t.Errorf("%d bytes for one", n)
 	}
 	cancel()
-	if err := <-done; err != nil {
+	if err := await.From(t, done); err != nil {
 		t.Error(err)
 	}
 }

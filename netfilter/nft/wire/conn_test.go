@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/netns"
 )
 
@@ -47,7 +48,7 @@ func TestAnInterruptedDumpIsRepeated(t *testing.T) {
 				t.Errorf("%d of %d counters: %v", len(found), counters, err)
 			}
 		}
-		if err := <-done; err != nil {
+		if err := await.From(t, done); err != nil {
 			t.Fatal(err)
 		}
 	}
