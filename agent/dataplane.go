@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/steer/catch"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/prohibit"
+	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 // ciliumMarks are the fwmark bits that Cilium may write to any packet.
@@ -246,7 +247,9 @@ func (a *Agent) runDataPlane(ctx context.Context) error {
 	var programs sync.WaitGroup
 	defer programs.Wait()
 	if c := a.plane.catch; c != nil {
-		programs.Go(func() { c.Run(ctx, a.loop.Kick) })
+		programs.Go(func() {
+			c.Run(ctx, a.host.Changes(ctx, layer2.Links|layer2.Addresses|layer2.Claims|layer2.Settings), a.loop.Kick)
+		})
 	}
 	programs.Go(func() {
 		a.host.WatchLinks(ctx, func() {

@@ -14,16 +14,13 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/cilium/ebpf"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/fastpath/bpf"
-	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -204,28 +201,9 @@ func (c *Catch) write() (err error) {
 	return err
 }
 
-// Run keeps the programs first at every device until the context ends, and leaves them attached. It calls failed when
-// it cannot, and Apply then returns the error.
-func (c *Catch) Run(ctx context.Context, failed func()) {
-	changed := make(chan struct{}, 1)
-	change := func() {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	}
-	var follower sync.WaitGroup
-	defer follower.Wait()
-	follower.Go(func() {
-		_ = listed.Follower{ // it has no error
-			Open: func() (*nl.NetlinkSocket, error) {
-				return nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_TC)
-			},
-			Heard:  func(syscall.NetlinkMessage) { change() },
-			Lost:   change,
-			Failed: func(err error) { c.log.Debug("cannot watch the devices for the BPF programs", "error", err) },
-		}.Run(ctx)
-	})
+// Run keeps the programs first at every device until the context ends, and leaves them attached. The channel changed
+// reports changes of the devices. Run calls failed when it cannot, and Apply then returns the error.
+func (c *Catch) Run(ctx context.Context, changed <-chan struct{}, failed func()) {
 	ticker := time.NewTicker(checkEvery)
 	defer ticker.Stop()
 	for {

@@ -183,38 +183,47 @@ func (h *Host) addresses() ([]address, error) {
 	}
 	var out []address
 	for _, m := range messages {
-		msg := nl.DeserializeIfAddrmsg(m)
-		attrs, err := nl.ParseRouteAttr(m[msg.Len():])
+		a, err := parseAddress(m)
 		if err != nil {
 			return nil, fmt.Errorf("list addresses: %w", err)
 		}
-		a := address{bits: int(msg.Prefixlen), index: int(msg.Index), expires: msg.Flags&unix.IFA_F_PERMANENT == 0}
-		var flags uint32
-		for _, attr := range attrs {
-			switch attr.Attr.Type {
-			case unix.IFA_FLAGS:
-				flags = binary.NativeEndian.Uint32(attr.Value)
-			case unix.IFA_LOCAL:
-				a.addr, _ = netip.AddrFromSlice(attr.Value)
-			case unix.IFA_ADDRESS: // IPv6 has no IFA_LOCAL
-				if !a.addr.IsValid() {
-					a.addr, _ = netip.AddrFromSlice(attr.Value)
-				}
-			case ifaProto:
-				a.proto = attr.Value[0]
-			}
-		}
-		a.secondary = a.addr.Is4() && msg.Flags&unix.IFA_F_SECONDARY != 0 // in IPv6 the flag marks temporary addresses
-		a.prefixRoute = flags&unix.IFA_F_NOPREFIXROUTE == 0
-		scope, added := scopeAndFlags(a.addr)
-		added |= unix.IFA_F_DEPRECATED | unix.IFA_F_PERMANENT // the kernel derives these from the lifetimes
-		if a.expires {                                        // a routed VIP
-			added &^= unix.IFA_F_NOPREFIXROUTE | unix.IFA_F_PERMANENT
-		}
-		a.asAdded = a.bits == a.addr.BitLen() && min(msg.Scope, unix.RT_SCOPE_HOST) == scope && flags&added == added
 		out = append(out, a)
 	}
 	return out, nil
+}
+
+// parseAddress decodes the body of RTM_NEWADDR or RTM_DELADDR.
+func parseAddress(m []byte) (address, error) {
+	msg := nl.DeserializeIfAddrmsg(m)
+	attrs, err := nl.ParseRouteAttr(m[msg.Len():])
+	if err != nil {
+		return address{}, err
+	}
+	a := address{bits: int(msg.Prefixlen), index: int(msg.Index), expires: msg.Flags&unix.IFA_F_PERMANENT == 0}
+	var flags uint32
+	for _, attr := range attrs {
+		switch attr.Attr.Type {
+		case unix.IFA_FLAGS:
+			flags = binary.NativeEndian.Uint32(attr.Value)
+		case unix.IFA_LOCAL:
+			a.addr, _ = netip.AddrFromSlice(attr.Value)
+		case unix.IFA_ADDRESS: // IPv6 has no IFA_LOCAL
+			if !a.addr.IsValid() {
+				a.addr, _ = netip.AddrFromSlice(attr.Value)
+			}
+		case ifaProto:
+			a.proto = attr.Value[0]
+		}
+	}
+	a.secondary = a.addr.Is4() && msg.Flags&unix.IFA_F_SECONDARY != 0 // in IPv6 the flag marks temporary addresses
+	a.prefixRoute = flags&unix.IFA_F_NOPREFIXROUTE == 0
+	scope, added := scopeAndFlags(a.addr)
+	added |= unix.IFA_F_DEPRECATED | unix.IFA_F_PERMANENT // the kernel derives these from the lifetimes
+	if a.expires {                                        // a routed VIP
+		added &^= unix.IFA_F_NOPREFIXROUTE | unix.IFA_F_PERMANENT
+	}
+	a.asAdded = a.bits == a.addr.BitLen() && min(msg.Scope, unix.RT_SCOPE_HOST) == scope && flags&added == added
+	return a, nil
 }
 
 // ours reports whether one of our processes added the address. It goes by the protocol. Older kernels keep none, so an

@@ -27,6 +27,8 @@ type Host struct {
 	// routedLifetime is that of a routed VIP's address, in seconds.
 	routedLifetime uint32
 
+	watcher watcher
+
 	icmpMu     sync.Mutex
 	icmpSocket int // ICMPv6, sends only; -1 until it is needed
 }
@@ -61,6 +63,7 @@ func OpenAt(ns netns.NsHandle) (*Host, error) {
 
 // Close closes the sockets. It changes nothing in the kernel's configuration.
 func (h *Host) Close() error {
+	h.watcher.close()
 	if h.links != nil {
 		h.links.Close()
 	}

@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"time"
-
-	"github.com/vishvananda/netlink"
 )
 
 // Reaper removes addresses of ours that this host still has although the fence is closed for them, because their
@@ -31,7 +29,7 @@ const (
 	// A check is due when a fence may have closed, within these bounds: a fence can also be removed.
 	reapSoonest, reapLatest = 50 * time.Millisecond, time.Second
 	reapRoutedSoonest       = 4 * time.Millisecond
-	// reapRetry is the pause after a failed check or a lost subscription.
+	// reapRetry is the pause after a failed check.
 	reapRetry = time.Second
 )
 
@@ -45,44 +43,21 @@ func NewReaper(h *Host, fence fenceReader, vips func() []netip.Addr, log *slog.L
 // address of ours.
 func (r *Reaper) Run(ctx context.Context) error {
 	closed := map[address]time.Time{} // since when the fence was seen closed
-	for ctx.Err() == nil {
-		events, stop, err := r.host.addressEvents(r.log)
-		if err != nil {
-			r.log.Warn("cannot watch the host's addresses", "error", err)
-		}
-		r.follow(ctx, events, closed)
-		stop()
-	}
-	return nil
-}
-
-// follow returns when ctx is done, or when events can no longer be relied on.
-func (r *Reaper) follow(ctx context.Context, events <-chan netlink.AddrUpdate, closed map[address]time.Time) {
-	var retry <-chan time.Time
+	changes := r.host.Changes(ctx, Addresses|Claims)
+	var again <-chan time.Time
 	for {
-		var again <-chan time.Time
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-again:
+		case <-changes:
+		}
+		again = nil
 		if present, openFor, err := r.check(closed); err != nil {
 			r.log.Warn("cannot check for stale VIPs", "error", err)
 			again = time.After(reapRetry)
 		} else if present {
 			again = time.After(openFor)
-		}
-		if events == nil && retry == nil {
-			retry = time.After(reapRetry)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-retry:
-			return
-		case <-again:
-		case _, ok := <-events:
-			if !ok {
-				events = nil
-			}
-			for len(events) > 0 {
-				<-events
-			}
 		}
 	}
 }

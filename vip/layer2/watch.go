@@ -5,14 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
-
-// watchRetry is the pause before subscribing again after the subscription has failed or ended.
-const watchRetry = 200 * time.Millisecond
 
 // Watch calls report with the state of each interface, and again whenever it changes:
 // whether a VIP on it could be reached, and why not. It returns when ctx is done. An
@@ -35,44 +31,8 @@ func (h *Host) Watch(ctx context.Context, ifaces []string, report func(iface str
 
 // WatchLinks calls check now and whenever some link may have changed, until ctx is done.
 func (h *Host) WatchLinks(ctx context.Context, check func()) {
-	for ctx.Err() == nil {
-		events, done := make(chan netlink.LinkUpdate, 64), make(chan struct{})
-		err := netlink.LinkSubscribeWithOptions(events, done, netlink.LinkSubscribeOptions{
-			Namespace: &h.ns, ErrorCallback: func(error) {}, // the channel is closed after every error that ends it
-		})
-		if err != nil {
-			events = nil // follow then checks once and waits for watchRetry
-		}
-		h.follow(ctx, events, check)
-		close(done)
-		if events != nil {
-			for range events { // unblocks the subscription's goroutine, which may be about to send
-			}
-		}
-	}
-}
-
-// follow returns when ctx is done, or when events can no longer be relied on.
-func (h *Host) follow(ctx context.Context, events <-chan netlink.LinkUpdate, check func()) {
-	for {
-		check() // checking after subscribing misses no change
-		var retry <-chan time.Time
-		if events == nil {
-			retry = time.After(watchRetry)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-retry:
-			return
-		case _, ok := <-events:
-			if !ok {
-				events = nil
-			}
-			for len(events) > 0 {
-				<-events
-			}
-		}
+	for range h.Changes(ctx, Links) {
+		check()
 	}
 }
 

@@ -1,0 +1,141 @@
+package layer2
+
+import (
+	"context"
+	"sync"
+	"syscall"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/listed"
+)
+
+// Change is a set of kinds of change to the host's network.
+type Change uint8
+
+// The kinds of change.
+const (
+	Links Change = 1 << iota
+	// Addresses are the host's own addresses, except the link-local ones of IPv6.
+	Addresses
+	// Claims are the addresses that a gateway adds for its VIPs.
+	Claims
+	// Removals are those changes of Addresses and Claims that remove an address.
+	Removals
+	// DefaultRoutes also vanish with a link or an address, and IPv4 sends no event for that.
+	DefaultRoutes
+	// Settings are the interfaces' IPv4 sysctls, qdiscs and tc filters.
+	Settings
+
+	anyChange = ^Change(0)
+)
+
+// watcher shares one netlink subscription among all callers of Changes.
+type watcher struct {
+	mu          sync.Mutex
+	subscribers map[chan struct{}]Change
+	stop        context.CancelFunc // nil before the first subscriber
+	running     sync.WaitGroup
+}
+
+// Changes returns a channel that receives at once, and then whenever a change of these kinds may have happened. The
+// receiver reads the kernel's state itself, so changes that come while it is busy are merged into one. The channel is
+// closed when ctx is done.
+func (h *Host) Changes(ctx context.Context, kinds Change) <-chan struct{} {
+	w := &h.watcher
+	changes := make(chan struct{}, 1)
+	changes <- struct{}{}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.stop == nil {
+		w.start(h)
+	}
+	w.subscribers[changes] = kinds
+	context.AfterFunc(ctx, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.subscribers, changes)
+		close(changes)
+	})
+	return changes
+}
+
+// start subscribes in the background. While it cannot, each attempt wakes all subscribers, which therefore poll.
+func (w *watcher) start(h *Host) {
+	ctx, stop := context.WithCancel(context.Background())
+	w.stop = stop
+	w.subscribers = map[chan struct{}]Change{}
+	follower := listed.Follower{
+		Open: func() (socket *nl.NetlinkSocket, err error) {
+			defer w.notify(anyChange) // the subscribers may have read the kernel before the subscription began
+			err = h.Inside(func() error {
+				socket, err = listed.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR,
+					unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_TC)
+				return err
+			})
+			return socket, err
+		},
+		Heard:  func(m syscall.NetlinkMessage) { w.notify(kindOf(m)) },
+		Lost:   func() { w.notify(anyChange) },
+		Failed: func(error) {},
+	}
+	w.running.Go(func() { _ = follower.Run(ctx) })
+}
+
+func (w *watcher) close() {
+	w.mu.Lock()
+	if w.stop != nil {
+		w.stop()
+	}
+	w.mu.Unlock()
+	w.running.Wait()
+}
+
+func (w *watcher) notify(kind Change) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for changes, kinds := range w.subscribers {
+		if kinds&kind == 0 {
+			continue
+		}
+		select {
+		case changes <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// kindOf returns 0 for the routes and link-local addresses that come and go with each pod.
+func kindOf(m syscall.NetlinkMessage) Change {
+	switch m.Header.Type {
+	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
+		return Links
+	case unix.RTM_NEWADDR:
+		return kindOfAddress(m.Data)
+	case unix.RTM_DELADDR:
+		if kind := kindOfAddress(m.Data); kind != 0 {
+			return kind | Removals
+		}
+		return 0
+	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
+		if nl.DeserializeRtMsg(m.Data).Dst_len > 0 {
+			return 0
+		}
+		return DefaultRoutes
+	}
+	return Settings
+}
+
+func kindOfAddress(message []byte) Change {
+	a, err := parseAddress(message)
+	switch {
+	case err != nil:
+		return Addresses | Claims
+	case a.proto == addrProtocol || a.asAdded:
+		return Claims
+	case a.addr.Is6() && a.addr.IsLinkLocalUnicast():
+		return 0
+	}
+	return Addresses
+}
