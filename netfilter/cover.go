@@ -10,13 +10,20 @@ func Cover(targets []Target) (prefixes []netip.Prefix) {
 		addresses[i] = Target{CIDR: t.CIDR, Except: t.Except, Value: 1}
 	}
 	for _, b := range Flatten(addresses) {
-		for first := b.First; first.IsValid() && !b.Last.Less(first); first = LastOf(prefixes[len(prefixes)-1]).Next() {
-			p := netip.PrefixFrom(first, 0)
-			for p.Masked().Addr() != first || b.Last.Less(LastOf(p)) {
-				p = netip.PrefixFrom(first, p.Bits()+1)
-			}
-			prefixes = append(prefixes, p)
-		}
+		prefixes = append(prefixes, Prefixes(b.First, b.Last)...)
 	}
 	return prefixes
+}
+
+// Prefixes returns the fewest prefixes that cover the addresses from first to last.
+func Prefixes(first, last netip.Addr) (all []netip.Prefix) {
+	for first.IsValid() && !last.Less(first) {
+		p := netip.PrefixFrom(first, 0)
+		for p.Masked().Addr() != first || last.Less(LastOf(p)) {
+			p = netip.PrefixFrom(first, p.Bits()+1)
+		}
+		all = append(all, p)
+		first = LastOf(p).Next()
+	}
+	return all
 }

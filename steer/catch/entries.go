@@ -65,7 +65,7 @@ func newClass(number uint32, from []nf.Target, numberOf func(ports string) uint3
 				c.ports[port{32 + uint32(p.Bits()), set, p.Addr().As4()}] = 1
 			}
 		}
-		for _, p := range prefixes(boxes[0].First, boxes[0].Last) {
+		for _, p := range nf.Prefixes(boxes[0].First, boxes[0].Last) {
 			c.targets[target{32 + bitsOf(p), number, p.Addr().As16()}] = set
 		}
 		boxes = boxes[n:]
@@ -81,24 +81,8 @@ func portsOf(boxes []nf.Box) (all []netip.Prefix) {
 	for _, b := range boxes {
 		for protocol := int(b.FirstProtocol); protocol <= int(b.LastProtocol); protocol++ {
 			at := func(p uint16) netip.Addr { return netip.AddrFrom4([4]byte{0, byte(protocol), byte(p >> 8), byte(p)}) }
-			all = append(all, prefixes(at(b.Ports.First), at(b.Ports.Last))...)
+			all = append(all, nf.Prefixes(at(b.Ports.First), at(b.Ports.Last))...)
 		}
-	}
-	return all
-}
-
-// prefixes returns the fewest prefixes that cover a range.
-func prefixes(first, last netip.Addr) (all []netip.Prefix) {
-	for first.IsValid() && !last.Less(first) {
-		p := netip.PrefixFrom(first, first.BitLen())
-		for p.Bits() > 0 {
-			wider := netip.PrefixFrom(first, p.Bits()-1)
-			if wider.Masked().Addr() != first || last.Less(nf.LastOf(wider)) {
-				break
-			}
-			p = wider
-		}
-		all, first = append(all, p), nf.LastOf(p).Next()
 	}
 	return all
 }
