@@ -1,11 +1,8 @@
 package nft
 
 import (
-	"strings"
-
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
@@ -28,42 +25,21 @@ func Droppers(at netfilter.Hook) ([]string, error) {
 
 // drops reports whether the rule drops or rejects: by a verdict, by nft's reject, or by iptables' REJECT target.
 func drops(expressions string) bool {
-	found := false
-	_ = netlink.Attributes(expressions, func(_ uint16, element string) error {
-		name := ""
-		return netlink.Attributes(element, func(kind uint16, value string) error {
-			switch kind {
-			case unix.NFTA_EXPR_NAME:
-				name = wire.Text(value)
-				found = found || name == "reject"
-			case unix.NFTA_EXPR_DATA:
-				found = found || name == "target" && strings.Contains(value, "REJECT") || name == "immediate" && verdictOf(value) == verdictDrop
-			}
-			return nil
-		})
-	})
-	return found
+	for name, attrs := range expressionsOf(expressions) {
+		switch {
+		case name == "reject",
+			name == "target" && wire.Text(attrs[unix.NFTA_TARGET_NAME]) == "REJECT",
+			name == "immediate" && verdictOf(attrs) == verdictDrop:
+			return true
+		}
+	}
+	return false
 }
 
 const verdictDrop = "\x00\x00\x00\x00" // NF_DROP
 
 // verdictOf returns the code of the verdict that an immediate expression loads, or "" if it loads something else.
-func verdictOf(immediate string) (code string) {
-	_ = netlink.Attributes(immediate, func(kind uint16, value string) error {
-		if kind != unix.NFTA_IMMEDIATE_DATA {
-			return nil
-		}
-		return netlink.Attributes(value, func(kind uint16, value string) error {
-			if kind != unix.NFTA_DATA_VERDICT {
-				return nil
-			}
-			return netlink.Attributes(value, func(kind uint16, value string) error {
-				if kind == unix.NFTA_VERDICT_CODE {
-					code = value
-				}
-				return nil
-			})
-		})
-	})
-	return code
+func verdictOf(immediate attributes) string {
+	verdict := attributesOf(immediate[unix.NFTA_IMMEDIATE_DATA])[unix.NFTA_DATA_VERDICT]
+	return attributesOf(verdict)[unix.NFTA_VERDICT_CODE]
 }

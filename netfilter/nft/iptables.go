@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
@@ -37,25 +36,10 @@ func FilterChain(v6 bool, name string) (drops bool, comments []string, err error
 
 // commentMatch returns the text of the rule's match "comment" (include/uapi/linux/netfilter/xt_comment.h).
 func commentMatch(expressions string) (comment string) {
-	_ = netlink.Attributes(expressions, func(_ uint16, element string) error {
-		expression, match := "", ""
-		return netlink.Attributes(element, func(kind uint16, value string) error {
-			if kind == unix.NFTA_EXPR_NAME {
-				expression = wire.Text(value)
-			}
-			if kind != unix.NFTA_EXPR_DATA || expression != "match" {
-				return nil
-			}
-			return netlink.Attributes(value, func(kind uint16, value string) error {
-				switch {
-				case kind == unix.NFTA_MATCH_NAME:
-					match = wire.Text(value)
-				case kind == unix.NFTA_MATCH_INFO && match == "comment":
-					comment = wire.Text(value)
-				}
-				return nil
-			})
-		})
-	})
+	for name, attrs := range expressionsOf(expressions) {
+		if name == "match" && wire.Text(attrs[unix.NFTA_MATCH_NAME]) == "comment" {
+			comment = wire.Text(attrs[unix.NFTA_MATCH_INFO])
+		}
+	}
 	return comment
 }

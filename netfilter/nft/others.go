@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
-	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
@@ -27,9 +26,9 @@ func Others() ([]netfilter.Writes, error) {
 		err := retryInterrupted(func() error {
 			clear(found)
 			return everyRule(f, func(at place, expressions string) error {
-				rule, err := writes(expressions)
-				if err != nil || rule.mark == 0 && len(rule.zones) == 0 {
-					return err
+				rule := writes(expressions)
+				if rule.mark == 0 && len(rule.zones) == 0 {
+					return nil
 				}
 				w := found[at]
 				if w == nil {
@@ -123,31 +122,15 @@ const allBits = ^uint32(0)
 
 // writes finds what one rule writes, by tracking the changed bits of each register through its expressions. An unknown
 // expression counts as changing all bits: better to name a chain in vain than to miss one.
-func writes(expressions string) (effect, error) {
-	var e effect
+func writes(expressions string) (e effect) {
 	regs := map[uint32]register{}
-	err := netlink.Attributes(expressions, func(_ uint16, element string) error {
-		var name string
-		attrs := map[uint16]string{}
-		err := netlink.Attributes(element, func(kind uint16, value string) error {
-			switch kind {
-			case unix.NFTA_EXPR_NAME:
-				name = wire.Text(value)
-			case unix.NFTA_EXPR_DATA:
-				return netlink.Attributes(value, func(kind uint16, value string) error {
-					attrs[kind] = value
-					return nil
-				})
-			}
-			return nil
-		})
+	for name, attrs := range expressionsOf(expressions) {
 		e.expression(name, attrs, regs)
-		return err
-	})
-	return e, err
+	}
+	return e
 }
 
-func (e *effect) expression(name string, attrs map[uint16]string, regs map[uint32]register) {
+func (e *effect) expression(name string, attrs attributes, regs map[uint32]register) {
 	num := func(kind uint16) uint32 { return wire.Uint32(attrs[kind]) }
 	mark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK ||
 		name == "ct" && num(unix.NFTA_CT_KEY) == unix.NFT_CT_MARK
@@ -224,15 +207,7 @@ func (e *effect) target(name string, revision uint32, info string) {
 	}
 }
 
-func dataValue(data string) (v string) {
-	_ = netlink.Attributes(data, func(kind uint16, value string) error {
-		if kind == unix.NFTA_DATA_VALUE {
-			v = value
-		}
-		return nil
-	})
-	return v
-}
+func dataValue(data string) string { return attributesOf(data)[unix.NFTA_DATA_VALUE] }
 
 func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
 

@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
@@ -28,22 +27,12 @@ func StrictReversePath() ([]string, error) {
 }
 
 // looksUpSourceStrictly reports whether a rule has the expression "fib saddr . mark . iif".
-func looksUpSourceStrictly(expressions string) (found bool) {
+func looksUpSourceStrictly(expressions string) bool {
 	const strict = unix.NFTA_FIB_F_SADDR | unix.NFTA_FIB_F_MARK | unix.NFTA_FIB_F_IIF
-	_ = netlink.Attributes(expressions, func(_ uint16, element string) error {
-		name := ""
-		return netlink.Attributes(element, func(kind uint16, value string) error {
-			if kind == unix.NFTA_EXPR_NAME {
-				name = wire.Text(value)
-			}
-			if kind != unix.NFTA_EXPR_DATA || name != "fib" {
-				return nil
-			}
-			return netlink.Attributes(value, func(kind uint16, value string) error {
-				found = found || kind == unix.NFTA_FIB_FLAGS && wire.Uint32(value)&strict == strict
-				return nil
-			})
-		})
-	})
-	return found
+	for name, attrs := range expressionsOf(expressions) {
+		if name == "fib" && wire.Uint32(attrs[unix.NFTA_FIB_FLAGS])&strict == strict {
+			return true
+		}
+	}
+	return false
 }
