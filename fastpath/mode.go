@@ -4,12 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"strconv"
-	"strings"
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -43,8 +42,6 @@ func (m *Mode) String() string { return string(*m) }
 // Type returns "bool", because the flag accepts everything that a boolean flag does.
 func (m *Mode) Type() string { return "bool" }
 
-const accounting = "/proc/sys/net/netfilter/nf_conntrack_acct"
-
 // errCounted says that conntrack accounting is on, which would miss the fast path's packets.
 var errCounted = errors.New("net.netfilter.nf_conntrack_acct is 1, and the fast path would bypass conntrack's packet counters")
 
@@ -56,15 +53,12 @@ func (m Mode) Barred() error {
 	if m != Auto {
 		return nil
 	}
-	text, err := os.ReadFile(accounting)
+	counting, err := sysctl.Int("net/netfilter/nf_conntrack_acct")
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("read nf_conntrack_acct: %w", err)
-	}
-	if strings.TrimSpace(string(text)) != "0" {
+	if counting != 0 {
 		return errCounted
 	}
-	return nil
+	return err
 }

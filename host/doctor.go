@@ -6,17 +6,14 @@ import (
 	"context"
 	"net"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/netfilter/nft"
 )
 
@@ -37,10 +34,7 @@ func CollectFacts(ctx context.Context, clash *Clashes, filter *Filter, status fu
 	return out
 }
 
-const (
-	ipv4Conf        = "/proc/sys/net/ipv4/conf"
-	conntrackSysctl = "/proc/sys/net/netfilter/nf_conntrack_"
-)
+const conntrackSysctl = "net/netfilter/nf_conntrack_"
 
 // readKernel reads the kernel's settings that need no privilege. It leaves out what it cannot read.
 func readKernel() doctor.Kernel {
@@ -50,15 +44,14 @@ func readKernel() doctor.Kernel {
 		k.Release = unix.ByteSliceToString(name.Release[:])
 	}
 	readObstacles(&k)
-	counted, err := readInt(conntrackSysctl + "acct")
+	counted, err := sysctl.Int(conntrackSysctl + "acct")
 	k.Uncounted = err == nil && counted == 0
-	told, err := readInt(conntrackSysctl + "events")
+	told, err := sysctl.Int(conntrackSysctl + "events")
 	k.Unheard = err == nil && told == 0
-	all, _ := readInt(filepath.Join(ipv4Conf, "all/arp_ignore"))
 	links, _ := net.Interfaces()
 	for _, l := range links {
-		if own, err := readInt(filepath.Join(ipv4Conf, l.Name, "arp_ignore")); err == nil {
-			k.ARPIgnore[l.Name] = max(all, own) // like the kernel's IN_DEV_MAXCONF
+		if ignore, err := sysctl.Effective(l.Name, "arp_ignore"); err == nil {
+			k.ARPIgnore[l.Name] = ignore
 		}
 		if l.Name != "kube-ipvs0" {
 			continue
@@ -73,12 +66,4 @@ func readKernel() doctor.Kernel {
 	slices.SortFunc(k.Bound, netip.Addr.Compare)
 	k.Earlier, _ = nft.Earlier()
 	return k
-}
-
-func readInt(file string) (int, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return 0, err
-	}
-	return strconv.Atoi(strings.TrimSpace(string(text)))
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
 // Obstacles returns the settings and limits of this host's kernel that keep the VIPs' packets from arriving. It reads
@@ -20,9 +21,9 @@ func Obstacles(program string, vips []inspect.VIP) []cluster.Problem {
 }
 
 func readObstacles(k *doctor.Kernel) {
-	k.Connections, _ = readInt(conntrackSysctl + "count")
-	k.Room, _ = readInt(conntrackSysctl + "max")
-	four, _ := readInt("/proc/sys/net/ipv4/fwmark_reflect")
-	six, _ := readInt("/proc/sys/net/ipv6/fwmark_reflect")
+	k.Connections, _ = sysctl.Int(conntrackSysctl + "count")
+	k.Room, _ = sysctl.Int(conntrackSysctl + "max")
+	four, _ := sysctl.Int("net/ipv4/fwmark_reflect")
+	six, _ := sysctl.Int("net/ipv6/fwmark_reflect")
 	k.Reflected, k.Reflected6 = four == 1, six == 1
 }

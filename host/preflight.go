@@ -19,6 +19,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/tunnel"
@@ -153,7 +154,7 @@ func (p *preflight) checkForwarding(vips []vip.VIP) {
 		sysctl string
 		needed bool
 	}{{"net.ipv4.ip_forward", has(false) || len(vips) == 0}, {"net.ipv6.conf.all.forwarding", has(true)}} {
-		if on, err := readInt("/proc/sys/" + strings.ReplaceAll(s.sysctl, ".", "/")); s.needed && err == nil && on == 0 {
+		if on, err := sysctl.Int(strings.ReplaceAll(s.sysctl, ".", "/")); s.needed && err == nil && on == 0 {
 			p.fail(cluster.KindSysctl.Named(s.sysctl), "is 0, so this host forwards nothing for its pods", "set it to 1, in /etc/sysctl.d")
 		}
 	}

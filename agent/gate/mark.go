@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
 // Mark is the path of a file that says that the node's rules have been put into the kernel since this boot.
@@ -18,11 +20,11 @@ const RunDir = "/run/sallyport"
 
 func markIn(dir string) Mark { return Mark(filepath.Join(dir, "steering")) }
 
-const bootID = "/proc/sys/kernel/random/boot_id"
+const bootID = "kernel/random/boot_id"
 
 // Set writes the mark for this boot.
 func (m Mark) Set() error {
-	boot, err := os.ReadFile(bootID)
+	boot, err := sysctl.Read(bootID)
 	if err == nil {
 		err = os.MkdirAll(filepath.Dir(string(m)), 0o755)
 	}
@@ -37,7 +39,7 @@ func (m Mark) Set() error {
 
 // Check returns nil if the mark is of this boot.
 func (m Mark) Check() error {
-	boot, err := os.ReadFile(bootID)
+	boot, err := sysctl.Read(bootID)
 	if err != nil {
 		return err
 	}

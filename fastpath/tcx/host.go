@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -25,10 +25,10 @@ func Find(c tunnel.Config, local, local6 netip.Addr) (Device, error) {
 		return d, fmt.Errorf("find %s: %w", c.Device, err)
 	}
 	d.Index, d.MTU = dev.Index, dev.MTU
-	if err := readSysctl("ip_local_port_range", &d.FirstPort, &d.LastPort); err != nil {
+	if err := sysctl.Scan("net/ipv4/ip_local_port_range", &d.FirstPort, &d.LastPort); err != nil {
 		return d, err
 	}
-	if err := readSysctl("ip_default_ttl", &d.TTL); err != nil {
+	if err := sysctl.Scan("net/ipv4/ip_default_ttl", &d.TTL); err != nil {
 		return d, err
 	}
 	// Tunnel packets must not bypass IPsec, which might encrypt them.
@@ -56,17 +56,6 @@ func hasForeignFilters(index int) (bool, error) {
 		return true, err
 	}
 	return ownPrograms(nil).hasForeign(index)
-}
-
-func readSysctl(name string, into ...any) error {
-	text, err := os.ReadFile("/proc/sys/net/ipv4/" + name)
-	if err != nil {
-		return fmt.Errorf("read a setting of IPv4: %w", err)
-	}
-	if _, err := fmt.Sscan(string(text), into...); err != nil {
-		return fmt.Errorf("read %s: %w", name, err)
-	}
-	return nil
 }
 
 // Reasons why an interface's packets take the slow path.

@@ -2,13 +2,11 @@ package conntrack
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
 // Timeouts are how long this host's kernel keeps entries without a packet.
@@ -34,13 +32,9 @@ func ReadTimeouts() (Timeouts, error) {
 		"udp_timeout": &t.udp, "udp_timeout_stream": &t.udpStream,
 		"icmp_timeout": &t.icmp, "icmpv6_timeout": &t.icmpv6,
 	} {
-		text, err := os.ReadFile(filepath.Join("/proc/sys/net/netfilter", "nf_conntrack_"+name))
+		seconds, err := sysctl.Int("net/netfilter/nf_conntrack_" + name)
 		if err != nil {
 			return t, fmt.Errorf("read the conntrack timeouts: %w", err)
-		}
-		seconds, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 31)
-		if err != nil {
-			return t, fmt.Errorf("read nf_conntrack_%s: %w", name, err)
 		}
 		*to = time.Duration(seconds) * time.Second
 	}
@@ -50,7 +44,7 @@ func ReadTimeouts() (Timeouts, error) {
 // loadModule makes the kernel load nf_conntrack, which brings the sysctls. A host that has just booted may have had no
 // use for it yet. Any ctnetlink request loads it, without CAP_SYS_MODULE.
 func loadModule() error {
-	if _, err := os.Stat("/proc/sys/net/netfilter/nf_conntrack_udp_timeout"); err == nil {
+	if _, err := sysctl.Read("net/netfilter/nf_conntrack_udp_timeout"); err == nil {
 		return nil
 	}
 	if _, err := Dump(Mark{}, func(*Entry) bool { return false }); err != nil {
@@ -61,8 +55,8 @@ func loadModule() error {
 
 // Counting reports whether this host's kernel counts the packets and bytes of its connections.
 func Counting() bool {
-	text, err := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_acct")
-	return err == nil && strings.TrimSpace(string(text)) == "1"
+	on, err := sysctl.Int("net/netfilter/nf_conntrack_acct")
+	return err == nil && on == 1
 }
 
 // Normal returns the entry's timeout on a host that forwards its packets.

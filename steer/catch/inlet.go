@@ -4,14 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
-	"strings"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/steer"
 )
 
@@ -48,25 +46,15 @@ func keepInlet(name, alias string, number byte) (uint32, error) {
 	}
 	attrs := l.Attrs()
 	acceptsLocal := name == steer.ResponseInlet // the DNS server may be the node itself
-	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias && !differs(name, "rp_filter", "2") && (!acceptsLocal || !differs(name, "accept_local", "1")) {
+	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias && !differs(name, "rp_filter", 2) && (!acceptsLocal || !differs(name, "accept_local", 1)) {
 		return uint32(attrs.Index), nil
 	}
-	const (
-		rpFilter, loose = 8, 2 // IPV4_DEVCONF_RP_FILTER
-		acceptLocal     = 23   // IPV4_DEVCONF_ACCEPT_LOCAL
-		noLinkLocal     = 1    // IN6_ADDR_GEN_MODE_NONE
-	)
-	req, msg, spec := nl.NewNetlinkRequest(unix.RTM_SETLINK, unix.NLM_F_ACK), nl.NewIfInfomsg(unix.AF_UNSPEC), nl.NewRtAttr(unix.IFLA_AF_SPEC, nil)
-	msg.Index = int32(attrs.Index)
-	conf := spec.AddRtAttr(unix.AF_INET, nil).AddRtAttr(unix.IFLA_INET_CONF, nil)
-	conf.AddRtAttr(rpFilter, nl.Uint32Attr(loose))
+	settings := []sysctl.Setting{sysctl.LooseRPFilter}
 	if acceptsLocal {
-		conf.AddRtAttr(acceptLocal, nl.Uint32Attr(1))
+		settings = append(settings, sysctl.AcceptLocal)
 	}
-	req.AddData(msg)
-	req.AddData(spec)
-	_, err = req.Execute(unix.NETLINK_ROUTE, 0)
-	_ = netlink.LinkSetIP6AddrGenMode(l, noLinkLocal) // fails on a host without IPv6
+	err = sysctl.Set(attrs.Index, settings...)
+	_ = netlink.LinkSetIP6AddrGenMode(l, nl.IN6_ADDR_GEN_MODE_NONE) // fails on a host without IPv6
 	addr := &netlink.Addr{IPNet: netlink.NewIPNet(net.IP{127, 83, 0, number}), Scope: unix.RT_SCOPE_HOST}
 	if err = errors.Join(err, netlink.AddrReplace(l, addr), netlink.LinkSetAlias(l, alias)); err == nil {
 		err = netlink.LinkSetUp(l)
@@ -79,9 +67,9 @@ func keepInlet(name, alias string, number byte) (uint32, error) {
 
 // differs reports whether an IPv4 sysctl of the device is known to have another value. udev applies the host's sysctl.d
 // to a new device, possibly after the agent has set it up.
-func differs(device, sysctl, want string) bool {
-	have, err := os.ReadFile(filepath.Join("/proc/sys/net/ipv4/conf", device, sysctl))
-	return err == nil && strings.TrimSpace(string(have)) != want
+func differs(device, setting string, want int) bool {
+	have, err := sysctl.OfDevice(device, setting)
+	return err == nil && have != want
 }
 
 // pinnedAt returns the directory that the inlet names, or "" if there is no inlet.

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -41,8 +42,7 @@ func (a *Applier) applyDevice(ctx context.Context, local netip.Addr) (int, error
 			nest(unix.IFLA_AF_SPEC, nest(unix.AF_INET6, attr(unix.IFLA_INET6_ADDR_GEN_MODE, []byte{addrGenModeNone})))))
 	}
 	if dev.rpFilter != looseFilter {
-		reqs = append(reqs, setLink(dev.index, fmt.Sprintf("set rp_filter %d on %s", looseFilter, dev.name),
-			nest(unix.IFLA_AF_SPEC, nest(unix.AF_INET, nest(unix.IFLA_INET_CONF, attr(ipv4DevconfRPFilter, u32(looseFilter)))))))
+		reqs = append(reqs, setLink(dev.index, fmt.Sprintf("set rp_filter %d on %s", looseFilter, dev.name), sysctl.Attribute(sysctl.LooseRPFilter)))
 	}
 	if local.Is4() { // the address is for the reverse-path filter, which IPv6 does not have
 		reqs = append(reqs, addressChanges(addrs, dev, local)...)

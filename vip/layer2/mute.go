@@ -5,11 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -99,18 +96,8 @@ func inSubnet(here []vip.Interface, iface string, addr netip.Addr) bool {
 // "all".
 func (h *Host) effectiveSysctl(iface, setting string) (value int, err error) {
 	err = h.Inside(func() error {
-		for _, name := range []string{"all", iface} {
-			text, err := os.ReadFile(filepath.Join("/proc/sys/net/ipv4/conf", name, setting))
-			if err != nil {
-				return err
-			}
-			n, err := strconv.Atoi(strings.TrimSpace(string(text)))
-			if err != nil {
-				return err
-			}
-			value = max(value, n)
-		}
-		return nil
+		value, err = sysctl.Effective(iface, setting)
+		return err
 	})
 	return value, err
 }

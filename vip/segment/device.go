@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -115,17 +116,7 @@ func ipNet(p netip.Prefix) *net.IPNet {
 // acceptRelayed sets rp_filter to loose, because relayed packets come from addresses that are routed elsewhere. It sets
 // accept_local, because this node's own tunnel packets come back to it if it has become the holder meanwhile.
 func acceptRelayed(index int) error {
-	const rpFilter, acceptLocal = 8, 23 // IPV4_DEVCONF_*, include/uapi/linux/ip.h
-	req := nl.NewNetlinkRequest(unix.RTM_SETLINK, unix.NLM_F_ACK)
-	msg := nl.NewIfInfomsg(unix.AF_UNSPEC)
-	msg.Index = int32(index)
-	req.AddData(msg)
-	spec := nl.NewRtAttr(unix.IFLA_AF_SPEC, nil)
-	conf := spec.AddRtAttr(unix.AF_INET, nil).AddRtAttr(unix.IFLA_INET_CONF, nil)
-	conf.AddRtAttr(rpFilter, nl.Uint32Attr(2))
-	conf.AddRtAttr(acceptLocal, nl.Uint32Attr(1))
-	req.AddData(spec)
-	if _, err := req.Execute(netlinkRoute, 0); err != nil {
+	if err := sysctl.Set(index, sysctl.LooseRPFilter, sysctl.AcceptLocal); err != nil {
 		return fmt.Errorf("set rp_filter and accept_local on %s: %w", vip.SegmentDevice, err)
 	}
 	return nil
