@@ -30,6 +30,12 @@ type Service struct {
 	Affinity time.Duration `json:",omitempty"`
 	// Requested is spec.loadBalancerIP. It is only compared with the VIPs, and is not saved.
 	Requested string `json:"-"`
+	// DefaultNodePorts means that an API server would give the Service node ports.
+	DefaultNodePorts bool `json:"-"`
+	// Truncated means that some source ranges or endpoints are beyond a limit, and are missing here.
+	Truncated bool `json:"-"`
+	// Draining means that the Service has pods, and that all of them are terminating.
+	Draining bool `json:"-"`
 }
 
 // ServicePort is one port of a Service.

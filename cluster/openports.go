@@ -74,6 +74,10 @@ func (o *opening) report(field string, reason Reason, format string, args ...any
 	o.sel.found.add(serviceObject(o.service), field, reason, format, args...)
 }
 
+func (o *opening) note(field string, reason Reason, format string, args ...any) {
+	o.sel.found.note(serviceObject(o.service), field, reason, format, args...)
+}
+
 func (o *opening) open() {
 	sel, s := o.sel, o.service
 	routes, wrong := sel.resolve(sel.namespace(s.Namespace), sel.annotation(s.Annotation))
@@ -95,7 +99,7 @@ func (o *opening) open() {
 		}
 	}
 	if requested, _ := netip.ParseAddr(s.Requested); s.Requested != "" && len(vips) > 0 && !slices.Contains(vips, requested) {
-		o.report("spec.loadBalancerIP", Misconfigured, "%.64q is not a VIP of the Service's routes, and is ignored: remove the field, or set it to %s", s.Requested, vips[0])
+		o.note("spec.loadBalancerIP", Misconfigured, "%.64q is not a VIP of the Service's routes, and is ignored: remove the field, or set it to %s", s.Requested, vips[0])
 	}
 }
 
@@ -150,24 +154,26 @@ func (o *opening) admit(c *PlannedCallback, from []netip.Prefix, route uint16) b
 // openPort gives a port of the route's VIPs to the Service, for the callers that the route consents to.
 func (o *opening) openPort(route int, p ServicePort) {
 	r, s := o.sel.routes[route], o.service
-	report := func(reason Reason, format string, args ...any) {
-		o.report(fmt.Sprintf("spec.ports[port=%d]", p.Port), reason, format, args...)
+	field := fmt.Sprintf("spec.ports[port=%d]", p.Port)
+	lacks := o.report
+	if s.Truncated { // the missing caller or pod may be beyond the limit
+		lacks = o.note
 	}
 	tooMany := func() {
-		report(NotAllowed, "the Service's lists of callers have more than %d CIDRs in all, so the port is closed to the callers of %s: list fewer CIDRs, or give more ports the same callers",
+		o.note(field, NotAllowed, "the Service's lists of callers have more than %d CIDRs in all, so the port is closed to the callers of %s: list fewer CIDRs, or give more ports the same callers",
 			MostCallerRanges, routeObject(r.Name))
 	}
 	from, consents, fits := o.callers(route, p)
 	switch {
 	case !consents:
-		report(NotAllowed, "%s has no callback on port %d/%s: add it to its spec.callbacks, or use a port that is there%s",
+		o.report(field, NotAllowed, "%s has no callback on port %d/%s: add it to its spec.callbacks, or use a port that is there%s",
 			routeObject(r.Name), p.Port, p.Protocol, r.describeCallbackPorts())
 		return
 	case !fits:
 		tooMany()
 		return
 	case len(from) == 0:
-		report(NotAllowed, "no address is in both its spec.loadBalancerSourceRanges and the callbacks of %s: make the two lists overlap", routeObject(r.Name))
+		lacks(field, NotAllowed, "no address is in both its spec.loadBalancerSourceRanges and the callbacks of %s: make the two lists overlap", routeObject(r.Name))
 		return
 	}
 	name, id, opened := s.Namespace+"/"+s.Name, o.plan.Routes[route].ID, false
@@ -179,7 +185,7 @@ func (o *opening) openPort(route int, p ServicePort) {
 		at := vipPort{vip, p.Protocol, p.Port}
 		if other := o.taken[at]; other != nil {
 			if other.Service != name {
-				report(PortTaken, "port %d/%s of %s is in use by the older %s: choose another port, or another route", p.Port, p.Protocol, vip, KindService.Named(other.Service))
+				o.report(field, PortTaken, "port %d/%s of %s is in use by the older %s: choose another port, or another route", p.Port, p.Protocol, vip, KindService.Named(other.Service))
 			} else if !o.admit(other, callers, id) {
 				tooMany()
 			}
@@ -191,19 +197,23 @@ func (o *opening) openPort(route int, p ServicePort) {
 		switch called := netip.AddrPortFrom(vip, p.Port); {
 		case len(pods) > 0:
 		case slices.ContainsFunc(p.Pods, other): // a Service has one family unless it asks for both
-			report(NoReadyPod, "its pods are ready in the other address family only, so callbacks to %s get no answer: set ipFamilyPolicy: PreferDualStack, or remove that family's callers from %s",
+			lacks(field, NoReadyPod, "its pods are ready in the other address family only, so callbacks to %s get no answer: set ipFamilyPolicy: PreferDualStack, or remove that family's callers from %s",
 				called, routeObject(r.Name))
 		default:
-			report(NoReadyPod, "it has no ready pod (hostNetwork pods do not count), so callbacks to %s get no answer", called)
+			lacks(field, NoReadyPod, "it has no ready pod (hostNetwork pods do not count), so callbacks to %s get no answer", called)
 		}
 		o.taken[at] = &PlannedCallback{
 			VIP: vip, Protocol: p.Protocol, Port: p.Port, Route: id, From: callers, Pods: slices.Compact(pods), Service: name, Affinity: s.Affinity,
 		}
 		opened = true
 	}
-	if s.NodePorts && opened {
+	switch {
+	case opened && s.NodePorts:
 		o.report("spec.ports", NodePorts,
 			"its node ports bypass the list of allowed callers: set allocateLoadBalancerNodePorts: false, and remove the nodePort of each port")
+	case opened && s.DefaultNodePorts:
+		o.note("spec.ports", NodePorts,
+			"Kubernetes gives the Service node ports, which bypass the list of allowed callers: set allocateLoadBalancerNodePorts: false, unless the file is for plain hosts")
 	}
 }
 

@@ -53,6 +53,8 @@ type target struct {
 	route, index int
 }
 
+func (t target) wildcard() bool { return strings.HasPrefix(t.Host, "*") }
+
 func newOverlaps(routes []*Route) *overlaps {
 	o := &overlaps{routes: routes, byRoute: make([][]int, len(routes))}
 	for i, r := range routes {
@@ -156,7 +158,11 @@ func (o *overlaps) report(found *problems) {
 		if l.Host != "" {
 			cure = "the hostnames share an address, so use one VIP for both routes, or different ports"
 		}
-		found.add(routeObject(o.routes[l.route].Name), l.field(l.index), Overlap,
+		add := found.add
+		if l.wildcard() || !slices.ContainsFunc(winners, func(w int) bool { return !o.all[w].wildcard() }) {
+			add = found.note // check knows a wildcard's addresses only through the hostnames of other routes
+		}
+		add(routeObject(o.routes[l.route].Name), l.field(l.index), Overlap,
 			"for pods with both routes, %s overlaps %s: %s", l.text(), strings.Join(parts, ", and "), cure)
 	}
 }

@@ -163,6 +163,9 @@ type Problem struct {
 	Field   string `json:"field,omitempty"`
 	Reason  Reason `json:"reason"`
 	Message string `json:"message"` // what is wrong and what to do about it
+	// Note means that `sallyport check` prints the Problem and does not fail. It must be set if a release's check
+	// accepted the same input, because users' pipelines depend on the exit status.
+	Note bool `json:"-"`
 }
 
 // Reason classifies a Problem in one CamelCase word, for metrics and conditions.

@@ -26,6 +26,19 @@ func Recording(t testing.TB) string {
 	return ""
 }
 
+// Versions returns the versions of the recorded releases.
+func Versions(t testing.TB) (versions []string) {
+	t.Helper()
+	commits, err := filepath.Glob(filepath.Join(folder(t), "*", "commit"))
+	if err != nil || len(commits) == 0 {
+		t.Fatalf("no release is recorded: %v", err)
+	}
+	for _, file := range commits {
+		versions = append(versions, filepath.Base(filepath.Dir(file)))
+	}
+	return versions
+}
+
 // Each runs a test for every release, on the file or folder of that name that it has.
 func Each(t *testing.T, name string, test func(t *testing.T, path string)) {
 	t.Helper()

@@ -86,7 +86,7 @@ func TestCheckJudgesServicesThatAnswerAtVIPs(t *testing.T) {
 		{"protocol in lower case", strings.Replace(hooks, "port: 443", "port: 443, protocol: tcp", 1), `7: Service shop/hooks: spec.ports[0].protocol: Invalid value: "tcp": not a protocol`},
 		{"no such port", strings.Replace(hooks, "port: 443", "port: 70000", 1), "7: Service shop/hooks: spec.ports[0].port: Invalid value: 70000: not a port"},
 		{"no port", strings.Replace(hooks, "port: 443, ", "", 1), "7: Service shop/hooks: spec.ports[0].port: Required value"},
-		{"node ports by default", strings.Replace(hooks, "  allocateLoadBalancerNodePorts: false\n", "", 1), "7: Service shop/hooks: spec.ports: its node ports bypass"},
+		{"node ports by default", strings.Replace(hooks, "  allocateLoadBalancerNodePorts: false\n", "", 1), "7: Service shop/hooks: spec.ports: Kubernetes gives the Service node ports"},
 		{"the VIP by name", hooks + "  loadBalancerIP: 192.0.2.10\n", ""},
 		{"another address", hooks + "  loadBalancerIP: 192.0.2.11\n", `9: Service shop/hooks: spec.loadBalancerIP: "192.0.2.11" is not a VIP`},
 		{"misspelt affinity", hooks + "  sessionAffinity: clientIP\n", "9: Service shop/hooks: spec.sessionAffinity: "},
@@ -102,10 +102,10 @@ func TestCheckJudgesServicesThatAnswerAtVIPs(t *testing.T) {
 			write(t, file, test.text)
 			found, err := Check([]string{dir}, nil, nil)
 			must(t, err)
-			switch {
-			case test.want == "" && len(found.Problems) == 0:
-			case test.want == "" || len(found.Problems) != 1 || !strings.HasPrefix(found.Problems[0].String(), file+":"+test.want):
-				t.Errorf("%v, want %s", found.Problems, test.want)
+			switch all := append(found.Problems, found.Notes...); {
+			case test.want == "" && len(all) == 0:
+			case test.want == "" || len(all) != 1 || !strings.HasPrefix(all[0].String(), file+":"+test.want):
+				t.Errorf("%v, want %s", all, test.want)
 			}
 		})
 	}

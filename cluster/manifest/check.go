@@ -32,7 +32,7 @@ const Stdin = "-"
 // Checked is the result of Check.
 type Checked struct {
 	Problems []cluster.Problem
-	Notes    []cluster.Problem // findings that may be intended
+	Notes    []cluster.Problem // findings that may be intended, or are about input that a release accepted
 	Objects  int               // how many objects of our kinds were read
 }
 
@@ -53,6 +53,8 @@ type Gateways struct {
 	VIPs []netip.Addr // nil if they are not known
 	// Fit returns an error if there are more VIPs than fwmarks. It may be nil.
 	Fit func(vips []netip.Addr) error
+	// Assumed means that the user has not stated VIPs and Fit for these manifests. Findings that depend on them are notes.
+	Assumed bool
 }
 
 // Check is like the function Check, and also compares the routes with the gateways.
@@ -67,30 +69,86 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	if resolve != nil {
 		notes = append(notes, resolveAll(&snap, resolve)...)
 	}
+	found := g.build(snap)
+	found = append(found, asNotes(cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false }))...)
+	found = append(found, possibleOverlaps(snap, found)...)
+	answered := slices.ContainsFunc(snap.Services, hasPods)
+	ready := slices.ContainsFunc(snap.Services, func(s cluster.Service) bool { return hasPods(s) && !s.Draining })
+	apart := func(p cluster.Problem) bool {
+		return (p.Reason == cluster.NoReadyPod && !answered) ||
+			(p.Reason == cluster.UnknownNode && len(snap.Nodes) == 0) ||
+			(p.Reason == cluster.UnknownNamespace && len(snap.Namespaces) == 0)
+	}
+	found, notes = slices.DeleteFunc(found, apart), slices.DeleteFunc(notes, apart)
+	r.locate(found)
+	r.locate(notes)
+	checked := Checked{Notes: notes, Objects: len(snap.Routes) + len(snap.Pods) + len(snap.Namespaces) + len(snap.Nodes) + len(snap.Services)}
+	for _, p := range cluster.SortProblems(r.attributeToWorkloads(found)) {
+		if p.Note || (p.Reason == cluster.NoReadyPod && !ready) || r.followsFromRefusal(p) {
+			checked.Notes = append(checked.Notes, p)
+		} else {
+			checked.Problems = append(checked.Problems, p)
+		}
+	}
+	return checked, nil
+}
+
+// build returns the Problems of the Snapshot on these gateways.
+func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	plan, found := cluster.Build(snap, g.VIPs)
 	if g.Fit != nil {
 		_, unmarked := plan.FitVIPs(g.VIPs, g.Fit)
 		found = append(found, unmarked...)
 	}
-	found = append(found, cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })...)
-	if !slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool { return len(p.Addrs) > 0 }) {
-		found = append(found, cluster.Overlaps(snap.Routes)...)
+	if g.Assumed {
+		certain := setOf(Gateways{}.build(snap))
+		for i, p := range found {
+			found[i].Note = p.Note || !certain[p]
+		}
 	}
-	answered := slices.ContainsFunc(snap.Services, func(s cluster.Service) bool {
-		return slices.ContainsFunc(s.Ports, func(p cluster.ServicePort) bool { return len(p.Pods) > 0 })
+	return found
+}
+
+// possibleOverlaps returns the overlaps that are not among found, if there are no running pods to show which routes
+// are used together. They are notes if the manifests list their pods, and none of these has both routes.
+func possibleOverlaps(snap cluster.Snapshot, found []cluster.Problem) []cluster.Problem {
+	if slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool { return len(p.Addrs) > 0 }) {
+		return nil
+	}
+	known := setOf(found)
+	overlaps := slices.DeleteFunc(cluster.Overlaps(snap.Routes), func(p cluster.Problem) bool { return known[p] })
+	isTemplate := func(p cluster.Pod) bool { return strings.Contains(p.Name, "/") }
+	if len(snap.Pods) > 0 && !slices.ContainsFunc(snap.Pods, isTemplate) {
+		return asNotes(overlaps)
+	}
+	return overlaps
+}
+
+// followsFromRefusal reports whether the Problem may be about a route or a Namespace that was refused with only a note.
+func (s *store) followsFromRefusal(p cluster.Problem) bool {
+	kind, missing := map[cluster.Reason]cluster.Kind{cluster.UnknownRoute: cluster.KindRoute, cluster.UnknownNamespace: cluster.KindNamespace}[p.Reason]
+	return missing && slices.ContainsFunc(s.sorted, func(f *file) bool {
+		return slices.ContainsFunc(f.problems, func(q cluster.Problem) bool { return q.Note && q.Object.Kind == kind })
 	})
-	apart := func(p cluster.Problem) bool {
-		return p.Reason == cluster.NoReadyPod && !answered ||
-			p.Reason == cluster.UnknownNode && len(snap.Nodes) == 0 ||
-			p.Reason == cluster.UnknownNamespace && len(snap.Namespaces) == 0
+}
+
+func hasPods(s cluster.Service) bool {
+	return slices.ContainsFunc(s.Ports, func(p cluster.ServicePort) bool { return len(p.Pods) > 0 })
+}
+
+func asNotes(found []cluster.Problem) []cluster.Problem {
+	for i := range found {
+		found[i].Note = true
 	}
-	found, notes = slices.DeleteFunc(found, apart), slices.DeleteFunc(notes, apart)
-	r.locate(found)
-	r.locate(notes)
-	return Checked{
-		Problems: cluster.SortProblems(r.attributeToWorkloads(found)), Notes: notes,
-		Objects: len(snap.Routes) + len(snap.Pods) + len(snap.Namespaces) + len(snap.Nodes) + len(snap.Services),
-	}, nil
+	return found
+}
+
+func setOf(found []cluster.Problem) map[cluster.Problem]bool {
+	set := make(map[cluster.Problem]bool, len(found))
+	for _, p := range found {
+		set[p] = true
+	}
+	return set
 }
 
 // loaded is the result of reading files once. It keeps their texts to find the lines of problems.

@@ -154,10 +154,10 @@ func (p *parser) object(d *document, path string, h header, raw []byte) {
 		if meant := suggestField(kinds[k.kind], at); meant != "" {
 			cure = "write " + meant + ", or remove it"
 		}
-		p.problem(d, path, k, at, cluster.Invalid, err.Error()+": "+cure)
+		p.problem(d, path, k, cluster.Problem{Field: at, Reason: cluster.Invalid, Message: err.Error() + ": " + cure})
 	}
 	for _, err := range errs {
-		p.problem(d, path, k, err.Field, cluster.Invalid, objects.Detail(err))
+		p.problem(d, path, k, cluster.Problem{Field: err.Field, Reason: cluster.Invalid, Message: objects.Detail(err), Note: objects.IsNote(err)})
 	}
 	if s, is := value.(*objects.Called); is && s.Name == "" { // the Service is not, or no longer, of our class
 		return
@@ -217,7 +217,7 @@ func (p *parser) value(k key, raw []byte) (value any, unknown []error, errs fiel
 			o.Namespace = k.namespace
 			s, ours := objects.Service(&o)
 			// An API server allocates node ports unless it is told not to, and a checked file may be meant for one.
-			s.NodePorts = s.NodePorts || p.origin != sourceFolder && ptr.Deref(o.Spec.AllocateLoadBalancerNodePorts, true)
+			s.DefaultNodePorts = p.origin != sourceFolder && ptr.Deref(o.Spec.AllocateLoadBalancerNodePorts, true)
 			if value = &s; !ours && o.DeletionTimestamp == nil {
 				errs = field.ErrorList{field.Forbidden(field.NewPath("spec", "loadBalancerClass"),
 					"only a Service of type: LoadBalancer and loadBalancerClass: "+v1alpha1.LoadBalancerClass+" can use a VIP: set both, or remove the annotation "+v1alpha1.RoutesAnnotation)}

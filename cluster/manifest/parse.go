@@ -30,6 +30,7 @@ type parser struct {
 	objects.Intern
 	origin       origin
 	problemCount map[string]int // by kind of object
+	failed       bool           // a problem, listed or not, is more than a note
 	contents
 }
 
@@ -80,10 +81,16 @@ func (p *parser) read(text []byte) {
 
 func (p *parser) json(text []byte) {
 	if line := notUTF8(text); line > 0 { // the decoder would silently substitute U+FFFD
-		if !p.ignorable(text) {
-			p.refuse(&document{line: line}, "", key{}, "", cluster.Unreadable, "this line has a character that is not UTF-8: save it as UTF-8")
+		if p.ignorable(text) {
+			return
 		}
-		return
+		p.refused = append(p.refused, key{})
+		p.problem(&document{line: line}, "", key{}, cluster.Problem{
+			Reason: cluster.Unreadable, Message: "this line has a character that is not UTF-8, so gateways and agents ignore the file: save it as UTF-8", Note: true,
+		})
+		if p.origin == sourceFolder {
+			return
+		}
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	line, counted := 1, 0

@@ -9,7 +9,7 @@ import (
 
 func (p *parser) unreadable(d *document, err error) {
 	p.refused = append(p.refused, key{})
-	if p.countProblem("") {
+	if p.countProblem("", false) {
 		return
 	}
 	line, what := diagnoseText(d.text)
@@ -24,13 +24,16 @@ func (p *parser) unreadable(d *document, err error) {
 
 func (p *parser) refuse(d *document, path string, k key, field string, reason cluster.Reason, message string) {
 	p.refused = append(p.refused, k)
-	p.problem(d, path, k, field, reason, message)
+	p.problem(d, path, k, cluster.Problem{Field: field, Reason: reason, Message: message})
 }
 
-func (p *parser) problem(d *document, path string, k key, field string, reason cluster.Reason, message string) {
-	if p.countProblem(k.kind) {
+// problem adds the Problem with its object, file and line.
+func (p *parser) problem(d *document, path string, k key, found cluster.Problem) {
+	if p.countProblem(k.kind, found.Note) {
 		return
 	}
+	field := found.Field
+	message := found.Message
 	about := cluster.Object{Name: p.path}
 	if k.name != "" && k.kind != "" {
 		about = k.clusterObject()
@@ -47,13 +50,14 @@ func (p *parser) problem(d *document, path string, k key, field string, reason c
 		message = what + " (" + message + ")"
 	}
 	p.problems = append(p.problems, cluster.Problem{
-		Object: about, File: p.path, Line: line, Field: field, Reason: reason, Message: message,
+		Object: about, File: p.path, Line: line, Field: field, Reason: found.Reason, Message: message, Note: found.Note,
 	})
 }
 
 // countProblem counts a problem of an object of the kind, and reports whether it is beyond MostNamed and must be
 // omitted.
-func (p *parser) countProblem(kind string) bool {
+func (p *parser) countProblem(kind string, note bool) bool {
+	p.failed = p.failed || !note
 	if _, known := versions[kind]; !known {
 		kind = "other object"
 	}
@@ -68,6 +72,7 @@ func (p *parser) reportOmitted() {
 			p.problems = append(p.problems, cluster.Problem{
 				Object: cluster.Object{Name: p.path}, File: p.path, Reason: cluster.Invalid,
 				Message: fmt.Sprintf("%d more problems of %ss are not shown: fix the listed ones first", left, kind),
+				Note:    !p.failed,
 			})
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport/sallyport/cluster/manifest"
 	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/names/lookup"
 )
@@ -23,20 +24,28 @@ files, directories or standard input (-). Prints each problem with its file and 
 overlapping routes and annotations that name no route. Other kinds are skipped, so you can pass
 a whole repository. The exit status is 1 if there is a problem.
 
-Notes point out settings that may be intentional, and do not change the exit status: a selector
-that matches nothing in the manifests, a destination whose address family has no VIP, a route that
-covers only one family of a dual-stack cluster, and the addresses of a route's hostnames.
+Notes do not change the exit status. They point out settings that may be intentional, such as a
+selector that matches nothing in the manifests, and mistakes that an earlier release accepted,
+such as a Service port without a number. The routes' VIPs are compared with the gateways' only
+in notes, unless --vip or --mark-mask is on the command line.
 
-check uses the network only to resolve those hostnames. --resolve=false turns that off.`,
+check uses the network only to resolve the routes' hostnames. --resolve=false turns that off.`,
 		Example: `  sallyport check routes.yaml apps/
   sallyport check --vip 192.0.2.16-192.0.2.23 routes.yaml
   kustomize build . | sallyport check -`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			known, err := gateways.parse()
-			if err != nil {
+			// The default and the environment, which a gateway's host has anyway, may describe other gateways.
+			assumed := !onCommandLine(cmd.Flags(), "vip") && !onCommandLine(cmd.Flags(), "mark-mask")
+			if err != nil && !assumed {
 				return err
 			}
+			if err != nil {
+				say(cmd.OutOrStdout(), "note: SALLYPORT_VIP and SALLYPORT_MARK_MASK are ignored: %v\n", err)
+				known = manifest.Gateways{}
+			}
+			known.Assumed = assumed
 			var ask func(string) ([]netip.Addr, error)
 			if resolve {
 				ctx, cancel := context.WithTimeout(cmd.Context(), resolveTimeout)

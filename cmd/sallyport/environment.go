@@ -33,6 +33,7 @@ func fromEnvironment(cmd *cobra.Command) error {
 		if !set || f.Changed {
 			return
 		}
+		_ = cmd.Flags().SetAnnotation(f.Name, setByVariable, []string{name}) // the flag exists
 		values := []string{value}
 		if f.Value.Type() == "stringArray" { // separated by spaces, because a --vip value contains commas
 			values = strings.Fields(value)
@@ -44,6 +45,14 @@ func fromEnvironment(cmd *cobra.Command) error {
 		}
 	})
 	return errors.Join(errs...)
+}
+
+// setByVariable is the annotation of a flag that fromEnvironment has set.
+const setByVariable = "variable"
+
+// onCommandLine reports whether the user gave the flag itself, and not its environment variable.
+func onCommandLine(flags *pflag.FlagSet, name string) bool {
+	return flags.Changed(name) && flags.Lookup(name).Annotations[setByVariable] == nil
 }
 
 // serviceLinks matches the variables that Kubernetes sets for each Service
