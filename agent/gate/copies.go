@@ -19,7 +19,7 @@ func listsIn(dir string) iter.Seq2[string, chain] {
 		entries, _ := os.ReadDir(dir) // firstList reports an unreadable directory
 		for _, e := range entries {
 			name, path := strings.TrimSuffix(e.Name(), renamedSuffix), filepath.Join(dir, e.Name())
-			if name == File || filepath.Ext(name) != ".conflist" {
+			if slices.Contains(ourFiles, name) || filepath.Ext(name) != ".conflist" {
 				continue
 			}
 			text, _ := plainfile.Read(path, mostList)

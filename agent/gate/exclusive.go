@@ -8,18 +8,16 @@ import (
 	"slices"
 )
 
-// renamedFile is the name that Cilium gives our configuration, unless its cni.exclusive is false. That setting keeps
-// pods from starting without Cilium, which a copy of Cilium's own list cannot cause. So a directory takes this name:
+// renamedSuffix is what Cilium appends to the name of our configuration, unless its cni.exclusive is false. That setting keeps
+// pods from starting without Cilium, which a copy of Cilium's own list cannot cause. So a directory takes the new name:
 // the rename then fails, and Cilium ignores the failure (daemon/cmd/cni/config.go).
-const renamedFile = File + renamedSuffix
-
 const renamedSuffix = ".cilium_bak"
 
 func isCilium(plugin json.RawMessage) bool { return typeOf(plugin) == "cilium-cni" }
 
 // keepFromRenaming creates that directory if the configuration list is Cilium's, and otherwise removes it.
-func keepFromRenaming(confDir string, list []byte) error {
-	path := filepath.Join(confDir, renamedFile)
+func keepFromRenaming(file string, list []byte) error {
+	path := file + renamedSuffix
 	if c, _ := parse(list); !slices.ContainsFunc(c.plugins, isCilium) {
 		return os.RemoveAll(path)
 	}
@@ -29,7 +27,21 @@ func keepFromRenaming(confDir string, list []byte) error {
 	return errors.Join(remove(path), os.Mkdir(path, 0o755))
 }
 
-// removeConfiguration removes our configuration under both names, and our plugin from the copies that others have made.
-func removeConfiguration(confDir string) error {
-	return errors.Join(remove(filepath.Join(confDir, File)), os.RemoveAll(filepath.Join(confDir, renamedFile)), unchainCopies(confDir))
+// removeOurFiles removes our configuration under all names but keep, also where Cilium has renamed it.
+func removeOurFiles(confDir, keep string) error {
+	var errs []error
+	for _, name := range ourFiles {
+		if file := filepath.Join(confDir, name); name != keep {
+			errs = append(errs, remove(file), os.RemoveAll(file+renamedSuffix))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// removeConfiguration removes our configuration, and our plugin from the copies that others have made.
+func removeConfiguration(confDir, binDir string) error {
+	if err := repairMultus(confDir, binDir); err != nil {
+		return err // Multus may still read our file
+	}
+	return errors.Join(removeOurFiles(confDir, ""), unchainCopies(confDir))
 }

@@ -27,6 +27,9 @@ import (
 // File is the name of our configuration. It sorts first in the folder, and container runtimes use the first file.
 const File = "00-00-sallyport.conflist"
 
+// ourFiles are the names that our configuration can have, sorted. Only one of them exists, except during a rename.
+var ourFiles = []string{File, fileBesideMultus}
+
 // UsualConfDir is where most hosts have the CNI's configuration.
 const UsualConfDir = "/etc/cni/net.d"
 
@@ -97,14 +100,21 @@ func New(cfg Config, log *slog.Logger) *Gate {
 	if g.disabled() {
 		return g
 	}
-	text, err := plainfile.Read(g.file(), mostList)
-	_, ours := linkIn(text)
-	g.closed = err == nil && ours && g.mark.Check() != nil
+	if all, _ := configurations(cfg.ConfDir); len(all) > 0 && slices.Contains(ourFiles, all[0]) {
+		text, _ := plainfile.Read(filepath.Join(cfg.ConfDir, all[0]), mostList)
+		_, ours := linkIn(text)
+		g.closed = ours && g.mark.Check() != nil
+	}
 	return g
 }
 
 func (g *Gate) disabled() bool { return g.cfg.ConfDir == "" }
-func (g *Gate) file() string   { return filepath.Join(g.cfg.ConfDir, File) }
+
+// installed reports whether our configuration exists under one of its names.
+func (g *Gate) installed() bool {
+	all, _ := configurations(g.cfg.ConfDir) // source reports an unreadable directory
+	return slices.ContainsFunc(all, func(name string) bool { return slices.Contains(ourFiles, name) })
+}
 
 // Closed reports whether the gate has been closed since the boot: only pods that no route steers can have started, and
 // that stays so until Open.
@@ -129,7 +139,7 @@ func (g *Gate) Open(view cluster.Snapshot) error {
 	g.mu.Unlock()
 	if !g.isOpen() {
 		if !g.disabled() {
-			if _, err := os.Stat(g.file()); err == nil && !g.cfg.Off {
+			if g.installed() && !g.cfg.Off {
 				// Refresh our copy first: the next pod must not get the network that the node had before its boot.
 				_, err := g.reconcile(true)
 				g.setProblem(err)
@@ -165,7 +175,7 @@ func (g *Gate) Run(ctx context.Context) error {
 			next = checkEvery
 		} else {
 			next = min(2*next, maxCheckBackoff)
-			err = errors.Join(err, fmt.Errorf("%s was removed by other software (if that is Cilium, set its cni.exclusive=false)", g.file()))
+			err = errors.Join(err, fmt.Errorf("Sallyport's configuration in %s was removed by other software (if that is Cilium, set its cni.exclusive=false)", g.cfg.ConfDir))
 		}
 		before = missing
 		g.setProblem(err)
@@ -186,7 +196,7 @@ func (g *Gate) reconcile(open bool) (missing bool, err error) {
 	if !open {
 		// Before Open, only refresh an existing gate: an agent that never worked here must not block pods. Keep that
 		// gate even if there is nothing to copy, such as before the CNI has installed itself.
-		if _, err := os.Stat(g.file()); err != nil {
+		if !g.installed() {
 			return false, nil
 		}
 		if _, err := g.source(); err != nil {
@@ -198,7 +208,7 @@ func (g *Gate) reconcile(open bool) (missing bool, err error) {
 	needed := g.needed
 	g.mu.Unlock()
 	if !needed {
-		return false, removeConfiguration(g.cfg.ConfDir)
+		return false, removeConfiguration(g.cfg.ConfDir, g.cfg.BinDir)
 	}
 	return g.install()
 }
@@ -231,41 +241,46 @@ func (g *Gate) Problems() []cluster.Problem {
 
 // install brings the plugin and our configuration up to date, and reports whether the configuration was missing.
 func (g *Gate) install() (missing bool, err error) {
+	if err := repairMultus(g.cfg.ConfDir, g.cfg.BinDir); err != nil {
+		return false, err
+	}
 	source, err := g.source()
 	if err != nil {
 		// Our copy would keep an obsolete network in force, or let no pod start.
-		return false, errors.Join(err, remove(g.file()), keepFromRenaming(g.cfg.ConfDir, nil))
+		return false, errors.Join(err, removeOurFiles(g.cfg.ConfDir, ""))
 	}
 	if err := g.copyPlugin(); err != nil {
 		return false, err
 	}
 	path := filepath.Join(g.cfg.ConfDir, source)
+	name := ourName(g.cfg.BinDir, source)
+	file := filepath.Join(g.cfg.ConfDir, name)
 	theirs, err := readSource(g.cfg.ConfDir, source)
 	if err != nil {
 		return false, err
 	}
 	want, link, err := appendLink(theirs, Link{
-		Mark: string(g.mark), Wait: markTimeout.String(), Patience: agentTimeout.String(), View: g.cfg.View, File: g.file(), Node: g.cfg.Node, Source: source,
+		Mark: string(g.mark), Wait: markTimeout.String(), Patience: agentTimeout.String(), View: g.cfg.View, File: file, Node: g.cfg.Node, Source: source,
 	})
 	if err != nil {
 		return false, fmt.Errorf("chain Sallyport's CNI plugin after those of %s: %w: correct that file", path, err)
 	}
-	if err := keepFromRenaming(g.cfg.ConfDir, theirs); err != nil {
+	if err := keepFromRenaming(file, theirs); err != nil {
 		return false, err
 	}
-	have, err := plainfile.Read(g.file(), mostList)
+	have, err := plainfile.Read(file, mostList)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
 	l, ours := linkIn(have)
 	if ours && l == link {
-		return false, nil
+		return false, removeOurFiles(g.cfg.ConfDir, name)
 	}
-	if err := writeAtomically(g.file(), 0o644, want); err != nil {
+	if err := writeAtomically(file, 0o644, want); err != nil {
 		return false, err
 	}
-	g.log.Info("pods wait for this node's rules after a reboot", "cni_configuration", g.file(), "copied_from", source)
-	return !ours, nil
+	g.log.Info("pods wait for this node's rules after a reboot", "cni_configuration", file, "copied_from", source)
+	return !ours, removeOurFiles(g.cfg.ConfDir, name)
 }
 
 // source returns the name of the configuration list to copy. At least one of its plugins must be in BinDir: a container
@@ -311,15 +326,25 @@ func (g *Gate) copyPlugin() error {
 	return nil
 }
 
+// configurations returns the names of the files that a container runtime considers, sorted. It uses the first.
+func configurations(dir string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if !e.IsDir() && slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}
+
 // firstList returns the name of the configuration list that a container runtime would use without ours.
 func firstList(dir string) (string, error) {
-	entries, err := os.ReadDir(dir) // sorted
+	all, err := configurations(dir)
 	if err != nil {
 		return "", err
 	}
-	for _, e := range entries {
-		name := e.Name()
-		if e.IsDir() || name == File || !slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(name)) {
+	for _, name := range all {
+		if slices.Contains(ourFiles, name) {
 			continue
 		}
 		if name < File {
@@ -335,7 +360,11 @@ func firstList(dir string) (string, error) {
 
 // Remove uninstalls a gate of any version. The mark goes last, so that no pod waits for it in the meantime.
 func Remove(confDir, binDir, runDir string) error {
-	if err := errors.Join(removeConfiguration(confDir), remove(filepath.Join(binDir, Plugin))); err != nil {
+	err := removeConfiguration(confDir, binDir)
+	if err == nil && !neededByMultus(binDir) {
+		err = remove(filepath.Join(binDir, Plugin))
+	}
+	if err != nil {
 		return fmt.Errorf("remove Sallyport's CNI plugin: %w", err)
 	}
 	return markIn(runDir).clear()
@@ -343,7 +372,7 @@ func Remove(confDir, binDir, runDir string) error {
 
 // CheckAbsent returns an error if a file shows that a gate is installed on this host.
 func CheckAbsent(confDir, runDir string) error {
-	for _, file := range []string{filepath.Join(confDir, File), string(markIn(runDir))} {
+	for _, file := range []string{filepath.Join(confDir, File), filepath.Join(confDir, fileBesideMultus), string(markIn(runDir))} {
 		if _, err := os.Lstat(file); err == nil {
 			return fmt.Errorf("%s still exists: without an agent, no pod can start after a reboot. Give the --cni-conf-dir and --cni-bin-dir that the agent used", file)
 		}

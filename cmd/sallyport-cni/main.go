@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/netip"
@@ -38,7 +39,7 @@ func add(args *skel.CmdArgs) error {
 		return types.NewError(types.ErrDecodingFailure, "sallyport: read the configuration: "+err.Error(), "")
 	}
 	if _, err := time.ParseDuration(link.Wait); err != nil || link.Mark == "" {
-		return types.NewError(types.ErrInvalidNetworkConfig, "sallyport: the CNI configuration has no mark or no wait: delete "+gate.File+", and Sallyport's agent writes it again", "")
+		return types.NewError(types.ErrInvalidNetworkConfig, "sallyport: the CNI configuration has no mark or no wait: delete "+cmp.Or(link.File, gate.File)+", and Sallyport's agent writes it again", "")
 	}
 	if err := version.ParsePrevResult(&conf); err != nil {
 		return types.NewError(types.ErrDecodingFailure, "sallyport: read the previous plugins' result: "+err.Error(), "")

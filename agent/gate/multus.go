@@ -1,0 +1,147 @@
+package gate
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/internal/plainfile"
+)
+
+// At each start, Multus makes its configuration from the first one whose name does not begin like its own. Thin Multus
+// embeds that configuration (delegates), and thick Multus refers to its file (clusterNetwork). If it takes File, Multus
+// comes to call itself, and no pod starts once File or our plugin is gone.
+
+// multusPrefix begins the names that both kinds of Multus skip.
+const multusPrefix = "00-multus.conf"
+
+// fileBesideMultus replaces File on a node with Multus. It sorts before 00-multus.conflist. Other nodes keep File,
+// because releases up to 0.3.0 would take this file for the node's own after a downgrade.
+const fileBesideMultus = multusPrefix + "-sallyport.conflist"
+
+// multusTypes are the plugins of thin and thick Multus.
+var multusTypes = []string{"multus", "multus-shim"}
+
+// ourName returns the name for our copy of source. It goes by Multus' plugin, because Multus may remove its
+// configuration while it restarts.
+func ourName(binDir, source string) string {
+	if source > fileBesideMultus && slices.ContainsFunc(multusTypes, func(plugin string) bool { return exists(binDir, plugin) }) {
+		return fileBesideMultus
+	}
+	return File
+}
+
+// keepFile, beside our plugin, records that Multus has called the plugin as part of a pod's network. Multus stores that
+// network with the pod, and cannot delete the pod without the plugin.
+const keepFile = Plugin + ".used-by-multus"
+
+func neededByMultus(binDir string) bool { return exists(binDir, keepFile) }
+
+func exists(dir, name string) bool {
+	_, err := os.Lstat(filepath.Join(dir, name))
+	return err == nil
+}
+
+// repairMultus takes our configuration out of Multus'. Multus has it if it was installed after Sallyport, or has
+// restarted beside a release up to 0.3.0.
+func repairMultus(confDir, binDir string) error {
+	all, _ := configurations(confDir) // firstList reports an unreadable directory
+	var primary string
+	if i := slices.IndexFunc(all, isPrimary); i >= 0 {
+		primary = all[i]
+	}
+	var errs []error
+	for _, name := range all {
+		if file := filepath.Join(confDir, name); !slices.Contains(ourFiles, name) {
+			if err := repairFile(file, binDir, primary); err != nil {
+				errs = append(errs, fmt.Errorf("take Sallyport's configuration out of Multus': %w", err))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// isPrimary reports whether Multus could take the file for the cluster's network, and the file is not ours.
+func isPrimary(name string) bool {
+	return name != File && !strings.HasPrefix(name, "00-multus") && filepath.Ext(name) != ".json"
+}
+
+func repairFile(file, binDir, primary string) error {
+	text, _ := plainfile.Read(file, mostList) // no container runtime uses an unreadable file
+	repaired := text
+	if c, err := parse(text); err != nil {
+		repaired = repairPlugin(text, primary)
+	} else if first := repairPlugin(c.plugins[0], primary); !bytes.Equal(first, c.plugins[0]) {
+		c.plugins[0] = first
+		repaired = c.text()
+	}
+	if bytes.Equal(repaired, text) {
+		return nil
+	}
+	info, err := os.Stat(file)
+	if err != nil {
+		return err
+	}
+	if exists(binDir, Plugin) {
+		if err := writeAtomically(filepath.Join(binDir, keepFile), 0o644, nil); err != nil {
+			return err
+		}
+	}
+	return writeAtomically(file, info.Mode().Perm(), repaired)
+}
+
+// multus is the part of Multus' plugin configuration that names the cluster's network.
+type multus struct {
+	Type           string            `json:"type"`
+	Delegates      []json.RawMessage `json:"delegates"`
+	ClusterNetwork string            `json:"clusterNetwork"`
+}
+
+func asMultus(plugin json.RawMessage) (m multus, is bool) {
+	err := json.Unmarshal(plugin, &m)
+	return m, err == nil && slices.Contains(multusTypes, m.Type)
+}
+
+// repairPlugin returns the plugin unchanged, unless it is Multus and has our configuration as the cluster's network.
+func repairPlugin(plugin json.RawMessage, primary string) json.RawMessage {
+	m, is := asMultus(plugin)
+	switch {
+	case !is:
+	case path.Base(m.ClusterNetwork) == File && primary != "":
+		return withField(plugin, "clusterNetwork", path.Join(path.Dir(m.ClusterNetwork), primary))
+	case len(m.Delegates) > 0:
+		if network := unwrap(m.Delegates[0]); !bytes.Equal(network, m.Delegates[0]) {
+			m.Delegates[0] = network
+			return withField(plugin, "delegates", m.Delegates)
+		}
+	}
+	return plugin
+}
+
+// unwrap returns the network that is left of a delegate without our plugin, and without the copies of Multus that came
+// with it.
+func unwrap(delegate json.RawMessage) json.RawMessage {
+	c, err := parse(delegate)
+	if err != nil || !c.hasOurs() || typeOf(c.plugins[0]) == Plugin {
+		return delegate
+	}
+	if inner, is := asMultus(c.plugins[0]); is && len(inner.Delegates) > 0 {
+		return unwrap(inner.Delegates[0])
+	}
+	return c.withoutOurs().text()
+}
+
+// withField replaces one field of a JSON object.
+func withField(object json.RawMessage, key string, value any) json.RawMessage {
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(object, &fields) // asMultus has decoded it
+	fields[key], _ = json.Marshal(value)
+	text, _ := json.Marshal(fields) // all values are valid JSON
+	return text
+}
