@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -58,7 +59,7 @@ spec:
   group: %[1]s
   scope: Cluster
   names: {kind: %[2]s, plural: %[3]ss}
-  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
+  versions: [{name: %[4]s, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
 `
 )
 
@@ -82,6 +83,16 @@ func (p platform) has(objects string) (remove func()) {
 	p.t.Helper()
 	p.kubectl(objects, "create", "-f", "-")
 	return func() { p.kubectl(objects, "delete", "-f", "-") }
+}
+
+// serves defines kinds of other software, each given as GROUP/VERSION/KIND.
+func (p platform) serves(kinds ...string) {
+	p.t.Helper()
+	for _, kind := range kinds {
+		parts := strings.Split(kind, "/")
+		p.has(fmt.Sprintf(foreignCRD, parts[0], parts[2], strings.ToLower(parts[2]), parts[1]))
+	}
+	p.kubectl("", "wait", "--for=condition=Established", "--timeout=5m", "crd", "--all")
 }
 
 // helm installs or upgrades, and returns the release's objects, without the record of the platform, and its notes.
@@ -118,13 +129,11 @@ func (p platform) uninstall() {
 
 func TestPlatformDetection(t *testing.T) {
 	own := cluster.TestAPIServer(t)
-	for _, kind := range [][2]string{{"crd.projectcalico.org", "IPPool"}, {"crd.projectcalico.org", "IPAMBlock"}, {"config.openshift.io", "Network"}, {"operator.openshift.io", "Network"}} {
-		platform{own, t}.has(fmt.Sprintf(foreignCRD, kind[0], kind[1], strings.ToLower(kind[1])))
-	}
-	platform{own, t}.kubectl("", "wait", "--for=condition=Established", "--timeout=1h", "crd", "--all")
+	platform{own, t}.serves("crd.projectcalico.org/v1/IPPool", "crd.projectcalico.org/v1/IPAMBlock", "config.openshift.io/v1/Network",
+		"operator.openshift.io/v1/Network", "k3s.cattle.io/v1/Addon", "cilium.io/v2/CiliumNode")
 	t.Run("a new installation", func(t *testing.T) { detects(t, own) })
 	t.Run("upgrades keep what was detected", func(t *testing.T) { keepsWhatWasDetected(platform{own, t}) })
-	t.Run("upgrades of releases detect nothing", func(t *testing.T) {
+	t.Run("upgrades of releases keep their settings", func(t *testing.T) {
 		released.Each(t, "commit", func(t *testing.T, path string) { keepsTheSettingsOf(platform{own, t}, path) })
 	})
 }
@@ -192,7 +201,9 @@ func keepsWhatWasDetected(p platform) {
 	}
 }
 
-func keepsTheSettingsOf(p platform, commitFile string) {
+// releasedChart returns the directory of a release's chart.
+func (p platform) releasedChart(commitFile string) string {
+	p.t.Helper()
 	commit, err := os.ReadFile(commitFile)
 	if err != nil {
 		p.t.Fatal(err)
@@ -201,16 +212,25 @@ func keepsTheSettingsOf(p platform, commitFile string) {
 	if out, err := exec.Command("bash", "-c", `set -o pipefail; git -C ../.. archive "$0" charts/sallyport | tar -x -C "$1"`, strings.TrimSpace(string(commit)), old).CombinedOutput(); err != nil {
 		p.t.Skipf("the release is not in this clone: run git fetch --unshallow: %s", out)
 	}
+	return filepath.Join(old, "charts/sallyport")
+}
+
+func keepsTheSettingsOf(p platform, commitFile string) {
+	old := p.releasedChart(commitFile)
 	defer p.has(k3sNode + oldNode + ciliumWith("ipam: kubernetes"))()
-	p.must("install", filepath.Join(old, "charts/sallyport"))
+	installed, said := p.must("install", old)
+	detected := strings.Contains(said, "Detected")
+	kept := regexp.MustCompile(`--(mark-mask|rule-priority|tunnel-device|cni-bin-dir)=[^\s"]+`).FindAllString(installed, -1)
+	if len(kept) == 0 {
+		p.t.Fatalf("the release's objects have none of the flags:\n%s", installed)
+	}
 	defer p.uninstall()
 	for _, how := range []string{"--reuse-values", "--reset-then-reuse-values", "--reset-values"} {
 		upgraded, notes, err := p.helm("upgrade", chartFolder, how)
 		if how == "--reuse-values" && err != nil && strings.Contains(err.Error(), "--reset-then-reuse-values") {
 			continue
 		}
-		if err != nil || strings.Contains(notes, "Detected") ||
-			!contains(upgraded, "--mark-mask=0x1f00", "--rule-priority=95", "--tunnel-device=sally0", "--bpf-dir=/host/bpf", "SYS_RESOURCE", "--cni-bin-dir=/opt/cni/bin") {
+		if err != nil || strings.Contains(notes, "Detected") != detected || !contains(upgraded, kept...) || !contains(upgraded, "--bpf-dir=/host/bpf", "SYS_RESOURCE") {
 			p.t.Errorf("an upgrade with %s changed the settings: %v\n%s", how, err, notes)
 		}
 	}

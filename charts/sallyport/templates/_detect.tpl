@@ -1,13 +1,21 @@
 {{/* Detects the platform. Each template is called with root, and with p, to which it adds names, values and warnings.
 The settings come from platforms/. The CIDRs in those files are only examples, so the cluster's own replace them.
-Without access to the cluster there are no Nodes, and nothing is detected. */}}
+Each reads objects only if the cluster has the platform's API, so other clusters require no further RBAC permissions.
+Without access to the cluster there are no objects, and nothing is detected. */}}
 {{- define "sallyport.detect" -}}
-{{- with (lookup "v1" "Node" "" "").items }}
-  {{- include "sallyport.detect.rancher" (set $ "nodes" .) }}
-  {{- include "sallyport.detect.openshift" $ }}
-  {{- include "sallyport.detect.calico" $ }}
-  {{- include "sallyport.detect.cilium" $ }}
+{{- include "sallyport.detect.rancher" . }}
+{{- include "sallyport.detect.openshift" . }}
+{{- include "sallyport.detect.calico" . }}
+{{- include "sallyport.detect.cilium" . }}
 {{- end }}
+
+{{/* Like lookup, but returns JSON. If Helm's user may not read the object, the error quotes this template's name. */}}
+{{- define "sallyport: to install without reading this object, set detectPlatform=false" -}}
+{{- lookup (index . 0) (index . 1) (index . 2) (index . 3) | toJson }}
+{{- end }}
+
+{{- define "sallyport.read" -}}
+{{- include "sallyport: to install without reading this object, set detectPlatform=false" . }}
 {{- end }}
 
 {{/* Adds a file of platforms/. Called with the argument of sallyport.detect, the name, and the values of `cluster`. */}}
@@ -28,7 +36,11 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
 {{- define "sallyport.detect.rancher" -}}
 {{- $name := "" }}
 {{- $ownFlannel := true }}
-{{- range .nodes }}
+{{- $nodes := list }}
+{{- if .root.Capabilities.APIVersions.Has "k3s.cattle.io/v1/Addon" | or (regexMatch "\\+(k3s|rke2)" .root.Capabilities.KubeVersion.Version) }}
+  {{- $nodes = (include "sallyport.read" (list "v1" "Node" "" "") | fromJson).items }}
+{{- end }}
+{{- range $nodes }}
   {{- $name = dig "status" "nodeInfo" "kubeletVersion" "" . | regexFind "\\+(k3s|rke2)" | trimPrefix "+" | default $name }}
   {{- if dig "metadata" "annotations" "k3s.io/node-args" "" . | regexMatch "flannel-backend[=\", ]+none" }}
     {{- $ownFlannel = false }}
@@ -38,13 +50,13 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
 {{- if or (eq $name "rke2") (and $name $ownFlannel) }}
   {{- $services := list }}
   {{- if .root.Capabilities.APIVersions.Has "networking.k8s.io/v1/ServiceCIDR" }}
-    {{- range (lookup "networking.k8s.io/v1" "ServiceCIDR" "" "").items }}
+    {{- range (include "sallyport.read" (list "networking.k8s.io/v1" "ServiceCIDR" "" "") | fromJson).items }}
       {{- $services = concat $services .spec.cidrs }}
     {{- end }}
   {{- else }}
     {{- /* Before Kubernetes 1.33, only the API server's ClusterIP shows whether the Service CIDR is the usual one. */}}
     {{- $usual := (.root.Files.Get (printf "platforms/%s.yaml" $name) | fromYaml).cluster.internalCIDRs }}
-    {{- if eq (regexReplaceAll "0/.*" (first $usual) "1") (lookup "v1" "Service" "default" "kubernetes" | dig "spec" "clusterIP" "") }}
+    {{- if eq (regexReplaceAll "0/.*" (first $usual) "1") (include "sallyport.read" (list "v1" "Service" "default" "kubernetes") | fromJson | dig "spec" "clusterIP" "") }}
       {{- $services = $usual }}
     {{- end }}
   {{- end }}
@@ -53,7 +65,7 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
 {{- end }}
 
 {{- define "sallyport.detect.openshift" -}}
-{{- $status := and (.root.Capabilities.APIVersions.Has "config.openshift.io/v1/Network") (lookup "config.openshift.io/v1" "Network" "" "cluster").status }}
+{{- $status := and (.root.Capabilities.APIVersions.Has "config.openshift.io/v1/Network") (include "sallyport.read" (list "config.openshift.io/v1" "Network" "" "cluster") | fromJson).status }}
 {{- if $status }}
   {{- $pods := list }}
   {{- range $status.clusterNetwork }}
@@ -61,7 +73,7 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
   {{- end }}
   {{- include "sallyport.pick" (list . "openshift" (dict "podCIDRs" $pods "internalCIDRs" ($status.serviceNetwork | default list))) }}
   {{- if and (eq (toString $status.networkType) "OVNKubernetes") (.root.Capabilities.APIVersions.Has "operator.openshift.io/v1/Network") }}
-    {{- if not (lookup "operator.openshift.io/v1" "Network" "" "cluster" | dig "spec" "defaultNetwork" "ovnKubernetesConfig" "gatewayConfig" "routingViaHost" false) }}
+    {{- if not (include "sallyport.read" (list "operator.openshift.io/v1" "Network" "" "cluster") | fromJson | dig "spec" "defaultNetwork" "ovnKubernetesConfig" "gatewayConfig" "routingViaHost" false) }}
       {{- $_ := set .p "warnings" (append .p.warnings "OVN-Kubernetes bypasses the nodes' network stack, so selected pods use their node's IP: set routingViaHost, as platforms/openshift.yaml shows") }}
     {{- end }}
   {{- end }}
@@ -70,9 +82,9 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
 
 {{/* Only Calico's own IPAM has blocks. Canal has an IP pool too, but its pods take no addresses from it. */}}
 {{- define "sallyport.detect.calico" -}}
-{{- if and (.root.Capabilities.APIVersions.Has "crd.projectcalico.org/v1/IPAMBlock") (lookup "crd.projectcalico.org/v1" "IPAMBlock" "" "").items }}
+{{- if and (.root.Capabilities.APIVersions.Has "crd.projectcalico.org/v1/IPAMBlock") (include "sallyport.read" (list "crd.projectcalico.org/v1" "IPAMBlock" "" "") | fromJson).items }}
   {{- $pods := list }}
-  {{- range (lookup "crd.projectcalico.org/v1" "IPPool" "" "").items }}
+  {{- range (include "sallyport.read" (list "crd.projectcalico.org/v1" "IPPool" "" "") | fromJson).items }}
     {{- /* A disabled pool often lists external networks, to exempt them from masquerading. */}}
     {{- if and (not .spec.disabled) (has "Workload" (.spec.allowedUses | default (list "Workload"))) }}
       {{- $pods = append $pods .spec.cidr }}
@@ -85,8 +97,10 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
 {{/* Returns Cilium's settings as JSON, or {} without Cilium. Its CRDs outlive it, so its ConfigMap decides. */}}
 {{- define "sallyport.cilium" -}}
 {{- $config := dict }}
-{{- range list "kube-system" "cilium" "cilium-system" }}
-  {{- $config = $config | default (lookup "v1" "ConfigMap" . "cilium-config" | dig "data" dict) }}
+{{- if .root.Capabilities.APIVersions.Has "cilium.io/v2/CiliumNode" }}
+  {{- range list "kube-system" "cilium" "cilium-system" }}
+    {{- $config = or $config (include "sallyport.read" (list "v1" "ConfigMap" . "cilium-config") | fromJson | dig "data" dict) }}
+  {{- end }}
 {{- end }}
 {{- toJson $config }}
 {{- end }}
@@ -111,7 +125,7 @@ Without access to the cluster there are no Nodes, and nothing is detected. */}}
 {{/* Linux 5.10 counts BPF maps against RLIMIT_MEMLOCK. Other clusters do not get the capability that lifts the limit,
 because a node that is itself a container may be unable to grant it. */}}
 {{- define "sallyport.detect.memlock" -}}
-{{- range .nodes }}
+{{- range (include "sallyport.read" (list "v1" "Node" "" "") | fromJson).items }}
   {{- if dig "status" "nodeInfo" "kernelVersion" "" . | hasPrefix "5.10." }}
     {{- $_ := set $.p.values.agent "liftMemlock" true }}
   {{- end }}

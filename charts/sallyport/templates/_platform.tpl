@@ -2,28 +2,48 @@
 defaults. Every template that reads one of them includes this first.
 
 The platform is detected once, at the installation, and a ConfigMap records the result. An upgrade therefore changes no
-setting, except for agent.bpfDir and agent.liftMemlock of an installation without a record. */}}
+setting, except for agent.bpfDir and agent.liftMemlock of an installation without a record.
+
+A lookup that Helm's user may not make ends the command, and a template cannot ask for permission first. So an upgrade
+reads only the release's namespace and, beside Cilium, the Nodes. Every user may read the list of APIs. */}}
 {{- define "sallyport.platform" -}}
 {{- if not (hasKey .Values "_platform") }}
   {{- $p := dict "names" list "values" dict "warnings" list "applied" list "overridden" list }}
   {{- $full := include "sallyport.fullname" . }}
+  {{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-agent" $full) }}
   {{- if ne (toString .Values.detectPlatform) "false" }}
     {{- with lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-platform" $full) }}
       {{- $_ := set $p "names" (splitList "," .data.platforms) }}
       {{- $_ := set $p "values" (fromYaml .data.values) }}
     {{- else }}
-      {{- if and .Release.IsInstall (not (lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-agent" $full))) }}
+      {{- if and .Release.IsInstall (not $agents) }}
         {{- include "sallyport.detect" (dict "root" . "p" $p) }}
-      {{- else if include "sallyport.cilium" . | fromJson }}
+      {{- else if .Capabilities.APIVersions.Has "cilium.io/v2/CiliumNode" }}
         {{- /* Agents beside Cilium are not ready without their programs, and turning those on interrupts nothing. */}}
         {{- $_ := set $p "values" (pick (.Files.Get "platforms/cilium.yaml" | fromYaml) "agent") }}
-        {{- include "sallyport.detect.memlock" (dict "p" $p "nodes" (lookup "v1" "Node" "" "").items) }}
+        {{- include "sallyport.detect.memlock" (dict "p" $p) }}
       {{- end }}
     {{- end }}
   {{- end }}
+  {{- include "sallyport.keepUnmounted" (dict "cni" ((.Values.agent | default dict).cni) "agents" $agents) }}
   {{- include "sallyport.fill" (dict "p" $p "path" "" "values" .Values "picked" $p.values "defaults" (.Files.Get "files/defaults.yaml" | fromYaml)) }}
   {{- include "sallyport.cloud.fill" . }}
   {{- $_ := set .Values "_platform" $p }}
+{{- end }}
+{{- end }}
+
+{{/* With the plugin off, null CNI directories meant "mount none" up to 0.2.0, and mean "the default" since. Agents that
+mount none have no plugin to remove, so they stay as they are. Called with agent.cni and the agents' DaemonSet. */}}
+{{- define "sallyport.keepUnmounted" -}}
+{{- if and .agents .cni (eq (toString .cni.enabled) "false") (kindIs "invalid" .cni.confDir) (kindIs "invalid" .cni.binDir) }}
+  {{- $volumes := list }}
+  {{- range .agents.spec.template.spec.volumes }}
+    {{- $volumes = append $volumes .name }}
+  {{- end }}
+  {{- if not (has "cni-conf" $volumes) }}
+    {{- $_ := set .cni "confDir" "" }}
+    {{- $_ := set .cni "binDir" "" }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

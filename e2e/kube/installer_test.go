@@ -1,0 +1,101 @@
+package kube_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/sallyport/sallyport/e2e/cluster"
+	"github.com/sallyport/sallyport/released"
+)
+
+// installer has the least that installs 0.2.0: the release's namespace, and the chart's cluster-wide objects.
+const installer = `
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: installer}
+rules:
+- {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles, clusterrolebindings], verbs: ["*"]}
+- {apiGroups: [scheduling.k8s.io], resources: [priorityclasses], verbs: ["*"]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: installer}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: installer}
+subjects: [{kind: User, name: installer}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: installer, namespace: default}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
+subjects: [{kind: User, name: installer}]
+`
+
+const asInstaller = "--kube-as-user=installer"
+
+func TestHelmNeedsNoPermissionsInKubeSystem(t *testing.T) {
+	own := cluster.TestAPIServer(t)
+	p := platform{own, t}
+	p.has(installer + plainNode)
+	awaitPermission := func(verb, resource string) {
+		eventually(t, "the permission for "+resource, func() bool {
+			_, err := own.Kubectl(t.Context(), "", "auth", "can-i", verb, resource, "--as=installer")
+			return err == nil
+		})
+	}
+	awaitPermission("create", "secrets")
+	upgrade := func(t *testing.T, commitFile string) (objects string) {
+		p := platform{own, t}
+		p.must("install", p.releasedChart(commitFile), asInstaller, "--set", withoutDetection(commitFile))
+		defer p.uninstall()
+		objects, _ = p.must("upgrade", chartFolder, asInstaller, "--reset-values")
+		return objects
+	}
+	t.Run("install", func(t *testing.T) { platform{own, t}.must("install", chartFolder, asInstaller, "--dry-run=server") })
+	t.Run("upgrade", func(t *testing.T) {
+		released.Each(t, "commit", func(t *testing.T, path string) { upgrade(t, path) })
+	})
+
+	p.serves("cilium.io/v2/CiliumNode")
+	p.has(ciliumWith("ipam: kubernetes"))
+	p.kubectl("", "patch", "clusterrole", "installer", "--type=json",
+		"--patch", `[{"op": "add", "path": "/rules/-", "value": {"apiGroups": [""], "resources": ["nodes"], "verbs": ["list"]}}]`)
+	awaitPermission("list", "nodes")
+	t.Run("upgrade beside Cilium", func(t *testing.T) {
+		if objects := upgrade(t, "../../released/0.2.0/commit"); !strings.Contains(objects, "--bpf-dir=") {
+			t.Error("the agents do not get the BPF file system")
+		}
+	})
+	t.Run("an installation beside Cilium says how to go on", func(t *testing.T) {
+		p := platform{own, t}
+		if _, _, err := p.helm("install", chartFolder, asInstaller, "--dry-run=server"); err == nil || !contains(err.Error(), "cilium-config", "set detectPlatform=false") {
+			t.Errorf("the installation ended with %v", err)
+		}
+		p.must("install", chartFolder, asInstaller, "--dry-run=server", "--set", "detectPlatform=false")
+	})
+}
+
+// withoutDetection returns the value with which the installer can install a release.
+func withoutDetection(commitFile string) string {
+	if strings.Contains(commitFile, "/0.3.0/") {
+		return "detectPlatform=false"
+	}
+	return ""
+}
+
+// With the plugin off, null directories mount nothing in 0.2.0. In 0.3.0 they mount the default ones, from which the
+// agents remove the plugin.
+func TestNullCNIDirectoriesKeepTheirMeaning(t *testing.T) {
+	p := platform{cluster.TestAPIServer(t), t}
+	const null = "--set=agent.cni.enabled=false,agent.cni.confDir=null,agent.cni.binDir=null"
+	for version, mounted := range map[string]bool{"0.2.0": false, "0.3.0": true} {
+		installed, _ := p.must("install", p.releasedChart("../../released/"+version+"/commit"), null)
+		first, _ := p.must("upgrade", chartFolder, null)
+		second, _ := p.must("upgrade", chartFolder, "--reset-then-reuse-values")
+		for step, objects := range []string{installed, first, second} {
+			if strings.Contains(objects, "/etc/cni/net.d") != mounted {
+				t.Errorf("%s after %d upgrades: want the CNI's directories mounted: %t", version, step, mounted)
+			}
+		}
+		p.uninstall()
+	}
+}
