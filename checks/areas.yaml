@@ -109,6 +109,18 @@
   run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) bin/checks test -vet=off -count=1 ./e2e/cluster
   minutes: 1
   files: [e2e/cluster]
+- name: cgroup2
+  proves: a kubelet of the test cluster starts pods on a machine with cgroup v2 alone, also after a reboot
+  run: >-
+    make deps-vm && SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) SALLYPORT_BIN=$PWD/bin/sallyport
+    bin/checks test -tags=vm -vet=off -count=1 -v "-exec=$PWD/bin/vm 6.12" '-run=^TestVM' ./e2e/cluster
+  minutes: 8
+  files: [e2e/cluster, e2e/vm]
+- name: programs
+  proves: the nested module that builds Kubernetes passes go vet and the linters
+  run: make lint-programs
+  minutes: 12
+  files: [e2e/cluster/programs]
 - name: boot
   proves: after a boot no pod starts before its node has its rules; kubelet, API server and etcd come and go
   run: make scenarios SCENARIOS='^(TestBoot|TestFaults)$$'
@@ -137,7 +149,7 @@
   files: [fastpath, steer/catch, e2e/lab/cilium]
 - name: kernels
   proves: the main guarantees hold on Linux 5.10, 6.1 and 6.12, without optional kernel features, and with bonds, VLANs, VRFs, IPIP, IPVS, WireGuard, SCTP and netem
-  run: e2e/vm/kernels.sh
+  run: make deps-vm && e2e/vm/kernels.sh
   minutes: 25
   packages: [./fastpath/..., ./netfilter/..., ./steer, ./snat, ./vip/...]
   files: [fastpath, e2e/vm]

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"strings"
 
 	"github.com/sallyport/sallyport/e2e/lab"
 )
@@ -25,13 +27,82 @@ func (c *Cluster) cgroup(j int) string {
 	return filepath.Join(c.Lab.Options.Prefix, lab.NodeName(j))
 }
 
-// makeCgroups makes the root of node j's pods, which the kubelet demands to exist. A new
+// onlyCgroupV2 reports whether the machine mounts cgroup v2 alone. Otherwise its controllers are bound to v1.
+func onlyCgroupV2() bool {
+	_, err := os.Stat(cgroupRoot + "/cgroup.controllers")
+	return err == nil
+}
+
+// kubeletCgroupRoot is node j's cgroup as its kubelet sees it. With v2 alone, node.sh creates a cgroup namespace there.
+func (c *Cluster) kubeletCgroupRoot(j int) string {
+	if onlyCgroupV2() {
+		return "/"
+	}
+	return "/" + c.cgroup(j)
+}
+
+// makeCgroups creates node j's cgroup, with the controllers that the kubelet requires.
+func (c *Cluster) makeCgroups(j int) error {
+	if onlyCgroupV2() {
+		return c.makeCgroupsV2(j)
+	}
+	return c.makeCgroupsV1(j)
+}
+
+func (c *Cluster) makeCgroupsV2(j int) error {
+	parent := cgroupRoot
+	for _, level := range []struct {
+		name  string
+		nodes int
+	}{{c.Lab.Options.Prefix, c.Lab.Options.Nodes}, {lab.NodeName(j), 1}} {
+		if err := delegateControllers(parent); err != nil {
+			return err
+		}
+		path := filepath.Join(parent, level.name)
+		if err := os.MkdirAll(path, 0o755); err != nil {
+			return fmt.Errorf("create cgroup: %w", err)
+		}
+		// 1024 shares of v1 are a weight of 100, and the largest weight is 10000.
+		weight := min(level.nodes*nodeShares*100/1024, 10000)
+		if err := os.WriteFile(filepath.Join(path, "cpu.weight"), []byte(strconv.Itoa(weight)), 0o644); err != nil {
+			return fmt.Errorf("set the CPU weight of a cgroup: %w", err)
+		}
+		parent = path
+	}
+	return nil
+}
+
+// delegateControllers enables all controllers of a v2 cgroup for its children.
+func delegateControllers(cgroup string) error {
+	available, err := os.ReadFile(filepath.Join(cgroup, "cgroup.controllers"))
+	if err != nil {
+		return fmt.Errorf("list cgroup controllers: %w", err)
+	}
+	for controller := range strings.FieldsSeq(string(available)) {
+		if err := os.WriteFile(filepath.Join(cgroup, "cgroup.subtree_control"), []byte("+"+controller), 0o644); err != nil {
+			return fmt.Errorf("enable the cgroup controller %s: %w (in a container, first move all processes out of %s)", controller, err, cgroup)
+		}
+	}
+	return nil
+}
+
+// inDaemonsCgroup returns a command that first joins the cgroup of node j's daemons, where there is one. nsenter leaves
+// a process in its old cgroup, which is outside of the node's cgroup namespace.
+func (c *Cluster) inDaemonsCgroup(j int, cmd *exec.Cmd) *exec.Cmd {
+	if !onlyCgroupV2() {
+		return cmd
+	}
+	procs := filepath.Join(cgroupRoot, c.cgroup(j), "daemons", "cgroup.procs")
+	return exec.Command("sh", append([]string{"-c", `echo 0 > "$0" && exec "$@"`, procs}, cmd.Args...)...)
+}
+
+// makeCgroupsV1 makes the root of node j's pods, which the kubelet demands to exist. A new
 // cpuset is empty, and nothing can run in it, until it is filled (cpusets.rst). In version 2
 // it is all that the node sees of the tree, whose root would be all nodes' and clusters'.
-func (c *Cluster) makeCgroups(j int) error {
+func (c *Cluster) makeCgroupsV1(j int) error {
 	controllers, err := filepath.Glob(cgroupRoot + "/*/tasks")
 	if err != nil || len(controllers) == 0 {
-		return errors.New("the cluster's nodes need cgroup v1 beside v2: boot with systemd.unified_cgroup_hierarchy=0, or use a cluster you have (E2E_KUBECONFIG)")
+		return errors.New("no cgroups are mounted on " + cgroupRoot + ": mount cgroup v2 there, or use a cluster you have (E2E_KUBECONFIG)")
 	}
 	if _, err := os.Stat(version2); err == nil {
 		if err := os.MkdirAll(filepath.Join(version2, c.cgroup(j)), 0o755); err != nil {

@@ -34,6 +34,8 @@ type Options struct {
 	APIServer []string
 	// Images are archives that every node imports at its first boot, beside the pods'.
 	Images []string
+	// PodBinary is cmd/pod, compiled. By default, Up compiles it.
+	PodBinary string
 	// Resolver is the name server that the cluster's DNS asks what it does not know itself; without one the
 	// cluster has no DNS.
 	Resolver netip.Addr
@@ -100,7 +102,7 @@ func (c *Cluster) up(ctx context.Context, programs string) error {
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
 		return fmt.Errorf("make the cluster's folder: %w", err)
 	}
-	pod, err := podImage(ctx, c.dir)
+	pod, err := podImage(ctx, c.dir, c.Options.PodBinary)
 	if err != nil {
 		return err
 	}

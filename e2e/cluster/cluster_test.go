@@ -112,8 +112,10 @@ func TestNodesRunAndDieAndAreGone(t *testing.T) {
 	if names, err := netns.Names("spkt-"); err != nil || len(names) > 0 {
 		t.Errorf("namespaces left: %v, %v", names, err)
 	}
-	if left, _ := filepath.Glob(cgroupRoot + "/*/spkt"); len(left) > 0 {
-		t.Errorf("cgroups left: %v", left)
+	for _, pattern := range []string{"/*/spkt", "/spkt"} {
+		if left, _ := filepath.Glob(cgroupRoot + pattern); len(left) > 0 {
+			t.Errorf("cgroups left: %v", left)
+		}
 	}
 	if mounts, err := os.ReadFile("/proc/self/mounts"); err != nil || strings.Contains(string(mounts), c.dir) {
 		t.Errorf("mounts of %s left: %v", c.dir, err)

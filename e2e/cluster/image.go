@@ -126,10 +126,16 @@ func programImage(dir, programs, name, reference string) (string, error) {
 	return image, writeImage(image, reference, command{entrypoint: []string{"/" + name}}, l)
 }
 
-// podImage builds the pods' program and its image into the folder.
-func podImage(ctx context.Context, dir string) (string, error) {
+// podImage writes the pods' image into the directory. It builds their program unless it is given a compiled one.
+func podImage(ctx context.Context, dir, compiled string) (string, error) {
 	binary, image := filepath.Join(dir, "pod"), filepath.Join(dir, "pod.tar")
-	if err := goBuild(ctx, modulePath+"/e2e/cluster/cmd/pod", binary); err != nil {
+	var err error
+	if compiled == "" {
+		err = goBuild(ctx, modulePath+"/e2e/cluster/cmd/pod", binary)
+	} else {
+		err = os.Symlink(compiled, binary)
+	}
+	if err != nil {
 		return "", err
 	}
 	l, err := binaryLayer(binary, "/pod")

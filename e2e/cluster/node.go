@@ -120,6 +120,12 @@ func (c *Cluster) KillOn(j int, program string) error {
 // StartOn starts a program of node j that was killed.
 func (c *Cluster) StartOn(j int, program string) error {
 	dir := c.nodeDir(j)
-	_, err := c.Run(j, "bash", filepath.Join(dir, "node.sh"), "start", dir, c.API.programs, program)
-	return err
+	cmd, err := c.In(j, "bash", filepath.Join(dir, "node.sh"), "start", dir, c.API.programs, program)
+	if err != nil {
+		return err
+	}
+	if out, err := c.inDaemonsCgroup(j, cmd).CombinedOutput(); err != nil {
+		return fmt.Errorf("start %s on %s: %w: %s", program, lab.NodeName(j), err, out)
+	}
+	return nil
 }

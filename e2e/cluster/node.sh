@@ -19,17 +19,31 @@ start() { # PROGRAM: its options are in a file, one a line
 if [ "$verb" = start ]; then start "$name"; exit; fi
 
 cgroup=$1; shift
+# /sys is to be this network namespace's own. A BPF program at the root of cgroup v2 is to affect this node's pods only.
+if [ -e /sys/fs/cgroup/cgroup.controllers ]; then # v2 alone: the node's cgroup becomes the root of a cgroup namespace
+	if [ "$verb" = init ]; then
+		echo 0 > "/sys/fs/cgroup/$cgroup/cgroup.procs"
+		exec unshare --cgroup bash "$0" init-in-cgroup "$dir" "$programs" "$name" "$cgroup" "$@"
+	fi
+	umount -l /sys
+	mount -t sysfs sysfs /sys
+	mount -t cgroup2 cgroup2 /sys/fs/cgroup
+	# A cgroup that has processes cannot pass its controllers on.
+	mkdir /sys/fs/cgroup/daemons
+	echo 0 > /sys/fs/cgroup/daemons/cgroup.procs
+	read -ra controllers < /sys/fs/cgroup/cgroup.controllers
+	echo "${controllers[@]/#/+}" > /sys/fs/cgroup/cgroup.subtree_control
+else # the hierarchies of v1 stay the machine's
+	mkdir -p "$dir/cgroup"
+	mount --rbind /sys/fs/cgroup "$dir/cgroup"
+	umount -l /sys
+	mount -t sysfs sysfs /sys
+	mount --rbind "$dir/cgroup" /sys/fs/cgroup
+	umount -l "$dir/cgroup"
+	own_cgroup=/sys/fs/cgroup/unified/$cgroup
+	if [ -d "$own_cgroup" ]; then mount --bind "$own_cgroup" /sys/fs/cgroup/unified; fi
+fi
 hostname "$name"
-# /sys is to be this network namespace's own; the cgroups in it stay.
-mkdir -p "$dir/cgroup"
-mount --rbind /sys/fs/cgroup "$dir/cgroup"
-umount -l /sys
-mount -t sysfs sysfs /sys
-mount --rbind "$dir/cgroup" /sys/fs/cgroup
-umount -l "$dir/cgroup"
-# What is attached to the root of version 2 is to be for this node's pods only.
-own_cgroup=/sys/fs/cgroup/unified/$cgroup
-if [ -d "$own_cgroup" ]; then mount --bind "$own_cgroup" /sys/fs/cgroup/unified; fi
 mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/lock /run/netns
 # The kubelet sets these three, which have no namespace: it finds them as it wants

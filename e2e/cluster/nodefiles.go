@@ -97,7 +97,7 @@ func (c *Cluster) nodeFiles(j int) error {
 	files := map[string]string{
 		"etc-containerd/config.toml":        fmt.Sprintf(containerdConfig, PodImage),
 		"etc-cni/net.d/10-cluster.conflist": c.Options.CNI.Config(j),
-		"kubelet.yaml":                      fmt.Sprintf(kubeletConfig, "/"+c.cgroup(j), c.API.CAFile, servers),
+		"kubelet.yaml":                      fmt.Sprintf(kubeletConfig, c.kubeletCgroupRoot(j), c.API.CAFile, servers),
 		"proxy.yaml":                        fmt.Sprintf(proxyConfig, proxy, c.Options.ProxyMode, podCIDRs, name),
 		"kubelet.options": lines("--config", filepath.Join(dir, "kubelet.yaml"), "--kubeconfig", kubeconfig,
 			"--hostname-override", name, "--node-ip", lab.OutsideAddr(j).String()),

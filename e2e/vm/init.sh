@@ -16,7 +16,9 @@ mount -t devtmpfs dev /guest/dev
 mount -t tmpfs run /guest/run
 ln -s /proc/self/fd /guest/dev/fd
 ln -s fd/0 /guest/dev/stdin
-mkdir /guest/run/tmp
+# TMPDIR. It is not below /run, which a node of the test cluster hides.
+mkdir /guest/dev/shm
+mount -t tmpfs shm /guest/dev/shm
 cp -r /job /bin/busybox /guest/run
 ip link set lo up
 

@@ -49,7 +49,7 @@ func (m machine) run(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	// With -icount the guest's clock counts instructions while the guest is busy, so slow emulation costs no lease.
-	qemu := exec.CommandContext(ctx, "qemu-system-x86_64", "-accel", "tcg", "-icount", "shift=0", "-cpu", "max,la57=off,erms=off", "-m", "2G",
+	qemu := exec.CommandContext(ctx, "qemu-system-x86_64", "-accel", "tcg", "-icount", "shift=0", "-cpu", "max,la57=off,erms=off", "-m", "4G",
 		"-nodefaults", "-nic", "none", "-display", "none", "-no-reboot",
 		"-kernel", m.kernel.image(), "-initrd", "initramfs.cpio", "-append", kernelArguments, "-serial", "file:console",
 		"-chardev", "stdio,id=out,signal=off", "-device", "virtio-serial-pci", "-device", "virtserialport,chardev=out",
@@ -140,7 +140,7 @@ func (m machine) job(ctx context.Context, dir string) (string, error) {
 		}
 		lines = append(lines, line)
 	}
-	env := append(os.Environ(), "TMPDIR=/run/tmp", "SALLYPORT_KERNEL_LACKS="+strings.Join(m.without, ","))
+	env := append(os.Environ(), "TMPDIR=/dev/shm", "SALLYPORT_KERNEL_LACKS="+strings.Join(m.without, ","))
 	lines = append(lines, "cd "+quote(wd), "exec /usr/bin/env "+quote(slices.Concat(env, m.command)...))
 	return strings.Join(lines, "\n") + "\n", nil
 }
