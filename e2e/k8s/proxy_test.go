@@ -66,6 +66,7 @@ func TestProxy(t *testing.T) {
 	}
 	w.apply(proxied)
 	w.kubectl("wait", "egressroute/payments", "--for=condition=Programmed", "--timeout=1h")
+	w.coveredList(cluster.StreamingList)
 	w.await(func() error {
 		log := w.kubectl("-n", namespace, "logs", "-l", "sallyport.dev/proxy=payments", "--tail=-1")
 		if !strings.Contains(log, "EgressRoute payments does not allow namespace sallyport") {

@@ -77,6 +77,7 @@ func TestInstallToUninstall(t *testing.T) {
 		w.apply(pageToken)
 		w.install(settings...)
 		w.route()
+		w.coveredList(cluster.PlainList)
 	})
 	w.step("annotate", func() {
 		shop = w.deploy(shop)
