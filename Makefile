@@ -11,10 +11,13 @@ INSTALL   := e2e/deps/install.sh
 NEEDS_LAB := iptables-nft:iptables iptables-legacy:iptables ipset:ipset nft:nftables ip:iproute2 conntrack:conntrack \
   ping:iputils-ping sysctl:procps ethtool:ethtool
 NEEDS_DEBIAN := /usr/share/keyrings/debian-archive-keyring.gpg:debian-archive-keyring
-NEEDS_TEST := $(NEEDS_DEBIAN) prometheus:prometheus promtool:prometheus
+NEEDS_TEST := $(NEEDS_DEBIAN) prometheus:prometheus promtool:prometheus curl:curl
 # Ubuntu's Chromium is a snap, which brings services with it. Without a browser, the tests of the status page are skipped.
 ifeq ($(shell grep -sE '^ID(_LIKE)?=.*ubuntu' /etc/os-release),)
-NEEDS_TEST += chromium,chromium-browser,google-chrome:chromium /usr/share/fonts/truetype/dejavu,/usr/share/fonts/dejavu-sans-fonts,/usr/share/fonts/TTF/DejaVuSans.ttf:fonts-dejavu-core
+BROWSERS  := chromium,chromium-browser,google-chrome
+NEEDS_TEST += $(BROWSERS):chromium /usr/share/fonts/truetype/dejavu,/usr/share/fonts/dejavu-sans-fonts,/usr/share/fonts/TTF/DejaVuSans.ttf:fonts-dejavu-core
+# Chromium's package requires a session bus. apt's own choice would install systemd and a system bus.
+NEEDS_TEST += dbus-launch,/usr/lib/systemd/user/dbus.socket,$(BROWSERS):dbus-x11
 endif
 NEEDS_IMAGE := $(NEEDS_DEBIAN) debootstrap:debootstrap buildah:buildah
 NEEDS_E2E := $(NEEDS_IMAGE) gcc:gcc /usr/include/stdio.h:libc6-dev containerd:containerd ctr:containerd runc:runc \

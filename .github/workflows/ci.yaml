@@ -60,6 +60,7 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26"
+      - uses: mamba-org/setup-micromamba@v2 # the area clouds gets moto with it
       - run: sudo env "PATH=$PATH" make test-all AREA="$AREA"
         env:
           AREA: ${{ matrix.name }}
