@@ -51,7 +51,7 @@
 - name: breaks
   proves: the tests go red for each promise that is broken on purpose
   run: make breaks
-  minutes: 8
+  minutes: 15
   files: [checks, released, e2e/lab]
 - name: fuzz
   proves: parsers take whatever comes

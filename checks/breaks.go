@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -14,15 +13,21 @@ import (
 )
 
 // breaksDir has a patch for each promise of the README. Each breaks the promise, and names the tests
-// that go red for it: "Promise: TEXT", then "Red: PACKAGE TEST" once or more, then the patch.
+// that go red for it: "Promise: TEXT", then "Red: PACKAGE TEST: MESSAGE" once or more, then the patch.
+// MESSAGE is a part of the message with which the test must fail. A test that fails in its set-up has another one.
 const breaksDir = "checks/breaks"
+
+const redSyntax = "Red: ./package TestName: a part of its failure message"
 
 // fault is a deliberate one.
 type fault struct {
 	file    string
 	promise string
-	red     [][2]string // package and test
+	red     []redTest
 }
+
+// redTest is a test that a fault must fail, with a part of its failure message.
+type redTest struct{ pkg, test, message string }
 
 func readFault(file string) (fault, error) {
 	text, err := os.ReadFile(file)
@@ -36,15 +41,16 @@ func readFault(file string) (fault, error) {
 		case "Promise":
 			f.promise = value
 		case "Red":
-			pkg, test, ok := strings.Cut(value, " ")
-			if !ok {
-				return f, fmt.Errorf("%s: %q: write \"Red: ./package TestName\"", file, line)
+			where, message, _ := strings.Cut(value, ": ")
+			pkg, test, ok := strings.Cut(where, " ")
+			if !ok || message == "" {
+				return f, fmt.Errorf("%s: %q: write %q", file, line, redSyntax)
 			}
-			f.red = append(f.red, [2]string{pkg, test})
+			f.red = append(f.red, redTest{pkg, test, message})
 		}
 	}
 	if f.promise == "" || len(f.red) == 0 {
-		return f, fmt.Errorf("%s: a line \"Promise: …\" and one \"Red: ./package TestName\" come before the patch", file)
+		return f, fmt.Errorf("%s: a line \"Promise: …\" and one %q come before the patch", file, redSyntax)
 	}
 	return f, nil
 }
@@ -86,11 +92,17 @@ func breaksCommand() *cobra.Command {
 			if err := copyTree(copied); err != nil {
 				return err
 			}
+			if err := os.Chdir(copied); err != nil {
+				return err
+			}
 			unseen := 0
 			for _, f := range faults {
-				seen, err := f.seen(cmd.Context(), copied, os.Stdout)
+				seen, err := f.seen(cmd.Context(), os.Stdout)
 				if err != nil { // the others may say something all the same
 					fmt.Println(err)
+				}
+				if cmd.Context().Err() != nil {
+					return cmd.Context().Err()
 				}
 				if !seen {
 					unseen++
@@ -114,36 +126,42 @@ func copyTree(to string) error {
 	return nil
 }
 
-// seen applies the patch to the copy, runs the tests that must fail, and takes it back.
-func (f fault) seen(ctx context.Context, tree string, out io.Writer) (bool, error) {
-	patch, err := filepath.Abs(f.file)
-	if err != nil {
-		return false, err
-	}
-	if err := gitApply(tree, patch); err != nil {
+// seen applies the patch to the working directory, runs the tests that must fail, and takes the patch back.
+func (f fault) seen(ctx context.Context, out io.Writer) (bool, error) {
+	if err := gitApply(f.file); err != nil {
 		return false, err
 	}
 	all := true
 	for _, t := range f.red {
-		c := exec.CommandContext(ctx, "go", "test", "-vet=off", "-count=1", "-run=^"+t[1]+"$", t[0])
-		c.Dir = tree
-		said, err := c.CombinedOutput()
-		red := err != nil && bytes.Contains(said, []byte("--- FAIL: "+strings.Split(t[1], "/")[0]))
-		verdict := "red, as it should be"
-		if !red {
-			verdict, all = "NOT FOUND", false
+		var said strings.Builder
+		r, err := goTest(ctx, &said, []string{"-vet=off", "-count=1", "-run=^" + t.test + "$", t.pkg})
+		switch {
+		case err == nil && t.failedIn(r):
+			fmt.Fprintf(out, "%-45s %s %s: red, as it should be\n", f.promise, t.pkg, t.test)
+			continue
+		case err != nil:
+			fmt.Fprintln(&said, err)
 		}
-		fmt.Fprintf(out, "%-45s %s %s: %s\n", f.promise, t[0], t[1], verdict)
-		if err != nil && !red {
-			fmt.Fprintf(out, "%s\n", said)
-		}
+		all = false
+		fmt.Fprintf(out, "%-45s %s %s: NOT FOUND: %s expects a failure with %q\n%s", f.promise, t.pkg, t.test, f.file, t.message, said.String())
 	}
-	return all, gitApply(tree, "--reverse", patch)
+	return all, gitApply("--reverse", f.file)
 }
 
-func gitApply(tree string, args ...string) error {
+// failedIn reports whether the test failed with its message. A wait's report of its progress is no failure message.
+func (t redTest) failedIn(r *results) bool {
+	for _, f := range r.failed {
+		for line := range strings.Lines(f.said) {
+			if strings.Contains(line, t.message) && !strings.Contains(line, waits) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func gitApply(args ...string) error {
 	c := exec.Command("git", append([]string{"apply"}, args...)...)
-	c.Dir = tree
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("git apply %s: %w: %s", strings.Join(args, " "), err, out)
 	}

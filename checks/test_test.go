@@ -190,15 +190,15 @@ func TestEveryBreakApplies(t *testing.T) {
 		t.Fatal("there are no patches in " + breaksDir)
 	}
 	for _, f := range faults {
-		if err := gitApply(".", "--check", f.file); err != nil {
+		if err := gitApply("--check", f.file); err != nil {
 			t.Error(err)
 		}
 		for _, red := range f.red {
-			files, err := filepath.Glob(filepath.Join(red[0], "*_test.go"))
+			files, err := filepath.Glob(filepath.Join(red.pkg, "*_test.go"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			name, _, _ := strings.Cut(red[1], "/")
+			name, _, _ := strings.Cut(red.test, "/")
 			found := false
 			for _, file := range files {
 				text, err := os.ReadFile(file)
@@ -208,8 +208,48 @@ func TestEveryBreakApplies(t *testing.T) {
 				found = found || strings.Contains(string(text), "func "+name+"(")
 			}
 			if !found {
-				t.Errorf("%s: there is no test %s in %s", f.file, name, red[0])
+				t.Errorf("%s: there is no test %s in %s", f.file, name, red.pkg)
 			}
 		}
+	}
+}
+
+func TestOnlyTheExpectedFailureFindsABreak(t *testing.T) {
+	const patch = `Promise: The answer is 1
+Red: . TestAnswer: wrong answer
+
+diff --git a/answer_test.go b/answer_test.go
+--- a/answer_test.go
++++ b/answer_test.go
+@@ -1,2 +1,2 @@
+ package sample
+-const answer = 1
++const answer = 2
+`
+	for _, c := range []struct {
+		what, body string
+		found      bool
+	}{
+		{"the assertion fails", `if answer != 1 { t.Error("wrong answer") }`, true},
+		{"the set-up fails", `t.Fatal("the lab does not start")`, false},
+		{"the set-up fails after a wait", `t.Log("TestAnswer waits for 20s: wrong answer"); t.Fatal("no lab")`, false},
+		{"the test passes", `t.Log("wrong answer")`, false},
+		{"the test does not compile", `const answer string = answer; t.Error("wrong answer")`, false},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			module(t, "func TestAnswer(t *testing.T) {"+c.body+"}")
+			if err := errors.Join(os.WriteFile("answer_test.go", []byte("package sample\nconst answer = 1\n"), 0o600),
+				os.WriteFile("answer.patch", []byte(patch), 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			f, err := readFault("answer.patch")
+			if err != nil {
+				t.Fatal(err)
+			}
+			var out strings.Builder
+			if found, err := f.seen(t.Context(), &out); err != nil || found != c.found {
+				t.Errorf("found: %t, %v, want %t\n%s", found, err, c.found, out.String())
+			}
+		})
 	}
 }

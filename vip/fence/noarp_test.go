@@ -24,6 +24,9 @@ func TestWithoutTheARPFamilyEveryInterfaceIsSilent(t *testing.T) {
 	s := stations(t, addr, "a", "b")
 	a, b := s["a"], s["b"]
 	a.Sh(t, "ip addr add 192.0.2.10/32 dev eth0; ip link add link eth0 name second type macvlan mode bridge; ip link set second up")
+	// A macvlan's frames also pass the guard of eth0. Those of a second card do not.
+	a.Bridge.Sh(t, "ip link add spare type veth peer name eth1 netns "+a.NS.Name+" && ip link set spare master br0 up")
+	a.Sh(t, "sysctl net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.eth1.rp_filter=0; ip addr add 198.51.100.1/24 dev eth1; ip link set eth1 up")
 	answers := func(when string, want bool) {
 		t.Helper()
 		if got := b.asks(t); (got != "") != want {
