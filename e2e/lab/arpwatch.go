@@ -47,7 +47,7 @@ func (v Violation) String() string {
 		v.Node, v.VIP, v.At.Format("15:04:05.000"), v.Other, v.Within.Round(10*time.Microsecond))
 }
 
-// Settle is less than it takes a VIP to move away and back.
+// Settle is less than it takes a VIP to move away and back with the default timing.
 const Settle = 100 * time.Millisecond
 
 // ARPWatch listens on the outside segment, at the router's port, and keeps asking
@@ -56,6 +56,7 @@ const Settle = 100 * time.Millisecond
 // what the gateways announce. It asks for a routed IPv4 VIP by pings.
 type ARPWatch struct {
 	vips   []netip.Addr
+	settle time.Duration // less than a VIP needs to move away and back with the lab's timing
 	frames *os.File
 	six    *os.File // those of IPv6; nil: no VIP is of it
 	lab    *Lab     // nil unless it is routed
@@ -78,7 +79,7 @@ func (l *Lab) WatchARP(every time.Duration) (*ARPWatch, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &ARPWatch{vips: l.Options.VIPs, quit: make(chan struct{}), nodes: map[string]int{}}
+	w := &ARPWatch{vips: l.Options.VIPs, settle: min(Settle, l.timing().Span()), quit: make(chan struct{}), nodes: map[string]int{}}
 	for j := 1; j <= l.Options.Nodes; j++ {
 		w.nodes[NodeMAC(j).String()], w.nodes[SpareMAC(j).String()] = j, j
 	}
@@ -210,43 +211,9 @@ func (w *ARPWatch) Owner(vip netip.Addr, within time.Duration) int {
 func (w *ARPWatch) Violations() []Violation {
 	var all []Violation
 	for _, vip := range w.vips {
-		all = append(all, violations(w.Utterances(vip), Settle)...)
+		all = append(all, violations(w.Utterances(vip), w.settle)...)
 	}
 	return all
-}
-
-// Proven are the moments at which two nodes held one VIP whatever the network did: one
-// answered, then the other a question that was asked after this answer was heard, then the
-// first again one that was asked after that. Violations go by the order of arrival, which on
-// a machine with too much to do is not always that of speaking.
-func (w *ARPWatch) Proven() []Violation {
-	var all []Violation
-	for _, vip := range w.vips {
-		all = append(all, proven(w.Utterances(vip), Settle)...)
-	}
-	return all
-}
-
-func proven(said []Utterance, settle time.Duration) []Violation {
-	said = slices.DeleteFunc(slices.Clone(said), func(u Utterance) bool { return !u.Answer })
-	var found []Violation
-	for i, last := range said {
-		for j := i - 1; j >= 0 && last.At.Sub(said[j].At) < settle; j-- {
-			between := said[j]
-			if between.Node == last.Node || !between.At.Before(last.Asked) {
-				continue
-			}
-			if k := slices.IndexFunc(said[:j], func(u Utterance) bool {
-				return u.Node == last.Node && u.At.Before(between.Asked) && last.At.Sub(u.At) < settle
-			}); k >= 0 {
-				found = append(found, Violation{
-					VIP: last.VIP, Node: between.Node, Other: last.Node, At: between.At, Within: last.At.Sub(said[k].At),
-				})
-				break
-			}
-		}
-	}
-	return found
 }
 
 func owners(said []Utterance) []Tenure {

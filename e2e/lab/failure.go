@@ -22,6 +22,12 @@ func (l *Lab) ReportFailure(t testing.TB) {
 
 // LeaseEndingStall returns the shortest stall that can end the lease of a healthy holder in this lab.
 func (l *Lab) LeaseEndingStall() time.Duration {
+	timing := l.timing()
+	return timing.Span() - timing.Heartbeat
+}
+
+// timing returns the timing that the lab's options give to its gateways.
+func (l *Lab) timing() election.Timing {
 	timing := election.Profiles["default"]
 	args := l.Options.GatewayArgs
 	for i := 1; i < len(args); i++ {
@@ -29,5 +35,5 @@ func (l *Lab) LeaseEndingStall() time.Duration {
 			timing = election.Profiles[args[i]]
 		}
 	}
-	return timing.Span() - timing.Heartbeat
+	return timing
 }

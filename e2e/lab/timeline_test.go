@@ -139,6 +139,10 @@ func TestProvenIsWhatNoDelayExplains(t *testing.T) {
 		{"a question to the old owner was", []word{{4, 5, 2}, {3, 8, 1}, {10, 11, 2}}, nil},
 		{"the new owner's was, and the old one answered later", []word{{0, 1, 1}, {5, 20, 2}, {10, 21, 1}}, nil},
 		{"there and back", []word{{0, 1, 1}, {50, 51, 2}, {150, 151, 1}}, nil},
+		{"there and back, and the first answer was late", []word{{479, 583, 1}, {593, 601, 2}, {647, 648, 2}, {677, 678, 1}}, nil},
+		{"both answer one question during a move", []word{{0, 1, 1}, {10, 11, 1}, {10, 12, 2}, {20, 21, 2}}, nil},
+		{"both answer two questions in a row", []word{{0, 1, 1}, {0, 1, 2}, {10, 11, 1}, {10, 11, 2}}, []int{1}},
+		{"a second owner answers one question", []word{{0, 1, 1}, {10, 11, 1}, {10, 11, 2}, {20, 21, 1}}, []int{2}},
 	} {
 		var said []Utterance
 		for _, w := range c.said {
