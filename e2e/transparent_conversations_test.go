@@ -53,7 +53,7 @@ func newTalks(t *testing.T, fast, handover bool) *talks {
 		k.paths = append(k.paths, k.talkPaths(f, proxy)...)
 	}
 	for _, p := range k.paths {
-		k.awaitPath(p)
+		k.awaitPath(p, 1)
 	}
 	return k
 }
@@ -96,18 +96,23 @@ func (k *talks) startClock(forward netip.AddrPort) {
 	})
 }
 
-// awaitPath waits until a path works as configured. Where the fast path is on, the path must use it in both directions.
-func (k *talks) awaitPath(p talkPath) {
+// awaitPath waits until a path works as configured. Where the fast path is on, the path must use it in both directions,
+// on the pod's node and on the holder.
+func (k *talks) awaitPath(p talkPath, holder int) {
 	const rounds = 50 // more packets than the control connection has meanwhile
 	c := conversation.Conversation{Steps: []conversation.Step{conversation.Connect{}, conversation.Chat{Rounds: 2 * rounds, Bytes: 1}}}
 	k.await(func() error {
 		before := k.fastPackets(lab.Agent, p.fastOn)
+		holderBefore := k.fastPackets(lab.Gateway, holder)
 		run := func(p conversation.Path) conversation.Transcript {
 			return conversation.Run(c, p, &k.clock, conversation.Change{})
 		}
 		err := conversation.Compare(run(*p.direct), run(p.Path), p.intended)
 		if err == nil && k.fast && p.fastOn != 0 && k.Options.Cilium == "" {
 			err = grown(before, k.fastPackets(lab.Agent, p.fastOn), rounds)
+			if err == nil && p.fastOn != holder && !strings.Contains(p.name, "callback") { // as docs/fast-path.md lists
+				err = grown(holderBefore, k.fastPackets(lab.Gateway, holder), rounds)
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("path %s: %w", p.name, err)
@@ -151,6 +156,11 @@ func (k *talks) compareAll() {
 	for one := range slices.Chunk(huge, 1) { // alone, because full queues lose datagrams and resets
 		k.compare(one)
 	}
+	if k.handover {
+		for _, p := range k.paths {
+			k.awaitPath(p, 2)
+		}
+	}
 }
 
 // compare reports the differences of a batch. If the machine stalled meanwhile, the conversations that differed have
@@ -159,9 +169,8 @@ func (k *talks) compare(batch []conversation.Conversation) {
 	const mostTries = 4
 	for try := 1; len(batch) > 0; try++ {
 		k.moveVIPs(1)
-		began, stalled, terms, before := time.Now(), k.clock.Stalled(), k.terms(), k.fastPackets(lab.Gateway, 1)
+		began, stalled, terms := time.Now(), k.clock.Stalled(), k.terms()
 		comparisons := k.run(batch)
-		after := k.fastPackets(lab.Gateway, 1)
 		if k.handover {
 			terms += uint64(len(families))
 		}
@@ -186,11 +195,8 @@ func (k *talks) compare(batch []conversation.Conversation) {
 		}
 		k.noLeakExcept(func(r lab.Refusal) bool { return disturbed && k.ofExpiredCallback(r) })
 		k.must(k.Partner.ForgetRefused())
-		if !k.fast && (after.On || k.fastPackets(lab.Agent, 2).On) {
+		if !k.fast && (k.fastPackets(lab.Gateway, 1).On || k.fastPackets(lab.Agent, 2).On) {
 			k.t.Error("the fast path is on despite --fast-path=false")
-		}
-		if err := grown(before, after, 1); k.fast && err != nil && k.Options.Cilium == "" {
-			k.t.Errorf("gateway on n1: %v", err)
 		}
 	}
 }

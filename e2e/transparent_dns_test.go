@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -13,10 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/e2e/await"
-
 	"github.com/miekg/dns"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/names/lookup"
 )
@@ -159,7 +159,7 @@ func newDNSCase(r *rand.Rand, server *quirkyServer, id, host string) dnsCase {
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
-// exchangeDNS returns the response's bytes. It asks again while the response is lost or late.
+// exchangeDNS returns the response's bytes.
 func (w *world) exchangeDNS(pod string, c dnsCase) (wire []byte, err error) {
 	query := new(dns.Msg).SetQuestion(c.name+".", c.kind)
 	if query.Id = 1; c.udpSize > 0 {
@@ -307,11 +307,17 @@ func compareDNSOf(t *testing.T, seeds []uint64) {
 	defer workers.Wait()
 	for worker := range dnsWorkers {
 		workers.Go(func() {
+			// The handover drops the waiting responses once on each of two nodes (docs/names.md), and a resolver asks again.
+			droppable := 2
 			for i := worker; i < len(seeds); i += dnsWorkers {
 				r := rand.New(rand.NewPCG(seeds[i], 53))
 				for n := range casesOfSeed {
 					c := newDNSCase(r, server, fmt.Sprintf("s%d-%d", seeds[i], n), fmt.Sprintf("api%d.partner.example", worker))
-					if err := w.compareDNS(c); err != nil {
+					err := w.compareDNS(c)
+					for ; droppable > 0 && c.network == "udp" && errors.Is(err, os.ErrDeadlineExceeded); droppable-- {
+						err = w.compareDNS(c)
+					}
+					if err != nil {
 						t.Errorf("%s=%d, case %d: %s: %v", seedsVariable, seeds[i], n, c, err)
 					}
 				}
