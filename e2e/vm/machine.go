@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/debian"
 )
 
@@ -140,7 +141,8 @@ func (m machine) job(ctx context.Context, dir string) (string, error) {
 		}
 		lines = append(lines, line)
 	}
-	env := append(os.Environ(), "TMPDIR=/dev/shm", "SALLYPORT_KERNEL_LACKS="+strings.Join(m.without, ","))
+	emulation := []string{await.LimitVariable + "=20m"} // the caller's own value comes later, and wins
+	env := slices.Concat(emulation, os.Environ(), []string{"TMPDIR=/dev/shm", "SALLYPORT_KERNEL_LACKS=" + strings.Join(m.without, ",")})
 	lines = append(lines, "cd "+quote(wd), "exec /usr/bin/env "+quote(slices.Concat(env, m.command)...))
 	return strings.Join(lines, "\n") + "\n", nil
 }
