@@ -1,6 +1,5 @@
 //go:build linux
 
-// Package netns runs a program in another network namespace of this host.
 package netns
 
 import (
