@@ -96,17 +96,20 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 // build returns the Problems of the Snapshot on these gateways.
 func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 	plan, found := cluster.Build(snap, g.VIPs)
-	if g.Fit != nil {
-		_, unmarked := plan.FitVIPs(g.VIPs, g.Fit)
-		found = append(found, unmarked...)
-	}
-	if g.Assumed {
+	if g.Assumed && g.VIPs != nil {
 		certain := setOf(Gateways{}.build(snap))
 		for i, p := range found {
 			found[i].Note = p.Note || !certain[p]
 		}
 	}
-	return found
+	if g.Fit == nil {
+		return found
+	}
+	_, unmarked := plan.FitVIPs(g.VIPs, g.Fit)
+	if g.Assumed {
+		unmarked = asNotes(unmarked)
+	}
+	return append(found, unmarked...)
 }
 
 // possibleOverlaps returns the overlaps that are not among found, if there are no running pods to show which routes
