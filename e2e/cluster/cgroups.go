@@ -78,10 +78,10 @@ func delegateControllers(cgroup string) error {
 	if err != nil {
 		return fmt.Errorf("list cgroup controllers: %w", err)
 	}
-	for controller := range strings.FieldsSeq(string(available)) {
-		if err := os.WriteFile(filepath.Join(cgroup, "cgroup.subtree_control"), []byte("+"+controller), 0o644); err != nil {
-			return fmt.Errorf("enable the cgroup controller %s: %w (in a container, first move all processes out of %s)", controller, err, cgroup)
-		}
+	// One write enables all controllers or none. With cpu alone, a cgroup that has processes would become a thread root.
+	all := "+" + strings.Join(strings.Fields(string(available)), " +")
+	if err := os.WriteFile(filepath.Join(cgroup, "cgroup.subtree_control"), []byte(all), 0o644); err != nil {
+		return fmt.Errorf("enable the cgroup controllers: %w (in a container, first move all processes out of %s)", err, cgroup)
 	}
 	return nil
 }
