@@ -3,6 +3,7 @@ package manifest
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -102,7 +103,7 @@ func TestCheckJudgesServicesThatAnswerAtVIPs(t *testing.T) {
 			write(t, file, test.text)
 			found, err := Check([]string{dir}, nil, nil)
 			must(t, err)
-			switch all := append(found.Problems, found.Notes...); {
+			switch all := slices.Concat(found.Problems, found.Notes); {
 			case test.want == "" && len(all) == 0:
 			case test.want == "" || len(all) != 1 || !strings.HasPrefix(all[0].String(), file+":"+test.want):
 				t.Errorf("%v, want %s", all, test.want)

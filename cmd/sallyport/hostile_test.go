@@ -74,13 +74,15 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 		annotation, _ := json.Marshal(s)
 		file := filepath.Join(t.TempDir(), "pod.yaml")
 		text := fmt.Sprintf(`{"apiVersion":"v1","kind":"Pod","metadata":{"name":"a","namespace":"b","annotations":{"sallyport.dev/egress-routes":%s}}}`, annotation)
+		// An oversized annotation is only a note, so a second pod makes check fail for every input.
+		text += "\n---\n{apiVersion: v1, kind: Pod, metadata: {name: c, namespace: b, annotations: {sallyport.dev/egress-routes: unknown}}}\n"
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		root := rootCommand()
 		root.SetArgs([]string{"check", file})
 		root.SetOut(w)
-		if err := root.Execute(); !errors.Is(err, errSilent) {
+		if err := root.Execute(); !errors.Is(err, errSilent) || !strings.Contains(w.String(), "Pod b/a") {
 			t.Errorf("check finds nothing: %v", err)
 		}
 		return nil

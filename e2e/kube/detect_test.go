@@ -224,6 +224,9 @@ func keepsTheSettingsOf(p platform, commitFile string) {
 	if len(kept) == 0 {
 		p.t.Fatalf("the release's objects have none of the flags:\n%s", installed)
 	}
+	if !detected {
+		kept = append(kept, "--mark-mask=0x1f00", "--rule-priority=95", "--tunnel-device=sally0", "--cni-bin-dir=/opt/cni/bin")
+	}
 	defer p.uninstall()
 	for _, how := range []string{"--reuse-values", "--reset-then-reuse-values", "--reset-values"} {
 		upgraded, notes, err := p.helm("upgrade", chartFolder, how)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/released"
 )
@@ -37,7 +38,7 @@ func TestHelmNeedsNoPermissionsInKubeSystem(t *testing.T) {
 	p := platform{own, t}
 	p.has(installer + plainNode)
 	awaitPermission := func(verb, resource string) {
-		eventually(t, "the permission for "+resource, func() bool {
+		await.True(t, "the permission for "+resource, func() bool {
 			_, err := own.Kubectl(t.Context(), "", "auth", "can-i", verb, resource, "--as=installer")
 			return err == nil
 		})
