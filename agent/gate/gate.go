@@ -175,7 +175,7 @@ func (g *Gate) Run(ctx context.Context) error {
 			next = checkEvery
 		} else {
 			next = min(2*next, maxCheckBackoff)
-			err = errors.Join(err, fmt.Errorf("Sallyport's configuration in %s was removed by other software (if that is Cilium, set its cni.exclusive=false)", g.cfg.ConfDir))
+			err = errors.Join(err, fmt.Errorf("the CNI configuration of Sallyport in %s was removed by other software (if that is Cilium, set its cni.exclusive=false)", g.cfg.ConfDir))
 		}
 		before = missing
 		g.setProblem(err)
