@@ -1,0 +1,20 @@
+package reconcile
+
+import (
+	"context"
+	"time"
+)
+
+// Every calls do after each interval, until ctx is done. It is for work that no event announces, and that needs no retry.
+func Every(ctx context.Context, interval time.Duration, do func(context.Context)) {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+			do(ctx)
+		}
+	}
+}
