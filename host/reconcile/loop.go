@@ -3,37 +3,51 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
 	"time"
 )
 
-// Loop runs Do. The zero durations take the defaults.
+// Loop runs Do. New sets the defaults.
 type Loop struct {
 	Name string
 	Do   func(context.Context) error
 	// Settle is how long a request waits for related requests, so that one run serves them all; default 2 ms.
 	Settle time.Duration
-	// Retry is the first wait after a failure, doubled up to Resync; default 200 ms.
+	// Retry is the first wait after a failure, doubled up to MaxRetry; default 200 ms.
 	Retry time.Duration
-	// Resync is the longest time without a run; default 30 s.
+	// MaxRetry is the longest wait after a failure; default Resync.
+	MaxRetry time.Duration
+	// Resync is the longest wait after a success; default 30 s.
 	Resync time.Duration
 	Log    *slog.Logger
+	// Failure is the log message for a run that fails, at FailureLevel; "": Do reports its failures itself.
+	Failure      string
+	FailureLevel slog.Level
 
 	kick chan struct{}
 
-	mu      sync.Mutex
-	mended  []time.Time // start times of the last minute's runs that Mend asked for
-	mending bool        // Mend has asked for a run that has not begun yet
-	undone  string      // what another program changed last
+	mu         sync.Mutex
+	progressed time.Time     // when the current run began or last made progress; zero between runs
+	err        error         // of the last run
+	backoff    time.Duration // the wait after the last run; 0 if it succeeded
+	logged     time.Time     // when err was logged
+	mended     []time.Time   // start times of the last minute's runs that Mend asked for
+	mending    bool          // Mend has asked for a run that has not begun yet
+	undone     string        // what another program changed last
 }
+
+// logAgainAfter is how long a loop does not log the same error again.
+const logAgainAfter = 30 * time.Second
 
 // New returns a loop that is ready for Kick and Run.
 func New(name string, log *slog.Logger, do func(context.Context) error) *Loop {
 	return &Loop{
 		Name: name, Do: do, Log: log, kick: make(chan struct{}, 1),
 		Settle: 2 * time.Millisecond, Retry: 200 * time.Millisecond, Resync: 30 * time.Second,
+		Failure: "apply failed, will be retried", FailureLevel: slog.LevelError,
 	}
 }
 
@@ -45,12 +59,16 @@ func (l *Loop) Kick() {
 	}
 }
 
+// RunNow is Run with a first run that needs no Kick.
+func (l *Loop) RunNow(ctx context.Context) error {
+	l.Kick()
+	return l.Run(ctx)
+}
+
 // Run serves until the context ends. The first run waits for the first Kick.
 func (l *Loop) Run(ctx context.Context) error {
-	timer := time.NewTimer(l.Resync)
-	defer timer.Stop()
-	timer.Stop()
-	retry := l.Retry
+	ctx = context.WithValue(ctx, loopKey{}, l)
+	var next <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -65,20 +83,60 @@ func (l *Loop) Run(ctx context.Context) error {
 			case <-l.kick:
 			default:
 			}
-		case <-timer.C:
+		case <-next:
 		}
 		l.beginRun()
 		err := l.Do(ctx)
-		switch {
-		case err == nil:
-			retry = l.Retry
-			timer.Reset(l.Resync)
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
+			l.endRun(nil)
 			return nil
-		default:
-			l.Log.Error("apply failed, will be retried", "loop", l.Name, "retry_in_ms", retry.Milliseconds(), "error", err)
-			timer.Reset(retry)
-			retry = min(2*retry, l.Resync)
 		}
+		next = time.After(l.endRun(err))
 	}
+}
+
+// beginRun records that a run starts. A change that Mend reports from now on needs another run.
+func (l *Loop) beginRun() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.progressed = time.Now()
+	if l.mending {
+		l.mending = false
+		l.mended = append(l.mended, time.Now())
+	}
+}
+
+// endRun records the result of a run, and returns the wait until the next.
+func (l *Loop) endRun(err error) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := l.err
+	l.err = err
+	l.progressed = time.Time{}
+	if err == nil {
+		l.backoff = 0
+		return l.Resync
+	}
+	l.backoff = min(max(l.Retry, 2*l.backoff), cmp.Or(l.MaxRetry, l.Resync))
+	repeated := before != nil && before.Error() == err.Error() && time.Since(l.logged) < logAgainAfter
+	if l.Failure != "" && !repeated {
+		l.logged = time.Now()
+		l.Log.Log(context.Background(), l.FailureLevel, l.Failure, "loop", l.Name, "retry_in_ms", l.backoff.Milliseconds(), "error", err)
+	}
+	return l.backoff
+}
+
+// Recovered clears the last error and resets the backoff. It is for a Do that serves until it fails.
+func (l *Loop) Recovered() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.err = nil
+	l.backoff = 0
+}
+
+// Err returns the error of the last run.
+func (l *Loop) Err() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.err
 }

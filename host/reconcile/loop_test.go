@@ -3,8 +3,11 @@ package reconcile
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -129,6 +132,94 @@ func TestMendsAreAtOnceUntilTheyAreAFight(t *testing.T) {
 		synctest.Wait()
 		if len(*runs) != before+1 {
 			t.Errorf("%d runs after the fight, want one at once", len(*runs)-before)
+		}
+	})
+}
+
+func TestOnlyARunWithoutProgressIsStuck(t *testing.T) {
+	for name, c := range map[string]struct {
+		do    func(context.Context) error
+		stuck bool
+	}{
+		"succeeds": {do: func(context.Context) error { return nil }},
+		"fails":    {do: func(context.Context) error { return errors.New("no") }},
+		"times out": {do: func(context.Context) error {
+			time.Sleep(StuckAfter - time.Second)
+			return context.DeadlineExceeded
+		}},
+		"has many slow steps": {do: func(ctx context.Context) error {
+			for ctx.Err() == nil {
+				time.Sleep(StuckAfter - time.Second)
+				Progress(ctx)
+			}
+			return nil
+		}},
+		"hangs": {stuck: true, do: func(ctx context.Context) error {
+			<-ctx.Done()
+			return nil
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := New("test", quiet(), c.do)
+				l.Resync = 2 * StuckAfter
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				var watch sync.WaitGroup
+				watch.Go(func() {
+					began := time.Now()
+					Every(ctx, time.Second, func(context.Context) {
+						want := c.stuck && time.Since(began) > StuckAfter
+						if err := l.Stuck(); (err != nil) != want && ctx.Err() == nil && time.Since(began) < time.Hour {
+							t.Errorf("after %v: %v, want stuck: %t", time.Since(began), err, want)
+							cancel()
+						}
+					})
+				})
+				_ = l.RunNow(ctx)
+				watch.Wait()
+				if err := l.Stuck(); err != nil {
+					t.Errorf("after the run has ended: %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestARecoveryResetsErrorAndBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l *Loop
+		l, runs := start(t, func(run int) error {
+			if run == 5 {
+				if l.Recovered(); l.Err() != nil {
+					t.Errorf("the error is still %v", l.Err())
+				}
+			}
+			return errors.New("no")
+		})
+		l.Settle = 0
+		l.Retry = time.Second
+		l.MaxRetry = 4 * time.Second
+		l.Kick()
+		time.Sleep(15 * time.Second)
+		synctest.Wait()
+		if got, want := fmt.Sprint(*runs), "[0s 1s 3s 7s 11s 12s 14s]"; got != want || l.Err() == nil {
+			t.Errorf("runs at %s with the error %v, want %s with an error", got, l.Err(), want)
+		}
+	})
+}
+
+func TestTheSameErrorIsLoggedTwiceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		l, _ := start(t, func(run int) error { return fmt.Errorf("cause %d", min(run, 2)) })
+		l.Log = slog.New(slog.NewTextHandler(&log, nil))
+		l.MaxRetry = time.Second
+		l.Kick()
+		time.Sleep(50 * time.Second)
+		synctest.Wait()
+		if strings.Count(log.String(), "cause 1") != 1 || strings.Count(log.String(), "cause 2") != 2 {
+			t.Errorf("want the first error once and the second twice:\n%s", &log)
 		}
 	})
 }

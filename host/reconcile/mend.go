@@ -40,15 +40,6 @@ func (l *Loop) Undone() string {
 	return l.undone
 }
 
-// beginRun records that a run starts. A change that Mend reports from now on needs another run.
-func (l *Loop) beginRun() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mending {
-		l.mending, l.mended = false, append(l.mended, time.Now())
-	}
-}
-
 // mendDelay returns how long the next Mend delays its run. The caller holds l.mu.
 func (l *Loop) mendDelay() time.Duration {
 	for len(l.mended) > 0 && time.Since(l.mended[0]) > time.Minute {

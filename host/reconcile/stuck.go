@@ -1,0 +1,39 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// StuckAfter is how long a run may go without progress. The longest step, a cold apply of 5,000 pods, takes under a
+// second of CPU time, so an overloaded node stays far below this. Every timeout inside a run must be shorter.
+const StuckAfter = 2 * time.Minute
+
+// loopKey is the key of the Loop in the context of its runs.
+type loopKey struct{}
+
+// Progress records that the run to which ctx belongs has finished a step, with or without an error. Outside a run it
+// does nothing.
+func Progress(ctx context.Context) {
+	l, inRun := ctx.Value(loopKey{}).(*Loop)
+	if !inRun {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.progressed.IsZero() {
+		l.progressed = time.Now()
+	}
+}
+
+// Stuck returns an error while a run has made no progress for StuckAfter. A loop whose runs fail is not stuck: it
+// retries, and a restart would do no more.
+func (l *Loop) Stuck() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.progressed.IsZero() || time.Since(l.progressed) < StuckAfter {
+		return nil
+	}
+	return fmt.Errorf("the %s loop has been stuck since %s", l.Name, l.progressed.UTC().Format(time.RFC3339))
+}
