@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/names/endpoint"
 	nf "github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/steer"
@@ -258,22 +258,18 @@ func (a *Agent) runDataPlane(ctx context.Context) error {
 			}
 		})
 	})
-	ticker := time.NewTicker(tellEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
+	reconcile.Every(ctx, tellEvery, a.tellHolders)
+	return nil
+}
+
+func (a *Agent) tellHolders(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, tellEvery)
+	defer cancel()
+	forAll(a.plane.troubledVIPs(), func(_ int, vip netip.Addr) {
+		holder := a.names.client(vip)
+		defer holder.Close()
+		if err := holder.Tell(ctx, a.names.ofRoutes(vip)); err != nil {
+			a.log.Debug("the holder has not taken the problems of its routes", "vip", vip, "error", err)
 		}
-		for _, vip := range a.plane.troubledVIPs() {
-			round, cancel := context.WithTimeout(ctx, tellEvery)
-			holder := a.names.client(vip)
-			if err := holder.Tell(round, a.names.ofRoutes(vip)); err != nil {
-				a.log.Debug("the holder has not taken the problems of its routes", "vip", vip, "error", err)
-			}
-			holder.Close()
-			cancel()
-		}
-	}
+	})
 }

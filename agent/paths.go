@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -37,16 +38,17 @@ func (p *pathCache) set(paths []doctor.Path, portless []doctor.Portless) {
 
 // probePaths probes periodically, because the network between the hosts does not announce its MTU.
 func (a *Agent) probePaths(ctx context.Context) error {
-	every := time.NewTicker(probeEvery)
-	defer every.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-every.C:
-			a.paths(ctx)
-		}
+	reconcile.Every(ctx, probeEvery, func(ctx context.Context) { a.paths(ctx) })
+	return nil
+}
+
+// forAll calls do for all VIPs at once, so that a silent VIP delays no other. It returns when all calls have.
+func forAll[T any](vips []T, do func(i int, vip T)) {
+	var calls sync.WaitGroup
+	for i, vip := range vips {
+		calls.Go(func() { do(i, vip) })
 	}
+	calls.Wait()
 }
 
 // paths probes the path to each VIP, and finds the pods' flows that get no reply.
@@ -59,12 +61,14 @@ func (a *Agent) paths(ctx context.Context) (paths []doctor.Path, portless []doct
 	}
 	flows := newUnansweredFlows(a.cfg.Tunnel.Marks.Mask)
 	flows.read()
-	for _, w := range want.ways {
+	paths = make([]doctor.Path, len(want.ways))
+	forAll(want.ways, func(i int, w tunnel.Way) {
 		if p, ok := a.path(ctx, w.Inside); ok {
 			p.Unanswered = flows.count(w.Mark)
-			paths = append(paths, p)
+			paths[i] = p
 		}
-	}
+	})
+	paths = slices.DeleteFunc(paths, func(p doctor.Path) bool { return !p.To.IsValid() })
 	a.probed.set(paths, flows.portless)
 	return paths, flows.portless
 }

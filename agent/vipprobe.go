@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect/doctor/ping"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -55,33 +56,28 @@ func (p *vipProbe) mark(ways []tunnel.Way, vips []netip.Addr) {
 }
 
 func (p *vipProbe) Run(ctx context.Context) error {
-	every := time.NewTicker(pingEvery)
-	defer every.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-every.C:
-			p.probe(ctx)
-		}
-	}
+	reconcile.Every(ctx, pingEvery, p.probe)
+	return nil
 }
 
 func (p *vipProbe) probe(ctx context.Context) {
 	p.mu.Lock()
 	former, current := p.former, p.current
 	p.mu.Unlock()
-	reached := func(a netip.Addr) bool { return p.answers(ctx, a) }
+	if len(former) == 0 {
+		return
+	}
+	answered := make([]bool, len(former)+len(current))
+	forAll(slices.Concat(former, current), func(i int, addr netip.Addr) { answered[i] = p.answers(ctx, addr) })
 	// If no current VIP answers, the network may be dropping pings.
-	if len(former) == 0 || !slices.ContainsFunc(current, reached) {
+	if !slices.Contains(answered[len(former):], true) {
 		return
 	}
 	changed := false
-	for _, addr := range former {
-		answered := reached(addr)
+	for i, addr := range former {
 		p.mu.Lock()
 		before := p.misses[addr]
-		if p.misses[addr]++; answered {
+		if p.misses[addr]++; answered[i] {
 			p.misses[addr] = 0
 		}
 		changed = changed || (before >= goneAfterMisses) != (p.misses[addr] >= goneAfterMisses)

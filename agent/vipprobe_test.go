@@ -55,3 +55,26 @@ func TestVIPProbe(t *testing.T) {
 		})
 	}
 }
+
+func TestSilentVIPsDelayNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = time.Second
+		p := newVIPProbe(func() {})
+		for i := range byte(16) {
+			p.former = append(p.former, netip.AddrFrom4([4]byte{192, 0, 2, i}))
+			p.current = append(p.current, netip.AddrFrom4([4]byte{198, 51, 100, i}))
+		}
+		p.answers = func(_ context.Context, a netip.Addr) bool {
+			if a == p.current[15] {
+				return true
+			}
+			time.Sleep(timeout)
+			return false
+		}
+		began := time.Now()
+		p.probe(t.Context())
+		if took := time.Since(began); took != timeout || len(p.misses) != 16 {
+			t.Errorf("the probe took %v and counted %d misses, want %v and 16", took, len(p.misses), timeout)
+		}
+	})
+}

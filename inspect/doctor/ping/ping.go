@@ -6,11 +6,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 	"time"
 
+	"golang.org/x/net/bpf"
+	netipv4 "golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/checksum"
@@ -19,12 +22,15 @@ import (
 const (
 	tries        = 3
 	replyTimeout = 400 * time.Millisecond
+	// sendTimeout limits all sends of one probe. A send blocks while a stalled interface holds the earlier packets.
+	sendTimeout = 10 * time.Second
 )
 
 // family has the details of a ping in IPv4 (RFC 792) or in IPv6 (RFC 4443).
 type family struct {
 	network, any string
-	header       int // of an IP packet
+	header       int    // of an IP packet
+	sourceEnd    uint32 // where the source address ends in that header
 	echo, reply  byte
 	// level and options are the socket options that send a packet unfragmented, up to the interface's MTU, or not at
 	// all.
@@ -33,9 +39,9 @@ type family struct {
 }
 
 var (
-	ipv4 = family{network: "ip4:icmp", any: "0.0.0.0", header: 20, echo: 8, reply: 0,
+	ipv4 = family{network: "ip4:icmp", any: "0.0.0.0", header: 20, sourceEnd: 16, echo: 8, reply: 0,
 		level: unix.IPPROTO_IP, options: map[int]int{unix.IP_MTU_DISCOVER: unix.IP_PMTUDISC_PROBE}}
-	ipv6 = family{network: "ip6:ipv6-icmp", any: "::", header: 40, echo: 128, reply: 129,
+	ipv6 = family{network: "ip6:ipv6-icmp", any: "::", header: 40, sourceEnd: 24, echo: 128, reply: 129,
 		level: unix.IPPROTO_IPV6, options: map[int]int{unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_PROBE, unix.IPV6_DONTFRAG: 1}}
 )
 
@@ -64,6 +70,9 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 	if err = errors.Join(err, refused); err != nil {
 		return 0, fmt.Errorf("set Don't Fragment on pings: %w", err)
 	}
+	if err := errors.Join(f.receiveOnlyFrom(conn, to), conn.SetWriteDeadline(time.Now().Add(sendTimeout))); err != nil {
+		return 0, fmt.Errorf("set up a socket for pings: %w", err)
+	}
 	// Try the largest size alone, because it usually passes; then all others at once.
 	for _, some := range [][]int{sizes[:1], sizes[1:]} {
 		for range tries {
@@ -76,6 +85,23 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 		}
 	}
 	return 0, nil
+}
+
+// receiveOnlyFrom filters by the last four bytes of the source address. A raw socket gets all of the host's ICMP
+// packets, so the replies to parallel probes would overflow its queue.
+func (f family) receiveOnlyFrom(conn net.PacketConn, from netip.Addr) error {
+	const networkHeader = 0xfff00000 // SKF_NET_OFF
+	addr := from.As16()
+	filter, err := bpf.Assemble([]bpf.Instruction{
+		bpf.LoadAbsolute{Off: networkHeader + f.sourceEnd - 4, Size: 4},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(addr[12:]), SkipFalse: 1},
+		bpf.RetConstant{Val: math.MaxUint32},
+		bpf.RetConstant{Val: 0},
+	})
+	if err != nil {
+		return err
+	}
+	return netipv4.NewPacketConn(conn).SetBPF(filter) // the socket option is the same in IPv6
 }
 
 // ping sends one echo request of each size, and returns the largest size that came back, or 0.
