@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/netip"
 
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
@@ -70,7 +71,9 @@ func (c *Carrier) Apply(ctx context.Context, f Families, applied func(v6 bool)) 
 // failed, because they also keep packets from leaving any other way.
 func (c *Carrier) apply(ctx context.Context, w Wanted, applied func(v6 bool)) error {
 	way := PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port)
+	reconcile.Progress(ctx)
 	rules := c.Filter.Apply(ctx, w.Table)
+	reconcile.Progress(ctx)
 	if rules == nil && applied != nil && !errors.Is(way, vxlan.ErrNoIPv6) {
 		applied(w.Table.IPv6)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
@@ -53,16 +54,9 @@ func NewClashes(marks tunnel.Marks, zone uint16, tunnel *vxlan.Applier, log *slo
 
 // Run scans immediately, and then periodically until the context ends.
 func (c *Clashes) Run(ctx context.Context) error {
-	ticker := time.NewTicker(clashesEvery)
-	defer ticker.Stop()
-	for {
-		c.scan(ctx)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-	}
+	c.scan(ctx)
+	reconcile.Every(ctx, clashesEvery, c.scan)
+	return nil
 }
 
 // Problems returns the clashes that the last scan found.

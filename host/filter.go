@@ -134,7 +134,10 @@ func (f *Filter) Remove(ctx context.Context, v6 bool) error {
 
 // Run keeps the host's own firewall from dropping what the table lets through, until the
 // context ends. The rules stay, as the table does.
-func (f *Filter) Run(ctx context.Context) error { return f.wall.run(ctx) }
+func (f *Filter) Run(ctx context.Context) error { return f.wall.loop.RunNow(ctx) }
+
+// Stuck returns an error while Run is stuck.
+func (f *Filter) Stuck() error { return f.wall.loop.Stuck() }
 
 // Dropped returns the recent drops, by other programs' rules, of packets that the table lets through. If whole is true,
 // it returns only the cases in which no packet gets through.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
@@ -28,14 +29,13 @@ type firewall struct {
 	accepts hostfirewall.Accepts
 	applier *nft.Applier
 	log     *slog.Logger
-	changed chan struct{}
+	loop    *reconcile.Loop
 
-	mu      sync.Mutex
-	needed  map[bool]bool         // by family (true: IPv6), whether the table lets anything through
-	vips    map[bool][]netip.Addr // by family
-	inlets  map[bool][]string     // by family
-	problem string
-	losses  [len(lossHooks)]loss
+	mu     sync.Mutex
+	needed map[bool]bool         // by family (true: IPv6), whether the table lets anything through
+	vips   map[bool][]netip.Addr // by family
+	inlets map[bool][]string     // by family
+	losses [len(lossHooks)]loss
 }
 
 // The kinds of packet whose losses are counted.
@@ -89,13 +89,19 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 }
 
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
-	return &firewall{
+	w := &firewall{
 		accepts: accepts, applier: applier, log: log,
-		changed: make(chan struct{}, 1), needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{},
+		needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{},
 	}
+	w.loop = reconcile.New("firewall", log, w.keep)
+	w.loop.Resync = firewallEvery
+	w.loop.Retry = firewallEvery
+	w.loop.Failure = "cannot add accept rules: the host's firewall may drop the traffic of selected pods"
+	w.loop.FailureLevel = slog.LevelWarn
+	return w
 }
 
-// want notes whether the table can let any connection through, and wakes run if that or the VIPs changed.
+// want notes whether the table can let any connection through, and asks for a run if that or the VIPs changed.
 func (w *firewall) want(table netfilter.Table) {
 	some := slices.ContainsFunc(table.Classifiers, func(c netfilter.Classifier) bool { return len(c.Sources) > 0 }) ||
 		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, setsConnMark) }) // a partner may call any pod
@@ -104,12 +110,8 @@ func (w *firewall) want(table netfilter.Table) {
 	same := known && before == some && slices.Equal(w.vips[table.IPv6], table.VIPs)
 	w.needed[table.IPv6], w.vips[table.IPv6], w.inlets[table.IPv6] = some, table.VIPs, table.Inlets
 	w.mu.Unlock()
-	if same {
-		return
-	}
-	select {
-	case w.changed <- struct{}{}:
-	default:
+	if !same {
+		w.loop.Kick()
 	}
 }
 
@@ -118,47 +120,27 @@ func setsConnMark(r netfilter.Rule) bool {
 	return is
 }
 
-func (w *firewall) run(ctx context.Context) error {
-	ticker := time.NewTicker(firewallEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		case <-w.changed:
-		}
-		w.keep(ctx)
-	}
-}
-
-func (w *firewall) keep(ctx context.Context) {
+func (w *firewall) keep(ctx context.Context) error {
 	w.mu.Lock()
 	needed, vips, inlets := maps.Clone(w.needed), maps.Clone(w.vips), maps.Clone(w.inlets)
 	w.mu.Unlock()
-	var problem string
+	var failure error
 	for ipv6, some := range needed {
 		accepts := w.accepts
 		accepts.Inlets = inlets[ipv6]
-		err := accepts.Keep(ipv6, some, vips[ipv6]...)
+		err := accepts.Keep(ctx, ipv6, some, vips[ipv6]...)
 		if some { // the other program of this host may need it when this one does not
 			err = errors.Join(err, w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6)))
 		}
 		switch {
-		case err != nil && ctx.Err() == nil:
-			problem = err.Error()
-		case err == nil && ipv6 && !some: // most hosts never have any of it
+		case err != nil:
+			failure = err
+		case ipv6 && !some: // most hosts never have any of it
 			w.forget(ipv6)
 		}
 	}
 	w.count(ctx)
-	w.mu.Lock()
-	before := w.problem
-	w.problem = problem
-	w.mu.Unlock()
-	if problem != "" && problem != before {
-		w.log.Warn("cannot add accept rules: the host's firewall may drop the traffic of selected pods", "error", problem)
-	}
+	return failure
 }
 
 // forget stops checking a family that needs no accept rules.
@@ -174,8 +156,8 @@ func (w *firewall) problems() []cluster.Problem {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var problems []cluster.Problem
-	if w.problem != "" {
-		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Message: w.problem + ": will retry"})
+	if err := w.loop.Err(); err != nil {
+		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Message: err.Error() + ": will retry"})
 	}
 	if w.needed[true] {
 		problems = append(problems, w.reversePathProblems()...)

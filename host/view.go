@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
 )
 
 // Source delivers the whole view once it has read everything, and again after every change. Run returns when its
@@ -103,16 +104,8 @@ func (v *View) refreshAge(now time.Time) {
 
 // trackAge calls refreshAge every second until the context ends.
 func (v *View) trackAge(ctx context.Context) error {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case now := <-ticker.C:
-			v.refreshAge(now)
-		}
-	}
+	reconcile.Every(ctx, time.Second, func(context.Context) { v.refreshAge(time.Now()) })
+	return nil
 }
 
 // Saved returns the view that is saved on disk, or false if there is none. Before Run begins, that is the last good

@@ -1,16 +1,15 @@
 package keep
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"os/exec"
 	"strings"
 
 	"github.com/sallyport/sallyport/allowlist"
+	"github.com/sallyport/sallyport/host/child"
 )
 
 // Sets is a Firewall made of this host's nftables or ipset sets.
@@ -54,31 +53,19 @@ func (f *Sets) apply(ctx context.Context, s allowlist.Set, want []allowlist.Addr
 	if err != nil || !c.Needed {
 		return c, err
 	}
-	if _, err := run(ctx, []string{"ipset", "restore"}, s.Restore(found.Exists, want)); err != nil {
+	if _, err := child.Run(ctx, s.Restore(found.Exists, want), "ipset", "restore"); err != nil {
 		return allowlist.Change{}, fmt.Errorf("change %s: %w", s, err)
 	}
 	return c, nil
 }
 
 func readIPSet(ctx context.Context, s allowlist.Set) (allowlist.Found, error) {
-	out, err := run(ctx, []string{"ipset", "save", s.Full()}, "")
+	out, err := child.Run(ctx, "", "ipset", "save", s.Full())
 	switch {
 	case err == nil:
-		return s.ParseIPSet(out)
+		return s.ParseIPSet([]byte(out))
 	case strings.Contains(err.Error(), "does not exist"):
 		return allowlist.Found{}, nil
 	}
 	return allowlist.Found{}, fmt.Errorf("look at %s: %w", s, err)
-}
-
-func run(ctx context.Context, args []string, input string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C")
-	cmd.Stdin = strings.NewReader(input)
-	var out, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &stderr
-	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
-	}
-	return out.Bytes(), nil
 }

@@ -211,6 +211,8 @@ func (t *traceFlags) probeFromNetns(ctx context.Context, q trace.Question) (p tr
 	if err != nil {
 		return p, fmt.Errorf("--probe: find this executable: %w", err)
 	}
+	ctx, cancel := context.WithTimeout(ctx, 6*probeTimeout) // the probe ends by itself well before
+	defer cancel()
 	said, err := netns.Output(exec.CommandContext(ctx, self, t.probeArgs(q)...), t.netns)
 	if err != nil && len(said) == 0 {
 		return p, fmt.Errorf("--netns: %w", err)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os/exec"
 	"strings"
+	"time"
 )
 
 // SSH is the prefix of a value ssh://[USER@]HOST[:PORT]. The programs on that host are reached through ssh, because by
@@ -56,6 +57,7 @@ func (e endpoint) get(ctx context.Context, path string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "ssh", "-o", "BatchMode=yes", "-W", e.addr, e.host)
 	var stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = theirs, &stderr
+	cmd.WaitDelay = time.Second   // a ProxyCommand may outlive ssh and keep the pipes open
 	stdin, err := cmd.StdinPipe() // with theirs as cmd.Stdin, Wait would not return when ssh exits
 	if err == nil {
 		err = cmd.Start()

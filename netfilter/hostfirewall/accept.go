@@ -1,6 +1,7 @@
 package hostfirewall
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/coreos/go-iptables/iptables"
 
+	"github.com/sallyport/sallyport/host/child"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/tunnel"
@@ -74,27 +76,28 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 
 // Keep puts the rules at the end of each chain whose policy is DROP, in both variants of iptables. It removes them from
 // the other chains, and from all chains if wanted is false. The host itself may query and ping the given VIPs.
-func (a Accepts) Keep(ipv6, wanted bool, vips ...netip.Addr) error {
+func (a Accepts) Keep(ctx context.Context, ipv6, wanted bool, vips ...netip.Addr) error {
 	var rules map[netfilter.Hook][][]string
 	if wanted {
 		rules = a.rules(ipv6, vips)
 	}
-	return keepAll(ipv6, "--comment "+a.Table, rules)
+	return keepAll(ctx, ipv6, "--comment "+a.Table, rules)
 }
 
 // RemoveAccepts takes away the rules of all our programs.
 func RemoveAccepts() error {
-	return errors.Join(keepAll(false, commentPrefix, nil), keepAll(true, commentPrefix, nil))
+	ctx := context.Background()
+	return errors.Join(keepAll(ctx, false, commentPrefix, nil), keepAll(ctx, true, commentPrefix, nil))
 }
 
 // keepAll calls keep for the chain of each hook, in each variant of iptables that is installed and may have rules.
-func keepAll(ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
+func keepAll(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
 		if v == legacy && !hasLegacyFilter(ipv6) {
 			continue
 		}
-		open := sync.OnceValues(func() (*iptables.IPTables, error) { return v.open(ipv6) })
+		open := sync.OnceValues(func() (*iptables.IPTables, error) { return v.open(ctx, ipv6) })
 		for _, at := range Hooks {
 			chain := places[at].chain
 			if v == modern && alreadyKept(ipv6, chain, mark, want[at]) {
@@ -105,7 +108,7 @@ func keepAll(ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
 				break // doctor names the chains that drop
 			}
 			if err == nil {
-				err = keep(p, chain, mark, want[at])
+				err = keep(ctx, p, chain, mark, want[at])
 			}
 			if err != nil && want != nil && strings.Contains(err.Error(), "is incompatible") {
 				continue // nft made rules there, which may well accept our packets; the Counting table shows if they do not
@@ -130,20 +133,25 @@ func alreadyKept(ipv6 bool, chain, mark string, want [][]string) bool {
 
 // keep replaces the rules that have the mark with the wanted ones, at the end of the chain. It adds the new rules
 // before it deletes the old ones.
-func keep(p *iptables.IPTables, chain, mark string, want [][]string) error {
-	lines, err := p.List("filter", chain)
+func keep(ctx context.Context, p *iptables.IPTables, chain, mark string, want [][]string) error {
+	var lines []string
+	err := child.Limit(ctx, func() (err error) {
+		lines, err = p.List("filter", chain)
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	add, remove := changes(slices.Contains(lines, "-P "+chain+" DROP"), lines, mark, want)
 	for _, rule := range add {
-		if err := p.Append("filter", chain, slices.Concat(rule, strings.Fields("-m comment "+comment(mark, rule)+" -j ACCEPT"))...); err != nil {
+		rule = slices.Concat(rule, strings.Fields("-m comment "+comment(mark, rule)+" -j ACCEPT"))
+		if err := child.Limit(ctx, func() error { return p.Append("filter", chain, rule...) }); err != nil {
 			return err
 		}
 	}
 	for _, line := range remove {
 		// Delete the rule as it was listed, without "-A CHAIN". iptables deletes the first match, the old rule.
-		if err := p.Delete("filter", chain, strings.Fields(line)[2:]...); err != nil {
+		if err := child.Limit(ctx, func() error { return p.Delete("filter", chain, strings.Fields(line)[2:]...) }); err != nil {
 			return err
 		}
 	}

@@ -130,7 +130,7 @@ func (r *router) answered(from string, tries int) bool {
 
 func (r *router) keep(wanted bool, vips ...netip.Addr) {
 	r.t.Helper()
-	if err := r.own.Do(func() error { return r.accepts.Keep(r.ipv6, wanted, vips...) }); err != nil {
+	if err := r.own.Do(func() error { return r.accepts.Keep(r.t.Context(), r.ipv6, wanted, vips...) }); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -233,7 +233,7 @@ func TestRulesThatAreInPlaceAreCheckedWithoutIPTables(t *testing.T) {
 	t.Setenv("PATH", failing+":"+os.Getenv("PATH"))
 	r.keep(true)
 	r.run(r.own, "nft add rule ip filter FORWARD drop")
-	if err := r.own.Do(func() error { return r.accepts.Keep(false, true) }); err == nil {
+	if err := r.own.Do(func() error { return r.accepts.Keep(t.Context(), false, true) }); err == nil {
 		t.Error("iptables was not run, although another's rule is behind ours")
 	}
 }

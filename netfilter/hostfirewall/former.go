@@ -9,6 +9,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/host/child"
+	"github.com/sallyport/sallyport/internal/netlink"
 )
 
 // Earlier releases could make their rules by iptables and ipset. Chains were named after
@@ -20,9 +26,15 @@ const (
 	madeMarker  = chainPrefix + "/MADE" // an empty chain that marks a table of iptables-nft as created by us
 )
 
-// RemoveFormer takes out what earlier releases made by iptables for one table of ours.
+// RemoveFormer takes out what earlier releases made by iptables for one table of ours. It runs no program unless the
+// kernel has one of their ipsets, because iptables-save takes long on a large node. Their rules always used a set, and
+// the sets are removed last.
 func RemoveFormer(ctx context.Context, table string) error {
-	return remove(ctx, chainPrefix+strings.ToUpper(strings.TrimPrefix(table, "sally_"))+"-", table+"4:")
+	sets := table + "4:"
+	if names, err := setNames(sets); err != nil || len(names) == 0 {
+		return err
+	}
+	return remove(ctx, chainPrefix+strings.ToUpper(strings.TrimPrefix(table, "sally_"))+"-", sets)
 }
 
 // RemoveAllFormer takes out all that earlier releases made by iptables.
@@ -40,7 +52,7 @@ func remove(ctx context.Context, chains, sets string) error {
 			continue
 		}
 		if script := removal(rules, chains); script != "" {
-			if _, err := run(ctx, script, string(v)+"-restore", "--noflush", "--wait", strconv.Itoa(lockSeconds)); err != nil {
+			if _, err := child.Run(ctx, script, string(v)+"-restore", "--noflush", "--wait", strconv.Itoa(lockSeconds)); err != nil {
 				errs = append(errs, fmt.Errorf("remove the chains %s… that an earlier release made: %w", chains, err))
 			}
 		}
@@ -84,34 +96,59 @@ func removal(rules, prefix string) string {
 // jumpedTo returns the chain that a rule jumps to.
 func jumpedTo(rule string) string { return rule[strings.LastIndex(rule, " -j ")+len(" -j "):] }
 
+const setsReleasedWithin = 3 * time.Second
+
 // removeSets destroys the ipsets with the prefix. It retries for a while, because the kernel releases deleted rules of
 // iptables-nft, and with them their sets, only after a delay.
 func removeSets(ctx context.Context, prefix string) error {
-	names, err := run(ctx, "", "ipset", "list", "-name")
-	if err != nil {
-		// Without the ipset program, or without kernel support for it, no set was ever made here.
-		if errors.Is(err, exec.ErrNotFound) || strings.Contains(err.Error(), "Cannot open session to kernel") || strings.Contains(err.Error(), "Kernel support protocol versions") {
-			return nil
-		}
+	names, err := setNames(prefix)
+	if err != nil || len(names) == 0 {
 		return err
 	}
-	var script strings.Builder
-	for name := range strings.FieldsSeq(names) {
-		if strings.HasPrefix(name, prefix) {
-			script.WriteString("destroy " + name + "\n")
-		}
+	if _, err := exec.LookPath("ipset"); err != nil {
+		return nil // sets that no rule uses do no harm
 	}
-	if script.Len() == 0 {
-		return nil
-	}
-	for range 40 {
-		if _, err = run(ctx, script.String(), "ipset", "restore", "-exist"); err == nil || ctx.Err() != nil {
+	script := "destroy " + strings.Join(names, "\ndestroy ") + "\n"
+	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+		_, err = child.Run(ctx, script, "ipset", "restore", "-exist")
+		if err == nil || ctx.Err() != nil || time.Since(began) > setsReleasedWithin {
 			break
 		}
-		time.Sleep(50 * time.Millisecond)
 	}
 	if err != nil {
 		return fmt.Errorf("remove the sets %s… that an earlier release made: %w", prefix, err)
 	}
 	return nil
+}
+
+// setNames asks the kernel for the names of the ipsets with the prefix.
+func setNames(prefix string) (names []string, err error) {
+	const protocol = 6 // the oldest that kernels accept
+	const namesOnly = 1 << 1 // IPSET_FLAG_LIST_SETNAME
+	const genericHeaderLen = 4
+	sock, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_NETFILTER})
+	if errors.Is(err, unix.EPROTONOSUPPORT) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the ipsets: %w", err)
+	}
+	defer sock.Close()
+	var r netlink.Request
+	r.BeginNetfilter(unix.NFNL_SUBSYS_IPSET<<8|nl.IPSET_CMD_LIST, unix.NLM_F_DUMP, 0, unix.AF_INET)
+	r.Put(nl.IPSET_ATTR_PROTOCOL, protocol)
+	r.Put32(nl.IPSET_ATTR_FLAGS|unix.NLA_F_NET_BYTEORDER, namesOnly)
+	r.End()
+	err = sock.Ask(&r, func(body []byte) error {
+		return netlink.Attributes(string(body[min(genericHeaderLen, len(body)):]), func(kind uint16, value string) error {
+			if kind == nl.IPSET_ATTR_SETNAME && strings.HasPrefix(value, prefix) {
+				names = append(names, strings.TrimRight(value, "\x00"))
+			}
+			return nil
+		})
+	})
+	if err != nil && !errors.Is(err, unix.EINVAL) { // EINVAL: the kernel has no ipset
+		return nil, fmt.Errorf("list the ipsets: %w", err)
+	}
+	return names, nil
 }

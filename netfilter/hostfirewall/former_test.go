@@ -1,7 +1,9 @@
 package hostfirewall
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -52,5 +54,23 @@ func TestWhatEarlierReleasesMadeByIptablesIsRemoved(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+func TestNoProgramRunsWithoutLeftovers(t *testing.T) {
+	netns.Test(t)
+	sh(t, "ipset create theirs hash:ip; ipset create sally_gw4:peers.a hash:ip; iptables-legacy -A INPUT -j ACCEPT")
+	dir := t.TempDir()
+	for _, name := range []string{"iptables-nft-save", "iptables-legacy-save", "ipset"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\nexit 1\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Setenv("PATH", dir)
+	if err := RemoveFormer(t.Context(), "sally_node"); err != nil {
+		t.Errorf("without leftovers: %v", err)
+	}
+	if err := RemoveFormer(t.Context(), "sally_gw"); err == nil {
+		t.Error("no program has run for the gateway's leftovers")
 	}
 }

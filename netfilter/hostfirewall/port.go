@@ -1,6 +1,7 @@
 package hostfirewall
 
 import (
+	"context"
 	"strconv"
 
 	"github.com/sallyport/sallyport/netfilter"
@@ -14,5 +15,5 @@ func KeepPort(table string, ipv6 bool, port uint16) error {
 		admitted := [][]string{{"-p", "udp", "--dport", strconv.Itoa(int(port)), "-m", "conntrack", "--ctstate", "UNTRACKED"}}
 		rules = map[netfilter.Hook][][]string{netfilter.InputFilter: admitted, netfilter.OutputFilter: admitted}
 	}
-	return keepAll(ipv6, "--comment "+table, rules)
+	return keepAll(context.Background(), ipv6, "--comment "+table, rules)
 }

@@ -4,16 +4,14 @@
 package hostfirewall
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 
 	"github.com/coreos/go-iptables/iptables"
 
+	"github.com/sallyport/sallyport/host/child"
 	"github.com/sallyport/sallyport/netfilter"
 )
 
@@ -38,12 +36,16 @@ func (v variant) program(ipv6 bool) string {
 }
 
 // open returns exec.ErrNotFound if the variant is not installed.
-func (v variant) open(ipv6 bool) (*iptables.IPTables, error) {
+func (v variant) open(ctx context.Context, ipv6 bool) (p *iptables.IPTables, err error) {
 	family := iptables.ProtocolIPv4
 	if ipv6 {
 		family = iptables.ProtocolIPv6
 	}
-	return iptables.New(iptables.IPFamily(family), iptables.Path(v.program(ipv6)), iptables.Timeout(lockSeconds))
+	err = child.Limit(ctx, func() (err error) {
+		p, err = iptables.New(iptables.IPFamily(family), iptables.Path(v.program(ipv6)), iptables.Timeout(lockSeconds))
+		return err
+	})
+	return p, err
 }
 
 // save lists all rules of a family, or returns exec.ErrNotFound if the variant is not installed.
@@ -51,7 +53,7 @@ func (v variant) save(ctx context.Context, ipv6 bool) (string, error) {
 	if v == legacy && len(legacyTables(ipv6)) == 0 {
 		return "", nil
 	}
-	return run(ctx, "", v.program(ipv6)+"-save")
+	return child.Run(ctx, "", v.program(ipv6)+"-save")
 }
 
 // legacyTables names the host's tables of iptables-legacy. It reads /proc, because running iptables-legacy would create
@@ -75,15 +77,4 @@ func Legacy(at netfilter.Hook) (chains []string) {
 		}
 	}
 	return chains
-}
-
-// run starts the program on the caller's thread, which decides the network namespace.
-func run(ctx context.Context, input, name string, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, name, args...)
-	var out, wrong bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &out, &wrong
-	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(wrong.String()))
-	}
-	return out.String(), nil
 }
