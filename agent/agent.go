@@ -24,6 +24,7 @@ import (
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/inspect/report"
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
@@ -80,6 +81,7 @@ type Agent struct {
 	kernel  *host.Carrier
 	clash   *host.Clashes
 	host    *layer2.Host
+	tables  *nft.Keeper
 	fence   *fence.Fence // the fence of a gateway on this host; the agent only reads it
 	reaper  *layer2.Reaper
 	gate    *gate.Gate
@@ -138,6 +140,10 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	if a.host, err = layer2.Open(); err != nil {
 		return nil, err
 	}
+	if a.tables, err = nft.NewKeeper(); err != nil {
+		return nil, err
+	}
+	a.tables.Own()
 	if a.fence, err = fence.New(a.host); err != nil {
 		return nil, err
 	}
@@ -153,6 +159,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 func (a *Agent) Run(ctx context.Context) error {
 	defer a.host.Close()
 	defer a.fence.Stop()
+	defer a.tables.Close()
 	a.retry.attach()
 	defer a.retry.close()
 	defer a.fast.close()
@@ -169,13 +176,13 @@ func (a *Agent) tasks() []host.Task {
 		{Name: "rule watch", Run: func(ctx context.Context) error { return a.filter.Watch(ctx, a.loop.Mend) }},
 		{Name: "view", Run: a.view.Run},
 		{Name: "reconcile", Run: a.loop.Run},
-		{Name: "segment", Run: a.segment.run},
+		{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }},
 		{Name: "reaper", Run: a.reaper.Run},
 		{Name: "clashes", Run: a.clash.Run},
 		{Name: "firewall", Run: a.filter.Run},
 		{Name: "gate", Run: a.gate.Run},
 		{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.welcome) }},
-		{Name: "names", Run: func(ctx context.Context) error { return a.names.run(ctx, a.loop.Kick) }},
+		{Name: "names", Run: func(ctx context.Context) error { return a.names.run(ctx, a.loop.Mend) }},
 		{Name: "data plane", Run: a.runDataPlane},
 		{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
 		{Name: "HTTP", Run: func(ctx context.Context) error {

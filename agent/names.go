@@ -40,6 +40,7 @@ type nameService struct {
 	listener  *queue.Listener
 	bypass    dnsBypass
 	plane     *dataPlane
+	tables    *nft.Keeper // of the queue
 	// client returns a new client for a VIP's holder.
 	client func(vip netip.Addr) *endpoint.Client
 	log    *slog.Logger
@@ -56,7 +57,7 @@ type nameService struct {
 
 func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
 	s := &nameService{
-		cfg: a.cfg, log: a.log, plane: a.plane, needed: make(chan struct{}), clients: map[netip.Addr]*endpoint.Client{}, queued: map[bool]bool{},
+		cfg: a.cfg, log: a.log, plane: a.plane, tables: a.tables, needed: make(chan struct{}), clients: map[netip.Addr]*endpoint.Client{}, queued: map[bool]bool{},
 		Store: store.New(store.Config{File: filepath.Join(a.cfg.StateDir, "agent-names.json"), Routes: saved.Routes, Changed: a.loop.Kick, Log: a.log}),
 		client: func(vip netip.Addr) *endpoint.Client {
 			at := a.inside(vip)
@@ -98,9 +99,9 @@ func (s *nameService) prepare(local cluster.Snapshot, plan cluster.Plan, familie
 	s.tableErr = nil
 	for v6, family := range map[bool]*host.Wanted{false: families.Four, true: families.Six} {
 		if hosts && family != nil {
-			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(v6, &s.listener.Queue)), true
+			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.tables, v6, &s.listener.Queue)), true
 		} else if there, known := s.queued[v6]; there || !known {
-			s.queued[v6] = nft.KeepQueue(v6, nil) != nil
+			s.queued[v6] = nft.KeepQueue(s.tables, v6, nil) != nil
 		}
 	}
 }
@@ -112,15 +113,16 @@ func (s *nameService) applied(local cluster.Snapshot, plan cluster.Plan, inspect
 	s.bypass.learn(local, inspected)
 }
 
-// run follows the holders and inspects responses until the context ends. It calls reapply when the queue's table changes.
-func (s *nameService) run(ctx context.Context, reapply func()) error {
+// run follows the holders and inspects responses until the context ends. It calls mend when other software changes the
+// queue's table.
+func (s *nameService) run(ctx context.Context, mend func(what string)) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.Run(ctx, s.follow) })
 	select {
 	case <-ctx.Done():
 	case <-s.needed:
 		g.Go(func() error { return s.listen(ctx) })
-		g.Go(func() error { return nft.WatchQueue(ctx, s.log, reapply) })
+		g.Go(func() error { return s.tables.Watch(ctx, s.log, mend) })
 		g.Go(func() error { return s.bypass.watch(ctx, s.cfg.Tunnel.Marks.Mask, s.listener.Seen) })
 	}
 	return g.Wait()

@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
@@ -53,7 +54,7 @@ func newSegmentEnd(cfg Config, view func() (cluster.Snapshot, bool), log *slog.L
 	return e, err
 }
 
-func (e *segmentEnd) run(ctx context.Context) error {
+func (e *segmentEnd) run(ctx context.Context, h *layer2.Host) error {
 	if e.segment == nil {
 		if err := segment.Remove(segment.Agent); err != nil {
 			e.log.Warn("cannot leave the gateways' segment", "error", err)
@@ -61,6 +62,9 @@ func (e *segmentEnd) run(ctx context.Context) error {
 		return nil
 	}
 	tasks := []host.Task{{Name: "segment", Run: every(time.Second, e.apply)}, {Name: "join", Run: every(lookUpEvery, e.lookUp)}}
+	tasks = append(tasks, host.Task{Name: "segment watch", Run: func(ctx context.Context) error {
+		return e.segment.Watch(ctx, h, e.log, func() { e.apply(ctx) })
+	}})
 	if peers := e.cfg.Segment.Peers; peers != nil {
 		tasks = append(tasks, host.Task{Name: "peers", Run: func(ctx context.Context) error {
 			return peers.Run(ctx, func(found []netip.Addr) { e.setGateways(ctx, &e.found, found) })

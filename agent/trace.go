@@ -56,6 +56,12 @@ func (a *Agent) Trace(ctx context.Context, q trace.Question, _ netip.Addr) host.
 	}
 	kernel := host.Kernel{Filter: a.filter, Tunnel: a.tunnel, Want: want.Of(q.Packet.Dst)}
 	kernel.Look(ctx, &out.Common, q.Packet, []netip.Addr{out.View.Addr, out.Remote}, q.Packet.Dst, out.Mark)
+	out.Filter = append(out.Filter, a.tables.Pending()...)
+	if s := a.segment.segment; s != nil {
+		tables, device := s.Pending()
+		out.Filter = append(out.Filter, tables...)
+		out.Tunnel.Device = append(out.Tunnel.Device, device...)
+	}
 	for _, p := range slices.Concat(host.LeftBehind(a.host, []netip.Addr{out.Remote}), host.Obstacles("agent", []inspect.VIP{{Addr: vip}})) {
 		out.Settings = append(out.Settings, p.Object.String()+" "+p.Message)
 	}

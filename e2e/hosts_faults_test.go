@@ -8,10 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/e2e/await"
-
 	"github.com/florianl/go-nfqueue/v2"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/released"
 	"github.com/sallyport/sallyport/steer"
@@ -75,8 +74,8 @@ func TestUninspectedDNSResponsesFailClosed(t *testing.T) {
 		return err
 	})
 
-	// Another program removes the queue's rule: the agent puts it back.
-	_, err := w.Exec(lab.NodeName(2), "nft", "delete", "table", "ip", "sally_dns")
+	// Another program removes the queue's rule: the agent puts it back. From Linux 6.9, the kernel refuses the removal.
+	_, err := w.Exec(lab.NodeName(2), "sh", "-c", "nft delete table ip sally_dns || nft list table ip sally_dns")
 	w.must(err)
 	w.resolves(selected(2), "eu1.pay.example", partner)
 

@@ -206,9 +206,9 @@ func TestTheSegmentAdmitsGatewaysOnly(t *testing.T) {
 	w.must(err)
 	all()
 
-	// What other software removes comes back.
+	// What other software removes comes back. From Linux 6.9, the kernel refuses to delete the tables.
 	w.must(w.RouteVIPs(2))
-	_, err = w.Exec("n2", "sh", "-ec", "nft delete table ip sally_segment_gw; nft delete table netdev sally_routed; ip link delete sally-vip")
+	_, err = w.Exec("n2", "sh", "-c", "nft delete table ip sally_segment_gw; nft delete table netdev sally_routed; ip link delete sally-vip")
 	w.must(err)
 	w.seenEventually(selected(4), partner, theVIP)
 	all()

@@ -23,6 +23,7 @@ import (
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
@@ -107,7 +108,8 @@ func (a *Announcer) Run(ctx context.Context) error {
 	return host.RunTasks(ctx, []host.Task{
 		{Name: "station", Run: a.Station.Run},
 		{Name: "health port", Priority: priority.Ordinary, Run: a.serveHealth},
-		{Name: "links", Run: host.Infallible(func(ctx context.Context) { a.env.Host.WatchLinks(ctx, a.Wake) })},
+		{Name: "segment watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.segment.Watch(ctx, a.env.Host, a.env.Log, a.Wake) }},
+		{Name: "relay watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.relay.Watch(ctx, a.env.Log, a.Wake) }},
 		{Name: "segment", Priority: priority.Ordinary, Run: host.Infallible(a.keepTending)},
 	})
 }
@@ -287,3 +289,12 @@ func (a *Announcer) Settle(v vip.VIP, settled bool) error {
 
 // Counts returns how many packets of each VIP have taken a detour.
 func (a *Announcer) Counts() (map[netip.Addr]relay.Counts, error) { return a.relay.Counts() }
+
+// Pending returns how the kernel differs from the relay and the segment.
+func (a *Announcer) Pending() (tables []netfilter.Pending, device []string) {
+	if a.segment == nil {
+		return nil, nil
+	}
+	tables, device = a.segment.Pending()
+	return append(tables, a.relay.Pending()...), device
+}

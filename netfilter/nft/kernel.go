@@ -29,10 +29,11 @@ type chainShape struct {
 	hook     uint32
 	priority int32
 	policy   uint32
+	device   string // in family netdev
 }
 
 func (s chainShape) onWire() wire.Hook {
-	return wire.Hook{Type: s.kind, Number: s.hook, Priority: s.priority}
+	return wire.Hook{Type: s.kind, Number: s.hook, Priority: s.priority, Device: s.device}
 }
 
 // maxReads bounds the attempts to read a table while the rules keep changing.
@@ -77,7 +78,8 @@ func generation(c *wire.Conn) (id uint32, err error) {
 	return id, nil
 }
 
-func readOnce(c *wire.Conn, t wire.Table) (*kernelTable, error) {
+// readOnce reads a table. If chains are named, it looks up only those, which is cheap beside a service proxy's thousands.
+func readOnce(c *wire.Conn, t wire.Table, chains ...string) (*kernelTable, error) {
 	p := &kernelTable{rules: map[string][]string{}, elements: map[string]elements{}}
 	tables, err := c.Tables(t.Family)
 	if err != nil {
@@ -86,7 +88,7 @@ func readOnce(c *wire.Conn, t wire.Table) (*kernelTable, error) {
 	if p.flags, p.exists = tables[t.Name]; !p.exists {
 		return p, nil
 	}
-	if p.chains, err = readChains(c, t); err != nil {
+	if p.chains, err = readChains(c, t, chains...); err != nil {
 		return nil, fmt.Errorf("chains: %w", err)
 	}
 	if err := p.readRules(c, t); err != nil {
@@ -111,12 +113,28 @@ func readOnce(c *wire.Conn, t wire.Table) (*kernelTable, error) {
 
 func elementOf(e wire.Element) element { return element{key{e.Key, cmp.Or(e.KeyEnd, e.Key)}, e.Data} }
 
-func readChains(c *wire.Conn, t wire.Table) (map[string]chainShape, error) {
+// readChains returns the named chains of a table, or all of them if none is named.
+func readChains(c *wire.Conn, t wire.Table, names ...string) (map[string]chainShape, error) {
 	chains := map[string]chainShape{}
+	q := wire.Query{Message: unix.NFT_MSG_GETCHAIN, Family: t.Family}
+	if len(names) == 0 {
+		return chains, askForChains(c, t, q, chains)
+	}
+	q.One = true
+	for _, name := range names {
+		q.Names = map[uint16]string{unix.NFTA_CHAIN_TABLE: t.Name, unix.NFTA_CHAIN_NAME: name}
+		if err := askForChains(c, t, q, chains); err != nil {
+			return nil, err
+		}
+	}
+	return chains, nil
+}
+
+func askForChains(c *wire.Conn, t wire.Table, q wire.Query, chains map[string]chainShape) error {
 	var name, of string
 	var shape chainShape
 	// Not every kernel filters chains by table.
-	return chains, c.Ask(wire.Query{Message: unix.NFT_MSG_GETCHAIN, Family: t.Family}, func(kind uint16, value string) error {
+	return c.Ask(q, func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_CHAIN_TABLE:
 			of = wire.Text(value)
@@ -133,6 +151,8 @@ func readChains(c *wire.Conn, t wire.Table) (map[string]chainShape, error) {
 					shape.hook = wire.Uint32(value)
 				case unix.NFTA_HOOK_PRIORITY:
 					shape.priority = int32(wire.Uint32(value))
+				case unix.NFTA_HOOK_DEV:
+					shape.device = wire.Text(value)
 				}
 				return nil
 			})

@@ -18,14 +18,20 @@ func (a *Applier) flagsOfNewTables(c *wire.Conn) uint32 {
 	if !a.owning {
 		return 0
 	}
-	var probe wire.Transaction
-	probe.AddTable(trialTable(ipv4), wire.Persist)
-	if err := c.Check(&probe); errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINVAL) {
+	if !canOwn(c) {
 		a.log.Info("before Linux 6.9, other software can remove Sallyport's nftables tables: Sallyport then restores them")
 		a.owning = false
 		return 0
 	}
 	return wire.Owner | wire.Persist
+}
+
+// canOwn reports whether the kernel has tables that outlive their owner.
+func canOwn(c *wire.Conn) bool {
+	var probe wire.Transaction
+	probe.AddTable(trialTable(ipv4), wire.Persist)
+	err := c.Check(&probe)
+	return !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EINVAL)
 }
 
 // own takes ownership of a table that an earlier process left. If that fails, other programs can change the table, as

@@ -2,12 +2,9 @@ package nft
 
 import (
 	"cmp"
-	"encoding/hex"
 	"fmt"
 	"net/netip"
-	"strings"
 
-	"github.com/sallyport/sallyport/internal/plain"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
@@ -25,15 +22,10 @@ type line struct {
 // line returns a rule. why is for the reader of a listing, and also describes the rule if about is "".
 func (w *wanted) line(about any, why string, parts ...wire.Statement) line {
 	statement := wire.All(parts...)
-	sum := statement.Digest(w.family)
-	comment := hex.EncodeToString(sum[:6])
-	if why != "" {
-		comment += " " + strings.ReplaceAll(why, `"`, "'")
-	}
 	if text, is := about.(string); is {
 		about = cmp.Or(text, why)
 	}
-	return line{statement, plain.Brief(comment, 120), about}
+	return line{statement, statement.Comment(w.family, why), about}
 }
 
 // lines translates a rule of the model into rules of the kernel.

@@ -2,7 +2,7 @@ package nft
 
 import (
 	"context"
-	"fmt"
+	"log/slog"
 	"syscall"
 
 	"github.com/vishvananda/netlink/nl"
@@ -20,29 +20,41 @@ func (a *Applier) Watch(ctx context.Context, table string, changed func(what str
 }
 
 func (a *Applier) follower(table string, changed func(what string)) listed.Follower {
-	touched := map[family]bool{} // by the transaction whose events are being received
+	tables := []wire.Table{{Family: ipv4, Name: table}, {Family: ipv6, Name: table}}
+	return followTables(a.log, func() []wire.Table { return tables }, func(t wire.Table, generation, port uint32) {
+		if !a.accountedFor(t, generation, port) {
+			changed("table " + t.String())
+		}
+	})
+}
+
+// followTables calls touch after each transaction that may have changed one of the tables. It passes the generation of
+// the ruleset that the transaction made, and the port of the socket that sent it.
+func followTables(log *slog.Logger, tables func() []wire.Table, touch func(t wire.Table, generation, port uint32)) listed.Follower {
+	touched := map[wire.Table]bool{} // by the transaction whose events are being received
+	lost := false                    // a lost event may have been about any table
 	return listed.Follower{
 		Open: func() (*nl.NetlinkSocket, error) {
 			clear(touched)
 			return listed.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
 		},
 		Heard: func(m syscall.NetlinkMessage) {
-			f, of, made := decodeEvent(m)
-			switch {
-			case made != 0:
-				for f := range touched {
-					if !a.accountedFor(wire.Table{Family: f, Name: table}, made, m.Header.Pid) {
-						changed(fmt.Sprintf("table %s %s", f, table))
-					}
-				}
-				clear(touched)
-			case of == table:
-				touched[f] = true
+			f, name, made := decodeEvent(m)
+			if made == 0 {
+				touched[wire.Table{Family: f, Name: name}] = true
+				return
 			}
+			for _, t := range tables() {
+				if lost || touched[t] {
+					touch(t, made, m.Header.Pid)
+				}
+			}
+			lost = false
+			clear(touched)
 		},
-		Lost: func() { touched[ipv4], touched[ipv6] = true, true }, // a lost event may have been about our tables
+		Lost: func() { lost = true },
 		Failed: func(err error) {
-			a.log.Warn("cannot watch nftables for changes: the rules are checked at the next apply", "error", err)
+			log.Warn("cannot watch nftables for changes: the rules are checked at the next apply", "error", err)
 		},
 	}
 }

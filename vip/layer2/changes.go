@@ -5,6 +5,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
@@ -27,6 +28,8 @@ const (
 	DefaultRoutes
 	// Settings are the interfaces' IPv4 sysctls, qdiscs and tc filters.
 	Settings
+	// LinkLosses are removals of a link-local IPv6 address or of a static FDB entry.
+	LinkLosses
 
 	anyChange = ^Change(0)
 )
@@ -71,7 +74,7 @@ func (w *watcher) start(h *Host) {
 			defer w.notify(anyChange) // the subscribers may have read the kernel before the subscription began
 			err = h.Inside(func() error {
 				socket, err = listed.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR,
-					unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_TC)
+					unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_TC, unix.RTNLGRP_NEIGH)
 				return err
 			})
 			return socket, err
@@ -106,7 +109,7 @@ func (w *watcher) notify(kind Change) {
 	}
 }
 
-// kindOf returns 0 for the routes and link-local addresses that come and go with each pod.
+// kindOf returns 0 for the routes, neighbours and link-local addresses that come with each pod.
 func kindOf(m syscall.NetlinkMessage) Change {
 	switch m.Header.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
@@ -117,6 +120,13 @@ func kindOf(m syscall.NetlinkMessage) Change {
 		if kind := kindOfAddress(m.Data); kind != 0 {
 			return kind | Removals
 		}
+		return LinkLosses
+	case unix.RTM_DELNEIGH:
+		if n, err := netlink.NeighDeserialize(m.Data); err == nil && n.Family == unix.AF_BRIDGE && n.State&unix.NUD_PERMANENT != 0 {
+			return LinkLosses
+		}
+		return 0
+	case unix.RTM_NEWNEIGH, unix.RTM_GETNEIGH:
 		return 0
 	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
 		if nl.DeserializeRtMsg(m.Data).Dst_len > 0 {

@@ -93,8 +93,8 @@ func (r rules) chain(name string, hook wire.Hook) string {
 	return name
 }
 
-// fill recreates the table. Its counters continue from those of the former table.
-func (l Layout) fill(tx *wire.Transaction, counters map[string]wire.Counts) {
+// fill recreates the table.
+func (l Layout) fill(tx *wire.Transaction) {
 	r := rules{tx}
 	tx.ReplaceTable(standingTable)
 	for _, a := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
@@ -106,7 +106,7 @@ func (l Layout) fill(tx *wire.Transaction, counters map[string]wire.Counts) {
 	}
 	for _, v := range l.VIPs {
 		for _, kind := range []string{sent, received, outbound} {
-			tx.AddCounter(standingTable, v.name(kind), counters[v.name(kind)])
+			tx.AddCounter(standingTable, v.name(kind), wire.Counts{})
 		}
 		l.relayInbound(r, v)
 	}

@@ -1,15 +1,15 @@
 package relay
 
 import (
-	"errors"
+	"context"
 	"fmt"
+	"log/slog"
 	"net/netip"
-	"reflect"
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -21,9 +21,8 @@ type Standing struct {
 	host *layer2.Host
 
 	mu      sync.Mutex
-	nft     *wire.Conn
+	nft     *nft.Keeper
 	applied Layout
-	rules   int // how many rules that was
 	// The elements of the sets that change between two layouts.
 	leaving map[netip.Addr]time.Time // when each expires
 	settled map[netip.Addr]bool
@@ -35,7 +34,9 @@ var standingTable = wire.Table{Family: wire.Netdev, Name: "sally_routed"}
 func NewStanding(h *layer2.Host) (*Standing, error) {
 	s := &Standing{host: h, leaving: map[netip.Addr]time.Time{}, settled: map[netip.Addr]bool{}}
 	return s, h.Inside(func() (err error) {
-		s.nft, err = wire.Open()
+		if s.nft, err = nft.NewKeeper(); err == nil {
+			s.nft.Own()
+		}
 		return err
 	})
 }
@@ -44,19 +45,22 @@ func NewStanding(h *layer2.Host) (*Standing, error) {
 func (s *Standing) Stop() error { return s.nft.Close() }
 
 // Remove removes the rules that an earlier process left. It is no error if there are none.
-func (s *Standing) Remove() error { return s.nft.DeleteTable(standingTable) }
+func (s *Standing) Remove() error { return s.nft.Remove(standingTable) }
 
-// Apply replaces the rules in one transaction, if the layout has changed or rules are missing. Other software may remove
-// them, and older kernels remove a chain together with its interface.
+// Pending returns how the kernel differs from the last layout.
+func (s *Standing) Pending() []netfilter.Pending { return s.nft.Pending() }
+
+// Watch calls changed when other software has changed the rules. It returns when ctx is done.
+func (s *Standing) Watch(ctx context.Context, log *slog.Logger, changed func()) error {
+	return s.nft.Watch(ctx, log, func(string) { changed() })
+}
+
+// Apply makes the kernel's rules equal to the layout, in one transaction.
 func (s *Standing) Apply(l Layout) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if reflect.DeepEqual(l, s.applied) && !s.nft.LacksRules(s.rules, standingTable) {
-		return nil
-	}
-	counters, _ := s.nft.Counters(standingTable) // without them, counting restarts
 	var tx wire.Transaction
-	l.fill(&tx, counters)
+	l.fill(&tx)
 	for addr, expires := range s.leaving {
 		if left := time.Until(expires); left > time.Millisecond {
 			tx.AddElements(standingTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: left})
@@ -65,10 +69,14 @@ func (s *Standing) Apply(l Layout) error {
 	for addr := range s.settled {
 		tx.AddElements(standingTable, settledOf(addr), wire.Element{Key: wire.Addr(addr)})
 	}
-	if err := s.nft.Commit(&tx); err != nil {
+	replaced, err := s.nft.Keep(&tx)
+	if err != nil {
 		return fmt.Errorf("install the relay (nft table %s; needs %s): %w", standingTable, l.needs(), err)
 	}
-	s.applied, s.rules = l, tx.Rules()
+	s.applied = l
+	if !replaced {
+		return nil
+	}
 	// A kernel without IPv6 has no such queue.
 	_ = setQueue(s.host, layer2.IPv6, l.Segment, handoverQueueBytes)
 	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)
@@ -82,7 +90,7 @@ const takeFor = 2 * time.Second
 func (s *Standing) Take(addr netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.change(leavingOf(addr), addr, true, takeFor)
+	err := s.nft.SetElement(standingTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr), Timeout: takeFor}, true)
 	s.leaving[addr] = time.Now().Add(takeFor)
 	return err
 }
@@ -92,7 +100,7 @@ func (s *Standing) Leave(addr netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Now().Before(s.leaving[addr]) {
-		if err := s.change(leavingOf(addr), addr, false, 0); err != nil {
+		if err := s.nft.SetElement(standingTable, leavingOf(addr), wire.Element{Key: wire.Addr(addr)}, false); err != nil {
 			return err
 		}
 	}
@@ -104,27 +112,11 @@ func (s *Standing) Leave(addr netip.Addr) error {
 func (s *Standing) Settle(source netip.Addr, settled bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.change(settledOf(source), source, settled, 0); err != nil {
-		return err
-	}
-	if s.settled[source] = true; !settled {
+	s.settled[source] = true
+	if !settled {
 		delete(s.settled, source)
 	}
-	return nil
-}
-
-// change adds or deletes an element. If the table is missing, the next Apply does it.
-func (s *Standing) change(set wire.Set, addr netip.Addr, add bool, timeout time.Duration) error {
-	var tx wire.Transaction
-	if e := (wire.Element{Key: wire.Addr(addr), Timeout: timeout}); add {
-		tx.AddElements(standingTable, set, e)
-	} else {
-		tx.DeleteElements(standingTable, set, e)
-	}
-	if err := s.nft.Commit(&tx); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("change %s in set %s of the relay: %w", addr, set.Name, err)
-	}
-	return nil
+	return s.nft.SetElement(standingTable, settledOf(source), wire.Element{Key: wire.Addr(source)}, settled)
 }
 
 // Counts are the packets of one VIP that have taken a detour.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -15,7 +16,12 @@ func TestAStandingRelayRestoresLostRules(t *testing.T) {
 	_, h := open(t, s, addr)
 	standing, err := NewStanding(h)
 	segment.Must(t, err)
+	segment.Must(t, standing.Stop())
 	t.Cleanup(func() { _ = standing.Stop() })
+	segment.Must(t, h.Inside(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
+		standing.nft, err = nft.NewKeeper()
+		return err
+	}))
 	layout := Layout{VIPs: []Routed{{VIP: vip.VIP{Addr: addr, Routed: true}}}, Device: "seg", Segment: s.NS.Link(t, "seg").Index, Underlays: []string{"eth0"}}
 	apply := func() string {
 		segment.Must(t, standing.Apply(layout))

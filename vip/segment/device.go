@@ -81,8 +81,8 @@ func (s *Segment) configure(link netlink.Link, mtu int) error {
 // wait for them. The address has link scope, so that no CNI or kubelet takes it for one of the node's.
 var linkAddr = netip.MustParsePrefix("169.254.83.1/32")
 
-// keepAddresses gives the device what it needs to resolve neighbours and to accept relayed packets.
-func (s *Segment) keepAddresses(link netlink.Link) error {
+// missingAddresses returns the addresses that the device needs to resolve neighbours, and does not have.
+func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
 	want := []netip.Prefix{linkAddr}
 	if slices.ContainsFunc(s.cfg.VIPs, func(v vip.VIP) bool { return v.Addr.Is6() }) {
 		local := [16]byte{0xfe, 0x80}
@@ -91,13 +91,18 @@ func (s *Segment) keepAddresses(link netlink.Link) error {
 	}
 	have, err := listed.Whole(func() ([]netlink.Addr, error) { return s.links.AddrList(link, netlink.FAMILY_ALL) })
 	if err != nil {
-		return fmt.Errorf("list the addresses of %s: %w", vip.SegmentDevice, err)
+		return nil, fmt.Errorf("list the addresses of %s: %w", vip.SegmentDevice, err)
 	}
-	errs := []error{acceptRelayed(link.Attrs().Index)}
-	for _, p := range want {
-		if slices.ContainsFunc(have, func(a netlink.Addr) bool { return a.IP.Equal(p.Addr().AsSlice()) }) {
-			continue
-		}
+	return slices.DeleteFunc(want, func(p netip.Prefix) bool {
+		return slices.ContainsFunc(have, func(a netlink.Addr) bool { return a.IP.Equal(p.Addr().AsSlice()) })
+	}), nil
+}
+
+// keepAddresses gives the device what it needs to resolve neighbours and to accept relayed packets.
+func (s *Segment) keepAddresses(link netlink.Link) error {
+	missing, err := s.missingAddresses(link)
+	errs := []error{err, acceptRelayed(link.Attrs().Index)}
+	for _, p := range missing {
 		a := &netlink.Addr{IPNet: ipNet(p), Scope: unix.RT_SCOPE_LINK, Broadcast: net.IPv4zero}
 		if p.Addr().Is6() {
 			a.Flags, a.Broadcast = unix.IFA_F_NODAD, nil
@@ -116,6 +121,11 @@ func ipNet(p netip.Prefix) *net.IPNet {
 // acceptRelayed sets rp_filter to loose, because relayed packets come from addresses that are routed elsewhere. It sets
 // accept_local, because this node's own tunnel packets come back to it if it has become the holder meanwhile.
 func acceptRelayed(index int) error {
+	filter, _ := sysctl.OfDevice(vip.SegmentDevice, "rp_filter")
+	local, _ := sysctl.OfDevice(vip.SegmentDevice, "accept_local")
+	if filter == 2 && local == 1 {
+		return nil // a write may cause an event, and so another Apply
+	}
 	if err := sysctl.Set(index, sysctl.LooseRPFilter, sysctl.AcceptLocal); err != nil {
 		return fmt.Errorf("set rp_filter and accept_local on %s: %w", vip.SegmentDevice, err)
 	}

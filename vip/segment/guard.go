@@ -3,7 +3,6 @@ package segment
 import (
 	"fmt"
 	"net/netip"
-	"reflect"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -22,25 +21,20 @@ type guard struct {
 	mtu       int
 }
 
-// keepGuard rewrites the tables if they have changed, or if other software has removed rules.
+// keepGuard makes the kernel's tables equal to the guard.
 func (s *Segment) keepGuard(g guard) error {
-	if reflect.DeepEqual(g, s.guarded) && !s.nft.LacksRules(s.rules, s.tables()...) {
-		return nil
-	}
-	refused, _ := s.Refused()
 	var tx wire.Transaction
 	for _, t := range s.tables() {
 		tx.ReplaceTable(t)
 		if t == s.underlayTable() {
-			tx.AddCounter(t, Refused, refused)
+			tx.AddCounter(t, Refused, wire.Counts{})
 			s.admit(&tx, t, g)
 		}
 		s.limitMSS(&tx, t, g.mtu)
 	}
-	if err := s.nft.Commit(&tx); err != nil {
+	if _, err := s.nft.Keep(&tx); err != nil {
 		return fmt.Errorf("restrict UDP port %d to the segment's members (nft table %s): %w", s.cfg.Port, s.cfg.Program, err)
 	}
-	s.guarded, s.rules = g, tx.Rules()
 	return nil
 }
 
@@ -58,7 +52,7 @@ func (s *Segment) tables() []wire.Table {
 	return tables
 }
 
-// Refused counts the packets that the guard has dropped. Unlike the other methods, it may be called at any time.
+// Refused counts the packets that the guard has dropped.
 func (s *Segment) Refused() (wire.Counts, error) {
 	counters, err := s.nft.Counters(s.underlayTable())
 	return counters[Refused], err

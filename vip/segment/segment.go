@@ -12,11 +12,14 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -54,17 +57,18 @@ func (m Members) all() []netip.Addr {
 	return slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(m.Gateways, m.Nodes)), netip.Addr.Compare))
 }
 
-// Segment is this host's end of the segment. Its methods must not be called concurrently.
+// Segment is this host's end of the segment.
 type Segment struct {
 	cfg       Config
 	links     *netlink.Handle
-	nft       *wire.Conn
+	nft       *nft.Keeper
 	underlays underlays
 
-	guarded guard // as last written
-	rules   int   // how many rules that was
-	mtu     int   // as last wanted
-	// The entries are listed when the members or the device have changed, and otherwise every verifyEvery.
+	stale atomic.Bool // Watch has seen a change since the addresses and entries were compared
+
+	mu  sync.Mutex
+	mtu int // as last wanted
+	// The entries are listed when the members or the device have changed, after an event, and every verifyEvery.
 	members  Members
 	index    int
 	verified time.Time
@@ -82,12 +86,13 @@ func Open(cfg Config) (*Segment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open rtnetlink: %w", err)
 	}
-	nft, err := wire.Open()
+	keeper, err := nft.NewKeeper()
 	if err != nil {
 		links.Close()
 		return nil, err
 	}
-	return &Segment{cfg: cfg, links: links, nft: nft, underlays: underlays{links: links}}, nil
+	keeper.Own()
+	return &Segment{cfg: cfg, links: links, nft: keeper, underlays: underlays{links: links}}, nil
 }
 
 // Close leaves the kernel's state as it is.
@@ -106,6 +111,8 @@ type Device struct {
 // Apply makes the kernel equal to the members, and restores whatever other software has removed. The Device is valid if
 // its Index is set, even beside an error.
 func (s *Segment) Apply(m Members) (Device, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	underlays, mtu, err := s.underlays.find(s.cfg, m.Gateways)
 	if err != nil {
 		return Device{}, err
@@ -120,12 +127,17 @@ func (s *Segment) Apply(m Members) (Device, error) {
 		return Device{}, err
 	}
 	d := Device{Index: link.Attrs().Index, Underlays: underlays}
-	if d.Index == s.index && reflect.DeepEqual(m, s.members) && time.Since(s.verified) < verifyEvery {
+	due := d.Index != s.index || !reflect.DeepEqual(m, s.members) || time.Since(s.verified) >= verifyEvery
+	if stale := s.stale.Swap(false); !stale && !due {
 		return d, nil
 	}
-	err = errors.Join(s.keepAddresses(link), s.keepEntries(d.Index, m), s.keepRoutes(link, m.Sources),
-		hostfirewall.KeepPort(string(s.cfg.Program), s.cfg.Local.Is6(), s.cfg.Port))
-	if err == nil {
+	err = errors.Join(s.keepAddresses(link), s.keepEntries(d.Index, m), s.keepRoutes(link, m.Sources))
+	if due { // this may run iptables
+		err = errors.Join(err, hostfirewall.KeepPort(string(s.cfg.Program), s.cfg.Local.Is6(), s.cfg.Port))
+	}
+	if err != nil {
+		s.stale.Store(true)
+	} else if due {
 		s.index, s.members, s.verified = d.Index, m, time.Now()
 	}
 	return d, err

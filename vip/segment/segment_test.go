@@ -1,14 +1,21 @@
 package segment
 
 import (
+	"context"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 
+	vnetns "github.com/vishvananda/netns"
+
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/netns"
 	stations "github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 // gatewayHost has the interfaces eth0 to eth2, no default route, and its end of the segment on lo.
@@ -76,6 +83,11 @@ func TestASmallUplinkLeavesIPv6OnTheSegment(t *testing.T) {
 
 func TestAFlushedGuardComesBack(t *testing.T) {
 	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
+	stations.Must(t, h.segment.nft.Close())
+	stations.Must(t, h.Do(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
+		h.segment.nft, err = nft.NewKeeper()
+		return err
+	}))
 	const list = "nft --handle list table ip sally_segment_gw"
 	h.apply()
 	before := h.sh(list)
@@ -86,4 +98,36 @@ func TestAFlushedGuardComesBack(t *testing.T) {
 	if h.apply(); strings.Count(h.sh(list), "drop") != strings.Count(before, "drop") {
 		t.Errorf("the guard is now:\n%s", h.sh(list))
 	}
+}
+
+func TestLostAddressesAndEntriesAreReportedAndRestoredOnAnEvent(t *testing.T) {
+	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
+	h.apply()
+	kernel, err := layer2.OpenAt(vnetns.NsHandle(h.FD()))
+	stations.Must(t, err)
+	defer kernel.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	changed := make(chan struct{}, 100)
+	ended := make(chan error)
+	go func() {
+		ended <- h.Do(func() error { return h.segment.Watch(ctx, kernel, slog.Default(), func() { changed <- struct{}{} }) })
+	}()
+	for damage, want := range map[string]string{
+		"ip addr del 169.254.83.1/32 dev sally-vip":                   "lacks the address 169.254.83.1/32",
+		"ip -6 addr flush dev sally-vip":                              "lacks the address fe80::",
+		"bridge fdb del 02:53:0a:02:00:02 dev sally-vip dst 10.2.0.2": "lacks the FDB entry 02:53:0a:02:00:02 to 10.2.0.2",
+	} {
+		h.sh(damage)
+		_, pending := h.segment.Pending()
+		if len(pending) != 1 || !strings.Contains(pending[0], want) {
+			t.Errorf("after %s, pending is %q", damage, pending)
+		}
+		for len(pending) > 0 {
+			await.From(t, changed)
+			h.apply()
+			_, pending = h.segment.Pending()
+		}
+	}
+	cancel()
+	stations.Must(t, await.From(t, ended))
 }

@@ -122,16 +122,6 @@ func contents(message uint16, t Table) Query {
 	return Query{Message: message, Family: t.Family, Names: map[uint16]string{tableAttribute: t.Name}}
 }
 
-// LacksRules reports whether the tables together have fewer rules than wanted. It returns false if they cannot be read.
-func (c *Conn) LacksRules(want int, tables ...Table) bool {
-	for _, t := range tables {
-		if c.Ask(contents(unix.NFT_MSG_GETRULE, t), func(uint16, string) error { return nil }, func() { want-- }) != nil {
-			return false
-		}
-	}
-	return want > 0
-}
-
 // Counters returns the counters of a table, by name.
 func (c *Conn) Counters(t Table) (map[string]Counts, error) {
 	counters := map[string]Counts{}

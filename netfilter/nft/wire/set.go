@@ -108,6 +108,9 @@ func (s Set) flags() (flags uint32) {
 // AddSet creates a set. Its user data holds only what every version of nft understands: nft before 1.1.2 crashes on
 // the description of a key that later versions store.
 func (tx *Transaction) AddSet(t Table, s Set) {
+	if w := tx.wholes[t]; w != nil {
+		w.Sets[s.Name] = s
+	}
 	tx.add(t, "add set "+s.Name, func(e *encoder) { e.set(s) })
 }
 
@@ -192,6 +195,9 @@ type Element struct {
 
 // AddElements adds elements to a set.
 func (tx *Transaction) AddElements(t Table, s Set, list ...Element) {
+	if w := tx.wholes[t]; w != nil {
+		w.Elements[s.Name] = append(w.Elements[s.Name], list...)
+	}
 	if len(list) > 0 {
 		tx.add(t, "add elements to set "+s.Name, func(e *encoder) { e.elements(unix.NFT_MSG_NEWSETELEM, s, list) })
 	}

@@ -2,12 +2,15 @@ package wire
 
 import (
 	"crypto/sha256"
+	"encoding/hex"
 	"slices"
+	"strings"
 
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/netlink"
+	"github.com/sallyport/sallyport/internal/plain"
 )
 
 // Statement is a part of a rule: a match, or an action. A rule ends at the first match that fails. The nil Statement
@@ -65,11 +68,16 @@ func (s Statement) options() (names []string) {
 	return names
 }
 
-// Digest returns a hash of the rule's encoding. It is the same on every kernel.
-func (s Statement) Digest(f Family) [sha256.Size]byte {
+// Comment returns a comment that identifies the rule on every kernel: a hash of its encoding, then why.
+func (s Statement) Comment(f Family, why string) string {
 	e := &encoder{table: Table{Family: f}}
 	e.Append(e.expressions(s)...)
-	return sha256.Sum256(e.Bytes())
+	sum := sha256.Sum256(e.Bytes())
+	comment := hex.EncodeToString(sum[:6])
+	if why != "" {
+		comment += " " + strings.ReplaceAll(why, `"`, "'")
+	}
+	return plain.Brief(comment, 120)
 }
 
 // expressions returns the encoded expressions of a rule. It adds the messages of the rule's own sets to the batch.

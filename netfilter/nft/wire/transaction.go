@@ -14,7 +14,7 @@ import (
 // exists already is no error. The zero Transaction is empty.
 type Transaction struct {
 	operations []operation
-	rules      int
+	wholes     map[Table]*Whole
 }
 
 // operation is one change. Its messages have the operation's place in the transaction as their sequence number.
@@ -28,17 +28,16 @@ type operation struct {
 // Empty reports whether the transaction changes nothing.
 func (tx *Transaction) Empty() bool { return len(tx.operations) == 0 }
 
-// Rules returns how many rules the transaction adds.
-func (tx *Transaction) Rules() int { return tx.rules }
-
 func (tx *Transaction) add(t Table, what string, encode func(*encoder)) {
 	tx.operations = append(tx.operations, operation{what: what, table: t, encode: encode})
 }
 
 // AddTable creates a table, or sets the flags of one that exists.
-func (tx *Transaction) AddTable(t Table, flags uint32) {
+func (tx *Transaction) AddTable(t Table, flags uint32) { tx.addTable(t, &flags) }
+
+func (tx *Transaction) addTable(t Table, flags *uint32) {
 	tx.add(t, "add table "+t.String(), func(e *encoder) {
-		e.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, func() { e.Put32(unix.NFTA_TABLE_FLAGS, flags) })
+		e.message(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, func() { e.Put32(unix.NFTA_TABLE_FLAGS, *flags) })
 	})
 }
 
@@ -52,15 +51,11 @@ func (tx *Transaction) DeleteTable(t Table) {
 	tx.add(t, "delete table "+t.String(), func(e *encoder) { e.message(unix.NFT_MSG_DELTABLE, 0, func() {}) })
 }
 
-// ReplaceTable puts an empty table in the place of one that may exist.
-func (tx *Transaction) ReplaceTable(t Table) {
-	tx.EnsureTable(t)
-	tx.DeleteTable(t)
-	tx.EnsureTable(t)
-}
-
 // AddChain creates a chain. A base chain gets the policy accept.
 func (tx *Transaction) AddChain(t Table, name string, h Hook) {
+	if w := tx.wholes[t]; w != nil {
+		w.Chains[name] = h
+	}
 	tx.add(t, "add chain "+name, func(e *encoder) {
 		e.message(unix.NFT_MSG_NEWCHAIN, unix.NLM_F_CREATE, func() {
 			e.PutText(unix.NFTA_CHAIN_NAME, name)
@@ -93,10 +88,14 @@ func (tx *Transaction) DeleteChain(t Table, name string) {
 	})
 }
 
-// AddRule appends a rule to a chain. The comment may be empty.
+// AddRule appends a rule to a chain. The comment may be empty. In a table that the transaction replaces, the rule's
+// digest precedes the comment.
 func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Statement) {
 	rule := All(statements...)
-	tx.rules++
+	if w := tx.wholes[t]; w != nil {
+		comment = rule.Comment(t.Family, comment)
+		w.Rules[chain] = append(w.Rules[chain], comment)
+	}
 	tx.operations = append(tx.operations, operation{what: "add a rule to chain " + chain, options: rule.options(), table: t, encode: func(e *encoder) {
 		expressions := e.expressions(rule) // first, because it declares the rule's anonymous sets
 		e.message(unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, func() {
@@ -111,7 +110,14 @@ func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Sta
 
 // AddCounter creates a counter that starts at the given value.
 func (tx *Transaction) AddCounter(t Table, name string, start Counts) {
+	w := tx.wholes[t]
+	if w != nil {
+		w.Counters[name] = start
+	}
 	tx.add(t, "add counter "+name, func(e *encoder) {
+		if w != nil {
+			start = w.Counters[name]
+		}
 		e.message(unix.NFT_MSG_NEWOBJ, unix.NLM_F_CREATE, func() {
 			e.PutText(unix.NFTA_OBJ_NAME, name)
 			e.Put32(unix.NFTA_OBJ_TYPE, unix.NFT_OBJECT_COUNTER)

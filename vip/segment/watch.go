@@ -1,0 +1,60 @@
+package segment
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Watch calls changed when the kernel may have lost a part of the segment, which the next Apply restores. It returns
+// when ctx is done.
+func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, changed func()) error {
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	watchers.Go(func() {
+		for range h.Changes(ctx, layer2.Links|layer2.Removals|layer2.LinkLosses|layer2.Settings) {
+			s.stale.Store(true)
+			changed()
+		}
+	})
+	return s.nft.Watch(ctx, log, func(string) { changed() })
+}
+
+// Pending returns how the kernel differs from the last Apply: in the tables, and in the device with its addresses and
+// entries.
+func (s *Segment) Pending() (tables []netfilter.Pending, device []string) {
+	tables = s.nft.Pending()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	note := func(format string, args ...any) {
+		device = append(device, "device "+vip.SegmentDevice+" "+fmt.Sprintf(format, args...))
+	}
+	link, err := s.links.LinkByName(vip.SegmentDevice)
+	if err != nil || link.Attrs().Flags&net.FlagUp == 0 {
+		note("is missing or down")
+		return tables, device
+	}
+	addrs, _ := s.missingAddresses(link) // Apply reports a failure to read
+	for _, p := range addrs {
+		note("lacks the address %s", p)
+	}
+	have, err := s.entries(link.Attrs().Index)
+	wanted := s.wantedEntries(s.members)
+	for _, e := range have {
+		delete(wanted, e)
+	}
+	for e := range wanted {
+		if err == nil {
+			note("lacks the FDB entry %s to %s", net.HardwareAddr(e.mac), e.to)
+		}
+	}
+	slices.Sort(device)
+	return tables, device
+}
