@@ -4,12 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -28,7 +31,8 @@ type familyRelay struct {
 	log    *slog.Logger
 
 	mu         sync.Mutex
-	nft        *wire.Conn
+	nft        *nft.Keeper
+	gateways   []netip.Addr        // the elements of gatewaysSet
 	leaving    map[netip.Addr]bool // the addresses that were put into leavingSet
 	users      int
 	savedSizes map[int]uint32 // the original sizes of the enlarged neighbour queues, by interface
@@ -37,7 +41,7 @@ type familyRelay struct {
 func (f *familyRelay) open() error {
 	f.leaving = map[netip.Addr]bool{}
 	return f.host.Inside(func() (err error) {
-		f.nft, err = wire.Open()
+		f.nft, err = nft.NewKeeper()
 		return err
 	})
 }
@@ -49,16 +53,26 @@ func (f *familyRelay) close() error {
 	return f.nft.Close()
 }
 
-func (f *familyRelay) up(others []netip.Addr) error {
+func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before, err := f.install(others)
+	ends, err := f.ends(addr)
 	if err != nil {
+		return err
+	}
+	sizes, err := f.queueSizes(ends)
+	if err != nil {
+		return err
+	}
+	maps.Copy(sizes, f.savedSizes) // those queues are enlarged already
+	gateways := slices.Concat(f.gateways, f.family.Of(others))
+	if _, err := f.nft.Keep(f.fill(ends, gateways, sizes)); err != nil {
 		return fmt.Errorf("install the relay (table %s; needs CONFIG_NF_TABLES_NETDEV and CONFIG_NFT_FWD_NETDEV): %w", f.name, err)
 	}
 	f.users++
-	for index, bytes := range before {
-		f.savedSizes[index] = bytes
+	f.gateways = gateways
+	f.savedSizes = sizes
+	for index, bytes := range sizes {
 		if err := setQueue(f.host, f.family, index, max(bytes, handoverQueueBytes)); err != nil {
 			f.log.Warn("cannot enlarge the neighbour queue: a handover may drop packets", "interface", index, "error", err)
 		}
@@ -66,41 +80,44 @@ func (f *familyRelay) up(others []netip.Addr) error {
 	return nil
 }
 
-// install installs the rules. It records the original queue sizes in the table, so that a later process can restore
-// them, and returns them.
-func (f *familyRelay) install(others []netip.Addr) (before map[int]uint32, err error) {
-	var tx wire.Transaction
-	if f.users == 0 {
-		ends, err := f.ends()
-		if err != nil {
-			return nil, err
-		}
-		if before, err = f.queueSizes(ends); err != nil {
-			return nil, err
-		}
-		if err := f.fill(&tx, ends, before); err != nil {
-			return nil, err
-		}
-	}
-	for _, a := range f.family.Of(others) {
-		tx.AddElements(f.table(), f.addrSet(gatewaysSet), wire.Element{Key: wire.Addr(a)})
-	}
-	return before, f.nft.Commit(&tx)
+// end is an address of a VIP on its interface.
+type end struct {
+	layer2.End
+	source netip.Addr // this host's own address there; only in IPv4
 }
 
-// ends returns the ends of the family's VIPs.
-func (f *familyRelay) ends() (ends []layer2.End, err error) {
+// ends returns the ends of the family's VIPs. It leaves out a VIP whose interface is missing or has no address, and fails
+// only if that is the VIP with the address needed.
+func (f *familyRelay) ends(needed netip.Addr) (all []end, err error) {
+	here, err := f.host.Interfaces()
+	if err != nil {
+		return nil, err
+	}
 	for _, v := range f.vips {
 		if layer2.FamilyOf(v.Addr) != f.family {
 			continue
 		}
-		own, err := f.host.Ends(v)
-		if err != nil {
+		ends, err := f.endsOf(v, here)
+		if err != nil && v.Addr == needed {
 			return nil, err
 		}
-		ends = append(ends, own...)
+		all = append(all, ends...)
 	}
-	return ends, nil
+	return all, nil
+}
+
+func (f *familyRelay) endsOf(v vip.VIP, here []vip.Interface) (ends []end, err error) {
+	found, err := f.host.Ends(v)
+	for _, e := range found {
+		var source netip.Addr
+		if f.family == layer2.IPv4 {
+			if source, err = f.sourceAddr(here, e); err != nil {
+				return nil, err
+			}
+		}
+		ends = append(ends, end{e, source})
+	}
+	return ends, err
 }
 
 func (f *familyRelay) take(addr netip.Addr) error {
@@ -151,10 +168,11 @@ func (f *familyRelay) clear() error {
 
 func (f *familyRelay) remove() error {
 	restored := f.restoreQueues()
-	if err := f.nft.DeleteTable(f.table()); err != nil {
+	if err := f.nft.Remove(f.table()); err != nil {
 		return errors.Join(restored, fmt.Errorf("remove the relay: %w", err))
 	}
 	clear(f.leaving)
+	f.gateways = nil
 	return restored
 }
 

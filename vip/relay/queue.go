@@ -32,7 +32,7 @@ func (neighbourTable) Len() int            { return 4 }
 func (t neighbourTable) Serialize() []byte { return []byte{t.Number, 0, 0, 0} }
 
 // queueSizes returns the current size in bytes of the neighbour queue of each end's interface.
-func (f *familyRelay) queueSizes(ends []layer2.End) (map[int]uint32, error) {
+func (f *familyRelay) queueSizes(ends []end) (map[int]uint32, error) {
 	all, err := f.allQueueSizes()
 	if err != nil {
 		return nil, err

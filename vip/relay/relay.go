@@ -52,7 +52,7 @@ func (r *Relay) Stop() error { return errors.Join(r.ipv4.close(), r.ipv6.close()
 // Up installs the relay for the VIP until Down has been called as often as Up. The relay changes nothing before
 // Take. Others are the addresses of all hosts that may be the heir.
 func (r *Relay) Up(_ context.Context, addr netip.Addr, others []netip.Addr) error {
-	return r.of(addr).up(others)
+	return r.of(addr).up(addr, others)
 }
 
 // Take starts relaying an address's packets just before the address is removed, if the relay is up. Otherwise a packet

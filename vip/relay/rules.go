@@ -26,8 +26,10 @@ func (f *familyRelay) addrSet(name string) wire.Set {
 	return wire.Set{Name: name, Key: []wire.Type{f.family.NFT.AddrType()}, Expires: name == leavingSet}
 }
 
-// fill recreates the table.
-func (f *familyRelay) fill(tx *wire.Transaction, ends []layer2.End, before map[int]uint32) error {
+// fill returns the transaction that recreates the table. The table records the original queue sizes, so that a later
+// process can restore them.
+func (f *familyRelay) fill(ends []end, others []netip.Addr, before map[int]uint32) *wire.Transaction {
+	tx := &wire.Transaction{}
 	t, ip, gateways, leaving := f.table(), f.family.NFT, f.addrSet(gatewaysSet), f.addrSet(leavingSet)
 	tx.ReplaceTable(t)
 	tx.AddCounter(t, relayedCounter, wire.Counts{})
@@ -37,9 +39,11 @@ func (f *familyRelay) fill(tx *wire.Transaction, ends []layer2.End, before map[i
 	for index, bytes := range before {
 		tx.AddElements(t, queuesMap, wire.Element{Key: wire.Native(uint32(index)), Data: wire.Native(bytes)})
 	}
-	here, err := f.host.Interfaces()
-	if err != nil {
-		return err
+	for _, a := range others {
+		tx.AddElements(t, gateways, wire.Element{Key: wire.Addr(a)})
+	}
+	for a := range f.leaving {
+		tx.AddElements(t, leaving, wire.Element{Key: wire.Addr(a), Timeout: leavingTimeout})
 	}
 	chains := map[string]string{} // by interface, whose name may not be a valid chain name
 	for _, e := range ends {
@@ -50,16 +54,12 @@ func (f *familyRelay) fill(tx *wire.Transaction, ends []layer2.End, before map[i
 		// The packet type leaves out frames that a card overhears in promiscuous mode.
 		moved := wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), ip.Dst().Is(wire.Addr(e.Addr)), leaving.Has(ip.Dst()))
 		if f.family == layer2.IPv4 {
-			own, err := f.sourceAddr(here, e)
-			if err != nil {
-				return err
-			}
 			tx.AddRule(t, chains[e.Interface], "", moved,
-				gateways.Has(ip.Src()), wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.DstPort.Is(wire.Big16(f.port)), wire.RewriteSrc(own))
+				gateways.Has(ip.Src()), wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.DstPort.Is(wire.Big16(f.port)), wire.RewriteSrc(e.source))
 		}
 		tx.AddRule(t, chains[e.Interface], "", moved, wire.Count(relayedCounter), wire.Forward(e.Addr, e.Index))
 	}
-	return nil
+	return tx
 }
 
 // sourceAddr returns the address that the kernel would choose as source towards the VIP's subnet. Other gateways know
