@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -153,6 +154,33 @@ func TestAFenceThatIsRemovedIsPutUpAgain(t *testing.T) {
 	w.seenEventually(selected(4), partner, theVIP)
 	w.must(w.gateway(holder).Continue())
 	w.oneHolder()
+}
+
+// A standby sends no renewals, so only an event can tell it that its fence is gone.
+func TestAStandbyRestoresItsFenceAfterAFlush(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{}) // the flush also removes the lab's own tables
+	for _, j := range w.Options.GatewayNodes {
+		_, err := w.StartOf(binary, lab.Gateway, j)
+		w.must(err)
+	}
+	w.agree(w.Options.GatewayNodes)
+	standby := w.Others(w.holder())[0]
+	tables := func() string {
+		out, err := w.Exec(lab.NodeName(standby), "sh", "-c", "nft list tables | grep sally_fence | sort")
+		w.must(err)
+		return out
+	}
+	before := tables()
+	_, err := w.Exec(lab.NodeName(standby), "nft", "flush", "ruleset")
+	w.must(err)
+	w.await(func() error {
+		log, err := os.ReadFile(w.gateway(standby).Log)
+		if now := tables(); now != before || !strings.Contains(string(log), ` sally_fence","in_ms"`) {
+			return fmt.Errorf("n%d has not reported the flush (%v), or has the tables\n%swant\n%s", standby, err, now, before)
+		}
+		return nil
+	})
 }
 
 // TestAHostThatWakesUpIsSilent stands for a holder's host that is suspended and wakes up when another

@@ -50,6 +50,7 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 	}
 	out.Refuse(want.own)
 	r.traceVIP(out, r.cfg.VIPs[i])
+	defer r.traceCarriers(out) // last, because the other steps replace the lists
 	if out.Call != nil {
 		r.traceCallback(ctx, out, q.Packet.Dst, want)
 		return answer
@@ -83,6 +84,13 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 		out.Outward, out.NoOutward = tunnel.Lookup{Device: led, Table: cfg.TableBase}, ""
 	}
 	return answer
+}
+
+// traceCarriers adds what this host's kernel lacks of the fence, the segment and the relay.
+func (r *Replica) traceCarriers(out *trace.Gateway) {
+	tables, device := r.routed.Pending()
+	out.Filter = slices.Concat(out.Filter, r.fence.Pending(), tables)
+	out.Tunnel.Device = append(out.Tunnel.Device, device...)
 }
 
 // traceCallback adds what this host's kernel lacks on the path from the VIP to the pods that answer a callback.

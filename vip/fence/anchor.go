@@ -11,8 +11,13 @@ import (
 )
 
 // SetAnchors makes the fence close for each anchor together with its VIP. An anchor is an IPv4 address of this host's
-// own, so ARP and DHCP go on for it. Call SetAnchors before Install.
-func (f *Fence) SetAnchors(vipByAnchor map[netip.Addr]netip.Addr) { f.anchors = vipByAnchor }
+// own, so ARP and DHCP go on for it. A change takes effect at the next Install or Mend.
+func (f *Fence) SetAnchors(vipByAnchor map[netip.Addr]netip.Addr) {
+	f.rulesMu.Lock()
+	defer f.rulesMu.Unlock()
+	f.anchors = vipByAnchor
+	f.loop.Kick()
+}
 
 // silenceAnchors adds to the rules of silencePackets.
 func (t table) silenceAnchors(tx *wire.Transaction, vipByAnchor map[netip.Addr]netip.Addr) {

@@ -9,11 +9,10 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/sallyport/sallyport/e2e/await"
-
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -30,9 +29,16 @@ func TestTheFenceOfOneFamilyIsMendedWithoutTheOther(t *testing.T) {
 		if err := a.fence.Renew([]netip.Addr{lost}, time.Minute); !errors.Is(err, ErrNotTaken) {
 			t.Errorf("%s has no fence: %v", lost, err)
 		}
+		intact := func() string {
+			return a.Sh(t, "nft --handle list table "+layer2.FamilyOf(other).NFT.String()+" sally_fence | head -1")
+		}
+		before := intact()
 		segment.Must(t, a.fence.Mend(t.Context()))
+		if intact() != before {
+			t.Errorf("the intact table of %s was replaced", other)
+		}
 		held, err := a.fence.Held()
-		if err != nil || len(held) != 1 || held[other] == 0 {
+		if err != nil || held[lost] == 0 || held[other] == 0 {
 			t.Errorf("when that of %s was mended, open for %v, %v", lost, held, err)
 		}
 		segment.Must(t, a.fence.Renew([]netip.Addr{lost}, time.Minute))

@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -23,24 +25,30 @@ import (
 // Packets renew the fence, not nft transactions. A transaction waits in the kernel for every other transaction in the
 // network namespace (tens of milliseconds for a service proxy's), and its timeout would then end that much too late.
 //
+// The tables have no owner, because releases 0.1 and 0.2 could not replace them then: after a rollback their gateways
+// would not start. Follow restores a table as soon as other software changes it.
+//
 // Each address family has its own fence, so that a failure in one does not affect the other.
 type Fence struct {
 	host *layer2.Host
 
-	nft          *wire.Conn
+	nft          *nft.Keeper
+	loop         *reconcile.Loop // runs Mend
 	hasARPFamily func() bool
 
+	// rulesMu is held while tables are written, and never by a renewal. Changing addrs or rungs needs both mutexes.
 	rulesMu sync.Mutex
-	guards  map[string]string         // chain by interface
+	guarded map[string]bool           // the interfaces that were passed to Guard
 	anchors map[netip.Addr]netip.Addr // the VIP of each
 
 	mu        sync.Mutex
 	raw       map[*layer2.Family]int // raw sockets for renewals, of the families that have a VIP
 	addrs     []netip.Addr
 	rungs     []time.Duration              // durations the kernel has a rule for, longest first
+	leased    map[netip.Addr]time.Duration // the instant that the last successful renewal asked for; absent after Close
 	until     map[netip.Addr]time.Duration // end of this process's last renewal, in CLOCK_BOOTTIME
 	sureUntil map[netip.Addr]time.Duration // until then, all tables are certainly open
-	// missing is why a family has no fence: it could not be installed, or has been removed.
+	// missing is why a family has no fence: it could not be installed.
 	missing     map[*layer2.Family]error
 	pass        Pass                // nil: no packet bypasses the tables
 	passAllowed map[netip.Addr]bool // addresses whose packets may use the Pass
@@ -51,17 +59,18 @@ type Fence struct {
 // New returns a handle on the host's fence, whichever process installed it.
 func New(h *layer2.Host) (*Fence, error) {
 	f := &Fence{
-		host: h, raw: map[*layer2.Family]int{}, missing: map[*layer2.Family]error{},
+		host: h, raw: map[*layer2.Family]int{}, missing: map[*layer2.Family]error{}, guarded: map[string]bool{}, leased: map[netip.Addr]time.Duration{},
 		until: map[netip.Addr]time.Duration{}, sureUntil: map[netip.Addr]time.Duration{}, passAllowed: map[netip.Addr]bool{}, spared: map[netip.Addr]bool{},
 	}
 	err := h.Inside(func() (err error) {
-		f.nft, err = wire.Open()
+		f.nft, err = nft.NewKeeper()
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	f.hasARPFamily = sync.OnceValue(f.probeARPFamily)
+	f.loop = reconcile.New("fence", nil, f.Mend) // Follow sets the log
 	return f, nil
 }
 
@@ -83,53 +92,42 @@ func (f *Fence) Stop() error {
 func (f *Fence) Install(_ context.Context, addrs []netip.Addr, longest time.Duration) error {
 	f.rulesMu.Lock()
 	defer f.rulesMu.Unlock()
-	rungs, missing := ladder(longest), map[*layer2.Family]error{}
-	for _, family := range []*layer2.Family{layer2.IPv4, layer2.IPv6} {
-		if err := f.installFamily(family, family.Of(addrs), rungs); err != nil {
+	f.mu.Lock()
+	f.addrs = addrs
+	f.rungs = ladder(longest)
+	f.forgetLeases()
+	f.mu.Unlock()
+	clear(f.guarded)
+	missing := map[*layer2.Family]error{}
+	for _, family := range families {
+		if err := f.writeFamily(family, func(tx *wire.Transaction) (bool, error) { return true, f.nft.Write(tx) }); err != nil {
 			missing[family] = err
 		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.addrs, f.rungs, f.missing = addrs, rungs, missing
-	clear(f.until)
-	clear(f.sureUntil)
+	f.missing = missing
 	if len(missing) > 0 && !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return missing[layer2.FamilyOf(a)] == nil }) {
 		return errors.Join(missing[layer2.IPv4], missing[layer2.IPv6])
 	}
 	return f.updatePassForAll()
 }
 
-// Mend reinstalls, closed, a fence that somebody removed.
-func (f *Fence) Mend(_ context.Context) error {
-	f.rulesMu.Lock()
-	defer f.rulesMu.Unlock()
-	var errs []error
-	for _, family := range []*layer2.Family{layer2.IPv4, layer2.IPv6} {
-		f.mu.Lock()
-		own, rungs, gone := family.Of(f.addrs), f.rungs, errors.Is(f.missing[family], ErrNotTaken)
-		f.mu.Unlock()
-		if !gone {
-			continue
-		}
-		if err := f.installFamily(family, own, rungs); err != nil {
-			errs = append(errs, err)
-			continue
-		}
-		f.mu.Lock()
-		delete(f.missing, family)
-		for _, a := range own {
-			delete(f.until, a)
-			delete(f.sureUntil, a)
-			errs = append(errs, f.updatePass(a))
-		}
-		f.mu.Unlock()
-	}
-	return errors.Join(errs...)
+var families = []*layer2.Family{layer2.IPv4, layer2.IPv6}
+
+// forgetLeases takes note that the fence is closed. The caller holds mu.
+func (f *Fence) forgetLeases() {
+	clear(f.leased)
+	clear(f.until)
+	clear(f.sureUntil)
 }
 
-// installFamily recreates a family's tables in one transaction. A family without addresses has no tables.
-func (f *Fence) installFamily(family *layer2.Family, addrs []netip.Addr, rungs []time.Duration) (err error) {
+// writer is nft.Keeper.Keep, or a function that always writes.
+type writer func(*wire.Transaction) (replaced bool, err error)
+
+// writeFamily writes a family's tables. A family without addresses has no tables. The caller holds rulesMu.
+func (f *Fence) writeFamily(family *layer2.Family, write writer) error {
+	addrs := family.Of(f.addrs)
 	if len(addrs) == 0 {
 		return f.removeTables(family)
 	}
@@ -137,23 +135,26 @@ func (f *Fence) installFamily(family *layer2.Family, addrs []netip.Addr, rungs [
 		return err
 	}
 	var tx wire.Transaction
-	packets, guards := ipv6Table, f.guards
-	if family == layer2.IPv4 {
-		packets, f.guards = ipv4Table, nil
-		guards, err = f.fenceARP(&tx, addrs, rungs)
+	if family == layer2.IPv4 && f.hasARPFamily() {
+		arpTable.replace(&tx, len(addrs), f.withoutSpared(addrs), f.rungs)
+		arpTable.silenceARP(&tx)
 	}
-	if err == nil {
-		packets.replace(&tx, len(addrs), f.withoutSpared(addrs), rungs)
-		packets.silencePackets(&tx)
-		if family == layer2.IPv4 {
-			packets.silenceAnchors(&tx, f.anchors)
-		}
-		err = f.nft.Commit(&tx)
+	packets := ipv6Table
+	if family == layer2.IPv4 {
+		packets = ipv4Table
+	}
+	packets.replace(&tx, len(addrs), f.withoutSpared(addrs), f.rungs)
+	packets.silencePackets(&tx)
+	if family == layer2.IPv4 {
+		packets.silenceAnchors(&tx, f.anchors)
+	}
+	err := f.writeAndReopen(family, &tx, write)
+	if err == nil && family == layer2.IPv4 {
+		err = f.writeGuard(write)
 	}
 	if err != nil {
 		return fmt.Errorf("install the fence (nft tables %s for %s): %w", TableName, family.NFT, err)
 	}
-	f.guards = guards
 	return nil
 }
 
@@ -182,13 +183,10 @@ func (f *Fence) openSocket(family *layer2.Family) error {
 
 // removeTables removes the tables of a family. The caller holds rulesMu.
 func (f *Fence) removeTables(family *layer2.Family) error {
-	if family == layer2.IPv4 {
-		f.guards = nil
-	}
 	var errs []error
 	for _, t := range tables {
 		if t.ipFamily == family {
-			errs = append(errs, f.nft.DeleteTable(t.Table))
+			errs = append(errs, f.nft.Remove(t.Table))
 		}
 	}
 	return errors.Join(errs...)
@@ -196,14 +194,13 @@ func (f *Fence) removeTables(family *layer2.Family) error {
 
 // Remove takes the fence down. It is no error if there is none.
 func (f *Fence) Remove() error {
+	f.rulesMu.Lock()
+	defer f.rulesMu.Unlock()
 	f.mu.Lock()
 	f.rungs = nil
 	clear(f.missing)
-	clear(f.until)
-	clear(f.sureUntil)
-	errs := []error{f.updatePassForAll()}
+	f.forgetLeases()
+	err := f.updatePassForAll()
 	f.mu.Unlock()
-	f.rulesMu.Lock()
-	defer f.rulesMu.Unlock()
-	return errors.Join(append(errs, f.removeTables(layer2.IPv4), f.removeTables(layer2.IPv6))...)
+	return errors.Join(err, f.removeTables(layer2.IPv4), f.removeTables(layer2.IPv6))
 }

@@ -10,10 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/e2e/await"
-
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -147,7 +146,6 @@ func TestALateRenewalOpensNothing(t *testing.T) {
 	// An interface that comes while the address is held: its guard is new and knows nothing of that.
 	segment.Must(t, a.fence.Renew(only, 10*time.Second))
 	a.Sh(t, "nft delete table netdev sally_fence")
-	a.fence.guards = nil
 	segment.Must(t, a.fence.Guard(t.Context(), "eth0"))
 	segment.Must(t, a.fence.Renew(only, 10*time.Second))
 	if got := b.asks(t); got != a.MAC {

@@ -24,7 +24,7 @@ const loopbackIndex = 1
 var ErrTooLate = errors.New("too late to renew")
 
 // ErrNotTaken says that no rule of the fence matched a renewal: somebody removed the fence, or it was not installed for
-// the address. Mend reinstalls it.
+// the address. Follow restores it.
 var ErrNotTaken = errors.New("the fence (nft tables " + TableName + ") did not accept it: the tables were removed, or do not list the address")
 
 // Renew opens the fence for the addresses, or keeps it open, for at most d from now.
@@ -44,6 +44,7 @@ func (f *Fence) RenewUntil(addrs []netip.Addr, until time.Duration) error {
 		if err := f.renew(a, until); err != nil {
 			return fmt.Errorf("renew %s: %w", a, err)
 		}
+		f.leased[a] = until
 	}
 	return nil
 }
@@ -70,7 +71,7 @@ func (f *Fence) renew(addr netip.Addr, until time.Duration) error {
 			// the lease still lasts.
 			delete(f.sureUntil, addr)
 		case errors.Is(err, ErrNotTaken):
-			f.missing[layer2.FamilyOf(addr)] = err
+			f.loop.Kick()
 			return fail(err)
 		case err != nil:
 			return fail(err)
@@ -99,6 +100,7 @@ func (f *Fence) Close(addrs []netip.Addr) error {
 	defer f.mu.Unlock()
 	var errs []error
 	for _, a := range addrs {
+		delete(f.leased, a)
 		if err := f.close(a); err != nil {
 			errs = append(errs, fmt.Errorf("close the fence for %s: %w", a, err))
 		}
@@ -127,7 +129,7 @@ func (f *Fence) Open(addr netip.Addr) bool {
 // then.
 func (f *Fence) sendRenewal(addr netip.Addr, number uint16) error {
 	family := layer2.FamilyOf(addr)
-	if err := f.missing[family]; err != nil && !errors.Is(err, ErrNotTaken) {
+	if err := f.missing[family]; err != nil {
 		return err
 	}
 	packet, through := ipv4Renewal(addr, number)

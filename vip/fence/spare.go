@@ -1,14 +1,9 @@
 package fence
 
 import (
-	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -20,23 +15,10 @@ func (f *Fence) Spare(addr netip.Addr, spared bool) error {
 	f.mu.Lock()
 	f.spared[addr] = spared
 	f.mu.Unlock()
-	var errs []error
-	for _, t := range tables {
-		if t.ipFamily != layer2.FamilyOf(addr) {
-			continue
-		}
-		var tx wire.Transaction
-		change := tx.AddElements
-		if spared {
-			change = tx.DeleteElements
-		}
-		change(t.Table, t.vips(), wire.Element{Key: wire.Addr(addr)})
-		err := f.nft.Commit(&tx)
-		if err != nil && !errors.Is(err, unix.ENOENT) { // not every kernel has all tables
-			errs = append(errs, fmt.Errorf("change set %s of the fence for %s: %w", vipsSet, addr, err))
-		}
+	if f.rungs == nil {
+		return nil
 	}
-	return errors.Join(errs...)
+	return f.writeFamily(layer2.FamilyOf(addr), f.nft.Keep)
 }
 
 // withoutSpared returns the addresses that are not spared.

@@ -1,0 +1,77 @@
+package fence
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/internal/segment"
+)
+
+func TestTheFenceIsRestoredWithoutARenewal(t *testing.T) {
+	a := stations(t, addr, "a")["a"]
+	a.install(t)
+	tables := func() (all string) {
+		for _, family := range []string{"arp", "ip", "netdev"} {
+			all += a.Sh(t, "nft -s list table "+family+" sally_fence || true")
+		}
+		return all
+	}
+	whole := tables()
+	a.fence.loop.Resync = time.Hour
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- a.fence.Follow(ctx, slog.New(slog.DiscardHandler)) }()
+	for _, damage := range []string{
+		"flush ruleset", "delete table netdev sally_fence", "flush chain arp sally_fence output", "flush set ip sally_fence vips",
+		"insert rule ip sally_fence postrouting accept",
+	} {
+		a.Sh(t, "nft "+damage)
+		await.True(t, "the fence is restored after "+damage, func() bool { return tables() == whole })
+	}
+	cancel()
+	segment.Must(t, await.From(t, ended))
+}
+
+func TestARepairReopensOnlyTheLeasesThatLast(t *testing.T) {
+	s := stations(t, addr, "a", "b")
+	a := s["a"]
+	released := addr.Next()
+	expired := released.Next()
+	a.Sh(t, "ip addr add 192.0.2.10/32 dev eth0")
+	segment.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, released, expired}, time.Hour))
+	segment.Must(t, a.fence.Guard(t.Context(), "eth0"))
+	until := boottime.Now() + 10*time.Minute
+	segment.Must(t, a.fence.RenewUntil([]netip.Addr{addr, released}, until))
+	segment.Must(t, a.fence.Close([]netip.Addr{released}))
+	_ = a.fence.Renew([]netip.Addr{expired}, 50*time.Millisecond) // a stall may make it too late
+	await.True(t, "the short lease ends", func() bool { return !a.fence.Open(expired) })
+	for _, damage := range []string{"flush ruleset", "delete table arp sally_fence", "delete table netdev sally_fence"} {
+		a.Sh(t, "nft "+damage)
+		if len(a.fence.Pending()) == 0 {
+			t.Errorf("nothing is pending after %s", damage)
+		}
+		segment.Must(t, a.fence.Mend(t.Context()))
+		left := until - boottime.Now()
+		held, err := a.fence.Held()
+		if err != nil || len(held) != 1 || held[addr] == 0 || held[addr] > left {
+			t.Errorf("after %s, the fence is open for %v, %v; want only %s, for at most %s", damage, held, err, addr, left)
+		}
+		await.True(t, "the holder answers after "+damage, func() bool { return s["b"].asks(t) == a.MAC })
+	}
+}
+
+// Releases 0.1 and 0.2 replace the fence with these commands, which fail on a table that ever had an owner.
+func TestAnEarlierReleaseCanReplaceTheFenceOfAKilledGateway(t *testing.T) {
+	a := stations(t, addr, "a")["a"]
+	a.install(t)
+	segment.Must(t, a.fence.Stop())
+	for _, family := range []string{"arp", "ip", "netdev"} {
+		a.Sh(t, strings.ReplaceAll("nft 'add table F sally_fence; delete table F sally_fence; add table F sally_fence'", "F", family))
+	}
+}
