@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -24,19 +25,21 @@ import (
 
 // fastPath lets established connections bypass netfilter on a gateway.
 type fastPath struct {
-	mode  fastpath.Mode
-	local netip.Addr
-	cfg   snat.Config
-	vips  []vip.VIP             // that can be held here
-	marks map[netip.Addr]uint32 // by the VIPs' sources, which are all that the programs know of them
-	fence *fence.Fence
-	log   *slog.Logger
-	loop  *fastpath.Loop
+	mode     fastpath.Mode
+	local    netip.Addr
+	cfg      snat.Config
+	vips     []vip.VIP
+	holdable func() []vip.VIP      // those whose interfaces exist now
+	marks    map[netip.Addr]uint32 // by the VIPs' sources, which are all that the programs know of them
+	fence    *fence.Fence
+	log      *slog.Logger
+	loop     *fastpath.Loop
 
 	turn     *fastpath.Turn
 	pass     *tcx.Pass    // nil: not possible here
 	path     *tcx.Gateway // nil: off, or not possible here
 	listedAt time.Time    // when the interfaces were last listed
+	moved    atomic.Bool  // a VIP's interface has changed since
 
 	mu     sync.Mutex
 	plan   cluster.Plan
@@ -46,9 +49,13 @@ type fastPath struct {
 // relistEvery is the least time between two listings of the interfaces while the fast path works.
 const relistEvery = 10 * time.Second
 
-func newFastPath(cfg Config, vips []vip.VIP, tables *fence.Fence, log *slog.Logger) *fastPath {
+func newFastPath(cfg Config, holdable func() []vip.VIP, tables *fence.Fence, log *slog.Logger) *fastPath {
+	vips := cfg.VIPs
+	if cfg.VoteOnly {
+		vips = nil
+	}
 	f := &fastPath{
-		mode: cfg.FastPath, local: cfg.NodeIP, cfg: cfg.SNAT, vips: vips, marks: map[netip.Addr]uint32{}, fence: tables, log: log,
+		mode: cfg.FastPath, local: cfg.NodeIP, cfg: cfg.SNAT, vips: vips, holdable: holdable, marks: map[netip.Addr]uint32{}, fence: tables, log: log,
 		loop: fastpath.New(cfg.NodeName, cfg.FastPath, log),
 	}
 	for _, w := range cfg.ways {
@@ -79,7 +86,7 @@ func (f *fastPath) apply(plan cluster.Plan, local6 netip.Addr, now time.Time) {
 	restricted := !slices.Equal(f.plan.Peers, plan.Peers) || !maps.Equal(audited(f.plan), audited(plan))
 	f.plan, f.local6 = plan, local6
 	f.mu.Unlock()
-	if err == nil && (!f.loop.Works() || now.Sub(f.listedAt) >= relistEvery) {
+	if err == nil && (f.moved.Swap(false) || !f.loop.Works() || now.Sub(f.listedAt) >= relistEvery) {
 		err = f.open()
 		f.listedAt = now
 	}
@@ -131,7 +138,7 @@ func (f *fastPath) open() error {
 	err := f.mode.Barred()
 	var front tcx.Front
 	if err == nil {
-		front, err = tcx.FindFront(f.cfg.Tunnel, f.local, f.local6, f.vips)
+		front, err = tcx.FindFront(f.cfg.Tunnel, f.local, f.local6, f.holdable())
 	}
 	if err == nil && f.path != nil && f.path.Front().Equal(front) {
 		return nil

@@ -38,13 +38,15 @@ import (
 
 // Replica is one gateway.
 type Replica struct {
-	cfg      Config
-	log      *slog.Logger
-	metrics  *host.Metrics
-	applied  *host.Applied
-	started  time.Time
-	priority string
-	raised   bool
+	cfg Config
+	// configured are the VIPs as the flags give them, without this host's anchors and uplinks.
+	configured []vip.VIP
+	log        *slog.Logger
+	metrics    *host.Metrics
+	applied    *host.Applied
+	started    time.Time
+	priority   string
+	raised     bool
 
 	view   *host.View
 	loop   *reconcile.Loop
@@ -94,7 +96,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	}
 	host.WarnExposed(log, cfg.KeyFile, cfg.TokenFile)
 	metrics := host.NewMetrics()
-	r := &Replica{cfg: cfg, log: log, metrics: metrics, applied: host.NewApplied(metrics), started: time.Now()}
+	r := &Replica{cfg: cfg, configured: cfg.VIPs, log: log, metrics: metrics, applied: host.NewApplied(metrics), started: time.Now()}
 	r.called = map[netip.Addr]map[netip.Addr]netip.Addr{}
 	var err error
 	if r.filter, err = host.OpenFilter(ctx, cfg.Netfilter, snat.TableName, cfg.SNAT.Tunnel, cfg.SNAT.NamesPort, log); err != nil {
@@ -153,7 +155,11 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	}
 	r.census = newCensus(cfg.SNAT, r.owner.States, r.names.Used, log)
 	r.census.reapply, r.census.anchors = r.loop.Kick, conntrack.AnchorsOf(cfg.ways)
-	r.fast = newFastPath(cfg, r.owner.Holdable(), r.fence, log)
+	r.fast = newFastPath(cfg, r.owner.Holdable, r.fence, log)
+	r.owner.OnMove(func() {
+		r.fast.moved.Store(true)
+		r.loop.Kick()
+	})
 	r.sweeper = &sweeper{zone: cfg.SNAT.Zone, vips: vip.Addrs(cfg.VIPs), anchors: r.census.anchors, mirror: r.mirror, fast: r.fast, again: r.loop.Kick}
 	r.agentProbe = &agentProbe{
 		tunnel: cfg.SNAT.Tunnel, node: cfg.NodeName, local: cfg.NodeIP, states: r.owner.States, vips: r.owner.VIPs(), view: r.planAndView, log: log,

@@ -9,7 +9,7 @@ import (
 )
 
 // Run serves until the context ends. It returns when the VIPs are released and
-// everything it started has ended.
+// everything it started has ended. See also ErrRestart.
 func (r *Replica) Run(ctx context.Context) error {
 	defer r.host.Close()
 	defer r.fence.Stop()
@@ -21,10 +21,19 @@ func (r *Replica) Run(ctx context.Context) error {
 	// The tasks outlive the caller's context: they end once no VIP is left to hand over.
 	running, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	return host.RunTasks(running, append(r.tasks(), host.Task{Name: "owner", Run: func(running context.Context) error {
-		defer end()
-		return r.owner.Run(running, ctx)
-	}}))
+	stop, restart := context.WithCancel(ctx)
+	defer restart()
+	err := host.RunTasks(running, append(r.tasks(),
+		host.Task{Name: "premises", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return r.watchPremises(ctx, restart) }},
+		host.Task{Name: "owner", Run: func(running context.Context) error {
+			defer end()
+			return r.owner.Run(running, stop)
+		}},
+	))
+	if err == nil && stop.Err() != nil && ctx.Err() == nil {
+		return ErrRestart
+	}
+	return err
 }
 
 // tasks lists what runs beside the ownership of VIPs.

@@ -14,7 +14,8 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-// resolveAnchors finds this host's anchors, and the uplinks of cloud VIPs. Anchors are fixed from the start, because conntrack entries contain them.
+// resolveAnchors finds this host's anchors, and the uplinks of cloud VIPs. Conntrack entries contain the anchors,
+// so a change needs a restart: see watchPremises.
 func (c *Config) resolveAnchors(host *layer2.Host) error {
 	if c.VoteOnly {
 		return nil
@@ -25,7 +26,7 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 	}
 	c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
 	for i, v := range c.VIPs {
-		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil { // a mover is told the interface
+		if followsDefaultRoute(v) {
 			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, v.Addr.Is6(), "")
 		}
 	}

@@ -50,9 +50,9 @@ func resolveAnchor(v VIP, nodeIP netip.Addr, seen []Interface) (VIP, error) {
 	case len(found) > 1:
 		return v, fmt.Errorf("this host has several addresses in anchor= (%v): narrow the CIDR to one address of each gateway", found)
 	case len(found) == 0 && within(nodeIP):
-		return v, errors.New("this host's only address in anchor= is --node-ip, which other traffic uses too: add a second private address, and restart the gateway")
+		return v, errors.New("this host's only address in anchor= is --node-ip, which other traffic uses too: add a second private address")
 	case len(found) == 0:
-		return v, fmt.Errorf("this host has no address in anchor= (it has %s): add the anchor to the uplink, and restart the gateway", describeInterfaces(seen))
+		return v, fmt.Errorf("this host has no address in anchor= (it has %s): add the anchor to the uplink", describeInterfaces(seen))
 	}
 	v.Anchor, v.Uplink = found[0], uplink.Name
 	if v.Gateway.IsValid() {

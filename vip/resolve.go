@@ -32,15 +32,28 @@ func Resolve(v VIP, seen []Interface) (VIP, error) {
 	return v, nil
 }
 
-// checkRouted returns an error if a routed VIP's uplink is missing, or if neighbours would look for the VIP by ARP.
+// OnInterfaces reports whether the host has the interfaces that the VIP names.
+func (v VIP) OnInterfaces(seen []Interface) bool {
+	return !lacks(seen, v.Outside()) && !lacks(seen, v.ViaInterface)
+}
+
+func lacks(seen []Interface, name string) bool {
+	return name != "" && !slices.ContainsFunc(seen, func(i Interface) bool { return i.Name == name })
+}
+
+// checkRouted returns an error if a routed VIP's uplink or anchor is missing, or if neighbours would look for the VIP by ARP.
 func checkRouted(v VIP, seen []Interface) error {
 	if v.NoAnchor != "" {
 		return fmt.Errorf("--vip %q: %s", v, v.NoAnchor)
 	}
-	if v.Uplink != "" && !slices.ContainsFunc(seen, func(i Interface) bool { return i.Name == v.Uplink }) {
+	if lacks(seen, v.Uplink) {
 		return fmt.Errorf("--vip %q: this host has no interface %s; it has %s", v, v.Uplink, describeInterfaces(seen))
 	}
 	for _, i := range seen {
+		// The cloud's API still says that it delivers here, so a mover cannot notice an expired DHCP lease.
+		if i.Name == v.Uplink && v.Anchor.IsValid() && !slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Addr() == v.Anchor }) {
+			return fmt.Errorf("--vip %q: %s no longer has the anchor %s: add the address again", v, v.Uplink, v.Anchor)
+		}
 		for _, p := range i.Prefixes {
 			if !v.Cloud && !p.IsSingleIP() && p.Contains(v.Addr) {
 				return fmt.Errorf("--vip %q: %s is in the subnet of %s (%s), where hosts find it by ARP or NDP: leave routed out, or choose an address outside the gateways' subnets", v, v.Addr, i.Name, p)
@@ -71,7 +84,7 @@ func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
 		}
 	}
 	switch {
-	case name != "" && !slices.ContainsFunc(seen, func(i Interface) bool { return i.Name == name }):
+	case lacks(seen, name):
 		return "", fmt.Errorf("this host has no interface %s; it has %s", name, describeInterfaces(seen))
 	case name != "":
 		return name, nil

@@ -50,6 +50,9 @@ func (v VIP) Outside() string {
 	return v.Interface
 }
 
+// Placed reports whether the VIP's interfaces are known.
+func (v VIP) Placed() bool { return v.Interface != "" && (!v.Via.IsValid() || v.ViaInterface != "") }
+
 // Inside returns the address to which nodes send tunnel packets for the VIP's holder.
 func (v VIP) Inside() netip.Addr {
 	if v.Via.IsValid() {

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -125,7 +127,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 			if c.source == "kube" {
 				reporter = kube.NewStatus(c.cluster, kube.NewEvents(c.cluster, "gateway", c.nodeName, log), log)
 			}
-			gateway, err := gateway.New(cmd.Context(), gateway.Config{
+			replica, err := gateway.New(cmd.Context(), gateway.Config{
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Replicas: replicas, Members: members, Timing: timing, Priority: way,
 				Mover: command, Peers: peers, Reporter: reporter, Allowlist: allowlist, VoteOnly: slices.Contains(voteOnly, c.nodeName),
 				Gossip: gossip.Config{
@@ -140,7 +142,10 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 			if err != nil {
 				return err
 			}
-			return gateway.Run(cmd.Context())
+			if err = replica.Run(cmd.Context()); errors.Is(err, gateway.ErrRestart) {
+				return fmt.Errorf("%w: %w", err, execSelf())
+			}
+			return err
 		},
 	}
 	f := cmd.Flags()
@@ -202,4 +207,14 @@ func profiles() string {
 		names[i] = fmt.Sprintf("%s (lease %v)", name, election.Profiles[name].Lease)
 	}
 	return strings.Join(names, ", ")
+}
+
+// execSelf replaces the process with a new one, without the delay that systemd or the kubelet would add. It returns only
+// if that fails.
+func execSelf() error {
+	program, err := os.Executable()
+	if err == nil {
+		priority.Ordinary(func() { err = syscall.Exec(program, os.Args, os.Environ()) })
+	}
+	return err
 }

@@ -2,6 +2,7 @@ package arp
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -10,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/vip"
@@ -39,19 +40,41 @@ type conflicts struct {
 	defences map[netip.Addr]*vip.Defence
 }
 
-// run listens on the VIPs' interfaces until the context ends.
-func (c *conflicts) run(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx)
-	for _, v := range c.vips {
-		ears, err := c.host.ListenConflicts(v)
-		if err != nil {
-			// The rest of the gateway works without this listener.
-			c.log.Error("cannot watch for other hosts that claim the VIP", "vip", v.Addr, "error", err)
-			continue
+// listen listens on the VIP's interfaces until the context ends. Moved signals that they may have changed.
+func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-chan struct{}) {
+	var ears *layer2.Conflicts
+	var listening sync.WaitGroup
+	stop := func() {}
+	defer listening.Wait()
+	for {
+		if v := current(); v.Placed() && (ears == nil || !ears.Listens(v)) {
+			stop()
+			ears, stop = c.open(ctx, v, &listening)
 		}
-		g.Go(func() error { return ears.Run(ctx, c.note) })
+		select {
+		case <-ctx.Done():
+			return
+		case <-moved:
+		}
 	}
-	return g.Wait()
+}
+
+// open starts a listener, which ends with stop or with the context. It returns nil if it cannot: the rest of the gateway
+// works without one.
+func (c *conflicts) open(ctx context.Context, v vip.VIP, listening *sync.WaitGroup) (ears *layer2.Conflicts, stop func()) {
+	failed := func(err error) {
+		if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) { // the owner reports a missing interface
+			c.log.Error("cannot watch for other hosts that claim the VIP", "vip", v.Addr, "error", err)
+		}
+	}
+	ears, err := c.host.ListenConflicts(v)
+	if err != nil {
+		failed(err)
+		return nil, func() {}
+	}
+	ctx, stop = context.WithCancel(ctx)
+	listening.Go(func() { failed(ears.Run(ctx, c.note)) })
+	return ears, stop
 }
 
 // probe asks the segment whether another host answers for a VIP just claimed.

@@ -20,6 +20,7 @@ type Station struct {
 	announcer *announce.Announcer
 	conflicts *conflicts
 	claimed   chan vip.VIP // wait for their probes
+	listeners []host.Task  // for conflicts, one for each VIP
 }
 
 // NewStation returns a Station. The relay takes over an address's packets just before the address is removed.
@@ -30,17 +31,28 @@ func NewStation(env owner.Env, r announce.Relay) *Station {
 		host: env.Host, vips: env.VIPs, since: env.Election.HeldSince, now: boottime.Now, defend: s.announcer.Defend, log: env.Log,
 		seen: map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
 	}
+	for _, v := range env.VIPs {
+		moved := make(chan struct{}, 1)
+		env.OnMove(func() {
+			select {
+			case moved <- struct{}{}:
+			default:
+			}
+		})
+		s.listeners = append(s.listeners, host.Task{Name: "conflicts", Run: host.Infallible(func(ctx context.Context) {
+			s.conflicts.listen(ctx, func() vip.VIP { return env.Current(v) }, moved)
+		})})
+	}
 	return s
 }
 
 // Run follows the interfaces' MACs and other hosts' claims until the context ends.
 func (s *Station) Run(ctx context.Context) error {
 	defer s.announcer.Close()
-	return host.RunTasks(ctx, []host.Task{
-		{Name: "announcements", Run: s.announcer.Follow},
-		{Name: "conflicts", Run: s.conflicts.run},
-		{Name: "probes", Run: host.Infallible(s.probeClaimed)},
-	})
+	return host.RunTasks(ctx, append(s.listeners,
+		host.Task{Name: "announcements", Run: s.announcer.Follow},
+		host.Task{Name: "probes", Run: host.Infallible(s.probeClaimed)},
+	))
 }
 
 func (s *Station) probeClaimed(ctx context.Context) {

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/election"
@@ -37,8 +36,6 @@ type state struct {
 	settled  bool   // in the kernel
 	received uint64 // packets that other gateways had relayed at the last look
 	failure  string // that was logged last
-
-	anchorLost atomic.Bool // needs no mu, which is held during transactions
 }
 
 // New returns an Announcer for VIPs that the routed Announcer also has.
@@ -79,7 +76,6 @@ func (a *Announcer) Run(ctx context.Context) error {
 	return host.RunTasks(ctx, []host.Task{
 		{Name: "movers", Run: a.movers.Run},
 		{Name: "delivery", Priority: priority.Ordinary, Run: host.Infallible(a.keepFollowing)},
-		{Name: "anchors", Priority: priority.Ordinary, Run: host.Infallible(a.watchAnchors)},
 	})
 }
 
@@ -149,7 +145,7 @@ func (a *Announcer) settle(v vip.VIP, settled bool) error {
 
 // Unfit implements owner.Announcer.
 func (a *Announcer) Unfit(v vip.VIP) string {
-	return cmp.Or(a.anchorFault(v), a.movers[v.Addr].Barred(), a.routed.Unfit(v))
+	return cmp.Or(a.movers[v.Addr].Barred(), a.routed.Unfit(v))
 }
 
 // Claim implements owner.Announcer. The VIP is unsettled at first.
@@ -191,5 +187,5 @@ func (a *Announcer) Drain(ctx context.Context) {
 // Describe implements owner.Announcer.
 func (a *Announcer) Describe(s *host.Status) {
 	a.movers.Describe(s.VIPs)
-	s.Problems = slices.Concat(s.Problems, a.anchorProblems(), a.movers.Problems())
+	s.Problems = append(s.Problems, a.movers.Problems()...)
 }

@@ -49,7 +49,10 @@ type Election interface {
 
 // Env is what an Announcer works with.
 type Env struct {
-	VIPs     []vip.VIP // that it announces and that this host can hold
+	// VIPs are those that it announces, as the flags give them. Current fills in the interfaces that a VIP has now.
+	VIPs     []vip.VIP
+	Current  func(vip.VIP) vip.VIP
+	OnMove   func(tell func()) // see Owner.OnMove
 	Host     *layer2.Host
 	Fence    *fence.Fence
 	Election Election
@@ -60,8 +63,11 @@ type Env struct {
 
 // Announce makes an Announcer for the VIPs that takes selects. Call it before Run.
 func Announce[A Announcer](o *Owner, takes func(vip.VIP) bool, build func(Env) (A, error)) (A, error) {
-	vips := slices.DeleteFunc(o.Holdable(), func(v vip.VIP) bool { return !takes(v) })
-	a, err := build(Env{VIPs: vips, Host: o.cfg.Host, Fence: o.cfg.Fence, Election: o, Lease: o.lease, Changed: o.watch.changed, Log: o.log})
+	vips := slices.DeleteFunc(slices.Clone(o.cfg.VIPs), func(v vip.VIP) bool { return o.cfg.VoteOnly || !takes(v) })
+	a, err := build(Env{
+		VIPs: vips, Current: o.watch.current, OnMove: o.OnMove,
+		Host: o.cfg.Host, Fence: o.cfg.Fence, Election: o, Lease: o.lease, Changed: o.watch.changed, Log: o.log,
+	})
 	if err != nil {
 		return a, err
 	}
@@ -74,15 +80,16 @@ func Announce[A Announcer](o *Owner, takes func(vip.VIP) bool, build func(Env) (
 
 // announcers passes each call on to the VIP's Announcer.
 type announcers struct {
-	all   []Announcer
-	byVIP map[netip.Addr]Announcer
+	all     []Announcer
+	byVIP   map[netip.Addr]Announcer
+	current func(vip.VIP) vip.VIP
 }
 
 var errUnannounced = errors.New("this gateway has no way to announce it")
 
 func (a *announcers) Claim(v vip.VIP) error {
 	if by := a.byVIP[v.Addr]; by != nil {
-		return by.Claim(v)
+		return by.Claim(a.current(v))
 	}
 	return errUnannounced
 }

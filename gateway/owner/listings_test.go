@@ -37,7 +37,7 @@ func TestGatewaysKeepOffANodesOwnAddress(t *testing.T) {
 				resolved: map[string]vip.VIP{addr.String(): {Addr: addr}}, rulesApplied: map[bool]bool{false: true}, log: slog.New(slog.DiscardHandler),
 				foreign: r.foreign, spare: func(netip.Addr, bool) error { return nil },
 			}
-			s := w.judge(addr.String(), "")
+			s := w.judge(addr.String())
 			if s.ok == c.keepsOff || strings.Contains(s.reason, "an address of Node "+c.node) != c.keepsOff {
 				t.Errorf("it would hold the VIP: %v, %q", s.ok, s.reason)
 			}

@@ -77,7 +77,10 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	}
 	o := &Owner{cfg: cfg, log: log, started: time.Now(), lease: cfg.Timing.Lease, announcers: announcers{byVIP: map[netip.Addr]Announcer{}}}
 	o.listings = &nodeListings{holds: o.holdsOn, held: map[listing]bool{}}
-	o.watch = newWatch(cfg.Host, cfg.VIPs, cfg.VoteOnly, o.guard, log)
+	if o.watch, err = newWatch(cfg.Host, cfg.VIPs, cfg.VoteOnly, o.guard, log); err != nil {
+		return nil, err
+	}
+	o.announcers.current = o.watch.current
 	o.watch.foreign, o.watch.spare, o.watch.unannounceable = o.foreign, cfg.Fence.Spare, o.announcers.unfit
 	o.keeper = newKeeper(cfg.Fence, &o.announcers, boottime.Now, log)
 	o.keeper.unfit, o.keeper.mend = o.watch.bar, o.putUpFence
@@ -168,7 +171,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		}},
 		{Name: "fence", Run: func(context.Context) error { return o.cfg.Fence.Follow(elected, o.log) }},
 		{Name: "addresses", Run: func(context.Context) error {
-			return o.cfg.Host.WatchGone(elected, vip.Addrs(o.Holdable()), o.log, o.keeper.reclaimMissing)
+			return o.cfg.Host.WatchGone(elected, o.watch.floating(), o.log, o.keeper.reclaimMissing)
 		}},
 		{Name: "election", Run: func(ctx context.Context) error {
 			defer endElection()
@@ -244,6 +247,9 @@ func (o *Owner) Learn(nodes []cluster.Node) {
 	o.listings.learn(nodes, vip.Addrs(o.cfg.VIPs))
 	o.watch.changed()
 }
+
+// OnMove has tell called when a VIP's interface has come, gone or changed. Tell must not block. Call OnMove before Run.
+func (o *Owner) OnMove(tell func()) { o.watch.moved = append(o.watch.moved, tell) }
 
 // Translated reports that a family's SNAT rules are in the kernel. Until then this gateway holds no VIP of the family.
 func (o *Owner) Translated(v6 bool) { o.watch.translated(v6) }

@@ -17,7 +17,7 @@ import (
 // VIPs returns all VIPs by their names in the election, with their interfaces filled in.
 func (o *Owner) VIPs() map[string]vip.VIP { return o.watch.vips() }
 
-// Holdable returns the VIPs that have an interface here.
+// Holdable returns the VIPs whose interfaces exist here now.
 func (o *Owner) Holdable() []vip.VIP { return o.watch.holdable() }
 
 // State returns the election's state of one VIP.
@@ -57,7 +57,7 @@ func (o *Owner) Describe(s *host.Status) {
 	now, boot := time.Now(), boottime.Now()
 	states, transitions, _ := o.electorate.status()
 	for _, state := range states {
-		v := o.electorate.vips[state.VIP]
+		v := o.watch.current(o.electorate.vips[state.VIP])
 		out := inspect.VIP{
 			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
 			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: o.cfg.Replicas,

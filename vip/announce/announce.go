@@ -116,8 +116,8 @@ func (a *Announcer) prolong(e layer2.End) {
 func (a *Announcer) Defend(v vip.VIP) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if _, is := a.claims[v.Addr]; is {
-		a.repeat(v)
+	if c, is := a.claims[v.Addr]; is {
+		a.repeat(c.vip)
 	}
 }
 

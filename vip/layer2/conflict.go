@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/mdlayher/packet"
@@ -54,6 +55,12 @@ func (h *Host) ListenConflicts(v vip.VIP) (*Conflicts, error) {
 		c.ends, c.conns = append(c.ends, e), append(c.conns, conn)
 	}
 	return c, nil
+}
+
+// Listens reports whether the sockets are bound to the VIP's present interfaces. A recreated interface has a new index.
+func (c *Conflicts) Listens(v vip.VIP) bool {
+	ends, err := c.host.Ends(v)
+	return err == nil && slices.EqualFunc(ends, c.ends, func(a, b End) bool { return a.Index == b.Index })
 }
 
 // frameSize is how many bytes of an ARP or neighbour discovery frame are read.

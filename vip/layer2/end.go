@@ -32,8 +32,17 @@ func (h *Host) Speaks(v vip.VIP) error {
 }
 
 // Ends returns the VIP's ends with their current interface indexes and MACs. The inside end comes first, because nodes
-// send all traffic there.
+// send all traffic there. An interface that the VIP leaves open is looked up by its subnet.
 func (h *Host) Ends(v vip.VIP) ([]End, error) {
+	if !v.Placed() {
+		seen, err := h.Interfaces()
+		if err != nil {
+			return nil, err
+		}
+		if v, err = vip.Resolve(v, seen); err != nil {
+			return nil, err
+		}
+	}
 	ends := []End{{Addr: v.Addr, Interface: v.Interface, Routed: v.Routed, PrefixRoute: v.Routed && !v.Cloud}}
 	if v.Via.IsValid() {
 		ends = []End{{Addr: v.Via, Interface: v.ViaInterface}, ends[0]}

@@ -10,25 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Watch calls report with the state of each interface, and again whenever it changes:
-// whether a VIP on it could be reached, and why not. It returns when ctx is done. An
-// interface that does not exist is down until it appears.
-func (h *Host) Watch(ctx context.Context, ifaces []string, report func(iface string, up bool, reason string)) error {
-	last := map[string]string{}
-	check := func() {
-		for _, name := range ifaces {
-			reason := h.DownReason(name)
-			if before, known := last[name]; known && before == reason {
-				continue
-			}
-			last[name] = reason
-			report(name, reason == "", reason)
-		}
-	}
-	h.WatchLinks(ctx, check)
-	return nil
-}
-
 // WatchLinks calls check now and whenever some link may have changed, until ctx is done.
 func (h *Host) WatchLinks(ctx context.Context, check func()) {
 	for range h.Changes(ctx, Links) {
@@ -36,16 +17,28 @@ func (h *Host) WatchLinks(ctx context.Context, check func()) {
 	}
 }
 
-// DownReason returns why a VIP on the interface could not be reached, or "" if it could.
-func (h *Host) DownReason(name string) string {
+// Link is the state of an interface.
+type Link struct {
+	Index int    // 0 if it does not exist
+	Fault string // why a VIP on it could not be reached, or ""
+}
+
+// Link returns the state of the interface with the name.
+func (h *Host) Link(name string) Link {
 	link, err := h.links.LinkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
-		return "does not exist"
+		return Link{Fault: "does not exist"}
 	}
 	if err != nil {
-		return fmt.Sprintf("cannot be read: %v", err)
+		return Link{Fault: fmt.Sprintf("cannot be read: %v", err)}
 	}
-	attrs := link.Attrs()
+	return Link{Index: link.Attrs().Index, Fault: faultOf(link.Attrs())}
+}
+
+// DownReason returns why a VIP on the interface could not be reached, or "" if it could.
+func (h *Host) DownReason(name string) string { return h.Link(name).Fault }
+
+func faultOf(attrs *netlink.LinkAttrs) string {
 	switch {
 	case attrs.Flags&net.FlagUp == 0:
 		return "is set down"

@@ -17,12 +17,16 @@ func TestWatchTellsWhyAVIPCannotBeReached(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() {
-		done <- a.Watch(ctx, []string{"eth0", "eth7"}, func(iface string, up bool, reason string) {
-			if up != (reason == "") {
-				t.Errorf("%s: up is %v, reason %q", iface, up, reason)
+		last := map[string]string{"eth0": "unknown", "eth7": "unknown"}
+		a.WatchLinks(ctx, func() {
+			for _, iface := range []string{"eth0", "eth7"} {
+				if reason := a.DownReason(iface); reason != last[iface] {
+					last[iface] = reason
+					states <- state{iface, reason}
+				}
 			}
-			states <- state{iface, reason}
 		})
+		done <- nil
 	}()
 	next := func(want ...state) {
 		t.Helper()
