@@ -81,6 +81,8 @@ linters:
           msg: pure packages take randomness from a seed, not the runtime's
         - pattern: ^fmt\.(Print.*|Scan|Scanf|Scanln)$
           msg: pure packages return what they have to say
+        - pattern: ^(nl\.Subscribe(At)?|netlink\.\w+Subscribe\w*|listed\.Subscribe|unix\.(RTNLGRP_\w+|RTMGRP_\w+|NETLINK_ADD_MEMBERSHIP))$
+          msg: no second netlink subscription, use layer2.Host.Changes
     errcheck:
       exclude-functions:
         - fmt.Fprintf
@@ -115,6 +117,11 @@ linters:
     presets: [std-error-handling]
     rules:
       - path-except: (^|/)(allowlist|cluster|inspect|report|election|vip|snat|steer|netfilter|tunnel|flows|trace|doctor|audit|names|proxy)/[^/]+\.go$
+        text: pure packages
+        linters: [forbidigo]
+      # The shared watchers, and the code that needs the content of each event.
+      - path: ^(internal/listed/follow|vip/layer2/changes|netfilter/nft/watch|tunnel/vxlan/(watch|mirror)|agent/wiring/netlink|allowlist/keep/watch|fastpath/tcx/qdiscs)\.go$
+        text: no second netlink subscription
         linters: [forbidigo]
       - path: ^e2e/
         linters: [forbidigo]
