@@ -45,7 +45,7 @@ type Fence struct {
 	raw       map[*layer2.Family]int // raw sockets for renewals, of the families that have a VIP
 	addrs     []netip.Addr
 	rungs     []time.Duration              // durations the kernel has a rule for, longest first
-	leased    map[netip.Addr]time.Duration // the instant that the last successful renewal asked for; absent after Close
+	leased    map[netip.Addr]time.Duration // the instant that the last renewal asked for; absent after Close
 	until     map[netip.Addr]time.Duration // end of this process's last renewal, in CLOCK_BOOTTIME
 	sureUntil map[netip.Addr]time.Duration // until then, all tables are certainly open
 	// missing is why a family has no fence: it could not be installed.

@@ -54,9 +54,13 @@ func TestWithoutTheARPFamilyEveryInterfaceIsSilent(t *testing.T) {
 	}
 
 	a.Sh(t, "nft flush ruleset")
-	_ = a.fence.Renew(only, time.Second) // notices it
 	segment.Must(t, a.fence.Mend(t.Context()))
 	answers("mended", false)
+	a.Sh(t, "nft flush ruleset")
+	_ = a.fence.Renew(only, 10*time.Second) // fails without the tables
+	segment.Must(t, a.fence.Mend(t.Context()))
+	answers("mended after a lease began", true)
+	segment.Must(t, a.fence.Close(only))
 	segment.Must(t, a.fence.Remove())
 	answers("removed", true)
 }

@@ -41,10 +41,12 @@ func (f *Fence) RenewUntil(addrs []netip.Addr, until time.Duration) error {
 		return errors.New("renew: the fence is not installed")
 	}
 	for _, a := range addrs {
+		f.leased[a] = until // also if the tables are gone: their repair opens them
+	}
+	for _, a := range addrs {
 		if err := f.renew(a, until); err != nil {
 			return fmt.Errorf("renew %s: %w", a, err)
 		}
-		f.leased[a] = until
 	}
 	return nil
 }
