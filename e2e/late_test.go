@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -71,24 +72,52 @@ func TestAVIPFollowsAnInterfaceThatComesLateGoesAndReturns(t *testing.T) {
 	held("out1", bySubnet)
 }
 
-func TestACloudGatewayTakesAnAnchorThatComesLate(t *testing.T) {
+// need is something that the gateway on n1 needs from its host.
+type need struct {
+	name       string
+	lab        lab.Options
+	take, give string // commands on n1
+	says       string // in the status while it is missing
+}
+
+func needs() []need {
+	const (
+		noDefault  = "ip route del default"
+		addDefault = "ip route add default via 10.0.1.1"
+	)
+	arp := lab.Options{Routed: true, VIPs: []netip.Addr{netip.MustParseAddr("172.30.0.10")}}
+	routed := lab.Options{Routed: true}
+	return []need{
+		{"ARP, interface", arp, "ip link set eth2 down; ip link set eth2 name hidden", "ip link set hidden name eth2; ip link set eth2 up", "no interface eth2"},
+		{"routed, default route", routed, noDefault, addDefault, "no default route"},
+		{"cloud, anchor", anchoredCloud(), "ip address del 10.100.1.10/24 dev eth1", "ip address add 10.100.1.10/24 dev eth1", "anchor"},
+		{"ARP, link", arp, "ip link set eth2 down", "ip link set eth2 up", "eth2: is set down"},
+		{"routed, link", routed, "ip link set eth0 down", "ip link set eth0 up; " + addDefault, "no default route"},
+		{"cloud, anchor's link", anchoredCloud(), "ip link set eth1 down", "ip link set eth1 up", "eth1: is set down"},
+	}
+}
+
+// The only gateway is on n1, so the pod's traffic flows only if that gateway recovers.
+func TestEachNeedOfAGatewayMayComeLateGoAndReturn(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, anchoredCloud())
-	w.sh("n3", "ip address del 10.100.3.10/24 dev eth1")
-	w.begin()
-	w.says(lab.Gateway, 3, "this host has no address in anchor=")
-	w.sh("n3", "ip address add 10.100.3.10/24 dev eth1")
-	w.await(func() error {
-		if err := w.ready(lab.Gateway, 3)(); err != nil {
-			return err
-		}
-		s := w.status(lab.Gateway, 3)
-		if v := s.VIP(theVIP); v.Barred != "" {
-			return fmt.Errorf("n3 is not eligible: %s", v.Barred)
-		}
-		return nil
-	})
-	relays := &relayWorld{world: w, sides: families[:1]}
-	relays.moveTo(3)
-	w.seenEventually(selected(4), partner, theVIP)
+	for _, n := range variants(3, needs()) {
+		t.Run(n.name, func(t *testing.T) {
+			n.lab.Nodes = 2
+			n.lab.GatewayNodes = []int{1}
+			w := newWorld(t, n.lab)
+			addr := w.Options.VIPs[0]
+			w.must(w.Manifests.WriteRoute("payments", strings.Replace(payments, theVIP.String(), addr.String(), 1)))
+			recovers := func() {
+				w.awaitVIP(1, addr, "barred for "+n.says, func(v inspect.VIP) bool { return !v.Held && strings.Contains(v.Barred, n.says) })
+				w.sh("n1", "%s", n.give)
+				w.awaitVIP(1, addr, "held", func(v inspect.VIP) bool { return v.Held })
+				w.seenEventually(selected(2), partner, addr)
+			}
+			w.sh("n1", "%s", n.take)
+			w.must(w.StartAll())
+			recovers()
+			w.sh("n1", "%s", n.take)
+			recovers()
+		})
+	}
 }
