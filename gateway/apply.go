@@ -70,7 +70,7 @@ func (r *Replica) applyView(ctx context.Context) error {
 		r.owner.Translated(v6)
 	}
 	// One pod without a route must not keep the others from getting their rules.
-	if err := errors.Join(r.applyWaysOut(plan), r.kernel.Apply(ctx, families, applied)); err != nil {
+	if err := errors.Join(r.applyWaysOut(ctx, plan), r.kernel.Apply(ctx, families, applied)); err != nil {
 		return err
 	}
 	r.names.Applied()

@@ -33,7 +33,6 @@ import (
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
-	"github.com/sallyport/sallyport/vip/wayout"
 )
 
 // Replica is one gateway.
@@ -139,9 +138,6 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 			return nil, err
 		}
 	}
-	if r.out.table, err = wayout.New(cfg.SNAT.Tunnel); err != nil {
-		return nil, err
-	}
 	if r.owner, err = owner.New(owner.Config{
 		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
 		VoteOnly: cfg.VoteOnly, Timing: timing, HandoverTimeout: cfg.HandoverTimeout, SpreadDelay: cfg.SpreadDelay,
@@ -158,6 +154,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	r.fast = newFastPath(cfg, r.owner.Holdable, r.fence, log)
 	r.owner.OnMove(func() {
 		r.fast.moved.Store(true)
+		r.out.moved.Store(true)
 		r.loop.Kick()
 	})
 	r.sweeper = &sweeper{zone: cfg.SNAT.Zone, vips: vip.Addrs(cfg.VIPs), anchors: r.census.anchors, mirror: r.mirror, fast: r.fast, again: r.loop.Kick}

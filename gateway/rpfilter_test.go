@@ -56,12 +56,8 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 		}
 	}
 	named("by the host's routes", true)
-	out, err := wayout.New(cfg.SNAT.Tunnel)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer out.Close()
-	if err := out.Apply(false, []wayout.Way{{Dst: prefix("203.0.113.0/24"), Interface: "eth1", Via: addr("198.51.100.254")}}); err != nil {
+	ways := []wayout.Way{{Dst: prefix("203.0.113.0/24"), Interface: "eth1", Via: addr("198.51.100.254")}}
+	if err := applier.ApplyRoutes(t.Context(), wayout.Routes(cfg.SNAT.Tunnel, false, ways)); err != nil {
 		t.Fatal(err)
 	}
 	named("led out", false)

@@ -13,7 +13,6 @@ import (
 func (r *Replica) Run(ctx context.Context) error {
 	defer r.host.Close()
 	defer r.fence.Stop()
-	defer r.out.table.Close()
 	defer r.fast.loop.Close()
 	if err := r.owner.Start(ctx); err != nil {
 		return r.filter.Explain(ctx, err)
@@ -41,7 +40,6 @@ func (r *Replica) tasks() []host.Task {
 	tasks := []host.Task{
 		{Name: "view", Run: r.view.Run},
 		{Name: "tunnel watch", Run: func(ctx context.Context) error { return r.tunnel.Watch(ctx, r.loop.Kick, r.loop.Mend) }},
-		{Name: "ways out", Priority: priority.Ordinary, Run: host.Infallible(r.watchWaysOut)},
 		{Name: "rule watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return r.filter.Watch(ctx, r.loop.Mend) }},
 		{Name: "reconcile", Priority: priority.NotRealTime, Run: r.loop.Run},
 		{Name: "garbage collection", Run: host.Infallible(priority.Collect)},

@@ -21,7 +21,6 @@ import (
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
-	"github.com/sallyport/sallyport/vip/wayout"
 )
 
 // crowd is a view of 20,000 pods on 500 nodes, each with one of 500 routes.
@@ -86,9 +85,6 @@ func BenchmarkView(b *testing.B) {
 		}, log); err != nil {
 			return err
 		}
-		if r.out.table, err = wayout.New(r.cfg.SNAT.Tunnel); err != nil {
-			return err
-		}
 		r.tunnel, err = vxlan.New(r.cfg.SNAT.Tunnel, log)
 		return err
 	}); err != nil {
@@ -96,7 +92,6 @@ func BenchmarkView(b *testing.B) {
 	}
 	defer r.tunnel.Close()
 	defer r.host.Close()
-	defer r.out.table.Close()
 	go r.view.Run(context.WithoutCancel(b.Context()))
 	apply := func() {
 		pods := make([]cluster.Pod, len(snap.Pods))

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -18,13 +19,12 @@ import (
 
 // wayOut makes packets with a VIP as their source leave by the VIP's interface.
 type wayOut struct {
-	table *wayout.Table
+	moved atomic.Bool // a VIP's interface has changed since the last apply
 
-	applying  sync.Mutex             // guards the kernel's table, and the fields up to mu
+	// Only applyWaysOut uses these.
 	routes    []cluster.PlannedRoute // as of the last successful apply
 	callbacks []cluster.PlannedCallback
 	done      time.Time
-	ruled     int // how many address families had the ip rule then
 
 	mu     sync.Mutex
 	ways   []wayout.Way // in the kernel
@@ -36,15 +36,16 @@ type wayOut struct {
 const wayOutRefreshAfter = 10 * time.Second
 
 // applyWaysOut brings the ways out of a plan into the kernel.
-func (r *Replica) applyWaysOut(plan cluster.Plan) error {
-	r.out.applying.Lock()
-	defer r.out.applying.Unlock()
+func (r *Replica) applyWaysOut(ctx context.Context, plan cluster.Plan) error {
 	same := slices.EqualFunc(plan.Routes, r.out.routes, func(a, b cluster.PlannedRoute) bool {
 		return slices.Equal(a.VIPs, b.VIPs) && slices.EqualFunc(a.Destinations, b.Destinations, func(a, b cluster.Destination) bool {
 			return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except)
 		})
 	}) && cluster.SameConsent(plan.Callbacks, r.out.callbacks)
-	if same && time.Since(r.out.done) < wayOutRefreshAfter && r.out.table.RuleCount() == r.out.ruled {
+	if r.out.moved.Swap(false) {
+		r.out.done = time.Time{}
+	}
+	if same && time.Since(r.out.done) < wayOutRefreshAfter {
 		return nil
 	}
 	seen, err := r.host.Interfaces()
@@ -58,38 +59,21 @@ func (r *Replica) applyWaysOut(plan cluster.Plan) error {
 		if v6 && len(tunnel.OfFamily(true, r.cfg.ways)) == 0 && !r.out.done.IsZero() {
 			continue
 		}
-		led, stray, errFamily := r.applyFamilyWaysOut(v6, plan.Of(v6), seen)
+		led, stray, errFamily := r.applyFamilyWaysOut(ctx, v6, plan.Of(v6), seen)
 		ways, strays, err = append(ways, led...), append(strays, stray...), errors.Join(err, errFamily)
 	}
 	r.out.mu.Lock()
 	defer r.out.mu.Unlock()
 	r.out.ways, r.out.strays = ways, strays
 	if err == nil {
-		r.out.routes, r.out.callbacks, r.out.done, r.out.ruled = plan.Routes, plan.Callbacks, time.Now(), r.out.table.RuleCount()
+		r.out.routes, r.out.callbacks, r.out.done = plan.Routes, plan.Callbacks, time.Now()
 	}
 	return err
 }
 
-// watchWaysOut has the ways out applied again when their interface has lost them.
-func (r *Replica) watchWaysOut(ctx context.Context) {
-	for tick := time.Tick(time.Second); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick:
-		}
-		r.out.applying.Lock()
-		if lost := r.out.table.Lost(r.out.ways); lost != "" { // only applyWaysOut writes ways
-			r.out.done = time.Time{}
-			r.loop.Mend("the VIPs' routes through interface " + lost)
-		}
-		r.out.applying.Unlock()
-	}
-}
-
 // applyFamilyWaysOut is applyWaysOut for one address family.
-func (r *Replica) applyFamilyWaysOut(v6 bool, plan cluster.Plan, seen []vip.Interface) ([]wayout.Way, []wayout.Stray, error) {
-	routers, err := r.out.table.Routers(v6)
+func (r *Replica) applyFamilyWaysOut(ctx context.Context, v6 bool, plan cluster.Plan, seen []vip.Interface) ([]wayout.Way, []wayout.Stray, error) {
+	routers, err := wayout.Routers(v6)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -116,7 +100,7 @@ func (r *Replica) applyFamilyWaysOut(v6 bool, plan cluster.Plan, seen []vip.Inte
 		return asked[to]
 	}
 	ways, strays := wayout.Plan(plan, h)
-	return ways, strays, r.out.table.Apply(v6, ways)
+	return ways, strays, r.tunnel.ApplyRoutes(ctx, wayout.Routes(r.cfg.SNAT.Tunnel, v6, ways))
 }
 
 // to returns the interface that the way-out table sends packets for dst by, or "" if the host's own routes apply.

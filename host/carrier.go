@@ -64,7 +64,7 @@ func (c *Carrier) Apply(ctx context.Context, f Families, applied func(v6 bool)) 
 			c.removed[v6] = errs[len(errs)-1] == nil
 		}
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, c.Tunnel.Mend(ctx))...)
 }
 
 // apply sets up the tunnel first, then the rules that send packets into it. The rules are applied even if the tunnel

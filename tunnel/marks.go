@@ -206,6 +206,7 @@ func (c Config) rule(ipv6 bool, mark uint32, table int) Rule {
 func (c Config) reversePathRule(w Way) Rule {
 	r := c.rule(false, w.Mark, w.Table)
 	r.From, r.Priority = c.Device, max(c.RulePriority-2, 0) // before those of Callbacks
+	r.Past = lastPriority + 1                               // the main table
 	return r
 }
 

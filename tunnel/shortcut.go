@@ -27,7 +27,7 @@ func (c Config) shortcut(ipv6 bool, table int) []Rule {
 		return nil
 	}
 	return []Rule{
-		{IPv6: ipv6, Table: table, Priority: c.Unmarked()},
+		{IPv6: ipv6, Table: table, Priority: c.Unmarked(), Nop: true},
 		{IPv6: ipv6, Table: table, Priority: c.shortcutPriority(), Mask: c.Marks.Mask, Past: c.Unmarked()},
 	}
 }

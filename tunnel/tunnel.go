@@ -57,6 +57,11 @@ type Plan struct {
 	// them, are removed unless the plan lists them.
 	FirstTable, LastTable int
 
+	// Shares names an interface if the table is not Sallyport's own. Only our routes through it belong to the plan then.
+	Shares string
+	// AddOnly keeps the routes that the plan does not list, because the host's other program may have added them.
+	AddOnly bool
+
 	// MTU is that of the pods beyond the tunnel, if it is less than the tunnel's own, and otherwise 0. Larger packets
 	// are then refused or fragmented before they enter the tunnel.
 	MTU int
@@ -68,6 +73,9 @@ type Plan struct {
 	Shortcut []Rule
 }
 
+// OneTable returns an empty plan for one table.
+func OneTable(v6 bool, table int) Plan { return Plan{IPv6: v6, FirstTable: table, LastTable: table} }
+
 // Rule sends packets whose mark has Value under Mask to Table.
 type Rule struct {
 	IPv6        bool
@@ -77,22 +85,44 @@ type Rule struct {
 	// To makes the rule a reservation for this VIP. Such a rule comes after all others and routes nothing: it only
 	// tells every program on this host which VIP has the slot.
 	To netip.Addr
-	// From makes packets from this device skip the VIPs' tables and continue at the main table.
+	// From and Src limit the rule to packets from a device, and from a network other than that of all addresses.
 	From string
-	// Past makes packets skip to the rule with this priority. That rule is one without a Mask, which does nothing.
+	Src  netip.Prefix
+	// Past makes packets skip to the rule with this priority.
 	Past int
+	// Nop makes a rule that does nothing, for other rules to skip to.
+	Nop bool
 }
 
 // Route is one entry of one of our tables.
 type Route struct {
 	Table int
 	Dst   netip.Prefix
-	// Remote is the far tunnel end; the zero Addr makes a throw route: the
-	// lookup goes on in the next table.
+	// Remote is the far tunnel end. With the zero Addr, the fields from Type on describe the route.
 	Remote netip.Addr
 	// Src is the outer source, if that is not the node's tunnel end. It tells the far end which VIP the
-	// packet belongs to.
+	// packet belongs to. Without a Remote, it is the preferred source of the host's own packets.
 	Src netip.Addr
+
+	Type   RouteType
+	Device string     // the outgoing interface of Unicast and Multicast
+	Via    netip.Addr // the next hop, which is taken to be on the interface's link
+	Metric int
+}
+
+// RouteType says what a route does that does not lead into the tunnel.
+type RouteType uint8
+
+// The types. After Throw, the lookup goes on in the next table.
+const (
+	Throw RouteType = iota
+	Unicast
+	Prohibit
+	Multicast
+)
+
+func (t RouteType) String() string {
+	return [...]string{"throw", "unicast", "prohibit", "multicast"}[t]
 }
 
 // Validate returns everything that is wrong with the configuration.

@@ -21,7 +21,7 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 		return string(out)
 	}
 	sh("ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 10.0.0.1/24 dev eth0; ip addr add 10.0.0.2/24 dev eth0; ip route add default dev eth0")
-	ways, err := wayout.New(tunnel.DefaultConfig()) // a gateway on the same host
+	ways, err := vxlan.New(tunnel.DefaultConfig(), slog.New(slog.DiscardHandler)) // a gateway on the same host
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 	} {
 		for range 2 {
 			if err := errors.Join(Apply(tunnel.DefaultConfig(), false, prefixes(c.sources), prefixes(c.destinations)),
-				ways.Apply(false, []wayout.Way{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}})); err != nil {
+				ways.ApplyRoutes(t.Context(), wayout.Routes(tunnel.DefaultConfig(), false, []wayout.Way{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}}))); err != nil {
 				t.Fatal(err)
 			}
 		}

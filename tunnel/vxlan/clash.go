@@ -3,6 +3,7 @@ package vxlan
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -47,6 +48,7 @@ func (a *Applier) Clashes() ([]cluster.Problem, error) {
 		if r.protocol == Protocol || kind[familyOf(r.IPv6)] == "" {
 			continue
 		}
+		r.Src = netip.Prefix{} // the released name of the problem has no source
 		object := cluster.Object{Name: ruleString(r.Rule)}
 		if first <= r.Table && r.Table <= last {
 			found(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", first, last)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -13,12 +15,12 @@ import (
 const manyTables = 1024
 
 // sortedRoutes returns the routes of the tables first to last, sorted by key. Routes with the same key stay in the
-// kernel's order, in which the first one wins. sizeHint is the expected number of routes.
-func (c *conn) sortedRoutes(family uint8, first, last, sizeHint int) ([]*entry, error) {
+// kernel's order, in which the first one wins. A protocol of 0 means any. sizeHint is the expected number of routes.
+func (c *conn) sortedRoutes(family uint8, first, last int, protocol uint8, sizeHint int) ([]*entry, error) {
 	var list []entry
 	if last-first < manyTables {
 		for table := first; table <= last; table++ {
-			part, err := c.routes(family, table, 0, sizeHint)
+			part, err := c.routes(family, table, protocol, sizeHint)
 			if err != nil {
 				return nil, fmt.Errorf("table %d: %w", table, err)
 			}
@@ -56,8 +58,8 @@ func diffRoutes(plan tunnel.Plan, at end, listRoutes routeLister) (put, stale []
 	var throws, tunnels, goneThrows, goneTunnels []request
 	remove := func(e *entry) {
 		switch {
-		case e.protocol != Protocol:
-		case e.throw:
+		case e.protocol != Protocol || plan.AddOnly:
+		case e.kind == unix.RTN_THROW:
 			goneThrows = append(goneThrows, deleteRoute(e))
 		default:
 			goneTunnels = append(goneTunnels, deleteRoute(e))
@@ -94,7 +96,10 @@ func diffRoutes(plan tunnel.Plan, at end, listRoutes routeLister) (put, stale []
 		// exists after that one (net/ipv4/fib_trie.c, fib_table_insert).
 		if !settled {
 			req := putRoute(r, at, len(wrong) > 0)
-			if r.Remote.IsValid() {
+			if plan.Shares != "" {
+				req.harmless = []unix.Errno{unix.EEXIST} // the table's owner has a route of its own
+			}
+			if kernelType(r) != unix.RTN_THROW {
 				tunnels = append(tunnels, req)
 			} else {
 				throws = append(throws, req)

@@ -17,6 +17,8 @@ type end struct {
 	// holds it, and the VIP is no node's address.
 	local netip.Addr
 	mtu   int // the MTU of the routes; 0 means the device's
+	// devices has the indexes of the interfaces that routes name; 0 if one is missing or down.
+	devices map[string]int
 }
 
 // from returns the outer source of a route's packets.
@@ -29,7 +31,7 @@ func (at end) from(r tunnel.Route) netip.Addr {
 
 // end returns this host's tunnel end for the plan's routes into the device with the index oif.
 func (a *Applier) end(plan tunnel.Plan, oif int) (end, error) {
-	at := end{a.cfg.VNI, oif, plan.Local, plan.MTU}
+	at := end{vni: a.cfg.VNI, oif: oif, local: plan.Local, mtu: plan.MTU}
 	if !plan.Local.Is6() {
 		return at, nil
 	}

@@ -367,7 +367,7 @@ func TestRefusedMessagesAreNamed(t *testing.T) {
 			index = 9999
 		}
 		r := tunnel.Route{Table: 5331, Dst: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), 32), Remote: vipA}
-		reqs = append(reqs, putRoute(r, end{51, index, local, 0}, false))
+		reqs = append(reqs, putRoute(r, end{vni: 51, oif: index, local: local}, false))
 	}
 	err = a.conn.change(t.Context(), reqs)
 	if !errors.Is(err, unix.ENODEV) {

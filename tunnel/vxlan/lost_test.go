@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -103,23 +104,6 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 			await.From(t, told)
 		}
 	}
-	// The gateway's rule of the ways out, which package wayout takes away behind the last of them.
-	four, plan = cfg.Downward(ipv4.one, nil), cfg.Downward(s.one, nil)
-	apply()
-	way, out := fmt.Sprintf("default dev eth0 table %d proto 83", cfg.TableBase), fmt.Sprintf("pref %d iif sally0 lookup %d proto 83", cfg.Unmarked(), cfg.TableBase)
-	ip(family + "route add " + way)
-	ip(family + "rule add " + out)
-	ip(family + "rule del " + out)
-	if what := await.From(t, told); !strings.Contains(what, "lookup 5300") {
-		t.Errorf("without the rule of the ways out told of %q", what)
-	}
-	ip(family + "rule add " + out)
-	ip(family + "route del " + way)
-	ip(family + "rule del " + out)
-	ip(fmt.Sprintf("%srule del pref %d lookup %d", family, cfg.RulePriority, plan.FirstTable))
-	if what := await.From(t, told); !strings.Contains(what, "lookup 5331") {
-		t.Errorf("told of %q, which the gateway took away", what)
-	}
 	// The blocks of package prohibit.
 	for _, table := range []int{cfg.ProhibitTable(), cfg.BypassTable()} {
 		for _, object := range []string{"rule %s pref 200 lookup %d proto 83", "route %s prohibit default table %d proto 83"} {
@@ -127,10 +111,45 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 			moved.Store(false)
 			ip(family + fmt.Sprintf(object, "add", table))
 			ip(family + fmt.Sprintf(object, "del", table))
-			ip(fmt.Sprintf("%srule del pref %d lookup %d", family, cfg.RulePriority, plan.FirstTable)) // its event comes last
+			ip(fmt.Sprintf("%srule del pref %d lookup %d", family, rule.Priority, rule.Table)) // its event comes last
 			if await.From(t, told); !moved.Load() {
 				t.Errorf("no apply follows %s", fmt.Sprintf(object, "del", table))
 			}
+		}
+	}
+	apply()
+	// A plan that needs no tunnel.
+	direct := tunnel.OneTable(plan.IPv6, cfg.TableBase)
+	direct.Rules = []tunnel.Rule{{IPv6: plan.IPv6, Table: direct.FirstTable, Priority: 200}}
+	direct.Routes = []tunnel.Route{{Table: direct.FirstTable, Dst: netip.PrefixFrom(s.one, 0).Masked(), Type: tunnel.Unicast, Device: "eth1"}}
+	ip("link add eth1 up type veth peer name peer1")
+	ip("link set peer1 up")
+	if err := a.ApplyRoutes(ctx, direct); err != nil {
+		t.Fatal(err)
+	}
+	lacking := func() int {
+		pending, err := a.Pending(plan, vipA)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(pending.Rules) + len(pending.Routes)
+	}
+	for _, lines := range [][]string{
+		{family + "rule del pref 200"}, {fmt.Sprintf("%sroute flush table %d", family, direct.FirstTable)}, {"link set eth1 down", "link set eth1 up"},
+	} {
+		moved.Store(false)
+		for _, line := range lines {
+			ip(line)
+		}
+		if lacking() != 1 {
+			t.Errorf("after %s, %d objects are pending", lines, lacking())
+		}
+		await.True(t, "an event leads to the repair after "+lines[0], func() bool {
+			reported := moved.Load() || len(told) > 0
+			return reported && a.Mend(ctx) == nil && lacking() == 0
+		})
+		for len(told) > 0 {
+			await.From(t, told)
 		}
 	}
 	cancel()

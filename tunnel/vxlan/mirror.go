@@ -84,7 +84,7 @@ func (m *mirror) current(first, last, sizeHint int) ([]*entry, error) {
 		return m.have, nil
 	}
 	m.first, m.last, m.expires = first, last, time.Now().Add(mirrorMaxAge)
-	have, err := m.requests.sortedRoutes(m.family, first, last, sizeHint)
+	have, err := m.requests.sortedRoutes(m.family, first, last, 0, sizeHint)
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ func sameAsListed(t *testing.T, m *mirror, after string) {
 	if err != nil {
 		t.Fatalf("after %s: %v", after, err)
 	}
-	have, err := m.requests.sortedRoutes(m.family, m.first, m.last, 0)
+	have, err := m.requests.sortedRoutes(m.family, m.first, m.last, 0, 0)
 	if err != nil {
 		t.Fatalf("after %s: %v", after, err)
 	}

@@ -53,7 +53,7 @@ func events(t *testing.T, f func()) []string {
 }
 
 func short(e entry) string {
-	if e.throw {
+	if e.kind == unix.RTN_THROW {
 		return fmt.Sprintf("%d throw %s", e.table, e.dst)
 	}
 	return fmt.Sprintf("%d %s to %s", e.table, e.dst, e.remote)
@@ -130,7 +130,7 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 			Table: rapid.SampledFrom(tables).Draw(t, "table"), Priority: rapid.IntRange(95, 96).Draw(t, "priority"),
 		}
 	})
-	place := func(r tunnel.Route) key { return key{r.Table, r.Dst} }
+	place := keyOf
 	rapid.Check(t, func(rt *rapid.T) {
 		plan := tunnel.Plan{
 			IPv6: six, Local: s.one, FirstTable: 5301, LastTable: 5303,
@@ -168,7 +168,7 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 		if err := a.Apply(t.Context(), plan); err != nil {
 			rt.Fatal(err)
 		}
-		list, err := a.conn.sortedRoutes(familyOf(six), 5301, 5303, 0)
+		list, err := a.conn.sortedRoutes(familyOf(six), 5301, 5303, 0, 0)
 		rules, err2 := a.conn.rules(familyOf(six))
 		if err := errors.Join(err, err2); err != nil {
 			rt.Fatal(err)

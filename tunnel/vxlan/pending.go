@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Pending returns what the kernel lacks of the plan now. Of the routes it considers only default routes, throw routes
-// and those to the given address.
+// Pending returns what the kernel lacks now of the plan, and of its family's plans of ApplyRoutes. Of the routes into
+// the tunnel it considers only default routes and those to the given address.
 func (a *Applier) Pending(plan tunnel.Plan, to netip.Addr) (tunnel.Pending, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -43,24 +43,27 @@ func (a *Applier) Pending(plan tunnel.Plan, to netip.Addr) (tunnel.Pending, erro
 			out.Device = append(out.Device, fmt.Sprintf("device %s lacks the address %s/32", dev.name, plan.Local))
 		}
 	}
-	plan.Shortcut = nil // packets arrive without it
-	add, _, err := a.diffRules(plan)
-	if err != nil {
-		return out, err
-	}
-	for _, r := range add {
-		out.Rules = append(out.Rules, r.what())
-	}
 	plan.Routes = slices.DeleteFunc(slices.Clone(plan.Routes), func(r tunnel.Route) bool {
 		return r.Remote.IsValid() && r.Dst.Bits() > 0 && r.Dst.Addr() != to
 	})
-	put, _, err := diffRoutes(plan, at, func(first, last, sizeHint int) ([]*entry, error) {
-		return a.conn.sortedRoutes(familyOf(plan.IPv6), first, last, sizeHint)
-	})
-	for _, r := range put {
-		out.Routes = append(out.Routes, r.what())
+	note := func(plan tunnel.Plan, at end) error {
+		rules, routes, err := a.lacks(plan, at)
+		for _, r := range rules {
+			out.Rules = append(out.Rules, r.what())
+		}
+		for _, r := range routes {
+			out.Routes = append(out.Routes, r.what())
+		}
+		return err
 	}
-	return out, err
+	errs := []error{note(plan, at)}
+	for _, p := range a.direct {
+		if p.IPv6 == plan.IPv6 {
+			direct, at, err := a.resolve(p.Plan)
+			errs = append(errs, err, note(direct, at))
+		}
+	}
+	return out, errors.Join(errs...)
 }
 
 // Lookup asks the kernel for the route of packets with the mark to the address.

@@ -33,13 +33,24 @@ var withChecksum = []byte{0, 1}
 // noMetricIPv6 is the metric that IPv6 gives a route without one (IP6_RT_PRIO_USER in include/net/ip6_route.h).
 const noMetricIPv6 = 1024
 
-// key identifies a route in the kernel, apart from its metric and TOS.
+// key identifies a route in the kernel, apart from its TOS.
 type key struct {
-	table int
-	dst   netip.Prefix
+	table  int
+	dst    netip.Prefix
+	metric int // 0 for the family's default
 }
 
-func keyOf(r tunnel.Route) key { return key{r.Table, r.Dst} }
+func keyOf(r tunnel.Route) key { return key{r.Table, r.Dst, r.Metric} }
+
+// kernelTypes has the kernel's number for each type of route.
+var kernelTypes = [...]uint8{tunnel.Throw: unix.RTN_THROW, tunnel.Unicast: unix.RTN_UNICAST, tunnel.Prohibit: unix.RTN_PROHIBIT, tunnel.Multicast: unix.RTN_MULTICAST}
+
+func kernelType(r tunnel.Route) uint8 {
+	if r.Remote.IsValid() {
+		return unix.RTN_UNICAST
+	}
+	return kernelTypes[r.Type]
+}
 
 func (k key) compare(other key) int {
 	if k.table != other.table {
@@ -48,14 +59,16 @@ func (k key) compare(other key) int {
 	if c := k.dst.Addr().Compare(other.dst.Addr()); c != 0 {
 		return c
 	}
-	return cmp.Compare(k.dst.Bits(), other.dst.Bits())
+	return cmp.Or(cmp.Compare(k.dst.Bits(), other.dst.Bits()), cmp.Compare(k.metric, other.metric))
 }
 
 // entry is a route as the kernel lists it.
 type entry struct {
 	key
 	protocol uint8
-	throw    bool
+	kind     uint8 // such as unix.RTN_THROW
+	via      netip.Addr
+	src      netip.Addr // the preferred source
 	remote   netip.Addr
 	local    netip.Addr
 	vni      uint64
@@ -66,9 +79,9 @@ type entry struct {
 	// checksum is set if the outer UDP header gets a checksum. Over IPv6 the far end drops packets without one (RFC
 	// 8200, section 8.1).
 	checksum bool
-	// plain is false for a route with a metric or TOS, which can exist beside ours with the same key.
+	// plain is false for a route with a TOS, which can exist beside ours with the same key.
 	plain bool
-	// odd is set if the route has a type or an attribute that ours never have.
+	// odd is set if the route has an attribute that ours never have.
 	odd bool
 	// message is the kernel's own message for the route. Sent back as RTM_DELROUTE, it deletes the route.
 	message []byte
@@ -107,8 +120,7 @@ func decodeRoute(b []byte) entry {
 	h := nl.DeserializeRtMsg(b)
 	e := entry{
 		key:      key{table: int(h.Table)},
-		protocol: h.Protocol, throw: h.Type == unix.RTN_THROW, plain: h.Tos == 0,
-		odd:     h.Type != unix.RTN_THROW && h.Type != unix.RTN_UNICAST,
+		protocol: h.Protocol, kind: h.Type, plain: h.Tos == 0,
 		message: bytes.Clone(b),
 	}
 	dst := netip.IPv4Unspecified()
@@ -131,8 +143,13 @@ func decodeRoute(b []byte) entry {
 		case unix.RTA_ENCAP:
 			e.decodeEncap(data)
 		case unix.RTA_PRIORITY:
-			metric := asU32(data)
-			e.plain = e.plain && (metric == 0 || h.Family == unix.AF_INET6 && metric == noMetricIPv6)
+			if metric := asU32(data); h.Family != unix.AF_INET6 || metric != noMetricIPv6 {
+				e.metric = int(metric)
+			}
+		case unix.RTA_GATEWAY:
+			e.via = asAddr(data)
+		case unix.RTA_PREFSRC:
+			e.src = asAddr(data)
 		case unix.RTA_METRICS:
 			for metric, value := range attributes(data) {
 				switch {
@@ -144,13 +161,12 @@ func decodeRoute(b []byte) entry {
 					e.odd = true
 				}
 			}
-		case unix.RTA_GATEWAY, unix.RTA_PREFSRC, unix.RTA_MULTIPATH,
-			unix.RTA_FLOW, unix.RTA_VIA, unix.RTA_NEWDST, rtaNHID:
+		case unix.RTA_MULTIPATH, unix.RTA_FLOW, unix.RTA_VIA, unix.RTA_NEWDST, rtaNHID:
 			e.odd = true
 		}
 	}
 	e.dst = netip.PrefixFrom(dst, int(h.Dst_len))
-	e.odd = e.odd || !e.throw && encap != encapOf(e.remote)
+	e.odd = e.odd || (encap != 0 && encap != encapOf(e.remote))
 	return e
 }
 
@@ -186,19 +202,19 @@ func encapOf(remote netip.Addr) int {
 // is reports whether the kernel's route is the wanted one.
 func (e *entry) is(r tunnel.Route, at end) bool {
 	switch {
-	case e.odd || !e.plain || e.protocol != Protocol || e.throw == r.Remote.IsValid():
+	case e.odd || !e.plain || e.protocol != Protocol || e.kind != kernelType(r) || e.via != r.Via:
 		return false
-	case e.throw:
-		return true
+	case !r.Remote.IsValid(): // IPv6 gives a route without an interface the interface lo
+		return !e.remote.IsValid() && e.src == r.Src && e.mtu == 0 && (r.Device == "" || e.oif == at.devices[r.Device])
 	}
 	over6 := r.Remote.Is6()
-	return e.remote == r.Remote && e.vni == uint64(at.vni) && e.oif == at.oif && e.local == at.from(r) && e.mtu == at.mtu &&
+	return !e.src.IsValid() && e.remote == r.Remote && e.vni == uint64(at.vni) && e.oif == at.oif && e.local == at.from(r) && e.mtu == at.mtu &&
 		e.locked == over6 && e.checksum == over6
 }
 
 func (e *entry) String() string {
 	kind := ""
-	if e.throw {
+	if e.kind == unix.RTN_THROW {
 		kind = "throw "
 	}
 	return fmt.Sprintf("route %s%s in table %d (protocol %d)", kind, e.dst, e.table, e.protocol)
@@ -208,14 +224,28 @@ func (e *entry) String() string {
 func putRoute(r tunnel.Route, at end, replace bool) request {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{
 		Family: familyOf(r.Dst.Addr().Is6()), Dst_len: uint8(r.Dst.Bits()),
-		Protocol: Protocol, Scope: unix.RT_SCOPE_UNIVERSE, Type: unix.RTN_THROW,
+		Protocol: Protocol, Scope: unix.RT_SCOPE_UNIVERSE, Type: kernelType(r),
 	}}
 	attrs := []*nl.RtAttr{attr(unix.RTA_TABLE, u32(r.Table))}
 	if r.Dst.Bits() > 0 {
 		attrs = append(attrs, attr(unix.RTA_DST, r.Dst.Addr().AsSlice()))
 	}
+	if r.Device != "" {
+		attrs = append(attrs, attr(unix.RTA_OIF, u32(at.devices[r.Device])))
+	}
+	if r.Metric != 0 {
+		attrs = append(attrs, attr(unix.RTA_PRIORITY, u32(r.Metric)))
+	}
+	if r.Via.IsValid() {
+		msg.Flags = unix.RTNH_F_ONLINK
+		attrs = append(attrs, attr(unix.RTA_GATEWAY, r.Via.AsSlice()))
+	} else if msg.Type == unix.RTN_UNICAST {
+		msg.Scope = unix.RT_SCOPE_LINK
+	}
+	if r.Src.IsValid() && !r.Remote.IsValid() {
+		attrs = append(attrs, attr(unix.RTA_PREFSRC, r.Src.AsSlice()))
+	}
 	if r.Remote.IsValid() {
-		msg.Type, msg.Scope = unix.RTN_UNICAST, unix.RT_SCOPE_LINK
 		header := []*nl.RtAttr{
 			attr(lwtunnelIPID, binary.BigEndian.AppendUint64(nil, uint64(at.vni))),
 			attr(lwtunnelIPDst, r.Remote.AsSlice()),
@@ -242,8 +272,11 @@ func putRoute(r tunnel.Route, at end, replace bool) request {
 		verb, flags = "replace", unix.NLM_F_CREATE|unix.NLM_F_REPLACE
 	}
 	return request{typ: unix.RTM_NEWROUTE, flags: flags, body: body(msg, attrs...), what: func() string {
+		if r.Device != "" {
+			return fmt.Sprintf("%s route %s in table %d through %s", verb, r.Dst, r.Table, r.Device)
+		}
 		if !r.Remote.IsValid() {
-			return fmt.Sprintf("%s route throw %s in table %d", verb, r.Dst, r.Table)
+			return fmt.Sprintf("%s route %s %s in table %d", verb, r.Type, r.Dst, r.Table)
 		}
 		from := ""
 		if r.Src.IsValid() {
@@ -257,7 +290,7 @@ func deleteRoute(e *entry) request {
 	return request{
 		typ: unix.RTM_DELROUTE, body: e.message, harmless: []unix.Errno{unix.ESRCH, unix.ENOENT},
 		// IPv6 does not compare where the tunnel leads to (net/ipv6/route.c, ip6_route_del).
-		ambiguous: e.odd || e.dst.Addr().Is6(),
+		ambiguous: e.odd || e.dst.Addr().Is6() || (e.kind == unix.RTN_UNICAST && !e.remote.IsValid()),
 		what:      func() string { return "remove " + e.String() },
 	}
 }

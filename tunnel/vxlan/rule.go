@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink/nl"
@@ -49,11 +50,10 @@ func (c *conn) allRules(family uint8) ([]listedRule, error) {
 func decodeRule(b []byte) listedRule {
 	h := nl.DeserializeRtMsg(b)
 	r := listedRule{
-		Rule:    tunnel.Rule{IPv6: h.Family == unix.AF_INET6, Table: int(h.Table)},
-		odd:     h.Src_len != 0 || h.Tos != 0 || h.Flags&unix.FIB_RULE_INVERT != 0,
+		Rule:    tunnel.Rule{IPv6: h.Family == unix.AF_INET6, Table: int(h.Table), Nop: h.Type == unix.FR_ACT_NOP},
+		odd:     h.Tos != 0 || h.Flags&unix.FIB_RULE_INVERT != 0,
 		message: bytes.Clone(b),
 	}
-	skipsTo := 0
 	for typ, data := range attributes(b[unix.SizeofRtMsg:]) {
 		switch typ {
 		case unix.FRA_PRIORITY:
@@ -66,6 +66,8 @@ func decodeRule(b []byte) listedRule {
 			r.Table = int(asU32(data))
 		case unix.FRA_DST:
 			r.To = asAddr(data)
+		case unix.FRA_SRC:
+			r.Src = netip.PrefixFrom(asAddr(data), int(h.Src_len))
 		case unix.FRA_PROTOCOL:
 			if len(data) > 0 {
 				r.protocol = data[0]
@@ -75,35 +77,25 @@ func decodeRule(b []byte) listedRule {
 		case unix.FRA_IIFNAME:
 			r.From = unix.ByteSliceToString(data)
 		case unix.FRA_GOTO:
-			skipsTo = int(asU32(data))
+			r.Past = int(asU32(data))
 		case unix.FRA_OIFNAME, unix.FRA_FLOW, unix.FRA_TUN_ID, unix.FRA_L3MDEV,
 			unix.FRA_UID_RANGE, unix.FRA_IP_PROTO, unix.FRA_SPORT_RANGE, unix.FRA_DPORT_RANGE:
 			r.odd = true
 		}
 	}
-	if r.From == "" {
-		r.Past = skipsTo
-	}
-	action, target := actionOf(r.Rule)
-	r.odd = r.odd || h.Type != action || skipsTo != target || h.Dst_len != 0 && int(h.Dst_len) != r.To.BitLen()
+	r.odd = r.odd || h.Type != actionOf(r.Rule) || (h.Dst_len != 0 && int(h.Dst_len) != r.To.BitLen())
 	return r
 }
 
-// mainRulePriority is the priority of the kernel's rule for the main table.
-const mainRulePriority = 32766
-
-// actionOf returns a rule's action and the priority that it skips to. In a rule that looks nothing up, the table only
-// shows which program owns the rule.
-func actionOf(r tunnel.Rule) (action uint8, target int) {
+// actionOf returns a rule's action. In a rule that looks nothing up, the table only shows which program owns the rule.
+func actionOf(r tunnel.Rule) uint8 {
 	switch {
-	case r.From != "":
-		return unix.FR_ACT_GOTO, mainRulePriority
 	case r.Past != 0:
-		return unix.FR_ACT_GOTO, r.Past
-	case r.Mask == 0:
-		return unix.FR_ACT_NOP, 0
+		return unix.FR_ACT_GOTO
+	case r.Nop:
+		return unix.FR_ACT_NOP
 	}
-	return unix.FR_ACT_TO_TBL, 0
+	return unix.FR_ACT_TO_TBL
 }
 
 func ruleString(r tunnel.Rule) string {
@@ -118,15 +110,17 @@ func ruleString(r tunnel.Rule) string {
 	if r.From != "" {
 		from = fmt.Sprintf("iif %s ", r.From)
 	}
-	if _, target := actionOf(r); target != 0 {
-		from += fmt.Sprintf("goto %d ", target)
+	if r.Src.IsValid() {
+		to = fmt.Sprintf("from %s %s", r.Src, to)
+	}
+	if r.Past != 0 {
+		from += fmt.Sprintf("goto %d ", r.Past)
 	}
 	return fmt.Sprintf("%s rule %d: %sfwmark %#x/%#x %slookup %d", command, r.Priority, to, r.Value, r.Mask, from, r.Table)
 }
 
 func addRule(r tunnel.Rule) request {
-	action, target := actionOf(r)
-	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(r.IPv6), Type: action}}
+	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(r.IPv6), Type: actionOf(r)}}
 	attrs := []*nl.RtAttr{
 		attr(unix.FRA_PRIORITY, u32(r.Priority)),
 		attr(unix.FRA_FWMARK, nl.Uint32Attr(r.Value)),
@@ -141,8 +135,12 @@ func addRule(r tunnel.Rule) request {
 	if r.From != "" {
 		attrs = append(attrs, attr(unix.FRA_IIFNAME, nl.ZeroTerminated(r.From)))
 	}
-	if target != 0 {
-		attrs = append(attrs, attr(unix.FRA_GOTO, u32(target)))
+	if r.Src.IsValid() {
+		msg.Src_len = uint8(r.Src.Bits())
+		attrs = append(attrs, attr(unix.FRA_SRC, r.Src.Addr().AsSlice()))
+	}
+	if r.Past != 0 {
+		attrs = append(attrs, attr(unix.FRA_GOTO, u32(r.Past)))
 	}
 	return request{
 		typ: unix.RTM_NEWRULE, flags: unix.NLM_F_CREATE | unix.NLM_F_EXCL,

@@ -9,15 +9,8 @@ import (
 )
 
 // usablePart returns the part of the plan that can be applied, with its routes sorted by key, and an error for the
-// rest. Without plan.Local nothing can be applied.
+// rest.
 func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
-	switch {
-	case plan.Local.IsValid():
-	case plan.IPv6:
-		return tunnel.Plan{}, noIPv6("the tunnel end of this host in IPv6 is not known: give its Node an InternalIP of that family")
-	default:
-		return tunnel.Plan{}, errors.New("the tunnel end of this host is not known: give its address with --node-ip")
-	}
 	byKey := func(a, b tunnel.Route) int { return keyOf(a).compare(keyOf(b)) }
 	if !slices.IsSortedFunc(plan.Routes, byKey) {
 		plan.Routes = slices.SortedStableFunc(slices.Values(plan.Routes), byKey)
@@ -26,7 +19,7 @@ func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 	var last key
 	refused := func(r tunnel.Route) (err error) {
 		switch {
-		case r.Dst.Addr().Is6() != plan.IPv6 || r.Remote.IsValid() && r.Remote.Is6() != plan.Local.Is6(), r.Src.IsValid() && r.Src.Is6() != plan.Local.Is6():
+		case r.Dst.Addr().Is6() != plan.IPv6 || r.Remote.IsValid() && r.Remote.Is6() != plan.Local.Is6(), r.Src.IsValid() && r.Src.Is6() != plan.IPv6:
 			err = fmt.Errorf("route %s in table %d to tunnel end %s: not of the address family of this host's end, %s", r.Dst, r.Table, r.Remote, plan.Local)
 		case !r.Dst.IsValid() || r.Dst != r.Dst.Masked():
 			err = fmt.Errorf("route %s in table %d: not a network", r.Dst, r.Table)

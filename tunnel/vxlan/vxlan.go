@@ -1,6 +1,6 @@
 // Package vxlan puts a tunnel.Plan into the kernel: one VXLAN-GPE device in
 // external mode, ip rules that lead marked packets to our routing tables, and in
-// those the routes that carry the far tunnel end.
+// those the routes that carry the far tunnel end. It also applies all other routes and ip rules that Sallyport keeps.
 //
 // What is wanted is compared with what the kernel lists, never with memory, so
 // Apply is also the repair. The agent and the gateway of one host share the device
@@ -8,6 +8,7 @@
 package vxlan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,8 @@ type Applier struct {
 	mu        sync.Mutex
 	conn      *conn
 	mirrors   map[uint8]*mirror // by address family
-	localIPv6 netip.Addr        // the IPv6 tunnel end that was applied last; most hosts never have one
+	direct    []*directPlan
+	localIPv6 netip.Addr // the IPv6 tunnel end that was applied last; most hosts never have one
 }
 
 func familyOf(ipv6 bool) uint8 {
@@ -80,10 +82,14 @@ func (a *Applier) Close() error {
 func (a *Applier) Apply(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	plan, refused := usablePart(plan)
-	if !plan.Local.IsValid() {
-		return refused
+	switch {
+	case plan.Local.IsValid():
+	case plan.IPv6:
+		return noIPv6("the tunnel end of this host in IPv6 is not known: give its Node an InternalIP of that family")
+	default:
+		return errors.New("the tunnel end of this host is not known: give its address with --node-ip")
 	}
+	plan, refused := usablePart(plan)
 	if plan.IPv6 {
 		a.localIPv6 = plan.Local
 	}
@@ -108,9 +114,7 @@ func (a *Applier) Remove(ctx context.Context, plan tunnel.Plan) error {
 	}
 	family := familyOf(plan.IPv6)
 	nothing := tunnel.Plan{IPv6: plan.IPv6, FirstTable: plan.FirstTable, LastTable: plan.LastTable}
-	err := a.applyTables(ctx, nothing, end{}, func(first, last, sizeHint int) ([]*entry, error) {
-		return a.conn.sortedRoutes(family, first, last, sizeHint)
-	})
+	err := a.applyTables(ctx, nothing, end{}, a.lister(nothing, end{}))
 	return errors.Join(err, a.mirrors[family].suspend())
 }
 
@@ -175,6 +179,8 @@ func (a *Applier) diffRules(plan tunnel.Plan) (add, drop []request, err error) {
 		plan.Rules = slices.Concat(plan.Rules, plan.Shortcut)
 	}
 	settled := make(map[tunnel.Rule]bool, len(plan.Rules))
+	// A rule that makes packets skip others, and the rule that they skip to, are removed after the skipped ones.
+	slices.SortStableFunc(list, func(a, b listedRule) int { return cmp.Or(cmp.Compare(a.Past, b.Past), cmp.Compare(a.From, b.From)) })
 	for _, r := range list {
 		if r.protocol != Protocol || r.Table < plan.FirstTable || r.Table > plan.LastTable {
 			continue

@@ -9,13 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 // Watch follows the kernel's events until ctx is done.
 //
 // It calls moved when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
-// then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip, and when a
-// block by routing loses a part.
+// then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip, when a block
+// by routing loses a part, and when an interface that has lost its routes can have them again.
 //
 // It calls mend with the name of an object of ours that another program has removed. systemd-networkd does that to
 // every ip rule when it restarts.
@@ -27,7 +28,12 @@ func (a *Applier) Watch(ctx context.Context, moved func(), mend func(what string
 func (w *watch) follower() listed.Follower {
 	return listed.Follower{
 		Open: w.open, Heard: w.heard,
-		Lost: func() { w.mend("possibly routes or ip rules (netlink events were lost)") }, // a lost event may have been about ours
+		Lost: func() { // a lost event may have been about ours
+			w.applier.mu.Lock()
+			w.applier.damage(func(tunnel.Plan) bool { return true })
+			w.applier.mu.Unlock()
+			w.mend("possibly routes or ip rules (netlink events were lost)")
+		},
 		Failed: func(err error) {
 			w.applier.log.Warn("cannot watch interfaces, routes and ip rules for changes: they are checked at the next apply", "error", err)
 		},
@@ -103,6 +109,12 @@ func (w *watch) link(l link, gone bool) {
 	if other := w.mtus.update(l, gone); other && l.name != name {
 		w.moved()
 	}
+	w.applier.mu.Lock()
+	returned := l.up && w.applier.lostRoutesThrough(l.name)
+	w.applier.mu.Unlock()
+	if returned {
+		w.moved()
+	}
 	if l.name != name {
 		return
 	}
@@ -129,38 +141,37 @@ func (a *Applier) lost(m syscall.NetlinkMessage) string {
 	a.mu.Lock() // waits for a running Apply or Remove, whose events arrive before it ends
 	defer a.mu.Unlock()
 	have := a.mirrors[m.Data[0]]
-	if m.Header.Pid == a.conn.Port() || have == nil || have.last == 0 {
+	if m.Header.Pid == a.conn.Port() || have == nil {
 		return ""
 	}
-	within := func(table int) bool { return have.first <= table && table <= have.last }
+	hits := func(table int, ours bool) bool {
+		return (have.last != 0 && have.first <= table && table <= have.last) || a.damage(func(p tunnel.Plan) bool {
+			return familyOf(p.IPv6) == have.family && p.FirstTable <= table && table <= p.LastTable && (ours || p.Shares == "")
+		})
+	}
 	switch m.Header.Type {
 	case unix.RTM_DELADDR:
-		if dev, err := a.conn.link(a.cfg.Device, 0); err == nil && dev.index == int(asU32(m.Data[4:])) {
+		dev, err := a.conn.link("", int(asU32(m.Data[4:])))
+		switch {
+		case err != nil:
+		case a.lostRoutesThrough(dev.name):
+			return "the routes through interface " + dev.name
+		case dev.name == a.cfg.Device && have.last != 0:
 			return "the address of interface " + dev.name
 		}
 	case unix.RTM_DELRULE:
-		r := decodeRule(m.Data)
-		if r.protocol == Protocol && (within(r.Table) || a.isLiveWayOutRule(have, r)) {
+		if r := decodeRule(m.Data); r.protocol == Protocol && hits(r.Table, true) {
 			return ruleString(r.Rule)
 		}
 	default:
 		e := decodeRoute(m.Data)
+		ours := e.protocol == Protocol
 		replaced := m.Header.Type == unix.RTM_NEWROUTE && m.Header.Flags&unix.NLM_F_REPLACE != 0
-		if within(e.table) && (replaced || m.Header.Type == unix.RTM_DELROUTE && e.protocol == Protocol) {
+		if (replaced || (m.Header.Type == unix.RTM_DELROUTE && ours)) && hits(e.table, ours) {
 			return e.String()
 		}
 	}
 	return ""
-}
-
-// isLiveWayOutRule reports whether r is the gateway's rule for the routes of package wayout, and those routes still
-// exist. wayout itself removes the rule only after them.
-func (a *Applier) isLiveWayOutRule(have *mirror, r listedRule) bool {
-	if r.Table != a.cfg.TableBase || have.first != a.cfg.TableBase+a.cfg.Marks.Down() {
-		return false
-	}
-	ways, err := a.conn.routes(have.family, r.Table, 0, 0)
-	return err == nil && len(ways) > 0
 }
 
 // mtus holds the MTU of each interface, by index.

@@ -1,6 +1,7 @@
 package wayout
 
 import (
+	"log/slog"
 	"maps"
 	"net/netip"
 	"os/exec"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 )
 
 func ip(t *testing.T, line string) string {
@@ -43,13 +45,12 @@ func TestWhatLeavesTheTunnelIsLedOut(t *testing.T) {
 			exec.Command("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1").Run()
 			run("route add default metric 1024 nexthop via " + c.router0 + " dev eth0 nexthop via " + c.router1 + " dev eth1")
 			run("route add default via " + c.router0 + " dev eth0 metric 9")
-			table, err := New(tunnel.DefaultConfig())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer table.Close()
+			kernel := applier(t)
 			v6 := c.everything.Addr().Is6()
-			routers, err := table.Routers(v6)
+			apply := func(ways []Way) error {
+				return kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), v6, ways))
+			}
+			routers, err := Routers(v6)
 			if want := map[string]netip.Addr{"eth0": netip.MustParseAddr(c.router0), "eth1": netip.MustParseAddr(c.router1)}; err != nil || !maps.Equal(routers, want) {
 				t.Fatalf("routers are %v, %v; want %v", routers, err, want)
 			}
@@ -62,27 +63,22 @@ func TestWhatLeavesTheTunnelIsLedOut(t *testing.T) {
 			leaves(c.to, "eth0")
 			one := netip.MustParseAddr(c.to)
 			for range 2 {
-				if err := table.Apply(v6, []Way{{c.everything, "eth1", routers["eth1"]}, {Dst: netip.PrefixFrom(one, one.BitLen())}}); err != nil {
+				if err := apply([]Way{{c.everything, "eth1", routers["eth1"]}, {Dst: netip.PrefixFrom(one, one.BitLen())}}); err != nil {
 					t.Fatal(err)
 				}
 				leaves(c.to, "eth0")
 				leaves(c.other, "eth1")
 			}
-			if err := table.Apply(v6, []Way{{netip.PrefixFrom(one, one.BitLen()), "eth1", routers["eth1"]}}); err != nil {
+			if err := apply([]Way{{netip.PrefixFrom(one, one.BitLen()), "eth1", routers["eth1"]}}); err != nil {
 				t.Fatal(err)
 			}
 			leaves(c.to, "eth1")
 			leaves(c.other, "eth0")
-			if n := table.RuleCount(); n != 1 {
-				t.Errorf("%d ip rules are seen", n)
-			}
-			run("rule del iif sally0")
-			if n := table.RuleCount(); n != 0 {
-				t.Errorf("%d ip rules are seen, after it was taken away", n)
-			}
-			if err := table.Apply(v6, nil); err != nil {
+			run("route add default dev eth0 table 5300 proto static")
+			if err := apply(nil); err != nil {
 				t.Fatal(err)
 			}
+			run("route del default table 5300 proto static") // fails if the route of other software is gone
 			if left := run("rule") + run("route show table all"); strings.Contains(left, "5300") {
 				t.Errorf("left behind is\n%s", left)
 			}
@@ -90,25 +86,12 @@ func TestWhatLeavesTheTunnelIsLedOut(t *testing.T) {
 	}
 }
 
-func TestWaysThatWentWithTheirInterfaceAreNoticed(t *testing.T) {
-	netns.Test(t)
-	for _, line := range []string{"link add eth1 type veth peer name peer", "link set peer up", "link set eth1 up"} {
-		ip(t, line)
-	}
-	table, err := New(tunnel.DefaultConfig())
+func applier(t *testing.T) *vxlan.Applier {
+	t.Helper()
+	a, err := vxlan.New(tunnel.DefaultConfig(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer table.Close()
-	for dst, via := range map[string]string{"203.0.113.0/24": "198.51.100.254", "2001:db8:5::/48": "2001:db8:3::fe"} {
-		ways := []Way{{netip.MustParsePrefix(dst), "eth1", netip.MustParseAddr(via)}}
-		if err := table.Apply(ways[0].Via.Is6(), ways); err != nil {
-			t.Fatal(err)
-		}
-		for _, step := range [][2]string{{"up", ""}, {"down", ""}, {"up", "eth1"}} {
-			if ip(t, "link set eth1 "+step[0]); table.Lost(ways) != step[1] {
-				t.Errorf("%s: after eth1 is set %s, the lost interface is not %q", dst, step[0], step[1])
-			}
-		}
-	}
+	t.Cleanup(func() { _ = a.Close() })
+	return a
 }
