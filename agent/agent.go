@@ -404,6 +404,7 @@ func (a *Agent) Status(ctx context.Context) host.Status {
 func (a *Agent) problemSources(vips []inspect.VIP) []host.ProblemSource {
 	type problems = []cluster.Problem
 	return []host.ProblemSource{
+		func() problems { return host.Stuck(a.cfg.NodeName, a.Healthy()) },
 		a.filter.Problems,
 		func() problems { return host.Undone(a.loop.Undone()) },
 		a.tunnel.Check,
@@ -423,7 +424,7 @@ func (a *Agent) problemSources(vips []inspect.VIP) []host.ProblemSource {
 }
 
 // Healthy implements host.Program.
-func (a *Agent) Healthy() error { return nil }
+func (a *Agent) Healthy() error { return errors.Join(a.loop.Stuck(), a.filter.Stuck()) }
 
 // Ready implements host.Program: the node's rules are in the kernel.
 func (a *Agent) Ready() error { return a.applied.Ready() }

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -60,7 +61,9 @@ func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (hos
 }
 
 // Healthy implements host.Program.
-func (r *Replica) Healthy() error { return r.owner.Healthy() }
+func (r *Replica) Healthy() error {
+	return errors.Join(r.owner.Healthy(), r.loop.Stuck(), r.filter.Stuck())
+}
 
 // vips returns the state of each VIP. Status, trace and the Reporter all use it.
 func (r *Replica) vips() []inspect.VIP {

@@ -85,6 +85,7 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []host.P
 		func() problems { return r.agentProbe.problems(plan) },
 		func() problems { return host.TokenProblems(r.cfg.TokenFile) },
 		func() problems { return host.Exposed(r.cfg.KeyFile, r.cfg.TokenFile) },
+		func() problems { return host.Stuck(r.cfg.NodeName, r.Healthy()) },
 		r.filter.Problems,
 		func() problems { return host.Undone(r.loop.Undone()) },
 		r.tunnel.Check,

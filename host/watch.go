@@ -4,6 +4,7 @@ package host
 
 import (
 	"context"
+	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
 )
@@ -23,5 +24,16 @@ func Undone(what string) []cluster.Problem {
 		Object: cluster.ObjectOf(what), Reason: cluster.Misconfigured,
 		Message: "belongs to Sallyport, but other software keeps removing or changing it, so it is restored only every few seconds: stop that software, " +
 			"or configure it to ignore foreign entries (systemd-networkd: ManageForeignRoutingPolicyRules=no and ManageForeignRoutes=no)",
+	}}
+}
+
+// Stuck returns the problem of a program whose Healthy has returned err, or nothing for nil.
+func Stuck(node string, err error) []cluster.Problem {
+	if err == nil {
+		return nil
+	}
+	return []cluster.Problem{{
+		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured,
+		Message: strings.ReplaceAll(err.Error(), "\n", "; ") + ": check this host's kernel log, and restart the process",
 	}}
 }
