@@ -8,8 +8,10 @@ const (
 	// claimPatience is how long a holder retries before it leaves the VIP to another gateway. The VIP is silent for all
 	// that time.
 	claimPatience = time.Second
-	barMin        = 2 * time.Second
-	barMax        = time.Minute
+	// hangLeases is for how many leases a claim may go without an answer, if that is longer than claimPatience.
+	hangLeases = 3
+	barMin     = 2 * time.Second
+	barMax     = time.Minute
 )
 
 // attempts tracks the consecutive failed claims of one VIP, across leases. All times are of one monotonic clock.

@@ -73,6 +73,7 @@ func (k *keeper) lease(v vip.VIP, until time.Duration) {
 		k.states[v.Addr.String()] = p
 	}
 	p.until = until
+	p.span = max(0, until-k.now())
 	if until == 0 {
 		p.openUntil = 0
 	}
@@ -160,11 +161,22 @@ func (k *keeper) reconcile(ctx context.Context) (busy bool) {
 	return busy
 }
 
+// noteProgress restarts the patience of the changes in progress, because another change has ended. An announcer
+// changes one VIP at a time, and a wait for other VIPs is no hang. The caller holds mu.
+func (k *keeper) noteProgress() {
+	for _, p := range k.states {
+		p.busySince = k.now()
+	}
+}
+
 func (k *keeper) claim(p *vipState) {
 	defer k.kick()
 	err := k.claimer.Claim(p.vip)
 	k.mu.Lock()
 	fresh, recovered, pause := p.noteClaim(k.now(), err)
+	if err == nil {
+		k.noteProgress()
+	}
 	k.mu.Unlock()
 	switch {
 	case fresh:
@@ -195,6 +207,7 @@ func (k *keeper) release(p *vipState, off bool) {
 	}
 	k.mu.Lock()
 	p.busy, p.claimed, p.reclaim, p.failed = false, leased, leased, ""
+	k.noteProgress()
 	k.mu.Unlock()
 	if err != nil {
 		k.log.Error("cannot release the VIP", "vip", p.vip.Addr, "error", err)

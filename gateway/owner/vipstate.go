@@ -12,6 +12,7 @@ import (
 type vipState struct {
 	vip       vip.VIP
 	until     time.Duration // end of the lease; 0: no lease
+	span      time.Duration // length of the last lease
 	openUntil time.Duration // when the fence closes
 
 	renewErr      error // why renewing the fence fails; nil while it works
@@ -25,9 +26,9 @@ type vipState struct {
 	warnAfter time.Duration // no further warning about a removed address before this time
 	// busy is true while the address is being added or removed.
 	busy      bool
-	busySince time.Duration
-	failed    string    // why the last claim failed
-	tries     *attempts // nil unless the last claim failed or hangs
+	busySince time.Duration // when the change began, or the last change of another VIP that it may have waited for ended
+	failed    string        // why the last claim failed
+	tries     *attempts     // nil unless the last claim failed or hangs
 }
 
 // noteRenewal records the result of a fence renewal, and reports whether it is the first failure in a row.
@@ -62,7 +63,7 @@ func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration
 		p.yieldAt = now + claimPatience // report only once, though the lease may take a moment to end
 		return p.renewErr.Error(), p.renewFailures.giveUp(now)
 	}
-	if p.busy && now-p.busySince >= claimPatience {
+	if p.hangs(now) {
 		if p.tries == nil {
 			p.tries = &attempts{}
 		}
@@ -71,7 +72,12 @@ func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration
 	return "", 0
 }
 
-const hangReason = "the kernel has not answered a request to add or remove the VIP for a second (rtnetlink): check this host's kernel log"
+// hangs reports whether a change of the address is overdue. An operator who chose a long lease expects long stalls.
+func (p *vipState) hangs(now time.Duration) bool {
+	return p.busy && now-p.busySince >= max(claimPatience, hangLeases*p.span)
+}
+
+const hangReason = "the kernel has not answered a request to add or remove the VIP for a second or more (rtnetlink): check this host's kernel log"
 
 // wantsClaim reports whether the address should be put in place now. That needs an open fence, which would otherwise
 // drop the announcement.
@@ -122,7 +128,7 @@ func (p *vipState) trouble(now time.Duration) string {
 		return p.renewErr.Error()
 	case p.failed != "":
 		return p.failed
-	case p.until > now && p.busy && now-p.busySince >= claimPatience:
+	case p.until > now && p.hangs(now):
 		return hangReason
 	}
 	return ""
