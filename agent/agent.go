@@ -239,7 +239,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	a.plan, a.problems = plan, problems
 	a.wanted = &wanted{view: local, own: own, ways: ways, Families: families}
 	a.mu.Unlock()
-	a.segment.apply(ctx)
+	a.segment.loop.Kick()
 	a.names.prepare(local, plan, families)
 	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(local.Pods, families)); err != nil {
 		return err

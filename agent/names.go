@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/plain"
 	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/names/answer"
@@ -38,6 +39,7 @@ type nameService struct {
 	cfg       Config
 	inspector *answer.Inspector
 	listener  *queue.Listener
+	listening *reconcile.Loop
 	bypass    dnsBypass
 	plane     *dataPlane
 	tables    *nft.Keeper // of the queue
@@ -52,7 +54,6 @@ type nameService struct {
 	clients  map[netip.Addr]*endpoint.Client
 	queued   map[bool]bool // by family: whether table sally_dns is there; missing: not known
 	tableErr error
-	queueErr error
 }
 
 func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
@@ -67,6 +68,11 @@ func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
 	s.bypass.firstPod = make(chan struct{}, 1)
 	s.inspector = answer.New(s, a.loop.Kick)
 	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: a.cfg.Tunnel}.Queue(a.cfg.Names.Port), Inspect: s.inspector.Inspect}
+	s.listening = reconcile.New("DNS queue", a.log, func(ctx context.Context) error { return s.listener.Run(ctx, s.listening.Recovered) })
+	s.listening.Settle = 0
+	s.listening.Retry = 50 * time.Millisecond
+	s.listening.MaxRetry = 10 * time.Second
+	s.listening.Failure = "DNS responses cannot be inspected"
 	return s
 }
 
@@ -121,7 +127,7 @@ func (s *nameService) run(ctx context.Context, mend func(what string)) error {
 	select {
 	case <-ctx.Done():
 	case <-s.needed:
-		g.Go(func() error { return s.listen(ctx) })
+		g.Go(func() error { return s.listening.RunNow(ctx) })
 		g.Go(func() error { return s.tables.Watch(ctx, s.log, mend) })
 		g.Go(func() error { return s.bypass.watch(ctx, s.cfg.Tunnel.Marks.Mask, s.listener.Seen) })
 	}
@@ -152,38 +158,11 @@ func (s *nameService) Confirm(ctx context.Context, vip netip.Addr, claim names.C
 	return s.Store.Confirm(ctx, vip, claim, s.holderOf(vip))
 }
 
-// The pause before another try at the queue doubles from the first to the last.
-const firstListenRetry, lastListenRetry = 50 * time.Millisecond, 10 * time.Second
-
-func (s *nameService) listen(ctx context.Context) error {
-	failed := func(err error) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.queueErr = err
-	}
-	for pause := firstListenRetry; ; pause = min(2*pause, lastListenRetry) {
-		err := s.listener.Run(ctx, func() {
-			failed(nil)
-			pause = firstListenRetry
-		})
-		if ctx.Err() != nil {
-			return nil
-		}
-		s.log.Error("DNS responses cannot be inspected", "error", err)
-		failed(err)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(pause):
-		}
-	}
-}
-
 // ofRoutes returns this node's problems with a VIP's routes, or with all routes for the zero Addr. Most are about FQDN
 // destinations.
 func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 	s.mu.Lock()
-	routes, broken := s.routes, errors.Join(s.queueErr, s.tableErr)
+	routes, broken := s.routes, errors.Join(s.listening.Err(), s.tableErr)
 	s.mu.Unlock()
 	problems, bypassed := s.inspector.Findings.Problems(s.cfg.NodeName, routes), s.bypass.found(s.listener.Seen())
 	blind := sync.OnceValue(knownBypass)

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -40,14 +40,17 @@ type segmentEnd struct {
 	view    func() (cluster.Snapshot, bool)
 	log     *slog.Logger
 	segment *segment.Segment // nil without a cloud VIP
+	loop    *reconcile.Loop
 
 	mu            sync.Mutex
 	joined, found []netip.Addr // the gateways by Join and by Peers
-	failure       string
 }
 
 func newSegmentEnd(cfg Config, view func() (cluster.Snapshot, bool), log *slog.Logger) (e *segmentEnd, err error) {
 	e = &segmentEnd{cfg: cfg, view: view, log: log}
+	e.loop = reconcile.New("segment", log, e.apply)
+	e.loop.Resync = time.Second
+	e.loop.Failure = "cannot set up the gateways' segment, will retry"
 	if vips := slices.DeleteFunc(slices.Clone(cfg.VIPs), func(v vip.VIP) bool { return !v.Cloud }); len(vips) > 0 {
 		e.segment, err = segment.Open(segment.Config{Program: segment.Agent, Local: cfg.NodeIP, Port: cfg.Segment.Port, VNI: cfg.Tunnel.VNI, VIPs: vips})
 	}
@@ -61,29 +64,19 @@ func (e *segmentEnd) run(ctx context.Context, h *layer2.Host) error {
 		}
 		return nil
 	}
-	tasks := []host.Task{{Name: "segment", Run: every(time.Second, e.apply)}, {Name: "join", Run: every(lookUpEvery, e.lookUp)}}
+	tasks := []host.Task{{Name: "segment", Run: e.loop.RunNow}, {Name: "join", Run: host.Infallible(func(ctx context.Context) {
+		e.lookUp(ctx)
+		reconcile.Every(ctx, lookUpEvery, e.lookUp)
+	})}}
 	tasks = append(tasks, host.Task{Name: "segment watch", Run: func(ctx context.Context) error {
-		return e.segment.Watch(ctx, h, e.log, func() { e.apply(ctx) })
+		return e.segment.Watch(ctx, h, e.log, e.loop.Kick)
 	}})
 	if peers := e.cfg.Segment.Peers; peers != nil {
 		tasks = append(tasks, host.Task{Name: "peers", Run: func(ctx context.Context) error {
-			return peers.Run(ctx, func(found []netip.Addr) { e.setGateways(ctx, &e.found, found) })
+			return peers.Run(ctx, func(found []netip.Addr) { e.setGateways(&e.found, found) })
 		}})
 	}
 	return host.RunTasks(ctx, tasks)
-}
-
-func every(interval time.Duration, do func(context.Context)) func(context.Context) error {
-	return func(ctx context.Context) error {
-		for tick := time.Tick(interval); ; {
-			do(ctx)
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-tick:
-			}
-		}
-	}
 }
 
 // lookUpEvery is how often the host names in --join are resolved.
@@ -98,39 +91,35 @@ func (e *segmentEnd) lookUp(ctx context.Context) {
 		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", strings.Trim(name, "[]")) // a known gateway stays in the kernel
 		joined = append(joined, addrs...)
 	}
-	e.setGateways(ctx, &e.joined, joined)
+	e.setGateways(&e.joined, joined)
 }
 
-func (e *segmentEnd) setGateways(ctx context.Context, list *[]netip.Addr, addrs []netip.Addr) {
+func (e *segmentEnd) setGateways(list *[]netip.Addr, addrs []netip.Addr) {
 	e.mu.Lock()
 	*list = addrs
 	e.mu.Unlock()
-	e.apply(ctx)
+	e.loop.Kick()
 }
 
 // apply does nothing before there is a view: without the nodes, it would lock them out.
-func (e *segmentEnd) apply(context.Context) {
+func (e *segmentEnd) apply(context.Context) error {
 	snap, known := e.view()
-	if e.segment == nil || !known {
-		return
+	if !known {
+		return nil
 	}
 	e.mu.Lock()
-	defer e.mu.Unlock()
+	gateways := slices.Concat(e.joined, e.found)
+	e.mu.Unlock()
 	var m segment.Members
-	for _, a := range slices.Concat(e.joined, e.found) {
+	for _, a := range gateways {
 		if a = a.Unmap(); a != e.cfg.NodeIP && a.Is4() == e.cfg.NodeIP.Is4() {
 			m.Gateways = append(m.Gateways, a)
 		}
 	}
 	m.Gateways = cluster.SortedAddrs(m.Gateways)
 	m.Nodes, m.Sources, _ = segment.NodesOf(snap, e.cfg.NodeName, e.cfg.NodeIP)
-	failure := ""
-	if _, err := e.segment.Apply(m); err != nil {
-		if failure = strings.ReplaceAll(err.Error(), "\n", "; "); failure != e.failure {
-			e.log.Error("cannot set up the gateways' segment, will retry", "error", err)
-		}
-	}
-	e.failure = failure
+	_, err := e.segment.Apply(m)
+	return err
 }
 
 func (e *segmentEnd) describe(s *host.Status) {
@@ -143,11 +132,10 @@ func (e *segmentEnd) describe(s *host.Status) {
 	if peers := e.cfg.Segment.Peers; peers != nil { // its problems may duplicate the view's
 		s.Problems = cluster.SortProblems(append(s.Problems, peers.Problems()...))
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.failure != "" {
+	if err := e.loop.Err(); err != nil {
 		s.Problems = append(s.Problems, cluster.Problem{
-			Object: cluster.KindInterface.Named(vip.SegmentDevice), Reason: cluster.Misconfigured, Message: fmt.Sprint("cannot set up the gateways' segment: ", e.failure),
+			Object: cluster.KindInterface.Named(vip.SegmentDevice), Reason: cluster.Misconfigured,
+			Message: "cannot set up the gateways' segment: " + strings.ReplaceAll(err.Error(), "\n", "; "),
 		})
 	}
 }

@@ -3,6 +3,7 @@
 package fastpath
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,6 +20,7 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
 )
 
 // Programs are attached to the interfaces of a host until they are closed.
@@ -72,17 +74,17 @@ type Loop struct {
 	table     *conntrack.Writer // nil until Table is called
 
 	mu         sync.Mutex
-	programs   Programs          // nil: off, or not possible here
-	standsBy   bool              // nothing has needed the programs since StandBy
-	closing    bool              // the programs are gone, and a last LetNext may still run
-	counters   map[uint16]int    // by route
-	pastCounts map[uint16]Counts // by route, of programs that were closed
-	pastSlow   uint64            // packets that passed netfilter while those were attached
-	done       chan struct{}     // closed together with the programs
-	notedErr   error             // from the last Note
-	lookErr    error             // from the last Look
-	letErr     error             // from the last LetNext
-	correctErr error             // from the last CorrectNext
+	programs   Programs           // nil: off, or not possible here
+	standsBy   bool               // nothing has needed the programs since StandBy
+	closing    bool               // the programs are gone, and a last LetNext may still run
+	counters   map[uint16]int     // by route
+	pastCounts map[uint16]Counts  // by route, of programs that were closed
+	pastSlow   uint64             // packets that passed netfilter while those were attached
+	stopWatch  context.CancelFunc // called when the programs are closed
+	notedErr   error              // from the last Note
+	lookErr    error              // from the last Look
+	letErr     error              // from the last LetNext
+	correctErr error              // from the last CorrectNext
 }
 
 // New returns a Loop without programs. It starts nothing.
@@ -97,31 +99,19 @@ func (l *Loop) Replace(attach func() (Programs, error)) error {
 	if err != nil {
 		return err
 	}
-	done := make(chan struct{})
+	watching, stop := context.WithCancel(context.Background())
 	l.mu.Lock()
-	l.programs, l.done, l.standsBy = p, done, false
+	l.programs, l.stopWatch, l.standsBy = p, stop, false
 	l.mu.Unlock()
 	l.following.Go(func() { priority.Ordinary(func() { l.follow(p.LetNext, &l.letErr) }) })
 	if c, is := p.(corrector); is {
 		l.following.Go(func() { priority.Ordinary(func() { l.follow(c.CorrectNext, &l.correctErr) }) })
 	}
 	if w, is := p.(watcher); is && l.WatchEvery > 0 {
-		l.following.Go(func() { priority.Ordinary(func() { l.watch(w, done) }) })
+		look := func(context.Context) { l.note(&l.lookErr, w.Look()) }
+		l.following.Go(func() { priority.Ordinary(func() { reconcile.Every(watching, l.WatchEvery, look) }) })
 	}
 	return nil
-}
-
-func (l *Loop) watch(w watcher, done <-chan struct{}) {
-	ticker := time.NewTicker(l.WatchEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-done:
-			return
-		case <-ticker.C:
-			l.note(&l.lookErr, w.Look())
-		}
-	}
 }
 
 func (l *Loop) follow(next func() error, last *error) {
@@ -274,7 +264,7 @@ func (l *Loop) Detach() {
 	l.programs, l.counters, l.closing = nil, map[uint16]int{}, true
 	l.mu.Unlock()
 	if p != nil {
-		close(l.done)
+		l.stopWatch()
 		_ = p.Close() // the kernel detaches them anyway when the process ends
 	}
 	l.following.Wait()

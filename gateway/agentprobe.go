@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/steer/ask"
 	"github.com/sallyport/sallyport/tunnel"
@@ -62,17 +63,8 @@ type question struct {
 
 // run asks until the context ends.
 func (p *agentProbe) run(ctx context.Context) {
-	ticker := time.NewTicker(askEvery)
-	defer ticker.Stop()
 	p.nextAsk = map[question]time.Time{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			p.probe(ctx)
-		}
-	}
+	reconcile.Every(ctx, askEvery, p.probe)
 }
 
 func (p *agentProbe) probe(ctx context.Context) {

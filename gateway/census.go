@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/snat"
 )
@@ -75,9 +76,7 @@ func newCensus(cfg snat.Config, states func() []election.Status, used func(map[n
 
 // run counts until the context ends.
 func (c *census) run(ctx context.Context) {
-	ticker := time.NewTicker(countEvery)
-	defer ticker.Stop()
-	for {
+	count := func(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
@@ -86,12 +85,9 @@ func (c *census) run(ctx context.Context) {
 		if err := c.count(boottime.Now()); err != nil {
 			c.log.Warn("cannot count conntrack entries", "error", err)
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
 	}
+	count(ctx)
+	reconcile.Every(ctx, countEvery, count)
 }
 
 // delay returns how long to wait until no change of holder is in progress. Reading the table holds up packets.

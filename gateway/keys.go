@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/host/reconcile"
 )
 
 // reloadKeys polls the key file and passes changed keys to the gossip and to replication.
@@ -14,25 +15,18 @@ func (r *Replica) reloadKeys(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ticker := time.NewTicker(5 * time.Second)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	reconcile.Every(ctx, 5*time.Second, func(context.Context) {
 		keys, err := gossip.LoadKeys(r.cfg.KeyFile)
 		if err != nil {
 			r.log.Error("cannot reload the gossip keys, keeping the current ones", "error", err)
-			continue
+			return
 		}
 		if slices.EqualFunc(keys, last, slices.Equal[[]byte]) {
-			continue
+			return
 		}
 		if err := r.gossip.SetKeys(keys); err != nil {
 			r.log.Error("cannot reload the gossip keys, keeping the current ones", "error", err)
-			continue
+			return
 		}
 		last = keys
 		if r.mirror != nil {
@@ -40,5 +34,6 @@ func (r *Replica) reloadKeys(ctx context.Context) error {
 				r.log.Error("cannot reload the replication keys, keeping the current ones", "error", err)
 			}
 		}
-	}
+	})
+	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect/report"
 )
 
@@ -36,19 +37,26 @@ type Events struct {
 	controller, instance string
 	log                  *slog.Logger
 	budget               flowcontrol.RateLimiter
+	loop                 *reconcile.Loop
 
 	mu      sync.Mutex
 	queue   []eventsv1.Event
 	dropped int
-	wake    chan struct{}
 }
 
 // NewEvents starts nothing. program and node identify the reporter in each event.
 func NewEvents(c *Client, program, node string, log *slog.Logger) *Events {
-	return &Events{
+	e := &Events{
 		client: c.Routes(), controller: v1alpha1.Group + "/" + program, instance: node, log: log,
-		budget: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventsBurst), wake: make(chan struct{}, 1),
+		budget: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventsBurst),
 	}
+	e.loop = reconcile.New("events", log, e.postAll)
+	e.loop.Settle = 0
+	e.loop.Retry = eventBackoff
+	e.loop.MaxRetry = maxEventBackoff
+	e.loop.Failure = "cannot create events, will retry"
+	e.loop.FailureLevel = slog.LevelWarn
+	return e
 }
 
 // Tell queues the events and returns at once.
@@ -62,6 +70,9 @@ func (e *Events) enqueue(events []report.Event, occasion string) {
 	}
 	now := metav1.NewMicroTime(time.Now())
 	e.mu.Lock()
+	if len(e.queue) == 0 { // otherwise the loop is posting, or waits to retry
+		defer e.loop.Kick()
+	}
 	for _, event := range events {
 		e.queue = append(e.queue, e.event(event, occasion, now))
 	}
@@ -70,10 +81,6 @@ func (e *Events) enqueue(events []report.Event, occasion string) {
 		e.dropped += over
 	}
 	e.mu.Unlock()
-	select {
-	case e.wake <- struct{}{}:
-	default:
-	}
 }
 
 // event converts to an API Event. Events on objects without a namespace live in "default".
@@ -109,35 +116,20 @@ func (e *Events) event(event report.Event, occasion string, now metav1.MicroTime
 }
 
 // Run posts the queued events until the context ends. Events still queued then are lost.
-func (e *Events) Run(ctx context.Context) {
-	pause := eventBackoff
-	for {
-		event, ok := e.first()
-		if !ok {
-			select {
-			case <-ctx.Done():
-				return
-			case <-e.wake:
-			}
-			continue
+func (e *Events) Run(ctx context.Context) { _ = e.loop.Run(ctx) }
+
+func (e *Events) postAll(ctx context.Context) error {
+	for event, ok := e.first(); ok; event, ok = e.first() {
+		if err := e.budget.Wait(ctx); err != nil {
+			return err
 		}
-		if e.budget.Wait(ctx) != nil {
-			return
+		if err := e.post(ctx, event); err != nil {
+			return err
 		}
-		err := e.post(ctx, event)
-		if err == nil {
-			e.done(event)
-			pause = eventBackoff
-			continue
-		}
-		e.log.Warn("cannot create events, will retry", "retry_in_ms", pause.Milliseconds(), "error", err)
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
-		pause = min(2*pause, maxEventBackoff)
+		e.done(event)
+		e.loop.Recovered()
 	}
+	return nil
 }
 
 func (e *Events) first() (eventsv1.Event, bool) {

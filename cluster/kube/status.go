@@ -21,6 +21,7 @@ import (
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect/report"
 )
 
@@ -87,24 +88,14 @@ func (s *Status) Run(ctx context.Context, observe func() report.ReplicaState) {
 
 // repeat calls round every statusEvery until the context ends, and backs off after a failure.
 func (s *Status) repeat(ctx context.Context, round func() error) {
-	timer, pause := time.NewTimer(0), statusBackoff
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
-		wait := statusEvery
-		if err := round(); err != nil && ctx.Err() == nil {
-			wait = pause
-			pause = min(2*pause, maxStatusBackoff)
-			s.log.Warn("cannot write a status, will retry", "retry_in_ms", wait.Milliseconds(), "error", err)
-		} else {
-			pause = statusBackoff
-		}
-		timer.Reset(wait)
-	}
+	loop := reconcile.New("status", s.log, func(context.Context) error { return round() })
+	loop.Settle = 0
+	loop.Resync = statusEvery
+	loop.Retry = statusBackoff
+	loop.MaxRetry = maxStatusBackoff
+	loop.Failure = "cannot write a status, will retry"
+	loop.FailureLevel = slog.LevelWarn
+	_ = loop.RunNow(ctx) // it only ends with the context
 }
 
 // round writes the statuses that differ: transitions first, then the pod counts that have waited longest. It returns

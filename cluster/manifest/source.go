@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/objects"
+	"github.com/sallyport/sallyport/host/reconcile"
 )
 
 // Source follows a folder by polling it: network file systems, overlays and folders behind symbolic links send no
@@ -57,9 +58,7 @@ func New(dir string, log *slog.Logger) *Source {
 // Run delivers the whole view, first when all files were read and then whenever it changed, until
 // the context ends. The folder need not exist yet; until it does, nothing is delivered.
 func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error {
-	next := time.NewTicker(s.pollEvery)
-	defer next.Stop()
-	for {
+	poll := func(context.Context) {
 		now := time.Now()
 		s.busySince.Store(&now)
 		s.poll(now)
@@ -68,12 +67,10 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 			deliver(s.view())
 		}
 		s.busySince.Store(nil)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-next.C:
-		}
 	}
+	poll(ctx)
+	reconcile.Every(ctx, s.pollEvery, poll)
+	return nil
 }
 
 // Problems returns what keeps the first view, or a newer one, from being delivered.

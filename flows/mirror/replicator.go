@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/flows/stream"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect"
 )
 
@@ -224,7 +225,6 @@ const (
 
 // follow runs one stream from the holder after another, with backoff, until the role ends.
 func (p *replicator) follow(ctx context.Context, r role) {
-	retry := minRetryDelay
 	p.mu.Lock()
 	whole := p.whole && !p.lacking
 	p.exact, p.lacking = p.exact && !p.lacking, false
@@ -248,14 +248,19 @@ func (p *replicator) follow(ctx context.Context, r role) {
 		}
 	}
 	defer w.Close()
-	for ctx.Err() == nil {
+	loop := reconcile.New("replication", p.log, nil)
+	loop.Settle = 0
+	loop.Retry = minRetryDelay
+	loop.MaxRetry = maxRetryDelay
+	loop.Failure = ""
+	loop.Do = func(context.Context) error {
 		at, err := p.mirror.address(r.holder)
 		if err == nil {
 			have, exact := p.position()
 			s := &stream.Following{
 				Ring: p.mirror.ring, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at,
 				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: whole, InStep: func(snapshot bool) {
-					retry = minRetryDelay
+					loop.Recovered()
 					if p.inStep(r.holder, snapshot) {
 						keeping.Go(func() {
 							if pause(ctx, restoreDelay) {
@@ -276,14 +281,13 @@ func (p *replicator) follow(ctx context.Context, r role) {
 			p.have, p.exact = s.Position()
 			p.mu.Unlock()
 		}
-		if ctx.Err() != nil {
-			return
+		if ctx.Err() == nil {
+			p.failed(r.holder, err)
+			p.mirror.audit.Unsettled(p.scope.VIP)
 		}
-		p.failed(r.holder, err)
-		p.mirror.audit.Unsettled(p.scope.VIP)
-		pause(ctx, retry)
-		retry = min(2*retry, maxRetryDelay)
+		return err
 	}
+	_ = loop.RunNow(ctx) // it only ends with the context
 }
 
 func (p *replicator) setStream(s *stream.Following, interrupt func()) {

@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/tunnel"
@@ -50,7 +51,7 @@ type Announcer struct {
 	cfg     Config
 	env     owner.Env
 	relay   *relay.Standing
-	wake    chan struct{}
+	loop    *reconcile.Loop
 	mayCopy func(vip netip.Addr) bool
 
 	// Only tend uses these.
@@ -71,7 +72,14 @@ type Announcer struct {
 
 // New returns an Announcer. It changes nothing in the kernel.
 func New(env owner.Env, cfg Config) (a *Announcer, err error) {
-	a = &Announcer{cfg: cfg, env: env, wake: make(chan struct{}, 1), exits: map[netip.Addr]*relay.Exit{}, detours: map[netip.Addr]*detour{}}
+	a = &Announcer{cfg: cfg, env: env, exits: map[netip.Addr]*relay.Exit{}, detours: map[netip.Addr]*detour{}}
+	a.loop = reconcile.New("segment", env.Log, func(context.Context) error {
+		defer time.Sleep(tendPause)
+		return a.tend()
+	})
+	a.loop.Settle = 0
+	a.loop.Resync = tendEvery
+	a.loop.Failure = "cannot set up the gateways' segment, will retry"
 	if a.relay, err = relay.NewStanding(env.Host); err != nil {
 		return nil, err
 	}
@@ -93,7 +101,7 @@ func (a *Announcer) Start(context.Context) error {
 		return errors.Join(a.relay.Remove(), segment.Remove(segment.Gateway))
 	}
 	a.members = newMembers(a.cfg, a.segment.Former(), time.Now())
-	priority.Ordinary(a.tend)
+	priority.Ordinary(func() { _ = a.tend() }) // the loop logs a failure that lasts
 	return nil
 }
 
@@ -110,7 +118,8 @@ func (a *Announcer) Run(ctx context.Context) error {
 		{Name: "health port", Priority: priority.Ordinary, Run: a.serveHealth},
 		{Name: "segment watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.segment.Watch(ctx, a.env.Host, a.env.Log, a.Wake) }},
 		{Name: "relay watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.relay.Watch(ctx, a.env.Log, a.Wake) }},
-		{Name: "segment", Priority: priority.Ordinary, Run: host.Infallible(a.keepTending)},
+		{Name: "segment", Priority: priority.Ordinary, Run: a.loop.Run},
+		{Name: "holders", Run: host.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
 	})
 }
 
@@ -128,12 +137,7 @@ func (a *Announcer) Learn(nodes []cluster.Node) {
 }
 
 // Wake has the segment brought up to date now.
-func (a *Announcer) Wake() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
-}
+func (a *Announcer) Wake() { a.loop.Kick() }
 
 const (
 	tendEvery = time.Second
@@ -141,25 +145,8 @@ const (
 	tendPause = 20 * time.Millisecond
 )
 
-func (a *Announcer) keepTending(ctx context.Context) {
-	tick := time.NewTicker(tendEvery)
-	defer tick.Stop()
-	for {
-		changed := a.env.Election.Changed()
-		a.tend()
-		time.Sleep(tendPause)
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-a.wake:
-		case <-tick.C:
-		}
-	}
-}
-
 // tend brings segment and relay up to date, and takes note of what they show.
-func (a *Announcer) tend() {
+func (a *Announcer) tend() error {
 	now := time.Now()
 	a.mu.Lock()
 	snap, viewed := cluster.Snapshot{Nodes: a.nodes}, a.viewed
@@ -185,13 +172,10 @@ func (a *Announcer) tend() {
 		failure = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 	a.mu.Lock()
-	fresh := failure != a.failure
 	a.ready, a.failure, a.unfit, a.silent = a.ready || installed, failure, unfit, a.members.silent(now)
 	a.mu.Unlock()
-	if fresh && err != nil {
-		a.env.Log.Error("cannot set up the gateways' segment, will retry", "error", err)
-	}
 	a.env.Changed()
+	return err
 }
 
 func (a *Announcer) layout(d segment.Device, nodes nodeMACs) relay.Layout {

@@ -59,6 +59,20 @@ func (l *Loop) Kick() {
 	}
 }
 
+// KickOn asks for a run now and after each change, until the context ends. changed returns a channel that the next
+// change closes.
+func (l *Loop) KickOn(ctx context.Context, changed func() <-chan struct{}) {
+	for {
+		next := changed()
+		l.Kick()
+		select {
+		case <-ctx.Done():
+			return
+		case <-next:
+		}
+	}
+}
+
 // RunNow is Run with a first run that needs no Kick.
 func (l *Loop) RunNow(ctx context.Context) error {
 	l.Kick()
@@ -84,6 +98,9 @@ func (l *Loop) Run(ctx context.Context) error {
 			default:
 			}
 		case <-next:
+		}
+		if ctx.Err() != nil {
+			return nil
 		}
 		l.beginRun()
 		err := l.Do(ctx)
