@@ -424,7 +424,9 @@ func (a *Agent) problemSources(vips []inspect.VIP) []host.ProblemSource {
 }
 
 // Healthy implements host.Program.
-func (a *Agent) Healthy() error { return errors.Join(a.loop.Stuck(), a.filter.Stuck()) }
+func (a *Agent) Healthy() error {
+	return errors.Join(a.loop.Stuck(), a.filter.Stuck(), a.segment.loop.Stuck())
+}
 
 // Ready implements host.Program: the node's rules are in the kernel.
 func (a *Agent) Ready() error { return a.applied.Ready() }

@@ -27,6 +27,12 @@
   minutes: 6
   packages: [./snat]
   files: [gateway/census.go]
+- name: stuck
+  proves: a stuck loop fails /healthz in both programs, and a loop whose child process times out does not
+  run: SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 '-run=^TestOnlyAStuckLoopFailsLiveness$' ./e2e
+  minutes: 3
+  packages: [./host/child]
+  files: [e2e/stuck_test.go]
 - name: slowpath
   proves: the tests of packets pass with --fast-path=false, too
   run: >-

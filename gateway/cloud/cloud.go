@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/gateway/routed"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/mover"
 )
@@ -25,7 +26,7 @@ type Announcer struct {
 	env    owner.Env
 	routed *routed.Announcer
 	movers mover.Set
-	wake   chan struct{}
+	loop   *reconcile.Loop
 
 	mu     sync.Mutex
 	states map[netip.Addr]*state
@@ -40,9 +41,17 @@ type state struct {
 
 // New returns an Announcer for VIPs that the routed Announcer also has.
 func New(env owner.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
-	a := &Announcer{env: env, routed: r, wake: make(chan struct{}, 1), states: map[netip.Addr]*state{}}
+	a := &Announcer{env: env, routed: r, states: map[netip.Addr]*state{}}
+	a.loop = reconcile.New("delivery", env.Log, func(context.Context) error {
+		a.loop.Resync = time.Minute
+		if a.follow() {
+			a.loop.Resync = lookEvery
+		}
+		return nil
+	})
+	a.loop.Settle = 0
 	cfg.Changed = func(netip.Addr) {
-		a.kick()
+		a.loop.Kick()
 		r.Wake()
 	}
 	cfg.HandOver = func(ctx context.Context, addr netip.Addr) error {
@@ -58,12 +67,8 @@ func New(env owner.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 	return a
 }
 
-func (a *Announcer) kick() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
-}
+// Stuck returns an error while the loop that follows the movers is stuck.
+func (a *Announcer) Stuck() error { return a.loop.Stuck() }
 
 // Start implements owner.Announcer.
 func (a *Announcer) Start(context.Context) error { return nil }
@@ -75,30 +80,14 @@ func (a *Announcer) Run(ctx context.Context) error {
 	}
 	return host.RunTasks(ctx, []host.Task{
 		{Name: "movers", Run: a.movers.Run},
-		{Name: "delivery", Priority: priority.Ordinary, Run: host.Infallible(a.keepFollowing)},
+		{Name: "delivery", Priority: priority.Ordinary, Run: a.loop.Run},
+		{Name: "holders", Run: host.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
 	})
 }
 
 // lookEvery is how often a holder looks for relayed packets. If the address is moved away, its own packets are lost
 // until it notices.
 const lookEvery = 100 * time.Millisecond
-
-func (a *Announcer) keepFollowing(ctx context.Context) {
-	for {
-		changed := a.env.Election.Changed()
-		var again <-chan time.Time
-		if a.follow() {
-			again = time.After(lookEvery)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-a.wake:
-		case <-again:
-		}
-	}
-}
 
 // follow tells the movers about leases and relayed packets, and the kernel about the movers' results. It reports whether
 // this gateway holds a VIP.
@@ -154,7 +143,7 @@ func (a *Announcer) Claim(v vip.VIP) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.states[v.Addr].claimed = err == nil
-	a.kick()
+	a.loop.Kick()
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/host/reconcile"
 )
 
 // spread hands VIPs over, one at a time, until the used ones are evenly spread. It returns when stop ends, but first
@@ -19,29 +20,22 @@ func (o *Owner) spread(ctx, stop context.Context) {
 		<-stop.Done()
 		return
 	}
-	tick := time.NewTicker(o.spreadTurn / 4)
-	defer tick.Stop()
 	var pools [][]string
 	var since time.Duration
-	for {
-		select {
-		case <-stop.Done():
-			return
-		case <-tick.C:
-		}
+	reconcile.Every(stop, o.spreadTurn/4, func(context.Context) {
 		if now := o.pools(); !slices.EqualFunc(now, pools, slices.Equal) {
 			pools, since = now, boottime.Now()
 		}
 		move, ok := o.firstPossible(o.electorate.spread(pools, o.zones(), since))
 		if !ok || stop.Err() != nil {
-			continue
+			return
 		}
 		o.log.Info("moving a VIP to spread the VIPs evenly", "vip", move.VIP, "to", move.To)
 		if _, err := o.HandOver(ctx, o.electorate.vips[move.VIP].Addr, move.To); err != nil {
 			o.log.Warn("cannot spread the VIPs, will try again later", "vip", move.VIP, "to", move.To, "error", err)
 			o.electorate.spreadFailed()
 		}
-	}
+	})
 }
 
 // firstPossible returns the first move whose heir is eligible and has the VIP's connections. It passes over gateways of

@@ -43,10 +43,15 @@ func (o *Owner) WasHeldOn(addr netip.Addr, node string) bool { return o.listings
 // stuckAfter is how long the election loop may go without a turn before the gateway is unhealthy.
 const stuckAfter = 10 * time.Second
 
-// Healthy returns an error if the election hangs.
+// Healthy returns an error if the election or the loop of an announcer hangs.
 func (o *Owner) Healthy() error {
 	if _, _, turned := o.electorate.status(); turned != 0 && boottime.Now()-turned > stuckAfter {
 		return fmt.Errorf("the election has been stalled for %v", boottime.Now()-turned)
+	}
+	for _, a := range o.announcers.all {
+		if loop, has := a.(interface{ Stuck() error }); has && loop.Stuck() != nil {
+			return loop.Stuck()
+		}
 	}
 	return nil
 }

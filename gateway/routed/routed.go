@@ -136,6 +136,9 @@ func (a *Announcer) Learn(nodes []cluster.Node) {
 	}
 }
 
+// Stuck returns an error while the segment's loop is stuck.
+func (a *Announcer) Stuck() error { return a.loop.Stuck() }
+
 // Wake has the segment brought up to date now.
 func (a *Announcer) Wake() { a.loop.Kick() }
 

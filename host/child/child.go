@@ -22,8 +22,8 @@ import (
 	"github.com/sallyport/sallyport/host/reconcile"
 )
 
-// timeout is how long one program may run. A loop that waits for it must not count as stuck.
-const timeout = reconcile.StuckAfter / 2
+// Timeout is how long one program may run. A loop that waits for it must not count as stuck.
+const Timeout = reconcile.StuckAfter / 2
 
 // Run runs a program and returns its output. It starts the program on the caller's thread, which decides the network
 // namespace.
@@ -82,7 +82,7 @@ func Limit(ctx context.Context, call func() error) error {
 // begin starts the timeout of one program. Its end counts as progress of the loop that waits for it.
 func begin(ctx context.Context) (_ context.Context, end func()) {
 	reconcile.Progress(ctx)
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("killed after %v", timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, Timeout, fmt.Errorf("killed after %v", Timeout))
 	return ctx, func() {
 		cancel()
 		reconcile.Progress(ctx)

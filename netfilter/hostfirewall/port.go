@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/sallyport/sallyport/host/child"
 	"github.com/sallyport/sallyport/netfilter"
 )
 
@@ -15,5 +16,7 @@ func KeepPort(table string, ipv6 bool, port uint16) error {
 		admitted := [][]string{{"-p", "udp", "--dport", strconv.Itoa(int(port)), "-m", "conntrack", "--ctstate", "UNTRACKED"}}
 		rules = map[netfilter.Hook][][]string{netfilter.InputFilter: admitted, netfilter.OutputFilter: admitted}
 	}
-	return keepAll(context.Background(), ipv6, "--comment "+table, rules)
+	ctx, cancel := context.WithTimeout(context.Background(), child.Timeout) // for all programs: the caller's loop sees no progress
+	defer cancel()
+	return keepAll(ctx, ipv6, "--comment "+table, rules)
 }
