@@ -57,7 +57,10 @@ func remove(ctx context.Context, chains, sets string) error {
 			}
 		}
 	}
-	return errors.Join(append(errs, removeSets(ctx, sets))...)
+	if len(errs) > 0 {
+		return errors.Join(errs...) // the sets stay, because they tell the next try that rules may be left
+	}
+	return removeSets(ctx, sets)
 }
 
 // removal returns the input for iptables-restore that deletes the chains with the prefix and the jumps to them. rules
