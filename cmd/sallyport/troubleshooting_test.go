@@ -178,6 +178,36 @@ func TestTroubleshootingPageHasWhatAStartRefuses(t *testing.T) {
 	}
 }
 
+// loggedBy returns the message that a node of the file at path logs above info, or nil.
+func loggedBy(n ast.Node, path string) ast.Expr {
+	switch n := n.(type) {
+	case *ast.AssignStmt:
+		// A reconcile.Loop logs its Failure.
+		if field, ok := n.Lhs[0].(*ast.SelectorExpr); ok && field.Sel.Name == "Failure" {
+			return n.Rhs[0]
+		}
+	case *ast.KeyValueExpr:
+		if field, ok := n.Key.(*ast.Ident); ok && field.Name == "Failure" {
+			return n.Value
+		}
+	case *ast.CallExpr:
+		method, ok := n.Fun.(*ast.SelectorExpr)
+		if !ok || len(n.Args) == 0 {
+			return nil
+		}
+		// A test's own Error, of a suite that others call, logs nothing.
+		if receiver, ok := method.X.(*ast.Ident); ok && receiver.Name == "t" {
+			return nil
+		}
+		// Keeper.logChange logs it as an error.
+		byKeeper := method.Sel.Name == "logChange" && filepath.Base(filepath.Dir(path)) == "keep"
+		if method.Sel.Name == "Warn" || method.Sel.Name == "Error" || byKeeper {
+			return n.Args[0]
+		}
+	}
+	return nil
+}
+
 // warnings are the constant messages that the programs log above info, and for each the file
 // that says it.
 func warnings(t *testing.T) map[string]string {
@@ -197,22 +227,8 @@ func warnings(t *testing.T) map[string]string {
 			return err
 		}
 		ast.Inspect(f, func(n ast.Node) bool {
-			call, ok := n.(*ast.CallExpr)
-			if !ok || len(call.Args) == 0 {
-				return true
-			}
-			method, ok := call.Fun.(*ast.SelectorExpr)
-			// Keeper.logChange logs it as an error.
-			says := ok && method.Sel.Name == "logChange" && filepath.Base(filepath.Dir(path)) == "keep"
-			if !ok || method.Sel.Name != "Warn" && method.Sel.Name != "Error" && !says {
-				return true
-			}
-			lit, ok := call.Args[0].(*ast.BasicLit)
+			lit, ok := loggedBy(n, path).(*ast.BasicLit)
 			if !ok || lit.Kind != token.STRING {
-				return true
-			}
-			// A test's own Error, of a suite that others call, logs nothing.
-			if receiver, ok := method.X.(*ast.Ident); ok && receiver.Name == "t" {
 				return true
 			}
 			message, err := strconv.Unquote(lit.Value)
