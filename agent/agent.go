@@ -134,7 +134,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	a.fast = newFastPath(cfg, log)
 	a.plane = newDataPlane(cfg, log)
 	a.view = host.NewView(source, cfg.StateDir, "agent", a.loop.Kick, log)
-	if a.segment, err = newSegmentEnd(cfg, a.view.Snapshot, log); err != nil {
+	if a.segment, err = newSegmentEnd(cfg, a.tunnel, a.view.Snapshot, log); err != nil {
 		return nil, err
 	}
 	if a.host, err = layer2.Open(); err != nil {
@@ -241,7 +241,7 @@ func (a *Agent) applyView(ctx context.Context) error {
 	a.mu.Unlock()
 	a.segment.loop.Kick()
 	a.names.prepare(local, plan, families)
-	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(local.Pods, families)); err != nil {
+	if err := errors.Join(a.kernel.Apply(ctx, families, nil), a.plane.apply(ctx, a.tunnel, local.Pods, families)); err != nil {
 		return err
 	}
 	a.names.applied(local, plan, responses.Pods)

@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/steer/catch"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/prohibit"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -121,7 +122,7 @@ func (d *dataPlane) needsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 
 // apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It
 // returns an error only if packets can get past them.
-func (d *dataPlane) apply(pods []cluster.Pod, families host.Families) error {
+func (d *dataPlane) apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families host.Families) error {
 	var failed error
 	if d.catch != nil {
 		failed = d.catch.Apply(d.caught, cluster.OwnersOf(pods))
@@ -130,7 +131,7 @@ func (d *dataPlane) apply(pods []cluster.Pod, families host.Families) error {
 	if !blocks {
 		families = host.Families{}
 	}
-	err := d.block(families)
+	err := d.block(ctx, routes, families)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failed, d.blocks = failed, blocks && err == nil
@@ -156,7 +157,7 @@ func (d *dataPlane) followsLinks() bool {
 	return d.blocks || cilium != d.cilium
 }
 
-func (d *dataPlane) block(families host.Families) error {
+func (d *dataPlane) block(ctx context.Context, routes *vxlan.Applier, families host.Families) error {
 	none := families == host.Families{}
 	if none && d.clear {
 		return nil
@@ -167,7 +168,11 @@ func (d *dataPlane) block(families host.Families) error {
 		if w != nil {
 			sources, destinations = steer.Blocked(w.Table)
 		}
-		errs = append(errs, prohibit.Bypassing(d.cfg.Tunnel, v6, sources, destinations))
+		plan, err := prohibit.Bypassing(d.cfg.Tunnel, v6, sources, destinations)
+		if err == nil {
+			err = routes.ApplyRoutes(ctx, plan)
+		}
+		errs = append(errs, err)
 	}
 	err := errors.Join(errs...)
 	d.clear = none && err == nil

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 	"github.com/sallyport/sallyport/vip/segment"
@@ -46,13 +47,13 @@ type segmentEnd struct {
 	joined, found []netip.Addr // the gateways by Join and by Peers
 }
 
-func newSegmentEnd(cfg Config, view func() (cluster.Snapshot, bool), log *slog.Logger) (e *segmentEnd, err error) {
+func newSegmentEnd(cfg Config, routes *vxlan.Applier, view func() (cluster.Snapshot, bool), log *slog.Logger) (e *segmentEnd, err error) {
 	e = &segmentEnd{cfg: cfg, view: view, log: log}
 	e.loop = reconcile.New("segment", log, e.apply)
 	e.loop.Resync = time.Second
 	e.loop.Failure = "cannot set up the gateways' segment, will retry"
 	if vips := slices.DeleteFunc(slices.Clone(cfg.VIPs), func(v vip.VIP) bool { return !v.Cloud }); len(vips) > 0 {
-		e.segment, err = segment.Open(segment.Config{Program: segment.Agent, Local: cfg.NodeIP, Port: cfg.Segment.Port, VNI: cfg.Tunnel.VNI, VIPs: vips})
+		e.segment, err = segment.Open(segment.Config{Program: segment.Agent, Local: cfg.NodeIP, Port: cfg.Segment.Port, VNI: cfg.Tunnel.VNI, VIPs: vips, Routes: routes})
 	}
 	return e, err
 }

@@ -39,7 +39,7 @@ func (r *Replica) addAnnouncers() error {
 func (r *Replica) routedConfig() routed.Config {
 	cfg := routed.Config{
 		NodeName: r.cfg.NodeName, NodeIP: r.cfg.NodeIP, Tunnel: r.cfg.SNAT.Tunnel, Port: r.cfg.SegmentPort, Members: r.gossip.Members,
-		HealthPort: r.cfg.SNAT.HealthPort, Copies: len(r.cfg.Mover) > 0,
+		Routes: r.tunnel, HealthPort: r.cfg.SNAT.HealthPort, Copies: len(r.cfg.Mover) > 0,
 	}
 	for _, v := range r.cfg.VIPs {
 		if v.Routed {

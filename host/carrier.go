@@ -72,7 +72,7 @@ func (c *Carrier) Apply(ctx context.Context, f Families, applied func(v6 bool)) 
 func (c *Carrier) apply(ctx context.Context, w Wanted, applied func(v6 bool)) error {
 	way := PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port)
 	reconcile.Progress(ctx)
-	rules := c.Filter.Apply(ctx, w.Table)
+	rules := c.Filter.Apply(ctx, c.Tunnel, w.Table)
 	reconcile.Progress(ctx)
 	if rules == nil && applied != nil && !errors.Is(way, vxlan.ErrNoIPv6) {
 		applied(w.Table.IPv6)
@@ -82,5 +82,5 @@ func (c *Carrier) apply(ctx context.Context, w Wanted, applied func(v6 bool)) er
 
 func (c *Carrier) remove(ctx context.Context, v6 bool) error {
 	way := tunnel.Plan{IPv6: v6, FirstTable: c.Tables.FirstTable, LastTable: c.Tables.LastTable}
-	return errors.Join(c.Filter.Remove(ctx, v6), c.Tunnel.Remove(ctx, way))
+	return errors.Join(c.Filter.Remove(ctx, c.Tunnel, v6), c.Tunnel.Remove(ctx, way))
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/prohibit"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 )
 
 // The choices of --netfilter.
@@ -60,13 +61,13 @@ func OpenFilter(_ context.Context, choice, table string, tunnel tunnel.Config, n
 	}, nil
 }
 
-// Apply makes the kernel equal to the table.
-func (f *Filter) Apply(ctx context.Context, table netfilter.Table) error {
+// Apply makes the kernel equal to the table. If the kernel refuses all tables, routes applies the block.
+func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
 	if err := f.applier.Apply(ctx, table); err != nil {
-		return f.failClosed(ctx, table, err)
+		return f.failClosed(ctx, routes, table, err)
 	}
 	f.wall.want(table)
-	if err := f.removeFallback(ctx, table.IPv6); err != nil {
+	if err := f.removeFallback(ctx, routes, table.IPv6); err != nil {
 		return err
 	}
 	if f.formerRemoved {
@@ -82,24 +83,24 @@ func (f *Filter) Apply(ctx context.Context, table netfilter.Table) error {
 
 // failClosed keeps selected pods from using the node's IP while the kernel refuses the agent's table. It returns the
 // refusal, with its consequence for the pods.
-func (f *Filter) failClosed(ctx context.Context, table netfilter.Table, refusal error) error {
+func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table netfilter.Table, refusal error) error {
 	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(refusal, nft.ErrNotPermitted) {
 		return refusal
 	}
 	f.noFallback[table.IPv6] = false
-	consequence := f.block(ctx, table) // first, because the probes of Explain take time
+	consequence := f.block(ctx, routes, table) // first, because the probes of Explain take time
 	return fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence)
 }
 
 // block installs the best substitute for the agent's table that the kernel takes, and says what that means for pods.
-func (f *Filter) block(ctx context.Context, table netfilter.Table) string {
+func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) string {
 	cfg := f.wall.accepts.Tunnel
 	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
-		_ = prohibit.Apply(cfg, table.IPv6, nil, nil) // if the routes stay, they only block more
+		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, nil, nil)) // if the routes stay, they only block more
 		return "selected pods' connections that are not steered yet are rejected"
 	}
 	sources, destinations := steer.Blocked(table)
-	if err := prohibit.Apply(cfg, table.IPv6, sources, destinations); err != nil {
+	if err := routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, sources, destinations)); err != nil {
 		return "selected pods may use the node's IP as their source: " + err.Error()
 	}
 	return "the routes' destinations are blocked by prohibit routes"
@@ -117,19 +118,19 @@ func (f *Filter) Explain(ctx context.Context, err error) error {
 }
 
 // removeFallback removes what failClosed installed, also in an earlier process.
-func (f *Filter) removeFallback(ctx context.Context, v6 bool) error {
+func (f *Filter) removeFallback(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
 	if f.table != steer.TableName || f.noFallback[v6] {
 		return nil
 	}
-	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, v6), prohibit.Apply(f.wall.accepts.Tunnel, v6, nil, nil))
+	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, v6), routes.ApplyRoutes(ctx, prohibit.Plan(f.wall.accepts.Tunnel, v6, nil, nil)))
 	f.noFallback[v6] = err == nil
 	return err
 }
 
 // Remove takes one address family's table out of the kernel.
-func (f *Filter) Remove(ctx context.Context, v6 bool) error {
+func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
 	f.wall.want(netfilter.Table{IPv6: v6})
-	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeFallback(ctx, v6))
+	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeFallback(ctx, routes, v6))
 }
 
 // Run keeps the host's own firewall from dropping what the table lets through, until the

@@ -12,6 +12,10 @@ import (
 	"net/netip"
 )
 
+// Protocol marks our routes, ip rules and addresses (rtm_protocol, FRA_PROTOCOL, IFA_PROTO). No routing daemon has this
+// number in include/uapi/linux/rtnetlink.h. `ip addr` shows it as "proto 0x53".
+const Protocol = 83
+
 // Config is what both ends agree on.
 type Config struct {
 	Device string // name of the device

@@ -26,6 +26,7 @@ import (
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
 	"github.com/sallyport/sallyport/vip/segment"
@@ -38,6 +39,7 @@ type Config struct {
 	// VIPs are all routed VIPs. A gateway that cannot hold one still relays it.
 	VIPs       []vip.VIP
 	Tunnel     tunnel.Config
+	Routes     *vxlan.Applier
 	Port       uint16 // of the segment
 	HealthPort uint16 // 0: none
 	// Copies is true if the cloud accepts packets from a cloud VIP at one gateway only.
@@ -88,7 +90,7 @@ func New(env owner.Env, cfg Config) (a *Announcer, err error) {
 		return a, nil
 	}
 	env.Host.SetLease(env.Lease)
-	if a.segment, err = segment.Open(segment.Config{Program: segment.Gateway, Local: cfg.NodeIP, Port: cfg.Port, VNI: cfg.Tunnel.VNI, VIPs: cfg.VIPs}); err != nil {
+	if a.segment, err = segment.Open(segment.Config{Program: segment.Gateway, Local: cfg.NodeIP, Port: cfg.Port, VNI: cfg.Tunnel.VNI, VIPs: cfg.VIPs, Routes: cfg.Routes}); err != nil {
 		return nil, err
 	}
 	a.hello, err = segment.OpenHello()

@@ -21,11 +21,9 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 		return string(out)
 	}
 	sh("ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 10.0.0.1/24 dev eth0; ip addr add 10.0.0.2/24 dev eth0; ip route add default dev eth0")
-	ways, err := vxlan.New(tunnel.DefaultConfig(), slog.New(slog.DiscardHandler)) // a gateway on the same host
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ways.Close()
+	cfg := tunnel.DefaultConfig()
+	kernel := applier(t)
+	ways := wayout.Routes(cfg, false, []wayout.Way{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}}) // a gateway on the same host
 	prefixes := func(text string) (all []netip.Prefix) {
 		for _, p := range strings.Fields(text) {
 			all = append(all, netip.MustParsePrefix(p))
@@ -43,12 +41,13 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 	for _, c := range []struct{ sources, destinations, want string }{
 		{"10.0.0.1/32", "203.0.113.0/24", "203.0.113.5 from 10.0.0.1"},
 		{"10.0.0.1/32", "0.0.0.0/0", "203.0.113.5 from 10.0.0.1, 198.51.100.1 from 10.0.0.1"},
+		{"0.0.0.0/0", "203.0.113.0/24", "203.0.113.5 from 10.0.0.1, 203.0.113.5 from 10.0.0.2"},
 		{"", "", ""},
 		{"10.0.0.2/31", "203.0.113.0/24", "203.0.113.5 from 10.0.0.2"},
 	} {
 		for range 2 {
-			if err := errors.Join(Apply(tunnel.DefaultConfig(), false, prefixes(c.sources), prefixes(c.destinations)),
-				ways.ApplyRoutes(t.Context(), wayout.Routes(tunnel.DefaultConfig(), false, []wayout.Way{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}}))); err != nil {
+			block := Plan(cfg, false, prefixes(c.sources), prefixes(c.destinations))
+			if err := errors.Join(kernel.ApplyRoutes(t.Context(), block), kernel.ApplyRoutes(t.Context(), ways)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -62,4 +61,14 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 	if left := sh("ip rule; ip route show table all"); strings.Contains(left, "5363") {
 		t.Errorf("cleanup leaves\n%s", left)
 	}
+}
+
+func applier(t *testing.T) *vxlan.Applier {
+	t.Helper()
+	a, err := vxlan.New(tunnel.DefaultConfig(), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = a.Close() })
+	return a
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 // Clashes returns what other programs on this host use of our resources: the tunnel's port, our routing tables, the
@@ -40,12 +41,12 @@ func (a *Applier) Clashes() ([]cluster.Problem, error) {
 	down, mask := a.cfg.TableBase+a.cfg.Marks.Down(), a.cfg.Marks.Field()
 	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
 	for _, r := range rules { // callbacks and package wayout use further tables and priorities
-		if r.protocol == Protocol && (r.Table == first || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {
+		if r.protocol == tunnel.Protocol && (r.Table == first || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {
 			last, priorities = max(last, r.Table), append(priorities, r.Priority)
 		}
 	}
 	for _, r := range rules {
-		if r.protocol == Protocol || kind[familyOf(r.IPv6)] == "" {
+		if r.protocol == tunnel.Protocol || kind[familyOf(r.IPv6)] == "" {
 			continue
 		}
 		r.Src = netip.Prefix{} // the released name of the problem has no source
@@ -68,7 +69,7 @@ func (a *Applier) Clashes() ([]cluster.Problem, error) {
 		}
 		foreign := map[int]int{}
 		for _, e := range routes {
-			if e.protocol != Protocol && first <= e.table && e.table <= last {
+			if e.protocol != tunnel.Protocol && first <= e.table && e.table <= last {
 				foreign[e.table]++
 			}
 		}

@@ -29,7 +29,7 @@ func TestRouteThereAndBack(t *testing.T) {
 		}
 	}
 	rule := tunnel.Rule{Value: 0x100, Mask: 0x3f00, Table: 70000, Priority: 95}
-	if got := decodeRule(addRule(rule).body); got.Rule != rule || got.odd || got.protocol != Protocol {
+	if got := decodeRule(addRule(rule).body); got.Rule != rule || got.odd || got.protocol != tunnel.Protocol {
 		t.Errorf("%v came back as %+v", rule, got)
 	}
 }

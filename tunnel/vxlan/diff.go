@@ -31,7 +31,7 @@ func (c *conn) sortedRoutes(family uint8, first, last int, protocol uint8, sizeH
 			}
 		}
 	} else {
-		part, err := c.routes(family, 0, Protocol, sizeHint)
+		part, err := c.routes(family, 0, tunnel.Protocol, sizeHint)
 		if err != nil {
 			return nil, err
 		}
@@ -58,7 +58,7 @@ func diffRoutes(plan tunnel.Plan, at end, listRoutes routeLister) (put, stale []
 	var throws, tunnels, goneThrows, goneTunnels []request
 	remove := func(e *entry) {
 		switch {
-		case e.protocol != Protocol || plan.AddOnly:
+		case e.protocol != tunnel.Protocol || plan.AddOnly:
 		case e.kind == unix.RTN_THROW:
 			goneThrows = append(goneThrows, deleteRoute(e))
 		default:
@@ -81,7 +81,7 @@ func diffRoutes(plan tunnel.Plan, at end, listRoutes routeLister) (put, stale []
 			switch e := have[0]; {
 			case !e.plain:
 				remove(e)
-			case e.protocol != Protocol:
+			case e.protocol != tunnel.Protocol:
 				if !settled && len(wrong) == 0 {
 					settled = true
 					errs = append(errs, fmt.Errorf("%s belongs to other software and conflicts with Sallyport's route: remove it, or choose other tables with --table-base", e))

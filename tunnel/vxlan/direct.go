@@ -81,7 +81,7 @@ func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, end, error) {
 func (a *Applier) lister(plan tunnel.Plan, at end) routeLister {
 	protocol := uint8(0)
 	if plan.Shares != "" {
-		protocol = Protocol
+		protocol = tunnel.Protocol
 	}
 	return func(first, last, sizeHint int) ([]*entry, error) {
 		all, err := a.conn.sortedRoutes(familyOf(plan.IPv6), first, last, protocol, sizeHint)

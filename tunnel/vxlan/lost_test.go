@@ -104,22 +104,8 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 			await.From(t, told)
 		}
 	}
-	// The blocks of package prohibit.
-	for _, table := range []int{cfg.ProhibitTable(), cfg.BypassTable()} {
-		for _, object := range []string{"rule %s pref 200 lookup %d proto 83", "route %s prohibit default table %d proto 83"} {
-			apply()
-			moved.Store(false)
-			ip(family + fmt.Sprintf(object, "add", table))
-			ip(family + fmt.Sprintf(object, "del", table))
-			ip(fmt.Sprintf("%srule del pref %d lookup %d", family, rule.Priority, rule.Table)) // its event comes last
-			if await.From(t, told); !moved.Load() {
-				t.Errorf("no apply follows %s", fmt.Sprintf(object, "del", table))
-			}
-		}
-	}
-	apply()
 	// A plan that needs no tunnel.
-	direct := tunnel.OneTable(plan.IPv6, cfg.TableBase)
+	direct := tunnel.OneTable(plan.IPv6, cfg.ProhibitTable())
 	direct.Rules = []tunnel.Rule{{IPv6: plan.IPv6, Table: direct.FirstTable, Priority: 200}}
 	direct.Routes = []tunnel.Route{{Table: direct.FirstTable, Dst: netip.PrefixFrom(s.one, 0).Masked(), Type: tunnel.Unicast, Device: "eth1"}}
 	ip("link add eth1 up type veth peer name peer1")

@@ -202,7 +202,7 @@ func encapOf(remote netip.Addr) int {
 // is reports whether the kernel's route is the wanted one.
 func (e *entry) is(r tunnel.Route, at end) bool {
 	switch {
-	case e.odd || !e.plain || e.protocol != Protocol || e.kind != kernelType(r) || e.via != r.Via:
+	case e.odd || !e.plain || e.protocol != tunnel.Protocol || e.kind != kernelType(r) || e.via != r.Via:
 		return false
 	case !r.Remote.IsValid(): // IPv6 gives a route without an interface the interface lo
 		return !e.remote.IsValid() && e.src == r.Src && e.mtu == 0 && (r.Device == "" || e.oif == at.devices[r.Device])
@@ -224,7 +224,7 @@ func (e *entry) String() string {
 func putRoute(r tunnel.Route, at end, replace bool) request {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{
 		Family: familyOf(r.Dst.Addr().Is6()), Dst_len: uint8(r.Dst.Bits()),
-		Protocol: Protocol, Scope: unix.RT_SCOPE_UNIVERSE, Type: kernelType(r),
+		Protocol: tunnel.Protocol, Scope: unix.RT_SCOPE_UNIVERSE, Type: kernelType(r),
 	}}
 	attrs := []*nl.RtAttr{attr(unix.RTA_TABLE, u32(r.Table))}
 	if r.Dst.Bits() > 0 {

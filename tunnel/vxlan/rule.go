@@ -25,7 +25,7 @@ type listedRule struct {
 // rules lists the ip rules of a family with our protocol; AF_UNSPEC is both, IPv4 first.
 func (c *conn) rules(family uint8) ([]listedRule, error) {
 	list, err := c.allRules(family)
-	return slices.DeleteFunc(list, func(r listedRule) bool { return r.protocol != Protocol }), err
+	return slices.DeleteFunc(list, func(r listedRule) bool { return r.protocol != tunnel.Protocol }), err
 }
 
 // allRules is like rules, but lists the rules of every protocol. The kernel cannot filter rules.
@@ -126,7 +126,7 @@ func addRule(r tunnel.Rule) request {
 		attr(unix.FRA_FWMARK, nl.Uint32Attr(r.Value)),
 		attr(unix.FRA_FWMASK, nl.Uint32Attr(r.Mask)),
 		attr(unix.FRA_TABLE, u32(r.Table)),
-		attr(unix.FRA_PROTOCOL, []byte{Protocol}),
+		attr(unix.FRA_PROTOCOL, []byte{tunnel.Protocol}),
 	}
 	if r.To.IsValid() {
 		msg.Dst_len = uint8(r.To.BitLen())

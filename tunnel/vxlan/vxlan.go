@@ -22,10 +22,6 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Protocol marks our routes and rules (rtm_protocol, FRA_PROTOCOL). No routing daemon has this number in
-// include/uapi/linux/rtnetlink.h.
-const Protocol = 83
-
 // Applier belongs to the network namespace that it was made in.
 type Applier struct {
 	cfg tunnel.Config
@@ -167,7 +163,7 @@ func withIPv6Hint(err error) error {
 
 // barsShortcut reports whether the shortcut would lead packets past a rule that may be for them.
 func (a *Applier) barsShortcut(r listedRule) bool {
-	return a.cfg.Skips(r.Priority) && (r.protocol != Protocol || r.Mask == 0)
+	return a.cfg.Skips(r.Priority) && (r.protocol != tunnel.Protocol || r.Mask == 0)
 }
 
 func (a *Applier) diffRules(plan tunnel.Plan) (add, drop []request, err error) {
@@ -182,7 +178,7 @@ func (a *Applier) diffRules(plan tunnel.Plan) (add, drop []request, err error) {
 	// A rule that makes packets skip others, and the rule that they skip to, are removed after the skipped ones.
 	slices.SortStableFunc(list, func(a, b listedRule) int { return cmp.Or(cmp.Compare(a.Past, b.Past), cmp.Compare(a.From, b.From)) })
 	for _, r := range list {
-		if r.protocol != Protocol || r.Table < plan.FirstTable || r.Table > plan.LastTable {
+		if r.protocol != tunnel.Protocol || r.Table < plan.FirstTable || r.Table > plan.LastTable {
 			continue
 		}
 		if !r.odd && slices.Contains(plan.Rules, r.Rule) && !settled[r.Rule] {

@@ -15,8 +15,8 @@ import (
 // Watch follows the kernel's events until ctx is done.
 //
 // It calls moved when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
-// then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip, when a block
-// by routing loses a part, and when an interface that has lost its routes can have them again.
+// then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip, and when an
+// interface that has lost its routes can have them again.
 //
 // It calls mend with the name of an object of ours that another program has removed. systemd-networkd does that to
 // every ip rule when it restarts.
@@ -82,24 +82,8 @@ func (w *watch) heard(m syscall.NetlinkMessage) {
 	case unix.RTM_DELADDR, unix.RTM_DELRULE, unix.RTM_DELROUTE, unix.RTM_NEWROUTE:
 		if what := w.applier.lost(m); what != "" {
 			w.mend(what)
-		} else if w.applier.opensBlock(m) {
-			w.moved()
 		}
 	}
-}
-
-// opensBlock reports whether the event removes a route or an ip rule of package prohibit. That package uses other
-// sockets, so the removal may be its own.
-func (a *Applier) opensBlock(m syscall.NetlinkMessage) bool {
-	var table int
-	switch {
-	case len(m.Data) < unix.SizeofRtMsg:
-	case m.Header.Type == unix.RTM_DELRULE:
-		table = decodeRule(m.Data).Table
-	case m.Header.Type == unix.RTM_DELROUTE:
-		table = decodeRoute(m.Data).table
-	}
-	return table == a.cfg.ProhibitTable() || table == a.cfg.BypassTable()
 }
 
 // link processes the new state of an interface. A new MTU of our own device is ignored, or we would fight a program
@@ -160,12 +144,12 @@ func (a *Applier) lost(m syscall.NetlinkMessage) string {
 			return "the address of interface " + dev.name
 		}
 	case unix.RTM_DELRULE:
-		if r := decodeRule(m.Data); r.protocol == Protocol && hits(r.Table, true) {
+		if r := decodeRule(m.Data); r.protocol == tunnel.Protocol && hits(r.Table, true) {
 			return ruleString(r.Rule)
 		}
 	default:
 		e := decodeRoute(m.Data)
-		ours := e.protocol == Protocol
+		ours := e.protocol == tunnel.Protocol
 		replaced := m.Header.Type == unix.RTM_NEWROUTE && m.Header.Flags&unix.NLM_F_REPLACE != 0
 		if (replaced || (m.Header.Type == unix.RTM_DELROUTE && ours)) && hits(e.table, ours) {
 			return e.String()

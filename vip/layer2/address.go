@@ -13,14 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
-const (
-	ifaProto = 11 // IFA_PROTO, include/uapi/linux/if_addr.h, since Linux 5.18
-	// addrProtocol marks addresses as ours, as a route's protocol does with routes.
-	// `ip addr` shows it as "proto 0x53".
-	addrProtocol = 0x53
-)
+const ifaProto = 11 // IFA_PROTO, include/uapi/linux/if_addr.h, since Linux 5.18
 
 // address is one address of the host.
 type address struct {
@@ -107,7 +103,7 @@ func (h *Host) put(e End, how int) error {
 	lifetimes := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Prefered: 0, Valid: valid}}
 	req.AddData(nl.NewRtAttr(unix.IFA_CACHEINFO, lifetimes.Serialize()))
 	req.AddData(nl.NewRtAttr(unix.IFA_FLAGS, binary.NativeEndian.AppendUint32(nil, flags)))
-	req.AddData(nl.NewRtAttr(ifaProto, []byte{addrProtocol}))
+	req.AddData(nl.NewRtAttr(ifaProto, []byte{tunnel.Protocol}))
 	_, err := req.Execute(unix.NETLINK_ROUTE, 0)
 	return err
 }
@@ -230,7 +226,7 @@ func parseAddress(m []byte) (address, error) {
 // address without one is ours if it is one of the VIPs and looks as Add leaves it. That spares the same address when
 // keepalived or kube-proxy has added it.
 func (h *Host) ours(a address, vips []netip.Addr) bool {
-	if a.proto == addrProtocol {
+	if a.proto == tunnel.Protocol {
 		return true
 	}
 	return a.proto == 0 && a.asAdded && slices.Contains(vips, a.addr)

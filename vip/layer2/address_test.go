@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/tunnel"
 
 	"golang.org/x/sys/unix"
 
@@ -61,8 +62,8 @@ func TestAnAddedAddressIsRecognisedWithoutItsProtocol(t *testing.T) {
 func TestOurs(t *testing.T) {
 	other := netip.MustParseAddr("192.0.2.11")
 	for a, want := range map[address]bool{
-		{addr: addr, proto: addrProtocol}:     true,
-		{addr: other, proto: addrProtocol}:    true, // of a VIP that is no longer configured
+		{addr: addr, proto: tunnel.Protocol}:  true,
+		{addr: other, proto: tunnel.Protocol}: true, // of a VIP that is no longer configured
 		{addr: addr, asAdded: true, proto: 3}: false,
 	} {
 		if got := (&Host{}).ours(a, only); got != want {

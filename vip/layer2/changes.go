@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 // Change is a set of kinds of change to the host's network.
@@ -142,7 +143,7 @@ func kindOfAddress(message []byte) Change {
 	switch {
 	case err != nil:
 		return Addresses | Claims
-	case a.proto == addrProtocol || a.asAdded:
+	case a.proto == tunnel.Protocol || a.asAdded:
 		return Claims
 	case a.addr.Is6() && a.addr.IsLinkLocalUnicast():
 		return 0

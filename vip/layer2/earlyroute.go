@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 const (
@@ -44,13 +45,13 @@ func (h *Host) addEarlyRoute(e End) (cleanUp func(), err error) {
 func earlyRoute(addr netip.Addr, index int) *netlink.Route {
 	return &netlink.Route{
 		Dst: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(128, 128)}, LinkIndex: index,
-		Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL, Protocol: addrProtocol, Priority: 1024, // the kernel's has 0
+		Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL, Protocol: tunnel.Protocol, Priority: 1024, // the kernel's has 0
 	}
 }
 
 // reapEarlyRoutes removes the early routes that a killed process left.
 func (h *Host) reapEarlyRoutes() error {
-	ours := &netlink.Route{Table: unix.RT_TABLE_LOCAL, Protocol: addrProtocol}
+	ours := &netlink.Route{Table: unix.RT_TABLE_LOCAL, Protocol: tunnel.Protocol}
 	routes, err := listed.Whole(func() ([]netlink.Route, error) {
 		return h.links.RouteListFiltered(netlink.FAMILY_V6, ours, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	})

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/internal/sysctl"
+	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -132,40 +134,33 @@ func acceptRelayed(index int) error {
 	return nil
 }
 
-// routeProtocol marks the routes to cloud VIPs. It is the protocol of Sallyport's addresses.
-const routeProtocol = 0x53
-
-// keepRoutes routes the cloud VIPs into the device. Its first call removes the routes of VIPs that an earlier run had.
-func (s *Segment) keepRoutes(link netlink.Link, sources []netip.Addr) error {
-	var errs []error
-	var wanted []netip.Addr
-	for _, v := range s.cfg.VIPs {
-		i := slices.IndexFunc(sources, func(a netip.Addr) bool { return a.IsValid() && a.Is4() == v.Addr.Is4() })
-		if v.Cloud {
-			wanted = append(wanted, v.Addr)
+// keepRoutes routes the cloud VIPs into the device. It first removes the routes of VIPs that an earlier run had. Later
+// it removes none, because the host's other program may have another list of VIPs.
+func (s *Segment) keepRoutes(sources []netip.Addr) (err error) {
+	for _, v6 := range []bool{false, true} {
+		plan := tunnel.OneTable(v6, unix.RT_TABLE_MAIN)
+		plan.Shares = vip.SegmentDevice
+		plan.AddOnly = s.pruned[v6]
+		source := slices.IndexFunc(sources, func(a netip.Addr) bool { return a.IsValid() && a.Is6() == v6 })
+		for _, v := range s.cfg.VIPs {
+			switch {
+			case !v.Cloud || v.Addr.Is6() != v6:
+			case source < 0:
+				plan.AddOnly = true // an earlier run's route stays until the source is known
+			default:
+				plan.Routes = append(plan.Routes, tunnel.Route{
+					Table: unix.RT_TABLE_MAIN, Dst: netip.PrefixFrom(v.Addr, v.Addr.BitLen()), Type: tunnel.Unicast, Device: vip.SegmentDevice, Src: sources[source],
+				})
+			}
 		}
-		if !v.Cloud || i < 0 {
+		if plan.AddOnly && len(plan.Routes) == 0 {
 			continue
 		}
-		route := &netlink.Route{
-			LinkIndex: link.Attrs().Index, Dst: ipNet(netip.PrefixFrom(v.Addr, v.Addr.BitLen())), Src: sources[i].AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: routeProtocol,
-		}
-		if err := s.links.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
-			errs = append(errs, fmt.Errorf("route %s into %s: %w", v.Addr, vip.SegmentDevice, err))
-		}
+		failure := s.cfg.Routes.ApplyRoutes(context.Background(), plan)
+		s.pruned[v6] = s.pruned[v6] || (failure == nil && !plan.AddOnly)
+		err = errors.Join(err, failure)
 	}
-	if !s.verified.IsZero() {
-		return errors.Join(errs...)
-	}
-	have, err := listed.Whole(func() ([]netlink.Route, error) {
-		return s.links.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{LinkIndex: link.Attrs().Index, Protocol: routeProtocol}, netlink.RT_FILTER_OIF|netlink.RT_FILTER_PROTOCOL)
-	})
-	for _, r := range have {
-		if r.Dst != nil && !slices.Contains(wanted, addrOf(r.Dst.IP)) {
-			errs = append(errs, s.links.RouteDel(&r))
-		}
-	}
-	return errors.Join(append(errs, err)...)
+	return err
 }
 
 func addrOf(ip net.IP) netip.Addr {

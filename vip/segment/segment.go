@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -43,6 +44,7 @@ type Config struct {
 	Port    uint16
 	VNI     uint32
 	VIPs    []vip.VIP // the routed ones
+	Routes  *vxlan.Applier
 }
 
 // Members are the other hosts on the segment, by their ends.
@@ -72,6 +74,7 @@ type Segment struct {
 	members  Members
 	index    int
 	verified time.Time
+	pruned   map[bool]bool // by family (true: IPv6), whether the routes of an earlier run are gone
 }
 
 // verifyEvery is how often the state that is costly to read is compared with the kernel's.
@@ -92,7 +95,7 @@ func Open(cfg Config) (*Segment, error) {
 		return nil, err
 	}
 	keeper.Own()
-	return &Segment{cfg: cfg, links: links, nft: keeper, underlays: underlays{links: links}}, nil
+	return &Segment{cfg: cfg, links: links, nft: keeper, pruned: map[bool]bool{}, underlays: underlays{links: links}}, nil
 }
 
 // Close leaves the kernel's state as it is.
@@ -131,7 +134,7 @@ func (s *Segment) Apply(m Members) (Device, error) {
 	if stale := s.stale.Swap(false); !stale && !due {
 		return d, nil
 	}
-	err = errors.Join(s.keepAddresses(link), s.keepEntries(d.Index, m), s.keepRoutes(link, m.Sources))
+	err = errors.Join(s.keepAddresses(link), s.keepEntries(d.Index, m), s.keepRoutes(m.Sources))
 	if due { // this may run iptables
 		err = errors.Join(err, hostfirewall.KeepPort(string(s.cfg.Program), s.cfg.Local.Is6(), s.cfg.Port))
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/sallyport/sallyport/internal/netns"
 	stations "github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -34,7 +36,12 @@ func newGatewayHost(t *testing.T, setup string) *gatewayHost {
 		done; ` + setup)
 	vips := []vip.VIP{{Addr: netip.MustParseAddr("198.51.100.10"), Routed: true}, {Addr: netip.MustParseAddr("2001:db8:100::10"), Routed: true}}
 	stations.Must(t, h.Do(func() (err error) {
-		h.segment, err = Open(Config{Program: Gateway, Local: netip.MustParseAddr("10.2.0.1"), Port: DefaultPort, VNI: 51, VIPs: vips})
+		routes, err := vxlan.New(tunnel.DefaultConfig(), slog.New(slog.DiscardHandler))
+		if err != nil {
+			return err
+		}
+		t.Cleanup(func() { _ = routes.Close() })
+		h.segment, err = Open(Config{Routes: routes, Program: Gateway, Local: netip.MustParseAddr("10.2.0.1"), Port: DefaultPort, VNI: 51, VIPs: vips})
 		return err
 	}))
 	t.Cleanup(func() { _ = h.segment.Close() })
@@ -130,4 +137,27 @@ func TestLostAddressesAndEntriesAreReportedAndRestoredOnAnEvent(t *testing.T) {
 	}
 	cancel()
 	stations.Must(t, await.From(t, ended))
+}
+
+func TestCloudRoutesReplaceThoseOfAnEarlierRunOnly(t *testing.T) {
+	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
+	h.apply()
+	h.sh("ip route add 198.51.100.11 dev sally-vip proto 83; ip route add 198.51.100.12 dev sally-vip; ip route add 198.51.100.13 dev eth0 proto 83")
+	clear(h.segment.pruned) // as in a new process
+	h.segment.cfg.VIPs[0].Cloud = true
+	routed := func() []string {
+		h.segment.stale.Store(true)
+		stations.Must(t, h.Do(func() error {
+			_, err := h.segment.Apply(Members{Sources: []netip.Addr{h.segment.cfg.Local}})
+			return err
+		}))
+		return strings.Fields(h.sh("ip route show root 198.51.100.0/24 | cut -d' ' -f1 | cut -d. -f4"))
+	}
+	if got := routed(); !slices.Equal(got, []string{"10", "12", "13"}) {
+		t.Errorf("after the first apply, the routes lead to the hosts %v", got)
+	}
+	h.sh("ip route del 198.51.100.10; ip route add 198.51.100.11 dev sally-vip proto 83") // the host's other program adds one
+	if got := routed(); !slices.Equal(got, []string{"10", "11", "12", "13"}) {
+		t.Errorf("after the second apply, the routes lead to the hosts %v", got)
+	}
 }
