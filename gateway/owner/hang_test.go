@@ -129,13 +129,10 @@ func (b *bars) of(v vip.VIP) []string {
 }
 
 // keepBy runs a keeper on a kernel of the test's.
-func keepBy(t *testing.T, host *kernel, now func() time.Duration, options ...func(*keeper)) (*keeper, *bars) {
+func keepBy(t *testing.T, host *kernel, now func() time.Duration) (*keeper, *bars) {
 	k := newKeeper(host, host, now, slog.New(slog.DiscardHandler))
 	b := &bars{why: map[string][]string{}}
 	k.unfit = b.unfit
-	for _, set := range options {
-		set(k)
-	}
 	serve(t, k)
 	return k, b
 }
@@ -265,23 +262,6 @@ func TestANewLeaseOutlivesTheReleaseOfTheLast(t *testing.T) {
 		if opened, _ := host.opened(one); opened != until {
 			t.Fatalf("round %d: the fence is open until %v, the lease lasts until %v", i, opened, until)
 		}
-	}
-}
-
-// A fence that somebody removed is put up again, once for all that miss it.
-func TestAFenceThatIsGoneIsPutUpAgain(t *testing.T) {
-	host, hand := newKernel(), &clock{}
-	hand.Store(int64(time.Hour))
-	var mended atomic.Int32
-	k, gaveUp := keepBy(t, host, hand.now, func(k *keeper) {
-		k.mend = func(context.Context) error { mended.Add(1); host.refuse(nil); return nil }
-	})
-	host.refuse(fmt.Errorf("renew: %w", fence.ErrNotTaken))
-	k.lease(one, hand.now()+100*time.Millisecond)
-	await.True(t, "it is put up", func() bool { return mended.Load() == 1 })
-	await.True(t, "the VIP is claimed", func() bool { return host.has(one) })
-	if why := gaveUp.of(one); len(why) != 0 || len(k.failures()) != 0 {
-		t.Errorf("gave up %q, failures %v", why, k.failures())
 	}
 }
 

@@ -2,7 +2,6 @@ package owner
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/vip"
-	"github.com/sallyport/sallyport/vip/fence"
 )
 
 // opener opens the fence for addresses, at most until an instant of CLOCK_BOOTTIME.
@@ -40,16 +38,11 @@ type keeper struct {
 	// unfit is called when the VIP cannot be held here, with the reason and how long to leave the VIP to other
 	// gateways. It may be nil.
 	unfit func(v vip.VIP, why string, pause time.Duration)
-	// mend reinstalls the fence after another program removed it. It may be nil.
-	mend func(ctx context.Context) error
 
 	mu     sync.Mutex
 	states map[string]*vipState
 	wake   chan struct{}
 	jobs   sync.WaitGroup
-	// mending is true while mend runs. The next call must wait until nextMend.
-	mending  bool
-	nextMend time.Duration
 
 	// fenceMu is held while the fence is opened or closed, so that a release in progress cannot close what a new lease
 	// has opened.
@@ -116,29 +109,25 @@ func (k *keeper) run(ctx context.Context) error {
 				p.until = 0
 			}
 			k.mu.Unlock()
-			for k.reconcile(ctx) {
+			for k.reconcile() {
 				<-k.wake // every job wakes the loop when it ends
 			}
 			k.jobs.Wait()
 			return nil
 		case <-k.wake:
-			k.reconcile(ctx)
+			k.reconcile()
 		}
 	}
 }
 
 // reconcile starts the claims and releases that the leases call for, and gives up the leases that the kernel does not
 // follow. It reports whether a claim or release is in progress.
-func (k *keeper) reconcile(ctx context.Context) (busy bool) {
+func (k *keeper) reconcile() (busy bool) {
 	var told []func()
 	k.mu.Lock()
 	now := k.now()
 	for _, name := range slices.Sorted(maps.Keys(k.states)) {
 		p := k.states[name]
-		if errors.Is(p.renewErr, fence.ErrNotTaken) && k.mend != nil && !k.mending && now >= k.nextMend {
-			k.mending, k.nextMend = true, now+claimPatience
-			k.jobs.Go(func() { k.mendFence(ctx) })
-		}
 		if why, pause := p.mustYield(now); pause > 0 && k.unfit != nil {
 			told = append(told, func() { k.unfit(p.vip, why, pause) })
 		}
@@ -212,31 +201,6 @@ func (k *keeper) release(p *vipState, off bool) {
 	if err != nil {
 		k.log.Error("cannot release the VIP", "vip", p.vip.Addr, "error", err)
 	}
-}
-
-// mendFence reinstalls the fence and opens it for the leased VIPs.
-func (k *keeper) mendFence(ctx context.Context) {
-	defer k.kick()
-	err := k.mend(ctx)
-	k.fenceMu.Lock()
-	defer k.fenceMu.Unlock()
-	k.mu.Lock()
-	k.mending = false
-	leased := map[*vipState]time.Duration{}
-	for _, p := range k.states {
-		if p.until > k.now() {
-			leased[p] = p.until
-		}
-	}
-	k.mu.Unlock()
-	if err != nil {
-		k.log.Error("the fence was removed and cannot be restored", "error", err)
-		return
-	}
-	for p, until := range leased {
-		k.open(p, until)
-	}
-	k.log.Warn("the fence was removed by other software, and has been restored")
 }
 
 // withdraw removes the address of a VIP but keeps its lease: incoming packets wait, and packets in flight still leave.

@@ -83,7 +83,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	o.announcers.current = o.watch.current
 	o.watch.foreign, o.watch.spare, o.watch.unannounceable = o.foreign, cfg.Fence.Spare, o.announcers.unfit
 	o.keeper = newKeeper(cfg.Fence, &o.announcers, boottime.Now, log)
-	o.keeper.unfit, o.keeper.mend = o.watch.bar, o.putUpFence
+	o.keeper.unfit = o.watch.bar
 
 	names := make([]string, 0, len(cfg.VIPs))
 	for _, v := range cfg.VIPs {
@@ -231,15 +231,6 @@ func (o *Owner) leave(ctx context.Context) {
 func (o *Owner) guard(ctx context.Context, iface string) (err error) {
 	priority.Ordinary(func() { err = o.cfg.Fence.Guard(ctx, iface) })
 	return err
-}
-
-// putUpFence reinstalls the fence, closed, after another program removed it.
-func (o *Owner) putUpFence(ctx context.Context) error {
-	if err := o.cfg.Fence.Mend(ctx); err != nil {
-		return err
-	}
-	o.watch.guardAll(ctx)
-	return nil
 }
 
 // Learn takes note of the Nodes that list a VIP as their address.

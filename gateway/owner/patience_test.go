@@ -50,7 +50,7 @@ func TestOnlyAVIPsOwnOverdueClaimBarsIt(t *testing.T) {
 					for i := range c.vips {
 						k.lease(vip.VIP{Addr: netip.AddrFrom4([4]byte{192, 0, 2, 10 + i})}, now()+c.lease)
 					}
-					k.reconcile(t.Context())
+					k.reconcile()
 				}
 				k.jobs.Wait()
 				if barred != c.barred {

@@ -147,20 +147,6 @@ func (w *watch) guardOne(ctx context.Context, iface string) {
 	}
 }
 
-// guardAll guards all interfaces that are up, after the fence was reinstalled.
-func (w *watch) guardAll(ctx context.Context) {
-	var names []string
-	for _, v := range w.vips() {
-		names = append(names, v.Interface, v.ViaInterface)
-	}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		if name != "" && w.host.DownReason(name) == "" {
-			w.guardOne(ctx, name)
-		}
-	}
-}
-
 func (w *watch) changed() {
 	select {
 	case w.kick <- struct{}{}:
