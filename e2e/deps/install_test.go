@@ -16,7 +16,8 @@ const postinst = `#!/bin/sh
 set -e
 name=$DPKG_MAINTSCRIPT_PACKAGE
 mkdir -p "$DPKG_ROOT/etc/systemd/system/multi-user.target.wants" "$DPKG_ROOT/etc/rc2.d"
-ln -sf "/lib/systemd/system/$name.service" "$DPKG_ROOT/etc/systemd/system/multi-user.target.wants"
+link=$DPKG_ROOT/etc/systemd/system/multi-user.target.wants/$name.service
+[ -L "$link" ] || ln -s "/lib/systemd/system/$name.service" "$link"
 ln -sf "../init.d/$name" "$DPKG_ROOT/etc/rc2.d/S01$name"
 for starter in invoke-rc.d deb-systemd-invoke; do
 	[ "$(command -v $starter)" -ef /bin/true ] || touch "$DPKG_ROOT/started-$name"
@@ -47,7 +48,8 @@ func newMachine(t *testing.T, packages map[string]string) machine {
 		control := fmt.Sprintf("Package: %s\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: none\n%s", name, fields)
 		m.write("src/"+name+"/DEBIAN/control", control)
 		m.write("src/"+name+"/DEBIAN/postinst", postinst)
-		for _, file := range []string{"usr/bin/%s-command", "usr/lib/systemd/system/%s.service", "etc/init.d/%s"} {
+		m.write("src/"+name+"/DEBIAN/conffiles", "/etc/"+name+".conf\n")
+		for _, file := range []string{"usr/bin/%s-command", "usr/lib/systemd/system/%s.service", "etc/init.d/%s", "etc/%s.conf"} {
 			m.write("src/"+name+"/"+fmt.Sprintf(file, name), "")
 		}
 		deb := filepath.Join(m.root, name+".deb")
@@ -133,6 +135,20 @@ func TestNoServiceIsStartedOrLeftEnabled(t *testing.T) {
 	m.want("started-*", "started-own")
 	m.want("etc/systemd/system/*.wants/*", "own.service")
 	m.want("etc/rc2.d/S*", "S01own")
+}
+
+// Prometheus is often installed by hand, with a service and a configuration file of the same names as the package's.
+func TestTheUsersOwnServiceAndConfigurationAreKept(t *testing.T) {
+	m := newMachine(t, map[string]string{"tool": ""})
+	m.write("etc/tool.conf", "the user's")
+	m.write("etc/systemd/system/tool.service", "")
+	m.write("etc/systemd/system/multi-user.target.wants/.keep", "")
+	m.must("ln", "-s", "/etc/systemd/system/tool.service", m.root+"/etc/systemd/system/multi-user.target.wants")
+	m.must("./install.sh", "tool-command:tool")
+	m.want("etc/systemd/system/*.wants/*.service", "tool.service")
+	if got := m.must("cat", m.root+"/etc/tool.conf"); got != "the user's" {
+		t.Errorf("the configuration file has become %q", got)
+	}
 }
 
 // Docker's containerd.io conflicts with Debian's containerd and runc in this way.
