@@ -22,7 +22,7 @@ endif
 NEEDS_IMAGE := $(NEEDS_DEBIAN) debootstrap:debootstrap buildah:buildah
 NEEDS_E2E := $(NEEDS_IMAGE) gcc:gcc /usr/include/stdio.h:libc6-dev containerd:containerd ctr:containerd runc:runc \
   /usr/lib/cni/bridge:containernetworking-plugins nsenter:util-linux
-NEEDS_VM  := $(NEEDS_DEBIAN) qemu-system-x86_64:qemu-system-x86 busybox:busybox-static modprobe:kmod xz:xz-utils ipvsadm:ipvsadm wg:wireguard-tools
+NEEDS_VM  := $(NEEDS_DEBIAN) qemu-system-x86_64:qemu-system-x86 modprobe:kmod xz:xz-utils ipvsadm:ipvsadm wg:wireguard-tools
 LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 CONTROLLER_GEN := sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0
 VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.8.0

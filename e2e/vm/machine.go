@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"debug/elf"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -81,7 +80,7 @@ func (m machine) writeInitramfs(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	busybox, err := staticBusybox()
+	busybox, err := staticBusybox(ctx)
 	if err != nil {
 		return err
 	}
@@ -106,25 +105,21 @@ func (m machine) writeInitramfs(ctx context.Context, dir string) error {
 			errs = append(errs, copyFile(f[1], filepath.Join(root, "modules", fmt.Sprintf("%03d.ko", len(modules)))))
 		}
 	}
-	_, err = debian.Output(ctx, root, "sh", "-c", "find . | busybox cpio -o -H newc >../initramfs.cpio")
+	_, err = debian.Output(ctx, root, "sh", "-c", "find . | \"$0\" cpio -o -H newc >../initramfs.cpio", busybox)
 	return errors.Join(append(errs, err)...)
 }
 
-// staticBusybox returns the path of a busybox that the guest can run before it has the host's libraries.
-func staticBusybox() (string, error) {
-	path, err := exec.LookPath("busybox")
+// staticBusybox returns the path of a busybox that the guest can run before it has the host's libraries. It is not
+// installed, because its package conflicts with the dynamically linked busybox that many hosts have.
+func staticBusybox(ctx context.Context) (string, error) {
+	root, err := debian.Release{Suite: "bookworm", Architecture: "amd64"}.Cached(ctx, "busybox", func(apt debian.Apt) error {
+		_, err := apt("apt-get", "download", "busybox-static")
+		return err
+	}, "dpkg-deb -x ./*.deb tree")
 	if err != nil {
-		return "", fmt.Errorf("%w: install busybox-static", err)
+		return "", fmt.Errorf("get busybox: %w", err)
 	}
-	f, err := elf.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	if f.Machine != elf.EM_X86_64 || f.Section(".interp") != nil {
-		return "", fmt.Errorf("%s: not a static program for amd64: install busybox-static, on an amd64 host", path)
-	}
-	return path, nil
+	return filepath.Join(root, "bin", "busybox"), nil
 }
 
 // job returns the script that runs the command in the guest. Its other files go into dir.
