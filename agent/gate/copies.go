@@ -60,7 +60,7 @@ func unchainCopies(dir string) error {
 	var errs []error
 	for path, c := range listsIn(dir) {
 		if c.hasOurs() {
-			errs = append(errs, writeAtomically(path, 0o644, c.withoutOurs().text()))
+			errs = append(errs, writeAtomically(path, modeOf(path), c.withoutOurs().text()))
 		}
 	}
 	return errors.Join(errs...)

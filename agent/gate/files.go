@@ -28,6 +28,15 @@ func writeAtomically(file string, mode fs.FileMode, text []byte) error {
 	return nil
 }
 
+// modeOf returns the permissions of a file, or the owner's alone if the file has just been removed.
+func modeOf(file string) fs.FileMode {
+	info, err := os.Stat(file)
+	if err != nil {
+		return 0o600
+	}
+	return info.Mode().Perm()
+}
+
 func tempPattern(file string) string { return "." + filepath.Base(file) + ".*" }
 
 // remove deletes a file, and the temporary files that an interrupted write of it left.

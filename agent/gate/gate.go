@@ -273,10 +273,11 @@ func (g *Gate) install() (missing bool, err error) {
 		return false, err
 	}
 	l, ours := linkIn(have)
-	if ours && l == link {
+	mode := modeOf(path) // a CNI's configuration can contain credentials
+	if ours && l == link && modeOf(file) == mode {
 		return false, removeOurFiles(g.cfg.ConfDir, name)
 	}
-	if err := writeAtomically(file, 0o644, want); err != nil {
+	if err := writeAtomically(file, mode, want); err != nil {
 		return false, err
 	}
 	g.log.Info("pods wait for this node's rules after a reboot", "cni_configuration", file, "copied_from", source)
@@ -349,6 +350,9 @@ func firstList(dir string) (string, error) {
 		}
 		if name < File {
 			return "", fmt.Errorf("%s sorts before %s, so container runtimes use it instead of Sallyport's configuration: rename it", filepath.Join(dir, name), File)
+		}
+		if name == multusPrefix {
+			return "", fmt.Errorf("no plugin can be chained to %s, which Multus writes: give thin Multus a cluster network of CNI version 1.0.0, or set agent.cni.enabled=false", filepath.Join(dir, name))
 		}
 		if filepath.Ext(name) != ".conflist" {
 			return "", fmt.Errorf("%s is not a plugin list, so no plugin can be chained to it: make it a .conflist, or set agent.cni.enabled=false", filepath.Join(dir, name))

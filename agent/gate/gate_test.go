@@ -389,3 +389,23 @@ func TestAClosedGateFollowsTheCNIAndOpensWithItsNewestList(t *testing.T) {
 		t.Errorf("%v, opened with the network of before: %s", err, names(t, c.ConfDir))
 	}
 }
+
+// A CNI's configuration can contain credentials, such as those of Calico's etcd.
+func TestCopiesKeepThePermissionsOfTheirSource(t *testing.T) {
+	c := host(t)
+	source := filepath.Join(c.ConfDir, "10-cluster.conflist")
+	run(t, c, func(g *Gate, pass func(time.Duration)) {
+		open(t, g)
+		if err := os.Chmod(source, 0o640); err != nil {
+			t.Fatal(err)
+		}
+		pass(checkEvery)
+		if got := modeOf(filepath.Join(c.ConfDir, File)); got != 0o640 {
+			t.Errorf("the copy has the mode %v", got)
+		}
+		write(t, source, read(t, filepath.Join(c.ConfDir, File))) // as other software that chains itself does
+	})
+	if err := Remove(c.ConfDir, c.BinDir, c.RunDir); err != nil || modeOf(source) != 0o640 {
+		t.Errorf("after the removal, the other software's list has the mode %v: %v", modeOf(source), err)
+	}
+}

@@ -84,16 +84,12 @@ func repairFile(file, binDir, primary string) error {
 	if bytes.Equal(repaired, text) {
 		return nil
 	}
-	info, err := os.Stat(file)
-	if err != nil {
-		return err
-	}
 	if exists(binDir, Plugin) {
 		if err := writeAtomically(filepath.Join(binDir, keepFile), 0o644, nil); err != nil {
 			return err
 		}
 	}
-	return writeAtomically(file, info.Mode().Perm(), repaired)
+	return writeAtomically(file, modeOf(file), repaired)
 }
 
 // multus is the part of Multus' plugin configuration that names the cluster's network.

@@ -258,3 +258,11 @@ func TestAGateAfterMultusIsNotClosed(t *testing.T) {
 		t.Errorf("closed before Multus starts: %t, and after: %t", before, after)
 	}
 }
+
+func TestTheAdviceBesideThickMultusIsPossible(t *testing.T) {
+	c := host(t)
+	write(t, filepath.Join(c.ConfDir, "00-multus.conf"), `{"type": "multus-shim"}`)
+	if _, err := firstList(c.ConfDir); err == nil || !strings.Contains(err.Error(), "which Multus writes") {
+		t.Errorf("the error is %v", err)
+	}
+}
