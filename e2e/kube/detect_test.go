@@ -25,6 +25,9 @@ func nodeOf(version, args string) string {
 
 const oldNode = "---\n{apiVersion: v1, kind: Node, metadata: {name: n2}, status: {nodeInfo: {kernelVersion: 5.10.0-46-amd64}}}\n"
 
+// ciliumNode has the condition that Cilium's operator sets.
+const ciliumNode = "---\n{apiVersion: v1, kind: Node, metadata: {name: n3}, status: {conditions: [{type: NetworkUnavailable, status: 'False', reason: CiliumIsUp}]}}\n"
+
 func ciliumWith(data string) string {
 	return "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: cilium-config, namespace: kube-system}, data: {" + data + "}}\n"
 }
@@ -217,7 +220,7 @@ func (p platform) releasedChart(commitFile string) string {
 
 func keepsTheSettingsOf(p platform, commitFile string) {
 	old := p.releasedChart(commitFile)
-	defer p.has(k3sNode + oldNode + ciliumWith("ipam: kubernetes"))()
+	defer p.has(k3sNode + oldNode + ciliumNode + ciliumWith("ipam: kubernetes"))()
 	installed, said := p.must("install", old)
 	detected := strings.Contains(said, "Detected")
 	kept := regexp.MustCompile(`--(mark-mask|rule-priority|tunnel-device|cni-bin-dir)=[^\s"]+`).FindAllString(installed, -1)

@@ -57,10 +57,17 @@ func TestHelmNeedsNoPermissionsInKubeSystem(t *testing.T) {
 	})
 
 	p.serves("cilium.io/v2/CiliumNode")
-	p.has(ciliumWith("ipam: kubernetes"))
 	p.kubectl("", "patch", "clusterrole", "installer", "--type=json",
 		"--patch", `[{"op": "add", "path": "/rules/-", "value": {"apiGroups": [""], "resources": ["nodes"], "verbs": ["list"]}}]`)
 	awaitPermission("list", "nodes")
+	t.Run("upgrade beside the CRDs that Cilium has left", func(t *testing.T) {
+		released.Each(t, "commit", func(t *testing.T, path string) {
+			if strings.Contains(upgrade(t, path), "--bpf-dir=") {
+				t.Error("the agents get the BPF file system")
+			}
+		})
+	})
+	p.has(ciliumNode + ciliumWith("ipam: kubernetes"))
 	t.Run("upgrade beside Cilium", func(t *testing.T) {
 		if objects := upgrade(t, "../../released/0.2.0/commit"); !strings.Contains(objects, "--bpf-dir=") {
 			t.Error("the agents do not get the BPF file system")
@@ -98,5 +105,10 @@ func TestNullCNIDirectoriesKeepTheirMeaning(t *testing.T) {
 			}
 		}
 		p.uninstall()
+	}
+	for _, mixed := range []string{"agent.cni.confDir=null,agent.cni.binDir=", "agent.cni.confDir=,agent.cni.binDir=null"} {
+		if objects, _ := p.must("install", chartFolder, "--dry-run=server", "--set=agent.cni.enabled=false,"+mixed); strings.Contains(objects, "name: cni-conf") {
+			t.Errorf("%s mounts the CNI's directories", mixed)
+		}
 	}
 }

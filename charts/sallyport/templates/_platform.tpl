@@ -18,7 +18,7 @@ reads only the release's namespace and, beside Cilium, the Nodes. Every user may
     {{- else }}
       {{- if and .Release.IsInstall (not $agents) }}
         {{- include "sallyport.detect" (dict "root" . "p" $p) }}
-      {{- else if .Capabilities.APIVersions.Has "cilium.io/v2/CiliumNode" }}
+      {{- else if include "sallyport.upgradesBesideCilium" (dict "root" . "agents" $agents) }}
         {{- /* Agents beside Cilium are not ready without their programs, and turning those on interrupts nothing. */}}
         {{- $_ := set $p "values" (pick (.Files.Get "platforms/cilium.yaml" | fromYaml) "agent") }}
         {{- include "sallyport.detect.memlock" (dict "p" $p) }}
@@ -32,15 +32,30 @@ reads only the release's namespace and, beside Cilium, the Nodes. Every user may
 {{- end }}
 {{- end }}
 
+{{/* Returns a text that is not empty if an upgrade finds Cilium. Its CRDs outlive it, and its ConfigMap is in another
+namespace. So the Nodes' conditions decide, unless the agents have their programs already. */}}
+{{- define "sallyport.upgradesBesideCilium" -}}
+{{- if .root.Capabilities.APIVersions.Has "cilium.io/v2/CiliumNode" }}
+  {{- if contains "--bpf-dir=" (toJson .agents) }}yes{{ end }}
+  {{- range (include "sallyport.read" (list "v1" "Node" "" "") | fromJson).items }}
+    {{- range dig "status" "conditions" list . }}
+      {{- if eq (toString .reason) "CiliumIsUp" }}yes{{ end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{/* With the plugin off, null CNI directories meant "mount none" up to 0.2.0, and mean "the default" since. Agents that
-mount none have no plugin to remove, so they stay as they are. Called with agent.cni and the agents' DaemonSet. */}}
+mount none have no plugin to remove, so they stay as they are. Beside an empty directory, a null one has only the old
+meaning. Called with agent.cni and the agents' DaemonSet. */}}
 {{- define "sallyport.keepUnmounted" -}}
-{{- if and .agents .cni (eq (toString .cni.enabled) "false") (kindIs "invalid" .cni.confDir) (kindIs "invalid" .cni.binDir) }}
+{{- if and .cni (eq (toString .cni.enabled) "false") (not .cni.confDir) (not .cni.binDir) }}
   {{- $volumes := list }}
-  {{- range .agents.spec.template.spec.volumes }}
+  {{- range dig "spec" "template" "spec" "volumes" list .agents }}
     {{- $volumes = append $volumes .name }}
   {{- end }}
-  {{- if not (has "cni-conf" $volumes) }}
+  {{- $oneIsEmpty := or (kindIs "string" .cni.confDir) (kindIs "string" .cni.binDir) }}
+  {{- if or $oneIsEmpty (and .agents (not (has "cni-conf" $volumes))) }}
     {{- $_ := set .cni "confDir" "" }}
     {{- $_ := set .cni "binDir" "" }}
   {{- end }}
