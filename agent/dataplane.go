@@ -257,11 +257,11 @@ func (a *Agent) runDataPlane(ctx context.Context) error {
 		})
 	}
 	programs.Go(func() {
-		a.host.WatchLinks(ctx, func() {
+		for range a.host.Changes(ctx, layer2.Links) {
 			if a.plane.followsLinks() {
 				a.loop.Kick()
 			}
-		})
+		}
 	})
 	reconcile.Every(ctx, tellEvery, a.tellHolders)
 	return nil

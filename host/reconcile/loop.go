@@ -80,13 +80,19 @@ func (l *Loop) RunNow(ctx context.Context) error {
 }
 
 // Run serves until the context ends. The first run waits for the first Kick.
-func (l *Loop) Run(ctx context.Context) error {
+func (l *Loop) Run(ctx context.Context) error { return l.RunOn(ctx, nil) }
+
+// RunOn is Run with a Kick for each value from changes. That channel may be closed only when the context is done.
+func (l *Loop) RunOn(ctx context.Context, changes <-chan struct{}) error {
 	ctx = context.WithValue(ctx, loopKey{}, l)
 	var next <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-changes:
+			l.Kick()
+			continue
 		case <-l.kick:
 			select {
 			case <-ctx.Done():

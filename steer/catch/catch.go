@@ -21,6 +21,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/fastpath/bpf"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -204,21 +205,17 @@ func (c *Catch) write() (err error) {
 // Run keeps the programs first at every device until the context ends, and leaves them attached. The channel changed
 // reports changes of the devices. Run calls failed when it cannot, and Apply then returns the error.
 func (c *Catch) Run(ctx context.Context, changed <-chan struct{}, failed func()) {
-	ticker := time.NewTicker(checkEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-ticker.C:
-		}
+	loop := reconcile.New("BPF programs", c.log, func(context.Context) error {
 		c.mu.Lock()
+		defer c.mu.Unlock()
 		if was := c.settled; c.caught != nil && c.keep() != nil && was {
 			failed()
 		}
-		c.mu.Unlock()
-	}
+		return nil
+	})
+	loop.Settle = 0
+	loop.Resync = checkEvery
+	_ = loop.RunOn(ctx, changed) // it never fails
 }
 
 // Devices returns the names of the devices at which pods' packets are caught.

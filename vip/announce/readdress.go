@@ -11,7 +11,9 @@ import (
 // Follow restarts the announcements of a claimed VIP when its interface gets another MAC: a bond or a bridge takes the
 // MAC of another port, or somebody sets it. It returns when ctx is done.
 func (a *Announcer) Follow(ctx context.Context) error {
-	a.host.WatchLinks(ctx, a.announceNewMACs)
+	for range a.host.Changes(ctx, layer2.Links) {
+		a.announceNewMACs()
+	}
 	return nil
 }
 

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"net/netip"
 	"time"
+
+	"github.com/sallyport/sallyport/host/reconcile"
 )
 
 // Reaper removes addresses of ours that this host still has although the fence is closed for them, because their
@@ -29,8 +31,8 @@ const (
 	// A check is due when a fence may have closed, within these bounds: a fence can also be removed.
 	reapSoonest, reapLatest = 50 * time.Millisecond, time.Second
 	reapRoutedSoonest       = 4 * time.Millisecond
-	// reapRetry is the pause after a failed check.
-	reapRetry = time.Second
+	// reapIdle is the time between two checks while the host has no address of ours.
+	reapIdle = time.Hour
 )
 
 // NewReaper returns a Reaper and starts nothing. Vips returns the addresses that may be ours on a kernel that keeps no
@@ -43,31 +45,24 @@ func NewReaper(h *Host, fence fenceReader, vips func() []netip.Addr, log *slog.L
 // address of ours.
 func (r *Reaper) Run(ctx context.Context) error {
 	closed := map[address]time.Time{} // since when the fence was seen closed
-	changes := r.host.Changes(ctx, Addresses|Claims)
-	var again <-chan time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-again:
-		case <-changes:
-		}
-		again = nil
-		if present, openFor, err := r.check(closed); err != nil {
-			r.log.Warn("cannot check for stale VIPs", "error", err)
-			again = time.After(reapRetry)
-		} else if present {
-			again = time.After(openFor)
-		}
+	loop := reconcile.New("reaper", r.log, nil)
+	loop.Do = func(context.Context) (err error) {
+		loop.Resync, err = r.check(closed)
+		return err
 	}
+	loop.Settle = 0
+	loop.MaxRetry = reapLatest
+	loop.Failure = "cannot check for stale VIPs"
+	loop.FailureLevel = slog.LevelWarn
+	return loop.RunOn(ctx, r.host.Changes(ctx, Addresses|Claims))
 }
 
-// check removes the addresses whose fence has been closed for reapGrace, and reports whether an address of ours
-// remains, and when to check again. A routed VIP gets no grace: its packets are relayed only once it is gone.
-func (r *Reaper) check(closed map[address]time.Time) (remains bool, openFor time.Duration, err error) {
+// check removes the addresses whose fence has been closed for reapGrace, and returns when to check again.
+// A routed VIP gets no grace: its packets are relayed only once it is gone.
+func (r *Reaper) check(closed map[address]time.Time) (openFor time.Duration, err error) {
 	all, err := r.host.addresses()
 	if err != nil {
-		return false, 0, err
+		return 0, err
 	}
 	var ours []address
 	for _, a := range all {
@@ -77,12 +72,12 @@ func (r *Reaper) check(closed map[address]time.Time) (remains bool, openFor time
 	}
 	if len(ours) == 0 {
 		clear(closed)
-		return false, 0, nil
+		return reapIdle, nil
 	}
 	// Read the fence after the addresses: a claim opens the fence before it adds the address.
 	open, err := r.fence.Held()
 	if err != nil {
-		return true, 0, err
+		return 0, err
 	}
 	present, now := map[address]bool{}, time.Now()
 	openFor = reapLatest
@@ -100,7 +95,7 @@ func (r *Reaper) check(closed map[address]time.Time) (remains bool, openFor time
 			closed[a] = now
 		case now.Sub(since) >= reapGrace || a.expires:
 			if err := r.reap(a); err != nil {
-				return true, 0, err
+				return 0, err
 			}
 			delete(closed, a)
 			delete(present, a)
@@ -111,7 +106,7 @@ func (r *Reaper) check(closed map[address]time.Time) (remains bool, openFor time
 			delete(closed, a)
 		}
 	}
-	return len(present) > 0, openFor, nil
+	return openFor, nil
 }
 
 func (r *Reaper) reap(a address) error {

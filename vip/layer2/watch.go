@@ -1,7 +1,6 @@
 package layer2
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -9,13 +8,6 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
-
-// WatchLinks calls check now and whenever some link may have changed, until ctx is done.
-func (h *Host) WatchLinks(ctx context.Context, check func()) {
-	for range h.Changes(ctx, Links) {
-		check()
-	}
-}
 
 // Link is the state of an interface.
 type Link struct {

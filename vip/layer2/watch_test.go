@@ -18,14 +18,14 @@ func TestWatchTellsWhyAVIPCannotBeReached(t *testing.T) {
 	done := make(chan error)
 	go func() {
 		last := map[string]string{"eth0": "unknown", "eth7": "unknown"}
-		a.WatchLinks(ctx, func() {
+		for range a.Changes(ctx, Links) {
 			for _, iface := range []string{"eth0", "eth7"} {
 				if reason := a.DownReason(iface); reason != last[iface] {
 					last[iface] = reason
 					states <- state{iface, reason}
 				}
 			}
-		})
+		}
 		done <- nil
 	}()
 	next := func(want ...state) {

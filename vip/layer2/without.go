@@ -2,35 +2,59 @@ package layer2
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
+
+	"github.com/sallyport/sallyport/host/reconcile"
 )
+
+// goneMinInterval is the shortest time between two reports. It slows a fight with a program that removes an address
+// whenever it appears.
+const goneMinInterval = 100 * time.Millisecond
+
+// WatchGone calls report at the start and whenever one of addrs may have gone, with those that the host still has. It
+// returns when ctx is done.
+func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logger, report func(present []netip.Addr)) error {
+	loop := reconcile.New("addresses", log, func(context.Context) error {
+		present, err := h.present(addrs)
+		if err == nil {
+			report(present)
+			time.Sleep(goneMinInterval)
+		}
+		return err
+	})
+	loop.Settle = 0
+	loop.Failure = "cannot list addresses to check for removed VIPs"
+	loop.FailureLevel = slog.LevelWarn
+	return loop.RunOn(ctx, h.Changes(ctx, Removals))
+}
 
 // Without returns an error once the host has been without the address for the duration patience. It returns nil when
 // ctx is done.
 func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	changes := h.Changes(ctx, Addresses)
-	var overdue <-chan time.Time // nil while the host has the address
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-overdue:
-			return fmt.Errorf("this host has been without %s for %v", addr, patience)
-		case <-changes:
+	lost := reconcile.Lasting(ctx, h.Changes(ctx, Addresses), log, func() (reconcile.Condition, error) {
+		if present, err := h.present([]netip.Addr{addr}); err != nil || len(present) > 0 {
+			return reconcile.Condition{}, err
 		}
-		present, err := h.present([]netip.Addr{addr})
-		if err != nil {
-			log.Warn("cannot list addresses to check for removed VIPs", "error", err)
-		}
-		if err != nil || len(present) > 0 {
-			overdue = nil
-		} else if overdue == nil {
-			overdue = time.After(patience)
+		return reconcile.Condition{What: fmt.Sprintf("this host has been without %s for %v", addr, patience), Patience: patience}, nil
+	})
+	if lost == "" {
+		return nil
+	}
+	return errors.New(lost)
+}
+
+// present returns those of addrs that the host has.
+func (h *Host) present(addrs []netip.Addr) (present []netip.Addr, err error) {
+	all, err := h.addresses()
+	for _, a := range all {
+		if slices.Contains(addrs, a.addr) {
+			present = append(present, a.addr)
 		}
 	}
+	return present, err
 }

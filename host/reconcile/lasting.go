@@ -1,0 +1,45 @@
+package reconcile
+
+import (
+	"context"
+	"log/slog"
+	"time"
+)
+
+// Condition is a state of the host that counts only if it lasts. The zero value is the normal state.
+type Condition struct {
+	What     string
+	Patience time.Duration // how long it must last
+}
+
+// Lasting calls read after each change, and returns the first condition that outlasts its patience. It returns "" when
+// ctx is done.
+func Lasting(ctx context.Context, changes <-chan struct{}, log *slog.Logger, read func() (Condition, error)) (what string) {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	var before string
+	var since time.Time
+	l := New("host", log, nil)
+	l.Settle = 100 * time.Millisecond // read may list all routes
+	l.MaxRetry = 10 * time.Second
+	l.Failure = "cannot read the host's interfaces"
+	l.FailureLevel = slog.LevelWarn
+	l.Do = func(context.Context) error {
+		now, err := read()
+		if now.What != before {
+			before = now.What
+			since = time.Now()
+		}
+		l.Resync = now.Patience - time.Since(since)
+		switch {
+		case now.What == "":
+			l.Resync = time.Hour
+		case l.Resync <= 0:
+			what = now.What
+			end()
+		}
+		return err
+	}
+	_ = l.RunOn(ctx, changes) // it never fails
+	return what
+}
