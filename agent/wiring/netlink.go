@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"sync"
+	"syscall"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -14,61 +14,38 @@ import (
 	"github.com/sallyport/sallyport/internal/listed"
 )
 
-// events are the netlink subscriptions. A channel is closed when its socket has lost events.
-type events struct {
-	links      chan netlink.LinkUpdate
-	routes     chan netlink.RouteUpdate
-	neighbours chan netlink.NeighUpdate
-	done       chan struct{}
-
-	mu  sync.Mutex
-	err error
+// subscribe returns one socket for all events, so that they arrive in the kernel's order.
+func subscribe() (*nl.NetlinkSocket, error) {
+	socket, err := listed.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_NEIGH)
+	if err != nil {
+		return nil, fmt.Errorf("listen for changes of interfaces, routes and neighbours: %w", err)
+	}
+	return socket, nil
 }
 
-// receiveBuffer is the size of each socket's buffer, enough for a burst of pods.
-const receiveBuffer = 1 << 20
-
-func subscribe() (*events, error) {
-	e := &events{
-		links: make(chan netlink.LinkUpdate, 64), routes: make(chan netlink.RouteUpdate, 64),
-		neighbours: make(chan netlink.NeighUpdate, 64), done: make(chan struct{}),
-	}
-	if err := netlink.LinkSubscribeWithOptions(e.links, e.done, netlink.LinkSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: receiveBuffer}); err != nil {
-		close(e.done)
-		return nil, fmt.Errorf("listen for changes of interfaces: %w", err)
-	}
-	if err := netlink.RouteSubscribeWithOptions(e.routes, e.done, netlink.RouteSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: receiveBuffer}); err != nil {
-		close(e.done)
-		return nil, fmt.Errorf("listen for changes of routes: %w", err)
-	}
-	if err := netlink.NeighSubscribeWithOptions(e.neighbours, e.done, netlink.NeighSubscribeOptions{ErrorCallback: e.fail, ReceiveBufferSize: receiveBuffer}); err != nil {
-		close(e.done)
-		return nil, fmt.Errorf("listen for changes of neighbours: %w", err)
-	}
-	return e, nil
+// decodeLink decodes the event of an interface.
+func decodeLink(m syscall.NetlinkMessage) (netlink.LinkUpdate, error) {
+	header := unix.NlMsghdr(m.Header)
+	link, err := netlink.LinkDeserialize(&header, m.Data)
+	return netlink.LinkUpdate{IfInfomsg: *nl.DeserializeIfInfomsg(m.Data), Header: header, Link: link}, err
 }
 
-func (e *events) fail(err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.err = errors.Join(e.err, err)
-}
-
-func (e *events) lost() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return fmt.Errorf("the kernel's events ended: %w", e.err)
-}
-
-// close ends the subscriptions and drains their channels, because each may be about to send.
-func (e *events) close() {
-	close(e.done)
-	for range e.links {
+// decodeRoute decodes those fields of a route's event that tables.route reads.
+func decodeRoute(m syscall.NetlinkMessage) (netlink.Route, error) {
+	header := nl.DeserializeRtMsg(m.Data)
+	r := netlink.Route{Table: int(header.Table), Type: int(header.Type)}
+	attributes, err := nl.ParseRouteAttr(m.Data[header.Len():])
+	for _, a := range attributes {
+		switch a.Attr.Type {
+		case unix.RTA_DST:
+			r.Dst = &net.IPNet{IP: a.Value, Mask: net.CIDRMask(int(header.Dst_len), 8*len(a.Value))}
+		case unix.RTA_OIF:
+			r.LinkIndex = int(nl.NativeEndian().Uint32(a.Value))
+		case unix.RTA_GATEWAY:
+			r.Gw = a.Value
+		}
 	}
-	for range e.routes {
-	}
-	for range e.neighbours {
-	}
+	return r, err
 }
 
 func readTables() (*tables, error) {

@@ -9,11 +9,14 @@ import (
 	"maps"
 	"net/netip"
 	"sync"
-	"time"
+	"syscall"
 
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/listed"
 )
 
 // Watch follows the network namespace it was made in.
@@ -27,9 +30,6 @@ type Watch struct {
 	follow map[netip.Addr]uint64       // the last round that named the address
 	behind map[netip.Addr]cluster.Home // the home of each followed address that has one
 }
-
-// retryAfter is the pause after a failed read of the kernel's tables or events.
-const retryAfter = 500 * time.Millisecond
 
 // New builds a watch and starts nothing. The watch calls changed, without delay, when something changes for a followed
 // address.
@@ -112,66 +112,67 @@ func (w *Watch) refresh() bool {
 	return true
 }
 
-// Run serves until the context ends. After the kernel lost events everything is read anew.
+// Run serves until the context ends. After the kernel lost events everything is read again.
 func (w *Watch) Run(ctx context.Context) error {
-	for ctx.Err() == nil {
-		if err := w.readAndFollow(ctx); err != nil && ctx.Err() == nil {
-			w.log.Warn("cannot watch the node's interfaces and routes, listing them again", "error", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(retryAfter):
-			}
-		}
+	var socket *nl.NetlinkSocket
+	failed := func(err error) {
+		w.log.Warn("cannot watch the node's interfaces and routes, listing them again", "error", err)
 	}
-	return nil
+	return listed.Follower{
+		Open: func() (_ *nl.NetlinkSocket, err error) {
+			socket, err = w.open()
+			return socket, err
+		},
+		Heard: func(m syscall.NetlinkMessage) { w.apply(func() bool { return w.heard(m) }) },
+		Lost: func() {
+			failed(unix.ENOBUFS)
+			socket.Close() // its remaining events are older than those that were lost
+		},
+		Failed: failed,
+	}.Run(ctx)
 }
 
-func (w *Watch) readAndFollow(ctx context.Context) error {
-	// Subscribe before reading, so that changes during the read are applied to its result.
-	events, err := subscribe()
+// open subscribes before it reads the tables, so that changes during the read are applied to its result.
+func (w *Watch) open() (*nl.NetlinkSocket, error) {
+	socket, err := subscribe()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer events.close()
 	fresh, err := readTables()
 	if err != nil {
-		return err
+		socket.Close()
+		return nil, err
 	}
 	w.apply(func() bool {
-		again := w.tables == nil
-		w.tables = fresh
-		if again {
+		if w.tables == nil {
 			w.follow = map[netip.Addr]uint64{} // makes the next Follow resolve the unknown addresses
 		}
+		w.tables = fresh
 		return true
 	})
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case u, ok := <-events.links:
-			if !ok {
-				return events.lost()
+	return socket, nil
+}
+
+// heard applies an event to the tables, and reports whether an interface was deleted. The caller holds w.mu.
+func (w *Watch) heard(m syscall.NetlinkMessage) (deleted bool) {
+	switch kind := m.Header.Type; kind {
+	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
+		if u, err := decodeLink(m); err == nil {
+			deleted = w.tables.link(u)
+			if kind == unix.RTM_NEWLINK && w.tables.gainsCarrier(u.Attrs()) { // earlier probes could not reach the pods there
+				w.probe(w.homeless())
 			}
-			w.apply(func() bool {
-				deleted := fresh.link(u)
-				if u.Header.Type == unix.RTM_NEWLINK && fresh.gainsCarrier(u.Attrs()) { // earlier probes could not reach the pods there
-					w.probe(w.homeless())
-				}
-				return deleted
-			})
-		case u, ok := <-events.routes:
-			if !ok {
-				return events.lost()
-			}
-			w.apply(func() bool { fresh.route(u.Type, u.Route); return false })
-		case u, ok := <-events.neighbours:
-			if !ok {
-				return events.lost()
-			}
-			w.apply(func() bool { fresh.neighbour(u.Type, u.Neigh); return false })
+		}
+	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
+		if r, err := decodeRoute(m); err == nil {
+			w.tables.route(kind, r)
+		}
+	case unix.RTM_NEWNEIGH, unix.RTM_DELNEIGH:
+		if n, err := netlink.NeighDeserialize(m.Data); err == nil {
+			w.tables.neighbour(kind, *n)
 		}
 	}
+	return deleted
 }
 
 // apply runs change under the lock. It calls w.changed if a home has changed, or if change returns true.

@@ -2,13 +2,14 @@ package keep
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/listed"
 )
 
 // gatherFor is how long changes are gathered, because reloading a firewall sends many messages.
@@ -24,32 +25,21 @@ func (f *Sets) Watch(ctx context.Context, changed func()) error {
 		<-ctx.Done()
 		return nil
 	}
-	socket, err := nl.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
+	socket, err := listed.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
 	if err != nil {
 		return fmt.Errorf("listen for changes of nftables: %w", err)
 	}
-	defer context.AfterFunc(ctx, socket.Close)()
-	for ctx.Err() == nil {
-		messages, _, err := socket.Receive()
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case errors.Is(err, unix.ENOBUFS): // messages were lost
-		case err != nil:
-			return fmt.Errorf("listen for changes of nftables: %w", err)
+	var due time.Time // of the next call of changed
+	gather := func() {
+		if time.Now().After(due) {
+			due = time.Now().Add(gatherFor)
+			time.AfterFunc(gatherFor, changed)
 		}
-		relevant := err != nil
-		for _, m := range messages {
-			relevant = relevant || slices.Contains(setChanges, m.Header.Type&0xff)
-		}
-		if !relevant {
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(gatherFor):
-		}
-		changed()
 	}
-	return nil
+	heard := func(m syscall.NetlinkMessage) {
+		if slices.Contains(setChanges, m.Header.Type&0xff) {
+			gather()
+		}
+	}
+	return listed.Follower{Heard: heard, Lost: gather}.Follow(ctx, socket)
 }
