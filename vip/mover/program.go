@@ -17,12 +17,8 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-const (
-	// runTimeout is how long one run of the program may take.
-	runTimeout = 20 * time.Second
-	// mostAtOnce limits the runs for all VIPs, and with them the memory that a failover of many VIPs takes.
-	mostAtOnce = 4
-)
+// runTimeout is how long one run of the program may take.
+const runTimeout = 20 * time.Second
 
 // program runs the user's mover.
 type program struct {
@@ -31,32 +27,30 @@ type program struct {
 	timeout time.Duration
 	environ []string
 	redact  func(string) string
-	slots   chan struct{}
+	slots   *slots
 }
 
 func newProgram(command []string, node string, environ []string) *program {
 	// The gateway's own settings are of no use to the program.
 	environ = slices.DeleteFunc(slices.Clone(environ), func(v string) bool { return strings.HasPrefix(v, "SALLYPORT_") })
-	return &program{command: command, node: node, timeout: runTimeout, environ: environ, redact: redactor(environ), slots: make(chan struct{}, mostAtOnce)}
+	return &program{command: command, node: node, timeout: runTimeout, environ: environ, redact: redactor(environ), slots: newSlots()}
 }
 
 // run runs one verb. If that fails, it also returns why, in one line without credentials.
 func (p *program) run(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer, string) {
-	select {
-	case p.slots <- struct{}{}:
-		defer func() { <-p.slots }()
-	case <-ctx.Done():
-		return vip.Failed, ctx.Err().Error()
+	free, err := p.slots.take(ctx, v.Addr)
+	if err != nil {
+		return vip.Failed, err.Error()
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
+	defer func() { free(errors.Is(ctx.Err(), context.DeadlineExceeded)) }()
 	var out output
 	cmd := exec.CommandContext(ctx, p.command[0], append(slices.Clone(p.command[1:]), string(verb))...)
 	cmd.Env = append(slices.Clone(p.environ), "VIP="+v.Addr.String(), "VIP_SOURCE="+v.Source().String(), "VIP_INTERFACE="+v.Outside(), "VIP_NODE="+p.node)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	cmd.WaitDelay = time.Second // a process that has left the group may keep the pipe open
-	var err error
 	// The program inherits the priority of the thread that starts it, and gets Pdeathsig when that thread ends.
 	priority.Ordinary(func() { err = runGroup(cmd) })
 

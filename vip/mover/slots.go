@@ -1,0 +1,67 @@
+package mover
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+const (
+	// mostAtOnce is the number of prompt runs, and also that of slow runs. It limits the memory that a failover of many
+	// VIPs takes.
+	mostAtOnce = 4
+	// slowAfter is when a run counts as slow.
+	slowAfter = 2 * time.Second
+)
+
+// slots limits the runs for all VIPs. Slow runs have slots of their own, so that movers that hang do not hold up the others.
+type slots struct {
+	prompt, slow chan struct{}
+	hung         sync.Map // the VIPs whose last run timed out
+}
+
+func newSlots() *slots {
+	return &slots{prompt: make(chan struct{}, mostAtOnce), slow: make(chan struct{}, mostAtOnce)}
+}
+
+// take waits for a slot. The caller calls free when the run has ended.
+func (s *slots) take(ctx context.Context, addr netip.Addr) (free func(timedOut bool), err error) {
+	slot := s.prompt
+	if _, hung := s.hung.Load(addr); hung {
+		slot = s.slow
+	}
+	select {
+	case slot <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	ended := make(chan struct{})
+	go s.hold(slot, ended)
+	return func(timedOut bool) {
+		if timedOut {
+			s.hung.Store(addr, true)
+		} else if ctx.Err() == nil {
+			s.hung.Delete(addr)
+		}
+		close(ended)
+	}, nil
+}
+
+// hold keeps a slot until the run has ended. After slowAfter it trades a prompt slot for a slow one.
+func (s *slots) hold(slot, ended chan struct{}) {
+	select {
+	case <-ended:
+	case <-time.After(slowAfter):
+	}
+	if slot == s.prompt {
+		select {
+		case <-ended:
+		case s.slow <- struct{}{}:
+			<-s.prompt
+			slot = s.slow
+		}
+	}
+	<-ended
+	<-slot
+}
