@@ -66,7 +66,7 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	g.Go(func() error { return p.view.Run(ctx) })
 	g.Go(func() error {
 		return host.ServeOnly(ctx, "--http", p.http, map[string]http.Handler{
-			"GET /healthz": healthEndpoint(func() error { return nil }), "GET /readyz": healthEndpoint(p.ready),
+			"GET /healthz": healthEndpoint(p.server.Stuck), "GET /readyz": healthEndpoint(p.ready),
 			"GET /metrics": promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}),
 		}, p.log)
 	})

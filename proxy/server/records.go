@@ -2,10 +2,14 @@ package server
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/sallyport/sallyport/host/reconcile"
 )
 
 // record is one JSON line about a tunnel. Its fields are named as in the gateways' audit log, so that the two can be
@@ -36,6 +40,8 @@ type outcome struct {
 type records struct {
 	mu sync.Mutex
 	to io.Writer
+	// writing is when the current write began; nil between writes.
+	writing atomic.Pointer[time.Time]
 }
 
 func (r *records) begun(t *tunnel) { r.write(t, "start", t.began, nil) }
@@ -51,7 +57,22 @@ func (r *records) write(t *tunnel, event string, at time.Time, outcome *outcome)
 		Time: at.UTC().Truncate(time.Millisecond), Event: event, Route: t.route, User: t.user, Client: t.from.String(), Target: t.target.String(),
 		Source: source.IP.String(), SourcePort: source.Port, Destination: destination.IP.String(), DestinationPort: destination.Port, outcome: outcome,
 	}) // cannot fail for these types
+	r.writeLine(line)
+}
+
+func (r *records) writeLine(line []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	began := time.Now()
+	r.writing.Store(&began)
+	defer r.writing.Store(nil)
 	_, _ = r.to.Write(append(line, '\n'))
+}
+
+// Stuck returns an error while a record cannot be written, because nothing reads the output. No tunnel opens meanwhile.
+func (s *Server) Stuck() error {
+	if began := s.records.writing.Load(); began != nil && time.Since(*began) >= reconcile.StuckAfter {
+		return fmt.Errorf("writing a tunnel's record has been blocked since %s: check the reader of standard output", began.UTC().Format(time.RFC3339))
+	}
+	return nil
 }
