@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport/sallyport/flows/stream"
 	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -57,7 +58,7 @@ type Mirror struct {
 
 	ring       *stream.Ring
 	server     *stream.Server
-	timeouts   conntrack.Timeouts
+	timeouts   atomic.Pointer[conntrack.Timeouts]
 	tombstones tombstones
 	audit      *recorder.Recorder // nil: nothing is recorded
 
@@ -81,10 +82,11 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	}
 	began := time.Now()
 	m := &Mirror{
-		Config: cfg, log: log, ring: ring, timeouts: timeouts,
+		Config: cfg, log: log, ring: ring,
 		server: stream.NewServer(ring, func() time.Duration { return time.Since(began) }, log),
 		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.Ways),
 	}
+	m.timeouts.Store(&timeouts)
 	m.server.Lag = cfg.Lag
 	if cfg.Recorder != nil {
 		recorded := *cfg.Recorder
@@ -99,6 +101,17 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 		m.replicators, m.byVIP[w.VIP] = append(m.replicators, p), p
 	}
 	return m, nil
+}
+
+// readTimeoutsEvery is how often the sysctls of the timeouts are read. kube-proxy sets them when it starts, and the kernel
+// sends no event for that.
+const readTimeoutsEvery = 5 * time.Second
+
+// readTimeouts keeps the former timeouts if it fails.
+func (m *Mirror) readTimeouts(context.Context) {
+	if timeouts, err := conntrack.ReadTimeouts(); err == nil {
+		m.timeouts.Store(&timeouts)
+	}
 }
 
 // Run serves until the context ends.
@@ -126,6 +139,10 @@ func (m *Mirror) Run(ctx context.Context) error {
 			return nil
 		})
 	}
+	g.Go(func() error {
+		reconcile.Every(ctx, readTimeoutsEvery, m.readTimeouts)
+		return nil
+	})
 	g.Go(func() error { return m.server.Run(ctx, m.At) })
 	for _, p := range m.replicators {
 		g.Go(func() error { return p.run(ctx) })

@@ -169,7 +169,7 @@ func (p *replicator) clearKept() bool {
 // takeOver gives the VIP's entries the timeouts of a holder, and makes them liberal.
 func (p *replicator) takeOver(ctx context.Context) {
 	began := time.Now()
-	switch n, err := restore(ctx, p.scope, p.mirror.timeouts); {
+	switch n, err := restore(ctx, p.scope, *p.mirror.timeouts.Load()); {
 	case err == nil:
 		p.log.Info("connections taken over", "changed", n, "took_ms", time.Since(began).Milliseconds())
 	case ctx.Err() == nil:
@@ -185,7 +185,7 @@ func (p *replicator) keep(ctx context.Context) {
 	if err == nil {
 		defer w.Close()
 		defer context.AfterFunc(ctx, w.Close)()
-		n, err = p.scope.Keep(w, p.mirror.timeouts)
+		n, err = p.scope.Keep(w, *p.mirror.timeouts.Load())
 	}
 	switch {
 	case err == nil:

@@ -30,7 +30,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 			changes[i].Op = flows.Delete
 		}
 	}
-	err := t.replicator.scope.Apply(t.writer, changes, m.timeouts.Standby)
+	err := t.replicator.scope.Apply(t.writer, changes, m.timeouts.Load().Standby)
 	if errors.Is(err, conntrack.ErrClosed) {
 		return err
 	}
@@ -58,7 +58,7 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 		return err
 	}
 	defer w.Close()
-	if err := h.replicator.scope.Adopt(w, changes, m.timeouts); err != nil {
+	if err := h.replicator.scope.Adopt(w, changes, *m.timeouts.Load()); err != nil {
 		h.replicator.refuse(err)
 	}
 	return nil
