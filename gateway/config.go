@@ -59,6 +59,9 @@ type Config struct {
 	Mover []string
 	// Resolver finds the addresses of partners' names.
 	Resolver lookup.Resolver
+	// RestartPatience is how long a change of the host must last to cause ErrRestart. It is 0 unless this process follows
+	// such a restart, and keeps a host that flaps from causing one restart after another.
+	RestartPatience time.Duration
 
 	ways []tunnel.Way // one for each VIP; set by reserveMarks
 }

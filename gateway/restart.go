@@ -10,6 +10,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -19,8 +21,27 @@ import (
 // handed its VIPs over.
 var ErrRestart = errors.New("the host's addresses have changed, and the gateway must restart")
 
-// restartSettle is how long such a change must last. It also limits how often the host is read.
-const restartSettle = 500 * time.Millisecond
+const (
+	// A change must last for restartSettle before the gateway restarts, or for restartGrace if the former state may return.
+	restartSettle = 500 * time.Millisecond
+	restartGrace  = 10 * time.Second
+	// Each restart quadruples Config.RestartPatience, up to maxRestartPatience. A process forgets it after calmAfter.
+	maxRestartPatience = 2 * time.Minute
+	calmAfter          = 10 * time.Minute
+)
+
+// restartPatience returns how long any change must last now.
+func (r *Replica) restartPatience() time.Duration {
+	if time.Since(r.started) > calmAfter {
+		return restartSettle
+	}
+	return max(restartSettle, r.cfg.RestartPatience)
+}
+
+// NextRestartPatience returns the Config.RestartPatience of the process that follows ErrRestart.
+func (r *Replica) NextRestartPatience() time.Duration {
+	return min(4*r.restartPatience(), maxRestartPatience)
+}
 
 // watchPremises calls restart when a fact changes that conntrack entries, the fence or the election are built on.
 func (r *Replica) watchPremises(ctx context.Context, restart func()) error {
@@ -31,9 +52,17 @@ func (r *Replica) watchPremises(ctx context.Context, restart func()) error {
 	defer reader.Close()
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	watch := func(kinds layer2.Change, outdated func(*layer2.Host) (string, error)) {
+	watch := func(kinds layer2.Change, outdated func(*layer2.Host) (owner.Outdated, error)) {
+		read := func() (reconcile.Condition, error) {
+			change, err := outdated(reader)
+			patience := r.restartPatience()
+			if change.MayReturn {
+				patience = max(patience, restartGrace)
+			}
+			return reconcile.Condition{What: change.Why, Patience: patience}, err
+		}
 		watching.Go(func() {
-			if why := r.awaitLasting(ctx, kinds, func() (string, error) { return outdated(reader) }); why != "" {
+			if why := reconcile.Lasting(ctx, r.host.Changes(ctx, kinds), r.log, read); why != "" {
 				r.log.Warn("handing over the VIPs and restarting", "because", why)
 				restart()
 			}
@@ -47,52 +76,26 @@ func (r *Replica) watchPremises(ctx context.Context, restart func()) error {
 	return nil
 }
 
-// awaitLasting calls outdated after each change of these kinds, and returns the first reason that lasts for
-// restartSettle. It returns "" when ctx is done.
-func (r *Replica) awaitLasting(ctx context.Context, kinds layer2.Change, outdated func() (string, error)) string {
-	changes := r.host.Changes(ctx, kinds)
-	var before string
-	for ctx.Err() == nil {
-		why, err := outdated()
-		switch {
-		case err != nil:
-			r.log.Warn("cannot read the host's interfaces", "error", err)
-		case why == "":
-			<-changes
-		case why == before:
-			return why
-		}
-		before = why
-		select {
-		case <-ctx.Done():
-		case <-time.After(restartSettle):
-		}
-	}
-	return ""
-}
-
-// anchorsOutdated returns why the gateway must restart, or "". An anchor or an uplink that is only missing is no reason:
+// anchorsOutdated returns why the gateway must restart. An anchor or an uplink that is only missing is no reason:
 // the gateway is not eligible for that VIP until it returns.
-func (r *Replica) anchorsOutdated(h *layer2.Host) (string, error) {
+func (r *Replica) anchorsOutdated(h *layer2.Host) (owner.Outdated, error) {
 	now := r.cfg
 	now.VIPs = r.configured
 	if err := now.resolveAnchors(h); err != nil {
-		return "", err
+		return owner.Outdated{}, err
 	}
 	for i, v := range now.VIPs {
 		was := r.cfg.VIPs[i]
-		if v.Anchor.IsValid() && (v.Anchor != was.Anchor || v.Uplink != was.Uplink) {
-			return fmt.Sprintf("the anchor of %s is now %s on %s", v.Addr, v.Anchor, v.Uplink), nil
+		if v.Anchor.IsValid() && (v.Anchor != was.Anchor || v.Uplink != was.Uplink || v.Gateway != was.Gateway) {
+			why := fmt.Sprintf("the anchor of %s is now %s on %s, with the next hop %s", v.Addr, v.Anchor, v.Uplink, v.Gateway)
+			return owner.Outdated{Why: why, MayReturn: was.Anchor.IsValid()}, nil
 		}
-		if !followsDefaultRoute(r.configured[i]) || v.Uplink == "" || v.Uplink == was.Uplink {
+		if !v.DefaultUplink || v.Uplink == "" || v.Uplink == was.Uplink {
 			continue
 		}
-		if _, _, works := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), was.Uplink); !works || was.Uplink == "" {
-			return fmt.Sprintf("the uplink of %s is now %s", v.Addr, v.Uplink), nil
+		if !uplink.HasDefault(&netlink.Handle{}, v.Addr.Is6(), was.Uplink) {
+			return owner.Outdated{Why: fmt.Sprintf("the uplink of %s is now %s", v.Addr, v.Uplink), MayReturn: was.Uplink != ""}, nil
 		}
 	}
-	return "", nil
+	return owner.Outdated{}, nil
 }
-
-// followsDefaultRoute reports whether the VIP's uplink is that of the default route. A mover is told the interface.
-func followsDefaultRoute(v vip.VIP) bool { return v.Cloud && v.Uplink == "" && v.AnchorRanges == nil }

@@ -26,7 +26,8 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 	}
 	c.VIPs = vip.ResolveAnchors(c.VIPs, c.NodeIP, seen)
 	for i, v := range c.VIPs {
-		if followsDefaultRoute(v) {
+		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil { // a mover is told the interface
+			c.VIPs[i].DefaultUplink = true
 			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, v.Addr.Is6(), "")
 		}
 	}

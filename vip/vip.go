@@ -31,6 +31,8 @@ type VIP struct {
 	Anchor netip.Addr
 	// NoAnchor says why this host has none, after ResolveAnchors.
 	NoAnchor string
+	// DefaultUplink is true if the uplink was not named, and is that of the default route.
+	DefaultUplink bool
 
 	// Zone is the topology zone whose pods prefer this VIP of a pool.
 	Zone string

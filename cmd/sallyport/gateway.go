@@ -127,6 +127,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 			if c.source == "kube" {
 				reporter = kube.NewStatus(c.cluster, kube.NewEvents(c.cluster, "gateway", c.nodeName, log), log)
 			}
+			patience, _ := time.ParseDuration(os.Getenv(restartPatience)) // it is not set in the first process
 			replica, err := gateway.New(cmd.Context(), gateway.Config{
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Replicas: replicas, Members: members, Timing: timing, Priority: way,
 				Mover: command, Peers: peers, Reporter: reporter, Allowlist: allowlist, VoteOnly: slices.Contains(voteOnly, c.nodeName),
@@ -138,12 +139,13 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 				Internal: r.internal, Netfilter: c.netfilter, HTTP: c.http, TokenFile: c.tokenFile, StateDir: filepath.Clean(c.stateDir),
 				SegmentPort: segmentPort.port,
 				FlowsPort:   flowsPort, Audit: recorded, HandoverTimeout: handover, SpreadDelay: spreadDelay, FastPath: fast, Resolver: r.resolver,
+				RestartPatience: patience,
 			}, r.source, log)
 			if err != nil {
 				return err
 			}
 			if err = replica.Run(cmd.Context()); errors.Is(err, gateway.ErrRestart) {
-				return fmt.Errorf("%w: %w", err, execSelf())
+				return fmt.Errorf("%w: %w", err, execSelf(replica.NextRestartPatience()))
 			}
 			return err
 		},
@@ -209,11 +211,14 @@ func profiles() string {
 	return strings.Join(names, ", ")
 }
 
+// restartPatience is the variable by which a gateway passes gateway.Config.RestartPatience to the process that replaces it.
+const restartPatience = "_SALLYPORT_RESTART_PATIENCE"
+
 // execSelf replaces the process with a new one, without the delay that systemd or the kubelet would add. It returns only
 // if that fails.
-func execSelf() error {
+func execSelf(patience time.Duration) error {
 	program, err := os.Executable()
-	if err == nil {
+	if err = errors.Join(err, os.Setenv(restartPatience, patience.String())); err == nil {
 		priority.Ordinary(func() { err = syscall.Exec(program, os.Args, os.Environ()) })
 	}
 	return err

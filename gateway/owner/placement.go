@@ -186,37 +186,44 @@ func (w *watch) problems() (problems []cluster.Problem) {
 	return problems
 }
 
-// OwnOutdated returns how the VIP addresses that are this host's own have changed since the start, or "". The fence and
-// the election were set up without those addresses.
-func (o *Owner) OwnOutdated(h *layer2.Host) (string, error) {
+// Outdated says how the host differs from what the gateway was set up with. The zero value means that it does not.
+type Outdated struct {
+	Why string
+	// MayReturn is true if something has gone or was replaced, which a network manager's restart does for a moment.
+	MayReturn bool
+}
+
+// OwnOutdated returns how the VIP addresses that are this host's own have changed since the start. The fence and the
+// election were set up without those addresses.
+func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
 	own, err := h.Own(vip.Addrs(o.cfg.VIPs))
 	if err != nil {
-		return "", err
+		return Outdated{}, err
 	}
 	return difference(vip.Addrs(o.cfg.VIPs), o.watch.own, own, "this host's own address"), nil
 }
 
 // RoutersOutdated is OwnOutdated for the host's routers. It lists all routes, which may take long.
-func (o *Owner) RoutersOutdated(h *layer2.Host) (string, error) {
+func (o *Owner) RoutersOutdated(h *layer2.Host) (Outdated, error) {
 	routers, err := h.Routers()
 	if err != nil {
-		return "", err
+		return Outdated{}, err
 	}
 	// A default route that is missing for the moment does not free the router's address.
 	addrs := slices.DeleteFunc(vip.Addrs(o.cfg.VIPs), func(a netip.Addr) bool { return len(layer2.FamilyOf(a).Of(routers)) == 0 })
 	return difference(addrs, o.watch.routers, routers, "this host's router"), nil
 }
 
-// difference describes the first of addrs that has gained or lost a role.
-func difference(addrs, before, now []netip.Addr, role string) string {
+// difference describes one of addrs that has gained a role, or else one that has lost it.
+func difference(addrs, before, now []netip.Addr, role string) (lost Outdated) {
 	for _, a := range addrs {
 		switch is := slices.Contains(now, a); {
 		case is == slices.Contains(before, a):
 		case is:
-			return fmt.Sprintf("%s has become %s", a, role)
+			return Outdated{Why: fmt.Sprintf("%s has become %s", a, role)}
 		default:
-			return fmt.Sprintf("%s is no longer %s", a, role)
+			lost = Outdated{Why: fmt.Sprintf("%s is no longer %s", a, role), MayReturn: true}
 		}
 	}
-	return ""
+	return lost
 }

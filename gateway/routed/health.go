@@ -2,31 +2,55 @@ package routed
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"net/netip"
+	"time"
 
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/freebind"
+	"github.com/sallyport/sallyport/vip"
 )
 
-// serveHealth answers a load balancer's TCP and HTTP checks at each VIP. The fence lets them in only on the holder.
-func (a *Announcer) serveHealth(ctx context.Context) error {
-	if a.cfg.HealthPort == 0 {
-		return nil
+// healthRetry is the longest pause before another try at a health port that could not be opened.
+const healthRetry = 5 * time.Second
+
+// newHealthLoop returns the loop that answers a load balancer's TCP and HTTP checks at a VIP. The fence lets them in only
+// on the holder.
+func (a *Announcer) newHealthLoop(v vip.VIP) *reconcile.Loop {
+	loop := reconcile.New("health port", a.env.Log.With("vip", v.Addr), nil)
+	loop.MaxRetry = healthRetry
+	loop.Failure = "cannot listen for --health-port, will retry"
+	loop.Do = func(ctx context.Context) error {
+		if a.env.Host.Speaks(v) != nil {
+			return nil
+		}
+		listener, err := freebind.Listen(ctx, netip.AddrPortFrom(v.Source(), a.cfg.HealthPort))
+		if err != nil {
+			return host.PortTaken(err, "tcp", a.cfg.HealthPort)
+		}
+		loop.Recovered()
+		a.Wake()
+		return host.ServeOn(ctx, listener, "--health-port", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), a.env.Log)
 	}
+	return loop
+}
+
+// serveHealth serves the health ports until the context ends.
+func (a *Announcer) serveHealth(ctx context.Context) error {
 	var tasks []host.Task
-	for _, v := range a.env.VIPs {
-		tasks = append(tasks, host.Task{Name: "health port", Run: func(ctx context.Context) error {
-			if a.env.Host.Speaks(v) != nil {
-				return nil
-			}
-			listener, err := freebind.Listen(ctx, netip.AddrPortFrom(v.Source(), a.cfg.HealthPort))
-			if err != nil {
-				return fmt.Errorf("listen for --health-port: %w", host.PortTaken(err, "tcp", a.cfg.HealthPort))
-			}
-			return host.ServeOn(ctx, listener, "--health-port", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), a.env.Log)
-		}})
+	for _, loop := range a.health {
+		tasks = append(tasks, host.Task{Name: "health port", Run: loop.RunNow})
 	}
 	return host.RunTasks(ctx, tasks)
+}
+
+// healthFault returns why the VIP's health port is closed, or "". A load balancer would send nothing to such a holder.
+func (a *Announcer) healthFault(v vip.VIP) string {
+	if loop := a.health[v.Addr]; loop != nil {
+		if err := loop.Err(); err != nil {
+			return "cannot listen for --health-port: " + err.Error()
+		}
+	}
+	return ""
 }

@@ -4,6 +4,7 @@
 package routed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,7 @@ type Announcer struct {
 	env     owner.Env
 	relay   *relay.Standing
 	loop    *reconcile.Loop
+	health  map[netip.Addr]*reconcile.Loop // by VIP; empty without a health port
 	mayCopy func(vip netip.Addr) bool
 
 	// Only tend uses these.
@@ -88,6 +90,12 @@ func New(env owner.Env, cfg Config) (a *Announcer, err error) {
 	a.Station = arp.NewStation(env, a.relay)
 	if len(cfg.VIPs) == 0 {
 		return a, nil
+	}
+	a.health = map[netip.Addr]*reconcile.Loop{}
+	for _, v := range env.VIPs {
+		if cfg.HealthPort != 0 {
+			a.health[v.Addr] = a.newHealthLoop(v)
+		}
 	}
 	env.Host.SetLease(env.Lease)
 	if a.segment, err = segment.Open(segment.Config{Program: segment.Gateway, Local: cfg.NodeIP, Port: cfg.Port, VNI: cfg.Tunnel.VNI, VIPs: cfg.VIPs, Routes: cfg.Routes}); err != nil {
@@ -238,7 +246,10 @@ func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
 	if v.Cloud && a.cfg.Copies && a.exits[v.Addr] == nil {
 		return "this host has no default route for the VIP's uplink: add one, or name the router with gateway= in --vip"
 	}
-	if v.Uplink != "" {
+	switch {
+	case v.DefaultUplink && !uplink.HasDefault(&netlink.Handle{}, v.Addr.Is6(), v.Uplink):
+		uplinks = nil
+	case v.Uplink != "":
 		uplinks = []string{v.Uplink}
 	}
 	if len(uplinks) == 0 {
@@ -262,7 +273,7 @@ func (a *Announcer) Unfit(v vip.VIP) string {
 	if !a.ready {
 		return "the gateways' segment is not set up: " + a.failure
 	}
-	return a.unfit[v.Addr]
+	return cmp.Or(a.unfit[v.Addr], a.healthFault(v))
 }
 
 // Relay implements owner.Announcer. The relay is always up.

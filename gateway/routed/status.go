@@ -80,6 +80,9 @@ func (a *Announcer) Describe(s *host.Status) {
 			"allow UDP port %d between the gateways, and give all of them the same routed VIPs and --segment-port", name, a.cfg.Port)
 	}
 	for _, v := range a.cfg.VIPs {
+		if fault := a.healthFault(v); fault != "" {
+			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.Misconfigured, "%s; this gateway is not eligible to hold it", fault)
+		}
 		d := a.detours[v.Addr]
 		if d == nil {
 			continue

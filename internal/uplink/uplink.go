@@ -61,11 +61,21 @@ func WithDefault(links *netlink.Handle, v6 bool) (indexes []int, err error) {
 	}
 	for _, link := range all {
 		a := link.Attrs()
-		if a.MasterIndex == 0 && link.Type() != "vrf" && slices.ContainsFunc(Hops(links, Anywhere(v6), a.Index), func(h Hop) bool { return h.Index == a.Index }) {
+		if a.MasterIndex == 0 && link.Type() != "vrf" && hasDefault(links, v6, a.Index) {
 			indexes = append(indexes, a.Index)
 		}
 	}
 	return indexes, nil
+}
+
+// HasDefault reports whether the interface has a default route of any metric.
+func HasDefault(links *netlink.Handle, v6 bool, iface string) bool {
+	link, err := links.LinkByName(iface)
+	return err == nil && hasDefault(links, v6, link.Attrs().Index)
+}
+
+func hasDefault(links *netlink.Handle, v6 bool, index int) bool {
+	return slices.ContainsFunc(Hops(links, Anywhere(v6), index), func(h Hop) bool { return h.Index == index })
 }
 
 // IsOurs reports whether an interface is Sallyport's tunnel or segment.
@@ -73,7 +83,8 @@ func IsOurs(link netlink.Link) bool {
 	return link.Type() == "vxlan" && strings.Contains(link.Attrs().Name, "sally")
 }
 
-// Default returns the next hop of a default route, and its interface. If iface is not "", the route must lead through that interface.
+// Default returns the next hop of a default route, and its interface. If iface is not "", the hop is on that interface,
+// and has no router if the interface has no default route.
 func Default(links *netlink.Handle, v6 bool, iface string) (hop Hop, name string, found bool) {
 	if iface != "" {
 		link, err := links.LinkByName(iface)
