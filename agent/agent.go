@@ -175,7 +175,9 @@ func (a *Agent) tasks() []host.Task {
 		{Name: "tunnel watch", Run: func(ctx context.Context) error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Mend) }},
 		{Name: "rule watch", Run: func(ctx context.Context) error { return a.filter.Watch(ctx, a.loop.Mend) }},
 		{Name: "view", Run: a.view.Run},
-		{Name: "reconcile", Run: a.loop.Run},
+		{Name: "reconcile", Run: func(ctx context.Context) error {
+			return a.loop.RunOn(ctx, a.host.Changes(ctx, layer2.Addresses|layer2.DefaultRoutes))
+		}},
 		{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }},
 		{Name: "reaper", Run: a.reaper.Run},
 		{Name: "clashes", Run: a.clash.Run},

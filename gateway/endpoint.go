@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/names/endpoint"
 )
 
-// listenRetryAfter is the pause before another try at a port that was in use.
+// listenRetryAfter is the longest pause before another try at a port that was in use.
 const listenRetryAfter = 10 * time.Second
 
 // serveAgents answers agents at every VIP, until the context ends. Only the VIP's holder is reached.
@@ -28,17 +29,15 @@ func (r *Replica) serveAgents(ctx context.Context) {
 		server.Confirm = func(ctx context.Context, vip netip.Addr, claim names.Claim) (names.Name, error) {
 			return r.names.LookUp(ctx, vip, claim, r.cfg.Resolver)
 		}
-		servers.Go(func() {
-			for ctx.Err() == nil && r.host.Speaks(v) == nil {
-				if err := server.Run(ctx, v.Addr, netip.AddrPortFrom(v.Inside(), r.cfg.SNAT.NamesPort)); err != nil {
-					r.log.Error("cannot listen for the agents: FQDN destinations do not work, and new pods wait", "vip", v.Addr, "error", err)
-				}
-				select {
-				case <-ctx.Done():
-				case <-time.After(listenRetryAfter):
-				}
+		loop := reconcile.New("agents", r.log.With("vip", v.Addr), func(ctx context.Context) error {
+			if r.host.Speaks(v) != nil {
+				return nil
 			}
+			return server.Run(ctx, v.Addr, netip.AddrPortFrom(v.Inside(), r.cfg.SNAT.NamesPort))
 		})
+		loop.MaxRetry = listenRetryAfter
+		loop.Failure = "cannot listen for the agents: FQDN destinations do not work, and new pods wait"
+		servers.Go(func() { _ = loop.RunNow(ctx) })
 	}
 	servers.Wait()
 }

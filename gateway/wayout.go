@@ -14,12 +14,13 @@ import (
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
 	"github.com/sallyport/sallyport/vip/wayout"
 )
 
 // wayOut makes packets with a VIP as their source leave by the VIP's interface.
 type wayOut struct {
-	moved atomic.Bool // a VIP's interface has changed since the last apply
+	moved atomic.Bool // a VIP's interface, a subnet or a router has changed since the last apply
 
 	// Only applyWaysOut uses these.
 	routes    []cluster.PlannedRoute // as of the last successful apply
@@ -34,6 +35,14 @@ type wayOut struct {
 // wayOutRefreshAfter is how long the kernel's routes to unchanged destinations are not looked up again. With hundreds
 // of routes the lookups take milliseconds, and every pod change brings a new plan.
 const wayOutRefreshAfter = 10 * time.Second
+
+// followHost asks for an apply when the host's subnets or routers change, until the context ends.
+func (r *Replica) followHost(ctx context.Context) {
+	for range r.host.Changes(ctx, layer2.Addresses|layer2.DefaultRoutes) {
+		r.out.moved.Store(true)
+		r.loop.Kick()
+	}
+}
 
 // applyWaysOut brings the ways out of a plan into the kernel.
 func (r *Replica) applyWaysOut(ctx context.Context, plan cluster.Plan) error {

@@ -132,9 +132,9 @@ func (a *Announcer) settle(v vip.VIP, settled bool) error {
 	return err
 }
 
-// Unfit implements owner.Announcer.
+// Unfit implements owner.Announcer. A fault of the host comes first, because it also fails the mover's check.
 func (a *Announcer) Unfit(v vip.VIP) string {
-	return cmp.Or(a.movers[v.Addr].Barred(), a.routed.Unfit(v))
+	return cmp.Or(a.routed.Unfit(v), a.movers[v.Addr].Barred())
 }
 
 // Claim implements owner.Announcer. The VIP is unsettled at first.

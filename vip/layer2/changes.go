@@ -25,7 +25,7 @@ const (
 	Claims
 	// Removals are those changes of Addresses and Claims that remove an address.
 	Removals
-	// DefaultRoutes also vanish with a link or an address, and IPv4 sends no event for that.
+	// DefaultRoutes are those of other software. They also vanish with a link or an address, and IPv4 sends no event for that.
 	DefaultRoutes
 	// Settings are the interfaces' IPv4 sysctls, qdiscs and tc filters.
 	Settings
@@ -130,7 +130,7 @@ func kindOf(m syscall.NetlinkMessage) Change {
 	case unix.RTM_NEWNEIGH, unix.RTM_GETNEIGH:
 		return 0
 	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
-		if nl.DeserializeRtMsg(m.Data).Dst_len > 0 {
+		if r := nl.DeserializeRtMsg(m.Data); r.Dst_len > 0 || r.Protocol == tunnel.Protocol {
 			return 0
 		}
 		return DefaultRoutes
