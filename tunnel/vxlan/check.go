@@ -56,9 +56,6 @@ func (a *Applier) Check() []cluster.Problem {
 		found(cluster.KindInterface.Named(a.cfg.Device), "cannot be read: %v", err)
 		return problems
 	}
-	if dev.rpFilter != looseFilter {
-		found(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".rp_filter"), "is %d, so replies out of the tunnel are dropped: set it to %d", dev.rpFilter, looseFilter)
-	}
 	if forwards && dev.forwarding == 0 {
 		found(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}

@@ -30,26 +30,10 @@ func (a *Applier) applyDevice(ctx context.Context, local netip.Addr) (int, error
 	if err != nil {
 		return 0, err
 	}
-
-	var reqs []request
 	if dev.mtu != mtu {
 		a.log.Info("tunnel device follows the underlay", "device", dev.name, "underlay", underlay.name, "mtu", mtu, "mtu_before", dev.mtu)
-		reqs = append(reqs, setLink(dev.index, fmt.Sprintf("set MTU %d on %s", mtu, dev.name), attr(unix.IFLA_MTU, u32(mtu))))
 	}
-	if dev.addrGenMode >= 0 && dev.addrGenMode != addrGenModeNone {
-		// Its router solicitations would count as errors of the device, having no tunnel end to go to.
-		reqs = append(reqs, setLink(dev.index, "turn off link-local IPv6 addresses on "+dev.name,
-			nest(unix.IFLA_AF_SPEC, nest(unix.AF_INET6, attr(unix.IFLA_INET6_ADDR_GEN_MODE, []byte{addrGenModeNone})))))
-	}
-	if dev.rpFilter != looseFilter {
-		reqs = append(reqs, setLink(dev.index, fmt.Sprintf("set rp_filter %d on %s", looseFilter, dev.name), sysctl.Attribute(sysctl.LooseRPFilter)))
-	}
-	if local.Is4() { // the address is for the reverse-path filter, which IPv6 does not have
-		reqs = append(reqs, addressChanges(addrs, dev, local)...)
-	}
-	if !dev.up {
-		reqs = append(reqs, setUp(dev.index, "bring up "+dev.name))
-	}
+	_, reqs := compareDevice(dev, addrs, local, mtu)
 	if len(reqs) == 0 {
 		return dev.index, nil
 	}
@@ -60,6 +44,60 @@ func (a *Applier) applyDevice(ctx context.Context, local netip.Addr) (int, error
 		return 0, err
 	}
 	return dev.index, a.verify(dev.index)
+}
+
+// compareDevice returns what is wrong with the device's settings, and the requests that correct them.
+func compareDevice(dev link, addrs []address, local netip.Addr, mtu int) (faults []string, reqs []request) {
+	wrong := func(fault string, corrections ...request) {
+		faults = append(faults, "device "+dev.name+" "+fault)
+		reqs = append(reqs, corrections...)
+	}
+	if dev.mtu != mtu {
+		wrong(fmt.Sprintf("has the MTU %d instead of %d", dev.mtu, mtu),
+			setLink(dev.index, fmt.Sprintf("set MTU %d on %s", mtu, dev.name), attr(unix.IFLA_MTU, u32(mtu))))
+	}
+	if dev.addrGenMode >= 0 && dev.addrGenMode != addrGenModeNone {
+		// Its router solicitations would count as errors of the device, having no tunnel end to go to.
+		wrong("generates link-local IPv6 addresses", setLink(dev.index, "turn off link-local IPv6 addresses on "+dev.name,
+			nest(unix.IFLA_AF_SPEC, nest(unix.AF_INET6, attr(unix.IFLA_INET6_ADDR_GEN_MODE, []byte{addrGenModeNone})))))
+	}
+	if dev.rpFilter != looseFilter {
+		wrong(fmt.Sprintf("has rp_filter %d instead of %d", dev.rpFilter, looseFilter),
+			setLink(dev.index, fmt.Sprintf("set rp_filter %d on %s", looseFilter, dev.name), sysctl.Attribute(sysctl.LooseRPFilter)))
+	}
+	if local.Is4() { // the address is for the reverse-path filter, which IPv6 does not have
+		if changes := addressChanges(addrs, dev, local); len(changes) > 0 {
+			wrong(fmt.Sprintf("lacks the address %s/32, or has a stale one", local), changes...)
+		}
+	}
+	if !dev.up {
+		wrong("is down", setUp(dev.index, "bring up "+dev.name))
+	}
+	return faults, reqs
+}
+
+// deviceFaults returns the device, and what applyDevice would change about it. The caller holds mu.
+func (a *Applier) deviceFaults(local netip.Addr) (link, []string) {
+	dev, err := a.conn.link(a.cfg.Device, 0)
+	switch {
+	case errors.Is(err, unix.ENODEV):
+		return dev, []string{fmt.Sprintf("device %s is missing", a.cfg.Device)}
+	case err != nil:
+		return dev, []string{fmt.Sprintf("device %s cannot be read: %v", a.cfg.Device, err)}
+	case dev.kind != "vxlan" || dev.vxlan != a.wantedVXLAN():
+		return dev, []string{fmt.Sprintf("device %s has other parameters than UDP port %d, gpe, external", dev.name, a.cfg.Port)}
+	}
+	local = a.mtuSource(local)
+	addrs, _, outerMTU, err := a.underlayOf(local)
+	if err != nil {
+		return dev, []string{err.Error()}
+	}
+	faults, _ := compareDevice(dev, addrs, local, outerMTU-tunnel.Overhead)
+	return dev, faults
+}
+
+func (a *Applier) wantedVXLAN() vxlanInfo {
+	return vxlanInfo{port: a.cfg.Port, gpe: true, external: true}
 }
 
 // verify reads back the settings that the kernel may ignore without an error.
@@ -150,7 +188,7 @@ func ours(l link) bool { return l.kind == "vxlan" && tunnel.IsDeviceName(l.name)
 // ensureDevice returns the device, which it creates or rebuilds if necessary. The host's other program may be doing the
 // same at this moment.
 func (a *Applier) ensureDevice(ctx context.Context, mtu int) (link, error) {
-	want := vxlanInfo{port: a.cfg.Port, gpe: true, external: true}
+	want := a.wantedVXLAN()
 	for range 5 {
 		dev, err := a.conn.link(a.cfg.Device, 0)
 		switch {

@@ -257,7 +257,6 @@ func TestCheck(t *testing.T) {
 		{"sysctl -qw net.ipv4.ip_forward=0", "net.ipv4.ip_forward: is 0"},
 		{"sysctl -qw net.ipv4.conf.eth0.forwarding=0", "net.ipv4.conf.eth0.forwarding: is 0"},
 		{"sysctl -qw net.ipv4.conf.sally0.forwarding=0", "net.ipv4.conf.sally0.forwarding: is 0"},
-		{"sysctl -qw net.ipv4.conf.sally0.rp_filter=0", "net.ipv4.conf.sally0.rp_filter: is 0"},
 		{"ip addr del 192.0.2.1/24 dev eth0", "no interface of this host has address 192.0.2.1"},
 		{"sysctl -qw net.ipv4.conf.all.rp_filter=1", ""},
 		{"sysctl -qw net.ipv4.conf.eth0.rp_filter=1", ""},

@@ -17,31 +17,11 @@ import (
 func (a *Applier) Pending(plan tunnel.Plan, to netip.Addr) (tunnel.Pending, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var out tunnel.Pending
-	var at end
-	dev, err := a.conn.link(a.cfg.Device, 0)
-	switch {
-	case errors.Is(err, unix.ENODEV):
-		out.Device = append(out.Device, fmt.Sprintf("device %s is missing", a.cfg.Device))
-	case err != nil:
-		return out, fmt.Errorf("read device %s: %w", a.cfg.Device, err)
-	default:
-		if at, err = a.end(plan, dev.index); err != nil {
-			out.Device = append(out.Device, err.Error())
-		}
-		if want := (vxlanInfo{port: a.cfg.Port, gpe: true, external: true}); dev.kind != "vxlan" || dev.vxlan != want {
-			out.Device = append(out.Device, fmt.Sprintf("device %s has other parameters than UDP port %d, gpe, external", dev.name, a.cfg.Port))
-		}
-		if !dev.up {
-			out.Device = append(out.Device, fmt.Sprintf("device %s is down", dev.name))
-		}
-		addrs, err := a.conn.addresses(unix.AF_INET)
-		if err != nil {
-			return out, err
-		}
-		if plan.Local.Is4() && !slices.Contains(addrs, address{addr: plan.Local, bits: 32, index: dev.index}) {
-			out.Device = append(out.Device, fmt.Sprintf("device %s lacks the address %s/32", dev.name, plan.Local))
-		}
+	dev, faults := a.deviceFaults(plan.Local)
+	out := tunnel.Pending{Device: faults}
+	at, err := a.end(plan, dev.index)
+	if err != nil && len(faults) == 0 {
+		out.Device = []string{err.Error()}
 	}
 	plan.Routes = slices.DeleteFunc(slices.Clone(plan.Routes), func(r tunnel.Route) bool {
 		return r.Remote.IsValid() && r.Dst.Bits() > 0 && r.Dst.Addr() != to

@@ -31,6 +31,7 @@ type Applier struct {
 	conn      *conn
 	mirrors   map[uint8]*mirror // by address family
 	direct    []*directPlan
+	local     netip.Addr // the tunnel end that was applied last, of either family
 	localIPv6 netip.Addr // the IPv6 tunnel end that was applied last; most hosts never have one
 }
 
@@ -86,6 +87,7 @@ func (a *Applier) Apply(ctx context.Context, plan tunnel.Plan) error {
 		return errors.New("the tunnel end of this host is not known: give its address with --node-ip")
 	}
 	plan, refused := usablePart(plan)
+	a.local = plan.Local
 	if plan.IPv6 {
 		a.localIPv6 = plan.Local
 	}

@@ -3,6 +3,8 @@ package vxlan
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"syscall"
 
 	"github.com/vishvananda/netlink/nl"
@@ -18,7 +20,7 @@ import (
 // then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip, and when an
 // interface that has lost its routes can have them again.
 //
-// It calls mend with the name of an object of ours that another program has removed. systemd-networkd does that to
+// It calls mend with the name of an object of ours that another program has removed or changed. systemd-networkd removes
 // every ip rule when it restarts.
 func (a *Applier) Watch(ctx context.Context, moved func(), mend func(what string)) error {
 	w := &watch{applier: a, mtus: mtus{}, moved: moved, mend: mend} // outlives a subscription, so no change is missed between two
@@ -44,7 +46,7 @@ func (w *watch) follower() listed.Follower {
 type watch struct {
 	applier *Applier
 	mtus    mtus
-	up      bool // whether our device is up
+	device  link // ours, as of its last event
 	moved   func()
 	mend    func(what string)
 }
@@ -52,7 +54,7 @@ type watch struct {
 // open subscribes, and then lists the interfaces to catch changes from before the subscription.
 func (w *watch) open() (*nl.NetlinkSocket, error) {
 	sock, err := listed.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV4_RULE,
-		unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV6_RULE)
+		unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV6_RULE, unix.RTNLGRP_IPV4_NETCONF)
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to changes of interfaces, routes and ip rules: %w", err)
 	}
@@ -75,6 +77,12 @@ func (w *watch) heard(m syscall.NetlinkMessage) {
 		if len(m.Data) >= unix.SizeofIfInfomsg && m.Data[0] == unix.AF_UNSPEC { // skips the AF_BRIDGE events of a bridge's ports
 			w.link(decodeLink(m.Data), m.Header.Type == unix.RTM_DELLINK)
 		}
+	case unix.RTM_NEWNETCONF:
+		for typ, data := range attributes(m.Data[min(4, len(m.Data)):]) {
+			if typ == netconfaIfindex && w.device.up && int(asU32(data)) == w.device.index {
+				w.checkDevice()
+			}
+		}
 	case unix.RTM_NEWRULE:
 		if len(m.Data) >= unix.SizeofRtMsg && w.applier.barsShortcut(decodeRule(m.Data)) {
 			w.moved()
@@ -86,8 +94,7 @@ func (w *watch) heard(m syscall.NetlinkMessage) {
 	}
 }
 
-// link processes the new state of an interface. A new MTU of our own device is ignored, or we would fight a program
-// that keeps setting it in a tight loop. When our device goes down or away, its routes vanish without events.
+// link processes the new state of an interface. When our device goes down or away, its routes vanish without events.
 func (w *watch) link(l link, gone bool) {
 	name := w.applier.cfg.Device
 	if other := w.mtus.update(l, gone); other && l.name != name {
@@ -102,19 +109,27 @@ func (w *watch) link(l link, gone bool) {
 	if l.name != name {
 		return
 	}
-	before := w.up
-	if w.up = l.up && !gone; before && !w.up && !w.applier.deviceUp() {
-		w.mend("interface " + name)
+	wasUp := w.device.up
+	w.device = l
+	w.device.up = l.up && !gone
+	// An MTU that suits some interface may be the choice of the host's other program, with another tunnel end.
+	if wasUp && (!w.device.up || !w.mtus.has(l.mtu+tunnel.Overhead)) {
+		w.checkDevice()
 	}
 }
 
-// deviceUp asks the kernel whether the device is up. An event may arrive late, and describe the state
-// before our own Apply.
-func (a *Applier) deviceUp() bool {
+// checkDevice asks the kernel about the device. An event may arrive late, and describe the state before our own Apply.
+func (w *watch) checkDevice() {
+	a := w.applier
 	a.mu.Lock()
-	defer a.mu.Unlock()
-	dev, err := a.conn.link(a.cfg.Device, 0)
-	return err == nil && dev.up
+	var faults []string
+	if a.local.IsValid() {
+		_, faults = a.deviceFaults(a.local)
+	}
+	a.mu.Unlock()
+	if len(faults) > 0 {
+		w.mend("interface " + a.cfg.Device)
+	}
 }
 
 // lost names the object of ours that another program removed or replaced by this event, or returns "".
@@ -160,6 +175,8 @@ func (a *Applier) lost(m syscall.NetlinkMessage) string {
 
 // mtus holds the MTU of each interface, by index.
 type mtus map[int]int
+
+func (m mtus) has(mtu int) bool { return slices.Contains(slices.Collect(maps.Values(m)), mtu) }
 
 // update records the link's MTU, and reports whether the link had another MTU before.
 func (m mtus) update(l link, gone bool) bool {
