@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
@@ -48,7 +49,18 @@ func (s *Standing) Stop() error { return s.nft.Close() }
 func (s *Standing) Remove() error { return s.nft.Remove(standingTable) }
 
 // Pending returns how the kernel differs from the last layout.
-func (s *Standing) Pending() []netfilter.Pending { return s.nft.Pending() }
+func (s *Standing) Pending() []netfilter.Pending {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	found := s.nft.Pending()
+	for _, family := range []string{"ipv4", "ipv6"} {
+		name := "net/" + family + "/neigh/" + s.applied.Device + "/unres_qlen_bytes"
+		if size, err := sysctl.Int(name); err == nil && size != handoverQueueBytes {
+			found = append(found, netfilter.Pending{Object: "sysctl " + name, Text: fmt.Sprintf("is %d instead of %d", size, handoverQueueBytes)})
+		}
+	}
+	return found
+}
 
 // Watch calls changed when other software has changed the rules. It returns when ctx is done.
 func (s *Standing) Watch(ctx context.Context, log *slog.Logger, changed func()) error {
@@ -69,14 +81,10 @@ func (s *Standing) Apply(l Layout) error {
 	for addr := range s.settled {
 		tx.AddElements(standingTable, settledOf(addr), wire.Element{Key: wire.Addr(addr)})
 	}
-	replaced, err := s.nft.Keep(&tx)
-	if err != nil {
+	if _, err := s.nft.Keep(&tx); err != nil {
 		return fmt.Errorf("install the relay (nft table %s; needs %s): %w", standingTable, l.needs(), err)
 	}
 	s.applied = l
-	if !replaced {
-		return nil
-	}
 	// A kernel without IPv6 has no such queue.
 	_ = setQueue(s.host, layer2.IPv6, l.Segment, handoverQueueBytes)
 	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/internal/sysctl"
+	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -50,33 +52,83 @@ func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read device %s: %w", vip.SegmentDevice, err)
 	}
-	return link, s.configure(link, mtu)
+	if mtu != s.mtu { // the device's MTU may be this program's own former choice
+		s.mtu = mtu
+		s.tolerated = 0
+		if err := s.links.LinkSetMTU(link, mtu); err != nil {
+			s.mtu = 0
+			return nil, fmt.Errorf("set MTU %d on %s: %w", mtu, vip.SegmentDevice, err)
+		}
+		link.Attrs().MTU = mtu
+	}
+	return link, s.configure(link)
 }
 
 func (s *Segment) portTaken() error {
 	return fmt.Errorf("UDP port %d is in use on this host: choose another with --segment-port, the same on all nodes", s.cfg.Port)
 }
 
-func (s *Segment) configure(link netlink.Link, mtu int) error {
-	// The host's two programs may know different underlays, so each sets the MTU only when its own value changes.
-	if link.Attrs().MTU > mtu || link.Attrs().MTU < mtu && mtu != s.mtu {
-		if err := s.links.LinkSetMTU(link, mtu); err != nil {
-			return fmt.Errorf("set MTU %d on %s: %w", mtu, vip.SegmentDevice, err)
+// A fault is something wrong with the device, and its correction.
+type fault struct {
+	text    string
+	correct func() error
+}
+
+// configure gives the device its settings, and brings it up.
+func (s *Segment) configure(link netlink.Link) error {
+	var errs []error
+	for _, f := range s.faults(link) {
+		if err := f.correct(); errors.Is(err, unix.EADDRINUSE) {
+			return s.portTaken()
+		} else if err != nil {
+			errs = append(errs, fmt.Errorf("device %s %s, which cannot be corrected: %w", vip.SegmentDevice, f.text, err))
 		}
 	}
-	if s.mtu = mtu; link.Attrs().Flags&net.FlagUp != 0 {
-		return nil
+	return errors.Join(errs...)
+}
+
+// faults compares the device's settings with the wanted ones.
+func (s *Segment) faults(link netlink.Link) (found []fault) {
+	at := link.Attrs()
+	wrong := func(text string, correct func() error) { found = append(found, fault{text, correct}) }
+	if mtu := s.mtu; (mtu != 0 && at.MTU > mtu) || (at.MTU < mtu && !s.othersMTU(at.MTU)) {
+		wrong(fmt.Sprintf("has the MTU %d instead of %d", at.MTU, mtu), func() error { return s.links.LinkSetMTU(link, mtu) })
 	}
-	s.index = 0                                                        // its addresses and routes went when it was set down
-	_ = s.links.LinkSetIP6AddrGenMode(link, nl.IN6_ADDR_GEN_MODE_NONE) // fails on a host without IPv6
-	err := s.links.LinkSetUp(link)
-	if errors.Is(err, unix.EADDRINUSE) {
-		return s.portTaken()
+	if mac := MACOf(s.cfg.Local); !bytes.Equal(at.HardwareAddr, mac) {
+		wrong(fmt.Sprintf("has the MAC %s instead of %s", at.HardwareAddr, mac), func() error { return s.links.LinkSetHardwareAddr(link, mac) })
 	}
-	if err != nil {
-		return fmt.Errorf("bring up %s: %w", vip.SegmentDevice, err)
+	if mode, err := sysctl.Int("net/ipv6/conf/" + at.Name + "/addr_gen_mode"); err == nil && mode != nl.IN6_ADDR_GEN_MODE_NONE {
+		wrong("generates link-local IPv6 addresses", func() error { return s.links.LinkSetIP6AddrGenMode(link, nl.IN6_ADDR_GEN_MODE_NONE) })
 	}
-	return nil
+	// Relayed packets come from addresses that are routed elsewhere. This node's own tunnel packets come back to it if it
+	// has become the holder meanwhile.
+	filter, _ := sysctl.OfDevice(at.Name, "rp_filter")
+	local, _ := sysctl.OfDevice(at.Name, "accept_local")
+	if filter != 2 || local != 1 {
+		wrong("lacks rp_filter=2 or accept_local=1", func() error { return sysctl.Set(at.Index, sysctl.LooseRPFilter, sysctl.AcceptLocal) })
+	}
+	if at.Flags&net.FlagUp == 0 {
+		wrong("is down", func() error {
+			s.index = 0 // its addresses and routes went when it was set down
+			return s.links.LinkSetUp(link)
+		})
+	}
+	return found
+}
+
+// othersMTU reports whether the host's other program may have chosen an MTU, because it knows a narrower underlay. It
+// takes that for true from then on, until this program's own value changes.
+func (s *Segment) othersMTU(mtu int) bool {
+	if mtu == s.tolerated {
+		return true
+	}
+	links, _ := listed.Whole(s.links.LinkList)
+	if slices.ContainsFunc(links, func(l netlink.Link) bool {
+		return !uplink.IsOurs(l) && max(l.Attrs().MTU-s.cfg.overhead(), leastMTU) == mtu
+	}) {
+		s.tolerated = mtu
+	}
+	return mtu == s.tolerated
 }
 
 // linkAddr is on every host's device. With its last IPv4 address a device would lose its neighbours, and the packets that
@@ -100,10 +152,10 @@ func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
 	}), nil
 }
 
-// keepAddresses gives the device what it needs to resolve neighbours and to accept relayed packets.
+// keepAddresses gives the device what it needs to resolve neighbours.
 func (s *Segment) keepAddresses(link netlink.Link) error {
 	missing, err := s.missingAddresses(link)
-	errs := []error{err, acceptRelayed(link.Attrs().Index)}
+	errs := []error{err}
 	for _, p := range missing {
 		a := &netlink.Addr{IPNet: ipNet(p), Scope: unix.RT_SCOPE_LINK, Broadcast: net.IPv4zero}
 		if p.Addr().Is6() {
@@ -118,20 +170,6 @@ func (s *Segment) keepAddresses(link netlink.Link) error {
 
 func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
-}
-
-// acceptRelayed sets rp_filter to loose, because relayed packets come from addresses that are routed elsewhere. It sets
-// accept_local, because this node's own tunnel packets come back to it if it has become the holder meanwhile.
-func acceptRelayed(index int) error {
-	filter, _ := sysctl.OfDevice(vip.SegmentDevice, "rp_filter")
-	local, _ := sysctl.OfDevice(vip.SegmentDevice, "accept_local")
-	if filter == 2 && local == 1 {
-		return nil // a write may cause an event, and so another Apply
-	}
-	if err := sysctl.Set(index, sysctl.LooseRPFilter, sysctl.AcceptLocal); err != nil {
-		return fmt.Errorf("set rp_filter and accept_local on %s: %w", vip.SegmentDevice, err)
-	}
-	return nil
 }
 
 // keepRoutes routes the cloud VIPs into the device. It first removes the routes of VIPs that an earlier run had. Later

@@ -107,6 +107,24 @@ func TestAFlushedGuardComesBack(t *testing.T) {
 	}
 }
 
+func (h *gatewayHost) pendingOfDevice() (pending []string) {
+	_ = h.Do(func() error {
+		_, pending = h.segment.Pending()
+		return nil
+	})
+	return pending
+}
+
+func TestTheOtherProgramMayChooseASmallerMTU(t *testing.T) {
+	h := newGatewayHost(t, "ip route add default via 10.0.1.1; ip link add narrow mtu 1360 type veth peer name far")
+	h.apply()
+	h.sh("ip link set sally-vip mtu 1310")
+	h.apply()
+	if link := h.sh("ip link show sally-vip"); !strings.Contains(link, "mtu 1310") || len(h.pendingOfDevice()) > 0 {
+		t.Errorf("the device is %s, and pending is %q", link, h.pendingOfDevice())
+	}
+}
+
 func TestLostAddressesAndEntriesAreReportedAndRestoredOnAnEvent(t *testing.T) {
 	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
 	h.apply()
@@ -121,18 +139,20 @@ func TestLostAddressesAndEntriesAreReportedAndRestoredOnAnEvent(t *testing.T) {
 	}()
 	for damage, want := range map[string]string{
 		"ip addr del 169.254.83.1/32 dev sally-vip":                   "lacks the address 169.254.83.1/32",
+		"ip link set sally-vip mtu 1301":                              "has the MTU 1301",
+		"ip link set sally-vip address 02:00:00:00:00:99":             "has the MAC 02:00:00:00:00:99",
 		"ip -6 addr flush dev sally-vip":                              "lacks the address fe80::",
 		"bridge fdb del 02:53:0a:02:00:02 dev sally-vip dst 10.2.0.2": "lacks the FDB entry 02:53:0a:02:00:02 to 10.2.0.2",
 	} {
 		h.sh(damage)
-		_, pending := h.segment.Pending()
+		pending := h.pendingOfDevice()
 		if len(pending) != 1 || !strings.Contains(pending[0], want) {
 			t.Errorf("after %s, pending is %q", damage, pending)
 		}
 		for len(pending) > 0 {
 			await.From(t, changed)
 			h.apply()
-			_, pending = h.segment.Pending()
+			pending = h.pendingOfDevice()
 		}
 	}
 	cancel()

@@ -41,6 +41,9 @@ func (s *Segment) Pending() (tables []netfilter.Pending, device []string) {
 		note("is missing or down")
 		return tables, device
 	}
+	for _, f := range s.faults(link) {
+		note("%s", f.text)
+	}
 	addrs, _ := s.missingAddresses(link) // Apply reports a failure to read
 	for _, p := range addrs {
 		note("lacks the address %s", p)
