@@ -31,6 +31,7 @@ import (
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
+	"github.com/sallyport/sallyport/vip/segment"
 )
 
 // Config of an agent.
@@ -136,6 +137,9 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	a.view = host.NewView(source, cfg.StateDir, "agent", a.loop.Kick, log)
 	if a.segment, err = newSegmentEnd(cfg, a.tunnel, a.view.Snapshot, log); err != nil {
 		return nil, err
+	}
+	if a.segment.segment != nil {
+		a.filter.AcceptPort(segment.Agent.Port(cfg.NodeIP, cfg.Segment.Port))
 	}
 	if a.host, err = layer2.Open(); err != nil {
 		return nil, err

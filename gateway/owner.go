@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
@@ -16,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/mover"
+	"github.com/sallyport/sallyport/vip/segment"
 )
 
 // addAnnouncers gives each kind of VIP its way of being announced.
@@ -29,6 +31,9 @@ func (r *Replica) addAnnouncers() error {
 		func(env owner.Env) (*routed.Announcer, error) { return routed.New(env, r.routedConfig()) })
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(r.cfg.VIPs, func(v vip.VIP) bool { return v.Routed }) {
+		r.filter.AcceptPort(segment.Gateway.Port(r.cfg.NodeIP, r.cfg.SegmentPort))
 	}
 	movers := mover.Config{Command: r.cfg.Mover, Node: r.cfg.NodeName, StateDir: r.cfg.StateDir, Timing: r.cfg.Timing}
 	_, err = owner.Announce(r.owner, func(v vip.VIP) bool { return v.Cloud && len(r.cfg.Mover) > 0 },

@@ -137,6 +137,9 @@ func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, v6 bool) err
 // context ends. The rules stay, as the table does.
 func (f *Filter) Run(ctx context.Context) error { return f.wall.loop.RunNow(ctx) }
 
+// AcceptPort has Run also keep the accept rules for a port. Call it before Run.
+func (f *Filter) AcceptPort(p hostfirewall.Port) { f.wall.port = p }
+
 // Stuck returns an error while Run is stuck.
 func (f *Filter) Stuck() error { return f.wall.loop.Stuck() }
 
@@ -149,9 +152,10 @@ func (f *Filter) Dropped(ctx context.Context, whole bool) []doctor.Dropped {
 // Problems returns the trouble with the host's own firewall: it cannot be set up, or lets nothing through.
 func (f *Filter) Problems() []cluster.Problem { return f.wall.problems() }
 
-// Pending returns the differences between the kernel and the table.
+// Pending returns the differences between the kernel and the table, with its accept rules.
 func (f *Filter) Pending(ctx context.Context, table netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
-	return f.applier.Pending(ctx, table, about)
+	found, err := f.applier.Pending(ctx, table, about)
+	return append(found, f.wall.pending(ctx, table.IPv6)...), err
 }
 
 // Missing returns the features that the rules need and the kernel lacks. It ignores a failure to probe, because Apply

@@ -20,13 +20,14 @@ import (
 	"github.com/sallyport/sallyport/netfilter/nft"
 )
 
-// firewallEvery is how often the host's own chains are checked: a restart of Docker or ufw removes our accept rules.
+// firewallEvery is how often the host's own chains are checked. The kernel sends no events for iptables-legacy.
 const firewallEvery = 5 * time.Second
 
 // firewall keeps our accept rules in the host's own firewall, and counts what that firewall drops, for one table of
 // ours.
 type firewall struct {
 	accepts hostfirewall.Accepts
+	port    hostfirewall.Port // the segment's, if any
 	applier *nft.Applier
 	log     *slog.Logger
 	loop    *reconcile.Loop
@@ -125,6 +126,9 @@ func (w *firewall) keep(ctx context.Context) error {
 	needed, vips, inlets := maps.Clone(w.needed), maps.Clone(w.vips), maps.Clone(w.inlets)
 	w.mu.Unlock()
 	var failure error
+	if w.port.Number != 0 {
+		failure = w.port.Keep(ctx)
+	}
 	for ipv6, some := range needed {
 		accepts := w.accepts
 		accepts.Inlets = inlets[ipv6]
@@ -141,6 +145,28 @@ func (w *firewall) keep(ctx context.Context) error {
 	}
 	w.count(ctx)
 	return failure
+}
+
+// pending returns what the kernel lacks of a family's accept rules and their counters. While they cannot be added, only
+// problems reports them: the host's own rules may well accept the traffic.
+func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pending) {
+	if w.loop.Err() != nil {
+		return nil
+	}
+	if w.port.Number != 0 {
+		found = w.port.Pending(ctx)
+	}
+	w.mu.Lock()
+	needed := w.needed[ipv6]
+	vips := w.vips[ipv6]
+	accepts := w.accepts
+	accepts.Inlets = w.inlets[ipv6]
+	w.mu.Unlock()
+	if !needed {
+		return found
+	}
+	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // keep reports a failure
+	return slices.Concat(found, accepts.Pending(ctx, ipv6, vips...), counters)
 }
 
 // forget stops checking a family that needs no accept rules.

@@ -7,12 +7,21 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/netfilter/hostfirewall"
+	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
-// Watch calls changed with the name of what was changed whenever another program changes our table. It returns when ctx
-// is done.
+// Watch calls changed with the name of what was changed whenever another program changes our table. It also has Run
+// restore the accept rules and their counters. It returns when ctx is done.
 func (f *Filter) Watch(ctx context.Context, changed func(what string)) error {
-	return f.applier.Watch(ctx, f.table, changed)
+	return f.applier.Watch(ctx, func(t wire.Table) {
+		if t.Name == f.table {
+			changed("table " + t.String())
+		} else {
+			f.wall.loop.Kick()
+		}
+	}, f.table, hostfirewall.CountingName, nft.IPTablesFilter)
 }
 
 // Undone returns the problem that another program keeps changing the object that what names, or nil if what is "".

@@ -84,14 +84,43 @@ func (a Accepts) Keep(ctx context.Context, ipv6, wanted bool, vips ...netip.Addr
 	return keepAll(ctx, ipv6, "--comment "+a.Table, rules)
 }
 
+// Pending returns the chains that lack some of the rules.
+func (a Accepts) Pending(ctx context.Context, ipv6 bool, vips ...netip.Addr) []netfilter.Pending {
+	return pending(ctx, ipv6, "--comment "+a.Table, a.rules(ipv6, vips))
+}
+
 // RemoveAccepts takes away the rules of all our programs.
 func RemoveAccepts() error {
 	ctx := context.Background()
 	return errors.Join(keepAll(ctx, false, commentPrefix, nil), keepAll(ctx, true, commentPrefix, nil))
 }
 
-// keepAll calls keep for the chain of each hook, in each variant of iptables that is installed and may have rules.
+// A change replaces our rules in one chain of one variant of iptables.
+type change struct {
+	program *iptables.IPTables
+	name    string // of the program
+	chain   string
+	add     [][]string
+	remove  []string // lines of the chain's listing
+}
+
+// keepAll replaces the rules that have the mark with the wanted ones, at the end of each chain.
 func keepAll(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
+	return compare(ctx, ipv6, mark, want, func(c change) error { return c.apply(ctx, mark) })
+}
+
+func pending(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) (found []netfilter.Pending) {
+	_ = compare(ctx, ipv6, mark, want, func(c change) error { // Keep reports a failure to list
+		if len(c.add) > len(c.remove) {
+			found = append(found, netfilter.Pending{Object: "chain " + c.chain + " of " + c.name, Text: "lacks some of Sallyport's accept rules"})
+		}
+		return nil
+	})
+	return found
+}
+
+// compare calls do for the chain of each hook, in each variant of iptables that is installed and may have rules.
+func compare(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string, do func(change) error) error {
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
 		if v == legacy && !hasLegacyFilter(ipv6) {
@@ -107,8 +136,16 @@ func keepAll(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hoo
 			if errors.Is(err, exec.ErrNotFound) {
 				break // doctor names the chains that drop
 			}
+			var lines []string
 			if err == nil {
-				err = keep(ctx, p, chain, mark, want[at])
+				err = child.Limit(ctx, func() (err error) {
+					lines, err = p.List("filter", chain)
+					return err
+				})
+			}
+			if err == nil {
+				add, remove := changes(slices.Contains(lines, "-P "+chain+" DROP"), lines, mark, want[at])
+				err = do(change{p, v.program(ipv6), chain, add, remove})
 			}
 			if err != nil && want != nil && strings.Contains(err.Error(), "is incompatible") {
 				continue // nft made rules there, which may well accept our packets; the Counting table shows if they do not
@@ -121,7 +158,7 @@ func keepAll(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hoo
 	return errors.Join(errs...)
 }
 
-// alreadyKept asks the kernel whether keep would leave a chain of iptables-nft as it is.
+// alreadyKept asks the kernel whether keepAll would leave a chain of iptables-nft as it is.
 func alreadyKept(ipv6 bool, chain, mark string, want [][]string) bool {
 	drops, rules, err := nft.FilterChain(ipv6, chain)
 	for i, comment := range rules {
@@ -131,27 +168,17 @@ func alreadyKept(ipv6 bool, chain, mark string, want [][]string) bool {
 	return err == nil && len(add)+len(remove) == 0
 }
 
-// keep replaces the rules that have the mark with the wanted ones, at the end of the chain. It adds the new rules
-// before it deletes the old ones.
-func keep(ctx context.Context, p *iptables.IPTables, chain, mark string, want [][]string) error {
-	var lines []string
-	err := child.Limit(ctx, func() (err error) {
-		lines, err = p.List("filter", chain)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	add, remove := changes(slices.Contains(lines, "-P "+chain+" DROP"), lines, mark, want)
-	for _, rule := range add {
+// apply adds the new rules before it deletes the old ones.
+func (c change) apply(ctx context.Context, mark string) error {
+	for _, rule := range c.add {
 		rule = slices.Concat(rule, strings.Fields("-m comment "+comment(mark, rule)+" -j ACCEPT"))
-		if err := child.Limit(ctx, func() error { return p.Append("filter", chain, rule...) }); err != nil {
+		if err := child.Limit(ctx, func() error { return c.program.Append("filter", c.chain, rule...) }); err != nil {
 			return err
 		}
 	}
-	for _, line := range remove {
+	for _, line := range c.remove {
 		// Delete the rule as it was listed, without "-A CHAIN". iptables deletes the first match, the old rule.
-		if err := child.Limit(ctx, func() error { return p.Delete("filter", chain, strings.Fields(line)[2:]...) }); err != nil {
+		if err := child.Limit(ctx, func() error { return c.program.Delete("filter", c.chain, strings.Fields(line)[2:]...) }); err != nil {
 			return err
 		}
 	}

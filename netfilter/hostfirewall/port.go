@@ -4,19 +4,30 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/sallyport/sallyport/host/child"
 	"github.com/sallyport/sallyport/netfilter"
 )
 
-// KeepPort is Accepts.Keep for the packets to a UDP port that the table has admitted, and so left untracked. Port 0
-// removes the rules.
-func KeepPort(table string, ipv6 bool, port uint16) error {
-	var rules map[netfilter.Hook][][]string
-	if port != 0 {
-		admitted := [][]string{{"-p", "udp", "--dport", strconv.Itoa(int(port)), "-m", "conntrack", "--ctstate", "UNTRACKED"}}
-		rules = map[netfilter.Hook][][]string{netfilter.InputFilter: admitted, netfilter.OutputFilter: admitted}
+// Port is a UDP port whose packets a table of ours has admitted, and so left untracked.
+type Port struct {
+	Table  string
+	IPv6   bool
+	Number uint16 // 0: none
+}
+
+func (p Port) rules() map[netfilter.Hook][][]string {
+	if p.Number == 0 {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), child.Timeout) // for all programs: the caller's loop sees no progress
-	defer cancel()
-	return keepAll(ctx, ipv6, "--comment "+table, rules)
+	admitted := [][]string{{"-p", "udp", "--dport", strconv.Itoa(int(p.Number)), "-m", "conntrack", "--ctstate", "UNTRACKED"}}
+	return map[netfilter.Hook][][]string{netfilter.InputFilter: admitted, netfilter.OutputFilter: admitted}
+}
+
+// Keep is Accepts.Keep for the port's packets. Without a Number, it removes the rules.
+func (p Port) Keep(ctx context.Context) error {
+	return keepAll(ctx, p.IPv6, "--comment "+p.Table, p.rules())
+}
+
+// Pending is Accepts.Pending for the port's packets.
+func (p Port) Pending(ctx context.Context) []netfilter.Pending {
+	return pending(ctx, p.IPv6, "--comment "+p.Table, p.rules())
 }

@@ -9,16 +9,19 @@ import (
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
+// IPTablesFilter is the table of iptables-nft in which our accept rules are.
+const IPTablesFilter = "filter"
+
 // FilterChain reads a chain of iptables-nft's filter table, at a hundredth of the cost of running iptables. It returns
 // whether the policy is DROP, and each rule's comment, "" for none. A chain that does not exist drops nothing.
 func FilterChain(v6 bool, name string) (drops bool, comments []string, err error) {
 	f := wire.IP(v6)
-	chain := map[uint16]string{unix.NFTA_CHAIN_TABLE: "filter", unix.NFTA_CHAIN_NAME: name}
+	chain := map[uint16]string{unix.NFTA_CHAIN_TABLE: IPTablesFilter, unix.NFTA_CHAIN_NAME: name}
 	errChain := ask(wire.Query{Message: unix.NFT_MSG_GETCHAIN, Family: f, Names: chain, One: true}, func(kind uint16, value string) error {
 		drops = drops || kind == unix.NFTA_CHAIN_POLICY && wire.Uint32(value) != policyAccept
 		return nil
 	}, func() {})
-	rules := map[uint16]string{unix.NFTA_RULE_TABLE: "filter", unix.NFTA_RULE_CHAIN: name}
+	rules := map[uint16]string{unix.NFTA_RULE_TABLE: IPTablesFilter, unix.NFTA_RULE_CHAIN: name}
 	errRules := retryInterrupted(func() error {
 		comments = nil
 		return ask(wire.Query{Message: unix.NFT_MSG_GETRULE, Family: f, Names: rules}, func(kind uint16, value string) error {

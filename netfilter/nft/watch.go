@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"bytes"
 	"context"
 	"log/slog"
 	"syscall"
@@ -13,17 +14,21 @@ import (
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
-// Watch calls changed with the table's name when another program has changed the table, which is possible only while
-// this process does not own it. It returns when ctx is done.
-func (a *Applier) Watch(ctx context.Context, table string, changed func(what string)) error {
-	return a.follower(table, changed).Run(ctx)
+// Watch calls changed when another program has changed a table with one of the names, which is possible only while this
+// process does not own it. For IPTablesFilter, it does so when any program has deleted a rule of ours there. It returns
+// when ctx is done.
+func (a *Applier) Watch(ctx context.Context, changed func(wire.Table), names ...string) error {
+	return a.follower(changed, names...).Run(ctx)
 }
 
-func (a *Applier) follower(table string, changed func(what string)) listed.Follower {
-	tables := []wire.Table{{Family: ipv4, Name: table}, {Family: ipv6, Name: table}}
+func (a *Applier) follower(changed func(wire.Table), names ...string) listed.Follower {
+	var tables []wire.Table
+	for _, name := range names {
+		tables = append(tables, wire.Table{Family: ipv4, Name: name}, wire.Table{Family: ipv6, Name: name})
+	}
 	return followTables(a.log, func() []wire.Table { return tables }, func(t wire.Table, generation, port uint32) {
-		if !a.accountedFor(t, generation, port) {
-			changed("table " + t.String())
+		if t.Name == IPTablesFilter || !a.accountedFor(t, generation, port) {
+			changed(t)
 		}
 	})
 }
@@ -41,7 +46,9 @@ func followTables(log *slog.Logger, tables func() []wire.Table, touch func(t wir
 		Heard: func(m syscall.NetlinkMessage) {
 			f, name, made := decodeEvent(m)
 			if made == 0 {
-				touched[wire.Table{Family: f, Name: name}] = true
+				if name != IPTablesFilter || deletesOurRule(m) { // a service proxy changes that table all the time
+					touched[wire.Table{Family: f, Name: name}] = true
+				}
 				return
 			}
 			for _, t := range tables() {
@@ -57,6 +64,11 @@ func followTables(log *slog.Logger, tables func() []wire.Table, touch func(t wir
 			log.Warn("cannot watch nftables for changes: the rules are checked at the next apply", "error", err)
 		},
 	}
+}
+
+// deletesOurRule reports whether the event is the deletion of a rule that has one of our comments.
+func deletesOurRule(m syscall.NetlinkMessage) bool {
+	return m.Header.Type&0xff == unix.NFT_MSG_DELRULE && bytes.Contains(m.Data, []byte("sally_"))
 }
 
 // decodeEvent returns the table that an event is about or, for the last event of a transaction, the generation of the

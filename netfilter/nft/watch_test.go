@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // TestOthersChangesAreTold and nothing else is: neither our own, nor those of other tables.
@@ -13,7 +14,7 @@ func TestOthersChangesAreTold(t *testing.T) {
 	netns.Test(t)
 	ctx, a, table := context.Background(), applier(t), realTables(t)[0]
 	told, ended := make(chan string, 100), make(chan error, 1)
-	f := a.follower(table.Name, func(what string) { told <- what })
+	f := a.follower(func(t wire.Table) { told <- "table " + t.String() }, table.Name)
 	sock, err := f.Open()
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@
 package segment
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -36,6 +37,11 @@ const (
 	Gateway Program = "sally_segment_gw"
 	Agent   Program = "sally_segment_node"
 )
+
+// Port returns the port for which the program needs accept rules in the host's firewall.
+func (p Program) Port(local netip.Addr, number uint16) hostfirewall.Port {
+	return hostfirewall.Port{Table: string(p), IPv6: local.Is6(), Number: number}
+}
 
 // Config is what does not change while a program runs.
 type Config struct {
@@ -68,8 +74,9 @@ type Segment struct {
 
 	stale atomic.Bool // Watch has seen a change since the addresses and entries were compared
 
-	mu  sync.Mutex
-	mtu int // as last wanted
+	mu        sync.Mutex
+	mtu       int // as last wanted
+	tolerated int // a smaller MTU, which the host's other program may want
 	// The entries are listed when the members or the device have changed, after an event, and every verifyEvery.
 	members  Members
 	index    int
@@ -135,9 +142,6 @@ func (s *Segment) Apply(m Members) (Device, error) {
 		return d, nil
 	}
 	err = errors.Join(s.keepAddresses(link), s.keepEntries(d.Index, m), s.keepRoutes(m.Sources))
-	if due { // this may run iptables
-		err = errors.Join(err, hostfirewall.KeepPort(string(s.cfg.Program), s.cfg.Local.Is6(), s.cfg.Port))
-	}
 	if err != nil {
 		s.stale.Store(true)
 	} else if due {
@@ -184,7 +188,7 @@ func Remove(program Program) error {
 	}
 	var errs []error
 	for _, t := range own {
-		errs = append(errs, nft.DeleteTable(t), hostfirewall.KeepPort(t.Name, t.Family == wire.IPv6, 0))
+		errs = append(errs, nft.DeleteTable(t), hostfirewall.Port{Table: t.Name, IPv6: t.Family == wire.IPv6}.Keep(context.Background()))
 	}
 	return errors.Join(errs...)
 }
