@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -86,7 +87,7 @@ func (f *fastPath) apply(plan cluster.Plan, local6 netip.Addr, now time.Time) {
 	restricted := !slices.Equal(f.plan.Peers, plan.Peers) || !maps.Equal(audited(f.plan), audited(plan))
 	f.plan, f.local6 = plan, local6
 	f.mu.Unlock()
-	if err == nil && (f.moved.Swap(false) || !f.loop.Works() || now.Sub(f.listedAt) >= relistEvery) {
+	if err == nil && (f.moved.Swap(false) || !f.loop.Works() || f.lostDevice() || now.Sub(f.listedAt) >= relistEvery) {
 		err = f.open()
 		f.listedAt = now
 	}
@@ -94,6 +95,12 @@ func (f *fastPath) apply(plan cluster.Plan, local6 netip.Addr, now time.Time) {
 		err = errors.Join(f.path.KeepNodes(plan.Peers), f.end(func(netip.Addr, uint16) bool { return false }))
 	}
 	f.loop.Note(err)
+}
+
+// lostDevice reports whether the tunnel device is another one than the programs were attached to.
+func (f *fastPath) lostDevice() bool {
+	device, err := netlink.LinkByName(f.cfg.Tunnel.Device)
+	return err != nil || f.path == nil || device.Attrs().Index != f.path.Front().Index
 }
 
 // openPass creates the pass, through which the fence tells the BPF programs until when a VIP is open.
