@@ -56,7 +56,7 @@ func (s *Source) followAPIServers(ctx context.Context) {
 
 // serviceRanges returns the ranges of the cluster's ServiceCIDRs, which the API serves since Kubernetes 1.33.
 func (c *Client) serviceRanges(ctx context.Context) ([]netip.Prefix, error) {
-	text, err := c.routes.Get().AbsPath("/apis/networking.k8s.io/v1/servicecidrs").Do(ctx).Raw()
+	text, err := c.routes.Get().AbsPath("/apis/networking.k8s.io/v1/servicecidrs").Timeout(time.Minute).Do(ctx).Raw()
 	if err != nil {
 		return nil, fmt.Errorf("list ServiceCIDRs: %w", err)
 	}
