@@ -74,6 +74,34 @@ func TestAVIPFollowsAnInterfaceThatComesLateGoesAndReturns(t *testing.T) {
 	held("out1", bySubnet)
 }
 
+// The VIP's uplink has a link from the start, so the VIP is held all the time.
+func TestARoutedVIPFollowsARouterThatComesLateGoesAndReturns(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{Routed: true, Nodes: 2, GatewayNodes: []int{1}})
+	w.must(w.Manifests.WriteRoute("payments", strings.Replace(payments, theVIP.String(), "192.0.2.11", 1)))
+	w.sh("n1", "ip link add out0 up type veth peer name far; ip link set far up")
+	_, err := w.StartGateway(1, "--vip", "192.0.2.11@out0,routed")
+	w.must(err)
+	for j := 1; j <= w.Options.Nodes; j++ {
+		_, err := w.StartAgent(j)
+		w.must(err)
+	}
+	w.await(w.ready(lab.Gateway, 1))
+	for range 2 {
+		began := time.Now()
+		w.says(lab.Gateway, 1, "the VIP is on out0", "leaves through eth0")
+		w.sh("n1", "ip address add 198.51.100.1/24 dev out0; ip route add default via 198.51.100.254 metric 500")
+		w.content(lab.Gateway, 1)
+		if routes, err := w.Exec("n1", "ip", "route", "show", "table", "all", partner.String()); !strings.Contains(routes, "via 198.51.100.254 dev out0") {
+			t.Fatalf("no route leads to the partner through the new router: %s %v", routes, err)
+		}
+		if took := time.Since(began); took > beforeResync {
+			t.Fatalf("the gateway followed only after %v", took)
+		}
+		w.sh("n1", "ip address flush dev out0")
+	}
+}
+
 // need is something that a program needs from its host. The only gateway is on n1, and the agent is that of n2.
 type need struct {
 	name       string
