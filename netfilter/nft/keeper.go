@@ -22,6 +22,8 @@ import (
 // kernel, and writes only those that differ. It does not compare elements that expire or that rules add.
 type Keeper struct {
 	*wire.Conn
+	// CompareDynamic compares the elements that the Keeper does not, for Pending and Watch. It may be nil.
+	CompareDynamic func(wire.Table) []netfilter.Pending
 
 	mu     sync.Mutex
 	flags  uint32
@@ -131,6 +133,14 @@ func (k *Keeper) tables() []wire.Table {
 }
 
 func (k *Keeper) pending(t wire.Table) []netfilter.Pending {
+	found := k.differences(t)
+	if len(found) == 0 && k.CompareDynamic != nil {
+		return k.CompareDynamic(t)
+	}
+	return found
+}
+
+func (k *Keeper) differences(t wire.Table) []netfilter.Pending {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	want := k.wanted[t]

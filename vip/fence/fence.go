@@ -69,6 +69,7 @@ func New(h *layer2.Host) (*Fence, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.nft.CompareDynamic = f.closedEarly
 	f.hasARPFamily = sync.OnceValue(f.probeARPFamily)
 	f.loop = reconcile.New("fence", nil, f.Mend) // Follow sets the log
 	return f, nil

@@ -3,10 +3,13 @@ package fence
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"sync"
 
+	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
@@ -41,6 +44,39 @@ func (f *Fence) followSpeakers(ctx context.Context) {
 
 // Mend restores the tables that differ from the installed fence. It leaves intact tables alone.
 func (f *Fence) Mend(_ context.Context) error {
+	err := f.mendTables()
+	if err == nil && len(f.Pending()) > 0 { // a table has lost an open address, so the next renewals must open, not extend
+		f.mu.Lock()
+		clear(f.sureUntil)
+		f.mu.Unlock()
+	}
+	return err
+}
+
+// closedEarly returns the addresses that a table has lost although their renewals last.
+func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
+	f.rulesMu.Lock() // a table that is being replaced is closed for a moment
+	defer f.rulesMu.Unlock()
+	f.mu.Lock()
+	sure := maps.Clone(f.sureUntil)
+	f.mu.Unlock()
+	if f.nft.Elements(t, heldSet, func(e wire.Element) {
+		a, _ := netip.AddrFromSlice([]byte(e.Key))
+		delete(sure, a)
+	}) != nil {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for a, until := range sure {
+		if a.Is6() == (t.Family == wire.IPv6) && boottime.Now() < until && f.surelyOpen(a) {
+			found = append(found, netfilter.Pending{Object: fmt.Sprintf("set %s %s", t, heldSet), Text: "lacks " + a.String()})
+		}
+	}
+	return found
+}
+
+func (f *Fence) mendTables() error {
 	f.rulesMu.Lock()
 	defer f.rulesMu.Unlock()
 	if f.rungs == nil {

@@ -66,6 +66,23 @@ func TestARepairReopensOnlyTheLeasesThatLast(t *testing.T) {
 	}
 }
 
+// A renewal that only extends leaves the guard closed, and nothing tells its sender.
+func TestAFlushedSetIsOpenedAgain(t *testing.T) {
+	s := stations(t, addr, "a", "b")
+	a := s["a"]
+	a.Sh(t, "ip addr add 192.0.2.10/32 dev eth0")
+	segment.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr}, time.Hour))
+	segment.Must(t, a.fence.Guard(t.Context(), "eth0"))
+	segment.Must(t, a.fence.Renew([]netip.Addr{addr}, 10*time.Minute))
+	a.Sh(t, "nft flush set netdev sally_fence held")
+	if pending := a.fence.Pending(); len(pending) != 1 || pending[0].String() != "set netdev sally_fence held: lacks 192.0.2.10" {
+		t.Errorf("pending is %v", pending)
+	}
+	segment.Must(t, a.fence.Mend(t.Context()))
+	segment.Must(t, a.fence.Renew([]netip.Addr{addr}, 10*time.Minute))
+	await.True(t, "the holder answers", func() bool { return s["b"].asks(t) == a.MAC })
+}
+
 // Releases 0.1 and 0.2 replace the fence with these commands, which fail on a table that ever had an owner.
 func TestAnEarlierReleaseCanReplaceTheFenceOfAKilledGateway(t *testing.T) {
 	a := stations(t, addr, "a")["a"]
