@@ -34,6 +34,7 @@ func (r *Replica) reconcile(ctx context.Context) error {
 }
 
 func (r *Replica) applyView(ctx context.Context) error {
+	defer r.followTunnelMTU(r.tunnelMTU())
 	snap, _ := r.view.Snapshot()
 	known := make([]netip.Addr, 0, len(r.cfg.VIPs))
 	for _, v := range r.cfg.VIPs {

@@ -17,17 +17,31 @@ func (r *Replica) podMTU(plan cluster.Plan, end netip.Addr) int {
 			continue
 		}
 		mtu, err := r.tunnel.MTU(m.Addr)
-		device, errDevice := net.InterfaceByName(r.cfg.SNAT.Tunnel.Device)
-		if errDevice != nil { // the device is about to be created
-			time.AfterFunc(time.Second, r.loop.Kick)
-		}
-		if err != nil || errDevice != nil {
+		device := r.tunnelMTU()
+		if err != nil || device == 0 {
 			break
 		}
-		if r.narrowMTU = 0; mtu < device.MTU {
+		if r.narrowMTU = 0; mtu < device {
 			r.narrowMTU = mtu
 		}
 		break
 	}
 	return r.narrowMTU
+}
+
+// tunnelMTU returns 0 while the tunnel has no device.
+func (r *Replica) tunnelMTU() int {
+	device, err := net.InterfaceByName(r.cfg.SNAT.Tunnel.Device)
+	if err != nil {
+		return 0
+	}
+	return device.MTU
+}
+
+// followTunnelMTU asks for another apply if the tunnel's MTU is no longer the one that podMTU compared with. The delay
+// slows a fight with other software that keeps setting the MTU.
+func (r *Replica) followTunnelMTU(before int) {
+	if r.tunnelMTU() != before {
+		time.AfterFunc(200*time.Millisecond, r.loop.Kick)
+	}
 }
