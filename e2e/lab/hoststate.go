@@ -146,6 +146,15 @@ func listSets() (HostState, error) {
 	return HostState{{"ipset", names.String()}, {"IPv6 rules", six.String()}}, nil
 }
 
+// TCXPrograms lists the BPF programs at a host's interfaces, one on each line.
+func (l *Lab) TCXPrograms(host string) (string, error) {
+	ns, err := l.Namespace(host)
+	if err != nil {
+		return "", err
+	}
+	return tcxPrograms(ns.Do)
+}
+
 // tcxPrograms are the BPF programs at the interfaces, in their order. A kernel without tcx
 // has none.
 func tcxPrograms(do func(func() error) error) (string, error) {

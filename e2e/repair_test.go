@@ -1,0 +1,233 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/host/reconcile"
+)
+
+// The nodes of a repairWorld.
+const (
+	holderNode = iota + 1
+	standbyNode
+	_
+	agentNode // has no gateway
+)
+
+// repairCase is a kind of VIP, and the node whose kernel is damaged.
+type repairCase struct {
+	name string
+	lab  lab.Options
+	node int
+}
+
+func repairCases() (all []repairCase) {
+	for _, kind := range []repairCase{{name: "cloud", lab: anchoredCloud()}, {name: "routed", lab: lab.Options{Routed: true}}, {name: "ARP"}} {
+		all = append(all,
+			repairCase{kind.name + "/holder", kind.lab, holderNode},
+			repairCase{kind.name + "/standby", kind.lab, standbyNode},
+			repairCase{kind.name + "/agent", kind.lab, agentNode})
+	}
+	return all
+}
+
+// foreignObjects belong to other software, and resemble ours. Chains whose policy is DROP get our accept rules.
+const foreignObjects = `
+	for table in 5300 5301 5331 5363 5364; do
+		ip route add blackhole 198.18.0.0/24 table $table
+		ip route add blackhole 2001:db8:ffff::/64 table $table
+		ip rule add pref 20000 from 198.18.0.1 lookup $table
+	done
+	ip link add other0 up type vxlan id 51 dstport 4799
+	bridge fdb append 00:00:00:00:00:00 dev other0 dst 198.18.0.2
+	nft 'add table ip other; add chain ip other input { type filter hook input priority 0; }; add rule ip other input udp dport 4799 accept'
+	for program in iptables-nft ip6tables-nft; do
+		$program -A INPUT -j ACCEPT
+		$program -P INPUT DROP
+	done
+	iptables-legacy -A OUTPUT -j ACCEPT
+	iptables-legacy -P OUTPUT DROP`
+
+// repairWorld is a lab with the kernel objects of one node as they are after a start.
+type repairWorld struct {
+	*relayWorld
+	node    int
+	host    string
+	fresh   kernelObjects
+	damages []damage // for the objects that the programs have installed
+}
+
+func startRepairWorld(t *testing.T, c repairCase) *repairWorld {
+	t.Helper()
+	o := c.lab
+	o.Nodes = agentNode
+	o.GatewayNodes = []int{1, 2, 3}
+	o.Everyday = true
+	o.RPFilter = -1 // so that our devices' setting differs from the default
+	w := &repairWorld{relayWorld: &relayWorld{world: prepareFor(t, o, families), sides: families}, node: c.node, host: lab.NodeName(c.node)}
+	w.sh(w.host, foreignObjects)
+	bare := w.kernelObjects(w.host)
+	w.begin()
+	w.comesToRest()
+	var since time.Time // some objects follow the start in the background
+	await.True(t, "the kernel stays the same for a second", func() bool {
+		if now := w.kernelObjects(w.host); w.differences(now) != nil {
+			w.fresh = now
+			since = time.Now()
+		}
+		return time.Since(since) > time.Second
+	})
+	if gone := bare.without(w.fresh); len(gone) > 0 {
+		t.Errorf("the start has changed other software's objects: %q", gone)
+	}
+	for _, line := range w.fresh.without(bare) {
+		w.damages = append(w.damages, w.fresh[line]...)
+	}
+	return w
+}
+
+func (w *repairWorld) comesToRest() {
+	w.t.Helper()
+	w.moveTo(holderNode)
+	if w.Options.Cloud != nil {
+		w.settles()
+	}
+	for _, f := range families {
+		w.seenEventually(selected(w.node), f.partner, f.vip)
+	}
+}
+
+func (w *repairWorld) differences(now kernelObjects) error {
+	if missing, extra := w.fresh.without(now), now.without(w.fresh); len(missing)+len(extra) > 0 {
+		return fmt.Errorf("missing: %q, extra: %q", missing, extra)
+	}
+	return nil
+}
+
+func (w *repairWorld) asFresh() error { return w.differences(w.kernelObjects(w.host)) }
+
+func (w *repairWorld) programs() []*lab.Program {
+	if w.node == agentNode {
+		return []*lab.Program{w.agent(w.node)}
+	}
+	return []*lab.Program{w.agent(w.node), w.gateway(w.node)}
+}
+
+// restart starts the node's programs again. To clean up, it deletes their devices first.
+func (w *repairWorld) restart(cleanUp bool) {
+	w.t.Helper()
+	programs := w.programs()
+	for _, p := range programs {
+		w.must(p.Stop())
+		w.must(os.Truncate(p.Log, 0))
+	}
+	if cleanUp {
+		w.sh(w.host, "ip link del sally-vip || true; ip link del sally0 || true")
+	}
+	for _, p := range programs {
+		_, err := w.Start(p.Role, w.node)
+		w.must(err)
+	}
+	w.awaitReady()
+	w.comesToRest()
+	w.await(w.asFresh)
+}
+
+var delayedRepair = regexp.MustCompile(`restoring them".*"in_ms":[1-9]`)
+
+// backsOff reports whether a program takes the damages for a fight with other software, and delays its repairs.
+func (w *repairWorld) backsOff() bool {
+	return slices.ContainsFunc(w.programs(), func(p *lab.Program) bool {
+		log, err := os.ReadFile(p.Log)
+		w.must(err)
+		return delayedRepair.Match(log)
+	})
+}
+
+// withoutEvent matches the damages for which the kernel sends no event: those to iptables-legacy, and to the sysctls
+// that RTM_NEWNETCONF does not carry.
+func withoutEvent(d damage) bool {
+	return strings.Contains(d.command, "-legacy") ||
+		(strings.Contains(d.command, "/proc/sys") && !strings.HasSuffix(d.command, "/rp_filter") && !strings.HasSuffix(d.command, "/forwarding"))
+}
+
+// firstOfEach returns the first damage with each key.
+func firstOfEach(damages []damage, key func(damage) string) (first []damage) {
+	for _, d := range damages {
+		if !slices.ContainsFunc(first, func(other damage) bool { return key(other) == key(d) }) {
+			first = append(first, d)
+		}
+	}
+	return first
+}
+
+// The test finds the programs' objects by comparing the kernel before and after their start. With -short it takes one
+// damage of each kind, and one more if it concerns the tunnel device, on one node.
+func TestEveryKernelObjectIsRepaired(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		w := startRepairWorld(t, repairCases()[0])
+		w.repairs(firstOfEach(slices.DeleteFunc(w.damages, withoutEvent), func(d damage) string {
+			return fmt.Sprint(d.kind, strings.Contains(d.command, "sally0"))
+		}))
+		return
+	}
+	for _, c := range repairCases() {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			w := startRepairWorld(t, c)
+			w.repairs(w.damages)
+		})
+	}
+}
+
+var takesSegmentDown = regexp.MustCompile(`link del sally-vip|sally-vip down`)
+
+// repairs reports each damage after which the kernel does not become that of a fresh start in time.
+func (w *repairWorld) repairs(damages []damage) {
+	// On an idle machine, this many listings take less than the bound. On a busy one they slow down like the repairs.
+	const leastListings = 10
+	w.t.Logf("%d damages", len(damages))
+	stalls := w.witness()
+	for _, d := range damages {
+		bound := 2 * time.Second
+		if withoutEvent(d) {
+			bound += reconcile.New("", nil, nil).Resync
+		}
+		if _, err := w.Exec(w.host, "sh", "-c", d.command); err != nil {
+			w.t.Errorf("the damage failed: %v", err)
+		}
+		if w.node == holderNode && takesSegmentDown.MatchString(d.command) {
+			// The VIPs rightly fail over. The standby's case has the deadline for this damage.
+			w.await(func() error {
+				w.moveTo(holderNode)
+				return w.asFresh()
+			})
+		}
+		damaged := time.Now()
+		var unrepaired error
+		listed := 0
+		await.True(w.t, "the repair, or its deadline", func() bool {
+			late := listed >= leastListings && time.Since(damaged) > bound+stalls.Within(damaged, time.Now())
+			unrepaired = w.asFresh()
+			listed++
+			return unrepaired == nil || late
+		})
+		if unrepaired != nil {
+			w.t.Errorf("not repaired within %v: %s: %v", bound, d.command, unrepaired)
+		}
+		if unrepaired != nil || w.backsOff() {
+			w.restart(unrepaired != nil)
+		}
+	}
+	w.comesToRest()
+	w.noLeak()
+}
