@@ -126,7 +126,7 @@ func removeSets(ctx context.Context, prefix string) error {
 
 // setNames asks the kernel for the names of the ipsets with the prefix.
 func setNames(prefix string) (names []string, err error) {
-	const protocol = 6 // the oldest that kernels accept
+	const protocol = 6       // the oldest that kernels accept
 	const namesOnly = 1 << 1 // IPSET_FLAG_LIST_SETNAME
 	const genericHeaderLen = 4
 	sock, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_NETFILTER})
