@@ -136,9 +136,16 @@ func TestADataPlaneThatCannotBeSteeredIsNamed(t *testing.T) {
 			w.must(w.StartAll())
 			w.says(lab.Agent, 2, "EgressRoute payments", f.says)
 			w.says(lab.Gateway, 1, "EgressRoute payments", "Node n2", f.says)
-			if err := w.ready(lab.Agent, 2)(); err == nil || !strings.Contains(err.Error(), f.says) {
-				t.Errorf("the agent's readiness is %v", err)
-			}
+			w.await(func() error {
+				err := w.ready(lab.Agent, 2)()
+				if err == nil {
+					t.Fatal("the agent is ready")
+				}
+				if !strings.Contains(err.Error(), f.says) {
+					return err
+				}
+				return nil
+			})
 			for _, command := range [][]string{{"doctor"}, {"trace", selected(2), netip.AddrPortFrom(partner, lab.TCPPort).String()}} {
 				if out, err := w.Exec("n2", binary, slices.Concat(command, []string{"--http", lab.AgentHTTP})...); err == nil || !strings.Contains(out, f.says) {
 					t.Errorf("%s ends with %v, and says:\n%s", command[0], err, out)

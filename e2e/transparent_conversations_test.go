@@ -115,6 +115,7 @@ func (k *talks) awaitPath(p talkPath, holder int) {
 			}
 		}
 		if err != nil {
+			k.moveVIPs(holder) // a stall may have caused an election
 			return fmt.Errorf("path %s: %w", p.name, err)
 		}
 		return nil

@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"fmt"
 	"runtime"
 	"testing"
 	"time"
@@ -36,7 +37,22 @@ func TestItSeesAProcessorThatIsTaken(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	var from, to time.Time
+	// Go may park the spinning goroutine, and its thread then gives the CPU back. So one try may show less.
+	await.Until(t, func() error {
+		from, to := takeCPU(t)
+		seen := w.Within(from, to)
+		if seen > to.Sub(from) {
+			t.Fatalf("it saw %v within %v", seen, to.Sub(from))
+		}
+		if seen < 40*time.Millisecond {
+			return fmt.Errorf("it saw %v of 50 ms", seen)
+		}
+		return nil
+	})
+}
+
+// takeCPU keeps all other threads from one CPU for 50 ms, between from and to.
+func takeCPU(t *testing.T) (from, to time.Time) {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // and the thread ends with the goroutine
@@ -53,7 +69,5 @@ func TestItSeesAProcessorThatIsTaken(t *testing.T) {
 	if err := await.From(t, done); err != nil {
 		t.Skip(err)
 	}
-	if seen := w.Within(from, to); seen < 40*time.Millisecond || seen > to.Sub(from) {
-		t.Errorf("it saw %v of 50 ms", seen)
-	}
+	return from, to
 }
