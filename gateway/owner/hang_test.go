@@ -201,6 +201,7 @@ func TestAClaimThatHangsHoldsUpNothingElse(t *testing.T) {
 	// It is elected again, and still hangs: for longer now.
 	k.lease(one, 0)
 	await.True(t, "the keeper has looked", func() bool { return len(k.wake) == 0 })
+	k.lease(two, time.Hour+6*time.Second) // its release would count as progress of the claim that hangs
 	beat(5000)
 	await.True(t, "the VIP is left to another at once", func() bool { return len(gaveUp.of(one)) == 2 && gaveUp.of(one)[1] == "4s "+hangReason })
 	if why := gaveUp.of(two); len(why) != 0 {
