@@ -12,20 +12,47 @@ type UnsafeError struct{ error }
 // Unsafef formats an UnsafeError.
 func Unsafef(format string, args ...any) error { return UnsafeError{fmt.Errorf(format, args...)} }
 
-// StrandsConnections returns the error about a cloud's stateful firewall that allows no partner inbound. Such a firewall
-// has no state for the connections that a new holder takes over, so it drops the partner's packets until the pod sends.
-func StrandsConnections(firewall string) error {
-	return fmt.Errorf("%s would drop partners' packets after a failover: allow inbound TCP and UDP to ports 1024-65535 from the partners' CIDRs, "+
-		"or accept that with the mover's --skip-firewall-check", firewall)
+// Warning is a mover's finding that does not change its answer. A newer mover must not bar gateways that a release has
+// let run.
+type Warning struct{ error }
+
+// Warningf formats a Warning.
+func Warningf(format string, args ...any) error { return Warning{fmt.Errorf(format, args...)} }
+
+// WarningPrefix begins the lines of a successful mover's output that the gateway logs.
+const WarningPrefix = "warning: "
+
+// NotPublic has the IPv4 ranges that are not on the internet (RFC 1918, RFC 6598, RFC 3927).
+var NotPublic = []netip.Prefix{
+	netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("172.16.0.0/12"), netip.MustParsePrefix("192.168.0.0/16"),
+	netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("169.254.0.0/16"),
+}
+
+// IsPublic reports whether a host on the internet could have the address.
+func IsPublic(addr netip.Addr) bool {
+	if addr.Is6() {
+		return !addr.IsPrivate() && !addr.IsLinkLocalUnicast()
+	}
+	return !slices.ContainsFunc(NotPublic, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
 // CoversSourcePorts reports whether a firewall's range has all unprivileged ports that SNAT may choose.
 func CoversSourcePorts(first, last int) bool { return first <= 1024 && last >= 65535 }
 
-// HasPublic reports whether one of a firewall's CIDRs could contain a partner of the VIP.
-func HasPublic(vip netip.Addr, cidrs []string) bool {
-	return slices.ContainsFunc(cidrs, func(cidr string) bool {
-		p, err := netip.ParsePrefix(cidr)
-		return err == nil && p.Addr().Is4() == vip.Is4() && !p.Addr().IsPrivate()
-	})
+// CheckSources returns an error if a cloud's stateful firewall, which allows these CIDRs to reach the SNAT ports, allows
+// no partner of the VIP. Such a firewall has no state for the connections that a new holder takes over, so it drops the
+// partner's packets until the pod sends.
+func CheckSources(vip netip.Addr, firewall string, cidrs []string) error {
+	err := fmt.Errorf("%s would drop partners' packets after a failover: allow inbound TCP and UDP to ports 1024-65535 from the partners' CIDRs, "+
+		"or accept that with the mover's --skip-firewall-check", firewall)
+	for _, cidr := range cidrs {
+		switch p, bad := netip.ParsePrefix(cidr); {
+		case bad != nil || p.Addr().Is4() != vip.Is4():
+		case IsPublic(p.Addr()):
+			return nil
+		case !p.Addr().IsPrivate(): // 0.3.0 accepts shared and link-local address space
+			err = Warning{err}
+		}
+	}
+	return err
 }

@@ -48,6 +48,7 @@ Flags:
 
 // provider is a cloud's view of one VIP and this host.
 type provider interface {
+	Lookups() []func(context.Context) error
 	Here() bool
 	Move(ctx context.Context) error
 	CheckPermission(ctx context.Context) error
@@ -108,10 +109,18 @@ func run(args []string, out io.Writer) error {
 	case name == "":
 		err = errors.New("VIP_NODE is not set: set it to the name of this server")
 	default:
-		p, err = hetzner.Open(ctx, v, name)
+		p, err = hetzner.Open(v, name)
 	}
-	if err != nil || p.Here() { // a repeated move may be billed
+	if err != nil {
 		return err
+	}
+	for _, lookup := range p.Lookups() {
+		if err := printIfWarning(lookup(ctx)); err != nil {
+			return err
+		}
+	}
+	if p.Here() { // a repeated move may be billed
+		return nil
 	}
 	if verb == vip.Move {
 		return p.Move(ctx)
@@ -121,7 +130,16 @@ func run(args []string, out io.Writer) error {
 	if err = p.CheckPermission(ctx); err == nil && !*anyFirewall {
 		err = p.CheckFirewall(ctx)
 	}
-	return cmp.Or(err, errElsewhere)
+	return cmp.Or(printIfWarning(err), errElsewhere)
+}
+
+// printIfWarning prints a vip.Warning, and returns any other error.
+func printIfWarning(err error) error {
+	if _, is := errors.AsType[vip.Warning](err); !is {
+		return err
+	}
+	fmt.Fprintln(os.Stderr, vip.WarningPrefix+plain.Brief(err.Error(), 2000))
+	return nil
 }
 
 func fromEnvironment() (v vip.VIP, err error) {

@@ -11,10 +11,11 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Mover is one run of the mover: it knows the state of the cloud as of Open.
+// Mover is one run of the mover: it knows the state of the cloud as of its lookups.
 type Mover struct {
 	api     *api
 	vip     vip.VIP
+	mac     net.HardwareAddr
 	eni     networkInterface
 	address address
 }
@@ -26,7 +27,7 @@ type address struct {
 	Private    string `xml:"privateIpAddress"`
 }
 
-// Open looks up the VIP and its anchor. Its error is a vip.UnsafeError if the anchor has another path to the internet.
+// Open checks the VIP, and gets credentials.
 func Open(ctx context.Context, v vip.VIP) (*Mover, error) {
 	if !v.Addr.Is4() {
 		return nil, fmt.Errorf("%s is an IPv6 address, and Elastic IPs are IPv4 only: remove it from the VIPs", v.Addr)
@@ -38,24 +39,21 @@ func Open(ctx context.Context, v vip.VIP) (*Mover, error) {
 	if err != nil {
 		return nil, fmt.Errorf("VIP_INTERFACE %s: %w", v.Uplink, err)
 	}
-	m := &Mover{vip: v}
+	m := &Mover{vip: v, mac: link.HardwareAddr}
 	if m.api, err = openAPI(ctx); err != nil {
 		return nil, err
 	}
-	if err := m.findInterface(ctx, link.HardwareAddr); err != nil {
-		return nil, err
-	}
-	if err := m.eni.checkAnchor(v); err != nil {
-		return nil, err
-	}
-	if err := m.checkRoutes(ctx); err != nil {
-		return nil, err
-	}
-	return m, m.findAddress(ctx)
+	return m, nil
+}
+
+// Lookups returns the reads that must precede the other methods, in order. They return a vip.UnsafeError if the anchor
+// has another path to the internet.
+func (m *Mover) Lookups() []func(context.Context) error {
+	return []func(context.Context) error{m.findInterface, m.checkRoutes, m.findAddress}
 }
 
 // findInterface also compares the MAC address, because VPCs of one account may have the same CIDR.
-func (m *Mover) findInterface(ctx context.Context, mac net.HardwareAddr) error {
+func (m *Mover) findInterface(ctx context.Context) error {
 	var found struct {
 		Items []networkInterface `xml:"networkInterfaceSet>item"`
 	}
@@ -63,13 +61,13 @@ func (m *Mover) findInterface(ctx context.Context, mac net.HardwareAddr) error {
 		return err
 	}
 	for _, eni := range found.Items {
-		if strings.EqualFold(eni.MAC, mac.String()) {
+		if strings.EqualFold(eni.MAC, m.mac.String()) {
 			m.eni = eni
-			return nil
+			return eni.checkAnchor(m.vip)
 		}
 	}
 	return fmt.Errorf("no network interface in %s has the anchor %s and the MAC address %s of %s: assign the anchor to that interface in EC2, or correct AWS_REGION",
-		m.api.region, m.vip.Anchor, mac, m.vip.Uplink)
+		m.api.region, m.vip.Anchor, m.mac, m.vip.Uplink)
 }
 
 func (m *Mover) findAddress(ctx context.Context) error {

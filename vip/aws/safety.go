@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/sallyport/sallyport/vip"
@@ -65,17 +67,27 @@ type routeTable struct {
 		Subnet string `xml:"subnetId"`
 		Main   bool   `xml:"main"`
 	} `xml:"associationSet>item"`
-	Routes []struct {
-		CIDR       string `xml:"destinationCidrBlock"`
-		CIDR6      string `xml:"destinationIpv6CidrBlock"`
-		PrefixList string `xml:"destinationPrefixListId"`
-		Gateway    string `xml:"gatewayId"`
-		NAT        string `xml:"natGatewayId"`
-		Interface  string `xml:"networkInterfaceId"` // of a NAT instance or an appliance
-		Instance   string `xml:"instanceId"`
-		Transit    string `xml:"transitGatewayId"`
-	} `xml:"routeSet>item"`
+	Routes []route `xml:"routeSet>item"`
 }
+
+type route struct {
+	CIDR       string `xml:"destinationCidrBlock"`
+	CIDR6      string `xml:"destinationIpv6CidrBlock"`
+	PrefixList string `xml:"destinationPrefixListId"`
+	Gateway    string `xml:"gatewayId"`
+	NAT        string `xml:"natGatewayId"`
+	Interface  string `xml:"networkInterfaceId"` // of a NAT instance or an appliance
+	Instance   string `xml:"instanceId"`
+	Transit    string `xml:"transitGatewayId"`
+}
+
+// mayLeadToPartners is true for a prefix list, whose contents are unknown.
+func (r route) mayLeadToPartners() bool {
+	cidr, err := netip.ParsePrefix(r.CIDR)
+	return r.CIDR6 == "" && (err != nil || vip.IsPublic(cidr.Addr()))
+}
+
+func (r route) toInternetGateway() bool { return strings.HasPrefix(r.Gateway, "igw-") }
 
 // checkRoutes returns an error unless the anchor's subnet is public. An internet gateway drops the packets of an anchor
 // without a public address, but a NAT gateway would send them with its own.
@@ -100,22 +112,28 @@ func (m *Mover) checkRoutes(ctx context.Context) error {
 	if table == nil {
 		return fmt.Errorf("%s has no route table that these credentials can see: allow ec2:DescribeRouteTables for all of %s", m.eni.Subnet, m.eni.VPC)
 	}
-	public := false
-	for _, r := range table.Routes {
-		if r.NAT != "" && r.CIDR6 == "" {
-			return vip.Unsafef("%s of the anchor's subnet %s sends %s to %s, whose address partners would see: put the anchor into a subnet without a route to a NAT gateway",
-				table.ID, m.eni.Subnet, cmp.Or(r.CIDR, r.PrefixList), r.NAT)
+	return table.check(m.eni.Subnet)
+}
+
+func (t routeTable) check(subnet string) (warning error) {
+	name := t.ID + " of the anchor's subnet " + subnet
+	for _, r := range t.Routes {
+		switch hop := cmp.Or(r.Interface, r.Instance, r.Transit); {
+		case !r.mayLeadToPartners(), r.toInternetGateway(), r.Gateway == "local":
+		case r.NAT != "":
+			return vip.Unsafef("%s sends %s to %s, whose address partners would see: put the anchor into a subnet without a route to a NAT gateway",
+				name, cmp.Or(r.CIDR, r.PrefixList), r.NAT)
+		case r.PrefixList != "": // usually of a company's own networks, or of an endpoint for S3
+		case hop != "":
+			return vip.Unsafef("%s sends %s to %s, so partners would not see the Elastic IP: send all public CIDRs to the internet gateway", name, r.CIDR, hop)
+		default: // Cloud WAN, peering, a VPN, a firewall endpoint, and the targets that AWS will add
+			warning = vip.Warningf("%s does not send %s to the internet gateway, so partners there may not see the Elastic IP: remove that route if it has partners", name, r.CIDR)
 		}
-		if hop := cmp.Or(r.Interface, r.Instance, r.Transit); hop != "" && vip.HasPublic(m.vip.Addr, []string{r.CIDR}) {
-			return vip.Unsafef("%s of the anchor's subnet %s sends %s to %s, so partners would not see the Elastic IP: send all public CIDRs to the internet gateway",
-				table.ID, m.eni.Subnet, r.CIDR, hop)
-		}
-		public = public || r.CIDR == "0.0.0.0/0" && strings.HasPrefix(r.Gateway, "igw-")
 	}
-	if !public {
-		return vip.Unsafef("%s of the anchor's subnet %s does not send 0.0.0.0/0 to an internet gateway: add that route, or put the anchor into a public subnet", table.ID, m.eni.Subnet)
+	if !slices.ContainsFunc(t.Routes, func(r route) bool { return r.CIDR == "0.0.0.0/0" && r.toInternetGateway() }) {
+		return vip.Unsafef("%s does not send 0.0.0.0/0 to an internet gateway: add that route, or put the anchor into a public subnet", name)
 	}
-	return nil
+	return warning
 }
 
 // CheckFirewall returns an error if no rule of the anchor's security groups could allow a partner's packets for a
@@ -137,13 +155,15 @@ func (m *Mover) CheckFirewall(ctx context.Context) error {
 	if err := m.api.call(ctx, "DescribeSecurityGroups", &found, ids...); err != nil {
 		return err
 	}
+	var sources []string
 	for _, r := range found.Rules {
-		if r.Protocol == "-1" {
-			r.Protocol, r.From, r.To = "tcp", 0, 65535
-		}
-		if (r.Protocol == "tcp" || r.Protocol == "6") && vip.CoversSourcePorts(r.From, r.To) && (len(r.PrefixLists) > 0 || vip.HasPublic(m.vip.Addr, r.CIDRs)) {
-			return nil
+		isTCP := r.Protocol == "tcp" || r.Protocol == "6"
+		if r.Protocol == "-1" || (isTCP && vip.CoversSourcePorts(r.From, r.To)) {
+			if len(r.PrefixLists) > 0 {
+				return nil
+			}
+			sources = append(sources, r.CIDRs...)
 		}
 	}
-	return vip.StrandsConnections(fmt.Sprintf("the security groups of %s (%s)", m.eni.ID, strings.Join(m.eni.Groups, ", ")))
+	return vip.CheckSources(m.vip.Addr, fmt.Sprintf("the security groups of %s (%s)", m.eni.ID, strings.Join(m.eni.Groups, ", ")), sources)
 }

@@ -19,16 +19,17 @@ import (
 // perPage is the largest page that the API returns.
 const perPage = 50
 
-// Mover is one run of the mover: it knows the state of the cloud as of Open.
+// Mover is one run of the mover: it knows the state of the cloud as of its lookups.
 type Mover struct {
 	api     *hcloud.Client
 	vip     vip.VIP
+	name    string // of the server
 	server  *hcloud.Server
 	address *hcloud.FloatingIP
 }
 
-// Open looks up the VIP and the server of the given name.
-func Open(ctx context.Context, v vip.VIP, server string) (*Mover, error) {
+// Open returns the mover for the server of the given name.
+func Open(v vip.VIP, server string) (*Mover, error) {
 	token := strings.TrimSpace(os.Getenv("HCLOUD_TOKEN"))
 	if token == "" {
 		return nil, errors.New("HCLOUD_TOKEN is not set: set it to an API token of the project with read and write permission")
@@ -36,32 +37,46 @@ func Open(ctx context.Context, v vip.VIP, server string) (*Mover, error) {
 	if v.Anchor.IsValid() {
 		return nil, vip.Unsafef("%s has the anchor %s, but Hetzner routes a Floating IP without NAT: remove anchor= from the VIP", v.Addr, v.Anchor)
 	}
-	m := &Mover{vip: v, api: hcloud.NewClient(
+	m := &Mover{vip: v, name: server, api: hcloud.NewClient(
 		hcloud.WithToken(token), hcloud.WithEndpoint(cmp.Or(os.Getenv("HCLOUD_ENDPOINT"), hcloud.Endpoint)), hcloud.WithApplication("sallyport", ""),
 		hcloud.WithRetryOpts(hcloud.RetryOpts{MaxRetries: 0}), // the gateway decides when to retry
 	)}
-	var err error
-	if m.server, _, err = m.api.Server.GetByName(ctx, server); err != nil {
-		return nil, explain("find the server "+server, err)
+	return m, nil
+}
+
+// Lookups returns the reads that must precede the other methods, in order.
+func (m *Mover) Lookups() []func(context.Context) error {
+	return []func(context.Context) error{m.findServer, m.findAddress}
+}
+
+func (m *Mover) findServer(ctx context.Context) error {
+	server, _, err := m.api.Server.GetByName(ctx, m.name)
+	if err != nil {
+		return explain("find the server "+m.name, err)
 	}
-	if m.server == nil {
-		return nil, fmt.Errorf("the project has no server named %s: give the server and the node the same name, or use the token of the server's project", server)
+	if server == nil {
+		return fmt.Errorf("the project has no server named %s: give the server and the node the same name, or use the token of the server's project", m.name)
 	}
+	m.server = server
+	return nil
+}
+
+func (m *Mover) findAddress(ctx context.Context) error {
 	all, err := m.api.FloatingIP.AllWithOpts(ctx, hcloud.FloatingIPListOpts{ListOpts: hcloud.ListOpts{PerPage: perPage}})
 	if err != nil {
-		return nil, explain("list the Floating IPs", err)
+		return explain("list the Floating IPs", err)
 	}
-	addr := v.Addr.AsSlice()
+	addr := m.vip.Addr.AsSlice()
 	i := slices.IndexFunc(all, func(f *hcloud.FloatingIP) bool {
-		return f.IP.Equal(addr) || f.Network != nil && f.Network.Contains(addr)
+		return f.IP.Equal(addr) || (f.Network != nil && f.Network.Contains(addr))
 	})
 	if i < 0 {
-		return nil, fmt.Errorf("the project has no Floating IP %s: correct the VIP, or use the token of the address's project", v.Addr)
+		return fmt.Errorf("the project has no Floating IP %s: correct the VIP, or use the token of the address's project", m.vip.Addr)
 	}
 	if m.address = all[i]; m.address.Blocked {
-		return nil, fmt.Errorf("the Floating IP %s is blocked: contact Hetzner's support", v.Addr)
+		return fmt.Errorf("the Floating IP %s is blocked: contact Hetzner's support", m.vip.Addr)
 	}
-	return m, nil
+	return nil
 }
 
 // Here reports whether the Floating IP is assigned to this server.
@@ -103,22 +118,23 @@ func (m *Mover) CheckFirewall(ctx context.Context) error {
 	if err != nil {
 		return explain("list the firewalls", err)
 	}
-	var names []string
+	var names, sources []string
 	for _, f := range all {
 		if !slices.ContainsFunc(applied, func(s *hcloud.ServerFirewallStatus) bool { return s.Firewall.ID == f.ID }) {
 			continue
 		}
-		if slices.ContainsFunc(f.Rules, m.allowsPartners) {
-			return nil
+		for _, r := range f.Rules {
+			sources = append(sources, sourcesAtSNATPorts(r)...)
 		}
 		names = append(names, f.Name)
 	}
-	return vip.StrandsConnections(fmt.Sprintf("the firewalls of the server %s (%s)", m.server.Name, strings.Join(names, ", ")))
+	return vip.CheckSources(m.vip.Addr, fmt.Sprintf("the firewalls of the server %s (%s)", m.server.Name, strings.Join(names, ", ")), sources)
 }
 
-func (m *Mover) allowsPartners(r hcloud.FirewallRule) bool {
+// sourcesAtSNATPorts returns the CIDRs that a rule allows to reach all TCP ports that SNAT may choose.
+func sourcesAtSNATPorts(r hcloud.FirewallRule) (cidrs []string) {
 	if r.Direction != hcloud.FirewallRuleDirectionIn || r.Protocol != hcloud.FirewallRuleProtocolTCP {
-		return false
+		return nil
 	}
 	first, last := 1, 65535
 	if r.Port != nil && *r.Port != "any" {
@@ -126,11 +142,13 @@ func (m *Mover) allowsPartners(r hcloud.FirewallRule) bool {
 		first, _ = strconv.Atoi(from)
 		last, _ = strconv.Atoi(to) // 0 for a single port
 	}
-	var cidrs []string
+	if !vip.CoversSourcePorts(first, last) {
+		return nil
+	}
 	for _, source := range r.SourceIPs {
 		cidrs = append(cidrs, source.String())
 	}
-	return vip.CoversSourcePorts(first, last) && vip.HasPublic(m.vip.Addr, cidrs)
+	return cidrs
 }
 
 // explain adds the fix to the API's errors. It returns nil for nil.

@@ -32,7 +32,7 @@ type Mover struct {
 	since    time.Time
 	checked  time.Time
 	calls    map[string]map[string]uint64 // by verb and answer
-	logged   map[vip.Verb]string          // the failure that was logged last
+	logged   map[vip.Verb]string          // the failure or warning that was logged last
 }
 
 func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vips int, call runner, log *slog.Logger) *Mover {
@@ -171,7 +171,9 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 			m.checked = time.Now()
 		}
 	})
-	if fresh {
+	if fresh && (answer == vip.Yes || answer == vip.Elsewhere) {
+		m.log.Warn("the mover has a warning", "verb", verb, "warning", text)
+	} else if fresh {
 		m.log.Warn("the mover failed, will retry", "verb", verb, "error", text)
 	}
 	if passes != passed {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/vip"
 )
 
 const (
@@ -37,6 +38,17 @@ func (o *output) line(redact func(string) string) string {
 		words[len(words)-1] = "..."
 	}
 	return plain.Brief(strings.Join(words, " "), mostShown)
+}
+
+// warnings is like line, but has only the lines that begin with vip.WarningPrefix.
+func (o *output) warnings(redact func(string) string) string {
+	only := output{cut: o.cut}
+	for line := range strings.Lines(redact(string(o.kept))) {
+		if text, is := strings.CutPrefix(line, vip.WarningPrefix); is {
+			only.kept = append(only.kept, text...)
+		}
+	}
+	return only.line(redact)
 }
 
 var (

@@ -36,7 +36,7 @@ func newProgram(command []string, node string, environ []string) *program {
 	return &program{command: command, node: node, timeout: runTimeout, environ: environ, redact: redactor(environ), slots: newSlots()}
 }
 
-// run runs one verb. If that fails, it also returns why, in one line without credentials.
+// run runs one verb. It also returns why that failed, or else the warnings, in one line without credentials.
 func (p *program) run(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer, string) {
 	free, err := p.slots.take(ctx, v.Addr)
 	if err != nil {
@@ -57,9 +57,9 @@ func (p *program) run(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer
 	answer := vip.Failed
 	switch code := cmd.ProcessState.ExitCode(); {
 	case code == 0:
-		return vip.Yes, ""
+		return vip.Yes, out.warnings(p.redact)
 	case code == vip.ExitElsewhere && verb == vip.Check:
-		return vip.Elsewhere, ""
+		return vip.Elsewhere, out.warnings(p.redact)
 	case code == vip.ExitUnsafe:
 		answer = vip.Unsafe
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):

@@ -33,6 +33,8 @@ func TestTheContract(t *testing.T) {
 		text   string
 	}{
 		{"echo fine", vip.Check, vip.Yes, ""},
+		{"echo fine; echo warning: a route >&2; exit 3", vip.Check, vip.Elsewhere, "a route"},
+		{"echo warning: Bearer from-a-file", vip.Move, vip.Yes, "Bearer [redacted]"},
 		{"exit 3", vip.Check, vip.Elsewhere, ""},
 		{"exit 3", vip.Move, vip.Failed, "exit status 3"},
 		{"echo NAT gateway >&2; exit 78", vip.Check, vip.Unsafe, "NAT gateway (exit status 78)"},

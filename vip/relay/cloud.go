@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/vip"
 )
 
 // A cloud delivers a VIP to one gateway, and accepts packets from the VIP only there. The rules in this file make that
@@ -84,18 +85,15 @@ func (l Layout) relayInboundInCloud(r rules, v Routed, unlessHere func(chain str
 	}
 }
 
-// inside has the sources that do not come from the internet (RFC 1918, RFC 6598, RFC 3927).
-var inside = []string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16"}
-
 // cameByTheCloud matches the relayed packets that show where the cloud delivers the VIP. Hosts in the cloud's own
 // network, such as a monitoring system, reach every gateway's anchor directly.
 func (v Routed) cameByTheCloud() wire.Statement {
-	if !v.Anchor.IsValid() || v.Addr.IsPrivate() {
+	if !v.Anchor.IsValid() || !vip.IsPublic(v.Addr) {
 		return nil
 	}
 	match := wire.Carries(v.ip())
-	for _, cidr := range inside {
-		match = wire.All(match, v.ip().Src().NotWithin(netip.MustParsePrefix(cidr)))
+	for _, cidr := range vip.NotPublic {
+		match = wire.All(match, v.ip().Src().NotWithin(cidr))
 	}
 	return match
 }
