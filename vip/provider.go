@@ -12,6 +12,12 @@ type UnsafeError struct{ error }
 // Unsafef formats an UnsafeError.
 func Unsafef(format string, args ...any) error { return UnsafeError{fmt.Errorf(format, args...)} }
 
+// APIError is a request to a cloud's API that has failed, and so says nothing about the cloud's state.
+type APIError struct{ Err error }
+
+func (e APIError) Error() string { return e.Err.Error() }
+func (e APIError) Unwrap() error { return e.Err }
+
 // Warning is a mover's finding that does not change its answer. A newer mover must not bar gateways that a release has
 // let run.
 type Warning struct{ error }

@@ -8,10 +8,16 @@ import (
 	"path/filepath"
 )
 
+// MoversDir is the subdirectory for the files of a gateway's mover.
+const MoversDir = "gateway-mover"
+
 // Clear removes the files that any version of gateway and agent saved in the folder, and the folder if it is then
 // empty.
 func Clear(dir string) error {
 	var errs []error
+	if dir != "" {
+		errs = append(errs, os.RemoveAll(filepath.Join(dir, MoversDir)))
+	}
 	for _, pattern := range []string{"agent-*.json", "gateway-*.json", ".agent-*.json.*", ".gateway-*.json.*"} {
 		files, err := filepath.Glob(filepath.Join(dir, pattern))
 		errs = append(errs, err)

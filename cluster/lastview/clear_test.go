@@ -26,10 +26,10 @@ func TestClearTakesWhatWasSavedAndNothingElse(t *testing.T) {
 	if err := Clear(dir); err != nil {
 		t.Errorf("without the folder: %v", err)
 	}
-	if err := os.Mkdir(dir, 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, MoversDir), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"agent-view.json", "gateway-view.json", "gateway-peers.json", ".agent-view.json.123", "agent.json", "theirs"} {
+	for _, name := range []string{"agent-view.json", "gateway-view.json", "gateway-peers.json", ".agent-view.json.123", MoversDir + "/ids", "agent.json", "theirs"} {
 		write(name)
 	}
 	if err := Clear(dir); err != nil {

@@ -41,6 +41,7 @@ Environment:
   VIP_SOURCE      aws: the anchor, a private address of this host
   VIP_INTERFACE   aws: the interface that has the anchor
   VIP_NODE        hetzner: the name of this server
+  VIP_STATE_DIR   where a check saves the IDs that let a move do without reads; optional
   AWS_REGION and the other variables of the AWS SDK, or HCLOUD_TOKEN
 
 Flags:
@@ -49,6 +50,7 @@ Flags:
 // provider is a cloud's view of one VIP and this host.
 type provider interface {
 	Lookups() []func(context.Context) error
+	IDs() map[string]any
 	Here() bool
 	Move(ctx context.Context) error
 	CheckPermission(ctx context.Context) error
@@ -103,7 +105,8 @@ func run(args []string, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var p provider
-	switch name := cmp.Or(*server, os.Getenv("VIP_NODE")); {
+	name := cmp.Or(*server, os.Getenv("VIP_NODE"))
+	switch {
 	case cloud == "aws":
 		p, err = aws.Open(ctx, v)
 	case name == "":
@@ -114,10 +117,15 @@ func run(args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	for _, lookup := range p.Lookups() {
-		if err := printIfWarning(lookup(ctx)); err != nil {
-			return err
+	unread, err := lookUp(ctx, p, verb, idFile(cloud, name, v))
+	if err != nil {
+		return err
+	}
+	if unread != nil {
+		if verb == vip.Check && !p.Here() { // a standby reports a missing permission before a failover
+			return unread
 		}
+		warn(fmt.Errorf("using the IDs of the last check: %w", unread))
 	}
 	if p.Here() { // a repeated move may be billed
 		return nil
@@ -138,9 +146,11 @@ func printIfWarning(err error) error {
 	if _, is := errors.AsType[vip.Warning](err); !is {
 		return err
 	}
-	fmt.Fprintln(os.Stderr, vip.WarningPrefix+plain.Brief(err.Error(), 2000))
+	warn(err)
 	return nil
 }
+
+func warn(err error) { fmt.Fprintln(os.Stderr, vip.WarningPrefix+plain.Brief(err.Error(), 2000)) }
 
 func fromEnvironment() (v vip.VIP, err error) {
 	if v.Addr, err = netip.ParseAddr(os.Getenv("VIP")); err != nil {

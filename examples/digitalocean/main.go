@@ -12,11 +12,15 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 )
 
 // The exit statuses of the mover's contract.
 const ok, failed, elsewhere, unsafe = 0, 1, 3, 78
+
+var errAPI = errors.New("cannot read from the API")
 
 func main() {
 	status, err := run(os.Args[len(os.Args)-1], os.Getenv("VIP"), os.Getenv("VIP_SOURCE"), os.Getenv("VIP_NODE"))
@@ -33,13 +37,37 @@ func run(verb, vip, source, node string) (int, error) {
 	if source == vip {
 		return unsafe, errors.New("DigitalOcean maps a Reserved IP to the Droplet's anchor IP: add anchor=CIDR to the VIP")
 	}
+	// The Droplet's ID from the last check lets a failover succeed while the API's reads fail.
+	file := ""
+	if dir := os.Getenv("VIP_STATE_DIR"); dir != "" {
+		file = filepath.Join(dir, "droplet-"+node)
+	}
+	saved, _ := os.ReadFile(file)
+	id, status, err := lookUp(vip, node)
+	switch {
+	case status == unsafe:
+		_ = os.Remove(file)
+	case verb == "check" && err == nil:
+		_ = os.WriteFile(file, fmt.Append(nil, id), 0o600)
+	case verb == "move" && errors.Is(err, errAPI):
+		if known, bad := strconv.ParseInt(string(saved), 10, 64); bad == nil {
+			return assign(vip, known)
+		}
+	case verb == "move" && status == elsewhere:
+		return assign(vip, id)
+	}
+	return status, err
+}
+
+// lookUp returns the ID of the node's Droplet, and the result of a check.
+func lookUp(vip, node string) (id int64, status int, err error) {
 	type droplet struct{ ID int64 }
 	var named struct{ Droplets []droplet }
 	if err := call(http.MethodGet, "/v2/droplets?name="+url.QueryEscape(node), nil, &named); err != nil {
-		return failed, err
+		return 0, failed, fmt.Errorf("%w: %w", errAPI, err)
 	}
 	if len(named.Droplets) != 1 {
-		return failed, fmt.Errorf("%d Droplets are named %s: give the Droplet and the node the same, unique name", len(named.Droplets), node)
+		return 0, failed, fmt.Errorf("%d Droplets are named %s: give the Droplet and the node the same, unique name", len(named.Droplets), node)
 	}
 	self, found, here := named.Droplets[0], false, false
 	for page, more := 1, true; more; page++ {
@@ -51,27 +79,29 @@ func run(verb, vip, source, node string) (int, error) {
 			Links struct{ Pages struct{ Next string } }
 		}
 		if err := call(http.MethodGet, fmt.Sprint("/v2/reserved_ips?per_page=200&page=", page), nil, &list); err != nil {
-			return failed, err
+			return 0, failed, fmt.Errorf("%w: %w", errAPI, err)
 		}
 		for _, r := range list.ReservedIPs {
 			if r.IP == vip {
 				found, here = true, r.Droplet == self
 			} else if r.Droplet == self { // a Droplet has one anchor IP
-				return unsafe, fmt.Errorf("the Droplet %s has the Reserved IP %s, which partners would see: unassign that address", node, r.IP)
+				return 0, unsafe, fmt.Errorf("the Droplet %s has the Reserved IP %s, which partners would see: unassign that address", node, r.IP)
 			}
 		}
 		more = list.Links.Pages.Next != ""
 	}
 	switch {
 	case !found:
-		return failed, fmt.Errorf("the team has no Reserved IP %s: correct the VIP, or use a token of the address's team", vip)
+		return 0, failed, fmt.Errorf("the team has no Reserved IP %s: correct the VIP, or use a token of the address's team", vip)
 	case here:
-		return ok, nil
-	case verb == "check":
-		return elsewhere, nil
+		return self.ID, ok, nil
 	}
-	// Do not unassign first, wait or retry. The gateway checks the result, and repeats the move if necessary.
-	if err := call(http.MethodPost, "/v2/reserved_ips/"+vip+"/actions", fmt.Appendf(nil, `{"type":"assign","droplet_id":%d}`, self.ID), new(any)); err != nil {
+	return self.ID, elsewhere, nil
+}
+
+// assign does not unassign first, wait or retry. The gateway checks the result, and repeats the move if necessary.
+func assign(vip string, id int64) (int, error) {
+	if err := call(http.MethodPost, "/v2/reserved_ips/"+vip+"/actions", fmt.Appendf(nil, `{"type":"assign","droplet_id":%d}`, id), new(any)); err != nil {
 		return failed, err
 	}
 	return ok, nil

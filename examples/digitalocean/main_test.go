@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/sallyport/sallyport/internal/netns"
@@ -19,6 +20,8 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 	netns.Test(t)
 	const vip, anchor = "198.51.100.10", "10.19.0.5"
 	at, pending := "null", ""
+	dir := t.TempDir()
+	var readsFail atomic.Bool
 	api := http.NewServeMux()
 	api.HandleFunc("GET /v2/droplets", func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"droplets":[%s]}`, map[string]string{"n1": `{"id":1}`, "n2": `{"id":2}`, "used": `{"id":5}`, "twin": `{"id":3},{"id":4}`}[r.FormValue("name")])
@@ -45,6 +48,10 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 			http.Error(w, `{"message":"Unable to authenticate you"}`, http.StatusUnauthorized)
 			return
 		}
+		if readsFail.Load() && r.Method == http.MethodGet {
+			w.WriteHeader(http.StatusBadGateway)
+			return
+		}
 		api.ServeHTTP(w, r)
 	}))
 	defer server.Close()
@@ -52,6 +59,7 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 		t.Helper()
 		cmd := exec.Command(os.Args[0], verb)
 		cmd.Env = []string{"BE_THE_MOVER=1", "DIGITALOCEAN_ENDPOINT=" + server.URL, "DIGITALOCEAN_TOKEN=" + token, "VIP=" + vip, "VIP_SOURCE=" + source, "VIP_NODE=" + node}
+		cmd.Env = append(cmd.Env, "VIP_STATE_DIR="+dir)
 		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want || !strings.Contains(string(out), says) {
 			t.Errorf("%s on %s: exit status %d, %q; want %d, %q", verb, node, cmd.ProcessState.ExitCode(), out, want, says)
 		}
@@ -71,6 +79,13 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 	expect("detach", anchor, "n1", "made-up", 1, "check or move")
 	if pending != "" {
 		t.Errorf("an assignment to %s was started", pending)
+	}
+	readsFail.Store(true)
+	expect("check", anchor, "n2", "made-up", 1, "502")
+	expect("move", anchor, "used", "made-up", 1, "502")
+	expect("move", anchor, "n2", "made-up", 0, "")
+	if pending != `{"id":2}` {
+		t.Errorf("while reads fail, the assignment is to %q", pending)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 
 	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/vip"
 )
 
 // mostResponse is the size limit of a response. The route tables of a VPC are the largest.
@@ -78,6 +79,13 @@ func refused(err error, code string) bool {
 
 // call makes one request, and decodes the response into result. The parameters alternate between names and values.
 func (a *api) call(ctx context.Context, action string, result any, parameters ...string) error {
+	if err := a.request(ctx, action, result, parameters); err != nil {
+		return vip.APIError{Err: err}
+	}
+	return nil
+}
+
+func (a *api) request(ctx context.Context, action string, result any, parameters []string) error {
 	form := url.Values{"Action": {action}, "Version": {"2016-11-15"}}
 	for i := 0; i < len(parameters); i += 2 {
 		form.Set(parameters[i], parameters[i+1])

@@ -52,6 +52,11 @@ func (m *Mover) Lookups() []func(context.Context) error {
 	return []func(context.Context) error{m.findInterface, m.checkRoutes, m.findAddress}
 }
 
+// IDs returns pointers to the results of the lookups that Move and the later lookups need. The caller may set them beforehand.
+func (m *Mover) IDs() map[string]any {
+	return map[string]any{"interface": &m.eni.ID, "subnet": &m.eni.Subnet, "vpc": &m.eni.VPC, "allocation": &m.address.Allocation}
+}
+
 // findInterface also compares the MAC address, because VPCs of one account may have the same CIDR.
 func (m *Mover) findInterface(ctx context.Context) error {
 	var found struct {

@@ -24,8 +24,8 @@ type Mover struct {
 	api     *hcloud.Client
 	vip     vip.VIP
 	name    string // of the server
-	server  *hcloud.Server
-	address *hcloud.FloatingIP
+	server  hcloud.Server
+	address hcloud.FloatingIP
 }
 
 // Open returns the mover for the server of the given name.
@@ -49,6 +49,11 @@ func (m *Mover) Lookups() []func(context.Context) error {
 	return []func(context.Context) error{m.findServer, m.findAddress}
 }
 
+// IDs returns pointers to the results of the lookups that Move needs. The caller may set them beforehand.
+func (m *Mover) IDs() map[string]any {
+	return map[string]any{"server": &m.server.ID, "address": &m.address.ID}
+}
+
 func (m *Mover) findServer(ctx context.Context) error {
 	server, _, err := m.api.Server.GetByName(ctx, m.name)
 	if err != nil {
@@ -57,7 +62,7 @@ func (m *Mover) findServer(ctx context.Context) error {
 	if server == nil {
 		return fmt.Errorf("the project has no server named %s: give the server and the node the same name, or use the token of the server's project", m.name)
 	}
-	m.server = server
+	m.server = *server
 	return nil
 }
 
@@ -73,7 +78,7 @@ func (m *Mover) findAddress(ctx context.Context) error {
 	if i < 0 {
 		return fmt.Errorf("the project has no Floating IP %s: correct the VIP, or use the token of the address's project", m.vip.Addr)
 	}
-	if m.address = all[i]; m.address.Blocked {
+	if m.address = *all[i]; m.address.Blocked {
 		return fmt.Errorf("the Floating IP %s is blocked: contact Hetzner's support", m.vip.Addr)
 	}
 	return nil
@@ -84,7 +89,7 @@ func (m *Mover) Here() bool { return m.address.Server != nil && m.address.Server
 
 // Move starts the action that assigns the Floating IP to this server. It does not wait: a later check shows the result.
 func (m *Mover) Move(ctx context.Context) error {
-	action, _, err := m.api.FloatingIP.Assign(ctx, m.address, m.server)
+	action, _, err := m.api.FloatingIP.Assign(ctx, &m.address, &m.server)
 	if err == nil && action != nil {
 		err = action.Error()
 	}
@@ -100,7 +105,7 @@ func (m *Mover) CheckPermission(ctx context.Context) error {
 	if public := m.server.PublicNet; m.vip.Addr.Is4() && public.IPv4.IsUnspecified() || m.vip.Addr.Is6() && public.IPv6.IsUnspecified() {
 		return fmt.Errorf("the server %s has no Primary IP of the type %s, which a Floating IP needs: assign one to the server", m.server.Name, m.address.Type)
 	}
-	_, _, err := m.api.FloatingIP.Update(ctx, m.address, hcloud.FloatingIPUpdateOpts{})
+	_, _, err := m.api.FloatingIP.Update(ctx, &m.address, hcloud.FloatingIPUpdateOpts{})
 	if hcloud.IsError(err, hcloud.ErrorCodeLocked, hcloud.ErrorCodeConflict) { // the token was accepted
 		return nil
 	}
@@ -166,5 +171,5 @@ func explain(doing string, err error) error {
 	case hcloud.IsError(err, hcloud.ErrorCodeLocked):
 		fix = ": another action is running on the address or the server"
 	}
-	return fmt.Errorf("%s: %w%s", doing, err, fix)
+	return vip.APIError{Err: fmt.Errorf("%s: %w%s", doing, err, fix)}
 }

@@ -22,12 +22,13 @@ const runTimeout = 20 * time.Second
 
 // program runs the user's mover.
 type program struct {
-	command []string
-	node    string
-	timeout time.Duration
-	environ []string
-	redact  func(string) string
-	slots   *slots
+	command  []string
+	node     string
+	stateDir string // "": none
+	timeout  time.Duration
+	environ  []string
+	redact   func(string) string
+	slots    *slots
 }
 
 func newProgram(command []string, node string, environ []string) *program {
@@ -48,6 +49,9 @@ func (p *program) run(ctx context.Context, v vip.VIP, verb vip.Verb) (vip.Answer
 	var out output
 	cmd := exec.CommandContext(ctx, p.command[0], append(slices.Clone(p.command[1:]), string(verb))...)
 	cmd.Env = append(slices.Clone(p.environ), "VIP="+v.Addr.String(), "VIP_SOURCE="+v.Source().String(), "VIP_INTERFACE="+v.Outside(), "VIP_NODE="+p.node)
+	if p.stateDir != "" && os.MkdirAll(p.stateDir, 0o700) == nil { // the gateway reports a --state-dir that it cannot write
+		cmd.Env = append(cmd.Env, "VIP_STATE_DIR="+p.stateDir)
+	}
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	cmd.WaitDelay = time.Second // a process that has left the group may keep the pipe open

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -52,6 +53,16 @@ func TestTheContract(t *testing.T) {
 	}
 	if CheckCommand(missing) == nil || CheckCommand([]string{"sh"}) != nil {
 		t.Error("CheckCommand does not tell a missing program from sh")
+	}
+}
+
+func TestTheProgramHasADirectoryForItsFiles(t *testing.T) {
+	dir := t.TempDir()
+	cfg := Config{Command: []string{"sh", "-c", `: > "${VIP_STATE_DIR:?}/ids"`}, StateDir: dir}
+	m := NewSet(cfg, []vip.VIP{anchored}, slog.New(slog.DiscardHandler))[anchored.Addr]
+	_, text := m.call(t.Context(), anchored, vip.Check)
+	if _, err := os.Stat(filepath.Join(dir, "gateway-mover", "ids")); err != nil {
+		t.Errorf("%v: %s", err, text)
 	}
 }
 

@@ -7,10 +7,12 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/vip"
@@ -22,7 +24,8 @@ type Config struct {
 	Command []string
 	// Node is the name of this host in the cluster.
 	Node string
-	// StateDir remembers that a check has passed, so that a gateway can restart while the cloud's API is down.
+	// StateDir remembers that a check has passed, so that a gateway can restart while the cloud's API is down. It
+	// also has a directory for the program's own files.
 	StateDir string
 	// Timing is the name of the election's profile. The profile for tests also shortens the movers' intervals.
 	Timing string
@@ -46,6 +49,9 @@ func NewSet(cfg Config, vips []vip.VIP, log *slog.Logger) Set {
 	}
 	vips = slices.DeleteFunc(slices.Clone(vips), func(v vip.VIP) bool { return !v.Cloud || v.AnchorRanges != nil && !v.Anchor.IsValid() })
 	set, p := Set{}, newProgram(cfg.Command, cfg.Node, os.Environ())
+	if cfg.StateDir != "" {
+		p.stateDir = filepath.Join(cfg.StateDir, lastview.MoversDir)
+	}
 	for _, v := range vips {
 		set[v.Addr] = newMover(cfg, v, times, len(vips), p.run, log)
 	}

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// lookupsBeforeMove is how long a move waits for lookups that it can do without.
+const lookupsBeforeMove = 3 * time.Second
+
+// mostIDs is the size limit of the file of IDs.
+const mostIDs = 4 << 10
+
+// idFile returns the file that keeps the IDs of the last check that passed, or "". Other settings get another file.
+func idFile(cloud, server string, v vip.VIP) string {
+	dir := os.Getenv("VIP_STATE_DIR")
+	if dir == "" {
+		return ""
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %s %q", server, v.Source(), v.Uplink))
+	return filepath.Join(dir, fmt.Sprintf("%s-%s-%x.json", cloud, v.Addr, sum[:8]))
+}
+
+// lookUp runs the provider's lookups. With the IDs in the file it continues after a request has failed, and returns that
+// failure as unread: clouds throttle each action by itself, so the move may still be accepted.
+func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (unread, err error) {
+	saved, _ := plainfile.Read(file, mostIDs) // without it, all lookups must succeed
+	known := restore(saved, p.IDs())
+	if known && verb == vip.Move {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, lookupsBeforeMove)
+		defer cancel()
+	}
+	for _, lookup := range p.Lookups() {
+		err := printIfWarning(lookup(ctx))
+		switch _, failed := errors.AsType[vip.APIError](err); {
+		case failed && known:
+			unread = cmp.Or(unread, err)
+		case failed:
+			return nil, err
+		case err != nil: // the cloud contradicts the last check
+			if removal := os.Remove(file); !errors.Is(removal, fs.ErrNotExist) {
+				err = errors.Join(err, removal)
+			}
+			return nil, err
+		}
+	}
+	if verb == vip.Check && unread == nil && file != "" {
+		if err := save(file, saved, p.IDs()); err != nil {
+			warn(fmt.Errorf("a failover will need the API's reads: %w", err))
+		}
+	}
+	return unread, nil
+}
+
+// restore sets the IDs from their JSON, and reports whether that had all of them.
+func restore(saved []byte, ids map[string]any) bool {
+	var values map[string]json.RawMessage
+	if json.Unmarshal(saved, &values) != nil {
+		return false
+	}
+	for name, id := range ids {
+		if json.Unmarshal(values[name], id) != nil {
+			return false
+		}
+	}
+	return true
+}
+
+func save(file string, saved []byte, ids map[string]any) error {
+	text, err := json.Marshal(ids)
+	if err != nil || bytes.Equal(text, saved) {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return err
+	}
+	return lastview.Replace(file, text)
+}
