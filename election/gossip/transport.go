@@ -69,6 +69,7 @@ func listen(n network, bind netip.AddrPort, counts *counters) (*transport, error
 	if err := udp.SetReadBuffer(2 << 20); err != nil {
 		return nil, errors.Join(fmt.Errorf("set receive buffer of gossip socket %s: %w", bind, err), udp.Close(), tcp.Close())
 	}
+	expedite(udp)
 	t := &transport{
 		network: n, udp: udp, tcp: tcp, counts: counts,
 		packets: make(chan *memberlist.Packet),
