@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/credential"
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -31,7 +32,7 @@ func (g guard) token() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("--http-token-file: %w", err)
 	}
-	token := strings.TrimSpace(string(text))
+	token := credential.Token(string(text))
 	if len(token) < minTokenLength || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return "", fmt.Errorf("--http-token-file %s: give one line of at least %d characters without spaces: head -c 24 /dev/urandom | base64", g, minTokenLength)
 	}

@@ -23,7 +23,7 @@ func tokenFile(t *testing.T, text string) string {
 }
 
 func TestWhoSeesWhat(t *testing.T) {
-	with := tokenFile(t, secret+"\n")
+	with := tokenFile(t, "\ufeff"+secret+"\r\n")
 	ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	for _, test := range []struct {
 		name   string

@@ -16,7 +16,7 @@ import (
 var floating, floating6 = netip.MustParseAddr("198.51.100.10"), netip.MustParseAddr("2001:db8:100::10")
 
 func hetznerHost(t *testing.T, url, node string) host {
-	return host{t, []string{"HCLOUD_ENDPOINT=" + url, "HCLOUD_TOKEN=" + cloudapi.HetznerToken + "\n", "VIP=" + floating.String(), "VIP_NODE=" + node}}
+	return host{t, []string{"HCLOUD_ENDPOINT=" + url, "HCLOUD_TOKEN=\ufeff" + cloudapi.HetznerToken + " \r\n", "VIP=" + floating.String(), "VIP_NODE=" + node}}
 }
 
 func TestHetznerMovesAFloatingIP(t *testing.T) {

@@ -120,3 +120,13 @@ func TestHetznerMovesAlthoughReadsFailOrHang(t *testing.T) {
 		h.expect("hetzner check", 0, "")
 	}
 }
+
+func TestAWSVariablesMayComeFromFiles(t *testing.T) {
+	h := awsHost(t, &ec2{at: "eni-1"})
+	for i := range h.environ {
+		if name, value, _ := strings.Cut(h.environ[i], "="); strings.HasPrefix(name, "AWS_") {
+			h.environ[i] = name + "=\ufeff" + value + "\r\n"
+		}
+	}
+	h.with("AWS_SESSION_TOKEN=made-up\n").expect("aws check", 0, "")
+}

@@ -10,10 +10,12 @@ import (
 	"io"
 	"net/netip"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/sallyport/sallyport/internal/credential"
 	"github.com/sallyport/sallyport/internal/plain"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/aws"
@@ -95,6 +97,7 @@ func run(args []string, out io.Writer) error {
 	if flags.NArg() != 2 || cloud != "aws" && cloud != "hetzner" || verb != vip.Check && verb != vip.Move {
 		return fmt.Errorf("arguments %q: give aws or hetzner, and then check or move: see sallyport-cloud --help", flags.Args())
 	}
+	cleanVariables()
 	v, err := fromEnvironment()
 	if err == nil && *resolvConf != "" {
 		err = useServersOf(*resolvConf)
@@ -151,6 +154,15 @@ func printIfWarning(err error) error {
 }
 
 func warn(err error) { fmt.Fprintln(os.Stderr, vip.WarningPrefix+plain.Brief(err.Error(), 2000)) }
+
+// cleanVariables cleans the SDKs' variables, any of which may come from a Secret.
+func cleanVariables() {
+	for _, variable := range os.Environ() {
+		if name, value, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") || strings.HasPrefix(name, "HCLOUD_") {
+			_ = os.Setenv(name, credential.Token(value)) // the name is valid
+		}
+	}
+}
 
 func fromEnvironment() (v vip.VIP, err error) {
 	if v.Addr, err = netip.ParseAddr(os.Getenv("VIP")); err != nil {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"maps"
 	"net"
 	"net/netip"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport/sallyport/internal/credential"
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -42,7 +44,7 @@ The configuration can use the password as the constant BGP_PASSWORD.`,
 			if check {
 				return checkSessions(cmd.Context(), socket)
 			}
-			text, err := birdConfig(config, nodeIP, passwordFile)
+			text, err := birdConfig(config, nodeIP, passwordFile, cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -96,7 +98,7 @@ func checkSessions(ctx context.Context, socket string) error {
 }
 
 // birdConfig returns the shared configuration, preceded by the settings of this node.
-func birdConfig(config, nodeIP, passwordFile string) (string, error) {
+func birdConfig(config, nodeIP, passwordFile string, warnings io.Writer) (string, error) {
 	shared, err := plainfile.Read(config, 1<<20)
 	if err != nil {
 		return "", fmt.Errorf("--config: %w", err)
@@ -115,6 +117,9 @@ func birdConfig(config, nodeIP, passwordFile string) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("--password-file: %w", err)
 		}
+		if password != credential.Token(password) {
+			fmt.Fprintln(warnings, "warning: --password-file: the password begins or ends with a space: remove the space unless the router's password has it too")
+		}
 		text += `define BGP_PASSWORD = "` + password + "\";\n"
 	}
 	return text + string(shared), nil
@@ -127,7 +132,7 @@ func readBGPPassword(file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	password := strings.TrimRight(string(text), "\r\n")
+	password := credential.Password(string(text))
 	switch {
 	case password == "" || len(password) > longestBGPPassword:
 		return "", fmt.Errorf("the password has %d characters: use 1 to %d", len(password), longestBGPPassword)

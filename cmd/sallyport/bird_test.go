@@ -13,17 +13,21 @@ import (
 
 func TestABGPPasswordCannotLeaveItsQuotes(t *testing.T) {
 	dir := t.TempDir()
+	var warnings strings.Builder
 	config := func(nodeIP, password string) (string, error) {
 		for name, text := range map[string]string{"shared": "protocol device {}\n", "password": password} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		return birdConfig(filepath.Join(dir, "shared"), nodeIP, filepath.Join(dir, "password"))
+		return birdConfig(filepath.Join(dir, "shared"), nodeIP, filepath.Join(dir, "password"), &warnings)
 	}
 	const want = "router id 10.0.1.2;\ndefine BGP_PASSWORD = \"a; b} #c\";\nprotocol device {}\n"
-	if got, err := config("2001:db8::2,10.0.1.2", "a; b} #c\n"); got != want {
+	if got, err := config("2001:db8::2,10.0.1.2", "\ufeffa; b} #c\r\n"); got != want || warnings.Len() > 0 {
 		t.Errorf("got %q, %v, want %q", got, err, want)
+	}
+	if got, _ := config("10.0.1.2", "x \n"); !strings.Contains(got, `"x "`) || !strings.Contains(warnings.String(), "ends with a space") {
+		t.Errorf("a trailing space gives %q and the warning %q", got, warnings.String())
 	}
 	for _, password := range []string{"\n", `secret"; log "/x" all; #`, "secret\nmore", `secret\`, "secret\x00", "secreté", strings.Repeat("secret", 14)} {
 		if got, err := config("10.0.1.2", password); err == nil || strings.Contains(err.Error(), "secret") {

@@ -112,7 +112,7 @@ func call(method, path string, body []byte, result any) error {
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(os.Getenv("DIGITALOCEAN_TOKEN")))
+	req.Header.Set("Authorization", "Bearer "+strings.Trim(os.Getenv("DIGITALOCEAN_TOKEN"), "\ufeff \t\r\n"))
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

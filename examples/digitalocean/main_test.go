@@ -64,7 +64,7 @@ func TestTheExampleFollowsTheContract(t *testing.T) {
 			t.Errorf("%s on %s: exit status %d, %q; want %d, %q", verb, node, cmd.ProcessState.ExitCode(), out, want, says)
 		}
 	}
-	expect("check", anchor, "n1", "made-up", 3, "")
+	expect("check", anchor, "n1", "\ufeffmade-up\r\n", 3, "")
 	expect("move", anchor, "n1", "made-up", 0, "")
 	expect("move", anchor, "n2", "made-up", 1, "pending event")
 	at, pending = pending, ""

@@ -50,7 +50,7 @@ func TestUsersFollowTheirSecret(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		folder := t.TempDir()
 		var log bytes.Buffer
-		mount(t, folder, "..1", map[string]string{"shop": "first\n", "legacy": "old", "nobody": "", "long": strings.Repeat("a", 2000)})
+		mount(t, folder, "..1", map[string]string{"shop": "\ufefffirst\r\n", "legacy": "old", "nobody": "", "long": strings.Repeat("a", 2000)})
 		users, err := OpenUsers(folder, slog.New(slog.NewTextHandler(&log, nil)))
 		if err != nil {
 			t.Fatal(err)

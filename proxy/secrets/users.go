@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport/sallyport/internal/credential"
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -102,7 +103,7 @@ func basicAuth(texts map[string]string) (map[string]string, error) {
 	return map[string]string{name: password}, err
 }
 
-// readFolder returns the text of each file, without the final newline that editors and echo add. An unreadable file
+// readFolder returns the text of each file, without what editors and echo add to it. An unreadable file
 // has the empty text.
 func readFolder(folder string) (map[string]string, error) {
 	entries, err := os.ReadDir(folder)
@@ -116,7 +117,7 @@ func readFolder(folder string) (map[string]string, error) {
 		if err != nil {
 			errs, text = append(errs, err), nil
 		}
-		texts[e.Name()] = strings.TrimSuffix(strings.TrimSuffix(string(text), "\n"), "\r")
+		texts[e.Name()] = credential.Password(string(text))
 	}
 	return texts, errors.Join(errs...)
 }

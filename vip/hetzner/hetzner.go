@@ -30,7 +30,7 @@ type Mover struct {
 
 // Open returns the mover for the server of the given name.
 func Open(v vip.VIP, server string) (*Mover, error) {
-	token := strings.TrimSpace(os.Getenv("HCLOUD_TOKEN"))
+	token := os.Getenv("HCLOUD_TOKEN")
 	if token == "" {
 		return nil, errors.New("HCLOUD_TOKEN is not set: set it to an API token of the project with read and write permission")
 	}

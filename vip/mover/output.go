@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport/sallyport/internal/credential"
 	"github.com/sallyport/sallyport/internal/plain"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -68,7 +69,7 @@ func redactor(environ []string) func(string) string {
 			continue
 		}
 		for line := range strings.Lines(value) {
-			if line = strings.TrimSpace(line); len(line) >= shortestSecret {
+			if line = credential.Token(line); len(line) >= shortestSecret {
 				secrets = append(secrets, [2]string{line, "$" + name})
 			}
 		}

@@ -69,6 +69,7 @@ func TestTheProgramHasADirectoryForItsFiles(t *testing.T) {
 func TestCredentialsAreRemovedFromTheOutput(t *testing.T) {
 	for says, want := range map[string]string{
 		`echo "token $any_name refused in $AWS_REGION"`:            "token $any_name refused in eu-central-1",
+		`echo another-secret`:                                      "$marked",
 		`echo "$PEM" | tail -1`:                                    "$PEM",
 		`echo "> authorization: Basic bWFkZTp1cA=="; echo 401`:     "> authorization: [redacted] 401",
 		`echo "curl -H 'X: Bearer from-a-file' https://u:pw@h/v1"`: "curl -H 'X: Bearer [redacted]' https://[redacted]h/v1",
@@ -76,7 +77,7 @@ func TestCredentialsAreRemovedFromTheOutput(t *testing.T) {
 		`echo dop_v1_` + strings.Repeat("0f", 32):                  "[redacted]",
 		`head -c 65530 /dev/zero | tr '\0' ' '; echo $any_name`:    "...",
 	} {
-		p := script(says+"; exit 1", "any_name=made-up-secret\n", "short=made-up-", "AWS_REGION=eu-central-1", "PEM=first line\nsecond line")
+		p := script(says+"; exit 1", "any_name=made-up-secret\n", "marked=\ufeffanother-secret", "short=made-up-", "AWS_REGION=eu-central-1", "PEM=first line\nsecond line")
 		if _, text := p.run(t.Context(), anchored, vip.Check); strings.Join(strings.Fields(text), " ") != want+" (exit status 1)" {
 			t.Errorf("%s: %q, want %q", says, text, want)
 		}
