@@ -46,8 +46,9 @@ func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-
 	var listening sync.WaitGroup
 	stop := func() {}
 	defer listening.Wait()
-	for {
-		if v := current(); v.Placed() && (ears == nil || !ears.Listens(v)) {
+	links := c.host.Changes(ctx, layer2.Links)
+	for check := true; ; {
+		if v := current(); check && v.Placed() && (ears == nil || !ears.Listens(v)) {
 			stop()
 			ears, stop = c.open(ctx, v, &listening)
 		}
@@ -55,6 +56,9 @@ func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-
 		case <-ctx.Done():
 			return
 		case <-moved:
+			check = true
+		case <-links: // each pod that starts changes a link
+			check = ears == nil || ears.Orphaned()
 		}
 	}
 }

@@ -2,6 +2,7 @@ package arp
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -16,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/announce"
 	"github.com/sallyport/sallyport/vip/fence"
@@ -145,4 +147,33 @@ func TestAForeignClaimIsDefendedOncePerInterval(t *testing.T) {
 	if p := c.problems(); len(p) != 3 {
 		t.Errorf("names %d hosts, want the 3 that are foreign: %v", len(p), p)
 	}
+}
+
+func TestConflictsAreHeardOnARecreatedInterface(t *testing.T) {
+	s := segment.New(t, "a", "b")
+	a := s["a"]
+	h, err := layer2.OpenAt(a.Handle)
+	segment.Must(t, err)
+	defer h.Close()
+	c := &conflicts{
+		host: h, vips: []vip.VIP{one}, now: boottime.Now, log: slog.New(slog.DiscardHandler), defend: func(vip.VIP) {},
+		since: func(netip.Addr) (time.Duration, bool) { return -time.Hour, true },
+		seen:  map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() { c.listen(ctx, func() vip.VIP { return one }, nil) })
+	heard := func(what string, mac byte) {
+		before := c.count(one.Addr)
+		await.True(t, what, func() bool {
+			s["b"].Says(t, segment.Announcement(one.Addr, []byte{2, 0, 0, 0, 0, mac}))
+			return c.count(one.Addr) > before
+		})
+	}
+	heard("a claim is heard", 1)
+	a.Sh(t, fmt.Sprintf("ip link del eth0 && ip link add eth0 index %d up type veth peer name ua netns %s", h.Link("eth0").Index, a.Bridge.NS.Name))
+	a.Bridge.Sh(t, "ip link set ua master br0 up")
+	heard("a claim is heard on the new interface", 2)
 }

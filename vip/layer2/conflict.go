@@ -57,10 +57,29 @@ func (h *Host) ListenConflicts(v vip.VIP) (*Conflicts, error) {
 	return c, nil
 }
 
-// Listens reports whether the sockets are bound to the VIP's present interfaces. A recreated interface has a new index.
+// Listens reports whether the sockets are bound to the VIP's present interfaces.
 func (c *Conflicts) Listens(v vip.VIP) bool {
 	ends, err := c.host.Ends(v)
-	return err == nil && slices.EqualFunc(ends, c.ends, func(a, b End) bool { return a.Index == b.Index })
+	return err == nil && slices.EqualFunc(ends, c.conns, func(e End, conn *packet.Conn) bool { return e.Index == boundTo(conn) })
+}
+
+// Orphaned reports whether an interface was deleted. Its socket stays deaf, even if a new interface gets the same index.
+func (c *Conflicts) Orphaned() bool {
+	return slices.ContainsFunc(c.conns, func(conn *packet.Conn) bool { return boundTo(conn) < 0 })
+}
+
+// boundTo returns the index of the socket's interface, or -1 if the interface was deleted or the socket is closed.
+func boundTo(conn *packet.Conn) int {
+	index := -1
+	if raw, err := conn.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			name, _ := unix.Getsockname(int(fd))
+			if link, is := name.(*unix.SockaddrLinklayer); is {
+				index = link.Ifindex
+			}
+		})
+	}
+	return index
 }
 
 // frameSize is how many bytes of an ARP or neighbour discovery frame are read.
