@@ -61,7 +61,7 @@ func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, 
 }
 
 func defaultInterfaces(v6 bool) (indexes []int) {
-	for _, hop := range uplink.Hops(&netlink.Handle{}, uplink.Anywhere(v6), 0) {
+	for _, hop := range uplink.Hops(uplink.Anywhere(v6), 0) {
 		indexes = append(indexes, hop.Index)
 	}
 	return indexes

@@ -232,7 +232,7 @@ func (a *Announcer) resolveHolders(d segment.Device) (err error) {
 
 // defaultUplinks returns the interfaces of the default route that the kernel uses now.
 func defaultUplinks(v6 bool) (names []string) {
-	for _, hop := range uplink.Hops(&netlink.Handle{}, uplink.Anywhere(v6), 0) {
+	for _, hop := range uplink.Hops(uplink.Anywhere(v6), 0) {
 		if link, err := netlink.LinkByIndex(hop.Index); err == nil {
 			names = append(names, link.Attrs().Name)
 		}

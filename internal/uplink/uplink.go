@@ -1,5 +1,5 @@
-// Package uplink finds the interfaces by which a host reaches the network. It asks the kernel for single routes, because
-// a host that speaks BGP may have too many to list.
+// Package uplink finds the interfaces and next hops by which a host reaches the network. Where it can, it asks the kernel
+// for single routes, because a host that speaks BGP may have too many to list.
 package uplink
 
 import (
@@ -21,37 +21,6 @@ func Anywhere(v6 bool) netip.Addr {
 	return netip.AddrFrom4([4]byte{192, 0, 0, 8})
 }
 
-// Hop is one next hop of a route.
-type Hop struct {
-	Index  int        // of its interface
-	Router netip.Addr // the zero Addr if the destination is on the link
-}
-
-// Hops returns all next hops of the route to an address, or none if there is no route. A non-zero index restricts the
-// lookup to the routes through that interface.
-func Hops(links *netlink.Handle, to netip.Addr, index int) []Hop {
-	routes, _ := links.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{FIBMatch: true, OifIndex: index})
-	if len(routes) > 0 && len(hopsOf(routes)) == 0 {
-		// With nexthop_compat_mode=0, a route names only its nexthop object. An ordinary lookup gives one of its hops.
-		routes, _ = links.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{OifIndex: index})
-	}
-	return hopsOf(routes)
-}
-
-func hopsOf(routes []netlink.Route) (hops []Hop) {
-	for _, r := range routes {
-		for _, next := range append([]*netlink.NexthopInfo{{LinkIndex: r.LinkIndex, Gw: r.Gw, Via: r.Via}}, r.MultiPath...) {
-			if via, is := next.Via.(*netlink.Via); is {
-				next.Gw = via.Addr
-			}
-			if router, _ := netip.AddrFromSlice(next.Gw); next.LinkIndex != 0 {
-				hops = append(hops, Hop{next.LinkIndex, router.Unmap()})
-			}
-		}
-	}
-	return hops
-}
-
 // WithDefault returns the indexes of all interfaces that have a default route of any metric, except those in a VRF. It
 // costs one lookup for each interface of the host.
 func WithDefault(links *netlink.Handle, v6 bool) (indexes []int, err error) {
@@ -61,7 +30,7 @@ func WithDefault(links *netlink.Handle, v6 bool) (indexes []int, err error) {
 	}
 	for _, link := range all {
 		a := link.Attrs()
-		if a.MasterIndex == 0 && link.Type() != "vrf" && hasDefault(links, v6, a.Index) {
+		if a.MasterIndex == 0 && link.Type() != "vrf" && hasDefault(v6, a.Index) {
 			indexes = append(indexes, a.Index)
 		}
 	}
@@ -71,11 +40,11 @@ func WithDefault(links *netlink.Handle, v6 bool) (indexes []int, err error) {
 // HasDefault reports whether the interface has a default route of any metric.
 func HasDefault(links *netlink.Handle, v6 bool, iface string) bool {
 	link, err := links.LinkByName(iface)
-	return err == nil && hasDefault(links, v6, link.Attrs().Index)
+	return err == nil && hasDefault(v6, link.Attrs().Index)
 }
 
-func hasDefault(links *netlink.Handle, v6 bool, index int) bool {
-	return slices.ContainsFunc(Hops(links, Anywhere(v6), index), func(h Hop) bool { return h.Index == index })
+func hasDefault(v6 bool, index int) bool {
+	return slices.ContainsFunc(Hops(Anywhere(v6), index), func(h Hop) bool { return h.Index == index })
 }
 
 // IsOurs reports whether an interface is Sallyport's tunnel or segment.
@@ -93,7 +62,7 @@ func Default(links *netlink.Handle, v6 bool, iface string) (hop Hop, name string
 		}
 		hop.Index = link.Attrs().Index
 	}
-	for _, h := range Hops(links, Anywhere(v6), hop.Index) {
+	for _, h := range Hops(Anywhere(v6), hop.Index) {
 		if iface == "" || h.Index == hop.Index {
 			hop = h
 			break

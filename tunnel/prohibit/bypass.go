@@ -43,7 +43,7 @@ func Bypassing(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix)
 			uplinks[a.LinkIndex] = true
 		}
 	}
-	for _, hop := range uplink.Hops(&netlink.Handle{}, uplink.Anywhere(v6), 0) {
+	for _, hop := range uplink.Hops(uplink.Anywhere(v6), 0) {
 		uplinks[hop.Index] = true
 	}
 	for _, from := range sources {

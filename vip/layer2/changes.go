@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -27,6 +28,8 @@ const (
 	Removals
 	// DefaultRoutes are those of other software. They also vanish with a link or an address, and IPv4 sends no event for that.
 	DefaultRoutes
+	// NextHops are other software's routes through a router, nexthop objects and ip rules.
+	NextHops
 	// Settings are the interfaces' IPv4 sysctls, qdiscs and tc filters.
 	Settings
 	// LinkLosses are removals of a link-local IPv6 address or of a static FDB entry.
@@ -75,7 +78,8 @@ func (w *watcher) start(h *Host) {
 			defer w.notify(anyChange) // the subscribers may have read the kernel before the subscription began
 			err = h.Inside(func() error {
 				socket, err = listed.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR,
-					unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_TC, unix.RTNLGRP_NEIGH)
+					unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_NEXTHOP, unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE,
+					unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_TC, unix.RTNLGRP_NEIGH)
 				return err
 			})
 			return socket, err
@@ -130,12 +134,25 @@ func kindOf(m syscall.NetlinkMessage) Change {
 	case unix.RTM_NEWNEIGH, unix.RTM_GETNEIGH:
 		return 0
 	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
-		if r := nl.DeserializeRtMsg(m.Data); r.Dst_len > 0 || r.Protocol == tunnel.Protocol {
-			return 0
-		}
-		return DefaultRoutes
+		return kindOfRoute(m.Data)
+	case unix.RTM_NEWNEXTHOP, unix.RTM_DELNEXTHOP: // the routes that use the object may change without an event
+		return DefaultRoutes | NextHops
+	case unix.RTM_NEWRULE, unix.RTM_DELRULE:
+		return NextHops
 	}
 	return Settings
+}
+
+func kindOfRoute(message []byte) Change {
+	switch r := nl.DeserializeRtMsg(message); {
+	case r.Protocol == tunnel.Protocol:
+		return 0
+	case r.Dst_len == 0:
+		return DefaultRoutes | NextHops
+	case uplink.HasRouter(message):
+		return NextHops
+	}
+	return 0
 }
 
 func kindOfAddress(message []byte) Change {

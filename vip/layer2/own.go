@@ -1,13 +1,12 @@
 package layer2
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 
-	"github.com/vishvananda/netlink"
-
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/uplink"
 )
 
 // Own returns those of addrs at which this host itself is reached: another host that claimed one would take this host
@@ -77,23 +76,16 @@ func (h *Host) LeftBehind(addrs []netip.Addr) ([]Left, error) {
 
 // Routers returns the next hops of this host's default routes. It leaves out other routes, whose next hop may well be a
 // VIP.
-func (h *Host) Routers() ([]netip.Addr, error) {
-	routes, err := listed.Whole(func() ([]netlink.Route, error) { return h.links.RouteList(nil, netlink.FAMILY_ALL) })
-	if err != nil {
-		return nil, fmt.Errorf("list routes: %w", err)
-	}
-	var routers []netip.Addr
-	for _, r := range routes {
-		if r.Dst != nil {
-			if ones, _ := r.Dst.Mask.Size(); ones > 0 {
-				continue
+func (h *Host) Routers() (routers []netip.Addr, err error) {
+	err = h.Inside(func() error {
+		four, errFour := uplink.DefaultHops(false)
+		six, errSix := uplink.DefaultHops(true)
+		for _, hop := range append(four, six...) {
+			if hop.Router.IsValid() {
+				routers = append(routers, hop.Router)
 			}
 		}
-		for _, hop := range append([]*netlink.NexthopInfo{{Gw: r.Gw}}, r.MultiPath...) {
-			if a, ok := netip.AddrFromSlice(hop.Gw); ok {
-				routers = append(routers, a.Unmap())
-			}
-		}
-	}
-	return routers, nil
+		return errors.Join(errFour, errSix)
+	})
+	return routers, err
 }

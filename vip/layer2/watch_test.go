@@ -71,3 +71,28 @@ func TestInterfacesAreWhatResolveWants(t *testing.T) {
 	}
 	t.Errorf("no eth0 in %v", all)
 }
+
+func TestChangesOfNextHopsAreSignalled(t *testing.T) {
+	a := stations(t, "a")["a"]
+	a.Sh(t, "sysctl -qw net.ipv4.nexthop_compat_mode=0 && ip nexthop add id 7 via 192.0.2.253 dev eth0 && ip route add default nhid 7")
+	claims := a.Changes(t.Context(), Claims)
+	await.From(t, claims)
+	segment.Must(t, a.Add(a.end(t, v)))
+	await.From(t, claims) // the subscription has begun
+	for _, c := range []struct {
+		command string
+		kind    Change
+	}{
+		{"ip nexthop replace id 7 via 192.0.2.254 dev eth0", DefaultRoutes},
+		{"ip route add 203.0.113.0/24 via 192.0.2.23", NextHops},
+		{"ip -6 rule add from 2001:db8:244::/48 lookup 100", NextHops},
+	} {
+		changes := a.Changes(t.Context(), c.kind)
+		await.From(t, changes)
+		a.Sh(t, c.command)
+		await.From(t, changes)
+	}
+	if routers, err := a.Routers(); err != nil || !slices.Equal(routers, []netip.Addr{netip.MustParseAddr("192.0.2.254")}) {
+		t.Errorf("the routers are %v, %v; want that of the nexthop object", routers, err)
+	}
+}

@@ -42,7 +42,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 	}
 	scan := time.Since(u.scanned) >= verifyEvery
 	for _, to := range slices.Compact(slices.SortedFunc(slices.Values(destinations), netip.Addr.Compare)) {
-		for _, hop := range uplink.Hops(u.links, to, 0) {
+		for _, hop := range uplink.Hops(to, 0) {
 			u.known[hop.Index] = true
 		}
 		if scan && to == uplink.Anywhere(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup

@@ -6,13 +6,11 @@
 package wayout
 
 import (
-	"fmt"
 	"net/netip"
-	"slices"
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -44,32 +42,18 @@ func Routes(cfg tunnel.Config, v6 bool, ways []Way) tunnel.Plan {
 
 // Routers returns the next hops of the host's own default routes of an address family, by interface.
 func Routers(v6 bool) (map[string]netip.Addr, error) {
-	family := netlink.FAMILY_V4
-	if v6 {
-		family = netlink.FAMILY_V6
-	}
-	routes, err := listed.Whole(func() ([]netlink.Route, error) { return netlink.RouteList(nil, family) })
+	hops, err := uplink.DefaultHops(v6)
 	if err != nil {
-		return nil, fmt.Errorf("list routes: %w", err)
+		return nil, err
 	}
 	routers := map[string]netip.Addr{}
-	for _, r := range routes {
-		if r.Dst != nil && slices.Max(r.Dst.Mask) != 0 { // by the mask, or the 0.0.0.0/1 of a VPN would count
-			continue
+	for _, hop := range hops {
+		link, err := netlink.LinkByIndex(hop.Index)
+		if err != nil || !hop.Router.IsValid() || hop.Router.Is6() != v6 {
+			continue // the interface has gone, or a Way cannot have this next hop
 		}
-		hops := r.MultiPath // IPv6 merges two equally good routes into one with several hops
-		if len(hops) == 0 {
-			hops = []*netlink.NexthopInfo{{LinkIndex: r.LinkIndex, Gw: r.Gw}}
-		}
-		for _, hop := range hops {
-			via, ok := netip.AddrFromSlice(hop.Gw)
-			link, err := netlink.LinkByIndex(hop.LinkIndex)
-			if !ok || err != nil {
-				continue // the route is on-link, or its interface has gone
-			}
-			if name := link.Attrs().Name; !routers[name].IsValid() { // the kernel lists the best first
-				routers[name] = via.Unmap()
-			}
+		if name := link.Attrs().Name; !routers[name].IsValid() {
+			routers[name] = hop.Router
 		}
 	}
 	return routers, nil
