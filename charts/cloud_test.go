@@ -35,8 +35,9 @@ func TestACloudsSettings(t *testing.T) {
 		},
 		"gcp": {
 			cloud(unanchored, `"provider":"gcp","healthPort":7967`),
-			[]string{"--health-port=7967", "terminationGracePeriodSeconds:15"}, []string{join}, []string{"--mover", "resolv.conf"},
+			[]string{"--health-port=7967", "terminationGracePeriodSeconds:15"}, []string{join}, []string{"--mover", "resolv.conf", "NET_BIND_SERVICE"},
 		},
+		"gcp at port 80": {cloud(unanchored, `"provider":"gcp","healthPort":80`), []string{"--health-port=80", "NET_BIND_SERVICE"}, nil, nil},
 		"command": {
 			cloud(anchored, `"provider":"command","command":["/mover/run","-v"],"image":"example.com/mover:1"`),
 			[]string{"--mover=/mover/run -v", "image:example.com/mover:1", "command:[cp -R /mover/. /copy]", "mountPath:/mover "}, []string{join}, nil,

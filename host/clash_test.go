@@ -172,6 +172,9 @@ func TestPortTakenNamesTheProcess(t *testing.T) {
 	if got := PortTaken(syscall.EACCES, "tcp", port).Error(); got != syscall.EACCES.Error() {
 		t.Errorf("another error became %v", got)
 	}
+	if got := PortTaken(syscall.EACCES, "tcp", 80).Error(); !strings.Contains(got, "CAP_NET_BIND_SERVICE") {
+		t.Errorf("the denial of port 80 has no fix: %v", got)
+	}
 
 	// Another process: a shell's own file descriptor, inherited.
 	file, err := tcp.(*net.TCPListener).File()

@@ -10,9 +10,15 @@ import (
 	"syscall"
 )
 
-// PortTaken adds the port's owner, as far as /proc shows it, to an EADDRINUSE error. It returns other errors unchanged.
-// network is "udp" or "tcp".
+// firstUnprivilegedPort is the default of net.ipv4.ip_unprivileged_port_start.
+const firstUnprivilegedPort = 1024
+
+// PortTaken adds the port's owner, as far as /proc shows it, to an EADDRINUSE error, and the fix to the denial of a
+// privileged port. It returns other errors unchanged. network is "udp" or "tcp".
 func PortTaken(err error, network string, port uint16) error {
+	if errors.Is(err, syscall.EACCES) && port < firstUnprivilegedPort {
+		return fmt.Errorf("%w: ports below %d need CAP_NET_BIND_SERVICE: choose a higher port, or add that capability", err, firstUnprivilegedPort)
+	}
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err
 	}

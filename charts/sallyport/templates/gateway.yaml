@@ -148,6 +148,9 @@ spec:
             {{- toYaml .Values.gateway.resources | nindent 12 }}
           # SYS_NICE: heartbeats are sent in time on a busy node. BPF: large packets from pods of this node stay off lo.
           {{- $capabilities := list "NET_ADMIN" "NET_RAW" "SYS_NICE" "BPF" }}
+          {{- if and .Values.cloud.healthPort (lt (int .Values.cloud.healthPort) 1024) }}
+          {{- $capabilities = append $capabilities "NET_BIND_SERVICE" }}
+          {{- end }}
           {{- include "sallyport.securityContext" $capabilities | nindent 10 }}
           volumeMounts:
             {{- include "sallyport.mounts" . | nindent 12 }}
