@@ -99,8 +99,14 @@ func logger(cmd *cobra.Command) (*slog.Logger, error) {
 		return nil, fmt.Errorf("--log-level %s: choose debug, info, warn or error", name)
 	}
 	options := &slog.HandlerOptions{Level: level}
+	var log *slog.Logger
+	out := newLogWriter(os.Stderr, func(dropped int64) {
+		log.Warn("log lines were dropped, because standard error was blocked", "lines", dropped)
+	})
 	if term.IsTerminal(int(os.Stderr.Fd())) {
-		return slog.New(slog.NewTextHandler(os.Stderr, options)), nil
+		log = slog.New(slog.NewTextHandler(out, options))
+	} else {
+		log = slog.New(slog.NewJSONHandler(out, options))
 	}
-	return slog.New(slog.NewJSONHandler(os.Stderr, options)), nil
+	return log, nil
 }
