@@ -115,7 +115,13 @@ func showURL(cmd *cobra.Command, url string, open bool) {
 	case "windows":
 		opener = []string{"rundll32", "url.dll,FileProtocolHandler"}
 	}
-	if err := exec.CommandContext(cmd.Context(), opener[0], append(opener[1:], url)...).Run(); err != nil {
-		say(cmd.ErrOrStderr(), "--open: %v: open the URL by hand\n", err)
+	ended := make(chan error, 1)
+	go func() { ended <- exec.Command(opener[0], append(opener[1:], url)...).Run() }()
+	select {
+	case err := <-ended:
+		if err != nil {
+			say(cmd.ErrOrStderr(), "--open: %v: open the URL by hand\n", err)
+		}
+	case <-time.After(3 * time.Second): // xdg-open may run for as long as the browser
 	}
 }

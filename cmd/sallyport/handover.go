@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +20,7 @@ import (
 
 func handoverCommand() *cobra.Command {
 	var vip, to, addr string
+	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "handover",
 		Short: "Move a VIP to another gateway without losing packets or connections",
@@ -34,7 +37,9 @@ A gateway accepts this request only from its own host. In Kubernetes:
 			if err != nil {
 				return fmt.Errorf("--vip %q: give the address to hand over, such as 192.0.2.10", vip)
 			}
-			done, err := askHandover(cmd, addr, a, to)
+			ctx, cancel := context.WithTimeoutCause(cmd.Context(), timeout, fmt.Errorf("no response within --timeout %v", timeout))
+			defer cancel()
+			done, err := askHandover(ctx, addr, a, to)
 			if err != nil {
 				return err
 			}
@@ -48,12 +53,13 @@ A gateway accepts this request only from its own host. In Kubernetes:
 	cmd.Flags().StringVar(&vip, "vip", "", "VIP to hand over")
 	cmd.Flags().StringVar(&to, "to", "", "name of the new holder, or of its node; default: any eligible gateway")
 	cmd.Flags().StringVar(&addr, "http", "127.0.0.1:9871", "HTTP address of the current holder")
+	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "how long to wait for the holder's response")
 	return cmd
 }
 
-func askHandover(cmd *cobra.Command, addr string, vip netip.Addr, to string) (done host.Handover, err error) {
+func askHandover(ctx context.Context, addr string, vip netip.Addr, to string) (done host.Handover, err error) {
 	where := "http://" + addr + "/handover?" + url.Values{"vip": {vip.String()}, "to": {to}}.Encode()
-	req, err := http.NewRequestWithContext(cmd.Context(), http.MethodPost, where, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, where, nil)
 	if err != nil {
 		return done, fmt.Errorf("--http %s: %w", addr, err)
 	}
