@@ -164,7 +164,6 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.host.Close()
 	defer a.fence.Stop()
 	defer a.tables.Close()
-	a.retry.attach()
 	defer a.retry.close()
 	defer a.fast.close()
 	a.told = a.toldBefore()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/fastpath/sockops"
@@ -25,23 +26,10 @@ type retrier struct {
 	node string
 	log  *slog.Logger
 
-	program *sockops.Program // nil: off, or not possible here
+	program atomic.Pointer[sockops.Program] // nil: off, or not possible here
 
 	mu     sync.Mutex
 	failed error // the error of attaching the program, or of the last apply
-}
-
-func (r *retrier) attach() {
-	if r.Waits == (sockops.Waits{}) {
-		return
-	}
-	program, err := sockops.Attach(r.CGroup, r.Waits)
-	if err != nil {
-		r.note(err)
-		return
-	}
-	r.program = program
-	r.log.Info("faster TCP retransmission is active", "syn", r.SYN.String(), "request", r.Request.String())
 }
 
 func (r *retrier) note(err error) {
@@ -53,10 +41,21 @@ func (r *retrier) note(err error) {
 	r.failed = err
 }
 
+// apply also attaches the program, because the cgroup may be mounted after the agent has started.
 func (r *retrier) apply(plan cluster.Plan) {
-	if r.program != nil {
-		r.note(r.program.Apply(steer.NewRetries(plan)))
+	if r.Waits == (sockops.Waits{}) {
+		return
 	}
+	if r.program.Load() == nil {
+		program, err := sockops.Attach(r.CGroup, r.Waits)
+		if err != nil {
+			r.note(err)
+			return
+		}
+		r.program.Store(program)
+		r.log.Info("faster TCP retransmission is active", "syn", r.SYN.String(), "request", r.Request.String())
+	}
+	r.note(r.program.Load().Apply(steer.NewRetries(plan)))
 }
 
 func (r *retrier) describe(s *host.Status) {
@@ -75,10 +74,11 @@ func (r *retrier) describe(s *host.Status) {
 	if failed != nil {
 		problem("%s; until then, connections retransmit with the kernel's default timeouts after a failover", failed)
 	}
-	if r.program == nil {
+	program := r.program.Load()
+	if program == nil {
 		return
 	}
-	counts, err := r.program.Counts()
+	counts, err := program.Counts()
 	switch {
 	case err != nil:
 		problem("%s", err)
@@ -94,7 +94,7 @@ func (r *retrier) describe(s *host.Status) {
 }
 
 func (r *retrier) close() {
-	if r.program != nil {
-		_ = r.program.Close() // the kernel detaches it anyway when the process ends
+	if program := r.program.Load(); program != nil {
+		_ = program.Close() // the kernel detaches it anyway when the process ends
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/internal/netns"
 )
@@ -278,9 +279,9 @@ func TestOnlySelectedPodsSYNsAreSentAgainSooner(t *testing.T) {
 }
 
 func TestAnAgentThatCannotRetrySYNsSaysSoAndRunsOn(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t, lab.Options{Nodes: 1})
-	_, err := w.StartAgent(1, "--syn-retry", "100ms", "--cgroup", "/proc")
+	w := newWorld(t, lab.Options{Nodes: 1, Retries: []string{"--syn-retry", "100ms"}})
+	mount := filepath.Join(t.TempDir(), "cgroup")
+	_, err := w.StartAgent(1, "--cgroup", mount)
 	w.must(err)
 	w.await(w.ready(lab.Agent, 1))
 	s := w.status(lab.Agent, 1)
@@ -290,6 +291,10 @@ func TestAnAgentThatCannotRetrySYNsSaysSoAndRunsOn(t *testing.T) {
 		t.Errorf("status %+v, problems %v: want what is missing", s.SYNRetry, s.Problems)
 	}
 	w.measured("sallyport_syn_retry_seconds 0")
+
+	w.must(os.Symlink(lab.InheritedCgroup, mount))
+	w.sh(lab.NodeName(1), "ip link del sally0") // causes an apply before the resync
+	await.True(t, "the agent uses the cgroup that came late", func() bool { return w.status(lab.Agent, 1).SYNRetry != nil })
 }
 
 // measured demands a line of the first node's agent's metrics.

@@ -50,12 +50,12 @@ func (l *Lab) joinCgroup() ([]string, error) {
 		return nil, err
 	}
 	l.leaveCgroup = func() error { return move(filepath.Join(filepath.Dir(path), home)) }
-	return append(slices.Clone(l.Options.Retries), "--cgroup", inheritedCgroup), nil
+	return append(slices.Clone(l.Options.Retries), "--cgroup", InheritedCgroup), nil
 }
 
-// inheritedCgroup is where an agent finds the lab's cgroup: it inherits the open directory, because `ip netns exec`
+// InheritedCgroup is where an agent finds the lab's cgroup: it inherits the open directory, because `ip netns exec`
 // gives it a /sys without cgroups.
-const inheritedCgroup = "/proc/self/fd/3"
+const InheritedCgroup = "/proc/self/fd/3"
 
 func (l *Lab) openCgroup() (*os.File, error) {
 	path, err := cgroupOf(l.Options.Prefix)

@@ -86,7 +86,7 @@ func (l *Lab) run(key programKey, line []string) (*Program, error) {
 	defer out.Close()
 	cmd := node.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = out, out, slices.Concat(os.Environ(), l.spreadEnv(), l.ciliumEnv(key.node), l.Options.Env)
-	if slices.Contains(line, inheritedCgroup) {
+	if slices.Contains(line, InheritedCgroup) {
 		cgroup, err := l.openCgroup()
 		if err != nil {
 			return nil, fmt.Errorf("start %s: %w", key, err)
