@@ -79,7 +79,7 @@ func (a *Agent) routingProblems() (problems []cluster.Problem) {
 	a.mu.Lock()
 	want, routes := a.wanted, a.plan.Routes
 	a.mu.Unlock()
-	if want == nil {
+	if want == nil || a.loop.Err() != nil { // the failed apply is the cause, and is reported
 		return nil
 	}
 	device := a.cfg.Tunnel.Device
