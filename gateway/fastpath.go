@@ -148,7 +148,7 @@ func (f *fastPath) open() error {
 		front, err = tcx.FindFront(f.cfg.Tunnel, f.local, f.local6, f.holdable())
 	}
 	if err == nil && f.path != nil && f.path.Front().Equal(front) {
-		return nil
+		return f.path.Restore()
 	}
 	f.path = nil
 	if err != nil {

@@ -155,11 +155,35 @@ func (l *Lab) TCXPrograms(host string) (string, error) {
 	return tcxPrograms(ns.Do)
 }
 
+// DetachTCXPrograms detaches all BPF programs from a host's interfaces, as "bpftool link detach" does.
+func (l *Lab) DetachTCXPrograms(host string) error {
+	ns, err := l.Namespace(host)
+	if err != nil {
+		return err
+	}
+	return eachTCXProgram(ns.Do, func(_ string, _ ebpf.AttachType, p link.AttachedProgram) error {
+		id, _ := p.LinkID()
+		attached, err := link.NewFromID(id)
+		if err != nil {
+			return err
+		}
+		return errors.Join(attached.Detach(), attached.Close())
+	})
+}
+
 // tcxPrograms are the BPF programs at the interfaces, in their order. A kernel without tcx
 // has none.
 func tcxPrograms(do func(func() error) error) (string, error) {
 	var list strings.Builder
-	err := do(func() error {
+	err := eachTCXProgram(do, func(device string, at ebpf.AttachType, p link.AttachedProgram) error {
+		_, err := fmt.Fprintf(&list, "%s %s: %s\n", device, at, programName(p.ID))
+		return err
+	})
+	return list.String(), err
+}
+
+func eachTCXProgram(do func(func() error) error, visit func(device string, at ebpf.AttachType, p link.AttachedProgram) error) error {
+	return do(func() error {
 		interfaces, err := net.Interfaces()
 		if err != nil {
 			return err
@@ -174,13 +198,14 @@ func tcxPrograms(do func(func() error) error) (string, error) {
 					return fmt.Errorf("list the programs at %s: %w", i.Name, err)
 				}
 				for _, p := range found.Programs {
-					fmt.Fprintf(&list, "%s %s: %s\n", i.Name, at, programName(p.ID))
+					if err := visit(i.Name, at, p); err != nil {
+						return err
+					}
 				}
 			}
 		}
 		return nil
 	})
-	return list.String(), err
 }
 
 func programName(id ebpf.ProgramID) string {

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/link"
 	"github.com/cilium/ebpf/ringbuf"
 
 	"github.com/sallyport/sallyport/host/boottime"
@@ -52,7 +51,7 @@ type Gateway struct {
 	kernel gatewayObjects
 	seal   seal
 	own    ownPrograms
-	links  []link.Link
+	links  []*attachment
 	long   *ringbuf.Reader
 	stale  *ringbuf.Reader
 }
@@ -272,6 +271,9 @@ func (p *Gateway) Flows() (n int, err error) {
 
 // Front returns the configuration that OpenGateway was given.
 func (p *Gateway) Front() Front { return p.front }
+
+// Restore attaches the programs again that other software has detached.
+func (p *Gateway) Restore() error { return restoreAll(p.links...) }
 
 // Close detaches the programs; packets take the slow path.
 func (p *Gateway) Close() error {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/host/boottime"
@@ -81,7 +80,7 @@ func (p *Gateway) program(t *testing.T, name string) *ebpf.Program {
 	return programOf(t, p.links, name)
 }
 
-func programOf(t *testing.T, links []link.Link, name string) *ebpf.Program {
+func programOf(t *testing.T, links []*attachment, name string) *ebpf.Program {
 	t.Helper()
 	for _, l := range links {
 		info, err := l.Info()

@@ -7,7 +7,6 @@ import (
 	"os"
 
 	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/link"
 
 	"github.com/sallyport/sallyport/fastpath/bpf"
 	"github.com/sallyport/sallyport/tunnel"
@@ -51,27 +50,10 @@ func load(spec *ebpf.CollectionSpec, d Device, s seal, into any, with *ebpf.Coll
 	return nil
 }
 
-// attach attaches a program at the anchor, or behind all other programs if the anchor is nil.
-func attach(p *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) (link.Link, error) {
-	l, err := link.AttachTCX(link.TCXOptions{Interface: index, Program: p, Attach: at, Anchor: anchor})
-	if err != nil {
-		return nil, fmt.Errorf("attach a BPF program to interface %d: %w", index, err)
-	}
-	return l, nil
-}
-
 // explain adds the cure to an error from loading or attaching programs.
 func explain(err error) error {
 	if lacksTCX() {
 		return errNoTCX
 	}
 	return bpf.Explain(err, "6.6", "CONFIG_BPF_SYSCALL and CONFIG_NET_XGRESS")
-}
-
-func closeAll(links []link.Link) error {
-	var errs []error
-	for _, l := range links {
-		errs = append(errs, l.Close())
-	}
-	return errors.Join(errs...)
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/link"
 )
 
 // podPrograms are the two programs at the host's end of a pod's veth: for packets out of the pod, and into it.
@@ -15,7 +14,7 @@ func (s podPrograms) each(do func(*ebpf.Program, ebpf.AttachType) error) error {
 	return errors.Join(do(s.out, ebpf.AttachTCXIngress), do(s.in, ebpf.AttachTCXEgress))
 }
 
-func (s podPrograms) attach(index int) (links []link.Link, err error) {
+func (s podPrograms) attach(index int) (links []*attachment, err error) {
 	err = s.each(func(p *ebpf.Program, at ebpf.AttachType) error {
 		l, err := attach(p, at, index, nil)
 		if err == nil {

@@ -57,23 +57,23 @@ type Path struct {
 	seal   seal
 	pod    podPrograms
 	own    ownPrograms
-	links  []link.Link
+	links  []*attachment
 	long   *ringbuf.Reader
 	stale  *ringbuf.Reader
 
 	mu     sync.Mutex
 	qdiscs *qdiscs
 	state  State
-	names  map[int]string      // of the host's interfaces
-	unfit  map[int]string      // interfaces that can never have our programs, and why
-	why    map[int]string      // pods' interfaces, and why their packets take the slow path
-	pods   map[int][]link.Link // by interface
-	ends   map[[16]byte]bool   // remote tunnel ends that flows may use
+	names  map[int]string        // of the host's interfaces
+	unfit  map[int]string        // interfaces that can never have our programs, and why
+	why    map[int]string        // pods' interfaces, and why their packets take the slow path
+	pods   map[int][]*attachment // by interface
+	ends   map[[16]byte]bool     // remote tunnel ends that flows may use
 }
 
 // Open loads the programs and attaches them to the tunnel device and the underlay. They know no flow yet.
 func Open(d Device) (_ *Path, err error) {
-	p := &Path{device: d, own: ownPrograms{}, pods: map[int][]link.Link{}, seal: newSeal()}
+	p := &Path{device: d, own: ownPrograms{}, pods: map[int][]*attachment{}, seal: newSeal()}
 	defer func() {
 		if err != nil {
 			err = explain(errors.Join(err, p.Close()))
@@ -146,7 +146,7 @@ func (p *Path) attach(prog *ebpf.Program, at ebpf.AttachType, index int, anchor 
 }
 
 // Apply makes the programs serve exactly the pods of s. The flows of other pods, and those to other tunnel ends, end at
-// once.
+// once. It also restores detached programs.
 func (p *Path) Apply(s State) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -159,7 +159,7 @@ func (p *Path) Apply(s State) error {
 	if err != nil {
 		return err
 	}
-	return p.apply(s, why)
+	return errors.Join(p.apply(s, why), restoreAll(slices.Concat(append(slices.Collect(maps.Values(p.pods)), p.links)...)...))
 }
 
 // Look checks the pods' interfaces for other software's programs, which our replies would bypass. It has to be called

@@ -6,7 +6,6 @@ import (
 	"net/netip"
 
 	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/link"
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/fastpath/bpf"
@@ -19,7 +18,7 @@ import (
 type Turn struct {
 	device int
 	kernel turnObjects
-	link   link.Link
+	link   *attachment
 	pass   *Pass
 	vips   map[netip.Addr]End
 }
@@ -64,7 +63,8 @@ func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *
 	return t, t.Apply()
 }
 
-// Apply gives the program the tunnel ends on this host: those of the VIPs, and the host's own addresses.
+// Apply gives the program the tunnel ends on this host: those of the VIPs, and the host's own addresses. It also
+// restores a detached program.
 func (t *Turn) Apply() error {
 	addrs, err := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -80,7 +80,7 @@ func (t *Turn) Apply() error {
 		ends[v.Inside.As16()] = end{VIP: t.pass.numbers[vip], Mark: v.Mark}
 	}
 	_, err = bpf.Equal(t.kernel.SallyEnds, ends, "tunnel ends")
-	return err
+	return errors.Join(err, restoreAll(t.link))
 }
 
 // Device returns the index of the tunnel device that the program is attached to.
