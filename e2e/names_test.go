@@ -141,9 +141,9 @@ var disk hangingDisk
 
 var ailments = []ailment{
 	{
-		name:  "no forwarding from the tunnel",
-		fault: sh("n2", "sysctl -w net.ipv4.conf.sally0.forwarding=0"), mend: sh("n2", "sysctl -w net.ipv4.conf.sally0.forwarding=1"),
-		finding: problem(doctor.Error, "sysctl net.ipv4.conf.sally0.forwarding", "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1"),
+		name:  "no forwarding from the underlay",
+		fault: sh("n2", "sysctl -w net.ipv4.conf.eth0.forwarding=0"), mend: sh("n2", "sysctl -w net.ipv4.conf.eth0.forwarding=1"),
+		finding: problem(doctor.Error, "sysctl net.ipv4.conf.eth0.forwarding", "is 0, so packets that arrive on this interface are not forwarded: set it to 1"),
 	},
 	{
 		name: "a smaller MTU on the way",

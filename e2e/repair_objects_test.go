@@ -24,7 +24,12 @@ const (
 var listings = []listing{
 	{
 		"link", `ip -d -o link | sed -E 's/^[0-9]+: //; s/ (addrgenmode|numtxqueues|link-netns|bridge forward_delay|bridge_slave) .*//'`,
-		`^([^@:]+)`, []string{"ip link set $1 down", "ip link del $1", "ip link set $1 mtu 1300", "ip link set $1 mtu 9000"},
+		`^([^@:]+)`, []string{
+			"ip link set $1 down", "ip link del $1", "ip link set $1 mtu 1300", "ip link set $1 mtu 9000", "ip link set $1 arp off",
+			"echo 0 > /proc/sys/net/ipv4/conf/$1/forwarding",
+			// Old kernels rename only a device that is down, and only an Ethernet device can be in a bridge.
+			"ip link set $1 name renamed0 || ip link set $1 down name renamed0", "ip link set $1 master otherbr || true",
+		},
 	},
 	{"MAC", `ip -br link | awk '$3 ~ /:/ {print $1, $3}'`, `^([^@ ]+)`, []string{"ip link set $1 address 02:00:00:00:00:99"}},
 	// The kernel itself adds the link-local addresses that lack nodad, and the routes of its own protocol.

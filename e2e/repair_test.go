@@ -47,6 +47,7 @@ const foreignObjects = `
 		ip rule add pref 20000 from 198.18.0.1 lookup $table
 	done
 	ip link add other0 up type vxlan id 51 dstport 4799
+	ip link add otherbr address 02:00:00:00:00:98 mtu 1500 type bridge
 	bridge fdb append 00:00:00:00:00:00 dev other0 dst 198.18.0.2
 	nft 'add table ip other; add chain ip other input { type filter hook input priority 0; }; add rule ip other input udp dport 4799 accept'
 	for program in iptables-nft ip6tables-nft; do
@@ -169,16 +170,20 @@ func firstOfEach(damages []damage, key func(damage) string) (first []damage) {
 	return first
 }
 
-// The test finds the programs' objects by comparing the kernel before and after their start. With -short it takes one
-// damage of each kind, and one more if it concerns the tunnel device, on one node.
+// The tests find the programs' objects by comparing the kernel before and after their start. This one takes one damage
+// of each kind, and one more if it concerns the tunnel device, on one node.
+func TestEachKindOfDamageIsRepaired(t *testing.T) {
+	t.Parallel()
+	w := startRepairWorld(t, repairCases()[0])
+	w.repairs(firstOfEach(slices.DeleteFunc(w.damages, withoutEvent), func(d damage) string {
+		return fmt.Sprint(d.kind, strings.Contains(d.command, "sally0"))
+	}))
+}
+
 func TestEveryKernelObjectIsRepaired(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		w := startRepairWorld(t, repairCases()[0])
-		w.repairs(firstOfEach(slices.DeleteFunc(w.damages, withoutEvent), func(d damage) string {
-			return fmt.Sprint(d.kind, strings.Contains(d.command, "sally0"))
-		}))
-		return
+		t.Skip("it takes minutes: make test-all AREA=repair")
 	}
 	for _, c := range repairCases() {
 		t.Run(c.name, func(t *testing.T) {
@@ -189,7 +194,26 @@ func TestEveryKernelObjectIsRepaired(t *testing.T) {
 	}
 }
 
-var takesSegmentDown = regexp.MustCompile(`link del sally-vip|sally-vip down`)
+// The kernel sends no event for a detached program, so the repair waits for the resync.
+func TestDetachedBPFProgramsAreRestored(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("it waits for a resync: make test-all AREA=repair")
+	}
+	w := startRepairWorld(t, repairCase{node: holderNode})
+	if programs, err := w.TCXPrograms(w.host); err == nil && programs == "" {
+		t.Skip("this kernel has no tcx")
+	}
+	w.must(w.DetachTCXPrograms(w.host))
+	if w.asFresh() == nil {
+		t.Fatal("no program was detached")
+	}
+	w.await(w.asFresh)
+	w.comesToRest()
+	w.noLeak()
+}
+
+var takesSegmentDown = regexp.MustCompile(`link del sally-vip|sally-vip (down|name|master|arp)`)
 
 // repairs reports each damage after which the kernel does not become that of a fresh start in time.
 func (w *repairWorld) repairs(damages []damage) {

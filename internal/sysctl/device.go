@@ -16,6 +16,7 @@ type Setting struct {
 
 // The settings that Sallyport's devices need.
 var (
+	Forwarding    = Setting{1, 1}
 	LooseRPFilter = Setting{8, 2}
 	AcceptLocal   = Setting{23, 1}
 )

@@ -33,7 +33,7 @@ func (a *Applier) applyDevice(ctx context.Context, local netip.Addr) (int, error
 	if dev.mtu != mtu {
 		a.log.Info("tunnel device follows the underlay", "device", dev.name, "underlay", underlay.name, "mtu", mtu, "mtu_before", dev.mtu)
 	}
-	_, reqs := compareDevice(dev, addrs, local, mtu)
+	_, reqs := a.compareDevice(dev, addrs, local, mtu)
 	if len(reqs) == 0 {
 		return dev.index, nil
 	}
@@ -47,10 +47,13 @@ func (a *Applier) applyDevice(ctx context.Context, local netip.Addr) (int, error
 }
 
 // compareDevice returns what is wrong with the device's settings, and the requests that correct them.
-func compareDevice(dev link, addrs []address, local netip.Addr, mtu int) (faults []string, reqs []request) {
+func (a *Applier) compareDevice(dev link, addrs []address, local netip.Addr, mtu int) (faults []string, reqs []request) {
 	wrong := func(fault string, corrections ...request) {
 		faults = append(faults, "device "+dev.name+" "+fault)
 		reqs = append(reqs, corrections...)
+	}
+	if dev.master != 0 {
+		wrong("is in a VRF", setLink(dev.index, "take "+dev.name+" out of its VRF", attr(unix.IFLA_MASTER, u32(0))))
 	}
 	if dev.mtu != mtu {
 		wrong(fmt.Sprintf("has the MTU %d instead of %d", dev.mtu, mtu),
@@ -64,6 +67,9 @@ func compareDevice(dev link, addrs []address, local netip.Addr, mtu int) (faults
 	if dev.rpFilter != looseFilter {
 		wrong(fmt.Sprintf("has rp_filter %d instead of %d", dev.rpFilter, looseFilter),
 			setLink(dev.index, fmt.Sprintf("set rp_filter %d on %s", looseFilter, dev.name), sysctl.Attribute(sysctl.LooseRPFilter)))
+	}
+	if forwards, _ := a.conn.forwarding(netconfaAll); forwards && dev.forwarding == 0 { // Check reports the host's setting
+		wrong("does not forward", setLink(dev.index, "turn on forwarding on "+dev.name, sysctl.Attribute(sysctl.Forwarding)))
 	}
 	if local.Is4() { // the address is for the reverse-path filter, which IPv6 does not have
 		if changes := addressChanges(addrs, dev, local); len(changes) > 0 {
@@ -92,7 +98,7 @@ func (a *Applier) deviceFaults(local netip.Addr) (link, []string) {
 	if err != nil {
 		return dev, []string{err.Error()}
 	}
-	faults, _ := compareDevice(dev, addrs, local, outerMTU-tunnel.Overhead)
+	faults, _ := a.compareDevice(dev, addrs, local, outerMTU-tunnel.Overhead)
 	return dev, faults
 }
 
@@ -222,18 +228,21 @@ func (a *Applier) ensureDevice(ctx context.Context, mtu int) (link, error) {
 				return link{}, err
 			}
 		default:
+			a.index = dev.index
 			return dev, nil
 		}
 	}
 	return link{}, fmt.Errorf("device %s keeps changing: does another process on this host use it with another port than %d?", a.cfg.Device, a.cfg.Port)
 }
 
-// takeOverPort deletes the tunnel device that an installation had before it took the settings for Cilium. Any other
-// user of the UDP port is an error. The reverse is not done, so two processes with different names cannot take turns.
+// takeOverPort deletes our device if it was renamed, and the tunnel device that an installation had before it took the
+// settings for Cilium. The reverse is not done, so two processes with different names cannot take turns. Any other user of
+// the UDP port is an error.
 func (a *Applier) takeOverPort(ctx context.Context) error {
 	links, _ := a.conn.links() // portTaken reports the error
 	for _, l := range links {
-		if ours(l) && l.vxlan.port == a.cfg.Port && strings.HasPrefix(a.cfg.Device, tunnel.HiddenPrefix) && !strings.HasPrefix(l.name, tunnel.HiddenPrefix) {
+		beforeCilium := ours(l) && strings.HasPrefix(a.cfg.Device, tunnel.HiddenPrefix) && !strings.HasPrefix(l.name, tunnel.HiddenPrefix)
+		if l.vxlan.port == a.cfg.Port && (l.index == a.index || beforeCilium) {
 			a.log.Info("tunnel device removed", "device", l.name)
 			return a.conn.change(ctx, []request{deleteLink(l)})
 		}

@@ -21,6 +21,7 @@ const (
 // link is what we read of an interface.
 type link struct {
 	index, mtu int
+	master     int // the index of the VRF or bridge that the interface is in
 	name, kind string
 	up         bool
 	loopback   bool
@@ -87,6 +88,8 @@ func decodeLink(b []byte) link {
 			l.name = unix.ByteSliceToString(data)
 		case unix.IFLA_MTU:
 			l.mtu = int(asU32(data))
+		case unix.IFLA_MASTER:
+			l.master = int(asU32(data))
 		case unix.IFLA_LINKINFO:
 			l.decodeInfo(data)
 		case unix.IFLA_AF_SPEC:

@@ -106,14 +106,14 @@ func (w *watch) link(l link, gone bool) {
 	if returned {
 		w.moved()
 	}
-	if l.name != name {
+	if l.name != name && l.index != w.device.index {
 		return
 	}
 	wasUp := w.device.up
 	w.device = l
-	w.device.up = l.up && !gone
+	w.device.up = l.up && !gone && l.name == name
 	// An MTU that suits some interface may be the choice of the host's other program, with another tunnel end.
-	if wasUp && (!w.device.up || !w.mtus.has(l.mtu+tunnel.Overhead)) {
+	if wasUp && (!w.device.up || l.master != 0 || !w.mtus.has(l.mtu+tunnel.Overhead)) {
 		w.checkDevice()
 	}
 }

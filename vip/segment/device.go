@@ -42,6 +42,9 @@ func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
 		}
 	}
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
+		if renamed, err := s.links.LinkByIndex(s.index); err == nil && bytes.Equal(renamed.Attrs().HardwareAddr, want.HardwareAddr) {
+			_ = s.links.LinkDel(renamed) // if it stays, its port is reported as taken
+		}
 		if err := s.links.LinkAdd(want); err != nil && !errors.Is(err, unix.EEXIST) { // the host's other program may be faster
 			return nil, fmt.Errorf("create %s: %w", vip.SegmentDevice, err)
 		}
@@ -91,6 +94,12 @@ func (s *Segment) configure(link netlink.Link) error {
 func (s *Segment) faults(link netlink.Link) (found []fault) {
 	at := link.Attrs()
 	wrong := func(text string, correct func() error) { found = append(found, fault{text, correct}) }
+	if at.MasterIndex != 0 {
+		wrong("is in a bridge or a VRF", func() error { return s.links.LinkSetNoMaster(link) })
+	}
+	if at.RawFlags&unix.IFF_NOARP != 0 {
+		wrong("has ARP turned off", func() error { return s.links.LinkSetARPOn(link) })
+	}
 	if mtu := s.mtu; (mtu != 0 && at.MTU > mtu) || (at.MTU < mtu && !s.othersMTU(at.MTU)) {
 		wrong(fmt.Sprintf("has the MTU %d instead of %d", at.MTU, mtu), func() error { return s.links.LinkSetMTU(link, mtu) })
 	}
@@ -106,6 +115,10 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	local, _ := sysctl.OfDevice(at.Name, "accept_local")
 	if filter != 2 || local != 1 {
 		wrong("lacks rp_filter=2 or accept_local=1", func() error { return sysctl.Set(at.Index, sysctl.LooseRPFilter, sysctl.AcceptLocal) })
+	}
+	hostForwards, _ := sysctl.OfDevice("all", "forwarding")
+	if forwards, _ := sysctl.OfDevice(at.Name, "forwarding"); hostForwards != 0 && forwards == 0 {
+		wrong("does not forward", func() error { return sysctl.Set(at.Index, sysctl.Forwarding) })
 	}
 	if at.Flags&net.FlagUp == 0 {
 		wrong("is down", func() error {
