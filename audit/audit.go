@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"unique"
 
 	"github.com/sallyport/sallyport/cluster"
 )
@@ -73,27 +74,39 @@ type Directory struct {
 	selected []cluster.PlannedPod // sorted by address
 	byAddr   map[netip.Addr]Pod   // an index of Pods, built on first use
 	routes   map[uint16]route
+	// named has the same routes. A route's ID can change, and can pass to another route.
+	named map[routeName]route
 }
+
+type routeName = unique.Handle[string]
 
 type route struct {
 	name        string
+	key         routeName
 	audit, gone bool
 }
 
 // NewDirectory returns the Directory of a plan. It keeps the routes that only before has, marked as gone, because their
 // connections outlive them.
 func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
-	d := &Directory{selected: plan.Pods, routes: map[uint16]route{}}
+	d := &Directory{selected: plan.Pods, routes: map[uint16]route{}, named: map[routeName]route{}}
 	if before != nil {
 		for id, r := range before.routes {
 			r.gone = true
 			d.routes[id] = r
 		}
+		for name, r := range before.named {
+			r.gone = true
+			d.named[name] = r
+		}
 	}
 	for _, r := range plan.Routes {
-		_, known := d.routes[r.ID]
-		if r.Audit || known {
-			d.routes[r.ID] = route{name: r.Name, audit: r.Audit}
+		name := unique.Make(r.Name)
+		_, knownID := d.routes[r.ID]
+		_, knownName := d.named[name]
+		if r.Audit || knownID || knownName {
+			d.routes[r.ID] = route{name: r.Name, key: name, audit: r.Audit}
+			d.named[name] = d.routes[r.ID]
 		}
 	}
 	return d

@@ -45,10 +45,10 @@ type deferredEnd struct {
 type entry struct {
 	pod      *owner
 	state    *vipState
+	route    routeName
 	began    int64 // Unix nanoseconds; 0: before this gateway knew
 	closed   int64 // Unix nanoseconds; 0: still open
 	id       uint32
-	route    uint16
 	port     uint16
 	caller   uint16 // the partner's port, in a callback
 	callback bool
@@ -120,7 +120,7 @@ func (b *Book) stateOf(vip netip.Addr) *vipState {
 
 // See processes a sighting, and appends the records that it causes.
 func (b *Book) See(out []Record, s *Sighting, at time.Time, d *Directory) []Record {
-	if !d.routes[s.Route].audit {
+	if !b.audits(s, d) {
 		delete(b.open, s.Key)
 		return out
 	}
@@ -172,6 +172,15 @@ func (b *Book) See(out []Record, s *Sighting, at time.Time, d *Directory) []Reco
 	return out
 }
 
+// audits reports whether the connection's route is audited. A connection that the book has keeps its route, whichever
+// ID its mark has.
+func (b *Book) audits(s *Sighting, d *Directory) bool {
+	if e, known := b.open[s.Key]; known && e.id == s.ID {
+		return d.named[e.route].audit
+	}
+	return d.routes[s.Route].audit
+}
+
 // gone processes a Gone sighting. If same is true, e is the book's entry for that connection.
 func (b *Book) gone(out []Record, s *Sighting, e entry, same bool, at time.Time, d *Directory) []Record {
 	p := e.state
@@ -204,7 +213,7 @@ func (b *Book) gone(out []Record, s *Sighting, e entry, same bool, at time.Time,
 		reason = Moved
 	case e.pod.Name != "" && !b.podHasAddr(s.Key, &e, d):
 		reason = PodGone
-	case d.routes[e.route].gone:
+	case d.named[e.route].gone:
 		reason = RouteGone
 	case s.Expired:
 		reason = Timeout
@@ -216,7 +225,7 @@ func (b *Book) enter(s *Sighting, d *Directory) entry {
 	if b.open == nil {
 		b.open = map[Key]entry{}
 	}
-	return entry{pod: b.ownerOf(s.Key, s.Callback, d), state: b.stateOf(s.VIP), id: s.ID, route: s.Route, port: s.Port, callback: s.Callback, caller: s.Caller}
+	return entry{pod: b.ownerOf(s.Key, s.Callback, d), state: b.stateOf(s.VIP), id: s.ID, route: d.routes[s.Route].key, port: s.Port, callback: s.Callback, caller: s.Caller}
 }
 
 // appendEnd appends an end record. If the connection has closed, the time and reason of the close override at and
@@ -239,7 +248,7 @@ func (b *Book) appendEnd(out []Record, s *Sighting, e *entry, at time.Time, d *D
 
 // describe fills in the record's fields that identify the connection.
 func (b *Book) describe(r *Record, k Key, e *entry, d *Directory) {
-	r.Gateway, r.Route, r.Pod = b.Gateway, d.routes[e.route].name, e.pod.Pod
+	r.Gateway, r.Route, r.Pod = b.Gateway, d.named[e.route].name, e.pod.Pod
 	r.Source, r.SourcePort = k.src(), k.SrcPort
 	r.VIP, r.Port = e.state.vip, e.port
 	r.Destination, r.DestinationPort = k.dst(), k.DstPort

@@ -376,3 +376,22 @@ func TestNoConnectionIsWrittenTwiceOrNever(t *testing.T) {
 		}
 	})
 }
+
+func TestARecordNamesItsRouteAlthoughTheIDHasChanged(t *testing.T) {
+	other := cluster.PlannedRoute{Name: "other", ID: 8, Audit: true}
+	ofOther := func(s *Sighting) { s.Route = other.ID }
+	d := NewDirectory(planOf("web", audited, other), nil)
+	b := Book{Gateway: "gw1"}
+	b.Holder(nil, theVIP, "gw1", began, d)
+	first, second := sight(Began, 1), sight(Began, 2, ofOther)
+	b.See(nil, &first, began, d)
+	b.See(nil, &second, began, d)
+
+	other.ID = audited.ID
+	d = NewDirectory(planOf("web", other), d)
+	first, second = sight(Gone, 1), sight(Gone, 2, ofOther, expired)
+	records := b.See(b.See(nil, &first, began, d), &second, began, d)
+	if len(records) != 2 || records[0].Route != "payments" || records[0].Reason != RouteGone || records[1].Route != "other" || records[1].Reason != Timeout {
+		t.Errorf("records: %+v", records)
+	}
+}

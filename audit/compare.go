@@ -19,7 +19,7 @@ func (b *Book) Compare(out []Record, present []Sighting, first bool, at time.Tim
 	there := make(map[Key]bool, len(present))
 	for i := range present {
 		s := &present[i]
-		if !d.routes[s.Route].audit {
+		if !b.audits(s, d) {
 			continue
 		}
 		there[s.Key] = true

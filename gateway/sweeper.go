@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -18,7 +17,7 @@ const sweepInterval = 500 * time.Millisecond
 
 // sweeper removes the conntrack entries of deleted pods and deleted routes from the gateway's zone: the next pod with
 // the address must not inherit those connections. A callback also ends when its Service goes, or when its caller is no
-// longer allowed. A UDP flow ends when it is stranded.
+// longer allowed. A UDP flow ends when it is stranded. The entries of a route whose ID changes get the new ID.
 type sweeper struct {
 	zone    uint16
 	vips    []netip.Addr
@@ -31,10 +30,10 @@ type sweeper struct {
 	pods     []cluster.Pod  // the pods that owners was built from
 	ended    cluster.Owners // former owners of the addresses not swept yet; nil before the first sweep
 	swept    time.Time
-	deferred bool            // a deferred sweep is scheduled
-	strands  bool            // UDP flows may be stranded since the last sweep
-	plan     cluster.Plan    // of the previous view
-	routes   map[uint16]bool // the route IDs of plan
+	deferred bool                   // a deferred sweep is scheduled
+	strands  bool                   // UDP flows may be stranded since the last sweep
+	plan     cluster.Plan           // of the previous view
+	routes   []cluster.PlannedRoute // with the IDs that the conntrack entries have
 }
 
 // follow takes in the next view.
@@ -49,8 +48,8 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 		}
 	}
 	s.pods = pods
-	routes, over := routeIDs(plan), s.owners.Over(s.ended)
-	gone := func(id uint16) bool { return s.routes[id] && !routes[id] }
+	over := s.owners.Over(s.ended)
+	lostIDs := cluster.Renumber(s.routes, plan.Routes)
 	if s.mirror != nil {
 		s.mirror.End(over, s.owners, s.plan, plan)
 	}
@@ -66,8 +65,7 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 		return now == "" || before != "" && before != now
 	}
 	taken := func(addr netip.Addr) bool { return s.owners[addr] != cluster.Owner{} }
-	urgent := s.ended == nil || !cluster.SameConsent(s.plan.Callbacks, plan.Callbacks) ||
-		slices.ContainsFunc(over, taken) || slices.ContainsFunc(slices.Collect(maps.Keys(s.routes)), gone)
+	urgent := s.ended == nil || !cluster.SameConsent(s.plan.Callbacks, plan.Callbacks) || slices.ContainsFunc(over, taken) || len(lostIDs) > 0
 	// The first sweep also removes the connections of VIPs that only an earlier run had: the rules refuse their
 	// packets.
 	former := func(addr netip.Addr) bool { return s.ended == nil && !slices.Contains(s.vips, addr) }
@@ -77,25 +75,39 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	case urgent || due && time.Since(s.swept) >= sweepInterval:
 		s.swept, s.deferred = time.Now(), false
 		moved := map[netip.Addr]bool{} // the pods of stranded flows
+		var renumbered []conntrack.Entry
 		removed, err := conntrack.Forget(conntrack.Mark{}, func(own *conntrack.Entry) bool {
 			public := s.anchors.Public(own)
 			e := &public
-			if e.Zone == s.zone && stranded(plan.Callbacks, e) {
+			route, hasRoute := lostIDs.Follow(snat.RouteOf(e.Mark))
+			switch {
+			case e.Zone != s.zone:
+			case stranded(plan.Callbacks, e):
 				moved[e.Pod()] = true
 				return true
+			case s.owners.Ended(s.ended, e.Pod()) || !hasRoute || former(e.VIP()) || shut(e):
+				return true
+			case route != snat.RouteOf(e.Mark):
+				renumbered = append(renumbered, conntrack.Entry{Original: own.Original, Zone: own.Zone, Mark: snat.WithRoute(own.Mark, route)})
 			}
-			return e.Zone == s.zone && (s.owners.Ended(s.ended, e.Pod()) || gone(snat.RouteOf(e.Mark)) || former(e.VIP()) || shut(e))
+			return false
 		})
-		// The first view may be a saved one, so the removed connections may just be newer than it. Fetch them again.
-		if s.ended == nil && removed > 0 && s.mirror != nil {
+		if err == nil {
+			err = conntrack.UpdateAll(renumbered)
+		}
+		// The first view may be a saved one, so the removed connections may just be newer than it. And while the
+		// gateways' views differ, they mean different routes by one ID. The last one to follow causes a correct snapshot.
+		if s.mirror != nil && ((s.ended == nil && removed > 0) || lostIDs.Moves()) {
 			s.mirror.Compare()
 		}
 		if err != nil {
 			return err
 		}
-		// With their conntrack entries gone, these connections cannot return to the fast path.
+		s.routes = plan.Routes // a retry must not renumber again
+		// Without their conntrack entries, connections cannot return to the fast path. Renumbered ones do.
 		if err := s.fast.end(func(pod netip.Addr, route uint16) bool {
-			return s.owners.Ended(s.ended, pod) || gone(route) || moved[pod]
+			_, lost := lostIDs[route]
+			return s.owners.Ended(s.ended, pod) || lost || moved[pod]
 		}); err != nil {
 			return err
 		}
@@ -104,7 +116,8 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 		s.deferred = true
 		time.AfterFunc(sweepInterval, s.again)
 	}
-	s.plan, s.routes = plan, routes
+	s.plan = plan
+	s.routes = plan.Routes
 	return nil
 }
 
@@ -118,13 +131,4 @@ func stranded(callbacks []cluster.PlannedCallback, e *conntrack.Entry) bool {
 	}
 	at := netip.AddrPortFrom(r.Dst, r.DstPort)
 	return cluster.Stranded(callbacks, protocol, at, netip.AddrPortFrom(o.Src, o.SrcPort)) && cluster.Answering(callbacks, protocol, o.Dst, at) != ""
-}
-
-// routeIDs returns the IDs of a plan's routes.
-func routeIDs(plan cluster.Plan) map[uint16]bool {
-	ids := make(map[uint16]bool, len(plan.Routes))
-	for _, r := range plan.Routes {
-		ids[r.ID] = true
-	}
-	return ids
 }

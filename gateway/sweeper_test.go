@@ -135,3 +135,49 @@ func TestCallbacksEndWithTheirPermission(t *testing.T) {
 	view("shop/hooks", "198.51.100.0/25", true, "unselected db")
 	left("with outbound flows from the Service's port", "TCP "+out, out, out)
 }
+
+// The two names have the same hash.
+func TestConnectionsFollowTheirRouteToAnotherID(t *testing.T) {
+	netns.Test(t)
+	const zone, winner, loser = 51, "tenant-180", "tenant-39"
+	vips := []netip.Addr{netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("2001:db8::10")}
+	pod := cluster.Pod{Name: "web", UID: "web", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.10"), netip.MustParseAddr("fd00::10")}}
+	ports := map[string]uint16{winner: 1000, loser: 2000}
+	s := &sweeper{zone: zone, vips: vips, fast: &fastPath{}, again: func() {}}
+	var ids []uint16 // of the loser
+	for _, names := range [][]string{{loser}, {winner, loser}, {loser}} {
+		var snap cluster.Snapshot
+		for _, name := range names {
+			snap.Routes = append(snap.Routes, cluster.Route{Name: name, VIPs: vips})
+		}
+		plan, _ := cluster.Build(snap, nil)
+		if err := s.follow([]cluster.Pod{pod}, plan); err != nil {
+			t.Fatal(err)
+		}
+		id := plan.Routes[len(names)-1].ID
+		found, err := conntrack.Dump(conntrack.Mark{}, func(*conntrack.Entry) bool { return true })
+		if err != nil || len(found) != len(vips)*len(ids) {
+			t.Fatalf("with %v there are %d connections, want %d: %v", names, len(found), len(vips)*len(ids), err)
+		}
+		for _, e := range found {
+			if e.Original.SrcPort < 2000 || e.Mark != uint32(id)<<16|0x100 {
+				t.Errorf("with %v, %s has the mark %#x, want only %s's connections with the ID %#x", names, e.Original, e.Mark, loser, id)
+			}
+		}
+		ids = append(ids, id)
+		for _, r := range plan.Routes {
+			ports[r.Name]++
+			for i, vip := range vips {
+				out := conntrack.Tuple{Src: pod.Addrs[i], Dst: vip.Next(), Protocol: unix.IPPROTO_UDP, SrcPort: ports[r.Name], DstPort: 53}
+				e := conntrack.Entry{Original: out, Reply: out.Inverse(), Zone: zone, Mark: uint32(r.ID)<<16 | 0x100, Timeout: time.Hour}
+				e.Reply.Dst = vip
+				if err := conntrack.Insert(e); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+	}
+	if ids[0] == ids[1] {
+		t.Errorf("the IDs %v do not collide", ids)
+	}
+}

@@ -64,6 +64,9 @@ const RouteMask = 0xffff0000
 // RouteOf returns the ID of the route that admitted a connection, from the connection's mark.
 func RouteOf(mark uint32) uint16 { return uint16((mark & RouteMask) >> 16) }
 
+// WithRoute returns a connection's mark with another route's ID.
+func WithRoute(mark uint32, id uint16) uint32 { return mark&^RouteMask | uint32(id)<<16 }
+
 const (
 	classifier = "routes"
 	peers      = "peers"

@@ -194,3 +194,16 @@ func Forget(mark Mark, match func(*Entry) bool) (int, error) {
 	defer w.Close()
 	return len(entries), w.Delete(entries)
 }
+
+// UpdateAll changes entries as Update does. One that is gone is no error.
+func UpdateAll(entries []Entry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	w, err := NewWriter()
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	return w.Update(entries)
+}

@@ -25,6 +25,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 	m := t.replicator.mirror
 	m.tombstones.mu.RLock()
 	defer m.tombstones.mu.RUnlock()
+	m.tombstones.renumber(changes)
 	for i := range changes {
 		if changes[i].Op != flows.Delete && m.tombstones.has(changes[i].Flow) {
 			changes[i].Op = flows.Delete
@@ -52,6 +53,7 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	m := h.replicator.mirror
 	m.tombstones.mu.RLock()
 	defer m.tombstones.mu.RUnlock()
+	m.tombstones.renumber(changes)
 	changes = slices.DeleteFunc(changes, func(c flows.Change) bool { return c.Op != flows.Delete && m.tombstones.has(c.Flow) })
 	w, err := conntrack.NewWriter()
 	if err != nil {

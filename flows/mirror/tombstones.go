@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"maps"
 	"net/netip"
 	"sync"
 
@@ -14,7 +15,7 @@ import (
 type tombstones struct {
 	mu      sync.RWMutex // read-locked while replicated connections are written to the kernel
 	addrs   map[netip.Addr]bool
-	routes  map[uint16]bool
+	routes  cluster.Renumbering                      // only the IDs that no route has now
 	former  map[callbackPort]cluster.PlannedCallback // the callbacks as they were before they last changed
 	earlier []cluster.PlannedCallback                // the callbacks before UDP endpoints last left
 	current []cluster.PlannedCallback
@@ -27,7 +28,18 @@ type callbackPort struct {
 }
 
 func (t *tombstones) has(f flows.Flow) bool {
-	return t.addrs[f.Pod()] || t.routes[snat.RouteOf(f.Mark)] || f.Callback() && (t.refuses(f) || t.strands(f))
+	_, hasRoute := t.routes.Follow(snat.RouteOf(f.Mark))
+	return t.addrs[f.Pod()] || !hasRoute || (f.Callback() && (t.refuses(f) || t.strands(f)))
+}
+
+// renumber gives the flows from a holder with an older view the present IDs of their routes.
+func (t *tombstones) renumber(changes []flows.Change) {
+	for i := range changes {
+		f := &changes[i].Flow
+		if id, exists := t.routes.Follow(snat.RouteOf(f.Mark)); exists {
+			f.Mark = snat.WithRoute(f.Mark, id)
+		}
+	}
 }
 
 // strands reports whether a UDP callback goes to an endpoint that has just left its Service.
@@ -53,7 +65,7 @@ func (t *tombstones) update(over []netip.Addr, now cluster.Owners, before, plan 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.addrs == nil {
-		t.addrs, t.routes, t.former = map[netip.Addr]bool{}, map[uint16]bool{}, map[callbackPort]cluster.PlannedCallback{}
+		t.addrs, t.routes, t.former = map[netip.Addr]bool{}, cluster.Renumbering{}, map[callbackPort]cluster.PlannedCallback{}
 	}
 	for _, addr := range over {
 		if _, has := now[addr]; !has {
@@ -65,9 +77,7 @@ func (t *tombstones) update(over []netip.Addr, now cluster.Owners, before, plan 
 			delete(t.addrs, addr)
 		}
 	}
-	for _, r := range before.Routes {
-		t.routes[r.ID] = true
-	}
+	maps.Copy(t.routes, cluster.Renumber(before.Routes, plan.Routes))
 	for _, r := range plan.Routes {
 		delete(t.routes, r.ID)
 	}

@@ -66,3 +66,16 @@ func TestAFlowToAnEndpointThatLeftIsNotTakenOver(t *testing.T) {
 		}
 	}
 }
+
+func TestAFlowWithItsRoutesFormerIDIsTakenOver(t *testing.T) {
+	before := cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "goes", ID: 7}, {Name: "stays", ID: 8}}}
+	var e tombstones
+	e.update(nil, cluster.Owners{}, before, cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "stays", ID: 7}}})
+	changes := []flows.Change{{Flow: flows.Flow{Mark: 8<<16 | 0x100}}, {Flow: flows.Flow{Mark: 7<<16 | 0x100}}}
+	e.renumber(changes)
+	for _, c := range changes {
+		if e.has(c.Flow) || c.Flow.Mark != 7<<16|0x100 {
+			t.Errorf("the flow has the mark %#x, and is over: %t", c.Flow.Mark, e.has(c.Flow))
+		}
+	}
+}

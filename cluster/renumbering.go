@@ -1,0 +1,40 @@
+package cluster
+
+// Renumbering has the IDs that routes have lost between two plans. The value is the route's new ID, or 0 if the route
+// was deleted. A route gets another ID when a route whose name has the same hash comes or goes, so another route may
+// have a lost ID now.
+type Renumbering map[uint16]uint16
+
+// Renumber compares two plans' routes by their names.
+func Renumber(before, now []PlannedRoute) Renumbering {
+	ids := make(map[string]uint16, len(now))
+	for _, r := range now {
+		ids[r.Name] = r.ID
+	}
+	lost := Renumbering{}
+	for _, r := range before {
+		if ids[r.Name] != r.ID {
+			lost[r.ID] = ids[r.Name]
+		}
+	}
+	return lost
+}
+
+// Follow returns the present ID of the route that had the given one. If the route was deleted, exists is false.
+func (r Renumbering) Follow(id uint16) (now uint16, exists bool) {
+	now, lost := r[id]
+	if !lost {
+		return id, true
+	}
+	return now, now != 0
+}
+
+// Moves reports whether a route that still exists has another ID.
+func (r Renumbering) Moves() bool {
+	for _, now := range r {
+		if now != 0 {
+			return true
+		}
+	}
+	return false
+}
