@@ -11,7 +11,8 @@ import (
 // forgetHairpins removes the conntrack entries of pods' calls to a VIP that the view has ended, as a gateway does for
 // other callers.
 func (a *Agent) forgetHairpins(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
-	before, now := a.hairpins, a.hairpinsOf(snap, pods, plan)
+	before := a.hairpins
+	now := cluster.WithFormerVIPs(before, a.hairpinsOf(snap, pods, plan))
 	sameEndpoints := func(a, b cluster.PlannedCallback) bool {
 		return a.Protocol != cluster.UDP || slices.Equal(a.Pods, b.Pods)
 	}

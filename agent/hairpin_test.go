@@ -2,6 +2,7 @@ package agent
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -32,6 +33,12 @@ func TestHairpinFlowsEndWithTheirEndpointAndTheirService(t *testing.T) {
 		unchanged, withoutEndpoint, withoutService := hairpinEnded(saved, saved, flow), hairpinEnded(saved, callbacks(protocol), flow), hairpinEnded(saved, nil, flow)
 		if unchanged || withoutEndpoint != (protocol == cluster.UDP) || !withoutService {
 			t.Errorf("%s ends: with no change %t, without an endpoint %t, without the Service %t", protocol, unchanged, withoutEndpoint, withoutService)
+		}
+		moved := slices.Clone(saved)
+		moved[0].VIP = vip.Next()
+		kept := cluster.WithFormerVIPs(saved, moved)
+		if hairpinEnded(saved, kept, flow) || !hairpinEnded(kept, cluster.WithFormerVIPs(kept, nil), flow) {
+			t.Errorf("%s must keep a VIP that leaves the route, and end with the Service", protocol)
 		}
 	}
 }

@@ -83,6 +83,39 @@ func Answering(callbacks []PlannedCallback, protocol Protocol, caller netip.Addr
 	return ""
 }
 
+// StillAnswering is like Answering, for an established connection that the route of the given ID has admitted. Such a
+// connection keeps a VIP that has left the route, for as long as the route allows the caller at its present VIPs.
+func (p Plan) StillAnswering(route uint16, protocol Protocol, caller netip.Addr, at netip.AddrPort) string {
+	i := slices.IndexFunc(p.Routes, func(r PlannedRoute) bool { return r.ID == route })
+	if i >= 0 && !slices.Contains(p.Routes[i].VIPs, at.Addr()) {
+		for _, vip := range p.Routes[i].VIPs {
+			if service := Answering(p.Callbacks, protocol, caller, netip.AddrPortFrom(vip, at.Port())); service != "" {
+				return service
+			}
+		}
+	}
+	return Answering(p.Callbacks, protocol, caller, at)
+}
+
+// WithFormerVIPs returns the callbacks of now, and adds each port of before that its Service now has only at other VIPs,
+// with the present callers and pods. The result serves to judge established connections.
+func WithFormerVIPs(before, now []PlannedCallback) []PlannedCallback {
+	all := slices.Clone(now)
+	for _, was := range before {
+		if callbackAt(now, was.Protocol, netip.AddrPortFrom(was.VIP, was.Port)) != nil {
+			continue
+		}
+		if i := slices.IndexFunc(now, func(c PlannedCallback) bool {
+			return c.Service == was.Service && c.Protocol == was.Protocol && c.Port == was.Port && c.VIP.Is6() == was.VIP.Is6()
+		}); i >= 0 {
+			all = append(all, now[i])
+			all[len(all)-1].VIP = was.VIP
+		}
+	}
+	slices.SortFunc(all, compareCallbacks)
+	return all
+}
+
 // inRanges reports whether one of the normalized ranges contains the address.
 func inRanges(ranges []netip.Prefix, addr netip.Addr) bool {
 	i := sort.Search(len(ranges), func(i int) bool { return addr.Less(ranges[i].Addr()) })

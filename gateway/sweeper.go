@@ -53,15 +53,15 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	if s.mirror != nil {
 		s.mirror.End(over, s.owners, s.plan, plan)
 	}
-	shut := func(e *conntrack.Entry) bool {
+	shut := func(e *conntrack.Entry, route uint16) bool {
 		if !e.Callback() {
 			return false
 		}
 		o := e.Original
-		answering := func(p cluster.Plan) string {
-			return cluster.Answering(p.Callbacks, cluster.Protocol(o.Protocol), o.Src, netip.AddrPortFrom(o.Dst, o.DstPort))
+		answering := func(p cluster.Plan, route uint16) string {
+			return p.StillAnswering(route, cluster.Protocol(o.Protocol), o.Src, netip.AddrPortFrom(o.Dst, o.DstPort))
 		}
-		before, now := answering(s.plan), answering(plan)
+		before, now := answering(s.plan, snat.RouteOf(e.Mark)), answering(plan, route)
 		return now == "" || before != "" && before != now
 	}
 	taken := func(addr netip.Addr) bool { return s.owners[addr] != cluster.Owner{} }
@@ -85,7 +85,7 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 			case stranded(plan.Callbacks, e):
 				moved[e.Pod()] = true
 				return true
-			case s.owners.Ended(s.ended, e.Pod()) || !hasRoute || former(e.VIP()) || shut(e):
+			case s.owners.Ended(s.ended, e.Pod()) || !hasRoute || former(e.VIP()) || shut(e, route):
 				return true
 			case route != snat.RouteOf(e.Mark):
 				renumbered = append(renumbered, conntrack.Entry{Original: own.Original, Zone: own.Zone, Mark: snat.WithRoute(own.Mark, route)})

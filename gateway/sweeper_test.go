@@ -42,6 +42,7 @@ func TestCallbacksEndWithTheirPermission(t *testing.T) {
 
 	s := &sweeper{zone: zone, vips: []netip.Addr{vip}, fast: &fastPath{}, again: func() {}}
 	target := uint16(8443)
+	routesVIP := vip
 	view := func(service, from string, ready bool, living ...string) {
 		t.Helper()
 		var all []cluster.Pod
@@ -53,9 +54,9 @@ func TestCallbacksEndWithTheirPermission(t *testing.T) {
 			name = strings.TrimPrefix(name, "unselected ")
 			all = append(all, cluster.Pod{Namespace: "shop", Name: name, UID: name, Addrs: []netip.Addr{pods[name]}})
 		}
-		plan := cluster.Plan{Routes: []cluster.PlannedRoute{{ID: 7}}}
+		plan := cluster.Plan{Routes: []cluster.PlannedRoute{{ID: 7, VIPs: []netip.Addr{routesVIP}}}}
 		for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP} {
-			c := cluster.PlannedCallback{VIP: vip, Protocol: protocol, Port: 443, From: []netip.Prefix{netip.MustParsePrefix(from)}, Service: service}
+			c := cluster.PlannedCallback{VIP: routesVIP, Protocol: protocol, Port: 443, From: []netip.Prefix{netip.MustParsePrefix(from)}, Service: service}
 			if ready {
 				c.Pods = endpoints
 			}
@@ -134,6 +135,16 @@ func TestCallbacksEndWithTheirPermission(t *testing.T) {
 	}
 	view("shop/hooks", "198.51.100.0/25", true, "unselected db")
 	left("with outbound flows from the Service's port", "TCP "+out, out, out)
+
+	call(listed, vip, "db")
+	routesVIP = vip.Next()
+	view("shop/hooks", "198.51.100.0/25", true, "db")
+	left("after the VIP has left the route", to(listed, "db"), "TCP "+out, out, out)
+	s = &sweeper{zone: zone, vips: []netip.Addr{vip, routesVIP}, fast: &fastPath{}, again: func() {}}
+	view("shop/hooks", "198.51.100.0/25", true, "db")
+	left("after a restart", to(listed, "db"), "TCP "+out, out, out)
+	view("shop/hooks", "198.51.100.128/25", true, "db")
+	left("without the caller at the route's new VIP", "TCP "+out, out, out)
 }
 
 // The two names have the same hash.

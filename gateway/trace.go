@@ -26,6 +26,7 @@ type wanted struct {
 func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) host.TraceAnswer {
 	cfg := r.cfg.SNAT.Tunnel
 	out := &trace.Gateway{Name: r.cfg.Gossip.Name, Common: trace.Common{Node: r.cfg.NodeName, Live: r.view.Live(), Device: cfg.Device}}
+	out.VIPs = vip.Addrs(r.cfg.VIPs)
 	answer := host.TraceAnswer{Gateway: out}
 	r.mu.Lock()
 	want, plan := r.wanted, r.plan

@@ -18,7 +18,7 @@ type tombstones struct {
 	routes  cluster.Renumbering                      // only the IDs that no route has now
 	former  map[callbackPort]cluster.PlannedCallback // the callbacks as they were before they last changed
 	earlier []cluster.PlannedCallback                // the callbacks before UDP endpoints last left
-	current []cluster.PlannedCallback
+	current cluster.Plan
 }
 
 // callbackPort is the address, port and protocol that callers connect to.
@@ -45,7 +45,7 @@ func (t *tombstones) renumber(changes []flows.Change) {
 // strands reports whether a UDP callback goes to an endpoint that has just left its Service.
 func (t *tombstones) strands(f flows.Flow) bool {
 	protocol, at := cluster.Protocol(f.Protocol), netip.AddrPortFrom(f.Dst, f.DstPort)
-	return cluster.Stranded(t.current, protocol, at, f.To) && cluster.IsEndpoint(t.earlier, protocol, at, f.To)
+	return cluster.Stranded(t.current.Callbacks, protocol, at, f.To) && cluster.IsEndpoint(t.earlier, protocol, at, f.To)
 }
 
 // refuses reports whether the caller of a callback was admitted once and no longer is. It does not refuse a callback
@@ -53,10 +53,8 @@ func (t *tombstones) strands(f flows.Flow) bool {
 func (t *tombstones) refuses(f flows.Flow) bool {
 	at := callbackPort{netip.AddrPortFrom(f.Dst, f.DstPort), cluster.Protocol(f.Protocol)}
 	was, is := t.former[at]
-	answers := func(callbacks ...cluster.PlannedCallback) bool {
-		return cluster.Answering(callbacks, at.protocol, f.Src, at.at) != ""
-	}
-	return is && answers(was) && !answers(t.current...)
+	return is && cluster.Answering([]cluster.PlannedCallback{was}, at.protocol, f.Src, at.at) != "" &&
+		t.current.StillAnswering(snat.RouteOf(f.Mark), at.protocol, f.Src, at.at) == ""
 }
 
 // update records what has gone since the previous view. When it returns, no write of such a connection to the kernel is
@@ -89,5 +87,5 @@ func (t *tombstones) update(over []netip.Addr, now cluster.Owners, before, plan 
 	if cluster.MayStrand(before.Callbacks, plan.Callbacks) {
 		t.earlier = before.Callbacks
 	}
-	t.current = plan.Callbacks
+	t.current = plan
 }

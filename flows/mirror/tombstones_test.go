@@ -79,3 +79,24 @@ func TestAFlowWithItsRoutesFormerIDIsTakenOver(t *testing.T) {
 		}
 	}
 }
+
+func TestACallbackAtAVIPThatLeftItsRouteIsTakenOver(t *testing.T) {
+	left, stays := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11")
+	plan := func(from string, vip netip.Addr) cluster.Plan {
+		return cluster.Plan{
+			Routes:    []cluster.PlannedRoute{{ID: 7, VIPs: []netip.Addr{vip}}},
+			Callbacks: []cluster.PlannedCallback{{VIP: vip, Protocol: cluster.TCP, Port: 443, Service: "shop/hooks", From: []netip.Prefix{netip.MustParsePrefix(from)}}},
+		}
+	}
+	f := flows.Flow{
+		Key:  flows.Key{Src: netip.MustParseAddr("198.51.100.7"), Dst: left, DstPort: 443, Protocol: 6},
+		Mark: 7 << 16, To: netip.MustParseAddrPort("10.244.1.10:443"),
+	}
+	var e tombstones
+	if e.update(nil, cluster.Owners{}, plan("198.51.100.0/24", left), plan("198.51.100.0/24", stays)); e.has(f) {
+		t.Error("the callback is over, although its route allows the caller")
+	}
+	if e.update(nil, cluster.Owners{}, plan("198.51.100.0/24", stays), plan("203.0.113.0/24", stays)); !e.has(f) {
+		t.Error("the callback outlives the consent to its caller")
+	}
+}

@@ -252,6 +252,15 @@ func TestTheFirstThingWrong(t *testing.T) {
 	}
 }
 
+func TestAConnectionMayKeepAFormerVIP(t *testing.T) {
+	f := wellFacts()
+	f.Gateways[0].VIPs = []netip.Addr{vip, vip.Next()}
+	f.Gateways[0].Connections = []Connection{{As: netip.AddrPortFrom(vip.Next(), 7), Answered: true}}
+	if r := Walk(f); r.First != 0 {
+		t.Errorf("%+v", r.Steps[r.First-1])
+	}
+}
+
 func TestWhatCouldNotBeAskedIsNotWell(t *testing.T) {
 	for name, spoil := range unasked {
 		f := wellFacts()
