@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -94,7 +95,9 @@ func (a *Announcer) startAnnouncing(v vip.VIP, ends []layer2.End) {
 				return
 			case <-timer.C:
 				n++
-				a.repeat(v)
+				for _, e := range ends {
+					a.host.InTurn(ctx, e, layer2.AnnouncementFrames, func() { a.repeat(v, e.Addr) })
+				}
 			case <-prolong:
 				a.prolong(ends[0])
 			}
@@ -117,18 +120,18 @@ func (a *Announcer) Defend(v vip.VIP) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if c, is := a.claims[v.Addr]; is {
-		a.repeat(c.vip)
+		a.repeat(c.vip, c.vip.Addrs()...)
 	}
 }
 
-// repeat announces the VIP with the MACs that its interfaces have now.
-func (a *Announcer) repeat(v vip.VIP) {
+// repeat announces addresses of the VIP with the MACs that their interfaces have now.
+func (a *Announcer) repeat(v vip.VIP, addrs ...netip.Addr) {
 	ends, err := a.host.Ends(v)
 	if err != nil {
 		a.log.Warn("cannot announce the VIP", "vip", v.Addr, "error", err)
 		return
 	}
-	a.announce(v, ends)
+	a.announce(v, slices.DeleteFunc(ends, func(e layer2.End) bool { return !slices.Contains(addrs, e.Addr) }))
 }
 
 // announce announces each end once, if the fence is open for it.

@@ -15,6 +15,9 @@ const (
 	Reply   = 2
 )
 
+// AnnouncementFrames is how many ARP frames an announcement has.
+const AnnouncementFrames = 2
+
 var broadcast = net.HardwareAddr{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 
 // arp is the neighbourProtocol of IPv4: RFC 826, and RFC 5227 for probes and announcements.
@@ -77,7 +80,10 @@ func ARP(op uint16, sender net.HardwareAddr, senderIP netip.Addr, target net.Har
 
 type arpFrame []byte
 
-func (f arpFrame) send(h *Host, index int) error { return h.Send(index, f) }
+func (f arpFrame) send(h *Host, index int) error {
+	defer h.paceOf(index).count()
+	return h.Send(index, f)
+}
 
 // Send sends an ARP frame and lets the kernel build the link header. The kernel then knows where the ARP packet begins,
 // also on a VLAN, and the fence's rules need that.

@@ -179,13 +179,13 @@ func (h *Host) macs() map[string]bool {
 const probeCount = 3
 
 // Probe asks the segments who has the VIP's addresses, and
-// returns the first other host that answers within wait.
+// returns the first other host that answers within wait. Waiting for its turn (see InTurn) adds to that time.
 func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Conflict, bool, error) {
 	c, err := h.ListenConflicts(v)
 	if err != nil {
 		return Conflict{}, false, fmt.Errorf("probe %s: %w", v, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	found := make(chan Conflict, 1)
 	var group errgroup.Group
@@ -203,11 +203,11 @@ func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Confli
 		})
 	})
 	group.Go(func() error {
-		for range probeCount {
-			for _, e := range c.ends {
-				if err := neighbourProtocolOf(e.Addr).probe(e).send(h, e.Index); err != nil {
-					cancel()
-					return fmt.Errorf("probe %s on %s: %w", e.Addr, e.Interface, err)
+		defer cancel()
+		for round := range probeCount + 1 { // the last round only listens
+			if round < probeCount {
+				if err := c.probe(ctx); err != nil {
+					return err
 				}
 			}
 			select {
@@ -225,4 +225,14 @@ func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Confli
 	default:
 		return Conflict{}, false, err
 	}
+}
+
+func (c *Conflicts) probe(ctx context.Context) (err error) {
+	for _, e := range c.ends {
+		c.host.InTurn(ctx, e, 1, func() { err = neighbourProtocolOf(e.Addr).probe(e).send(c.host, e.Index) })
+		if err != nil {
+			return fmt.Errorf("probe %s on %s: %w", e.Addr, e.Interface, err)
+		}
+	}
+	return nil
 }

@@ -28,6 +28,7 @@ type Host struct {
 	routedLifetime uint32
 
 	watcher watcher
+	paces   sync.Map // of *pace, by interface index
 
 	icmpMu     sync.Mutex
 	icmpSocket int // ICMPv6, sends only; -1 until it is needed
@@ -53,6 +54,7 @@ func OpenAt(ns netns.NsHandle) (*Host, error) {
 		if h.packetSocket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0); err != nil {
 			return fmt.Errorf("open a packet socket (needs CAP_NET_RAW): %w", err)
 		}
+		expedite(h.packetSocket)
 		return nil
 	})
 	if err != nil {
@@ -60,6 +62,10 @@ func OpenAt(ns netns.NsHandle) (*Host, error) {
 	}
 	return h, nil
 }
+
+// expedite puts a socket's frames into the first band of the host's queues (TC_PRIO_INTERACTIVE). A request that waits
+// behind an upload would count as unanswered. The socket also works without the priority.
+func expedite(socket int) { _ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_PRIORITY, 6) }
 
 // Close closes the sockets. It changes nothing in the kernel's configuration.
 func (h *Host) Close() error {

@@ -144,16 +144,25 @@ func (h *Host) icmpv6() (int, error) {
 			return fmt.Errorf("open a raw ICMPv6 socket (needs CAP_NET_RAW): %w", err)
 		}
 		h.icmpSocket = socket
-		nothing := unix.ICMPv6Filter{}
-		for i := range nothing.Data {
-			nothing.Data[i] = ^uint32(0)
-		}
+		expedite(socket)
 		return errors.Join(
-			unix.SetsockoptICMPv6Filter(socket, unix.IPPROTO_ICMPV6, unix.ICMPV6_FILTER, &nothing),
+			acceptICMPv6(socket),
 			unix.SetsockoptInt(socket, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, 255), // or receivers discard it (RFC 4861, section 7.1)
 			unix.SetsockoptInt(socket, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP, 0))
 	})
 	return h.icmpSocket, err
+}
+
+// acceptICMPv6 lets a raw socket receive only these types of message.
+func acceptICMPv6(socket int, types ...uint8) error {
+	var blocked unix.ICMPv6Filter
+	for i := range blocked.Data {
+		blocked.Data[i] = ^uint32(0)
+	}
+	for _, t := range types {
+		blocked.Data[t/32] &^= 1 << (t % 32)
+	}
+	return unix.SetsockoptICMPv6Filter(socket, unix.IPPROTO_ICMPV6, unix.ICMPV6_FILTER, &blocked)
 }
 
 // joinSolicitedNode joins the address's group before the claim, so that switches that snoop on MLD already send its

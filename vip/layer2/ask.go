@@ -1,0 +1,153 @@
+package layer2
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/listed"
+)
+
+// Ask sends an ordinary ARP request or neighbour solicitation for a neighbour. Its source is an address of this host,
+// which the neighbour learns even if it ignores announcements (RFC 826; RFC 4861, section 7.2.3). Without a source, ARP
+// uses 0.0.0.0, and the kernel chooses for IPv6. An ARP request goes to the MAC, or to all hosts if the MAC is nil.
+func (h *Host) Ask(index int, from, neighbour netip.Addr, at net.HardwareAddr) error {
+	link, err := h.links.LinkByIndex(index) // a former MAC would send the neighbour's packets astray
+	if err != nil {
+		return err
+	}
+	own := link.Attrs().HardwareAddr
+	if neighbour.Is6() {
+		return icmpv6{from: from, to: solicitedNode(neighbour), body: ndpBody(solicitation, 0, neighbour, sourceMAC, own)}.send(h, index)
+	}
+	frame := ARP(Request, own, from, nil, neighbour)
+	copy(frame, at)
+	return arpFrame(frame).send(h, index)
+}
+
+// Resolves returns an interface's name, and whether it is up and finds its neighbours by ARP and neighbour discovery over
+// Ethernet.
+func (h *Host) Resolves(index int) (name string, resolves bool) {
+	link, err := h.links.LinkByIndex(index)
+	if err != nil {
+		return "", false
+	}
+	a := link.Attrs()
+	return a.Name, faultOf(a) == "" && a.EncapType == "ether" && a.RawFlags&unix.IFF_NOARP == 0
+}
+
+// StaticNeighbours returns the addresses on an interface for which the kernel never asks.
+func (h *Host) StaticNeighbours(index int) (addrs []netip.Addr, err error) {
+	all, err := listed.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(index, netlink.FAMILY_ALL) })
+	if err != nil {
+		return nil, fmt.Errorf("list neighbours: %w", err)
+	}
+	for _, n := range all {
+		if addr, ok := netip.AddrFromSlice(n.IP); ok && n.State&(unix.NUD_PERMANENT|unix.NUD_NOARP) != 0 {
+			addrs = append(addrs, addr.Unmap())
+		}
+	}
+	return addrs, nil
+}
+
+// Answer is a neighbour's ARP reply or solicited advertisement.
+type Answer struct {
+	Index    int // of the interface
+	From, To netip.Addr
+	MAC      net.HardwareAddr // of the neighbour; ARP only
+}
+
+// Answers collects the answers that reach this host on any interface.
+type Answers struct {
+	arp int
+	ndp int // -1 on a host without IPv6
+}
+
+// ListenAnswers opens the sockets. They are bound to no interface, so they outlast an interface that is recreated.
+func (h *Host) ListenAnswers() (*Answers, error) {
+	a := &Answers{arp: -1, ndp: -1}
+	if err := h.Inside(a.open); err != nil {
+		a.Close()
+		return nil, fmt.Errorf("listen for the answers of next hops: %w", err)
+	}
+	return a, nil
+}
+
+func (a *Answers) open() (err error) {
+	const flags = unix.SOCK_CLOEXEC | unix.SOCK_NONBLOCK
+	if a.arp, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|flags, int(networkOrder(unix.ETH_P_ARP))); err != nil {
+		return err
+	}
+	onlyReplies := []unix.SockFilter{ // the requests of a large segment would fill the socket
+		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: 6},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: Reply, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: frameSize},
+		{Code: unix.BPF_RET | unix.BPF_K},
+	}
+	program := &unix.SockFprog{Len: uint16(len(onlyReplies)), Filter: &onlyReplies[0]}
+	if err := unix.SetsockoptSockFprog(a.arp, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, program); err != nil {
+		return err
+	}
+	// A packet socket would have to look at every IPv6 packet that the host forwards.
+	a.ndp, err = unix.Socket(unix.AF_INET6, unix.SOCK_RAW|flags, unix.IPPROTO_ICMPV6)
+	if errors.Is(err, unix.EAFNOSUPPORT) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(acceptICMPv6(a.ndp, advertisement), unix.SetsockoptInt(a.ndp, unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO, 1))
+}
+
+// Close closes the sockets.
+func (a *Answers) Close() {
+	_ = unix.Close(a.arp)
+	_ = unix.Close(a.ndp)
+}
+
+// readLimit ends a Read during a flood.
+const readLimit = 1024
+
+// Read returns the answers that have arrived since the last call. It does not wait.
+func (a *Answers) Read() []Answer { return append(a.readARP(), a.readNDP()...) }
+
+func (a *Answers) readARP() (answers []Answer) {
+	var b [frameSize]byte
+	for range readLimit {
+		n, from, err := unix.Recvfrom(a.arp, b[:], 0)
+		if err != nil {
+			break
+		}
+		link, is := from.(*unix.SockaddrLinklayer)
+		if is && link.Pkttype != unix.PACKET_OTHERHOST && n >= 28 && binary.BigEndian.Uint16(b[2:]) == unix.ETH_P_IP && b[4] == 6 {
+			answers = append(answers, Answer{
+				Index: link.Ifindex, MAC: slices.Clone(b[8:14]), From: netip.AddrFrom4([4]byte(b[14:])), To: netip.AddrFrom4([4]byte(b[24:])),
+			})
+		}
+	}
+	return answers
+}
+
+func (a *Answers) readNDP() (answers []Answer) {
+	var b, control [frameSize]byte
+	for range readLimit {
+		n, controlSize, _, _, err := unix.Recvmsg(a.ndp, b[:], control[:], 0)
+		if err != nil {
+			break
+		}
+		messages, _ := unix.ParseSocketControlMessage(control[:controlSize])
+		if n >= 24 && b[0] == advertisement && b[4]&solicited != 0 && len(messages) == 1 && len(messages[0].Data) >= unix.SizeofInet6Pktinfo {
+			info := messages[0].Data
+			answers = append(answers, Answer{
+				Index: int(binary.NativeEndian.Uint32(info[16:])), From: netip.AddrFrom16([16]byte(b[8:])), To: netip.AddrFrom16([16]byte(info)),
+			})
+		}
+	}
+	return answers
+}

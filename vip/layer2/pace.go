@@ -1,0 +1,74 @@
+package layer2
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// pacedPerSecond is how many ARP frames may have left an interface in the last second, including one that can wait.
+// A switch with dynamic ARP inspection usually shuts a port that sends more than 15. The difference is left to the
+// requests to next hops and to the kernel.
+const pacedPerSecond = 10
+
+// pace counts the ARP frames of one interface.
+type pace struct {
+	turn chan struct{} // waiters queue for its one slot
+
+	mu   sync.Mutex
+	sent []time.Time // of the last pacedPerSecond frames, the oldest first
+}
+
+func newPace() *pace { return &pace{turn: make(chan struct{}, 1)} }
+
+func (h *Host) paceOf(index int) *pace {
+	p, _ := h.paces.LoadOrStore(index, newPace())
+	return p.(*pace)
+}
+
+// InTurn calls send when the end's interface has room for that many more ARP frames, unless the context ends first.
+// Neighbour discovery and the segment of routed VIPs pass no ARP inspection, and do not wait.
+func (h *Host) InTurn(ctx context.Context, e End, frames int, send func()) {
+	if e.Addr.Is6() || e.Routed {
+		send()
+		return
+	}
+	h.paceOf(e.Index).inTurn(ctx, frames, send)
+}
+
+func (p *pace) inTurn(ctx context.Context, frames int, send func()) {
+	select {
+	case p.turn <- struct{}{}:
+		defer func() { <-p.turn }()
+	case <-ctx.Done():
+		return
+	}
+	for wait := p.untilRoom(frames); wait > 0; wait = p.untilRoom(frames) {
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return
+		}
+	}
+	send()
+}
+
+func (p *pace) untilRoom(frames int) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	excess := len(p.sent) + frames - pacedPerSecond
+	if excess <= 0 {
+		return 0
+	}
+	return time.Until(p.sent[excess-1].Add(time.Second))
+}
+
+func (p *pace) count() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.sent) == pacedPerSecond {
+		p.sent = slices.Delete(p.sent, 0, 1)
+	}
+	p.sent = append(p.sent, time.Now())
+}
