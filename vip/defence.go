@@ -8,6 +8,9 @@ const (
 	// Moving is how long after a claim another host's announcement may still be the last holder's: a busy segment or
 	// machine reorders frames.
 	Moving = time.Second
+	// ProbeAfter is how long after a claim the holder probes for another owner. Until then, a switch that suppresses ARP
+	// may still answer with the last holder's MAC.
+	ProbeAfter = 3 * time.Second
 )
 
 // Defence decides how a holder reacts to other hosts that claim its VIP. Following RFC 5227, section 2.4 (c), the
@@ -19,10 +22,9 @@ type Defence struct {
 }
 
 // Heard judges a claim that is heard at now, for a VIP that this host has held from since on. It reports whether the
-// claim is a foreign host's, and whether to announce the VIP. Answered means that the claim answers a probe sent after
-// our own claim. The last holder is silent by then, so such a claim is foreign even while the VIP moves.
-func (d *Defence) Heard(now, since time.Duration, answered bool) (foreign, announce bool) {
-	if now-since < Moving && !answered {
+// claim is a foreign host's, and whether to announce the VIP.
+func (d *Defence) Heard(now, since time.Duration) (foreign, announce bool) {
+	if now-since < Moving {
 		return false, false
 	}
 	if d.announced && now-d.last < DefendInterval {

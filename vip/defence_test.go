@@ -9,7 +9,6 @@ func TestDefence(t *testing.T) {
 	const ms = time.Millisecond
 	type word struct {
 		at, since         time.Duration
-		answered          bool
 		foreign, announce bool
 	}
 	for _, c := range []struct {
@@ -18,7 +17,6 @@ func TestDefence(t *testing.T) {
 	}{
 		{"the last holder, late", []word{{at: 10 * ms}, {at: 999 * ms}}},
 		{"another host", []word{{at: time.Second, foreign: true, announce: true}}},
-		{"an answer to a probe", []word{{at: 10 * ms, answered: true, foreign: true, announce: true}}},
 		{"a host that goes on", []word{
 			{at: 60 * time.Second, foreign: true, announce: true},
 			{at: 60*time.Second + ms, foreign: true},
@@ -35,7 +33,7 @@ func TestDefence(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var d Defence
 			for i, w := range c.words {
-				if foreign, announce := d.Heard(w.at, w.since, w.answered); foreign != w.foreign || announce != w.announce {
+				if foreign, announce := d.Heard(w.at, w.since); foreign != w.foreign || announce != w.announce {
 					t.Errorf("word %d: foreign %v, announce %v, want %v, %v", i, foreign, announce, w.foreign, w.announce)
 				}
 			}

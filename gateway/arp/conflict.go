@@ -81,8 +81,16 @@ func (c *conflicts) open(ctx context.Context, v vip.VIP, listening *sync.WaitGro
 	return ears, stop
 }
 
-// probe asks the segment whether another host answers for a VIP just claimed.
+// probe asks the segment whether another host answers for a VIP just claimed, once the segment has learnt of the claim.
 func (c *conflicts) probe(ctx context.Context, v vip.VIP) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-time.After(vip.ProbeAfter):
+	}
+	if _, held := c.since(v.Addr); !held {
+		return
+	}
 	found, answered, err := c.host.Probe(ctx, v, time.Second)
 	if err != nil {
 		c.log.Debug("probe for another owner", "vip", v.Addr, "error", err)
@@ -116,7 +124,7 @@ func (c *conflicts) judge(v vip.VIP, found layer2.Conflict, since time.Duration)
 	if c.defences[v.Addr] == nil {
 		c.defences[v.Addr] = &vip.Defence{}
 	}
-	foreign, announce = c.defences[v.Addr].Heard(c.now(), since, found.Answered)
+	foreign, announce = c.defences[v.Addr].Heard(c.now(), since)
 	if foreign {
 		c.seen[found.Addr.String()+" "+found.MAC.String()] = found
 		c.counts[v.Addr]++

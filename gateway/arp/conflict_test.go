@@ -177,3 +177,27 @@ func TestConflictsAreHeardOnARecreatedInterface(t *testing.T) {
 	a.Bridge.Sh(t, "ip link set ua master br0 up")
 	heard("a claim is heard on the new interface", 2)
 }
+
+// A switch that suppresses ARP answers for the last holder until its cache has caught up.
+func TestAProbeWaitsForTheSegmentToLearnOfTheClaim(t *testing.T) {
+	s := segment.New(t, "a", "b")
+	h, err := layer2.OpenAt(s["a"].Handle)
+	segment.Must(t, err)
+	defer h.Close()
+	s["b"].Put(t, one.Addr)
+	claimed := time.Now()
+	c := &conflicts{
+		host: h, vips: []vip.VIP{one}, now: func() time.Duration { return time.Hour }, log: slog.New(slog.DiscardHandler), defend: func(vip.VIP) {},
+		since: func(netip.Addr) (time.Duration, bool) { return 0, true },
+		seen:  map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
+	}
+	await.True(t, "the other owner is found", func() bool {
+		c.probe(t.Context(), one)
+		return len(c.seen) > 0
+	})
+	for _, found := range c.seen {
+		if after := found.At.Sub(claimed); after < 2*time.Second {
+			t.Errorf("an answer %v after the claim counts as a conflict", after)
+		}
+	}
+}
