@@ -77,6 +77,14 @@
   run: go test -vet=off -timeout=0 ./election -seeds 10000
   minutes: 3
   packages: [./election]
+- name: impaired
+  proves: a VIP leaves a gateway that cannot carry its traffic, and a fault that all gateways share moves nothing
+  run: >-
+    SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=4
+    "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/impaired_test.go | cut -c6- | paste -sd'|'))$" ./e2e
+  minutes: 2
+  packages: [./election]
+  files: [gateway/problems.go, gateway/owner, e2e/impaired_test.go]
 - name: chaos
   proves: nothing breaks in half an hour of faults, in either timing
   run: make chaos DURATION=15m && make chaos DURATION=15m TIMING=fast

@@ -24,5 +24,8 @@ func OwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.
 		found.add(nodeObject(node), "", UnknownNode,
 			"there is no such Node, and none has %s, the --node-ip of this %s, so other hosts drop its tunnel packets: add the Node with that InternalIP, or correct --node-name", addr, program)
 	}
+	if len(found) > 0 && found[0].Reason == UnknownNode {
+		found[0].Harm = NodeAddress.OfAll()
+	}
 	return found
 }

@@ -166,6 +166,8 @@ type Problem struct {
 	// Note means that `sallyport check` prints the Problem and does not fail. It must be set if a release's check
 	// accepted the same input, because users' pipelines depend on the exit status.
 	Note bool `json:"-"`
+	// Harm ranks the gateway that reports the Problem. An agent's Problems may have it too, without an effect.
+	Harm Harm `json:"-"`
 }
 
 // Reason classifies a Problem in one CamelCase word, for metrics and conditions.

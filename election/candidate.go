@@ -67,7 +67,7 @@ func (c *contest) onAnswer(now time.Duration, from string, e Entry) {
 		c.acked[from] = max(c.acked[from], e.Sent)
 		c.settleBid(now)
 	case e.Kind == Accept && c.stage == holding && e.Term == c.heldTerm:
-		c.accepted[from] = max(c.accepted[from], e.Sent)
+		c.onAccept(from, e)
 	case e.Kind == Ack && c.stage == holding && e.Term == c.heldTerm:
 		c.acked[from] = max(c.acked[from], e.Sent)
 		c.renew(now, now-e.Sent)
@@ -116,7 +116,8 @@ func (c *contest) won() bool {
 	return n >= c.m.rules.quorum
 }
 
-// stagger returns how long this member waits so that better ranked standbys go first.
+// stagger returns how long this member waits so that better ranked standbys go first. An impaired member waits for
+// all healthy ones.
 func (c *contest) stagger() time.Duration {
 	rank, self, gone := 0, c.m.cfg.ID, c.predecessor
 	if c.holder.id != "" {
@@ -130,6 +131,9 @@ func (c *contest) stagger() time.Duration {
 		if id != self && id != gone && c.m.fresh(id) && self != first && (id == first || ranksBefore(c.vip, id, self)) {
 			rank++
 		}
+	}
+	if c.faults != 0 {
+		rank += c.m.cfg.Replicas
 	}
 	spread := c.m.cfg.Timing.Spread
 	return time.Duration(rank)*spread + 1 + c.m.jitter(spread/4)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 var (
@@ -30,6 +32,10 @@ func chaos(w *world) string {
 	}
 	w.run(end)
 	w.heal()
+	shared := cluster.Faults(w.rand.IntN(4)) // faults that all have must neither move a VIP nor leave it without a holder
+	for _, n := range w.nodes {
+		n.impair(shared)
+	}
 	// What is still under way, and the restart wait of those only now started.
 	w.run(6 * lease)
 	w.logf("calm")
@@ -59,7 +65,7 @@ func (w *world) upset() {
 	}
 	vip := w.vips[w.rand.IntN(len(w.vips))]
 	id := n.cfg.ID
-	what := w.rand.IntN(14)
+	what := w.rand.IntN(16)
 	if w.loyal && (what < 2 || what == 10) {
 		what = 5
 	}
@@ -98,6 +104,8 @@ func (w *world) upset() {
 		n.slew()
 	case 12, 13:
 		w.handOver(vip)
+	case 14, 15:
+		n.impair(cluster.Faults(w.rand.IntN(8)))
 	}
 }
 
@@ -111,6 +119,7 @@ func (w *world) heal() {
 			n.kill(false)
 		}
 		n.start()
+		n.impair(0)
 		for _, vip := range w.vips {
 			n.do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, vip, true, "") })
 		}

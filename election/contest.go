@@ -29,6 +29,7 @@ type contest struct {
 	m      *Machine
 	vip    string
 	barred string // why the caller bars this member from holding; "" if it does not
+	impairment
 
 	term       uint64 // the highest known term
 	voted      tenure // the last vote; at most one per term
@@ -58,7 +59,7 @@ type contest struct {
 	heldTerm   uint64
 	leaseUntil time.Duration
 	acked      map[string]time.Duration // voter → Entry.Sent of the latest request that it promised on
-	accepted   map[string]time.Duration // voter → Entry.Sent of the latest Offer that it accepted
+	accepted   map[string]acceptance    // by voter, of the latest Offer that it accepted
 	rtt        time.Duration
 	beatDue    bool // send a heartbeat now, ahead of the one for all VIPs
 
@@ -67,7 +68,7 @@ type contest struct {
 }
 
 func newContest(m *Machine, vip string) *contest {
-	return &contest{m: m, vip: vip, granted: map[string]bool{}, acked: map[string]time.Duration{}, accepted: map[string]time.Duration{}, standAt: m.voteFrom}
+	return &contest{m: m, vip: vip, granted: map[string]bool{}, acked: map[string]time.Duration{}, accepted: map[string]acceptance{}, standAt: m.voteFrom}
 }
 
 func (c *contest) step(now time.Duration, msg Message, e Entry) {
@@ -77,7 +78,7 @@ func (c *contest) step(now time.Duration, msg Message, e Entry) {
 	case Release:
 		c.onRelease(now, tenure{msg.From, msg.Incarnation, e.Term}, e.Heir)
 	case Offer:
-		c.onOffer(msg, e)
+		c.onOffer(now, msg, e)
 	case Canvass, Vote:
 		if c.m.whyAbstains != "" {
 			if wait := c.m.voteFrom - now; wait > 0 {

@@ -27,9 +27,13 @@ func (m *Machine) Offer(now time.Duration, vip string) Ready {
 	now = m.advance(now)
 	m.run(now)
 	if c := m.contest(vip); c != nil && c.stage == holding {
-		c.ask(now, Offer, c.heldTerm)
+		c.offer(now)
 	}
 	return m.flush()
+}
+
+func (c *contest) offer(now time.Duration) {
+	c.m.out.toAll = append(c.m.out.toAll, Entry{Kind: Offer, VIP: c.vip, Term: c.heldTerm, Sent: now, Wait: packFaults(c.faults, true)})
 }
 
 // HandOver gives the VIP up so that heir takes it at once. The heir must have accepted an Offer. An ordinary election
@@ -47,6 +51,7 @@ func (m *Machine) HandOver(now time.Duration, vip, heir string) (Ready, error) {
 	}
 	c.handover = handover{heir: heir, term: max(c.heldTerm, c.bid), repeatAt: now, until: now + m.cfg.Timing.Lease}
 	c.handedOver = c.holder
+	c.noteRetreat(now, heir)
 	c.lose(now, reasonHandedOver)
 	c.boundUntil = min(c.boundUntil, now)
 	c.standAt = now + m.cfg.Timing.Lease + c.stagger()
@@ -69,9 +74,22 @@ func (c *contest) repeatRelease(now time.Duration) {
 }
 
 // onOffer accepts an Offer of the current holder if this member could hold the VIP.
-func (c *contest) onOffer(msg Message, e Entry) {
-	if c.m.whyAbstains == "" && c.whyBarred() == "" && c.m.seated(msg.From) && c.holder.by(msg.From, msg.Incarnation) {
-		c.answer(msg, Entry{Kind: Accept, Term: e.Term, Sent: e.Sent})
+func (c *contest) onOffer(now time.Duration, msg Message, e Entry) {
+	if c.m.whyAbstains == "" && c.whyBarred() == "" && c.m.seated(msg.From) && c.holder.by(msg.From, msg.Incarnation) && c.hearOffer(now, e) {
+		c.answer(msg, Entry{Kind: Accept, Term: e.Term, Sent: e.Sent, Wait: packFaults(c.faults, now < c.recoveredAt)})
+	}
+}
+
+// acceptance is a voter's answer to an Offer.
+type acceptance struct {
+	Health
+	sent time.Duration // Entry.Sent of the Offer
+}
+
+func (c *contest) onAccept(from string, e Entry) {
+	if e.Sent >= c.accepted[from].sent {
+		faults, recovering := unpackFaults(e.Wait)
+		c.accepted[from] = acceptance{Health{faults, recovering}, e.Sent}
 	}
 }
 
@@ -79,21 +97,27 @@ func (c *contest) onOffer(msg Message, e Entry) {
 func (c *contest) willing() []string {
 	var ids []string
 	for _, id := range slices.Sorted(maps.Keys(c.accepted)) {
-		if c.m.seated(id) && c.m.fresh(id) && c.m.last-c.accepted[id] < c.m.cfg.Timing.Lease {
+		if c.m.seated(id) && c.m.fresh(id) && c.m.last-c.accepted[id].sent < c.m.cfg.Timing.Lease {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// Accepted returns the voters that have accepted an Offer of the VIP that was made at or after since. Status.Willing may
-// also list a voter that accepted an earlier Offer and has begun to stop meanwhile.
-func (m *Machine) Accepted(vip string, since time.Duration) []string {
+// Accepted returns the voters that have accepted an Offer of the VIP that was made at or after since, with their health.
+// Status.Willing may also list a voter that accepted an earlier Offer and has begun to stop meanwhile.
+func (m *Machine) Accepted(vip string, since time.Duration) map[string]Health {
 	c := m.contest(vip)
 	if c == nil || c.stage != holding {
 		return nil
 	}
-	return slices.DeleteFunc(c.willing(), func(id string) bool { return c.accepted[id] < since })
+	accepted := map[string]Health{}
+	for _, id := range c.willing() {
+		if a := c.accepted[id]; a.sent >= since {
+			accepted[id] = a.Health
+		}
+	}
+	return accepted
 }
 
 // inherit makes the heir ask for votes at once, without canvassing, and makes every other member wait for it.

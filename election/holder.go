@@ -34,6 +34,7 @@ func (c *contest) beat(now time.Duration) {
 	}
 	c.promise(now, tenure{c.m.cfg.ID, c.m.cfg.Incarnation, term})
 	c.ask(now, kind, term)
+	c.offerIfImpaired(now)
 	c.renew(now, 0)
 }
 

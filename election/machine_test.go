@@ -101,7 +101,7 @@ func TestMachineUnderAnyInput(t *testing.T) {
 				act = func(m *Machine) Ready {
 					r := m.Offer(now, vip)
 					over, _ := m.HandOver(now, vip, "n2")
-					return Ready{append(r.Leases, over.Leases...), append(r.Send, over.Send...), append(r.Transitions, over.Transitions...)}
+					return Ready{Leases: append(r.Leases, over.Leases...), Send: append(r.Send, over.Send...), Transitions: append(r.Transitions, over.Transitions...)}
 				}
 			default:
 				msg := anyMessage(t)

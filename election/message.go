@@ -43,7 +43,8 @@ type Entry struct {
 	// Sent is the asker's clock when it asked. The answer returns it unchanged, and the lease runs from there. It means
 	// nothing to any other member.
 	Sent time.Duration `cbor:"4,keyasint,omitempty"`
-	// Wait, in a refusal, is how long the voter is still bound to another.
+	// Wait, in a refusal, is how long the voter is still bound to another. In an Offer and an Accept it is no time, but
+	// the sender's faults: see packFaults.
 	Wait time.Duration `cbor:"5,keyasint,omitempty"`
 	// For, in an answer, is the incarnation that asked.
 	For uint64 `cbor:"6,keyasint,omitempty"`

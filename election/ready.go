@@ -8,6 +8,8 @@ type Ready struct {
 	Leases      []LeaseChange
 	Send        []Outgoing
 	Transitions []Transition // for logs and metrics
+	// Examine asks the caller to look for faults now, because a holder has found one that this member may share.
+	Examine bool
 }
 
 // LeaseChange says that this member gained, renewed or lost a lease.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 // world runs a group in true time, which no member sees. It acts as the callers,
@@ -73,6 +75,7 @@ type node struct {
 	rate        float64
 
 	fence   map[string]time.Duration // VIP → local time when the kernel closes it
+	faults  cluster.Faults           // of the host, so they outlast a process
 	paused  bool
 	stuck   []Ready // worked out, not yet carried out when it was stopped
 	backlog []Message
@@ -169,6 +172,9 @@ func (n *node) start() {
 	n.m, n.paused, n.stuck, n.backlog = m, false, nil, nil
 	n.w.logf("%s: starts", n.cfg.ID)
 	n.carryOut(m.Tick(n.clock()))
+	if n.faults != 0 {
+		n.impair(n.faults)
+	}
 }
 
 // kill ends the process; its kernel goes on unless the power is cut.

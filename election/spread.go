@@ -18,9 +18,10 @@ const (
 
 // unrest records the events that spreading waits after.
 type unrest struct {
-	changed time.Duration   // when a VIP last changed its holder
-	arrived time.Duration   // when a voter last started, or was heard again after a silence
-	losses  []time.Duration // when VIPs were lost without a handover, the oldest first
+	changed  time.Duration   // when a VIP last changed its holder
+	arrived  time.Duration   // when a voter last started, or was heard again after a silence
+	losses   []time.Duration // when VIPs were lost without a handover, the oldest first
+	retreats retreats        // when this member gave VIPs away because of its faults; several VIPs at once count as one
 }
 
 // SpreadTurn returns the length of a member's turn to move a VIP. Call Spread four times in that time.

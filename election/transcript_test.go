@@ -219,7 +219,7 @@ func (s *story) did(n *node, r Ready) {
 				continue
 			}
 			wait := ""
-			if e.Wait > 0 {
+			if e.Kind == Refuse && e.Wait > 0 {
 				wait = fmt.Sprintf(", wait %dms", e.Wait.Milliseconds())
 			}
 			s.tell("  %s → %s: %s %s, term %d%s", n.cfg.ID, to, e.Kind, e.VIP, e.Term, wait)

@@ -25,6 +25,9 @@ func (r *Replica) reconcile(ctx context.Context) error {
 	last := r.applied.Last()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if (r.outcome.err == "") != (last.Error == "") {
+		r.assess.Kick()
+	}
 	r.outcome = outcome{done: true, plan: r.plan, problems: r.problems, err: last.Error}
 	if first {
 		r.log.Info("SNAT rules are in place", "pods", len(r.plan.Pods), "routes", len(r.plan.Routes), "netfilter", r.filter.Name,
@@ -68,7 +71,11 @@ func (r *Replica) applyView(ctx context.Context) error {
 		for _, w := range tunnel.OfFamily(v6, r.cfg.ways) {
 			r.called[w.VIP] = maps.Collect(plan.Called(w.VIP))
 		}
-		r.owner.Translated(v6)
+		if !r.translates[v6] {
+			r.translates[v6] = true
+			r.assessNow() // a gateway must know its faults before it stands for a VIP
+			r.owner.Translated(v6)
+		}
 	}
 	// One pod without a route must not keep the others from getting their rules.
 	if err := errors.Join(r.applyWaysOut(ctx, plan), r.kernel.Apply(ctx, families, applied)); err != nil {

@@ -16,7 +16,9 @@ func (r *Replica) muteProblems() (problems []cluster.Problem) {
 		case err != nil:
 			problems = append(problems, cluster.Problem{Object: vipObject(v.Addr), Reason: cluster.Unreadable, Message: err.Error()})
 		case setting != "":
-			problems = append(problems, cluster.Problem{Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Message: doctor.Mute(value, v.Addr)})
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Message: doctor.Mute(value, v.Addr), Harm: cluster.ARP.Of(v.Addr),
+			})
 		}
 	}
 	return problems

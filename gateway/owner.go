@@ -36,7 +36,7 @@ func (r *Replica) addAnnouncers() error {
 		r.filter.AcceptPort(segment.Gateway.Port(r.cfg.NodeIP, r.cfg.SegmentPort))
 	}
 	movers := mover.Config{Command: r.cfg.Mover, Node: r.cfg.NodeName, StateDir: r.cfg.StateDir, Timing: r.cfg.Timing}
-	_, err = owner.Announce(r.owner, func(v vip.VIP) bool { return v.Cloud && len(r.cfg.Mover) > 0 },
+	r.cloud, err = owner.Announce(r.owner, func(v vip.VIP) bool { return v.Cloud && len(r.cfg.Mover) > 0 },
 		func(env owner.Env) (*cloud.Announcer, error) { return cloud.New(env, r.routed, movers), nil })
 	return err
 }

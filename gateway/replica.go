@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/flows/mirror"
+	"github.com/sallyport/sallyport/gateway/cloud"
 	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/gateway/routed"
 	"github.com/sallyport/sallyport/host"
@@ -59,7 +60,13 @@ type Replica struct {
 	fence  *fence.Fence
 	owner  *owner.Owner
 	routed *routed.Announcer
+	cloud  *cloud.Announcer
 	out    wayOut
+	// assess keeps the election informed of this host's faults. assessing keeps an older result from replacing a newer one.
+	assess    *reconcile.Loop
+	assessing sync.Mutex
+	// translates has the address families (true: IPv6) whose rules are in the kernel. Only applies use it.
+	translates map[bool]bool
 	// called has, for each VIP, the pods that the rules in the kernel call, with their nodes. Only applies use it.
 	called map[netip.Addr]map[netip.Addr]netip.Addr
 
@@ -97,6 +104,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	metrics := host.NewMetrics()
 	r := &Replica{cfg: cfg, configured: cfg.VIPs, log: log, metrics: metrics, applied: host.NewApplied(metrics), started: time.Now()}
 	r.called = map[netip.Addr]map[netip.Addr]netip.Addr{}
+	r.translates = map[bool]bool{}
 	var err error
 	if r.filter, err = host.OpenFilter(ctx, cfg.Netfilter, snat.TableName, cfg.SNAT.Tunnel, cfg.SNAT.NamesPort, log); err != nil {
 		return nil, err
@@ -122,6 +130,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	r.allowlist = endpoint.New(r.currentAllowlist)
 	r.page = page.New(r.pageView)
 	r.loop = reconcile.New("gateway", log, r.reconcile)
+	r.assess = reconcile.New("assess", log, r.assessAgain)
 	r.view = host.NewView(source, cfg.StateDir, "gateway", r.loop.Kick, log)
 	saved, _ := r.view.Saved()
 	r.arrivals = arrivals.New(r.loop.Kick)
@@ -142,7 +151,7 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
 		VoteOnly: cfg.VoteOnly, Timing: timing, HandoverTimeout: cfg.HandoverTimeout, SpreadDelay: cfg.SpreadDelay,
 		Host: r.host, Fence: r.fence, Gossip: r.gossip, GossipPort: cfg.Gossip.Bind.Port(), Mirror: r.mirror, Metrics: metrics,
-		View: r.planAndLatestView, Changed: r.page.Changed,
+		View: r.planAndLatestView, Changed: r.page.Changed, Examine: r.examine,
 	}, log); err != nil {
 		return nil, err
 	}

@@ -27,7 +27,7 @@ func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) [
 		}
 		named[iface] = true
 		problems = append(problems, cluster.Problem{
-			Object: cluster.KindSysctl.Named("net.ipv4.conf." + iface + ".rp_filter"), Reason: cluster.Misconfigured,
+			Object: cluster.KindSysctl.Named("net.ipv4.conf." + iface + ".rp_filter"), Reason: cluster.Misconfigured, Harm: cluster.ReversePath.OfFamily(false),
 			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", who, from, to),
 		})
 	}

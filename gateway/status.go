@@ -24,7 +24,7 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	s := host.Status{
 		Program: "gateway", Name: r.cfg.Gossip.Name, Node: r.cfg.NodeName, Version: r.cfg.Version, Started: r.started,
 		Netfilter: r.filter.Name, Priority: r.priority, PriorityRefused: !r.raised, Timing: r.cfg.Timing, Live: r.view.Live(),
-		Apply: r.applied.Last(), Problems: slices.Concat(r.problems, r.view.Problems()), Dropped: map[string]netfilter.Counts{},
+		Apply: r.applied.Last(), Dropped: map[string]netfilter.Counts{},
 	}
 	plan, want := r.plan, r.wanted
 	r.mu.Unlock()
@@ -66,52 +66,18 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	}
 	s.Names = r.names.Entries()
 	s.Notes = append(s.Notes, r.names.Notes()...)
-	if r.cfg.Peers != nil { // its problems may duplicate the view's
-		s.Problems = cluster.SortProblems(append(s.Problems, r.cfg.Peers.Problems()...))
+	s.Notes = append(s.Notes, r.out.notes()...)
+	for _, source := range r.problemSources(plan, s.VIPs) {
+		s.Problems = append(s.Problems, source.problems()...)
 	}
-	s.Collect(r.problemSources(plan, s.VIPs))
-	r.out.describe(&s)
+	for addr, faults := range r.faults(s.Problems) {
+		v := s.VIP(addr)
+		if v.Held {
+			faults = faults.OfHolder()
+		}
+		v.Impaired = faults.Names()
+	}
 	return s
-}
-
-// problemSources lists the parts of a gateway that may find something wrong.
-func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []host.ProblemSource {
-	type problems = []cluster.Problem
-	return []host.ProblemSource{
-		func() problems { return r.replicationProblems(plan, vips) },
-		r.names.Problems,
-		func() problems { return r.followerProblems(plan) },
-		func() problems { return unaudited(r.cfg, plan) },
-		func() problems { return r.agentProbe.problems(plan) },
-		func() problems { return host.TokenProblems(r.cfg.TokenFile) },
-		func() problems { return host.Exposed(r.cfg.KeyFile, r.cfg.TokenFile) },
-		func() problems { return host.Stuck(r.cfg.NodeName, r.Healthy()) },
-		r.filter.Problems,
-		func() problems { return host.Undone(r.loop.Undone()) },
-		r.tunnel.Check,
-		func() problems { return r.rpFilterProblems(r.owner.VIPs(), plan) },
-		r.clash.Problems,
-		func() problems { return snat.MaskProblems(r.cfg.SNAT.Tunnel.Marks) },
-		func() problems { return host.Obstacles("gateway", vips) },
-		r.muteProblems,
-		func() problems { return host.LocalRoutes(r.cfg.VIPs) },
-		r.owner.Problems,
-		r.replicaProblems,
-	}
-}
-
-func (r *Replica) replicationProblems(plan cluster.Plan, vips []inspect.VIP) []cluster.Problem {
-	if r.mirror == nil {
-		return nil
-	}
-	return slices.Concat(r.mirror.Problems(), callbackProblems(plan, vips), poolProblems(plan, vips), r.mirror.Recorder().Problems())
-}
-
-func (r *Replica) replicaProblems() []cluster.Problem {
-	if r.cfg.Replicas%2 != 0 {
-		return nil
-	}
-	return []cluster.Problem{{Object: cluster.KindGateway.Named(r.cfg.NodeName), Field: "--replicas", Reason: cluster.Misconfigured, Message: evenReplicas(r.cfg.Replicas)}}
 }
 
 // followTimeout is how long after its start a gateway stays unready while it lacks the holders' connections. A holder

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -73,6 +72,9 @@ func (r *Replica) applyWaysOut(ctx context.Context, plan cluster.Plan) error {
 	}
 	r.out.mu.Lock()
 	defer r.out.mu.Unlock()
+	if !slices.Equal(r.out.strays, strays) {
+		r.assess.Kick()
+	}
 	r.out.ways, r.out.strays = ways, strays
 	if err == nil {
 		r.out.routes, r.out.callbacks, r.out.done = plan.Routes, plan.Callbacks, time.Now()
@@ -119,29 +121,38 @@ func (o *wayOut) to(dst netip.Addr) string {
 	return wayout.To(o.ways, dst)
 }
 
-// describe adds the strays to a status.
-func (o *wayOut) describe(status *host.Status) {
+// problems returns the strays that are faults.
+func (o *wayOut) problems() []cluster.Problem { return o.describe(false) }
+
+// notes returns the strays that may be intended.
+func (o *wayOut) notes() []cluster.Problem { return o.describe(true) }
+
+func (o *wayOut) describe(partly bool) (problems []cluster.Problem) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.strays {
-		if s.Leaves == "" {
-			to, reason := &status.Problems, cluster.Misconfigured
-			if s.Partly {
-				to, reason = &status.Notes, cluster.Unanswered
-			}
-			*to = append(*to, cluster.Problem{
-				Object: vipObject(s.VIP), Reason: reason,
-				Message: fmt.Sprintf("this gateway's host has no route to %s, a destination of EgressRoute %s: give the host a route", s.Dst, s.Route),
-			})
-			continue
+		if s.Partly == partly {
+			problems = append(problems, strayProblem(s))
 		}
-		cure := fmt.Sprintf("give the VIP a next hop (--vip %s@%s,gateway=ROUTER), or give the host a route to %s through that interface", s.VIP, s.Interface, s.Dst)
-		if s.Shared {
-			cure = "an earlier EgressRoute has the same destination with another VIP: put both VIPs on one interface"
-		}
-		status.Problems = append(status.Problems, cluster.Problem{
-			Object: vipObject(s.VIP), Reason: cluster.Misconfigured,
-			Message: fmt.Sprintf("the VIP is on %s, but its traffic to %s (EgressRoute %s) leaves through %s, where it may be dropped: %s", s.Interface, s.Dst, s.Route, s.Leaves, cure),
-		})
 	}
+	return problems
+}
+
+func strayProblem(s wayout.Stray) cluster.Problem {
+	p := cluster.Problem{Object: vipObject(s.VIP), Reason: cluster.Misconfigured}
+	if s.Leaves == "" {
+		p.Message = fmt.Sprintf("this gateway's host has no route to %s, a destination of EgressRoute %s: give the host a route", s.Dst, s.Route)
+		if s.Partly {
+			p.Reason = cluster.Unanswered
+		} else {
+			p.Harm = cluster.Routing.Of(s.VIP)
+		}
+		return p
+	}
+	cure := fmt.Sprintf("give the VIP a next hop (--vip %s@%s,gateway=ROUTER), or give the host a route to %s through that interface", s.VIP, s.Interface, s.Dst)
+	if s.Shared {
+		cure = "an earlier EgressRoute has the same destination with another VIP: put both VIPs on one interface"
+	}
+	p.Message = fmt.Sprintf("the VIP is on %s, but its traffic to %s (EgressRoute %s) leaves through %s, where it may be dropped: %s", s.Interface, s.Dst, s.Route, s.Leaves, cure)
+	return p
 }

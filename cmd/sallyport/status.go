@@ -164,11 +164,14 @@ func usedBy(routes []string, free bool) string {
 	return cmp.Or(abbreviate(routes), "-")
 }
 
-// vipNote returns why the VIP is not held, as far as this replica can tell.
+// vipNote returns why the VIP is not held or does not work, as far as this replica can tell.
 func vipNote(v inspect.VIP) string {
 	var why []string
 	if v.Barred != "" {
 		why = append(why, v.Barred)
+	}
+	if len(v.Impaired) > 0 {
+		why = append(why, "this gateway is impaired ("+strings.Join(v.Impaired, ", ")+")")
 	}
 	if quorum := v.Replicas/2 + 1; v.Holder == "" && len(v.Voters) < quorum {
 		why = append(why, fmt.Sprintf("no quorum: %d of the %d gateways must reach each other: start the others, or check --join and the network between them", quorum, v.Replicas))

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/gateway/routed"
@@ -174,7 +175,7 @@ func (a *Announcer) Drain(ctx context.Context) {
 }
 
 // Describe implements owner.Announcer.
-func (a *Announcer) Describe(s *host.Status) {
-	a.movers.Describe(s.VIPs)
-	s.Problems = append(s.Problems, a.movers.Problems()...)
-}
+func (a *Announcer) Describe(s *host.Status) { a.movers.Describe(s.VIPs) }
+
+// Problems returns the problems of the movers.
+func (a *Announcer) Problems() []cluster.Problem { return a.movers.Problems() }

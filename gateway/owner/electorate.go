@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/election/wire"
@@ -40,6 +41,7 @@ type electorate struct {
 	turns       chan func()        // turns that other goroutines ask for
 	ended       chan struct{}      // closed when run has returned and takes no more turns
 	electors    electors
+	examine     func() // see Config.Examine; may be nil
 
 	mu          sync.Mutex
 	changed     chan struct{} // closed when the holder or term of a VIP changes
@@ -53,11 +55,12 @@ type electorate struct {
 	strangers   map[string]time.Time // when each member without a vote was last heard
 }
 
-// eligibility says whether this replica may hold a VIP now, and if not, why.
+// eligibility says whether this replica may hold a VIP now, and if not, why. faults rank it among those that may.
 type eligibility struct {
 	vip    string
 	ok     bool
 	reason string
+	faults cluster.Faults
 }
 
 func (e *electorate) run(ctx context.Context) error {
@@ -89,6 +92,7 @@ func (e *electorate) run(ctx context.Context) error {
 		case turn := <-e.turns:
 			turn()
 		case s := <-e.eligibility:
+			e.do(func(now time.Duration) election.Ready { return e.machine.SetFaults(now, s.vip, s.faults) })
 			e.do(func(now time.Duration) election.Ready { return e.machine.SetEligible(now, s.vip, s.ok, s.reason) })
 		}
 		e.mu.Lock()
@@ -126,6 +130,9 @@ func (e *electorate) do(turn func(now time.Duration) election.Ready) {
 		e.notifyChanged()
 	}
 	e.send(ready.Send)
+	if ready.Examine && e.examine != nil {
+		e.examine()
+	}
 	for _, t := range ready.Transitions {
 		e.log.Info("holder changed", "vip", t.VIP, "from", t.From, "to", t.To, "term", t.Term, "reason", t.Reason)
 	}
@@ -246,7 +253,7 @@ func (e *electorate) offer(addr netip.Addr) {
 }
 
 // accepted returns the gateways that have accepted an offer made at or after since.
-func (e *electorate) accepted(addr netip.Addr, since time.Duration) []string {
+func (e *electorate) accepted(addr netip.Addr, since time.Duration) map[string]election.Health {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.machine.Accepted(addr.String(), since)

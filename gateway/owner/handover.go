@@ -63,7 +63,19 @@ func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
 // the relay; the heir gets the remaining connections; the fence closes; the heir is elected, announces itself, and
 // receives the waiting packets.
 func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
-	done := host.Handover{VIP: addr, From: o.cfg.Name}
+	return o.grant(ctx, addr, wish{to: to})
+}
+
+// wish says which heir a handover may choose.
+type wish struct {
+	to string // "": any
+	// leaving is true if this gateway stops, so that an impaired heir is better than none.
+	leaving bool
+}
+
+// grant checks a wish, and hands the VIP over.
+func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done host.Handover, err error) {
+	done = host.Handover{VIP: addr, From: o.cfg.Name}
 	fail := func(err error) (host.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
 	v, known := o.electorate.vips[addr.String()]
 	if !known {
@@ -75,8 +87,7 @@ func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.
 		}
 		return fail(fmt.Errorf("%s holds it: run the command there", holder))
 	}
-	to, err := o.resolveGateway(to)
-	if err != nil {
+	if w.to, err = o.resolveGateway(w.to); err != nil {
 		return fail(err)
 	}
 	end, ok := o.handovers.begin(addr)
@@ -84,6 +95,16 @@ func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.
 		return fail(errors.New("it is being handed over already"))
 	}
 	defer end()
+	if done, err = o.handOver(ctx, v, w); err != nil {
+		return fail(err)
+	}
+	return done, nil
+}
+
+// handOver carries out a handover that handovers.begin has admitted.
+func (o *Owner) handOver(ctx context.Context, v vip.VIP, w wish) (host.Handover, error) {
+	addr := v.Addr
+	done := host.Handover{VIP: addr, From: o.cfg.Name}
 	ctx, cancel := context.WithTimeout(ctx, o.cfg.HandoverTimeout)
 	defer cancel()
 	if relayed, err := o.announcers.byVIP[addr].Relay(ctx, v); err != nil {
@@ -92,16 +113,16 @@ func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.
 		defer relayed()
 	}
 	for {
-		heir, err := o.awaitHeir(ctx, v, to)
+		heir, err := o.awaitHeir(ctx, v, w)
 		if err != nil {
-			return fail(err)
+			return done, err
 		}
 		began, err := o.transfer(ctx, v, heir)
 		if err == nil {
 			done.To, err = o.electorate.awaitHolder(ctx, addr)
 			done.Milliseconds = float64(time.Since(began).Microseconds()) / 1000
 			if err != nil {
-				return fail(err)
+				return done, err
 			}
 			done.Uneven = o.wouldSpread(done.To, o.electorate.State(addr).Voters)
 			o.log.Info("VIP handed over", "vip", addr, "to", done.To, "took_ms", done.Milliseconds)
@@ -109,7 +130,7 @@ func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.
 		}
 		o.log.Warn("handover failed, will retry", "vip", addr, "to", heir, "error", err)
 		if ctx.Err() != nil {
-			return fail(err)
+			return done, err
 		}
 	}
 }
@@ -160,14 +181,11 @@ func (o *Owner) OtherGateways() []netip.Addr {
 }
 
 // awaitHeir waits for a gateway that is willing to take the VIP and has its connections.
-func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, error) {
+func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, w wish) (string, error) {
 	began := o.electorate.now()
 	for {
 		o.electorate.offer(v.Addr)
-		select {
-		case <-ctx.Done():
-		case <-time.After(offerEvery):
-		}
+		pause(ctx, offerEvery)
 		s := o.electorate.State(v.Addr)
 		if s.Role != election.Holder {
 			return "", errors.New("this gateway no longer holds it")
@@ -177,13 +195,18 @@ func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, er
 		}
 		var why, able []string
 		willing := o.electorate.accepted(v.Addr, began)
+		waited := o.electorate.now() - began
 		for _, name := range s.Voters {
-			if name == o.cfg.Name || to != "" && name != to {
+			if name == o.cfg.Name || (w.to != "" && name != w.to) {
 				continue
 			}
+			_, accepts := willing[name]
+			impaired := w.tooImpaired(name, willing, o.watch.faultsOf(v.Addr), len(s.Voters), waited, o.cfg.HandoverTimeout)
 			switch lack := o.cfg.Mirror.WhyNotReady(v.Addr, name); {
-			case !slices.Contains(willing, name):
+			case !accepts:
 				why = append(why, name+" is not eligible: it is starting or stopping, its link is down, or it only votes")
+			case impaired != "":
+				why = append(why, name+" "+impaired)
 			case lack != "":
 				why = append(why, name+" "+lack)
 			default:
@@ -194,7 +217,7 @@ func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, to string) (string, er
 		switch current := o.withPools(v.Addr, able); {
 		case len(current) > 0:
 			return o.chooseHeir(v.Addr, current), nil
-		case len(able) > 0 && (why == nil || o.electorate.now()-began > o.cfg.HandoverTimeout/2):
+		case len(able) > 0 && (why == nil || waited > o.cfg.HandoverTimeout/2):
 			return o.chooseHeir(v.Addr, able), nil
 		}
 		if why == nil {

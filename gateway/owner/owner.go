@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -46,6 +47,8 @@ type Config struct {
 	View func() (cluster.Plan, cluster.Snapshot)
 	// Changed is called when the holder or the term of a VIP has changed.
 	Changed func()
+	// Examine is called when a holder has found a fault that this host may share. It must not block.
+	Examine func()
 }
 
 // Owner owns a gateway's VIPs.
@@ -62,6 +65,7 @@ type Owner struct {
 	electorate *electorate
 	keeper     *keeper
 	handovers  handovers
+	retreats   *reconcile.Loop
 	listings   *nodeListings
 }
 
@@ -76,6 +80,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 		return nil, err
 	}
 	o := &Owner{cfg: cfg, log: log, started: time.Now(), lease: cfg.Timing.Lease, announcers: announcers{byVIP: map[netip.Addr]Announcer{}}}
+	o.retreats = reconcile.New("retreat", log, nil)
 	o.listings = &nodeListings{holds: o.holdsOn, held: map[listing]bool{}}
 	if o.watch, err = newWatch(cfg.Host, cfg.VIPs, cfg.VoteOnly, o.guard, log); err != nil {
 		return nil, err
@@ -102,7 +107,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	o.electorate = &electorate{
 		messenger: cfg.Gossip, keeper: o.keeper, now: boottime.Now, log: log, vips: o.watch.vips(),
 		eligibility: o.watch.changes, turns: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
-		id: cfg.Name, electors: electors, strangers: map[string]time.Time{},
+		id: cfg.Name, electors: electors, examine: cfg.Examine, strangers: map[string]time.Time{},
 		chronicle: election.NewChronicle(names, spellsKept, o.started),
 		records:   map[string]*election.Record{}, metrics: cfg.Metrics, span: cfg.Timing.Span(),
 	}
@@ -153,11 +158,14 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 	kept, endKeeper := context.WithCancel(context.WithoutCancel(ctx))
 	defer endKeeper()
 	tasks := []host.Task{
-		{Name: "spread", Run: func(ctx context.Context) error {
+		{Name: "moves", Run: func(ctx context.Context) error {
 			defer leave()
 			stop, end := either(stop, ctx)
 			defer end()
-			if o.spread(ctx, stop); ctx.Err() == nil {
+			var moving sync.WaitGroup
+			moving.Go(func() { o.retreat(ctx, stop) })
+			moving.Go(func() { o.spread(ctx, stop) })
+			if moving.Wait(); ctx.Err() == nil {
 				o.leave(ctx)
 			}
 			return nil
@@ -213,7 +221,7 @@ func (o *Owner) leave(ctx context.Context) {
 			continue
 		}
 		all.Go(func() {
-			if _, err := o.HandOver(ctx, addr, ""); err != nil {
+			if _, err := o.grant(ctx, addr, wish{leaving: true}); err != nil {
 				o.log.Warn("no successor, the VIP is released", "vip", addr, "error", err)
 			}
 			o.electorate.bar(addr, "stopping")

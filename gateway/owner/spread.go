@@ -38,8 +38,8 @@ func (o *Owner) spread(ctx, stop context.Context) {
 	})
 }
 
-// firstPossible returns the first move whose heir is eligible and has the VIP's connections. It passes over gateways of
-// earlier releases, which would drop a pool's traffic and never give a VIP back.
+// firstPossible returns the first move whose heir is eligible and healthy, and has the VIP's connections. It passes over
+// gateways of earlier releases, which would drop a pool's traffic and never give a VIP back.
 func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	offered, began := map[string]bool{}, o.electorate.now()
 	for _, m := range moves {
@@ -54,7 +54,7 @@ func (o *Owner) firstPossible(moves []election.Move) (election.Move, bool) {
 	}
 	for _, m := range moves {
 		addr := o.electorate.vips[m.VIP].Addr
-		if slices.Contains(o.electorate.accepted(addr, began), m.To) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" && !o.cfg.Mirror.WithoutPools(addr, m.To) {
+		if o.electorate.welcomes(m, began) && o.cfg.Mirror.WhyNotReady(addr, m.To) == "" && !o.cfg.Mirror.WithoutPools(addr, m.To) {
 			return m, true
 		}
 	}
@@ -131,6 +131,12 @@ func (e *electorate) spread(pools [][]string, zones election.Zones, since time.D
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.machine.Spread(e.now(), pools, zones, since)
+}
+
+func (e *electorate) welcomes(move election.Move, since time.Duration) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.machine.Welcomes(move, since)
 }
 
 func (e *electorate) spreadFailed() {

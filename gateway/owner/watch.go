@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -48,6 +49,7 @@ type watch struct {
 	unfit map[string]string
 	// rulesApplied says whether the translation rules are in the kernel, for IPv6 (true) and IPv4 (false).
 	rulesApplied map[bool]bool
+	faults       map[netip.Addr]cluster.Faults // by VIP
 }
 
 func newWatch(h *layer2.Host, vips []vip.VIP, voteOnly bool, guard func(context.Context, string) error, log *slog.Logger) (w *watch, err error) {
@@ -97,11 +99,13 @@ func (w *watch) run(ctx context.Context) error {
 	defer following.Wait()
 	following.Go(func() { w.followHost(ctx) })
 	last, spared := map[string]eligibility{}, map[netip.Addr]bool{}
-	names := slices.Sorted(maps.Keys(w.vips()))
+	vips := w.vips()
+	names := slices.Sorted(maps.Keys(vips))
 	for {
 		w.spareForeign(spared)
 		for _, name := range names {
 			now := w.judge(name)
+			now.faults = w.faultsOf(vips[name].Addr)
 			if before, told := last[name]; told && before == now {
 				continue
 			}

@@ -24,6 +24,7 @@ var Checks = []Check{
 	{Name: "view", Host: live},
 	{Name: "problems", Host: ownProblems},
 	{Name: "holder", All: holders},
+	{Name: "impaired", Host: impaired},
 	{Name: "version", All: versions},
 	{Name: "clock", All: clocks},
 	{Name: "priority", Host: priority},
@@ -140,6 +141,17 @@ func holders(hosts []Host) []Finding {
 		}
 	}
 	slices.SortFunc(out, func(a, b Finding) int { return strings.Compare(a.Object.Name, b.Object.Name) })
+	return out
+}
+
+// impaired finds the VIPs whose holder harms their traffic. A standby's problems are findings by themselves.
+func impaired(h Host) (out []Finding) {
+	for _, v := range h.VIPs {
+		if v.Held && len(v.Impaired) > 0 {
+			out = append(out, finding(Error, cluster.KindVIP.Named(v.Addr.String()), "its holder is impaired ("+strings.Join(v.Impaired, ", ")+")",
+				"fix this node's other findings: the VIP moves by itself only to a gateway that is healthier and has its connections")...)
+		}
+	}
 	return out
 }
 

@@ -60,6 +60,7 @@ func TestEachCheck(t *testing.T) {
 	}{
 		{"not applied", func(h []Host) { h[2].Apply = "no room" }, "applied", Error, "n1", "no room"},
 		{"the first view is not applied yet", func(h []Host) { h[2].Unapplied = true }, "applied", Warning, "n1", "still being applied"},
+		{"an impaired holder", func(h []Host) { h[0].VIPs[0].Impaired, h[1].VIPs[0].Impaired = []string{"routing"}, []string{"mover"} }, "impaired", Error, "n1", "impaired (routing)"},
 		{"saved view", func(h []Host) { h[1].Live = false }, "view", Warning, "n2", "its saved cluster state"},
 		{"no view", func(h []Host) { h[1].Live, h[1].Viewless = false, true }, "view", Error, "n2", "has no cluster state yet"},
 		{"rp_filter", func(h []Host) {

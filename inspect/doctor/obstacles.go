@@ -12,7 +12,11 @@ import (
 func Obstacles(h Host) []cluster.Problem {
 	var problems []cluster.Problem
 	for _, f := range slices.Concat(fwmarkReflect(h), conntrackFull(h), masquerade(h)) {
-		problems = append(problems, cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Message: f.Found + ": " + f.Cure})
+		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Message: f.Found + ": " + f.Cure}
+		if f.Object == conntrackObject {
+			p.Harm = cluster.Conntrack.OfAll()
+		}
+		problems = append(problems, p)
 	}
 	return problems
 }

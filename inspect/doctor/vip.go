@@ -16,6 +16,7 @@ type VIP struct {
 	Voters     int        `json:"voters"`
 	Replicas   int        `json:"replicas"`
 	Barred     string     `json:"barred,omitempty"`
+	Impaired   []string   `json:"impaired,omitempty"`
 	Replicated bool       `json:"replicated"`
 	Standbys   []Standby  `json:"standbys,omitempty"`
 }
@@ -31,7 +32,7 @@ type Standby struct {
 func See(v inspect.VIP) VIP {
 	out := VIP{
 		Addr: v.Addr, Interface: v.Interface, Holder: v.Holder, Held: v.Held, Voters: len(v.Voters), Replicas: v.Replicas,
-		Barred: v.Barred, Replicated: v.Replication != nil,
+		Barred: v.Barred, Impaired: v.Impaired, Replicated: v.Replication != nil,
 	}
 	if v.Replication != nil {
 		for _, s := range v.Replication.Standbys {

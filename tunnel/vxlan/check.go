@@ -31,11 +31,15 @@ func (a *Applier) Check() []cluster.Problem {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var problems []cluster.Problem
-	found := func(object cluster.Object, format string, args ...any) {
-		problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...)})
+	with := func(harm cluster.Harm) reporter {
+		return func(object cluster.Object, format string, args ...any) {
+			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...), Harm: harm})
+		}
 	}
+	found := with(cluster.Harm{})
+	stopped := with(cluster.Forwarding.OfFamily(false))
 	if a.localIPv6.IsValid() {
-		a.checkIPv6(found)
+		a.checkIPv6(found, with(cluster.Forwarding.OfFamily(true)))
 		if a.mirrors[unix.AF_INET].last == 0 { // no VIP is of IPv4
 			return problems
 		}
@@ -46,7 +50,7 @@ func (a *Applier) Check() []cluster.Problem {
 		return problems
 	}
 	if !forwards {
-		found(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so this host forwards nothing for its pods: set it to 1")
+		stopped(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so this host forwards nothing for its pods: set it to 1")
 	}
 	dev, err := a.conn.link(a.cfg.Device, 0)
 	if errors.Is(err, unix.ENODEV) {
@@ -57,7 +61,7 @@ func (a *Applier) Check() []cluster.Problem {
 		return problems
 	}
 	if forwards && dev.forwarding == 0 {
-		found(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
+		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}
 	local, err := a.deviceAddr(dev)
 	if err == nil && !local.IsValid() {
@@ -72,7 +76,7 @@ func (a *Applier) Check() []cluster.Problem {
 		return problems
 	}
 	if forwards && underlay.forwarding == 0 {
-		found(cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"), "is 0, so packets that arrive on this interface are not forwarded: set it to 1")
+		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"), "is 0, so packets that arrive on this interface are not forwarded: set it to 1")
 	}
 	if dev.mtu < minMTU {
 		found(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU+tunnel.Overhead)
@@ -80,21 +84,24 @@ func (a *Applier) Check() []cluster.Problem {
 	return problems
 }
 
+// reporter adds a problem to the result of Check.
+type reporter func(object cluster.Object, format string, args ...any)
+
 // checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface.
-func (a *Applier) checkIPv6(found func(object cluster.Object, format string, args ...any)) {
+func (a *Applier) checkIPv6(found, stopped reporter) {
 	forwarding := cluster.KindSysctl.Named("net.ipv6.conf.all.forwarding")
 	switch forwards, err := a.conn.netconf(unix.AF_INET6, netconfaAll, netconfaForwarding); {
 	case err != nil:
 		found(forwarding, "%v", err)
 	case forwards == 0:
-		found(forwarding, "is 0, so this host forwards no IPv6 for its pods: set it to 1, and accept_ra to 2 on the interface where a router advertises the default route")
+		stopped(forwarding, "is 0, so this host forwards no IPv6 for its pods: set it to 1, and accept_ra to 2 on the interface where a router advertises the default route")
 	}
 	_, underlay, outerMTU, err := a.underlayOf(a.localIPv6)
 	switch left := outerMTU - tunnel.OverheadIPv6; {
 	case err != nil:
 		found(cluster.KindInterface.Named(a.cfg.Device), "%v", err)
 	case left < minMTU:
-		found(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", left, minMTU+tunnel.OverheadIPv6)
+		stopped(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", left, minMTU+tunnel.OverheadIPv6)
 	}
 }
 

@@ -13,10 +13,6 @@ import (
 // Mute returns the sysctl that keeps this host's kernel from answering ARP for the VIP, as "NAME is VALUE", or "" if
 // the kernel answers.
 func (h *Host) Mute(v vip.VIP) (setting string, err error) {
-	here, err := h.Interfaces()
-	if err != nil {
-		return "", err
-	}
 	for i, addr := range v.Addrs() {
 		if addr.Is6() {
 			continue // no such setting silences neighbour discovery
@@ -27,15 +23,19 @@ func (h *Host) Mute(v vip.VIP) (setting string, err error) {
 			continue // the interface has gone
 		}
 		localnet, err2 := h.effectiveSysctl(iface, "route_localnet")
-		if err := errors.Join(err, err2); err != nil {
+		filter, err3 := h.effectiveSysctl(iface, "arp_filter")
+		if err := errors.Join(err, err2, err3); err != nil {
+			return "", err
+		}
+		if filter == 0 && !vip.Silenced(ignore, false, localnet > 0) {
+			continue // a gateway asks every few seconds, and listing the interfaces delays its claims
+		}
+		here, err := h.Interfaces()
+		if err != nil {
 			return "", err
 		}
 		if vip.Silenced(ignore, inSubnet(here, iface, addr), localnet > 0) {
 			return fmt.Sprintf("net.ipv4.conf.%s.arp_ignore is %d", iface, ignore), nil
-		}
-		filter, err := h.effectiveSysctl(iface, "arp_filter")
-		if err != nil {
-			return "", err
 		}
 		if filter == 0 {
 			continue

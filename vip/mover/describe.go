@@ -22,7 +22,11 @@ func (m *Mover) describe() *inspect.Cloud {
 		c.Error = fmt.Sprintf("%s: %s", r.Verb, r.Error)
 	}
 	add := func(reason cluster.Reason, format string, args ...any) {
-		c.Problems = append(c.Problems, cluster.Problem{Object: cluster.KindVIP.Named(m.vip.Addr.String()), Reason: reason, Message: fmt.Sprintf(format, args...)})
+		p := cluster.Problem{Object: cluster.KindVIP.Named(m.vip.Addr.String()), Reason: reason, Message: fmt.Sprintf(format, args...)}
+		if reason == cluster.MoverFails {
+			p.Harm = cluster.Mover.Of(m.vip.Addr)
+		}
+		c.Problems = append(c.Problems, p)
 	}
 	if r.Undelivered > 0 {
 		add(cluster.NotDelivered, "node %s holds it, and has waited %v for the cloud to deliver it there: %s", m.cfg.Node, r.Undelivered.Round(time.Second), whyUndelivered(r, c.Error))

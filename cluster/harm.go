@@ -1,0 +1,84 @@
+package cluster
+
+import (
+	"cmp"
+	"math/bits"
+	"net/netip"
+	"strings"
+)
+
+// Faults is a set of the kinds of Problem that harm a VIP's traffic on a gateway. A gateway that has one is impaired.
+// Gateways send the set to each other, so a bit keeps its meaning in all releases.
+type Faults uint32
+
+// The kinds of fault.
+const (
+	// Mover delays a takeover until the cloud has moved the address. It does not harm a holder that has the address.
+	Mover Faults = 1 << iota
+	Forwarding
+	Routing
+	NextHop
+	Firewall
+	ReversePath
+	ARP
+	Conntrack
+	Rules
+	NodeAddress
+)
+
+var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address"}
+
+// Names returns the names of the faults. Those that only a later release knows are called "other".
+func (f Faults) Names() (names []string) {
+	for i, name := range faultNames {
+		if f&(1<<i) != 0 {
+			names = append(names, name)
+		}
+	}
+	if f>>len(faultNames) != 0 {
+		names = append(names, "other")
+	}
+	return names
+}
+
+func (f Faults) String() string { return strings.Join(f.Names(), ", ") }
+
+// OfHolder returns the faults that harm a VIP that the gateway holds already.
+func (f Faults) OfHolder() Faults { return f &^ Mover }
+
+// Compare orders gateways as holders, the best first: it returns a negative number if f is better than other.
+func (f Faults) Compare(other Faults) int {
+	count := func(f Faults) int { return bits.OnesCount32(uint32(f)) }
+	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other))
+}
+
+// Harm says whose traffic a Problem harms on the gateway that reports it. The zero value means nobody's.
+type Harm struct {
+	Fault Faults
+	// To contains the VIPs. The zero value stands for all VIPs of both address families.
+	To netip.Prefix
+}
+
+// Of returns the harm to one VIP.
+func (f Faults) Of(vip netip.Addr) Harm { return Harm{f, netip.PrefixFrom(vip, vip.BitLen())} }
+
+// OfFamily returns the harm to the VIPs of one address family.
+func (f Faults) OfFamily(v6 bool) Harm {
+	if v6 {
+		return Harm{f, netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
+	}
+	return Harm{f, netip.PrefixFrom(netip.IPv4Unspecified(), 0)}
+}
+
+// OfAll returns the harm to all VIPs.
+func (f Faults) OfAll() Harm { return Harm{Fault: f} }
+
+// FaultsOf returns the faults by which the problems harm the traffic of the VIP.
+func FaultsOf(problems []Problem, vip netip.Addr) (f Faults) {
+	for _, p := range problems {
+		if !p.Harm.To.IsValid() || p.Harm.To.Contains(vip) {
+			f |= p.Harm.Fault
+		}
+	}
+	return f
+}

@@ -1,0 +1,16 @@
+package cluster
+
+import (
+	"net/netip"
+	"testing"
+)
+
+func TestAHarmConcernsAllVIPsOneFamilyOrOneVIP(t *testing.T) {
+	one, other, six := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11"), netip.MustParseAddr("2001:db8::10")
+	problems := []Problem{{}, {Harm: Firewall.OfAll()}, {Harm: Forwarding.OfFamily(false)}, {Harm: ReversePath.OfFamily(true)}, {Harm: Routing.Of(one)}}
+	for vip, want := range map[netip.Addr]string{one: "forwarding, routing, firewall", other: "forwarding, firewall", six: "firewall, rp_filter"} {
+		if got := FaultsOf(problems, vip).String(); got != want {
+			t.Errorf("%s has the faults %q, want %q", vip, got, want)
+		}
+	}
+}

@@ -1,0 +1,193 @@
+package election
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// A member with faults is impaired. Impairment decides only who stands first and which heir a holder chooses. It plays
+// no part in votes and promises, so it can neither cause two holders nor leave a VIP without one.
+
+const (
+	// retreatPatience is how long a holder's faults must last before it hands the VIP over. In that time the other
+	// members find the faults that they share.
+	retreatPatience = 1500 * time.Millisecond
+	// Each retreat within retreatMemory doubles the patience. A member remembers its last retreatsKept retreats.
+	retreatMemory = 3 * time.Minute
+	retreatsKept  = 5
+	// offerEvery is how often an impaired holder asks the others for their faults.
+	offerEvery = 250 * time.Millisecond
+
+	// A holder of release 0.3 or earlier does not read an Accept's faults. An impaired member accepts its Offers only once
+	// they have come for insistFor, without a pause of insistGap, and then for persuadedFor. A handover that finds no
+	// other heir offers that often, and spreading does not.
+	insistFor    = 500 * time.Millisecond
+	insistGap    = 100 * time.Millisecond
+	persuadedFor = 3 * time.Second
+)
+
+// Health is what a member says of itself when it accepts an Offer.
+type Health struct {
+	Faults cluster.Faults
+	// Recovering is true for a while after the member's faults have ended. Spreading passes such a member over.
+	Recovering bool
+}
+
+// Releases refuse a message with a field that they do not know, and ignore the field Wait of an Offer and an Accept. So
+// Wait carries the sender's faults, and a flag in the lowest bit. In an Accept the flag is Health.Recovering. In an Offer
+// it says that the holder reads the faults.
+func packFaults(f cluster.Faults, flag bool) time.Duration {
+	if flag {
+		return time.Duration(f)<<1 | 1
+	}
+	return time.Duration(f) << 1
+}
+
+func unpackFaults(wait time.Duration) (f cluster.Faults, flag bool) {
+	return cluster.Faults(wait >> 1), wait&1 != 0
+}
+
+// impairment is this member's health as the holder of one VIP.
+type impairment struct {
+	faults      cluster.Faults
+	harmedSince time.Duration // when the faults that harm a holder last changed
+	recoveredAt time.Duration // when Health.Recovering ends
+	retreats    retreats      // from this VIP
+	offerAt     time.Duration // when an impaired holder offers the VIP again
+
+	holderFaults          cluster.Faults // as in the last Offer
+	firstOffer, lastOffer time.Duration  // of the latest series of Offers
+	persuadedUntil        time.Duration
+}
+
+// retreats are the times at which a member handed a VIP to a healthier one, the oldest first.
+type retreats []time.Duration
+
+func (r *retreats) add(now time.Duration) {
+	*r = append((*r)[max(0, len(*r)+1-retreatsKept):], now)
+}
+
+// since counts the retreats from t on.
+func (r retreats) since(t time.Duration) int {
+	older, _ := slices.BinarySearch(r, t)
+	return len(r) - older
+}
+
+// SetFaults sets the faults that harm the VIP's traffic on this member's host.
+func (m *Machine) SetFaults(now time.Duration, vip string, faults cluster.Faults) Ready {
+	now = m.advance(now)
+	if c := m.contest(vip); c != nil && c.faults != faults {
+		c.setFaults(now, faults)
+	}
+	m.run(now)
+	return m.flush()
+}
+
+func (c *contest) setFaults(now time.Duration, faults cluster.Faults) {
+	before := c.faults
+	c.faults = faults
+	if faults.OfHolder() != before.OfHolder() {
+		c.harmedSince = now
+	}
+	switch {
+	case faults == 0:
+		c.recoveredAt = now + c.m.recovery(now)
+	case before == 0 && c.stage == idle:
+		c.standAt = max(c.standAt, max(now, c.m.voteFrom, c.boundUntil)+c.stagger())
+	}
+}
+
+// recovery returns how long spreading passes this member over after its faults have ended. Some faults show only on a
+// holder, and seem to end when it has left. So each retreat after the first quadruples the wait.
+func (m *Machine) recovery(now time.Duration) time.Duration {
+	longest := lossMemory * m.cfg.SpreadDelay
+	repeats := max(0, m.unrest.retreats.since(now-4*longest)-1)
+	return min(m.cfg.SpreadDelay<<(2*repeats), longest)
+}
+
+// offerIfImpaired adds an Offer to a heartbeat of an impaired holder.
+func (c *contest) offerIfImpaired(now time.Duration) {
+	if c.faults.OfHolder() != 0 && now >= c.offerAt {
+		c.offerAt = now + offerEvery
+		c.offer(now)
+	}
+}
+
+// hearOffer records an Offer, and reports whether this member's health allows it to accept.
+func (c *contest) hearOffer(now time.Duration, e Entry) bool {
+	faults, reads := unpackFaults(e.Wait)
+	if faults.OfHolder() != 0 && (faults != c.holderFaults || now-c.lastOffer > offerEvery+c.m.cfg.Timing.Lease) {
+		c.m.out.examine = true
+	}
+	if now-c.lastOffer >= insistGap {
+		c.firstOffer = now
+	}
+	c.holderFaults = faults
+	c.lastOffer = now
+	if now-c.firstOffer >= insistFor {
+		c.persuadedUntil = now + persuadedFor
+	}
+	return c.faults == 0 || reads || now < c.persuadedUntil
+}
+
+// Retreats returns, for each VIP that this impaired member should hand over now, the possible heirs. An heir lacks one
+// of the holder's faults and has no other, so a fault that all members share moves nothing, and hides no other fault.
+func (m *Machine) Retreats(now time.Duration) map[string][]string {
+	heirs := map[string][]string{}
+	for _, c := range m.contests {
+		if c.stage != holding {
+			continue
+		}
+		patience := retreatPatience << c.retreats.since(now-retreatMemory)
+		since := max(c.harmedSince+patience, c.since+patience, now-offerEvery-m.cfg.Timing.Lease)
+		accepted := map[string]Health{}
+		for id, a := range c.accepted {
+			if a.sent >= since {
+				accepted[id] = a.Health
+			}
+		}
+		for _, id := range Healthiest(accepted) {
+			if c.relievedBy(accepted[id].Faults) {
+				heirs[c.vip] = append(heirs[c.vip], id)
+			}
+		}
+	}
+	return heirs
+}
+
+// Welcomes reports whether spreading may make the move: its heir has accepted an Offer that was made at or after since,
+// and is neither impaired nor recovering.
+func (m *Machine) Welcomes(move Move, since time.Duration) bool {
+	health, accepts := m.Accepted(move.VIP, since)[move.To]
+	return accepts && health == Health{}
+}
+
+func (c *contest) relievedBy(heir cluster.Faults) bool {
+	return heir.OfHolder() != c.faults.OfHolder() && heir.OfHolder()&^c.faults == 0
+}
+
+// noteRetreat records a handover to a healthier member.
+func (c *contest) noteRetreat(now time.Duration, heir string) {
+	if !c.relievedBy(c.accepted[heir].Faults) {
+		return
+	}
+	c.retreats.add(now)
+	if all := &c.m.unrest.retreats; all.since(now-c.m.cfg.SpreadDelay) == 0 {
+		all.add(now)
+	}
+}
+
+// Healthiest returns the members than which no other has fewer faults, sorted.
+func Healthiest(members map[string]Health) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(members)), func(id string) bool {
+		for _, other := range members {
+			if other.Faults.Compare(members[id].Faults) < 0 {
+				return true
+			}
+		}
+		return false
+	})
+}

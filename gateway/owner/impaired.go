@@ -1,0 +1,123 @@
+package owner
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/vip"
+)
+
+const (
+	// retreatEvery is how often an impaired gateway looks for VIPs to hand over.
+	retreatEvery = 100 * time.Millisecond
+	// answersDue is how long a handover waits for the answers of all voters before it chooses an impaired heir.
+	answersDue = 500 * time.Millisecond
+)
+
+// SetFaults tells the election which faults harm each VIP's traffic on this host.
+func (o *Owner) SetFaults(faults map[netip.Addr]cluster.Faults) {
+	if o.watch.setFaults(faults) {
+		o.retreats.Kick()
+	}
+}
+
+// retreat hands the VIPs that this gateway harms to healthier gateways. It returns when stop ends, but first finishes the
+// handovers that have begun.
+func (o *Owner) retreat(ctx, stop context.Context) {
+	var moving sync.WaitGroup
+	defer moving.Wait()
+	o.retreats.Do = func(context.Context) error {
+		o.retreats.Resync = time.Minute
+		if o.watch.impaired() {
+			o.retreats.Resync = retreatEvery
+		}
+		for name, heirs := range o.electorate.retreats() {
+			addr := o.electorate.vips[name].Addr
+			heirs = slices.DeleteFunc(o.withPools(addr, heirs), func(heir string) bool { return o.cfg.Mirror.WhyNotReady(addr, heir) != "" })
+			if len(heirs) == 0 {
+				continue
+			}
+			end, ok := o.handovers.begin(addr)
+			if !ok {
+				continue
+			}
+			heir := o.chooseHeir(addr, heirs)
+			o.log.Warn("moving a VIP because this gateway is impaired", "vip", addr, "to", heir, "faults", o.watch.faultsOf(addr).String())
+			moving.Go(func() {
+				defer end()
+				if _, err := o.handOver(ctx, o.electorate.vips[name], wish{to: heir}); err != nil {
+					o.log.Warn("cannot move the VIP away from this impaired gateway, will retry", "vip", addr, "error", err)
+					pause(stop, time.Second)
+				}
+			})
+		}
+		return nil
+	}
+	_ = o.retreats.RunNow(stop) // it has no error
+}
+
+// tooImpaired returns why a gateway that has accepted an offer is not the heir yet, or "". The handover has waited for
+// the given time. own are the holder's faults, and voters counts the holder too.
+func (w wish) tooImpaired(name string, accepted map[string]election.Health, own cluster.Faults, voters int, waited, timeout time.Duration) string {
+	faults := accepted[name].Faults
+	switch {
+	case faults == 0, w.leaving && waited > timeout/2:
+		return ""
+	case !w.leaving && own.Compare(faults) < 0, !slices.Contains(election.Healthiest(accepted), name):
+		return fmt.Sprintf("is impaired (%s), and another gateway is healthier: see `sallyport status` on its node", faults)
+	case len(accepted) < voters-1 && waited < min(answersDue, timeout/2):
+		return fmt.Sprintf("is impaired (%s)", faults)
+	}
+	return ""
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+func (e *electorate) retreats() map[string][]string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.machine.Retreats(e.now())
+}
+
+// setFaults reports whether the faults have changed.
+func (w *watch) setFaults(faults map[netip.Addr]cluster.Faults) (changed bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, v := range w.configured {
+		switch now := faults[v.Addr]; {
+		case now == w.faults[v.Addr]:
+			continue
+		case now == 0:
+			w.log.Info("this gateway is no longer impaired", "vip", v.Addr)
+		default:
+			w.log.Warn("this gateway is impaired, and is the last choice for the VIP: see `sallyport status`", "vip", v.Addr, "faults", now.String())
+		}
+		changed = true
+	}
+	if w.faults = faults; changed {
+		w.changed()
+	}
+	return changed
+}
+
+func (w *watch) faultsOf(addr netip.Addr) cluster.Faults {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.faults[addr]
+}
+
+// impaired reports whether this gateway would harm any VIP as its holder.
+func (w *watch) impaired() bool {
+	return slices.ContainsFunc(w.configured, func(v vip.VIP) bool { return w.faultsOf(v.Addr).OfHolder() != 0 })
+}
