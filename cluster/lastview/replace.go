@@ -9,7 +9,13 @@ import (
 
 // Replace atomically replaces the file by the concatenated parts. Whatever happens meanwhile, the file has either the
 // old contents or the new.
-func Replace(file string, parts ...[]byte) error {
+func Replace(file string, parts ...[]byte) error { return replace(file, true, parts) }
+
+// ReplaceUnsynced is like Replace, but does not wait for the disk. The file survives a crash of the process. A power
+// cut may leave it empty.
+func ReplaceUnsynced(file string, parts ...[]byte) error { return replace(file, false, parts) }
+
+func replace(file string, sync bool, parts [][]byte) error {
 	tmp, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*")
 	if err != nil {
 		return fmt.Errorf("save %s: %w", file, err)
@@ -20,7 +26,7 @@ func Replace(file string, parts ...[]byte) error {
 			_, err = tmp.Write(part)
 		}
 	}
-	if err == nil {
+	if err == nil && sync {
 		// Without it a power cut may leave the new name with no contents (rename(2)
 		// orders names, not data).
 		err = tmp.Sync()

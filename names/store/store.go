@@ -1,5 +1,5 @@
 // Package store keeps the names of all VIPs on one host: what is known of them, and what of that is in force. An
-// address is published only once it is in the kernel, and on disk so that a restart does not forget it.
+// address is published only once it is in the kernel, and in a file so that a restart does not forget it.
 package store
 
 import (
@@ -240,7 +240,8 @@ func save(file string, books map[netip.Addr]names.Book, transitions names.Transi
 	if err != nil {
 		return fmt.Errorf("save %s: %w", file, err)
 	}
-	return lastview.Replace(file, text)
+	// Pods' DNS responses wait for this. After a power cut no pod is left that knows an address.
+	return lastview.ReplaceUnsynced(file, text)
 }
 
 // InForce returns the VIP's book as the kernel has it, its version, and a channel that is closed when the version
