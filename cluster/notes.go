@@ -12,8 +12,8 @@ const OneFamily Reason = "OneFamily"
 // Unanswered is the reason of a note about traffic that gets no answer, where the fault may be another's.
 const Unanswered Reason = "Unanswered"
 
-// Notes returns what may surprise the author of a route, about its address families and its selectors. Notes are not
-// errors: each case may be intended. The Snapshot must have the pods of all nodes.
+// Notes returns what may surprise the author of a route, about its address families, selectors and wildcards. Notes
+// are not errors: each case may be intended. The Snapshot must have the pods of all nodes.
 func Notes(s Snapshot) []Problem {
 	var found problems
 	dual := s.dualStack()
@@ -51,6 +51,7 @@ func Notes(s Snapshot) []Problem {
 		}
 	}
 	s.noteUnmatchedSelectors(&found)
+	s.noteTooManyWildcards(&found)
 	return SortProblems(found)
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
 )
@@ -33,4 +34,16 @@ func TestSelectorsThatSelectNothing(t *testing.T) {
 			wantProblems(t, Notes(c.view), c.want...)
 		})
 	}
+}
+
+func TestTooManyWildcardsAreNoted(t *testing.T) {
+	route := func(name string, wildcards int) Route {
+		r := Route{Name: name, VIPs: []netip.Addr{addr("192.0.2.10")}}
+		for i := range wildcards {
+			r.Destinations = append(r.Destinations, Destination{Host: fmt.Sprintf("**.p%d.example", i)})
+		}
+		return r
+	}
+	wantProblems(t, Notes(Snapshot{Routes: []Route{route("a", 40), route("b", 40)}})) // the routes share their rules
+	wantProblems(t, Notes(Snapshot{Routes: []Route{route("a", 1), route("b", 45)}}), "EgressRoute b: spec.destinations: the wildcards of all routes need")
 }

@@ -22,8 +22,6 @@ const (
 
 	// questionAt is the offset of the question's name in a UDP datagram: after the UDP header and the DNS header.
 	questionAt = 8 + 12
-	// maxLabel and maxName are in bytes, with the length bytes (RFC 1035, 2.3.4).
-	maxLabel, maxName = 64, 255
 )
 
 // Responses hands the DNS responses for pods with FQDN destinations to the node's agent.
@@ -86,15 +84,11 @@ func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 // dropResponses returns rules that drop the responses whose question has one of the hosts, with or without a search
 // domain after it. A wildcard takes one rule for each offset at which its domain can begin.
 func dropResponses(hosts []string) (rules []nf.Rule) {
+	if cluster.WildcardRules(hosts) > cluster.MostWildcardRules {
+		return []nf.Rule{{Count: Uninspected, Action: nf.Drop{}, Why: "too many wildcards to tell their names from others"}}
+	}
 	for _, host := range hosts {
-		domain, depth := cluster.CutWildcard(host)
-		first, last := 0, 0
-		switch depth {
-		case cluster.OneLabel:
-			first, last = 2, maxLabel
-		case cluster.AnyLabels:
-			first, last = 2, maxName-len(domain)-2
-		}
+		domain, first, last := cluster.DomainOffsets(host)
 		for skip := first; skip <= last; skip++ {
 			rules = append(rules, nf.Rule{Match: nf.Match{Asks: &nf.Question{Name: domain, At: questionAt + skip}}, Count: Uninspected, Action: nf.Drop{}})
 		}

@@ -3,8 +3,10 @@ package steer
 import (
 	"bytes"
 	"flag"
+	"fmt"
 	"net/netip"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -148,5 +150,15 @@ func TestTable(t *testing.T) {
 			t.Errorf("%s: %v", c.file, err)
 		}
 		golden(t, c.file, table.Listing())
+	}
+}
+
+func TestTooManyWildcardsTakeOneRule(t *testing.T) {
+	var hosts []string
+	for i := range 128 {
+		hosts = append(hosts, fmt.Sprintf("**.p%d.example", i))
+	}
+	if rules := dropResponses(hosts); len(rules) != 1 || !reflect.ValueOf(rules[0].Match).IsZero() || rules[0].Action != (nf.Drop{}) {
+		t.Errorf("%d rules, want one that drops all uninspected responses", len(rules))
 	}
 }

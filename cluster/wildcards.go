@@ -1,0 +1,59 @@
+package cluster
+
+import "slices"
+
+// MostWildcardRules limits the rules by which a node without a running agent recognises the DNS responses for wildcards.
+// Each takes the agent some kilobytes of memory. Beyond the limit, such a node drops all responses that it would inspect.
+const MostWildcardRules = 10_000
+
+// maxLabel and maxName are in bytes, with the length bytes (RFC 1035, 2.3.4).
+const (
+	maxLabel = 64
+	maxName  = 255
+)
+
+// DomainOffsets returns a host without its wildcard, and the offsets at which that can begin in a DNS question's name.
+func DomainOffsets(host string) (domain string, first, last int) {
+	switch domain, depth := CutWildcard(host); depth {
+	case OneLabel:
+		return domain, 2, maxLabel
+	case AnyLabels:
+		return domain, 2, maxName - len(domain) - 2
+	}
+	return host, 0, 0
+}
+
+// WildcardRules returns how many rules the wildcards among the hosts need: one for each offset.
+func WildcardRules(hosts []string) (rules int) {
+	for _, host := range hosts {
+		if _, first, last := DomainOffsets(host); first > 0 {
+			rules += last - first + 1
+		}
+	}
+	return rules
+}
+
+// noteTooManyWildcards adds a note to the route whose wildcards need the most rules, if all routes need too many.
+func (s Snapshot) noteTooManyWildcards(found *problems) {
+	var all []string
+	var largest string
+	most := 0
+	for _, r := range s.Routes {
+		before := len(all)
+		for _, d := range r.Destinations {
+			if d.Host != "" {
+				all = append(all, d.Host)
+			}
+		}
+		if rules := WildcardRules(all[before:]); rules > most || (rules == most && r.Name < largest) {
+			most = rules
+			largest = r.Name
+		}
+	}
+	slices.Sort(all)
+	if rules := WildcardRules(slices.Compact(all)); rules > MostWildcardRules {
+		found.add(routeObject(largest), "spec.destinations", Misconfigured,
+			"the wildcards of all routes need %d rules, and the limit is %d, so pods with FQDN destinations resolve no name at all while their node's agent is down: "+
+				"use fewer wildcards, or * in place of **", rules, MostWildcardRules)
+	}
+}
