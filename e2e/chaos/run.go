@@ -21,6 +21,8 @@ type Options struct {
 	Duration time.Duration
 	// First is the number of the first step that is carried out; 0 and 1: all are.
 	First int
+	// Lasting draws a site, and faults that stay for several turns, instead of short faults in one configuration.
+	Lasting bool
 	// Timing of the gateways.
 	Timing string
 	// Reports is the folder for what one wants to see of a violation; a run has one of its
@@ -35,6 +37,9 @@ type Options struct {
 // Run breaks a lab until the time is over, and gives what did not hold.
 func Run(ctx context.Context, o Options) (err error) {
 	o.Lab.GatewayArgs = append(o.Lab.GatewayArgs, "--timing", o.Timing)
+	if o.Lasting {
+		return runLasting(ctx, o)
+	}
 	began := time.Now()
 	w, err := build(ctx, o.Lab)
 	if err != nil {
@@ -152,21 +157,24 @@ func (r *run) step(ctx context.Context, s Step) error {
 }
 
 // report writes what is to be seen of a violation.
-func (r *run) report(s Step, err error) error {
+func (r *run) report(s fmt.Stringer, err error) error {
 	if errors.Is(err, context.Canceled) {
 		return err
 	}
 	r.say("VIOLATED in %s: %v", s, err)
 	dir := filepath.Join(r.Reports, fmt.Sprintf("chaos-%d", r.Seed))
 	failed := errors.Join(r.world.WriteReport(dir), r.writeARP(filepath.Join(dir, "arp.txt")), os.WriteFile(filepath.Join(dir, "history.txt"), []byte(strings.Join(r.history, "\n")+"\n"), 0o644))
-	routed := map[bool]string{true: " ROUTED=1"}[r.Lab.Routed]
+	mode := map[bool]string{true: " ROUTED=1"}[r.Lab.Routed] + map[bool]string{true: " LASTING=1"}[r.Lasting]
 	last := r.history[max(0, len(r.history)-12):]
 	return errors.Join(fmt.Errorf("seed %d, %s, at %s: %w\n\nthe last of what was done:\n%s\n\nrules, connections and logs of all nodes: %s\nagain: make chaos SEED=%d DURATION=%s TIMING=%s%s",
-		r.Seed, s, clock(time.Now()), err, strings.Join(last, "\n"), dir, r.Seed, r.Duration, r.Timing, routed), failed)
+		r.Seed, s, clock(time.Now()), err, strings.Join(last, "\n"), dir, r.Seed, r.Duration, r.Timing, mode), failed)
 }
 
 // writeARP lists who spoke for the VIPs in the last minute.
 func (r *run) writeARP(path string) error {
+	if r.world.arp == nil { // its requests would teach the router, and so hide lasting faults
+		return nil
+	}
 	var b strings.Builder
 	for _, vip := range r.world.Options.VIPs {
 		for _, u := range r.world.arp.Utterances(vip) {

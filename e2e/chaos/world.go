@@ -56,6 +56,8 @@ type world struct {
 	talkers    map[int]*talker // by node; none for one whose pods are new
 	generation map[int]int
 	router     router
+
+	failingMovers map[int]bool // by node
 }
 
 func build(ctx context.Context, o lab.Options) (_ *world, err error) {

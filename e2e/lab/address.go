@@ -63,7 +63,7 @@ func (l *Lab) NodeIP(j int) netip.Addr {
 // InsideOf is the tunnel end of the VIP's holder.
 func (l *Lab) InsideOf(vip netip.Addr) netip.Addr {
 	if l.Options.TwoNetworks {
-		return host(insideNet, int(vip.As4()[3]))
+		return inFamilyOf(vip, host(insideNet, int(vip.As16()[15])))
 	}
 	return vip
 }

@@ -60,6 +60,16 @@ func (l *Lab) Start(role Role, j int, args ...string) (*Program, error) {
 	return l.start(role, j, append(l.confine(string(role)), l.Options.Binary), args)
 }
 
+// StartMistyped starts a program on node j with a text replaced in its usual arguments.
+func (l *Lab) StartMistyped(role Role, j int, right, wrong string) (*Program, error) {
+	key := programKey{role, j}
+	line := append(l.confine(string(role)), l.Options.Binary)
+	for _, arg := range l.arguments(key) {
+		line = append(line, strings.ReplaceAll(arg, right, wrong))
+	}
+	return l.run(key, line)
+}
+
 // start appends the role's arguments to a command line that ends with the sallyport binary. Each program before the
 // binary must exec the next one, so that the process ID stays the same.
 func (l *Lab) start(role Role, j int, command, args []string) (*Program, error) {

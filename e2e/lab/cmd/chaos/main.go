@@ -45,11 +45,29 @@ follow another at random, sometimes several at once, under constant traffic. See
 outside, all the time: never two nodes answer for a VIP; no packet arrives with a wrong
 source; traffic is back soon while a quorum is whole, and all of it when faults have ended;
 no established connection is lost by a single fault. The seed decides what happens.
+
+With --lasting, the seed also draws a configuration and operators' actions, and faults stay
+while their node lives on. While one gateway could carry the traffic, every flow must be
+answered within 45 s. While a flow fails, status must name the cause, and doctor and trace
+must fail. While all is well, they must report nothing.
+
 Needs root; leaves nothing behind but its report of a violation.`,
 		SilenceUsage: true, SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Longest = longest[o.Timing]; o.Longest == 0 {
 				return fmt.Errorf("--timing %q: give default, fast or wan", o.Timing)
+			}
+			if o.Lasting && o.Lab.Routed {
+				return errors.New("--lasting draws the network from the seed: leave out --routed")
+			}
+			if plan && o.Lasting {
+				fmt.Println(chaos.SiteOf(o.Seed))
+				for t := range chaos.Story(o.Seed) {
+					if t.Number > 50 {
+						return nil
+					}
+					fmt.Println(t)
+				}
 			}
 			if plan {
 				for s := range o.Steps() {
@@ -76,6 +94,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.IntVar(&o.First, "first", 1, "number of the first step, to come sooner to a later one")
 	f.BoolVar(&plan, "plan", false, "print the first 50 steps of the seed and do nothing")
 	f.StringVar(&o.Timing, "timing", "default", "of the gateways: fast, default or wan")
+	f.BoolVar(&o.Lasting, "lasting", false, "faults that stay, on a site that the seed draws")
 	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
 	f.StringVar(&o.Reports, "reports", os.TempDir(), "folder for the report of a violation")
 	f.StringVar(&o.Lab.Binary, "binary", "", "the sallyport program (default the one beside this)")

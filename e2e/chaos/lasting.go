@@ -1,0 +1,253 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+)
+
+const (
+	// turnLasts is how long a turn has its effect before the oracles judge it. It covers a move by spreading.
+	turnLasts = 3 * spreadDelay
+	// unreadyFor is how long a gateway must stay unready to count as stopping a rollout.
+	unreadyFor = 10 * time.Second
+	// routeFollows is the delay of the router's routes on a routed site.
+	routeFollows = 300 * time.Millisecond
+)
+
+// lastingRun is a run in which faults stay, on a site that the seed draws.
+type lastingRun struct {
+	*run
+	site    Site
+	traffic *traffic
+
+	present  troubles
+	mends    map[int]func() error
+	lingered bool // a trouble of this episode lingers
+	scaled   int  // how often the Service was
+}
+
+// runLasting tells the seed's story until the time is over, and returns the first violation.
+func runLasting(ctx context.Context, o Options) (err error) {
+	site := SiteOf(o.Seed)
+	began := time.Now()
+	l, err := lab.Up(site.labOptions(o.Lab))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, l.Close()) }()
+	r := &lastingRun{
+		run:  &run{Options: o, world: &world{Lab: l, failingMovers: map[int]bool{}}, began: began},
+		site: site, present: troubles{}, mends: map[int]func() error{},
+		traffic: &traffic{Lab: l, site: site, pool: siteVIPs, zone: lab.NewZone(), kept: map[flowKey]keptFlow{}},
+	}
+	defer r.traffic.zone.Close()
+	if err := errors.Join(site.populate(l), r.traffic.zone.Serve(l, lab.NodeName(workerNode), site.nameserver(l.Options)), l.StartAll()); err != nil {
+		return err
+	}
+	if site.Network == Routed {
+		l.FollowHolder(routeFollows)
+	}
+	r.say("%s; seed %d, timing %s", site, o.Seed, o.Timing)
+	start := Turn{Operation: MendAll}
+	if err := r.turn(ctx, start); err != nil {
+		return r.report(start, err)
+	}
+	for t := range Story(o.Seed) {
+		if time.Since(began) > o.Duration || ctx.Err() != nil {
+			break
+		}
+		if t.Number < o.First-(o.First-1)%turnsPerEpisode { // only an episode begins without faults
+			continue
+		}
+		r.say("%s", t)
+		if err := r.turn(ctx, t); err != nil {
+			return r.report(t, err)
+		}
+		r.steps++
+	}
+	r.say("%d turns, and both oracles held (seed %d)", r.steps, o.Seed)
+	return ctx.Err()
+}
+
+func (r *lastingRun) turn(ctx context.Context, t Turn) error {
+	for _, j := range t.Mend {
+		if err := r.mends[j](); err != nil {
+			return fmt.Errorf("end the fault of %s: %w", placeName(j), err)
+		}
+		if r.present[j].takesVote { // the turn may take another vote
+			if err := r.awaitVote(ctx, j); err != nil {
+				return err
+			}
+		}
+		delete(r.present, j)
+	}
+	if err := errors.Join(r.strike(ctx, t), r.operate(ctx, t)); err != nil {
+		return err
+	}
+	acted := time.Now()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(turnLasts):
+	}
+	if err := r.judge(ctx, t.Number, acted); err != nil {
+		return errors.Join(err, r.refused())
+	}
+	if t.Operation == MendAll {
+		if err := r.world.await(ctx, wholeWithin, r.allReady(ctx), func() error { return r.world.content(ctx, r.site) }); err != nil {
+			return fmt.Errorf("all is well, but: %w", err)
+		}
+	}
+	return r.refused()
+}
+
+// judge waits until all flows are answered. Without a gateway that must carry them, the tools may admit an outage instead.
+func (r *lastingRun) judge(ctx context.Context, turn int, acted time.Time) error {
+	nodes := slices.DeleteFunc([]int{workerNode, 1, 2, 3}, func(j int) bool { return r.present[j] != nil && r.present[j].cutsPods })
+	mustFlow := r.present.mustFlow(r.site)
+	since := time.Now()
+	var outage error
+	err := r.world.await(ctx, backWithin, func() error {
+		if outage = r.traffic.answered(nodes, turn, since); outage == nil || mustFlow {
+			return outage
+		}
+		if err := r.world.admit(ctx, r.present); err != nil {
+			return fmt.Errorf("%v, and %w", outage, err) // not wrapped: this outage may break connections
+		}
+		return nil
+	})
+	switch {
+	case err != nil && mustFlow:
+		problems, _ := r.world.problems(ctx)
+		return fmt.Errorf("a gateway could carry the traffic, but: %w; status has the problems %q", err, problems)
+	case err != nil:
+		return fmt.Errorf("the tools hide an outage: %w", err)
+	case outage == nil:
+		r.say("  all flows are answered %.1f s after it", time.Since(acted).Seconds())
+		return nil
+	}
+	r.say("  the tools report the outage %.1f s after it: %v", time.Since(acted).Seconds(), outage)
+	for j := 1; j <= workerNode; j++ { // TCP's backoff would outlast the next bound
+		r.traffic.hangUp(j)
+	}
+	return nil
+}
+
+func (r *lastingRun) strike(ctx context.Context, t Turn) (err error) {
+	if t.Trouble == nil {
+		return nil
+	}
+	if t.Trouble.cutsPods {
+		r.traffic.hangUp(t.Node)
+	}
+	if t.Trouble.takesVote && t.Trouble.cutsPods {
+		r.booted = append(r.booted, t.Node)
+	}
+	r.present[t.Node] = t.Trouble
+	r.lingered = r.lingered || t.Trouble.lingers
+	r.mends[t.Node], err = t.Trouble.strike(ctx, r.world, t.Node)
+	return err
+}
+
+func (r *lastingRun) operate(ctx context.Context, t Turn) error {
+	w := r.world
+	switch t.Operation {
+	case EditPool:
+		r.traffic.pool = t.VIPs
+		return r.site.writePool(w.Lab, t.VIPs)
+	case ScaleService:
+		r.scaled++
+		return r.site.writeService(w.Lab, [][]string{endpoints[:1], endpoints, endpoints[1:]}[r.scaled%3])
+	case MoveVIP:
+		r.handOver(ctx, t.VIPs[0], t.Node)
+	case GoodRollout:
+		return r.rollOut(ctx)
+	case BadRollout:
+		return r.rollOutTypo(ctx)
+	case MendAll:
+		if r.lingered {
+			r.lingered = false
+			return r.restartAll(ctx)
+		}
+	}
+	return nil
+}
+
+// handOver may be refused: the heir may be impaired, dead or a voter. The oracles judge what follows.
+func (r *lastingRun) handOver(ctx context.Context, vip netip.Addr, to int) {
+	w := r.world
+	j, _, err := w.holder(ctx, vip)
+	if err == nil && j != to {
+		_, err = w.Exec(lab.NodeName(j), w.Options.Binary, "handover", "--vip", vip.String(), "--to", lab.NodeName(to))
+	}
+	if err != nil {
+		r.say("  refused: %.300v", err)
+	}
+}
+
+func (r *lastingRun) ready(ctx context.Context, role lab.Role, j int) func() error {
+	return func() error { return r.world.Ready(ctx, role, j) }
+}
+
+func (r *lastingRun) allReady(ctx context.Context) func() error {
+	return func() (err error) {
+		for _, p := range r.world.running() {
+			err = errors.Join(err, r.world.Ready(ctx, p.Role, p.Node))
+		}
+		return err
+	}
+}
+
+// awaitVote waits until node j's gateway votes again, and has the connections if the other gateways can send them.
+func (r *lastingRun) awaitVote(ctx context.Context, j int) error {
+	err := r.world.await(ctx, backWithin, r.ready(ctx, lab.Gateway, j))
+	if len(r.present) > 1 {
+		return ctx.Err()
+	}
+	return err
+}
+
+// rollOut restarts the gateways one after the other, as their readiness allows.
+func (r *lastingRun) rollOut(ctx context.Context) error {
+	for j := rolloutStart; j >= 1; j-- {
+		if err := errors.Join(r.world.restartGateway(j), r.world.await(ctx, wholeWithin, r.ready(ctx, lab.Gateway, j))); err != nil {
+			return fmt.Errorf("the rollout stops at n%d: %w", j, err)
+		}
+	}
+	return nil
+}
+
+// restartAll makes the programs forget the troubles that they would report for minutes.
+func (r *lastingRun) restartAll(ctx context.Context) error {
+	w := r.world
+	for _, j := range gatewayNodes {
+		if err := errors.Join(w.end(lab.Agent, j), w.starter(lab.Agent, j)()); err != nil {
+			return err
+		}
+	}
+	return r.rollOut(ctx)
+}
+
+// rollOutTypo gives the first gateway that can hold a VIP the name of an interface that does not exist.
+func (r *lastingRun) rollOutTypo(ctx context.Context) error {
+	w := r.world
+	j := r.site.typoStopsAt()
+	r.present[j] = typo
+	r.mends[j] = func() error { return w.restartGateway(j) }
+	if err := w.end(lab.Gateway, j); err != nil {
+		return err
+	}
+	if _, err := w.StartMistyped(lab.Gateway, j, "@eth0", "@eth9"); err != nil {
+		return err
+	}
+	if w.await(ctx, unreadyFor, r.ready(ctx, lab.Gateway, j)) == nil {
+		return violated("the gateway on n%d can hold no VIP and is ready, so the rollout goes on to the other gateways", j)
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,196 @@
+package chaos
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+)
+
+// Network is how the VIPs reach their holders.
+type Network string
+
+// The networks.
+const (
+	ARP         Network = "ARP"
+	TwoNetworks Network = "two networks"
+	Routed      Network = "routed"
+	RoutedCloud Network = "cloud that routes"
+	NATCloud    Network = "cloud with NAT"
+)
+
+var networks = []Network{ARP, TwoNetworks, Routed, RoutedCloud, NATCloud}
+
+// Site is the configuration of a run with lasting faults. It has three gateways, a worker and three VIPs in each family.
+type Site struct {
+	Network                                   Network
+	DualStack, FQDNs, Callbacks, Voter, Zones bool
+}
+
+// The nodes of a site.
+const (
+	voterNode  = 3
+	workerNode = 4
+)
+
+var (
+	gatewayNodes = []int{1, 2, 3}
+	siteVIPs     = pingPool[:3]
+)
+
+const callbackPort = 443
+
+// SiteOf draws a site. Five seeds in a row have all networks.
+func SiteOf(seed uint64) Site {
+	r := rand.New(rand.NewPCG(seed, 2))
+	oneIn := func(n int) bool { return r.IntN(n) == 0 }
+	return Site{
+		Network:   networks[seed%uint64(len(networks))],
+		DualStack: oneIn(2), FQDNs: oneIn(2), Callbacks: oneIn(2), Voter: oneIn(4), Zones: oneIn(4),
+	}
+}
+
+func (s Site) String() string {
+	text := string(s.Network)
+	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones} {
+		if has {
+			text += ", " + []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones"}[i]
+		}
+	}
+	return text
+}
+
+func (s Site) usesARP() bool { return s.Network == ARP || s.Network == TwoNetworks }
+
+func (s Site) isCloud() bool { return s.Network == RoutedCloud || s.Network == NATCloud }
+
+// holders returns the nodes that may hold a VIP.
+func (s Site) holders() []int {
+	return slices.DeleteFunc(slices.Clone(gatewayNodes), func(j int) bool { return s.Voter && j == voterNode })
+}
+
+// inFamilies returns the IPv4 addresses, followed by their IPv6 twins on a dual-stack site.
+func (s Site) inFamilies(four ...netip.Addr) []netip.Addr {
+	all := slices.Clone(four)
+	for _, a := range four {
+		if s.DualStack {
+			all = append(all, lab.Twin(a))
+		}
+	}
+	return all
+}
+
+// nameserver is on the worker, which every fault leaves reachable.
+func (s Site) nameserver(o lab.Options) netip.AddrPort {
+	return netip.AddrPortFrom((&lab.Lab{Options: o}).NodeIP(workerNode), 53)
+}
+
+func (s Site) labOptions(o lab.Options) lab.Options {
+	o.Nodes = workerNode
+	o.GatewayNodes = gatewayNodes
+	o.VIPs = s.inFamilies(siteVIPs...)
+	o.Spread = spreadDelay
+	o.TwoNetworks = s.Network == TwoNetworks
+	o.Routed = !s.usesARP()
+	if s.isCloud() {
+		o.Cloud = &lab.CloudOptions{NAT: s.Network == NATCloud, Delay: time.Second}
+	}
+	// doctor and trace run on the worker.
+	o.GatewayArgs = append(o.GatewayArgs, "--http", ":9871")
+	o.AgentArgs = append(o.AgentArgs, "--http", ":9872")
+	if s.Voter {
+		o.GatewayArgs = append(o.GatewayArgs, "--vote-only", lab.NodeName(voterNode))
+	}
+	if s.Zones {
+		o.NodeZones = map[string]string{"n1": "a", "n2": "b", "n3": "c", "n4": "a"}
+		o.VIPZones = map[netip.Addr]string{}
+		for i, vip := range o.VIPs {
+			o.VIPZones[vip] = o.NodeZones[lab.NodeName(1+i%len(siteVIPs))]
+		}
+	}
+	o.Env = append(o.Env, "SALLYPORT_NAMES_SERVER="+s.nameserver(o).String())
+	return o
+}
+
+// pinned is the worker's pod that uses only the VIP with this index, and its route. So every VIP has traffic, whatever
+// the pool is.
+func pinned(vip int) string { return fmt.Sprint("pinned-", vip) }
+
+// endpoints are the worker's pods behind the Service.
+var endpoints = []string{"endpoint-1", "endpoint-2"}
+
+// populate creates the site's pods, routes and servers.
+func (s Site) populate(l *lab.Lab) error {
+	errs := []error{s.writePool(l, siteVIPs)}
+	for j := 1; j <= workerNode; j++ {
+		errs = append(errs, l.Annotate(selected(j), "pool"))
+	}
+	for i := range siteVIPs {
+		_, err := l.AddPod(lab.PodSpec{Name: pinned(i), Node: workerNode, Annotations: map[string]string{lab.RoutesAnnotation: pinned(i)}})
+		errs = append(errs, err, writeRoute(l, pinned(i), s.route(siteVIPs[i:i+1])))
+	}
+	if !s.Callbacks {
+		return errors.Join(errs...)
+	}
+	for _, name := range endpoints {
+		_, err := l.AddPod(lab.PodSpec{Name: name, Node: workerNode})
+		if err == nil {
+			_, err = l.Serve(name)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(append(errs, s.writeService(l, endpoints[:1]))...)
+}
+
+type spec = map[string]any
+
+func writeRoute(l *lab.Lab, name string, s spec) error {
+	text, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	return l.Manifests.WriteRoute(name, string(text))
+}
+
+func (s Site) route(vips []netip.Addr) spec {
+	var destinations []spec
+	for _, a := range s.inFamilies(lab.PartnerAddr) {
+		destinations = append(destinations, spec{"cidr": netip.PrefixFrom(a, a.BitLen())})
+	}
+	return spec{"vips": s.inFamilies(vips...), "namespaceSelector": spec{}, "destinations": destinations}
+}
+
+// writePool writes the route of each node's selected pod.
+func (s Site) writePool(l *lab.Lab, vips []netip.Addr) error {
+	route := s.route(vips)
+	if s.FQDNs {
+		route["destinations"] = append(route["destinations"].([]spec), spec{"host": "*.pay.example"})
+	}
+	if s.Callbacks {
+		var from []netip.Prefix
+		for _, cidr := range []netip.Prefix{netip.PrefixFrom(lab.PartnerAddr, 32), lab.PodCIDR(workerNode)} {
+			if from = append(from, cidr); s.DualStack {
+				from = append(from, lab.TwinRange(cidr))
+			}
+		}
+		route["callbacks"] = []spec{{"from": from, "ports": []spec{{"port": callbackPort}}}}
+	}
+	return writeRoute(l, "pool", route)
+}
+
+func (s Site) writeService(l *lab.Lab, pods []string) error {
+	var addrs []netip.Addr
+	for _, name := range pods {
+		pod, err := l.Pod(name)
+		if err != nil {
+			return err
+		}
+		addrs = append(addrs, pod.Addr)
+	}
+	return l.Manifests.WriteService("hooks", "pool", s.inFamilies(addrs...), lab.Called{Name: "ask", Protocol: "TCP", Port: callbackPort, Target: lab.TCPPort})
+}

@@ -1,0 +1,140 @@
+package chaos
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// Operation is something that an operator does.
+type Operation string
+
+// The operations.
+const (
+	EditPool     Operation = "the pool's VIPs are edited"
+	ScaleService Operation = "the Service is scaled"
+	MoveVIP      Operation = "a VIP is handed over"
+	GoodRollout  Operation = "a rollout"
+	BadRollout   Operation = "a rollout with a typo"
+	MendAll      Operation = "all faults end"
+)
+
+// turnsPerEpisode is after how many turns all faults end.
+const turnsPerEpisode = 6
+
+// rolloutStart is the gateway that a rollout restarts first, as in a StatefulSet.
+const rolloutStart = 3
+
+// Turn is one step of a story. It ends some troubles, and then has either a new trouble or an operation.
+type Turn struct {
+	Number    int   // from 1
+	Mend      []int // the nodes whose troubles end; 0 is the router
+	Trouble   *Trouble
+	Operation Operation
+	Node      int          // that has the trouble, or gets the VIP
+	VIPs      []netip.Addr // the pool's new VIPs; the first one is handed over
+}
+
+func (t Turn) String() string {
+	var parts []string
+	for _, j := range t.Mend {
+		parts = append(parts, fmt.Sprintf("the fault of %s ends", placeName(j)))
+	}
+	switch {
+	case t.Trouble != nil:
+		parts = append(parts, fmt.Sprintf("%s: %s", placeName(t.Node), t.Trouble.Name))
+	case t.Operation == EditPool:
+		parts = append(parts, fmt.Sprintf("%s: %v", t.Operation, t.VIPs))
+	case t.Operation == MoveVIP:
+		parts = append(parts, fmt.Sprintf("%s: %s to n%d", t.Operation, t.VIPs[0], t.Node))
+	default:
+		parts = append(parts, string(t.Operation))
+	}
+	return fmt.Sprintf("turn %d: %s", t.Number, strings.Join(parts, "; "))
+}
+
+func placeName(node int) string {
+	if node == 0 {
+		return "the router"
+	}
+	return fmt.Sprint("n", node)
+}
+
+// troubles has at most one trouble for each node. Node 0 is the router.
+type troubles map[int]*Trouble
+
+func (ts troubles) any(is func(*Trouble) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(ts)), is)
+}
+
+// mustFlow reports whether a gateway without any fault could carry the traffic. A story never breaks the quorum.
+func (ts troubles) mustFlow(s Site) bool {
+	return !ts.any((*Trouble).stopsAll) && slices.ContainsFunc(s.holders(), func(j int) bool { return ts[j] == nil })
+}
+
+// typoStopsAt returns the first gateway of a rollout that a typo in --vip affects.
+func (s Site) typoStopsAt() int { return slices.Max(s.holders()) }
+
+// Story returns the turns of a seed, without end.
+func Story(seed uint64) iter.Seq[Turn] {
+	return func(yield func(Turn) bool) {
+		site := SiteOf(seed)
+		r := rand.New(rand.NewPCG(seed, 3))
+		present := troubles{}
+		for n := 1; ; n++ {
+			t := Turn{Number: n}
+			lastOfEpisode := n%turnsPerEpisode == 0
+			for _, j := range slices.Sorted(maps.Keys(present)) {
+				if lastOfEpisode || present[j].stopsAll() || r.IntN(6) == 0 {
+					t.Mend = append(t.Mend, j)
+					delete(present, j)
+				}
+			}
+			if lastOfEpisode {
+				t.Operation = MendAll
+			}
+			for t.Trouble == nil && t.Operation == "" {
+				t.draw(r, site, present)
+			}
+			if !yield(t) {
+				return
+			}
+		}
+	}
+}
+
+// draw tries one trouble or operation, and leaves the turn without one if it does not fit.
+func (t *Turn) draw(r *rand.Rand, site Site, present troubles) {
+	t.Node = gatewayNodes[r.IntN(len(gatewayNodes))]
+	t.VIPs = nil
+	for _, i := range r.Perm(len(siteVIPs))[:1+r.IntN(len(siteVIPs))] {
+		t.VIPs = append(t.VIPs, siteVIPs[i])
+	}
+	if r.IntN(3) > 0 {
+		trouble := Troubles[r.IntN(len(Troubles))]
+		t.Node = map[place]int{oneGateway: t.Node, theWorker: workerNode, theRouter: 0}[trouble.place]
+		endsQuorum := trouble.takesVote && present.any(func(other *Trouble) bool { return other.takesVote })
+		if (trouble.on == nil || trouble.on(site)) && present[t.Node] == nil && !endsQuorum {
+			t.Trouble = trouble
+			present[t.Node] = trouble
+		}
+		return
+	}
+	fitting := []Operation{EditPool, MoveVIP}
+	if site.Callbacks {
+		fitting = append(fitting, ScaleService)
+	}
+	if len(present) == 0 && len(t.Mend) == 0 {
+		fitting = append(fitting, GoodRollout)
+		if site.usesARP() {
+			fitting = append(fitting, BadRollout)
+		}
+	}
+	if t.Operation = fitting[r.IntN(len(fitting))]; t.Operation == BadRollout {
+		present[site.typoStopsAt()] = typo
+	}
+}

@@ -1,0 +1,53 @@
+package chaos
+
+import (
+	"fmt"
+	"testing"
+)
+
+func turnsOf(seed uint64, count int) (turns []Turn) {
+	for t := range Story(seed) {
+		if turns = append(turns, t); len(turns) == count {
+			break
+		}
+	}
+	return turns
+}
+
+func TestASeedAlwaysTellsTheSameStory(t *testing.T) {
+	if first, again := fmt.Sprint(turnsOf(7, 100)), fmt.Sprint(turnsOf(7, 100)); first != again {
+		t.Errorf("first %s, then %s", first, again)
+	}
+}
+
+func TestStoriesKeepTheQuorumAndHaveEveryTroubleAndOperation(t *testing.T) {
+	seen := map[string]bool{}
+	for seed := range uint64(100) {
+		dead := map[int]bool{}
+		for _, turn := range turnsOf(seed, 2*turnsPerEpisode) {
+			for _, j := range turn.Mend {
+				delete(dead, j)
+			}
+			seen[string(turn.Operation)] = true
+			if turn.Trouble == nil {
+				continue
+			}
+			seen[turn.Trouble.Name] = true
+			if turn.Trouble.takesVote {
+				dead[turn.Node] = true
+			}
+			if len(dead) > 1 {
+				t.Fatalf("seed %d has no quorum in %s", seed, turn)
+			}
+		}
+	}
+	want := []string{string(EditPool), string(ScaleService), string(MoveVIP), string(GoodRollout), string(BadRollout), string(MendAll)}
+	for _, trouble := range Troubles {
+		want = append(want, trouble.Name)
+	}
+	for _, name := range want {
+		if !seen[name] {
+			t.Errorf("no story has %q", name)
+		}
+	}
+}
