@@ -114,3 +114,15 @@ func TestCloudFirewallsStrandConnectionsUntilThePartnerIsAllowed(t *testing.T) {
 	w.must(w.SetStatefulFirewall(false))
 	w.goesOn(stream)
 }
+
+// The holder's default route leaves by another interface than the anchor's.
+func TestCloudAnchorsSendTheHoldersICMP(t *testing.T) {
+	w := settledAnchors(t)
+	w.sees(selected(4), partner, theVIP)
+	errors := w.countAt(lab.PartnerHost, fmt.Sprintf("ip saddr %s icmp type destination-unreachable icmp code 4", theVIP))
+	w.grows("the count of errors that tell the partner the MTU", 1, errors, func() {
+		w.sendDatagram(selected(4), udpTo(partner), make([]byte, 1460)) // the reply fits the cloud's network, and not the tunnel
+	})
+	w.pings(lab.PartnerHost, theVIP)
+	w.noLeak()
+}

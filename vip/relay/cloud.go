@@ -120,6 +120,7 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 				}
 				if v.Anchor.IsValid() && v.Uplink != iface && v.ip() == ip {
 					strayed = append(strayed, wire.Addr(v.Anchor))
+					v.redirectICMP(r, out)
 				}
 			}
 			if len(strayed) > 0 { // the mover has checked only the anchor's interface, and this one may lead to a NAT gateway
@@ -137,6 +138,15 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 		if v.Exit != nil {
 			l.sendCopies(r, segmentIn, v)
 		}
+	}
+}
+
+// redirectICMP sends the host's own ICMP from an anchor, such as "fragmentation needed", out by the anchor's interface.
+// No ip rule can do that: an error gets the anchor as its source only after it was routed.
+func (v Routed) redirectICMP(r rules, chain string) {
+	if v.Exit != nil {
+		r.add(chain, wire.Carries(v.ip()), v.ip().Src().Is(wire.Addr(v.Anchor)), wire.Protocol.Is(wire.Byte(unix.IPPROTO_ICMP)), wire.Untagged,
+			wire.Forward(v.Exit.Router, v.Exit.Index))
 	}
 }
 
