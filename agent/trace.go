@@ -43,6 +43,10 @@ func (a *Agent) Trace(ctx context.Context, q trace.Question, _ netip.Addr) host.
 		return answer
 	}
 	out.Refuse(want.own)
+	if slices.ContainsFunc(want.ways, func(w tunnel.Way) bool { return w.VIP == q.Packet.Dst }) {
+		a.traceHairpin(ctx, out, q.Packet.Dst, want)
+		return answer
+	}
 	out.Endpoint, out.IPVS = host.Endpoint(q.Packet), usesIPVS()
 	out.Left = len(out.View.Addrs) == 0 && a.listed(q)
 	vip := out.View.VIP
@@ -75,6 +79,23 @@ func (a *Agent) Trace(ctx context.Context, q trace.Question, _ netip.Addr) host.
 		out.Path = &path
 	}
 	return answer
+}
+
+// traceHairpin adds what concerns a pod's call to a VIP, which this node DNATs.
+func (a *Agent) traceHairpin(ctx context.Context, out *trace.Agent, vip netip.Addr, want *wanted) {
+	out.Callers = slices.DeleteFunc(slices.Clone(out.View.Addrs), func(pod netip.Addr) bool { return pod.Is6() != vip.Is6() })
+	if len(out.Callers) == 0 {
+		return
+	}
+	var err error
+	if out.Filter, err = a.filter.Pending(ctx, want.Of(vip).Table, []netip.Addr{vip, out.Callers[0]}); err != nil {
+		out.Errors = append(out.Errors, err.Error())
+	}
+	for _, n := range want.view.Nodes {
+		if n.Name == a.cfg.NodeName {
+			out.Callers = append(out.Callers, n.Addrs...)
+		}
+	}
 }
 
 // usesIPVS reports whether kube-proxy runs in IPVS mode on this node.

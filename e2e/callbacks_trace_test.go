@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -13,10 +14,10 @@ func TestWhoAnswersACallIsTold(t *testing.T) {
 	t.Parallel()
 	w := newTracer(t, lab.Options{})
 	v4 := families[:1]
-	says := func(from fmt.Stringer, port int, step, found string) {
+	traces := func(caller []string, port int, step, found string) {
 		t.Helper()
 		w.await(func() error {
-			r, err := w.traced("--from", from.String(), fmt.Sprintf("%s:%d", theVIP, port))
+			r, err := w.traced(append(caller, fmt.Sprintf("%s:%d", theVIP, port))...)
 			switch {
 			case err != nil:
 				return err
@@ -27,10 +28,20 @@ func TestWhoAnswersACallIsTold(t *testing.T) {
 			return nil
 		})
 	}
+	says := func(from fmt.Stringer, port int, step, found string) {
+		t.Helper()
+		traces([]string{"--from", from.String()}, port, step, found)
+	}
 	says(partner, callbackPort, "consent", "EgressRoute payments has no callback on port 443/tcp")
 	w.called(v4, 2)
 	says(partner, callbackPort, "", "Service default/hooks answers")
 	says(v4[0].public, callbackPort, "caller", "is not among the allowed callers")
+	pod := []string{selected(1) + ".default"}
+	traces(pod, callbackPort, "caller", w.addrOf(selected(1)).String()+" is not among the allowed callers")
+	for _, allowed := range []netip.Addr{w.addrOf(selected(1)), w.NodeIP(1)} {
+		w.consent([]side{{vip: theVIP, partner: allowed}}, "")
+		traces(pod, callbackPort, "", allowed.String()+" is an allowed caller")
+	}
 	w.called(v4)
 	says(partner, callbackPort, "ready pods", "no pod of Service default/hooks is ready")
 	w.must(w.Manifests.Remove("Service", "default", "hooks"))

@@ -163,6 +163,10 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 			facts.Agent = a
 		}
 	}
+	if facts.Agent != nil && len(facts.Agent.Callers) > 0 { // only gateways know all Services
+		gateways := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool { return t.answer.Gateway == nil })
+		ask(ctx, timeout, host.TracePath(trace.Question{From: facts.Agent.Callers[0], Packet: q.Packet}, q.Packet.Dst), gateways)
+	}
 	if facts.Agent != nil && facts.Agent.View.VIP.IsValid() {
 		vip := facts.Agent.View.VIP
 		other := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool {

@@ -19,26 +19,47 @@ func Caller(text string) (netip.Addr, error) {
 	return from.Unmap(), nil
 }
 
-// call walks from the caller to the pod that answers.
-func (w *walk) call() {
-	to := w.Question.Packet
-	w.silentGateways()
-	if len(w.Gateways) == 0 {
-		w.noGatewayAnswered(to.Dst)
+// hairpin walks from a pod that calls a VIP to the pod that answers. Such a call does not pass the holder.
+func (w *walk) hairpin() {
+	a := w.Agent
+	said, known := w.knowsCallbacks()
+	if !known {
 		return
 	}
-	// Use the holder's answer, or else any gateway's.
-	said := w.Gateways[0]
-	if i := slices.IndexFunc(w.Gateways, func(g Gateway) bool { return g.Held }); i >= 0 {
-		said = w.Gateways[i]
+	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return contains(said.Call.Admitted, caller) })
+	if !w.serviceAnswers(said, a.Callers[max(0, allowed)]) {
+		return
 	}
+	w.at("agent", a.Node).applied(a.Common)
+	w.filter(a.Common, "sets", "rules", fmt.Sprintf("the node DNATs the pod's calls to %s", w.Question.Packet), "all of Sallyport's rules are present")
+	w.readErrors(a.Common)
+}
+
+// knowsCallbacks returns the holder's answer about a call, or else any gateway's.
+func (w *walk) knowsCallbacks() (said Gateway, known bool) {
+	w.silentGateways()
+	if len(w.Gateways) == 0 {
+		w.noGatewayAnswered(w.Question.Packet.Dst)
+		return said, false
+	}
+	said = w.Gateways[max(0, slices.IndexFunc(w.Gateways, func(g Gateway) bool { return g.Held }))]
 	w.at("gateway", said.Node)
 	if said.Call == nil {
 		w.add(Unknown, "it reports no information about callbacks", "a gateway that supports callbacks", "check that it has loaded the cluster state, and upgrade it if it runs an older version")
-		return
+		return said, false
 	}
 	w.applied(said.Common)
-	if !w.serviceAnswers(said) {
+	return said, true
+}
+
+func contains(cidrs []netip.Prefix, addr netip.Addr) bool {
+	return slices.ContainsFunc(cidrs, func(p netip.Prefix) bool { return p.Contains(addr) })
+}
+
+// call walks from the caller to the pod that answers.
+func (w *walk) call() {
+	to := w.Question.Packet
+	if said, known := w.knowsCallbacks(); !known || !w.serviceAnswers(said, w.Question.From) {
 		return
 	}
 	holder, held := w.findHolder(to.Dst)
@@ -52,8 +73,8 @@ func (w *walk) call() {
 }
 
 // serviceAnswers reports whether a Service answers the caller, according to the gateway's view.
-func (w *walk) serviceAnswers(g Gateway) bool {
-	call, to, from := g.Call, w.Question.Packet, w.Question.From
+func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
+	call, to := g.Call, w.Question.Packet
 	routes := strings.Join(call.Routes, ", ")
 	w.at("consent", g.Node)
 	switch {
@@ -80,14 +101,11 @@ func (w *walk) serviceAnswers(g Gateway) bool {
 		w.add(Note, firstFew(call.Refused), "one Service for each port", "fix the reported problem, if that Service should answer")
 	}
 	w.name = "caller"
-	lists := func(all []netip.Prefix) bool {
-		return slices.ContainsFunc(all, func(p netip.Prefix) bool { return p.Contains(from) })
-	}
 	switch {
-	case !lists(call.From):
+	case !contains(call.From, from):
 		w.add(Wrong, fmt.Sprintf("%s is not among the allowed callers: %s", from, list(call.From)), "a CIDR that contains the caller", "add it to from in spec.callbacks of EgressRoute "+routes)
 		return false
-	case !lists(call.Admitted):
+	case !contains(call.Admitted, from):
 		w.add(Wrong, fmt.Sprintf("Service %s allows fewer callers than the route, and %s is not among them: %s", call.Service, from, list(call.Admitted)),
 			"a CIDR that contains the caller", "add it to spec.loadBalancerSourceRanges of the Service, or name the route that lists it in the Service's annotation")
 		return false

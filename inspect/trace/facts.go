@@ -96,6 +96,8 @@ type Agent struct {
 	Caught []string `json:"caught,omitempty"`
 	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
+	// Callers is set if the packet's destination is a VIP. It has the pod's address and its node's: a route may allow either.
+	Callers []netip.Addr `json:"callers,omitempty"`
 	// IPVS is true if kube-proxy runs in mode ipvs, which translates Services after our rules.
 	IPVS bool `json:"ipvs,omitempty"`
 	// Path says how large packets to the VIP can be; nil: there is no tunnel to send them through.

@@ -36,7 +36,11 @@ func Walk(f Facts) Report {
 		w.call()
 		return reportOf(f.Question, w.steps)
 	}
-	if w.pod() && w.selection() && w.node() {
+	switch {
+	case !w.pod():
+	case len(w.Agent.Callers) > 0:
+		w.hairpin()
+	case w.selection() && w.node():
 		w.gateways()
 	}
 	w.probe()
