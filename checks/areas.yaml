@@ -85,6 +85,11 @@
   minutes: 2
   packages: [./election]
   files: [gateway/problems.go, gateway/owner, e2e/impaired_test.go]
+- name: rollouts
+  proves: a helm upgrade with a typo in a VIP stops at the first gateway, and the corrected one finishes by itself
+  run: make scenarios SCENARIOS=TestABadRollout
+  minutes: 5
+  files: [gateway/ready.go, election/seniors.go, charts/sallyport/templates/gateway.yaml, e2e/k8s/rollout_test.go]
 - name: chaos
   proves: nothing breaks in half an hour of faults, in either timing
   run: make chaos DURATION=15m && make chaos DURATION=15m TIMING=fast

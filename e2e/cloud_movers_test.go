@@ -145,9 +145,9 @@ func TestCloudSetUpsThatAreWrongFailClosed(t *testing.T) {
 	refuse("n2", 1)
 	_, err := w.Exec("n3", "ip", "address", "flush", "dev", "eth1")
 	w.must(err)
-	w.begin()
+	w.must(w.StartAll()) // n2 and n3 do not become ready
 	w.awaitSettledAt(1)
-	w.sees(selected(4), partner, theVIP)
+	w.seenEventually(selected(4), partner, theVIP)
 	w.awaitMoverProblem(2, cluster.MoverFails, "$CLOUD_KEY is refused")
 	w.awaitMoverProblem(3, cluster.Misconfigured, "no address in anchor=")
 	if out, _ := w.Exec("n2", binary, "doctor"); !strings.Contains(out, "$CLOUD_KEY is refused") {

@@ -338,6 +338,7 @@ func TestAVIPOutsideEverySubnetIsHeldByOthers(t *testing.T) {
 		}
 		_, err = w.StartGateway(j, "--vip", flag)
 		w.must(err)
+		w.logs(lab.Gateway, j, "SNAT rules are in place") // if n1 started long after the others, it would look like a bad rollout
 	}
 	w.awaitReady()
 	w.says(lab.Gateway, 1, "VIP "+far, "--vip", "is not in the subnet of any interface of this host", "eth0 192.0.2.1/24",

@@ -29,6 +29,7 @@ type contest struct {
 	m      *Machine
 	vip    string
 	barred string // why the caller bars this member from holding; "" if it does not
+	unlike bool   // the last heartbeat was from a senior with other settings for the VIP
 	impairment
 
 	term       uint64 // the highest known term

@@ -33,7 +33,12 @@ func (c *contest) beat(now time.Duration) {
 		kind, term = Vote, c.bid
 	}
 	c.promise(now, tenure{c.m.cfg.ID, c.m.cfg.Incarnation, term})
-	c.ask(now, kind, term)
+	e := Entry{Kind: kind, VIP: c.vip, Term: term, Sent: now}
+	if kind == Heartbeat {
+		e.Wait = now - c.m.started
+		e.For = c.m.cfg.Digests[c.vip]
+	}
+	c.m.out.toAll = append(c.m.out.toAll, e)
 	c.offerIfImpaired(now)
 	c.renew(now, 0)
 }

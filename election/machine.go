@@ -10,6 +10,7 @@
 package election
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -36,6 +37,7 @@ type Machine struct {
 	contests []*contest // sorted by VIP
 	members  members
 	unrest   unrest
+	seniors  seniors
 	out      outbox
 }
 
@@ -51,7 +53,7 @@ func New(cfg Config, now time.Duration) (*Machine, error) {
 	m := &Machine{
 		cfg: cfg, rules: cfg.rules(), rand: rand.New(rand.NewPCG(cfg.Seed, cfg.Incarnation)),
 		started: now, last: now, beatAt: now, helloAt: now,
-		members: newMembers(cfg.Voters),
+		members: newMembers(cfg.Voters), seniors: seniors{lacking: map[string]time.Duration{}},
 	}
 	m.voteFrom = now + m.rules.wait
 	m.whyAbstains = m.abstainReason()
@@ -73,7 +75,11 @@ func (m *Machine) Step(now time.Duration, msg Message) Ready {
 	now = m.advance(now)
 	m.run(now)
 	if m.hear(now, msg) {
+		m.seniors.firstHeard = cmp.Or(m.seniors.firstHeard, now)
 		for _, e := range msg.Entries {
+			if e.Kind == Heartbeat {
+				m.compare(now, e)
+			}
 			if c := m.contest(e.VIP); c != nil && e.Term <= MaxTerm {
 				c.step(now, msg, e)
 			}

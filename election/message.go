@@ -44,9 +44,9 @@ type Entry struct {
 	// nothing to any other member.
 	Sent time.Duration `cbor:"4,keyasint,omitempty"`
 	// Wait, in a refusal, is how long the voter is still bound to another. In an Offer and an Accept it is no time, but
-	// the sender's faults: see packFaults.
+	// the sender's faults: see packFaults. In a heartbeat it is the holder's uptime.
 	Wait time.Duration `cbor:"5,keyasint,omitempty"`
-	// For, in an answer, is the incarnation that asked.
+	// For, in an answer, is the incarnation that asked. In a heartbeat it is the VIP's entry in Config.Digests.
 	For uint64 `cbor:"6,keyasint,omitempty"`
 	// Heir, in a release, is the member that should hold next; "" leaves it to the election.
 	Heir string `cbor:"7,keyasint,omitempty"`

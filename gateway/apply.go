@@ -55,7 +55,7 @@ func (r *Replica) applyView(ctx context.Context) error {
 	r.owner.Learn(snap.Nodes)
 	r.routed.Learn(snap.Nodes)
 	problems = cluster.SortProblems(slices.Concat(problems, own, cluster.MisplacedVIPs(snap, r.owner.WasHeldOn),
-		cluster.ServiceDestinations(snap), names.Problems(plan.Routes, r.names.Entries())))
+		cluster.UnknownVoters(r.cfg.NodeName, r.cfg.VoteOnlyNodes, snap.Nodes), cluster.ServiceDestinations(snap), names.Problems(plan.Routes, r.names.Entries())))
 	r.mu.Lock()
 	r.plan, r.problems = plan, problems
 	r.publishAllowlist(snap, plan)
@@ -65,7 +65,7 @@ func (r *Replica) applyView(ctx context.Context) error {
 	}
 	families := host.Families{Four: r.want(false, snap, plan), Six: r.want(true, snap, plan)}
 	r.mu.Lock()
-	r.wanted = &wanted{view: snap, own: own, notes: sync.OnceValue(func() []cluster.Problem { return cluster.Notes(snap) }), Families: families}
+	r.wanted = &wanted{view: snap, own: own, notes: sync.OnceValue(func() []cluster.Problem { return append(cluster.Notes(snap), cluster.UnknownZones(snap)...) }), Families: families}
 	r.mu.Unlock()
 	applied := func(v6 bool) {
 		for _, w := range tunnel.OfFamily(v6, r.cfg.ways) {

@@ -28,7 +28,9 @@ type Config struct {
 	Members []string
 	// VoteOnly keeps this replica from holding any VIP. Its host then needs no interface in a VIP's subnet.
 	VoteOnly bool
-	Timing   string
+	// VoteOnlyNodes are all names in --vote-only. They are only compared with the view.
+	VoteOnlyNodes []string
+	Timing        string
 	// Priority is how the process is scheduled ahead of others.
 	Priority priority.Way
 	Gossip   gossip.Config

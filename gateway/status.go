@@ -2,15 +2,11 @@ package gateway
 
 import (
 	"context"
-	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/snat"
 )
@@ -78,38 +74,4 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 		v.Impaired = faults.Names()
 	}
 	return s
-}
-
-// followTimeout is how long after its start a gateway stays unready while it lacks the holders' connections. A holder
-// that cannot be followed must not block an upgrade.
-const followTimeout = 30 * time.Second
-
-// Ready implements host.Program: the rules are in the kernel, and the replicas agree on who holds what.
-//
-// A VIP that too few replicas are configured with needs no holder: a new VIP list is rolled out to one replica at a
-// time, each after the previous one is ready. A standby must also have the holders' connections, or such a rollout
-// could restart the last gateway that has them: some releases of Kubernetes ignore minReadySeconds.
-func (r *Replica) Ready() error {
-	if err := r.applied.Ready(); err != nil {
-		return err
-	}
-	return r.followsHolders(r.owner.States())
-}
-
-// followsHolders returns an error if a VIP has no holder, or if this standby lacks a holder's connections.
-func (r *Replica) followsHolders(states []election.Status) error {
-	follows := r.mirror != nil && time.Since(r.started) < followTimeout
-	for _, s := range states {
-		if s.Holder == "" && !s.Unshared {
-			return fmt.Errorf("VIP %s has no holder: %d of the %d voters needed for a quorum are reachable", s.VIP, len(s.Recent), s.Quorum)
-		}
-		if !follows || s.Holder == "" || s.Holder == r.cfg.Gossip.Name {
-			continue
-		}
-		v := []inspect.VIP{{Addr: netip.MustParseAddr(s.VIP)}}
-		if r.mirror.Describe(v); !v[0].Replication.InStep {
-			return fmt.Errorf("the connections of VIP %s are still being replicated from gateway %s", s.VIP, s.Holder)
-		}
-	}
-	return nil
 }

@@ -130,7 +130,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 			patience, _ := time.ParseDuration(os.Getenv(restartPatience)) // it is not set in the first process
 			replica, err := gateway.New(cmd.Context(), gateway.Config{
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Replicas: replicas, Members: members, Timing: timing, Priority: way,
-				Mover: command, Peers: peers, Reporter: reporter, Allowlist: allowlist, VoteOnly: slices.Contains(voteOnly, c.nodeName),
+				Mover: command, Peers: peers, Reporter: reporter, Allowlist: allowlist, VoteOnly: slices.Contains(voteOnly, c.nodeName), VoteOnlyNodes: voteOnly,
 				Gossip: gossip.Config{
 					Name: name, Bind: netip.AddrPortFrom(r.nodeIP, gossipPort), Join: join, Keys: keys, Log: log,
 				},

@@ -5,6 +5,7 @@ package owner
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
@@ -35,7 +36,9 @@ type Config struct {
 	VoteOnly        bool
 	Timing          election.Timing
 	HandoverTimeout time.Duration
-	SpreadDelay     time.Duration
+	// Configured are the VIPs as the flags give them, without this host's anchors and uplinks.
+	Configured  []vip.VIP
+	SpreadDelay time.Duration
 
 	Host       *layer2.Host
 	Fence      *fence.Fence
@@ -97,7 +100,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	seed := rand.Uint64() | 1 // distinguishes this run of the process from others, and is never zero
 	rules := election.Config{
 		ID: cfg.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: cfg.Timing, VIPs: names, Own: o.watch.ownVIPs(),
-		SpreadDelay: cfg.SpreadDelay,
+		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured),
 	}
 	o.spreadTurn = rules.SpreadTurn()
 	machine, err := election.New(rules, boottime.Now())
@@ -116,6 +119,15 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 		cfg.Metrics.Holds(name)
 	}
 	return o, nil
+}
+
+// digests returns a hash of each VIP's flag. Gateways compare them, so the text of a flag must not change between releases.
+func digests(vips []vip.VIP) map[string]uint64 {
+	all := map[string]uint64{}
+	for _, v := range vips {
+		all[v.Addr.String()] = uint64(crc32.ChecksumIEEE([]byte(v.String())))
+	}
+	return all
 }
 
 // Start installs the fence, closed, and removes what an earlier run left.

@@ -26,6 +26,13 @@ func (o *Owner) State(addr netip.Addr) election.Status { return o.electorate.Sta
 // States returns the election's state of every VIP.
 func (o *Owner) States() []election.Status { return o.electorate.states() }
 
+// Compare returns how this gateway's VIPs differ from those of the holders that started before it.
+func (o *Owner) Compare() election.Comparison {
+	o.electorate.mu.Lock()
+	defer o.electorate.mu.Unlock()
+	return o.electorate.machine.Compare()
+}
+
 // Changed returns a channel that is closed when the holder or term of any VIP next changes.
 func (o *Owner) Changed() <-chan struct{} { return o.electorate.Changed() }
 

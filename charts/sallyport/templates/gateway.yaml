@@ -17,6 +17,7 @@ metadata:
 spec:
   replicas: {{ int .Values.gateway.replicas }}
   serviceName: {{ $name }}
+  # With OrderedReady, a corrected rollout would wait forever for the pod that has stopped the bad one.
   podManagementPolicy: Parallel
   # One after the other; a standby has caught up before the next one goes.
   updateStrategy:
@@ -139,7 +140,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
-          # Rules are in the kernel, and every VIP has a holder.
+          # Rules are in the kernel, every VIP has a holder, and this gateway could take over.
           readinessProbe:
             {{- include "sallyport.probe" "/readyz" | nindent 12 }}
             periodSeconds: 2

@@ -1,0 +1,71 @@
+package election
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// In a rollout, a member that has just started runs the new configuration, and a holder that is senior to it runs one
+// that works. So a heartbeat carries the holder's uptime and the digest of its settings for the VIP. Like impairment,
+// this plays no part in votes and promises.
+
+// seniority is how much earlier than this member a senior has started. Members that start together have no seniors.
+const seniority = 3 * time.Second
+
+// seniors records what this member has heard from the holders that are senior to it.
+type seniors struct {
+	firstHeard time.Duration            // when any member was first heard; 0: never
+	lacking    map[string]time.Duration // the VIPs that this member is not configured with, and their last heartbeats
+}
+
+// Comparison says how a member's configuration differs from that of the holders that are senior to it.
+type Comparison struct {
+	// Early is true during the first lease after the member has met another. It may not have heard all holders yet.
+	Early bool
+	// Lacking are the VIPs that seniors hold and the member is not configured with, sorted.
+	Lacking []string
+	// Unlike are the VIPs that the member has other settings for than their senior holder, sorted.
+	Unlike []string
+	// Worse are those of Unlike for which the member has a fault that the holder lacks.
+	Worse []string
+}
+
+// compare takes note of a heartbeat's uptime and digest. A holder of release 0.3 or earlier sends neither, and is senior.
+func (m *Machine) compare(now time.Duration, e Entry) {
+	senior := e.Wait == 0 || e.Wait > now-m.started+seniority
+	if c := m.contest(e.VIP); c != nil {
+		c.unlike = senior && e.For != 0 && e.For != m.cfg.Digests[e.VIP]
+		return
+	}
+	if len(m.seniors.lacking) >= maxKnown {
+		maps.DeleteFunc(m.seniors.lacking, func(_ string, heard time.Duration) bool { return now-heard > m.memberTimeout() })
+	}
+	if senior && len(m.seniors.lacking) < maxKnown {
+		m.seniors.lacking[e.VIP] = now
+	}
+}
+
+// Compare returns how this member's configuration differs from that of its seniors.
+func (m *Machine) Compare() (d Comparison) {
+	d.Early = m.seniors.firstHeard != 0 && m.last-m.seniors.firstHeard < m.cfg.Timing.Lease
+	for _, vip := range slices.Sorted(maps.Keys(m.seniors.lacking)) {
+		if m.last-m.seniors.lacking[vip] <= m.memberTimeout() {
+			d.Lacking = append(d.Lacking, vip)
+		}
+	}
+	for _, c := range m.contests {
+		if !c.unlike || c.stage == holding {
+			continue
+		}
+		d.Unlike = append(d.Unlike, c.vip)
+		own := c.faults.OfHolder()
+		if m.last-c.lastOffer <= offerEvery+m.cfg.Timing.Lease { // only an impaired holder keeps offering
+			own &^= c.holderFaults
+		}
+		if own != 0 {
+			d.Worse = append(d.Worse, c.vip)
+		}
+	}
+	return d
+}

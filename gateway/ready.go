@@ -1,0 +1,89 @@
+package gateway
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/inspect"
+)
+
+// followTimeout is how long after its start a gateway stays unready while it lacks the holders' connections. A holder
+// that cannot be followed must not block an upgrade.
+const followTimeout = 30 * time.Second
+
+// Ready implements host.Program. A rollout restarts the next gateway when this one is ready, so this one must be able to
+// take its place: the rules are in the kernel, the replicas agree on who holds what, and this one could hold it too.
+//
+// A VIP that too few replicas are configured with needs no holder: a new VIP list is rolled out to one replica at a
+// time, each after the previous one is ready. A standby must also have the holders' connections, or such a rollout
+// could restart the last gateway that has them: some releases of Kubernetes ignore minReadySeconds.
+func (r *Replica) Ready() error {
+	if err := r.applied.Ready(); err != nil {
+		return err
+	}
+	states := r.owner.States()
+	_, view := r.planAndView()
+	if err := canTakeOver(states, r.owner.Compare(), view.Routes, r.cfg.VoteOnly); err != nil {
+		return err
+	}
+	return r.followsHolders(states)
+}
+
+// canTakeOver returns an error if this gateway can hold no VIP, or if its flags cost it a VIP that an earlier started
+// gateway holds. A host that cannot hold some VIPs with the same flags as the others is no reason to stop a rollout.
+func canTakeOver(states []election.Status, seniors election.Comparison, routes []cluster.Route, voteOnly bool) error {
+	if seniors.Early {
+		return errors.New("this gateway has only just met the others")
+	}
+	for _, route := range routes {
+		for _, addr := range route.VIPs {
+			if slices.Contains(seniors.Lacking, addr.String()) {
+				return fmt.Errorf("--vip lacks %s, which another gateway holds for EgressRoute %s: correct --vip, or change the route first", addr, route.Name)
+			}
+		}
+	}
+	if voteOnly {
+		return nil
+	}
+	if len(states) > 0 && !slices.ContainsFunc(states, stands) {
+		return fmt.Errorf("this gateway can hold no VIP: %s: %s", states[0].VIP, states[0].Why)
+	}
+	for _, s := range states {
+		switch {
+		case !stands(s) && slices.Contains(seniors.Unlike, s.VIP):
+			return fmt.Errorf("--vip %s differs from that of gateway %s, and this gateway cannot hold the VIP: %s", s.VIP, s.Holder, s.Why)
+		case slices.Contains(seniors.Worse, s.VIP):
+			return fmt.Errorf("--vip %s differs from that of gateway %s, and this gateway is impaired for the VIP: see `sallyport status`", s.VIP, s.Holder)
+		}
+	}
+	return nil
+}
+
+// stands reports whether this gateway holds the VIP, or could. One that has just started abstains, and may yet turn out
+// to be ineligible.
+func stands(s election.Status) bool {
+	return s.Role != election.Ineligible && s.Role != election.Abstaining
+}
+
+// followsHolders returns an error if a VIP has no holder, or if this standby lacks a holder's connections.
+func (r *Replica) followsHolders(states []election.Status) error {
+	follows := r.mirror != nil && time.Since(r.started) < followTimeout
+	for _, s := range states {
+		if s.Holder == "" && !s.Unshared {
+			return fmt.Errorf("VIP %s has no holder: %d of the %d voters needed for a quorum are reachable", s.VIP, len(s.Recent), s.Quorum)
+		}
+		if !follows || s.Holder == "" || s.Holder == r.cfg.Gossip.Name {
+			continue
+		}
+		v := []inspect.VIP{{Addr: netip.MustParseAddr(s.VIP)}}
+		if r.mirror.Describe(v); !v[0].Replication.InStep {
+			return fmt.Errorf("the connections of VIP %s are still being replicated from gateway %s", s.VIP, s.Holder)
+		}
+	}
+	return nil
+}
