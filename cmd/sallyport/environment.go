@@ -9,11 +9,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/internal/spelling"
 )
 
@@ -34,11 +36,7 @@ func fromEnvironment(cmd *cobra.Command) error {
 			return
 		}
 		_ = cmd.Flags().SetAnnotation(f.Name, setByVariable, []string{name}) // the flag exists
-		values := []string{value}
-		if f.Value.Type() == "stringArray" { // separated by spaces, because a --vip value contains commas
-			values = strings.Fields(value)
-		}
-		for _, v := range values {
+		for _, v := range valuesOf(f, value) {
 			if err := cmd.Flags().Set(f.Name, v); err != nil {
 				errs = append(errs, fmt.Errorf("%s=%q: %w", name, value, err))
 			}
@@ -46,6 +44,30 @@ func fromEnvironment(cmd *cobra.Command) error {
 	})
 	return errors.Join(errs...)
 }
+
+// valuesOf returns the values with which a variable sets its flag. Commas and white space both separate the entries of
+// a list.
+func valuesOf(f *pflag.Flag, value string) (values []string) {
+	words := strings.FieldsFunc(value, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	switch f.Value.Type() {
+	case "stringSlice":
+		if !strings.Contains(value, `"`) && !strings.Contains(value, kube.Join) { // a label selector may contain spaces
+			return []string{strings.Join(words, ",")}
+		}
+	case "stringArray": // --vip, whose options follow its address after commas
+		for _, word := range words {
+			if len(values) == 0 || startsWithAddress.MatchString(word) {
+				values = append(values, word)
+			} else {
+				values[len(values)-1] += "," + word
+			}
+		}
+		return values
+	}
+	return []string{value}
+}
+
+var startsWithAddress = regexp.MustCompile(`^(\d|\[|[[:xdigit:]]*:)`)
 
 // setByVariable is the annotation of a flag that fromEnvironment has set.
 const setByVariable = "variable"

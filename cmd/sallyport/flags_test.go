@@ -19,6 +19,9 @@ func TestFlagsFromTheEnvironment(t *testing.T) {
 	}{
 		{"several VIPs", "SALLYPORT_VIP", "192.0.2.10@eth0,via=10.0.0.10@eth1 192.0.2.11", nil, "vip", []string{"192.0.2.10@eth0,via=10.0.0.10@eth1", "192.0.2.11"}},
 		{"a list", "SALLYPORT_JOIN", "192.0.2.1,192.0.2.2", nil, "join", []string{"192.0.2.1", "192.0.2.2"}},
+		{"VIPs with commas", "SALLYPORT_VIP", "192.0.2.10,192.0.2.11, cloud, fd00::1,zone=a,", nil, "vip", []string{"192.0.2.10", "192.0.2.11,cloud", "fd00::1,zone=a"}},
+		{"a list with spaces", "SALLYPORT_JOIN", "192.0.2.1 192.0.2.2, [fd00::3]:7946\n", nil, "join", []string{"192.0.2.1", "192.0.2.2", "[fd00::3]:7946"}},
+		{"a selector with spaces", "SALLYPORT_JOIN", "kube:ns/app in (a)", nil, "join", []string{"kube:ns/app in (a)"}},
 		{"the command line wins", "SALLYPORT_JOIN", "192.0.2.1", []string{"--join", "192.0.2.9"}, "join", []string{"192.0.2.9"}},
 		{"no number", "SALLYPORT_REPLICAS", "three", nil, "replicas", nil},
 	} {
