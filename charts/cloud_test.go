@@ -26,7 +26,7 @@ func TestACloudsSettings(t *testing.T) {
 				"--vip=198.51.100.10,anchor=10.1.255.0/24,cloud", "--mover=sallyport-cloud aws --resolv-conf=/etc/sallyport/node/resolv.conf ", "--timing=cloud",
 				"terminationGracePeriodSeconds:45", "path:/etc/resolv.conf", "name:AWS_REGION value:eu-central-1", "timing=cloud]", "topology.kubernetes.io/zone",
 			},
-			[]string{"--vip=198.51.100.10,anchor=10.1.255.0/24,cloud", join, "--segment-port=4794"}, []string{"--health-port", "initContainers"},
+			[]string{"--vip=198.51.100.10,anchor=10.1.255.0/24,cloud", join, "--segment-port=4794", "--pod-cidr=10.0.0.0/16"}, []string{"--health-port", "initContainers"},
 		},
 		"hetzner": {
 			append(cloud(unanchored+`,"203.0.113.1,routed"`, `"provider":"hetzner","secret":"hcloud","skipFirewallCheck":true`), "--set", "gateway.timing=wan"),

@@ -152,7 +152,8 @@ func detects(t *testing.T, own *cluster.APIServer) {
 		values        string
 		says          string // in the notes
 	}{
-		{"no platform", plainNode, "", []string{}, "", ""},
+		{"no platform", plainNode, "", []string{}, "", "or other CIDRs than the pods', set cluster.podCIDRs"},
+		{"AWS", plainNode, "cloud.provider=aws,gateway.vips={192.0.2.10\\,anchor=10.1.255.0/24}", []string{}, "", "WARNING: the Amazon VPC CNI"},
 		{"k3s", k3sNode, "", []string{"k3s"}, services, `agent.cni.binDir: "/var/lib/rancher/k3s/data/cni"`},
 		{"k3s, and a value that equals the default", k3sNode, "agent.cni.binDir=/opt/cni/bin", []string{"k3s"}, services, "Your own values replace the platform's: agent.cni.binDir."},
 		{"k3s, without detection", k3sNode, "detectPlatform=false", []string{}, "", ""},
