@@ -225,3 +225,11 @@ func TestTheFolderAroundOursIsMountedToCleanOnly(t *testing.T) {
 		}
 	}
 }
+
+// Argo CD takes a DaemonSet with this strategy for healthy, however few of its pods run.
+func TestADeadNodeDoesNotBlockArgoCDsDeletion(t *testing.T) {
+	cleanup := find(t, render(t), "DaemonSet", "egress-sallyport-cleanup")
+	if strategy, _, _ := unstructured.NestedString(cleanup.Object, "spec", "updateStrategy", "type"); strategy != "OnDelete" {
+		t.Errorf("the cleanup pods have the update strategy %q", strategy)
+	}
+}

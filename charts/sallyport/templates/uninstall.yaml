@@ -151,6 +151,8 @@ metadata:
     helm.sh/hook-weight: "0"
     helm.sh/hook-delete-policy: {{ $policy }}
 spec:
+  # Argo CD waits until each hook is healthy. With a rolling update, that would need a ready pod on a dead node too.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels:
       {{- include "sallyport.selector" . | nindent 6 }}
