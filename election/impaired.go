@@ -18,6 +18,9 @@ const (
 	// Each retreat within retreatMemory doubles the patience. A member remembers its last retreatsKept retreats.
 	retreatMemory = 3 * time.Minute
 	retreatsKept  = 5
+	// If triedEnough other members have a holder's faults, the VIP may work nowhere. The holder then keeps it for
+	// retreatMemory after its claim, because EVPN freezes an address that moves five times in 180 s.
+	triedEnough = 4
 	// offerEvery is how often an impaired holder asks the others for their faults.
 	offerEvery = 250 * time.Millisecond
 
@@ -149,6 +152,9 @@ func (m *Machine) Retreats(now time.Duration) map[string][]string {
 				accepted[id] = a.Health
 			}
 		}
+		if c.sharers() >= triedEnough && now-c.since <= retreatMemory {
+			continue
+		}
 		for _, id := range Healthiest(accepted) {
 			if c.relievedBy(accepted[id].Faults) {
 				heirs[c.vip] = append(heirs[c.vip], id)
@@ -167,6 +173,16 @@ func (m *Machine) Welcomes(move Move, since time.Duration) bool {
 
 func (c *contest) relievedBy(heir cluster.Faults) bool {
 	return heir.OfHolder() != c.faults.OfHolder() && heir.OfHolder()&^c.faults == 0
+}
+
+// sharers counts the members whose last Accept had all of this holder's faults.
+func (c *contest) sharers() (n int) {
+	for _, a := range c.accepted {
+		if c.faults.OfHolder()&^a.Faults == 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // noteRetreat records a handover to a healthier member.

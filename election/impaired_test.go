@@ -215,3 +215,40 @@ func TestAnImpairedMemberAcceptsFromAReleasedHolderOnlyIfItInsists(t *testing.T)
 		t.Error("it does not accept from a holder that must leave")
 	}
 }
+
+// Each holder finds that the network refuses the VIP, and remembers that for five minutes. EVPN freezes an address that
+// moves five times in 180 s.
+func TestAVIPThatWorksNowhereMovesRarely(t *testing.T) {
+	for _, replicas := range []int{3, 5, 7} {
+		w := newWorld(1, replicas, []string{vip}, Profiles["wan"])
+		var claims []time.Duration
+		forgets := map[*node]time.Duration{}
+		var holder *node
+		w.claimed = func(_ string, heir *node) {
+			claims = append(claims, w.now)
+			if last := holder; last != nil {
+				forgets[last] = w.now + 5*time.Minute
+				w.after(5*time.Minute, func() {
+					if last != holder && w.now >= forgets[last] {
+						last.impair(0)
+					}
+				})
+			}
+			holder = heir
+			w.after(time.Second, func() { heir.impair(cluster.NextHop) })
+		}
+		for _, n := range w.nodes {
+			n.start()
+		}
+		w.run(12 * time.Minute)
+		moves := claims[1:]
+		if len(moves) < replicas-1 {
+			t.Errorf("%d members: the VIP moved only at %v", replicas, moves)
+		}
+		for i := 4; i < len(moves); i++ {
+			if moves[i]-moves[i-4] <= 180*time.Second {
+				t.Fatalf("%d members: five moves within 180 s: %v", replicas, moves)
+			}
+		}
+	}
+}
