@@ -262,7 +262,8 @@ func unanswered(p Path) []Finding {
 		return nil
 	}
 	return finding(Warning, p.object(), fmt.Sprintf("%d recent connections from this node's pods got no reply, and none succeeded", p.Unanswered),
-		"run sallyport trace POD ADDRESS:PORT to see whether they are lost in the tunnel or after the gateway")
+		"run sallyport trace POD ADDRESS:PORT to see whether they are lost in the tunnel or after the gateway; "+
+			"the network must allow the tunnel's UDP port (4793 by default) in both directions, because a firewall does not see the way back as a reply")
 }
 
 // Narrow returns a finding and its cure if small packets pass but those of the tunnel's size do not. It returns empty
