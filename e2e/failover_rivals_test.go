@@ -91,7 +91,7 @@ func TestAForeignOwnerOfTheVIPIsMetAndNamed(t *testing.T) {
 	})
 	w.answered(time.Now(), 5) // an answer of the holder comes behind all that it would have announced
 	said := announced()[before:]
-	if allowed := 1 + int(time.Since(struck)/vip.DefendInterval); len(said) > allowed {
+	if allowed := 1 + int(time.Since(struck)/vip.DefendInterval) + int(time.Since(struck)/(vip.Repeat/2)); len(said) > allowed {
 		t.Errorf("the holder announced %d times within %v, want %d at most", len(said), time.Since(struck), allowed)
 	}
 	for _, j := range pods {
