@@ -24,9 +24,11 @@ const (
 	Conntrack
 	Rules
 	NodeAddress
+	// SecondNextHop joins NextHop if two next hops fail. One that is down for all gateways then hides no other.
+	SecondNextHop
 )
 
-var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address"}
+var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop"}
 
 // Names returns the names of the faults. Those that only a later release knows are called "other".
 func (f Faults) Names() (names []string) {

@@ -11,6 +11,7 @@ import (
 func (r *Replica) Doctor(ctx context.Context) doctor.Host {
 	out := host.CollectFacts(ctx, r.clash, r.filter, r.Status)
 	out.Audits = r.audits()
+	out.Problems = append(out.Problems, r.nextHops.Astray(ctx)...)
 	return out
 }
 

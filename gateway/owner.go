@@ -23,7 +23,7 @@ import (
 // addAnnouncers gives each kind of VIP its way of being announced.
 func (r *Replica) addAnnouncers() error {
 	_, err := owner.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
-		func(env owner.Env) (*arp.Announcer, error) { return arp.New(env, r.cfg.SNAT.Tunnel.Port) })
+		func(env owner.Env) (*arp.Announcer, error) { return arp.New(env, r.cfg.SNAT.Tunnel.Port, r.nextHops) })
 	if err != nil {
 		return err
 	}
@@ -75,6 +75,11 @@ func (r *Replica) vips() []inspect.VIP {
 	s := host.Status{Dropped: map[string]netfilter.Counts{}}
 	r.owner.Describe(&s)
 	return s.VIPs
+}
+
+func (r *Replica) currentPlan() cluster.Plan {
+	plan, _ := r.planAndView()
+	return plan
 }
 
 func (r *Replica) planAndLatestView() (cluster.Plan, cluster.Snapshot) {

@@ -46,6 +46,7 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []proble
 		{problems: r.replicaProblems},
 		{watched: true, problems: r.cloud.Problems},
 		{watched: true, problems: r.out.problems},
+		{watched: true, problems: r.nextHops.Problems},
 	}
 }
 

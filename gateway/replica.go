@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/flows/mirror"
 	"github.com/sallyport/sallyport/gateway/cloud"
+	"github.com/sallyport/sallyport/gateway/nexthop"
 	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/gateway/routed"
 	"github.com/sallyport/sallyport/host"
@@ -55,13 +56,14 @@ type Replica struct {
 	kernel *host.Carrier
 	clash  *host.Clashes
 
-	gossip *gossip.Gossip
-	host   *layer2.Host
-	fence  *fence.Fence
-	owner  *owner.Owner
-	routed *routed.Announcer
-	cloud  *cloud.Announcer
-	out    wayOut
+	gossip   *gossip.Gossip
+	host     *layer2.Host
+	fence    *fence.Fence
+	owner    *owner.Owner
+	routed   *routed.Announcer
+	cloud    *cloud.Announcer
+	out      wayOut
+	nextHops *nexthop.Watch
 	// assess keeps the election informed of this host's faults. assessing keeps an older result from replacing a newer one.
 	assess    *reconcile.Loop
 	assessing sync.Mutex
@@ -155,6 +157,9 @@ func New(ctx context.Context, cfg Config, source host.Source, log *slog.Logger) 
 	}, log); err != nil {
 		return nil, err
 	}
+	r.nextHops = nexthop.New(nexthop.Config{
+		Host: r.host, Tunnel: cfg.SNAT.Tunnel.Device, VIPs: r.owner.Holdable, Plan: r.currentPlan, Leased: r.fence.Open, Changed: r.assess.Kick, Log: log,
+	})
 	if err := r.addAnnouncers(); err != nil {
 		return nil, err
 	}

@@ -44,6 +44,8 @@ func (r *Replica) tasks() []host.Task {
 		{Name: "rule watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return r.filter.Watch(ctx, r.loop.Mend) }},
 		{Name: "reconcile", Priority: priority.NotRealTime, Run: r.loop.Run},
 		{Name: "garbage collection", Run: host.Infallible(priority.Collect)},
+		{Name: "next hop search", Priority: priority.Ordinary, Run: r.nextHops.Search},
+		{Name: "next hop requests", Run: r.nextHops.Ask},
 		{Name: "assess", Priority: priority.Ordinary, Run: r.assess.RunNow},
 		{Name: "census", Priority: priority.Ordinary, Run: host.Infallible(r.census.run)},
 		{Name: "agent probe", Priority: priority.Ordinary, Run: host.Infallible(r.agentProbe.run)},

@@ -56,6 +56,7 @@ func (r *Replica) applyWaysOut(ctx context.Context, plan cluster.Plan) error {
 	if same && time.Since(r.out.done) < wayOutRefreshAfter {
 		return nil
 	}
+	defer r.nextHops.Kick()
 	seen, err := r.host.Interfaces()
 	if err != nil {
 		return err

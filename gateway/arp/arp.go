@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/gateway/nexthop"
 	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/vip"
@@ -23,18 +24,19 @@ const (
 // Announcer implements owner.Announcer.
 type Announcer struct {
 	*Station
-	relay *relay.Relay
+	relay    *relay.Relay
+	nextHops *nexthop.Watch
 	// lingering counts the relays that stay up after a handover, because packets may still arrive here.
 	lingering sync.WaitGroup
 }
 
 // New returns an Announcer. Port is the tunnel's UDP port.
-func New(env owner.Env, port uint16) (*Announcer, error) {
+func New(env owner.Env, port uint16, nextHops *nexthop.Watch) (*Announcer, error) {
 	r, err := relay.New(env.Host, env.VIPs, port, env.Log)
 	if err != nil {
 		return nil, err
 	}
-	return &Announcer{Station: NewStation(env, r), relay: r}, nil
+	return &Announcer{Station: NewStation(env, r), relay: r, nextHops: nextHops}, nil
 }
 
 // Start implements owner.Announcer.
@@ -44,6 +46,21 @@ func (a *Announcer) Start(context.Context) error { return a.relay.Remove() }
 func (a *Announcer) Run(ctx context.Context) error {
 	defer a.relay.Stop()
 	return a.Station.Run(ctx)
+}
+
+// Claim implements owner.Announcer.
+func (a *Announcer) Claim(v vip.VIP) error {
+	if err := a.Station.Claim(v); err != nil {
+		return err
+	}
+	a.nextHops.Claim(v)
+	return nil
+}
+
+// Release implements owner.Announcer.
+func (a *Announcer) Release(v vip.VIP) error {
+	a.nextHops.Release(v)
+	return a.Station.Release(v)
 }
 
 // Unfit implements owner.Announcer. A link is all that ARP needs, and the owner watches that.

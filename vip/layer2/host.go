@@ -63,6 +63,9 @@ func OpenAt(ns netns.NsHandle) (*Host, error) {
 	return h, nil
 }
 
+// Reopen returns another Host of the same network namespace, with sockets of its own.
+func (h *Host) Reopen() (*Host, error) { return OpenAt(h.ns) }
+
 // expedite puts a socket's frames into the first band of the host's queues (TC_PRIO_INTERACTIVE). A request that waits
 // behind an upload would count as unanswered. The socket also works without the priority.
 func expedite(socket int) { _ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_PRIORITY, 6) }

@@ -1,0 +1,37 @@
+package nexthop
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// Astray finds the next hops that reply to a ping from this host's own address, but not from a VIP that it holds. A
+// router with a frozen ARP entry does that, although it answers the VIP's ARP requests. In IPv6 the requests show it,
+// because the answer follows the entry. Astray takes up to two seconds.
+func (w *Watch) Astray(ctx context.Context) []cluster.Problem {
+	w.mu.Lock()
+	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.v6 || !p.own.IsValid() || !w.holds(p.From) })
+	w.mu.Unlock()
+	problems := make([]cluster.Problem, len(paths))
+	var pinging sync.WaitGroup
+	for i, p := range paths {
+		pinging.Go(func() {
+			if replied, err := w.cfg.Host.Echoes(ctx, p.index, p.From, p.Hop); replied || err != nil {
+				return
+			}
+			if replied, _ := w.cfg.Host.Echoes(ctx, p.index, p.own, p.Hop); replied && w.cfg.Leased(p.From) {
+				problems[i] = cluster.Problem{
+					Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unanswered,
+					Message: fmt.Sprintf("the next hop %s on %s replies to a ping from %s, but not from %s: clear a static or frozen ARP entry for %[4]s there (EVPN duplicate detection), or check its filters",
+						p.Hop, p.iface, p.own, p.From),
+				}
+			}
+		})
+	}
+	pinging.Wait()
+	return slices.DeleteFunc(problems, func(p cluster.Problem) bool { return p.Message == "" })
+}

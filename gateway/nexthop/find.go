@@ -1,0 +1,173 @@
+package nexthop
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// A claim asks all next hops of a VIP at once, so their number is limited.
+const (
+	maxRouters  = 8
+	maxPartners = 4 // on the link
+)
+
+// flow is a sample of the packets that come out of the tunnel. Pod is the zero Addr if the route selects none.
+type flow struct {
+	pod netip.Addr
+	to  netip.Prefix
+}
+
+// finder looks up the paths of all VIPs once.
+type finder struct {
+	host     *layer2.Host
+	plan     cluster.Plan
+	floating []netip.Addr                // the addresses of all VIPs
+	tunnel   int                         // the index of the tunnel device
+	subnets  map[string][]netip.Prefix   // the host's addresses, by interface
+	pods     map[bool]map[int]netip.Addr // by family (true: IPv6), one pod for each index of plan.Routes
+
+	hops   map[lookup][]uplink.Hop
+	static map[int][]netip.Addr // neighbours, by interface
+}
+
+type lookup struct {
+	from, to netip.Addr
+	index    int
+}
+
+// findPaths returns the paths of the VIPs. It must run in the host's network namespace.
+func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, tunnel string) (paths []path, err error) {
+	seen, err := h.Interfaces()
+	if err != nil {
+		return nil, err
+	}
+	f := &finder{
+		host: h, plan: plan, floating: vip.Addrs(vips), tunnel: h.Link(tunnel).Index, subnets: map[string][]netip.Prefix{},
+		pods: map[bool]map[int]netip.Addr{false: {}, true: {}}, hops: map[lookup][]uplink.Hop{}, static: map[int][]netip.Addr{},
+	}
+	for _, i := range seen {
+		f.subnets[i.Name] = i.Prefixes
+	}
+	for _, pod := range plan.Pods {
+		for _, route := range pod.Routes {
+			f.pods[pod.Addr.Is6()][route] = pod.Addr
+		}
+	}
+	for _, v := range vips {
+		if v.Cloud {
+			continue // the hypervisor answers for the router, whatever the state of the network
+		}
+		routers, partners := f.toPartners(v, h.Link(v.Outside()).Index)
+		paths = slices.Concat(paths, f.paths(v, v.Addr, routers, true), f.paths(v, v.Addr, partners, false))
+		if v.Via.IsValid() {
+			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
+		}
+	}
+	return paths, nil
+}
+
+// toPartners returns the next hops of a VIP's traffic on the interface with the index, or on any if the index is 0.
+// A partner on the link is its own next hop.
+func (f *finder) toPartners(v vip.VIP, index int) (routers, partners []uplink.Hop) {
+	routed := map[uplink.Hop]bool{}
+	onLink := map[uplink.Hop]bool{}
+	for _, flow := range f.flows(v.Addr) {
+		for _, hop := range f.hopsOf(v, flow, index) {
+			switch {
+			case hop.Router.IsValid():
+				routed[hop] = true
+			case flow.to.IsSingleIP():
+				onLink[uplink.Hop{Index: hop.Index, Router: flow.to.Addr()}] = true
+			}
+		}
+	}
+	return first(maxRouters, routed), first(maxPartners, onLink)
+}
+
+// flows returns one flow for each destination and each range of callers. A VIP without any uses the default route.
+func (f *finder) flows(addr netip.Addr) (flows []flow) {
+	for i, route := range f.plan.Routes {
+		if !slices.Contains(route.VIPs, addr) {
+			continue
+		}
+		for _, d := range route.Destinations {
+			if d.CIDR.Addr().Is6() == addr.Is6() {
+				flows = append(flows, flow{f.pods[addr.Is6()][i], d.CIDR})
+			}
+		}
+	}
+	for _, c := range f.plan.Callbacks {
+		if c.VIP == addr && len(c.Pods) > 0 {
+			for _, from := range c.From {
+				flows = append(flows, flow{c.Pods[0].Addr(), from})
+			}
+		}
+	}
+	if flows == nil {
+		return []flow{{to: netip.PrefixFrom(addr, 0)}}
+	}
+	return flows
+}
+
+// hopsOf asks the kernel how it forwards the flow, which takes ip rules and the way-out table into account. The kernel
+// cannot tell without a pod, or if its reverse-path filter objects. The choice of package wayout then applies.
+func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
+	to := uplink.Anywhere(v.Addr.Is6())
+	if flow.to.Bits() > 0 {
+		to = cluster.SampleAddr(flow.to.Masked())
+	}
+	if flow.pod.IsValid() && f.tunnel != 0 {
+		if hops := f.lookUp(lookup{flow.pod, to, index}); len(hops) > 0 {
+			return hops
+		}
+	}
+	if v.Gateway.IsValid() && index != 0 {
+		return []uplink.Hop{{Index: index, Router: v.Gateway}}
+	}
+	return f.lookUp(lookup{to: to, index: index})
+}
+
+// toNodes returns the routers by which nodes in other subnets reach a VIP's inside address.
+func (f *finder) toNodes(v vip.VIP, index int) []uplink.Hop {
+	routers := map[uplink.Hop]bool{}
+	var asked netip.Prefix
+	for _, node := range f.plan.Peers {
+		if node.Is6() != v.Via.Is6() || asked.Contains(node) {
+			continue
+		}
+		for _, hop := range f.lookUp(lookup{to: node, index: index}) {
+			if hop.Router.IsValid() {
+				routers[hop] = true
+				asked = netip.PrefixFrom(node, node.BitLen()-8) // the peers are sorted, and neighbours share a router
+			}
+		}
+	}
+	return first(maxRouters, routers)
+}
+
+// lookUp returns the next hops on the lookup's interface.
+func (f *finder) lookUp(l lookup) []uplink.Hop {
+	hops, known := f.hops[l]
+	if known {
+		return hops
+	}
+	if l.from.IsValid() {
+		hops = uplink.ForwardedHops(l.from, l.to, f.tunnel)
+	} else {
+		hops = uplink.Hops(l.to, l.index)
+	}
+	f.hops[l] = slices.DeleteFunc(hops, func(hop uplink.Hop) bool { return l.index != 0 && hop.Index != l.index })
+	return f.hops[l]
+}
+
+func first(n int, set map[uplink.Hop]bool) []uplink.Hop {
+	hops := slices.SortedFunc(maps.Keys(set), func(a, b uplink.Hop) int { return cmp.Or(a.Router.Compare(b.Router), a.Index-b.Index) })
+	return hops[:min(n, len(hops))]
+}

@@ -1,0 +1,75 @@
+package nexthop
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// path is a next hop that a VIP's traffic needs.
+type path struct {
+	link
+	vip.Request // From is the zero Addr if the VIP cannot ask this next hop itself
+	vip         netip.Addr
+	iface       string
+	own         netip.Addr // the source of this host's own ARP requests; the zero Addr if it has none, and for IPv6
+	// A working next hop is certain to answer this host's own address, and the VIP.
+	answersOwn, answersVIP bool
+}
+
+// link is an interface with one of the two neighbour protocols.
+type link struct {
+	index int
+	v6    bool
+}
+
+// paths returns the paths from one address of a VIP to those of the next hops that can be asked.
+func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
+	for _, hop := range hops {
+		iface, resolves := f.host.Resolves(hop.Index)
+		if !resolves || slices.Contains(f.floating, hop.Router) {
+			continue
+		}
+		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface}
+		if !v.Routed && from.Is6() == p.v6 {
+			p.From = from
+		}
+		f.chooseSource(&p)
+		// A partner may be listed before it exists. A static entry may be there because the next hop never answers.
+		if !areRouters || f.isStatic(hop) {
+			p.answersOwn = false
+			p.answersVIP = false
+		}
+		paths = append(paths, p)
+	}
+	return paths
+}
+
+// chooseSource finds this host's own source address. Many routers ignore ARP from outside their subnet, whereas a
+// neighbour solicitation may have any source. A link-local address alone may still be tentative.
+func (f *finder) chooseSource(p *path) {
+	p.answersVIP = p.v6
+	for _, subnet := range f.subnets[p.iface] {
+		switch own := subnet.Addr(); {
+		case own.Is6() != p.v6 || slices.Contains(f.floating, own):
+		case p.v6:
+			p.answersOwn = p.answersOwn || own.IsGlobalUnicast()
+		case subnet.Contains(p.Hop):
+			p.own = own
+			p.answersOwn = true
+			p.answersVIP = subnet.Contains(p.From)
+			return
+		case !p.own.IsValid():
+			p.own = own
+		}
+	}
+}
+
+func (f *finder) isStatic(hop uplink.Hop) bool {
+	if _, known := f.static[hop.Index]; !known {
+		f.static[hop.Index], _ = f.host.StaticNeighbours(hop.Index) // the next search tries again
+	}
+	return slices.Contains(f.static[hop.Index], hop.Router)
+}

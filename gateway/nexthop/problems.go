@@ -1,0 +1,60 @@
+package nexthop
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// Unheard is the reason of a problem with a next hop.
+const Unheard cluster.Reason = "Unheard"
+
+// Problems returns the next hops that do not hear this gateway.
+func (w *Watch) Problems() []cluster.Problem { return slices.Clone(*w.problems.Load()) }
+
+func (w *Watch) publish(problems []cluster.Problem) {
+	if before := w.problems.Swap(&problems); !slices.Equal(*before, problems) {
+		w.cfg.Changed()
+	}
+}
+
+// secondHopAfter is how many ticks a VIP must have had a problem before a second one is a further fault. A new fault makes
+// the election wait again, which must not delay the handover when one cut hits several next hops.
+const secondHopAfter = int(5 * time.Second / vip.AskEvery)
+
+// judge needs mu.
+func (w *Watch) judge() (problems []cluster.Problem) {
+	unheardFor := map[netip.Addr]int{}
+	for _, p := range w.paths {
+		verdict := w.hearings[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
+		if verdict == vip.Heard {
+			continue
+		}
+		fault := cluster.NextHop
+		if unheardFor[p.vip] > secondHopAfter {
+			fault |= cluster.SecondNextHop
+		}
+		unheardFor[p.vip] = w.unheardFor[p.vip] + 1
+		problems = append(problems, cluster.Problem{
+			Object: cluster.KindVIP.Named(p.vip.String()), Reason: Unheard, Message: p.explain(verdict), Harm: fault.Of(p.vip),
+		})
+	}
+	w.unheardFor = unheardFor
+	return problems
+}
+
+func (p path) explain(verdict vip.Verdict) string {
+	protocol := "ARP requests"
+	if p.v6 {
+		protocol = "neighbour solicitations"
+	}
+	if verdict == vip.Refused {
+		return fmt.Sprintf("the next hop %s on %s answers this host, but did not answer %s from %s: allow that address on this gateway's switch port (port security, ARP inspection)",
+			p.Hop, p.iface, protocol, p.From)
+	}
+	return fmt.Sprintf("the next hop %s on %s does not answer %s: check that it is up, and the VLAN and STP state of this gateway's switch port", p.Hop, p.iface, protocol)
+}

@@ -1,0 +1,202 @@
+// Package nexthop checks that the next hops of each VIP hear this gateway. It asks them by ordinary ARP and neighbour
+// discovery: from the host's own address, and from each VIP that the gateway holds. A request from a VIP also teaches
+// the new holder to a router that ignores gratuitous ARP.
+package nexthop
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Config of a Watch.
+type Config struct {
+	Host   *layer2.Host
+	Tunnel string // the name of the tunnel device
+	// VIPs returns the VIPs whose interfaces exist here, and Plan the routes that use them.
+	VIPs func() []vip.VIP
+	Plan func() cluster.Plan
+	// Leased reports whether the fence is open for an address.
+	Leased func(netip.Addr) bool
+	// Changed is called when the result of Problems has changed. It must not block.
+	Changed func()
+	Log     *slog.Logger
+}
+
+// Watch asks the next hops, and reports those that do not answer.
+type Watch struct {
+	cfg    Config
+	search *reconcile.Loop
+	// Other goroutines exchange these without mu, so that a claim never waits for a thread of lower priority.
+	found    atomic.Pointer[[]path] // until the next tick takes them
+	problems atomic.Pointer[[]cluster.Problem]
+
+	mu       sync.Mutex
+	claimed  map[netip.Addr]bool // addresses of VIPs
+	paths    []path
+	hearings map[link]*vip.Hearing
+	macs     map[neighbour]net.HardwareAddr // of the last answer, until the next request
+	// unheardFor counts the ticks for which each VIP has had a problem.
+	unheardFor map[netip.Addr]int
+}
+
+type neighbour struct {
+	link
+	addr netip.Addr
+}
+
+// searchSettle bounds the lookups on a host whose routes change all the time.
+const searchSettle = 300 * time.Millisecond
+
+// New returns a Watch. It starts nothing.
+func New(cfg Config) *Watch {
+	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, hearings: map[link]*vip.Hearing{}, macs: map[neighbour]net.HardwareAddr{}}
+	w.problems.Store(new([]cluster.Problem))
+	w.search = reconcile.New("next hops", cfg.Log, nil)
+	w.search.Settle = searchSettle
+	w.search.Failure = "cannot read the host's interfaces"
+	w.search.FailureLevel = slog.LevelWarn
+	return w
+}
+
+// Search keeps the list of next hops up to date until ctx is done.
+func (w *Watch) Search(ctx context.Context) error {
+	reader, err := w.cfg.Host.Reopen() // claims must not wait for these listings
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	w.search.Do = func(context.Context) error {
+		return reader.Inside(func() error {
+			paths, err := findPaths(reader, w.cfg.VIPs(), w.cfg.Plan(), w.cfg.Tunnel)
+			if err == nil {
+				w.found.Store(&paths)
+			}
+			return err
+		})
+	}
+	return w.search.RunOn(ctx, w.cfg.Host.Changes(ctx, layer2.Addresses|layer2.NextHops))
+}
+
+// Kick asks for a search, because the VIPs' interfaces or destinations may have changed. It never blocks.
+func (w *Watch) Kick() { w.search.Kick() }
+
+// Ask sends the requests and judges the answers until ctx is done.
+func (w *Watch) Ask(ctx context.Context) error {
+	answers, err := w.cfg.Host.ListenAnswers()
+	if err != nil {
+		return err
+	}
+	defer answers.Close()
+	reconcile.Every(ctx, vip.AskEvery, func(context.Context) {
+		w.publish(w.tick(answers))
+	})
+	return nil
+}
+
+// Claim asks the next hops from a VIP that was just added to this host, and from then on until Release.
+func (w *Watch) Claim(v vip.VIP) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, addr := range v.Addrs() {
+		w.claimed[addr] = true
+	}
+	for _, p := range w.paths {
+		if p.vip == v.Addr && w.holds(p.From) {
+			w.hearings[p.link].Claimed(p.Request)
+			_ = w.cfg.Host.Ask(p.index, p.From, p.Hop, nil) // the ticks repeat it
+		}
+	}
+}
+
+// Release returns when no further request can come from the VIP. A late one would take the router from the next holder.
+func (w *Watch) Release(v vip.VIP) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, addr := range v.Addrs() {
+		delete(w.claimed, addr)
+	}
+}
+
+// holds needs mu.
+func (w *Watch) holds(addr netip.Addr) bool { return w.claimed[addr] && w.cfg.Leased(addr) }
+
+func (w *Watch) tick(answers *layer2.Answers) []cluster.Problem {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if paths := w.found.Swap(nil); paths != nil {
+		w.follow(*paths)
+	}
+	for _, a := range answers.Read() {
+		w.note(a)
+	}
+	for l, hearing := range w.hearings {
+		if r, due := hearing.Tick(); due {
+			w.send(l, r)
+		}
+	}
+	return w.judge()
+}
+
+func (w *Watch) follow(paths []path) {
+	w.paths = paths
+	requests := map[link]map[vip.Request]bool{}
+	for _, p := range paths {
+		if requests[p.link] == nil {
+			requests[p.link] = map[vip.Request]bool{}
+		}
+		requests[p.link][p.Request] = p.answersVIP
+		requests[p.link][vip.Request{Hop: p.Hop}] = p.answersOwn
+		if w.hearings[p.link] == nil {
+			w.hearings[p.link] = vip.NewHearing(w.holds)
+		}
+	}
+	for l, hearing := range w.hearings { // one without requests stays, because it remembers refusals
+		hearing.Set(requests[l])
+	}
+}
+
+// pathTo returns any path to the neighbour.
+func (w *Watch) pathTo(n neighbour) (p path, found bool) {
+	i := slices.IndexFunc(w.paths, func(p path) bool { return p.link == n.link && p.Hop == n.addr })
+	if i < 0 {
+		return p, false
+	}
+	return w.paths[i], true
+}
+
+func (w *Watch) note(a layer2.Answer) {
+	n := neighbour{link{a.Index, a.From.Is6()}, a.From}
+	p, found := w.pathTo(n)
+	switch {
+	case !found:
+		return
+	case w.claimed[a.To]:
+		w.hearings[n.link].Answered(vip.Request{Hop: a.From, From: a.To})
+	case n.v6 || a.To == p.own || a.To.IsUnspecified(): // a broadcast ARP reply may be for another host
+		w.hearings[n.link].Answered(vip.Request{Hop: a.From})
+	default:
+		return
+	}
+	w.macs[n] = a.MAC
+}
+
+// send asks by unicast while the next hop answers. An error needs no report, because the request then goes unanswered.
+func (w *Watch) send(l link, r vip.Request) {
+	n := neighbour{l, r.Hop}
+	if p, _ := w.pathTo(n); !r.From.IsValid() {
+		r.From = p.own
+	}
+	_ = w.cfg.Host.Ask(l.index, r.From, r.Hop, w.macs[n])
+	delete(w.macs, n)
+}
