@@ -55,7 +55,11 @@ func runLasting(ctx context.Context, o Options) (err error) {
 	}
 	r.say("%s; seed %d, timing %s", site, o.Seed, o.Timing)
 	start := Turn{Operation: MendAll}
-	if err := r.turn(ctx, start); err != nil {
+	err = r.world.await(ctx, wholeWithin, r.allReady(ctx)) // until its agent is ready, a node's pods are not steered
+	if err == nil {
+		err = r.turn(ctx, start)
+	}
+	if err != nil {
 		return r.report(start, err)
 	}
 	for t := range Story(o.Seed) {
@@ -81,7 +85,7 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 			return fmt.Errorf("end the fault of %s: %w", placeName(j), err)
 		}
 		if r.present[j].takesVote { // the turn may take another vote
-			if err := r.awaitVote(ctx, j); err != nil {
+			if err := r.awaitReturn(ctx, j); err != nil {
 				return err
 			}
 		}
@@ -204,8 +208,11 @@ func (r *lastingRun) allReady(ctx context.Context) func() error {
 	}
 }
 
-// awaitVote waits until node j's gateway votes again, and has the connections if the other gateways can send them.
-func (r *lastingRun) awaitVote(ctx context.Context, j int) error {
+// awaitReturn waits until node j's programs are ready again. Other troubles may keep the gateway from that.
+func (r *lastingRun) awaitReturn(ctx context.Context, j int) error {
+	if err := r.world.await(ctx, wholeWithin, r.ready(ctx, lab.Agent, j)); err != nil {
+		return err
+	}
 	err := r.world.await(ctx, backWithin, r.ready(ctx, lab.Gateway, j))
 	if len(r.present) > 1 {
 		return ctx.Err()
