@@ -414,6 +414,7 @@ func (a *Agent) problemSources(vips []inspect.VIP) []host.ProblemSource {
 		func() problems { return host.Undone(a.loop.Undone()) },
 		a.tunnel.Check,
 		a.routingProblems,
+		a.replyProblems,
 		func() problems {
 			paths, _ := a.probed.get()
 			return doctor.Narrows(paths)

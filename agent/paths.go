@@ -2,11 +2,14 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/reconcile"
@@ -97,6 +100,28 @@ func (a *Agent) routingProblems() (problems []cluster.Problem) {
 			Message: fmt.Sprintf("does not receive the traffic of selected pods for VIP %s: routing table %d sends it to %s, "+
 				"where it is dropped; an ip rule of other software comes first: remove that rule, or lower --rule-priority", w.VIP, way.Table, way.Device),
 		})
+	}
+	return problems
+}
+
+// replyProblems reports the routes to whose destinations this node has no route of its own. The pods' packets need none,
+// but even a loose reverse-path filter drops the replies without one.
+func (a *Agent) replyProblems() (problems []cluster.Problem) {
+	a.mu.Lock()
+	plan := a.plan
+	a.mu.Unlock()
+	for _, r := range plan.Routes {
+		i := slices.IndexFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Addr().Is4() })
+		if r.Pods == 0 || i < 0 {
+			continue
+		}
+		if _, err := a.tunnel.Lookup(cluster.SampleAddr(r.Destinations[i].CIDR), 0); errors.Is(err, unix.ENETUNREACH) {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindNode.Named(a.cfg.NodeName), Reason: cluster.Misconfigured,
+				Message: fmt.Sprintf("has no route to %s, a destination of EgressRoute %s, so its reverse-path filter drops the replies: give the node a default route",
+					r.Destinations[i].CIDR, r.Name),
+			})
+		}
 	}
 	return problems
 }

@@ -150,6 +150,7 @@ func needsOfAnAgent() []need {
 	return []need{
 		{"IPv6", six, disableIPv6, enableIPv6, "disable_ipv6"},
 		{"address", routed, "ip address del 10.0.2.2/24 dev eth0", "ip address add 10.0.2.2/24 dev eth0; ip route add default via 10.0.2.1", "has address 10.0.2.2"},
+		{"route to the partner", lab.Options{}, "ip route del default", "ip route add default via 192.0.2.254", "has no route to 203.0.113.5/32"},
 		{"MTU", six, "ip link set eth0 mtu 1300", "ip link set eth0 mtu 1500", "has an MTU of"},
 		{"forwarding", routed, "sysctl -w net.ipv4.ip_forward=0", "sysctl -w net.ipv4.ip_forward=1", "net.ipv4.ip_forward"},
 		{"IPv6 forwarding", six, "sysctl -w net.ipv6.conf.all.forwarding=0", "sysctl -w net.ipv6.conf.all.forwarding=1", "net.ipv6.conf.all.forwarding"},
