@@ -1,0 +1,37 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/inspect"
+)
+
+func TestAGatewayWithATypoInOneVIPIsNotReady(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{GatewayArgs: unhurried})
+	start := func(j int, iface string) {
+		_, err := w.StartGateway(j, "--vip", otherVIP.String()+"@"+iface)
+		w.must(err)
+	}
+	start(1, "eth0")
+	start(2, "eth0")
+	w.awaitVIP(1, otherVIP, "held for longer than gateways that start together differ", func(v inspect.VIP) bool {
+		return v.Holder != "" && time.Since(v.Since) > 3*time.Second
+	})
+	start(3, "eth9")
+	w.await(func() error {
+		if err := w.ready(lab.Gateway, 3)(); !strings.Contains(fmt.Sprint(err), "differs from that of gateway") {
+			return fmt.Errorf("the readiness of the gateway with the typo is %v", err)
+		}
+		return nil
+	})
+	w.must(w.gateway(3).Stop())
+	start(3, "eth0")
+	for j := 1; j <= 3; j++ {
+		w.await(w.ready(lab.Gateway, j))
+	}
+}
