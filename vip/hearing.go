@@ -25,6 +25,8 @@ const (
 	recoveryTicks = 12
 	// refusalStrikes is how often a VIP must go unanswered while the next hop answers other addresses.
 	refusalStrikes = 3
+	// After a few answers to the host's own address were lost, the path counts as lossy for lossyTicks. Loss is no refusal.
+	lossyTicks = 20
 )
 
 // Request is an ARP request or a neighbour solicitation for a next hop.
@@ -59,6 +61,7 @@ type hop struct {
 	misses   int // since the last answer to any address
 	missedAt int
 	doubted  int // until this tick, a standby still reports the last silence
+	lossy    int // until this tick
 }
 
 // line is the state of one Request.
@@ -132,14 +135,17 @@ func (h *Hearing) Answered(r Request) {
 	if l == nil || !h.usable(l) {
 		return
 	}
-	*l = line{Request: r, hop: l.hop, expected: true, checked: h.now, answered: true}
+	o := l.hop
+	if o.misses < standbyMisses && slices.ContainsFunc(o.lines, func(own *line) bool { return !own.From.IsValid() && own.answered && own.missed }) {
+		o.lossy = h.now + lossyTicks
+	}
+	*l = line{Request: r, hop: o, expected: true, checked: h.now, answered: true}
 	delete(h.refused, r)
 	if h.pending == l {
 		h.pending = nil
 	}
-	o := l.hop
 	for _, other := range o.lines {
-		if other.missed && other.From.IsValid() && o.misses < standbyMisses {
+		if other.missed && other.From.IsValid() && o.misses < standbyMisses && h.now >= o.lossy {
 			h.strike(other)
 		}
 		other.missed = false
@@ -189,7 +195,7 @@ func (h *Hearing) next() *line {
 		func(l *line) bool { return inDoubt(l) && !l.missed && !l.From.IsValid() },
 		func(l *line) bool { return inDoubt(l) && !l.missed },
 		inDoubt,
-		func(l *line) bool { return l.strikes > 0 && l.strikes < refusalStrikes },
+		func(l *line) bool { return l.strikes > 0 && l.strikes < refusalStrikes && h.now >= l.hop.lossy },
 		func(l *line) bool { return h.now-l.checked >= calmTicks },
 	} {
 		var best *line

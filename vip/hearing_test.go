@@ -171,3 +171,19 @@ func TestLostFramesAreNoFault(t *testing.T) {
 		}
 	}
 }
+
+// A refusal outlasts the fault by minutes, and blames the switch port's settings.
+func TestHeavyLossIsRarelyTakenForARefusal(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	l := newListener(1, true, routerA)
+	l.drops = func(Request) bool { return random.IntN(100) < 40 }
+	var refused time.Duration
+	for range time.Hour / AskEvery {
+		if l.run(AskEvery); len(l.refused) > 0 {
+			refused += AskEvery
+		}
+	}
+	if refused > 20*time.Second {
+		t.Errorf("the VIP counts as refused for %v of an hour", refused)
+	}
+}
