@@ -148,6 +148,12 @@ func (s *nameService) holderOf(vip netip.Addr) *endpoint.Client {
 	defer s.mu.Unlock()
 	if s.clients[vip] == nil {
 		s.clients[vip] = s.client(vip)
+		s.clients[vip].StandIns = func() (clients []*endpoint.Client) {
+			for _, other := range s.StandIns(vip) {
+				clients = append(clients, s.client(other).For(vip))
+			}
+			return clients
+		}
 		s.clients[vip].Problems = func() []cluster.Problem { return s.ofRoutes(vip) }
 	}
 	return s.clients[vip]

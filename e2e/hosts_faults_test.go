@@ -207,3 +207,33 @@ func TestNamesResolveInEveryMixtureWithRelease020(t *testing.T) {
 	}
 	w.noLeak()
 }
+
+// The holder of a route's first VIP resolves its names. No gateway has the IPv6 VIP, and none is eligible for far.
+func TestAPoolResolvesNamesAlthoughItsFirstVIPHasNoHolder(t *testing.T) {
+	t.Parallel()
+	far, unknown := netip.MustParseAddr("198.51.100.10"), lab.Twin(otherVIP)
+	spec := func(first netip.Addr) string {
+		return strings.Replace(byHost, "vip: 192.0.2.10", fmt.Sprintf("vips: ['%s', %s]", first, theVIP), 1)
+	}
+	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}, GatewayArgs: []string{"--vip", far.String()}}, spec(unknown))
+	z.Set(theHost, partner.String())
+	pod := w.podWith("web", 2, theVIP, []netip.Addr{far, theVIP})
+	w.must(w.StartAll())
+	w.await(w.ready(lab.Agent, 2)) // the gateway is not ready while a VIP has no holder
+	w.moving()
+	resolves := func(name string) {
+		t.Helper()
+		z.Set(name, partner.String())
+		w.resolves(pod, name, partner)
+	}
+	resolves("unknown.pay.example")
+	w.must(w.Manifests.WriteRoute("payments", spec(far)))
+	w.await(func() error {
+		if r := w.status(lab.Agent, 2).Routes[0]; r.VIPs[0] != far {
+			return fmt.Errorf("the agent has %v", r.VIPs)
+		}
+		return nil
+	})
+	resolves("vacant.pay.example")
+	w.noLeak()
+}

@@ -23,8 +23,8 @@ func (r *Replica) serveAgents(ctx context.Context) {
 	for _, v := range r.cfg.VIPs {
 		server := endpoint.Server{InForce: r.names.InForce, Heard: r.followers.heard, Arrived: r.arrived, Log: r.log}
 		server.HasNames = func(vip netip.Addr) bool {
-			_, tended := r.tended.Load(vip)
-			return tended
+			resolver, _ := r.tended.Load(vip)
+			return resolver == v.Addr
 		}
 		server.Confirm = func(ctx context.Context, vip netip.Addr, claim names.Claim) (names.Name, error) {
 			return r.names.LookUp(ctx, vip, claim, r.cfg.Resolver)

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -21,12 +22,17 @@ import (
 type Client struct {
 	// Problems returns what an agent reports to the holder. It is nil on a gateway.
 	Problems func() []cluster.Problem
+	// StandIns returns new clients for the VIPs whose holders may resolve the names while this VIP has none. It may be nil.
+	StandIns func() []*Client
 
 	userAgent string
 	claims    chan struct{} // a place for each claim that is under way
 	base      string
 	http      *http.Client
 	tag       string
+	path      string
+	failures  int                    // of Next, in a row
+	standIn   atomic.Pointer[Client] // nil while the VIP's own holder is asked
 }
 
 // The User-Agent values of the two kinds of client.
@@ -44,14 +50,17 @@ func NewClient(userAgent string, from netip.Addr, at netip.AddrPort) *Client {
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3},
 	}
 	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 4, ResponseHeaderTimeout: pollTimeout + 5*time.Second}
-	return &Client{userAgent: userAgent, claims: make(chan struct{}, mostOfOneHost/2), base: "http://" + at.String(), http: &http.Client{Transport: transport}}
+	return &Client{userAgent: userAgent, claims: make(chan struct{}, mostOfOneHost/2), base: "http://" + at.String(), path: path, http: &http.Client{Transport: transport}}
 }
 
 // Close closes the idle connections.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+func (c *Client) Close() {
+	c.dismissStandIn()
+	c.http.CloseIdleConnections()
+}
 
-// Next waits for a book that differs from the last one. It returns nil if none came within the server's poll timeout.
-func (c *Client) Next(ctx context.Context) (*names.Book, error) {
+// poll waits for a book that differs from the last one. It returns nil if none came within the server's poll timeout.
+func (c *Client) poll(ctx context.Context) (*names.Book, error) {
 	header := http.Header{}
 	if c.tag != "" {
 		header.Set("If-None-Match", c.tag)
@@ -59,7 +68,7 @@ func (c *Client) Next(ctx context.Context) (*names.Book, error) {
 	if c.Problems != nil {
 		header.Set(reportHeader, encodeReport(c.Problems()))
 	}
-	response, err := c.do(ctx, http.MethodGet, c.base+path, header)
+	response, err := c.do(ctx, http.MethodGet, c.base+c.path, header)
 	if err != nil {
 		return nil, err
 	}
@@ -87,6 +96,9 @@ const maxClaimed = 32
 // Confirm makes the holder look a name up for a claim, and returns the holder's record of the name. A holder of 0.2.0
 // looks up only names that it lacks, and sends no record: the result is then nil.
 func (c *Client) Confirm(ctx context.Context, claim names.Claim) (*names.Name, error) {
+	if other := c.standIn.Load(); other != nil {
+		return other.Confirm(ctx, claim)
+	}
 	select {
 	case c.claims <- struct{}{}:
 		defer func() { <-c.claims }()
@@ -97,7 +109,7 @@ func (c *Client) Confirm(ctx context.Context, claim names.Claim) (*names.Name, e
 	for _, addr := range claim.Addrs[:min(len(claim.Addrs), maxClaimed)] {
 		query.Add("address", addr.String())
 	}
-	response, err := c.do(ctx, http.MethodGet, c.base+path+"?"+query.Encode(), http.Header{})
+	response, err := c.do(ctx, http.MethodGet, c.base+c.path+"?"+query.Encode(), http.Header{})
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ type Server struct {
 	Confirm func(ctx context.Context, vip netip.Addr, claim names.Claim) (names.Name, error)
 	// Heard is called each time an agent asks for the book. It may be nil.
 	Heard func(vip, agent netip.Addr, report Report)
-	// HasNames reports whether the gateway keeps a book for the VIP now. It may be nil, which means always.
+	// HasNames reports whether this endpoint serves a VIP's book now. It may be nil, which means always.
 	HasNames func(vip netip.Addr) bool
 	// Arrived returns once the traffic of a new pod is admitted. from is the address of the node that reports it.
 	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
@@ -70,6 +70,10 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	s.waiting = places.New(mostWaiting, mostOfOneHost)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
+	mux.HandleFunc("GET "+path+"/{vip}", s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+		other, _ := netip.ParseAddr(r.PathValue("vip")) // HasNames refuses the zero Addr
+		s.serve(w, r, from, other)
+	}))
 	mux.HandleFunc("PUT "+podsPath, s.limited(s.takeReport))
 	mux.HandleFunc("PUT "+problemsPath, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
 		if s.Heard != nil {
@@ -104,8 +108,7 @@ func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.Addr) {
-	if s.HasNames != nil && !s.HasNames(vip) {
-		http.Error(w, "the holder has no route with an FQDN destination for this VIP", http.StatusServiceUnavailable)
+	if s.refuses(w, vip) {
 		return
 	}
 	if r.URL.Query().Get("name") != "" {
@@ -133,7 +136,19 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 			w.WriteHeader(http.StatusNotModified)
 			return
 		}
+		if s.refuses(w, vip) { // a stand-in has stepped down
+			return
+		}
 	}
+}
+
+// refuses answers with an error if this endpoint does not serve the VIP's book.
+func (s *Server) refuses(w http.ResponseWriter, vip netip.Addr) bool {
+	if s.HasNames == nil || s.HasNames(vip) {
+		return false
+	}
+	http.Error(w, "the holder has no route with an FQDN destination for this VIP", http.StatusServiceUnavailable)
+	return true
 }
 
 // confirm answers a claim with the name's record. An agent of 0.2.0 sends the name alone, and expects no body.

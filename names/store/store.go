@@ -55,6 +55,7 @@ type Store struct {
 	mu             sync.Mutex
 	books          map[netip.Addr]*names.Book
 	hosts          map[netip.Addr][]string
+	standIns       map[netip.Addr][]netip.Addr
 	holderBooks    map[netip.Addr]names.Book // the holder's last book, with names that no route here has yet
 	taken          map[netip.Addr]names.Book // what Take returned last
 	inForce        map[netip.Addr]names.Book
@@ -148,7 +149,11 @@ func (s *Store) Notes() []cluster.Problem {
 
 func (s *Store) track(routes []cluster.Route) {
 	hosts := map[netip.Addr][]string{}
+	standIns := map[netip.Addr][]netip.Addr{}
 	for _, r := range routes {
+		if len(r.VIPs) > 1 {
+			standIns[r.VIP()] = append(standIns[r.VIP()], r.VIPs[1:]...)
+		}
 		for _, d := range r.Destinations {
 			if d.Host != "" {
 				hosts[r.VIP()] = append(hosts[r.VIP()], d.Host)
@@ -161,6 +166,7 @@ func (s *Store) track(routes []cluster.Route) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.standIns = standIns
 	if maps.EqualFunc(hosts, s.hosts, slices.Equal) {
 		return
 	}
@@ -257,6 +263,13 @@ func (s *Store) Hosts(vip netip.Addr) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.hosts[vip]
+}
+
+// StandIns returns the other VIPs of the routes that begin with this VIP, sorted.
+func (s *Store) StandIns(vip netip.Addr) []netip.Addr {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cluster.SortedAddrs(slices.Clone(s.standIns[vip]))
 }
 
 // Change calls change on the VIP's book with the lock held, and then Changed if change returned true.

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -256,5 +258,48 @@ func TestAFollowerOffersItsOwnAddressesUntilItHasTheHoldersNewerOnes(t *testing.
 	s.holderBooks[vip] = holders
 	if got := s.Steered(vip, host).Current(names.IPv4); len(got) != 1 || got[0] != partner {
 		t.Errorf("the current addresses are %v", got)
+	}
+}
+
+func TestAFollowerAsksAStandInUntilTheHolderIsBack(t *testing.T) {
+	follower := open(t, filepath.Join(t.TempDir(), "follower"))
+	pool := route(vip, "*.pay.example")
+	pool.VIPs = append(pool.VIPs, other)
+	follower.Want([]cluster.Route{pool})
+	ctx, cancel := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer cancel()
+	var resolver atomic.Value // the VIP whose holder serves the names
+	resolver.Store(other)
+	holders, clients := map[netip.Addr]*Store{}, map[netip.Addr]func() *endpoint.Client{}
+	for _, v := range pool.VIPs {
+		free, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		at := netip.MustParseAddrPort(free.Addr().String())
+		free.Close()
+		holders[v] = open(t, filepath.Join(t.TempDir(), "holder"))
+		holders[v].Want([]cluster.Route{pool})
+		clients[v] = func() *endpoint.Client { return endpoint.NewClient(endpoint.Agent, at.Addr(), at) }
+		server := endpoint.Server{InForce: holders[v].InForce, Log: slog.New(slog.DiscardHandler), HasNames: func(netip.Addr) bool { return resolver.Load() == v }}
+		all.Go(func() { _ = server.Run(ctx, v, at) })
+	}
+	client := clients[vip]()
+	defer client.Close()
+	client.StandIns = func() []*endpoint.Client { return []*endpoint.Client{clients[follower.StandIns(vip)[0]]().For(vip)} }
+	all.Go(func() { follower.Follow(ctx, vip, client) })
+	finds := func(holder netip.Addr, name string) {
+		holders[holder].Change(vip, func(b *names.Book) bool {
+			return b.Add(name, "*.pay.example", names.Answer{Addrs: []netip.Addr{partner}}, time.Now())
+		})
+	}
+	for i, holder := range []netip.Addr{other, vip} {
+		name := fmt.Sprintf("eu%d.pay.example", i)
+		resolver.Store(holder)
+		finds(holder, name)
+		finds(other, "only-at-the-stand-in-"+name)
+		await.True(t, "the names of the holder of "+holder.String(), func() bool { return follower.Steered(vip, name) != nil })
 	}
 }
