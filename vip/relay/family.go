@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
@@ -35,6 +37,8 @@ type familyRelay struct {
 	gateways   []netip.Addr        // the elements of gatewaysSet
 	leaving    map[netip.Addr]bool // the addresses that were put into leavingSet
 	users      int
+	removeNow  context.CancelFunc // ends the wait of a postponed removal; nil: there is none
+	removal    sync.WaitGroup
 	savedSizes map[int]uint32 // the original sizes of the enlarged neighbour queues, by interface
 }
 
@@ -50,6 +54,12 @@ func (f *familyRelay) close() error {
 	if f.nft == nil {
 		return nil
 	}
+	f.mu.Lock()
+	if f.removeNow != nil {
+		f.removeNow()
+	}
+	f.mu.Unlock()
+	f.removal.Wait()
 	return f.nft.Close()
 }
 
@@ -156,7 +166,51 @@ func (f *familyRelay) down() error {
 	if f.users--; f.users > 0 {
 		return nil
 	}
-	return f.remove()
+	if !f.packetsAreQueued() {
+		return f.remove()
+	}
+	if f.removeNow == nil {
+		f.postponeRemoval()
+	}
+	return nil
+}
+
+// A removal waits for a moment at which no packet is in an NFQUEUE.
+const (
+	queuesPollEvery     = 10 * time.Millisecond
+	longestPostponement = 30 * time.Second
+)
+
+// postponeRemoval spares the DNS responses that an agent on this host is holding: they would be dropped with the table's
+// hooks. The caller holds f.mu.
+func (f *familyRelay) postponeRemoval() {
+	ctx, cancel := context.WithTimeout(context.Background(), longestPostponement)
+	f.removeNow = cancel
+	f.removal.Go(func() {
+		defer cancel()
+		reconcile.Every(ctx, queuesPollEvery, func(context.Context) {
+			if !f.packetsAreQueued() {
+				cancel()
+			}
+		})
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.removeNow = nil
+		if f.users > 0 {
+			return
+		}
+		if err := f.remove(); err != nil {
+			f.log.Warn("cannot remove the handover relay, it stays until the next start", "error", err)
+		}
+	})
+}
+
+func (f *familyRelay) packetsAreQueued() (queued bool) {
+	_ = f.host.Inside(func() error { // if that fails, so does the removal
+		queued = nft.PacketsAreQueued()
+		return nil
+	})
+	return queued
 }
 
 func (f *familyRelay) clear() error {

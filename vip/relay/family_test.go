@@ -1,12 +1,18 @@
 package relay
 
 import (
+	"context"
 	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
 
+	"github.com/florianl/go-nfqueue/v2"
+
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -29,4 +35,47 @@ func TestABrokenInterfaceTakesTheRelayFromItsOwnVIPOnly(t *testing.T) {
 			t.Errorf("the relay of the VIP on %s: %v", v.Interface, err)
 		}
 	}
+}
+
+func TestTheRelaysRemovalSparesQueuedPackets(t *testing.T) {
+	segment.Both(t, testRemovalSparesQueuedPackets)
+}
+
+func testRemovalSparesQueuedPackets(t *testing.T, addr netip.Addr) {
+	const number, dnsPort = 7, 53
+	s := segment.New(t, "a")["a"]
+	s.Sh(t, "ip link set lo up")
+	r, h := open(t, s, addr)
+	var queue *nfqueue.Nfqueue
+	segment.Must(t, h.Inside(func() error {
+		k, err := nft.NewKeeper()
+		if err != nil {
+			return err
+		}
+		defer k.Close()
+		if queue, err = nfqueue.Open(&nfqueue.Config{NfQueue: number, MaxQueueLen: 8, Copymode: nfqueue.NfQnlCopyMeta}); err != nil {
+			return err
+		}
+		return nft.KeepQueue(k, addr.Is6(), &netfilter.Queue{Number: number, Mark: netfilter.Masked{Mask: 1}, SrcPort: dnsPort})
+	}))
+	defer queue.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	held := make(chan uint32, 1)
+	segment.Must(t, queue.RegisterWithErrorFunc(ctx, func(a nfqueue.Attribute) int { held <- *a.PacketID; return 0 }, func(error) int { return 1 }))
+	server, pod := s.UDP(t, s.Self(addr), dnsPort), s.UDP(t, s.Self(addr), 5353)
+
+	segment.Must(t, r.Up(t.Context(), addr, nil))
+	_, err := server.WriteToUDPAddrPort([]byte("response"), netip.AddrPortFrom(s.Self(addr), 5353))
+	segment.Must(t, err)
+	id := await.From(t, held)
+	segment.Must(t, r.Down(addr))
+	if !r.of(addr).packetsAreQueued() {
+		t.Fatal("the queued packet was dropped")
+	}
+	segment.Must(t, queue.SetVerdict(id, nfqueue.NfAccept))
+	if got := segment.Read(t, pod); got != "response" {
+		t.Errorf("got %q", got)
+	}
+	segment.Eventually(t, "the relay is removed", func() bool { return !strings.Contains(s.Sh(t, "nft list tables"), "sally_relay") })
 }
