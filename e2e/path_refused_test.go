@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 var otherVIP = netip.MustParseAddr("192.0.2.11")
@@ -374,5 +376,30 @@ func TestAPodDoesNotPassForItsNode(t *testing.T) {
 	w.sees(selected(3), partner, theVIP) // the node's own go on
 	if after := w.Partner.Seen(lab.ServiceUDP)[theVIP]; after != before {
 		t.Errorf("%d forged packets reached the partner", after-before)
+	}
+}
+
+// A masquerade keeps a free source port, so the replies arrive at the tunnel's port of the node.
+func TestAPodThatIsNotSelectedMaySendFromTheTunnelsPort(t *testing.T) {
+	t.Parallel()
+	w := startFor(t, lab.Options{GatewayArgs: unhurried}, families)
+	port := tunnel.DefaultConfig().Port
+	for _, f := range families {
+		w.seenEventually(selected(2), f.partner, f.vip)
+		pod, err := w.Namespace(unselected(2))
+		w.must(err)
+		var conn *net.UDPConn
+		w.must(pod.Do(func() error {
+			conn, err = net.DialUDP("udp", &net.UDPAddr{Port: int(port)}, net.UDPAddrFromAddrPort(udpTo(f.public)))
+			return err
+		}))
+		w.await(func() error {
+			seen, err := (&caller{conn: conn}).asks()
+			if want := netip.AddrPortFrom(f.node(2), port); err == nil && seen != want {
+				t.Fatalf("the pod is seen as %s, want %s", seen, want)
+			}
+			return err
+		})
+		w.must(conn.Close())
 	}
 }

@@ -93,9 +93,9 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		{Name: "marked-in", Rules: []nf.Rule{
 			{Match: nf.Match{In: cfg.Device}, Action: nf.Goto{Chain: "called"}},
 		}},
-		{Name: "at-port", Rules: []nf.Rule{
-			{Match: nf.Match{NotSrcSet: peers}, Action: nf.Goto{Chain: "at-port-from-vip"}},
-			{Action: nf.NoTrack{}, Why: "avoid a second conntrack entry for each tunnelled flow"},
+		{Name: "stranger", Rules: []nf.Rule{
+			{Match: nf.Match{NotMark: &none, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
+			{Count: Stranger, Action: nf.Drop{}},
 		}},
 		{Name: "marked-out", Rules: []nf.Rule{
 			{Match: nf.Match{NotOut: cfg.Device}, Count: Strayed, Action: nf.Drop{}, Why: "fail closed: steered packets may only leave through the tunnel"},
@@ -138,18 +138,20 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		)
 	}
 	ofCalled := nf.Chain{Name: "called", Rules: []nf.Rule{{Action: nf.SetMark(none), Why: "the fwmark has identified the VIP and is no longer needed"}}}
-	strangers := nf.Chain{Name: "at-port-from-vip", Rules: []nf.Rule{{Count: Stranger, Action: nf.Drop{}}}}
+	tunnelled := nf.Chain{Name: "at-port", Rules: []nf.Rule{
+		{Match: nf.Match{SrcSet: peers}, Action: nf.NoTrack{}, Why: "avoid a second conntrack entry for each tunnelled flow"},
+	}}
 	if len(vips) > 0 {
 		byConnMark := nf.GotoByConnMark{Mask: none.Mask, To: to}
 		classify.Rules = append(classify.Rules, nf.Rule{Action: byConnMark})
 		answers.Rules = append(answers.Rules, nf.Rule{Action: byConnMark})
-		strangers.Rules = slices.Insert(strangers.Rules, 0, nf.Rule{Action: fromVIP})
+		tunnelled.Rules = append(tunnelled.Rules, nf.Rule{Action: fromVIP})
 		ofCalled.Rules = slices.Insert(ofCalled.Rules, 0, nf.Rule{Match: nf.Match{State: nf.New}, Action: nf.GotoByMark{Mask: none.Mask, To: called}})
 		// The errors of a gateway on this host are in its own zone, and go straight to the partner.
 		aboutAReply := nf.Match{Mark: &none, NotConnMark: &none, Direction: nf.Original, Protocol: icmp, HostZone: true}
 		errors.Rules = []nf.Rule{{Match: aboutAReply, Action: nf.Goto{Chain: answers.Name}}}
 	}
-	ways = append(ways, strangers, ofCalled, answers)
+	ways = append(ways, tunnelled, ofCalled, answers)
 	// A route without a VIP of this family must not let its packets out another way. They are rejected, not dropped, so
 	// that the client tries the partner's other addresses at once.
 	noWay := nf.Masked{Value: cfg.Marks.Value(cfg.Marks.Down()), Mask: cfg.Marks.Mask}
@@ -191,6 +193,10 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		Chains: append([]nf.Chain{
 			{Name: "tunnel-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
 				{Match: atPort, Action: nf.Goto{Chain: "at-port"}},
+			}},
+			// Before conntrack, a stranger's packet may still be a reply to a pod that was masqueraded to the tunnel's port.
+			{Name: "tunnel-input", Hook: nf.InputBefore, Early: true, Rules: []nf.Rule{
+				{Match: nf.Match{Protocol: udp, DstPort: cfg.Port, NotSrcSet: remotes}, Action: nf.Goto{Chain: "stranger"}},
 			}},
 			{Name: "tunnel-out", Hook: nf.OutputRaw, Rules: []nf.Rule{
 				{Match: nf.Match{Protocol: udp, DstPort: cfg.Port, DstSet: remotes}, Action: nf.NoTrack{}},
