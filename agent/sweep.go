@@ -3,6 +3,7 @@ package agent
 import (
 	"maps"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -17,6 +18,7 @@ type sweepState struct {
 	pods   []cluster.Pod
 	owners cluster.Owners
 	gained map[netip.Addr]bool // addresses with other routes than before
+	left   map[netip.Addr]bool // VIPs that a route has lost
 	ended  cluster.Owners      // owners that are gone; nil before the first sweep
 	marks  map[uint32]bool     // the marks that had a way, and whether a gateway still had the VIP
 }
@@ -25,6 +27,10 @@ type sweepState struct {
 func (m *sweepState) follow(pods []cluster.Pod, plan cluster.Plan) {
 	if m.gained == nil {
 		m.gained = map[netip.Addr]bool{}
+		m.left = map[netip.Addr]bool{}
+	}
+	for _, vip := range plan.LostVIPs(m.plan) {
+		m.left[vip] = true
 	}
 	for _, addr := range plan.Rerouted(m.plan) {
 		m.gained[addr] = true
@@ -51,20 +57,31 @@ func (m *sweepState) podGone(e *conntrack.Entry) bool {
 	return from || to
 }
 
+// sendsUnanswered reports whether the entry is a pod's UDP flow that has had no reply.
+func (m *sweepState) sendsUnanswered(e *conntrack.Entry) bool {
+	_, fromPod := m.owners[e.Original.Src]
+	return fromPod && e.Original.Protocol == unix.IPPROTO_UDP && e.Status&conntrack.SeenReply == 0
+}
+
 // forget removes the conntrack entries that the view has made stale. A pod that gained a route may have unanswered
 // flows: they carry the old decision and the old translation, and would keep both for as long as the pod keeps trying.
 // And no other pod may inherit the entries of a deleted pod or a deleted route.
+//
+// An unanswered UDP flow does not keep a VIP that has left its route. Gateways do not replicate such a flow, so the next
+// holder would refuse it for as long as the pod sends.
 func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way) error {
 	m := &a.sweep
 	m.follow(pods, plan)
 	marks := make(map[uint32]bool, len(ways))
+	left := map[uint32]bool{}
 	for _, w := range ways {
 		marks[w.Mark] = !w.Gone
+		left[w.Mark] = m.left[w.VIP] || !slices.Contains(plan.VIPs, w.VIP)
 	}
 	over := m.ended == nil || len(m.owners.Over(m.ended)) > 0 || !maps.Equal(m.marks, marks)
 	limit := conntrack.Mark{Mask: a.cfg.Tunnel.Marks.Mask} // dump only the entries without a mark
 	switch {
-	case over:
+	case over || len(m.left) > 0:
 		limit = conntrack.Mark{}
 	case len(m.gained) == 0:
 		return nil
@@ -75,6 +92,8 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way)
 		switch {
 		case e.Zone != 0:
 			return false
+		case left[mark] && m.sendsUnanswered(e):
+			return true
 		case mark != 0:
 			held, known := marks[mark]
 			// If the VIP is gone, TCP entries stay so that they get a reset. Other flows continue as new ones.

@@ -48,6 +48,9 @@ func (r *Replica) tasks() []host.Task {
 		{Name: "next hop requests", Run: r.nextHops.Ask},
 		{Name: "assess", Priority: priority.Ordinary, Run: r.assess.RunNow},
 		{Name: "census", Priority: priority.Ordinary, Run: host.Infallible(r.census.run)},
+		{Name: "abandoned flows", Priority: priority.Ordinary, Run: host.Infallible(func(ctx context.Context) {
+			r.sweeper.watchAbandoned(ctx, r.cfg.SNAT.AbandonedMark(), r.filter.Counters)
+		})},
 		{Name: "agent probe", Priority: priority.Ordinary, Run: host.Infallible(r.agentProbe.run)},
 		{Name: "names", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return r.names.Run(ctx, r.tendNames) }},
 		{Name: "replication", Run: r.replicate},

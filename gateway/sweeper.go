@@ -1,13 +1,17 @@
 package gateway
 
 import (
+	"context"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/flows/mirror"
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/snat"
 )
 
@@ -17,7 +21,7 @@ const sweepInterval = 500 * time.Millisecond
 
 // sweeper removes the conntrack entries of deleted pods and deleted routes from the gateway's zone: the next pod with
 // the address must not inherit those connections. A callback also ends when its Service goes, or when its caller is no
-// longer allowed. A UDP flow ends when it is stranded. The entries of a route whose ID changes get the new ID.
+// longer allowed. A UDP flow ends when it is stranded or abandoned. The entries of a route whose ID changes get the new ID.
 type sweeper struct {
 	zone    uint16
 	vips    []netip.Addr
@@ -25,6 +29,8 @@ type sweeper struct {
 	mirror  *mirror.Mirror // nil: connections are not replicated
 	fast    *fastPath
 	again   func() // asks for the view to be applied again
+
+	abandoned atomic.Pointer[netfilter.Masked] // the ct mark, if entries have got it since the last sweep
 
 	owners   cluster.Owners // nil before the first view
 	pods     []cluster.Pod  // the pods that owners was built from
@@ -70,11 +76,12 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	// packets.
 	former := func(addr netip.Addr) bool { return s.ended == nil && !slices.Contains(s.vips, addr) }
 	s.strands = s.strands || cluster.MayStrand(s.plan.Callbacks, plan.Callbacks)
+	abandoned := s.abandoned.Swap(nil)
 	due := len(over) > 0 || s.strands
 	switch {
-	case urgent || due && time.Since(s.swept) >= sweepInterval:
+	case urgent || abandoned != nil || due && time.Since(s.swept) >= sweepInterval:
 		s.swept, s.deferred = time.Now(), false
-		moved := map[netip.Addr]bool{} // the pods of stranded flows
+		moved := map[netip.Addr]bool{} // the pods of stranded and abandoned flows
 		var renumbered []conntrack.Entry
 		removed, err := conntrack.Forget(conntrack.Mark{}, func(own *conntrack.Entry) bool {
 			public := s.anchors.Public(own)
@@ -82,7 +89,7 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 			route, hasRoute := lostIDs.Follow(snat.RouteOf(e.Mark))
 			switch {
 			case e.Zone != s.zone:
-			case stranded(plan.Callbacks, e):
+			case stranded(plan.Callbacks, e) || (abandoned != nil && e.Mark&abandoned.Mask == abandoned.Value):
 				moved[e.Pod()] = true
 				return true
 			case s.owners.Ended(s.ended, e.Pod()) || !hasRoute || former(e.VIP()) || shut(e, route):
@@ -119,6 +126,23 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	s.plan = plan
 	s.routes = plan.Routes
 	return nil
+}
+
+// watchAbandoned asks for a sweep when the rules have marked entries as abandoned. The kernel sends no event about the
+// entry of a packet that it drops. After a failed sweep, the flow's next datagram asks again.
+func (s *sweeper) watchAbandoned(ctx context.Context, mark netfilter.Masked, counters func(context.Context) (map[string]netfilter.Counts, error)) {
+	if len(s.vips) < 2 {
+		return
+	}
+	var last uint64
+	reconcile.Every(ctx, sweepInterval, func(ctx context.Context) {
+		counts, err := counters(ctx) // the status reports a failure
+		if now := counts[snat.Abandoned].Packets; err == nil && now != last {
+			last = now
+			s.abandoned.Store(&mark)
+			s.again()
+		}
+	})
 }
 
 // stranded reports whether a UDP flow keeps a caller of a Service from the Service's endpoints. Such a flow is a

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
 	nf "github.com/sallyport/sallyport/netfilter"
@@ -78,13 +77,14 @@ const (
 func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 	mark := func(value uint32) nf.Masked { return nf.Masked{Value: value, Mask: cfg.Tunnel.Marks.Mask} }
 	none, down := mark(0), mark(cfg.Tunnel.Marks.Value(cfg.Tunnel.Marks.Down()))
+	abandoned := cfg.AbandonedMark()
 	device, port := cfg.Tunnel.Device, cfg.Tunnel.Port
 	tcp, udp := nf.Protocols{"tcp"}, nf.Protocols{"udp"}
 
 	plan.Callbacks, cfg.Crowded = atAnchors(vips, plan.Callbacks, cfg.Crowded)
 
 	routes := nf.CountConnMark{Mask: RouteMask, Names: map[uint32]string{}}
-	counters := slices.Clone(refusals)
+	counters := append(slices.Clone(refusals), Abandoned)
 	for _, r := range plan.Routes {
 		routes.Names[uint32(r.ID)<<16] = RouteCounter(r.ID)
 		counters = append(counters, RouteCounter(r.ID))
@@ -123,6 +123,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 				{Match: nf.Match{State: nf.Invalid}, Count: RefusedInvalid, Action: nf.Drop{}},
 				{Match: nf.Match{ConnMark: &m}, Action: routes},
 				{Match: nf.Match{ConnMark: &m}, Action: nf.Return{}},
+				{Match: nf.Match{NotConnMark: &none, Protocol: udp}, Count: Abandoned, Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow"},
 				{Match: nf.Match{NotConnMark: &none}, Count: RefusedVIP, Action: nf.Drop{}},
 				{Match: nf.Match{State: nf.Established}, Count: RefusedInvalid, Action: nf.Drop{}},
 				{Action: nf.Classify{By: classifier}},
@@ -228,6 +229,3 @@ func translate(cfg Config, vip netip.Addr) []nf.Rule {
 
 // RouteCounter returns the name of a route's counter.
 func RouteCounter(id uint16) string { return routePrefix + strconv.Itoa(int(id)) }
-
-// IsRouteCounter reports whether the counter belongs to a route, not to a refusal.
-func IsRouteCounter(name string) bool { return strings.HasPrefix(name, routePrefix) }

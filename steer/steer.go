@@ -146,7 +146,11 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		classify.Rules = append(classify.Rules, nf.Rule{Action: byConnMark})
 		answers.Rules = append(answers.Rules, nf.Rule{Action: byConnMark})
 		tunnelled.Rules = append(tunnelled.Rules, nf.Rule{Action: fromVIP})
-		ofCalled.Rules = slices.Insert(ofCalled.Rules, 0, nf.Rule{Match: nf.Match{State: nf.New}, Action: nf.GotoByMark{Mask: none.Mask, To: called}})
+		pin := nf.GotoByMark{Mask: none.Mask, To: called}
+		ofCalled.Rules = slices.Insert(ofCalled.Rules, 0,
+			nf.Rule{Match: nf.Match{State: nf.New}, Action: pin},
+			nf.Rule{Match: nf.Match{Protocol: udp}, Action: pin, Why: "a caller with a fixed port may have moved to this VIP"},
+		)
 		// The errors of a gateway on this host are in its own zone, and go straight to the partner.
 		aboutAReply := nf.Match{Mark: &none, NotConnMark: &none, Direction: nf.Original, Protocol: icmp, HostZone: true}
 		errors.Rules = []nf.Rule{{Match: aboutAReply, Action: nf.Goto{Chain: answers.Name}}}

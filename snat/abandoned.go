@@ -1,0 +1,14 @@
+package snat
+
+import nf "github.com/sallyport/sallyport/netfilter"
+
+// Abandoned counts the datagrams that a node sends to another VIP than that of their conntrack entry. The node has
+// forgotten the flow and has chosen again. Each dropped datagram refreshes the entry, so a sender with a fixed port would
+// never recover. nftables cannot delete an entry: the rules give it AbandonedMark, and the gateway deletes it.
+const Abandoned = "abandoned"
+
+// AbandonedMark returns the ct mark of such an entry. It has the slot of replies, which no VIP has.
+func (cfg Config) AbandonedMark() nf.Masked {
+	marks := cfg.Tunnel.Marks
+	return nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Mask}
+}
