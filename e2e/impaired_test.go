@@ -127,3 +127,23 @@ func (w *world) gatewayLog(j int) string {
 	w.must(err)
 	return string(log)
 }
+
+func TestAStandbyWhoseMoverFailsIsPassedOver(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all AREA=impaired runs it")
+	}
+	w := startRelayWorld(t, lab.Options{Cloud: &lab.CloudOptions{}}, families[:1])
+	w.moveTo(1)
+	w.settles()
+	w.Cloud.Fail(2)
+	w.must(w.gateway(2).Stop()) // a standby checks at its start, and then only rarely
+	w.restartGateway(2)
+	w.awaitImpaired(2, "mover")
+	w.logs(lab.Gateway, 2, "this gateway is impaired")
+	w.allInStep()
+	w.must(w.gateway(1).Stop())
+	if heir := w.awaitHolder(2, 3); heir != 3 {
+		t.Errorf("n%d, whose mover fails, has taken the VIP", heir)
+	}
+}

@@ -95,10 +95,10 @@ func (w *watch) setFaults(faults map[netip.Addr]cluster.Faults) (changed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, v := range w.configured {
-		switch now := faults[v.Addr]; {
-		case now == w.faults[v.Addr]:
+		switch now := faults[v.Addr]; now {
+		case w.faults[v.Addr]:
 			continue
-		case now == 0:
+		case 0:
 			w.log.Info("this gateway is no longer impaired", "vip", v.Addr)
 		default:
 			w.log.Warn("this gateway is impaired, and is the last choice for the VIP: see `sallyport status`", "vip", v.Addr, "faults", now.String())
