@@ -175,7 +175,7 @@ func (r *lastingRun) operate(ctx context.Context, t Turn) error {
 	case BadRollout:
 		return r.rollOutTypo(ctx)
 	case MendAll:
-		if r.lingered {
+		if r.lingered || (r.site.FQDNs && t.Number > 0) { // any outage may fail a DNS query, which is reported for minutes
 			r.lingered = false
 			return r.restartAll(ctx)
 		}
@@ -233,7 +233,7 @@ func (r *lastingRun) rollOut(ctx context.Context) error {
 // restartAll makes the programs forget the troubles that they would report for minutes.
 func (r *lastingRun) restartAll(ctx context.Context) error {
 	w := r.world
-	for _, j := range gatewayNodes {
+	for j := 1; j <= workerNode; j++ {
 		if err := errors.Join(w.end(lab.Agent, j), w.starter(lab.Agent, j)()); err != nil {
 			return err
 		}
