@@ -110,14 +110,18 @@ func (r *Replica) assessAgain(context.Context) error {
 func (r *Replica) assessNow() {
 	r.assessing.Lock()
 	defer r.assessing.Unlock()
+	r.owner.SetFaults(r.faults(r.watchedProblems()))
+}
+
+// watchedProblems returns the problems that may harm traffic.
+func (r *Replica) watchedProblems() (problems []cluster.Problem) {
 	plan, _ := r.planAndView()
-	var problems []cluster.Problem
 	for _, source := range r.problemSources(plan, nil) {
 		if source.watched {
 			problems = append(problems, source.problems()...)
 		}
 	}
-	r.owner.SetFaults(r.faults(problems))
+	return problems
 }
 
 // examine looks for faults at once, because a holder has found one that this host may share.

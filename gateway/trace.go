@@ -117,6 +117,11 @@ func (r *Replica) traceCallback(ctx context.Context, out *trace.Gateway, vip net
 // traceVIP adds who holds the VIP, and the state of its fence and addresses on this host.
 func (r *Replica) traceVIP(out *trace.Gateway, v vip.VIP) {
 	out.Inside = v.Inside()
+	for _, p := range r.watchedProblems() {
+		if cluster.FaultsOf([]cluster.Problem{p}, v.Addr).OfHolder() != 0 {
+			out.Impairments = append(out.Impairments, p.String())
+		}
+	}
 	for _, seen := range r.vips() {
 		if seen.Addr == v.Addr {
 			out.Interface, out.Held, out.Holder, out.Conflict = seen.Interface, seen.Held, seen.Holder, seen.Conflict

@@ -8,7 +8,7 @@ import (
 )
 
 // CallSteps are the names of the steps of a call from outside, in their order.
-var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "kernel"}
+var CallSteps = []string{"gateway", "consent", "service", "caller", "ready pods", "holder", "admission", "gateway's rules", "gateway's tunnel", "address", "impaired", "kernel"}
 
 // Caller parses the address that a call comes from.
 func Caller(text string) (netip.Addr, error) {
@@ -69,6 +69,7 @@ func (w *walk) call() {
 	w.at("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to), "all of Sallyport's rules are present")
 	w.lacking("gateway's tunnel", slices.Concat(holder.Tunnel.Device, holder.Tunnel.Rules, holder.Tunnel.Routes), "the routes to the pods are present")
 	w.address(holder, to.Dst)
+	w.impairments(holder)
 	w.readErrors(holder.Common)
 }
 

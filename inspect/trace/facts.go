@@ -129,6 +129,8 @@ type Gateway struct {
 	NoOutward string        `json:"noOutward,omitempty"`
 	Conflict  string        `json:"conflict,omitempty"` // another host that claims the VIP
 	Back      netip.Addr    `json:"back,omitzero"`      // the tunnel end that replies to the pod should go to
+	// Impairments are the gateway's problems that harm the VIP's traffic. Releases up to 0.3.0 do not send them.
+	Impairments []string `json:"impairments,omitempty"`
 }
 
 // Probe is the result of a real connection from the pod.

@@ -124,6 +124,13 @@ func (w *walk) whyNoHolder(known []Gateway) string {
 	return best.Name + " has a quorum, and an election is in progress"
 }
 
+// impairments adds a step if the holder knows of problems that harm the VIP's traffic.
+func (w *walk) impairments(h Gateway) {
+	if len(h.Impairments) > 0 {
+		w.at("impaired", h.Node).add(Wrong, firstFew(h.Impairments), "a holder without such a problem", "follow the advice in the message; `sallyport status` shows the other gateways' problems")
+	}
+}
+
 func (w *walk) holder(h Gateway, vip netip.Addr) {
 	a := w.Agent
 	w.at("gateway", h.Node).applied(h.Common)
@@ -173,6 +180,7 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 		w.ok("replies go through device %s to tunnel end %s", h.Way.Device, h.Way.Remote)
 	}
 	w.refused(h.Common)
+	w.impairments(h)
 	w.connections(h, vip)
 	w.readErrors(h.Common)
 }

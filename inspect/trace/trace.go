@@ -72,7 +72,7 @@ const (
 var Steps = []string{
 	"pod", "agent", "agent's view", "selection", "access", "destination", "BPF programs", "sets", "rules", "ip rule", "tunnel", "table", "route", "kernel",
 	"gateway", "holder", "mtu", "admission", "gateway's rules", "SNAT", "address", "way out", "reply rule", "gateway's tunnel", "reply route", "reply",
-	"connections", probeStep,
+	"impaired", "connections", probeStep,
 }
 
 // probeStep is the last step, and runs only on request.

@@ -24,12 +24,12 @@ func TestUnaskedSteps(t *testing.T) {
 	}{
 		{"all is asked", report(nil, "connections"), nil},
 		{"one on the way", report(map[string]Verdict{"mtu": Unknown}, "reply"), []string{"mtu"}},
-		{"the walk ends", report(map[string]Verdict{"reply route": Unknown}, "reply route"), []string{"reply route", "reply", "connections"}},
+		{"the walk ends", report(map[string]Verdict{"reply route": Unknown}, "reply route"), []string{"reply route", "reply", "impaired", "connections"}},
 		{"it ends, and a probe was made", func() Report {
 			r := report(map[string]Verdict{"reply": Unknown}, "reply")
 			r.Steps = append(r.Steps, Step{Name: "probe", Verdict: OK})
 			return r
-		}(), []string{"reply", "connections"}},
+		}(), []string{"reply", "impaired", "connections"}},
 	} {
 		if got := c.r.Unasked(); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)

@@ -174,6 +174,7 @@ var wrongs = []struct {
 	{"address", func(f *Facts) { f.Gateways[0].Has = nil }, "address", "no interface of the holder has 192.0.2.10"},
 	{"fence", func(f *Facts) { f.Gateways[0].Open = nil }, "address", "the fence is closed"},
 	{"conflict", func(f *Facts) { f.Gateways[0].Conflict = "another host claims it" }, "address", "another host"},
+	{"impaired holder", func(f *Facts) { f.Gateways[0].Impairments = []string{"the next hop is silent"} }, "impaired", "the next hop is silent"},
 	{"no way out", func(f *Facts) { f.Gateways[0].NoOutward = "unreachable" }, "way out", "unreachable"},
 	{"out by another interface than the VIP's", func(f *Facts) { f.Gateways[0].Interface = "partners" }, "way out", "is on partners, but its traffic leaves through"},
 	{"out into the tunnel", func(f *Facts) { f.Gateways[0].Outward.Device = "sally0" }, "way out", "into the tunnel"},
