@@ -136,7 +136,7 @@ func (c *contest) stagger() time.Duration {
 		rank += c.m.cfg.Replicas
 	}
 	spread := c.m.cfg.Timing.Spread
-	return time.Duration(rank)*spread + 1 + c.m.jitter(spread/4)
+	return time.Duration(rank)*spread + 1 + c.m.jitter(spread/4) + c.waitForFilled(gone)
 }
 
 // quorumStamp returns the latest Entry.Sent on which a quorum of voters has promised, and false if there is none.

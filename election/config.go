@@ -20,6 +20,8 @@ type Config struct {
 	Timing   Timing
 	// VIPs are the VIPs that the group holds. A member does not vote on a VIP that is missing from its own list.
 	VIPs []string
+	// Replicates is true if the caller replicates connections, and calls Filled when it has those of a VIP.
+	Replicates bool
 	// Digests has a hash of each VIP's settings, for Compare. It may be nil.
 	Digests map[string]uint64
 	// Own are the VIPs that are addresses of this member's host. A holder of such a VIP would take the host off the

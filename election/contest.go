@@ -30,6 +30,7 @@ type contest struct {
 	vip    string
 	barred string // why the caller bars this member from holding; "" if it does not
 	unlike bool   // the last heartbeat was from a senior with other settings for the VIP
+	filled bool   // this member has received the connections, or has held the VIP
 	impairment
 
 	term       uint64 // the highest known term

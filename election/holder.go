@@ -17,6 +17,7 @@ func (c *contest) settleBid(now time.Duration) {
 		reason = "elected again in a newer term"
 	}
 	c.stage, c.heldTerm, c.bid, c.tries, c.inherits = holding, c.bid, 0, 0, false
+	c.filled = true
 	c.rtt = now - stamp
 	c.leaseUntil = max(c.leaseUntil, stamp+c.m.rules.span)
 	c.m.out.leases = append(c.m.out.leases, LeaseChange{VIP: c.vip, Term: c.heldTerm, Until: c.leaseUntil})

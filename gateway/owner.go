@@ -60,6 +60,9 @@ func (r *Replica) State(addr netip.Addr) election.Status { return r.owner.State(
 // Changed implements mirror.Holds.
 func (r *Replica) Changed() <-chan struct{} { return r.owner.Changed() }
 
+// Filled implements mirror.Holds.
+func (r *Replica) Filled(addr netip.Addr) { r.owner.Filled(addr) }
+
 // HandOver gives a VIP that is held here to another gateway.
 func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
 	return r.owner.HandOver(ctx, addr, to)

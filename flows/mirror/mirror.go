@@ -32,6 +32,8 @@ type Holds interface {
 	State(vip netip.Addr) election.Status
 	// Changed returns a channel that is closed when the holder or term of any VIP changes.
 	Changed() <-chan struct{}
+	// Filled is called whenever this standby has caught up with the VIP's holder.
+	Filled(vip netip.Addr)
 }
 
 // Config of a Mirror.

@@ -261,6 +261,7 @@ func (p *replicator) follow(ctx context.Context, r role) {
 				Ring: p.mirror.ring, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at,
 				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: whole, InStep: func(snapshot bool) {
 					loop.Recovered()
+					p.mirror.Holds.Filled(p.scope.VIP)
 					if p.inStep(r.holder, snapshot) {
 						keeping.Go(func() {
 							if pause(ctx, restoreDelay) {

@@ -27,6 +27,11 @@ func (o *Owner) SetFaults(faults map[netip.Addr]cluster.Faults) {
 	}
 }
 
+// Filled tells the election that this host has received the VIP's connections.
+func (o *Owner) Filled(addr netip.Addr) {
+	o.electorate.ask(func(now time.Duration) election.Ready { return o.electorate.machine.Filled(now, addr.String()) })
+}
+
 // retreat hands the VIPs that this gateway harms to healthier gateways. It returns when stop ends, but first finishes the
 // handovers that have begun.
 func (o *Owner) retreat(ctx, stop context.Context) {

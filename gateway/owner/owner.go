@@ -100,7 +100,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	seed := rand.Uint64() | 1 // distinguishes this run of the process from others, and is never zero
 	rules := election.Config{
 		ID: cfg.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: cfg.Timing, VIPs: names, Own: o.watch.ownVIPs(),
-		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured),
+		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), Replicates: cfg.Mirror != nil,
 	}
 	o.spreadTurn = rules.SpreadTurn()
 	machine, err := election.New(rules, boottime.Now())
