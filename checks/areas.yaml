@@ -95,6 +95,12 @@
   run: make chaos DURATION=15m && make chaos DURATION=15m TIMING=fast
   minutes: 31
   packages: [./election/..., ./vip/..., ./flows/..., ./gateway/...]
+- name: lasting
+  proves: traffic flows while one gateway can carry it, and the tools report exactly the outages, on ten sites with faults that stay
+  run: for seed in 0 1 2 3 4 5 6 7 8 9; do make chaos LASTING=1 SEED=$seed DURATION=1m || exit; done
+  minutes: 15
+  packages: [./election/..., ./gateway/..., ./inspect/...]
+  files: [e2e/chaos]
 - name: routed
   proves: routed VIPs with each documented BGP speaker against FRR routers, and through faults while their routes move at random
   run: >-
