@@ -31,7 +31,7 @@ func (w *walk) hairpin() {
 		return
 	}
 	w.at("agent", a.Node).applied(a.Common)
-	w.filter(a.Common, "sets", "rules", fmt.Sprintf("the node DNATs the pod's calls to %s", w.Question.Packet), "all of Sallyport's rules are present")
+	w.filter(a.Common, "sets", "rules", fmt.Sprintf("the node DNATs the pod's calls to %s", w.Question.Packet))
 	w.readErrors(a.Common)
 }
 
@@ -66,7 +66,7 @@ func (w *walk) call() {
 	if !held {
 		return
 	}
-	w.at("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to), "all of Sallyport's rules are present")
+	w.at("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to))
 	w.lacking("gateway's tunnel", slices.Concat(holder.Tunnel.Device, holder.Tunnel.Rules, holder.Tunnel.Routes), "the routes to the pods are present")
 	w.address(holder, to.Dst)
 	w.impairments(holder)

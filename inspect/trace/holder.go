@@ -147,7 +147,7 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	rest, snat := h.Common, h.Common
 	rest.Filter = slices.DeleteFunc(slices.Clone(h.Filter), isSNAT)
 	snat.Filter = slices.DeleteFunc(slices.Clone(h.Filter), func(p netfilter.Pending) bool { return !isSNAT(p) })
-	w.filter(rest, "admission", "gateway's rules", fmt.Sprintf("%s to %s from node %s is allowed", a.View.Addr, w.Question.Packet, a.Node), "all of Sallyport's rules are present")
+	w.filter(rest, "admission", "gateway's rules", fmt.Sprintf("%s to %s from node %s is allowed", a.View.Addr, w.Question.Packet, a.Node))
 	var missing []string
 	for _, p := range snat.Filter {
 		missing = append(missing, p.String())

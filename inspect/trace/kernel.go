@@ -16,8 +16,7 @@ func (w *walk) node() bool {
 	if len(a.Caught) > 0 && a.Apply == "" {
 		w.at("BPF programs", a.Node).ok("packets that bypass netfilter are handed to it at %s", strings.Join(a.Caught, ", "))
 	}
-	w.filter(a.Common, "sets", "rules", fmt.Sprintf("%s to %s is found in the kernel, and gets fwmark %#x", a.View.Addr, w.Question.Packet, a.Mark),
-		"all of Sallyport's rules are present")
+	w.filter(a.Common, "sets", "rules", fmt.Sprintf("%s to %s is found in the kernel, and gets fwmark %#x", a.View.Addr, w.Question.Packet, a.Mark))
 	w.lacking("ip rule", a.Tunnel.Rules, fmt.Sprintf("fwmark %#x has its ip rule", a.Mark))
 	// A device that is down has no routes either.
 	w.device("tunnel", a.Common)
@@ -47,7 +46,7 @@ func (w *walk) applied(c Common) {
 }
 
 // filter checks the packet filter in two steps, one for the sets and one for the rules.
-func (w *walk) filter(c Common, sets, rules, foundSets, foundRules string) {
+func (w *walk) filter(c Common, sets, rules, foundSets string) {
 	var inSets, inRules []string
 	for _, p := range c.Filter {
 		if p.Set {
@@ -57,7 +56,7 @@ func (w *walk) filter(c Common, sets, rules, foundSets, foundRules string) {
 		}
 	}
 	w.lacking(sets, inSets, foundSets)
-	w.lacking(rules, inRules, foundRules)
+	w.lacking(rules, inRules, "all of Sallyport's rules are present")
 }
 
 // lacking adds a step that is wrong if the kernel is missing anything.
