@@ -70,6 +70,7 @@ const (
 	classifier = "routes"
 	peers      = "peers"
 	vipSet     = "vips"
+	intoZone   = "into-zone"
 	ends       = "ends" // the tunnel addresses, which move with the VIPs
 )
 
@@ -155,7 +156,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 	back, names := callbacksOf(cfg, v6, plan, marks, routes), nameRulesOf(cfg, plan)
 	healthIn, healthOut := healthRulesOf(cfg)
 	input.Rules = slices.Concat(leaseRules(vips), healthIn, names.input, input.Rules)
-	outer.Rules = slices.Concat(leaseRules(vips), names.outer, outer.Rules, back.down, []nf.Rule{{Match: nf.Match{In: device, NotMark: &none}, Action: nf.Zone{ID: cfg.Zone}}})
+	outer.Rules = slices.Concat(leaseRules(vips), names.outer, outer.Rules, back.down, []nf.Rule{{Match: nf.Match{In: device, NotMark: &none}, Action: nf.Goto{Chain: intoZone}}})
 	inner.Rules = append(slices.Insert(inner.Rules, 1, back.down...),
 		nf.Rule{Match: nf.Match{Mark: &down, Direction: nf.Reply, NotConnMark: &none}, Action: routes},
 		nf.Rule{Match: nf.Match{Mark: &down, Direction: nf.Reply, NotConnMark: &none}, Action: nf.Return{}},
@@ -194,6 +195,9 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way) nf.Table {
 				back.hairpin,
 				[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "reply"}}},
 			)},
+			// A rule that sets the zone has a chain that never changes. Recent kernels empty all NFQUEUEs when such a rule is
+			// replaced, and with them the DNS responses that an agent on this host holds.
+			{Name: intoZone, Rules: []nf.Rule{{Action: nf.Zone{ID: cfg.Zone}}}},
 			{Name: "ping", Rules: []nf.Rule{
 				{Action: nf.NoTrack{}, Why: "untracked, or a firewall would see the reply as invalid"},
 			}},

@@ -125,3 +125,21 @@ func TestTranslateUsesNoNodePort(t *testing.T) {
 		}
 	}
 }
+
+// The kernel empties all NFQUEUEs when a rule that sets a conntrack zone is replaced.
+func TestNoPlanChangesAChainThatSetsTheZone(t *testing.T) {
+	cfg := Config{Tunnel: tunnel.DefaultConfig(), Zone: 7, NamesPort: 7966, HealthPort: 7967}
+	vip := netip.MustParseAddr("192.0.2.10")
+	ways, err := cfg.Tunnel.Ways([]tunnel.Remote{{VIP: vip, Inside: vip}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	settingTheZone := func(plan cluster.Plan) []nf.Chain {
+		return slices.DeleteFunc(Table(cfg, false, plan, ways).Chains, func(c nf.Chain) bool {
+			return !slices.ContainsFunc(c.Rules, func(r nf.Rule) bool { _, is := r.Action.(nf.Zone); return is })
+		})
+	}
+	if diff := cmp.Diff(nf.Table{Chains: settingTheZone(cluster.Plan{})}.Listing(), nf.Table{Chains: settingTheZone(calledBack())}.Listing()); diff != "" {
+		t.Errorf("a plan with routes and callbacks changes these chains:\n%s", diff)
+	}
+}
