@@ -84,3 +84,6 @@ func FaultsOf(problems []Problem, vip netip.Addr) (f Faults) {
 	}
 	return f
 }
+
+// Unheard is the reason of a problem with a next hop that does not answer.
+const Unheard Reason = "Unheard"

@@ -9,7 +9,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/gateway/nexthop"
 	"github.com/sallyport/sallyport/inspect"
 )
 
@@ -30,7 +29,7 @@ func (w *world) awaitUnheard(j int, text string) {
 	w.t.Helper()
 	w.await(func() error {
 		found := slices.DeleteFunc(w.status(lab.Gateway, j).Problems, func(p cluster.Problem) bool {
-			return p.Reason != nexthop.Unheard || !strings.Contains(p.Message, text)
+			return p.Reason != cluster.Unheard || !strings.Contains(p.Message, text)
 		})
 		if (text == "" && len(found) > 0) || (text != "" && len(found) != len(families)) {
 			return fmt.Errorf("n%d reports %v about its next hops, want %q", j, found, text)

@@ -43,7 +43,7 @@ func pages(t *testing.T) map[string]string {
 
 // ours is a page without what its tables say of other products, and without the calls of clouds' CLIs.
 func ours(text string) string {
-	text = regexp.MustCompile(`(?m)(^ *|\()(aws|eksctl|hcloud) (.*\\\n)*.*`).ReplaceAllString(text, "")
+	text = regexp.MustCompile(`(?m)(^ *|\()(aws|eksctl|hcloud|openstack) (.*\\\n)*.*`).ReplaceAllString(text, "")
 	return regexp.MustCompile(`(?s)\| [\w ]+ \| Sallyport \|\n.*?\n\n`).ReplaceAllStringFunc(text, func(table string) string {
 		return regexp.MustCompile(`(?m)^\|.*?\|`).ReplaceAllString(table, "|")
 	})

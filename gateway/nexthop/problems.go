@@ -10,9 +10,6 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Unheard is the reason of a problem with a next hop.
-const Unheard cluster.Reason = "Unheard"
-
 // Problems returns the next hops that do not hear this gateway.
 func (w *Watch) Problems() []cluster.Problem { return slices.Clone(*w.problems.Load()) }
 
@@ -40,7 +37,7 @@ func (w *Watch) judge() (problems []cluster.Problem) {
 		}
 		unheardFor[p.vip] = w.unheardFor[p.vip] + 1
 		problems = append(problems, cluster.Problem{
-			Object: cluster.KindVIP.Named(p.vip.String()), Reason: Unheard, Message: p.explain(verdict), Harm: fault.Of(p.vip),
+			Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unheard, Message: p.explain(verdict), Harm: fault.Of(p.vip),
 		})
 	}
 	w.unheardFor = unheardFor
