@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"hash/crc32"
 	"math/bits"
 	"net/netip"
 	"strings"
@@ -28,6 +29,16 @@ const (
 	SecondNextHop
 )
 
+// subjects are the bits that tell faults of one kind apart.
+const subjects Faults = 0xffff << 16
+
+// About adds two bits that depend on the subject of a fault. A fault that all gateways have then hides another of its kind
+// only in one case of sixty.
+func (f Faults) About(subject string) Faults {
+	sum := crc32.ChecksumIEEE([]byte(subject))
+	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
+}
+
 var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop"}
 
 // Names returns the names of the faults. Those that only a later release knows are called "other".
@@ -37,7 +48,7 @@ func (f Faults) Names() (names []string) {
 			names = append(names, name)
 		}
 	}
-	if f>>len(faultNames) != 0 {
+	if (f&^subjects)>>len(faultNames) != 0 {
 		names = append(names, "other")
 	}
 	return names
@@ -50,8 +61,8 @@ func (f Faults) OfHolder() Faults { return f &^ Mover }
 
 // Compare orders gateways as holders, the best first: it returns a negative number if f is better than other.
 func (f Faults) Compare(other Faults) int {
-	count := func(f Faults) int { return bits.OnesCount32(uint32(f)) }
-	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other))
+	count := func(f Faults) int { return bits.OnesCount32(uint32(f &^ subjects)) }
+	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other), bits.OnesCount32(uint32(f))-bits.OnesCount32(uint32(other)))
 }
 
 // Harm says whose traffic a Problem harms on the gateway that reports it. The zero value means nobody's.

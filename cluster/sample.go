@@ -1,6 +1,9 @@
 package cluster
 
-import "net/netip"
+import (
+	"net/netip"
+	"slices"
+)
 
 // firstGlobalUnicast is where IPv6's global unicast addresses begin (RFC 4291, section 2.5.4).
 var firstGlobalUnicast = netip.MustParseAddr("2000::")
@@ -14,4 +17,25 @@ func SampleAddr(p netip.Prefix) netip.Addr {
 		return firstGlobalUnicast
 	}
 	return p.Addr().Next()
+}
+
+// Samples returns one or two addresses of the destination that lie far apart, and outside its exceptions if possible.
+// One alone may have a kernel route of its own.
+func (d Destination) Samples() []netip.Addr {
+	whole := d.CIDR.Masked()
+	samples := []netip.Addr{SampleAddr(whole)}
+	// The upper half of a very wide CIDR may begin with reserved or multicast addresses.
+	if bits := whole.Bits(); bits > 3 && !whole.IsSingleIP() {
+		upper := whole.Addr().AsSlice()
+		upper[bits/8] |= 0x80 >> (bits % 8)
+		addr, _ := netip.AddrFromSlice(upper)
+		samples = append(samples, SampleAddr(netip.PrefixFrom(addr, bits+1)))
+	}
+	allowed := slices.DeleteFunc(slices.Clone(samples), func(a netip.Addr) bool {
+		return slices.ContainsFunc(d.Except, func(p netip.Prefix) bool { return p.Contains(a) })
+	})
+	if len(allowed) == 0 {
+		return samples
+	}
+	return allowed
 }

@@ -28,8 +28,14 @@ func (r *Replica) Ready() error {
 	}
 	states := r.owner.States()
 	_, view := r.planAndView()
-	if err := canTakeOver(states, r.owner.Compare(), view.Routes, r.cfg.VoteOnly); err != nil {
+	seniors := r.owner.Compare()
+	if err := canTakeOver(states, seniors, view.Routes, r.cfg.VoteOnly); err != nil {
 		return err
+	}
+	for _, addr := range seniors.Unlike {
+		if r.nextHops.Undecided(netip.MustParseAddr(addr)) && !r.cfg.VoteOnly {
+			return fmt.Errorf("--vip %s differs from that of its holder, and its next hop has not answered yet", addr)
+		}
 	}
 	return r.followsHolders(states)
 }

@@ -146,7 +146,7 @@ func strayProblem(s wayout.Stray) cluster.Problem {
 		if s.Partly {
 			p.Reason = cluster.Unanswered
 		} else {
-			p.Harm = cluster.Routing.Of(s.VIP)
+			p.Harm = cluster.Routing.About(s.Route).Of(s.VIP)
 		}
 		return p
 	}

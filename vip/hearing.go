@@ -232,3 +232,9 @@ func (h *Hearing) Verdict(r Request, holder bool) Verdict {
 	}
 	return Heard
 }
+
+// Undecided reports whether a next hop must answer this host's own address, and has neither done so nor long been Silent.
+func (h *Hearing) Undecided(addr netip.Addr) bool {
+	own := h.line(Request{Hop: addr})
+	return own != nil && own.expected && !own.answered && own.hop.misses < holderMisses
+}

@@ -3,6 +3,7 @@ package nexthop
 import (
 	"cmp"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 
@@ -21,7 +22,7 @@ const (
 // flow is a sample of the packets that come out of the tunnel. Pod is the zero Addr if the route selects none.
 type flow struct {
 	pod netip.Addr
-	to  netip.Prefix
+	to  cluster.Destination
 }
 
 // finder looks up the paths of all VIPs once.
@@ -34,7 +35,7 @@ type finder struct {
 	pods     map[bool]map[int]netip.Addr // by family (true: IPv6), one pod for each index of plan.Routes
 
 	hops   map[lookup][]uplink.Hop
-	static map[int][]netip.Addr // neighbours, by interface
+	static map[int]map[netip.Addr]net.HardwareAddr // neighbours, by interface
 }
 
 type lookup struct {
@@ -50,7 +51,7 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, tunnel string)
 	}
 	f := &finder{
 		host: h, plan: plan, floating: vip.Addrs(vips), tunnel: h.Link(tunnel).Index, subnets: map[string][]netip.Prefix{},
-		pods: map[bool]map[int]netip.Addr{false: {}, true: {}}, hops: map[lookup][]uplink.Hop{}, static: map[int][]netip.Addr{},
+		pods: map[bool]map[int]netip.Addr{false: {}, true: {}}, hops: map[lookup][]uplink.Hop{}, static: map[int]map[netip.Addr]net.HardwareAddr{},
 	}
 	for _, i := range seen {
 		f.subnets[i.Name] = i.Prefixes
@@ -65,7 +66,12 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, tunnel string)
 			continue // the hypervisor answers for the router, whatever the state of the network
 		}
 		routers, partners := f.toPartners(v, h.Link(v.Outside()).Index)
-		paths = slices.Concat(paths, f.paths(v, v.Addr, routers, true), f.paths(v, v.Addr, partners, false))
+		toRouters := f.paths(v, v.Addr, routers, true)
+		paths = append(paths, toRouters...)
+		for _, p := range f.paths(v, v.Addr, partners, false) {
+			p.aside = len(toRouters) > 0
+			paths = append(paths, p)
+		}
 		if v.Via.IsValid() {
 			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
 		}
@@ -83,8 +89,8 @@ func (f *finder) toPartners(v vip.VIP, index int) (routers, partners []uplink.Ho
 			switch {
 			case hop.Router.IsValid():
 				routed[hop] = true
-			case flow.to.IsSingleIP():
-				onLink[uplink.Hop{Index: hop.Index, Router: flow.to.Addr()}] = true
+			case flow.to.CIDR.IsSingleIP():
+				onLink[uplink.Hop{Index: hop.Index, Router: flow.to.CIDR.Addr()}] = true
 			}
 		}
 	}
@@ -99,19 +105,19 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 		}
 		for _, d := range route.Destinations {
 			if d.CIDR.Addr().Is6() == addr.Is6() {
-				flows = append(flows, flow{f.pods[addr.Is6()][i], d.CIDR})
+				flows = append(flows, flow{f.pods[addr.Is6()][i], d})
 			}
 		}
 	}
 	for _, c := range f.plan.Callbacks {
 		if c.VIP == addr && len(c.Pods) > 0 {
 			for _, from := range c.From {
-				flows = append(flows, flow{c.Pods[0].Addr(), from})
+				flows = append(flows, flow{c.Pods[0].Addr(), cluster.Destination{CIDR: from}})
 			}
 		}
 	}
 	if flows == nil {
-		return []flow{{to: netip.PrefixFrom(addr, 0)}}
+		return []flow{{to: cluster.Destination{CIDR: netip.PrefixFrom(addr, 0)}}}
 	}
 	return flows
 }
@@ -120,8 +126,8 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 // cannot tell without a pod, or if its reverse-path filter objects. The choice of package wayout then applies.
 func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
 	to := uplink.Anywhere(v.Addr.Is6())
-	if flow.to.Bits() > 0 {
-		to = cluster.SampleAddr(flow.to.Masked())
+	if flow.to.CIDR.Bits() > 0 {
+		to = flow.to.Samples()[0]
 	}
 	if flow.pod.IsValid() && f.tunnel != 0 {
 		if hops := f.lookUp(lookup{flow.pod, to, index}); len(hops) > 0 {

@@ -17,6 +17,9 @@ type path struct {
 	own         netip.Addr // the source of this host's own ARP requests; the zero Addr if it has none, and for IPv6
 	// A working next hop is certain to answer this host's own address, and the VIP.
 	answersOwn, answersVIP bool
+	// aside is true for a partner on the link if the VIP also has routers. Their answers show whether this host is heard.
+	aside  bool
+	static string // the MAC of the next hop's static neighbour entry, or ""
 }
 
 // link is an interface with one of the two neighbour protocols.
@@ -37,8 +40,9 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 			p.From = from
 		}
 		f.chooseSource(&p)
+		p.static = f.staticMAC(hop)
 		// A partner may be listed before it exists. A static entry may be there because the next hop never answers.
-		if !areRouters || f.isStatic(hop) {
+		if !areRouters || p.static != "" {
 			p.answersOwn = false
 			p.answersVIP = false
 		}
@@ -61,15 +65,19 @@ func (f *finder) chooseSource(p *path) {
 			p.answersOwn = true
 			p.answersVIP = subnet.Contains(p.From)
 			return
+		case subnet.Contains(p.From): // an onlink router that ignores this address would ignore the VIP too
+			p.own = own
+			p.answersOwn = true
+			p.answersVIP = true
 		case !p.own.IsValid():
 			p.own = own
 		}
 	}
 }
 
-func (f *finder) isStatic(hop uplink.Hop) bool {
+func (f *finder) staticMAC(hop uplink.Hop) string {
 	if _, known := f.static[hop.Index]; !known {
 		f.static[hop.Index], _ = f.host.StaticNeighbours(hop.Index) // the next search tries again
 	}
-	return slices.Contains(f.static[hop.Index], hop.Router)
+	return f.static[hop.Index][hop.Router].String()
 }

@@ -28,7 +28,13 @@ func (w *Watch) judge() (problems []cluster.Problem) {
 	unheardFor := map[netip.Addr]int{}
 	for _, p := range w.paths {
 		verdict := w.hearings[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
-		if verdict == vip.Heard {
+		message := p.explain(verdict, w.heardAt[neighbour{p.link, p.Hop}])
+		if message == "" {
+			continue
+		}
+		problem := cluster.Problem{Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unheard, Message: message}
+		if p.aside {
+			problems = append(problems, problem)
 			continue
 		}
 		fault := cluster.NextHop
@@ -36,15 +42,29 @@ func (w *Watch) judge() (problems []cluster.Problem) {
 			fault |= cluster.SecondNextHop
 		}
 		unheardFor[p.vip] = w.unheardFor[p.vip] + 1
-		problems = append(problems, cluster.Problem{
-			Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unheard, Message: p.explain(verdict), Harm: fault.Of(p.vip),
-		})
+		problem.Harm = fault.Of(p.vip)
+		problems = append(problems, problem)
 	}
 	w.unheardFor = unheardFor
 	return problems
 }
 
-func (p path) explain(verdict vip.Verdict) string {
+// Undecided reports whether a next hop of the VIP that must answer has not yet done so, and is no problem yet either.
+func (w *Watch) Undecided(addr netip.Addr) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !w.searched || slices.ContainsFunc(w.paths, func(p path) bool { return p.vip == addr && w.hearings[p.link].Undecided(p.Hop) })
+}
+
+// explain returns what is wrong with the path, or "". The next hop's last ARP reply had the MAC heardAt.
+func (p path) explain(verdict vip.Verdict, heardAt string) string {
+	if verdict == vip.Heard {
+		if p.static == "" || heardAt == "" || heardAt == p.static {
+			return ""
+		}
+		return fmt.Sprintf("the next hop %s on %s answers from the MAC %s, but this host has a static neighbour entry with %s: correct or delete that entry",
+			p.Hop, p.iface, heardAt, p.static)
+	}
 	protocol := "ARP requests"
 	if p.v6 {
 		protocol = "neighbour solicitations"

@@ -6,6 +6,7 @@ package nexthop
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -46,6 +47,8 @@ type Watch struct {
 	paths    []path
 	hearings map[link]*vip.Hearing
 	macs     map[neighbour]net.HardwareAddr // of the last answer, until the next request
+	heardAt  map[neighbour]string           // the MAC of the last ARP reply
+	searched bool                           // paths is the result of a search
 	// unheardFor counts the ticks for which each VIP has had a problem.
 	unheardFor map[netip.Addr]int
 }
@@ -60,7 +63,7 @@ const searchSettle = 300 * time.Millisecond
 
 // New returns a Watch. It starts nothing.
 func New(cfg Config) *Watch {
-	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, hearings: map[link]*vip.Hearing{}, macs: map[neighbour]net.HardwareAddr{}}
+	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, hearings: map[link]*vip.Hearing{}, macs: map[neighbour]net.HardwareAddr{}, heardAt: map[neighbour]string{}}
 	w.problems.Store(new([]cluster.Problem))
 	w.search = reconcile.New("next hops", cfg.Log, nil)
 	w.search.Settle = searchSettle
@@ -150,6 +153,8 @@ func (w *Watch) tick(answers *layer2.Answers) []cluster.Problem {
 
 func (w *Watch) follow(paths []path) {
 	w.paths = paths
+	w.searched = true
+	maps.DeleteFunc(w.heardAt, func(n neighbour, _ string) bool { _, found := w.pathTo(n); return !found })
 	requests := map[link]map[vip.Request]bool{}
 	for _, p := range paths {
 		if requests[p.link] == nil {
@@ -189,6 +194,7 @@ func (w *Watch) note(a layer2.Answer) {
 		return
 	}
 	w.macs[n] = a.MAC
+	w.heardAt[n] = a.MAC.String()
 }
 
 // send asks by unicast while the next hop answers. An error needs no report, because the request then goes unanswered.

@@ -34,7 +34,7 @@ type bench struct {
 	answers         *layer2.Answers
 }
 
-func newBench(t *testing.T, v vip.VIP, destination, setUp string) *bench {
+func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 	s := segment.New(t, "gw", "router")
 	b := &bench{t: t, gateway: s["gw"], router: s["router"]}
 	b.router.Sh(t, `set -e; for a in 192.0.2.3/24 172.31.1.1/32 10.0.0.2/24; do ip addr add $a dev eth0; done; ip addr add fe80::2/64 dev eth0 nodad
@@ -45,8 +45,12 @@ func newBench(t *testing.T, v vip.VIP, destination, setUp string) *bench {
 	h, err := layer2.OpenAt(b.gateway.Handle)
 	segment.Must(t, err)
 	t.Cleanup(func() { _ = h.Close() })
+	var destinations []cluster.Destination
+	for _, cidr := range strings.Fields(cidrs) {
+		destinations = append(destinations, cluster.Destination{CIDR: netip.MustParsePrefix(cidr)})
+	}
 	plan := cluster.Plan{
-		Routes: []cluster.PlannedRoute{{VIPs: []netip.Addr{v.Addr}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(destination)}}}},
+		Routes: []cluster.PlannedRoute{{VIPs: []netip.Addr{v.Addr}, Destinations: destinations}},
 		Pods:   []cluster.PlannedPod{{Addr: netip.MustParseAddr("10.244.1.1"), Routes: []int{0}}, {Addr: netip.MustParseAddr("2001:db8:244::1"), Routes: []int{0}}},
 		Peers:  []netip.Addr{netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("10.1.0.7")},
 	}
@@ -196,6 +200,42 @@ func TestANextHopThatNeedNotAnswerIsNoProblem(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestAMistypedRouterIsUndecidedUntilItIsAProblem(t *testing.T) {
+	for _, router := range []string{"192.0.2.99", "192.0.3.2"} { // in the subnet, and outside
+		t.Run(router, func(t *testing.T) {
+			v := vip4
+			v.Gateway = netip.MustParseAddr(router)
+			b := newBench(t, v, "203.0.113.0/24", "true")
+			for ticks := 0; b.Undecided(v.Addr); ticks++ {
+				if b.tick(b.answers); ticks == 100 {
+					t.Fatalf("%s stays undecided", router)
+				}
+			}
+			if len(b.tick(b.answers)) == 0 {
+				t.Errorf("%s is decided, and is no problem", router)
+			}
+		})
+	}
+}
+
+func TestAStaticEntryWithAnotherMACIsReported(t *testing.T) {
+	b := newBench(t, vip4, "203.0.113.0/24", "ip neigh add 192.0.2.2 lladdr 2:0:0:0:0:9 dev eth0; ip route add default via 192.0.2.2")
+	b.reports("192.0.2.2", "static neighbour entry with 02:00:00:00:00:09")
+}
+
+func TestAPartnerThatIsOffDoesNotImpairAGatewayThatItsRouterHears(t *testing.T) {
+	b := newBench(t, vip4, "203.0.113.0/24 192.0.2.3/32", "ip route add default via 192.0.2.2")
+	await.True(t, "the partner answers", func() bool {
+		b.tick(b.answers)
+		return len(b.heardAt) == 2
+	})
+	b.router.Sh(t, "ip addr del 192.0.2.3/24 dev eth0")
+	b.reports("192.0.2.3", "does not answer")
+	if faults := cluster.FaultsOf(b.tick(b.answers), vip4.Addr); faults != 0 {
+		t.Errorf("the gateway has the faults %v", faults)
 	}
 }
 

@@ -42,18 +42,19 @@ func (h *Host) Resolves(index int) (name string, resolves bool) {
 	return a.Name, faultOf(a) == "" && a.EncapType == "ether" && a.RawFlags&unix.IFF_NOARP == 0
 }
 
-// StaticNeighbours returns the addresses on an interface for which the kernel never asks.
-func (h *Host) StaticNeighbours(index int) (addrs []netip.Addr, err error) {
+// StaticNeighbours returns the addresses on an interface for which the kernel never asks, with their MACs.
+func (h *Host) StaticNeighbours(index int) (map[netip.Addr]net.HardwareAddr, error) {
 	all, err := listed.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(index, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list neighbours: %w", err)
 	}
+	macs := map[netip.Addr]net.HardwareAddr{}
 	for _, n := range all {
 		if addr, ok := netip.AddrFromSlice(n.IP); ok && n.State&(unix.NUD_PERMANENT|unix.NUD_NOARP) != 0 {
-			addrs = append(addrs, addr.Unmap())
+			macs[addr.Unmap()] = n.HardwareAddr
 		}
 	}
-	return addrs, nil
+	return macs, nil
 }
 
 // Answer is a neighbour's ARP reply or solicited advertisement.

@@ -60,8 +60,10 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 			dst := d.CIDR.Masked()
 			except = append(except, d.Except...)
 			leaves, taken := by[dst]
-			if !taken {
-				leaves = h.Leaves(cluster.SampleAddr(dst))
+			for _, sample := range d.Samples() {
+				if !taken && leaves == "" {
+					leaves = h.Leaves(sample)
+				}
 			}
 			switch {
 			case leaves == "" && !given:

@@ -103,3 +103,17 @@ func TestPlan(t *testing.T) {
 		}
 	}
 }
+
+func TestAPartOfACIDRWithoutARouteIsNoStray(t *testing.T) {
+	vip, blackhole := netip.MustParseAddr("192.0.2.10"), netip.MustParsePrefix("203.0.113.0/29")
+	h := Host{Interfaces: map[netip.Addr]string{vip: "eth0"}, Leaves: func(to netip.Addr) string {
+		if blackhole.Contains(to) {
+			return ""
+		}
+		return "eth0"
+	}}
+	route := cluster.PlannedRoute{VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}}}
+	if _, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{route}}, h); len(strays) > 0 {
+		t.Errorf("strays %v", strays)
+	}
+}
