@@ -68,8 +68,10 @@ func (a *Applier) compareDevice(dev link, addrs []address, local netip.Addr, mtu
 		wrong(fmt.Sprintf("has rp_filter %d instead of %d", dev.rpFilter, looseFilter),
 			setLink(dev.index, fmt.Sprintf("set rp_filter %d on %s", looseFilter, dev.name), sysctl.Attribute(sysctl.LooseRPFilter)))
 	}
-	if forwards, _ := a.conn.forwarding(netconfaAll); forwards && dev.forwarding == 0 { // Check reports the host's setting
-		wrong("does not forward", setLink(dev.index, "turn on forwarding on "+dev.name, sysctl.Attribute(sysctl.Forwarding)))
+	if dev.forwarding == 0 {
+		if hostForwards, _ := a.conn.forwarding(netconfaAll); hostForwards { // Check reports the host's setting
+			wrong("does not forward", setLink(dev.index, "turn on forwarding on "+dev.name, sysctl.Attribute(sysctl.Forwarding)))
+		}
 	}
 	if local.Is4() { // the address is for the reverse-path filter, which IPv6 does not have
 		if changes := addressChanges(addrs, dev, local); len(changes) > 0 {

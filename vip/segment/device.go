@@ -116,9 +116,10 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	if filter != 2 || local != 1 {
 		wrong("lacks rp_filter=2 or accept_local=1", func() error { return sysctl.Set(at.Index, sysctl.LooseRPFilter, sysctl.AcceptLocal) })
 	}
-	hostForwards, _ := sysctl.OfDevice("all", "forwarding")
-	if forwards, _ := sysctl.OfDevice(at.Name, "forwarding"); hostForwards != 0 && forwards == 0 {
-		wrong("does not forward", func() error { return sysctl.Set(at.Index, sysctl.Forwarding) })
+	if forwards, _ := sysctl.OfDevice(at.Name, "forwarding"); forwards == 0 {
+		if hostForwards, _ := sysctl.OfDevice("all", "forwarding"); hostForwards != 0 {
+			wrong("does not forward", func() error { return sysctl.Set(at.Index, sysctl.Forwarding) })
+		}
 	}
 	if at.Flags&net.FlagUp == 0 {
 		wrong("is down", func() error {
