@@ -113,7 +113,7 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, have, exact && !diverged, holderTable{p})
 		})
 		running.Go(func() {
-			for pause(ctx, wait) {
+			for reconcile.Pause(ctx, wait) {
 				next := time.Now().Add(restoreDelay)
 				priority.Ordinary(func() { p.takeOver(ctx) })
 				select {
@@ -208,16 +208,6 @@ const (
 	keepAgainAfter = 6 * time.Hour
 )
 
-// pause waits for d. It returns false if the context ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 const (
 	minRetryDelay = 50 * time.Millisecond
 	maxRetryDelay = 2 * time.Second
@@ -230,7 +220,7 @@ func (p *replicator) follow(ctx context.Context, r role) {
 	p.exact, p.lacking = p.exact && !p.lacking, false
 	p.streamError, p.failingSince, p.whole = "the first snapshot has not arrived", time.Now(), false
 	p.mu.Unlock()
-	pause(ctx, followDelay)
+	reconcile.Pause(ctx, followDelay)
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
 	defer func() {
@@ -243,7 +233,7 @@ func (p *replicator) follow(ctx context.Context, r role) {
 		p.log.Error("connections are not replicated to this gateway", "error", err)
 	}
 	for ; err != nil; w, err = conntrack.NewWriter() {
-		if p.failed(r.holder, err); !pause(ctx, maxRetryDelay) {
+		if p.failed(r.holder, err); !reconcile.Pause(ctx, maxRetryDelay) {
 			return
 		}
 	}
@@ -264,7 +254,7 @@ func (p *replicator) follow(ctx context.Context, r role) {
 					p.mirror.Holds.Filled(p.scope.VIP)
 					if p.inStep(r.holder, snapshot) {
 						keeping.Go(func() {
-							if pause(ctx, restoreDelay) {
+							if reconcile.Pause(ctx, restoreDelay) {
 								priority.Ordinary(func() { p.keep(ctx) })
 							}
 						})

@@ -14,6 +14,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -83,10 +84,8 @@ func (c *conflicts) open(ctx context.Context, v vip.VIP, listening *sync.WaitGro
 
 // probe asks the segment whether another host answers for a VIP just claimed, once the segment has learnt of the claim.
 func (c *conflicts) probe(ctx context.Context, v vip.VIP) {
-	select {
-	case <-ctx.Done():
+	if !reconcile.Pause(ctx, vip.ProbeAfter) {
 		return
-	case <-time.After(vip.ProbeAfter):
 	}
 	if _, held := c.since(v.Addr); !held {
 		return

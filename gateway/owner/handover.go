@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -185,7 +186,7 @@ func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, w wish) (string, error
 	began := o.electorate.now()
 	for {
 		o.electorate.offer(v.Addr)
-		pause(ctx, offerEvery)
+		reconcile.Pause(ctx, offerEvery)
 		s := o.electorate.State(v.Addr)
 		if s.Role != election.Holder {
 			return "", errors.New("this gateway no longer holds it")

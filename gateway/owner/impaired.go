@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -58,7 +59,7 @@ func (o *Owner) retreat(ctx, stop context.Context) {
 				defer end()
 				if _, err := o.handOver(ctx, o.electorate.vips[name], wish{to: heir}); err != nil {
 					o.log.Warn("cannot move the VIP away from this impaired gateway, will retry", "vip", addr, "error", err)
-					pause(stop, time.Second)
+					reconcile.Pause(stop, time.Second)
 				}
 			})
 		}
@@ -80,13 +81,6 @@ func (w wish) tooImpaired(name string, accepted map[string]election.Health, own 
 		return fmt.Sprintf("is impaired (%s)", faults)
 	}
 	return ""
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 func (e *electorate) retreats() map[string][]string {
