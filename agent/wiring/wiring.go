@@ -29,16 +29,23 @@ type Watch struct {
 	round  uint64                      // counts the calls of Follow, from 1
 	follow map[netip.Addr]uint64       // the last round that named the address
 	behind map[netip.Addr]cluster.Home // the home of each followed address that has one
+	gained map[netip.Addr]cluster.Home // the first home that an address has got since the last Follow
 }
 
 // New builds a watch and starts nothing. The watch calls changed, without delay, when something changes for a followed
 // address.
 func New(changed func(), log *slog.Logger) *Watch {
-	return &Watch{log: log, changed: changed, follow: map[netip.Addr]uint64{}, behind: map[netip.Addr]cluster.Home{}}
+	return &Watch{
+		log: log, changed: changed,
+		follow: map[netip.Addr]uint64{}, behind: map[netip.Addr]cluster.Home{}, gained: map[netip.Addr]cluster.Home{},
+	}
 }
 
 // Follow replaces the addresses of interest, and returns what the network says of them now. It has the kernel resolve a
 // new address that is in a bridge's range but unknown to the bridge.
+//
+// A home that came and went since the last call is reported this one time, and changed is called again. Otherwise the
+// caller could not tell a pod that is gone from one that the network has never shown.
 func (w *Watch) Follow(addrs []netip.Addr) cluster.Network {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -72,7 +79,15 @@ func (w *Watch) Follow(addrs []netip.Addr) cluster.Network {
 	if w.tables == nil {
 		return cluster.Network{}
 	}
-	return cluster.Network{Behind: maps.Clone(w.behind), Interfaces: maps.Clone(w.tables.live)}
+	behind := maps.Clone(w.behind)
+	for a, home := range w.gained {
+		if _, followed := w.follow[a]; followed && behind[a] != home {
+			behind[a] = home
+			w.changed()
+		}
+	}
+	clear(w.gained)
+	return cluster.Network{Behind: behind, Interfaces: maps.Clone(w.tables.live)}
 }
 
 // probe has the kernel resolve addresses.
@@ -107,6 +122,11 @@ func (w *Watch) refresh() bool {
 	}
 	if maps.Equal(now, w.behind) {
 		return false
+	}
+	for a, home := range now {
+		if w.behind[a] == (cluster.Home{}) && w.gained[a] == (cluster.Home{}) {
+			w.gained[a] = home
+		}
 	}
 	w.behind = now
 	return true
@@ -144,10 +164,12 @@ func (w *Watch) open() (*nl.NetlinkSocket, error) {
 		return nil, err
 	}
 	w.apply(func() bool {
-		if w.tables == nil {
-			w.follow = map[netip.Addr]uint64{} // makes the next Follow resolve the unknown addresses
-		}
+		first := w.tables == nil
 		w.tables = fresh
+		if first { // Follow could not tell which addresses are unknown
+			w.refresh()
+			w.probe(w.homeless())
+		}
 		return true
 	})
 	return socket, nil

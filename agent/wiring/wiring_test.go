@@ -252,3 +252,33 @@ func TestASilentPodIsFoundWhenItsBridgeGetsACarrier(t *testing.T) {
 		n.await(addr, cluster.Home{Interface: n.index("a0")})
 	})
 }
+
+// An apply can take longer than a pod lives.
+func TestAHomeThatCameAndWentBetweenTwoCallsIsReportedOnce(t *testing.T) {
+	inBoth(t, func(n *node) {
+		addr := n.addr("10.244.1.10")
+		n.pod("a0", "02:00:00:00:00:0a", "10.244.1.10/32")
+		home := cluster.Home{Interface: n.index("a0"), Routed: true}
+		n.await(addr, cluster.Home{})
+		watchSees := func(want cluster.Home) {
+			for {
+				n.watch.mu.Lock()
+				got := n.watch.behind[addr]
+				n.watch.mu.Unlock()
+				if got == want {
+					return
+				}
+				await.From(n.t, n.changed)
+			}
+		}
+		n.ip("route add 10.244.1.10 dev a0")
+		watchSees(home)
+		n.ip("link del a0")
+		watchSees(cluster.Home{})
+		for i, want := range []cluster.Home{home, {}} {
+			if got := n.watch.Follow([]netip.Addr{addr}).Behind[addr]; got != want {
+				n.t.Errorf("call %d reports the home %+v, want %+v", i+1, got, want)
+			}
+		}
+	})
+}
