@@ -150,7 +150,7 @@ func (p *member) learnVIPs(msg Message) {
 // vipsComplete reports whether all of the member's VIPs are known.
 func (p *member) vipsComplete() bool { return p.vipCount > 0 && len(p.vips) >= p.vipCount }
 
-// memberTimeout returns how long a silent member still counts as alive. A member says hello twice a lease.
+// memberTimeout returns how long a silent member still counts as alive. A member says hello at least twice a lease.
 func (m *Machine) memberTimeout() time.Duration { return 5 * m.cfg.Timing.Lease }
 
 func (m *Machine) fresh(id string) bool {

@@ -28,6 +28,18 @@ func (m *Machine) keepPaceWith(now time.Duration, t Timing) {
 	m.helloAt = min(m.helloAt, now+t.Lease/2)
 }
 
+// shareWakeUp is called at a holder's heartbeat. It brings forward the messages that would otherwise wake the whole group
+// once more: this member's hello, and its own heartbeat. Holders follow only smaller names, or two could drive each other.
+func (m *Machine) shareWakeUp(now time.Duration, holder string) {
+	heartbeat := m.currentPace().Heartbeat
+	if m.helloAt-now < heartbeat {
+		m.helloAt = min(m.helloAt, now)
+	}
+	if holder < m.cfg.ID && m.beatAt-now < heartbeat*7/8 {
+		m.beatAt = min(m.beatAt, now)
+	}
+}
+
 // worksWith reports whether promises hold between members of the two timings.
 func (t Timing) worksWith(other Timing) bool {
 	return other == t || (other.Drift == t.Drift && other.Validate() == nil)

@@ -90,3 +90,31 @@ func TestAFirstStartWaitsOnlyForVotersThatItHasNotHeard(t *testing.T) {
 		return w.staysWithOne()
 	})
 }
+
+// Each instant at which an idle group sends wakes all its members.
+func TestAnIdleGroupSendsOnlyAtOneHeartbeat(t *testing.T) {
+	vips := []string{"a", "b", "c"}
+	for seed := range uint64(20) {
+		w := newWorld(seed, 3, vips, Profiles["default"])
+		for i, n := range w.nodes {
+			n.start()
+			for j, v := range vips {
+				n.do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, v, i == j, "") })
+			}
+			w.run(w.upTo(w.timing.Lease))
+		}
+		w.run(time.Second)
+		bursts := 0
+		last := time.Duration(0)
+		w.did = func(_ *node, r Ready) {
+			if len(r.Send) > 0 && w.now-last > w.timing.Heartbeat/5 {
+				bursts++
+				last = w.now
+			}
+		}
+		w.run(100 * w.timing.Heartbeat)
+		if bursts < 99 || bursts > 105 || w.broken != "" {
+			t.Errorf("seed %d: three holders sent in %d bursts during 100 heartbeats %s", seed, bursts, w.broken)
+		}
+	}
+}
