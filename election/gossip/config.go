@@ -33,7 +33,7 @@ type Config struct {
 	RejoinEvery time.Duration
 	// ProbeInterval, ProbeTimeout and SuspicionMult set how soon memberlist declares a silent member dead: after about
 	// (2 + SuspicionMult) intervals. Its opinion is only for display and re-joining; an election must not rest on it.
-	// Defaults 200 ms, 100 ms, 3. The timeout must be less than the interval.
+	// Defaults 1 s, 500 ms, 1. The timeout must be less than the interval.
 	ProbeInterval, ProbeTimeout time.Duration
 	SuspicionMult               int
 	// GossipToTheDead is how long members that were declared dead still get gossip. Default 30 s.
@@ -49,22 +49,18 @@ type Config struct {
 	// MaxDatagram is the largest UDP payload sent, in bytes; what does not fit in the
 	// path's MTU is fragmented, and many networks lose fragments. Default 1400.
 	MaxDatagram int
-	// Queue is how many received messages wait for the reader of Messages; beyond
-	// that the oldest is dropped and counted. Default 256.
-	Queue int
 }
 
 func (c Config) withDefaults() Config {
 	setDefault(&c.RejoinEvery, time.Second)
-	setDefault(&c.ProbeInterval, 200*time.Millisecond)
+	setDefault(&c.ProbeInterval, time.Second)
 	setDefault(&c.ProbeTimeout, c.ProbeInterval/2)
-	setDefault(&c.SuspicionMult, 3)
+	setDefault(&c.SuspicionMult, 1)
 	setDefault(&c.GossipToTheDead, 30*time.Second)
 	setDefault(&c.LeaveTimeout, 500*time.Millisecond)
 	setDefault(&c.UnreachableAfter, 10*time.Second)
 	setDefault(&c.ConflictAfter, 3*time.Second)
 	setDefault(&c.MaxDatagram, 1400)
-	setDefault(&c.Queue, 256)
 	c.Bind = unmap(c.Bind)
 	return c
 }
@@ -115,8 +111,8 @@ func (c Config) Validate() error {
 	if d := c.withDefaults(); d.ProbeTimeout >= d.ProbeInterval {
 		errs = append(errs, fmt.Errorf("gossip probe timeout %s: must be shorter than the probe interval, %s", d.ProbeTimeout, d.ProbeInterval))
 	}
-	if c.SuspicionMult < 0 || c.Queue < 0 {
-		errs = append(errs, fmt.Errorf("gossip suspicion %d, queue %d: must not be negative", c.SuspicionMult, c.Queue))
+	if c.SuspicionMult < 0 {
+		errs = append(errs, fmt.Errorf("gossip suspicion %d: must not be negative", c.SuspicionMult))
 	}
 	if c.MaxDatagram != 0 && (c.MaxDatagram < 512 || c.MaxDatagram > 65000) {
 		errs = append(errs, fmt.Errorf("gossip datagram size %d: must be from 512 to 65000", c.MaxDatagram))

@@ -28,7 +28,7 @@ type Gossip struct {
 	started time.Time
 	began   atomic.Bool
 	ready   chan struct{}
-	inbox   chan Message
+	receive atomic.Pointer[func(Message)]
 	wake    chan struct{} // a peer that memberlist thinks dead was heard: join it now
 	lines   *logLines
 	list    atomic.Pointer[memberlist.Memberlist]
@@ -80,7 +80,6 @@ func New(cfg Config) (*Gossip, error) {
 		network:  hostNetwork{},
 		started:  now,
 		ready:    make(chan struct{}),
-		inbox:    make(chan Message, cfg.Queue),
 		wake:     make(chan struct{}, 1),
 		book:     newBook(cfg.Name, cfg.Bind, cfg.PeerAdded),
 		names:    newNames(cfg.Bind, now),
@@ -164,7 +163,7 @@ func (g *Gossip) memberlistConfig(tr *transport) *memberlist.Config {
 	c.ProbeInterval, c.ProbeTimeout = g.cfg.ProbeInterval, g.cfg.ProbeTimeout
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = g.cfg.SuspicionMult, 1
 	c.AwarenessMaxMultiplier = 2
-	c.GossipInterval = 50 * time.Millisecond
+	c.GossipInterval = g.cfg.ProbeInterval / 5
 	c.GossipToTheDeadTime = g.cfg.GossipToTheDead
 	c.DeadNodeReclaimTime = time.Millisecond
 	c.TCPTimeout = time.Second

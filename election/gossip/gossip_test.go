@@ -30,7 +30,7 @@ func TestMembersFindEachOtherWhateverStartsFirst(t *testing.T) {
 	}
 	await.True(t, "n2 hears what was sent to it", func() bool {
 		select {
-		case m := <-c.Messages():
+		case m := <-c.inbox:
 			return m.From == "n0" && m.Addr == l.addr(0) && string(m.Payload) == "for n2" && m.At > 0
 		default:
 			return false
@@ -276,8 +276,8 @@ func TestTwoMembersOfOneName(t *testing.T) {
 		t.Errorf("the elder cannot send: %v", err)
 	}
 	hears(t, b, a, "still the one")
-	for len(b.Messages()) > 0 {
-		if m := await.From(t, b.Messages()); string(m.Payload) == "younger" {
+	for len(b.inbox) > 0 {
+		if m := await.From(t, b.inbox); string(m.Payload) == "younger" {
 			t.Error("n1 took a message of the younger for the elder's")
 		}
 	}
@@ -341,39 +341,12 @@ func TestPayloadTooLargeIsRefusedAndNamed(t *testing.T) {
 	}
 }
 
-func TestSlowReaderLosesTheOldest(t *testing.T) {
-	l := newLAN(t, 2)
-	a := l.start(0)
-	b := l.start(1, func(c *Config) { c.Queue = 4 })
-	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
-	for i := range uint64(100) {
-		// Each is sent once and waited for: of two under way the newer could come first.
-		if err := a.Send("n1", fmt.Appendf(nil, "%d", i)); err != nil {
-			t.Fatal(err)
-		}
-		await.True(t, "it arrives", func() bool { return b.Counts().Received == i+1 })
-	}
-	await.True(t, "all that arrived is counted", func() bool {
-		c := b.Counts()
-		return c.Dropped > 0 && c.Received-c.Dropped == 4
-	})
-	for range 3 {
-		await.From(t, b.Messages())
-	}
-	if m := await.From(t, b.Messages()); string(m.Payload) != "99" {
-		t.Errorf("the newest kept is %q, want 99", m.Payload)
-	}
-	if !a.sees("n1") {
-		t.Error("a reader that does not read made memberlist bury the member")
-	}
-}
-
 // Every step of a rotation, while each member streams to the other.
 func TestKeysRotateWithoutLosingAMessage(t *testing.T) {
 	const old, fresh, oldest = "the secret of last year", "the secret of this year", "a still older secret"
 	l := newLAN(t, 2)
-	a := l.start(0, func(c *Config) { c.Keys = keysOf(old, oldest); c.Queue = 1 << 14 })
-	b := l.start(1, func(c *Config) { c.Keys = keysOf(old, oldest); c.Queue = 1 << 14 })
+	a := l.start(0, func(c *Config) { c.Keys = keysOf(old, oldest) })
+	b := l.start(1, func(c *Config) { c.Keys = keysOf(old, oldest) })
 	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 
 	ctx, cancel := context.WithCancel(t.Context())

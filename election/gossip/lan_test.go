@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -112,8 +113,9 @@ func (n nsNetwork) dialTCP(ctx context.Context, addr string) (c net.Conn, err er
 // member is a running Gossip.
 type member struct {
 	*Gossip
-	log  *record
-	stop func() // graceful
+	inbox chan Message
+	log   *record
+	stop  func() // graceful
 }
 
 func (l *lan) start(i int, change ...func(*Config)) *member {
@@ -121,6 +123,7 @@ func (l *lan) start(i int, change ...func(*Config)) *member {
 	rec := &record{}
 	cfg := Config{
 		Name: fmt.Sprintf("n%d", i), Bind: l.addr(i), Join: l.join(), Keys: keysOf("the common secret of the lan"),
+		ProbeInterval: 200 * time.Millisecond, SuspicionMult: 3,
 		Log: slog.New(slog.NewTextHandler(rec, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	}
 	for _, c := range change {
@@ -139,7 +142,13 @@ func (l *lan) start(i int, change ...func(*Config)) *member {
 	case err := <-ended:
 		l.t.Fatal(err)
 	}
-	m := &member{Gossip: g, log: rec}
+	m := &member{Gossip: g, log: rec, inbox: make(chan Message, 1<<14)}
+	g.DeliverTo(func(received Message) {
+		select {
+		case m.inbox <- received:
+		default:
+		}
+	})
 	m.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := await.From(l.t, ended); err != nil {
@@ -221,7 +230,7 @@ func hears(t *testing.T, to, from *member, payload string) {
 		_ = from.Broadcast([]byte(payload))
 		for {
 			select {
-			case m := <-to.Messages():
+			case m := <-to.inbox:
 				if m.From == from.cfg.Name && string(m.Payload) == payload {
 					return true
 				}

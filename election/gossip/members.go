@@ -36,15 +36,14 @@ func (g *Gossip) Members() []Member {
 type Counts struct {
 	Sent, SendErrors         uint64 // payloads, one per destination
 	Received                 uint64 // payloads handed to Messages
-	Dropped                  uint64 // of those, lost to a lagging reader
 	Refused                  uint64 // frames that are malformed or use another member's name
 	Undecryptable            uint64 // datagrams and streams of another key
 	BytesSent, BytesReceived uint64 // UDP payload, memberlist's own traffic included
 }
 
 type counters struct {
-	sent, sendErrors, received, dropped, refused atomic.Uint64
-	undecryptable, bytesSent, bytesReceived      atomic.Uint64
+	sent, sendErrors, received, refused     atomic.Uint64
+	undecryptable, bytesSent, bytesReceived atomic.Uint64
 }
 
 // Counts returns this member's totals.
@@ -52,7 +51,7 @@ func (g *Gossip) Counts() Counts {
 	c := &g.counts
 	return Counts{
 		Sent: c.sent.Load(), SendErrors: c.sendErrors.Load(),
-		Received: c.received.Load(), Dropped: c.dropped.Load(), Refused: c.refused.Load(),
+		Received: c.received.Load(), Refused: c.refused.Load(),
 		Undecryptable: c.undecryptable.Load(),
 		BytesSent:     c.bytesSent.Load(), BytesReceived: c.bytesReceived.Load(),
 	}

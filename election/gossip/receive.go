@@ -9,10 +9,12 @@ import (
 	"github.com/sallyport/sallyport/host/boottime"
 )
 
-// Messages returns the channel of the other members' payloads. A reader that lags loses the oldest, never the newest.
-func (g *Gossip) Messages() <-chan Message { return g.inbox }
+// DeliverTo has receive called with each payload of another member from now on. The goroutine that has read the datagram
+// makes the call, so further datagrams wait in the socket meanwhile. Calls can overlap while the keys change.
+func (g *Gossip) DeliverTo(receive func(Message)) { g.receive.Store(&receive) }
 
-// delegate receives memberlist's callbacks. Its methods wait only for mu, and nobody blocks while holding mu.
+// delegate receives memberlist's callbacks. Apart from NotifyMsg, its methods wait only for mu, and nobody blocks while
+// holding mu.
 type delegate struct{ g *Gossip }
 
 var (
@@ -34,18 +36,8 @@ func (d delegate) NotifyMsg(b []byte) {
 		return
 	}
 	g.counts.received.Add(1)
-	m := Message{From: f.name, Addr: f.addr, At: at, Payload: append([]byte(nil), f.payload...)}
-	for {
-		select {
-		case g.inbox <- m:
-			return
-		default:
-		}
-		select {
-		case <-g.inbox:
-			g.counts.dropped.Add(1)
-		default:
-		}
+	if receive := g.receive.Load(); receive != nil {
+		(*receive)(Message{From: f.name, Addr: f.addr, At: at, Payload: append([]byte(nil), f.payload...)})
 	}
 }
 

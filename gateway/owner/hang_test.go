@@ -295,7 +295,13 @@ func (p plug) Broadcast(payload []byte) error {
 	return errors.Join(errs...)
 }
 
-func (p plug) Messages() <-chan gossip.Message { return p.ends[p.name] }
+func (p plug) DeliverTo(receive func(gossip.Message)) {
+	go func() {
+		for m := range p.ends[p.name] {
+			receive(m)
+		}
+	}()
+}
 
 // group runs three gateways that elect, each with a kernel of its own.
 func group(t *testing.T, timing election.Timing) (names []string, kernels map[string]*kernel, elected map[string]*electorate) {
@@ -303,6 +309,7 @@ func group(t *testing.T, timing election.Timing) (names []string, kernels map[st
 	net := &cable{ends: map[string]chan gossip.Message{}}
 	for _, name := range names {
 		net.ends[name] = make(chan gossip.Message, 64)
+		t.Cleanup(func() { close(net.ends[name]) })
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

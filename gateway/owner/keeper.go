@@ -56,7 +56,6 @@ func newKeeper(f opener, c claimer, now func() time.Duration, log *slog.Logger) 
 // lease sets until when the VIP may be held; 0 ends the lease. When a call with 0 returns, the VIP is silent and the
 // other members may be told. If the kernel hangs, this call and the election hang too, and so the lease runs out.
 func (k *keeper) lease(v vip.VIP, until time.Duration) {
-	defer k.kick()
 	k.fenceMu.Lock()
 	defer k.fenceMu.Unlock()
 	k.mu.Lock()
@@ -65,8 +64,10 @@ func (k *keeper) lease(v vip.VIP, until time.Duration) {
 		p = &vipState{vip: v}
 		k.states[v.Addr.String()] = p
 	}
+	now := k.now()
+	defer k.kickUnlessSettled(p, now)
 	p.until = until
-	p.span = max(0, until-k.now())
+	p.span = max(0, until-now)
 	if until == 0 {
 		p.openUntil = 0
 	}
@@ -75,7 +76,7 @@ func (k *keeper) lease(v vip.VIP, until time.Duration) {
 		k.close(v)
 		return
 	}
-	if until <= k.now() {
+	if until <= now {
 		return
 	}
 	k.open(p, until)
@@ -230,6 +231,15 @@ func (k *keeper) restore(v vip.VIP) {
 	}
 	k.mu.Unlock()
 	k.kick()
+}
+
+// kickUnlessSettled spares the loop a wake-up for each routine renewal.
+func (k *keeper) kickUnlessSettled(p *vipState, now time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !p.settled(now) {
+		k.kick()
+	}
 }
 
 func (k *keeper) kick() {

@@ -88,6 +88,11 @@ func (p *vipState) wantsClaim(now time.Duration) bool {
 	return !p.claimed || p.reclaim || p.tries != nil && p.tries.due(now)
 }
 
+// settled reports whether the VIP is leased and in place, and nothing is failing or in progress.
+func (p *vipState) settled(now time.Duration) bool {
+	return p.until > now && p.claimed && !p.reclaim && !p.busy && p.renewErr == nil && p.tries == nil
+}
+
 // shouldWarn reports whether to log now that another program removed the address. It returns true at most once per
 // vip.DefendInterval.
 func (p *vipState) shouldWarn(now time.Duration) bool {

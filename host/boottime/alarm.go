@@ -20,10 +20,7 @@ import (
 // its own waits for the second, which is set a little later and so rarely expires. If that thread woke at every ring, it
 // would hold a P each time, and the runtime's sysmon thread would never sleep.
 type Alarm struct {
-	// C receives a value when the set time has come. The value may be left over from an earlier Set.
-	C <-chan struct{}
-
-	rings            chan struct{}
+	ring             func()
 	polled, backstop int
 	file             *os.File // owns polled
 	at               time.Duration
@@ -35,15 +32,16 @@ type Alarm struct {
 const backstopAfter = time.Millisecond
 
 // NewAlarm returns an alarm that is not set yet. The caller must close it.
-func NewAlarm() (*Alarm, error) {
+//
+// The alarm calls ring when the set time has come. A call may be left over from an earlier Set, and two calls may overlap.
+func NewAlarm(ring func()) (*Alarm, error) {
 	polled, err1 := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	backstop, err2 := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC)
 	if err := errors.Join(err1, err2); err != nil {
 		_, _ = unix.Close(polled), unix.Close(backstop) // one of them is -1
 		return nil, fmt.Errorf("make a timer of CLOCK_BOOTTIME: %w", err)
 	}
-	rings := make(chan struct{}, 1)
-	a := &Alarm{C: rings, rings: rings, polled: polled, backstop: backstop, file: os.NewFile(uintptr(polled), "timerfd")}
+	a := &Alarm{ring: ring, polled: polled, backstop: backstop, file: os.NewFile(uintptr(polled), "timerfd")}
 	a.readers.Go(a.poll)
 	a.readers.Go(a.block)
 	return a, nil
@@ -66,18 +64,7 @@ func (a *Alarm) block() {
 		if a.ended.Load() {
 			return
 		}
-		if a.ring() {
-			runtime.Gosched() // let the receiver run before this thread blocks again
-		}
-	}
-}
-
-func (a *Alarm) ring() bool {
-	select {
-	case a.rings <- struct{}{}:
-		return true
-	default:
-		return false
+		a.ring()
 	}
 }
 
@@ -99,7 +86,7 @@ func arm(timer int, at time.Duration) {
 	}
 }
 
-// Close stops the alarm and its thread. Set must not be called afterwards.
+// Close stops the alarm and its thread. Set must not be called meanwhile, or afterwards.
 func (a *Alarm) Close() {
 	a.ended.Store(true)
 	arm(a.backstop, 0)

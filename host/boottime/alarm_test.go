@@ -11,7 +11,8 @@ import (
 
 func TestAnAlarmRingsNotBeforeItsInstant(t *testing.T) {
 	for _, in := range []time.Duration{20 * time.Millisecond, time.Millisecond, 0, -time.Hour} {
-		a, err := boottime.NewAlarm() // a used alarm's second timer may still ring for the previous instant
+		rings := make(chan bool, 64)
+		a, err := boottime.NewAlarm(func() { rings <- true }) // a used alarm's second timer may still ring for the previous instant
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -19,7 +20,7 @@ func TestAnAlarmRingsNotBeforeItsInstant(t *testing.T) {
 		at := boottime.Now() + in
 		a.Set(boottime.Now() + time.Hour) // and then sooner
 		a.Set(at)
-		await.From(t, a.C)
+		await.From(t, rings)
 		if now := boottime.Now(); now < at {
 			t.Errorf("set %v ahead it rings %v too early", in, at-now)
 		}
@@ -27,7 +28,8 @@ func TestAnAlarmRingsNotBeforeItsInstant(t *testing.T) {
 }
 
 func TestAnAlarmRingsAgainForEachInstant(t *testing.T) {
-	a, err := boottime.NewAlarm()
+	rings := make(chan bool, 64)
+	a, err := boottime.NewAlarm(func() { rings <- true })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +38,7 @@ func TestAnAlarmRingsAgainForEachInstant(t *testing.T) {
 		at := boottime.Now() + 5*time.Millisecond
 		a.Set(at)
 		for boottime.Now() < at { // an early ring is left over from the previous instant
-			await.From(t, a.C)
+			await.From(t, rings)
 		}
 	}
 }
@@ -52,7 +54,8 @@ func TestAClosedAlarmLeavesNothing(t *testing.T) {
 	}
 	before := open()
 	for range 16 {
-		a, err := boottime.NewAlarm()
+		rings := make(chan bool, 64)
+		a, err := boottime.NewAlarm(func() { rings <- true })
 		if err != nil {
 			t.Fatal(err)
 		}

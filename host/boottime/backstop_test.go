@@ -8,7 +8,8 @@ import (
 )
 
 func TestEachTimerOfAnAlarmRingsIt(t *testing.T) {
-	a, err := NewAlarm()
+	rings := make(chan bool, 64)
+	a, err := NewAlarm(func() { rings <- true })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -16,6 +17,6 @@ func TestEachTimerOfAnAlarmRingsIt(t *testing.T) {
 	for _, silent := range []int{a.polled, a.backstop} {
 		a.Set(Now() + 20*time.Millisecond)
 		arm(silent, Now()+time.Hour)
-		await.From(t, a.C)
+		await.From(t, rings)
 	}
 }

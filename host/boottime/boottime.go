@@ -3,6 +3,7 @@ package boottime
 
 import (
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -12,7 +13,8 @@ import (
 // up would believe in a lease that has long ended.
 func Now() time.Duration {
 	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
+	// The call cannot block, so the scheduler need not know of it.
+	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0); err != 0 {
 		// Only an invalid clock or address can fail, and CLOCK_BOOTTIME is in every
 		// kernel since 2.6.39; going on without a clock would risk two holders.
 		panic("read CLOCK_BOOTTIME: " + err.Error())
