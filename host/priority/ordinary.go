@@ -91,7 +91,7 @@ func sysmonThread() (first int) {
 // sysmonSlack is the timer slack of the sysmon thread. For 10 ms after any blocking system call, sysmon wakes every 20
 // µs plus the default slack of 50 µs, which was half of an idle gateway's CPU time. It wakes to hand on the Ps of
 // blocked threads, and there are enough Ps (see extraProcs).
-const sysmonSlack = time.Millisecond
+const sysmonSlack = 2 * time.Millisecond
 
 // Relax gives the runtime's sysmon thread a larger timer slack (prctl(2), PR_SET_TIMERSLACK;
 // proc_pid_timerslack_ns(5)). It returns the thread's ID, or 0, because the caller must keep that thread out of real

@@ -5,8 +5,16 @@ import (
 	"time"
 )
 
+// grid is the spacing of the instants at which the loops of Every begin. Their ticks then coincide, and share a wake-up.
+const grid = 100 * time.Millisecond
+
+var gridOrigin = time.Now()
+
 // Every calls do after each interval, until ctx is done. It is for work that no event announces, and that needs no retry.
 func Every(ctx context.Context, interval time.Duration, do func(context.Context)) {
+	if interval >= grid && !Pause(ctx, grid-time.Since(gridOrigin).Abs()%grid) {
+		return
+	}
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {
