@@ -9,8 +9,9 @@ import (
 
 // muteProblems reports the sysctls that would keep this host's kernel from answering ARP for a VIP.
 func (r *Replica) muteProblems() (problems []cluster.Problem) {
+	mute := r.host.MuteCheck()
 	for _, v := range r.owner.Holdable() {
-		setting, err := r.host.Mute(v)
+		setting, err := mute(v)
 		name, value, _ := strings.Cut(setting, " ")
 		switch {
 		case err != nil:

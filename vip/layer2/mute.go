@@ -12,12 +12,23 @@ import (
 
 // Mute returns the sysctl that keeps this host's kernel from answering ARP for the VIP, as "NAME is VALUE", or "" if
 // the kernel answers.
-func (h *Host) Mute(v vip.VIP) (setting string, err error) {
+func (h *Host) Mute(v vip.VIP) (setting string, err error) { return h.MuteCheck()(v) }
+
+// MuteCheck returns Mute for one round over many VIPs. It reads the sysctls of an interface with the usual settings once.
+func (h *Host) MuteCheck() func(vip.VIP) (setting string, err error) {
+	answering := map[string]bool{}
+	return func(v vip.VIP) (string, error) { return h.mute(v, answering) }
+}
+
+func (h *Host) mute(v vip.VIP, answering map[string]bool) (setting string, err error) {
 	for i, addr := range v.Addrs() {
 		if addr.Is6() {
 			continue // no such setting silences neighbour discovery
 		}
 		iface := []string{v.Interface, v.ViaInterface}[i]
+		if answering[iface] {
+			continue
+		}
 		ignore, err := h.effectiveSysctl(iface, "arp_ignore")
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // the interface has gone
@@ -28,6 +39,7 @@ func (h *Host) Mute(v vip.VIP) (setting string, err error) {
 			return "", err
 		}
 		if filter == 0 && !vip.Silenced(ignore, false, localnet > 0) {
+			answering[iface] = true
 			continue // a gateway asks every few seconds, and listing the interfaces delays its claims
 		}
 		here, err := h.Interfaces()
