@@ -54,12 +54,11 @@ func (a *Agent) rescueYoung(ctx context.Context) error {
 		listeners.Go(func() { _ = listener.RunNow(ctx) })
 	}
 	listeners.Go(func() { // a notice may have come while no agent ran
-		for a.Ready() != nil {
-			if !reconcile.Pause(ctx, promptPause/10) {
-				return
-			}
+		select {
+		case <-ctx.Done():
+		case <-a.applied.First():
+			heard(netip.Addr{})
 		}
-		heard(netip.Addr{})
 	})
 	return rounds.Run(ctx)
 }

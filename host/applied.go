@@ -10,13 +10,19 @@ import (
 // Applied records the results of applying the view to the kernel.
 type Applied struct {
 	metrics *Metrics
+	first   chan struct{}
 
 	mu   sync.Mutex
 	last Apply
 }
 
 // NewApplied returns an empty record.
-func NewApplied(metrics *Metrics) *Applied { return &Applied{metrics: metrics} }
+func NewApplied(metrics *Metrics) *Applied {
+	return &Applied{metrics: metrics, first: make(chan struct{})}
+}
+
+// First returns a channel that is closed when the first run has succeeded.
+func (a *Applied) First() <-chan struct{} { return a.first }
 
 // Run calls apply once and records the result. first reports whether this is the first run that succeeded.
 func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (first bool, err error) {
@@ -33,7 +39,9 @@ func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (f
 		a.last.Error = err.Error()
 		return false, err
 	}
-	first = !a.last.Done
+	if first = !a.last.Done; first {
+		close(a.first)
+	}
 	a.last.Done = true
 	return first, nil
 }
