@@ -127,13 +127,22 @@ func Dump(mark Mark, keep func(*Entry) bool) ([]Entry, error) {
 // processor's softirqs disabled (ctnetlink_dump_table). That takes 9 ms for the 262,144 buckets of a host with more
 // than 4 GB, during which that processor forwards no packet. Two dumps at once would block two processors, or one for
 // twice as long.
-var dumpMu sync.Mutex
+var (
+	dumpMu        sync.Mutex
+	lastDumpEnded time.Time
+)
+
+// dumpRest separates two dumps. A failover of thirty VIPs needs sixty in a row, which would keep heartbeats from the CPU
+// for longer than a lease.
+const dumpRest = 20 * time.Millisecond
 
 // dump sends the request and calls each for every entry of the answer. It reuses one buffer, so that a table of some
 // hundred thousand entries leaves no garbage.
 func dump(r *netlink.Request, each func(body []byte) error) error {
 	dumpMu.Lock()
 	defer dumpMu.Unlock()
+	time.Sleep(dumpRest - time.Since(lastDumpEnded))
+	defer func() { lastDumpEnded = time.Now() }()
 	sock, err := openSocket()
 	if err != nil {
 		return err
