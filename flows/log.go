@@ -252,6 +252,14 @@ func (c *Cursor) Next() (Batch, bool) {
 	return b, true
 }
 
+// NextIfAlone is Next for a batch of at most maxBytes that is all that the standby lacks, with nothing else in flight.
+func (c *Cursor) NextIfAlone(maxBytes int) (Batch, bool) {
+	if !c.Complete() || c.acked+1 != c.log.next() || len(c.log.batches[c.acked-c.log.first].Frame) > maxBytes {
+		return Batch{}, false
+	}
+	return c.Next()
+}
+
 // Ack records that the standby's kernel has every batch up to seq, and returns the newly acknowledged batches.
 func (c *Cursor) Ack(seq uint64) []Batch {
 	if c.lost || seq < c.acked || seq >= c.sent {

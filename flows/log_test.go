@@ -200,3 +200,31 @@ func TestWhatWasShortIsNotTold(t *testing.T) {
 		}
 	}
 }
+
+// The holder sends such a batch from the goroutine that reads the kernel's events, which must never wait for a standby.
+func TestOnlyASmallBatchWithNothingInFlightIsAlone(t *testing.T) {
+	l := flows.NewLog(1, 1<<20, 0)
+	c := l.Follow()
+	c.Rewind()
+	end := c.End(0)
+	expect := func(want bool, maxBytes int, when string) flows.Batch {
+		t.Helper()
+		b, alone := c.NextIfAlone(maxBytes)
+		if alone != want {
+			t.Fatalf("%s, alone is %t", when, alone)
+		}
+		return b
+	}
+	l.Add(0, put(1))
+	l.Seal()
+	expect(false, 1024, "before the standby has its snapshot")
+	c.Whole(end.Seq)
+	expect(false, 1, "above the size")
+	first := expect(true, 1024, "with nothing in flight")
+	expect(false, 1024, "once it is sent")
+	l.Add(0, put(2))
+	l.Seal()
+	expect(false, 1024, "with a batch in flight")
+	c.Ack(first.Seq)
+	expect(true, 1024, "after the acknowledgement")
+}

@@ -16,7 +16,7 @@ const (
 	// handshakeTimeout is how long the other end may take to prove that it has a key.
 	handshakeTimeout = 5 * time.Second
 	// beatEvery is how often an idle holder sends a Beat.
-	beatEvery = time.Second
+	beatEvery = 3 * time.Second
 	// silenceTimeout is how long the other end may be silent before the stream is closed. A process that is paused for
 	// a shorter time keeps its streams.
 	silenceTimeout = 15 * time.Second

@@ -86,8 +86,13 @@ func (f *Feed) seal() {
 		f.sealing.Stop()
 		f.sealing = nil
 	}
-	if f.log.Seal() {
-		f.wake()
+	if !f.log.Seal() {
+		return
+	}
+	for st := range f.streams {
+		if !st.sendAtOnce() {
+			f.wake()
+		}
 	}
 }
 

@@ -153,6 +153,7 @@ type stream struct {
 	conn      *conn
 	feed      *Feed
 	cursor    *flows.Cursor
+	resting   bool // sendLoop waits, and does not use conn; guarded by feed.mu
 }
 
 // serve runs one standby's stream until it ends. It calls proven once the other end has shown that it has a key.
@@ -196,7 +197,9 @@ func (s *Server) serve(ctx context.Context, raw net.Conn, proven func()) error {
 		}
 	}
 	heard := make(chan error, 1)
-	go priority.Ordinary(func() { heard <- st.readAcks() })
+	ctx, stopSending := context.WithCancel(ctx)
+	defer stopSending()
+	go priority.Ordinary(func() { heard <- st.readAcks(); stopSending() })
 	err = st.sendLoop(ctx, changed)
 	_ = raw.Close()
 	return errors.Join(err, <-heard)
@@ -231,10 +234,12 @@ func (st *stream) sendLoop(ctx context.Context, changed <-chan struct{}) error {
 	pulse := time.NewTicker(beatEvery)
 	defer pulse.Stop()
 	var last time.Time // when the last snapshot began
+	beatDue := false
 	err := priority.Repeat(func() (_ int, err error) {
 		f.mu.Lock()
 		lost, wakeup, ended, term := st.cursor.Lost(), f.wakeup, f.ended, f.log.Term
 		batch, have := st.cursor.Next()
+		st.resting = !ended && !lost && !have && !beatDue
 		f.mu.Unlock()
 		switch {
 		case ended:
@@ -252,10 +257,10 @@ func (st *stream) sendLoop(ctx context.Context, changed <-chan struct{}) error {
 			last = time.Now()
 			priority.Ordinary(func() { err = st.snapshot(ctx) })
 		case have:
-			if !st.callbacks {
-				batch = batch.WithoutCallbacks()
-			}
-			err = st.conn.sendFrame(batch.Frame)
+			err = st.sendBatch(batch)
+		case beatDue:
+			beatDue = false
+			err = st.conn.send(flows.Message{Kind: flows.Beat, Term: term})
 		default:
 			select {
 			case <-ctx.Done():
@@ -264,7 +269,7 @@ func (st *stream) sendLoop(ctx context.Context, changed <-chan struct{}) error {
 				err = errors.New("the gossip keys have changed")
 			case <-wakeup:
 			case <-pulse.C:
-				err = st.conn.send(flows.Message{Kind: flows.Beat, Term: term})
+				beatDue = true
 			}
 		}
 		return batch.Changes, err
@@ -273,6 +278,28 @@ func (st *stream) sendLoop(ctx context.Context, changed <-chan struct{}) error {
 		return nil
 	}
 	return err
+}
+
+func (st *stream) sendBatch(batch flows.Batch) error {
+	if !st.callbacks {
+		batch = batch.WithoutCallbacks()
+	}
+	return st.conn.sendFrame(batch.Frame)
+}
+
+// smallBatch is a size in bytes that fits into the send buffer of any socket with nothing in flight.
+const smallBatch = 1024
+
+// sendAtOnce sends the newest batch if that cannot block, which saves waking sendLoop. The caller holds feed.mu.
+func (st *stream) sendAtOnce() (sent bool) {
+	if !st.resting {
+		return false
+	}
+	batch, alone := st.cursor.NextIfAlone(smallBatch)
+	if alone && st.sendBatch(batch) != nil {
+		_ = st.conn.NetConn().Close()
+	}
+	return alone
 }
 
 // snapshot sends all flows of the kernel. Changes that happen meanwhile wait in the log.
