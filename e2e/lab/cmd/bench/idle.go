@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -57,6 +58,51 @@ func (w *world) idlers(suffix string) ([]*idler, error) {
 	}, w.Annotate(pod(1), "")
 }
 
+// idleVIPs compares the CPU time of three gateways with thirty VIPs and with one.
+func (b *bench) idleVIPs(ctx context.Context) (string, error) {
+	rows := [][]string{{"CPU of three idle gateways, median", "1 VIP, % of one", "30 VIPs, % of one", "ratio"}}
+	for _, timing := range []string{"default", "cloud"} {
+		one, thirty, err := b.idleGroups(ctx, timing)
+		if err != nil {
+			return "", err
+		}
+		rows = append(rows, []string{
+			"`--timing " + timing + "`", fmt.Sprintf("%.1f", 100*one.median()), fmt.Sprintf("%.1f", 100*thirty.median()), thirty.against(one).inRange(),
+		})
+	}
+	return table(rows), nil
+}
+
+// idleGroups measures both groups of gateways at the same time.
+func (b *bench) idleGroups(ctx context.Context, timing string) (one, thirty trials, _ error) {
+	var groups [2][]*idler
+	for i, count := range []int{1, 30} {
+		o := lab.Options{}
+		for addr := theVIP; len(o.VIPs) < count; addr = addr.Next() {
+			o.VIPs = append(o.VIPs, addr)
+		}
+		w, err := b.fourNodes(way{name: "vips", suffix: fmt.Sprint("v", i), options: o, make: (*world).start}, "--timing", timing)
+		if err != nil {
+			return nil, nil, err
+		}
+		defer w.Close()
+		for _, j := range w.Options.GatewayNodes {
+			groups[i] = append(groups[i], &idler{world: w, role: lab.Gateway, node: func() (int, error) { return j, nil }})
+		}
+	}
+	sum := func(group []*idler) trials {
+		cpu := make(trials, b.trials)
+		for _, p := range group {
+			for n, used := range p.cpu {
+				cpu[n] += used
+			}
+		}
+		return cpu
+	}
+	err := b.watchIdle(ctx, slices.Concat(groups[:]...))
+	return sum(groups[0]), sum(groups[1]), err
+}
+
 // idle measures the processes of all builds at the same time, without traffic and at the default timing.
 func (b *bench) idle(ctx context.Context) (string, error) {
 	var all []*idler
@@ -76,20 +122,7 @@ func (b *bench) idle(ctx context.Context) (string, error) {
 		}
 		all = append(all, more...)
 	}
-	err := wait(ctx, idleTime) // the work of the start is over by then
-	for n := 0; n < b.trials && err == nil; n++ {
-		ends := make([]func() error, len(all))
-		for i, p := range all {
-			if ends[i], err = p.begin(); err != nil {
-				return "", err
-			}
-		}
-		err = wait(ctx, idleTime)
-		for _, end := range ends {
-			err = errors.Join(err, end())
-		}
-		progress("idle %d/%d", n+1, b.trials)
-	}
+	err := b.watchIdle(ctx, all)
 	rows := [][]string{{"median", "CPU, % of one", "wake-ups per second", "resident, MB", "eBPF maps and programs, MB"}}
 	for _, p := range all {
 		if len(p.cpu) == 0 {
@@ -101,4 +134,23 @@ func (b *bench) idle(ctx context.Context) (string, error) {
 		})
 	}
 	return table(rows), err
+}
+
+// watchIdle runs the trials of all processes at the same time.
+func (b *bench) watchIdle(ctx context.Context, all []*idler) error {
+	err := wait(ctx, idleTime) // the work of the start is over by then
+	for n := 0; n < b.trials && err == nil; n++ {
+		ends := make([]func() error, len(all))
+		for i, p := range all {
+			if ends[i], err = p.begin(); err != nil {
+				return err
+			}
+		}
+		err = wait(ctx, idleTime)
+		for _, end := range ends {
+			err = errors.Join(err, end())
+		}
+		progress("idle %d/%d", n+1, b.trials)
+	}
+	return err
 }

@@ -56,6 +56,7 @@ var sections = []section{
 	{"path", "what a packet and a short connection cost on it, and what unselected pods pay", (*bench).path},
 	{"cilium", "what steered and unselected pods pay behind the stand-in for Cilium", (*bench).cilium},
 	{"idle", "what the processes use without traffic", (*bench).idle},
+	{"vips", "what thirty idle VIPs cost beside one", (*bench).idleVIPs},
 	{"cost", "what the gateways use at 50 connections a second, beside keepalived with conntrackd", (*bench).cost},
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
 	{"crash", "a crash among 50,000 connections", (*bench).crash},
@@ -64,7 +65,7 @@ var sections = []section{
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
-var printedOnly = []string{"routed", "quiet", "cost", "crash"}
+var printedOnly = []string{"routed", "quiet", "crash"}
 
 func newCommand() *cobra.Command {
 	b := &bench{}
