@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -40,8 +41,11 @@ func (b *bell) wait() (err error) {
 				return true
 			}
 		}
-		var n int
-		n, err = unix.EpollWait(int(fd), events[:], 0) // without a timeout, no signal interrupts it
+		// Without a timeout the call neither blocks nor is interrupted. A raw call lets sysmon sleep.
+		n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, fd, uintptr(unsafe.Pointer(&events)), 1, 0, 0, 0)
+		if errno != 0 {
+			err = errno
+		}
 		return n != 0
 	})
 	return errors.Join(closed, err)

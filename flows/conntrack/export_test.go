@@ -76,3 +76,6 @@ func UpdateAsAnother(e Entry) error {
 	}
 	return unix.Sendto(fd, r.Bytes(), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
 }
+
+// Sparse is how many events are read singly before they gather.
+const Sparse = sparseEvents

@@ -42,13 +42,14 @@ func newInbox() *inbox {
 	return in
 }
 
-// receive reads the waiting datagrams and returns their number, or EAGAIN if there are none.
+// receive reads the waiting datagrams and returns their number, or EAGAIN if there are none. It never blocks, so it uses
+// a raw system call, which does not wake the runtime's sysmon.
 func (in *inbox) receive(fd int) (int, error) {
 	for i := range in.headers {
 		in.headers[i].header.Namelen = unix.SizeofSockaddrNetlink
 	}
 	for {
-		n, _, err := unix.Syscall6(unix.SYS_RECVMMSG, uintptr(fd), uintptr(unsafe.Pointer(&in.headers[0])), inboxSlots, unix.MSG_DONTWAIT, 0, 0)
+		n, _, err := unix.RawSyscall6(unix.SYS_RECVMMSG, uintptr(fd), uintptr(unsafe.Pointer(&in.headers[0])), inboxSlots, unix.MSG_DONTWAIT, 0, 0)
 		switch err {
 		case 0:
 			return int(n), nil

@@ -177,7 +177,7 @@ func TestEventsOfManyConnectionsAreReadTogether(t *testing.T) {
 	if err := await.From(t, done); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(began); readings > int(took/conntrack.Together)+2 {
+	if took := time.Since(began); readings > int(took/conntrack.Together)+2+conntrack.Sparse {
 		t.Errorf("%d flows in %v took %d readings", flows, took, readings)
 	}
 }

@@ -16,15 +16,26 @@ const (
 	busyWindow = time.Second
 )
 
-// pace records when the last busyBegins connections began.
+// Events do not gather while fewer than sparseEvents arrive within sparseWindow. The wait would be one more wake-up.
+const (
+	sparseEvents = 20
+	sparseWindow = 50 * time.Millisecond
+)
+
+// pace records when the last busyBegins connections began, and when the last sparseEvents events arrived.
 type pace struct {
 	began [busyBegins]time.Time
 	next  int // the oldest
+
+	arrived     [sparseEvents]time.Time
+	nextArrival int
 }
 
-// note records the connections that begin among the events.
+// note records the events.
 func (p *pace) note(events []Event, now time.Time) {
 	for i := range events {
+		p.arrived[p.nextArrival] = now
+		p.nextArrival = (p.nextArrival + 1) % sparseEvents
 		if events[i].begins() {
 			p.began[p.next] = now
 			p.next = (p.next + 1) % busyBegins
@@ -37,7 +48,10 @@ func (p *pace) together(now time.Time) int64 {
 	if now.Sub(p.began[p.next]) < busyWindow {
 		return busyMillis
 	}
-	return calmMillis
+	if now.Sub(p.arrived[p.nextArrival]) < sparseWindow {
+		return calmMillis
+	}
+	return 0
 }
 
 // begins reports whether the event is the first of a connection that is replicated: TCP once established, others once answered.

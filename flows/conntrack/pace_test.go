@@ -21,7 +21,11 @@ func TestEventsGatherLongerWhileManyConnectionsBegin(t *testing.T) {
 		asked.Asked, ends.Entry.TCPState, over.Kind = true, tcpFinWait, Destroyed
 		var p pace
 		for n := range busyBegins {
-			if got := p.together(start.Add(busyWindow - 1)); got != calmMillis {
+			want := int64(calmMillis)
+			if 5*n < sparseEvents {
+				want = 0
+			}
+			if got := p.together(start.Add(sparseWindow - 1)); got != want {
 				t.Fatalf("events gather for %d ms when %d connections begin in a second", got, n)
 			}
 			p.note([]Event{known, asked, ends, over, []Event{opens, datagrams}[n%2]}, start)
@@ -29,7 +33,7 @@ func TestEventsGatherLongerWhileManyConnectionsBegin(t *testing.T) {
 		if got := p.together(start.Add(busyWindow - 1)); got != busyMillis {
 			t.Errorf("events gather for %d ms when %d connections begin in a second", got, busyBegins)
 		}
-		if got := p.together(start.Add(busyWindow)); got != calmMillis {
+		if got := p.together(start.Add(busyWindow)); got != 0 {
 			t.Errorf("events gather for %d ms a second after the last connection", got)
 		}
 	}
