@@ -106,8 +106,8 @@ func share(r Resource, size, free int, held map[Pod]int) (all []Restriction) {
 		ns.Resource = r
 		ns.Size = size
 		if ns.Held < shareFactor*free {
-			// The free part lasts for two to four seconds at this rate. A power of two seldom changes the rules.
-			ns.PerSecond = 1 << bits.Len(uint(free/4))
+			// The free part lasts for four to eight seconds at this rate. A power of two seldom changes the rules.
+			ns.PerSecond = 1 << bits.Len(uint(free/8))
 		}
 		all = append(all, ns)
 	}

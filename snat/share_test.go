@@ -46,8 +46,8 @@ func TestShares(t *testing.T) {
 		want  string // the top pod, the size of the resource, and the connections per second
 	}{
 		{name: "light use", usage: Usage{a: 15000}},
-		{name: "paced before it is crowded", usage: Usage{a: 16000}, want: "a 61744 16384"},
-		{name: "just below 80%", usage: Usage{a: 20000, b: 29395}, want: "b 61744 4096"},
+		{name: "paced before it is crowded", usage: Usage{a: 16000}, want: "a 61744 8192"},
+		{name: "just below 80%", usage: Usage{a: 20000, b: 29395}, want: "b 61744 2048"},
 		{name: "at 80%", usage: Usage{a: 20000, b: 29396, c: 50}, want: "b 61744 0"},
 		{name: "two greedy namespaces", usage: Usage{a: 27500, c: 27500}, want: "a 61744 0, c 61744 0"},
 		{name: "a small user of full ports", usage: Usage{a: 61700, c: 44}, want: "a 61744 0"},
