@@ -186,43 +186,70 @@ func TestTenantsShareTheConntrackTable(t *testing.T) {
 	if err != nil || size > 1<<19 {
 		t.Skip("this machine's conntrack table is too large to fill:", size, err)
 	}
-	w := tenantsWorld(t, lab.Options{Nodes: 3, GatewayNodes: []int{1}})
-	const ports = 10000
-	w.await(func() error {
-		for _, j := range []int{2, 3} {
-			w.in(batch(j), func() error {
-				c, err := net.ListenUDP("udp4", nil)
-				if err != nil {
-					return err
-				}
-				defer c.Close()
-				for port := range uint16(ports) {
-					_, _ = c.WriteToUDPAddrPort(nil, netip.AddrPortFrom(partner, 10000+port)) // a full queue may refuse it
-				}
-				return nil
-			})
+	w := tenantsWorld(t, lab.Options{Nodes: 5, GatewayNodes: []int{1, 2, 3}})
+	isFair := func(holder int) {
+		w.await(func() error {
+			w.floodConntrack()
+			if s := w.status(lab.Gateway, holder); !strings.Contains(fmt.Sprint(s.Problems), "conntrack entries, which") {
+				return fmt.Errorf("no share is reached: %v", s.Namespaces)
+			}
+			return nil
+		})
+		s := w.status(lab.Gateway, holder)
+		if t.Log(s.Problems); s.Namespaces[0].Connections > size*9/10 {
+			t.Errorf("%+v of %d entries", s.Namespaces[0], size)
 		}
-		if s := w.status(lab.Gateway, 1); !strings.Contains(fmt.Sprint(s.Problems), "conntrack entries, which") {
-			return fmt.Errorf("no share is reached: %v", s.Namespaces)
-		}
-		return nil
-	})
-	s := w.status(lab.Gateway, 1)
-	if t.Log(s.Problems); s.Namespaces[0].Connections > size*9/10 {
-		t.Errorf("%+v of %d entries", s.Namespaces[0], size)
+		w.awaitRejected(batch(4), "tcp", tcpTo(partner))
+		w.connectsFiftyTimes(selected(4), "tcp", tcpTo(partner))
+		w.connectsFiftyTimes(selected(4), "udp", netip.AddrPortFrom(partner, lab.UDPPort))
 	}
-	w.awaitRejected(batch(2), "tcp", tcpTo(partner))
-	w.connectsFiftyTimes(selected(2), "tcp", tcpTo(partner))
-	w.connectsFiftyTimes(selected(2), "udp", netip.AddrPortFrom(partner, lab.UDPPort))
+	first := w.holder()
+	isFair(first)
+	w.must(w.gateway(first).Kill())
+	heir := w.awaitHolder(others(w.Options.GatewayNodes, first)...)
+	isFair(heir) // unanswered datagrams are not replicated, so the leak begins again
 
-	w.must(w.gateway(1).Stop())
-	_, err = w.StartGateway(1, "--fair-shares=false")
+	// Without another namespace, nothing is rejected.
+	for j := 1; j <= w.Options.Nodes; j++ {
+		w.must(w.Annotate(selected(j), ""))
+	}
+	w.await(func() error { return w.triesFlow(batch(4), "tcp", tcpTo(partner)) })
+	w.connectsFiftyTimes(batch(4), "tcp", tcpTo(partner))
+	w.must(w.Annotate(selected(4), "payments"))
+	w.awaitRejected(batch(4), "tcp", tcpTo(partner))
+
+	// Nor is anything rejected with the switch off. Only the gateway with the full table may hold.
+	for _, j := range others(w.Options.GatewayNodes, first) {
+		w.must(w.gateway(j).Kill())
+	}
+	_, err = w.StartGateway(first, "--vote-only="+lab.NodeName(first))
+	w.must(err)
+	_, err = w.StartGateway(heir, "--fair-shares=false")
 	w.must(err)
 	w.await(func() error {
-		if s := w.status(lab.Gateway, 1); len(s.Namespaces) == 0 || !s.VIPs[0].Held {
+		if s := w.status(lab.Gateway, heir); len(s.Namespaces) == 0 || s.Namespaces[0].Connections < size*3/4 || !s.VIPs[0].Held {
 			return errors.New("the gateway has not counted yet")
 		}
-		return w.triesFlow(batch(2), "tcp", tcpTo(partner))
+		return w.triesFlow(batch(4), "tcp", tcpTo(partner))
 	})
-	w.connectsFiftyTimes(batch(2), "tcp", tcpTo(partner))
+	w.connectsFiftyTimes(batch(4), "tcp", tcpTo(partner))
+}
+
+// floodConntrack has two pods of batch begin 10,000 flows each. Their own nodes forget the earlier flows.
+func (w *world) floodConntrack() {
+	const ports = 10000
+	for _, j := range []int{4, 5} {
+		w.sh(lab.NodeName(j), "conntrack -F")
+		w.in(batch(j), func() error {
+			c, err := net.ListenUDP("udp4", nil)
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			for port := range uint16(ports) {
+				_, _ = c.WriteToUDPAddrPort(nil, netip.AddrPortFrom(partner, 10000+port)) // a full queue may refuse it
+			}
+			return nil
+		})
+	}
 }
