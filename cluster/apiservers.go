@@ -7,14 +7,14 @@ import (
 )
 
 // reportAPIServers adds a Problem if destination d, the i-th of the route, covers API servers: the route's pods would
-// reach them from the VIP. API servers on Nodes are already among d's exceptions. An API server that the route also
+// reach them from the VIP. API servers on Nodes are already excluded from d. An API server that the route also
 // lists as a single address is taken to be intended.
 func reportAPIServers(r *Route, i int, d Destination, servers []netip.AddrPort, found *problems) {
 	var taken []string
 	for _, server := range servers {
 		addr := server.Addr()
 		alone := netip.PrefixFrom(addr, addr.BitLen())
-		if d.CIDR.Contains(addr) && !slices.ContainsFunc(d.Except, func(p netip.Prefix) bool { return p.Contains(addr) }) &&
+		if d.Contains(addr) &&
 			portsMeet(d.Ports, []Port{{Protocol: TCP, First: server.Port(), Last: server.Port()}}) &&
 			!slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.CIDR == alone }) {
 			taken = append(taken, alone.String())

@@ -41,6 +41,7 @@ func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	for i := range plan.Routes {
 		plan.Routes[i].Zones = s.VIPZones
 	}
+	plan.Excluded = excludedFrom(plan.Routes)
 	assignAddrs(&plan, sel, addrs, nodes)
 	sel.suggestRoutes()
 	var inCluster reserved
@@ -157,12 +158,14 @@ func (s Snapshot) End(node string, given netip.Addr, v6 bool) netip.Addr {
 // cluster's own addresses.
 func planRoutes(routes []*Route, own reserved, pods []podAddr, apiServers []netip.AddrPort, found *problems) []PlannedRoute {
 	planned := make([]PlannedRoute, 0, len(routes))
+	ranges := own.prefixes()
 	taken := make(map[uint16]bool, len(routes))
 	for _, r := range routes {
 		p := PlannedRoute{Name: r.Name, ID: routeID(r.Name, taken), Generation: r.Generation, VIPs: r.VIPs, Hosts: r.hosts, FailOpen: r.FailOpen, Exclusive: r.Exclusive, Audit: r.Audit}
 		p.Limits = r.Limits
 		for i, d := range r.Destinations {
-			if d, ok := own.subtractFrom(r, i, d, pods, found); ok {
+			d.excluded = within(ranges, d.CIDR)
+			if d, ok := own.check(r, i, d, pods, found); ok {
 				p.Destinations = append(p.Destinations, d)
 				reportAPIServers(r, i, d, apiServers, found)
 			}

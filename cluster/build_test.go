@@ -297,7 +297,7 @@ func TestBuildKeepsClearOfTheCluster(t *testing.T) {
 			got := "-"
 			if d := plan.Routes[1].Destinations; len(d) == 1 {
 				var parts []string
-				for _, e := range d[0].Except {
+				for _, e := range normalize(slices.Concat(d[0].Except, plan.Excluded)) {
 					parts = append(parts, e.String())
 				}
 				got = strings.Join(parts, " ")

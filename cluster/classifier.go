@@ -12,7 +12,7 @@ import (
 // Classifier turns the plan's pods and routes into the look-up that agents and gateways share. value returns the result
 // of a match on a route. Pods with the same routes share a class.
 func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c := netfilter.Classifier{Name: name, Sources: make([]netfilter.Source, len(plan.Pods))}
+	c := netfilter.Classifier{Name: name, Except: plan.Excluded, Sources: make([]netfilter.Source, len(plan.Pods))}
 	classOf, shared := map[string]int{}, map[sliceID]int{}
 	for i := range plan.Pods {
 		pod := &plan.Pods[i]

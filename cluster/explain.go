@@ -112,6 +112,9 @@ func Explain(s Snapshot, namespace, name string, packet Packet) Explanation {
 
 // RouteOf returns the route that takes the pod's packet, decided in the same way as by the kernel's look-up.
 func (p Plan) RouteOf(pod PlannedPod, packet Packet) (PlannedRoute, bool) {
+	if _, excluded := rangeOf(packet.Dst, p.Excluded); excluded {
+		return PlannedRoute{}, false
+	}
 	var targets []netfilter.Target
 	for _, r := range pod.Routes {
 		targets = append(targets, targetsOf(p.Routes[r], uint32(r)+1)...)

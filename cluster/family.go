@@ -13,6 +13,7 @@ func (p Plan) Of(v6 bool) Plan {
 	p.Pods = ofFamily(v6, p.Pods, func(p *PlannedPod) netip.Addr { return p.Addr })
 	p.Members = ofFamily(v6, p.Members, func(m *Member) netip.Addr { return m.Addr })
 	p.Peers = addrsOfFamily(v6, p.Peers)
+	p.Excluded = ofFamily(v6, p.Excluded, (*netip.Prefix).Addr)
 	p.VIPs = addrsOfFamily(v6, p.VIPs)
 	p.Callbacks = ofFamily(v6, p.Callbacks, func(c *PlannedCallback) netip.Addr { return c.VIP })
 	p.Routes = slices.Clone(p.Routes)

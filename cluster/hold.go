@@ -128,8 +128,7 @@ func Exclusive(name string, plan Plan, value uint32) netfilter.Classifier {
 func (p Plan) Takes(dst netip.Addr, protocol Protocol, port uint16) bool {
 	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d Destination) bool {
-			return d.CIDR.Contains(dst) &&
-				!slices.ContainsFunc(d.Except, func(e netip.Prefix) bool { return e.Contains(dst) }) &&
+			return d.Contains(dst) &&
 				(len(d.Ports) == 0 || slices.ContainsFunc(d.Ports, func(p Port) bool {
 					return p.Protocol == protocol && p.First <= port && port <= p.Last
 				}))
@@ -138,7 +137,7 @@ func (p Plan) Takes(dst netip.Addr, protocol Protocol, port uint16) bool {
 }
 
 func forAnySource(name string, plan Plan, value uint32, applies func(PlannedRoute) bool) netfilter.Classifier {
-	c := netfilter.Classifier{Name: name}
+	c := netfilter.Classifier{Name: name, Except: plan.Excluded}
 	for _, r := range plan.Routes {
 		if applies(r) {
 			c.Others = append(c.Others, targetsOf(r, value)...)

@@ -15,6 +15,9 @@ type Plan struct {
 	Members []Member
 	// Peers are all node addresses, sorted: only these may be the outer source of a tunnel packet.
 	Peers []netip.Addr
+	// Excluded has the cluster's own ranges that lie inside a destination, sorted and disjoint. No route matches them.
+	// They are not in each Destination.Except, which would cost routes times nodes.
+	Excluded []netip.Prefix
 	// VIPs that the routes ask for, sorted.
 	VIPs []netip.Addr
 	// Callbacks are the ports of VIPs that Services answer at, sorted by VIP, protocol and port.

@@ -66,9 +66,9 @@ func (r reserved) containing(addr netip.Addr) (reservedRange, bool) {
 	return reservedRange{}, false
 }
 
-// subtractFrom adds the reserved ranges to the exceptions of d, the i-th destination of the route. It returns false if
+// check reports what is wrong with d, the i-th destination of the route, and normalizes its exceptions. It returns false if
 // nothing of d is left. pods are the pod addresses outside every reserved range.
-func (r reserved) subtractFrom(route *Route, i int, d Destination, pods []podAddr, found *problems) (Destination, bool) {
+func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, found *problems) (Destination, bool) {
 	problem := func(reason Reason, format string, args ...any) {
 		found.add(routeObject(route.Name), d.field(i), reason, format, args...)
 	}
@@ -77,18 +77,7 @@ func (r reserved) subtractFrom(route *Route, i int, d Destination, pods []podAdd
 		return d, false
 	}
 	d.Except = normalize(d.Except)
-	first := sort.Search(len(r), func(i int) bool { return !r[i].Addr().Less(d.CIDR.Addr()) })
-	var added []netip.Prefix
-	for _, in := range r[first:] {
-		if !d.CIDR.Contains(in.Addr()) {
-			break
-		}
-		added = append(added, in.Prefix)
-	}
-	if len(added) > 0 {
-		d.Except = normalize(append(added, d.Except...))
-	}
-	if exhausted(d.CIDR, d.Except) {
+	if exhausted(d.CIDR, d.Except, d.excluded) {
 		problem(Misconfigured, "nothing is left of %s after its exceptions and the cluster's own addresses are excluded: remove it, or shorten except", d.text())
 		return d, false
 	}
@@ -122,24 +111,16 @@ func outermost[T any](sorted []T, prefix func(T) netip.Prefix) []T {
 	return kept
 }
 
-// exhausted reports whether the exceptions, which must be normalized, leave nothing of the range.
-func exhausted(whole netip.Prefix, except []netip.Prefix) bool {
-	next := whole.Addr()
-	for _, e := range except {
-		if covers(e, whole) {
-			return true
-		}
-		if !whole.Contains(e.Addr()) {
-			continue
-		}
-		if e.Addr() != next {
+// exhausted reports whether the lists of exceptions, each of which must be normalized, leave nothing of the range.
+func exhausted(whole netip.Prefix, lists ...[]netip.Prefix) bool {
+	for next := whole.Addr(); whole.Contains(next); {
+		in, excepted := rangeOf(next, lists...)
+		if !excepted {
 			return false
 		}
-		if next = lastAddr(e).Next(); !whole.Contains(next) {
-			return true
-		}
+		next = lastAddr(in).Next()
 	}
-	return false
+	return whole.IsValid()
 }
 
 func lastAddr(p netip.Prefix) netip.Addr {

@@ -31,9 +31,7 @@ func (d Destination) Samples() []netip.Addr {
 		addr, _ := netip.AddrFromSlice(upper)
 		samples = append(samples, SampleAddr(netip.PrefixFrom(addr, bits+1)))
 	}
-	allowed := slices.DeleteFunc(slices.Clone(samples), func(a netip.Addr) bool {
-		return slices.ContainsFunc(d.Except, func(p netip.Prefix) bool { return p.Contains(a) })
-	})
+	allowed := slices.DeleteFunc(slices.Clone(samples), func(a netip.Addr) bool { return !d.Contains(a) })
 	if len(allowed) == 0 {
 		return samples
 	}

@@ -74,6 +74,8 @@ type Destination struct {
 	Host   string `json:",omitempty"`
 
 	position int // in spec.destinations, from 1; 0: the same as in Route.Destinations
+	// excluded has the cluster's own ranges inside CIDR, once the destination is planned. All destinations share its memory.
+	excluded []netip.Prefix
 }
 
 // Port is an inclusive range of one transport protocol.

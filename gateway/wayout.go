@@ -25,6 +25,7 @@ type wayOut struct {
 	// Only applyWaysOut uses these.
 	routes    []cluster.PlannedRoute // as of the last successful apply
 	callbacks []cluster.PlannedCallback
+	excluded  []netip.Prefix
 	done      time.Time
 
 	mu     sync.Mutex
@@ -69,7 +70,7 @@ func (r *Replica) applyWaysOut(ctx context.Context, plan cluster.Plan) error {
 		return slices.Equal(a.VIPs, b.VIPs) && slices.EqualFunc(a.Destinations, b.Destinations, func(a, b cluster.Destination) bool {
 			return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except)
 		})
-	}) && cluster.SameConsent(plan.Callbacks, r.out.callbacks)
+	}) && cluster.SameConsent(plan.Callbacks, r.out.callbacks) && slices.Equal(plan.Excluded, r.out.excluded)
 	if r.out.moved.Swap(false) {
 		r.out.done = time.Time{}
 	}
@@ -101,6 +102,7 @@ func (r *Replica) applyWaysOut(ctx context.Context, plan cluster.Plan) error {
 	r.out.leaves = leaves
 	if err == nil {
 		r.out.routes, r.out.callbacks, r.out.done = plan.Routes, plan.Callbacks, time.Now()
+		r.out.excluded = plan.Excluded
 	}
 	return err
 }

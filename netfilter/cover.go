@@ -3,8 +3,11 @@ package netfilter
 import "net/netip"
 
 // Cover returns sorted, disjoint prefixes that contain exactly the addresses that one of the targets matches for some
-// protocol and port.
-func Cover(targets []Target) (prefixes []netip.Prefix) {
+// protocol and port, less the exceptions.
+func Cover(targets []Target, except ...netip.Prefix) (prefixes []netip.Prefix) {
+	if len(except) > 0 { // what is left is the complement of the exceptions and of the targets' complement
+		return complement(append(complement(Cover(targets)), except...))
+	}
 	addresses := make([]Target, len(targets))
 	for i, t := range targets {
 		addresses[i] = Target{CIDR: t.CIDR, Except: t.Except, Value: 1}
@@ -13,6 +16,11 @@ func Cover(targets []Target) (prefixes []netip.Prefix) {
 		prefixes = append(prefixes, Prefixes(b.First, b.Last)...)
 	}
 	return prefixes
+}
+
+// complement returns all other addresses of both families.
+func complement(of []netip.Prefix) []netip.Prefix {
+	return Cover([]Target{{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Except: of}, {CIDR: netip.PrefixFrom(netip.IPv6Unspecified(), 0), Except: of}})
 }
 
 // Prefixes returns the fewest prefixes that cover the addresses from first to last.

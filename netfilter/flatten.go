@@ -33,6 +33,7 @@ func Flatten(targets []Target) []Box {
 		}
 	}
 	for rank, t := range order {
+		order[rank].Except = slices.SortedFunc(slices.Values(t.Except), netip.Prefix.Compare)
 		cut(t.CIDR, rank)
 		for _, x := range t.Except {
 			cut(x, -1)
@@ -58,7 +59,7 @@ func Flatten(targets []Target) []Box {
 		}
 		var here []Target
 		for _, rank := range inside {
-			if !excepted(order[rank], at) {
+			if !excepted(&order[rank], at) {
 				here = append(here, order[rank])
 			}
 		}
@@ -93,8 +94,13 @@ func withoutPorts(t Target) int {
 	return 1
 }
 
-func excepted(t Target, a netip.Addr) bool {
-	return slices.ContainsFunc(t.Except, func(p netip.Prefix) bool { return p.Contains(a) })
+// excepted drops the sorted exceptions that end before the address, and reports whether the next one has it. The
+// addresses of successive calls must ascend.
+func excepted(t *Target, a netip.Addr) bool {
+	for len(t.Except) > 0 && !t.Except[0].Contains(a) && t.Except[0].Addr().Less(a) {
+		t.Except = t.Except[1:]
+	}
+	return len(t.Except) > 0 && t.Except[0].Contains(a)
 }
 
 // continues reports whether the plane that starts at the address is adjacent and equal to the plane before it.

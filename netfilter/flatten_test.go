@@ -3,6 +3,7 @@ package netfilter
 import (
 	"net/netip"
 	"reflect"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -47,7 +48,7 @@ func TestFlattenExamples(t *testing.T) {
 func classifyNaively(targets []Target, addr netip.Addr, protocol uint8, port uint16) uint32 {
 	best := -1
 	for i, t := range targets {
-		if !t.CIDR.Contains(addr) || excepted(t, addr) || !hasPort(t, protocol, port) {
+		if !t.CIDR.Contains(addr) || slices.ContainsFunc(t.Except, func(p netip.Prefix) bool { return p.Contains(addr) }) || !hasPort(t, protocol, port) {
 			continue
 		}
 		if best < 0 || t.CIDR.Bits() > targets[best].CIDR.Bits() ||

@@ -31,6 +31,9 @@ func (t Table) Listing() string {
 			b.WriteString(" of what comes in")
 		}
 		b.WriteString("\n")
+		if len(c.Except) > 0 {
+			fmt.Fprintf(&b, "  except %s\n", join(c.Except))
+		}
 		for _, src := range c.Sources {
 			var who fmt.Stringer = src.Addr
 			if c.Inbound {

@@ -356,6 +356,9 @@ type Classifier struct {
 	Classes [][]Target
 	// Others are the targets of every source that is not in Sources. If it is empty, such sources never match.
 	Others []Target
+	// Except has the destinations that no target matches, masked. They are stored once, however many targets there are.
+	// An Inbound classifier has none.
+	Except []netip.Prefix
 }
 
 // Source is an address and its class, an index into Classes.

@@ -34,27 +34,22 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	if namespace != "" && !admits(view.Routes[i].NamespaceSelector, view.Namespaces, namespace) {
 		return nil, fmt.Errorf("EgressRoute %s does not allow namespace %s, where its proxy runs: label the namespace to match the route's namespaceSelector", route, namespace)
 	}
-	// To find the ranges that no route may take, plan a route for all addresses and see what the plan excepts from it.
+	// To find the ranges that no route may take, plan a route for all addresses and see what the plan excludes from it.
 	everything := cluster.Route{Name: "everything ", VIPs: view.Routes[i].VIPs, Destinations: []cluster.Destination{
 		{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0)}, {CIDR: netip.PrefixFrom(netip.IPv6Unspecified(), 0)},
 	}}
 	plan, _ := cluster.Build(cluster.Snapshot{
 		Routes: append(slices.Clone(view.Routes), everything), Nodes: view.Nodes, Internal: slices.Concat(view.Internal, alwaysRefused),
 	}, nil)
-	allowed := &Allowed{Route: route}
+	allowed := &Allowed{Route: route, Never: plan.Excluded}
 	for _, d := range view.Routes[i].Destinations {
 		if d.Host != "" {
 			allowed.Hosts = append(allowed.Hosts, Host{Name: d.Host, Ports: d.Ports})
 		}
 	}
 	for _, r := range plan.Routes {
-		switch r.Name {
-		case route:
+		if r.Name == route {
 			allowed.Ranges = r.Destinations
-		case everything.Name:
-			for _, d := range r.Destinations {
-				allowed.Never = append(allowed.Never, d.Except...)
-			}
 		}
 	}
 	return allowed, nil

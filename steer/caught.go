@@ -29,6 +29,8 @@ type Caught struct {
 	Ranges map[netip.Prefix]Sender // for the addresses that are not in Pods
 	// Classes has the destinations of each Sender.Class. A class keeps its name when its destinations change.
 	Classes map[string][]nf.Target
+	// Except has the destinations that no class has, whatever its targets.
+	Except []netip.Prefix
 	// NoPods may be in Ranges, but belong to no pod.
 	NoPods []netip.Addr
 }
@@ -47,7 +49,16 @@ func NewCaught() *Caught {
 // Add adds one address family's packets: those that Table, AddHairpin and Responses.Into act on.
 func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.Hold, hairpin cluster.Hairpin, r Responses) {
 	const found = 1
-	everyPod := cluster.Exclusive(exclusive, plan, found).Others
+	// Calls to VIPs and routeless pods' packets to VIPs must be caught, so only the routes' own targets exclude the VIPs.
+	var ofVIPs []netip.Prefix
+	for _, p := range plan.Excluded {
+		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {
+			ofVIPs = append(ofVIPs, p)
+		} else {
+			c.Except = append(c.Except, p)
+		}
+	}
+	everyPod := without(cluster.Exclusive(exclusive, plan, found).Others, ofVIPs)
 	for _, call := range hairpin.Callbacks {
 		port := nf.ProtocolPorts{Protocol: uint8(call.Protocol), Ports: nf.Ports{First: call.Port, Last: call.Port}}
 		everyPod = append(everyPod, nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: found})
@@ -58,7 +69,7 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.Hold, hairpin cluster
 		}
 		name = fmt.Sprint(name, " IPv6:", v6)
 		if c.Classes[name] == nil {
-			c.Classes[name] = slices.Concat(own, everyPod)
+			c.Classes[name] = slices.Concat(without(own, ofVIPs), everyPod)
 		}
 		return name
 	}
@@ -78,6 +89,19 @@ func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.Hold, hairpin cluster
 		c.Pods[pod.Addr] = Sender{Class: class(names.String(), routes.Classes[routes.Sources[i].Class]), Named: slices.Contains(r.Pods, pod.Addr)}
 	}
 	c.NoPods = append(c.NoPods, plan.VIPs...)
+}
+
+// without returns the targets with further exceptions.
+func without(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
+	targets = slices.Clone(targets)
+	for i := range targets {
+		for _, p := range ranges {
+			if t := &targets[i]; t.CIDR.Overlaps(p) {
+				t.Except = append(slices.Clip(t.Except), p)
+			}
+		}
+	}
+	return targets
 }
 
 // AddInlets adapts a complete table of the agent to packets that come in by the inlets, and to Cilium's own rules.

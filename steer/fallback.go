@@ -50,9 +50,11 @@ func Fallback(t nf.Table, device string) nf.Table {
 func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
 	single := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 	var from, to []nf.Target
+	var excluded []netip.Prefix
 	for _, c := range t.Classifiers {
 		if c.Name == classifier || c.Name == held {
 			to = slices.Concat(to, slices.Concat(c.Classes...), c.Others)
+			excluded = c.Except
 		}
 		for _, s := range c.Sources {
 			if c.Name == classifier {
@@ -71,5 +73,5 @@ func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
 			}
 		}
 	}
-	return nf.Cover(from), nf.Cover(to)
+	return nf.Cover(from), nf.Cover(to, excluded...)
 }

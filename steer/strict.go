@@ -70,7 +70,7 @@ func dropRouteless(t *nf.Table, s cluster.Routeless, exempt []nf.Rule) {
 		}
 	}
 	t.Sets = append(t.Sets, nf.Set{Name: routeless, Addrs: s.Pods})
-	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: outside, Others: []nf.Target{s.Outside}})
+	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: outside, Others: []nf.Target{{CIDR: s.Outside.CIDR, Value: s.Outside.Value}}, Except: s.Outside.Except})
 	drop := nf.Rule{Action: nf.Classify{By: outside, To: map[uint32]string{s.Outside.Value: NoRoute}}}
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: routeless, Rules: append(slices.Clone(exempt), drop)},

@@ -67,8 +67,7 @@ func (c claims) find(routes []int, bits int, to netip.AddrPort, protocol cluster
 
 // matches needs a planned destination, whose exceptions are sorted and disjoint.
 func matches(d *cluster.Destination, to netip.AddrPort, protocol cluster.Protocol) bool {
-	after := sort.Search(len(d.Except), func(i int) bool { return to.Addr().Less(d.Except[i].Addr()) })
-	if !d.CIDR.Contains(to.Addr()) || (after > 0 && d.Except[after-1].Contains(to.Addr())) {
+	if !d.Contains(to.Addr()) {
 		return false
 	}
 	return len(d.Ports) == 0 || slices.ContainsFunc(d.Ports, func(p cluster.Port) bool {

@@ -11,6 +11,9 @@ import (
 // portRanges is how many ranges of ports a destination has room for.
 const portRanges = 8
 
+// exceptions is the class under which the destinations of no class are stored.
+const exceptions = 0x7fffffff
+
 // key is struct destination of retry.c, a longest-prefix match.
 type key struct {
 	Bits  uint32
@@ -33,6 +36,9 @@ func (m retryMaps) apply(want steer.Retries) error {
 	destinations := map[key]value{}
 	for d, ports := range want.Destinations {
 		destinations[keyOf(d)] = valueOf(ports)
+	}
+	for _, p := range want.Except {
+		destinations[keyOf(steer.Destination{Class: exceptions, Prefix: p})] = value{}
 	}
 	_, destinationsErr := bpf.Equal(m.SallyDests, destinations, "destinations of routes")
 	_, classesErr := bpf.Equal(m.SallyPods, classes, "addresses of selected pods")

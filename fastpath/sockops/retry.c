@@ -11,6 +11,7 @@
 
 #define MAX_TCP_SYNCNT 127 /* include/net/tcp.h */
 #define PORT_RANGES 8      /* portRanges of maps.go */
+#define EXCEPTIONS 0x7fffffff /* exceptions of maps.go */
 #define TCP_BPF_RTO_MIN 1004
 #define TCP_THIN_LINEAR_TIMEOUTS 16
 
@@ -109,6 +110,9 @@ static __always_inline bool of_a_route(volatile struct bpf_sock_ops *socket, str
 	put(&a->destination[2], socket->remote_ip6[2], socket->remote_ip6[3]);
 	struct ports *ports = bpf_map_lookup_elem(&sally_dests, a->destination);
 	if (!ports)
+		return false;
+	put(&a->destination[0], 8 * (sizeof(struct destination) - sizeof(__u32)), EXCEPTIONS);
+	if (bpf_map_lookup_elem(&sally_dests, a->destination))
 		return false;
 	__u32 port = bpf_ntohl(socket->remote_port);
 	for (int i = 0; i < PORT_RANGES; i++)

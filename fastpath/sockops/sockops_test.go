@@ -86,6 +86,7 @@ func oneRoute() steer.Retries {
 			{Class: 0, Prefix: netip.MustParsePrefix("2001:db8:5::/64")}: https,
 			{Class: 1, Prefix: netip.MustParsePrefix("198.51.100.0/24")}: {nf.EveryPort},
 		},
+		Except: []netip.Prefix{netip.MustParsePrefix("198.51.100.128/25")},
 	}
 }
 
@@ -122,6 +123,7 @@ func TestOnlyConnectionsOfRoutesAreTouched(t *testing.T) {
 		{what: "a destination outside", dial: dial{From: port("10.9.0.1:5"), To: port("203.0.113.9:443")}},
 		{what: "another class's destination", dial: dial{From: port("10.9.0.1:6"), To: port("198.51.100.7:443")}},
 		{what: "that class itself", dial: dial{From: port("10.9.0.2:7"), To: port("198.51.100.7:1")}, taken: true},
+		{what: "a node inside the destination", dial: dial{From: port("10.9.0.2:12"), To: port("198.51.100.130:1")}},
 		{what: "an IPv6 socket with IPv4 addresses", dial: dial{From: port("10.9.0.1:8"), To: port("203.0.113.5:443"), Six: true}, taken: true},
 		{what: "IPv6", dial: dial{From: port("[2001:db8:9::1]:9"), To: port("[2001:db8:5::5]:443"), Six: true}, taken: true},
 		{what: "IPv6 to elsewhere", dial: dial{From: port("[2001:db8:9::1]:10"), To: port("[2001:db8:6::5]:443"), Six: true}},

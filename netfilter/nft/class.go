@@ -180,7 +180,7 @@ func fingerprint(c class) string {
 // gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal
 // entries, else a free one. A class without sources gets 0.
 func numbers(c compiledClassifier, sources, ports, hosts elements) []uint32 {
-	ids, taken, open := make([]uint32, len(c.classes)), map[uint32]bool{0: true, othersClass: true}, 0
+	ids, taken, open := make([]uint32, len(c.classes)), map[uint32]bool{0: true, othersClass: true, exceptedClass: true}, 0
 	for _, class := range c.classes {
 		open += min(1, class.size)
 	}

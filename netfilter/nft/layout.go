@@ -25,6 +25,7 @@ const (
 	clients                   // an address that a rule adds, and that expires
 	counterOfMark             // a connection's mark : the counter
 	senders                   // inner address, outer address
+	networks                  // the first address of a prefix
 )
 
 // set returns the declaration of a set of the table. A class is kept in the packet's priority, so it has that type.
@@ -34,7 +35,7 @@ func (w *wanted) set(name string, k kind) wire.Set {
 	addr, class, mark, protocol, port := w.family.AddrType(), wire.ClassType, wire.MarkType, wire.ProtocolType, wire.PortType
 	s := wire.Set{Name: name, Interval: k.isInterval()}
 	switch k {
-	case addresses:
+	case addresses, networks:
 		s.Key = types{addr}
 	case sourceClass:
 		s.Key, s.Value = types{addr}, types{class}
@@ -106,7 +107,7 @@ func (k kind) text(f family, e key) string {
 		return first + "-" + last
 	}
 	switch k {
-	case addresses, sourceClass:
+	case addresses, networks, sourceClass:
 		return addr(e.first)
 	case senders:
 		return addr(e.first[:size]) + " . " + addr(e.first[size:])

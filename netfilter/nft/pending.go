@@ -96,7 +96,7 @@ func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kin
 	}
 	return func(kind kind, k key) bool {
 		switch {
-		case kind == counterOfMark:
+		case kind == counterOfMark || kind == networks:
 			return true
 		case kind == portAnswer:
 			return addrs[k.first[4:len(k.first)-8]]

@@ -146,11 +146,14 @@ func (w *wanted) classify(a netfilter.Classify) (first wire.Statement, lookups [
 			wire.All(hasClass, target(hostsMap(a.By), hostVerdict, hostMark, class, src)),
 		}
 	}
-	return first, []wire.Statement{
-		class.SetTo(w.set(sourcesMap(a.By), sourceClass).At(src)),
+	lookups = []wire.Statement{class.SetTo(w.set(sourcesMap(a.By), sourceClass).At(src))}
+	for _, excepted := range w.exceptions[a.By] {
+		lookups = append(lookups, wire.All(hasClass, excepted, class.SetTo(wire.Value(wire.Native(exceptedClass)))))
+	}
+	return first, append(lookups,
 		wire.All(hasClass, hasPorts, target(portsMap(a.By), portVerdict, portMark, class, dst, wire.Protocol, wire.DstPort)),
 		wire.All(hasClass, wire.Protocol.NoneOf(portProtocols...), target(hostsMap(a.By), hostVerdict, hostMark, class, dst)),
-	}
+	)
 }
 
 // clearClass removes the class from the packet's priority.

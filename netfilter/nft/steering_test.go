@@ -146,6 +146,31 @@ func TestClassification(t *testing.T) {
 		l.via("out", "udp", pods[2], servers[3]+":443")
 	})
 
+	t.Run("exceptions of all targets", func(t *testing.T) {
+		table := steering(map[string]int{pods[0]: 0}, []nf.Target{target(markB, "0.0.0.0/0"), target(markC, "203.0.113.130/32")})
+		table.Classifiers[0].Except = []netip.Prefix{netip.MustParsePrefix("203.0.113.9/32"), netip.MustParsePrefix("203.0.113.128/25")}
+		l.apply(table)
+		l.via("b", "udp", pods[0], servers[0]+":443")
+		before := l.counted(tableName)
+		l.via("out", "udp", pods[0], servers[1]+":443")
+		l.via("out", "udp", pods[0], servers[2]+":8080")
+		l.via("out", "udp", pods[1], servers[2]+":8080")
+		before["selected"] += 2
+		before["unselected"]++
+		l.expect(before)
+		table.Classifiers[0].Except = table.Classifiers[0].Except[1:]
+		l.apply(table)
+		l.via("b", "udp", pods[0], servers[1]+":443")
+
+		v6 := steering(map[string]int{pods6[0]: 0}, []nf.Target{target(markB, "::/0")})
+		v6.IPv6 = true
+		for except, way := range map[string]string{"2001:db8:5::/64": "out", "2001:db8:6::/64": "b"} {
+			v6.Classifiers[0].Except = []netip.Prefix{netip.MustParsePrefix(except)}
+			l.apply(v6)
+			l.via(way, "udp", pods6[0], "["+server6+"]:443")
+		}
+	})
+
 	t.Run("IPv6", func(t *testing.T) {
 		v6 := steering(map[string]int{pods6[0]: 0}, []nf.Target{
 			target(markB, "2001:db8:5::/64", udp(443, 443)), target(markC, "2001:db8:5::5/128", tcp(1, 8000)),

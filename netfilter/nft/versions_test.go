@@ -44,7 +44,7 @@ func everything(v6 bool) nf.Table {
 		SenderSets: []nf.SenderSet{{Name: "senders", Senders: []nf.Sender{{Inner: addr(70), Outer: addr(1)}}}},
 		Classifiers: []nf.Classifier{
 			{Name: "chains", Sources: pod, Classes: targets, Others: []nf.Target{{CIDR: all, Value: 0x200}}},
-			{Name: "marks", Sources: pod, Classes: targets},
+			{Name: "marks", Sources: pod, Classes: targets, Except: []netip.Prefix{near, netip.PrefixFrom(addr(98), addr(0).BitLen())}},
 			{Name: "callers", Inbound: true, Sources: []nf.Source{{Addr: addr(10), Protocol: 6, Port: 443}}, Classes: [][]nf.Target{{{CIDR: near, Value: 0x100}}}},
 		},
 		Spreads: []nf.Spread{{Name: "called", Ports: []nf.Answered{

@@ -22,6 +22,7 @@ type wanted struct {
 	classifiers     []compiledClassifier
 	hasOthers       map[string]bool              // classifiers that have a class for every other source
 	inbound         map[string]bool              // classifiers of what comes in
+	exceptions      map[string][]wire.Statement  // by classifier: each matches some of its exceptions
 	counterMaps     map[string]map[uint32]string // by map name: mark → counter
 	classifyTargets map[string]bool              // chains that a classifier leads to
 	cache           *flattenCache
@@ -74,7 +75,7 @@ func compileWith(t netfilter.Table, known *flattenCache) (*wanted, error) {
 		return nil, err
 	}
 	w := &wanted{
-		family: wire.IP(t.IPv6), sets: map[string]wantedSet{}, cache: known,
+		family: wire.IP(t.IPv6), sets: map[string]wantedSet{}, cache: known, exceptions: map[string][]wire.Statement{},
 		classifyTargets: map[string]bool{}, hasOthers: map[string]bool{}, inbound: map[string]bool{}, counterMaps: map[string]map[uint32]string{},
 	}
 	for _, name := range t.CounterNames() {
@@ -125,6 +126,7 @@ func compileWith(t netfilter.Table, known *flattenCache) (*wanted, error) {
 				return nil, err
 			}
 			w.classifiers = append(w.classifiers, out)
+			w.exceptions[c.Name] = w.except(c, t.Classifiers)
 			w.hasOthers[c.Name], w.inbound[c.Name] = len(c.Others) > 0, c.Inbound
 		}
 	}

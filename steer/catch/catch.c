@@ -25,13 +25,23 @@ static __always_inline bool is_tunnel_port(__be16 port)
 	return bpf_ntohs(port) == tunnel_ports[0] || bpf_ntohs(port) == tunnel_ports[1];
 }
 
+/* Looks up a struct target, and overwrites its class. Class 0 has the exceptions of all classes. */
+static __always_inline __u32 *ports_of(__u64 *key)
+{
+	__u32 *set = bpf_map_lookup_elem(&sally_targets, key);
+	if (!set)
+		return 0;
+	key[0] = pair(32 + 128, 0);
+	return bpf_map_lookup_elem(&sally_targets, key) ? 0 : set;
+}
+
 /* Reports whether the class has the peer's address, and the port if the packet shows it. */
 static __always_inline bool listed(__u32 class, const struct address *peer, __be16 port, const struct packet *p)
 {
 	if (!class)
 		return false;
 	__u64 key[3] = {pair(32 + 128, class), peer->high, peer->low};
-	__u32 *set = bpf_map_lookup_elem(&sally_targets, key);
+	__u32 *set = ports_of(key);
 	if (!set)
 		return false;
 	if (!*set || p->unclear)
@@ -88,7 +98,7 @@ static __always_inline bool of_no_interest(struct __sk_buff *skb, bool out)
 	if (!class)
 		return true;
 	key[0] = pair(32 + 128, class), key[1] = peer[0], key[2] = peer[1];
-	return !bpf_map_lookup_elem(&sally_targets, key);
+	return !ports_of(key);
 }
 
 /* Reports whether netfilter must see a pod's packet that shows its connection. Netfilter has seen nothing of the

@@ -78,6 +78,10 @@ func anyPlan(t *rapid.T, v6 bool) (plan cluster.Plan, h cluster.Hold) {
 		}
 		plan.Routes = append(plan.Routes, r)
 	}
+	if own := anyPrefix(t, v6); own.Bits() > 0 {
+		plan.Excluded = []netip.Prefix{own}
+		plan.VIPs = []netip.Addr{addrIn(v6, partners, 3)}
+	}
 	first := addrIn(v6, pods, 0)
 	h.Ranges = []netip.Prefix{netip.PrefixFrom(first, first.BitLen()-3)}
 	for _, last := range []byte{1, 2, 3, 8} {
@@ -129,7 +133,7 @@ func actsOn(table nf.Table, chain string, p packet) bool {
 		if i := slices.IndexFunc(c.Sources, func(s nf.Source) bool { return s.Addr == p.src }); i >= 0 {
 			targets = c.Classes[c.Sources[i].Class]
 		}
-		if slices.ContainsFunc(targets, matches) {
+		if slices.ContainsFunc(targets, matches) && !slices.ContainsFunc(c.Except, func(e netip.Prefix) bool { return e.Contains(p.dst) }) {
 			return true
 		}
 	}

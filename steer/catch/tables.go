@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"reflect"
+	"slices"
 
 	"github.com/cilium/ebpf"
 
@@ -72,6 +73,7 @@ type tables struct {
 	ports   mirror[port, uint32]
 
 	classes map[string]class
+	except  []netip.Prefix
 	sets    map[string]uint32 // the number of each set of ports
 	// last is the highest number of a class or a set. No number gets a second meaning while an entry may still have it.
 	last uint32
@@ -98,6 +100,9 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 	targets, ports := t.targets.have, t.ports.have
 	if changed {
 		targets, ports = map[target]uint32{}, map[port]uint32{}
+		for _, p := range c.Except {
+			targets[target{Bits: 32 + bitsOf(p), At: p.Addr().As16()}] = 0
+		}
 		for _, class := range classes {
 			maps.Copy(targets, class.targets)
 			maps.Copy(ports, class.ports)
@@ -130,6 +135,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 		return err
 	}
 	t.classes = classes
+	t.except = c.Except
 	used := map[uint32]bool{}
 	for p := range ports {
 		used[p.Set] = true
@@ -140,7 +146,7 @@ func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr)
 
 // compile returns the entries of each class, and whether any differ from those of the last write.
 func (t *tables) compile(c *steer.Caught) (classes map[string]class, changed bool) {
-	classes, changed = map[string]class{}, t.classes == nil || len(c.Classes) != len(t.classes)
+	classes, changed = map[string]class{}, t.classes == nil || len(c.Classes) != len(t.classes) || !slices.Equal(c.Except, t.except)
 	for name, targets := range c.Classes {
 		was, known := t.classes[name]
 		if known && reflect.DeepEqual(was.from, targets) {

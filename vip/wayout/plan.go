@@ -96,7 +96,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 	if !needed {
 		return nil, strays
 	}
-	for _, e := range except { // the cluster's own addresses are among them
+	for _, e := range slices.Concat(except, plan.Excluded) {
 		lead(Way{Dst: e.Masked()}, "")
 	}
 	return ways, strays

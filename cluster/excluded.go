@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"net/netip"
+	"slices"
+	"sort"
+)
+
+// Contains reports whether a destination of a Plan has the address.
+func (d Destination) Contains(addr netip.Addr) bool {
+	if !d.CIDR.Contains(addr) {
+		return false
+	}
+	_, excepted := rangeOf(addr, d.Except, d.excluded)
+	return !excepted
+}
+
+// rangeOf returns a range that has the address. Each list must be normalized.
+func rangeOf(addr netip.Addr, lists ...[]netip.Prefix) (netip.Prefix, bool) {
+	for _, ranges := range lists {
+		after := sort.Search(len(ranges), func(i int) bool { return addr.Less(ranges[i].Addr()) })
+		if after > 0 && ranges[after-1].Contains(addr) {
+			return ranges[after-1], true
+		}
+	}
+	return netip.Prefix{}, false
+}
+
+func (r reserved) prefixes() []netip.Prefix {
+	all := make([]netip.Prefix, len(r))
+	for i := range r {
+		all[i] = r[i].Prefix
+	}
+	return all
+}
+
+// within returns the part of the normalized ranges that begins inside whole, without copying it.
+func within(ranges []netip.Prefix, whole netip.Prefix) []netip.Prefix {
+	ranges = ranges[sort.Search(len(ranges), func(i int) bool { return !ranges[i].Addr().Less(whole.Addr()) }):]
+	n := sort.Search(len(ranges), func(i int) bool { return !whole.Contains(ranges[i].Addr()) })
+	if n == 0 {
+		return nil
+	}
+	return ranges[:n:n]
+}
+
+// excludedFrom returns Plan.Excluded.
+func excludedFrom(routes []PlannedRoute) (all []netip.Prefix) {
+	var wide []*Destination
+	for _, r := range routes {
+		for i := range r.Destinations {
+			if d := &r.Destinations[i]; len(d.excluded) > 0 {
+				wide = append(wide, d)
+			}
+		}
+	}
+	slices.SortFunc(wide, func(a, b *Destination) int { return comparePrefix(a.CIDR, b.CIDR) })
+	for _, d := range outermost(wide, func(d *Destination) netip.Prefix { return d.CIDR }) {
+		all = append(all, d.excluded...)
+	}
+	return all
+}
