@@ -11,7 +11,7 @@ type Plan struct {
 	Routes []PlannedRoute // by precedence: the older first, then by name
 	Pods   []PlannedPod   // selected pods with an address, sorted by address
 	// Members are all pods of the view that have an address of their own, selected or not. Replies need them on
-	// connections that were opened under an earlier plan.
+	// connections that were opened under an earlier plan. A gateway's view lacks most unselected pods: see Concern.
 	Members []Member
 	// Peers are all node addresses, sorted: only these may be the outer source of a tunnel packet.
 	Peers []netip.Addr

@@ -15,6 +15,8 @@ type selection struct {
 	found  *problems
 
 	admits     []matcher        // namespaceSelector of each route
+	admitting  map[label][]int  // routes by the first of their namespaceSelector's labels
+	unlabelled []verdict        // namespace.admits of a namespace that has none of those labels
 	chooses    []matcher        // podSelector of each route that has one
 	choosing   map[label][]int  // routes by the first of their podSelector's labels
 	choosesAny []int            // routes whose podSelector requires no label's value
@@ -37,8 +39,17 @@ type namespace struct {
 	Namespace
 	index  int32
 	known  bool
-	admits []uint8 // by route: 0 not evaluated yet, 1 yes, 2 no
+	admits []verdict // by route
 }
+
+// verdict says whether a route admits a namespace.
+type verdict uint8
+
+const (
+	unevaluated verdict = iota
+	admitted
+	notAdmitted
+)
 
 type classKey struct{ namespace, annotation, choice int32 }
 
@@ -65,6 +76,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 	s := &selection{
 		routes: routes, byName: make(map[string]int, len(routes)), found: found,
 		admits: make([]matcher, len(routes)), chooses: make([]matcher, len(routes)),
+		admitting: map[label][]int{}, unlabelled: make([]verdict, len(routes)),
 		choosing: map[label][]int{}, choices: map[string]int32{},
 		namespaces: make(map[string]*namespace, len(namespaces)), annotations: map[string]int32{},
 		classes: map[classKey]*class{}, sets: map[string]*routeSet{}, unknown: map[string][]int{},
@@ -73,6 +85,10 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 	for i, r := range routes {
 		s.byName[r.Name] = i
 		s.admits[i] = compile(r.NamespaceSelector)
+		if required := s.admits[i].labels; len(required) > 0 {
+			s.admitting[required[0]] = append(s.admitting[required[0]], i)
+			s.unlabelled[i] = notAdmitted
+		}
 		if r.PodSelector == nil {
 			continue
 		}
@@ -94,8 +110,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 	for _, ns := range namespaces {
 		s.addNamespace(ns)
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.namespaces)) {
-		ns := s.namespaces[name]
+	for name, ns := range s.namespaces {
 		if ns.MisspeltKey != "" {
 			s.reportMisspeltKey(namespaceObject(name), ns.MisspeltKey)
 		}
@@ -146,17 +161,21 @@ func (s *selection) namespace(name string) *namespace {
 
 // admitted reports whether the route admits the namespace's pods.
 func (s *selection) admitted(ns *namespace, route int) bool {
-	const yes, no = 1, 2
 	if ns.admits == nil {
-		ns.admits = make([]uint8, len(s.routes))
-	}
-	if ns.admits[route] == 0 {
-		ns.admits[route] = no
-		if m := s.admits[route]; m.empty() || ns.known && m.matches(ns.Labels) {
-			ns.admits[route] = yes
+		ns.admits = slices.Clone(s.unlabelled)
+		for key, value := range ns.Labels {
+			for _, r := range s.admitting[label{key, value}] {
+				ns.admits[r] = unevaluated
+			}
 		}
 	}
-	return ns.admits[route] == yes
+	if ns.admits[route] == unevaluated {
+		ns.admits[route] = notAdmitted
+		if m := s.admits[route]; m.empty() || ns.known && m.matches(ns.Labels) {
+			ns.admits[route] = admitted
+		}
+	}
+	return ns.admits[route] == admitted
 }
 
 // annotation parses a value of the annotation, once, and returns its index into annotationNames.

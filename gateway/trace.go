@@ -40,7 +40,7 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 		call := cluster.ExplainCall(want.view, q.Packet)
 		out.Call = &call
 	default:
-		out.View = cluster.Explain(want.view, q.Namespace, q.Pod, q.Packet)
+		out.View = cluster.Explain(r.withPod(want.view, q.Namespace, q.Pod), q.Namespace, q.Pod, q.Packet)
 	}
 	if !addr.IsValid() {
 		addr = out.View.VIP

@@ -17,6 +17,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/cluster/roster"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/host/reconcile"
 )
@@ -34,11 +35,15 @@ type View struct {
 	file    string
 	changed func()
 	log     *slog.Logger
+	// roster has all pods after Narrow, and is nil otherwise. sourceFillsRoster means that the source's views have no pods.
+	roster            *roster.Roster
+	sourceFillsRoster bool
 
 	mu           sync.Mutex
 	snap         cluster.Snapshot
 	have         bool
 	live         bool
+	podsDue      bool      // snap has changed since the last call of Pods
 	lastComplete time.Time // when the view was last known to be complete and current; zero: never
 	// older is the part of the saved view that is still in use (see deliver); nil if none is.
 	older *cluster.Snapshot
@@ -129,8 +134,9 @@ func (v *View) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return v.source.Run(ctx, func(s cluster.Snapshot) {
-			v.deliver(s)
-			v.markDirty()
+			if v.deliver(s) {
+				v.markDirty()
+			}
 		})
 	})
 	g.Go(func() error { return v.restore(ctx) })
@@ -142,8 +148,8 @@ func (v *View) Run(ctx context.Context) error {
 // deliver takes a view from the source. Until the source has given a sound view, objects of the saved view that it
 // lacks are kept: a file that broke while the program was down, or a folder that is not mounted yet, must not let
 // packets out unsteered. An object that the source refuses as invalid keeps its saved form for as long as it is
-// refused.
-func (v *View) deliver(s cluster.Snapshot) {
+// refused. deliver reports whether the view has changed.
+func (v *View) deliver(s cluster.Snapshot) bool {
 	v.mu.Lock()
 	if v.older != nil {
 		switch {
@@ -160,10 +166,14 @@ func (v *View) deliver(s cluster.Snapshot) {
 			v.older = nil
 		}
 	}
+	changed := v.roster == nil || v.narrow(&s)
 	v.snap, v.have, v.live = s, true, true
 	v.mu.Unlock()
 	v.refreshAge(time.Now())
-	v.changed()
+	if changed {
+		v.changed()
+	}
+	return changed
 }
 
 // open reads the saved view, before the source is asked.
@@ -175,9 +185,13 @@ func (v *View) open() {
 		v.log.Error("the saved cluster state cannot be used", "error", err)
 	default:
 		v.older = &s
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		if v.roster != nil {
+			v.roster.ReplacePods(s.Pods)
+			v.snap.Pods = s.Pods // in case the view is saved before the first call of Pods
+		}
 		if info, err := os.Stat(v.file); err == nil {
-			v.mu.Lock()
-			defer v.mu.Unlock()
 			v.lastComplete = info.ModTime()
 		}
 	}

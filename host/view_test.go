@@ -36,7 +36,7 @@ var (
 )
 
 // run gives a view with a saved one on disk, if any, and what to feed it.
-func run(t *testing.T, older *cluster.Snapshot) (*View, feed, string) {
+func run(t *testing.T, older *cluster.Snapshot, prepare ...func(*View)) (*View, feed, string) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "agent-view.json")
 	if older != nil {
@@ -46,6 +46,9 @@ func run(t *testing.T, older *cluster.Snapshot) (*View, feed, string) {
 	}
 	f := make(feed)
 	v := NewView(f, dir, "agent", func() {}, slog.New(slog.DiscardHandler))
+	for _, do := range prepare {
+		do(v)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- v.Run(ctx) }()

@@ -102,13 +102,20 @@ func (l *List) Believed(a cluster.Arrival) bool {
 
 // Into returns the pods with the addresses that can be believed. Call Applied when their rules are in the kernel.
 func (l *List) Into(pods []cluster.Pod) []cluster.Pod {
+	return l.IntoView(func([]netip.Addr) []cluster.Pod { return pods })
+}
+
+// IntoView is Into for a view that lacks some pods. It must have those at the claimed addresses, which contradict an arrival.
+func (l *List) IntoView(view func(claimed []netip.Addr) []cluster.Pod) []cluster.Pod {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make([]cluster.Arrival, len(l.entries))
+	var claimed []netip.Addr
 	for i, e := range l.entries {
 		all[i] = e.Arrival
+		claimed = append(claimed, e.Addrs...)
 	}
-	pods, fates := cluster.WithArrivals(pods, all)
+	pods, fates := cluster.WithArrivals(view(claimed), all)
 	for i, e := range l.entries {
 		e.fate = fates[i]
 	}

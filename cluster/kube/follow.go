@@ -32,6 +32,9 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 	inner := cache.NewFilteredListWatchFromClient(r.client, r.plural, r.namespace, func(o *metav1.ListOptions) {
 		o.FieldSelector, o.LabelSelector = r.fields, r.labels
 	})
+	if pods, all := store.(*allPods); all {
+		inner.ListWithContextFunc = inPages(inner.ListWithContextFunc, pods.Transformer())
+	}
 	key := r.plural + " " + r.namespace + " " + r.labels
 	outer := &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {

@@ -24,6 +24,10 @@ const (
 	// minViewInterval is the least time between two views: many pods come and go at once, and
 	// a view of thousands of pods takes milliseconds to make and to carry out.
 	minViewInterval = 50 * time.Millisecond
+	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway rests between two
+	// applies. A pod that the CNI plugin announces does not wait for it: the apply takes its pods straight from the roster.
+	viewIntervalPerNode = 100 * time.Microsecond
+	maxViewInterval     = 500 * time.Millisecond
 )
 
 // Source follows the API server's objects.
@@ -38,7 +42,7 @@ type Source struct {
 	kick          chan struct{}
 
 	routes           *table[cluster.Route]
-	pods             *table[cluster.Pod]
+	pods             podStore
 	namespaces       *table[cluster.Namespace]
 	nodes            *table[cluster.Node]
 	serviceRanges    atomic.Pointer[[]netip.Prefix] // nil: not known
@@ -98,7 +102,7 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 	case s.onlyNamespace != nil:
 		namespaces.fields = fields.OneTermEqualSelector("metadata.name", *s.onlyNamespace).String()
 		namespaces.onForbidden = s.namespaces.markRead
-		s.pods.markRead()
+		_ = s.pods.Replace(nil, "") // an empty list has no errors
 	case s.node != "":
 		pods.fields = fields.OneTermEqualSelector("spec.nodeName", s.node).String()
 	default:
@@ -123,7 +127,7 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-pause.C: // minViewInterval has passed since the last view
+		case <-pause.C: // the interval has passed since the last view
 		}
 		select {
 		case <-ctx.Done():
@@ -140,11 +144,19 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 		case <-s.kick:
 		default:
 		}
-		if view, ok := s.view(); ok {
+		view, ok := s.view()
+		if ok {
 			deliver(view)
 		}
-		pause.Reset(minViewInterval)
+		pause.Reset(s.intervalAfter(view))
 	}
+}
+
+func (s *Source) intervalAfter(view cluster.Snapshot) time.Duration {
+	if s.node != "" {
+		return minViewInterval
+	}
+	return min(minViewInterval+time.Duration(len(view.Nodes))*viewIntervalPerNode, maxViewInterval)
 }
 
 func (s *Source) changed() {

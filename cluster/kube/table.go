@@ -29,6 +29,9 @@ type table[T any] struct {
 	index map[cache.ObjectName]int // in rows
 	// read says that all objects have been read once.
 	read bool
+	// listed and problems are the last result of values. listed is nil after a change. Views that share it are cheap to compare.
+	listed   []T
+	problems []cluster.Problem
 }
 
 // row is one object. errors say why its current version cannot be used.
@@ -77,6 +80,7 @@ func (t *table[T]) Replace(all []any, _ string) error {
 		rows = append(rows, now)
 	}
 	t.rows, t.index, t.read = rows, index, true
+	t.listed = nil
 	t.mu.Unlock()
 	if !unchanged {
 		t.changed()
@@ -112,6 +116,9 @@ func (t *table[T]) Update(obj any) error {
 	}
 	t.mu.Lock()
 	now, same := t.merge(r.(row[T]))
+	if !same {
+		t.listed = nil
+	}
 	before := now
 	if i, existed := t.index[now.key]; existed {
 		before, t.rows[i] = t.rows[i], now
@@ -142,6 +149,7 @@ func (t *table[T]) Delete(obj any) error {
 		t.rows[last] = row[T]{}
 		t.rows = t.rows[:last]
 		delete(t.index, key)
+		t.listed = nil
 	}
 	t.mu.Unlock()
 	t.notify(value)
@@ -179,10 +187,13 @@ func (t *table[T]) value(key cache.ObjectName) (value T) {
 func (t *table[T]) Resync() error { return nil }
 
 // values returns the usable values and the Problems of the invalid objects. The bool is false until all objects have
-// been read once.
+// been read once. The caller must not change the slices.
 func (t *table[T]) values() ([]T, []cluster.Problem, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.listed != nil {
+		return t.listed, t.problems, t.read
+	}
 	values := make([]T, 0, len(t.rows))
 	var problems []cluster.Problem
 	for i := range t.rows {
@@ -200,5 +211,7 @@ func (t *table[T]) values() ([]T, []cluster.Problem, bool) {
 			})
 		}
 	}
+	t.listed = values
+	t.problems = problems
 	return values, problems, t.read
 }

@@ -49,6 +49,8 @@ type Config struct {
 	Members func() []gossip.Member
 	// Lag is called with the time that each batch of changes took to reach a standby's kernel.
 	Lag func(time.Duration)
+	// Unplanned is called with the pod of a replicated connection if the plan has no route to that pod. It must not block.
+	Unplanned func(pod netip.Addr)
 	// Recorder configures the audit log of connections and holders; nil: nothing is recorded.
 	Recorder *recorder.Config
 }

@@ -31,6 +31,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 			changes[i].Op = flows.Delete
 		}
 	}
+	m.reportUnplanned(changes)
 	err := t.replicator.scope.Apply(t.writer, changes, m.timeouts.Load().Standby)
 	if errors.Is(err, conntrack.ErrClosed) {
 		return err
@@ -55,6 +56,7 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	defer m.tombstones.mu.RUnlock()
 	m.tombstones.renumber(changes)
 	changes = slices.DeleteFunc(changes, func(c flows.Change) bool { return c.Op != flows.Delete && m.tombstones.has(c.Flow) })
+	m.reportUnplanned(changes)
 	w, err := conntrack.NewWriter()
 	if err != nil {
 		return err
@@ -64,4 +66,15 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 		h.replicator.refuse(err)
 	}
 	return nil
+}
+
+// reportUnplanned calls Config.Unplanned. The caller holds the lock of the tombstones.
+func (m *Mirror) reportUnplanned(changes []flows.Change) {
+	for i := range changes {
+		if c := &changes[i]; c.Op != flows.Delete {
+			if _, planned := m.tombstones.current.NodeOf(c.Flow.Pod()); !planned {
+				m.Unplanned(c.Flow.Pod())
+			}
+		}
+	}
 }

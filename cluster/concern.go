@@ -1,0 +1,146 @@
+package cluster
+
+import (
+	"net/netip"
+	"slices"
+	"sort"
+)
+
+// Concern says which pods a gateway's view must have. Its selected pods, callbacks, Problems and Notes are the same as with
+// all pods if it has these:
+//   - the pods that Needs reports,
+//   - the pods at Snapshot.NamedAddrs,
+//   - one pod for each Fact,
+//   - the pods that share an address with any of them.
+//
+// A Concern is not safe for concurrent use.
+type Concern struct {
+	node       string
+	callbacks  bool
+	namespaces []Namespace
+	sel        *selection
+	foreign    []string // see reportForeignLabels
+
+	own          reserved
+	destinations []Destination
+	edges        []netip.Addr // sorted; the same destinations have all addresses from one edge to the next
+	covered      map[int]bool // by the index of the next edge: whether any destination does
+}
+
+// Fact is something that a gateway learns from one pod, although many may show it.
+type Fact struct {
+	kind factKind
+	n    int
+}
+
+type factKind int
+
+const (
+	anyPod factKind = iota
+	dualStackPod
+	foreignLabel  // n is an index into Concern.foreign
+	addressedPod  // n is the length of the address; the check of rp_filter needs a pod's
+	localPod      // n is the length of the address; the pods' MTU is read from such a pod
+	inDestination // n is an index into Concern.edges
+)
+
+// Named reports whether a Problem names the pod, which must then be the one with the lowest address.
+func (f Fact) Named() bool { return f.kind == inDestination }
+
+// NewConcern returns the Concern of the gateway on a node. It depends only on the view's Routes, Namespaces, Nodes and Internal.
+func NewConcern(s Snapshot, node string) *Concern {
+	var ignored problems // Build reports these
+	routes := byPrecedence(s.Routes, &ignored)
+	c := &Concern{node: node, namespaces: s.Namespaces, sel: newSelection(routes, s.Namespaces, &ignored), covered: map[int]bool{}}
+	c.own = reservedRanges(nodesOf(s.Nodes, &ignored), vipsOf(routes), nil, s.Internal)
+	for _, r := range routes {
+		c.callbacks = c.callbacks || len(r.Callbacks) > 0
+		if r.PodSelector != nil {
+			c.foreign = append(c.foreign, slices.DeleteFunc(r.PodSelector.requiredKeys(), func(key string) bool {
+				_, cure := labelOrigin(key)
+				return cure == "" || slices.Contains(c.foreign, key)
+			})...)
+		}
+		for _, d := range r.Destinations {
+			if d.Host != "" {
+				continue
+			}
+			d.Except = normalize(d.Except)
+			c.destinations = append(c.destinations, d)
+			for _, p := range append(slices.Clip(d.Except), d.CIDR) {
+				c.edges = append(c.edges, p.Masked().Addr(), lastAddr(p).Next())
+			}
+		}
+	}
+	c.edges = SortedAddrs(append(c.edges, netip.IPv6Unspecified()))
+	return c
+}
+
+// mostClasses bounds the selection's caches, which grow for ever if a selector looks at a label such as a Job's name.
+const mostClasses = 1 << 15
+
+// Needs reports whether the pod is selected, has a Problem of its own, or may call a VIP from the gateway's node.
+func (c *Concern) Needs(p *Pod) bool {
+	if len(c.sel.classes) > mostClasses {
+		c.sel = newSelection(c.sel.routes, c.namespaces, new(problems))
+	}
+	class := c.sel.class(p)
+	return len(class.all) > 0 || len(class.wrong) > 0 || p.MisspeltKey != "" || p.Labels[annotation] != "" ||
+		(c.callbacks && p.Node == c.node) ||
+		(!c.sel.namespace(p.Namespace).known && len(c.sel.chosen[c.sel.choice(p.Labels)]) > 0)
+}
+
+// Facts calls found for each Fact that the pod shows, with the address that shows it, if any.
+func (c *Concern) Facts(p *Pod, found func(Fact, netip.Addr)) {
+	found(Fact{kind: anyPod}, netip.Addr{})
+	for i, key := range c.foreign {
+		if _, has := p.Labels[key]; has {
+			found(Fact{foreignLabel, i}, netip.Addr{})
+		}
+	}
+	if !p.HostNetwork && bothFamilies(p.Addrs, func(a netip.Addr) netip.Addr { return a }) {
+		found(Fact{kind: dualStackPod}, netip.Addr{})
+	}
+	if p.Ended || p.HostNetwork {
+		return
+	}
+	for _, addr := range p.Addrs {
+		found(Fact{addressedPod, addr.BitLen()}, addr)
+		if p.Node == c.node {
+			found(Fact{localPod, addr.BitLen()}, addr)
+		}
+		if edge, covered := c.edgeAfter(addr); covered {
+			if _, excluded := c.own.containing(addr); !excluded {
+				found(Fact{inDestination, edge}, addr)
+			}
+		}
+	}
+}
+
+// edgeAfter returns the index of the first edge above the address, and whether a destination has the address.
+func (c *Concern) edgeAfter(addr netip.Addr) (edge int, covered bool) {
+	edge = sort.Search(len(c.edges), func(i int) bool { return addr.Less(c.edges[i]) })
+	covered, known := c.covered[edge]
+	if !known {
+		covered = slices.ContainsFunc(c.destinations, func(d Destination) bool { return d.Contains(addr) })
+		c.covered[edge] = covered
+	}
+	return edge, covered
+}
+
+// NamedAddrs returns the endpoints of the Services and the addresses of the hostnames. Build asks whether pods have them.
+func (s Snapshot) NamedAddrs() (all []netip.Addr) {
+	for _, service := range s.Services {
+		for _, port := range service.Ports {
+			for _, endpoint := range port.Pods {
+				all = append(all, endpoint.Addr())
+			}
+		}
+	}
+	for _, names := range s.Names {
+		for _, addrs := range names {
+			all = append(all, addrs...)
+		}
+	}
+	return all
+}
