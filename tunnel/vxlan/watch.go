@@ -2,6 +2,7 @@ package vxlan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -60,6 +61,7 @@ func (w *watch) open() (*nl.NetlinkSocket, error) {
 	}
 	w.applier.mu.Lock()
 	links, err := w.applier.conn.links()
+	err = errors.Join(err, skipHarmlessRoutes(sock.GetFd(), w.applier.conn.Port()))
 	w.applier.mu.Unlock()
 	if err != nil {
 		sock.Close()

@@ -1,0 +1,35 @@
+package vxlan
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"golang.org/x/sys/unix"
+)
+
+// skipHarmlessRoutes makes the kernel keep two kinds of events from a socket: routes that are added without replacing one,
+// and routes that the netlink port own has changed. An apply of thousands of routes would overflow the socket, and lost
+// events must be taken for damage.
+func skipHarmlessRoutes(fd int, own uint32) error {
+	const typeAt, flagsAt, portAt = 4, 6, 12 // in struct nlmsghdr
+	// A filter reads in network byte order, and the header is in the host's.
+	half := func(v uint16) uint32 {
+		return uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, v)))
+	}
+	program := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: typeAt},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: half(unix.RTM_DELROUTE), Jt: 3}, // to the port
+		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: half(unix.RTM_NEWROUTE), Jf: 4}, // pass
+		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: flagsAt},
+		{Code: unix.BPF_JMP | unix.BPF_JSET, K: half(unix.NLM_F_REPLACE), Jf: 3}, // skip
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: portAt},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, own)), Jt: 1}, // skip
+		{Code: unix.BPF_RET, K: math.MaxUint32},
+		{Code: unix.BPF_RET},
+	}
+	if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}); err != nil {
+		return fmt.Errorf("filter the events of routes: %w", err)
+	}
+	return nil
+}
