@@ -4,14 +4,12 @@ package host
 
 import (
 	"fmt"
-	"net"
 	"slices"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -22,16 +20,14 @@ func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
 	if !slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Cloud }) {
 		return nil
 	}
-	routes, err := listed.Whole(func() ([]netlink.Route, error) {
-		return netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL}, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_TYPE)
-	})
+	routes, err := uplink.Routes(unix.RT_TABLE_LOCAL, unix.RTN_LOCAL)
 	if err != nil {
 		return []cluster.Problem{{Object: cluster.Object{Name: "routing table local"}, Reason: cluster.Unreadable, Message: err.Error()}}
 	}
 	for _, v := range vips {
 		for _, r := range routes {
 			ofClaim := r.Protocol == unix.RTPROT_KERNEL || r.Protocol == tunnel.Protocol // a slow claim leaves its early route
-			if !v.Cloud || ofClaim || r.Dst == nil || !r.Dst.Contains(net.IP(v.Addr.AsSlice())) {
+			if !v.Cloud || ofClaim || !r.Dst.Contains(v.Addr) {
 				continue
 			}
 			problems = append(problems, cluster.Problem{

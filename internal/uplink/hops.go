@@ -2,15 +2,12 @@ package uplink
 
 import (
 	"encoding/binary"
-	"fmt"
 	"net/netip"
 	"slices"
 	"syscall"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
-
-	"github.com/sallyport/sallyport/internal/listed"
 )
 
 // rtaNexthopID is RTA_NH_ID (include/uapi/linux/rtnetlink.h). The netlink library knows no nexthop objects, so this file
@@ -49,25 +46,14 @@ func lookUp(to netip.Addr, selectors ...*nl.RtAttr) []Hop {
 	return hopsOf(routes[0][unix.SizeofRtMsg:], 0)
 }
 
-// DefaultHops returns the next hops of all default routes in the main table, the best first. It reads all routes of the
-// family, which may take long.
-func DefaultHops(v6 bool) ([]Hop, error) {
-	hops, err := listed.Whole(func() (hops []Hop, err error) {
-		req := nl.NewNetlinkRequest(unix.RTM_GETROUTE, unix.NLM_F_DUMP)
-		req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(v6)}})
-		err = req.ExecuteIter(unix.NETLINK_ROUTE, unix.RTM_NEWROUTE, func(route []byte) bool {
-			// A kernel without IPv6 answers with the routes of the other families.
-			if r := nl.DeserializeRtMsg(route); r.Family == familyOf(v6) && r.Dst_len == 0 && r.Table == unix.RT_TABLE_MAIN {
-				hops = append(hops, hopsOf(route[unix.SizeofRtMsg:], 0)...)
-			}
-			return true
-		})
-		return hops, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list routes: %w", err)
+// DefaultHops returns the next hops of all default routes in the main table, the best first. It reads that whole table,
+// which may take long.
+func DefaultHops(v6 bool) (hops []Hop, err error) {
+	defaults, err := routes(v6, unix.RT_TABLE_MAIN, unix.RTN_UNSPEC, func(bits int) bool { return bits == 0 })
+	for _, r := range defaults {
+		hops = append(hops, r.Hops...)
 	}
-	return hops, nil
+	return hops, err
 }
 
 // HasRouter reports whether the body of a route message has a next hop other than an interface.

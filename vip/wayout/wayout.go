@@ -11,7 +11,6 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -62,15 +61,10 @@ func Routers(v6 bool) (map[string]netip.Addr, error) {
 }
 
 // Routed returns the first address of each unicast route in the main table.
-func Routed() ([]netip.Addr, error) {
-	return listed.Whole(func() (firsts []netip.Addr, err error) {
-		err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{Type: unix.RTN_UNICAST}, netlink.RT_FILTER_TYPE, func(r netlink.Route) bool {
-			if r.Dst != nil {
-				first, _ := netip.AddrFromSlice(r.Dst.IP)
-				firsts = append(firsts, first.Unmap())
-			}
-			return true
-		})
-		return firsts, err
-	})
+func Routed() (firsts []netip.Addr, err error) {
+	routes, err := uplink.Routes(unix.RT_TABLE_MAIN, unix.RTN_UNICAST)
+	for _, r := range routes {
+		firsts = append(firsts, r.Dst.Addr())
+	}
+	return firsts, err
 }
