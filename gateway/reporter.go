@@ -29,6 +29,7 @@ func (r *Replica) sight() report.ReplicaState {
 	r.mu.Lock()
 	last := r.outcome
 	r.mu.Unlock()
+	view, _ := r.view.Snapshot()
 	vips := r.vips()
 	if r.mirror != nil {
 		r.mirror.Describe(vips)
@@ -36,7 +37,7 @@ func (r *Replica) sight() report.ReplicaState {
 	// Read before the problems, so that a probe that ends in between cannot leave both empty.
 	unchecked := !r.agentProbe.poolsChecked()
 	return report.ReplicaState{
-		Name: r.cfg.Gossip.Name, Node: r.cfg.NodeName,
+		Name: r.cfg.Gossip.Name, Node: r.cfg.NodeName, Nodes: len(view.Nodes),
 		Applied: last.done, Plan: last.plan, ApplyError: last.err, VIPs: vips, PoolsUnchecked: unchecked,
 		Problems: slices.Concat(last.problems, r.agentProbe.problems(last.plan), r.followerProblems(last.plan), callbackProblems(last.plan, vips), poolProblems(last.plan, vips)),
 	}

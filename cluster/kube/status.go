@@ -29,8 +29,8 @@ import (
 // and goes in between is never written.
 const (
 	statusEvery = time.Second
-	// Writes that change only the number of pods have a lower limit, so that pod churn costs the API server little.
-	changesPerSecond, countsPerSecond = 50, 10
+	// Writes that change only the number of pods have a lower limit: see countBudget.
+	changesPerSecond = 50
 	// statusTimeout limits one write.
 	statusTimeout = 10 * time.Second
 	// statusBackoff is the wait after a failure. It doubles up to maxStatusBackoff.
@@ -53,9 +53,10 @@ type Status struct {
 	services *serviceStatus
 	log      *slog.Logger
 
-	changes, counts flowcontrol.RateLimiter
-	notBefore       map[types.UID]time.Time // when a refused route may be written again
-	written         map[types.UID]time.Time
+	changes   flowcontrol.RateLimiter
+	counts    countBudget
+	notBefore map[types.UID]time.Time // when a refused route may be written again
+	written   map[types.UID]time.Time
 }
 
 // NewStatus starts nothing; Run also runs the events.
@@ -68,7 +69,6 @@ func NewStatus(c *Client, events *Events, log *slog.Logger) *Status {
 			return r, nil
 		}),
 		changes:   flowcontrol.NewTokenBucketRateLimiter(changesPerSecond, changesPerSecond),
-		counts:    flowcontrol.NewTokenBucketRateLimiter(countsPerSecond, countsPerSecond),
 		notBefore: map[types.UID]time.Time{}, written: map[types.UID]time.Time{},
 	}
 }
@@ -126,7 +126,8 @@ func (s *Status) round(ctx context.Context, observe func() report.ReplicaState) 
 			}
 		}
 	}
-	changes := report.Changes(observe(), routes, now.UTC().Truncate(time.Second))
+	state := observe()
+	changes := report.Changes(state, routes, now.UTC().Truncate(time.Second))
 	slices.SortStableFunc(changes, func(a, b report.Change) int {
 		switch {
 		case b.Count && !a.Count:
@@ -142,7 +143,7 @@ func (s *Status) round(ctx context.Context, observe func() report.ReplicaState) 
 			if err := s.changes.Wait(ctx); err != nil {
 				return err
 			}
-		case !s.counts.TryAccept():
+		case !s.counts.take(time.Now(), state.Nodes):
 			return nil // the next round has a newer count
 		}
 		// A round can take long, and another replica may have become the route's writer meanwhile.

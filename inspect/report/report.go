@@ -13,6 +13,9 @@ import (
 
 // ReplicaState is what one gateway replica knows and does at one moment.
 type ReplicaState struct {
+	// Nodes is the size of the cluster.
+	Nodes int
+
 	Name string // the replica's, as in inspect.VIP.Holder
 	Node string
 	VIPs []inspect.VIP // all that the replica is configured with

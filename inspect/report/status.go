@@ -21,7 +21,8 @@ type Change struct {
 	Route  Route
 	Status Status
 	Events []Event // to be recorded after the status is written
-	// Count is true when only the number of pods differs: that can wait.
+	// Count is true when only the number of pods differs: that can wait. A route's first pod cannot, because the chart's
+	// admission policy protects only routes with pods from deletion.
 	Count bool
 }
 
@@ -61,7 +62,7 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 		}
 		counted := r.Status
 		counted.Pods = status.Pods
-		changes = append(changes, Change{Route: r, Status: status, Events: transitions(r, status), Count: counted == status})
+		changes = append(changes, Change{Route: r, Status: status, Events: transitions(r, status), Count: counted == status && r.Status.Pods > 0})
 	}
 	slices.SortFunc(changes, func(a, b Change) int { return strings.Compare(a.Route.Name, b.Route.Name) })
 	return changes

@@ -1,0 +1,23 @@
+package kube
+
+import "time"
+
+const (
+	// countEventsPerSecond is how many watch events the writes of pod counts may cause. Each write reaches every agent.
+	countEventsPerSecond = 1000
+	// countsPerSecond limits those writes in a small cluster, and is also how many may come at once.
+	countsPerSecond = 10
+)
+
+// countBudget is a token bucket for the writes that change only a route's number of pods. The zero value is full.
+type countBudget struct{ fullAt time.Time }
+
+func (b *countBudget) take(now time.Time, nodes int) bool {
+	cost := max(time.Second/countsPerSecond, time.Duration(nodes)*time.Second/countEventsPerSecond)
+	debt := max(0, b.fullAt.Sub(now)) + cost
+	if debt > countsPerSecond*cost {
+		return false
+	}
+	b.fullAt = now.Add(debt)
+	return true
+}
