@@ -28,8 +28,8 @@ const (
 	askSilentEvery = 15 * time.Minute
 	// askPoolsEvery is how often to ask such a node whether it accepts pools: it may have been down, or be downgraded.
 	askPoolsEvery = time.Minute
-	// askAtOnce is how many nodes are asked in parallel.
-	askAtOnce = 16
+	// askAtOnce is how many nodes are asked in parallel. A healthy node stays silent for 1.5 s, so 5,000 take a minute.
+	askAtOnce = 128
 )
 
 // agentProbe checks the nodes that have pods of the VIPs that this replica holds: whether they run an agent, whether it
@@ -77,8 +77,9 @@ func (p *agentProbe) probe(ctx context.Context) {
 	var asking sync.WaitGroup
 	room := make(chan struct{}, askAtOnce)
 	questions, pools := p.questions(plan, snap)
+	endOf := snap.Ends()
 	for q := range questions {
-		from, to := snap.End(p.node, p.local, q.v6), snap.End(q.node, netip.Addr{}, q.v6)
+		from, to := endOf(p.node, p.local, q.v6), endOf(q.node, netip.Addr{}, q.v6)
 		if !from.IsValid() || !to.IsValid() {
 			continue
 		}

@@ -23,12 +23,13 @@ func (p *agentProbe) blockedTunnels(ctx context.Context) (problems []cluster.Pro
 	ctx, cancel := context.WithTimeout(ctx, tunnelPingsTimeout)
 	defer cancel()
 	plan, snap := p.view()
+	endOf := snap.Ends()
 	var mu sync.Mutex
 	var pinging errgroup.Group
 	pinging.SetLimit(askAtOnce)
 	for q, inside := range p.tunnelEnds(plan) {
-		from := snap.End(p.node, p.local, q.v6)
-		to := snap.End(q.node, netip.Addr{}, q.v6)
+		from := endOf(p.node, p.local, q.v6)
+		to := endOf(q.node, netip.Addr{}, q.v6)
 		if q.node == p.node || !from.IsValid() || !to.IsValid() || ctx.Err() != nil {
 			continue
 		}

@@ -48,9 +48,10 @@ func (r *Replica) notifyNodes(v vip.VIP) {
 			nodes[pod.Node] = true
 		}
 	}
-	from := snap.End(r.cfg.NodeName, r.cfg.NodeIP, v.Addr.Is6())
+	endOf := snap.Ends()
+	from := endOf(r.cfg.NodeName, r.cfg.NodeIP, v.Addr.Is6())
 	for node := range nodes {
-		to := snap.End(node, netip.Addr{}, v.Addr.Is6())
+		to := endOf(node, netip.Addr{}, v.Addr.Is6())
 		if node == r.cfg.NodeName {
 			to = from
 		}
