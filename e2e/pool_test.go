@@ -120,6 +120,9 @@ func (s *pooled) settle(w *world) {
 // socket that made a table is open.
 var incidental = regexp.MustCompile(`\b\d+:\d+\b| # progname \w+|(?m)^\s*flags( owner)?\s*$`)
 
+// onceSelected matches a gateway's route to a lab's unselected pod, which stays once a test has selected the pod.
+var onceSelected = regexp.MustCompile(`^unicast \S+(\.11|0b) +encap .* table 5331 proto 83 `)
+
 // alike returns a listing without what is incidental, and without the order in which tables, rules and routes were made. The
 // first hand-over leaves a table for the next.
 func alike(listing lab.Section) string {
@@ -129,7 +132,7 @@ func alike(listing lab.Section) string {
 	}
 	all := strings.Split("\n"+incidental.ReplaceAllString(listing.Text, ""), entry)
 	slices.Sort(all)
-	return strings.Join(slices.DeleteFunc(all, func(t string) bool { return strings.HasPrefix(t, "netdev sally_relay") }), entry)
+	return strings.Join(slices.DeleteFunc(all, func(t string) bool { return strings.HasPrefix(t, "netdev sally_relay") || onceSelected.MatchString(t) }), entry)
 }
 
 func (s *pooled) state() ([]lab.HostState, error) {
