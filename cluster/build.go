@@ -15,10 +15,13 @@ import (
 // the Plan may share memory with it.
 //
 // A route whose VIP nobody holds is planned all the same: its pods' packets must not leave with another source.
-func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
+func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) { return new(Builder).Build(s, known) }
+
+// Build is the function of that name.
+func (b *Builder) Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	found := problems(slices.Clone(s.Problems))
 	routes := byPrecedence(s.resolved(), &found)
-	nodes := nodesOf(s.Nodes, &found)
+	nodes := b.nodesOf(s.Nodes, &found)
 	reportForeignLabels(routes, s.Pods, &found)
 
 	var plan Plan
@@ -35,8 +38,8 @@ func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	}
 
 	sel := newSelection(routes, s.Namespaces, &found)
-	addrs := sel.podAddrs(s.Pods, newNonPodAddrs(nodes, plan.VIPs, known))
-	own := reservedRanges(nodes, plan.VIPs, known, s.Internal)
+	nonPod, own := b.ownAddresses(nodes, plan.VIPs, known, s.Internal)
+	addrs := sel.podAddrs(s.Pods, nonPod)
 	plan.Routes = planRoutes(routes, own, unreserved(addrs, own), s.APIServers, &found)
 	for i := range plan.Routes {
 		plan.Routes[i].Zones = s.VIPZones

@@ -239,3 +239,19 @@ func TestRouteIDsStayWithTheirNames(t *testing.T) {
 		t.Error("the 65536th route has no ID")
 	}
 }
+
+func TestABuilderRemembersNothingThatHasChanged(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var b Builder
+		first := drawSnapshot(t)
+		b.Build(first, nil)
+		s := drawSnapshot(t)
+		if rapid.Bool().Draw(t, "same nodes") {
+			s.Nodes = first.Nodes
+		}
+		got, gotProblems := b.Build(s, nil)
+		if want, problems := Build(s, nil); !reflect.DeepEqual(got, want) || !slices.Equal(gotProblems, problems) {
+			t.Fatalf("the second plan is\n%+v %v, want\n%+v %v", got, gotProblems, want, problems)
+		}
+	})
+}

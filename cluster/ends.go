@@ -4,14 +4,15 @@ import "net/netip"
 
 // Ends returns a function that is like End, and does not search all nodes at each call.
 func (s Snapshot) Ends() func(node string, given netip.Addr, v6 bool) netip.Addr {
-	byName := make(map[string]int, len(s.Nodes))
-	for i := range s.Nodes {
-		byName[s.Nodes[i].Name] = i
+	nodes := s.Nodes // the function must not keep the pods in memory
+	byName := make(map[string]int, len(nodes))
+	for i := range nodes {
+		byName[nodes[i].Name] = i
 	}
 	return func(node string, given netip.Addr, v6 bool) netip.Addr {
 		var one Snapshot
 		if i, known := byName[node]; known {
-			one.Nodes = s.Nodes[i : i+1]
+			one.Nodes = nodes[i : i+1]
 		}
 		return one.End(node, given, v6)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/priority"
 )
 
 // keepConnectedPods brings the pods whose connections an earlier run has left in the kernel into the first view. They may
@@ -38,4 +39,13 @@ func (r *Replica) withPod(view cluster.Snapshot, namespace, name string) cluster
 		}
 	}
 	return view
+}
+
+// manyPods is where the view becomes most of a gateway's memory.
+const manyPods = 50_000
+
+func (r *Replica) spareMemory() {
+	if r.pods.Len() > manyPods {
+		priority.CollectSooner()
+	}
 }

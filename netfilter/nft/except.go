@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/sallyport/sallyport/netfilter"
@@ -23,10 +24,15 @@ func (w *wanted) except(c netfilter.Classifier, all []netfilter.Classifier) (loo
 	if shared, made := w.exceptions[first.Name]; made {
 		return shared
 	}
-	byLength := map[int][]element{}
+	var sizes [129]int
 	for _, p := range c.Except {
-		if raw := wire.Addr(p.Addr()); w.ours(p.Addr()) {
-			byLength[p.Bits()] = append(byLength[p.Bits()], element{key: key{raw, raw}})
+		sizes[p.Bits()]++
+	}
+	byLength := map[int][]element{}
+	for i, raw := range w.raw(len(c.Except), func(i int) netip.Addr { return c.Except[i].Addr() }) {
+		if bits := c.Except[i].Bits(); raw != "" {
+			list := byLength[bits]
+			byLength[bits] = append(slices.Grow(list, sizes[bits]-len(list)), element{key: key{raw, raw}})
 		}
 	}
 	for _, bits := range slices.Sorted(maps.Keys(byLength)) {

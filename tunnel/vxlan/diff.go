@@ -21,6 +21,7 @@ func (c *conn) sortedRoutes(family uint8, first, last int, protocol uint8, sizeH
 	if last-first < manyTables {
 		for table := first; table <= last; table++ {
 			part, err := c.routes(family, table, protocol, sizeHint)
+			sizeHint = 0 // only the first table is large
 			if err != nil {
 				return nil, fmt.Errorf("table %d: %w", table, err)
 			}
