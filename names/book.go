@@ -368,10 +368,13 @@ func (b *Book) Shift(by time.Duration) {
 
 // Equal reports whether two books are the same, apart from when names are next resolved.
 func (b Book) Equal(other Book) bool {
-	return maps.EqualFunc(b.Names, other.Names, func(a, c *Name) bool {
-		return a.TTL == c.TTL && a.Trouble == c.Trouble && a.Since.Equal(c.Since) && a.Wanted.Equal(c.Wanted) && sameTargets(a.Targets, c.Targets) &&
-			slices.EqualFunc(a.Addresses, c.Addresses, func(a, c Address) bool {
-				return a.Addr == c.Addr && a.Since.Equal(c.Since) && a.Last.Equal(c.Last)
-			})
-	})
+	return maps.EqualFunc(b.Names, other.Names, (*Name).Equal)
+}
+
+// Equal is Book.Equal for one name.
+func (n *Name) Equal(c *Name) bool {
+	return n.TTL == c.TTL && n.Trouble == c.Trouble && n.Since.Equal(c.Since) && n.Wanted.Equal(c.Wanted) && sameTargets(n.Targets, c.Targets) &&
+		slices.EqualFunc(n.Addresses, c.Addresses, func(a, c Address) bool {
+			return a.Addr == c.Addr && a.Since.Equal(c.Since) && a.Last.Equal(c.Last)
+		})
 }

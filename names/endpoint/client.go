@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -30,6 +31,7 @@ type Client struct {
 	base      string
 	http      *http.Client
 	tag       string
+	book      names.Book // that tag stands for, by the holder's clock
 	path      string
 	failures  int                    // of Next, in a row
 	standIn   atomic.Pointer[Client] // nil while the VIP's own holder is asked
@@ -64,6 +66,7 @@ func (c *Client) poll(ctx context.Context) (*names.Book, error) {
 	header := http.Header{}
 	if c.tag != "" {
 		header.Set("If-None-Match", c.tag)
+		header.Set(changesHeader, "1")
 	}
 	if c.Problems != nil {
 		header.Set(reportHeader, encodeReport(c.Problems()))
@@ -84,10 +87,15 @@ func (c *Client) poll(ctx context.Context) (*names.Book, error) {
 	if err := json.NewDecoder(io.LimitReader(response.Body, mostBytes)).Decode(&told); err != nil {
 		return nil, fmt.Errorf("read the names: %w", err)
 	}
-	told.Sanitize()
-	told.Shift(time.Since(told.Now))
+	if !told.Partial || c.book.Names == nil {
+		c.book.Names = map[string]*names.Name{}
+	}
+	maps.Copy(c.book.Names, told.Names)
+	c.book.Sanitize() // also deletes the removed names
 	c.tag = response.Header.Get("ETag")
-	return &told.Book, nil
+	book := c.book.Clone()
+	book.Shift(time.Since(told.Now))
+	return &book, nil
 }
 
 // maxClaimed limits the addresses in one request. The holder's lookup finds the others too.

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -39,6 +40,8 @@ const (
 // list is the body of an answer.
 type list struct {
 	Now time.Time `json:"now"` // by the holder's clock, like the book's times
+	// Partial means that the book has only the names that changed. A removed name is null.
+	Partial bool `json:"partial"`
 	names.Book
 }
 
@@ -57,7 +60,8 @@ type Server struct {
 	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
 	Log     *slog.Logger
 
-	waiting *places.Places
+	waiting  *places.Places
+	editions editions
 }
 
 // Run serves the VIP's names at the address that moves with it, until the context ends. It can listen before the host
@@ -122,12 +126,18 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 	defer cancel()
 	for {
 		book, version, news := s.InForce(vip)
-		tag := strconv.Quote(strconv.FormatUint(version, 16))
-		if r.Header.Get("If-None-Match") != tag {
+		if known := r.Header.Get("If-None-Match"); known != tagOf(version) {
+			var since uint64
+			if r.Header.Get(changesHeader) != "" {
+				since, _ = strconv.ParseUint(strings.Trim(known, `"`), 16, 64) // any other tag gets the whole book
+			}
+			parts, version := s.editions.encode(vip, book, version, since)
 			w.Header().Set("Content-Type", "application/json")
-			w.Header().Set("ETag", tag)
+			w.Header().Set("ETag", tagOf(version))
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(readTimeout))
-			_ = json.NewEncoder(w).Encode(list{Now: time.Now(), Book: book}) // fails only if the client went away
+			for _, part := range parts {
+				_, _ = w.Write(part) // fails only if the client went away
+			}
 			return
 		}
 		select {
@@ -141,6 +151,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 		}
 	}
 }
+
+func tagOf(version uint64) string { return strconv.Quote(strconv.FormatUint(version, 16)) }
 
 // refuses answers with an error if this endpoint does not serve the VIP's book.
 func (s *Server) refuses(w http.ResponseWriter, vip netip.Addr) bool {
