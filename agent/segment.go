@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -42,6 +43,10 @@ type segmentEnd struct {
 	log     *slog.Logger
 	segment *segment.Segment // nil without a cloud VIP
 	loop    *reconcile.Loop
+
+	// Only apply uses these. ends and sources follow from nodes.
+	nodes         []cluster.Node
+	ends, sources []netip.Addr
 
 	mu            sync.Mutex
 	joined, found []netip.Addr // the gateways by Join and by Peers
@@ -118,7 +123,12 @@ func (e *segmentEnd) apply(context.Context) error {
 		}
 	}
 	m.Gateways = cluster.SortedAddrs(m.Gateways)
-	m.Nodes, m.Sources, _ = segment.NodesOf(snap, e.cfg.NodeName, e.cfg.NodeIP)
+	if e.sources == nil || !reflect.DeepEqual(snap.Nodes, e.nodes) {
+		e.ends, e.sources, _ = segment.NodesOf(snap, e.cfg.NodeName, e.cfg.NodeIP)
+	}
+	e.nodes = snap.Nodes
+	m.Nodes = e.ends
+	m.Sources = e.sources
 	_, err := e.segment.Apply(m)
 	return err
 }

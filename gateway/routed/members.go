@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"reflect"
 	"slices"
 	"time"
 
@@ -25,6 +26,11 @@ type members struct {
 	cfg      Config
 	gateways map[netip.Addr]*gateway
 	nodes    []netip.Addr // as an earlier process left them, until there is a view
+
+	// With a cloud VIP, the last result of current and the view's nodes that it follows from.
+	last   segment.Members
+	macs   nodeMACs
+	viewed []cluster.Node
 }
 
 type gateway struct {
@@ -72,6 +78,9 @@ func (m *members) current(snap cluster.Snapshot, viewed bool, now time.Time) (se
 	if !slices.ContainsFunc(m.cfg.VIPs, func(v vip.VIP) bool { return v.Cloud }) {
 		return all, nil
 	}
+	if len(snap.Nodes) > 0 && reflect.DeepEqual(snap.Nodes, m.viewed) && slices.Equal(all.Gateways, m.last.Gateways) {
+		return m.last, m.macs
+	}
 	macs := nodeMACs{}
 	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; viewed {
 		var ends map[netip.Addr]netip.Addr
@@ -83,6 +92,9 @@ func (m *members) current(snap cluster.Snapshot, viewed bool, now time.Time) (se
 	for _, end := range slices.Concat(all.Gateways, all.Nodes) {
 		macs[end] = segment.MACOf(end)
 	}
+	m.last = all
+	m.macs = macs
+	m.viewed = snap.Nodes
 	return all, macs
 }
 

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/internal/sysctl"
@@ -19,11 +21,13 @@ import (
 // is always up, and stays when the process ends. It forwards a packet over the segment whenever this host does not have
 // the VIP, and the kernel finds the holder there by ARP or NDP. Nothing is translated.
 type Standing struct {
-	host *layer2.Host
+	host  *layer2.Host
+	stale atomic.Bool // the table may differ from applied
 
-	mu      sync.Mutex
-	nft     *nft.Keeper
-	applied Layout
+	mu       sync.Mutex
+	nft      *nft.Keeper
+	applied  Layout
+	compared time.Time
 	// The elements of the sets that change between two layouts.
 	leaving map[netip.Addr]time.Time // when each expires
 	settled map[netip.Addr]bool
@@ -64,13 +68,31 @@ func (s *Standing) Pending() []netfilter.Pending {
 
 // Watch calls changed when other software has changed the rules. It returns when ctx is done.
 func (s *Standing) Watch(ctx context.Context, log *slog.Logger, changed func()) error {
-	return s.nft.Watch(ctx, log, func(string) { changed() })
+	return s.nft.Watch(ctx, log, func(string) {
+		s.stale.Store(true)
+		changed()
+	})
 }
 
 // Apply makes the kernel's rules equal to the layout, in one transaction.
 func (s *Standing) Apply(l Layout) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.stale.Swap(false) || time.Since(s.compared) >= time.Duration(len(l.Nodes))*compareLaterPerNode || !reflect.DeepEqual(l, s.applied) {
+		if err := s.keep(l); err != nil {
+			s.stale.Store(true)
+			return err
+		}
+	}
+	// A kernel without IPv6 has no such queue.
+	_ = setQueue(s.host, layer2.IPv6, l.Segment, handoverQueueBytes)
+	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)
+}
+
+// compareLaterPerNode spaces the comparisons of an unchanged layout with the kernel, which read every node's element.
+const compareLaterPerNode = 5 * time.Millisecond
+
+func (s *Standing) keep(l Layout) error {
 	var tx wire.Transaction
 	l.fill(&tx)
 	for addr, expires := range s.leaving {
@@ -85,9 +107,8 @@ func (s *Standing) Apply(l Layout) error {
 		return fmt.Errorf("install the relay (nft table %s; needs %s): %w", standingTable, l.needs(), err)
 	}
 	s.applied = l
-	// A kernel without IPv6 has no such queue.
-	_ = setQueue(s.host, layer2.IPv6, l.Segment, handoverQueueBytes)
-	return setQueue(s.host, layer2.IPv4, l.Segment, handoverQueueBytes)
+	s.compared = time.Now()
+	return nil
 }
 
 // takeFor outlasts the removal of an address. It is short, so that a later claim needs no transaction.

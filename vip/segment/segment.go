@@ -72,20 +72,26 @@ type Segment struct {
 	nft       *nft.Keeper
 	underlays underlays
 
-	stale atomic.Bool // Watch has seen a change since the addresses and entries were compared
+	stale     atomic.Bool // Watch has seen a change since the addresses and entries were compared
+	unguarded atomic.Bool // Watch has seen a change since the tables were compared
 
 	mu        sync.Mutex
 	mtu       int // as last wanted
 	tolerated int // a smaller MTU, which the host's other program may want
-	// The entries are listed when the members or the device have changed, after an event, and every verifyEvery.
+	// The tables and entries are listed when the members or the device have changed, after an event, and every verifyEvery.
+	guard    guard
 	members  Members
 	index    int
 	verified time.Time
 	pruned   map[bool]bool // by family (true: IPv6), whether the routes of an earlier run are gone
 }
 
-// verifyEvery is how often the state that is costly to read is compared with the kernel's.
-const verifyEvery = 5 * time.Second
+// verifyEvery is how often the state that is costly to read is compared with the kernel's. Each node adds
+// verifyLaterPerNode, so that an idle program costs the same in a cluster of any size.
+const (
+	verifyEvery        = 5 * time.Second
+	verifyLaterPerNode = 20 * time.Millisecond
+)
 
 // leastMTU is the smallest MTU of IPv6. Below it, the kernel turns IPv6 off on the device.
 const leastMTU = 1280
@@ -129,15 +135,20 @@ func (s *Segment) Apply(m Members) (Device, error) {
 	}
 	mtu -= s.cfg.overhead()
 	// The guard comes first: the device admits everybody.
-	if err := s.keepGuard(guard{Members: m, underlays: underlays, mtu: mtu}); err != nil {
-		return Device{}, err
+	later := time.Duration(len(m.Nodes)) * verifyLaterPerNode
+	if g := (guard{Members: m, underlays: underlays, mtu: mtu}); s.unguarded.Swap(false) || time.Since(s.verified) >= later || !reflect.DeepEqual(g, s.guard) {
+		if err := s.keepGuard(g); err != nil {
+			s.unguarded.Store(true)
+			return Device{}, err
+		}
+		s.guard = g
 	}
 	link, err := s.keepDevice(max(mtu, leastMTU))
 	if err != nil {
 		return Device{}, err
 	}
 	d := Device{Index: link.Attrs().Index, Underlays: underlays}
-	due := d.Index != s.index || !reflect.DeepEqual(m, s.members) || time.Since(s.verified) >= verifyEvery
+	due := d.Index != s.index || !reflect.DeepEqual(m, s.members) || time.Since(s.verified) >= verifyEvery+later
 	if stale := s.stale.Swap(false); !stale && !due {
 		return d, nil
 	}

@@ -181,3 +181,21 @@ func TestCloudRoutesReplaceThoseOfAnEarlierRunOnly(t *testing.T) {
 		t.Errorf("after the second apply, the routes lead to the hosts %v", got)
 	}
 }
+
+func TestAnIdleSegmentDoesNotVisitItsNodes(t *testing.T) {
+	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
+	allocations := func(nodes int) (n float64) {
+		var m Members
+		for i := range nodes {
+			m.Nodes = append(m.Nodes, netip.AddrFrom4([4]byte{172, 16, byte(i >> 8), byte(i)}))
+		}
+		stations.Must(t, h.Do(func() (err error) {
+			n = testing.AllocsPerRun(1, func() { _, err = h.segment.Apply(m) }) // does not count the first call
+			return err
+		}))
+		return n
+	}
+	if few, many := allocations(10), allocations(1000); many > few+500 {
+		t.Errorf("an idle Apply makes %.0f allocations with 10 nodes, and %.0f with 1,000", few, many)
+	}
+}

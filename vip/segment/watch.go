@@ -24,7 +24,10 @@ func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, c
 			changed()
 		}
 	})
-	return s.nft.Watch(ctx, log, func(string) { changed() })
+	return s.nft.Watch(ctx, log, func(string) {
+		s.unguarded.Store(true)
+		changed()
+	})
 }
 
 // Pending returns how the kernel differs from the last Apply: in the tables, and in the device with its addresses and
