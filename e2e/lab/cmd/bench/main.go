@@ -61,7 +61,8 @@ var sections = []section{
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
 	{"crash", "a crash among 50,000 connections", (*bench).crash},
 	{"young", "how old a connection must be to survive a crash", (*bench).young},
-	{"scale", "5,000 pods and 1,000 routes", (*bench).scale},
+	{"dense", "5,000 pods on one node, and 1,000 routes", (*bench).dense},
+	{"scale", "500 and 5,000 nodes with 30 pods each, under churn", (*bench).scale},
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
