@@ -25,6 +25,9 @@ func TestRefusals(t *testing.T) {
 		options []string
 		want    []string // in the message
 	}{
+		{"few Nodes without a label", []string{"--set", "agent.watchAllNodes=false,cluster.internalCIDRs={10.0.0.0/8}"}, []string{"set gateway.nodeSelector"}},
+		{"few Nodes without CIDRs", []string{"--set", "agent.watchAllNodes=false,gateway.nodeSelector.role=egress"}, []string{"cluster.internalCIDRs"}},
+		{"watchAllNodes that is no boolean", []string{"--set", "agent.watchAllNodes=few"}, []string{"/agent/watchAllNodes"}},
 		{"no VIP", []string{"--set", "gateway.vips=null"}, []string{"gateway", "vips"}},
 		{"empty list of VIPs", []string{"--set-json", "gateway.vips=[]"}, []string{"/gateway/vips", "minItems"}},
 		{"VIP not in a list", []string{"--set", "gateway.vips=192.0.2.10"}, []string{"/gateway/vips", "want array"}},

@@ -10,6 +10,12 @@ import (
 // Doctor implements host.Program.
 func (r *Replica) Doctor(ctx context.Context) doctor.Host {
 	out := host.CollectFacts(ctx, r.clash, r.filter, r.Status)
+	plan, view := r.planAndView()
+	selected := max(len(plan.Of(false).Pods), len(plan.Of(true).Pods))
+	out.Size = doctor.Size{Nodes: len(view.Nodes), Pods: r.pods.Len(), Selected: selected, Routes: len(plan.Routes)}
+	if !r.cfg.VoteOnly {
+		out.Kernel.Neighbours = host.Neighbours(plan.Peers)
+	}
 	out.Audits = r.audits()
 	out.Problems = append(out.Problems, r.nextHops.Astray(ctx)...)
 	out.Problems = append(out.Problems, r.agentProbe.blockedTunnels(ctx)...)

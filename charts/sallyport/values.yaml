@@ -136,6 +136,8 @@ agent:
   bpfDir: null
   # Gives agents the capability `SYS_RESOURCE`, so that they can lift `RLIMIT_MEMLOCK`. `agent.bpfDir` needs this on Linux 5.10
   liftMemlock: null
+  # `false` makes an agent watch only its own Node and those of `gateway.nodeSelector`, which [spares the API server](../../docs/sizing.md#load-on-the-api-server) of a large cluster
+  watchAllNodes: true
   # The eBPF [fast path](../../docs/fast-path.md) of both agents and gateways: `auto`, `true` or `false`
   fastPath: auto
   # How many agents an upgrade restarts at a time. Their rules stay in effect meanwhile

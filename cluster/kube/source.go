@@ -45,6 +45,7 @@ type Source struct {
 	pods             podStore
 	namespaces       *table[cluster.Namespace]
 	nodes            *table[cluster.Node]
+	few              *fewNodes                      // nil: all Nodes are followed from the start
 	serviceRanges    atomic.Pointer[[]netip.Prefix] // nil: not known
 	apiServers       *table[objects.Endpoints]
 	callbackServices *callbackServices // nil for a proxy
@@ -115,7 +116,7 @@ func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error 
 		reflectors.Go(func() { follow(ctx, pods, s.pods, s.client.troubles) })
 	}
 	reflectors.Go(func() { follow(ctx, namespaces, s.namespaces, s.client.troubles) })
-	reflectors.Go(func() { follow(ctx, nodes, s.nodes, s.client.troubles) })
+	reflectors.Go(func() { s.followNodes(ctx, nodes) })
 	reflectors.Go(func() { follow(ctx, routes, s.routes, s.client.troubles) })
 	if s.callbackServices != nil {
 		reflectors.Go(func() { s.callbackServices.run(ctx) })
@@ -186,7 +187,7 @@ func (s *Source) view() (cluster.Snapshot, bool) {
 	routes, problems, routesRead := s.routes.values()
 	pods, podProblems, podsRead := s.pods.values()
 	namespaces, namespaceProblems, namespacesRead := s.namespaces.values()
-	nodes, nodeProblems, nodesRead := s.nodes.values()
+	nodes, nodeProblems, nodesRead := s.nodeValues()
 	if !routesRead || !podsRead || !namespacesRead || !nodesRead {
 		return cluster.Snapshot{}, false
 	}

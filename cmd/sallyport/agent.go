@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +19,7 @@ func agentCommand() *cobra.Command {
 	var retry agent.Retry
 	var first gateFlags
 	var fast fastpath.Mode
-	var bpfDir, taintKey string
+	var bpfDir, taintKey, gatewayNodes string
 	var segmentPort segmentPortFlag
 	var join []string
 	var strict bool
@@ -50,8 +51,17 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 			if c.source == "kube" {
 				teller = kube.NewEvents(c.cluster, "agent", c.nodeName, log)
 			}
-			if source, is := r.source.(*kube.Source); is {
+			source, fromKube := r.source.(*kube.Source)
+			if fromKube {
 				source.WithAPIServers = strict
+			}
+			if gatewayNodes != "" {
+				if !fromKube || len(r.internal) == 0 {
+					return errors.New("--gateway-nodes needs --source kube, and --internal-cidr with the CIDRs of all nodes and pods")
+				}
+				if err := source.WatchFewNodes(gatewayNodes, r.internal); err != nil {
+					return fmt.Errorf("--gateway-nodes %s: %w", gatewayNodes, err)
+				}
 			}
 			agent, err := agent.New(cmd.Context(), agent.Config{
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Tunnel: r.tunnel, Taint: taint,
@@ -86,6 +96,8 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 		"mount point of the node's BPF file system, such as /sys/fs/bpf. Required beside Cilium: the agent pins programs there that hand pods' packets to netfilter. Needs CAP_BPF")
 	cmd.Flags().StringVar(&taintKey, "startup-taint", "",
 		"key of a taint to remove from this node once its rules are in place, and whenever the taint returns. Needs permission to patch nodes")
+	cmd.Flags().StringVar(&gatewayNodes, "gateway-nodes", "",
+		"label selector of the Nodes that may run a gateway: watch only these and this Node, to spare the API server of a large cluster. Needs --internal-cidr with the CIDRs of all nodes and pods")
 	cmd.Flags().Uint16("names-zone", 52, "has no effect; accepted so that configurations of 0.2.0 keep working")
 	cmd.Flags().StringSliceVar(&podRanges, "pod-cidr", nil,
 		"pod CIDRs of this node; default: the podCIDRs of its Node object")

@@ -54,7 +54,7 @@ type view struct {
 }
 
 // watch runs a source until the test ends.
-func watch(t testing.TB, kubeconfig, node string) *view {
+func watch(t testing.TB, kubeconfig, node string, prepare ...func(*kube.Source)) *view {
 	t.Helper()
 	log, text := newLog(t)
 	client, err := kube.Connect(kubeconfig, "sallyport-test", log)
@@ -62,6 +62,9 @@ func watch(t testing.TB, kubeconfig, node string) *view {
 		t.Fatal(err)
 	}
 	v := &view{Source: kube.NewSource(client, node), log: text, ended: make(chan error, 1)}
+	for _, do := range prepare {
+		do(v.Source)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	v.stop = cancel
 	go func() { v.ended <- v.Run(ctx, v.deliver) }()

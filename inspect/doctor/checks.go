@@ -38,6 +38,9 @@ var Checks = []Check{
 	{Name: "kernel", Host: kernel},
 	{Name: "conntrack", Host: conntrack},
 	{Name: "accounting", Host: accounting},
+	{Name: "neighbours", Host: neighbours},
+	{Name: "size", All: size},
+	{Name: "api-load", All: apiLoad},
 }
 
 func finding(s Severity, object cluster.Object, found, cure string) []Finding {

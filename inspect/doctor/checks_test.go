@@ -61,6 +61,11 @@ func TestEachCheck(t *testing.T) {
 		{"not applied", func(h []Host) { h[2].Apply = "no room" }, "applied", Error, "n1", "no room"},
 		{"the first view is not applied yet", func(h []Host) { h[2].Unapplied = true }, "applied", Warning, "n1", "still being applied"},
 		{"an impaired holder", func(h []Host) { h[0].VIPs[0].Impaired, h[1].VIPs[0].Impaired = []string{"routing"}, []string{"mover"} }, "impaired", Error, "n1", "impaired (routing)"},
+		{"a small neighbour table", func(h []Host) {
+			h[1].Kernel.Neighbours = []Neighbours{{Limit: 1024, Nodes: 768}, {IPv6: true, Limit: 1024, Nodes: 769}}
+		}, "neighbours", Warning, "n2", "769 nodes"},
+		{"too many pods", func(h []Host) { h[0].Size = Size{Nodes: 5000, Pods: 150_001, Selected: 15_000, Routes: 1000} }, "size", Warning, "", "150001 pods"},
+		{"agents that watch many nodes", func(h []Host) { h[2].Size = Size{Nodes: 3000, WatchesAllNodes: true} }, "api-load", Warning, "", "30000 events"},
 		{"saved view", func(h []Host) { h[1].Live = false }, "view", Warning, "n2", "its saved cluster state"},
 		{"no view", func(h []Host) { h[1].Live, h[1].Viewless = false, true }, "view", Error, "n2", "has no cluster state yet"},
 		{"rp_filter", func(h []Host) {

@@ -52,6 +52,7 @@ type Host struct {
 	Paths     []Path            `json:"paths,omitempty"` // an agent's, to the VIPs
 	Firewall  []Dropped         `json:"firewall,omitempty"`
 	Audits    []string          `json:"audits,omitempty"` // a gateway's routes whose connections are recorded
+	Size      Size              `json:"size,omitzero"`
 	Now       time.Time         `json:"now"`
 
 	// Ahead is how far the host's clock is ahead of the caller's, give or take Doubt. The caller fills in both.
@@ -83,6 +84,8 @@ type Kernel struct {
 	Bound []netip.Addr `json:"bound,omitempty"`
 	// Unanswered is the traffic of the node's selected pods, in protocols without ports, that gets no reply.
 	Unanswered []Portless `json:"unanswered,omitempty"`
+	// Neighbours has a gateway's neighbour tables.
+	Neighbours []Neighbours `json:"neighbours,omitempty"`
 	// Earlier lists other programs' chains that translate sources before ours do.
 	Earlier []string `json:"earlier,omitempty"`
 }

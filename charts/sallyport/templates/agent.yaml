@@ -51,6 +51,16 @@ spec:
             {{- with include "sallyport.segment.port" . }}
             - --segment-port={{ . }}
             {{- end }}
+            {{- if eq (toString .Values.agent.watchAllNodes) "false" }}
+            {{- if not (and .Values.cluster.internalCIDRs (omit (.Values.gateway.nodeSelector | default dict) "kubernetes.io/os")) }}
+            {{- fail "agent.watchAllNodes=false: set gateway.nodeSelector to a label of the gateways' nodes, and cluster.internalCIDRs to the CIDRs of all nodes and pods" }}
+            {{- end }}
+            {{- $labels := list }}
+            {{- range $key, $value := .Values.gateway.nodeSelector }}
+            {{- $labels = append $labels (printf "%s=%v" $key $value) }}
+            {{- end }}
+            - --gateway-nodes={{ join "," $labels }}
+            {{- end }}
             {{- with .Values.cluster.podCIDRs }}
             - --pod-cidr={{ join "," . }}
             {{- end }}

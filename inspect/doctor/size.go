@@ -1,0 +1,85 @@
+package doctor
+
+import (
+	"fmt"
+	"math/bits"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// Size counts the objects that a program follows. An agent reports only Nodes.
+type Size struct {
+	Nodes    int `json:"nodes"`
+	Pods     int `json:"pods,omitempty"`
+	Selected int `json:"selected,omitempty"`
+	Routes   int `json:"routes,omitempty"`
+	// WatchesAllNodes is true for an agent that gets every update of every Node from the API server.
+	WatchesAllNodes bool `json:"watchesAllNodes,omitempty"`
+}
+
+// Neighbours is the ARP or NDP table, which all network namespaces of a host share.
+type Neighbours struct {
+	IPv6  bool `json:"ipv6,omitempty"`
+	Limit int  `json:"limit"` // gc_thresh3
+	Nodes int  `json:"nodes"` // on this host's links
+}
+
+// otherNeighbours is room for the routers, and for both ends of the links of 110 pods.
+const otherNeighbours = 256
+
+func neighbours(h Host) (out []Finding) {
+	for _, n := range h.Kernel.Neighbours {
+		needed := n.Nodes + otherNeighbours
+		if n.Nodes == 0 || needed <= n.Limit {
+			continue
+		}
+		family := "ipv4"
+		if n.IPv6 {
+			family = "ipv6"
+		}
+		enough := 1 << bits.Len(uint(needed))
+		out = append(out, finding(Warning, cluster.KindSysctl.Named("net."+family+".neigh.default.gc_thresh3"),
+			fmt.Sprintf("is %d, but a holder needs a neighbour entry for each of the %d nodes on its link, and for its own pods: a full table drops replies", n.Limit, n.Nodes),
+			fmt.Sprintf("set it to %d, and gc_thresh2 to %d", 2*enough, enough))...)
+	}
+	return out
+}
+
+var wholeCluster = cluster.Object{Name: "cluster"}
+
+// size compares with the table in docs/sizing.md.
+func size(hosts []Host) (out []Finding) {
+	check := func(what string, supported int, of func(Size) int) {
+		most := 0
+		for _, h := range hosts {
+			most = max(most, of(h.Size))
+		}
+		if most > supported {
+			out = append(out, finding(Warning, wholeCluster, fmt.Sprintf("has %d %s, and Sallyport supports %d", most, what, supported),
+				"check the gateways' memory, and that sallyport_apply_seconds stays below 0.4")...)
+		}
+	}
+	check("nodes", 5000, func(s Size) int { return s.Nodes })
+	check("pods", 150_000, func(s Size) int { return s.Pods })
+	check("selected pods", 15_000, func(s Size) int { return s.Selected })
+	check("EgressRoutes", 1000, func(s Size) int { return s.Routes })
+	return out
+}
+
+const (
+	// manyNodes is where the agents' watches of Nodes reach 20 MB/s.
+	manyNodes = 1000
+	// nodeReportSeconds is how often a kubelet writes an unchanged status.
+	nodeReportSeconds = 300
+)
+
+// apiLoad takes one agent for all, because doctor may have asked only a few.
+func apiLoad(hosts []Host) []Finding {
+	for _, h := range hosts {
+		if n := h.Size.Nodes; h.Size.WatchesAllNodes && n > manyNodes {
+			return finding(Warning, wholeCluster, fmt.Sprintf("each agent watches all %d Nodes, so the API servers send them about %d events a second", n, n*n/nodeReportSeconds),
+				"give the agents --gateway-nodes (Helm: agent.watchAllNodes=false)")
+		}
+	}
+	return nil
+}
