@@ -20,7 +20,7 @@
   proves: thousands of connections move no VIP; hundreds of names and thousands of idle tunnels cost little
   run: SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 '-run=^TestMany' ./e2e
   minutes: 1
-  packages: [./flows/..., ./election/..., ./host/priority, ./proxy/..., ./steer]
+  packages: [./flows/..., ./election/..., ./host/priority, ./proxy/..., ./steer, ./cluster/roster, ./cluster/kube]
 - name: lease
   proves: no schedule with two faults gives two holders; timing and voters change, and gateways pause, without a lost packet
   run: >-

@@ -2,10 +2,14 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 
+	"k8s.io/apimachinery/pkg/watch"
+
+	"github.com/sallyport/sallyport/e2e/bigapi"
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
@@ -51,4 +55,42 @@ func TestManyRestartsKeepTheConnectionsOfAPodThatIsNoLongerSelected(t *testing.T
 			}
 		})
 	}
+}
+
+// The routes lead to 0.0.0.0/0. The selector of the agent on n3 misses the gateway's node.
+func TestManyNodesThatAnAgentDoesNotWatch(t *testing.T) {
+	w := newWorld(t, lab.Options{GatewayNodes: []int{1}, GatewayArgs: unhurried})
+	api := bigapi.New(20)
+	source, err := api.ServeIn(w.Lab)
+	w.must(err)
+	defer api.Close()
+	_, err = w.StartGateway(1, source...)
+	w.must(err)
+	for j, gateways := range map[int]string{1: "n1", 2: "n1", 3: "n9"} {
+		_, err = w.StartAgent(j, append(source, "--gateway-nodes", "kubernetes.io/hostname="+gateways, "--internal-cidr", "192.0.2.0/24,10.0.0.0/8,"+bigapi.NodeCIDR)...)
+		w.must(err)
+	}
+	w.awaitReady()
+	for j := 1; j <= 3; j++ {
+		for namespace, name := range []string{selected(j), unselected(j)} {
+			p, err := w.Pod(name)
+			w.must(err)
+			object := bigapi.Pod(bigapi.Namespace(namespace), name, lab.NodeName(j))
+			object.Status.PodIP = p.Addr.String()
+			api.SendPod(watch.Added, object)
+		}
+		w.seenEventually(selected(j), partner, theVIP)
+		w.seenEventually(unselected(j), lab.PublicAddr, lab.OutsideAddr(j))
+	}
+	w.pings(selected(2), lab.OutsideAddr(3))
+	for j := 1; j <= 3; j++ {
+		if problems := fmt.Sprint(w.status(lab.Agent, j).Problems); strings.Contains(problems, "watches all Nodes") != (j == 3) {
+			t.Errorf("the agent on n%d reports %s", j, problems)
+		}
+	}
+	_, out, err := w.Get(t.Context(), lab.Gateway, 1, "/trace?namespace=ns1&to=203.0.113.9:443&pod="+unselected(2))
+	if w.must(err); !strings.Contains(string(out), "10.244.2.11") {
+		t.Errorf("the gateway's trace does not find an unselected pod:\n%s", out)
+	}
+	w.noLeak()
 }

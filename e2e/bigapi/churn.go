@@ -29,7 +29,7 @@ func (s *Server) Churn(ctx context.Context, alsoSelected bool) {
 		case <-ctx.Done():
 			return
 		case <-nodes:
-			s.send("nodes", "", frame(watch.Modified, "Node", node(s.last.node())))
+			s.send("nodes", nodeName(s.last.node()), frame(watch.Modified, "Node", node(s.last.node())))
 		case <-pods:
 			s.last = (s.last + stride) % slot(len(s.generations))
 			if at := s.last; alsoSelected || !at.selected() {

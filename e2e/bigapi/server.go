@@ -15,6 +15,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
@@ -25,6 +26,7 @@ type Server struct {
 	// StatusWrites counts the patches of routes.
 	StatusWrites atomic.Int64
 
+	http        http.Server
 	nodes       int
 	generations []atomic.Int32 // by slot
 	last        slot           // that Churn has visited
@@ -34,9 +36,14 @@ type Server struct {
 
 type watcher struct {
 	plural string
-	node   string // "": all
+	node   string          // "": all
+	labels labels.Selector // of Nodes
 	events chan []byte
 	gone   <-chan struct{}
+}
+
+func (w *watcher) follows(node string) bool {
+	return (w.node == "" || w.node == node) && (w.labels.Empty() || w.labels.Matches(labels.Set{corev1.LabelHostname: node}))
 }
 
 // New returns the API server of a cluster with so many nodes.
@@ -51,7 +58,7 @@ func (s *Server) SendPod(event watch.EventType, p *corev1.Pod) {
 
 func (s *Server) send(plural, node string, event []byte) {
 	for key := range s.watchers.Range {
-		if w := key.(*watcher); w.plural == plural && (w.node == "" || w.node == node) {
+		if w := key.(*watcher); w.plural == plural && w.follows(node) {
 			select {
 			case w.events <- event:
 			case <-w.gone:
@@ -85,7 +92,13 @@ func (s *Server) route(name string) any {
 }
 
 func (s *Server) watch(rw http.ResponseWriter, r *http.Request, plural string) {
-	w := &watcher{plural: plural, node: strings.TrimPrefix(r.FormValue("fieldSelector"), "spec.nodeName="), events: make(chan []byte, 1024), gone: r.Context().Done()}
+	_, node, _ := strings.Cut(r.FormValue("fieldSelector"), "=")
+	selector, err := labels.Parse(r.FormValue("labelSelector"))
+	if err != nil {
+		http.Error(rw, err.Error(), http.StatusBadRequest)
+		return
+	}
+	w := &watcher{plural: plural, node: node, labels: selector, events: make(chan []byte, 1024), gone: r.Context().Done()}
 	s.watchers.Store(w, true)
 	defer s.watchers.Delete(w)
 	if plural != "egressroutes" {
@@ -111,14 +124,16 @@ func (s *Server) list(w *watcher, put func([]byte)) {
 	switch w.plural {
 	case "pods":
 		for at := range slot(len(s.generations)) {
-			if w.node == "" || w.node == nodeName(at.node()) {
+			if w.follows(nodeName(at.node())) {
 				put(frame(watch.Added, "Pod", at.pod(int(s.generations[at].Load()), true)))
 			}
 		}
 		put(frame(watch.Bookmark, "Pod", &corev1.Pod{ObjectMeta: end}))
 	case "nodes":
 		for i := range s.nodes {
-			put(frame(watch.Added, "Node", node(i)))
+			if w.follows(nodeName(i)) {
+				put(frame(watch.Added, "Node", node(i)))
+			}
 		}
 		put(frame(watch.Bookmark, "Node", &corev1.Node{ObjectMeta: end}))
 	case "namespaces":

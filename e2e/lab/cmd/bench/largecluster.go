@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -23,9 +21,6 @@ import (
 )
 
 const (
-	// bigAPI is on the lab's router.
-	bigAPI     = "192.0.2.254:6443"
-	kubeconfig = `{"current-context": "c", "clusters": [{"name": "c", "cluster": {"server": "http://` + bigAPI + `"}}], "contexts": [{"name": "c", "context": {"cluster": "c"}}]}`
 	// workerNode has no gateway.
 	workerNode = 4
 	// unselectedChurn ends before the apply that follows 30 s without any.
@@ -36,7 +31,8 @@ const (
 // role is that of the costliest process.
 type largeCluster struct {
 	*world
-	api *bigapi.Server
+	api    *bigapi.Server
+	source []string // the flags for api
 
 	startCPU, churnCPU, peak                 map[lab.Role]float64
 	needlessApplies, elections, statusWrites float64
@@ -50,15 +46,14 @@ func (b *bench) measureCluster(ctx context.Context, nodes int) (_ *largeCluster,
 		return nil, err
 	}
 	c := &largeCluster{world: w, api: bigapi.New(nodes), startCPU: map[lab.Role]float64{}, churnCPU: map[lab.Role]float64{}, peak: map[lab.Role]float64{}}
-	server := &http.Server{Handler: c.api, ReadHeaderTimeout: patience}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%w\n%s", err, w.LogTails(10))
 		}
-		err = errors.Join(err, w.Close(), server.Close())
+		err = errors.Join(err, w.Close(), c.api.Close())
 	}()
 	progress("scale: %d nodes: starting", nodes)
-	if err := c.serve(server); err != nil {
+	if c.source, err = c.api.ServeIn(c.Lab); err != nil {
 		return nil, err
 	}
 	if err := c.startPrograms(); err != nil {
@@ -80,21 +75,6 @@ func (b *bench) measureCluster(ctx context.Context, nodes int) (_ *largeCluster,
 
 func (c *largeCluster) path(name string) string { return filepath.Join(c.Options.Dir, name) }
 
-func (c *largeCluster) serve(server *http.Server) error {
-	router, err := c.Namespace("router")
-	if err != nil {
-		return err
-	}
-	_, err = router.Run("ip", "route", "add", "blackhole", bigapi.NodeCIDR)
-	return errors.Join(err, os.WriteFile(c.path("kubeconfig"), []byte(kubeconfig), 0o600), router.Do(func() error {
-		listener, err := net.Listen("tcp", bigAPI)
-		if err == nil {
-			go func() { _ = server.Serve(listener) }() // ends with Close
-		}
-		return err
-	}))
-}
-
 // startPrograms starts one program after the other, and waits for the first status of every route.
 func (c *largeCluster) startPrograms() error {
 	err := errors.Join(os.Mkdir(c.path("cni"), 0o755), c.startOne(lab.Agent, workerNode, "--cni-conf-dir", c.path("cni"), "--cni-bin-dir", c.path("cni"), "--run-dir", c.path("cni")))
@@ -115,7 +95,7 @@ func (c *largeCluster) startPrograms() error {
 }
 
 func (c *largeCluster) startOne(role lab.Role, j int, args ...string) error {
-	p, err := c.Start(role, j, append(args, "--source", "kube", "--kubeconfig", c.path("kubeconfig"))...)
+	p, err := c.Start(role, j, append(args, c.source...)...)
 	if err != nil {
 		return err
 	}
