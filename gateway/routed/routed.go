@@ -171,10 +171,13 @@ func (a *Announcer) tend() error {
 		relayErr := a.relay.Apply(a.layout(device, nodes))
 		installed, err = relayErr == nil, errors.Join(err, relayErr)
 	}
-	if installed {
+	if installed && len(members.Gateways) > 0 { // without an entry for the gateways, the device would send the greeting to every node
 		heard, helloErr := a.hello.Exchange(device)
 		a.members.heard(heard, now)
-		err = errors.Join(err, helloErr, a.resolveHolders(device), a.countDetours(now))
+		err = errors.Join(err, helloErr)
+	}
+	if installed {
+		err = errors.Join(err, a.resolveHolders(device), a.countDetours(now))
 	}
 	unfit, defaults := map[netip.Addr]string{}, map[bool][]string{false: defaultUplinks(false), true: defaultUplinks(true)}
 	for _, v := range a.env.VIPs {
