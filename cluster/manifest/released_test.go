@@ -2,6 +2,8 @@ package manifest
 
 import (
 	"fmt"
+	"net/netip"
+	"slices"
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -26,7 +28,7 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 				lines = append(lines, fmt.Sprintf("route %s takes the host %s", r.Name, host))
 			}
 			for _, d := range r.Destinations {
-				lines = append(lines, fmt.Sprintf("route %s takes %s except %v, ports %v", r.Name, d.CIDR, d.Except, d.Ports))
+				lines = append(lines, fmt.Sprintf("route %s takes %s except %v, ports %v", r.Name, d.CIDR, exceptions(d, plan), d.Ports))
 			}
 		}
 		for _, p := range plan.Pods {
@@ -48,4 +50,14 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 		}
 		released.Means(t, path, "plan", lines)
 	})
+}
+
+// exceptions returns all that a destination leaves out, as the records have it: sorted, and none inside another.
+func exceptions(d cluster.Destination, plan cluster.Plan) (all []netip.Prefix) {
+	for _, p := range slices.SortedFunc(slices.Values(slices.Concat(d.Except, plan.Excluded)), netip.Prefix.Compare) {
+		if d.CIDR.Overlaps(p) && !slices.ContainsFunc(all, p.Overlaps) {
+			all = append(all, p)
+		}
+	}
+	return all
 }
