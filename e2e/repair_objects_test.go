@@ -43,7 +43,7 @@ var listings = []listing{
 	{"qdisc", "tc qdisc | grep clsact", ` dev (\S+)`, []string{"tc qdisc del dev $1 clsact"}},
 	{
 		"tc filter", `for dev in $(tc qdisc | awk '/clsact/ {print $5}'); do for hook in ingress egress; do
-			tc filter show dev $dev $hook | sed -nE "s/ id [0-9]+//; s/^filter (.* handle .*)/$dev $hook \1/p"; done; done`,
+			tc filter show dev $dev $hook | sed -nE "s/ id [0-9]+//; s/ handle 0x53.. / handle ours /; s/^filter (.* handle .*)/$dev $hook \1/p"; done; done`,
 		`^(\S+ \S+) .*?(pref \d+)`, []string{"tc filter del dev $1 $2"},
 	},
 	// Each setting of a device that differs from the default, with that default. A namespace has no default for neighbours,

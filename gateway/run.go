@@ -58,7 +58,7 @@ func (r *Replica) tasks() []host.Task {
 		{Name: "replication", Run: r.replicate},
 		{Name: "keys", Run: r.reloadKeys},
 		{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, r.host, r.cfg.NodeIP, r.log) }},
-		{Name: "split", Priority: priority.Ordinary, Run: r.splitter.loop.RunNow},
+		{Name: "split", Priority: priority.Ordinary, Run: r.keepSplitting},
 		{Name: "clashes", Priority: priority.Ordinary, Run: r.clash.Run},
 		{Name: "firewall", Priority: priority.Ordinary, Run: r.filter.Run},
 		{Name: "agents", Priority: priority.Ordinary, Run: host.Infallible(r.serveAgents)},

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/fastpath/split"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 const unsplit = "relayed uploads lose the packets that GRO has merged"
@@ -23,11 +24,15 @@ type splitter struct {
 func newSplitter(log *slog.Logger) *splitter {
 	s := &splitter{}
 	s.loop = reconcile.New("split", log, func(context.Context) error { return s.Apply() })
-	s.loop.Resync = time.Second
+	s.loop.Settle = 50 * time.Millisecond // bounds the cost of a fight with other software
 	s.loop.MaxRetry = 5 * time.Minute
 	s.loop.Failure = unsplit
 	s.loop.FailureLevel = slog.LevelWarn
 	return s
+}
+
+func (r *Replica) keepSplitting(ctx context.Context) error {
+	return r.splitter.loop.RunOn(ctx, r.host.Changes(ctx, layer2.Settings))
 }
 
 // splitProblems reports missing filters only with routed VIPs. The relay of other VIPs carries traffic for milliseconds.

@@ -9,11 +9,10 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/fastpath/bpf"
+	"github.com/sallyport/sallyport/fastpath/tc"
 	"github.com/sallyport/sallyport/internal/listed"
 )
 
@@ -28,36 +27,42 @@ const (
 	Priority    = 0x5353_0002
 )
 
-const (
-	filterName     = "sally-split" // an agent beside Cilium deletes unknown filters whose names start with sally_
-	filterPriority = 83
-)
+const filterName = "sally-split"
 
 var (
-	lo     = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: DeviceIndex}}
-	clsact = &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: DeviceIndex, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}}
-	// hooks are in the order of attachment: no packet is disguised that could not be restored.
-	hooks = []uint32{netlink.HANDLE_MIN_INGRESS, netlink.HANDLE_MIN_EGRESS}
+	hooks   = tc.Filters{Prefix: filterName, Priority: 83}
+	ingress = tc.Site{Index: DeviceIndex, Device: Device}
+	egress  = tc.Site{Index: DeviceIndex, Device: Device, Egress: true}
 )
 
 // Filters keeps the programs attached. The zero value is ready for use.
 type Filters struct {
 	mu       sync.Mutex
-	attached []ebpf.ProgramID // by hook; nil before the first success
+	kernel   splitPrograms
+	attached tc.Plan // nil before the first success
 }
 
 // Apply attaches the programs if they are missing. It replaces those of an earlier process without a gap.
 func (f *Filters) Apply() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.attached != nil && areAttached(f.attached) {
-		return nil
+	if f.kernel.SallyRestore == nil {
+		var loaded splitPrograms
+		if err := loadSplitObjects(&loaded, nil); err != nil {
+			return bpf.Explain(fmt.Errorf("load the tc filters %s: %w", filterName, err), "5.8", "CONFIG_BPF_SYSCALL")
+		}
+		f.kernel = loaded
 	}
-	ids, err := attach()
-	if err != nil {
-		return fmt.Errorf("attach the tc filters %s to %s: %w", filterName, Device, err)
+	want := tc.Plan{ingress: {{Name: filterName, Program: f.kernel.SallyRestore}}, egress: {{Name: filterName, Program: f.kernel.SallyDisguise}}}
+	if len(want.Pending(hooks)) > 0 && hasIngressQdisc() {
+		return errors.New("the qdisc ingress of " + Device + " has no egress hook: replace that qdisc with clsact")
 	}
-	f.attached = ids
+	for _, s := range []tc.Site{ingress, egress} { // no packet is disguised that could not be restored
+		if err := (tc.Plan{s: want[s]}).Attach(hooks); err != nil {
+			return fmt.Errorf("%w (tc filters need %s)", err, tc.BuildOptions)
+		}
+	}
+	f.attached = want
 	return nil
 }
 
@@ -65,78 +70,26 @@ func (f *Filters) Apply() error {
 func (f *Filters) Pending() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if areAttached(f.attached) {
-		return nil
-	}
-	return []string{fmt.Sprintf("device %s lacks a tc filter %s", Device, filterName)}
+	return f.attached.Pending(hooks)
 }
 
-func attach() (ids []ebpf.ProgramID, _ error) {
-	var kernel splitObjects
-	if err := loadSplitObjects(&kernel, nil); err != nil {
-		return nil, bpf.Explain(err, "5.8", "CONFIG_BPF_SYSCALL")
-	}
-	defer kernel.Close()
-	if err := netlink.QdiscAdd(clsact); err != nil && !errors.Is(err, unix.EEXIST) {
-		return nil, fmt.Errorf("%w: the kernel needs CONFIG_NET_SCH_INGRESS", err)
-	}
-	qdiscs, _ := listed.Whole(func() ([]netlink.Qdisc, error) { return netlink.QdiscList(lo) }) // without the list, the filters are tried
-	if slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Type() == "ingress" }) {
-		return nil, errors.New("its qdisc ingress has no egress hook: replace that qdisc with clsact")
-	}
-	for i, p := range []*ebpf.Program{kernel.SallyRestore, kernel.SallyDisguise} {
-		info, err := p.Info()
-		if err != nil {
-			return nil, err
-		}
-		id, _ := info.ID() // since Linux 4.13
-		ids = append(ids, id)
-		at := netlink.FilterAttrs{LinkIndex: DeviceIndex, Parent: hooks[i], Handle: Priority, Priority: filterPriority, Protocol: unix.ETH_P_ALL}
-		if err := netlink.FilterReplace(&netlink.BpfFilter{FilterAttrs: at, Fd: p.FD(), Name: filterName, DirectAction: true}); err != nil {
-			return nil, fmt.Errorf("%w: the kernel needs CONFIG_NET_CLS_BPF, and the tc priority %d must be free", err, filterPriority)
-		}
-	}
-	return ids, nil
-}
-
-func areAttached(ids []ebpf.ProgramID) bool {
-	for i, id := range ids {
-		if ours, _, err := filtersAt(hooks[i]); err != nil || ours == nil || ours.Id != int(id) {
-			return false
-		}
-	}
-	return true
-}
-
-// filtersAt returns our filter at a hook, or nil, and whether other software has any there.
-func filtersAt(hook uint32) (ours *netlink.BpfFilter, others bool, _ error) {
-	all, err := listed.Whole(func() ([]netlink.Filter, error) { return netlink.FilterList(lo, hook) })
-	for _, f := range all {
-		if f, is := f.(*netlink.BpfFilter); is && f.Name == filterName {
-			ours = f
-		} else {
-			others = true
-		}
-	}
-	return ours, others, err
+func hasIngressQdisc() bool {
+	qdiscs, _ := listed.Whole(func() ([]netlink.Qdisc, error) { return netlink.QdiscList(nil) }) // without the list, the filters are tried
+	return slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Attrs().LinkIndex == DeviceIndex && q.Type() == "ingress" })
 }
 
 // Remove detaches the programs of any process, and deletes their qdisc unless other software has filters there.
 func Remove() error {
-	var found, shared bool
-	for _, hook := range slices.Backward(hooks) {
-		ours, others, err := filtersAt(hook)
-		if ours != nil {
-			found = true
-			err = netlink.FilterDel(ours)
-		}
-		if err != nil && !errors.Is(err, unix.EOPNOTSUPP) { // a kernel without tc
-			return err
-		}
-		shared = shared || others
+	empty := func() bool {
+		in, inErr := ingress.Filters()
+		out, outErr := egress.Filters()
+		return len(in)+len(out) == 0 && errors.Join(inErr, outErr) == nil
 	}
-	if !found || shared {
+	if empty() {
 		return nil
 	}
-	return netlink.QdiscDel(clsact)
+	if err := hooks.Prune(nil); err != nil || !empty() {
+		return err
+	}
+	return netlink.QdiscDel(ingress.Qdisc())
 }

@@ -5,69 +5,25 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/fastpath/bpf"
+	"github.com/sallyport/sallyport/fastpath/tc"
 )
 
-// hooks is one of the kernel's two ways to run a program at a site. Both outlive the process.
-type hooks interface {
-	// list returns the programs at a site, in the order in which they run.
-	list(s site) ([]ebpf.ProgramID, error)
-	// put attaches a program before all those of other software, and then removes its predecessor of the same name.
-	put(s site, p program, isFirst func() bool) error
-	// prune detaches Sallyport's programs that are not wanted.
-	prune(want map[site][]program) error
-}
+// filters serve before Linux 6.6. Cilium's filters have the best priority, 1, and the handle 1.
+var filters = tc.Filters{Prefix: "sally_", Priority: 1, Reserved: 1}
 
 // hooksOf returns tcx where the kernel has it. Cilium attaches there at the tail, and tcx runs before tc filters.
-func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) hooks {
+func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) tc.Hooks {
 	const loopback = 1 // its index in every network namespace
 	tcx := links{filepath.Join(dir, "links"), twin}
-	if _, err := tcx.list(site{index: loopback}); errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported) {
-		return filters{}
+	if _, err := tcx.List(tc.Site{Index: loopback}); errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported) {
+		return filters
 	}
 	return tcx
-}
-
-// attach makes the wanted programs the first at their sites.
-func attach(h hooks, want map[site][]program) error {
-	ids := map[*ebpf.Program]ebpf.ProgramID{}
-	own := map[ebpf.ProgramID]bool{}
-	for _, programs := range want {
-		for _, p := range programs {
-			if _, known := ids[p.Program]; known {
-				continue
-			}
-			info, err := p.Info()
-			if err != nil {
-				return fmt.Errorf("read the BPF program %s: %w", p.name, err)
-			}
-			ids[p.Program], _ = info.ID()
-			own[ids[p.Program]] = true
-		}
-	}
-	var errs []error
-	for s, programs := range want {
-		for _, p := range programs {
-			isFirst := func() bool {
-				there, _ := h.list(s) // put reports what is wrong with the site
-				at := slices.Index(there, ids[p.Program])
-				return at >= 0 && !slices.ContainsFunc(there[:at], func(id ebpf.ProgramID) bool { return !own[id] })
-			}
-			if isFirst() {
-				continue
-			}
-			if err := h.put(s, p, isFirst); err != nil && !errors.Is(err, unix.ENODEV) {
-				errs = append(errs, bpf.Explain(fmt.Errorf("attach the BPF program %s to %s: %w", p.name, s.device, err), oldestKernel, "CONFIG_NET_CLS_BPF and CONFIG_NET_SCH_INGRESS"))
-			}
-		}
-	}
-	return errors.Join(append(errs, h.prune(want))...)
 }
 
 // links attaches programs by tcx, and pins the links in dir.
@@ -76,17 +32,19 @@ type links struct {
 	twin func(*ebpf.Program) (*ebpf.Program, error)
 }
 
-func (s site) hook() ebpf.AttachType {
-	if s.egress {
+func hookOf(s tc.Site) ebpf.AttachType {
+	if s.Egress {
 		return ebpf.AttachTCXEgress
 	}
 	return ebpf.AttachTCXIngress
 }
 
-func pinOf(s site, p program) string { return fmt.Sprintf("%s-%d-%s", p.name, s.index, s.hook()) }
+func pinOf(s tc.Site, p tc.Program) string {
+	return fmt.Sprintf("%s-%d-%s", p.Name, s.Index, hookOf(s))
+}
 
-func (links) list(s site) (ids []ebpf.ProgramID, _ error) {
-	there, err := link.QueryPrograms(link.QueryOptions{Target: s.index, Attach: s.hook()})
+func (links) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
+	there, err := link.QueryPrograms(link.QueryOptions{Target: s.Index, Attach: hookOf(s)})
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +54,7 @@ func (links) list(s site) (ids []ebpf.ProgramID, _ error) {
 	return ids, nil
 }
 
-func (h links) put(s site, p program, isFirst func() bool) error {
+func (h links) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
 	pin, head := filepath.Join(h.dir, pinOf(s, p)), p.Program
 	earlier, err := link.LoadPinnedLink(pin, nil)
 	moves := err == nil
@@ -115,7 +73,7 @@ func (h links) put(s site, p program, isFirst func() bool) error {
 	if err := os.MkdirAll(h.dir, 0o700); err != nil {
 		return err
 	}
-	l, err := link.AttachTCX(link.TCXOptions{Interface: s.index, Program: head, Attach: s.hook(), Anchor: link.Head()})
+	l, err := link.AttachTCX(link.TCXOptions{Interface: s.Index, Program: head, Attach: hookOf(s), Anchor: link.Head()})
 	if err != nil {
 		return err
 	}
@@ -132,7 +90,7 @@ func (h links) put(s site, p program, isFirst func() bool) error {
 	return l.Update(p.Program)
 }
 
-func (h links) prune(want map[site][]program) error {
+func (h links) Prune(want tc.Plan) error {
 	wanted := map[string]bool{}
 	for s, programs := range want {
 		for _, p := range programs {

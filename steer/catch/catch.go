@@ -21,6 +21,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/fastpath/bpf"
+	"github.com/sallyport/sallyport/fastpath/tc"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
@@ -46,7 +47,7 @@ type Catch struct {
 
 	mu      sync.Mutex
 	kernel  *catchObjects // nil before the first Apply
-	hooks   hooks
+	hooks   tc.Hooks
 	tables  *tables // nil: the maps must be read again
 	caught  *steer.Caught
 	owners  cluster.Owners
@@ -180,8 +181,8 @@ func (c *Catch) keep() (err error) {
 	if err := c.write(); err != nil {
 		return err
 	}
-	if err := attach(c.hooks, c.host.sites); err != nil {
-		return err
+	if err := errors.Join(c.host.sites.Attach(c.hooks), c.hooks.Prune(c.host.sites)); err != nil {
+		return bpf.Explain(err, oldestKernel, tc.BuildOptions)
 	}
 	if !slices.Equal(before, c.host.watched) {
 		c.log.Info("BPF programs hand pods' packets to netfilter", "devices", c.host.watched)
@@ -216,6 +217,13 @@ func (c *Catch) Run(ctx context.Context, changed <-chan struct{}, failed func())
 	loop.Settle = 0
 	loop.Resync = checkEvery
 	_ = loop.RunOn(ctx, changed) // it never fails
+}
+
+// Pending returns how the attached programs differ from those of the last Apply.
+func (c *Catch) Pending() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.host.sites.Pending(c.hooks)
 }
 
 // Devices returns the names of the devices at which pods' packets are caught.
@@ -261,7 +269,7 @@ func Remove(bpfDir string) error {
 		return fmt.Errorf("the programs are pinned in %s, where no BPF file system is mounted: give the mount point of the node's with --bpf-dir", dir)
 	}
 	// The inlets go last: without them, the programs drop the packets that they catch.
-	if err := errors.Join(os.RemoveAll(dir), filters{}.prune(nil)); err != nil {
+	if err := errors.Join(os.RemoveAll(dir), filters.Prune(nil)); err != nil {
 		return err
 	}
 	return removeInlets()

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/fastpath/tc"
 	nf "github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
@@ -216,17 +217,17 @@ func TestTheProgramsStayFirst(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			c := loaded(t)
 			if way != "tcx" {
-				c.hooks = filters{}
+				c.hooks = filters
 			}
 			if out, err := exec.Command("sh", "-ec", "ip link add eth0 type veth peer name wire; ip addr add 192.0.2.1/24 dev eth0").CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
 			eth0, err := netlink.LinkByName("eth0")
 			must(t, err)
-			egress := site{index: eth0.Attrs().Index, egress: true}
+			egress := tc.Site{Index: eth0.Attrs().Index, Egress: true}
 			has := func(when string, want ...ebpf.ProgramID) {
 				t.Helper()
-				got, err := c.hooks.list(egress)
+				got, err := c.hooks.List(egress)
 				if way != "tcx" && len(want) > 1 { // the placeholder is last
 					got = got[:len(got)-1]
 				}
@@ -239,16 +240,20 @@ func TestTheProgramsStayFirst(t *testing.T) {
 			must(t, err)
 			defer other.Close()
 			if way == "tcx" {
-				l, err := link.AttachTCX(link.TCXOptions{Interface: egress.index, Program: other, Attach: egress.hook(), Anchor: link.Head()})
+				l, err := link.AttachTCX(link.TCXOptions{Interface: egress.Index, Program: other, Attach: hookOf(egress), Anchor: link.Head()})
 				must(t, err)
 				defer l.Close()
 			} else {
-				attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 2, Priority: 1, Protocol: unix.ETH_P_ALL}
+				attrs := netlink.FilterAttrs{LinkIndex: egress.Index, Parent: netlink.HANDLE_MIN_EGRESS, Handle: 2, Priority: 1, Protocol: unix.ETH_P_ALL}
 				must(t, netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: other.FD(), Name: "other", DirectAction: true}))
 			}
 			has("at first", idOf(t, other), idOf(t, c.kernel.SallyCatch))
+			displaced := c.Pending()
 			must(t, c.keep())
 			has("after a check", idOf(t, c.kernel.SallyCatch), idOf(t, other))
+			if len(displaced) != 1 || len(c.Pending()) != 0 {
+				t.Errorf("pending before the check: %q, and after it: %q", displaced, c.Pending())
+			}
 
 			// The next release has another layout of a map.
 			pin := filepath.Join(c.dir, "sally_paths")
@@ -274,11 +279,11 @@ func TestTheProgramsStayFirst(t *testing.T) {
 // Without tcx, Cilium may first come to a device while the agent is down.
 func TestCiliumsFirstFilterComesAfterThePrograms(t *testing.T) {
 	c := loaded(t)
-	c.hooks = filters{}
+	c.hooks = filters
 	must(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}))
 	eth0, err := netlink.LinkByName("eth0")
 	must(t, err)
-	egress := site{index: eth0.Attrs().Index, egress: true}
+	egress := tc.Site{Index: eth0.Attrs().Index, Egress: true}
 	cilium, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
 	must(t, err)
 	defer cilium.Close()
@@ -297,13 +302,13 @@ func TestCiliumsFirstFilterComesAfterThePrograms(t *testing.T) {
 	must(t, c.Apply(onePod("1")))
 	must(t, c.keep())
 	tc("tc filter del dev eth0 egress prio 10")
-	attrs := netlink.FilterAttrs{LinkIndex: egress.index, Parent: egress.parent(), Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
+	attrs := netlink.FilterAttrs{LinkIndex: egress.Index, Parent: netlink.HANDLE_MIN_EGRESS, Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL}
 	must(t, netlink.FilterReplace(&netlink.BpfFilter{FilterAttrs: attrs, Fd: cilium.FD(), Name: "cil_to_netdev-eth0", DirectAction: true}))
-	if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, c.kernel.SallyCatch), idOf(t, cilium)}) {
+	if got, err := c.hooks.List(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, c.kernel.SallyCatch), idOf(t, cilium)}) {
 		t.Errorf("the programs are %v: %v", got, err)
 	}
 	must(t, Remove(""))
-	if got, err := c.hooks.list(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, cilium)}) {
+	if got, err := c.hooks.List(egress); err != nil || !slices.Equal(got, []ebpf.ProgramID{idOf(t, cilium)}) {
 		t.Errorf("after the removal, the programs are %v: %v", got, err)
 	}
 }
@@ -314,7 +319,7 @@ func TestAProgramMovesToTheHeadWithoutAGap(t *testing.T) {
 	must(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}))
 	eth0, err := netlink.LinkByName("eth0")
 	must(t, err)
-	egress := site{index: eth0.Attrs().Index, egress: true}
+	egress := tc.Site{Index: eth0.Attrs().Index, Egress: true}
 	must(t, c.Apply(onePod("1")))
 	observer, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, -1), asm.Return()}})
 	must(t, err)
@@ -332,7 +337,7 @@ func TestAProgramMovesToTheHeadWithoutAGap(t *testing.T) {
 		err := netns.Set(here)
 		for err == nil && !done.Load() {
 			var there []ebpf.ProgramID
-			if there, err = c.hooks.list(egress); errors.Is(err, unix.ENOSPC) {
+			if there, err = c.hooks.List(egress); errors.Is(err, unix.ENOSPC) {
 				err = nil // the list has changed between two system calls
 			} else if err == nil && !slices.ContainsFunc(there, func(p ebpf.ProgramID) bool { return p != id }) {
 				err = errors.New("no program of Sallyport is attached")
@@ -343,7 +348,7 @@ func TestAProgramMovesToTheHeadWithoutAGap(t *testing.T) {
 		}
 	})
 	for range 5 {
-		l, err := link.AttachTCX(link.TCXOptions{Interface: egress.index, Program: observer, Attach: egress.hook(), Anchor: link.Head()})
+		l, err := link.AttachTCX(link.TCXOptions{Interface: egress.Index, Program: observer, Attach: hookOf(egress), Anchor: link.Head()})
 		must(t, err)
 		must(t, errors.Join(c.keep(), l.Detach(), l.Close()))
 	}

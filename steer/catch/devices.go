@@ -11,6 +11,7 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
 
+	"github.com/sallyport/sallyport/fastpath/tc"
 	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
@@ -19,22 +20,9 @@ import (
 // ciliumPodPrefix begins the names of the devices that lead to Cilium's own pods.
 const ciliumPodPrefix = "lxc"
 
-// site is the ingress or the egress of a device.
-type site struct {
-	index  int
-	device string
-	egress bool
-}
-
-// program is a loaded program, with the name of its pins and filters.
-type program struct {
-	name string
-	*ebpf.Program
-}
-
 // devices is what the node's devices need.
 type devices struct {
-	sites     map[site][]program
+	sites     tc.Plan
 	addrs     []netip.Addr // the node's own
 	watched   []string     // the devices by which pods' packets may leave the node, sorted
 	hasTunnel bool
@@ -48,7 +36,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, er
 	if err := errors.Join(err, addrErr); err != nil {
 		return devices{}, fmt.Errorf("list the devices: %w", err)
 	}
-	d := devices{sites: map[site][]program{}}
+	d := devices{sites: tc.Plan{}}
 	addressed, kinds := map[int]bool{}, map[int]string{}
 	for _, a := range addrs {
 		if addr, _ := netip.AddrFromSlice(a.IP); addr.Unmap().IsGlobalUnicast() {
@@ -62,9 +50,12 @@ func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, er
 	}
 	for _, l := range links {
 		attrs := l.Attrs()
-		in, out := site{attrs.Index, attrs.Name, false}, site{attrs.Index, attrs.Name, true}
-		put := func(s site, name string, p *ebpf.Program) { d.sites[s] = append(d.sites[s], program{name, p}) }
-		dns := func(s site, p *ebpf.Program) {
+		in := tc.Site{Index: attrs.Index, Device: attrs.Name}
+		out := tc.Site{Index: attrs.Index, Device: attrs.Name, Egress: true}
+		put := func(s tc.Site, name string, p *ebpf.Program) {
+			d.sites[s] = append(d.sites[s], tc.Program{Name: name, Program: p})
+		}
+		dns := func(s tc.Site, p *ebpf.Program) {
 			if names {
 				put(s, "sally_dns", p)
 			}
