@@ -75,6 +75,7 @@ func (a *Agent) Trace(ctx context.Context, q trace.Question, _ netip.Addr) host.
 	}
 	if a.plane.catch != nil {
 		out.Caught = a.plane.catch.Devices()
+		out.Tunnel.Device = append(out.Tunnel.Device, a.plane.catch.Pending()...)
 	}
 	if path, ok := a.path(ctx, out.Remote); ok {
 		out.Path = &path
