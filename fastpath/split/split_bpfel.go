@@ -16,6 +16,7 @@ import (
 //
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
+	splitMapSallyHeaders   = "sally_headers"
 	splitProgSallyDisguise = "sally_disguise"
 	splitProgSallyRestore  = "sally_restore"
 )
@@ -70,6 +71,7 @@ type splitProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type splitMapSpecs struct {
+	SallyHeaders *ebpf.MapSpec `ebpf:"sally_headers"`
 }
 
 // splitVariableSpecs contains global variables before they are loaded into the kernel.
@@ -98,10 +100,13 @@ func (o *splitObjects) Close() error {
 //
 // It can be passed to loadSplitObjects or ebpf.CollectionSpec.LoadAndAssign.
 type splitMaps struct {
+	SallyHeaders *ebpf.Map `ebpf:"sally_headers"`
 }
 
 func (m *splitMaps) Close() error {
-	return _SplitClose()
+	return _SplitClose(
+		m.SallyHeaders,
+	)
 }
 
 // splitVariables contains all global variables after they have been loaded into the kernel.

@@ -7,7 +7,8 @@ import (
 	"testing"
 
 	"github.com/cilium/ebpf"
-	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/segment"
 )
 
 // Without CAP_PERFMON the verifier is stricter, and more so on older kernels. bin/vm runs this test there.
@@ -17,9 +18,7 @@ func TestTheProgramsLoadWithTheChartsCapabilities(t *testing.T) {
 	}
 	_ = liftMemlock()      // only Linux 5.10 needs it
 	runtime.LockOSThread() // for good: the thread ends with the test
-	caps := [2]unix.CapUserData{{Effective: 1 << unix.CAP_NET_ADMIN}, {Effective: 1 << (unix.CAP_BPF - 32)}}
-	caps[0].Permitted, caps[1].Permitted = caps[0].Effective, caps[1].Effective
-	must(t, unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &caps[0]))
+	must(t, segment.ConfineThread())
 	all, err := loadCatch()
 	must(t, err)
 	for name, program := range all.Programs {

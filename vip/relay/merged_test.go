@@ -3,6 +3,7 @@ package relay
 import (
 	"bytes"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -93,7 +94,7 @@ func TestTheRelayPassesWhatGROHasMerged(t *testing.T) {
 	segment.Both(t, func(t *testing.T, addr netip.Addr) {
 		d := newDetour(t, addr)
 		r, _ := open(t, d.between, addr)
-		segment.Must(t, d.between.NS.Do(new(split.Filters).Apply))
+		segment.Must(t, d.between.NS.Do(func() error { return errors.Join(segment.ConfineThread(), new(split.Filters).Apply()) }))
 		segment.Must(t, r.Up(t.Context(), addr, nil))
 		segment.Must(t, r.Take(addr))
 		await.True(t, "GRO merges packets", func() bool {
