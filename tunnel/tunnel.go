@@ -69,6 +69,9 @@ type Plan struct {
 	// MTU is that of the pods beyond the tunnel, if it is less than the tunnel's own, and otherwise 0. Larger packets
 	// are then refused or fragmented before they enter the tunnel.
 	MTU int
+	// Headroom is the size of further headers that the tunnel's packets get on their way. IPv6 routes leave room for them,
+	// because the kernel does not fragment a tunnel packet of IPv6.
+	Headroom int
 
 	Rules  []Rule
 	Routes []Route

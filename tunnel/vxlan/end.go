@@ -39,7 +39,7 @@ func (a *Applier) end(plan tunnel.Plan, oif int) (end, error) {
 	if err != nil {
 		return at, err
 	}
-	if outerMTU = max(outerMTU-tunnel.OverheadIPv6, minMTU); at.mtu == 0 || outerMTU < at.mtu {
+	if outerMTU = max(outerMTU-tunnel.OverheadIPv6-plan.Headroom, minMTU); at.mtu == 0 || outerMTU < at.mtu {
 		at.mtu = outerMTU
 	}
 	dev, err := a.conn.link("", oif)

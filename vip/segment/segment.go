@@ -169,6 +169,14 @@ func (c Config) overhead() int {
 	return 50
 }
 
+// Headroom returns tunnel.Plan.Headroom for the host with that address. All tunnel packets of a cloud VIP cross the segment.
+func Headroom(local netip.Addr, vips []vip.VIP) int {
+	if !slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Cloud && v.Addr.Is6() }) {
+		return 0
+	}
+	return Config{Local: local}.overhead()
+}
+
 // Remove takes a program off the segment, after an earlier run had it there. The device goes with the last program.
 func Remove(program Program) error {
 	nft, err := wire.Open()
