@@ -64,10 +64,19 @@ func rewriteAddr(offset uint32, to netip.Addr) Statement {
 // RewriteQuotedSrc matches an ICMP error about an IPv4 packet from one address, and makes it one about a packet from
 // another. It corrects the ICMP checksum. No kernel verifies that of the quoted header.
 func RewriteQuotedSrc(from, to netip.Addr) Statement {
-	const unreachable, timeExceeded, quotedSrc = 3, 11, 8 + 12
-	return All(Protocol.Is(Byte(unix.IPPROTO_ICMP)), Transport(0, 1).OneOf(Byte(unreachable), Byte(timeExceeded)), Transport(quotedSrc, 4).Is(Addr(from)),
+	return rewriteQuoted(8+12, netip.PrefixFrom(from, 32), to)
+}
+
+// RewriteQuotedDst is RewriteQuotedSrc for an error about a packet to any address of a CIDR.
+func RewriteQuotedDst(from netip.Prefix, to netip.Addr) Statement {
+	return rewriteQuoted(8+16, from, to)
+}
+
+func rewriteQuoted(offset uint32, from netip.Prefix, to netip.Addr) Statement {
+	const unreachable, timeExceeded = 3, 11
+	return All(Protocol.Is(Byte(unix.IPPROTO_ICMP)), Transport(0, 1).OneOf(Byte(unreachable), Byte(timeExceeded)), Transport(int(offset), 4).Within(from),
 		Value(Addr(to)).load(firstRegister), of(&expr.Payload{
-			OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseTransportHeader, Offset: quotedSrc, Len: 4,
+			OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 4,
 			CsumType: expr.CsumTypeInet, CsumOffset: 2,
 		}))
 }
