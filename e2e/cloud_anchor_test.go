@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,5 +125,22 @@ func TestCloudAnchorsSendTheHoldersICMP(t *testing.T) {
 		w.sendDatagram(selected(4), udpTo(partner), make([]byte, 1460)) // the reply fits the cloud's network, and not the tunnel
 	})
 	w.pings(lab.PartnerHost, theVIP)
+	w.noLeak()
+}
+
+// A NAT translates the packet that an error quotes only if that packet has the sender's own anchor.
+func TestCloudAnchorsRelayICMPErrorsToThePartner(t *testing.T) {
+	w := settledAnchors(t)
+	w.Cloud.Fail(1, 2, 3)
+	w.moveTo(2) // the cloud keeps delivering to n1
+	w.seenEventually(selected(4), partner, theVIP)
+	w.await(func() error {
+		w.sendDatagram(selected(4), udpTo(partner), make([]byte, 1460)) // the reply fits the cloud's network, and not the tunnel
+		route, err := w.Exec(lab.PartnerHost, "ip", "route", "get", theVIP.String())
+		if err == nil && !strings.Contains(route, "mtu") {
+			return fmt.Errorf("the partner has not learnt the path MTU: %s", route)
+		}
+		return err
+	})
 	w.noLeak()
 }

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	nft "github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
 // CloudOptions make the router of a routed lab behave like a cloud's network:
@@ -101,6 +104,7 @@ func (l *Lab) buildCloud(r *machine) error {
 	add := func(format string, args ...any) { script += fmt.Sprintf("add "+format+"\n", args...) }
 	for i, v := range l.Options.VIPs {
 		add("chain inet cloud vip%d", i)
+		add("chain inet cloud vip%d_local { type route hook output priority raw; }", i) // for the router's own ICMP errors
 		add(`rule inet cloud vips iifname != "eth1" %s daddr %s counter name inside drop`, familyOf(v), v)
 		add("rule inet cloud vips jump vip%d", i)
 	}
@@ -123,7 +127,30 @@ func (l *Lab) buildCloud(r *machine) error {
 			errs = append(errs, r.upWith(u.port(), netip.PrefixFrom(host(a, 1), 24)), r.fixNeighbour(u, a.Addr()))
 		}
 	}
-	return errors.Join(append(errs, r.nft(script))...)
+	return errors.Join(append(errs, r.nft(script), r.Do(l.translateICMPErrors))...)
+}
+
+// translateICMPErrors makes the NAT rewrite the packet that an error quotes (RFC 5508, section 4.2). The program nft
+// cannot express a rule that corrects ICMP's checksum.
+func (l *Lab) translateICMPErrors() error {
+	var tx nft.Transaction
+	table := nft.Table{Family: nft.IPv4, Name: "cloud"}
+	tx.ReplaceTable(table)
+	tx.AddChain(table, "outbound", nft.Filter(unix.NF_INET_PRE_ROUTING, -301)) // before the source changes
+	tx.AddChain(table, "inbound", nft.Filter(unix.NF_INET_POST_ROUTING, 0))
+	for _, v := range l.Options.VIPs {
+		for _, j := range l.Options.GatewayNodes {
+			if anchor := l.SourceOf(v, j); anchor != v {
+				tx.AddRule(table, "outbound", "", nft.IPv4.Src().Is(nft.Addr(anchor)), nft.RewriteQuotedDst(netip.PrefixFrom(anchor, 32), v))
+				tx.AddRule(table, "inbound", "", nft.IPv4.Dst().Is(nft.Addr(anchor)), nft.RewriteQuotedSrc(v, anchor))
+			}
+		}
+	}
+	conn, err := nft.Open()
+	if err != nil {
+		return err
+	}
+	return errors.Join(conn.Commit(&tx), conn.Close())
 }
 
 func trackedSet(family string, j int) string { return family + "_" + NodeName(j) }
@@ -160,6 +187,8 @@ add rule CHAIN iifname "PORT" FAMILY saddr SOURCE meta l4proto { tcp, udp } add 
 add rule CHAIN iifname "PORT" FAMILY saddr SOURCE FAMILY saddr set VIP accept
 `
 	const inbound = `
+flush chain CHAIN_local
+add rule CHAIN_local FAMILY daddr VIP FAMILY daddr set SOURCE
 add rule CHAIN iifname "eth1" FAMILY daddr VIP FAMILY daddr set SOURCE
 add rule CHAIN iifname "eth1" FAMILY daddr SOURCE iifname != @open meta l4proto { tcp, udp } FAMILY daddr . FAMILY saddr . meta l4proto . th dport . th sport != @TRACKED counter name firewall drop
 `

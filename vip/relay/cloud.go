@@ -161,6 +161,7 @@ func (l Layout) sendCopies(r rules, segmentIn string, v Routed) {
 		// The holder leaves its own anchor in the copy: at the egress hook, older kernels miscalculate checksums.
 		for _, anchors := range v.AnchorRanges {
 			r.add(segmentIn, isCopy, ip.Src().Within(anchors), wire.Goto(chain))
+			r.add(chain, wire.Carries(ip), wire.RewriteQuotedDst(anchors, v.Anchor))
 		}
 		r.add(chain, wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP)), wire.SrcPort.Is(wire.Big16(dhcpClientPort)), wire.Drop)
 		r.add(chain, wire.Carries(ip), wire.RewriteSrc(v.Anchor))
