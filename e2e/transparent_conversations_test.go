@@ -34,15 +34,17 @@ func TestTransparentHandovers(t *testing.T) {
 	}
 }
 
-// The same holds for pools and routed VIPs. A routed VIP's packets pass the relay until the network has followed the handover.
+// The same holds for pools, routed VIPs and cloud VIPs. The last two use the relay until the network has followed the handover.
 func TestTransparentKindsOfVIP(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("it takes minutes: make test-all AREA=transparent")
 	}
 	for name, o := range map[string]lab.Options{
-		"pool":   {VIPs: []netip.Addr{theVIP.Next(), theVIP6.Next()}},
-		"routed": {Routed: true, Nodes: 3},
+		"pool":     {VIPs: []netip.Addr{theVIP.Next(), theVIP6.Next()}},
+		"routed":   {Routed: true, Nodes: 3},
+		"cloud":    {Cloud: &lab.CloudOptions{}, Nodes: 3},
+		"anchored": {Cloud: &lab.CloudOptions{NAT: true}, Nodes: 3},
 	} {
 		t.Run(name, func(t *testing.T) { newTalks(t, o, true, true).compareAll() })
 	}
@@ -82,7 +84,9 @@ func (k *talks) moveVIPs(to int) {
 			said, _ := k.handOverOf(vip, holder, "--to", lab.NodeName(to))
 			return fmt.Errorf("n%d holds %s: %s", holder, vip, said)
 		})
-		if k.Options.Routed { // a lasting relay would be one more hop
+		if k.Options.Cloud != nil { // a lasting relay would be one more hop
+			(&relayWorld{world: k.world, sides: []side{{vip: vip}}}).settles()
+		} else if k.Options.Routed {
 			k.must(k.RouteVIP(vip, to))
 		}
 	}

@@ -17,12 +17,13 @@ import (
 
 // The intended differences of TCP and UDP, and where the comparison allows for each.
 var (
-	_ = intend("Source address and port")         // conversation.Source
-	_ = intend("TTL and hop limit")               // conversation.TTL, and conversation.Midpoint during a handover
-	_ = intend("Path MTU")                        // conversation.Path.MTU
-	_ = intend("Proxy: closed port")              // conversation.Refusal
-	_ = intend("Proxy: urgent data, TCP options") // conversation.Urgent, conversation.FastOpen
-	_ = intend("Proxy: late write errors")        // conversation.KeepWriting does not count the writes
+	_ = intend("Source address and port")            // conversation.Source
+	_ = intend("TTL and hop limit")                  // conversation.TTL, and conversation.Midpoint during a handover
+	_ = intend("Path MTU")                           // conversation.Path.MTU
+	_ = intend("Duplicates while a cloud VIP moves") // conversation.Path.Doubles
+	_ = intend("Proxy: closed port")                 // conversation.Refusal
+	_ = intend("Proxy: urgent data, TCP options")    // conversation.Urgent, conversation.FastOpen
+	_ = intend("Proxy: late write errors")           // conversation.KeepWriting does not count the writes
 )
 
 func always(value any) func(conversation.Fact) string {
@@ -113,6 +114,9 @@ callbacks: [{from: ["%[2]s/32", "%[3]s/128"], ports: [{port: %[7]d, endPort: %[8
 	for _, f := range families {
 		run(lab.Router, "ip route add %s dev eth1 mtu lock %d", f.inFamily(narrowPartner), narrowMTU)
 	}
+	if callee := w.addrOf(unselected(2)); o.Cloud != nil { // it answers direct callers with its own address
+		run(lab.Router, "nft add rule inet cloud own ip saddr %s accept; add rule inet cloud own ip6 saddr %s accept", callee, lab.Twin(callee))
+	}
 	hosts := []string{lab.Router, lab.PartnerHost}
 	for j := 1; j <= w.Options.Nodes; j++ {
 		hosts = append(hosts, lab.NodeName(j), selected(j), unselected(j))
@@ -182,10 +186,14 @@ func (w *world) talkPaths(f side, proxy *lab.Proxy) (paths []talkPath) {
 		return conversation.Path{Client: host(pod), From: f.inFamily(w.addrOf(pod)), Dial: to.Addr, Server: to, MTU: mtu}
 	}
 	add := func(name string, fastOn int, p conversation.Path, direct *conversation.Path, intended conversation.Intended) {
+		p.Doubles = w.Options.Cloud != nil
 		paths = append(paths, talkPath{p, f.name + "/" + name, direct, intended, fastOn})
 	}
 
 	mtu := tunnelMTU(f)
+	if w.Options.Cloud != nil && f.vip.Is6() {
+		mtu -= 50 // for the gateways' segment
+	}
 	byCIDR, byHost, narrow := port(lab.PartnerHost, partner, talkPort), port(lab.PartnerHost, lab.PublicAddr, talkPort), port(lab.PartnerHost, narrowPartner, talkPort)
 	direct, directNarrow := from(unselected(2), byHost, linkMTU), from(unselected(2), narrow, narrowMTU)
 	egress := func(j int) conversation.Intended {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -90,14 +91,14 @@ func (s *session) datagram(from Side, size int) (unix.Sockaddr, error) {
 
 // arrival waits for the next datagram of a side, or for an ICMP error at that side.
 func (s *session) arrival(from Side, size int) (peer unix.Sockaddr, err error) {
-	to, buf, control := from.other(), make([]byte, size+1), make([]byte, 128)
+	to, buf, control := from.other(), make([]byte, max(size, midpointBytes)+1), make([]byte, 128)
 	var n, controlLen int
 	err = s.poll(func() (_ bool, err error) {
 		n, controlLen, _, peer, err = unix.Recvmsg(s.ends[to].fd, buf, control, 0)
 		if errors.Is(err, unix.EAGAIN) {
 			return false, s.ends[from].pending()
 		}
-		return true, err
+		return err != nil || !s.isDouble(buf[:n]), err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("datagram of %d bytes from the %s: %w", size, from, err)
@@ -106,6 +107,9 @@ func (s *session) arrival(from Side, size int) (peer unix.Sockaddr, err error) {
 		return nil, fmt.Errorf("%s: received %d bytes that are not the next datagram, of %d bytes", to, n, size)
 	}
 	s.ends[from].sent += int64(size)
+	if _, changing := s.Steps[s.step-1].(Midpoint); changing && s.path.Doubles {
+		s.doubles = append(s.doubles, buf[:n])
+	}
 	messages, err := unix.ParseSocketControlMessage(control[:controlLen])
 	for _, m := range messages {
 		value := uint32(m.Data[0])
@@ -119,4 +123,11 @@ func (s *session) arrival(from Side, size int) (peer unix.Sockaddr, err error) {
 		}
 	}
 	return peer, err
+}
+
+// isDouble excuses one repetition of a datagram.
+func (s *session) isDouble(datagram []byte) bool {
+	before := len(s.doubles)
+	s.doubles = slices.DeleteFunc(s.doubles, func(d []byte) bool { return bytes.Equal(d, datagram) })
+	return len(s.doubles) < before
 }

@@ -74,6 +74,8 @@ type Midpoint struct {
 	Busy bool
 }
 
+const midpointBytes = 10
+
 func (m Midpoint) run(s *session) error {
 	s.change.Arrived()
 	if m.Silent {
@@ -85,7 +87,7 @@ func (m Midpoint) run(s *session) error {
 		s.facts = slices.DeleteFunc(s.facts, func(f Fact) bool { return f.Step == s.step && f.Kind == TTL })
 	}()
 	for begun, hurried := s.change.Begun, 0; ; hurried-- {
-		if err := (Chat{Rounds: 1, Bytes: 10}).run(s); err != nil {
+		if err := (Chat{Rounds: 1, Bytes: midpointBytes}).run(s); err != nil {
 			return err
 		}
 		every := ShortTimeout / 4

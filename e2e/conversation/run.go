@@ -38,17 +38,20 @@ type Path struct {
 	Handshake func(io.ReadWriter) error
 	// MTU is the smallest on the path. A larger datagram may fail with EMSGSIZE, and is then sent again.
 	MTU int
+	// Doubles is true if each datagram of a Midpoint may arrive twice.
+	Doubles bool
 }
 
 // session is one run of a conversation.
 type session struct {
 	*watchdog
 	Conversation
-	path   Path
-	change Change
-	ends   [2]*socket
-	step   int // from 1
-	facts  []Fact
+	path    Path
+	change  Change
+	ends    [2]*socket
+	doubles [][]byte // the datagrams that may arrive once more
+	step    int      // from 1
+	facts   []Fact
 }
 
 // Run runs a conversation, and returns what both ends observed.
