@@ -13,6 +13,9 @@ const maxHandoverRetry = 20 * time.Millisecond
 
 func (t Timing) handoverRetry() time.Duration { return min(t.Heartbeat/2, maxHandoverRetry) }
 
+// longestHandover bounds the time from the last Offer until the heir holds the VIP.
+const longestHandover = 3 * time.Second
+
 // handover records that this member handed the VIP over and has not seen a holder since.
 type handover struct {
 	heir     string // "" if no hand-over is pending

@@ -96,4 +96,6 @@ type Status struct {
 	RTT time.Duration `json:"rtt,omitempty"`
 	// Willing are the voters that accepted a recent Offer, sorted. It is empty except on the holder.
 	Willing []string `json:"willing,omitempty"`
+	// Offered is true on a holder that was offered the VIP just before its election, as in a handover.
+	Offered bool `json:"-"`
 }
