@@ -37,6 +37,7 @@ type familyRelay struct {
 	gateways   []netip.Addr        // the elements of gatewaysSet
 	leaving    map[netip.Addr]bool // the addresses that were put into leavingSet
 	users      int
+	expecting  *time.Timer        // ends the effect of Expect; nil: there is none
 	removeNow  context.CancelFunc // ends the wait of a postponed removal; nil: there is none
 	removal    sync.WaitGroup
 	savedSizes map[int]uint32 // the original sizes of the enlarged neighbour queues, by interface
@@ -54,6 +55,7 @@ func (f *familyRelay) close() error {
 	if f.nft == nil {
 		return nil
 	}
+	f.stopExpecting()
 	f.mu.Lock()
 	if f.removeNow != nil {
 		f.removeNow()
@@ -81,12 +83,7 @@ func (f *familyRelay) up(addr netip.Addr, others []netip.Addr) error {
 	}
 	f.users++
 	f.gateways = gateways
-	f.savedSizes = sizes
-	for index, bytes := range sizes {
-		if err := setQueue(f.host, f.family, index, max(bytes, handoverQueueBytes)); err != nil {
-			f.log.Warn("cannot enlarge the neighbour queue: a handover may drop packets", "interface", index, "error", err)
-		}
-	}
+	f.enlargeQueues(sizes)
 	return nil
 }
 
@@ -163,7 +160,14 @@ func (f *familyRelay) leave(addr netip.Addr) error {
 func (f *familyRelay) down() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.users--; f.users > 0 {
+	f.users--
+	return f.removeIfUnused()
+}
+
+func (f *familyRelay) inUse() bool { return f.users > 0 || f.expecting != nil }
+
+func (f *familyRelay) removeIfUnused() error {
+	if f.inUse() {
 		return nil
 	}
 	if !f.packetsAreQueued() {
@@ -196,7 +200,7 @@ func (f *familyRelay) postponeRemoval() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.removeNow = nil
-		if f.users > 0 {
+		if f.inUse() {
 			return
 		}
 		if err := f.remove(); err != nil {

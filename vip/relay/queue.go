@@ -46,6 +46,23 @@ func (f *familyRelay) queueSizes(ends []end) (map[int]uint32, error) {
 	return out, nil
 }
 
+// saveQueues writes the original sizes into the table.
+func (f *familyRelay) saveQueues(tx *wire.Transaction, sizes map[int]uint32) {
+	for index, bytes := range sizes {
+		tx.AddElements(f.table(), queuesMap, wire.Element{Key: wire.Native(uint32(index)), Data: wire.Native(bytes)})
+	}
+}
+
+// enlargeQueues enlarges the queues that have these original sizes.
+func (f *familyRelay) enlargeQueues(sizes map[int]uint32) {
+	f.savedSizes = sizes
+	for index, bytes := range sizes {
+		if err := setQueue(f.host, f.family, index, max(bytes, handoverQueueBytes)); err != nil {
+			f.log.Warn("cannot enlarge the neighbour queue: a handover may drop packets", "interface", index, "error", err)
+		}
+	}
+}
+
 // restoreQueues restores the queue sizes that this process enlarged, or that an earlier process recorded in the table.
 func (f *familyRelay) restoreQueues() error {
 	before := maps.Clone(f.savedSizes)
