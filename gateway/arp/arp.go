@@ -50,6 +50,11 @@ func (a *Announcer) Run(ctx context.Context) error {
 
 // Claim implements owner.Announcer.
 func (a *Announcer) Claim(v vip.VIP) error {
+	if a.env.Election.State(v.Addr).Offered {
+		if err := a.relay.Expect(v); err != nil {
+			a.env.Log.Warn("cannot enlarge the neighbour queue: a handover may drop packets", "vip", v.Addr, "error", err)
+		}
+	}
 	if err := a.Station.Claim(v); err != nil {
 		return err
 	}
