@@ -21,12 +21,14 @@ func TestWiresCarryAPodsOwnTunnel(t *testing.T) {
 			ip link add own up mtu 1300 type vxlan id 9 dstport 4789 local %s remote %s; ip addr add %s/24 dev own`
 			w.sh(lab.PartnerHost, end, f.partner, f.vip, "172.31.9.2")
 			w.sh(pod, end+"; ip route add %s via 172.31.9.2", f.inFamily(w.addrOf(pod)), f.partner, "172.31.9.1", lab.PublicAddr)
+			lostNothing := w.watchLoss(pod, families[0]) // inside the pod's tunnel
 			upload := w.startContent(pod, lab.PublicAddr)
 			upload.goesOn()
 			w.goesBeside(2)
 			w.passesBeside(1)
 			upload.goesOn()
-			upload.lostNothing()
+			upload.stop()
+			lostNothing()
 			w.noDamage(pod, lab.PartnerHost)
 			w.noLeak()
 		})

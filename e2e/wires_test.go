@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
@@ -17,20 +15,47 @@ func onlyInAreaWires(t *testing.T) {
 	}
 }
 
-// lostNothing ends the stream. A stall causes retransmissions too, but the partner reports those as duplicates.
-func (c *content) lostNothing() {
-	c.w.t.Helper()
-	raw, err := c.conn.SyscallConn()
-	c.w.must(err)
-	c.w.await(func() error {
-		var info *unix.TCPInfo
-		c.w.must(raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }))
-		if c.w.must(err); info.Total_retrans > info.Dsack_dups {
-			return fmt.Errorf("the upload to %s lost %d of %d segments", c.conn.RemoteAddr(), info.Total_retrans-info.Dsack_dups, info.Data_segs_out)
+// countPayload counts the bytes of TCP payload that pass a hook of a host, to or from the echo server's port.
+func (w *world) countPayload(host string, f side, hook, port string) (read func() int) {
+	const leastOffset, mostOffset = 5, 15
+	table, header := "ip payload_"+hook, 20
+	if f.vip.Is6() {
+		table, header = "ip6 payload_"+hook, 40
+	}
+	var rules strings.Builder
+	for offset := leastOffset; offset <= mostOffset; offset++ {
+		fmt.Fprintf(&rules, "tcp %s %d tcp doff %d counter; ", port, lab.TCPPort, offset)
+	}
+	w.sh(host, "nft 'table %s { chain c { type filter hook %s priority 0; %s }; }'", table, hook, &rules)
+	return func() (n int) {
+		listing, err := w.Exec(host, "nft", "list table "+table)
+		w.must(err)
+		for i, rule := range strings.Split(listing, "counter")[1:] {
+			n += w.numberAfter(rule, "bytes ") - w.numberAfter(rule, "packets ")*(header+4*(leastOffset+i))
 		}
-		return nil
-	})
-	c.stop()
+		return n
+	}
+}
+
+// watchLoss returns a function which demands that the pod and the partner have received all that the other has sent since.
+// Retransmissions prove no loss: delay and reordering cause them too, and DSACKs report only some of the duplicates.
+func (w *world) watchLoss(pod string, f side) (lostNothing func()) {
+	sent := w.countPayload(pod, f, "output", "dport")
+	arrived := w.countPayload(lab.PartnerHost, f, "input", "dport")
+	echoed := w.countPayload(lab.PartnerHost, f, "output", "sport")
+	returned := w.countPayload(pod, f, "input", "sport")
+	return func() {
+		w.t.Helper()
+		w.await(func() error {
+			if up, down := sent()-arrived(), echoed()-returned(); up != 0 || down != 0 || sent() == 0 {
+				return fmt.Errorf("of %d bytes in %s, %d were lost on the way to the partner and %d on the way back", sent(), f.name, up, down)
+			}
+			return nil
+		})
+		counts, err := w.Exec(pod, "nstat", "-as", "TcpOutSegs", "TcpRetransSegs", "TcpExtTCPDSACKRecvSegs", "TcpExtTCPSACKReorder")
+		w.must(err)
+		w.t.Logf("all %d bytes in %s arrived: %v", sent(), f.name, strings.Fields(counts))
+	}
 }
 
 // noDamage demands that the hosts have received no packet with a wrong checksum or length.
@@ -62,17 +87,19 @@ func TestWiresRelayMergedPacketsInAHandover(t *testing.T) {
 		holder := w.holderOf(f.vip)
 		from, heir := w.Others(holder)[0], w.Others(holder)[1]
 		w.seenEventually(selected(from), f.partner, f.vip)
+		lostNothing := func() {}
+		if !testing.Short() { // beside other labs, only the relay's own drops are judged
+			lostNothing = w.watchLoss(selected(from), f)
+		}
 		upload := w.startBursts(selected(from), f.partner, 0)
 		for _, to := range variants(1, []int{heir, holder, heir, holder}) {
 			upload.goesOn()
+			w.sh(lab.NodeName(to), "ip neigh flush dev eth0") // a standby need not know the router
 			(&relayWorld{world: w, sides: []side{f}}).moveTo(to)
 		}
 		upload.goesOn()
-		if testing.Short() { // beside other labs, only the relay's own drops are judged
-			upload.stop()
-		} else {
-			upload.lostNothing()
-		}
+		upload.stop()
+		lostNothing()
 	}
 	if n := unsent() - before; n > 0 {
 		t.Errorf("%d merged packets could not be sent", n)
@@ -89,9 +116,11 @@ func TestWiresLoseNothingThroughTheRelayOfADeadGateway(t *testing.T) {
 	w.must(w.gateway(1).Kill())
 	for _, f := range families {
 		w.seenEventually(selected(4), f.partner, f.vip)
+		lostNothing := w.watchLoss(selected(4), f)
 		upload := w.startContent(selected(4), f.partner)
 		upload.goesOn()
-		upload.lostNothing()
+		upload.stop()
+		lostNothing()
 	}
 	w.noDamage("n2", lab.PartnerHost)
 	w.noLeak()
