@@ -27,7 +27,7 @@ func loadDrivers(models []string) (lines []string, _ error) {
 		lines = append(lines, "/sbin/modprobe -a virtio_net "+drivers[model])
 	}
 	if len(models) > 0 {
-		// With TSO on these cables, IPv6 packets arrive damaged at the offset of IPv4's checksum (QEMU 7.2).
+		// On a hub, QEMU 7.2 damages the TSO packets of IPv6: see docs/kernels.md.
 		lines = append(lines, `for nic in /sys/class/net/eth*; do /sbin/ethtool -K "${nic##*/}" tso off; done`)
 	}
 	return lines, nil
