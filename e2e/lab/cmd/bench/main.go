@@ -54,6 +54,7 @@ var sections = []section{
 	{"quiet", "whether a busy machine causes a failover", (*bench).quiet},
 	{"throughput", "what the packet path carries", (*bench).throughput},
 	{"path", "what a packet and a short connection cost on it, and what unselected pods pay", (*bench).path},
+	{"wires", "what a byte costs the gateway over links that segment and merge by GRO", (*bench).wires},
 	{"cilium", "what steered and unselected pods pay behind the stand-in for Cilium", (*bench).cilium},
 	{"idle", "what the processes use without traffic", (*bench).idle},
 	{"vips", "what thirty idle VIPs cost beside one", (*bench).idleVIPs},
