@@ -132,13 +132,16 @@ func TestCloudAnchorsSendTheHoldersICMP(t *testing.T) {
 func TestCloudAnchorsRelayICMPErrorsToThePartner(t *testing.T) {
 	w := settledAnchors(t)
 	w.Cloud.Fail(1, 2, 3)
-	w.moveTo(2) // the cloud keeps delivering to n1
-	w.seenEventually(selected(4), partner, theVIP)
 	w.await(func() error {
+		if w.holderOf(theVIP) == 1 { // the cloud keeps delivering to n1, which gets the VIP back when a holder gives up
+			w.moveTo(2)
+			w.seenEventually(selected(4), partner, theVIP)
+			w.sh(lab.PartnerHost, "ip route flush cache")
+		}
 		w.sendDatagram(selected(4), udpTo(partner), make([]byte, 1460)) // the reply fits the cloud's network, and not the tunnel
 		route, err := w.Exec(lab.PartnerHost, "ip", "route", "get", theVIP.String())
-		if err == nil && !strings.Contains(route, "mtu") {
-			return fmt.Errorf("the partner has not learnt the path MTU: %s", route)
+		if err == nil && (!strings.Contains(route, "mtu") || w.holderOf(theVIP) == 1) {
+			return fmt.Errorf("the partner has not learnt the path MTU through the relay: %s", route)
 		}
 		return err
 	})
