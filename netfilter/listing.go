@@ -54,6 +54,11 @@ func (t Table) Listing() string {
 			fmt.Fprintf(&b, "    %s\n", t)
 		}
 	}
+	for _, m := range t.AddrMaps {
+		for _, mark := range slices.Sorted(maps.Keys(m.To)) {
+			fmt.Fprintf(&b, "map %s: %s is %s\n", m.Name, Masked{mark, m.Mask}, m.To[mark])
+		}
+	}
 	for _, s := range t.Spreads {
 		fmt.Fprintf(&b, "spread %s\n", s.Name)
 		for _, p := range s.Ports {
@@ -149,6 +154,11 @@ func (m Match) String() string {
 	add(m.DstPort != 0, "port %d", m.DstPort)
 	add(m.Ping == Original, "a ping")
 	add(m.Ping == Reply, "the answer to a ping")
+	add(m.PingSequence != 0, "number %d", m.PingSequence)
+	add(m.Unicast, "unicast")
+	if m.ConnMarkIn != nil {
+		add(true, "connmark in %#x/%#x", m.ConnMarkIn.Values, m.ConnMarkIn.Mask)
+	}
 	if m.Asks != nil {
 		add(true, "a question for %s at %d", m.Asks.Name, m.Asks.At)
 	}
@@ -199,10 +209,14 @@ func actionText(a Action) string {
 	case NoTrack:
 		return "no tracking"
 	case SNAT:
-		if a.Ports == (Ports{}) {
-			return "snat " + a.To.String()
+		to := a.To.String()
+		if a.By != "" {
+			to = "by " + a.By
 		}
-		return fmt.Sprintf("snat %s ports %s", a.To, a.Ports)
+		if a.Ports == (Ports{}) {
+			return "snat " + to
+		}
+		return fmt.Sprintf("snat %s ports %s", to, a.Ports)
 	case DNAT:
 		return "dnat by " + a.By
 	case GotoBySource:

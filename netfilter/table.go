@@ -21,6 +21,7 @@ type Table struct {
 	SenderSets  []SenderSet
 	Classifiers []Classifier
 	Spreads     []Spread
+	AddrMaps    []AddrMap
 	// Counters lists every counter named in the rules, so that one that never
 	// counted reads zero rather than missing.
 	Counters []string
@@ -143,6 +144,10 @@ type Match struct {
 	Percent uint8
 	// Ping matches an ICMP echo: Original is the request, Reply the reply.
 	Ping Direction
+	// PingSequence matches the sequence number of a Ping.
+	PingSequence uint16
+	// Unicast matches the frames that were sent to this host's MAC.
+	Unicast bool
 	// Asks matches the name in the question of a DNS message over UDP.
 	Asks *Question
 	// NoDNSAnswer matches a DNS message over UDP that has no answer and is not truncated.
@@ -158,6 +163,7 @@ type Match struct {
 	// NotMark matches when the masked bits differ from the value.
 	NotMark     *Masked
 	NotConnMark *Masked
+	ConnMarkIn  *MaskedValues
 	// Unselected matches sources that have no class in the named Classifier. It is valid only after a Classify by that
 	// classifier in the same chain.
 	Unselected string
@@ -278,6 +284,8 @@ type (
 	SNAT struct {
 		To    netip.Addr
 		Ports Ports
+		// By names an AddrMap that replaces To. If it has no address, the packet goes on to the next rule.
+		By string
 	}
 	// DNAT sends a new connection to one of the endpoints that the Spread named By has for its destination. If there is
 	// none, the packet goes on to the next rule.

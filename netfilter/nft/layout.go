@@ -23,6 +23,7 @@ const (
 	sockets                   // address, protocol, port
 	socketClass               // address, protocol, port : the class of its targets
 	clients                   // an address that a rule adds, and that expires
+	addressOfMark             // a connection's mark : an address
 	counterOfMark             // a connection's mark : the counter
 	senders                   // inner address, outer address
 	networks                  // the first address of a prefix
@@ -57,6 +58,9 @@ func (w *wanted) set(name string, k kind) wire.Set {
 		s.Key, s.Value = types{addr, protocol, port}, types{class}
 	case clients: // without a size, for which the kernel would allocate buckets at once: it then allows 65,535
 		s.Key, s.Dynamic, s.Expires = types{addr}, true, true
+	case addressOfMark:
+		s.Key = types{mark}
+		s.Value = types{addr}
 	case counterOfMark:
 		s.Key, s.Counters = types{mark}, true
 	}
@@ -113,7 +117,7 @@ func (k kind) text(f family, e key) string {
 		return addr(e.first[:size]) + " . " + addr(e.first[size:])
 	case sockets, socketClass:
 		return fmt.Sprintf("%s . %d . %d", addr(e.first[:size]), e.first[size], binary.BigEndian.Uint16([]byte(e.first[size+4:])))
-	case counterOfMark:
+	case counterOfMark, addressOfMark:
 		return fmt.Sprintf("%#x", nativeValue(e.first))
 	}
 	number := classText

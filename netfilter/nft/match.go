@@ -43,7 +43,7 @@ func icmp(protocol, kind uint8) wire.Statement {
 // ours or not, is tested until one fails. Comparing a register is nearly free, an interface name is a string copy, a
 // set is a hash look-up, and a local address is a look-up in the routing table.
 func (w *wanted) match(m netfilter.Match) wire.Statement {
-	return wire.All(matchMark(m.Mark, m.NotMark), w.matchHeaders(m), matchConnection(m), w.matchByName(m), matchRate(m.Above))
+	return wire.All(matchMark(m.Mark, m.NotMark), w.matchHeaders(m), matchConnection(m), connMarkIn(m.ConnMarkIn), w.matchByName(m), matchRate(m.Above))
 }
 
 // matchRate must be the last match, because each packet that reaches it takes tokens.
@@ -115,6 +115,12 @@ func (w *wanted) matchHeaders(m netfilter.Match) (s wire.Statement) {
 		s = append(s, wire.DstPort.Is(wire.Big16(m.DstPort))...)
 	}
 	s = append(s, pings[w.family][m.Ping]...)
+	if m.PingSequence != 0 {
+		s = append(s, wire.Transport(6, 2).Is(wire.Big16(m.PingSequence))...)
+	}
+	if m.Unicast {
+		s = append(s, wire.PacketType.Is(wire.Byte(unix.PACKET_HOST))...)
+	}
 	if m.NoDNSAnswer {
 		s = append(s, noDNSAnswer...)
 	}

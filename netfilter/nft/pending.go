@@ -100,6 +100,8 @@ func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kin
 			return true
 		case kind == portAnswer:
 			return addrs[k.first[4:len(k.first)-8]]
+		case kind == addressOfMark:
+			return true
 		case kind.isInterval():
 			return classes[wire.Uint32(k.first[:4])]
 		}

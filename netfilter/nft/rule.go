@@ -78,10 +78,7 @@ func (w *wanted) action(a netfilter.Action) (wire.Statement, error) {
 	case netfilter.NoTrack:
 		return wire.NoTrack, nil
 	case netfilter.SNAT:
-		if a.Ports == (netfilter.Ports{}) {
-			return w.family.SNAT(wire.Value(wire.Addr(a.To))), nil
-		}
-		return w.family.SNATWithPorts(wire.Value(wire.Addr(a.To)), a.Ports.First, a.Ports.Last), nil
+		return w.snat(a)
 	case netfilter.GotoBySource:
 		return gotoBy[netip.Addr](w.family.Src(), wire.Addr, a), nil
 	case netfilter.GotoByDestination:

@@ -26,6 +26,7 @@ type wanted struct {
 	counterMaps     map[string]map[uint32]string // by map name: mark → counter
 	classifyTargets map[string]bool              // chains that a classifier leads to
 	cache           *flattenCache
+	addrMaps        []netfilter.AddrMap
 }
 
 type wantedChain struct {
@@ -112,6 +113,7 @@ func compileWith(t netfilter.Table, known *flattenCache) (*wanted, error) {
 		w.affinity(s)
 		w.sets[answersMap(s.Name)] = wantedSet{kind: portAnswer, elements: w.answers(s)}
 	}
+	w.addAddrMaps(t.AddrMaps)
 	uses, err := usesOf(t)
 	if err != nil {
 		return nil, err
