@@ -29,6 +29,8 @@ const (
 	SecondNextHop
 	// SwitchPort means that a next hop answers the host, but not the VIP.
 	SwitchPort
+	// Block means that the gateway lacks addresses that routes use, and that another gateway has in the VIP's block.
+	Block
 )
 
 // Remembered are the faults that only a holder can test. A standby reports them for a while, even after their repair.
@@ -44,7 +46,7 @@ func (f Faults) About(subject string) Faults {
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
 }
 
-var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port"}
+var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port", "block"}
 
 // Names returns the names of the faults. Those that only a later release knows are called "other".
 func (f Faults) Names() (names []string) {

@@ -91,7 +91,7 @@ type acceptance struct {
 func (c *contest) onAccept(from string, e Entry) {
 	if e.Sent >= c.accepted[from].sent {
 		faults, recovering := unpackFaults(e.Wait)
-		c.accepted[from] = acceptance{Health{faults, recovering}, e.Sent}
+		c.accepted[from] = acceptance{Health{faults | c.imputed[from], recovering}, e.Sent}
 	}
 }
 

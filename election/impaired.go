@@ -64,6 +64,8 @@ type impairment struct {
 	holderFaults          cluster.Faults // as in the last Offer
 	firstOffer, lastOffer time.Duration  // of the latest series of Offers
 	persuadedUntil        time.Duration
+
+	imputed map[string]cluster.Faults // by member: see Impute
 }
 
 // retreats are the times at which a member handed a VIP to a healthier one, the oldest first.

@@ -33,6 +33,7 @@ type peer struct {
 	missingSince time.Time     // when it was last alive, or was added
 	heard        time.Time     // last message or answered probe
 	rtt          time.Duration // of the last answered probe
+	advert       string        // in that answer
 	left         time.Time     // when it left gracefully
 	joining      bool          // a join is under way
 	joinFailure  string        // why the last join did not succeed

@@ -15,6 +15,10 @@ import (
 type Config struct {
 	// Name of this member, unique in the group: the node's name.
 	Name string
+	// Advert goes to the other members in the answers to their probes. It must fit into a datagram.
+	Advert []byte
+	// AdvertChanged, if not nil, is called when a member's Advert is first heard or has changed. It must not block.
+	AdvertChanged func()
 	// Bind is the address this host listens on, UDP and TCP, and the address the
 	// others reach it by. It must be an address of this host, with a port.
 	Bind netip.AddrPort

@@ -16,6 +16,7 @@ type Member struct {
 	Alive     bool          // memberlist's opinion: for display, not for an election
 	LastHeard time.Time     // zero: never
 	RTT       time.Duration // of the last answered probe, zero: none
+	Advert    string        // its Config.Advert, once a probe was answered
 }
 
 // Members returns this member and all known peers, sorted by name, then address.
@@ -23,7 +24,7 @@ func (g *Gossip) Members() []Member {
 	out := []Member{{Name: g.cfg.Name, Addr: g.cfg.Bind, Self: true, Alive: g.list.Load() != nil, LastHeard: time.Now()}}
 	g.mu.Lock()
 	for _, p := range g.book.peers {
-		out = append(out, Member{Name: p.name, Addr: p.addr, Alive: p.alive(), LastHeard: p.heard, RTT: p.rtt})
+		out = append(out, Member{Name: p.name, Addr: p.addr, Alive: p.alive(), LastHeard: p.heard, RTT: p.rtt, Advert: p.advert})
 	}
 	g.mu.Unlock()
 	slices.SortFunc(out, func(a, b Member) int {

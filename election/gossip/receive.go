@@ -126,13 +126,20 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 }
 
 // NotifyPingComplete is called when a probe was answered.
-func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []byte) {
+func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, advert []byte) {
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
 	if p := d.g.book.peers[addrOf(n)]; p != nil {
+		if (p.rtt == 0 || p.advert != string(advert)) && d.g.cfg.AdvertChanged != nil {
+			d.g.cfg.AdvertChanged()
+		}
+		p.advert = string(advert)
 		p.heard, p.rtt = time.Now(), rtt
 	}
 }
+
+// AckPayload is called to answer a probe.
+func (d delegate) AckPayload() []byte { return d.g.cfg.Advert }
 
 // memberlist's other ways to carry data are not used.
 
@@ -140,7 +147,6 @@ func (d delegate) NodeMeta(int) []byte             { return nil }
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 func (d delegate) LocalState(bool) []byte          { return nil }
 func (d delegate) MergeRemoteState([]byte, bool)   {}
-func (d delegate) AckPayload() []byte              { return nil }
 
 func addrOf(n *memberlist.Node) netip.AddrPort {
 	addr, _ := netip.AddrFromSlice(n.Addr)
