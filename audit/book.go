@@ -3,6 +3,8 @@ package audit
 import (
 	"net/netip"
 	"time"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 // Book tracks connections from their start until the kernel deletes them, and makes one end Record of each. It is not
@@ -15,6 +17,8 @@ type Book struct {
 	// Counting says that the kernel counts traffic. It reports the counters only when it deletes the entry, so the
 	// Record waits for that. Otherwise the Record is made as soon as the connection closes.
 	Counting bool
+	// Blocks tell which VIP's holder records the connections of a source address.
+	Blocks cluster.Blocks
 
 	open      map[Key]entry
 	vips      map[netip.Addr]*vipState
@@ -26,7 +30,6 @@ type Book struct {
 
 // vipState is this gateway's relation to one VIP.
 type vipState struct {
-	vip  netip.Addr
 	held bool
 	// adrift says that this gateway held the VIP and does not know who holds it now. It records the connections that
 	// end meanwhile only if it turns out that no other gateway had the VIP.
@@ -45,6 +48,7 @@ type deferredEnd struct {
 type entry struct {
 	pod      *owner
 	state    *vipState
+	source   netip.Addr // the VIP, or an address of its block
 	route    routeName
 	began    int64 // Unix nanoseconds; 0: before this gateway knew
 	closed   int64 // Unix nanoseconds; 0: still open
@@ -76,12 +80,12 @@ func (b *Book) Holder(out []Record, vip netip.Addr, holder string, at time.Time,
 			}
 		}
 	}
-	*p = vipState{vip: vip, held: held, ends: p.ends}
+	*p = vipState{held: held, ends: p.ends}
 	out = b.replayEnds(out, p, d)
 	if again { // no other gateway had the VIP meanwhile
 		return out
 	}
-	return append(out, Record{Time: at, Event: HolderEvent, Gateway: b.Gateway, VIP: vip, Holder: holder})
+	return append(out, Record{Time: at, Event: HolderEvent, Gateway: b.Gateway, VIP: vip, Block: b.Blocks[vip], Holder: holder})
 }
 
 // replayEnds processes the ends that were deferred while the VIP was adrift.
@@ -106,13 +110,14 @@ func (b *Book) Adrift(vip netip.Addr) {
 // appears from now on has just begun.
 func (b *Book) Settled(vip netip.Addr, settled bool) { b.stateOf(vip).settled = settled }
 
-func (b *Book) stateOf(vip netip.Addr) *vipState {
+func (b *Book) stateOf(source netip.Addr) *vipState {
+	vip := b.Blocks.VIP(source)
 	p := b.vips[vip]
 	if p == nil {
 		if b.vips == nil {
 			b.vips = map[netip.Addr]*vipState{}
 		}
-		p = &vipState{vip: vip}
+		p = &vipState{}
 		b.vips[vip] = p
 	}
 	return p
@@ -225,7 +230,7 @@ func (b *Book) enter(s *Sighting, d *Directory) entry {
 	if b.open == nil {
 		b.open = map[Key]entry{}
 	}
-	return entry{pod: b.ownerOf(s.Key, s.Callback, d), state: b.stateOf(s.VIP), id: s.ID, route: d.routes[s.Route].key, port: s.Port, callback: s.Callback, caller: s.Caller}
+	return entry{pod: b.ownerOf(s.Key, s.Callback, d), state: b.stateOf(s.VIP), source: s.VIP, id: s.ID, route: d.routes[s.Route].key, port: s.Port, callback: s.Callback, caller: s.Caller}
 }
 
 // appendEnd appends an end record. If the connection has closed, the time and reason of the close override at and
@@ -250,7 +255,7 @@ func (b *Book) appendEnd(out []Record, s *Sighting, e *entry, at time.Time, d *D
 func (b *Book) describe(r *Record, k Key, e *entry, d *Directory) {
 	r.Gateway, r.Route, r.Pod = b.Gateway, d.named[e.route].name, e.pod.Pod
 	r.Source, r.SourcePort = k.src(), k.SrcPort
-	r.VIP, r.Port = e.state.vip, e.port
+	r.VIP, r.Port = e.source, e.port
 	r.Destination, r.DestinationPort = k.dst(), k.DstPort
 	r.Protocol, r.TakenOver = ProtocolName(k.Protocol), !e.whole
 	if r.Callback = e.callback; e.callback {

@@ -62,7 +62,8 @@ type Record struct {
 	Sent, Received Traffic
 	Reason         Reason
 
-	Holder string // of a HolderEvent
+	Holder string       // of a HolderEvent
+	Block  netip.Prefix // of a HolderEvent's VIP, if it has one
 	// In a LostEvent, Lost is how many lines are missing and Cause says why. A nil Lost means an unknown number, few if
 	// any.
 	Lost  *uint64
@@ -90,6 +91,9 @@ func (r *Record) Append(b []byte) []byte {
 	case HolderEvent:
 		b = appendAddr(b, "vip", r.VIP)
 		b = appendText(b, "holder", r.Holder)
+		if r.Block.IsValid() {
+			b = appendText(b, "block", r.Block.String())
+		}
 		return append(b, "}\n"...)
 	case LostEvent:
 		b = append(b, `,"lost":`...)
@@ -213,6 +217,8 @@ type line struct {
 	Holder          string     `json:"holder"`
 	Lost            *uint64    `json:"lost"`
 	Cause           string     `json:"cause"`
+
+	Block netip.Prefix `json:"block"`
 }
 
 // Parse decodes a line. It ignores unknown fields, which a later version may have written.
@@ -230,7 +236,7 @@ func Parse(text []byte) (Record, error) {
 		return Record{}, errors.New("read an audit record: it has no time")
 	}
 	r := Record{
-		Time: l.Time.UTC(), Event: l.Event, Gateway: l.Gateway, Route: l.Route,
+		Time: l.Time.UTC(), Event: l.Event, Gateway: l.Gateway, Route: l.Route, Block: l.Block,
 		Pod:    Pod{Namespace: l.Namespace, Name: l.Pod, UID: l.UID, Node: l.Node},
 		Source: l.Source, SourcePort: l.SourcePort, VIP: l.VIP, Port: l.Port, Destination: l.Destination, DestinationPort: l.DestinationPort,
 		Protocol: l.Protocol, Callback: l.Callback, Answered: l.Answered, TakenOver: l.TakenOver, Reason: l.Reason, Holder: l.Holder, Lost: l.Lost, Cause: l.Cause,

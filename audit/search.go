@@ -58,7 +58,7 @@ func (s *Search) Concerns(text []byte) bool {
 
 // Add keeps the record if it bears on the question.
 func (s *Search) Add(r Record) {
-	if s.q.VIP.IsValid() && r.VIP.IsValid() && r.VIP != s.q.VIP {
+	if s.q.VIP.IsValid() && r.VIP.IsValid() && r.VIP != s.q.VIP && !r.Block.Contains(s.q.VIP) {
 		return
 	}
 	at, within := s.q.At, s.q.Within

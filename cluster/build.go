@@ -24,7 +24,7 @@ func (b *Builder) Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	nodes := b.nodesOf(s.Nodes, &found)
 	reportForeignLabels(routes, s.Pods, &found)
 
-	var plan Plan
+	plan := Plan{Blocks: s.Blocks, NotInBlocks: s.NotInBlocks}
 	for _, n := range nodes {
 		plan.Peers = append(plan.Peers, n.Addrs...)
 	}
@@ -42,6 +42,7 @@ func (b *Builder) Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	addrs := sel.podAddrs(s.Pods, nonPod)
 	plan.Routes = planRoutes(routes, own, unreserved(addrs, own), s.APIServers, &found)
 	for i := range plan.Routes {
+		plan.Routes[i].Sources = routes[i].Sources
 		plan.Routes[i].Zones = s.VIPZones
 	}
 	plan.Excluded = excludedFrom(plan.Routes)

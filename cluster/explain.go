@@ -44,6 +44,8 @@ type Explanation struct {
 	Route string     `json:"route,omitempty"`
 	VIP   netip.Addr `json:"vip,omitzero"`
 	Addr  netip.Addr `json:"addr,omitzero"`
+	// Source is the route's address in the VIP's block, if it names one.
+	Source netip.Addr `json:"source,omitzero"`
 	// Pool has the VIPs that VIP was chosen from, if there are several.
 	Pool []netip.Addr `json:"pool,omitempty"`
 	// Chances lists, by precedence, the routes that the pod names, that select it, or whose destinations match the
@@ -102,6 +104,7 @@ func Explain(s Snapshot, namespace, name string, packet Packet) Explanation {
 		out.Addr, out.Disputed = p.Addr, p.Disputed
 		if r, taken := plan.RouteOf(p, packet); taken {
 			out.Route, out.VIP = r.Name, r.VIPFor(p)
+			out.Source = r.Sources[out.VIP]
 			if r.Pooled() {
 				out.Pool = r.VIPs
 			}

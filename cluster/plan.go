@@ -22,6 +22,9 @@ type Plan struct {
 	VIPs []netip.Addr
 	// Callbacks are the ports of VIPs that Services answer at, sorted by VIP, protocol and port.
 	Callbacks []PlannedCallback
+	// Blocks come from the flags. NotInBlocks are the cluster's own addresses that overlap one by mistake.
+	Blocks      Blocks
+	NotInBlocks []netip.Prefix
 }
 
 // NodeOf returns the tunnel end of the node that a member pod is on.
@@ -41,6 +44,7 @@ type PlannedRoute struct {
 	Generation   int64        // of the spec that is planned
 	VIPs         []netip.Addr // see Route and Plan.Of
 	Zones        VIPZones     // see In
+	Sources      Sources      // nil unless the route uses a block
 	Destinations []Destination
 	Hosts        []string // the host names whose addresses are among Destinations
 	FailOpen     bool     // see Route

@@ -33,6 +33,9 @@ type Snapshot struct {
 	Names Names `json:"-"`
 	// VIPZones come from the flags of the agent or the gateway.
 	VIPZones VIPZones `json:"-"`
+	// Blocks and NotInBlocks are set by WithBlocks. See Plan.
+	Blocks      Blocks         `json:"-"`
+	NotInBlocks []netip.Prefix `json:"-"`
 	// Problems the source met while reading objects: files that do not parse,
 	// objects that the API type's validation refuses.
 	Problems []Problem
@@ -61,6 +64,8 @@ type Route struct {
 	Callbacks []Callback `json:",omitempty"`
 	// Limits have their own place in the saved view: see package lastview.
 	Limits Limits `json:"-"`
+	// Sources is set by Snapshot.WithBlocks.
+	Sources Sources `json:"-"`
 
 	hosts []string // the destinations' host names, set when Snapshot.resolved replaces them by addresses
 }

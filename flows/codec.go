@@ -188,14 +188,14 @@ func (d *Decoder) unpack(packing byte, body []byte) ([]byte, error) {
 	return nil, errKind
 }
 
-// withoutCallbacks re-encodes a batch for a standby that does not support callbacks. A Delete does not say whether it
-// is of a callback, so the standby may get one for a flow that it never had.
-func withoutCallbacks(frame []byte) []byte {
+// onlyKnown re-encodes a batch for a standby that knows only some features. A Delete does not say what its flow needs, so
+// the standby may get one for a flow that it never had.
+func onlyKnown(frame []byte, features uint64) []byte {
 	m, err := Decode(frame)
 	if err != nil {
 		panic(err) // the frame came from Encode
 	}
-	m.Changes = slices.DeleteFunc(m.Changes, func(c Change) bool { return c.Flow.Callback() })
+	m.Changes = slices.DeleteFunc(m.Changes, func(c Change) bool { return c.Flow.needs()&^features != 0 })
 	return Encode(m)
 }
 
@@ -203,6 +203,7 @@ func withoutCallbacks(frame []byte) []byte {
 const (
 	flagIPv6     = 0x80
 	flagCallback = 0x40
+	flagBlock    = 0x20
 )
 
 // appendChange writes op and flags in one byte, then protocol, addresses and ports. Except for a Delete, translation,
@@ -215,6 +216,9 @@ func appendChange(out []byte, c *Change) []byte {
 	}
 	if callback {
 		kind |= flagCallback
+	}
+	if c.Op != Delete && f.needs() == KnowsBlocks {
+		kind |= flagBlock
 	}
 	out = append(out, kind, f.Protocol)
 	out = appendAddr(appendAddr(out, f.Src), f.Dst)
@@ -229,6 +233,9 @@ func appendChange(out []byte, c *Change) []byte {
 	if callback {
 		out = binary.BigEndian.AppendUint16(appendAddr(out, f.To.Addr()), f.To.Port())
 	}
+	if kind&flagBlock != 0 {
+		out = appendAddr(out, f.As)
+	}
 	return out
 }
 
@@ -242,7 +249,7 @@ func appendAddr(out []byte, a netip.Addr) []byte {
 }
 
 func cutChange(b []byte) (Change, []byte, error) {
-	op, callback, addr := Op(b[0]&^(flagIPv6|flagCallback)), b[0]&flagCallback != 0, 4
+	op, callback, addr := Op(b[0]&^(flagIPv6|flagCallback|flagBlock)), b[0]&flagCallback != 0, 4
 	if b[0]&flagIPv6 != 0 {
 		addr = 16
 	}
@@ -253,7 +260,11 @@ func cutChange(b []byte) (Change, []byte, error) {
 	if callback {
 		size += addr + 2
 	}
-	if op < Put || op > Replace || op == Delete && callback {
+	inBlock := b[0]&flagBlock != 0
+	if inBlock {
+		size += addr
+	}
+	if op < Put || op > Replace || (op == Delete && (callback || inBlock)) || (callback && inBlock) {
 		return Change{}, nil, errFlow
 	}
 	if len(b) < size {
@@ -272,6 +283,9 @@ func cutChange(b []byte) (Change, []byte, error) {
 	if callback {
 		to, _ := netip.AddrFromSlice(ports[12 : 12+addr])
 		c.Flow.To = netip.AddrPortFrom(to, binary.BigEndian.Uint16(ports[12+addr:]))
+	}
+	if inBlock {
+		c.Flow.As, _ = netip.AddrFromSlice(b[size-addr : size])
 	}
 	return c, b[size:], nil
 }

@@ -33,18 +33,18 @@ type Log struct {
 
 // Batch is a group of changes, encoded once for all standbys.
 type Batch struct {
-	Seq       uint64
-	At        time.Duration // when its oldest change was added
-	Changes   int
-	Callbacks bool // some of the changes are callbacks
-	Frame     []byte
+	Seq     uint64
+	At      time.Duration // when its oldest change was added
+	Changes int
+	Needs   uint64 // the features that its changes need
+	Frame   []byte
 }
 
-// WithoutCallbacks returns the batch for a standby that does not support callbacks. The batch keeps its number, even if
+// For returns the batch for a standby that knows the given features. The batch keeps its number, even if
 // it becomes empty, so that a Position means the same on every gateway.
-func (b Batch) WithoutCallbacks() Batch {
-	if b.Callbacks {
-		b.Frame = withoutCallbacks(b.Frame)
+func (b Batch) For(features uint64) Batch {
+	if b.Needs&^features != 0 {
+		b.Frame = onlyKnown(b.Frame, features)
 	}
 	return b
 }
@@ -97,8 +97,11 @@ func (l *Log) Seal() (sealed bool) {
 		n := min(len(rest), MaxChanges)
 		seq := l.next()
 		b := Batch{
-			Seq: seq, At: l.pendingSince, Changes: n, Callbacks: slices.ContainsFunc(rest[:n], func(c Change) bool { return c.Op != Delete && c.Flow.Callback() }),
+			Seq: seq, At: l.pendingSince, Changes: n,
 			Frame: Encode(Message{Kind: Changes, Term: l.Term, Seq: seq, Changes: rest[:n]}),
+		}
+		for i := range n {
+			b.Needs |= rest[i].Flow.needs()
 		}
 		l.batches, l.bytes, rest = append(l.batches, b), l.bytes+len(b.Frame), rest[n:]
 	}

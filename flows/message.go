@@ -27,6 +27,12 @@ const KnowsCallbacks = 1
 // KnowsPools is the bit in the Seq of a Hello that says that the sender accepts routes with a pool of VIPs.
 const KnowsPools = 2
 
+// KnowsBlocks is the bit in the Seq of a Hello or an Ask that says that the sender reads Flow.As.
+const KnowsBlocks = 4
+
+// BlockShift is the position in the Seq of a Hello of 16 bits that identify the sender's block of the VIP.
+const BlockShift = 48
+
 // Message is the unit of a stream, in both directions.
 type Message struct {
 	Kind    Kind

@@ -199,7 +199,7 @@ func (s *sim) send(p *pipe) {
 	}
 	if b, ok := p.cursor.Next(); ok {
 		if p.to == s.old {
-			b = b.WithoutCallbacks()
+			b = b.For(0)
 		}
 		p.down = append(p.down, b.Frame)
 	}

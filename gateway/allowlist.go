@@ -14,7 +14,7 @@ import (
 func (r *Replica) publishAllowlist(snap cluster.Snapshot, plan cluster.Plan) {
 	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Doubtful()}
 	for _, route := range plan.Routes {
-		entry := allowlist.Entry{Name: route.Name, Addresses: route.VIPs}
+		entry := allowlist.Entry{Name: route.Name, Addresses: route.EgressIPs()}
 		for name, addrs := range snap.Names[route.VIP()] {
 			if len(addrs) > 0 && slices.ContainsFunc(route.Hosts, func(h string) bool { return cluster.HostTakes(h, name) }) {
 				if entry.Hosts == nil {

@@ -42,6 +42,9 @@ type census struct {
 	log  *slog.Logger
 	// reapply is called when a count changes the rules, and counted after every count.
 	reapply, counted func()
+	// connected is called with the source addresses that have connections, if there are blocks.
+	connected func([]netip.Addr)
+	blocks    cluster.Blocks
 
 	tenants tenants
 	// nextRegular is when the next count is due that feeds the forecasts and finds silent partners. Both need even intervals.
@@ -145,7 +148,7 @@ func (c *census) count(now time.Duration) error {
 				ports.Add(vip, to, snat.Port{Number: e.Reply.DstPort, TimeWait: e.TimeWait(), Expiring: e.Timeout < countEvery})
 				usage[snat.Connection{Pod: e.Pod(), VIP: vip, To: to, Route: snat.RouteOf(e.Mark), Closed: e.Over()}]++
 			}
-			connections[vip]++
+			connections[c.blocks.VIP(vip)]++
 			f := partner{snat.RouteOf(e.Mark), vip, to}
 			flows[f]++
 			answered[f] = answered[f] || e.Status&conntrack.SeenReply != 0
@@ -172,7 +175,7 @@ func (c *census) count(now time.Duration) error {
 	c.nextRegular = now + countEvery
 	uses := map[netip.Addr][]snat.PortUse{}
 	for vip := range connections {
-		uses[vip] = ports.Worst(vip, worstDestinations)
+		uses[vip] = ports.WorstIn(vip, c.blocks[vip], worstDestinations)
 	}
 	routes, used := map[uint16]routeUse{}, map[netip.Addr]bool{}
 	for f, n := range flows {
@@ -185,6 +188,9 @@ func (c *census) count(now time.Duration) error {
 		routes[f.route] = r
 	}
 	c.used(used)
+	if len(c.blocks) > 0 {
+		c.connected(usage.Sources())
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	silent := map[partner]silence{}

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -21,8 +22,8 @@ import (
 )
 
 // addAnnouncers gives each kind of VIP its way of being announced.
-func (r *Replica) addAnnouncers() error {
-	_, err := owner.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
+func (r *Replica) addAnnouncers() (err error) {
+	r.arp, err = owner.Announce(r.owner, func(v vip.VIP) bool { return !v.Routed },
 		func(env owner.Env) (*arp.Announcer, error) { return arp.New(env, r.cfg.SNAT.Tunnel.Port, r.nextHops) })
 	if err != nil {
 		return err
@@ -65,6 +66,9 @@ func (r *Replica) Filled(addr netip.Addr) { r.owner.Filled(addr) }
 
 // HandOver gives a VIP that is held here to another gateway.
 func (r *Replica) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
+	if carrier := r.cfg.blocks().VIP(addr); carrier != addr {
+		return host.Handover{}, fmt.Errorf("hand %s over: it moves only with its whole block: hand over the VIP %s", addr, carrier)
+	}
 	return r.owner.HandOver(ctx, addr, to)
 }
 

@@ -49,6 +49,10 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []proble
 		{watched: true, problems: r.cloud.Problems},
 		{watched: true, problems: r.out.problems},
 		{watched: true, problems: r.nextHops.Problems},
+		{watched: true, problems: func() problems { return r.blockDisagreements(plan) }},
+		{watched: true, problems: r.arp.BlockProblems},
+		{problems: r.delivery.problems},
+		{problems: func() problems { return r.blockAgents.problems(plan, false) }},
 	}
 }
 
@@ -113,6 +117,7 @@ func (r *Replica) assessNow() {
 	r.assessing.Lock()
 	defer r.assessing.Unlock()
 	r.owner.SetFaults(r.faults(r.watchedProblems()))
+	r.imputeBlocks()
 }
 
 // watchedProblems returns the problems that may harm traffic.

@@ -30,6 +30,7 @@ func (r *Replica) sight() report.ReplicaState {
 	last := r.outcome
 	r.mu.Unlock()
 	view, _ := r.view.Snapshot()
+	last.problems = slices.Concat(last.problems, r.blockAgents.problems(last.plan, true))
 	vips := r.vips()
 	if r.mirror != nil {
 		r.mirror.Describe(vips)

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -31,7 +32,7 @@ func (r *Replica) restrictions() (rejecting, pacing []snat.Restriction) {
 		served[route.Name] = slices.ContainsFunc(route.VIPs, func(vip netip.Addr) bool { return held[vip] })
 	}
 	for _, one := range all {
-		switch vip := one.Resource.VIP; {
+		switch vip := r.census.blocks.VIP(one.Resource.VIP); {
 		case !served[one.Route] || (vip.IsValid() && !held[vip]):
 		case one.PerSecond == 0:
 			rejecting = append(rejecting, one)
@@ -92,7 +93,7 @@ func (r *Replica) describeUsage(s *host.Status) {
 
 // traceLimits adds the restrictions and the limits that the packet meets.
 func (r *Replica) traceLimits(out *trace.Gateway, q trace.Question, vip netip.Addr, plan cluster.Plan) {
-	ports := snat.Resource{VIP: vip, To: snat.Destination{Addr: q.Packet.Dst, Port: q.Packet.Port, Protocol: uint8(q.Packet.Protocol)}}
+	ports := snat.Resource{VIP: cmp.Or(out.View.Source, vip), To: snat.Destination{Addr: q.Packet.Dst, Port: q.Packet.Port, Protocol: uint8(q.Packet.Protocol)}}
 	rejecting, _ := r.restrictions()
 	for _, one := range rejecting {
 		if one.Covers(out.View.Namespace, out.View.Name, out.View.Route, ports) {

@@ -56,6 +56,7 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	s.pods = pods
 	over := s.owners.Over(s.ended)
 	lostIDs := cluster.Renumber(s.routes, plan.Routes)
+	readdressed := cluster.Readdressed(s.routes, plan.Routes)
 	if s.mirror != nil {
 		s.mirror.End(over, s.owners, s.plan, plan)
 	}
@@ -71,10 +72,10 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 		return now == "" || before != "" && before != now
 	}
 	taken := func(addr netip.Addr) bool { return s.owners[addr] != cluster.Owner{} }
-	urgent := s.ended == nil || !cluster.SameConsent(s.plan.Callbacks, plan.Callbacks) || slices.ContainsFunc(over, taken) || len(lostIDs) > 0
+	urgent := s.ended == nil || !cluster.SameConsent(s.plan.Callbacks, plan.Callbacks) || slices.ContainsFunc(over, taken) || len(lostIDs)+len(readdressed) > 0
 	// The first sweep also removes the connections of VIPs that only an earlier run had: the rules refuse their
 	// packets.
-	former := func(addr netip.Addr) bool { return s.ended == nil && !slices.Contains(s.vips, addr) }
+	former := func(addr netip.Addr) bool { return s.ended == nil && !slices.Contains(s.vips, plan.Blocks.VIP(addr)) }
 	s.strands = s.strands || cluster.MayStrand(s.plan.Callbacks, plan.Callbacks)
 	abandoned := s.abandoned.Swap(nil)
 	due := len(over) > 0 || s.strands
@@ -89,7 +90,7 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 			route, hasRoute := lostIDs.Follow(snat.RouteOf(e.Mark))
 			switch {
 			case e.Zone != s.zone:
-			case stranded(plan.Callbacks, e) || (abandoned != nil && e.Mark&abandoned.Mask == abandoned.Value):
+			case stranded(plan.Callbacks, e) || (abandoned != nil && e.Mark&abandoned.Mask == abandoned.Value) || hasFormerSource(e, readdressed[route]):
 				moved[e.Pod()] = true
 				return true
 			case s.owners.Ended(s.ended, e.Pod()) || !hasRoute || former(e.VIP()) || shut(e, route):

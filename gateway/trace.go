@@ -27,6 +27,7 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 	cfg := r.cfg.SNAT.Tunnel
 	out := &trace.Gateway{Name: r.cfg.Gossip.Name, Common: trace.Common{Node: r.cfg.NodeName, Live: r.view.Live(), Device: cfg.Device}}
 	out.VIPs = vip.Addrs(r.cfg.VIPs)
+	out.Blocks = r.cfg.blocks()
 	answer := host.TraceAnswer{Gateway: out}
 	r.mu.Lock()
 	want, plan := r.wanted, r.plan
@@ -55,6 +56,11 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 	if out.Call != nil {
 		r.traceCallback(ctx, out, q.Packet.Dst, want)
 		return answer
+	}
+	for _, p := range r.delivery.problems() {
+		if out.View.Source.IsValid() && p.Object == vipObject(addr) {
+			out.Impairments = append(out.Impairments, p.String())
+		}
 	}
 	r.traceLimits(out, q, addr, plan)
 	about := []netip.Addr{out.View.Addr}

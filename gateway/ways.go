@@ -54,7 +54,7 @@ func (c *Config) reserveMarks(ctx context.Context, host *vxlan.Applier) error {
 // scopes returns the conntrack scope of each VIP's connections.
 func (r *Replica) scopes() (scopes []conntrack.Scope) {
 	for _, v := range r.cfg.VIPs {
-		scopes = append(scopes, conntrack.Scope{VIP: v.Addr, Anchor: v.Anchor, Zone: r.cfg.SNAT.Zone})
+		scopes = append(scopes, conntrack.Scope{VIP: v.Addr, Anchor: v.Anchor, Block: v.Block, Zone: r.cfg.SNAT.Zone})
 	}
 	return scopes
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,6 +35,7 @@ func collectPorts(v inspect.VIP, gauge func(*prometheus.Desc, float64, ...string
 		return
 	}
 	for _, u := range v.Ports {
+		vip := cmp.Or(u.Source, v.Addr).String()
 		left := math.Inf(1)
 		if u.ExhaustedInSeconds != nil {
 			left = *u.ExhaustedInSeconds

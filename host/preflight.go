@@ -178,7 +178,7 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 	for _, given := range vip.ResolveAnchors(vips, netip.Addr{}, interfaces) {
 		object := cluster.KindVIP.Named(given.Addr.String())
 		v, err := vip.Resolve(given, interfaces)
-		if err = errors.Join(err, h.Speaks(given)); err != nil {
+		if err = errors.Join(err, h.Speaks(given), given.CheckBlock(interfaces, routers)); err != nil {
 			p.fail(object, err.Error(), "")
 			continue
 		}

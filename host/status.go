@@ -149,13 +149,13 @@ func Distinct(pods []Pod) []Pod {
 func (s *Status) Describe(plan cluster.Plan) {
 	s.Routes, s.Pods = []Route{}, []Pod{}
 	for _, r := range plan.Routes {
-		route := Route{Name: r.Name, VIP: r.VIP(), Pods: r.Pods}
+		route := Route{Name: r.Name, VIP: r.Sources.Of(r.VIP()), Pods: r.Pods}
 		if len(r.VIPs) > 1 {
-			route.VIPs = r.VIPs
+			route.VIPs = r.EgressIPs()
 		}
 		if r.Pooled() {
 			route.PodsByVIP = make(map[netip.Addr]int, len(r.VIPs))
-			for _, vip := range r.VIPs {
+			for _, vip := range route.VIPs {
 				route.PodsByVIP[vip] = 0
 			}
 		}
@@ -173,7 +173,7 @@ func (s *Status) Describe(plan cluster.Plan) {
 			if s.Routes[r].PodsByVIP == nil {
 				continue
 			}
-			if vip := plan.Routes[r].Pool(p.Addr.Is6()).VIPFor(p); vip.IsValid() {
+			if vip := plan.Routes[r].Sources.Of(plan.Routes[r].Pool(p.Addr.Is6()).VIPFor(p)); vip.IsValid() {
 				if pod.VIPs == nil {
 					pod.VIPs = map[string]netip.Addr{}
 				}
@@ -195,6 +195,7 @@ func (s *Status) DescribeUse(plan cluster.Plan) {
 			}
 		}
 		slices.Sort(v.Routes)
+		v.BlockUsed = len(plan.InBlock(v.Addr))
 		v.Free = len(v.Routes) == 0 && s.Apply.Done
 	}
 }

@@ -1,6 +1,10 @@
 package inspect
 
-import "github.com/sallyport/sallyport/snat"
+import (
+	"net/netip"
+
+	"github.com/sallyport/sallyport/snat"
+)
 
 // Ports counts a VIP's source ports that are in use towards one destination, in the port range that is fullest.
 type Ports struct {
@@ -8,11 +12,13 @@ type Ports struct {
 	Used        int    `json:"used"`
 	Usable      int    `json:"usable"`
 	TimeWait    int    `json:"timeWait"` // the part of Used that closed TCP connections still hold
+	// Source is the address whose ports these are, if it is in the VIP's block.
+	Source netip.Addr `json:"source,omitzero"`
 }
 
 // NewPorts converts a count to the form that a status has.
 func NewPorts(u snat.PortUse) *Ports {
-	return &Ports{Destination: u.String(), Used: u.Used, Usable: u.Usable, TimeWait: u.TimeWait}
+	return &Ports{Destination: u.String(), Used: u.Used, Usable: u.Usable, TimeWait: u.TimeWait, Source: u.Source}
 }
 
 // PortUse is Ports with a forecast.

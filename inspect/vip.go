@@ -48,6 +48,9 @@ type VIP struct {
 	// Routes are the names of the routes that use the VIP. Free is true if the gateway knows that there are none.
 	Routes []string `json:"routes,omitempty"`
 	Free   bool     `json:"free,omitempty"`
+	// Block has the further egress IPs that the VIP carries. Routes name BlockUsed of them.
+	Block     netip.Prefix `json:"block,omitzero"`
+	BlockUsed int          `json:"blockUsed,omitempty"`
 
 	// Unclaimed says why the address is not on the interface although this replica holds the VIP. Conflict says that
 	// another host claims it as well. A status lists both among its problems.
@@ -57,6 +60,9 @@ type VIP struct {
 
 // VoteOnly is the value of VIP.Barred on a replica that is configured never to hold a VIP. It is no fault.
 const VoteOnly = "this gateway only votes (--vote-only)"
+
+// Carries reports whether the address is the VIP or in its block.
+func (v VIP) Carries(addr netip.Addr) bool { return v.Addr == addr || v.Block.Contains(addr) }
 
 // Quorum returns how many replicas must hear each other for one of them to hold the VIP.
 func (v VIP) Quorum() int { return v.Replicas/2 + 1 }

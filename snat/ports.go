@@ -57,6 +57,8 @@ type PortUse struct {
 	Range        nf.Ports
 	Used, Usable int
 	TimeWait     int // the part of Used that closed TCP connections still hold
+	// Source is the address whose ports these are, if it is in the VIP's block.
+	Source netip.Addr
 }
 
 // Share returns the fraction of the range that is in use, from 0 to 1.
@@ -150,5 +152,5 @@ func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, some b
 // Compare orders the larger share first.
 func (u PortUse) Compare(v PortUse) int {
 	return cmp.Or(cmp.Compare(v.Share(), u.Share()), cmp.Compare(v.Used, u.Used),
-		strings.Compare(u.String(), v.String()), cmp.Compare(u.Range.First, v.Range.First))
+		strings.Compare(u.String(), v.String()), cmp.Compare(u.Range.First, v.Range.First), u.Source.Compare(v.Source))
 }

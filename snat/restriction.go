@@ -115,14 +115,15 @@ func restrictionRules(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32
 	for _, r := range cfg.Restrictions {
 		pods := addrs[r.Scope().Pod]
 		m := nf.Match{Above: nf.Rate{PerSecond: uint64(r.PerSecond)}}
+		mark := marks[plan.Blocks.VIP(r.Resource.VIP)]
 		switch to := r.Resource.To; {
 		case r.Route != "":
 			limited[r.Route] = append(limited[r.Route], pods...)
 		case r.PerSecond > 0 && cfg.WithoutRates:
 		case r.Resource == Resource{}:
 			reject(m, pods, RefusedShare)
-		case marks[r.Resource.VIP] != 0: // the VIP is of this table's family
-			m.ConnMark = &nf.Masked{Value: marks[r.Resource.VIP], Mask: cfg.Tunnel.Marks.Mask}
+		case mark != 0: // the VIP is of this table's family
+			m = fromSource(cfg, plan, m, r.Resource.VIP, mark)
 			m.Dst = to.Addr
 			m.Protocol = nf.Protocols{cluster.Protocol(to.Protocol).String()}
 			m.DstPort = to.Port

@@ -151,7 +151,7 @@ func (t Tenants) Several() bool { return t.severalOn(func(int) bool { return tru
 func (t Tenants) compete(plan cluster.Plan, r Resource) bool {
 	covers := func(d cluster.Destination) bool { return d.CIDR.Contains(r.To.Addr) }
 	return t.severalOn(func(route int) bool {
-		return slices.Contains(plan.Routes[route].VIPs, r.VIP) && slices.ContainsFunc(plan.Routes[route].Destinations, covers)
+		return slices.Contains(plan.Routes[route].EgressIPs(), r.VIP) && slices.ContainsFunc(plan.Routes[route].Destinations, covers)
 	})
 }
 

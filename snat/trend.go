@@ -1,6 +1,7 @@
 package snat
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"time"
@@ -45,7 +46,7 @@ func (t *Trend) Note(now time.Duration, uses map[netip.Addr][]PortUse) map[netip
 	seen, out := map[trendKey][]sample{}, make(map[netip.Addr][]Forecast, len(uses))
 	for vip, list := range uses {
 		for _, u := range list {
-			key := trendKey{vip, u.Destination}
+			key := trendKey{cmp.Or(u.Source, vip), u.Destination}
 			samples := slices.Concat(t.seen[key], []sample{{now, u.Share()}})
 			for samples[0].at < now-TrendOver {
 				samples = samples[1:]

@@ -82,11 +82,11 @@ func (u Usage) Users(plan cluster.Plan) (namespaces, pods []User) {
 	slices.SortFunc(all, User.Compare)
 	listed := map[netip.Addr]int{}
 	for _, user := range all {
-		switch {
+		switch vip := plan.Blocks.VIP(user.VIP); {
 		case user.Pod == "":
 			namespaces = append(namespaces, user)
-		case listed[user.VIP] < TopPods:
-			listed[user.VIP]++
+		case listed[vip] < TopPods:
+			listed[vip]++
 			pods = append(pods, user)
 		}
 	}

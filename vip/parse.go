@@ -48,7 +48,7 @@ func parse(s string) (VIP, error) {
 	case v.Routed && v.Gateway.IsValid() && v.Uplink == "" && v.AnchorRanges == nil:
 		return VIP{}, fmt.Errorf("gateway= needs the uplink: name it, as in %s@eth0", v.Addr)
 	}
-	return v, nil
+	return v, v.checkBlockOptions()
 }
 
 // addOption reads one option that follows a comma.
@@ -60,12 +60,18 @@ func (v *VIP) addOption(option string) error {
 		v.Routed, v.Cloud = true, true
 	case name == "anchor":
 		return v.addAnchorRange(value)
+	case name == "block":
+		return v.setBlock(value)
+	case option == "onlink":
+		v.OnLink = true
+	case name == "pace":
+		return v.setPace(value)
 	case name == "zone":
 		return v.setZone(value)
 	case name == "via", name == "gateway":
 		return v.addAddress(option)
 	default:
-		return errors.New("after a comma comes via=ADDRESS[@INTERFACE], gateway=ADDRESS, routed, cloud, anchor=RANGE or zone=NAME; give the flag again for another VIP")
+		return errors.New("after a comma comes via=ADDRESS[@INTERFACE], gateway=ADDRESS, routed, cloud, anchor=RANGE, zone=NAME, block=CIDR, onlink or pace=RATE; give the flag again for another VIP")
 	}
 	return nil
 }
@@ -190,7 +196,7 @@ func (v VIP) String() string {
 	if v.Via.IsValid() {
 		s += ",via=" + formatEnd(v.Via, v.ViaInterface)
 	}
-	return s
+	return s + v.formatBlock()
 }
 
 func formatEnd(a netip.Addr, iface string) string {
@@ -241,6 +247,7 @@ func ParseAll(values []string) ([]VIP, error) {
 		}
 		vips = append(vips, more...)
 	}
+	errs = append(errs, checkBlocks(vips)...)
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}

@@ -29,6 +29,8 @@ func parseRange(s string) ([]VIP, error) {
 	for i := 0; i < len(addrs) && err == nil; i++ {
 		if vips[i], err = parse(addrs[i].String() + s[end:]); vips[i].Via.IsValid() {
 			err = errors.New("a range cannot have via=, because each VIP needs its own inside address: list the VIPs one by one")
+		} else if vips[i].Block.IsValid() {
+			err = errors.New("a range cannot have block=, because one VIP carries a block: list the VIPs one by one")
 		}
 	}
 	if err != nil {

@@ -36,6 +36,13 @@ type VIP struct {
 
 	// Zone is the topology zone whose pods prefer this VIP of a pool.
 	Zone string
+
+	// Block has further egress IPs, which move with the VIP. They are never on an interface.
+	Block netip.Prefix
+	// OnLink says that the block is in a subnet of the router, although this host has no address in that subnet.
+	OnLink bool
+	// Pace is how many addresses of an on-link block are announced per second; 0: the default.
+	Pace int
 }
 
 // SegmentDevice is the VXLAN device that joins the gateways, and on which routed VIPs live.

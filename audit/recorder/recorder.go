@@ -27,6 +27,7 @@ type Config struct {
 	Queue  int  // how many sightings wait for the disk at most
 	// Anchors are recorded as their VIPs.
 	Anchors conntrack.Anchors
+	Blocks  cluster.Blocks
 }
 
 // Recorder writes the audit records of connections. It never blocks the goroutine that reads the kernel's events: when
@@ -55,7 +56,7 @@ func New(cfg Config, zone uint16, listener func() *conntrack.Listener, log *slog
 	return &Recorder{
 		cfg: cfg, log: log, zone: zone, listener: listener, journal: journal.New(cfg.Config),
 		queue: queue{limit: cfg.Queue, unsettled: map[netip.Addr]int{}}, wake: make(chan struct{}, 1),
-		book: audit.Book{Gateway: cfg.Gateway, Starts: cfg.Starts, Counting: conntrack.Counting()},
+		book: audit.Book{Gateway: cfg.Gateway, Starts: cfg.Starts, Counting: conntrack.Counting(), Blocks: cfg.Blocks},
 	}
 }
 

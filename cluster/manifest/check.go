@@ -50,7 +50,8 @@ func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.A
 
 // Gateways is what is known of the gateways that the manifests are for.
 type Gateways struct {
-	VIPs []netip.Addr // nil if they are not known
+	VIPs   []netip.Addr // nil if they are not known
+	Blocks cluster.Blocks
 	// Fit returns an error if there are more VIPs than fwmarks. It may be nil.
 	Fit func(vips []netip.Addr) error
 	// Assumed means that the user has not stated VIPs and Fit for these manifests. Findings that depend on them are notes.
@@ -64,7 +65,7 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 		return Checked{}, err
 	}
 	r.perFolder = true
-	snap := r.snapshot()
+	snap := r.snapshot().WithBlocks(g.Blocks)
 	notes := cluster.Notes(snap)
 	if resolve != nil {
 		notes = append(notes, resolveAll(&snap, resolve)...)

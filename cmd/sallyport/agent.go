@@ -76,7 +76,7 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 		},
 	}
 	c.register(cmd.Flags(), "127.0.0.1:9872",
-		"VIP with an inside address, a zone, or in a cloud, the same as on the gateways: ADDR[,via=INSIDE][,zone=NAME][,cloud] (repeatable)")
+		"VIP with an inside address, a zone, a block, or in a cloud, the same as on the gateways: ADDR[,via=INSIDE][,zone=NAME][,block=CIDR][,cloud] (repeatable)")
 	segmentPort.register(cmd.Flags())
 	cmd.Flags().StringSliceVar(&join, "join", nil, "addresses of all gateways, as on the gateways; needed with a cloud VIP")
 	cmd.Flags().BoolVar(&strict, "strict", false,

@@ -44,6 +44,7 @@ func (g *gatewayVIPs) parse() (known manifest.Gateways, err error) {
 	for _, v := range vips {
 		known.VIPs = append(known.VIPs, v.Addr)
 	}
+	known.Blocks = vip.Blocks(vips)
 	known.Fit = marks.Fit
 	return known, known.Fit(known.VIPs)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/inspect/glance"
 	"github.com/sallyport/sallyport/inspect/survey"
 )
 
@@ -92,6 +93,7 @@ func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) err
 	top := summary{faults: clusterProblems(o), notes: o.Notes, well: "No problems.", holders: map[netip.Addr]string{}}
 	for _, v := range o.VIPs {
 		top.holders[v.VIP] = v.Holder
+		top.blocks = glance.AppendBlock(top.blocks, v.Block, v.VIP, v.Holder, v.BlockUsed)
 	}
 	return top.printAbove(w, func(t io.Writer) { printClusterTables(t, o, pods, now) })
 }

@@ -157,7 +157,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 	}
 	f := cmd.Flags()
 	c.register(f, "127.0.0.1:9871",
-		"VIP (egress IP) to hold: ADDR[-LAST][@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]][,routed][,cloud][,anchor=RANGE][,zone=NAME] (repeatable); "+
+		"VIP (egress IP) to hold: ADDR[-LAST][@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]][,routed][,cloud][,anchor=RANGE][,zone=NAME][,block=CIDR[,onlink][,pace=RATE]] (repeatable); "+
 			"default interface: the one whose subnet contains ADDR")
 	f.IntVar(&replicas, "replicas", 3, "number of gateways, the same on each; a quorum is more than half of them")
 	f.StringSliceVar(&join, "join", nil,

@@ -119,7 +119,7 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 		say(w, "--source is unavailable: using the saved cluster state, %v old.\n", age)
 	}
 	top := summary{
-		faults: glance.Faults(s), notes: s.Notes, holders: glance.Holders(s),
+		faults: glance.Faults(s), notes: s.Notes, holders: glance.Holders(s), blocks: glance.Blocks(s),
 		well: fmt.Sprintf("No problems of the %s on %s. Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST", s.Program, s.Node),
 	}
 	return top.printAbove(w, func(t io.Writer) { printTables(t, s, now) })

@@ -30,6 +30,7 @@ type summary struct {
 	well    string // the verdict if nothing is wrong
 	notes   []cluster.Problem
 	holders map[netip.Addr]string
+	blocks  []glance.Block
 }
 
 // printAbove prints the summary, the tables, and then the problems and notes in full if the summary has abridged them.
@@ -43,6 +44,7 @@ func (s summary) printAbove(w io.Writer, tables func(io.Writer)) error {
 	allFaults := printCauses(&top, "  ", s.faults, mostCauses)
 	allNotes := printCauses(&top, "note: ", glance.Problems(s.notes), mostNotes)
 	aligned(&top, s.printHolders)
+	aligned(&top, s.printBlocks)
 	aligned(&rest, tables)
 	if !allFaults {
 		fmt.Fprintln(&rest, "\nAll problems:")
@@ -79,12 +81,19 @@ func printCauses(w io.Writer, prefix string, faults []glance.Fault, most int) (c
 }
 
 func (s summary) printHolders(t io.Writer) {
-	if len(s.holders) <= fewVIPs {
+	if len(s.holders) <= fewVIPs && (len(s.blocks) == 0 || len(s.blocks) == len(s.holders)) {
 		return
 	}
 	fmt.Fprintln(t, "\nGATEWAY\tHOLDS\tVIPS")
 	for _, h := range glance.Holdings(s.holders) {
 		say(t, "%s\t%d\t%s\n", cmp.Or(h.Gateway, "nobody"), h.Count, h.VIPs)
+	}
+}
+
+func (s summary) printBlocks(t io.Writer) {
+	printHeader(t, "BLOCK\tVIP\tHOLDER\tIN USE", len(s.blocks))
+	for _, b := range s.blocks {
+		say(t, "%s\t%s\t%s\t%d of %d\n", b.CIDR, b.VIP, cmp.Or(b.Holder, "nobody"), b.Used, b.Size)
 	}
 }
 

@@ -21,6 +21,7 @@ const mostVIPs = 64
 type Address struct {
 	VIP, Inside  netip.Addr
 	Outer, Inner Interfaces // the interfaces where partners and nodes reach it
+	Block        netip.Prefix
 }
 
 // Front is the configuration that a gateway's programs are loaded with.
@@ -71,6 +72,7 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 	if err != nil {
 		return nil, err
 	}
+	spec.Maps["sally_vips"].MaxEntries += uint32(len(g.blockAddrs()))
 	if err := load(spec, g.Device, p.seal, &p.kernel, pass.loadOptions(spec)); err != nil {
 		return nil, err
 	}
@@ -82,6 +84,9 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		if err := errors.Join(p.kernel.SallyVips.Put(v.VIP.As16(), uint32(0)), p.kernel.SallyInsides.Put(v.Inside.As16(), at)); err != nil {
 			return nil, fmt.Errorf("write the VIPs to a BPF map: %w", err)
 		}
+	}
+	if err := p.addBlocks(); err != nil {
+		return nil, err
 	}
 	if p.long, err = ringbuf.NewReader(p.kernel.SallyLong); err != nil {
 		return nil, fmt.Errorf("read a BPF map: %w", err)
@@ -159,11 +164,11 @@ const Counters = 4096
 // Let moves a connection to the fast path. Each direction takes effect when the slow path next lets one of its packets
 // out, so a connection that has ended meanwhile never uses the fast path.
 func (p *Gateway) Let(c Pair) error {
-	i := slices.IndexFunc(p.front.VIPs, func(v Address) bool { return v.VIP == c.VIP.Addr() })
+	i := slices.IndexFunc(p.front.VIPs, func(v Address) bool { return v.VIP == c.VIP.Addr() || v.Block.Contains(c.VIP.Addr()) })
 	if i < 0 {
 		return nil
 	}
-	now, number := uint64(boottime.Now()), p.pass.numbers[c.VIP.Addr()]
+	now, number := uint64(boottime.Now()), p.pass.numbers[p.front.VIPs[i].VIP]
 	inside, outside := keyOf(c.Protocol, c.Pod, c.Partner), keyOf(c.Protocol, c.VIP, c.Partner)
 	vip, pod, node := c.VIP.Addr().As16(), c.Pod.Addr().As16(), c.Node.As16()
 	var before half

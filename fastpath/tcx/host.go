@@ -151,7 +151,7 @@ func FindFront(c tunnel.Config, local, local6 netip.Addr, vips []vip.VIP) (Front
 	}
 	g.Aside = map[string]string{}
 	for _, v := range vips {
-		a := Address{VIP: v.Source(), Inside: v.Inside()}
+		a := Address{VIP: v.Source(), Inside: v.Inside(), Block: v.Block}
 		if a.Outer, err = usable(v.Outside(), v.Addr.Is6(), g.Aside); err != nil {
 			return g, err
 		}

@@ -38,12 +38,13 @@ type Holds interface {
 
 // Config of a Mirror.
 type Config struct {
-	Name string         // this gateway's
-	At   netip.AddrPort // where it listens for standbys; all gateways use the same port
-	Keys [][]byte       // the gossip keys
-	Zone uint16         // the conntrack zone of the connections
-	Ways []tunnel.Way   // one for each VIP
-	Mask uint32         // the mask of the ways' marks
+	Name   string         // this gateway's
+	At     netip.AddrPort // where it listens for standbys; all gateways use the same port
+	Keys   [][]byte       // the gossip keys
+	Zone   uint16         // the conntrack zone of the connections
+	Ways   []tunnel.Way   // one for each VIP
+	Blocks cluster.Blocks
+	Mask   uint32 // the mask of the ways' marks
 
 	Holds   Holds
 	Members func() []gossip.Member
@@ -92,15 +93,20 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	}
 	m.timeouts.Store(&timeouts)
 	m.server.Lag = cfg.Lag
+	m.server.Blocks = map[string]uint16{}
+	for vip := range cfg.Blocks {
+		m.server.Blocks[vip.String()] = cfg.Blocks.ID(vip)
+	}
 	if cfg.Recorder != nil {
 		recorded := *cfg.Recorder
 		recorded.Anchors = m.anchors
+		recorded.Blocks = cfg.Blocks
 		m.audit = recorder.New(recorded, m.Zone, m.listener.Load, log)
 	}
 	for _, w := range cfg.Ways {
 		p := &replicator{
 			mirror: m, reelected: make(chan struct{}, 1), log: log.With("vip", w.VIP.String()),
-			scope: conntrack.Scope{VIP: w.VIP, Anchor: w.Anchor, Zone: m.Zone, Mark: conntrack.Mark{Value: w.Mark, Mask: cfg.Mask}},
+			scope: conntrack.Scope{VIP: w.VIP, Anchor: w.Anchor, Block: cfg.Blocks[w.VIP], Zone: m.Zone, Mark: conntrack.Mark{Value: w.Mark, Mask: cfg.Mask}},
 		}
 		m.replicators, m.byVIP[w.VIP] = append(m.replicators, p), p
 	}
@@ -169,7 +175,7 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 			}
 			continue
 		}
-		if p := m.byVIP[m.anchors.VIP(ev.Entry.VIP())]; p != nil {
+		if p := m.byVIP[m.Blocks.VIP(m.anchors.VIP(ev.Entry.VIP()))]; p != nil {
 			if c, ok := p.scope.Change(ev); ok {
 				p.publisher.add(c, ev.Asked)
 			}

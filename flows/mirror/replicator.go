@@ -248,7 +248,7 @@ func (p *replicator) follow(ctx context.Context, r role) {
 		if err == nil {
 			have, exact := p.position()
 			s := &stream.Following{
-				Ring: p.mirror.ring, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at,
+				Ring: p.mirror.ring, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at, Block: p.mirror.Blocks.ID(p.scope.VIP),
 				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: whole, InStep: func(snapshot bool) {
 					loop.Recovered()
 					p.mirror.Holds.Filled(p.scope.VIP)

@@ -89,3 +89,19 @@ func TestWhatIsTakenOverIsToldToAll(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandbyWithAnotherBlockEndsNoFlowOfTheBlock(t *testing.T) {
+	h := hold(t, ring(t, "a"), 3)
+	f := flow(1)
+	f.As = f.Src.Next()
+	h.table.has[f.Key] = f
+	a := follower(h, "a", 3, h.ring)
+	a.Have = flows.Position{Term: 2, Seq: 5}
+	a.Whole = true
+	a.Block = 7
+	a.run(t)
+	await.Until(t, a.equals(h))
+	if h.table.copy()[f.Key] != f {
+		t.Error("the holder has lost the flow")
+	}
+}

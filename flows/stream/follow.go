@@ -32,6 +32,7 @@ type Following struct {
 	Term  uint64         // the holder's; an earlier one is refused
 	At    netip.AddrPort // where the holder listens
 	Table Table
+	Block uint16 // the ID of this member's block of the VIP
 	// Have is the table's position, and Exact says that the table has nothing beyond it. Whole says that the table had
 	// all flows of the last holder.
 	Have         flows.Position
@@ -95,7 +96,8 @@ func (w *Following) Run(ctx context.Context) error {
 		return fmt.Errorf("follow VIP %s at %s: %w", w.VIP, w.At, err)
 	}
 	w.oldHolder.Store(c.ConnectionState().NegotiatedProtocol != alpnCallbacks)
-	if err := c.send(flows.Message{Kind: flows.Hello, Term: w.Term, Seq: flows.KnowsCallbacks | flows.KnowsPools, Name: w.Name, VIP: w.VIP, Have: w.Have, Exact: w.Exact}); err != nil {
+	features := flows.KnowsCallbacks | flows.KnowsPools | flows.KnowsBlocks | uint64(w.Block)<<flows.BlockShift
+	if err := c.send(flows.Message{Kind: flows.Hello, Term: w.Term, Seq: features, Name: w.Name, VIP: w.VIP, Have: w.Have, Exact: w.Exact}); err != nil {
 		return fmt.Errorf("follow VIP %s at %s: %w", w.VIP, w.At, err)
 	}
 	standby, began := flows.NewStandby(w.Term, w.Have, w.Exact), time.Now()

@@ -25,6 +25,8 @@ type Server struct {
 	// Lag, if not nil, is called for each batch and standby with the time from the batch's oldest change until the
 	// standby's kernel had it.
 	Lag func(time.Duration)
+	// Blocks has the ID of each VIP's block.
+	Blocks map[string]uint16
 
 	mu    sync.Mutex
 	feeds map[string]*Feed
@@ -148,8 +150,10 @@ const minSnapshotInterval = time.Second
 // stream is the holder's end of one standby's connection.
 type stream struct {
 	name      string
-	callbacks bool // the standby supports callbacks
-	pools     bool // the standby supports pools
+	callbacks bool   // the standby supports callbacks
+	pools     bool   // the standby supports pools
+	features  uint64 // all that the standby knows
+	sameBlock bool   // the standby keeps the flows of the holder's whole block
 	conn      *conn
 	feed      *Feed
 	cursor    *flows.Cursor
@@ -183,6 +187,8 @@ func (s *Server) serve(ctx context.Context, raw net.Conn, proven func()) error {
 	}
 	c.bytes = &f.bytes
 	st := &stream{name: hello.Name, conn: c, feed: f, callbacks: hello.Knows(flows.KnowsCallbacks), pools: hello.Knows(flows.KnowsPools)}
+	st.features = hello.Seq
+	st.sameBlock = uint16(hello.Seq>>flows.BlockShift) == s.Blocks[hello.VIP]
 	if err := st.adopt(ctx, hello.Have, s.log); err != nil {
 		return fmt.Errorf("take over the conntrack entries of %s: %w", hello.Name, err)
 	}
@@ -281,10 +287,7 @@ func (st *stream) sendLoop(ctx context.Context, changed <-chan struct{}) error {
 }
 
 func (st *stream) sendBatch(batch flows.Batch) error {
-	if !st.callbacks {
-		batch = batch.WithoutCallbacks()
-	}
-	return st.conn.sendFrame(batch.Frame)
+	return st.conn.sendFrame(batch.For(st.features).Frame)
 }
 
 // smallBatch is a size in bytes that fits into the send buffer of any socket with nothing in flight.
@@ -324,20 +327,12 @@ func (st *stream) snapshot(ctx context.Context) error {
 		return err
 	}
 	f.snapshots.Add(1)
-	if err := st.conn.sendFlows(begin.Term, st.supported(all)); err != nil {
+	if err := st.conn.sendFlows(begin.Term, flows.Known(all, st.features)); err != nil {
 		return err
 	}
 	// The snapshot's term may be older than that of the next message, but never newer.
 	end.Term = begin.Term
 	return st.conn.send(end)
-}
-
-// supported removes the callbacks from all if the standby does not support them.
-func (st *stream) supported(all []flows.Flow) []flows.Flow {
-	if st.callbacks {
-		return all
-	}
-	return flows.Outgoing(all)
 }
 
 // readAcks processes the standby's answers until the stream ends.

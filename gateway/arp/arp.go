@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/announce"
 	"github.com/sallyport/sallyport/vip/relay"
 )
 
@@ -19,6 +20,8 @@ import (
 const (
 	quietFor      = 300 * time.Millisecond
 	lingerTimeout = 3 * time.Second
+	// longestRound limits the wait for the heir's announcements of a block, because a gateway that stops waits too.
+	longestRound = 10 * time.Second
 )
 
 // Announcer implements owner.Announcer.
@@ -26,6 +29,7 @@ type Announcer struct {
 	*Station
 	relay    *relay.Relay
 	nextHops *nexthop.Watch
+	blocks   map[netip.Addr]*announce.Block // by VIP
 	// lingering counts the relays that stay up after a handover, because packets may still arrive here.
 	lingering sync.WaitGroup
 }
@@ -36,7 +40,9 @@ func New(env owner.Env, port uint16, nextHops *nexthop.Watch) (*Announcer, error
 	if err != nil {
 		return nil, err
 	}
-	return &Announcer{Station: NewStation(env, r), relay: r, nextHops: nextHops}, nil
+	a := &Announcer{Station: NewStation(env, r), relay: r, nextHops: nextHops}
+	a.addBlocks()
+	return a, nil
 }
 
 // Start implements owner.Announcer.
@@ -84,6 +90,7 @@ func (a *Announcer) Relay(ctx context.Context, v vip.VIP) (done func(), err erro
 // linger keeps the relay up until the segment has learnt the new holder.
 func (a *Announcer) linger(addr netip.Addr) {
 	defer a.lingering.Done()
+	time.Sleep(min(a.blocks[addr].RoundTakes(), longestRound))
 	tick := time.NewTicker(quietFor)
 	defer tick.Stop()
 	begun, last := time.Now(), ^uint64(0)

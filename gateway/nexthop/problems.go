@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -76,4 +77,16 @@ func (p path) explain(verdict vip.Verdict, heardAt string) string {
 			p.Hop, p.iface, protocol, p.From)
 	}
 	return fmt.Sprintf("the next hop %s on %s does not answer %s: check that it is up, and the VLAN and STP state of this gateway's switch port", p.Hop, p.iface, protocol)
+}
+
+// Routers returns the routers of a VIP's traffic that have an address of the VIP's family.
+func (w *Watch) Routers(addr netip.Addr) (routers []uplink.Hop) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.paths {
+		if p.vip == addr && p.needed && p.v6 == addr.Is6() && (p.From == addr || !p.From.IsValid()) {
+			routers = append(routers, uplink.Hop{Index: p.index, Router: p.Hop})
+		}
+	}
+	return routers
 }

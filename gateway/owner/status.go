@@ -92,7 +92,7 @@ func (o *Owner) Describe(s *host.Status) {
 			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
 			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: o.cfg.Replicas,
 			LeaseSeconds: max(0, state.Until-boot).Seconds(), HeartbeatSeconds: state.RTT.Seconds(), Transitions: transitions[state.VIP],
-			Barred: state.Why, Unclaimed: unclaimed[state.VIP],
+			Block: v.Block, Barred: state.Why, Unclaimed: unclaimed[state.VIP],
 		}
 		if out.Since.Before(o.started) { // nothing was known before
 			out.Since = o.started

@@ -67,7 +67,7 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 		var ways []string
 		for _, i := range slices.Compact(indexes) {
 			r := plan.Routes[i]
-			vips := []netip.Addr{r.Pool(false).VIPFor(planned[o]), r.Pool(true).VIPFor(planned[o])}
+			vips := []netip.Addr{r.Sources.Of(r.Pool(false).VIPFor(planned[o])), r.Sources.Of(r.Pool(true).VIPFor(planned[o]))}
 			vips = slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !vip.IsValid() })
 			ways = append(ways, fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips)))
 		}

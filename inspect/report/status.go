@@ -120,7 +120,7 @@ func (s ReplicaState) Writes(r Route, now time.Time) bool {
 // vipsOf returns those of the route's VIPs that the gateways are configured with, in the route's order.
 func (s ReplicaState) vipsOf(r Route) (vips []inspect.VIP) {
 	for _, addr := range r.VIPs {
-		if i := slices.IndexFunc(s.VIPs, func(v inspect.VIP) bool { return v.Addr == addr }); i >= 0 {
+		if i := slices.IndexFunc(s.VIPs, func(v inspect.VIP) bool { return v.Carries(addr) }); i >= 0 {
 			vips = append(vips, s.VIPs[i])
 		}
 	}

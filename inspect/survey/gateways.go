@@ -51,7 +51,7 @@ func (m Member) Dial(ctx context.Context, dialer Dialer) (io.ReadWriteCloser, er
 // Holder returns the gateway that holds the VIP.
 func (gs Gateways) Holder(vip netip.Addr) (Member, error) {
 	for _, g := range gs {
-		if slices.ContainsFunc(g.Status.VIPs, func(v inspect.VIP) bool { return v.Addr == vip && v.Held }) {
+		if slices.ContainsFunc(g.Status.VIPs, func(v inspect.VIP) bool { return v.Carries(vip) && v.Held }) {
 			return g, nil
 		}
 	}

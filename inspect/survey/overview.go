@@ -41,6 +41,9 @@ type VIP struct {
 	Routes   []string   `json:"routes,omitempty"` // that use the VIP
 	Free     bool       `json:"free,omitempty"`
 	Note     string     `json:"note,omitempty"`
+
+	Block     netip.Prefix `json:"block,omitzero"`
+	BlockUsed int          `json:"blockUsed,omitempty"`
 }
 
 // Route as the API has it.
@@ -101,6 +104,8 @@ func vips(gateways []Member) []VIP {
 		}
 		for _, v := range m.Status.VIPs {
 			seen := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.Barred}
+			seen.Block = v.Block
+			seen.BlockUsed = v.BlockUsed
 			if v.Held {
 				seen.Node, seen.Note = m.Node, ""
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)

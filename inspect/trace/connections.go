@@ -38,7 +38,7 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 	}
 	// A connection keeps a VIP that has left its route.
 	h.Connections = slices.DeleteFunc(slices.Clone(h.Connections), func(c Connection) bool {
-		return c.As.Addr() != vip && slices.Contains(h.VIPs, c.As.Addr())
+		return c.As.Addr() != vip && slices.Contains(h.VIPs, h.Blocks.VIP(c.As.Addr()))
 	})
 	if !back && len(h.Errors) == 0 {
 		w.lostInTunnel(h, unanswered)

@@ -110,7 +110,8 @@ type Gateway struct {
 	Name  string `json:"name"`
 	Known bool   `json:"known"` // it is configured to hold the VIP
 	// VIPs are all that it is configured to hold. Releases up to 0.3.0 do not send them.
-	VIPs []netip.Addr `json:"vips,omitempty"`
+	VIPs   []netip.Addr   `json:"vips,omitempty"`
+	Blocks cluster.Blocks `json:"blocks,omitempty"`
 	// Call is what should happen to a call from outside according to the gateway's view; nil: the question was not
 	// about a call, or the gateway has no view.
 	Call   *cluster.Call `json:"call,omitempty"`

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/netfilter"
 )
 
@@ -55,6 +56,9 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 	case len(w.Gateways) == 0:
 		w.noGatewayAnswered(vip)
 		return h, false
+	case len(known) == 0 && w.Gateways[0].Blocks.VIP(vip) != vip:
+		w.notAVIP(vip, w.Gateways[0].Blocks)
+		return h, false
 	case len(known) == 0:
 		w.add(Wrong, "no gateway is configured to hold "+vip.String(), "one that holds it", fmt.Sprintf("start the gateways with --vip %s, or correct the route's spec.vip", vip))
 		return h, false
@@ -79,6 +83,17 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 	h = holders[0]
 	w.ok("%s holds %s; %d gateways reach each other, and the quorum is %d", h.Name, vip, len(h.Voters), h.Quorum)
 	return h, true
+}
+
+// notAVIP adds the step for an address of a block that a caller or an agent takes for a VIP.
+func (w *walk) notAVIP(addr netip.Addr, blocks cluster.Blocks) {
+	vip := blocks.VIP(addr)
+	found := fmt.Sprintf("%s is in the block %s of VIP %s", addr, blocks[vip], vip)
+	if w.Question.From.IsValid() {
+		w.add(Wrong, found+", which accepts no inbound connections", "a VIP", "put the callbacks into a route with a VIP")
+		return
+	}
+	w.add(Wrong, found+", which the agent does not know", "the same blocks on agents and gateways", "give the agent the gateways' release and --vip")
 }
 
 // silentHolder returns the holder that all answering gateways name, if that holder gave no answer itself, and otherwise
@@ -142,9 +157,13 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	w.at("admission", h.Node)
 	if h.View.Disputed {
 		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", a.View.Addr), "an address that only one pod has", disputeCure)
+	} else if a.View.Source.IsValid() && h.Blocks.VIP(a.View.Source) != vip {
+		w.add(Wrong, fmt.Sprintf("%s is in no block of %s on the holder", a.View.Source, vip), "the same blocks on agents and gateways", "give all gateways and agents the same release and --vip")
 	} else if h.View.Route == "" || h.View.VIP != vip && !slices.Contains(h.View.Pool, vip) {
 		w.add(Wrong,
 			"in the gateway's cluster state, the packet matches "+or(h.View.Route, "no route"), "route "+a.View.Route, "read the gateway's log to see why its cluster state differs from the agent's")
+	} else if h.View.VIP == vip && h.View.Source != a.View.Source {
+		w.add(Wrong, "in the gateway's cluster state, the route has "+h.View.EgressIP().String(), a.View.EgressIP().String(), "read the gateway's log to see why its cluster state differs from the agent's")
 	}
 	isSNAT := func(p netfilter.Pending) bool {
 		return strings.Contains(p.Text, "snat") || strings.Contains(p.Text, "SNAT")
@@ -158,7 +177,7 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	for _, p := range snat.Filter {
 		missing = append(missing, p.String())
 	}
-	w.lacking("SNAT", missing, fmt.Sprintf("the source is SNATed to %s", vip))
+	w.lacking("SNAT", missing, fmt.Sprintf("the source is SNATed to %s", a.View.EgressIP()))
 	w.address(h, vip)
 	w.name = "way out"
 	switch {
@@ -187,7 +206,7 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	}
 	w.refused(h.Common)
 	w.impairments(h)
-	w.connections(h, vip)
+	w.connections(h, a.View.EgressIP())
 	w.readErrors(h.Common)
 }
 

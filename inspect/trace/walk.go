@@ -137,6 +137,9 @@ func (w *walk) selection() bool {
 			w.at("access", w.Agent.Node).ok("EgressRoute %s allows namespace %s", view.Route, w.Question.Namespace)
 		}
 		vip := view.VIP.String()
+		if view.Source.IsValid() {
+			vip += fmt.Sprintf(" and %s of its block", view.Source)
+		}
 		if len(view.Pool) > 0 {
 			vip += fmt.Sprintf(", the pod's VIP in a pool of %d", len(view.Pool))
 		}
@@ -213,7 +216,7 @@ func (w *walk) probe() {
 	w.at("probe", "outside")
 	vip := ""
 	if w.Agent != nil && w.Agent.View.VIP.IsValid() {
-		vip = w.Agent.View.VIP.String()
+		vip = w.Agent.View.EgressIP().String()
 	}
 	switch {
 	case !p.Connected:

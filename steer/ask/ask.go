@@ -55,9 +55,22 @@ func RefusesPools(ctx context.Context, cfg tunnel.Config, vip, from, node netip.
 	return probe(ctx, tunnel.Config{}, from, vip, node)
 }
 
+// LacksBlock reports whether the node's agent does not know the block with the ID: the node answers an ordinary ping, but
+// not a tunnelled one that has the ID as its sequence number.
+func LacksBlock(ctx context.Context, cfg tunnel.Config, id uint16, from, node netip.Addr) (bool, error) {
+	if heard, err := numberedProbe(ctx, cfg, from, from, node, id); heard || err != nil {
+		return false, err
+	}
+	return probe(ctx, tunnel.Config{}, from, from, node)
+}
+
 // probe pings the node through the tunnel, with outer as the outer source. It reports whether the node answered or its
 // tunnel port is closed. If cfg has no port, it sends an ordinary ping.
 func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr) (bool, error) {
+	return numberedProbe(ctx, cfg, outer, from, node, 0)
+}
+
+func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr, sequence uint16) (bool, error) {
 	icmp, udp := "ip4:icmp", "udp4"
 	if node.Is6() {
 		icmp, udp = "ip6:ipv6-icmp", "udp6"
@@ -75,12 +88,12 @@ func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr)
 	defer port.Close()
 	id := uint16(rand.Uint32())
 	ask := func() error {
-		_, err := port.Write(packet(cfg.VNI, from, node, id))
+		_, err := port.Write(packet(cfg.VNI, from, node, id, sequence))
 		return err
 	}
 	if cfg.Port == 0 {
 		ask = func() error {
-			_, err := pings.WriteTo(echo(from, node, id), &net.IPAddr{IP: node.AsSlice()})
+			_, err := pings.WriteTo(echo(from, node, id, sequence), &net.IPAddr{IP: node.AsSlice()})
 			return err
 		}
 	}
@@ -125,22 +138,22 @@ const (
 )
 
 // packet returns an echo request (RFC 792, RFC 4443) in VXLAN-GPE (draft-ietf-nvo3-vxlan-gpe, section 3.1).
-func packet(vni uint32, from, to netip.Addr, id uint16) []byte {
+func packet(vni uint32, from, to netip.Addr, id, sequence uint16) []byte {
 	gpe := []byte{0x0c, 0, 0, 1, byte(vni >> 16), byte(vni >> 8), byte(vni), 0}
 	if to.Is6() {
 		gpe[3] = 2
-		text := echo(from, to, id)
+		text := echo(from, to, id, sequence)
 		ip := []byte{0x60, 0, 0, 0, 0, byte(len(text)), unix.IPPROTO_ICMPV6, 64}
 		return slices.Concat(gpe, ip, from.AsSlice(), to.AsSlice(), text)
 	}
 	ip := []byte{0x45, 0, 0, 28, 0, 0, 0x40, 0, 64, unix.IPPROTO_ICMP, 0, 0}
 	ip = append(append(ip, from.AsSlice()...), to.AsSlice()...)
 	binary.BigEndian.PutUint16(ip[10:], checksum.Of(ip))
-	return slices.Concat(gpe, ip, echo(from, to, id))
+	return slices.Concat(gpe, ip, echo(from, to, id, sequence))
 }
 
-func echo(from, to netip.Addr, id uint16) []byte {
-	text := append(binary.BigEndian.AppendUint16([]byte{8, 0, 0, 0}, id), 0, 0)
+func echo(from, to netip.Addr, id, sequence uint16) []byte {
+	text := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16([]byte{8, 0, 0, 0}, id), sequence)
 	var pseudoHeader []byte // the pseudo-header, which ICMPv6's checksum also covers
 	if to.Is6() {
 		text[0] = echoRequest

@@ -26,9 +26,9 @@ const (
 func Notify(cfg tunnel.Config, inside, from, node netip.Addr) error {
 	var conn net.Conn
 	var err error
-	notice := packet(cfg.VNI, inside, node, noticeID)
+	notice := packet(cfg.VNI, inside, node, noticeID, 0)
 	if from == node { // a host takes its own tunnel packet for a forged one
-		notice = echo(inside, node, noticeID)
+		notice = echo(inside, node, noticeID, 0)
 		conn, err = net.DialIP(icmpNetwork(node.Is6()), &net.IPAddr{IP: inside.AsSlice()}, &net.IPAddr{IP: node.AsSlice()})
 	} else {
 		conn, err = net.DialUDP("udp", &net.UDPAddr{IP: from.AsSlice()}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))

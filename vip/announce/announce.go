@@ -24,6 +24,8 @@ type Announcer struct {
 	relay Relay
 	log   *slog.Logger
 
+	blocks map[netip.Addr]*Block // by VIP
+
 	mu     sync.Mutex
 	claims map[netip.Addr]claim // by VIP
 }
@@ -44,7 +46,7 @@ type claim struct {
 // New returns an Announcer and starts nothing. The Announcer announces an address only while this process's own
 // renewals keep the fence open for it.
 func New(h *layer2.Host, f *fence.Fence, log *slog.Logger) *Announcer {
-	return &Announcer{host: h, fence: f, relay: (*relay.Relay)(nil), log: log, claims: map[netip.Addr]claim{}}
+	return &Announcer{host: h, fence: f, relay: (*relay.Relay)(nil), log: log, claims: map[netip.Addr]claim{}, blocks: map[netip.Addr]*Block{}}
 }
 
 // SetRelay sets a relay that takes over an address's packets just before the address is removed. Call it before any
@@ -83,6 +85,11 @@ func (a *Announcer) startAnnouncing(v vip.VIP, ends []layer2.End) {
 	a.claims[v.Addr] = c
 	go func() {
 		defer close(c.done)
+		var block sync.WaitGroup
+		defer block.Wait()
+		if b := a.blocks[v.Addr]; b != nil {
+			block.Go(func() { b.announce(ctx, ends[len(ends)-1]) })
+		}
 		var prolong <-chan time.Time
 		if v.Routed {
 			prolong = time.Tick(layer2.ProlongEvery)

@@ -24,8 +24,7 @@ func (t table) silenceAnchors(tx *wire.Transaction, vipByAnchor map[netip.Addr]n
 	const dhcpClient = 68
 	udp := wire.Protocol.Is(wire.Byte(unix.IPPROTO_UDP))
 	for _, anchor := range slices.SortedFunc(maps.Keys(vipByAnchor), netip.Addr.Compare) {
-		// The key is the VIP. It is written as bits of a field, because nft cannot list the lookup of a constant.
-		closed := t.held().Lacks(t.Family.Src().Bits("\x00\x00\x00\x00", wire.Addr(vipByAnchor[anchor])))
+		closed := t.held().Lacks(t.Family.Src().Always(vipByAnchor[anchor]))
 		to, from := t.Family.Dst().Is(wire.Addr(anchor)), t.Family.Src().Is(wire.Addr(anchor))
 		t.rule(tx, "prerouting", to, udp, wire.DstPort.Is(wire.Big16(dhcpClient)), wire.Return)
 		t.rule(tx, "prerouting", to, wire.NotIn("lo"), closed, drop)

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
@@ -40,6 +41,7 @@ type Fence struct {
 	rulesMu sync.Mutex
 	guarded map[string]bool           // the interfaces that were passed to Guard
 	anchors map[netip.Addr]netip.Addr // the VIP of each
+	blocks  cluster.Blocks
 
 	mu        sync.Mutex
 	raw       map[*layer2.Family]int // raw sockets for renewals, of the families that have a VIP
@@ -146,6 +148,7 @@ func (f *Fence) writeFamily(family *layer2.Family, write writer) error {
 	}
 	packets.replace(&tx, len(addrs), f.withoutSpared(addrs), f.rungs)
 	packets.silencePackets(&tx)
+	packets.silenceBlocks(&tx, f.blocks)
 	if family == layer2.IPv4 {
 		packets.silenceAnchors(&tx, f.anchors)
 	}

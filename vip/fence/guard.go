@@ -60,6 +60,7 @@ func (f *Fence) writeGuard(write writer) error {
 		chain := "out" + strconv.Itoa(i) // an interface's name may not be a valid chain name
 		tx.AddChain(t.Table, chain, egress.On(iface))
 		t.rule(&tx, chain, t.unheld(t.addr), drop)
+		t.guardBlocks(&tx, chain, f.blocks)
 	}
 	err = f.writeAndReopen(layer2.IPv4, &tx, write)
 	if wire.Unsupported(err) && !f.hasARPFamily() {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/mdlayher/packet"
-	"golang.org/x/net/bpf"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
@@ -88,20 +87,10 @@ const frameSize = 128
 // listen opens a socket that receives the frames that bind the end's address to a MAC.
 func (h *Host) listen(e End) (*packet.Conn, error) {
 	etherType, program := neighbourProtocolOf(e.Addr).filter(e.Addr)
-	filter, err := bpf.Assemble(program)
-	if err != nil {
-		return nil, err
-	}
 	if err := h.joinSolicitedNode(e); err != nil {
 		return nil, err
 	}
-	var conn *packet.Conn
-	err = h.Inside(func() error {
-		var err error
-		conn, err = packet.Listen(&net.Interface{Index: e.Index, Name: e.Interface, HardwareAddr: e.MAC}, packet.Raw, etherType, &packet.Config{Filter: filter})
-		return err
-	})
-	return conn, err
+	return h.listenFrames(e.Index, etherType, program)
 }
 
 // Close stops listening.

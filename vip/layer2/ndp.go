@@ -148,6 +148,7 @@ func (h *Host) icmpv6() (int, error) {
 		return errors.Join(
 			acceptICMPv6(socket),
 			unix.SetsockoptInt(socket, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, 255), // or receivers discard it (RFC 4861, section 7.1)
+			unix.SetsockoptInt(socket, unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, 255),
 			unix.SetsockoptInt(socket, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP, 0))
 	})
 	return h.icmpSocket, err

@@ -136,6 +136,7 @@ func (l Layout) dispatch(r rules, chain, kind string, destination func(Routed) n
 			r.add(chain, wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), wire.GotoBy(chains, ip.Dst()))
 		}
 	}
+	l.relayBlocks(r, chain, kind)
 }
 
 // relayInbound adds the chains for the packets to one VIP.

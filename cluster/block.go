@@ -1,0 +1,156 @@
+package cluster
+
+import (
+	"cmp"
+	"hash/crc32"
+	"maps"
+	"net/netip"
+	"slices"
+)
+
+// Blocks has the block of egress IPs of each VIP that carries one. A block shares its VIP's lease, fwmark and tunnel
+// address, so only SNAT and the reports tell its addresses from the VIP.
+type Blocks map[netip.Addr]netip.Prefix
+
+// VIP returns the VIP that carries an address. That is the address itself unless it is in a block.
+func (b Blocks) VIP(addr netip.Addr) netip.Addr {
+	for vip, block := range b {
+		if block.Contains(addr) {
+			return vip
+		}
+	}
+	return addr
+}
+
+// VIPs returns the VIPs that carry a block, sorted.
+func (b Blocks) VIPs() []netip.Addr { return slices.SortedFunc(maps.Keys(b), netip.Addr.Compare) }
+
+// ID returns a hash of a VIP and its block, or 0 if it has none. Hosts compare it, so it must not change between releases.
+func (b Blocks) ID(vip netip.Addr) uint16 {
+	block, has := b[vip]
+	if !has {
+		return 0
+	}
+	return uint16(crc32.ChecksumIEEE([]byte(vip.String()+" "+block.String()))) | 0x8000
+}
+
+// Sources has, for each VIP of a route, the address that the route names in the VIP's block.
+type Sources map[netip.Addr]netip.Addr
+
+// Of returns the source address of the connections through a VIP.
+func (s Sources) Of(vip netip.Addr) netip.Addr { return cmp.Or(s[vip], vip) }
+
+// EgressIPs returns the addresses that partners see, in the order of the route's VIPs.
+func (r PlannedRoute) EgressIPs() []netip.Addr {
+	if r.Sources == nil {
+		return r.VIPs
+	}
+	addrs := make([]netip.Addr, len(r.VIPs))
+	for i, vip := range r.VIPs {
+		addrs[i] = r.Sources.Of(vip)
+	}
+	return addrs
+}
+
+// InBlock returns the addresses that routes name in a VIP's block, sorted.
+func (p Plan) InBlock(vip netip.Addr) (addrs []netip.Addr) {
+	for i := range p.Routes {
+		if addr, has := p.Routes[i].Sources[vip]; has {
+			addrs = append(addrs, addr)
+		}
+	}
+	return SortedAddrs(addrs)
+}
+
+// WithBlocks returns the view in which a route has a block's VIP in place of an address of that block. Do not save the
+// result, because the saved routes would lack their Sources.
+func (s Snapshot) WithBlocks(blocks Blocks) Snapshot {
+	if len(blocks) == 0 || s.Blocks != nil {
+		return s
+	}
+	found := problems(slices.Clone(s.Problems))
+	s.NotInBlocks = blocks.takenBy(s, &found)
+	s.Routes = slices.Clone(s.Routes)
+	for i := range s.Routes {
+		blocks.carry(&s.Routes[i], s.NotInBlocks, &found)
+	}
+	for _, vip := range blocks.VIPs() {
+		s.Internal = append(slices.Clip(s.Internal), blocks[vip])
+	}
+	s.Blocks = blocks
+	s.Problems = found
+	return s
+}
+
+// takenBy reports and returns the parts of the blocks that the cluster uses itself.
+func (b Blocks) takenBy(s Snapshot, found *problems) (taken []netip.Prefix) {
+	for vip, block := range b {
+		check := func(p netip.Prefix, what, name string) {
+			if block.Overlaps(p) {
+				taken = append(taken, p)
+				found.add(KindVIP.Named(vip.String()), "--vip", Misconfigured, "its block %s overlaps %s%s (%s), which no route can use: choose unused addresses", block, what, name, p)
+			}
+		}
+		for i := range s.Nodes {
+			n := &s.Nodes[i]
+			for _, a := range n.Addrs {
+				check(netip.PrefixFrom(a, a.BitLen()), "an address of Node ", n.Name)
+			}
+			for _, p := range n.PodCIDRs {
+				check(p, "the pod CIDR of Node ", n.Name)
+			}
+		}
+		for _, p := range s.ServiceRanges {
+			check(p, "the Service CIDR", "")
+		}
+	}
+	return normalize(taken)
+}
+
+// carry moves the route's addresses that are in a block from its VIPs to its Sources.
+func (b Blocks) carry(r *Route, taken []netip.Prefix, found *problems) {
+	sources := Sources{}
+	var vips []netip.Addr
+	for _, addr := range r.VIPs {
+		vip := b.VIP(addr)
+		if slices.ContainsFunc(taken, func(p netip.Prefix) bool { return p.Contains(addr) }) {
+			vip = addr
+		}
+		if slices.Contains(vips, vip) {
+			found.add(routeObject(r.Name), r.vipField(), Misconfigured,
+				"%s is not used, because it shares VIP %s with %s: give a pool at most one address of each VIP and its block", addr, vip, sources.Of(vip))
+			continue
+		}
+		vips = append(vips, vip)
+		if vip != addr {
+			sources[vip] = addr
+		}
+	}
+	r.VIPs = vips
+	if len(sources) == 0 {
+		return
+	}
+	r.Sources = sources
+	if len(r.Callbacks) > 0 {
+		r.Callbacks = nil
+		found.add(routeObject(r.Name), "spec.callbacks", Misconfigured, "ignored, because the addresses of a block accept no inbound connections: put the callbacks into a route with a VIP")
+	}
+}
+
+// EgressIP returns the address that the partner should see.
+func (e Explanation) EgressIP() netip.Addr { return cmp.Or(e.Source, e.VIP) }
+
+// Readdressed returns the routes whose Sources differ from those of an earlier plan, by ID.
+func Readdressed(before, now []PlannedRoute) map[uint16]PlannedRoute {
+	had := map[string]Sources{}
+	for i := range before {
+		had[before[i].Name] = before[i].Sources
+	}
+	changed := map[uint16]PlannedRoute{}
+	for _, r := range now {
+		if sources, existed := had[r.Name]; existed && !maps.Equal(sources, r.Sources) {
+			changed[r.ID] = r
+		}
+	}
+	return changed
+}

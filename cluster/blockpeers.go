@@ -1,0 +1,76 @@
+package cluster
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// Undelivered is the reason of a problem with a router that does not send a block's packets to the gateways.
+const Undelivered Reason = "Undelivered"
+
+// Advert returns the blocks as a gateway tells them to the others. Each has the size of an address, the prefix length,
+// the VIP and the block's first address.
+func (b Blocks) Advert() (advert []byte) {
+	for _, vip := range b.VIPs() {
+		advert = slices.Concat(advert, []byte{byte(vip.BitLen() / 8), byte(b[vip].Bits())}, vip.AsSlice(), b[vip].Addr().AsSlice())
+	}
+	return advert
+}
+
+// AdvertisedBlocks reads an Advert. It stops at the first item that is no block, which a later release may have added.
+func AdvertisedBlocks(advert []byte) Blocks {
+	blocks := Blocks{}
+	for len(advert) > 0 && len(advert) >= 2+2*int(advert[0]) {
+		size := int(advert[0])
+		vip, _ := netip.AddrFromSlice(advert[2:][:size])
+		first, _ := netip.AddrFromSlice(advert[2+size:][:size])
+		block := netip.PrefixFrom(first, int(advert[1]))
+		if !block.IsValid() {
+			break
+		}
+		blocks[vip] = block
+		advert = advert[2+2*size:]
+	}
+	return blocks
+}
+
+// UsesOutside reports whether a route names an address that is in a block, but not in another. Either may be the zero Prefix.
+func (p Plan) UsesOutside(block, other netip.Prefix) bool {
+	return block != other && slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
+		return slices.ContainsFunc(r.EgressIPs(), func(a netip.Addr) bool { return block.Contains(a) && !other.Contains(a) })
+	})
+}
+
+// CompareBlocks returns the Problem that another gateway gives the VIP another block than the gateway self, whose plan this is.
+func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs netip.Prefix) Problem {
+	own := p.Blocks[vip]
+	describe := func(block netip.Prefix) string {
+		if block.IsValid() {
+			return "the block " + block.String()
+		}
+		return "no block"
+	}
+	problem := Problem{Object: KindVIP.Named(vip.String()), Field: "--vip", Reason: Misconfigured}
+	effect := ""
+	fix := "give all gateways the same release and --vip"
+	switch {
+	case p.UsesOutside(theirs, own):
+		problem.Harm = Block.Of(vip)
+		effect = ", so " + self + " cannot serve some routes"
+	case p.UsesOutside(own, theirs) && other == holder:
+		effect = ", so the holder " + other + " drops the traffic of some routes"
+		fix = "move the VIP with `sallyport handover`, and " + fix
+	case p.UsesOutside(own, theirs):
+		effect = ", so " + other + " cannot serve some routes"
+	}
+	problem.Message = fmt.Sprintf("gateway %s has %s and gateway %s has %s%s: %s", other, describe(theirs), self, describe(own), effect, fix)
+	return problem
+}
+
+// AgentsWithoutBlock returns the Problem of an object whose pods are on nodes whose agents do not know the VIP's block.
+func (p Plan) AgentsWithoutBlock(object Object, vip netip.Addr, nodes []string) Problem {
+	return Problem{Object: object, Reason: Outdated, Message: fmt.Sprintf(
+		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip (releases up to 0.3.0 have no blocks)",
+		abbreviate(nodes), p.Blocks[vip])}
+}

@@ -1,0 +1,49 @@
+package arp
+
+import (
+	"net/netip"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/vip/announce"
+)
+
+func (a *Announcer) addBlocks() {
+	a.blocks = map[netip.Addr]*announce.Block{}
+	for _, v := range a.env.VIPs {
+		if v.Block.IsValid() {
+			a.blocks[v.Addr] = a.announcer.AddBlock(v)
+			a.listeners = append(a.listeners, host.Task{Name: "block", Priority: priority.Ordinary, Run: a.blocks[v.Addr].Run})
+		}
+	}
+}
+
+// Learn takes note of the addresses that routes name in blocks.
+func (a *Announcer) Learn(plan cluster.Plan) {
+	for vip, b := range a.blocks {
+		b.Name(plan.InBlock(vip))
+	}
+}
+
+// Count takes note of the source addresses that have connections.
+func (a *Announcer) Count(sources []netip.Addr) {
+	for _, b := range a.blocks {
+		b.Count(sources)
+	}
+}
+
+// BlockProblems returns the problems of on-link blocks.
+func (a *Announcer) BlockProblems() (problems []cluster.Problem) {
+	for _, b := range a.blocks {
+		problems = append(problems, b.Problems()...)
+	}
+	return cluster.SortProblems(problems)
+}
+
+// Announcing reports whether neighbours may not have heard yet that this gateway has the VIP's block.
+func (a *Announcer) Announcing(vip netip.Addr) bool {
+	since, held := a.env.Election.HeldSince(vip)
+	return held && boottime.Now()-since < a.blocks[vip].RoundTakes()
+}

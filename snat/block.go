@@ -1,0 +1,123 @@
+package snat
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// blockRules are the parts of a table that exist only if a VIP carries a block.
+type blockRules struct {
+	outer, unmatched []nf.Rule
+	chains           []nf.Chain
+	maps             []nf.AddrMap
+}
+
+func egressMap(vip netip.Addr) string { return "egress-" + vip.String() }
+
+func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way, down nf.Masked) (b blockRules) {
+	for _, w := range vips {
+		block, has := plan.Blocks[w.VIP]
+		if !has {
+			continue
+		}
+		sources := nf.AddrMap{Name: egressMap(w.VIP), Mask: RouteMask, To: map[uint32]netip.Addr{}}
+		for _, r := range plan.Routes {
+			if slices.Contains(r.VIPs, w.VIP) {
+				sources.To[WithRoute(0, r.ID)] = r.Sources.Of(w.VIP)
+			}
+		}
+		b.maps = append(b.maps, sources)
+		b.outer = append(b.outer, nf.Rule{Match: nf.Match{DstNet: block, NotIn: cfg.Tunnel.Device, Unicast: true}, Action: nf.Goto{Chain: "to-block"}})
+		b.unmatched = append(b.unmatched, nf.Rule{Match: nf.Match{DstNet: block, Mark: &down}, Action: nf.Goto{Chain: "block-unmatched"}})
+	}
+	if b.maps == nil {
+		return b
+	}
+	var spared []nf.Rule
+	for _, p := range plan.NotInBlocks {
+		if p.Addr().Is6() == v6 {
+			spared = append(spared, nf.Rule{Match: nf.Match{DstNet: p}, Action: nf.Return{}, Why: "the cluster uses this part of a block"})
+		}
+	}
+	b.chains = []nf.Chain{
+		{Name: "to-block", Rules: append(spared, nf.Rule{Action: nf.Goto{Chain: "reply"}})},
+		// The addresses are not local, so the host would send these packets back to the router.
+		{Name: "block-unmatched", Rules: []nf.Rule{
+			{Match: nf.Match{Protocol: nf.ICMP(v6)}, Action: nf.Drop{}, Why: "the gateway reads solicitations and the replies to its pings from packet sockets"},
+			{Count: RefusedUnmatched, Action: nf.Drop{}},
+		}},
+	}
+	return b
+}
+
+// sourceRules returns all SNAT rules of a VIP, beginning with those of reservePorts. With a block, a map has the address of
+// each route, so the number of rules does not depend on the addresses in use.
+func sourceRules(cfg Config, plan cluster.Plan, w tunnel.Way, reserve []nf.Rule) []nf.Rule {
+	if _, has := plan.Blocks[w.VIP]; !has {
+		return slices.Concat(reserve, relieve(cfg, w.Source(), plan.Callbacks), translate(cfg, w.Source()))
+	}
+	var crowded []netip.Addr
+	for _, c := range cfg.Crowded {
+		if plan.Blocks.VIP(c.VIP) == w.VIP {
+			crowded = append(crowded, c.VIP)
+		}
+	}
+	var relief []nf.Rule
+	for _, addr := range cluster.SortedAddrs(crowded) {
+		for _, rule := range relieve(cfg, addr, plan.Callbacks) {
+			rule.Match = fromSource(cfg, plan, rule.Match, addr, w.Mark)
+			relief = append(relief, rule)
+		}
+	}
+	rules := slices.Concat(reserve, relief, translate(cfg, w.VIP))
+	for i := range rules {
+		rules[i].Action = nf.SNAT{By: egressMap(w.VIP), Ports: rules[i].Action.(nf.SNAT).Ports}
+	}
+	return append(rules, nf.Rule{Count: RefusedVIP, Action: nf.Drop{}, Why: "the route has just gone"})
+}
+
+// fromSource narrows a match to the new connections that will get a source address. mark is that of the address's VIP.
+func fromSource(cfg Config, plan cluster.Plan, m nf.Match, source netip.Addr, mark uint32) nf.Match {
+	m.ConnMark = &nf.Masked{Value: mark, Mask: cfg.Tunnel.Marks.Mask}
+	vip := plan.Blocks.VIP(source)
+	if _, has := plan.Blocks[vip]; !has {
+		return m
+	}
+	m.ConnMarkIn = &nf.MaskedValues{Mask: RouteMask, Values: []uint32{0}} // no route has the ID 0, and the list must not be empty
+	for _, r := range plan.Routes {
+		if slices.Contains(r.EgressIPs(), source) {
+			m.ConnMarkIn.Values = append(m.ConnMarkIn.Values, WithRoute(0, r.ID))
+		}
+	}
+	return m
+}
+
+// WorstIn is like Worst, for a VIP and all addresses of its block together.
+func (c *PortCount) WorstIn(vip netip.Addr, block netip.Prefix, n int) []PortUse {
+	uses := c.Worst(vip, n)
+	for key := range c.used {
+		if !block.Contains(key.vip) {
+			continue
+		}
+		if u, _ := c.Towards(key.vip, key.to); u.Range == c.pools[key.pool] {
+			u.Source = key.vip
+			uses = append(uses, u)
+		}
+	}
+	slices.SortFunc(uses, PortUse.Compare)
+	return uses[:min(n, len(uses))]
+}
+
+// Sources returns the source addresses that have connections.
+func (u Usage) Sources() []netip.Addr {
+	sources := map[netip.Addr]bool{}
+	for c := range u {
+		sources[c.VIP] = true
+	}
+	return slices.Collect(maps.Keys(sources))
+}

@@ -1,0 +1,193 @@
+package announce
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Block speaks ARP or NDP for the addresses in use of a VIP's block, while the VIP is claimed. It does nothing for a block
+// that is not on the link.
+type Block struct {
+	announcer *Announcer
+	vip       vip.VIP
+	loop      *reconcile.Loop
+	changed   chan struct{} // wakes the announcements
+
+	// Only the loop uses these.
+	listener  *layer2.BlockListener
+	answering sync.WaitGroup
+
+	mu        sync.Mutex
+	use       vip.BlockUse
+	onLink    bool
+	end       *layer2.End // nil unless the VIP is claimed
+	claimedAt time.Time
+	rivals    map[netip.Addr]rival
+}
+
+// rival is another host that uses an address of the block.
+type rival struct {
+	mac  string
+	seen time.Time
+}
+
+const (
+	// rivalsAfter is how long after a claim frames of the previous holder may still arrive.
+	rivalsAfter = 3 * time.Second
+	rivalsFor   = 2 * time.Minute
+)
+
+// AddBlock returns the Block of a VIP. Call it before any Claim.
+func (a *Announcer) AddBlock(v vip.VIP) *Block {
+	b := &Block{announcer: a, vip: v, changed: make(chan struct{}, 1), rivals: map[netip.Addr]rival{}}
+	b.loop = reconcile.New("block", a.log, b.listen)
+	b.loop.Failure = "cannot answer ARP or NDP for a block, will retry"
+	a.blocks[v.Addr] = b
+	return b
+}
+
+// Run follows the VIP's interface until the context ends. A standby listens too, so that switches know its multicast groups.
+func (b *Block) Run(ctx context.Context) error {
+	defer b.stopListening()
+	b.loop.Kick()
+	return b.loop.RunOn(ctx, b.announcer.host.Changes(ctx, layer2.Links|layer2.Addresses))
+}
+
+// Name takes in the sorted addresses that routes name.
+func (b *Block) Name(addrs []netip.Addr) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.use.Name(addrs, boottime.Now()) {
+		b.loop.Kick()
+	}
+}
+
+// Count takes in the source addresses of all connections.
+func (b *Block) Count(sources []netip.Addr) {
+	own := slices.DeleteFunc(slices.Clone(sources), func(a netip.Addr) bool { return !b.vip.Block.Contains(a) })
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if slices.ContainsFunc(own, func(a netip.Addr) bool { return !b.use.Has(a) }) {
+		b.loop.Kick()
+	}
+	b.use.Count(own, boottime.Now())
+}
+
+// inUse returns the addresses to speak for.
+func (b *Block) inUse() []netip.Addr {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.onLink {
+		return nil
+	}
+	return b.use.ByUrgency()
+}
+
+func (b *Block) listen(context.Context) error {
+	host := b.announcer.host
+	seen, err := host.Interfaces()
+	if err != nil {
+		return err
+	}
+	v, _ := vip.Resolve(b.vip, seen) // a VIP without an interface has its own problem
+	onLink := v.BlockIsOnLink(seen)
+	b.mu.Lock()
+	b.onLink = onLink
+	b.mu.Unlock()
+	if !onLink {
+		b.stopListening()
+		return nil
+	}
+	select {
+	case b.changed <- struct{}{}:
+	default:
+	}
+	ends, err := host.Ends(v)
+	if err != nil {
+		return err
+	}
+	if outside := ends[len(ends)-1]; b.listener == nil || !b.listener.Listens(outside) {
+		b.stopListening()
+		listener, err := host.ListenBlock(outside, v.Block)
+		if err != nil {
+			return err
+		}
+		b.listener = listener
+		b.answering.Go(func() { priority.Ordinary(func() { b.answer(listener) }) })
+	}
+	return b.listener.Join(b.inUse())
+}
+
+func (b *Block) stopListening() {
+	if b.listener != nil {
+		b.listener.Close()
+		b.answering.Wait()
+		b.listener = nil
+	}
+}
+
+// answer serves until the listener is closed.
+func (b *Block) answer(l *layer2.BlockListener) {
+	for q, err := l.Next(); err == nil; q, err = l.Next() {
+		if end := b.hear(q); end != nil && b.announcer.fence.Open(end.Addr) {
+			_ = b.announcer.host.Answer(*end, q) // the neighbour asks again
+		}
+	}
+}
+
+// hear takes note of a rival, and returns the VIP's end if the query needs an answer.
+func (b *Block) hear(q layer2.Query) *layer2.End {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.end == nil || bytes.Equal(q.MAC, b.end.MAC) {
+		return nil
+	}
+	if b.use.Has(q.From) && time.Since(b.claimedAt) > rivalsAfter {
+		b.rivals[q.From] = rival{q.MAC.String(), time.Now()}
+	}
+	if !b.use.Has(q.For) {
+		return nil
+	}
+	return b.end
+}
+
+func (b *Block) setEnd(e *layer2.End) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.end = e
+	b.claimedAt = time.Now()
+	clear(b.rivals)
+}
+
+// Problems reports a listener that fails, and other hosts that use the block's addresses.
+func (b *Block) Problems() (problems []cluster.Problem) {
+	if err := b.loop.Err(); err != nil {
+		problems = append(problems, cluster.Problem{
+			Object: cluster.KindVIP.Named(b.vip.Addr.String()), Reason: cluster.Misconfigured, Harm: cluster.ARP.Of(b.vip.Addr),
+			Message: "cannot answer ARP or NDP for its block: " + err.Error(),
+		})
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	maps.DeleteFunc(b.rivals, func(_ netip.Addr, r rival) bool { return time.Since(r.seen) > rivalsFor })
+	for addr, r := range b.rivals {
+		problems = append(problems, cluster.Problem{
+			Object: cluster.KindVIP.Named(b.vip.Addr.String()), Reason: cluster.Duplicate,
+			Message: fmt.Sprintf("the host with the MAC %s also uses %s of its block: remove the address there, or give the route another", r.mac, addr),
+		})
+	}
+	return cluster.SortProblems(problems)
+}

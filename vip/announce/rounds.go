@@ -1,0 +1,86 @@
+package announce
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// roundPauses are the pauses after the first rounds of a block's announcements. Later rounds follow after roundEvery.
+var roundPauses = []time.Duration{time.Second, 4 * time.Second}
+
+const (
+	roundEvery = 5 * time.Minute
+	// catchUp limits the burst that follows a late timer.
+	catchUp = 10 * time.Millisecond
+)
+
+// RoundTakes returns how long a new holder needs to announce each address once. It is 0 for a nil Block.
+func (b *Block) RoundTakes() time.Duration {
+	if b == nil {
+		return 0
+	}
+	return b.vip.AnnouncingTakes(len(b.inUse()))
+}
+
+// announce announces the addresses in rounds until the context ends. An address that comes into use is announced at once,
+// because a neighbour may still have an earlier holder's MAC for it.
+func (b *Block) announce(ctx context.Context, e layer2.End) {
+	b.setEnd(&e)
+	defer b.setEnd(nil)
+	for round := 0; ctx.Err() == nil; round++ {
+		told := b.announceNew(ctx, e, round, nil)
+		pause := roundEvery
+		if round < len(roundPauses) {
+			pause = roundPauses[round]
+		}
+		paused, cancel := context.WithTimeout(ctx, pause)
+		for paused.Err() == nil {
+			select {
+			case <-paused.Done():
+			case <-b.changed:
+				told = b.announceNew(ctx, e, round, told)
+			}
+		}
+		cancel()
+	}
+}
+
+// announceNew announces the addresses in use that are not among the sorted told. It returns all in use, sorted.
+func (b *Block) announceNew(ctx context.Context, e layer2.End, round int, told []netip.Addr) []netip.Addr {
+	all := b.inUse()
+	var failure error
+	paced(ctx, b.vip.AnnouncingTakes(1), slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool {
+		_, was := slices.BinarySearchFunc(told, a, netip.Addr.Compare)
+		return was
+	}), func(a netip.Addr) {
+		if !b.announcer.fence.Open(e.Addr) {
+			return
+		}
+		if err := b.announcer.host.AnnounceFor(e, a, round); err != nil {
+			failure = err
+		}
+	})
+	if failure != nil {
+		b.announcer.log.Warn("cannot announce the VIP", "vip", e.Addr, "block", b.vip.Block, "interface", e.Interface, "error", failure)
+	}
+	slices.SortFunc(all, netip.Addr.Compare)
+	return all
+}
+
+// paced calls send for one address in each interval, until the context ends.
+func paced(ctx context.Context, interval time.Duration, addrs []netip.Addr, send func(netip.Addr)) {
+	due := time.Now()
+	for _, a := range addrs {
+		if ctx.Err() != nil {
+			return
+		}
+		send(a)
+		due = due.Add(interval + max(0, time.Since(due)-catchUp))
+		reconcile.Pause(ctx, time.Until(due))
+	}
+}

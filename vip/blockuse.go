@@ -1,0 +1,63 @@
+package vip
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// keepUnnamed outlasts the time between two counts of the connections.
+const keepUnnamed = time.Minute
+
+// BlockUse knows which addresses of an on-link block are in use. A connection keeps its address when its route gets another.
+type BlockUse struct {
+	named     []netip.Addr                 // sorted
+	connected map[netip.Addr]time.Duration // when each last had connections, or may have had
+}
+
+// Name takes in the sorted addresses that routes name, and reports whether they have changed.
+func (u *BlockUse) Name(addrs []netip.Addr, now time.Duration) bool {
+	before := u.named
+	u.named = addrs
+	for _, a := range before {
+		if !u.isNamed(a) {
+			u.note(a, now)
+		}
+	}
+	return !slices.Equal(before, addrs)
+}
+
+// Count takes in the addresses that have connections.
+func (u *BlockUse) Count(addrs []netip.Addr, now time.Duration) {
+	maps.DeleteFunc(u.connected, func(_ netip.Addr, at time.Duration) bool { return now-at > keepUnnamed })
+	for _, a := range addrs {
+		u.note(a, now)
+	}
+}
+
+func (u *BlockUse) note(addr netip.Addr, now time.Duration) {
+	if u.connected == nil {
+		u.connected = map[netip.Addr]time.Duration{}
+	}
+	u.connected[addr] = now
+}
+
+func (u *BlockUse) isNamed(addr netip.Addr) bool {
+	_, is := slices.BinarySearchFunc(u.named, addr, netip.Addr.Compare)
+	return is
+}
+
+// Has reports whether an address is in use.
+func (u *BlockUse) Has(addr netip.Addr) bool {
+	_, connected := u.connected[addr]
+	return connected || u.isNamed(addr)
+}
+
+// ByUrgency returns the addresses in use. Those with connections come first.
+func (u *BlockUse) ByUrgency() []netip.Addr {
+	all := slices.AppendSeq(slices.Clone(u.named), maps.Keys(u.connected))
+	slices.SortFunc(all, func(a, b netip.Addr) int { return cmp.Or(cmp.Compare(u.connected[b], u.connected[a]), a.Compare(b)) })
+	return slices.Compact(all)
+}

@@ -1,0 +1,44 @@
+package fence
+
+import (
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+)
+
+// SetBlocks makes the fence close for each block together with its VIP. Call it before Install.
+func (f *Fence) SetBlocks(blocks cluster.Blocks) {
+	f.rulesMu.Lock()
+	defer f.rulesMu.Unlock()
+	f.blocks = blocks
+}
+
+// silenceBlocks adds to the rules of silencePackets. It drops only the gateway's packets, so a host that has an address
+// of a block by mistake still reaches this node's pods.
+func (t table) silenceBlocks(tx *wire.Transaction, blocks cluster.Blocks) {
+	vips := t.ipFamily.Of(blocks.VIPs())
+	if len(vips) > 0 {
+		// The gateway's table has given partners' packets a fwmark by now, and conntrack has not seen them yet.
+		tx.AddChain(t.Table, "to-blocks", wire.Filter(unix.NF_INET_PRE_ROUTING, -290))
+	}
+	for _, vip := range vips {
+		from := t.inUnheldBlock(t.Family.Src(), vip, blocks[vip])
+		t.rule(tx, "to-blocks", t.inUnheldBlock(t.Family.Dst(), vip, blocks[vip]), wire.Mark.IsNot(wire.Native(0)), drop)
+		t.rule(tx, "postrouting", from, wire.ConnZone.IsNot(wire.Zone(0)), drop)
+		t.rule(tx, "renew", from, wire.SrcNotLocal, drop) // the gateway's own pings
+	}
+}
+
+// guardBlocks drops the ARP frames for the addresses of blocks, in a chain of guardTable.
+func (t table) guardBlocks(tx *wire.Transaction, chain string, blocks cluster.Blocks) {
+	for _, vip := range t.ipFamily.Of(blocks.VIPs()) {
+		t.rule(tx, chain, t.inUnheldBlock(t.addr, vip, blocks[vip]), drop)
+	}
+}
+
+func (t table) inUnheldBlock(f wire.Field, vip netip.Addr, block netip.Prefix) wire.Statement {
+	return wire.All(f.Within(block), t.held().Lacks(f.Always(vip)))
+}

@@ -1,0 +1,183 @@
+package layer2
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/mdlayher/packet"
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+)
+
+// Offsets in an Ethernet frame.
+const (
+	arpOperation = 20
+	arpSender    = 28
+	arpTarget    = 38
+)
+
+// BlockListener receives the ARP frames or neighbour solicitations that concern an on-link block. The kernel ignores them,
+// because a block's addresses are on no interface.
+type BlockListener struct {
+	host   *Host
+	end    End
+	conn   *packet.Conn
+	joined map[netip.Addr]bool
+	groups []int // the sockets that keep the multicast memberships
+}
+
+// ListenBlock listens on the interface of the block's VIP.
+func (h *Host) ListenBlock(e End, block netip.Prefix) (*BlockListener, error) {
+	etherType, program := blockFilter(block)
+	conn, err := h.listenFrames(e.Index, etherType, program)
+	if err != nil {
+		return nil, fmt.Errorf("listen for the block %s on %s: %w", block, e.Interface, err)
+	}
+	if raw, err := conn.SyscallConn(); err == nil { // with the default buffer, some neighbours have to ask again
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, floodBuffer) })
+	}
+	return &BlockListener{host: h, end: e, conn: conn, joined: map[netip.Addr]bool{}}, nil
+}
+
+// blockFilter accepts a frame if the last four bytes of its sender or of its target fit the block.
+func blockFilter(block netip.Prefix) (etherType int, program []bpf.Instruction) {
+	etherType = unix.ETH_P_ARP
+	offsets := []uint32{arpSender, arpTarget}
+	if block.Addr().Is6() {
+		etherType = unix.ETH_P_IPV6
+		offsets = []uint32{ipv6Source + 12, ndpTarget + 12}
+		program = slices.Concat(requireByte(ipv6Next, unix.IPPROTO_ICMPV6), requireByte(ndpType, solicitation))
+	}
+	first := block.Addr().As16()
+	for _, offset := range offsets {
+		program = append(program,
+			bpf.LoadAbsolute{Off: offset, Size: 4},
+			bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: ^uint32(0) << (block.Addr().BitLen() - block.Bits())},
+			bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: binary.BigEndian.Uint32(first[12:]), SkipTrue: 1},
+			bpf.RetConstant{Val: frameSize},
+		)
+	}
+	return etherType, append(program, bpf.RetConstant{})
+}
+
+// requireByte rejects the frames that have another value at the offset.
+func requireByte(offset, value uint32) []bpf.Instruction {
+	return []bpf.Instruction{bpf.LoadAbsolute{Off: offset, Size: 1}, bpf.JumpIf{Cond: bpf.JumpEqual, Val: value, SkipTrue: 1}, bpf.RetConstant{}}
+}
+
+// floodBuffer holds a router's requests for all addresses of a block at once.
+const floodBuffer = 4 << 20
+
+func (h *Host) listenFrames(index, etherType int, program []bpf.Instruction) (conn *packet.Conn, err error) {
+	filter, err := bpf.Assemble(program)
+	if err != nil {
+		return nil, err
+	}
+	if err := h.Inside(func() (err error) {
+		conn, err = packet.Listen(&net.Interface{Index: index}, packet.Raw, etherType, &packet.Config{Filter: filter})
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return conn, nil
+}
+
+// Listens reports whether the socket is bound to the end's interface.
+func (l *BlockListener) Listens(e End) bool { return boundTo(l.conn) == e.Index }
+
+// groupsPerSocket stays within the smallest default of net.core.optmem_max.
+const groupsPerSocket = 128
+
+// Join joins the solicited-node groups of IPv6 addresses until Close. NICs and switches filter the other groups.
+func (l *BlockListener) Join(addrs []netip.Addr) error {
+	return l.host.Inside(func() error {
+		for _, a := range addrs {
+			if a.Is4() || l.joined[a] {
+				continue
+			}
+			if len(l.joined) == len(l.groups)*groupsPerSocket {
+				socket, err := unix.Socket(unix.AF_INET6, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+				if err != nil {
+					return fmt.Errorf("open a socket for multicast groups: %w", err)
+				}
+				l.groups = append(l.groups, socket)
+			}
+			group := &unix.IPv6Mreq{Multiaddr: solicitedNode(a).As16(), Interface: uint32(l.end.Index)}
+			if err := unix.SetsockoptIPv6Mreq(l.groups[len(l.groups)-1], unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, group); err != nil {
+				return fmt.Errorf("join the solicited-node multicast group of %s: %w", a, err)
+			}
+			l.joined[a] = true
+		}
+		return nil
+	})
+}
+
+// Close ends Next, and leaves the groups.
+func (l *BlockListener) Close() {
+	_ = l.conn.Close()
+	for _, socket := range l.groups {
+		_ = unix.Close(socket)
+	}
+}
+
+// Query is a neighbour's frame.
+type Query struct {
+	From netip.Addr
+	MAC  net.HardwareAddr
+	For  netip.Addr // the zero Addr if the frame asks nothing
+}
+
+// Next waits for a frame.
+func (l *BlockListener) Next() (Query, error) {
+	var b [frameSize]byte
+	for {
+		n, _, err := l.conn.ReadFrom(b[:])
+		if errors.Is(err, unix.ENETDOWN) { // the socket works again when the link is back
+			continue
+		}
+		if err != nil {
+			return Query{}, err
+		}
+		sender, valid := neighbourProtocolOf(l.end.Addr).parse(b[:n])
+		q := Query{From: sender.addr, MAC: sender.mac}
+		switch {
+		case !valid:
+			continue
+		case q.From.Is6():
+			q.For = netip.AddrFrom16([16]byte(b[ndpTarget:]))
+		case binary.BigEndian.Uint16(b[arpOperation:]) == Request && !bytes.Equal(b[arpSender:][:4], b[arpTarget:][:4]):
+			q.For = netip.AddrFrom4([4]byte(b[arpTarget:]))
+		}
+		return q, nil
+	}
+}
+
+// Answer tells a neighbour that an address of a block is at the end of its VIP. An advertisement has the VIP as its
+// source, so the VIP's fence covers it.
+func (h *Host) Answer(e End, q Query) error {
+	switch {
+	case q.For.Is4():
+		frame := ARP(Reply, e.MAC, q.For, q.MAC, q.From)
+		copy(frame, q.MAC)
+		return h.Send(e.Index, frame)
+	case q.From.IsUnspecified(): // duplicate address detection (RFC 4861, section 7.2.4)
+		return h.AnnounceFor(e, q.For, 0)
+	}
+	return icmpv6{from: e.Addr, to: q.From, body: ndpBody(advertisement, fromRouter|solicited|override, q.For, targetMAC, e.MAC)}.send(h, e.Index)
+}
+
+// AnnounceFor announces an address of a block with one frame. The rounds alternate between the two forms of gratuitous ARP.
+func (h *Host) AnnounceFor(e End, addr netip.Addr, round int) error {
+	switch {
+	case addr.Is6():
+		return icmpv6{from: e.Addr, to: netip.IPv6LinkLocalAllNodes(), body: ndpBody(advertisement, fromRouter|override, addr, targetMAC, e.MAC)}.send(h, e.Index)
+	case round%2 == 0:
+		return h.Send(e.Index, ARP(Request, e.MAC, addr, nil, addr))
+	}
+	return h.Send(e.Index, ARP(Reply, e.MAC, addr, e.MAC, addr))
+}

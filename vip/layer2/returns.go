@@ -1,0 +1,76 @@
+package layer2
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/checksum"
+	"github.com/sallyport/sallyport/internal/uplink"
+)
+
+// Unanswered pings a router from each of the sources, which need not be addresses of this host. It returns those whose
+// reply has not reached this host within the timeout.
+func (h *Host) Unanswered(router uplink.Hop, sources []netip.Addr, timeout time.Duration) ([]netip.Addr, error) {
+	const ipv4Protocol, echoReply6 = 14 + 9, 129
+	etherType := unix.ETH_P_IP
+	program := slices.Concat(requireByte(ipv4Protocol, unix.IPPROTO_ICMP), requireByte(14+20, 0))
+	if router.Router.Is6() {
+		etherType = unix.ETH_P_IPV6
+		program = slices.Concat(requireByte(ipv6Next, unix.IPPROTO_ICMPV6), requireByte(ndpType, echoReply6))
+	}
+	replies, err := h.listenFrames(0, etherType, append(program, bpf.RetConstant{Val: frameSize})) // a reply may be relayed
+	if err != nil {
+		return nil, fmt.Errorf("listen for the replies of %s: %w", router.Router, err)
+	}
+	defer replies.Close()
+	nonce := rand.Text()
+	payload := func(source netip.Addr) []byte { return append([]byte(nonce), source.AsSlice()...) }
+	for _, source := range sources {
+		if err := h.Inside(func() error { return pingFrom(source, router, payload(source)) }); err != nil {
+			return nil, fmt.Errorf("ping %s from %s: %w", router.Router, source, err)
+		}
+	}
+	waiting := slices.Clone(sources)
+	err = replies.SetReadDeadline(time.Now().Add(timeout))
+	for err == nil && len(waiting) > 0 {
+		var frame [frameSize]byte
+		_, _, err = replies.ReadFrom(frame[:])
+		waiting = slices.DeleteFunc(waiting, func(source netip.Addr) bool { return bytes.Contains(frame[:], payload(source)) })
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = nil
+	}
+	return waiting, err
+}
+
+func pingFrom(source netip.Addr, router uplink.Hop, payload []byte) error {
+	request := append(make([]byte, 8), payload...)
+	send := func(protocol, level, transparent int, from []byte, to unix.Sockaddr) error {
+		socket, err := unix.Socket(int(FamilyOf(source).Number), unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(socket)
+		expedite(socket)
+		return errors.Join(unix.SetsockoptInt(socket, level, transparent, 1), unix.Sendmsg(socket, request, from, to, unix.MSG_DONTWAIT))
+	}
+	if source.Is6() {
+		request[0] = 128 // the kernel adds the checksum
+		from := unix.PktInfo6(&unix.Inet6Pktinfo{Addr: source.As16(), Ifindex: uint32(router.Index)})
+		return send(unix.IPPROTO_ICMPV6, unix.IPPROTO_IPV6, unix.IPV6_TRANSPARENT, from, &unix.SockaddrInet6{Addr: router.Router.As16(), ZoneId: uint32(router.Index)})
+	}
+	request[0] = 8
+	binary.BigEndian.PutUint16(request[2:], checksum.Of(request))
+	from := unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: source.As4(), Ifindex: int32(router.Index)})
+	return send(unix.IPPROTO_ICMP, unix.IPPROTO_IP, unix.IP_TRANSPARENT, from, &unix.SockaddrInet4{Addr: router.Router.As4()})
+}

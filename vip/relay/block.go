@@ -1,0 +1,40 @@
+package relay
+
+import (
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// A block's packets are relayed whenever those of its VIP are, and to the same neighbour.
+
+func toBlock(block netip.Prefix) wire.Statement {
+	ip := wire.IP(block.Addr().Is6())
+	return wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.Carries(ip), ip.Dst().Within(block))
+}
+
+// relayBlock adds the handover's rule for the block of an end, if it has one.
+func (f *familyRelay) relayBlock(tx *wire.Transaction, chain string, e end) {
+	if block, has := vip.Blocks(f.vips)[e.Addr]; has {
+		leaving := f.addrSet(leavingSet).Has(f.family.NFT.Dst().Always(e.Addr))
+		tx.AddRule(f.table(), chain, "", toBlock(block), leaving, wire.Count(relayedCounter), wire.Forward(e.Addr, e.Index))
+	}
+}
+
+// relayBlocks adds the rules for the blocks of routed VIPs to a base chain, whose packets are of the given kind.
+func (l Layout) relayBlocks(r rules, chain, kind string) {
+	for _, v := range l.VIPs {
+		if !v.Block.IsValid() {
+			continue
+		}
+		toHolder := wire.All(wire.Count(v.name(sent)), wire.Forward(v.Addr, l.Segment))
+		r.add(chain, toBlock(v.Block), leavingOf(v.Addr).Has(v.ip().Dst().Always(v.Addr)), toHolder)
+		r.add(chain, toBlock(v.Block), wire.HostLacks(v.Addr), toHolder)
+		if kind == fromSegment {
+			r.add(chain, toBlock(v.Block), wire.Count(v.name(received)))
+		}
+	}
+}
