@@ -74,6 +74,9 @@ type Options struct {
 	// VIPZones are the options zone= of the VIPs, and NodeZones the nodes' labels topology.kubernetes.io/zone.
 	VIPZones  map[netip.Addr]string
 	NodeZones map[string]string
+	// Blocks are the options block= of the VIPs. The router has a route for each to its VIP, or with BlocksOnLink to the link.
+	Blocks       map[netip.Addr]netip.Prefix
+	BlocksOnLink bool
 	// Binary is the sallyport program; needed to start gateways and agents only.
 	Binary string
 	// Netfilter is handed to the programs as --netfilter; "" leaves their default.

@@ -56,7 +56,7 @@ func (l *Lab) WatchSource() (*SourceWatch, error) {
 				}
 				source, _ := netip.AddrFromSlice(frame[span[0]:span[1]])
 				node := nodeOfMAC(frame[6:12])
-				if i := slices.IndexFunc(l.Options.VIPs, func(v netip.Addr) bool { return l.SourceOf(v, node) == source }); node != 0 && i >= 0 {
+				if i := slices.IndexFunc(l.Options.VIPs, func(v netip.Addr) bool { return l.SourceOf(v, node) == source || l.Options.Blocks[v].Contains(source) }); node != 0 && i >= 0 {
 					w.mu.Lock()
 					w.sent = append(w.sent, Packet{At: at, VIP: l.Options.VIPs[i], Node: node})
 					w.mu.Unlock()

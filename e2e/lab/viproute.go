@@ -25,6 +25,9 @@ func (l *Lab) RouteVIP(vip netip.Addr, j int) error {
 	if l.Options.Cloud != nil {
 		return l.attach(r, vip, j, route)
 	}
+	if block, has := l.Options.Blocks[vip]; has {
+		return errors.Join(route(), l.routeToNode(r, block, j))
+	}
 	return route()
 }
 

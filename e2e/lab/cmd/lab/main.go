@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -78,7 +79,7 @@ func upCommand(prefix *string) *cobra.Command {
 	var o lab.Options
 	var byHand, bare bool
 	var follow time.Duration
-	var cloud string
+	var cloud, block string
 	c := &cobra.Command{
 		Use: "up", Short: "Build a lab and keep it until Ctrl-C", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
@@ -89,6 +90,14 @@ func upCommand(prefix *string) *cobra.Command {
 				o.Cloud = &lab.CloudOptions{NAT: cloud == "nat", Delay: 2 * time.Second}
 			default:
 				return fmt.Errorf("--cloud %q: give nat or routed", cloud)
+			}
+			switch block {
+			case "":
+			case "routed", "onlink":
+				o.Blocks = lab.BlocksOf(netip.MustParseAddr("192.0.2.10"))
+				o.BlocksOnLink = block == "onlink"
+			default:
+				return fmt.Errorf("--block %q: give routed or onlink", block)
 			}
 			if err := lab.Equipped(); err != nil {
 				return err
@@ -124,6 +133,7 @@ func upCommand(prefix *string) *cobra.Command {
 	f.BoolVar(&o.Routed, "routed", false, "a subnet for each node, and a routed VIP")
 	f.BoolVar(&o.TwoUplinks, "two-uplinks", false, "a routed lab with two uplinks for each node, and the node's address on lo")
 	f.StringVar(&cloud, "cloud", "", "a cloud whose API moves the VIP in 2 s: nat (as AWS) or routed (as Hetzner)")
+	f.StringVar(&block, "block", "", "give the VIP the block "+lab.Block.String()+": routed or onlink")
 	f.DurationVar(&follow, "follow", 0, "in a routed lab, route the VIP to each new holder after this delay (default: only by the command route)")
 	f.StringVar(&o.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
