@@ -10,7 +10,8 @@ import (
 )
 
 // everything sets each value that adds an argument.
-var everything = []string{"--set", `gateway.vips={192.0.2.10@eth0\,via=10.0.0.10,192.0.2.11},cluster.internalCIDRs={10.96.0.0/12},cluster.podCIDRs={10.244.0.0/16},` +
+var everything = []string{"--set", `gateway.vips={192.0.2.10@eth0\,via=10.0.0.10,192.0.2.11,192.0.2.12\,block=198.19.0.0/22\,onlink\,pace=50},` +
+	`cluster.internalCIDRs={10.96.0.0/12},cluster.podCIDRs={10.244.0.0/16},` +
 	`agent.bpfDir=/sys/fs/bpf,agent.synRetry=100ms,agent.requestRetry=30ms,agent.fastPath=true,gateway.audit.output=file,http.tokenSecret=page,names.servers={10.96.0.10}`}
 
 // flags are those of a command and their defaults, as its page has them, which a test
@@ -156,7 +157,8 @@ func TestTheElectorateIsTheStatefulSetsPods(t *testing.T) {
 
 func TestTheAgentKnowsInsideAddresses(t *testing.T) {
 	_, args := arguments(t, containers(t, find(t, render(t, everything...), "DaemonSet", "egress-sallyport-agent"))[0])
-	if !slices.Contains(args, "--vip=192.0.2.10@eth0,via=10.0.0.10") || slices.Contains(args, "--vip=192.0.2.11") {
+	if !slices.Contains(args, "--vip=192.0.2.10@eth0,via=10.0.0.10") || slices.Contains(args, "--vip=192.0.2.11") ||
+		!slices.Contains(args, "--vip=192.0.2.12,block=198.19.0.0/22,onlink,pace=50") {
 		t.Errorf("%v", args)
 	}
 }

@@ -2,7 +2,7 @@
 # A null, or `auto` for gateway.tolerations, stands for the value of the detected platform, or else for the default in files/defaults.yaml.
 
 gateway:
-  # Required. The egress IPs, each as `ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]]`, or as a [range](../../docs/pools.md#ranges-and-free-vips) `FIRST-LAST[@INTERFACE][,gateway=ROUTER]`. Each must be a free address in the gateway nodes' subnet, outside the DHCP range. A [routed VIP](../../docs/routed.md), `ADDR[@UPLINK],routed`, needs no shared subnet. `,zone=NAME` assigns a pool's VIP to a [zone](../../docs/pools.md#zones)
+  # Required. The egress IPs, each as `ADDR[@INTERFACE][,gateway=ROUTER][,via=INSIDE[@INTERFACE]]`, or as a [range](../../docs/pools.md#ranges-and-free-vips) `FIRST-LAST[@INTERFACE][,gateway=ROUTER]`. Each must be a free address in the gateway nodes' subnet, outside the DHCP range. A [routed VIP](../../docs/routed.md), `ADDR[@UPLINK],routed`, needs no shared subnet. `,zone=NAME` assigns a pool's VIP to a [zone](../../docs/pools.md#zones). `,block=CIDR` lets a VIP carry a [block](../../docs/blocks.md) of further egress IPs
   vips: []
   # [Spread](../../docs/pools.md#spreading) the VIPs that routes use evenly over the gateways, by handovers. Always off without replication
   spread: true

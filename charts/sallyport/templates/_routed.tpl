@@ -41,6 +41,7 @@
 {{- fail (printf "gateway.vips: %s: a routed VIP cannot have via=, because nodes send their tunnel packets to the VIP itself: remove via=" $vip) }}
 {{- end }}
 {{- end }}
+{{- include "sallyport.validate.blocks" . }}
 {{- if include "sallyport.bgp.enabled" . }}
 {{- include "sallyport.validate.bgp" . }}
 {{- end }}
@@ -140,8 +141,13 @@ protocol static relay_{{ $family }} {
   route {{ . }} via "sally-vip";
   {{- end }}
 }
+{{- $blocks := include "sallyport.bgp.blocks" (list $.Values.gateway.vips $family) }}
+{{- $blocks }}
 
 filter announce_{{ $family }} {
+  {{- if $blocks }}
+  if proto = "blocks_{{ $family }}" then { if dest = RTD_BLACKHOLE then accept; if dest = RTD_UNREACHABLE then reject; }
+  {{- end }}
   if source = RTS_DEVICE then { if net ~ [{{ join ", " $vips }}] then accept; reject; }
   {{- with $covers }}
   if net ~ [{{ join ", " . }}] then accept;

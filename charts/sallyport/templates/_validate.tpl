@@ -34,7 +34,7 @@
 {{- if regexMatch "^[^@,]*-.*,via=" $vip }}
 {{- fail (printf "gateway.vips: %s: a range cannot have via=, because each VIP needs its own inside address: list the VIPs one by one" $vip) }}
 {{- end }}
-{{- range $part := regexReplaceAll ",(routed|cloud|zone=|anchor=)[^,]*" $vip "" | splitList "," }}
+{{- range $part := regexReplaceAll ",(routed|cloud|zone=|anchor=|block=|onlink|pace=)[^,]*" $vip "" | splitList "," }}
 {{- range $address := splitList "@" (regexReplaceAll "^(via|gateway)=" $part "") | first | include "sallyport.address.expand" | splitList " " }}
 {{- if regexMatch "^((0|127|22[4-9]|2[3-5][0-9]|169\\.254)\\.|[fF][eE][89abAB][0-9a-fA-F]:|[fF][fF][0-9a-fA-F]{2}:|[0:]*:[01]?$)" $address }}
 {{- fail (printf "gateway.vips: %s is not a usable host address: give a unicast address on the gateways' layer 2 network" $address) }}

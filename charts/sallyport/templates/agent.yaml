@@ -41,7 +41,7 @@ spec:
           args:
             - agent
             {{- range .Values.gateway.vips }}
-            {{- if regexMatch ",(via=|zone=|cloud)" . }}
+            {{- if regexMatch ",(via=|zone=|block=|cloud)" . }}
             - {{ printf "--vip=%s" . | quote }}
             {{- end }}
             {{- end }}
