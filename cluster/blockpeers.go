@@ -68,6 +68,18 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 	return problem
 }
 
+// SufficientBlocks returns the IDs of all blocks, of up to hostBits, that have the addresses in use of a VIP's block. While a
+// block is widened or narrowed, an agent works with any of them.
+func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
+	used := p.InBlock(vip)
+	for n := 0; n <= hostBits && len(used) > 0; n++ {
+		if block := netip.PrefixFrom(used[0], vip.BitLen()-n).Masked(); block.Contains(used[len(used)-1]) {
+			ids = append(ids, Blocks{vip: block}.ID(vip))
+		}
+	}
+	return ids
+}
+
 // AgentsWithoutBlock returns the Problem of an object whose pods are on nodes whose agents do not know the VIP's block.
 func (p Plan) AgentsWithoutBlock(object Object, vip netip.Addr, nodes []string) Problem {
 	return Problem{Object: object, Reason: Outdated, Message: fmt.Sprintf(

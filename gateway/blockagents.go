@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/steer/ask"
+	"github.com/sallyport/sallyport/vip"
 )
 
 // blockAgents knows whether the agents know the blocks that their pods use. An agent that does not takes each address for
@@ -56,9 +57,14 @@ func (r *Replica) watchBlockAgents(ctx context.Context) {
 		plan, snap := r.planAndView()
 		var asking errgroup.Group
 		asking.SetLimit(askAtOnce)
+		sufficient := map[netip.Addr][]uint16{}
 		for _, u := range b.due(plan, r.agentProbe.held()) {
+			if sufficient[u.vip] == nil {
+				sufficient[u.vip] = plan.SufficientBlocks(u.vip, vip.BlockHostBits)
+			}
+			ids := sufficient[u.vip]
 			asking.Go(func() error {
-				lacks, err := r.lacksBlock(ctx, snap, u)
+				lacks, err := r.lacksBlock(ctx, snap, u, ids)
 				b.mu.Lock()
 				defer b.mu.Unlock()
 				b.answers[u] = blockAnswer{lacks, time.Now()}
@@ -91,8 +97,7 @@ func (b *blockAgents) due(plan cluster.Plan, held map[netip.Addr]bool) (users []
 }
 
 // lacksBlock checks the local node directly, because it would take its own tunnel packet for a forged one.
-func (r *Replica) lacksBlock(ctx context.Context, snap cluster.Snapshot, u blockUser) (bool, error) {
-	id := snap.Blocks.ID(u.vip)
+func (r *Replica) lacksBlock(ctx context.Context, snap cluster.Snapshot, u blockUser, ids []uint16) (bool, error) {
 	v6 := u.vip.Is6()
 	if err := ctx.Err(); err != nil {
 		return false, err
@@ -103,7 +108,7 @@ func (r *Replica) lacksBlock(ctx context.Context, snap cluster.Snapshot, u block
 		if !from.IsValid() || !to.IsValid() {
 			return false, nil
 		}
-		return ask.LacksBlock(ctx, r.cfg.SNAT.Tunnel, id, from, to)
+		return ask.LacksBlock(ctx, r.cfg.SNAT.Tunnel, ids, from, to)
 	}
 	family := nftables.TableFamilyIPv4
 	if v6 {
@@ -111,7 +116,9 @@ func (r *Replica) lacksBlock(ctx context.Context, snap cluster.Snapshot, u block
 	}
 	chains, err := (&nftables.Conn{}).ListChainsOfTableFamily(family)
 	chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name != steer.TableName })
-	return len(chains) > 0 && !slices.ContainsFunc(chains, func(c *nftables.Chain) bool { return c.Name == steer.BlockProbe(id) }), err
+	return len(chains) > 0 && !slices.ContainsFunc(chains, func(c *nftables.Chain) bool {
+		return slices.ContainsFunc(ids, func(id uint16) bool { return c.Name == steer.BlockProbe(id) })
+	}), err
 }
 
 // problems names the nodes that lack a block. A status has one problem for each VIP, and the conditions need one for each route.

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// blockHostBits limits a block to 4,096 addresses. The fast path has a map entry for each.
-	blockHostBits = 12
+	// BlockHostBits limits a block to 4,096 addresses. The fast path has a map entry for each.
+	BlockHostBits = 12
 	// MostBlocks is how many blocks fit into the datagram in which a gateway advertises them.
 	MostBlocks = 32
 
@@ -23,7 +23,7 @@ const (
 func (v *VIP) setBlock(value string) error {
 	block, err := netip.ParsePrefix(value)
 	first := block.Addr()
-	shortest := v.Addr.BitLen() - blockHostBits
+	shortest := v.Addr.BitLen() - BlockHostBits
 	switch {
 	case v.Block.IsValid():
 		return errors.New("block= is given twice: a VIP carries one block, so add a VIP for the other")
@@ -32,7 +32,7 @@ func (v *VIP) setBlock(value string) error {
 	case first.Is4() != v.Addr.Is4():
 		return fmt.Errorf("the VIP and block=%s are of two families: give both as IPv4 or both as IPv6", block)
 	case block.Bits() < shortest:
-		return fmt.Errorf("block=%s has more than %d addresses: give a /%d or a smaller part of it", block, 1<<blockHostBits, shortest)
+		return fmt.Errorf("block=%s has more than %d addresses: give a /%d or a smaller part of it", block, 1<<BlockHostBits, shortest)
 	case block != block.Masked():
 		return fmt.Errorf("block=%s has bits set after its prefix length: write %s", block, block.Masked())
 	case !first.IsGlobalUnicast() || block.Contains(limitedBroadcast):

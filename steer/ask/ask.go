@@ -55,10 +55,10 @@ func RefusesPools(ctx context.Context, cfg tunnel.Config, vip, from, node netip.
 	return probe(ctx, tunnel.Config{}, from, vip, node)
 }
 
-// LacksBlock reports whether the node's agent does not know the block with the ID: the node answers an ordinary ping, but
-// not a tunnelled one that has the ID as its sequence number.
-func LacksBlock(ctx context.Context, cfg tunnel.Config, id uint16, from, node netip.Addr) (bool, error) {
-	if heard, err := numberedProbe(ctx, cfg, from, from, node, id); heard || err != nil {
+// LacksBlock reports whether the node's agent knows none of the blocks with the IDs: the node answers an ordinary ping, but
+// not a tunnelled one that has an ID as its sequence number.
+func LacksBlock(ctx context.Context, cfg tunnel.Config, ids []uint16, from, node netip.Addr) (bool, error) {
+	if heard, err := numberedProbe(ctx, cfg, from, from, node, ids...); heard || err != nil {
 		return false, err
 	}
 	return probe(ctx, tunnel.Config{}, from, from, node)
@@ -70,7 +70,7 @@ func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr)
 	return numberedProbe(ctx, cfg, outer, from, node, 0)
 }
 
-func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr, sequence uint16) (bool, error) {
+func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr, sequences ...uint16) (bool, error) {
 	icmp, udp := "ip4:icmp", "udp4"
 	if node.Is6() {
 		icmp, udp = "ip6:ipv6-icmp", "udp6"
@@ -88,12 +88,16 @@ func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node net
 	defer port.Close()
 	id := uint16(rand.Uint32())
 	ask := func() error {
-		_, err := port.Write(packet(cfg.VNI, from, node, id, sequence))
-		return err
+		for _, sequence := range sequences {
+			if _, err := port.Write(packet(cfg.VNI, from, node, id, sequence)); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 	if cfg.Port == 0 {
 		ask = func() error {
-			_, err := pings.WriteTo(echo(from, node, id, sequence), &net.IPAddr{IP: node.AsSlice()})
+			_, err := pings.WriteTo(echo(from, node, id, 0), &net.IPAddr{IP: node.AsSlice()})
 			return err
 		}
 	}

@@ -81,6 +81,8 @@ func paced(ctx context.Context, interval time.Duration, addrs []netip.Addr, send
 		}
 		send(a)
 		due = due.Add(interval + max(0, time.Since(due)-catchUp))
-		reconcile.Pause(ctx, time.Until(due))
+		if wait := time.Until(due); wait > 0 {
+			reconcile.Pause(ctx, wait)
+		}
 	}
 }
