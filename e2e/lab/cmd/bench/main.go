@@ -60,6 +60,7 @@ var sections = []section{
 	{"vips", "what thirty idle VIPs cost beside one", (*bench).idleVIPs},
 	{"cost", "what the gateways use at 50 connections a second, beside keepalived with conntrackd", (*bench).cost},
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
+	{"blocks", "a block with 1,000 egress IPs in use, beside one VIP", (*bench).blocks},
 	{"crash", "a crash among 50,000 connections", (*bench).crash},
 	{"young", "how old a connection must be to survive a crash", (*bench).young},
 	{"dense", "5,000 pods on one node, and 1,000 routes", (*bench).dense},

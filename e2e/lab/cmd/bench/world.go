@@ -30,7 +30,7 @@ func route(vip, to netip.Addr) string {
 func (w *world) routeToPartner() string {
 	vips := w.Options.VIPs
 	if len(vips) == 1 || vips[0].Is6() == vips[1].Is6() {
-		return route(vips[0], w.partner())
+		return route(w.egressIP(), w.partner())
 	}
 	return fmt.Sprintf("vips: [%q, %q]\nnamespaceSelector: {}\ndestinations: [{cidr: %s/32}, {cidr: \"%s/128\"}]\n",
 		vips[0], vips[1], lab.PartnerAddr, lab.Twin(lab.PartnerAddr))
@@ -117,7 +117,7 @@ func pod(j int) string { return fmt.Sprintf("pod-%d-1", j) }
 func (w *world) seen(pod string) error {
 	return lab.Await(patience, func() error {
 		as, err := w.SeenAs(pod, w.partner(), time.Second)
-		if err == nil && as != w.Options.VIPs[0] {
+		if err == nil && as != w.egressIP() {
 			err = fmt.Errorf("%s is seen as %s", pod, as)
 		}
 		return err
