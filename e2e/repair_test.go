@@ -36,7 +36,7 @@ func repairCases() (all []repairCase) {
 			repairCase{kind.name + "/standby", kind.lab, standbyNode},
 			repairCase{kind.name + "/agent", kind.lab, agentNode})
 	}
-	return all
+	return append(all, repairCase{"block/holder", lab.Options{Routed: true, Blocks: lab.BlocksOf(theVIP, theVIP6)}, holderNode})
 }
 
 // foreignObjects belong to other software, and resemble ours. Chains whose policy is DROP get our accept rules.
@@ -75,6 +75,9 @@ func startRepairWorld(t *testing.T, c repairCase) *repairWorld {
 	o.Everyday = true
 	o.RPFilter = -1 // so that our devices' setting differs from the default
 	w := &repairWorld{relayWorld: &relayWorld{world: prepareFor(t, o, families), sides: families}, node: c.node, host: lab.NodeName(c.node)}
+	if o.Blocks != nil {
+		w.payAs(w.lastOfBlock(theVIP), w.lastOfBlock(theVIP6))
+	}
 	w.sh(w.host, foreignObjects)
 	bare := w.kernelObjects(w.host)
 	w.begin()
@@ -104,7 +107,7 @@ func (w *repairWorld) comesToRest() {
 		w.settles()
 	}
 	for _, f := range families {
-		w.seenEventually(selected(w.node), f.partner, f.vip)
+		w.seenEventually(selected(w.node), f.partner, w.lastOfBlock(f.vip))
 	}
 }
 
