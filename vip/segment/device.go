@@ -42,9 +42,7 @@ func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
 		}
 	}
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
-		if renamed, err := s.links.LinkByIndex(s.index); err == nil && bytes.Equal(renamed.Attrs().HardwareAddr, want.HardwareAddr) {
-			_ = s.links.LinkDel(renamed) // if it stays, its port is reported as taken
-		}
+		s.removeRenamed(want)
 		if err := s.links.LinkAdd(want); err != nil && !errors.Is(err, unix.EEXIST) { // the host's other program may be faster
 			return nil, fmt.Errorf("create %s: %w", vip.SegmentDevice, err)
 		}
@@ -218,4 +216,15 @@ func (s *Segment) keepRoutes(sources []netip.Addr) (err error) {
 func addrOf(ip net.IP) netip.Addr {
 	a, _ := netip.AddrFromSlice(ip)
 	return a.Unmap()
+}
+
+// removeRenamed finds the device by its MAC, because it may have been renamed before its index was known. If it stays, its
+// port is reported as taken.
+func (s *Segment) removeRenamed(want *netlink.Vxlan) {
+	links, _ := s.links.LinkList()
+	for _, link := range links {
+		if have, is := link.(*netlink.Vxlan); is && have.Name != want.Name && have.Port == want.Port && bytes.Equal(have.HardwareAddr, want.HardwareAddr) {
+			_ = s.links.LinkDel(link)
+		}
+	}
 }
