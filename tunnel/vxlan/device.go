@@ -193,6 +193,9 @@ func (a *Applier) outerMTU(addrs []address, underlay link, ipv6 bool) (int, erro
 // ours reports whether the link is a tunnel device of ours, of any release.
 func ours(l link) bool { return l.kind == "vxlan" && tunnel.IsDeviceName(l.name) }
 
+// unreadIndex is the index of a device that this process has created, but not yet found by its name.
+const unreadIndex = -1
+
 // ensureDevice returns the device, which it creates or rebuilds if necessary. The host's other program may be doing the
 // same at this moment.
 func (a *Applier) ensureDevice(ctx context.Context, mtu int) (link, error) {
@@ -212,6 +215,7 @@ func (a *Applier) ensureDevice(ctx context.Context, mtu int) (link, error) {
 			case err != nil:
 				return link{}, err
 			default:
+				a.index = unreadIndex
 				a.log.Info("tunnel device created", "device", a.cfg.Device, "port", a.cfg.Port, "mtu", mtu)
 			}
 		case err != nil:
@@ -244,7 +248,8 @@ func (a *Applier) takeOverPort(ctx context.Context) error {
 	links, _ := a.conn.links() // portTaken reports the error
 	for _, l := range links {
 		beforeCilium := ours(l) && strings.HasPrefix(a.cfg.Device, tunnel.HiddenPrefix) && !strings.HasPrefix(l.name, tunnel.HiddenPrefix)
-		if l.vxlan.port == a.cfg.Port && (l.index == a.index || beforeCilium) {
+		renamed := l.index == a.index || (a.index == unreadIndex && l.vxlan == a.wantedVXLAN())
+		if l.vxlan.port == a.cfg.Port && (renamed || beforeCilium) {
 			a.log.Info("tunnel device removed", "device", l.name)
 			return a.conn.change(ctx, []request{deleteLink(l)})
 		}
