@@ -30,7 +30,7 @@ func Namespace(i int) string { return "ns" + strconv.Itoa(i) }
 func meta(name string, managed int) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
 		Name: name, UID: types.UID(fmt.Sprintf("%036s", name)), ResourceVersion: "1",
-		ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "kubelet", FieldsV1: &metav1.FieldsV1{Raw: make([]byte, managed)}}},
+		ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "kubelet", FieldsV1: metav1.NewFieldsV1(string(make([]byte, managed)))}},
 	}
 }
 

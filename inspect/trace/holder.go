@@ -155,14 +155,15 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	a := w.Agent
 	w.at("gateway", h.Node).applied(h.Common)
 	w.at("admission", h.Node)
-	if h.View.Disputed {
+	switch {
+	case h.View.Disputed:
 		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", a.View.Addr), "an address that only one pod has", disputeCure)
-	} else if a.View.Source.IsValid() && h.Blocks.VIP(a.View.Source) != vip {
+	case a.View.Source.IsValid() && h.Blocks.VIP(a.View.Source) != vip:
 		w.add(Wrong, fmt.Sprintf("%s is in no block of %s on the holder", a.View.Source, vip), "the same blocks on agents and gateways", "give all gateways and agents the same release and --vip")
-	} else if h.View.Route == "" || h.View.VIP != vip && !slices.Contains(h.View.Pool, vip) {
+	case h.View.Route == "" || h.View.VIP != vip && !slices.Contains(h.View.Pool, vip):
 		w.add(Wrong,
 			"in the gateway's cluster state, the packet matches "+or(h.View.Route, "no route"), "route "+a.View.Route, "read the gateway's log to see why its cluster state differs from the agent's")
-	} else if h.View.VIP == vip && h.View.Source != a.View.Source {
+	case h.View.VIP == vip && h.View.Source != a.View.Source:
 		w.add(Wrong, "in the gateway's cluster state, the route has "+h.View.EgressIP().String(), a.View.EgressIP().String(), "read the gateway's log to see why its cluster state differs from the agent's")
 	}
 	isSNAT := func(p netfilter.Pending) bool {
