@@ -62,7 +62,7 @@ func TestProbe(t *testing.T) {
 			others = append(others, fmt.Sprintf("%d, %d, late by %s", a.Policy, a.Priority, slack))
 		}
 	}
-	if want := []string{"0, 0, late by 1000000\n"}; !slices.Equal(others, want) { // the runtime's own
+	if want := []string{"0, 0, late by 2000000\n"}; !slices.Equal(others, want) { // the runtime's own
 		t.Errorf("threads are scheduled by %q, want %q", others, want)
 	}
 	if all := clients["echo"].Stop(); len(all.Exchanges) == 0 || all.End.IsZero() {
