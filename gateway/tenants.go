@@ -44,6 +44,7 @@ type verdict struct {
 	namespaces, pods     []snat.User
 	restrictions         []snat.Restriction
 	restricts            bool // see snat.Config.Restricts
+	hidesGrowth          bool // see snat.Usage.HidesGrowth
 	shareRoom, limitRoom int
 }
 
@@ -75,6 +76,7 @@ func (t *tenants) judge(cfg snat.Config, usage snat.Usage, table snat.Conntrack)
 	v.namespaces, v.pods = usage.Users(plan)
 	if t.fair {
 		v.restrictions, v.shareRoom = usage.Shares(cfg, plan, table)
+		v.hidesGrowth = table.ReusesPorts && usage.HidesGrowth(cfg, plan)
 	}
 	limits, room := usage.Limits(plan)
 	v.restrictions = append(v.restrictions, limits...)
@@ -98,7 +100,7 @@ func (t *tenants) glance(growing bool) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case len(t.last.restrictions) > 0 || (t.watched && growing):
+	case len(t.last.restrictions) > 0 || t.last.hidesGrowth || (t.watched && growing):
 		return glanceEvery
 	case t.watched:
 		return reviewEvery
@@ -116,7 +118,7 @@ func (t *tenants) due(cost, rested time.Duration, grown int) bool {
 	}
 	rejects := slices.ContainsFunc(t.last.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
 	review := rejects || (t.stale && t.watched)
-	return rested >= restFactor*cost && (grown >= t.last.limitRoom || (review && rested >= reviewEvery))
+	return rested >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && rested >= reviewEvery))
 }
 
 func conntrackCount() (int, error) { return sysctl.Int("net/netfilter/nf_conntrack_count") }

@@ -79,3 +79,20 @@ func TestWhichKernelsReusePorts(t *testing.T) {
 		}
 	}
 }
+
+func TestManyClosedConnectionsAreRecountedWithoutGrowth(t *testing.T) {
+	vip, partner := netip.MustParseAddr("192.0.2.10"), netip.MustParsePrefix("203.0.113.5/32")
+	all := &tenants{fair: true}
+	fillTable(all, 0)
+	all.plan.Routes[0] = cluster.PlannedRoute{VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: partner}}}
+	closed := snat.Connection{Pod: all.plan.Pods[0].Addr, VIP: vip, To: snat.Destination{Addr: partner.Addr(), Port: 443, Protocol: 6}, Closed: true}
+	for n, want := range map[int]bool{20000: false, 60000: true} {
+		all.judge(snat.Config{}, snat.Usage{closed: n}, snat.Conntrack{ReusesPorts: true})
+		if got := all.due(time.Millisecond, time.Second, 0); got != want {
+			t.Errorf("with %d closed connections, a count is due: %t", n, got)
+		}
+		if all.due(time.Second, 2*time.Second, 0) {
+			t.Errorf("with %d closed connections, the census does not rest", n)
+		}
+	}
+}

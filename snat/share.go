@@ -87,6 +87,27 @@ func (u Usage) Shares(cfg Config, plan cluster.Plan, table Conntrack) (all []Res
 	return all, max(room, 1)
 }
 
+// HidesGrowth reports whether a namespace could reach a share of ports while the conntrack table does not grow. A new
+// connection that takes the port of a closed one also replaces its entry.
+func (u Usage) HidesGrowth(cfg Config, plan cluster.Plan) bool {
+	used, closed := map[Resource]int{}, map[Resource]int{}
+	for c, n := range u {
+		r := Resource{VIP: c.VIP, To: c.To}
+		used[r] += n
+		if c.Closed {
+			closed[r] += n
+		}
+	}
+	for r, n := range closed {
+		size := cfg.portsFor(r, plan.Callbacks)
+		free := size - used[r] + n
+		if 2*used[r] >= size && n*recountAfter >= free && TenantsOf(plan).compete(plan, r) {
+			return true
+		}
+	}
+	return false
+}
+
 // share returns the restrictions for one resource.
 func share(r Resource, size, free int, held map[Pod]int) (all []Restriction) {
 	namespaces := map[string]Restriction{}
