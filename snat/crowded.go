@@ -42,7 +42,7 @@ func (c *PortCount) Crowded() []Crowded {
 			continue
 		}
 		toLower, toUpper := weight(reliefPorts(c.pools[lower], key.to, c.tunnelPort), below), weight(c.pools[upper], above)
-		percent := 100 * toLower / max(1, toLower+toUpper)
+		percent := 100 * toLower / cmp.Or(toLower+toUpper, 1)
 		if percent > 99 { // the upper range is so full that the kernel would find no port there
 			percent = 100
 		}
@@ -54,10 +54,14 @@ func (c *PortCount) Crowded() []Crowded {
 	return all
 }
 
+// closedPerFree ports in TIME_WAIT weigh as much as a free one. They decide only between ranges that are almost full,
+// because kernels before 6.5 cannot reuse them.
+const closedPerFree = 32
+
 // weight returns a range's share of new connections, in no unit. It is the number of ports that are free until the next
 // count, times the fraction that they are of the range. Without that factor, a range that is ahead would stay ahead.
 func weight(pool nf.Ports, t tally) float64 {
-	free := float64(max(0, size(pool)-t.lasting))
+	free := max(float64(size(pool)-t.lasting), float64(t.timeWait)/closedPerFree)
 	return free * free / float64(size(pool))
 }
 

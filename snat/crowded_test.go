@@ -102,3 +102,13 @@ func TestTheRulesOfCrowdedDestinations(t *testing.T) {
 		}
 	}
 }
+
+func TestOfTwoFullRangesTheOneWithClosedConnectionsIsUsed(t *testing.T) {
+	count := NewPortCount(withNodePorts)
+	for port := range 1 << 16 {
+		count.Add(sharedVIP, sharedAPI, Port{Number: uint16(port), TimeWait: port < 30000})
+	}
+	if got := count.Crowded(); len(got) != 1 || got[0].Percent != 100 {
+		t.Errorf("the crowded destinations are %+v, want all connections in the lower range", got)
+	}
+}
