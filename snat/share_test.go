@@ -58,6 +58,15 @@ func TestShares(t *testing.T) {
 		{name: "alone", usage: Usage{a: 61000}, table: Conntrack{Count: 61000, Max: 62000}, edit: func(p *cluster.Plan) { p.Pods = p.Pods[:2] }},
 		{name: "alone on its VIP", usage: Usage{a: 61000}, edit: func(p *cluster.Plan) { p.Routes[1].VIPs[0] = sharedVIP.Next() }},
 		{name: "alone at its partner", usage: Usage{a: 61000}, edit: func(p *cluster.Plan) { p.Routes[1].Destinations[0].CIDR = netip.MustParsePrefix("198.51.100.0/24") }},
+		{name: "the other route excepts the partner", usage: Usage{a: 61000}, edit: func(p *cluster.Plan) {
+			p.Routes[1].Destinations[0].Except = []netip.Prefix{netip.PrefixFrom(sharedAPI.Addr, 32)}
+		}},
+		{name: "the other route has other ports", usage: Usage{a: 61000}, edit: func(p *cluster.Plan) {
+			p.Routes[1].Destinations[0].Ports = []cluster.Port{{Protocol: cluster.TCP, First: 80, Last: 442}, {Protocol: cluster.UDP, First: 443, Last: 443}}
+		}},
+		{name: "the other route has the port", usage: Usage{a: 61000}, want: "a 61744 0", edit: func(p *cluster.Plan) {
+			p.Routes[1].Destinations[0].Ports = []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 443}}
+		}},
 		{name: "UDP has no ports below the tunnel's", usage: Usage{udp: 47000}, want: "a 57974 0"},
 		{name: "UDP beside callbacks has one range", usage: Usage{udp: 27000}, want: "a 32768 0", edit: func(p *cluster.Plan) {
 			p.Callbacks = []cluster.PlannedCallback{{VIP: sharedVIP, Protocol: cluster.UDP}}
