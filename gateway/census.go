@@ -146,7 +146,10 @@ func (c *census) count(now time.Duration) error {
 			if !e.Callback() {
 				to = snat.Destination{Addr: e.Reply.Src, Port: e.Reply.SrcPort, Protocol: e.Reply.Protocol}
 				ports.Add(vip, to, snat.Port{Number: e.Reply.DstPort, TimeWait: e.TimeWait(), Expiring: e.Timeout < countEvery})
-				usage[snat.Connection{Pod: e.Pod(), VIP: vip, To: to, Route: snat.RouteOf(e.Mark), Closed: e.Over()}]++
+				usage[snat.Connection{
+					Pod: e.Pod(), VIP: vip, To: to, Route: snat.RouteOf(e.Mark), Closed: e.Over(),
+					Connecting: to.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0,
+				}]++
 			}
 			connections[c.blocks.VIP(vip)]++
 			f := partner{snat.RouteOf(e.Mark), vip, to}

@@ -30,24 +30,30 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	if len(limited) == 0 {
 		return nil, room
 	}
-	open := map[Restriction]int{}
+	entries, connecting := map[Restriction]int{}, map[Restriction]int{}
 	u.each(plan, func(pod Pod, c Connection, n int) {
-		if r, has := limited[c.Route]; has && !c.Closed && pod != (Pod{}) {
+		if r, has := limited[c.Route]; has && !c.Closed && !c.To.isICMP() && pod != (Pod{}) {
 			r.Pod = pod
-			open[r] += n
+			entries[r] += n
+			if c.Connecting {
+				connecting[r] += n
+			}
 		}
 	})
-	for r, n := range open {
-		if n < r.Size {
-			room = min(room, r.Size-n)
+	for r, n := range entries {
+		open := n - connecting[r]
+		if open < r.Size {
+			room = min(room, max(0, r.Size-n)) // an answer opens a connection without a new entry
 			continue
 		}
-		r.PodHolds = n
+		r.PodHolds = open
 		all = append(all, r)
 	}
 	slices.SortFunc(all, Restriction.compare)
 	return all, room
 }
+
+func (d Destination) isICMP() bool { return d.Protocol == 1 || d.Protocol == 58 }
 
 // police returns the chains that drop the packets above the routes' bandwidths, or none if no route has one. Each route
 // and VIP has its own chain, because a rule's token bucket is refilled when its chain is rewritten.

@@ -139,3 +139,15 @@ func TestRulesOfRestrictionsAndLimits(t *testing.T) {
 		t.Errorf("a kernel without rates gets these rules:\n%s", listing)
 	}
 }
+
+func TestUnansweredSYNsAndPingsAreNoOpenConnections(t *testing.T) {
+	plan := tenantsPlan()
+	plan.Routes[0].Limits.ConnectionsPerPod = 10
+	syn, ping, ping6 := flowOf(0), flowOf(0), flowOf(0)
+	syn.Connecting = true
+	ping.To.Protocol = 1
+	ping6.To.Protocol = 58
+	if all, room := (Usage{flowOf(0): 9, syn: 20, ping: 20, ping6: 20}).Limits(plan); len(all) > 0 || room != 0 {
+		t.Errorf("the limit restricts %+v and leaves room for %d, want no pod and 0", all, room)
+	}
+}

@@ -23,6 +23,8 @@ type Connection struct {
 	To       Destination
 	Route    uint16
 	Closed   bool
+	// Connecting is a TCP connection without an answer. The pod may have given up on it.
+	Connecting bool
 }
 
 // Usage counts conntrack entries.
