@@ -139,6 +139,8 @@ func (c *census) count(now time.Duration) error {
 	connections, ports := map[netip.Addr]int{}, snat.NewPortCount(c.snat)
 	flows, answered := map[partner]int{}, map[partner]bool{}
 	usage := snat.Usage{}
+	lower := c.snat.LowerRange()
+	inLower := func(port uint16) bool { return port != 0 && lower.First <= port && port <= lower.Last }
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		if e.Zone == c.snat.Zone {
 			vip := c.anchors.VIP(e.VIP())
@@ -149,6 +151,7 @@ func (c *census) count(now time.Duration) error {
 				usage[snat.Connection{
 					Pod: e.Pod(), VIP: vip, To: to, Route: snat.RouteOf(e.Mark), Closed: e.Over(),
 					Connecting: to.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0,
+					InLower:    inLower(e.Reply.DstPort), NeedsLower: inLower(e.Original.SrcPort),
 				}]++
 			}
 			connections[c.blocks.VIP(vip)]++

@@ -127,6 +127,9 @@ func restrictionRules(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32
 			m.Dst = to.Addr
 			m.Protocol = nf.Protocols{cluster.Protocol(to.Protocol).String()}
 			m.DstPort = to.Port
+			if r.Resource.Lower {
+				m.SrcPorts = cfg.LowerRange()
+			}
 			reject(m, pods, RefusedShare)
 		}
 	}

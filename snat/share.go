@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/netfilter"
 )
 
 const (
@@ -26,11 +27,32 @@ const (
 type Resource struct {
 	VIP netip.Addr
 	To  Destination
+	// Lower narrows the resource to Config.LowerRange. A connection from a port in that range cannot use the upper one.
+	Lower bool
+}
+
+// LowerRange returns the unprivileged source ports below the NodePorts, or zero unless there are also some above them.
+func (c Config) LowerRange() nf.Ports {
+	pools := c.pools()
+	if lower, _, both := halves(pools); both {
+		return pools[lower]
+	}
+	return nf.Ports{}
+}
+
+// resources yields the resources of which the connection has a port.
+func (c Connection) resources(yield func(Resource) bool) {
+	if yield(Resource{VIP: c.VIP, To: c.To}) && c.InLower {
+		yield(Resource{VIP: c.VIP, To: c.To, Lower: true})
+	}
 }
 
 func (r Resource) String() string {
 	if r == (Resource{}) {
 		return "conntrack entries"
+	}
+	if r.Lower {
+		return fmt.Sprintf("source ports of %s below the NodePorts towards %s", r.VIP, r.To)
 	}
 	return fmt.Sprintf("source ports of %s towards %s", r.VIP, r.To)
 }
@@ -53,10 +75,15 @@ func (u Usage) Shares(cfg Config, plan cluster.Plan, table Conntrack) (all []Res
 	used := map[Resource]int{{}: table.Count}
 	for c, n := range u {
 		if takesPort(c) {
-			used[Resource{c.VIP, c.To}] += n
+			for r := range c.resources {
+				used[r] += n
+			}
 		}
 	}
 	room = cfg.portsFor(Resource{}, nil) / recountAfter
+	if lower := cfg.LowerRange(); lower != (nf.Ports{}) {
+		room = max(size(lower), room) / recountAfter // a tiny range must not keep the census busy
+	}
 	held := map[Resource]map[Pod]int{}
 	if table.Max > 0 {
 		held[Resource{}] = map[Pod]int{}
@@ -70,11 +97,16 @@ func (u Usage) Shares(cfg Config, plan cluster.Plan, table Conntrack) (all []Res
 		if pods := held[Resource{}]; pods != nil {
 			pods[pod] += n
 		}
-		if pods := held[Resource{c.VIP, c.To}]; pods != nil && takesPort(c) {
-			pods[pod] += n
+		for r := range c.resources {
+			if pods := held[r]; pods != nil && takesPort(c) && (!r.Lower || c.NeedsLower) {
+				pods[pod] += n
+			}
 		}
 	})
 	for r, pods := range held {
+		if r.Lower && len(pods) == 0 {
+			continue
+		}
 		size := table.Max
 		if r.VIP.IsValid() {
 			size = cfg.portsFor(r, plan.Callbacks)
@@ -92,10 +124,11 @@ func (u Usage) Shares(cfg Config, plan cluster.Plan, table Conntrack) (all []Res
 func (u Usage) HidesGrowth(cfg Config, plan cluster.Plan) bool {
 	used, closed := map[Resource]int{}, map[Resource]int{}
 	for c, n := range u {
-		r := Resource{VIP: c.VIP, To: c.To}
-		used[r] += n
-		if c.Closed {
-			closed[r] += n
+		for r := range c.resources {
+			used[r] += n
+			if c.Closed {
+				closed[r] += n
+			}
 		}
 	}
 	for r, n := range closed {
@@ -135,10 +168,13 @@ func share(r Resource, size, free int, held map[Pod]int) (all []Restriction) {
 	return all
 }
 
-// portsFor returns how many source ports of the resource are open to pods with Linux's usual port range.
+// portsFor returns how many source ports the resource has. Unless it is Lower, they are those open to pods with Linux's usual port range.
 func (c Config) portsFor(r Resource, callbacks []cluster.PlannedCallback) int {
 	pools := NewPortCount(c).pools
 	lower, upper, both := halves(pools)
+	if r.Lower {
+		return size(c.LowerRange())
+	}
 	if both && mayRelieve(r.VIP, cluster.Protocol(r.To.Protocol), callbacks) {
 		return size(reliefPorts(pools[lower], r.To, c.Tunnel.Port)) + size(pools[upper])
 	}

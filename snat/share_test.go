@@ -126,7 +126,7 @@ func TestRulesOfRestrictionsAndLimits(t *testing.T) {
 	cfg.Restricts = true
 	cfg.Restrictions = []Restriction{
 		{Pod: podOf(&plan.Pods[2]), PerSecond: 4096},
-		{Pod: podOf(&plan.Pods[0]), Resource: Resource{sharedVIP, sharedAPI}},
+		{Pod: podOf(&plan.Pods[0]), Resource: Resource{VIP: sharedVIP, To: sharedAPI}},
 		{Pod: podOf(&plan.Pods[1]), Route: "batch"},
 	}
 	table := Table(cfg, false, plan, ways)
@@ -149,5 +149,25 @@ func TestUnansweredSYNsAndPingsAreNoOpenConnections(t *testing.T) {
 	ping6.To.Protocol = 58
 	if all, room := (Usage{flowOf(0): 9, syn: 20, ping: 20, ping6: 20}).Limits(plan); len(all) > 0 || room != 0 {
 		t.Errorf("the limit restricts %+v and leaves room for %d, want no pod and 0", all, room)
+	}
+}
+
+func TestTheLowerRangeHasItsOwnShares(t *testing.T) {
+	cfg, plan := Config{NodePorts: withNodePorts.NodePorts, Tunnel: tunnel.DefaultConfig()}, tenantsPlan()
+	for needs, want := range map[bool]string{true: fmt.Sprint([]nf.Ports{{First: 1024, Last: 29999}}), false: "[]"} {
+		c := flowOf(0)
+		c.InLower = true
+		c.NeedsLower = needs
+		cfg.Restrictions, _ = Usage{c: 24000}.Shares(cfg, plan, Conntrack{})
+		rules, _ := restrictionRules(cfg, plan, map[netip.Addr]uint32{sharedVIP: 0x100})
+		var rejected []nf.Ports
+		for _, r := range rules {
+			if r.Match.Above.PerSecond == 0 {
+				rejected = append(rejected, r.Match.SrcPorts)
+			}
+		}
+		if fmt.Sprint(rejected) != want {
+			t.Errorf("the rejected source ports are %v, want %s", rejected, want)
+		}
 	}
 }
