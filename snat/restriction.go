@@ -78,7 +78,9 @@ func restrict(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32, none, 
 		{Name: "restrict", Hook: nf.ForwardMangle, Early: true, Rules: []nf.Rule{
 			{Match: nf.Match{Zone: cfg.Zone, Unconfirmed: true, In: device}, Action: nf.Goto{Chain: "restrictions"}},
 		}},
-		{Name: "restrictions", Rules: rules},
+		{Name: "restrictions", Rules: append([]nf.Rule{
+			{Match: nf.Match{State: nf.Midway}, Action: nf.Return{}, Why: "an open connection that was not replicated"},
+		}, rules...)},
 		{Name: "rejection", Rules: []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp"}}, Action: nf.Reset{}}, {Action: nf.Reject{}}}},
 		{Name: "rejection-back", Hook: nf.OutputRoute, Rules: []nf.Rule{
 			{Match: nf.Match{Protocol: nf.ICMP(false), DstSet: own.Name}, Action: nf.Return{}, Why: "from the tunnel, this host's address would be a martian source"},
