@@ -6,8 +6,8 @@ type Limits struct {
 	ConnectionsPerPod int `json:"connectionsPerPod,omitempty"`
 }
 
-// Reasons why a gateway rejects new connections.
+// Reasons why a gateway rejects new connections or drops packets.
 const (
 	OverShare Reason = "OverShare" // a namespace holds its whole share of source ports or conntrack entries
-	OverLimit Reason = "OverLimit" // a pod has reached its route's connectionsPerPod
+	OverLimit Reason = "OverLimit" // a pod has reached its route's connectionsPerPod, or a route is far above its bandwidth
 )

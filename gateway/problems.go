@@ -30,6 +30,7 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []proble
 		{problems: func() problems { return r.followerProblems(plan) }},
 		{problems: func() problems { return unaudited(r.cfg, plan) }},
 		{problems: func() problems { return r.restrictionProblems(plan) }},
+		{watched: true, problems: r.excessProblems},
 		{problems: func() problems { return r.agentProbe.problems(plan) }},
 		{problems: func() problems { return host.TokenProblems(r.cfg.TokenFile) }},
 		{problems: func() problems { return host.Exposed(r.cfg.KeyFile, r.cfg.TokenFile) }},

@@ -85,6 +85,8 @@ func (r *Replica) describeUsage(s *host.Status) {
 	last := r.census.tenants.verdict()
 	s.Namespaces = last.namespaces
 	s.TopPods = last.pods
+	_, dropping := r.reviewExcess()
+	s.Notes = append(s.Notes, dropping...)
 	_, pacing := r.restrictions()
 	for _, one := range pacing {
 		s.Notes = append(s.Notes, one.Problem())

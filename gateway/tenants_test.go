@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/inspect/report"
+	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/snat"
 )
 
@@ -93,6 +94,29 @@ func TestManyClosedConnectionsAreRecountedWithoutGrowth(t *testing.T) {
 		}
 		if all.due(time.Second, 2*time.Second, 0) {
 			t.Errorf("with %d closed connections, the census does not rest", n)
+		}
+	}
+}
+
+func TestARouteIsReportedWhileItDrops(t *testing.T) {
+	routes := []cluster.PlannedRoute{{ID: 1, Limits: cluster.Limits{Megabits: 8}}, {ID: 2, Limits: cluster.Limits{Megabits: 8}}}
+	var e excess
+	for _, step := range []struct {
+		name                               string
+		second, megabytes, problems, notes int
+	}{
+		{"drops before a restart", 5, 100, 0, 0},
+		{"a few drops", 10, 101, 0, 1},
+		{"a flood", 15, 111, 1, 0},
+		{"between two readings", 16, 111, 1, 0},
+		{"the flood has ended", 20, 111, 0, 0},
+		{"the counter was reset", 25, 0, 0, 0},
+	} {
+		problems, notes := e.review(time.Duration(step.second)*time.Second, routes, func() map[string]netfilter.Counts {
+			return map[string]netfilter.Counts{snat.ExcessCounter(1): {Bytes: uint64(step.megabytes) * 1e6}, snat.ExcessCounter(2): {}}
+		})
+		if len(problems) != step.problems || len(notes) != step.notes {
+			t.Errorf("%s: the problems are %v, and the notes %v", step.name, problems, notes)
 		}
 	}
 }

@@ -16,6 +16,9 @@ const (
 	LimitConnections = "limit_connections"
 )
 
+// ExcessCounter returns the name of the counter that has one route's part of LimitBandwidth.
+func ExcessCounter(id uint16) string { return fmt.Sprint("excess_", id) }
+
 // Limits returns the restrictions of the pods that have reached a route's connectionsPerPod. room is the number of new
 // connections with which another pod could reach it.
 func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
@@ -68,13 +71,14 @@ func police(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32) (chains 
 			routes.To[WithRoute(marks[vip], r.ID)] = name
 			rate := nf.Rate{PerSecond: uint64(r.Limits.Megabits) * 1e6 / 8, Bytes: true}
 			chains = append(chains, nf.Chain{Name: name, Rules: []nf.Rule{
-				{Match: nf.Match{In: cfg.Tunnel.Device, Above: rate}, Count: LimitBandwidth, Action: nf.Drop{}},
-				{Match: nf.Match{NotIn: cfg.Tunnel.Device, Above: rate}, Count: LimitBandwidth, Action: nf.Drop{}},
+				{Match: nf.Match{In: cfg.Tunnel.Device, Above: rate}, Count: ExcessCounter(r.ID), Action: nf.Goto{Chain: "excess"}},
+				{Match: nf.Match{NotIn: cfg.Tunnel.Device, Above: rate}, Count: ExcessCounter(r.ID), Action: nf.Goto{Chain: "excess"}},
 			}})
 		}
 	}
 	if len(chains) == 0 {
 		return nil
 	}
+	chains = append(chains, nf.Chain{Name: "excess", Rules: []nf.Rule{{Count: LimitBandwidth, Action: nf.Drop{}}}})
 	return append(chains, nf.Chain{Name: "bandwidth", Hook: nf.ForwardMangle, Early: true, Rules: []nf.Rule{{Match: nf.Match{Zone: cfg.Zone}, Action: routes}}})
 }

@@ -1,0 +1,71 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/snat"
+)
+
+// excessOver is the least time over which drops are averaged.
+const excessOver = 4 * time.Second
+
+// excess finds the routes that drop packets above their bandwidth. TCP needs some drops to find the rate, so those are
+// a note. A route that drops more than its bandwidth is a problem.
+type excess struct {
+	mu              sync.Mutex
+	at              time.Duration
+	counts          map[string]netfilter.Counts
+	problems, notes []cluster.Problem
+}
+
+// review reads the counters if that is due, and returns the latest findings.
+func (e *excess) review(now time.Duration, routes []cluster.PlannedRoute, read func() map[string]netfilter.Counts) (problems, notes []cluster.Problem) {
+	if !slices.ContainsFunc(routes, hasBandwidth) {
+		return nil, nil
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if now-e.at < excessOver {
+		return e.problems, e.notes
+	}
+	counts := read()
+	for _, route := range routes {
+		name := snat.ExcessCounter(route.ID)
+		before, known := e.counts[name]
+		if !known || !hasBandwidth(route) || counts[name].Bytes <= before.Bytes {
+			continue
+		}
+		megabits := float64(counts[name].Bytes-before.Bytes) * 8 / 1e6 / (now - e.at).Seconds()
+		p := cluster.Problem{Object: cluster.KindRoute.Named(route.Name), Field: "spec.limits.bandwidth", Reason: cluster.OverLimit, Message: fmt.Sprintf(
+			"%.2f Mbit/s above the limit of %d Mbit/s are dropped, which affects all of the route's pods: give the busiest pod its own route, or raise the limit",
+			megabits, route.Limits.Megabits)}
+		if megabits > float64(route.Limits.Megabits) {
+			problems = append(problems, p)
+		} else {
+			notes = append(notes, p)
+		}
+	}
+	e.at, e.counts = now, counts
+	e.problems, e.notes = problems, notes
+	return problems, notes
+}
+
+func (r *Replica) reviewExcess() (problems, notes []cluster.Problem) {
+	return r.excess.review(boottime.Now(), r.currentPlan().Routes, func() map[string]netfilter.Counts {
+		counts, _ := r.filter.Counters(context.Background()) // Status reports the error
+		return counts
+	})
+}
+
+// excessProblems must be a watched source, which keeps the readings recent.
+func (r *Replica) excessProblems() []cluster.Problem {
+	problems, _ := r.reviewExcess()
+	return problems
+}
