@@ -76,7 +76,8 @@ func (w *world) loseNothing(echoes []*lab.Echo) {
 		all.Go(func() {
 			sent := e.Stop().Between(time.Time{}, now)
 			if w.t.Logf("%s: %d datagrams, longest gap %v", e.Local(), len(sent.Exchanges), sent.LongestGap().Length()); sent.Lost() > 0 {
-				w.t.Errorf("%s has lost %d datagrams", e.Local(), sent.Lost())
+				first := slices.IndexFunc(sent.Exchanges, func(x lab.Exchange) bool { return x.Answered.IsZero() })
+				w.t.Errorf("%s has lost %d datagrams, the first at %s", e.Local(), sent.Lost(), sent.Exchanges[first].Sent.Format(time.StampMilli))
 			}
 		})
 	}

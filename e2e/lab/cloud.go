@@ -173,6 +173,9 @@ func (l *Lab) connectAnchors(n *machine, j int) error {
 	return errors.Join(l.plug(u.segment(), u.port(), n, u.ifname(), u.nodeMAC()), n.upWith(u.ifname(), l.anchors(j)...))
 }
 
+// wiresOverlap is longer than a relayed copy takes over cables on a busy machine. A veth delivers it at once.
+const wiresOverlap = 400 * time.Millisecond
+
 // attach lets node j, and no other, send and receive a VIP's packets. For a moment, both the previous node and
 // node j may send. Otherwise the cloud could drop each copy of a packet that two gateways send during the change.
 func (l *Lab) attach(r *machine, vip netip.Addr, j int, route func() error) error {
@@ -194,6 +197,9 @@ add rule CHAIN iifname "eth1" FAMILY daddr SOURCE iifname != @open meta l4proto 
 `
 	if err := errors.Join(r.nft(fill(outbound)), route()); err != nil {
 		return err
+	}
+	if l.Options.Wires {
+		time.Sleep(wiresOverlap)
 	}
 	return r.nft(fill("flush chain CHAIN" + outbound + inbound))
 }
