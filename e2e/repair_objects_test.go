@@ -21,13 +21,16 @@ const (
 	savedLine = `^(\S+)-save -A (.*)`
 )
 
+// needsEthernet matches the damages that change nothing on the tunnel device. It has no ARP, and cannot be in a bridge.
+var needsEthernet = regexp.MustCompile(`arp off|master otherbr`)
+
 var listings = []listing{
 	{
 		"link", `ip -d -o link | sed -E 's/^[0-9]+: //; s/ (addrgenmode|numtxqueues|link-netns|bridge forward_delay|bridge_slave) .*//'`,
 		`^([^@:]+)`, []string{
 			"ip link set $1 down", "ip link del $1", "ip link set $1 mtu 1300", "ip link set $1 mtu 9000", "ip link set $1 arp off",
 			"echo 0 > /proc/sys/net/ipv4/conf/$1/forwarding",
-			// Old kernels rename only a device that is down, and only an Ethernet device can be in a bridge.
+			// Old kernels rename only a device that is down.
 			"ip link set $1 name renamed0 || ip link set $1 down name renamed0", "ip link set $1 master otherbr || true",
 		},
 	},
@@ -98,6 +101,9 @@ func (w *world) kernelObjects(host string) kernelObjects {
 			var damages []damage
 			if match := object.FindStringSubmatchIndex(line); match != nil {
 				for _, template := range l.damages {
+					if strings.Contains(line, "link/none") && needsEthernet.MatchString(template) {
+						continue
+					}
 					damages = append(damages, damage{string(object.ExpandString(nil, template, line, match)), template})
 				}
 			}
