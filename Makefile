@@ -105,7 +105,7 @@ chaos: root deps build ## Break a lab at random and watch what holds (DURATION=5
 	  $(if $(LAST),--last $(LAST)) $(if $(ROUTED),--routed) $(if $(LASTING),--lasting)
 
 bench: root deps build ## Measure and write docs/benchmarks.md (takes long)
-	@$(INSTALL) keepalived:keepalived || echo "keepalived is left out of the comparison"
+	@$(INSTALL) keepalived:keepalived conntrackd:conntrackd || echo "the missing programs are left out, and the section cost fails"
 	$(BIN)/bench
 
 bench-peers: root deps build ## Measure every fault beside keepalived with conntrackd (TRIALS=15)
