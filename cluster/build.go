@@ -21,14 +21,10 @@ func Build(s Snapshot, known []netip.Addr) (Plan, []Problem) { return new(Builde
 func (b *Builder) Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	found := problems(slices.Clone(s.Problems))
 	routes := byPrecedence(s.resolved(), &found)
-	nodes := b.nodesOf(s.Nodes, &found)
+	nodes, peers := b.nodesOf(s.Nodes, &found)
 	reportForeignLabels(routes, s.Pods, &found)
 
-	plan := Plan{Blocks: s.Blocks, NotInBlocks: s.NotInBlocks}
-	for _, n := range nodes {
-		plan.Peers = append(plan.Peers, n.Addrs...)
-	}
-	plan.Peers = SortedAddrs(plan.Peers)
+	plan := Plan{Blocks: s.Blocks, NotInBlocks: s.NotInBlocks, Peers: peers}
 	for _, r := range routes {
 		plan.VIPs = append(plan.VIPs, r.VIPs...)
 	}
@@ -38,9 +34,9 @@ func (b *Builder) Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	}
 
 	sel := newSelection(routes, s.Namespaces, &found)
-	nonPod, own := b.ownAddresses(nodes, plan.VIPs, known, s.Internal)
-	addrs := sel.podAddrs(s.Pods, nonPod)
-	plan.Routes = planRoutes(routes, own, unreserved(addrs, own), s.APIServers, &found)
+	own := b.ownAddresses(nodes, plan.VIPs, known, s.Internal)
+	addrs := sel.podAddrs(s.Pods, own.nonPod)
+	plan.Routes = planRoutes(routes, own, unreserved(addrs, own.reserved), s.APIServers, &found)
 	for i := range plan.Routes {
 		plan.Routes[i].Sources = routes[i].Sources
 		plan.Routes[i].Zones = s.VIPZones
@@ -50,7 +46,7 @@ func (b *Builder) Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	sel.suggestRoutes()
 	var inCluster reserved
 	if s.OneNode {
-		inCluster = own
+		inCluster = own.reserved
 	}
 	plan.Callbacks = sel.callbacks(s.Services, &plan, inCluster)
 	sel.overlaps()
@@ -160,16 +156,15 @@ func (s Snapshot) End(node string, given netip.Addr, v6 bool) netip.Addr {
 
 // planRoutes gives the routes their IDs and keeps their destinations clear of the
 // cluster's own addresses.
-func planRoutes(routes []*Route, own reserved, pods []podAddr, apiServers []netip.AddrPort, found *problems) []PlannedRoute {
+func planRoutes(routes []*Route, own ownAddresses, pods []podAddr, apiServers []netip.AddrPort, found *problems) []PlannedRoute {
 	planned := make([]PlannedRoute, 0, len(routes))
-	ranges := own.prefixes()
 	taken := make(map[uint16]bool, len(routes))
 	for _, r := range routes {
 		p := PlannedRoute{Name: r.Name, ID: routeID(r.Name, taken), Generation: r.Generation, VIPs: r.VIPs, Hosts: r.hosts, FailOpen: r.FailOpen, Exclusive: r.Exclusive, Audit: r.Audit}
 		p.Limits = r.Limits
 		for i, d := range r.Destinations {
-			d.excluded = within(ranges, d.CIDR)
-			if d, ok := own.check(r, i, d, pods, found); ok {
+			d.excluded = within(own.ranges, d.CIDR)
+			if d, ok := own.reserved.check(r, i, d, pods, found); ok {
 				p.Destinations = append(p.Destinations, d)
 				reportAPIServers(r, i, d, apiServers, found)
 			}

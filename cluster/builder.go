@@ -3,6 +3,7 @@ package cluster
 import (
 	"net/netip"
 	"reflect"
+	"slices"
 )
 
 // Builder builds one Plan after the other, and keeps what follows from the nodes while they stay the same. The caller must
@@ -29,26 +30,32 @@ func (m *memo[T]) of(compute func() T, inputs ...any) T {
 
 type nodeIndex struct {
 	byName map[string]*Node
+	addrs  []netip.Addr // sorted
 	found  problems
 }
 
-func (b *Builder) nodesOf(all []Node, found *problems) map[string]*Node {
+func (b *Builder) nodesOf(all []Node, found *problems) (byName map[string]*Node, addrs []netip.Addr) {
 	index := b.nodes.of(func() (index nodeIndex) {
 		index.byName = nodesOf(all, &index.found)
+		for _, n := range index.byName {
+			index.addrs = append(index.addrs, n.Addrs...)
+		}
+		index.addrs = slices.Clip(SortedAddrs(index.addrs))
 		return index
 	}, all)
 	*found = append(*found, index.found...)
-	return index.byName
+	return index.byName, index.addrs
 }
 
 type ownAddresses struct {
 	nonPod   nonPodAddrs
 	reserved reserved
+	ranges   []netip.Prefix // of reserved
 }
 
-func (b *Builder) ownAddresses(nodes map[string]*Node, vips, known []netip.Addr, internal []netip.Prefix) (nonPodAddrs, reserved) {
-	own := b.addresses.of(func() ownAddresses {
-		return ownAddresses{newNonPodAddrs(nodes, vips, known), reservedRanges(nodes, vips, known, internal)}
+func (b *Builder) ownAddresses(nodes map[string]*Node, vips, known []netip.Addr, internal []netip.Prefix) ownAddresses {
+	return b.addresses.of(func() ownAddresses {
+		all := reservedRanges(nodes, vips, known, internal)
+		return ownAddresses{newNonPodAddrs(nodes, vips, known), all, all.prefixes()}
 	}, nodes, vips, known, internal)
-	return own.nonPod, own.reserved
 }

@@ -56,7 +56,11 @@ func excludedFrom(routes []PlannedRoute) (all []netip.Prefix) {
 	}
 	slices.SortFunc(wide, func(a, b *Destination) int { return comparePrefix(a.CIDR, b.CIDR) })
 	for _, d := range outermost(wide, func(d *Destination) netip.Prefix { return d.CIDR }) {
-		all = append(all, d.excluded...)
+		if all == nil {
+			all = d.excluded // without spare capacity, so an append copies it
+		} else {
+			all = append(all, d.excluded...)
+		}
 	}
 	return all
 }

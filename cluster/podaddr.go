@@ -145,7 +145,8 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 		if len(rivals) > 1 {
 			first, routes, disputed = s.resolveDispute(rivals)
 		}
-		end := nodes[first.pod.Node].tunnelEnd(first.addr)
+		node := nodes[first.pod.Node]
+		end := node.tunnelEnd(first.addr)
 		if end.IsValid() && !disputed {
 			plan.Members = append(plan.Members, Member{Addr: first.addr, Node: end})
 		}
@@ -154,7 +155,7 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 		}
 		plan.Pods = append(plan.Pods, PlannedPod{
 			Addr: first.addr, Namespace: first.pod.Namespace, Name: first.pod.Name, UID: first.pod.UID,
-			Node: first.pod.Node, Zone: nodes[first.pod.Node].zone(), Routes: routes, Disputed: disputed, Subnet: first.pod.subnetOf(first.addr),
+			Node: first.pod.Node, Zone: node.zone(), Routes: routes, Disputed: disputed, Subnet: first.pod.subnetOf(first.addr),
 		})
 		for _, c := range rivals {
 			for _, r := range c.routes() {

@@ -36,7 +36,7 @@ type sweeper struct {
 	pods     []cluster.Pod  // the pods that owners was built from
 	ended    cluster.Owners // former owners of the addresses not swept yet; nil before the first sweep
 	swept    time.Time
-	deferred bool                   // a deferred sweep is scheduled
+	deferred *time.Timer            // asks for a deferred sweep; nil if none is scheduled
 	strands  bool                   // UDP flows may be stranded since the last sweep
 	plan     cluster.Plan           // of the previous view
 	routes   []cluster.PlannedRoute // with the IDs that the conntrack entries have
@@ -81,7 +81,10 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 	due := len(over) > 0 || s.strands
 	switch {
 	case urgent || abandoned != nil || due && time.Since(s.swept) >= sweepInterval:
-		s.swept, s.deferred = time.Now(), false
+		if s.deferred != nil {
+			s.deferred.Stop()
+		}
+		s.swept, s.deferred = time.Now(), nil
 		moved := map[netip.Addr]bool{} // the pods of stranded and abandoned flows
 		var renumbered []conntrack.Entry
 		removed, err := conntrack.Forget(conntrack.Mark{}, func(own *conntrack.Entry) bool {
@@ -120,9 +123,8 @@ func (s *sweeper) follow(pods []cluster.Pod, plan cluster.Plan) error {
 			return err
 		}
 		s.ended, s.strands = cluster.Owners{}, false
-	case due && !s.deferred:
-		s.deferred = true
-		time.AfterFunc(sweepInterval, s.again)
+	case due && s.deferred == nil:
+		s.deferred = time.AfterFunc(2*sweepInterval, s.again) // under churn, another view comes sooner
 	}
 	s.plan = plan
 	s.routes = plan.Routes

@@ -22,11 +22,14 @@ var refuseOtherNodes = nf.Rule{Match: nf.Match{NotSenders: senders, InnerSrcSet:
 
 // sendersOf returns the sets of refuseOtherNodes. A node may send from any of its addresses, as --node-ip chooses.
 func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
-	siblings := make(map[netip.Addr][]netip.Addr, len(cfg.Nodes))
-	for _, n := range cfg.Nodes {
-		addrs := cluster.SortedAddrs(slices.Clone(n.Addrs))
-		for _, a := range addrs {
-			siblings[a] = append(siblings[a], addrs...)
+	siblings := map[netip.Addr][]netip.Addr{} // the other addresses of the same node and family, which few nodes have
+	for i := range cfg.Nodes {
+		for _, a := range cfg.Nodes[i].Addrs {
+			for _, other := range cfg.Nodes[i].Addrs {
+				if other != a && other.Is6() == a.Is6() && !slices.Contains(siblings[a], other) {
+					siblings[a] = append(siblings[a], other)
+				}
+			}
 		}
 	}
 	pods := make([]netip.Addr, 0, len(plan.Pods))
@@ -38,15 +41,24 @@ func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
 			pods = append(pods, p.Addr())
 		}
 	}
-	pods = cluster.SortedAddrs(pods)
+	if len(plan.Callbacks) > 0 {
+		pods = cluster.SortedAddrs(pods)
+	}
 	pairs := nf.SenderSet{Name: senders, Senders: make([]nf.Sender, 0, len(pods))}
+	members := plan.Members
 	for _, pod := range pods {
-		end, _ := plan.NodeOf(pod)
-		for _, a := range siblings[end] {
-			if a.Is6() == pod.Is6() {
-				pairs.Senders = append(pairs.Senders, nf.Sender{Inner: pod, Outer: a})
-			}
+		for len(members) > 0 && members[0].Addr.Less(pod) {
+			members = members[1:]
 		}
+		if len(members) == 0 || members[0].Addr != pod {
+			continue
+		}
+		first := len(pairs.Senders)
+		pairs.Senders = append(pairs.Senders, nf.Sender{Inner: pod, Outer: members[0].Node})
+		for _, a := range siblings[members[0].Node] {
+			pairs.Senders = append(pairs.Senders, nf.Sender{Inner: pod, Outer: a})
+		}
+		slices.SortFunc(pairs.Senders[first:], func(a, b nf.Sender) int { return a.Outer.Compare(b.Outer) })
 	}
 	return []nf.Set{{Name: podSet, Addrs: pods}, {Name: relays, Addrs: cfg.Relays}}, pairs
 }

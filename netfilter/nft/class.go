@@ -69,16 +69,14 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (com
 		return out, err
 	}
 	out.others = others[0]
-	raw := w.raw(len(c.Sources), func(i int) netip.Addr { return c.Sources[i].Addr })
-	out.classes, out.sources = classes, make([]source, 0, len(raw))
-	for i, a := range raw {
-		if class := at[c.Sources[i].Class]; a != "" {
-			if s := c.Sources[i]; c.Inbound {
-				a = rawPorts(s.Addr, s.Protocol, s.Port)
-			}
-			out.sources = append(out.sources, source{a, class})
-			classes[class].size++
+	out.classes, out.sources = classes, make([]source, 0, len(c.Sources))
+	for i, a := range w.keys(len(c.Sources), func(i int) netip.Addr { return c.Sources[i].Addr }) {
+		s := c.Sources[i]
+		if c.Inbound {
+			a = rawPorts(s.Addr, s.Protocol, s.Port)
 		}
+		out.sources = append(out.sources, source{a, at[s.Class]})
+		classes[at[s.Class]].size++
 	}
 	return out, nil
 }

@@ -29,14 +29,17 @@ func (w *wanted) except(c netfilter.Classifier, all []netfilter.Classifier) (loo
 		sizes[p.Bits()]++
 	}
 	byLength := map[int][]element{}
-	for i, raw := range w.raw(len(c.Except), func(i int) netip.Addr { return c.Except[i].Addr() }) {
-		if bits := c.Except[i].Bits(); raw != "" {
-			list := byLength[bits]
-			byLength[bits] = append(slices.Grow(list, sizes[bits]-len(list)), element{key: key{raw, raw}})
+	nameOf := func(bits int) string { return fmt.Sprintf("%s-except-%d", first.Name, bits) }
+	for i, raw := range w.keys(len(c.Except), func(i int) netip.Addr { return c.Except[i].Addr() }) {
+		bits := c.Except[i].Bits()
+		list := byLength[bits]
+		if list == nil {
+			list = w.cache.buffer(nameOf(bits), sizes[bits])
 		}
+		byLength[bits] = append(list, element{key: key{raw, raw}})
 	}
 	for _, bits := range slices.Sorted(maps.Keys(byLength)) {
-		name := fmt.Sprintf("%s-except-%d", first.Name, bits)
+		name := nameOf(bits)
 		w.sets[name] = wantedSet{kind: networks, elements: sortElements(byLength[bits])}
 		dst := w.family.Dst()
 		if size := 8 * len(byLength[bits][0].first); bits < size {

@@ -12,7 +12,7 @@ import (
 type flattenCache struct {
 	seed        maphash.Seed
 	before, now map[uint64]flatTargets
-	// buffers holds the elements of the classifiers' maps, by map name. Each Apply reuses their memory.
+	// buffers holds the elements of the classifiers' maps and of large sets, by name. Each Apply reuses their memory.
 	buffers map[string]elements
 }
 
@@ -23,6 +23,18 @@ type flatTargets struct {
 
 func newFlattenCache() *flattenCache {
 	return &flattenCache{seed: maphash.MakeSeed(), now: map[uint64]flatTargets{}, buffers: map[string]elements{}}
+}
+
+// largeSet is the size from which a set's memory is kept. Smaller sets come and go with routes.
+const largeSet = 1000
+
+// buffer returns an empty list with room for the n elements of a set. The list is valid until the next Apply.
+func (f *flattenCache) buffer(set string, n int) elements {
+	if n < largeSet {
+		return make(elements, 0, n)
+	}
+	f.buffers[set] = slices.Grow(f.buffers[set][:0], n)
+	return f.buffers[set]
 }
 
 // next starts a new table. An entry that this table does not use is dropped at the following call.

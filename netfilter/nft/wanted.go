@@ -2,9 +2,11 @@ package nft
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -83,12 +85,9 @@ func compileWith(t netfilter.Table, known *flattenCache) (*wanted, error) {
 		w.counters = append(w.counters, objectName(name))
 	}
 	for _, s := range t.Sets {
-		raw := w.raw(len(s.Addrs), func(i int) netip.Addr { return s.Addrs[i] })
-		list := make([]element, 0, len(raw))
-		for _, a := range raw {
-			if a != "" {
-				list = append(list, element{key: key{a, a}})
-			}
+		list := known.buffer(objectName(s.Name), len(s.Addrs))
+		for _, a := range w.keys(len(s.Addrs), func(i int) netip.Addr { return s.Addrs[i] }) {
+			list = append(list, element{key: key{a, a}})
 		}
 		w.sets[objectName(s.Name)] = wantedSet{kind: addresses, elements: sortElements(list)}
 	}
@@ -102,9 +101,8 @@ func compileWith(t netfilter.Table, known *flattenCache) (*wanted, error) {
 		w.sets[objectName(s.Name)] = wantedSet{kind: sockets, elements: sortElements(list)}
 	}
 	for _, s := range t.SenderSets {
-		list := make([]element, 0, len(s.Senders))
-		for _, from := range s.Senders {
-			raw := wire.Addr(from.Inner) + wire.Addr(from.Outer)
+		list := known.buffer(objectName(s.Name), len(s.Senders))
+		for _, raw := range w.keys(len(s.Senders), func(i int) netip.Addr { return s.Senders[i].Inner }, func(i int) netip.Addr { return s.Senders[i].Outer }) {
 			list = append(list, element{key: key{raw, raw}})
 		}
 		w.sets[objectName(s.Name)] = wantedSet{kind: senders, elements: sortElements(list)}
@@ -201,25 +199,27 @@ func (w *wanted) chain(c netfilter.Chain) error {
 	return nil
 }
 
-// raw returns n addresses as raw keys, with "" for an address of the other family. The keys share one string, because
-// there may be tens of thousands.
-func (w *wanted) raw(n int, at func(int) netip.Addr) []string {
+// keys yields the index and the raw key of n elements, which consist of addresses. It skips the elements of the other
+// family. The keys share one string, because there may be tens of thousands.
+func (w *wanted) keys(n int, fields ...func(int) netip.Addr) iter.Seq2[int, string] {
 	size := 4
 	if w.family == ipv6 {
 		size = 16
 	}
-	bytes := make([]byte, 0, n*size)
-	for i := range n {
-		whole := at(i).As16()
-		bytes = append(bytes, whole[16-size:]...)
-	}
-	all, list := string(bytes), make([]string, n)
-	for i := range n {
-		if w.ours(at(i)) {
-			list[i] = all[i*size : (i+1)*size]
+	return func(yield func(int, string) bool) {
+		var all strings.Builder
+		all.Grow(n * len(fields) * size)
+		for i := range n {
+			begin := all.Len()
+			for _, field := range fields {
+				whole := field(i).As16()
+				all.Write(whole[16-size:])
+			}
+			if w.ours(fields[0](i)) && !yield(i, all.String()[begin:]) {
+				return
+			}
 		}
 	}
-	return list
 }
 
 // count adds the action's counters to the map of its mask. Each mask has one map.
