@@ -6,7 +6,8 @@ import "time"
 const (
 	MaxName     = 255 // bytes of an ID or a VIP
 	MaxReplicas = 31
-	// MaxEntries keeps a message within one datagram; further entries go into another message.
+	// MaxEntries is the most entries in one message. Further entries, and those that do not fit into the datagram, go into
+	// another message.
 	MaxEntries = 24
 	// MaxVIPs is the most VIPs in one message; a longer list is sent in chunks.
 	MaxVIPs = 64

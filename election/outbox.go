@@ -11,6 +11,7 @@ type outbox struct {
 	toAll       []Entry
 	to          []string // receivers of answers, in the order of their first answer
 	answers     [][]Entry
+	asked       int  // how many entries the message has that is being answered
 	hello       bool // send a message to all even if there are no entries
 	announce    []string
 	examine     bool
@@ -20,7 +21,7 @@ func (o *outbox) answer(to string, e Entry) {
 	i := slices.Index(o.to, to)
 	if i < 0 {
 		i = len(o.to)
-		o.to, o.answers = append(o.to, to), append(o.answers, nil)
+		o.to, o.answers = append(o.to, to), append(o.answers, make([]Entry, 0, o.asked))
 	}
 	o.answers[i] = append(o.answers[i], e)
 }
@@ -36,7 +37,7 @@ func (m *Machine) flush() Ready {
 			r.Send = m.appendVIPs(r.Send)
 			if len(m.cfg.Own) > 0 {
 				r.Send = m.pack(r.Send, "", nil)
-				r.Send[len(r.Send)-1].Message.Own = m.cfg.Own[:min(len(m.cfg.Own), MaxVIPs)]
+				r.Send[len(r.Send)-1].Message.Own = m.cfg.Own[:fitting(m.cfg.Own, MaxVIPs, m.room(), textSize)]
 			}
 		}
 	}
@@ -49,18 +50,20 @@ func (m *Machine) flush() Ready {
 
 // appendVIPs adds this member's VIPs to its hello, or to further messages if the hello has no room.
 func (m *Machine) appendVIPs(send []Outgoing) []Outgoing {
-	if all := m.vips(); len(all) > MaxVIPs {
-		for part := range slices.Chunk(all, MaxVIPs) {
+	all := m.vips()
+	if fitting(all, MaxVIPs, m.room(), textSize) < len(all) {
+		for rest := all; len(rest) > 0; {
+			n := fitting(rest, MaxVIPs, m.room(), textSize)
 			send = m.pack(send, "", nil)
 			last := &send[len(send)-1].Message
-			last.VIPs, last.Of = part, len(all)
+			last.VIPs, last.Of, rest = rest[:n:n], len(all), rest[n:]
 		}
 		return send
 	}
-	if len(send[0].Message.Entries)+len(m.contests) > MaxEntries {
+	if sizeOf(send[len(send)-1].Message.Entries, Entry.size)+sizeOf(all, textSize) > m.room() {
 		send = m.pack(send, "", nil)
 	}
-	send[len(send)-1].Message.VIPs = m.vips()
+	send[len(send)-1].Message.VIPs = all
 	return send
 }
 
@@ -73,12 +76,8 @@ func (m *Machine) vips() []string {
 }
 
 func (m *Machine) pack(send []Outgoing, to string, entries []Entry) []Outgoing {
-	most := MaxEntries
-	if len(m.cfg.Previous) > 0 || m.extension() > 0 {
-		most -= 4 // leaves room in the datagram for what else is sent then
-	}
 	for {
-		n := min(len(entries), most)
+		n := fitting(entries, MaxEntries, m.room(), Entry.size)
 		send = append(send, Outgoing{To: to, Message: Message{
 			From: m.cfg.ID, Incarnation: m.cfg.Incarnation, Replicas: m.cfg.Replicas, Timing: m.cfg.Timing,
 			Leaving: m.leaving, Change: m.change(), Entries: entries[:n:n],

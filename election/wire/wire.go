@@ -82,9 +82,9 @@ func check(msg election.Message) error {
 			return fmt.Errorf("voter's name has %d bytes", len(id))
 		}
 	}
-	for _, vip := range slices.Concat(msg.VIPs, msg.Own) {
-		if !isName(vip) {
-			return fmt.Errorf("VIP has %d bytes", len(vip))
+	for _, vips := range [...][]string{msg.VIPs, msg.Own} {
+		if i := slices.IndexFunc(vips, func(vip string) bool { return !isName(vip) }); i >= 0 {
+			return fmt.Errorf("VIP has %d bytes", len(vips[i]))
 		}
 	}
 	for i, e := range msg.Entries {

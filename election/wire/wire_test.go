@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -43,20 +44,50 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-// A full message must fit memberlist's UDP packet (1400 bytes less its own) or be
-// sent over TCP, a round trip of connecting later.
-func TestFullMessageFitsOneDatagram(t *testing.T) {
-	msg := message()
-	for len(msg.Entries) < election.MaxEntries {
-		msg.Entries = append(msg.Entries, election.Entry{Kind: election.Ack, VIP: "255.255.255.255", Term: 1 << 30, Sent: 1000 * time.Hour, For: 1<<64 - 1})
-	}
-	data, err := Encode(msg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("%d entries are %d bytes", len(msg.Entries), len(data))
-	if len(data) > 1300 {
-		t.Errorf("%d entries are %d bytes", len(msg.Entries), len(data))
+// The gossip refuses a message that exceeds its datagram, and the VIPs in it would lose their holder.
+func TestEveryMessageFitsOneDatagram(t *testing.T) {
+	const payload = 1400 - 70 // less the sender's name
+	for _, format := range []string{"192.168.100.1%02d", "2001:db8:1234:5678:9abc:def0:1234:56%02d"} {
+		for _, prefix := range []string{"n", "ip-10-123-123-123.eu-central-1.compute.internal-"} {
+			cfg := election.Config{Incarnation: 1 << 63, Replicas: 3, Timing: election.Profiles["default"], Digests: map[string]uint64{}}
+			for i := range 30 {
+				cfg.VIPs = append(cfg.VIPs, fmt.Sprintf(format, i))
+				cfg.Digests[cfg.VIPs[i]] = 1 << 63
+			}
+			now := 1000 * time.Hour
+			var group []*election.Machine
+			var deliver func(from int, r election.Ready)
+			deliver = func(from int, r election.Ready) {
+				for _, out := range r.Send {
+					if data, err := Encode(out.Message); err != nil || len(data)+len(out.Message.From) > payload {
+						t.Fatalf("%d bytes (%v) for %d entries and %d VIPs like %s", len(data), err, len(out.Message.Entries), len(out.Message.VIPs), cfg.VIPs[0])
+					}
+					for to, m := range group {
+						if to != from && (out.To == "" || out.To == fmt.Sprint(prefix, to)) {
+							deliver(to, m.Step(now, out.Message))
+						}
+					}
+				}
+			}
+			for i := range cfg.Replicas {
+				cfg.ID = fmt.Sprint(prefix, i)
+				m := must(election.New(cfg, now))
+				for _, vip := range cfg.VIPs {
+					m.SetEligible(now, vip, i == 0, "the first member is to hold all")
+				}
+				group = append(group, m)
+			}
+			for end := now + 6*time.Second; now < end; now += 2 * time.Millisecond {
+				for i, m := range group {
+					deliver(i, m.Tick(now))
+				}
+			}
+			for _, s := range group[0].Status() {
+				if s.Role != election.Holder {
+					t.Fatalf("%+v", s)
+				}
+			}
+		}
 	}
 }
 

@@ -1,0 +1,45 @@
+package election
+
+// datagramRoom is how many bytes a datagram of 1,400 has for names and entries. The rest is for the encryption, the
+// gossip's frame and the other fields of a Message.
+const datagramRoom = 1240
+
+// room returns how many bytes a message has for entries and VIPs. The sender's name is also in the frame.
+func (m *Machine) room() int {
+	return datagramRoom - 2*len(m.cfg.ID) - sizeOf(m.members.seats, textSize)
+}
+
+// fitting returns how many of the first items fit into room bytes: at least one if there is one, and no more than most.
+func fitting[T any](items []T, most, room int, size func(T) int) int {
+	for n, item := range items {
+		if room -= size(item); n == most || (room < 0 && n > 0) {
+			return n
+		}
+	}
+	return len(items)
+}
+
+func sizeOf[T any](items []T, size func(T) int) (sum int) {
+	for _, item := range items {
+		sum += size(item)
+	}
+	return sum
+}
+
+// textSize returns the most bytes that a name takes in CBOR.
+func textSize(name string) int { return 2 + len(name) }
+
+// size returns the most bytes that the entry takes in CBOR.
+func (e Entry) size() int {
+	const fixed, number = 10, 10 // the map, the kind, the VIP's key and a term of 32 bits; a key and 64 bits
+	size := fixed + textSize(e.VIP)
+	for _, n := range [...]uint64{e.Term >> 32, uint64(e.Sent), uint64(e.Wait), e.For} {
+		if n != 0 {
+			size += number
+		}
+	}
+	if e.Heir != "" {
+		size += 1 + textSize(e.Heir)
+	}
+	return size
+}
