@@ -60,8 +60,6 @@ func (p *replicator) run(ctx context.Context) error {
 	end := func() {}
 	defer func() { end() }()
 	// The election signals its changes, but not the expiry of a lease, which needs polling.
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
 	for {
 		changed := p.mirror.Holds.Changed()
 		s := p.mirror.Holds.State(p.scope.VIP)
@@ -92,7 +90,7 @@ func (p *replicator) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-ticker.C:
+		case <-time.After(reconcile.UntilNext(time.Second)):
 		}
 	}
 }

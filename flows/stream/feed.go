@@ -3,27 +3,32 @@ package stream
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/flows"
+	"github.com/sallyport/sallyport/host/boottime"
 )
 
 // Feed sends the changes of one VIP to its standbys while this member holds the VIP.
 type Feed struct {
-	vip     string
-	kernel  Kernel
-	observe func(lag time.Duration)
-	now     func() time.Duration
+	vip      string
+	kernel   Kernel
+	observe  func(lag time.Duration)
+	now      func() time.Duration
+	endsWait time.Duration
 
-	mu       sync.Mutex
-	log      *flows.Log
-	wakeup   chan struct{} // closed when there is a new batch, on Reset, and when the feed ends
-	heard    chan struct{} // closed when a standby has answered, and when the feed ends
-	ended    bool
-	sealing  *time.Timer // runs while only ends of connections wait; otherwise nil
+	mu     sync.Mutex
+	log    *flows.Log
+	wakeup chan struct{} // closed when there is a new batch, on Reset, and when the feed ends
+	heard  chan struct{} // closed when a standby has answered, and when the feed ends
+	ended  bool
+	// alarm is set, and sealing is true, while only ends of connections wait. Starting a Go timer would wake two threads.
+	alarm    *boottime.Alarm
+	sealing  bool
 	streams  map[*stream]bool
 	nextDump time.Duration // when the kernel's table may be read next
 
@@ -50,7 +55,7 @@ type Kernel interface {
 
 func newFeed(vip string, term uint64, kernel Kernel, now func() time.Duration, observe func(time.Duration)) *Feed {
 	return &Feed{
-		vip: vip, kernel: kernel, now: now, observe: observe, nextDump: now() + firstDumpDelay,
+		vip: vip, kernel: kernel, now: now, observe: observe, endsWait: endsWait, nextDump: now() + firstDumpDelay,
 		log: flows.NewLog(term, maxLogBytes, now()), wakeup: make(chan struct{}), heard: make(chan struct{}), streams: map[*stream]bool{},
 	}
 }
@@ -67,13 +72,26 @@ func (f *Feed) Add(changes ...flows.Change) {
 	case waiting == 0:
 	case waiting >= flows.MaxChanges || slices.ContainsFunc(changes, flows.Change.Urgent):
 		f.seal()
-	case f.sealing == nil:
-		f.sealing = time.AfterFunc(endsWait, func() {
+	case !f.sealing && !f.ended:
+		f.sealLater()
+	}
+}
+
+// sealLater has seal called after endsWait. The caller holds mu.
+func (f *Feed) sealLater() {
+	if f.alarm == nil {
+		var err error
+		if f.alarm, err = boottime.NewAlarm(func() {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.seal()
-		})
+		}); err != nil { // the wait only saves CPU time
+			f.seal()
+			return
+		}
 	}
+	f.sealing = true
+	f.alarm.Set(boottime.Now() + f.endsWait)
 }
 
 // endsWait is how long the end of a connection waits for an urgent change to share a batch with. Each batch wakes every
@@ -82,9 +100,9 @@ const endsWait = 25 * time.Millisecond
 
 // seal sends the changes that wait. The caller holds mu.
 func (f *Feed) seal() {
-	if f.sealing != nil {
-		f.sealing.Stop()
-		f.sealing = nil
+	if f.sealing && !f.ended {
+		f.sealing = false
+		f.alarm.Set(math.MaxInt64)
 	}
 	if !f.log.Seal() {
 		return
@@ -162,6 +180,9 @@ func (f *Feed) end() {
 		return
 	}
 	f.ended = true
+	if f.alarm != nil {
+		go f.alarm.Close() // it waits for a ring, which waits for mu
+	}
 	f.wake()
 	close(f.heard)
 	for s := range f.streams {

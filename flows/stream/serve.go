@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport/sallyport/flows"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/places"
 )
 
@@ -237,7 +238,7 @@ func (st *stream) close() {
 // sendLoop sends snapshots and batches until the stream ends.
 func (st *stream) sendLoop(ctx context.Context, changed <-chan struct{}) error {
 	f := st.feed
-	pulse := time.NewTicker(beatEvery)
+	pulse := time.NewTimer(reconcile.UntilNext(beatEvery))
 	defer pulse.Stop()
 	var last time.Time // when the last snapshot began
 	beatDue := false
@@ -275,6 +276,7 @@ func (st *stream) sendLoop(ctx context.Context, changed <-chan struct{}) error {
 				err = errors.New("the gossip keys have changed")
 			case <-wakeup:
 			case <-pulse.C:
+				pulse.Reset(reconcile.UntilNext(beatEvery))
 				beatDue = true
 			}
 		}

@@ -161,6 +161,7 @@ func holdAnd(t *testing.T, r *stream.Ring, term uint64, log *slog.Logger) *holde
 	_ = free.Close()
 	h.feed = h.server.Lead(vip, term, flows.Position{Seq: 1}, false, h.table)
 	h.table.tell = h.feed.Add
+	t.Cleanup(func() { h.server.Retire(vip) })
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- h.server.Run(ctx, h.at) }()

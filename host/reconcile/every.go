@@ -10,9 +10,15 @@ const grid = 100 * time.Millisecond
 
 var gridOrigin = time.Now()
 
+// UntilNext returns the time until the next multiple of period. All timers of the process with that period then expire
+// together.
+func UntilNext(period time.Duration) time.Duration {
+	return period - (time.Since(gridOrigin)%period+period)%period
+}
+
 // Every calls do after each interval, until ctx is done. It is for work that no event announces, and that needs no retry.
 func Every(ctx context.Context, interval time.Duration, do func(context.Context)) {
-	if interval >= grid && !Pause(ctx, grid-time.Since(gridOrigin).Abs()%grid) {
+	if interval >= grid && !Pause(ctx, UntilNext(grid)) {
 		return
 	}
 	ticker := time.NewTicker(interval)
