@@ -62,6 +62,9 @@ func (w *world) idlers(suffix string) ([]*idler, error) {
 func (b *bench) idleVIPs(ctx context.Context) (string, error) {
 	rows := [][]string{{"CPU of three idle gateways, median", "1 VIP, % of one", "30 VIPs, % of one", "ratio"}}
 	for _, timing := range []string{"default", "cloud"} {
+		if !b.wants(timing) {
+			continue
+		}
 		one, thirty, err := b.idleGroups(ctx, timing)
 		if err != nil {
 			return "", err

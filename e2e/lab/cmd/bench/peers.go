@@ -257,8 +257,9 @@ func (r *suffered) strike(ctx context.Context, w *world, s side, f blow) error {
 		return err
 	}
 	defer arp.Stop()
-	// A moment of the adverts' or heartbeats' period by chance.
-	if err := wait(ctx, 300*time.Millisecond+rand.N(200*time.Millisecond)); err != nil {
+	// The check above has dumped conntrack, which blocks a CPU for long enough to close the fence of --timing fast. So it
+	// must lie before the time that is measured. The fault comes at a random moment between two adverts or heartbeats.
+	if err := wait(ctx, beforeFault+100*time.Millisecond+rand.N(200*time.Millisecond)); err != nil {
 		return err
 	}
 	at, err := f.strike(w, s, holder)
@@ -311,10 +312,13 @@ func others(all []int, without int) []int {
 	return slices.DeleteFunc(slices.Clone(all), func(j int) bool { return j == without })
 }
 
+// beforeFault is how long before a fault the gaps count.
+const beforeFault = 500 * time.Millisecond
+
 // longest is the longest gap around the fault. What is answered after the end does not
 // count, for nothing was asked meanwhile.
 func longest(t lab.Timeline, fault, end time.Time) time.Duration {
-	t = t.Between(fault.Add(-500*time.Millisecond), end)
+	t = t.Between(fault.Add(-beforeFault), end)
 	for i := range t.Exchanges {
 		if t.Exchanges[i].Answered.After(end) {
 			t.Exchanges[i].Answered = time.Time{}
