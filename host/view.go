@@ -244,7 +244,8 @@ func (v *View) save(ctx context.Context) error {
 		s, _ := v.Snapshot()
 		began := time.Now()
 		var err error
-		priority.Ordinary(func() { err = lastview.Save(v.file, s) })
+		// On a busy host, an ordinary thread would wait long for a CPU, and the garbage collector's pause would wait for it.
+		priority.NotRealTime(func() { err = lastview.Save(v.file, s) })
 		if err != nil {
 			v.log.Error("cannot save the cluster state: a restart without --source would use an older state", "error", fmt.Errorf("save %s: %w", v.file, err))
 		}
