@@ -41,6 +41,9 @@ func (r *Replica) withPod(view cluster.Snapshot, namespace, name string) cluster
 	return view
 }
 
+// garbagePerVIP is what a VIP's heartbeats allocate in about ten seconds.
+const garbagePerVIP = 512 << 10
+
 // manyPods is where the view becomes most of a gateway's memory.
 const manyPods = 50_000
 

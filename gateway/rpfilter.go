@@ -17,15 +17,18 @@ const rpFilterSamples = 50
 func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
 	marks := r.cfg.SNAT.Tunnel.Marks
 	var problems []cluster.Problem
-	named := map[string]bool{}
+	suspect := map[string]bool{"": false} // by interface: its filter is strict, and no problem names it yet
 	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
-		if named[iface] || iface == "" || from == r.cfg.NodeIP || !from.Is4() || !end.Is4() {
+		if _, known := suspect[iface]; !known {
+			suspect[iface] = r.tunnel.FiltersStrictly(iface)
+		}
+		if !suspect[iface] || from == r.cfg.NodeIP || !from.Is4() || !end.Is4() {
 			return
 		}
 		if refused, err := r.tunnel.Refused(iface, from, end, mark); err != nil || !refused {
 			return
 		}
-		named[iface] = true
+		suspect[iface] = false
 		problems = append(problems, cluster.Problem{
 			Object: cluster.KindSysctl.Named("net.ipv4.conf." + iface + ".rp_filter"), Reason: cluster.Misconfigured, Harm: cluster.ReversePath.OfFamily(false),
 			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", who, from, to),

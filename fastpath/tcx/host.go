@@ -150,11 +150,15 @@ func FindFront(c tunnel.Config, local, local6 netip.Addr, vips []vip.VIP) (Front
 		return g, errors.New(d.Why)
 	}
 	g.Aside = map[string]string{}
-	for _, v := range vips {
+	var outer Interfaces
+	for i, v := range vips {
 		a := Address{VIP: v.Source(), Inside: v.Inside(), Block: v.Block}
-		if a.Outer, err = usable(v.Outside(), v.Addr.Is6(), g.Aside); err != nil {
-			return g, err
+		if i == 0 || v.Outside() != vips[i-1].Outside() || v.Addr.Is6() != vips[i-1].Addr.Is6() {
+			if outer, err = usable(v.Outside(), v.Addr.Is6(), g.Aside); err != nil {
+				return g, err
+			}
 		}
+		a.Outer = outer
 		switch a.Inner = a.Outer; {
 		case v.Via.IsValid():
 			a.Inner, err = usable(v.ViaInterface, false, g.Aside)

@@ -5,9 +5,14 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
+	"os"
+	"sync"
+	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
 )
 
 // Pass is the fence as a gateway's programs see it: a BPF map that says until when each VIP is open. The programs need
@@ -15,6 +20,9 @@ import (
 type Pass struct {
 	until   *ebpf.Map
 	numbers map[netip.Addr]uint32
+
+	mu     sync.Mutex
+	mapped []byte // the map's values, so that a renewal needs no system call; nil after Close
 }
 
 // alwaysOpen is the index for addresses that have no fence.
@@ -29,10 +37,14 @@ func OpenPass(vips []netip.Addr) (*Pass, error) {
 	spec, err := loadTurn()
 	if err == nil {
 		spec.Maps[passMap].MaxEntries = uint32(len(vips) + 1)
+		spec.Maps[passMap].Flags |= unix.BPF_F_MMAPABLE
 		p.until, err = ebpf.NewMap(spec.Maps[passMap])
 	}
 	if err == nil {
 		err = p.until.Put(uint32(alwaysOpen), uint64(math.MaxUint64))
+	}
+	if err == nil {
+		p.mapped, err = unix.Mmap(p.until.FD(), 0, 8*(len(vips)+1), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	}
 	if err != nil {
 		return nil, explain(errors.Join(fmt.Errorf("make a BPF map: %w", err), p.Close()))
@@ -46,9 +58,12 @@ func (p *Pass) Until(vip netip.Addr, until time.Duration) error {
 	if !has {
 		return nil
 	}
-	if err := p.until.Put(number, uint64(until)); err != nil {
-		return fmt.Errorf("write the lease of %s to the fast path: %w", vip, err)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mapped == nil {
+		return fmt.Errorf("write the lease of %s to the fast path: %w", vip, os.ErrClosed)
 	}
+	(*atomic.Uint64)(unsafe.Pointer(&p.mapped[8*number])).Store(uint64(until))
 	return nil
 }
 
@@ -57,6 +72,10 @@ func (p *Pass) Close() error {
 	if p.until == nil {
 		return nil
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_ = unix.Munmap(p.mapped) // it fails only if nothing is mapped
+	p.mapped = nil
 	return p.until.Close()
 }
 
@@ -65,5 +84,6 @@ const passMap = "sally_pass"
 // loadOptions makes the programs of spec use this Pass instead of a map of their own.
 func (p *Pass) loadOptions(spec *ebpf.CollectionSpec) *ebpf.CollectionOptions {
 	spec.Maps[passMap].MaxEntries = p.until.MaxEntries()
+	spec.Maps[passMap].Flags = p.until.Flags()
 	return &ebpf.CollectionOptions{MapReplacements: map[string]*ebpf.Map{passMap: p.until}}
 }

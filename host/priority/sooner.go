@@ -15,3 +15,10 @@ func CollectSooner() {
 		collectSooner.Do(func() { debug.SetGCPercent(50) })
 	}
 }
+
+// ballast is never touched, so the kernel gives it no memory.
+var ballast []byte //nolint:unused // the collector counts it
+
+// CollectLater lets that many more bytes of garbage accumulate between two collections, for a process with a small heap
+// and much garbage. Call it at most once.
+func CollectLater(bytes int) { ballast = make([]byte, bytes) }

@@ -69,7 +69,7 @@ func (f *Fence) closedEarly(t wire.Table) (found []netfilter.Pending) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for a, until := range sure {
-		if a.Is6() == (t.Family == wire.IPv6) && boottime.Now() < until && f.surelyOpen(a) {
+		if a.Is6() == (t.Family == wire.IPv6) && boottime.Now() < until && f.surelyOpen(a, boottime.Now()) {
 			found = append(found, netfilter.Pending{Object: fmt.Sprintf("set %s %s", t, heldSet), Text: "lacks " + a.String()})
 		}
 	}

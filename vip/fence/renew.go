@@ -65,10 +65,10 @@ func (f *Fence) renew(addr netip.Addr, until time.Duration) error {
 		if !ok {
 			return fail(ErrTooLate)
 		}
-		opening := !f.surelyOpen(addr)
+		opening := !f.surelyOpen(addr, begun)
 		err := f.sendRenewal(addr, rungNumber(f.rungs, i, opening))
-		switch {
-		case !opening && (errors.Is(err, ErrNotTaken) || err == nil && !f.surelyOpen(addr)):
+		switch ended := boottime.Now(); {
+		case !opening && (errors.Is(err, ErrNotTaken) || err == nil && !f.surelyOpen(addr, ended)):
 			// The process was delayed until the fence had closed, in some tables or in all. The next round opens it if
 			// the lease still lasts.
 			delete(f.sureUntil, addr)
@@ -77,7 +77,7 @@ func (f *Fence) renew(addr netip.Addr, until time.Duration) error {
 			return fail(err)
 		case err != nil:
 			return fail(err)
-		case boottime.Now()+f.rungs[i] <= until:
+		case ended+f.rungs[i] <= until:
 			f.until[addr], f.sureUntil[addr] = begun+f.rungs[i], begun+f.rungs[i]-Shortest
 			return f.updatePass(addr)
 		}
@@ -90,7 +90,7 @@ func (f *Fence) renew(addr netip.Addr, until time.Duration) error {
 // surelyOpen reports whether the fence is open for the address in all its tables, wherever in a tick their timeouts
 // began. Then it is enough to extend the fence, which opens nothing that has closed meanwhile: a renewal that is
 // delayed until another host holds the address does no harm.
-func (f *Fence) surelyOpen(addr netip.Addr) bool { return boottime.Now() < f.sureUntil[addr] }
+func (f *Fence) surelyOpen(addr netip.Addr, now time.Duration) bool { return now < f.sureUntil[addr] }
 
 // renewSlack allows for the system calls of one renewal. Without it, a renewal that takes its usual time would count as
 // late.

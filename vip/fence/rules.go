@@ -39,7 +39,7 @@ var (
 	ipv4Table = table{Table: named(wire.IPv4), ipFamily: layer2.IPv4, addr: wire.IPv4.Dst(), rung: numberIn(ipID), verdict: wire.Drop}
 	ipv6Table = table{Table: named(wire.IPv6), ipFamily: layer2.IPv6, addr: wire.IPv6.Dst(), rung: flowLabel, verdict: wire.Drop}
 	// guardTable sees the ARP frame of a renewal on its way to arpTable: one frame renews both, guardTable first.
-	guardTable = table{Table: named(wire.Netdev), ipFamily: layer2.IPv4, frame: wire.Carries(wire.ARP), addr: wire.ARP.Src(), rung: numberIn(arpOperation)}
+	guardTable = table{Table: named(wire.Netdev), ipFamily: layer2.IPv4, frame: wire.Carries(wire.ARP), addr: wire.ARP.Src(), rung: numberIn(arpOperation), verdict: wire.Return}
 
 	tables = []*table{&arpTable, &ipv4Table, &ipv6Table, &guardTable}
 
