@@ -45,10 +45,12 @@ func Decode(data []byte) (election.Message, error) {
 	if len(data) > MaxSize {
 		return election.Message{}, fmt.Errorf("decode election message: %d bytes are more than %d", len(data), MaxSize)
 	}
-	var msg election.Message
-	if err := decoding.Unmarshal(data, &msg); err != nil {
+	var read received
+	if err := decoding.Unmarshal(data, &read); err != nil {
 		return election.Message{}, fmt.Errorf("decode election message: %w", err)
 	}
+	msg := read.Message
+	msg.Entries, msg.VIPs = read.Entries, read.VIPs
 	if err := check(msg); err != nil {
 		return election.Message{}, fmt.Errorf("decode election message of %q: %w", msg.From, err)
 	}
