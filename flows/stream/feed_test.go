@@ -22,7 +22,7 @@ func TestOnlyTheEndsOfConnectionsWait(t *testing.T) {
 	kept := 0
 	sends := func(when string, want ...int) {
 		t.Helper()
-		for deadline := time.Now().Add(time.Minute); len(want) > 0 && f.Feedback().Kept == kept && time.Now().Before(deadline); {
+		for deadline := time.Now().Add(20 * time.Second); len(want) > 0 && f.Feedback().Kept == kept && time.Now().Before(deadline); {
 			time.Sleep(time.Millisecond)
 		}
 		f.mu.Lock()
