@@ -47,7 +47,7 @@
   run: HELM=$(bin/cluster bin)/helm SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -timeout=30m -v '-run=^TestBlock' ./e2e
   minutes: 8
   packages: [./snat, ./vip/announce, ./vip/fence, ./vip/relay]
-  files: [cluster/block.go, cluster/blockpeers.go, gateway/blocks.go, gateway/blockagents.go, gateway/blockdelivery.go, charts/sallyport/templates/_blocks.tpl]
+  files: [cluster/block.go, cluster/blockpeers.go, gateway/blocks.go, gateway/agentprobe.go, gateway/blockdelivery.go, charts/sallyport/templates/_blocks.tpl]
 - name: leaks
   proves: connections that bypass the VIP are reported and ended, and --strict blocks pods without their route, also beside Cilium
   run: >-

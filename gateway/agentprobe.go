@@ -26,15 +26,15 @@ const (
 	// askSilentEvery is how often to ask a node that showed no fault. Agents of older releases count the probe as a
 	// refused packet, and that should not look like a lasting problem.
 	askSilentEvery = 15 * time.Minute
-	// askPoolsEvery is how often to ask such a node whether it accepts pools: it may have been down, or be downgraded.
+	// askPoolsEvery is how often to ask such a node about pools and blocks: it may have been down, or be downgraded.
 	askPoolsEvery = time.Minute
 	// askAtOnce is how many nodes are asked in parallel. A healthy node stays silent for 1.5 s, so 5,000 take a minute.
 	askAtOnce = 128
 )
 
 // agentProbe checks the nodes that have pods of the VIPs that this replica holds: whether they run an agent, whether it
-// steers the address families of those VIPs, and whether callbacks reach their pods. While it holds a VIP of a pool, it
-// also checks that the agents of all nodes accept pools.
+// steers the address families of those VIPs and knows their blocks, and whether callbacks reach their pods. While it holds
+// a VIP of a pool, it also checks that the agents of all nodes accept pools.
 type agentProbe struct {
 	tunnel tunnel.Config
 	node   string
@@ -53,14 +53,22 @@ type agentProbe struct {
 	pools bool
 }
 
-// question asks whether a node steers an address family or, if route and vip are set, whether callbacks to that VIP
-// reach the node's pods. If pool is set, it asks whether the node's agent accepts the pool that has vip.
+// topic is what a question asks of a node.
+type topic uint8
+
+const (
+	aboutSteering  topic = iota // does an agent steer the address family?
+	aboutCallbacks              // do the route's callbacks to the VIP reach the pods?
+	aboutPools                  // does the agent accept the pool that has the VIP?
+	aboutBlock                  // does the agent know the VIP's block?
+)
+
 type question struct {
+	topic topic
 	node  string
 	v6    bool
 	route uint16
 	vip   netip.Addr
-	pool  bool
 }
 
 // run asks until the context ends.
@@ -78,6 +86,7 @@ func (p *agentProbe) probe(ctx context.Context) {
 	room := make(chan struct{}, askAtOnce)
 	questions, pools := p.questions(plan, snap)
 	endOf := snap.Ends()
+	blockIDs := map[netip.Addr][]uint16{}
 	for q := range questions {
 		from, to := endOf(p.node, p.local, q.v6), endOf(q.node, netip.Addr{}, q.v6)
 		if !from.IsValid() || !to.IsValid() {
@@ -93,10 +102,14 @@ func (p *agentProbe) probe(ctx context.Context) {
 		if wait {
 			continue
 		}
+		if q.topic == aboutBlock && blockIDs[q.vip] == nil {
+			blockIDs[q.vip] = plan.SufficientBlocks(q.vip, vip.BlockHostBits)
+		}
+		ids := blockIDs[q.vip]
 		room <- struct{}{}
 		asking.Go(func() {
 			defer func() { <-room }()
-			is, err := p.ask(ctx, q, from, to)
+			is, err := p.ask(ctx, q, ids, from, to)
 			if err != nil {
 				p.log.Debug("cannot probe a node for an agent", "node", q.node, "ipv6", q.v6, "error", err)
 				return
@@ -108,13 +121,13 @@ func (p *agentProbe) probe(ctx context.Context) {
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
-			case !is && q.pool:
+			case !is && (q.topic == aboutPools || q.topic == aboutBlock):
 				p.nextAsk[q] = now.Add(askPoolsEvery)
 				return
 			case !is:
 				p.nextAsk[q] = now.Add(askSilentEvery)
 				return
-			case q.vip.IsValid() && !q.pool: // back off: an old agent counts this probe too, but a starting node is ready soon
+			case q.topic == aboutCallbacks: // back off: an old agent counts this probe too, but a starting node is ready soon
 				p.nextAsk[q] = now.Add(min(now.Sub(since), time.Minute))
 			}
 			faulty[q] = since
@@ -127,9 +140,11 @@ func (p *agentProbe) probe(ctx context.Context) {
 		_, known := p.faulty[q]
 		switch {
 		case known:
-		case q.pool:
+		case q.topic == aboutBlock:
+			p.log.Warn("the agent of a node does not know the block of a VIP", "node", q.node, "vip", q.vip)
+		case q.topic == aboutPools:
 			p.log.Warn("the agent of a node has not accepted a pool of VIPs", "node", q.node, "vip", q.vip)
-		case q.vip.IsValid():
+		case q.topic == aboutCallbacks:
 			p.log.Warn("a node does not accept callbacks", "node", q.node, "vip", q.vip)
 		default:
 			p.log.Warn("no agent steers the selected pods of a node: they use the node's IP", "node", q.node, "ipv6", q.v6)
@@ -158,7 +173,7 @@ func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) (questi
 		if i := slices.IndexFunc(r.VIPs, isHeld); i >= 0 && r.Pooled() && !pools {
 			pools = true
 			for _, n := range snap.Nodes {
-				questions[question{node: n.Name, v6: r.VIPs[i].Is6(), vip: r.VIPs[i], pool: true}] = true
+				questions[question{topic: aboutPools, node: n.Name, v6: r.VIPs[i].Is6(), vip: r.VIPs[i]}] = true
 			}
 		}
 	}
@@ -170,6 +185,11 @@ func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) (questi
 			}
 		}
 	}
+	eachBlockQuestion(plan, func(q question, _ string) {
+		if held[q.vip] {
+			questions[q] = true
+		}
+	})
 	called := map[netip.Addr][]cluster.PlannedCallback{}
 	for _, c := range plan.Callbacks {
 		for _, pod := range c.Pods {
@@ -181,11 +201,25 @@ func (p *agentProbe) questions(plan cluster.Plan, snap cluster.Snapshot) (questi
 	for i := 0; i < len(snap.Pods) && len(called) > 0; i++ {
 		for _, a := range snap.Pods[i].Addrs {
 			for _, c := range called[a] {
-				questions[question{snap.Pods[i].Node, p.inside(c.VIP).Is6(), c.Route, c.VIP, false}] = true
+				questions[question{aboutCallbacks, snap.Pods[i].Node, p.inside(c.VIP).Is6(), c.Route, c.VIP}] = true
 			}
 		}
 	}
 	return questions, pools
+}
+
+// eachBlockQuestion visits the blocks of each selected pod's routes.
+func eachBlockQuestion(plan cluster.Plan, visit func(q question, route string)) {
+	for i := range plan.Pods {
+		pod := &plan.Pods[i]
+		for _, r := range pod.Routes {
+			for vip := range plan.Routes[r].Sources {
+				if vip.Is6() == pod.Addr.Is6() {
+					visit(question{topic: aboutBlock, node: pod.Node, v6: vip.Is6(), vip: vip}, plan.Routes[r].Name)
+				}
+			}
+		}
+	}
 }
 
 // held returns the VIPs that this replica holds.
@@ -202,49 +236,69 @@ func (p *agentProbe) held() map[netip.Addr]bool {
 // inside returns the tunnel end that moves with the VIP.
 func (p *agentProbe) inside(addr netip.Addr) netip.Addr { return p.vips[addr.String()].Inside() }
 
-// ask reports whether the node lacks what the question is about. The local node is checked directly, because it would
-// take its own tunnel packet for a forged one.
-func (p *agentProbe) ask(ctx context.Context, q question, from, to netip.Addr) (bool, error) {
+// ask reports whether the node lacks what the question is about. An agent needs to know only one of the blockIDs.
+func (p *agentProbe) ask(ctx context.Context, q question, blockIDs []uint16, from, to netip.Addr) (bool, error) {
+	switch {
+	case ctx.Err() != nil:
+		return false, ctx.Err()
+	case q.node == p.node:
+		return askKernel(q, blockIDs)
+	case q.topic == aboutPools:
+		return ask.RefusesPools(ctx, p.tunnel, p.inside(q.vip), from, to)
+	case q.topic == aboutCallbacks:
+		return ask.RefusesCallbacks(ctx, p.tunnel, p.inside(q.vip), from, to)
+	case q.topic == aboutBlock:
+		return ask.LacksBlock(ctx, p.tunnel, blockIDs, from, to)
+	}
+	return ask.Unsteered(ctx, p.tunnel, from, to)
+}
+
+// askKernel is ask for the local node, which would take its own tunnel packet for a forged one.
+func askKernel(q question, blockIDs []uint16) (bool, error) {
 	family := nftables.TableFamilyIPv4
 	if q.v6 {
 		family = nftables.TableFamilyIPv6
 	}
-	switch {
-	case q.pool && q.node == p.node:
-		chains, err := (&nftables.Conn{}).ListChainsOfTableFamily(family)
-		chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name != steer.TableName })
-		return len(chains) > 0 && !slices.ContainsFunc(chains, func(c *nftables.Chain) bool { return c.Name == steer.PoolProbe }), err
-	case q.pool:
-		return ask.RefusesPools(ctx, p.tunnel, p.inside(q.vip), from, to)
-	case q.vip.IsValid() && q.node == p.node: // its pods are called without the tunnel
+	var proofs []string
+	switch q.topic {
+	case aboutSteering:
+		tables, err := (&nftables.Conn{}).ListTablesOfFamily(family)
+		return !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == steer.TableName }), err
+	case aboutCallbacks: // its pods are called without the tunnel
 		return false, nil
-	case q.vip.IsValid():
-		return ask.RefusesCallbacks(ctx, p.tunnel, p.inside(q.vip), from, to)
-	case q.node != p.node:
-		return ask.Unsteered(ctx, p.tunnel, from, to)
+	case aboutPools:
+		proofs = []string{steer.PoolProbe}
+	case aboutBlock:
+		for _, id := range blockIDs {
+			proofs = append(proofs, steer.BlockProbe(id))
+		}
 	}
-	tables, err := (&nftables.Conn{}).ListTablesOfFamily(family)
-	return !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == steer.TableName }), err
+	chains, err := (&nftables.Conn{}).ListChainsOfTableFamily(family)
+	chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name != steer.TableName })
+	return len(chains) > 0 && !slices.ContainsFunc(chains, func(c *nftables.Chain) bool { return slices.Contains(proofs, c.Name) }), err
 }
 
-func (p *agentProbe) problems(plan cluster.Plan) []cluster.Problem {
+// problems names the faulty nodes. A status has one problem for each block, and the conditions need one for each of its routes.
+func (p *agentProbe) problems(plan cluster.Plan, byRoute bool) []cluster.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	nodes := map[bool]map[string]bool{false: {}, true: {}}
 	deaf := map[question][]string{}
+	blockless := map[question]bool{}
 	var outdated []string
 	for q := range p.faulty {
-		if q.pool {
+		switch q.topic {
+		case aboutPools:
 			outdated = append(outdated, q.node)
-			continue
-		}
-		if q.vip.IsValid() {
+		case aboutBlock:
+			blockless[q] = true
+		case aboutCallbacks:
 			of := question{route: q.route, vip: q.vip}
 			deaf[of] = append(deaf[of], q.node)
-			continue
-		}
-		if _, both := p.faulty[question{node: q.node}]; !q.v6 || !both { // if both families fail, the IPv4 problem covers both
-			nodes[q.v6][q.node] = true
+		case aboutSteering:
+			if _, both := p.faulty[question{node: q.node}]; !q.v6 || !both { // if both families fail, the IPv4 problem covers both
+				nodes[q.v6][q.node] = true
+			}
 		}
 	}
 	found := append(cluster.Unsteered(plan, false, nodes[false]), cluster.Unsteered(plan, true, nodes[true])...)
@@ -258,7 +312,33 @@ func (p *agentProbe) problems(plan cluster.Plan) []cluster.Problem {
 			}
 		}
 	}
-	return cluster.SortProblems(found)
+	return cluster.SortProblems(append(found, agentsWithoutBlocks(plan, blockless, byRoute)...))
+}
+
+func agentsWithoutBlocks(plan cluster.Plan, faulty map[question]bool, byRoute bool) (found []cluster.Problem) {
+	if len(faulty) == 0 {
+		return nil
+	}
+	type subject struct {
+		object cluster.Object
+		vip    netip.Addr
+	}
+	nodes := map[subject][]string{}
+	eachBlockQuestion(plan, func(q question, route string) {
+		if !faulty[q] {
+			return
+		}
+		s := subject{vipObject(q.vip), q.vip}
+		if byRoute {
+			s.object = cluster.KindRoute.Named(route)
+		}
+		nodes[s] = append(nodes[s], q.node)
+	})
+	for s, names := range nodes {
+		slices.Sort(names)
+		found = append(found, plan.AgentsWithoutBlock(s.object, s.vip, slices.Compact(names)))
+	}
+	return found
 }
 
 // planAndView returns the plan and the snapshot that it was built from.

@@ -31,7 +31,7 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []proble
 		{problems: func() problems { return unaudited(r.cfg, plan) }},
 		{problems: func() problems { return r.restrictionProblems(plan) }},
 		{watched: true, problems: r.excessProblems},
-		{problems: func() problems { return r.agentProbe.problems(plan) }},
+		{problems: func() problems { return r.agentProbe.problems(plan, false) }},
 		{problems: func() problems { return host.TokenProblems(r.cfg.TokenFile) }},
 		{problems: func() problems { return host.Exposed(r.cfg.KeyFile, r.cfg.TokenFile) }},
 		{problems: func() problems { return host.Stuck(r.cfg.NodeName, r.Healthy()) }},
@@ -53,7 +53,6 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []proble
 		{watched: true, problems: func() problems { return r.blockDisagreements(plan) }},
 		{watched: true, problems: r.arp.BlockProblems},
 		{problems: r.delivery.problems},
-		{problems: func() problems { return r.blockAgents.problems(plan, false) }},
 	}
 }
 

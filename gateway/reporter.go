@@ -30,7 +30,6 @@ func (r *Replica) sight() report.ReplicaState {
 	last := r.outcome
 	r.mu.Unlock()
 	view, _ := r.view.Snapshot()
-	last.problems = slices.Concat(last.problems, r.blockAgents.problems(last.plan, true))
 	vips := r.vips()
 	if r.mirror != nil {
 		r.mirror.Describe(vips)
@@ -40,7 +39,7 @@ func (r *Replica) sight() report.ReplicaState {
 	return report.ReplicaState{
 		Name: r.cfg.Gossip.Name, Node: r.cfg.NodeName, Nodes: len(view.Nodes),
 		Applied: last.done, Plan: last.plan, ApplyError: last.err, VIPs: vips, PoolsUnchecked: unchecked,
-		Problems: slices.Concat(last.problems, r.agentProbe.problems(last.plan), r.followerProblems(last.plan), callbackProblems(last.plan, vips), poolProblems(last.plan, vips)),
+		Problems: slices.Concat(last.problems, r.agentProbe.problems(last.plan, true), r.followerProblems(last.plan), callbackProblems(last.plan, vips), poolProblems(last.plan, vips)),
 	}
 }
 

@@ -67,10 +67,7 @@ func (r *Replica) tasks() []host.Task {
 		}},
 	}
 	if len(r.cfg.blocks()) > 0 {
-		tasks = append(tasks,
-			host.Task{Name: "block delivery", Priority: priority.Ordinary, Run: host.Infallible(r.watchDelivery)},
-			host.Task{Name: "block agents", Priority: priority.Ordinary, Run: host.Infallible(r.watchBlockAgents)},
-		)
+		tasks = append(tasks, host.Task{Name: "block delivery", Priority: priority.Ordinary, Run: host.Infallible(r.watchDelivery)})
 	}
 	if r.cfg.Peers != nil {
 		tasks = append(tasks, host.Task{Name: "peers", Run: func(ctx context.Context) error { return r.cfg.Peers.Run(ctx, r.gossip.SetPeers) }})
