@@ -20,6 +20,9 @@ func (a *Announcer) addBlocks() {
 	}
 }
 
+// Block returns nil unless the VIP moves by ARP or NDP, and has a block.
+func (a *Announcer) Block(vip netip.Addr) *announce.Block { return a.blocks[vip] }
+
 // Learn takes note of the addresses that routes name in blocks.
 func (a *Announcer) Learn(plan cluster.Plan) {
 	for vip, b := range a.blocks {

@@ -30,6 +30,8 @@ type Block struct {
 	listener  *layer2.BlockListener
 	answering sync.WaitGroup
 
+	probed map[netip.Addr]bool // only Probe uses it
+
 	mu        sync.Mutex
 	use       vip.BlockUse
 	onLink    bool
@@ -52,7 +54,7 @@ const (
 
 // AddBlock returns the Block of a VIP. Call it before any Claim.
 func (a *Announcer) AddBlock(v vip.VIP) *Block {
-	b := &Block{announcer: a, vip: v, changed: make(chan struct{}, 1), rivals: map[netip.Addr]rival{}}
+	b := &Block{announcer: a, vip: v, changed: make(chan struct{}, 1), rivals: map[netip.Addr]rival{}, probed: map[netip.Addr]bool{}}
 	b.loop = reconcile.New("block", a.log, b.listen)
 	b.loop.Failure = "cannot answer ARP or NDP for a block, will retry"
 	a.blocks[v.Addr] = b
@@ -84,6 +86,40 @@ func (b *Block) Count(sources []netip.Addr) {
 		b.loop.Kick()
 	}
 	b.use.Count(own, boottime.Now())
+}
+
+// OnLink reports whether neighbours look for the block's addresses by ARP or NDP. It is false for a nil Block.
+func (b *Block) OnLink() bool {
+	if b == nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.onLink
+}
+
+// Probe makes quiet rivals speak. It asks for each address of a sample only once (RFC 5227, section 2.1), and always for
+// the suspect and for the first known rival's. Only one goroutine may call it.
+func (b *Block) Probe(ctx context.Context, sample []netip.Addr, suspect netip.Addr) {
+	if !b.OnLink() {
+		return
+	}
+	b.mu.Lock()
+	end, claimedAt := b.end, b.claimedAt
+	contested := slices.SortedFunc(maps.Keys(b.rivals), netip.Addr.Compare)
+	b.mu.Unlock()
+	if end == nil || time.Since(claimedAt) <= rivalsAfter {
+		return
+	}
+	addrs := slices.DeleteFunc(slices.Clone(sample), func(a netip.Addr) bool { return b.probed[a] })
+	addrs = append(addrs, contested[:min(1, len(contested))]...)
+	if suspect.IsValid() {
+		addrs = append(addrs, suspect)
+	}
+	host := b.announcer.host
+	for _, a := range cluster.SortedAddrs(addrs) {
+		host.InTurn(ctx, *end, 1, func() { b.probed[a] = host.ProbeFor(*end, a) == nil })
+	}
 }
 
 // inUse returns the addresses to speak for.
@@ -144,6 +180,10 @@ func (b *Block) answer(l *layer2.BlockListener) {
 	for q, err := l.Next(); err == nil; q, err = l.Next() {
 		if end := b.hear(q); end != nil && b.announcer.fence.Open(end.Addr) {
 			_ = b.announcer.host.Answer(*end, q) // the neighbour asks again
+			// The kernel sends an answer to another subnet through a router, and the neighbour discards it (RFC 4861, section 7.1.2).
+			if b.vip.OnLink && q.From.Is6() && q.From.IsGlobalUnicast() {
+				_ = b.announcer.host.AnnounceFor(*end, q.For, 0)
+			}
 		}
 	}
 }

@@ -21,7 +21,7 @@ const (
 	arpTarget    = 38
 )
 
-// BlockListener receives the ARP frames or neighbour solicitations that concern an on-link block. The kernel ignores them,
+// BlockListener receives the ARP or NDP frames that concern an on-link block. The kernel ignores them,
 // because a block's addresses are on no interface.
 type BlockListener struct {
 	host   *Host
@@ -51,7 +51,12 @@ func blockFilter(block netip.Prefix) (etherType int, program []bpf.Instruction) 
 	if block.Addr().Is6() {
 		etherType = unix.ETH_P_IPV6
 		offsets = []uint32{ipv6Source + 12, ndpTarget + 12}
-		program = slices.Concat(requireByte(ipv6Next, unix.IPPROTO_ICMPV6), requireByte(ndpType, solicitation))
+		program = slices.Concat(requireByte(ipv6Next, unix.IPPROTO_ICMPV6), []bpf.Instruction{
+			bpf.LoadAbsolute{Off: ndpType, Size: 1},
+			bpf.JumpIf{Cond: bpf.JumpEqual, Val: advertisement, SkipTrue: 2},
+			bpf.JumpIf{Cond: bpf.JumpEqual, Val: solicitation, SkipTrue: 1},
+			bpf.RetConstant{},
+		})
 	}
 	first := block.Addr().As16()
 	for _, offset := range offsets {
@@ -148,9 +153,9 @@ func (l *BlockListener) Next() (Query, error) {
 		switch {
 		case !valid:
 			continue
-		case q.From.Is6():
+		case q.From.Is6() && b[ndpType] == solicitation:
 			q.For = netip.AddrFrom16([16]byte(b[ndpTarget:]))
-		case binary.BigEndian.Uint16(b[arpOperation:]) == Request && !bytes.Equal(b[arpSender:][:4], b[arpTarget:][:4]):
+		case q.From.Is4() && binary.BigEndian.Uint16(b[arpOperation:]) == Request && !bytes.Equal(b[arpSender:][:4], b[arpTarget:][:4]):
 			q.For = netip.AddrFrom4([4]byte(b[arpTarget:]))
 		}
 		return q, nil
@@ -169,6 +174,12 @@ func (h *Host) Answer(e End, q Query) error {
 		return h.AnnounceFor(e, q.For, 0)
 	}
 	return icmpv6{from: e.Addr, to: q.From, body: ndpBody(advertisement, fromRouter|solicited|override, q.For, targetMAC, e.MAC)}.send(h, e.Index)
+}
+
+// ProbeFor asks whether another host has an address of a block. A BlockListener receives the answer.
+func (h *Host) ProbeFor(e End, addr netip.Addr) error {
+	e.Addr = addr
+	return neighbourProtocolOf(addr).probe(e).send(h, e.Index)
 }
 
 // AnnounceFor announces an address of a block with one frame. The rounds alternate between the two forms of gratuitous ARP.
