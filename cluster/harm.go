@@ -31,10 +31,12 @@ const (
 	SwitchPort
 	// Block means that the gateway lacks addresses that routes use, and that another gateway has in the VIP's block.
 	Block
+	// BlockDelivery means that a router answers the VIP, but no address of its block.
+	BlockDelivery
 )
 
 // Remembered are the faults that only a holder can test. A standby reports them for a while, even after their repair.
-const Remembered = Firewall | SwitchPort
+const Remembered = Firewall | SwitchPort | BlockDelivery
 
 // subjects are the bits that tell faults of one kind apart.
 const subjects Faults = 0xffff << 16
@@ -46,7 +48,7 @@ func (f Faults) About(subject string) Faults {
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
 }
 
-var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port", "block"}
+var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port", "block", "block delivery"}
 
 // Names returns the names of the faults. Those that only a later release knows are called "other".
 func (f Faults) Names() (names []string) {

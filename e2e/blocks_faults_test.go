@@ -128,6 +128,62 @@ func TestBlockThatTheRouterDoesNotDeliverIsAProblem(t *testing.T) {
 	}
 }
 
+func TestBlockLeavesASwitchPortThatDropsIt(t *testing.T) {
+	inAreaBlocks(t)
+	w := startBlocks(t, lab.Options{}, 4)
+	w.connectTenants()
+	w.replicated(2, 3)
+	w.sh(lab.Switch, "nft 'add rule bridge lab loss iifname { n1, n2 } ip saddr %s drop; add rule bridge lab loss iifname n1 ip6 saddr %s drop'", lab.Block, lab.TwinRange(lab.Block))
+	for _, f := range families {
+		w.sees(selected(3), f.partner, w.lastOfBlock(f.vip))
+	}
+	w.tenantsSurvive()
+	w.awaitImpaired(1, "block delivery")
+	w.says(lab.Gateway, 1, "when this gateway held the VIP")
+	w.noLeak()
+}
+
+// The router has a dead host's MAC for the address, so the switch floods the replies to the holder too.
+func TestBlockReportsOneLostAddress(t *testing.T) {
+	inAreaBlocks(t)
+	w := startBlocks(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, BlocksOnLink: true}, 12)
+	middle := lab.Nth(lab.Block, 7)
+	for _, addr := range []netip.Addr{middle, lab.Twin(middle)} {
+		w.sh(lab.Router, "ip neighbour replace %s lladdr %s dev eth0 nud permanent", addr, lab.SpareMAC(9))
+		w.says(lab.Gateway, 1, "but not from "+addr.String(), "honours gratuitous ARP")
+	}
+	w.prints("trace app.tenant-6 203.0.113.5:8443 && echo passed", "passed")
+	w.prints("trace app.tenant-6 [2001:db8::cb00:7105]:8443 && echo passed", "passed")
+	if v := w.status(lab.Gateway, 1).VIPs[0]; len(v.Impaired) > 0 {
+		t.Errorf("one address impairs the holder: %v", v.Impaired)
+	}
+}
+
+func TestBlockFindsAQuietHostWithItsAddress(t *testing.T) {
+	inAreaBlocks(t)
+	block := netip.MustParsePrefix("192.0.2.128/27")
+	w := prepareBlocks(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, Blocks: map[netip.Addr]netip.Prefix{theVIP: block, theVIP6: lab.TwinRange(block)}}, 0)
+	w.must(w.AddHost("squatter", w.lastOfBlock(theVIP)))
+	w.sh(lab.Router, "sysctl -w net.ipv4.icmp_echo_ignore_all=1 net.ipv6.icmp.echo_ignore_all=1")
+	w.begin()
+	for _, f := range families {
+		w.says(lab.Gateway, 1, "also uses "+w.lastOfBlock(f.vip).String())
+	}
+}
+
+func TestBlockAnswersANeighbourOutsideTheGatewaysSubnets(t *testing.T) {
+	inAreaBlocks(t)
+	w := startBlocks(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, BlocksOnLink: true}, 0)
+	w.must(w.AddHost("near", netip.MustParseAddr("192.0.2.99")))
+	w.sh("near", "ip address add %s/112 dev eth0 nodad", lab.Twin(lab.Nth(lab.Block, 2000)))
+	for range 4 { // the three rounds of announcements resolve the address too
+		w.await(func() error {
+			_, err := w.Exec("near", "sh", "-c", "ip neighbour flush all; ping -c1 -W0.5 $0; ip neighbour show $0 | grep lladdr", w.lastOfBlock(theVIP6).String())
+			return err
+		})
+	}
+}
+
 func TestBlockWithOtherHostsAddressesCutsNobodyOff(t *testing.T) {
 	inAreaBlocks(t)
 	w := prepareBlocks(t, lab.Options{Nodes: 4, GatewayNodes: []int{1}, Blocks: map[netip.Addr]netip.Prefix{

@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/vip"
 )
 
 const (
@@ -19,49 +20,111 @@ const (
 	routerTries      = 3
 )
 
-// blockDelivery has the blocks that a router does not deliver to this holder.
+// blockDelivery has the blocks that a router does not deliver to this gateway.
 type blockDelivery struct {
 	mu    sync.Mutex
-	found []cluster.Problem
+	found map[netip.Addr]deliveryTest // by VIP
 }
 
-func (d *blockDelivery) problems() []cluster.Problem {
+// deliveryTest is the result of a holder's pings from one block.
+type deliveryTest struct {
+	at     time.Time
+	router netip.Addr
+	lost   netip.Addr // one of the addresses that the router does not answer, if any
+	edge   bool       // that is the first or the last in use, so a whole range may be lost
+	total  bool       // the router answers none
+	// harms is true from the second total loss in a row, because a block's BGP route may follow the VIP's late. A partial
+	// loss, as of a blackholed address, is no reason to move all other tenants.
+	harms bool
+}
+
+func (t deliveryTest) concerns(source netip.Addr) bool {
+	return source.IsValid() && (t.edge || source == t.lost)
+}
+
+// note records a test, or with the zero value that there is nothing to test.
+func (d *blockDelivery) note(addr netip.Addr, t deliveryTest) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.Clone(d.found)
+	if d.found == nil {
+		d.found = map[netip.Addr]deliveryTest{}
+	}
+	t.harms = t.total && d.found[addr].total
+	d.found[addr] = t
 }
 
-// watchDelivery pings the routers from the blocks of the held VIPs, until the context ends.
+func (d *blockDelivery) last(addr netip.Addr) deliveryTest {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.found[addr]
+}
+
+func (r *Replica) deliveryProblems() (problems []cluster.Problem) {
+	for _, v := range r.cfg.VIPs {
+		t := r.delivery.last(v.Addr)
+		if !t.lost.IsValid() {
+			continue
+		}
+		fix := fmt.Sprintf("give the router a route for %s via %s, or add onlink to --vip if the block is in the router's subnet", v.Block, v.Addr)
+		if v.Routed {
+			fix = fmt.Sprintf("announce %s by BGP, or route it to a gateway", v.Block)
+		} else if r.arp.Block(v.Addr).OnLink() {
+			fix = "check that the address is a free host address of the router's subnet, and that the router honours gratuitous ARP"
+		}
+		p := cluster.Problem{Object: vipObject(v.Addr), Reason: cluster.Undelivered, Message: fmt.Sprintf(
+			"the router %s answers a ping from the VIP, but not from %s of its block: %s, and allow the block in the router's filters and on this gateway's switch port", t.router, t.lost, fix)}
+		if !r.fence.Open(v.Addr) {
+			p.Message += " (last tested when this gateway held the VIP)"
+		}
+		if t.harms {
+			p.Harm = cluster.BlockDelivery.Of(v.Addr)
+		}
+		problems = append(problems, p)
+	}
+	return problems
+}
+
+// watchDelivery tests the blocks of the held VIPs, until the context ends.
 func (r *Replica) watchDelivery(ctx context.Context) {
+	samplers := make([]vip.BlockSampler, len(r.cfg.VIPs))
 	reconcile.Every(ctx, pingRoutersEvery, func(ctx context.Context) {
 		plan := r.currentPlan()
-		var found []cluster.Problem
-		for _, v := range r.cfg.VIPs {
+		for i, v := range r.cfg.VIPs {
 			used := plan.InBlock(v.Addr)
-			if len(used) == 0 || r.arp.Announcing(v.Addr) {
-				continue
-			}
-			fix := fmt.Sprintf("give the router a route for %s via %s, or add onlink to --vip if the block is in the router's subnet", v.Block, v.Addr)
-			if v.Routed {
-				fix = fmt.Sprintf("announce %s by BGP, or route it to a gateway", v.Block)
-			}
-			for _, router := range r.nextHops.Routers(v.Addr) {
-				if lost := r.undelivered(ctx, router, v.Addr, used); len(lost) > 0 {
-					found = append(found, cluster.Problem{Object: vipObject(v.Addr), Reason: cluster.Undelivered, Message: fmt.Sprintf(
-						"the router %s answers a ping from the VIP, but not from %s of its block: %s, and allow the block in the router's filters", router.Router, lost[0], fix)})
+			last := r.delivery.last(v.Addr)
+			switch {
+			case len(used) > 0 && r.fence.Open(v.Addr) && !r.arp.Announcing(v.Addr):
+				sample := samplers[i].Next(used, last.lost)
+				t := r.testDelivery(ctx, v.Addr, used, sample)
+				if r.fence.Open(v.Addr) { // or a handover has cut the test short
+					r.delivery.note(v.Addr, t)
 				}
+				r.arp.Block(v.Addr).Probe(ctx, sample, t.lost)
+			case len(used) == 0 || !last.harms || time.Since(last.at) > vip.RefusalLasts:
+				r.delivery.note(v.Addr, deliveryTest{})
 			}
 		}
-		r.delivery.mu.Lock()
-		defer r.delivery.mu.Unlock()
-		r.delivery.found = found
 	})
 }
 
-// undelivered tries the first and the last of the used addresses, because a route may be too narrow. The VIP's ping goes
-// last, so a router that ignores pings or limits their rate proves nothing.
-func (r *Replica) undelivered(ctx context.Context, router uplink.Hop, vip netip.Addr, used []netip.Addr) []netip.Addr {
-	lost := slices.Compact([]netip.Addr{used[0], used[len(used)-1]})
+// testDelivery returns the result of the worst router. It always tries the first and the last of the used addresses,
+// because a route may be too narrow. They go apart from the sample, which may exceed a router's rate limit.
+func (r *Replica) testDelivery(ctx context.Context, vip netip.Addr, used, sample []netip.Addr) (worst deliveryTest) {
+	edges := slices.Compact([]netip.Addr{used[0], used[len(used)-1]})
+	inner := slices.DeleteFunc(slices.Clone(sample), func(a netip.Addr) bool { return slices.Contains(edges, a) })
+	for _, router := range r.nextHops.Routers(vip) {
+		lost := slices.Concat(r.undelivered(ctx, router, vip, edges), r.undelivered(ctx, router, vip, inner))
+		if len(lost) > 0 && !worst.total {
+			worst = deliveryTest{at: time.Now(), router: router.Router, lost: lost[0], edge: slices.Contains(edges, lost[0]), total: len(lost) == len(edges)+len(inner)}
+		}
+	}
+	return worst
+}
+
+// undelivered returns the sources that the router does not answer. The VIP's ping goes last, so a router that ignores
+// pings or limits their rate proves nothing.
+func (r *Replica) undelivered(ctx context.Context, router uplink.Hop, vip netip.Addr, sources []netip.Addr) []netip.Addr {
+	lost := slices.Clone(sources)
 	for try := 0; try < routerTries && len(lost) > 0; try++ {
 		if ctx.Err() != nil || !r.fence.Open(vip) {
 			return nil

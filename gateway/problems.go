@@ -52,7 +52,7 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []proble
 		{watched: true, problems: r.nextHops.Problems},
 		{watched: true, problems: func() problems { return r.blockDisagreements(plan) }},
 		{watched: true, problems: r.arp.BlockProblems},
-		{problems: r.delivery.problems},
+		{watched: true, problems: r.deliveryProblems},
 	}
 }
 

@@ -57,8 +57,8 @@ func (r *Replica) Trace(ctx context.Context, q trace.Question, addr netip.Addr) 
 		r.traceCallback(ctx, out, q.Packet.Dst, want)
 		return answer
 	}
-	for _, p := range r.delivery.problems() {
-		if out.View.Source.IsValid() && p.Object == vipObject(addr) {
+	for _, p := range r.deliveryProblems() {
+		if p.Object == vipObject(addr) && r.delivery.last(addr).concerns(out.View.Source) {
 			out.Impairments = append(out.Impairments, p.String())
 		}
 	}

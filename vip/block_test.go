@@ -3,6 +3,7 @@ package vip_test
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,5 +66,31 @@ func TestAnAddressIsInUseWhileItIsNamedOrConnected(t *testing.T) {
 	use.Count(all[2:], time.Hour)
 	if got := fmt.Sprint(use.ByUrgency()); got != "[198.19.0.3 198.19.0.1]" || use.Has(all[1]) {
 		t.Errorf("in use: %s", got)
+	}
+}
+
+func TestABlocksAddressesAreSampledInTurn(t *testing.T) {
+	addr := func(c rune) netip.Addr { return netip.AddrFrom4([4]byte{198, 19, 0, byte(c)}) }
+	addrs := func(letters string) (all []netip.Addr) {
+		for _, c := range letters {
+			all = append(all, addr(c))
+		}
+		return all
+	}
+	var s vip.BlockSampler
+	for _, step := range []struct {
+		used    string
+		suspect rune
+		want    string
+	}{
+		{"abcdefg", 0, "abcde"},
+		{"abcdefg", 'e', "fgabce"},
+		{"abcdfgh", 'e', "hdfga"},
+		{"a", 'a', "a"},
+		{"", 'a', ""},
+	} {
+		if got := s.Next(addrs(step.used), addr(step.suspect)); !slices.Equal(got, addrs(step.want)) {
+			t.Errorf("%+v: got %v", step, got)
+		}
 	}
 }

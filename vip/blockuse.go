@@ -22,7 +22,7 @@ func (u *BlockUse) Name(addrs []netip.Addr, now time.Duration) bool {
 	before := u.named
 	u.named = addrs
 	for _, a := range before {
-		if !u.isNamed(a) {
+		if !inSorted(u.named, a) {
 			u.note(a, now)
 		}
 	}
@@ -44,15 +44,10 @@ func (u *BlockUse) note(addr netip.Addr, now time.Duration) {
 	u.connected[addr] = now
 }
 
-func (u *BlockUse) isNamed(addr netip.Addr) bool {
-	_, is := slices.BinarySearchFunc(u.named, addr, netip.Addr.Compare)
-	return is
-}
-
 // Has reports whether an address is in use.
 func (u *BlockUse) Has(addr netip.Addr) bool {
 	_, connected := u.connected[addr]
-	return connected || u.isNamed(addr)
+	return connected || inSorted(u.named, addr)
 }
 
 // ByUrgency returns the addresses in use. Those with connections come first.

@@ -28,7 +28,13 @@ func (h *Host) Unanswered(router uplink.Hop, sources []netip.Addr, timeout time.
 		etherType = unix.ETH_P_IPV6
 		program = slices.Concat(requireByte(ipv6Next, unix.IPPROTO_ICMPV6), requireByte(ndpType, echoReply6))
 	}
-	replies, err := h.listenFrames(0, etherType, append(program, bpf.RetConstant{Val: frameSize})) // a reply may be relayed
+	program = append(program, // a switch floods the replies to a dead holder's MAC, and many virtual NICs do not filter them
+		bpf.LoadExtension{Num: bpf.ExtType},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.PACKET_OTHERHOST, SkipTrue: 1},
+		bpf.RetConstant{Val: frameSize},
+		bpf.RetConstant{},
+	)
+	replies, err := h.listenFrames(0, etherType, program) // a reply may be relayed
 	if err != nil {
 		return nil, fmt.Errorf("listen for the replies of %s: %w", router.Router, err)
 	}
