@@ -44,10 +44,13 @@
   files: [gateway/census.go, gateway/tenants.go, e2e/tenants_test.go, e2e/tenants_limits_test.go]
 - name: blocks
   proves: 1,000 tenants keep their own egress IPs of a routed or on-link block through a handover and a crash, also by BGP and beside 0.3.0
-  run: HELM=$(bin/cluster bin)/helm SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -timeout=30m -v '-run=^TestBlock' ./e2e
-  minutes: 8
+  run: >-
+    HELM=$(bin/cluster bin)/helm SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -timeout=30m -v '-run=^TestBlock' ./e2e &&
+    LAB_CILIUM=tunnel SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 '-run=^TestBlock(RouteChanges|Pool)' ./e2e &&
+    make scenarios SCENARIOS=TestABlock
+  minutes: 13
   packages: [./snat, ./vip/announce, ./vip/fence, ./vip/relay]
-  files: [cluster/block.go, cluster/blockpeers.go, gateway/blocks.go, gateway/agentprobe.go, gateway/blockdelivery.go, charts/sallyport/templates/_blocks.tpl]
+  files: [cluster/block.go, cluster/blockpeers.go, gateway/blocks.go, gateway/agentprobe.go, gateway/blockdelivery.go, charts/sallyport/templates/_blocks.tpl, e2e/k8s/blocks_test.go]
 - name: leaks
   proves: connections that bypass the VIP are reported and ended, and --strict blocks pods without their route, also beside Cilium
   run: >-
