@@ -116,8 +116,8 @@ type Pod struct {
 	// Terminating pods are being deleted: they still run, but where another pod has
 	// the same address, it is no longer theirs.
 	Terminating bool
-	// MisspeltKey is the result of the function of that name. The saved view omits the field if it is empty.
-	MisspeltKey string `json:",omitempty"`
+	// MisspeltKey is the result of the function of that name. It has its own place in the saved view: see package lastview.
+	MisspeltKey string `json:"-"`
 	// Subnets are the networks of containers that the Pod stands for. Addrs has all of their addresses. The saved view
 	// omits the field if it is empty.
 	Subnets []netip.Prefix `json:",omitempty"`
@@ -132,7 +132,7 @@ type Namespace struct {
 	Annotation string
 	Annotated  bool
 	// MisspeltKey is as in Pod.
-	MisspeltKey string `json:",omitempty"`
+	MisspeltKey string `json:"-"`
 }
 
 // Node is a node of the cluster. It has pods and a tunnel end.

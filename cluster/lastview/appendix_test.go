@@ -25,3 +25,21 @@ func TestLimitsAreSavedWhereReleasesDoNotLook(t *testing.T) {
 		t.Errorf("limits change the part that releases read: %s", with)
 	}
 }
+
+func TestMisspeltKeysAreSavedWhereReleasesDoNotLook(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "view")
+	body := func(ofPod, ofNamespace string) []byte {
+		pods := []cluster.Pod{{Namespace: "shop", Name: "shop", MisspeltKey: ofPod}, {Namespace: "other", Name: "shop"}}
+		if err := Save(file, cluster.Snapshot{Pods: pods, Namespaces: []cluster.Namespace{{Name: "shop", MisspeltKey: ofNamespace}}}); err != nil {
+			t.Fatal(err)
+		}
+		if s, err := Restore(file); err != nil || s.Pods[0].MisspeltKey != ofPod || s.Pods[1].MisspeltKey != "" || s.Namespaces[0].MisspeltKey != ofNamespace {
+			t.Fatalf("the keys %q and %q are restored as %+v: %v", ofPod, ofNamespace, s, err)
+		}
+		raw, _ := os.ReadFile(file)
+		return raw[bytes.IndexByte(raw, '\n'):]
+	}
+	if with := body("sallyport.dev/route", "sallyport.dev/egress"); !bytes.HasPrefix(with, body("", "")) {
+		t.Errorf("misspelt keys change the part that releases read: %s", with)
+	}
+}
