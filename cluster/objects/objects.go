@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -129,7 +130,9 @@ func Pod(p *corev1.Pod) (cluster.Pod, field.ErrorList) {
 	for i, ip := range p.Status.PodIPs {
 		errs = addPodIP(&pod, errs, path.Index(i).Child("ip"), ip.IP)
 	}
-	if len(p.Status.PodIPs) == 0 && p.Status.PodIP != "" {
+	// The author of a subnet may list only the second family in podIPs.
+	unlistedSubnet := strings.Contains(p.Status.PodIP, "/") && !slices.Contains(p.Status.PodIPs, corev1.PodIP{IP: p.Status.PodIP})
+	if len(p.Status.PodIPs) == 0 && p.Status.PodIP != "" || unlistedSubnet {
 		errs = addPodIP(&pod, errs, field.NewPath("status", "podIP"), p.Status.PodIP)
 	}
 	return pod, errs

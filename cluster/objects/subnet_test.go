@@ -32,3 +32,11 @@ func TestAPodIPMayBeASubnet(t *testing.T) {
 		}
 	}
 }
+
+func TestASubnetInPodIPCountsBesidePodIPs(t *testing.T) {
+	for _, listed := range [][]corev1.PodIP{{{IP: "fd00::/120"}}, {{IP: "10.89.1.0/24"}, {IP: "fd00::/120"}}} {
+		if pod, errs := Pod(&corev1.Pod{Status: corev1.PodStatus{PodIP: "10.89.1.0/24", PodIPs: listed}}); len(pod.Subnets) != 2 || len(errs) > 0 {
+			t.Errorf("with the podIPs %v, the subnets are %v: %v", listed, pod.Subnets, errs)
+		}
+	}
+}
