@@ -52,6 +52,7 @@ func Notes(s Snapshot) []Problem {
 	}
 	s.noteUnmatchedSelectors(&found)
 	s.noteSharedPodCIDRs(&found)
+	s.noteStraySubnets(&found)
 	s.noteTooManyWildcards(&found)
 	return SortProblems(found)
 }

@@ -80,3 +80,19 @@ func (s Snapshot) noteSharedPodCIDRs(found *problems) {
 		}
 	}
 }
+
+// noteStraySubnets adds a note for each subnet outside its Node's pod CIDRs, as after copying another host's Pod.
+func (s Snapshot) noteStraySubnets(found *problems) {
+	for i := range s.Pods {
+		p := &s.Pods[i]
+		for _, subnet := range p.Subnets {
+			lacks := func(n Node) bool {
+				return n.Name == p.Node && len(n.PodCIDRs) > 0 && !slices.ContainsFunc(n.PodCIDRs, subnet.Overlaps)
+			}
+			if slices.ContainsFunc(s.Nodes, lacks) {
+				found.add(podObject(p), "status.podIPs", Misconfigured,
+					"%s is in no pod CIDR of Node %s: correct the subnet or spec.nodeName, or add the subnet to the Node's podCIDRs", subnet, p.Node)
+			}
+		}
+	}
+}

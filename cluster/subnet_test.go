@@ -60,3 +60,13 @@ func TestOverlappingPodCIDRsAreNoted(t *testing.T) {
 		t.Errorf("the noted Nodes are %q, want b, c and d", noted)
 	}
 }
+
+func TestASubnetOutsideItsNodeIsNoted(t *testing.T) {
+	notes := Notes(Snapshot{
+		Nodes: []Node{{Name: "n1", PodCIDRs: []netip.Prefix{cidr("10.89.1.0/24")}}, {Name: "n2"}},
+		Pods:  []Pod{subnetPod("inside", "n1", "10.89.1.0/25"), subnetPod("stray", "n1", "10.89.3.0/24"), subnetPod("unjudged", "n2", "10.89.2.0/24")},
+	})
+	if len(notes) != 1 || notes[0].Object.Name != "shop/stray" {
+		t.Errorf("want one note, of the Pod stray: %v", notes)
+	}
+}
