@@ -75,6 +75,9 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 			"VIP 192.0.2.10: no gateway that answers holds it: n1: eth0 is down"},
 		{"no quorum", func(s *host.Status) { s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Voters = false, "", nil }, "VIP 192.0.2.10: has no holder and no quorum: at most 0 of 2"},
 		{"a gateway that is away", func(s *host.Status) { s.VIPs[0].Replicas = 3 }, "VIP 192.0.2.10: 2 of 3 gateways are reachable"},
+		{"the same on a standby", func(s *host.Status) {
+			s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Replicas, s.VIPs[0].Replication = false, "gw-1", 3, nil
+		}, "VIP 192.0.2.10: 2 of 3 gateways are reachable"},
 		{"a partner that does not answer", func(s *host.Status) {
 			s.Notes = []cluster.Problem{{Object: cluster.KindRoute.Named("payments"), Reason: cluster.Unanswered, Message: "nothing comes back"}}
 		}, "No problems here, but some traffic gets no reply:\nnote: EgressRoute payments: nothing comes back"},

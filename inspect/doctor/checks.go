@@ -128,8 +128,11 @@ func holders(hosts []Host) []Finding {
 	var out []Finding
 	for addr, s := range seen {
 		object := cluster.KindVIP.Named(addr.String())
+		heldElsewhere := len(s.held) == 0 && s.elsewhere && s.voters > s.replicas/2
 		switch {
-		case len(s.held) == 0 && s.elsewhere && s.voters > s.replicas/2:
+		case s.voters < s.replicas && (len(s.held) == 1 || heldElsewhere):
+			out = append(out, finding(Warning, object, fmt.Sprintf("%d of %d gateways are reachable", s.voters, s.replicas), "bring the others back before another is lost")...)
+		case heldElsewhere:
 			// The holder cannot confirm it: only one host was asked, or the holder did not answer.
 		case len(s.held) == 0 && s.elsewhere:
 			out = append(out, finding(Error, object, fmt.Sprintf("has no quorum: at most %d of %d gateways reach each other, so its holder cannot be replaced", s.voters, s.replicas),
@@ -141,8 +144,6 @@ func holders(hosts []Host) []Finding {
 			out = append(out, finding(Error, object, strings.TrimSuffix("no gateway that answers holds it: "+strings.Join(s.barred, "; "), ": "), "see the gateways' logs")...)
 		case len(s.held) > 1:
 			out = append(out, finding(Error, object, "is held on "+strings.Join(s.held, " and "), "run the command again, because a handover takes a moment; if this persists, report a bug")...)
-		case s.voters < s.replicas:
-			out = append(out, finding(Warning, object, fmt.Sprintf("%d of %d gateways are reachable", s.voters, s.replicas), "bring the others back before another is lost")...)
 		case len(s.barred) > 0:
 			out = append(out, finding(Warning, object, "not every gateway is eligible to hold it: "+strings.Join(s.barred, "; "), "fix this before the holder fails")...)
 		}
