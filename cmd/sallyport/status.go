@@ -28,7 +28,8 @@ func statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show any problems, each VIP's holder, the routes and the selected pods",
 		Long: `Prints the state of the gateway on this host, or of the agent with --http 127.0.0.1:9872.
-The exit status is 1 if it does not answer.
+The exit status is 1 if it does not answer. Without --http, the text also has the problems
+of this host's agent.
 
 With --kubeconfig, --context or --namespace, and as kubectl sallyport status (this executable
 installed as kubectl-sallyport), it queries all gateways and agents of a cluster through the
@@ -54,6 +55,9 @@ pods/portforward.`,
 				_, err := cmd.OutOrStdout().Write(body)
 				return err
 			case "text":
+				if !cmd.Flags().Changed("http") && s.Program == "gateway" {
+					s = withAgent(cmd.Context(), s, "127.0.0.1:9872")
+				}
 				return printStatus(cmd.OutOrStdout(), s, time.Now())
 			}
 			return fmt.Errorf("--output %s: choose text or json", output)

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+)
+
+func TestStatusHasTheFaultsOfTheHostsAgent(t *testing.T) {
+	problems := []cluster.Problem{{Object: cluster.KindNode.Named("n1"), Reason: cluster.Misconfigured, Message: "leaks"}}
+	for name, c := range map[string]struct {
+		spoil func(gateway, agent *host.Status)
+		want  string
+	}{
+		"all well":        {func(_, _ *host.Status) {}, wellAlone},
+		"a problem":       {func(_, a *host.Status) { a.Problems = problems }, "1 problem:\n  Node n1: leaks"},
+		"one of both":     {func(g, a *host.Status) { g.Problems, a.Problems = problems, problems }, "1 problem:"},
+		"a note":          {func(_, a *host.Status) { a.Notes = problems }, "some pods may use the node's IP"},
+		"no rules":        {func(_, a *host.Status) { a.Apply.Error = "no" }, "agent on n1: the rules could not be applied"},
+		"no agent":        {func(g, a *host.Status) { g.Pods, a.Program = []host.Pod{{Node: "n1"}}, "" }, "agent on n1: does not answer"},
+		"no need for one": {func(g, a *host.Status) { g.Pods, a.Program = []host.Pod{{Node: "n2"}}, "" }, wellAlone},
+	} {
+		gateway := wellGateway()
+		agent := host.Status{Program: "agent", Node: "n1", Live: true, Apply: host.Apply{Done: true}}
+		c.spoil(&gateway, &agent)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(agent) }))
+		var out strings.Builder
+		err := printStatus(&out, withAgent(t.Context(), gateway, server.Listener.Addr().String()), time.Now())
+		server.Close()
+		if err != nil || !strings.Contains(out.String(), c.want) {
+			t.Errorf("%s: want %q: %v\n%s", name, c.want, err, &out)
+		}
+	}
+}
