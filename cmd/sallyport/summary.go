@@ -42,7 +42,7 @@ func (s summary) printAbove(w io.Writer, tables func(io.Writer)) error {
 		say(&top, "%s:\n", counted(len(s.faults), "problem"))
 	}
 	allFaults := printCauses(&top, "  ", s.faults, mostCauses)
-	allNotes := printCauses(&top, "note: ", glance.Problems(s.notes), mostNotes)
+	allNotes := printCauses(&top, "note: ", glance.Notes(s.notes), mostNotes)
 	aligned(&top, s.printHolders)
 	aligned(&top, s.printBlocks)
 	aligned(&rest, tables)

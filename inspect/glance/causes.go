@@ -25,7 +25,7 @@ func (f Fault) String() string { return f.Subject + ": " + f.Message }
 // Faults returns everything that is wrong according to one program's status.
 func Faults(s host.Status) []Fault { return append(Findings(s), Problems(s.Problems)...) }
 
-// Problems converts problems or notes.
+// Problems converts problems.
 func Problems(problems []cluster.Problem) (faults []Fault) {
 	for _, p := range problems {
 		faults = append(faults, Fault{Subject: strings.TrimSuffix(p.String(), ": "+p.Message), Message: p.Message, Reason: string(p.Reason), Name: p.Object.Name})
@@ -65,6 +65,12 @@ func Doubt(notes []cluster.Problem) string {
 		return "No problems here, but some pods may use the node's IP:"
 	}
 	return ""
+}
+
+// Notes converts notes. Those that Doubt announces come first, so that a summary has them.
+func Notes(notes []cluster.Problem) []Fault {
+	weight := map[cluster.Reason]int{cluster.Unanswered: 2, cluster.Misconfigured: 1}
+	return Problems(slices.SortedStableFunc(slices.Values(notes), func(a, b cluster.Problem) int { return weight[b.Reason] - weight[a.Reason] }))
 }
 
 // Cause is the first of the faults whose messages differ only in the object's name, in addresses and in numbers.

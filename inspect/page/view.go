@@ -128,7 +128,7 @@ func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []st
 		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
 		VIPs: []VIP{}, Dropped: []Dropped{}, Problems: first(s.Problems, mostProblems),
 		Faults: len(faults), Causes: first(glance.Causes(faults), mostProblems), Holdings: glance.Holdings(glance.Holders(s)),
-		Blocks: glance.Blocks(s), Doubt: glance.Doubt(s.Notes), Notes: first(glance.Causes(glance.Problems(s.Notes)), mostProblems),
+		Blocks: glance.Blocks(s), Doubt: glance.Doubt(s.Notes), Notes: first(glance.Causes(glance.Notes(s.Notes)), mostProblems),
 	}
 	var free []netip.Addr
 	for _, x := range s.VIPs {
