@@ -187,7 +187,8 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 			add("connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.NodeName, blind())
 		case bypassed.IsValid():
 			add("connections to the route's hosts may leave Node %s with the node's IP: pod %s connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; "+
-				"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS", s.cfg.NodeName, bypassed)
+				"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, run Docker containers with --dns, "+
+				"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS", s.cfg.NodeName, bypassed)
 		}
 	}
 	return slices.DeleteFunc(append(s.plane.ofRoutes(), problems...), func(p cluster.Problem) bool {

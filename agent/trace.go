@@ -70,7 +70,7 @@ func (a *Agent) Trace(ctx context.Context, q trace.Question, _ netip.Addr) host.
 	for _, p := range slices.Concat(host.LeftBehind(a.host, []netip.Addr{out.Remote}), host.Obstacles("agent", []inspect.VIP{{Addr: vip}})) {
 		out.Settings = append(out.Settings, p.Object.String()+" "+p.Message)
 	}
-	for _, p := range a.plane.Problems() {
+	for _, p := range slices.Concat(a.plane.Problems(), a.traceContainer(out.View.Addr)) {
 		out.Settings = append(out.Settings, p.String())
 	}
 	if a.plane.catch != nil {

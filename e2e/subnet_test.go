@@ -44,5 +44,21 @@ func TestAPodStandsForASubnet(t *testing.T) {
 			t.Errorf("trace %s lacks %q:\n%s", source, want, said)
 		}
 	}
+	w.must(w.Manifests.WriteText("absent.yaml", `{apiVersion: v1, kind: Pod, metadata: {name: absent}, spec: {nodeName: n1}, status: {podIP: 10.89.1.0/30}}`))
+	_, err := w.Exec("n1", "iptables-nft", strings.Fields("-t raw -A PREROUTING -d 10.89.1.2 ! -i egress0 -j DROP")...) // as Docker 28 does
+	w.must(err)
+	w.await(func() error {
+		said, _ := w.Exec("n1", binary, "status")
+		if !strings.Contains(said, "drops all replies to 10.89.1.2") || !strings.Contains(said, "no interface of Node n1 is in 10.89.1.0/30") {
+			return fmt.Errorf("status lacks what the host's agent knows:\n%s", said)
+		}
+		return nil
+	})
+	if said, _ := w.Exec("n1", binary, "trace", "10.89.1.2", "203.0.113.5:8443"); !strings.Contains(said, "trusted_host_interfaces=sally0") {
+		t.Errorf("trace lacks Docker's rule:\n%s", said)
+	}
+	if notes := fmt.Sprint(w.status(lab.Agent, 2).Notes); strings.Contains(notes, "no interface") {
+		t.Errorf("a subnet on the bridge is noted: %s", notes)
+	}
 	w.noLeak()
 }

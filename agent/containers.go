@@ -1,0 +1,74 @@
+package agent
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/netfilter/nft"
+)
+
+// describeContainers reports where the container networks of a plain host do not fit its hand-written Pods.
+func (a *Agent) describeContainers(s *host.Status, pods []cluster.PlannedPod) {
+	if slices.ContainsFunc(pods, handWritten) {
+		s.Problems = append(s.Problems, shieldedContainers(pods, a.cfg.Tunnel.Device)...)
+		s.Notes = append(s.Notes, absentSubnets(s.Pods)...)
+	}
+}
+
+func handWritten(p cluster.PlannedPod) bool { return p.UID == "" || p.Subnet.IsValid() }
+
+// traceContainer returns what keeps the replies from the container with the address.
+func (a *Agent) traceContainer(addr netip.Addr) []cluster.Problem {
+	a.mu.Lock()
+	pods := a.plan.Pods
+	a.mu.Unlock()
+	i := slices.IndexFunc(pods, func(p cluster.PlannedPod) bool { return p.Addr == addr && handWritten(p) })
+	if i < 0 {
+		return nil
+	}
+	return shieldedContainers(pods[i:i+1], a.cfg.Tunnel.Device)
+}
+
+// shieldedContainers reports Docker's rule against direct routing. It drops at prerouting, where nothing is counted.
+func shieldedContainers(pods []cluster.PlannedPod, device string) []cluster.Problem {
+	shielded, err := nft.Shielded(device)
+	if err != nil {
+		return []cluster.Problem{{Object: doctor.HostFirewall, Reason: cluster.Unreadable, Message: err.Error()}}
+	}
+	i := slices.IndexFunc(pods, func(p cluster.PlannedPod) bool { return shielded[p.Addr] })
+	if i < 0 {
+		return nil
+	}
+	return []cluster.Problem{{
+		Object: doctor.HostFirewall, Reason: cluster.Misconfigured,
+		Message: fmt.Sprintf("Docker's PREROUTING rule drops all replies to %s of Pod %s/%s: create its network with -o com.docker.network.bridge.trusted_host_interfaces=%s",
+			pods[i].Addr, pods[i].Namespace, pods[i].Name, device),
+	}}
+}
+
+// absentSubnets returns notes rather than problems, because Podman has a bridge only while a container uses it.
+func absentSubnets(pods []host.Pod) (notes []cluster.Problem) {
+	addrs, err := net.InterfaceAddrs()
+	if err != nil {
+		return nil
+	}
+	for _, p := range pods {
+		attached := func(a net.Addr) bool {
+			network, err := netip.ParsePrefix(a.String())
+			return err == nil && network.Overlaps(p.Subnet)
+		}
+		if p.Subnet.IsValid() && !slices.ContainsFunc(addrs, attached) {
+			notes = append(notes, cluster.Problem{
+				Object: cluster.KindPod.Named(p.Namespace + "/" + p.Name), Field: "status.podIPs", Reason: cluster.Misconfigured,
+				Message: fmt.Sprintf("no interface of Node %s is in %s: give the containers' bridge network this subnet, or correct the Pod; "+
+					"Podman creates the bridge with the first container", p.Node, p.Subnet),
+			})
+		}
+	}
+	return notes
+}
