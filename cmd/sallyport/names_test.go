@@ -21,7 +21,7 @@ var others = map[string][]string{
 	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --field-selector --for --force --force-confold --from-file --from-literal --help --ignore-daemonsets --image
 		--match-set --no-hooks --now --permanent --profile --proxy --reload --reset-then-reuse-values --reuse-values --service-node-port-range
 		--api-versions --register-with-taints --tag --take-ownership --type --all --zone --on-partner --restart
-		--detach --install --internal --ip --ip-range --network --publish --rm --subnet --version --volume`),
+		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume`),
 	"value": {"cloud.example", "cluster.local"}, // domain names
 	"field": strings.Fields(`spec.egressIPs spec.egressNodeSelector spec.nodeName spec.podCIDRs status.items[].node`),
 }
