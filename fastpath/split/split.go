@@ -6,14 +6,12 @@ package split
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/fastpath/bpf"
 	"github.com/sallyport/sallyport/fastpath/tc"
-	"github.com/sallyport/sallyport/internal/listed"
 )
 
 //go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types
@@ -54,9 +52,6 @@ func (f *Filters) Apply() error {
 		f.kernel = loaded
 	}
 	want := tc.Plan{ingress: {{Name: filterName, Program: f.kernel.SallyRestore}}, egress: {{Name: filterName, Program: f.kernel.SallyDisguise}}}
-	if len(want.Pending(hooks)) > 0 && hasIngressQdisc() {
-		return errors.New("the qdisc ingress of " + Device + " has no egress hook: replace that qdisc with clsact")
-	}
 	for _, s := range []tc.Site{ingress, egress} { // no packet is disguised that could not be restored
 		if err := (tc.Plan{s: want[s]}).Attach(hooks); err != nil {
 			return fmt.Errorf("%w (tc filters need %s)", err, tc.BuildOptions)
@@ -71,11 +66,6 @@ func (f *Filters) Pending() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.attached.Pending(hooks)
-}
-
-func hasIngressQdisc() bool {
-	qdiscs, _ := listed.Whole(func() ([]netlink.Qdisc, error) { return netlink.QdiscList(nil) }) // without the list, the filters are tried
-	return slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Attrs().LinkIndex == DeviceIndex && q.Type() == "ingress" })
 }
 
 // Remove detaches the programs of any process, and deletes their qdisc unless other software has filters there.

@@ -36,6 +36,19 @@ func (s Site) Qdisc() netlink.Qdisc {
 	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: s.Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}}
 }
 
+// addQdisc accepts a clsact that exists. The qdisc ingress has the same handle, and the kernel would put the filters of
+// both directions at its only hook (ingress_tcf_block, net/sched/sch_ingress.c).
+func (s Site) addQdisc() error {
+	if err := netlink.QdiscAdd(s.Qdisc()); !errors.Is(err, unix.EEXIST) {
+		return err
+	}
+	qdiscs, err := listed.Whole(func() ([]netlink.Qdisc, error) { return netlink.QdiscList(nil) })
+	if slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Attrs().LinkIndex == s.Index && q.Type() == "ingress" }) {
+		return errors.New("its qdisc ingress has no egress hook: replace that qdisc with clsact")
+	}
+	return err
+}
+
 func (s Site) parent() uint32 {
 	if s.Egress {
 		return netlink.HANDLE_MIN_EGRESS
@@ -71,8 +84,7 @@ func (h Filters) List(s Site) (ids []ebpf.ProgramID, _ error) {
 
 // Put implements Hooks.
 func (h Filters) Put(s Site, p Program, _ func() bool) error {
-	err := netlink.QdiscAdd(s.Qdisc())
-	if err != nil && !errors.Is(err, unix.EEXIST) {
+	if err := s.addQdisc(); err != nil {
 		return err
 	}
 	there, err := h.at(s)

@@ -313,6 +313,23 @@ func TestCiliumsFirstFilterComesAfterThePrograms(t *testing.T) {
 	}
 }
 
+// Only an error makes the agent block the packets that would leave uncaught.
+func TestAnIngressQdiscFailsTheApply(t *testing.T) {
+	c := loaded(t)
+	c.hooks = filters
+	must(t, exec.Command("sh", "-ec", "ip link add eth0 type bridge; tc qdisc add dev eth0 ingress").Run())
+	for range 2 {
+		if err := c.Apply(onePod("1")); err == nil || !strings.Contains(err.Error(), "clsact") {
+			t.Errorf("got %v, want the advice to use clsact; pending: %q", err, c.Pending())
+		}
+	}
+	must(t, exec.Command("sh", "-ec", "tc qdisc del dev eth0 ingress; tc qdisc add dev eth0 clsact").Run())
+	must(t, c.Apply(onePod("1")))
+	if pending := c.Pending(); pending != nil {
+		t.Errorf("with clsact: %q", pending)
+	}
+}
+
 // Tools that only observe, such as Beyla, attach at the head and pass all packets on. Those must still be caught.
 func TestAProgramMovesToTheHeadWithoutAGap(t *testing.T) {
 	c := loaded(t)
