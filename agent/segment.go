@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -43,10 +42,7 @@ type segmentEnd struct {
 	log     *slog.Logger
 	segment *segment.Segment // nil without a cloud VIP
 	loop    *reconcile.Loop
-
-	// Only apply uses these. ends and sources follow from nodes.
-	nodes         []cluster.Node
-	ends, sources []netip.Addr
+	nodes   cluster.Memo[segment.Members] // only apply uses it
 
 	mu            sync.Mutex
 	joined, found []netip.Addr // the gateways by Join and by Peers
@@ -116,19 +112,16 @@ func (e *segmentEnd) apply(context.Context) error {
 	e.mu.Lock()
 	gateways := slices.Concat(e.joined, e.found)
 	e.mu.Unlock()
-	var m segment.Members
+	m := e.nodes.Of(func() (m segment.Members) {
+		m.Nodes, m.Sources, _ = segment.NodesOf(snap, e.cfg.NodeName, e.cfg.NodeIP)
+		return m
+	}, snap.Nodes)
 	for _, a := range gateways {
 		if a = a.Unmap(); a != e.cfg.NodeIP && a.Is4() == e.cfg.NodeIP.Is4() {
 			m.Gateways = append(m.Gateways, a)
 		}
 	}
 	m.Gateways = cluster.SortedAddrs(m.Gateways)
-	if e.sources == nil || !reflect.DeepEqual(snap.Nodes, e.nodes) {
-		e.ends, e.sources, _ = segment.NodesOf(snap, e.cfg.NodeName, e.cfg.NodeIP)
-	}
-	e.nodes = snap.Nodes
-	m.Nodes = e.ends
-	m.Sources = e.sources
 	_, err := e.segment.Apply(m)
 	return err
 }

@@ -9,18 +9,19 @@ import (
 // Builder builds one Plan after the other, and keeps what follows from the nodes while they stay the same. The caller must
 // not change a Snapshot that it has passed. The zero value is ready for use.
 type Builder struct {
-	nodes     memo[nodeIndex]
-	addresses memo[ownAddresses]
+	nodes     Memo[nodeIndex]
+	addresses Memo[ownAddresses]
 }
 
-// memo keeps the last result of a function.
-type memo[T any] struct {
+// Memo keeps the last result of a function.
+type Memo[T any] struct {
 	inputs []any
 	result T
 }
 
-// of is cheap for slices that are shared with the last call, whose elements reflect.DeepEqual does not compare.
-func (m *memo[T]) of(compute func() T, inputs ...any) T {
+// Of calls compute unless the inputs equal the last ones. It is cheap for slices that are shared with the last call, whose
+// elements reflect.DeepEqual does not compare.
+func (m *Memo[T]) Of(compute func() T, inputs ...any) T {
 	if !reflect.DeepEqual(inputs, m.inputs) {
 		m.result = compute()
 	}
@@ -35,7 +36,7 @@ type nodeIndex struct {
 }
 
 func (b *Builder) nodesOf(all []Node, found *problems) (byName map[string]*Node, addrs []netip.Addr) {
-	index := b.nodes.of(func() (index nodeIndex) {
+	index := b.nodes.Of(func() (index nodeIndex) {
 		index.byName = nodesOf(all, &index.found)
 		for _, n := range index.byName {
 			index.addrs = append(index.addrs, n.Addrs...)
@@ -54,7 +55,7 @@ type ownAddresses struct {
 }
 
 func (b *Builder) ownAddresses(nodes map[string]*Node, vips, known []netip.Addr, internal []netip.Prefix) ownAddresses {
-	return b.addresses.of(func() ownAddresses {
+	return b.addresses.Of(func() ownAddresses {
 		all := reservedRanges(nodes, vips, known, internal)
 		return ownAddresses{newNonPodAddrs(nodes, vips, known), all, all.prefixes()}
 	}, nodes, vips, known, internal)

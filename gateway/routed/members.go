@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"reflect"
 	"slices"
 	"time"
 
@@ -26,11 +25,13 @@ type members struct {
 	cfg      Config
 	gateways map[netip.Addr]*gateway
 	nodes    []netip.Addr // as an earlier process left them, until there is a view
+	inCloud  cluster.Memo[cloudMembers]
+}
 
-	// With a cloud VIP, the last result of current and the view's nodes that it follows from.
-	last   segment.Members
-	macs   nodeMACs
-	viewed []cluster.Node
+// cloudMembers are the members with a cloud VIP, which include the nodes.
+type cloudMembers struct {
+	segment.Members
+	macs nodeMACs
 }
 
 type gateway struct {
@@ -78,9 +79,11 @@ func (m *members) current(snap cluster.Snapshot, viewed bool, now time.Time) (se
 	if !slices.ContainsFunc(m.cfg.VIPs, func(v vip.VIP) bool { return v.Cloud }) {
 		return all, nil
 	}
-	if len(snap.Nodes) > 0 && reflect.DeepEqual(snap.Nodes, m.viewed) && slices.Equal(all.Gateways, m.last.Gateways) {
-		return m.last, m.macs
-	}
+	c := m.inCloud.Of(func() cloudMembers { return m.withNodes(all, snap, viewed) }, all, snap.Nodes, viewed)
+	return c.Members, c.macs
+}
+
+func (m *members) withNodes(all segment.Members, snap cluster.Snapshot, viewed bool) cloudMembers {
 	macs := nodeMACs{}
 	if all.Nodes, all.Sources = m.nodes, []netip.Addr{m.cfg.NodeIP}; viewed {
 		var ends map[netip.Addr]netip.Addr
@@ -92,10 +95,7 @@ func (m *members) current(snap cluster.Snapshot, viewed bool, now time.Time) (se
 	for _, end := range slices.Concat(all.Gateways, all.Nodes) {
 		macs[end] = segment.MACOf(end)
 	}
-	m.last = all
-	m.macs = macs
-	m.viewed = snap.Nodes
-	return all, macs
+	return cloudMembers{all, macs}
 }
 
 // heard records the greetings of other gateways.

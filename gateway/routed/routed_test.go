@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
 	"github.com/sallyport/sallyport/vip/segment"
 )
@@ -54,4 +55,24 @@ func TestMembersOutlastARestartAndAreReportedWhenSilent(t *testing.T) {
 	after(2*silentAfter, true, false, []netip.Addr{b, c}, "b at 10.0.2.2")
 	after(time.Second, false, false, []netip.Addr{b, c}) // a dead gateway is no fault of the segment
 	after(rememberFor, true, true, []netip.Addr{b})
+}
+
+func TestCloudMembersFollowTheViewAndGossip(t *testing.T) {
+	self, b, c := netip.MustParseAddr("10.0.1.2"), netip.MustParseAddr("10.0.2.2"), netip.MustParseAddr("10.0.3.2")
+	var listed []gossip.Member
+	var snap cluster.Snapshot
+	cfg := Config{NodeIP: self, VIPs: []vip.VIP{{Cloud: true}}, Members: func() []gossip.Member { return listed }}
+	m := newMembers(cfg, segment.Members{Nodes: []netip.Addr{c}}, time.Now())
+	has := func(viewed bool, want ...netip.Addr) {
+		t.Helper()
+		if got, macs := m.current(snap, viewed, time.Now()); !slices.Equal(slices.Concat(got.Gateways, got.Nodes), want) || len(macs) != len(want) {
+			t.Errorf("got %v with the MACs %v, want %v", got, macs, want)
+		}
+	}
+	has(false, c)
+	has(true)
+	snap.Nodes = []cluster.Node{{Name: "c", Addrs: []netip.Addr{c}}}
+	has(true, c)
+	listed = []gossip.Member{{Name: "b", Addr: netip.AddrPortFrom(b, 1)}}
+	has(true, b, c)
 }
