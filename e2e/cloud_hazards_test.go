@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/segment"
 )
 
 // settledAnchors returns a cloud with anchors, which delivers the IPv4 VIP to its holder n1.
@@ -197,5 +198,25 @@ func TestCloudLoadBalancersFindTheHolderByTheHealthPort(t *testing.T) {
 	w.lostNothing()
 	if calls, r := w.Cloud.Calls(), w.status(lab.Gateway, 1).VIPs[0].Relay; len(calls) > 0 || r.Outbound > 0 {
 		t.Errorf("%d calls of the API, and %d copies", len(calls), r.Outbound)
+	}
+}
+
+// The cloud never finishes the move, so the VIP stays unsettled.
+func TestALoneCloudGatewaySendsNoCopiesToTheNodes(t *testing.T) {
+	if t.Parallel(); testing.Short() {
+		t.Skip("make test-all AREA=clouds")
+	}
+	w := prepareFor(t, lab.Options{Cloud: &lab.CloudOptions{Delay: time.Hour}, Everyday: true, Nodes: 2, GatewayNodes: []int{1}}, families[:1])
+	w.sh("n2", `nft 'table ip copies { chain in { type filter hook prerouting priority 0; udp dport %d @th,128,48 0x%x counter; }; }'`,
+		segment.DefaultPort, []byte(segment.AllGateways))
+	w.must(w.RouteVIP(theVIP, 2))
+	w.begin()
+	w.grows("the number of translated packets", 5, func() int { return (&relayWorld{world: w}).translated(1) }, func() {
+		_, _ = w.SeenAs(selected(2), partner, pace) // the cloud drops it
+	})
+	said, err := w.Exec("n2", "nft", "list table ip copies")
+	w.must(err)
+	if n := w.numberAfter(said, "packets "); n > 0 {
+		t.Errorf("a node without a gateway got %d copies", n)
 	}
 }

@@ -166,12 +166,12 @@ func (a *Announcer) tend() error {
 	a.mu.Unlock()
 	members, nodes := a.members.current(snap, viewed, now)
 	device, err := a.segment.Apply(members)
-	installed := false
+	installed, alone := false, len(members.Gateways) == 0
 	if device.Index != 0 {
-		relayErr := a.relay.Apply(a.layout(device, nodes))
+		relayErr := a.relay.Apply(a.layout(device, nodes, alone))
 		installed, err = relayErr == nil, errors.Join(err, relayErr)
 	}
-	if installed && len(members.Gateways) > 0 { // without an entry for the gateways, the device would send the greeting to every node
+	if installed && !alone { // without an entry for the gateways, the device would send the greeting to every node
 		heard, helloErr := a.hello.Exchange(device)
 		a.members.heard(heard, now)
 		err = errors.Join(err, helloErr)
@@ -194,10 +194,10 @@ func (a *Announcer) tend() error {
 	return err
 }
 
-func (a *Announcer) layout(d segment.Device, nodes nodeMACs) relay.Layout {
+func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.Layout {
 	l := relay.Layout{
 		Device: vip.SegmentDevice, Segment: d.Index, Underlays: d.Underlays, HealthPort: a.cfg.HealthPort,
-		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways, Nodes: nodes, TunnelPort: a.cfg.Tunnel.Port,
+		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways, Nodes: nodes, Alone: alone, TunnelPort: a.cfg.Tunnel.Port,
 	}
 	for _, v := range a.cfg.VIPs {
 		if v.AnchorRanges != nil && !v.Anchor.IsValid() {

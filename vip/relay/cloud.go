@@ -130,7 +130,7 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 			if len(vips) > 0 { // the cloud would drop what the VIP sends to a node
 				r.add(out, wire.Carries(ip), ip.Src().OneOf(vips...), wire.DstMAC.SetTo(nodesOf(ip).At(ip.Dst())), wire.SrcMAC.SetTo(own), wire.Send(l.Segment))
 			}
-			if len(copied) > 0 {
+			if len(copied) > 0 && !l.Alone {
 				r.add(out, wire.Carries(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.Segment))
 			}
 		}
