@@ -63,6 +63,21 @@ func testClaimMovesTheNeighboursEntry(t *testing.T, addr netip.Addr) {
 	}
 }
 
+// Each frame of a cloud VIP is a packet to every node. The neighbour's entry is locked, as just after it was learnt.
+func TestOneFrameAnnouncesACloudVIP(t *testing.T) {
+	s := stations(t, addr, "a", "b")
+	a, b := s["a"], s["b"]
+	b.Sh(t, "sysctl -qw net.ipv4.neigh.eth0.locktime=100000 && ip neigh add "+addr.String()+" dev eth0 lladdr 02:00:00:00:00:99 nud reachable")
+	ends, err := a.Ends(vip.VIP{Addr: addr, Interface: "eth0", Routed: true, Cloud: true})
+	segment.Must(t, err)
+	frames := 0
+	segment.Must(t, a.Announce(ends[0], func() bool { frames++; return true }))
+	segment.Eventually(t, "b sends to a", func() bool { return b.neighbour(t) == a.MAC })
+	if frames != 1 {
+		t.Errorf("the announcement has %d frames", frames)
+	}
+}
+
 func TestClaimAndReleaseCanBeRepeated(t *testing.T) {
 	a := stations(t, addr, "a")["a"]
 	a.Sh(t, "sysctl -qw net.ipv6.conf.all.disable_ipv6=1 && ip link add link eth0 name eth1 type macvlan && ip link set eth1 up && ip addr add 10.0.0.1/24 dev eth1")

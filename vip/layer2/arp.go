@@ -27,10 +27,11 @@ type arp struct{}
 // (RFC 5227, section 3). The reply names its sender as the target too. Otherwise Linux does not treat it as gratuitous
 // (arp_is_garp), and may keep a MAC that it has just learnt.
 func (arp) announcement(e End) []message {
-	return []message{
-		arpFrame(ARP(Request, e.MAC, e.Addr, nil, e.Addr)),
-		arpFrame(ARP(Reply, e.MAC, e.Addr, e.MAC, e.Addr)),
+	reply := arpFrame(ARP(Reply, e.MAC, e.Addr, e.MAC, e.Addr))
+	if e.Cloud { // all neighbours run Linux
+		return []message{reply}
 	}
+	return []message{arpFrame(ARP(Request, e.MAC, e.Addr, nil, e.Addr)), reply}
 }
 
 func (arp) probe(e End) message {

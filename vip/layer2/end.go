@@ -15,6 +15,7 @@ type End struct {
 	Index     int // of the interface
 	MAC       net.HardwareAddr
 	Routed    bool // the address has a lifetime
+	Cloud     bool // a broadcast is one packet for each node
 	// PrefixRoute is for BGP: FRR ignores an address with noprefixroute. In IPv6 the kernel would take a cloud VIP's route
 	// into the segment for the address's own, and remove it with the address.
 	PrefixRoute bool
@@ -43,7 +44,7 @@ func (h *Host) Ends(v vip.VIP) ([]End, error) {
 			return nil, err
 		}
 	}
-	ends := []End{{Addr: v.Addr, Interface: v.Interface, Routed: v.Routed, PrefixRoute: v.Routed && !v.Cloud}}
+	ends := []End{{Addr: v.Addr, Interface: v.Interface, Routed: v.Routed, Cloud: v.Cloud, PrefixRoute: v.Routed && !v.Cloud}}
 	if v.Via.IsValid() {
 		ends = []End{{Addr: v.Via, Interface: v.ViaInterface}, ends[0]}
 	}
