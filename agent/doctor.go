@@ -17,6 +17,8 @@ import (
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := host.CollectFacts(ctx, a.clash, a.filter, a.Status)
 	out.Paths, out.Kernel.Unanswered = a.paths(ctx)
+	out.Kernel.Tunnelling = tunnellingPods(a.cfg.Tunnel.Marks.Mask)
+	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)
 	view, _ := a.view.Snapshot()
 	out.Size = doctor.Size{Nodes: len(view.Nodes), WatchesAllNodes: a.nodeWatch != nil && a.nodeWatch.AlwaysWatchesAllNodes()}
 	return out

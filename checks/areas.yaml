@@ -94,7 +94,7 @@
     failover_handover_test.go routed_test.go cloud_test.go transparent_conversations_test.go | cut -c6- | paste -sd'|'))$" ./e2e
   minutes: 10
   packages: [./fastpath/..., ./tunnel/..., ./vip/relay, ./vip/segment, ./internal/cable]
-  files: [e2e/wires_test.go, e2e/wires_fastpath_test.go]
+  files: [e2e/wires_test.go, e2e/wires_fastpath_test.go, e2e/wires_doctor_test.go, agent/losses.go, host/gro.go]
 - name: cilium
   proves: the tests of packets and the differential suite pass behind each mode of the stand-in for Cilium
   run: >-

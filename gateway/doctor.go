@@ -15,6 +15,7 @@ func (r *Replica) Doctor(ctx context.Context) doctor.Host {
 	out.Size = doctor.Size{Nodes: len(view.Nodes), Pods: r.pods.Len(), Selected: selected, Routes: len(plan.Routes)}
 	if !r.cfg.VoteOnly {
 		out.Kernel.Neighbours = host.Neighbours(plan.Peers)
+		out.Kernel.MergesUDP = host.MergesUDP()
 	}
 	out.Audits = r.audits()
 	out.Problems = append(out.Problems, r.nextHops.Astray(ctx)...)

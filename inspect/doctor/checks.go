@@ -39,6 +39,8 @@ var Checks = []Check{
 	{Name: "conntrack", Host: conntrack},
 	{Name: "accounting", Host: accounting},
 	{Name: "neighbours", Host: neighbours},
+	{Name: "offload", Host: mergedUDP, All: podTunnels},
+	{Name: "fragments", Host: fragments},
 	{Name: "size", All: size},
 	{Name: "api-load", All: apiLoad},
 }

@@ -64,6 +64,9 @@ func TestEachCheck(t *testing.T) {
 		{"a small neighbour table", func(h []Host) {
 			h[1].Kernel.Neighbours = []Neighbours{{Limit: 1024, Nodes: 768}, {IPv6: true, Limit: 1024, Nodes: 769}}
 		}, "neighbours", Warning, "n2", "769 nodes"},
+		{"GRO for forwarded UDP", func(h []Host) { h[1].Kernel.MergesUDP = map[string][]string{"eth0": {"rx-gro-list"}} }, "offload", Warning, "n2", "rx-gro-list"},
+		{"a pod's tunnel", func(h []Host) { h[2].Kernel.Tunnelling = []netip.Addr{vip.Next()} }, "offload", Info, "", "its node n1"},
+		{"fragments behind a bridge", func(h []Host) { h[2].Kernel.Refragments = true }, "fragments", Info, "n1", "smaller MTU"},
 		{"too many pods", func(h []Host) { h[0].Size = Size{Nodes: 5000, Pods: 150_001, Selected: 15_000, Routes: 1000} }, "size", Warning, "", "150001 pods"},
 		{"agents that watch many nodes", func(h []Host) { h[2].Size = Size{Nodes: 3000, WatchesAllNodes: true} }, "api-load", Warning, "", "30000 events"},
 		{"saved view", func(h []Host) { h[1].Live = false }, "view", Warning, "n2", "its saved cluster state"},

@@ -88,6 +88,12 @@ type Kernel struct {
 	Neighbours []Neighbours `json:"neighbours,omitempty"`
 	// Earlier lists other programs' chains that translate sources before ours do.
 	Earlier []string `json:"earlier,omitempty"`
+	// MergesUDP has, for a gateway's interfaces, the features by which GRO merges forwarded UDP.
+	MergesUDP map[string][]string `json:"mergesUDP,omitempty"`
+	// Tunnelling lists the node's pods that send VXLAN or Geneve through a VIP.
+	Tunnelling []netip.Addr `json:"tunnelling,omitempty"`
+	// Refragments is true if a node with br_netfilter has fragmented IPv6 datagrams for the tunnel.
+	Refragments bool `json:"refragments,omitempty"`
 }
 
 // Portless is a pod's traffic of a protocol that has no ports.

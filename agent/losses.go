@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"net/netip"
+	"os"
+	"regexp"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/sysctl"
+)
+
+// This file collects the doctor's facts about the known faults in docs/transparency.md. It leaves out what it cannot read.
+
+// usualTunnelPorts are those of VXLAN, VXLAN-GPE and Geneve, and Linux's default for VXLAN.
+var usualTunnelPorts = []uint16{4789, 4790, 6081, 8472}
+
+// tunnellingPods returns doctor.Kernel.Tunnelling. mask is that of the VIPs' ct marks.
+func tunnellingPods(mask uint32) (pods []netip.Addr) {
+	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		if o := e.Original; e.Zone == 0 && e.Mark&mask != 0 && o.Protocol == unix.IPPROTO_UDP && slices.Contains(usualTunnelPorts, o.DstPort) {
+			pods = append(pods, o.Src)
+		}
+		return false
+	})
+	return cluster.SortedAddrs(pods)
+}
+
+var hasFragmented = regexp.MustCompile(`Ip6FragOKs\s+[1-9]`)
+
+// refragments returns doctor.Kernel.Refragments. The sysctl alone says little, because most clusters set it.
+func refragments(tunnelDevice string) bool {
+	filters, _ := sysctl.Int("net/bridge/bridge-nf-call-ip6tables")
+	counters, _ := os.ReadFile("/proc/net/dev_snmp6/" + tunnelDevice)
+	if filters != 1 || !hasFragmented.Match(counters) {
+		return false
+	}
+	links, _ := listed.Whole(netlink.LinkList)
+	return slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Type() == "veth" && l.Attrs().MasterIndex != 0 })
+}
