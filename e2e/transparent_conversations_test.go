@@ -34,17 +34,22 @@ func TestTransparentHandovers(t *testing.T) {
 	}
 }
 
-// The same holds for pools, routed VIPs and cloud VIPs. The last two use the relay until the network has followed the handover.
+// The same holds for pools, blocks, routed VIPs and cloud VIPs. The last two use the relay until the network has followed the handover.
 func TestTransparentKindsOfVIP(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("it takes minutes: make test-all AREA=transparent")
 	}
+	blocks := lab.BlocksOf(theVIP, theVIP6)
 	for name, o := range map[string]lab.Options{
 		"pool":     {VIPs: []netip.Addr{theVIP.Next(), theVIP6.Next()}},
 		"routed":   {Routed: true, Nodes: 3},
 		"cloud":    {Cloud: &lab.CloudOptions{}, Nodes: 3},
 		"anchored": {Cloud: &lab.CloudOptions{NAT: true}, Nodes: 3},
+
+		"block-static": {Blocks: blocks},
+		"block-onlink": {Blocks: blocks, BlocksOnLink: true},
+		"block-routed": {Blocks: blocks, Routed: true, Nodes: 3},
 	} {
 		t.Run(name, func(t *testing.T) { newTalks(t, o, true, true).compareAll() })
 	}

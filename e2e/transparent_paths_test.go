@@ -77,9 +77,9 @@ func (f side) inFamily(a netip.Addr) netip.Addr {
 	return a
 }
 
-// vipFor returns the VIP that a pod uses if its route has all VIPs of the lab.
+// vipFor returns the VIP that a pod uses if its route has all VIPs of the lab, or the last address of that VIP's block.
 func (w *world) vipFor(pod string, f side) netip.Addr {
-	return vipOf(pod, slices.DeleteFunc(slices.Clone(w.Options.VIPs), func(v netip.Addr) bool { return v.Is6() != f.vip.Is6() }))
+	return w.lastOfBlock(vipOf(pod, slices.DeleteFunc(slices.Clone(w.Options.VIPs), func(v netip.Addr) bool { return v.Is6() != f.vip.Is6() })))
 }
 
 // startTalkLab returns a running lab for talkPaths. The VIPs of the options form pools with those of families.
@@ -90,18 +90,11 @@ func startTalkLab(t *testing.T, o lab.Options, fast bool) *world {
 	o.GatewayArgs = flag
 	o.Env = []string{"SALLYPORT_NAMES_SERVER=" + nameServer.String()}
 	w := prepareFor(t, o, families)
-	vips, err := json.Marshal(w.Options.VIPs)
-	w.must(err)
 	zone := lab.NewZone()
 	zone.Set(talkHost, lab.PublicAddr.String(), lab.Twin(lab.PublicAddr).String())
 	w.must(zone.Serve(w.Lab, lab.PartnerHost, nameServer))
 	t.Cleanup(zone.Close)
-	w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf(`
-vips: %s
-namespaceSelector: {}
-destinations: [{cidr: "%s/32"}, {cidr: "%s/128"}, {cidr: "%s/32"}, {cidr: "%s/128"}, {host: %s, ports: [{port: %[7]d}, {protocol: UDP, port: %[7]d}]}]
-callbacks: [{from: ["%[2]s/32", "%[3]s/128"], ports: [{port: %[7]d, endPort: %[8]d}, {protocol: UDP, port: %[7]d, endPort: %[8]d}]}]
-`, vips, partner, partner6, narrowPartner, lab.Twin(narrowPartner), talkHost, talkPort, talkPort+w.Options.Nodes)))
+	calledRoute := w.writeTalkRoutes()
 
 	run := func(host, format string, args ...any) {
 		t.Helper()
@@ -139,7 +132,7 @@ callbacks: [{from: ["%[2]s/32", "%[3]s/128"], ports: [{port: %[7]d, endPort: %[8
 }`, marked, lab.TwinRange(marked), conversation.FirstMarkedPort, conversation.LastMarkedPort), "nft", "-f", "-")
 		w.must(err)
 		pod := w.addrOf(calledPod(j))
-		w.must(w.Manifests.WriteService(fmt.Sprint("talk", j), "payments", []netip.Addr{pod, lab.Twin(pod)},
+		w.must(w.Manifests.WriteService(fmt.Sprint("talk", j), calledRoute, []netip.Addr{pod, lab.Twin(pod)},
 			lab.Called{Name: "tcp", Protocol: "TCP", Port: uint16(talkPort + j), Target: talkPort},
 			lab.Called{Name: "udp", Protocol: "UDP", Port: uint16(talkPort + j), Target: talkPort}))
 	}
@@ -153,6 +146,29 @@ callbacks: [{from: ["%[2]s/32", "%[3]s/128"], ports: [{port: %[7]d, endPort: %[8
 	run(lab.NodeName(2), "sysctl -e net.bridge.bridge-nf-call-ip6tables=0")
 	w.begin()
 	return w
+}
+
+// writeTalkRoutes returns the name of the route with the callbacks. A block's addresses accept none, so with blocks a
+// second route has them at the VIPs.
+func (w *world) writeTalkRoutes() string {
+	write := func(name string, addrs []netip.Addr, more string) string {
+		vips, err := json.Marshal(addrs)
+		w.must(err)
+		w.must(w.Manifests.WriteRoute(name, fmt.Sprintf(`
+vips: %s
+namespaceSelector: {}
+destinations: [{cidr: "%s/32"}, {cidr: "%s/128"}, {cidr: "%s/32"}, {cidr: "%s/128"}, {host: %s, ports: [{port: %[7]d}, {protocol: UDP, port: %[7]d}]}]
+%s
+`, vips, partner, partner6, narrowPartner, lab.Twin(narrowPartner), talkHost, talkPort, more)))
+		return name
+	}
+	callbacks := fmt.Sprintf(`callbacks: [{from: ["%s/32", "%s/128"], ports: [{port: %d, endPort: %d}, {protocol: UDP, port: %[3]d, endPort: %[4]d}]}]`,
+		partner, partner6, talkPort, talkPort+w.Options.Nodes)
+	if w.Options.Blocks == nil {
+		return write("payments", w.Options.VIPs, callbacks)
+	}
+	write("payments", []netip.Addr{w.lastOfBlock(theVIP), w.lastOfBlock(theVIP6)}, "")
+	return write("hooks", w.Options.VIPs, callbacks)
 }
 
 // calledPod answers the callbacks to node j. A route need not select such a pod.
