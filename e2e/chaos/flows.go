@@ -44,7 +44,7 @@ type traffic struct {
 // connection fails. The turn's connections are kept for the later turns.
 func (t *traffic) answered(nodes []int, turn int, since time.Time) error {
 	for _, partner := range t.site.inFamilies(lab.PartnerAddr) {
-		for i, vip := range siteVIPs {
+		for i, vip := range t.site.egressIPs() {
 			if err := t.podAnswered(workerNode, pinned(i), partner, []netip.Addr{vip}, 0); err != nil {
 				return err
 			}

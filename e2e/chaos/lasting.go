@@ -108,6 +108,11 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 	if err := r.world.falseAlarm(ctx); err != nil {
 		return errors.Join(err, r.refused())
 	}
+	if r.site.Limits && t.Operation != MendAll && r.present.mustFlow(r.site) { // after MendAll, status must have no problem
+		if err := r.world.reachLimit(ctx); err != nil {
+			return errors.Join(err, r.refused())
+		}
+	}
 	if t.Operation == MendAll && r.site.usesARP() {
 		r.say("  a route is deleted and created again")
 		if err := r.gap(ctx); err != nil {

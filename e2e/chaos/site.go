@@ -32,6 +32,10 @@ type Site struct {
 	DualStack, FQDNs, Callbacks, Voter, Zones, Strict bool
 	// Retimed makes each good rollout change the timing.
 	Retimed bool
+	// Blocks gives the first VIP a block, with a static route. A cloud VIP cannot have one.
+	Blocks bool
+	// Limits gives the first pinned route limits that it never reaches, and adds the pod capped.
+	Limits bool
 }
 
 // The nodes of a site.
@@ -47,21 +51,24 @@ var (
 
 const callbackPort = 443
 
-// SiteOf draws a site. Five seeds in a row have all networks.
+// SiteOf draws a site. Five seeds in a row have all networks. Draw a new option last, so that each seed keeps the others.
 func SiteOf(seed uint64) Site {
 	r := rand.New(rand.NewPCG(seed, 2))
 	oneIn := func(n int) bool { return r.IntN(n) == 0 }
-	return Site{
+	s := Site{
 		Network:   networks[seed%uint64(len(networks))],
 		DualStack: oneIn(2), FQDNs: oneIn(2), Callbacks: oneIn(2), Voter: oneIn(4), Zones: oneIn(4), Strict: oneIn(2), Retimed: oneIn(2),
 	}
+	s.Blocks = !s.isCloud() && !oneIn(3)
+	s.Limits = oneIn(2)
+	return s
 }
 
 func (s Site) String() string {
 	text := string(s.Network)
-	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones, s.Strict, s.Retimed} {
+	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones, s.Strict, s.Retimed, s.Blocks, s.Limits} {
 		if has {
-			text += ", " + []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones", "strict", "changes of the timing"}[i]
+			text += ", " + []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones", "strict", "changes of the timing", "blocks", "limits"}[i]
 		}
 	}
 	return text
@@ -102,6 +109,9 @@ func (s Site) labOptions(o lab.Options) lab.Options {
 	if s.isCloud() {
 		o.Cloud = &lab.CloudOptions{NAT: s.Network == NATCloud, Delay: time.Second}
 	}
+	if s.Blocks {
+		o.Blocks = lab.BlocksOf(s.inFamilies(siteVIPs[0])...)
+	}
 	// doctor and trace run on the worker.
 	o.GatewayArgs = append(o.GatewayArgs, "--http", ":9871")
 	o.AgentArgs = append(o.AgentArgs, "--http", ":9872")
@@ -126,6 +136,14 @@ func (s Site) labOptions(o lab.Options) lab.Options {
 // the pool is.
 func pinned(vip int) string { return fmt.Sprint("pinned-", vip) }
 
+// egressIPs returns the IPv4 source address of each pinned pod.
+func (s Site) egressIPs() []netip.Addr {
+	if s.Blocks {
+		return append([]netip.Addr{blockAddr}, siteVIPs[1:]...)
+	}
+	return siteVIPs
+}
+
 // endpoints are the worker's pods behind the Service.
 var endpoints = []string{"endpoint-1", "endpoint-2"}
 
@@ -136,9 +154,17 @@ func (s Site) populate(l *lab.Lab) error {
 	for j := 1; j <= workerNode; j++ {
 		errs = append(errs, l.Annotate(selected(j), "pool"))
 	}
-	for i := range siteVIPs {
-		_, err := l.AddPod(lab.PodSpec{Name: pinned(i), Node: workerNode, Annotations: map[string]string{lab.RoutesAnnotation: pinned(i)}})
-		errs = append(errs, err, writeRoute(l, pinned(i), s.route(siteVIPs[i:i+1])))
+	for i, addr := range s.egressIPs() {
+		route := s.route([]netip.Addr{addr})
+		if s.Limits && i == 0 {
+			route["limits"] = spec{"bandwidth": "100M", "connectionsPerPod": 1000}
+		}
+		errs = append(errs, addRoutedPod(l, pinned(i), route))
+	}
+	if s.Limits {
+		route := s.route(s.egressIPs()[:1])
+		route["limits"] = spec{"connectionsPerPod": cappedAt}
+		errs = append(errs, addRoutedPod(l, capped, route))
 	}
 	if !s.Callbacks {
 		return errors.Join(errs...)
@@ -151,6 +177,12 @@ func (s Site) populate(l *lab.Lab) error {
 		errs = append(errs, err)
 	}
 	return errors.Join(append(errs, s.writeService(l, endpoints[:1]))...)
+}
+
+// addRoutedPod adds a pod to the worker, with a route of the same name.
+func addRoutedPod(l *lab.Lab, name string, route spec) error {
+	_, err := l.AddPod(lab.PodSpec{Name: name, Node: workerNode, Annotations: map[string]string{lab.RoutesAnnotation: name}})
+	return errors.Join(err, writeRoute(l, name, route))
 }
 
 type spec = map[string]any

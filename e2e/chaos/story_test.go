@@ -51,3 +51,18 @@ func TestStoriesKeepTheQuorumAndHaveEveryTroubleAndOperation(t *testing.T) {
 		}
 	}
 }
+
+// The area lasting runs the seeds 0 to 9.
+func TestTheFirstTenSitesHaveBlocksAndLimits(t *testing.T) {
+	blocks := map[Network]bool{}
+	both := false
+	for seed := range uint64(10) {
+		s := SiteOf(seed)
+		t.Log(seed, s)
+		blocks[s.Network] = blocks[s.Network] || s.Blocks
+		both = both || s.Blocks && s.Limits
+	}
+	if !blocks[ARP] || !blocks[TwoNetworks] || !blocks[Routed] || !both {
+		t.Errorf("the networks with blocks are %v; a site has blocks and limits: %t", blocks, both)
+	}
+}

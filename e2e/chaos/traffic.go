@@ -23,6 +23,9 @@ var (
 	pingPool = []netip.Addr{netip.MustParseAddr("192.0.2.12"), netip.MustParseAddr("192.0.2.13"), netip.MustParseAddr("192.0.2.14"), netip.MustParseAddr("192.0.2.15")}
 )
 
+// blockAddr is an address of a VIP's block. In a run with short faults it is the source of UDP, and udpVIP carries it.
+var blockAddr = lab.Nth(lab.Block, 7)
+
 func selected(j int) string   { return fmt.Sprintf("pod-%d-1", j) }
 func unselected(j int) string { return fmt.Sprintf("pod-%d-2", j) }
 
@@ -152,7 +155,7 @@ func (t *talker) known() error {
 // rightSources says what the partner saw from another address than promised.
 func (t *talker) rightSources(since time.Time) error {
 	var errs []error
-	want := map[reporter]netip.Addr{t.echo: udpVIP, t.connects: tcpVIP, t.ask: tcpVIP, t.listen: tcpVIP, t.plain: t.nodeIP}
+	want := map[reporter]netip.Addr{t.echo: blockAddr, t.connects: tcpVIP, t.ask: tcpVIP, t.listen: tcpVIP, t.plain: t.nodeIP}
 	for what, c := range t.clients() {
 		for source, n := range c.Since(since).Sources() {
 			if source != want[c] {

@@ -24,12 +24,13 @@ const (
 const allRoutes = "payments,kyc,ping"
 
 // routes of the selected pods, the last for what no other takes. With more than that they take a public destination, too,
-// which nobody asks for.
+// which nobody asks for. The traffic never reaches their limits.
 func (w *world) writeRoutes(more string) error {
 	return errors.Join(
 		w.Manifests.WriteRoute("payments", fmt.Sprintf(`
 vip: %s
 namespaceSelector: {}
+limits: {connectionsPerPod: 1000}
 destinations:
 - cidr: %s/32
   ports: [{protocol: TCP, port: %d, endPort: %d}]
@@ -40,10 +41,11 @@ namespaceSelector: {}
 destinations:
 - cidr: %s/32
   ports: [{protocol: UDP, port: %d}]
-%s`, udpVIP, lab.PartnerAddr, lab.UDPPort, more)),
+%s`, blockAddr, lab.PartnerAddr, lab.UDPPort, more)),
 		w.Manifests.WriteRoute("ping", fmt.Sprintf(`
 vips: [%s, %s, %s, %s]
 namespaceSelector: {}
+limits: {bandwidth: 100M}
 destinations: [{cidr: %s/32}]
 `, pingPool[0], pingPool[1], pingPool[2], pingPool[3], lab.PartnerAddr)))
 }
@@ -62,6 +64,8 @@ type world struct {
 
 func build(ctx context.Context, o lab.Options) (_ *world, err error) {
 	o.VIPs, o.Nodes, o.Spread = append([]netip.Addr{tcpVIP, udpVIP}, pingPool...), len(Roles), spreadDelay
+	o.Blocks = lab.BlocksOf(udpVIP)
+	o.BlocksOnLink = !o.Routed
 	l, err := lab.Up(o)
 	if err != nil {
 		return nil, err
