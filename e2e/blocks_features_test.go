@@ -36,7 +36,7 @@ func TestBlockShowsInTheTools(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "audit")
 	w := startBlocks(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, GatewayArgs: []string{"--audit-log", log}}, 1000)
 	w.connectTenants()
-	t.Log(w.prints("status | head -12", "No problems", "198.19.0.0/22", "1001 of 1024"))
+	t.Log(w.prints("status --http "+lab.GatewayHTTP+" | head -12", "No problems", "198.19.0.0/22", "1001 of 1024"))
 	t.Log(w.prints("trace app.tenant-6 203.0.113.5:8443 && echo passed", "the source is SNATed to 198.19.0.6", "1 SNATed to 198.19.0.6", "passed"))
 	w.prints("handover 198.19.0.6", "hand over the VIP 192.0.2.10")
 	if list := w.prints("allowlist", "198.19.0.6", "198.19.3.231", "2001:db8::c613:3e7"); strings.Contains(list, theVIP.String()) {
