@@ -28,7 +28,7 @@ func TestARouteNamesAnAddressOfABlock(t *testing.T) {
 	}{
 		{addrs: "198.19.0.7 2001:db8:1::7", want: "[192.0.2.10 2001:db8::10] [198.19.0.7 2001:db8:1::7]"},
 		{addrs: "192.0.2.10", want: "[192.0.2.10] [192.0.2.10]"},
-		{addrs: "198.19.4.0", want: "[198.19.4.0] [198.19.4.0]", problem: "no gateway holds"},
+		{addrs: "198.19.4.0", want: "[198.19.4.0] [198.19.4.0]", problem: "(blocks: 198.19.0.0/22)"},
 		{addrs: "198.19.0.7 198.19.0.8", want: "[192.0.2.10] [198.19.0.7]", problem: "198.19.0.8 is not used"},
 		{"198.19.0.7", "[192.0.2.10] [198.19.0.7]", "no inbound connections", func(s *Snapshot) { s.Routes[0].Callbacks = []Callback{{}} }},
 		{"198.19.0.7", "[198.19.0.7] [198.19.0.7]", "overlaps an address of Node n1", func(s *Snapshot) { s.Nodes = []Node{{Name: "n1", Addrs: s.Routes[0].VIPs}} }},

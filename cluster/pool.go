@@ -141,7 +141,7 @@ func (p Plan) FitVIPs(marked []netip.Addr, fit func([]netip.Addr) error) ([]neti
 }
 
 // reportUnknownVIPs adds a Problem for each VIP of a route that the gateways do not hold.
-func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, found *problems) {
+func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, blocks Blocks, found *problems) {
 	for _, r := range routes {
 		for _, vip := range r.VIPs {
 			if slices.Contains(known, vip) {
@@ -151,14 +151,20 @@ func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, found *problem
 			if r.Pooled() {
 				lost = "the traffic of the pods that use it"
 			}
-			var free []string
+			var free, offered []string
 			for _, k := range known {
+				if block, has := blocks[k]; has && k.Is6() == vip.Is6() {
+					offered = append(offered, block.String())
+				}
 				if k.Is6() == vip.Is6() && !slices.Contains(used, k) {
 					free = append(free, k.String())
 				}
 			}
 			if len(free) > 0 {
 				hint = " (free VIPs: " + abbreviate(free) + ")"
+			}
+			if len(offered) > 0 {
+				hint += " (blocks: " + abbreviate(offered) + ")"
 			}
 			found.add(routeObject(r.Name), r.vipField(), UnknownVIP,
 				"no gateway holds %s, so %s is dropped: start the gateways with --vip %[1]s, or correct %[3]s%[4]s", vip, lost, r.vipField(), hint)
