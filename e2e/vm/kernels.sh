@@ -33,12 +33,12 @@ loads 6.1
 splits 6.1
 vm 6.1 "$smoke|TestBesideCilium"
 vm 6.1 $retries
-vm 6.1 TestVMRelays
+vm 6.1 'TestVMRelays|TestVMBlocks'
 bin/vm 5.10
 if [ $? = 124 ]; then
 	echo "== Linux 5.10 was not tested: Debian no longer serves it"
 else
 	loads 5.10
-	vm 5.10 "$smoke|TestBesideCilium"
+	vm 5.10 "$smoke|TestBesideCilium|TestVMBlocks"
 fi
 exit $status
