@@ -51,3 +51,11 @@ func TestWiresDoctorNamesTheConditionsOfTheKernelsLosses(t *testing.T) {
 	w.sh("n2", "sysctl %s=0", filters)
 	finds("n2")
 }
+
+func TestWiresStatusReportsGROThatTheRelayCannotUndo(t *testing.T) {
+	t.Parallel()
+	onlyInAreaWires(t)
+	w := startRelayWorld(t, lab.Options{Wires: true}, families[:1])
+	w.sh("n1", "ethtool -K eth0 rx-udp-gro-forwarding on")
+	w.says(lab.Gateway, 1, "ethtool -K eth0 rx-udp-gro-forwarding off")
+}

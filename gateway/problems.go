@@ -47,6 +47,7 @@ func (r *Replica) problemSources(plan cluster.Plan, vips []inspect.VIP) []proble
 		{problems: r.owner.Problems},
 		{problems: r.replicaProblems},
 		{problems: r.splitProblems},
+		{problems: r.routed.GROProblems},
 		{watched: true, problems: r.cloud.Problems},
 		{watched: true, problems: r.out.problems},
 		{watched: true, problems: r.nextHops.Problems},

@@ -64,14 +64,15 @@ type Announcer struct {
 	members members
 	exits   map[netip.Addr]*relay.Exit
 
-	mu      sync.Mutex
-	nodes   []cluster.Node
-	viewed  bool                  // nodes is of a view
-	ready   bool                  // the relay has been installed
-	failure string                // of the last attempt to bring the kernel up to date
-	unfit   map[netip.Addr]string // by VIP
-	silent  []string              // gateways that are alive, but not heard on the segment
-	detours map[netip.Addr]*detour
+	mu        sync.Mutex
+	nodes     []cluster.Node
+	underlays []string
+	viewed    bool                  // nodes is of a view
+	ready     bool                  // the relay has been installed
+	failure   string                // of the last attempt to bring the kernel up to date
+	unfit     map[netip.Addr]string // by VIP
+	silent    []string              // gateways that are alive, but not heard on the segment
+	detours   map[netip.Addr]*detour
 }
 
 // New returns an Announcer. It changes nothing in the kernel.
@@ -188,6 +189,7 @@ func (a *Announcer) tend() error {
 		failure = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 	a.mu.Lock()
+	a.underlays = device.Underlays
 	a.ready, a.failure, a.unfit, a.silent = a.ready || installed, failure, unfit, a.members.silent(now)
 	a.mu.Unlock()
 	a.env.Changed()

@@ -2,6 +2,7 @@ package routed
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -94,4 +95,22 @@ func (a *Announcer) Describe(s *host.Status) {
 				"check this node's BGP session or the route to the VIP, or move the VIP with `sallyport handover`", int(relayedTooLong.Seconds()))
 		}
 	}
+}
+
+// GROProblems reports the interfaces whose GRO merges packets that the relay cannot segment again.
+func (a *Announcer) GROProblems() (problems []cluster.Problem) {
+	a.mu.Lock()
+	underlays := a.underlays
+	a.mu.Unlock()
+	if len(underlays) == 0 {
+		return nil
+	}
+	features := host.MergesUDP()
+	for _, name := range underlays {
+		if on := features[name]; len(on) > 0 {
+			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(name), Reason: cluster.Misconfigured, Message: fmt.Sprintf(
+				"the relay of routed and cloud VIPs drops the UDP datagrams that GRO has merged: run ethtool -K %s %s off", name, strings.Join(on, " off "))})
+		}
+	}
+	return problems
 }
