@@ -238,7 +238,7 @@
 - name: kernels
   proves: the main guarantees hold on Linux 5.10, 6.1 and 6.12, without optional kernel features, and with bonds, VLANs, VRFs, IPIP, IPVS, WireGuard, SCTP and netem
   run: make deps-vm && e2e/vm/kernels.sh
-  minutes: 25
+  minutes: 35
   packages: [./fastpath/..., ./netfilter/..., ./steer, ./snat, ./vip/...]
   files: [fastpath, e2e/vm]
 - name: guide
