@@ -48,7 +48,9 @@ func (f Faults) About(subject string) Faults {
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
 }
 
-var faultNames = [...]string{"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port", "block", "block delivery"}
+var faultNames = [...]string{
+	"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port", "block", "block delivery",
+}
 
 // Names returns the names of the faults. Those that only a later release knows are called "other".
 func (f Faults) Names() (names []string) {
