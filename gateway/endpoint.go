@@ -50,5 +50,8 @@ func (r *Replica) arrived(ctx context.Context, from netip.Addr, pod cluster.Arri
 		return fmt.Errorf("%s is the address of no Node", from)
 	}
 	pod.Node = snap.Nodes[i].Name
+	// The report can overtake the API server's event, which would then wait for the source's next view.
+	stop := r.pods.OnPut(pod.UID, r.loop.Kick)
+	defer stop()
 	return r.arrivals.Add(ctx, pod)
 }

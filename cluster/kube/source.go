@@ -26,8 +26,8 @@ const (
 	minViewInterval = 50 * time.Millisecond
 	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway rests between two
 	// applies. A pod that the CNI plugin announces does not wait for it: the apply takes its pods straight from the roster.
-	viewIntervalPerNode = 100 * time.Microsecond
-	maxViewInterval     = 500 * time.Millisecond
+	viewIntervalPerNode = 200 * time.Microsecond
+	maxViewInterval     = time.Second
 )
 
 // Source follows the API server's objects.

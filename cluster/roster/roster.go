@@ -29,6 +29,8 @@ type Roster struct {
 	witnesses map[cluster.Fact]witness
 	asked     map[address]bool // the last view wanted the pods at these addresses
 
+	awaited []*awaitedPod
+
 	connected sync.Map // of netip.Addr: see Keep, which must not wait for mu
 }
 
@@ -120,6 +122,7 @@ func (r *Roster) put(e *Entry) (changed bool) {
 		r.forget(old)
 	}
 	r.all[e.Key()] = e
+	r.notify(e)
 	r.owners.add(e)
 	if r.isShown(e) || r.atWantedAddress(e) {
 		r.show(e)
