@@ -10,14 +10,8 @@ import (
 // Equal makes the map hold exactly the entries of want, and reports whether it changed or deleted an existing entry. It
 // adds before it deletes. what names the entries in errors.
 func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed bool, _ error) {
-	have := map[K]V{}
-	var k K
-	var v V
-	entries := m.Iterate()
-	for entries.Next(&k, &v) {
-		have[k] = v
-	}
-	if err := entries.Err(); err != nil {
+	have := make(map[K]V, len(want))
+	if err := readAll(m, have); err != nil {
 		return true, fmt.Errorf("list the %s in their BPF map: %w", what, err)
 	}
 	for k, v := range want {
@@ -40,4 +34,28 @@ func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed boo
 		}
 	}
 	return changed, nil
+}
+
+// readAll copies a map's entries. It reads in batches where the kernel can, because iterating takes two system calls for each entry.
+func readAll[K comparable, V any](m *ebpf.Map, into map[K]V) error {
+	const batch = 256
+	keys, values := make([]K, batch), make([]V, batch)
+	for cursor := new(ebpf.MapBatchCursor); m.Type() == ebpf.Hash; {
+		n, err := m.BatchLookup(cursor, keys, values, nil)
+		last := errors.Is(err, ebpf.ErrKeyNotExist)
+		if err != nil && !last {
+			break
+		}
+		for i := range n {
+			into[keys[i]] = values[i]
+		}
+		if last {
+			return nil
+		}
+	}
+	entries := m.Iterate()
+	for entries.Next(&keys[0], &values[0]) {
+		into[keys[0]] = values[0]
+	}
+	return entries.Err()
 }
