@@ -120,6 +120,9 @@ type Options struct {
 	Dir string
 	// Log of what the lab does; default none.
 	Log *slog.Logger
+	// FairCPU starts each program in its own session, which the kernel schedules as a group (autogroup), as it does a pod.
+	// Otherwise one gateway's garbage collection at nice -20 starves the ordinary threads on all other nodes.
+	FairCPU bool
 }
 
 const mostNodes = 9

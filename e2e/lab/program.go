@@ -368,7 +368,7 @@ func (l *Lab) spawn(cmd *exec.Cmd) error {
 		return cmd.Start()
 	}
 	// A group of its own keeps the terminal's Ctrl-C from it: the lab decides.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !l.Options.FairCPU, Setsid: l.Options.FairCPU, Pdeathsig: syscall.SIGKILL}
 	result := make(chan error, 1)
 	l.spawner.work <- func() { result <- cmd.Start() }
 	return <-result

@@ -41,7 +41,7 @@ type largeCluster struct {
 }
 
 func (b *bench) measureCluster(ctx context.Context, nodes int) (_ *largeCluster, err error) {
-	w, err := b.up("s", lab.Options{Nodes: workerNode, GatewayNodes: []int{1, 2, 3}, PodsPerNode: -1})
+	w, err := b.up("s", lab.Options{Nodes: workerNode, GatewayNodes: []int{1, 2, 3}, PodsPerNode: -1, FairCPU: true})
 	if err != nil {
 		return nil, err
 	}
