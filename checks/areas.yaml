@@ -86,10 +86,11 @@
   minutes: 15
   packages: [./steer, ./snat, ./fastpath/..., ./flows/..., ./proxy/..., ./names/...]
   files: [e2e/conversation]
+# One lab at a time: cables run in user space. Two labs on two CPUs queue frames for longer than a lease.
 - name: wires
   proves: the tests of packets, handovers and relays and the differential suite pass over links that segment, verify checksums and merge by GRO
   run: >-
-    LAB_WIRES=1 SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=2
+    LAB_WIRES=1 SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=1
     "-run=^($(cd e2e && grep -ho '^func Test[A-Za-z0-9]*' wires*_test.go path_test.go path_packets_test.go fastpath_content_test.go
     failover_handover_test.go routed_test.go cloud_test.go transparent_conversations_test.go | cut -c6- | paste -sd'|'))$" ./e2e
   minutes: 10
