@@ -217,6 +217,12 @@ func (l *Lab) SetStatefulFirewall(on bool) error {
 	return r.nft(`add element inet cloud open { "eth1" }` + "\n")
 }
 
+// FlushFirewall makes the stateful firewall forget the connections of node j in the VIP's family.
+func (l *Lab) FlushFirewall(vip netip.Addr, j int) error {
+	_, err := l.Exec(Router, "nft", "flush set inet cloud "+trackedSet(familyOf(vip), j))
+	return err
+}
+
 // CloudDrops counts the packets that a cloud's network has dropped.
 type CloudDrops struct {
 	Foreign  uint64 // their source does not belong to the interface that sent them
