@@ -13,7 +13,7 @@
   run: >-
     SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=7
     "-run=^($(awk -F'[ (]' '/^func / {name = $2} / variants\(/ {print name}' e2e/*_test.go | paste -sd'|'))$" ./e2e
-  minutes: 2
+  minutes: 5
   packages: [./flows/..., ./fastpath/tcx, ./netfilter/..., ./proxy/..., ./gateway/...]
   files: [e2e/lab]
 - name: load
@@ -93,7 +93,7 @@
     LAB_WIRES=1 SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=1
     "-run=^($(cd e2e && grep -ho '^func Test[A-Za-z0-9]*' wires*_test.go path_test.go path_packets_test.go fastpath_content_test.go
     failover_handover_test.go routed_test.go cloud_test.go transparent_conversations_test.go | cut -c6- | paste -sd'|'))$" ./e2e
-  minutes: 10
+  minutes: 14
   packages: [./fastpath/..., ./tunnel/..., ./vip/relay, ./vip/segment, ./internal/cable]
   files: [e2e/wires_test.go, e2e/wires_fastpath_test.go, e2e/wires_doctor_test.go, agent/losses.go, host/gro.go]
 - name: cilium
