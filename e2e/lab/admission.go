@@ -11,10 +11,11 @@ import (
 
 // partnerTable admits the VIPs to PartnerAddr. Everything else is counted by
 // source, TCP and UDP also by what it was sent to, resets apart. ICMP errors are no attempt to
-// get in: routers on the way speak under their own addresses.
+// get in: routers on the way speak under their own addresses. A router sends redirects while BGP converges.
 func partnerTable(vips []netip.Addr) string {
 	return admission("ip", "ipv4_addr", "icmp", "destination-unreachable, time-exceeded, parameter-problem", PartnerAddr, vips) +
-		admission("ip6", "ipv6_addr", "icmpv6", "destination-unreachable, packet-too-big, time-exceeded, parameter-problem, nd-neighbor-solicit, nd-neighbor-advert", Twin(PartnerAddr), vips)
+		admission("ip6", "ipv6_addr", "icmpv6", "destination-unreachable, packet-too-big, time-exceeded, parameter-problem, nd-neighbor-solicit, nd-neighbor-advert, nd-redirect",
+			Twin(PartnerAddr), vips)
 }
 
 func admission(family, kind, icmp, errors string, at netip.Addr, vips []netip.Addr) string {
