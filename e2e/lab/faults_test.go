@@ -139,10 +139,17 @@ func TestCarrierTellsASilentCutFromALoudOne(t *testing.T) {
 
 func TestHostStateSeesWhatIsLeft(t *testing.T) {
 	l := Test(t, Options{Prefix: "splth", Nodes: 1})
+	if _, err := l.Exec("n1", "sh", "-ec", "sysctl -w net.ipv6.conf.eth0.disable_ipv6=0 net.ipv6.conf.eth0.accept_dad=1; ip address add fe80::99/64 dev eth0"); err != nil {
+		t.Fatal(err)
+	}
 	before, err := l.HostState("n1")
 	if err != nil {
 		t.Fatal(err)
 	}
+	await.Until(t, func() error { // the end of duplicate address detection is no change
+		_, err := l.Exec("n1", "sh", "-c", "ip -6 route show table local | grep fe80::99")
+		return err
+	})
 	if _, err := l.SeenAs("pod-1-1", PublicAddr, 0); err != nil { // traffic moves counters only
 		t.Fatal(err)
 	}

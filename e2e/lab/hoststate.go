@@ -46,6 +46,7 @@ var restless = []*regexp.Regexp{
 	regexp.MustCompile(` \w+_timer +[\d.]+`),                                       // bridges
 	regexp.MustCompile(` (tentative|valid_lft \S+|preferred_lft \S+|expires \S+)`), // addresses
 	regexp.MustCompile(`(?m)^(\d+): ([^:@]+)@if\d+:|^(\d+): `),                     // numbering
+	regexp.MustCompile(`(?m)^(?:local|anycast) fe80::.* proto kernel .*\n`),        // added when duplicate address detection ends
 	regexp.MustCompile(` link-netns(id)? \S+`),
 	regexp.MustCompile(` linkdown| promiscuity \d+| allmulti \d+| (min|max)mtu \d+| state (UP|DOWN|LOWERLAYERDOWN)`),
 }
