@@ -39,11 +39,15 @@ func TestTheFastPathIsOnAndMakesWay(t *testing.T) {
 	w.startChatter(w.speaker(pod))
 	w.goesBeside(2)
 	w.passesBeside(1)
-	for _, f := range []host.FastPath{w.beside(2), w.besideAt(1)} {
-		if f.Share < 0.8 || f.Share > 1 {
-			t.Errorf("a share of %v went beside netfilter: %+v", f.Share, f)
+	// The share includes the packets from before the fast path took the connection, so it grows with time.
+	w.await(func() error {
+		for _, f := range []host.FastPath{w.beside(2), w.besideAt(1)} {
+			if f.Share < 0.8 || f.Share > 1 {
+				return fmt.Errorf("a share of %v went beside netfilter: %+v", f.Share, f)
+			}
 		}
-	}
+		return nil
+	})
 	port, err := w.PodPort(pod)
 	w.must(err)
 	run := func(words string) {
