@@ -11,7 +11,7 @@ import (
 // adds before it deletes. what names the entries in errors.
 func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed bool, _ error) {
 	have := make(map[K]V, len(want))
-	if err := readAll(m, have); err != nil {
+	if err := Each(m, func(k K, v V) { have[k] = v }); err != nil {
 		return true, fmt.Errorf("list the %s in their BPF map: %w", what, err)
 	}
 	for k, v := range want {
@@ -34,28 +34,4 @@ func Equal[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed boo
 		}
 	}
 	return changed, nil
-}
-
-// readAll copies a map's entries. It reads in batches where the kernel can, because iterating takes two system calls for each entry.
-func readAll[K comparable, V any](m *ebpf.Map, into map[K]V) error {
-	const batch = 256
-	keys, values := make([]K, batch), make([]V, batch)
-	for cursor := new(ebpf.MapBatchCursor); m.Type() == ebpf.Hash; {
-		n, err := m.BatchLookup(cursor, keys, values, nil)
-		last := errors.Is(err, ebpf.ErrKeyNotExist)
-		if err != nil && !last {
-			break
-		}
-		for i := range n {
-			into[keys[i]] = values[i]
-		}
-		if last {
-			return nil
-		}
-	}
-	entries := m.Iterate()
-	for entries.Next(&keys[0], &values[0]) {
-		into[keys[0]] = values[0]
-	}
-	return entries.Err()
 }

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 
 	"github.com/cilium/ebpf"
+
+	"github.com/sallyport/sallyport/fastpath/bpf"
 )
 
 // key is struct key of ip.h, in network order.
@@ -105,17 +107,7 @@ func count(m *ebpf.Map, number int) (sum Count, _ error) {
 
 // each calls do for every element of a map.
 func each[V any](m *ebpf.Map, do func(key, V)) error {
-	var at ebpf.MapBatchCursor
-	keys, values := make([]key, 4096), make([]V, 4096)
-	var err error
-	for err == nil {
-		var read int
-		read, err = m.BatchLookup(&at, keys, values, nil)
-		for i := range read {
-			do(keys[i], values[i])
-		}
-	}
-	if !errors.Is(err, ebpf.ErrKeyNotExist) { // ErrKeyNotExist marks the end
+	if err := bpf.Each(m, do); err != nil {
 		return fmt.Errorf("list the fast path's flows: %w", err)
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 
 	"github.com/cilium/ebpf"
+
+	"github.com/sallyport/sallyport/fastpath/bpf"
 )
 
 // byTunnel is BY_TUNNEL of maps.h.
@@ -29,14 +31,13 @@ func (c *Catch) Bypassing(keep func(Bypassing) bool) (all []Bypassing, _ error) 
 	if kernel == nil {
 		return nil, nil
 	}
-	if err := eachFlow(kernel.SallyOlder, func(f flow, opened uint64) error {
+	if err := bpf.Each(kernel.SallyOlder, func(f flow, opened uint64) {
 		var port [2]byte
 		binary.NativeEndian.PutUint16(port[:], uint16(f.PortsAndProtocol>>32))
 		b := Bypassing{Pod: f.Pod.addr(), To: netip.AddrPortFrom(f.Peer.addr(), binary.BigEndian.Uint16(port[:])), Opened: opened, key: f}
 		if opened != 0 && keep(b) {
 			all = append(all, b)
 		}
-		return nil
 	}); err != nil {
 		return nil, fmt.Errorf("read the connections that bypass netfilter: %w", err)
 	}

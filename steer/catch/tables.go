@@ -12,6 +12,7 @@ import (
 	"github.com/cilium/ebpf"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/fastpath/bpf"
 	"github.com/sallyport/sallyport/steer"
 )
 
@@ -202,33 +203,14 @@ func (t *tables) forget(next map[address]source) error {
 }
 
 func deleteFlows(m *ebpf.Map, pods map[address]bool) error {
-	return eachFlow(m, func(k flow, _ uint64) error {
-		if !pods[k.Pod] {
-			return nil
+	var failed error
+	err := bpf.Each(m, func(k flow, _ uint64) {
+		if !pods[k.Pod] || failed != nil {
+			return
 		}
 		if err := m.Delete(k); !errors.Is(err, ebpf.ErrKeyNotExist) {
-			return err
+			failed = err
 		}
-		return nil
 	})
-}
-
-// eachFlow reads the map in batches, which unlike an iteration do not start again when an entry is evicted.
-func eachFlow(m *ebpf.Map, do func(flow, uint64) error) error {
-	var cursor ebpf.MapBatchCursor
-	keys, values := make([]flow, 4096), make([]uint64, 4096)
-	for {
-		n, err := m.BatchLookup(&cursor, keys, values, nil)
-		for i, k := range keys[:n] {
-			if err := do(k, values[i]); err != nil {
-				return err
-			}
-		}
-		if errors.Is(err, ebpf.ErrKeyNotExist) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
+	return errors.Join(err, failed)
 }
