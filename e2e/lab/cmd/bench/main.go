@@ -119,6 +119,9 @@ func commandLine(cmd *cobra.Command, args []string) string {
 			words = append(words, "--"+name, strings.Trim(f.Value.String(), "[]"))
 		}
 	}
+	if cmd.Flags().Changed("beside") {
+		words = append(words, "--beside", "PROGRAM")
+	}
 	return strings.Join(words, " ")
 }
 

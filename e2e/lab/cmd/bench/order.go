@@ -20,7 +20,7 @@ func (w *world) inOrder(from string) (undo func(), err error) {
 		return nil, err
 	}
 	set := func(processors string) error {
-		out, err := node.Command("sh", "-c", "for q in /sys/class/net/pod*/queues/rx-*/rps_cpus; do echo "+processors+" > $q || exit; done").CombinedOutput()
+		out, err := node.Command("sh", "-c", "for q in /sys/class/net/lxc*/queues/rx-*/rps_cpus; do echo "+processors+" > $q || exit; done").CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("set rps_cpus in %s: %w: %s", node.Name, err, out)
 		}
