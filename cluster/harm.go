@@ -109,3 +109,6 @@ func FaultsOf(problems []Problem, vip netip.Addr) (f Faults) {
 
 // Unheard is the reason of a problem with a next hop that does not answer.
 const Unheard Reason = "Unheard"
+
+// ImpairedHolder is the reason of a standby's note about the faults of a VIP's holder.
+const ImpairedHolder Reason = "ImpairedHolder"

@@ -121,6 +121,22 @@ func TestAFaultOfAllGatewaysMovesNothing(t *testing.T) {
 	w.sees(selected(4), partner, theVIP)
 }
 
+func TestAVoterReportsAnImpairedHolder(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all AREA=impaired runs it")
+	}
+	w := start(t, lab.Options{GatewayArgs: []string{"--vote-only", "n1,n2"}})
+	w.awaitHolder(3)
+	w.prints("status", "No problems")
+	w.sh("n3", "sysctl -w net.ipv4.ip_forward=0")
+	if out := w.prints("status", "its holder n3 is impaired (forwarding)"); strings.Contains(out, "No problems") {
+		t.Errorf("no traffic flows, but the status says:\n%s", out)
+	}
+	w.sh("n3", "sysctl -w net.ipv4.ip_forward=1")
+	w.prints("status", "No problems")
+}
+
 func (w *world) gatewayLog(j int) string {
 	w.t.Helper()
 	log, err := os.ReadFile(w.gateway(j).Log)

@@ -77,7 +77,12 @@ func (c *contest) repeatRelease(now time.Duration) {
 
 // onOffer accepts an Offer of the current holder if this member could hold the VIP.
 func (c *contest) onOffer(now time.Duration, msg Message, e Entry) {
-	if c.m.whyAbstains == "" && c.whyBarred() == "" && c.m.peer(msg.From) && c.holder.by(msg.From, msg.Incarnation) && c.hearOffer(now, e) {
+	if !c.m.peer(msg.From) || !c.holder.by(msg.From, msg.Incarnation) {
+		return
+	}
+	c.reportedFaults, _ = unpackFaults(e.Wait)
+	c.reportedAt = now
+	if c.m.whyAbstains == "" && c.whyBarred() == "" && c.hearOffer(now, e) {
 		c.answer(msg, Entry{Kind: Accept, Term: e.Term, Sent: e.Sent, Wait: packFaults(c.faults, now < c.recoveredAt)})
 	}
 }

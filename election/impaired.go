@@ -65,6 +65,10 @@ type impairment struct {
 	firstOffer, lastOffer time.Duration  // of the latest series of Offers
 	persuadedUntil        time.Duration
 
+	// For the status, a member records the holder's faults even if it cannot accept the Offer.
+	reportedFaults cluster.Faults
+	reportedAt     time.Duration
+
 	imputed map[string]cluster.Faults // by member: see Impute
 }
 
@@ -136,6 +140,15 @@ func (c *contest) hearOffer(now time.Duration, e Entry) bool {
 		c.persuadedUntil = now + persuadedFor
 	}
 	return c.faults == 0 || reads || now < c.persuadedUntil
+}
+
+// HolderFaults returns the holder of a VIP and the faults that it has lately reported to this member.
+func (m *Machine) HolderFaults(now time.Duration, vip string) (holder string, faults cluster.Faults) {
+	c := m.contest(vip)
+	if c == nil || c.stage == holding || c.holder.id == "" || c.reportedAt < c.since || now-c.reportedAt > 2*offerEvery+m.lease.Length {
+		return "", 0
+	}
+	return c.holder.id, c.reportedFaults.OfHolder()
 }
 
 // Retreats returns, for each VIP that this impaired member should hand over now, the possible heirs. An heir lacks one

@@ -65,6 +65,7 @@ func (r *Replica) Status(ctx context.Context) host.Status {
 	s.Notes = append(s.Notes, r.names.Notes()...)
 	s.Notes = append(s.Notes, r.out.notes()...)
 	s.Notes = append(s.Notes, r.owner.Notes()...)
+	s.Notes = append(s.Notes, r.owner.ImpairedHolders()...)
 	for _, source := range r.problemSources(plan, s.VIPs) {
 		s.Problems = append(s.Problems, source.problems()...)
 	}

@@ -28,6 +28,22 @@ func (o *Owner) SetFaults(faults map[netip.Addr]cluster.Faults) {
 	}
 }
 
+// ImpairedHolders returns a note for each VIP whose holder has told this standby of faults.
+func (o *Owner) ImpairedHolders() (notes []cluster.Problem) {
+	e := o.electorate
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, v := range o.watch.configured {
+		if holder, faults := e.machine.HolderFaults(e.now(), v.Addr.String()); faults != 0 {
+			notes = append(notes, cluster.Problem{
+				Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.ImpairedHolder,
+				Message: fmt.Sprintf("its holder %s is impaired (%s): run `sallyport status` on that gateway's node", holder, faults),
+			})
+		}
+	}
+	return notes
+}
+
 // Filled tells the election that this host has received the VIP's connections.
 func (o *Owner) Filled(addr netip.Addr) {
 	o.electorate.ask(func(now time.Duration) election.Ready { return o.electorate.machine.Filled(now, addr.String()) })

@@ -59,6 +59,8 @@ func Doubt(notes []cluster.Problem) string {
 		return slices.ContainsFunc(notes, func(n cluster.Problem) bool { return n.Reason == reason })
 	}
 	switch {
+	case noted(cluster.ImpairedHolder):
+		return "Another gateway has a problem that harms traffic:"
 	case noted(cluster.Unanswered):
 		return "No problems here, but some traffic gets no reply:"
 	case noted(cluster.Misconfigured):
@@ -69,7 +71,7 @@ func Doubt(notes []cluster.Problem) string {
 
 // Notes converts notes. Those that Doubt announces come first, so that a summary has them.
 func Notes(notes []cluster.Problem) []Fault {
-	weight := map[cluster.Reason]int{cluster.Unanswered: 2, cluster.Misconfigured: 1}
+	weight := map[cluster.Reason]int{cluster.ImpairedHolder: 3, cluster.Unanswered: 2, cluster.Misconfigured: 1}
 	return Problems(slices.SortedStableFunc(slices.Values(notes), func(a, b cluster.Problem) int { return weight[b.Reason] - weight[a.Reason] }))
 }
 
