@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -148,6 +149,7 @@ func dump(r *netlink.Request, each func(body []byte) error) error {
 		return err
 	}
 	defer sock.Close()
+	sock.Around = priority.Unpreemptible
 	return sock.Ask(r, each)
 }
 

@@ -15,6 +15,9 @@ import (
 
 // Socket is a netlink socket. Only Close may be called while another method runs.
 type Socket struct {
+	// Around, if set, is called before each send or receive, and its result afterwards.
+	Around func() (after func())
+
 	fd   int
 	file *os.File
 	raw  syscall.RawConn // keeps the descriptor open during a system call
@@ -45,6 +48,9 @@ func (s *Socket) NextSeq() uint32 {
 // call runs a system call, and again after a signal. The runtime's preemption signals do not restart a call that has a
 // timeout.
 func (s *Socket) call(f func() error) (err error) {
+	if s.Around != nil {
+		defer s.Around()()
+	}
 	if s.raw.Control(func(uintptr) {
 		for err = f(); errors.Is(err, unix.EINTR); {
 			err = f()
