@@ -31,7 +31,9 @@ type Roster struct {
 
 	awaited []*awaitedPod
 
-	connected sync.Map // of netip.Addr: see Keep, which must not wait for mu
+	// These are sets of address for Keep, which must not wait for mu.
+	connected sync.Map // no pod at the address is known to be in the view
+	unchecked sync.Map // those of connected that no view has looked up yet
 }
 
 // New returns an empty Roster for the gateway on a node.
@@ -83,7 +85,10 @@ func (r *Roster) ReplacePods(pods []cluster.Pod) bool {
 // Keep brings the pod at the address into the view, now or when it appears. It is for a pod that has connections,
 // although this process may never have seen it selected.
 func (r *Roster) Keep(addr netip.Addr) bool {
-	_, known := r.connected.LoadOrStore(addr, true)
+	_, known := r.connected.LoadOrStore(addr.As16(), true)
+	if !known {
+		r.unchecked.Store(addr.As16(), true)
+	}
 	return !known
 }
 
@@ -124,7 +129,7 @@ func (r *Roster) put(e *Entry) (changed bool) {
 	r.all[e.Key()] = e
 	r.notify(e)
 	r.owners.add(e)
-	if r.isShown(e) || r.atWantedAddress(e) {
+	if r.takeConnected(e) || r.isShown(e) || r.atWantedAddress(e) {
 		r.show(e)
 	}
 	if r.concern == nil {

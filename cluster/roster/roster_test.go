@@ -141,3 +141,21 @@ func TestFindReturnsAllOfAPod(t *testing.T) {
 		t.Errorf("by address: %+v", got)
 	}
 }
+
+func TestAddressesWithoutPodsCostLaterViewsNothing(t *testing.T) {
+	f := newFixture(t)
+	allocations := func() float64 { return testing.AllocsPerRun(3, func() { f.View(f.view, nil) }) }
+	before := allocations()
+	for a, n := addr(20), 0; n < 10000; a, n = a.Next(), n+1 {
+		f.Keep(a)
+	}
+	if after := allocations(); after > before+10 {
+		t.Errorf("a view makes %v allocations, and made %v without the addresses", after, before)
+	}
+	f.changes(pod(21))
+	f.shows("after a late pod", "[21 8]")
+	f.Delete("shop/21")
+	if f.Put(Pack(pod(21))) {
+		t.Error("the next pod at the address asks for a view, although it has no connection")
+	}
+}

@@ -17,11 +17,10 @@ func (r *Roster) View(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 		r.asked[addr.As16()] = true
 		r.showAt(addr.As16())
 	}
-	for key := range r.connected.Range {
-		if addr := key.(netip.Addr).As16(); r.showAt(addr) {
+	for key := range r.unchecked.Range {
+		r.unchecked.Delete(key)
+		if r.showAt(key.(address)) {
 			r.connected.Delete(key)
-		} else {
-			r.asked[addr] = true
 		}
 	}
 	by := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.Internal}
@@ -113,6 +112,15 @@ func (r *Roster) showAt(addr address) bool {
 		}
 	}
 	return len(pods) > 0
+}
+
+// takeConnected reports whether Keep waits for a pod at one of e's addresses, and ends that wait.
+func (r *Roster) takeConnected(e *Entry) (awaited bool) {
+	for addr := range e.owned {
+		_, found := r.connected.LoadAndDelete(addr)
+		awaited = awaited || found
+	}
+	return awaited
 }
 
 func (r *Roster) atWantedAddress(e *Entry) bool {
