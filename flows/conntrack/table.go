@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -98,11 +100,26 @@ const (
 
 // Mark limits a dump to entries whose mark has Value under Mask; the zero Mark
 // limits nothing.
+//
+// The kernel blocks a CPU until it has filled a buffer with matching entries. Skipping 250,000 entries takes 100 ms, which
+// can cost a gateway its lease. A frequent dump should therefore use the zero Mark, although that takes more CPU time.
 type Mark struct{ Value, Mask uint32 }
 
 // Dump returns the entries of both address families that match mark and for which keep returns true. The kernel filters
 // by mark. The argument of keep is valid only during the call.
 func Dump(mark Mark, keep func(*Entry) bool) ([]Entry, error) {
+	return collect(mark, func(e *Entry) (Entry, bool) {
+		kept := keep(e)
+		return *e, kept
+	})
+}
+
+// chunkLen limits the slices that collect grows. Go cannot preempt the copying of a slice, and while the garbage
+// collector waits for a long copy, heartbeats wait too.
+const chunkLen = 1024
+
+// collect is Dump for what pick makes of the entries.
+func collect[T any](mark Mark, pick func(*Entry) (T, bool)) ([]T, error) {
 	var r netlink.Request
 	r.BeginNetfilter(getEntries, unix.NLM_F_DUMP, 1, unix.AF_UNSPEC)
 	if mark.Mask != 0 {
@@ -110,18 +127,30 @@ func Dump(mark Mark, keep func(*Entry) bool) ([]Entry, error) {
 		r.Put32(ctaMarkMask, mark.Mask)
 	}
 	r.End()
-	var entries []Entry
+	var chunks [][]T
+	var chunk []T
 	var e Entry // one for all, because it escapes to the heap
 	if err := dump(&r, func(m []byte) (err error) {
-		e, err = parse(m)
-		if err == nil && keep(&e) {
-			entries = append(entries, e)
+		if e, err = parse(m); err != nil {
+			return err
 		}
-		return err
+		if picked, ok := pick(&e); ok {
+			chunk = append(chunk, picked)
+		}
+		if len(chunk) == chunkLen {
+			chunks = append(chunks, chunk)
+			chunk = make([]T, 0, chunkLen)
+		}
+		return nil
 	}); err != nil {
 		return nil, fmt.Errorf("read the conntrack table: %w", err)
 	}
-	return entries, nil
+	all := slices.Grow([]T(nil), len(chunks)*chunkLen+len(chunk))
+	for _, full := range chunks {
+		all = append(all, full...)
+		runtime.Gosched() // this loop has no other preemption point
+	}
+	return append(all, chunk...), nil
 }
 
 // dumpMu serializes dumps. For a dump the kernel walks all of the host's buckets, those of every namespace, with the

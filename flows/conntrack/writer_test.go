@@ -55,11 +55,11 @@ func table(t *testing.T) map[flows.Key]flows.Flow {
 	return byKey
 }
 
-// Hundreds at a time, of which some are there already and one is a rival's.
+// Thousands at a time, of which some are there already and one is a rival's.
 func TestWriterPutsWhatIsThereAndWhatIsNot(t *testing.T) {
 	track(t)
 	w := writer(t)
-	const n = 700
+	const n = 2500 // a dump collects them in several chunks
 	var changes []flows.Change
 	for i := range n {
 		changes = append(changes, flows.Change{Op: flows.Put, Flow: tcpFlow(i)})
