@@ -96,7 +96,10 @@ func (b *dnsBypass) watch(ctx context.Context, markMask uint32, responseSeen fun
 // errors, because other checks report an unreadable table.
 func unsteeredConnections(view cluster.Snapshot, pods []netip.Addr, markMask uint32) map[conntrack.Tuple]bool {
 	found, inside := map[conntrack.Tuple]bool{}, view.Inside()
-	_, _ = conntrack.Dump(conntrack.Mark{Mask: markMask}, func(e *conntrack.Entry) bool {
+	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		if e.Mark&markMask != 0 {
+			return false
+		}
 		o := e.Original
 		_, selected := slices.BinarySearchFunc(pods, o.Src, netip.Addr.Compare)
 		if toService := e.Reply.Src != o.Dst; selected && e.Zone == 0 && o.DstPort != 0 && o.DstPort != 53 && !toService && !inside(o.Dst) {

@@ -215,7 +215,7 @@ func (l *leakSearch) problemsOf(pods []cluster.Pod) (problems []cluster.Problem)
 func (a *Agent) watchLeaks(ctx context.Context) {
 	reconcile.Every(ctx, searchEvery, func(context.Context) {
 		before, _ := a.leaks.Reports()
-		if err := a.leaks.run(conntrack.Mark{Mask: a.cfg.Tunnel.Marks.Mask}, nil); err != nil {
+		if err := a.leaks.run(conntrack.Mark{}, nil); err != nil {
 			a.log.Warn("cannot search for connections that bypass the VIP", "error", err)
 		}
 		after, _ := a.leaks.Reports()

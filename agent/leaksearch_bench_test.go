@@ -37,7 +37,7 @@ func BenchmarkLeakSearch(b *testing.B) {
 			b.ReportAllocs()
 			before := processor.Used(b)
 			for b.Loop() {
-				if err := ns.Do(func() error { return l.run(conntrack.Mark{Mask: marks.Mask}, nil) }); err != nil {
+				if err := ns.Do(func() error { return l.run(conntrack.Mark{}, nil) }); err != nil {
 					b.Fatal(err)
 				}
 			}
