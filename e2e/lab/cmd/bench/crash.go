@@ -161,7 +161,7 @@ func forgetAll(w *world) error {
 
 // idle counts those that a node's kernel has, established.
 func (c *crowd) idle(j int) (n int, err error) {
-	first, end := crowdFlow(0).Src, crowdFlow(idleFlows).Src
+	first, end := crowdFlow(0).Src, crowdFlow(crowdPods-1).Src.Next()
 	err = c.inside(j, func() error {
 		_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 			if src := e.Original.Src; c.scope.Has(e) && !src.Less(first) && src.Less(end) && e.TCPState == conntrack.TCPEstablished {

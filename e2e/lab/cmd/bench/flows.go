@@ -118,11 +118,14 @@ func newCrowd(w *world, holder int) (*crowd, error) {
 // crowdPorts are enough for a crowd towards a few partners, and clear of NodePorts.
 const crowdPorts = 28000
 
+// crowdPods share the connections.
+const crowdPods = 1000
+
 func crowdFlow(n int) flows.Flow {
 	port := uint16(1500 + n%crowdPorts)
 	return flows.Flow{
 		Key: flows.Key{
-			Src: netip.AddrFrom4([4]byte{10, 250, byte(n >> 8), byte(n)}), Dst: netip.AddrFrom4([4]byte{198, 51, 100, byte(1 + n/crowdPorts)}),
+			Src: netip.AddrFrom4([4]byte{10, 250, byte(n % crowdPods >> 8), byte(n % crowdPods)}), Dst: netip.AddrFrom4([4]byte{198, 51, 100, byte(1 + n/crowdPorts)}),
 			SrcPort: port, DstPort: 443, Protocol: unix.IPPROTO_TCP,
 		},
 		Port: port, State: conntrack.TCPEstablished, Status: uint8(conntrack.SeenReply | conntrack.Assured),
