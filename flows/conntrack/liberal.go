@@ -78,14 +78,14 @@ func (t Timeouts) TendEvery() time.Duration {
 func (t Timeouts) Tend(zone uint16, mask uint32, marks []uint32, idle time.Duration) (int, error) {
 	var changed []Entry
 	for _, filter := range covering(mask, marks) {
-		if _, err := Dump(filter, func(e *Entry) bool {
-			if c, must := t.tended(e, idle); must && e.Zone == zone && slices.Contains(marks, e.Mark&mask) {
-				changed = append(changed, c)
-			}
-			return false
-		}); err != nil {
+		found, err := collect(filter, func(e *Entry) (Entry, bool) {
+			c, must := t.tended(e, idle)
+			return c, must && e.Zone == zone && slices.Contains(marks, e.Mark&mask)
+		})
+		if err != nil {
 			return 0, err
 		}
+		changed = append(changed, found...)
 	}
 	if len(changed) == 0 {
 		return 0, nil
