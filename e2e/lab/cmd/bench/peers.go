@@ -102,7 +102,7 @@ func (b *bench) peers(ctx context.Context) (string, error) {
 			trial := func(w *world, s side) error { return b.strikeAll(ctx, w, s, n, p, results) }
 			err := b.inLabOf(p, trial)
 			for try := 1; err != nil && p.theirs() && ctx.Err() == nil && try < 3; try++ {
-				progress("peers %d/%d %s is begun anew: %v", n+1, b.trials, p.name, err)
+				progress("peers %d/%d %s gets a new lab: %v", n+1, b.trials, p.name, err)
 				anew[p.title]++
 				err = b.inLabOf(p, trial)
 			}

@@ -90,7 +90,7 @@ func peersText(results map[cell]*suffered, anew map[string]int) string {
 	}
 	text := table(rows)
 	if len(anew) > 0 {
-		begun := [][]string{{"what did not work in a lab", "labs begun anew"}}
+		begun := [][]string{{"system", "labs rebuilt"}}
 		for _, title := range slices.Sorted(maps.Keys(anew)) {
 			begun = append(begun, []string{title, fmt.Sprint(anew[title])})
 		}

@@ -68,7 +68,7 @@ func (all standstills) longest() (most time.Duration) {
 }
 
 // standstillsTitle is of what String gives.
-const standstillsTitle = "standstills of the machine / the longest, ms"
+const standstillsTitle = "stalls of the machine / the longest, ms"
 
 func (all standstills) String() string {
 	return fmt.Sprintf("%d / %.0f", len(all), 1e3*all.longest().Seconds())
