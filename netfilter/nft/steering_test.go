@@ -81,6 +81,20 @@ func TestClassification(t *testing.T) {
 			target(markC, "0.0.0.0/0", tcp(0, 65535)),
 		},
 	))
+
+	// This subtest counts packets, so it precedes the TCP connections, whose last ACK comes at any time.
+	t.Run("other protocols", func(t *testing.T) {
+		before := l.counted(tableName)
+		for _, ping := range []struct{ src, dst, way string }{
+			{pods[0], servers[0], "by_b"}, {pods[0], servers[1], "selected"}, {pods[0], servers[2], "by_c"},
+			{pods[1], servers[0], "by_c"}, {pods[2], servers[0], "selected"}, {pods[3], servers[0], "unselected"},
+		} {
+			l.ping(ping.src, ping.dst)
+			before[ping.way]++
+			l.expect(before)
+		}
+	})
+
 	for _, c := range []struct{ way, network, src, dst string }{
 		{"b", "udp", pods[0], servers[0] + ":443"},
 		{"b", "tcp", pods[0], servers[0] + ":8080"},
@@ -100,18 +114,6 @@ func TestClassification(t *testing.T) {
 	} {
 		l.via(c.way, c.network, c.src, c.dst)
 	}
-
-	t.Run("other protocols", func(t *testing.T) {
-		before := l.counted(tableName)
-		for _, ping := range []struct{ src, dst, way string }{
-			{pods[0], servers[0], "by_b"}, {pods[0], servers[1], "selected"}, {pods[0], servers[2], "by_c"},
-			{pods[1], servers[0], "by_c"}, {pods[2], servers[0], "selected"}, {pods[3], servers[0], "unselected"},
-		} {
-			l.ping(ping.src, ping.dst)
-			before[ping.way]++
-			l.expect(before)
-		}
-	})
 
 	t.Run("others", func(t *testing.T) {
 		table := steering(map[string]int{pods[0]: 0, pods[1]: 1}, nil, []nf.Target{target(markB, "203.0.113.0/24")})
@@ -147,6 +149,7 @@ func TestClassification(t *testing.T) {
 	})
 
 	t.Run("exceptions of all targets", func(t *testing.T) {
+		l := newLab(t) // without TCP packets to count
 		table := steering(map[string]int{pods[0]: 0}, []nf.Target{target(markB, "0.0.0.0/0"), target(markC, "203.0.113.130/32")})
 		table.Classifiers[0].Except = []netip.Prefix{netip.MustParsePrefix("203.0.113.9/32"), netip.MustParsePrefix("203.0.113.128/25")}
 		l.apply(table)

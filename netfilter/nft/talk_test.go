@@ -175,7 +175,11 @@ func (l *lab) via(way, network, src, dst string) answer {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	defer t.conn.Close()
+	// A UDP socket stays open until the test ends. Otherwise a later socket could get its port, and with the port its
+	// conntrack entry. TIME_WAIT holds a TCP port.
+	if network == "tcp" {
+		defer t.conn.Close()
+	}
 	if way != "" {
 		return t.must(way)
 	}
