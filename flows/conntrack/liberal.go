@@ -1,7 +1,6 @@
 package conntrack
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -76,19 +75,13 @@ func (t Timeouts) TendEvery() time.Duration {
 // flags, and replaces a short timeout by that of an established connection if the entry has seen no packet for idle. It
 // returns how many entries it changed.
 func (t Timeouts) Tend(zone uint16, mask uint32, marks []uint32, idle time.Duration) (int, error) {
-	var changed []Entry
-	for _, filter := range covering(mask, marks) {
-		found, err := collect(filter, func(e *Entry) (Entry, bool) {
-			c, must := t.tended(e, idle)
-			return c, must && e.Zone == zone && slices.Contains(marks, e.Mark&mask)
-		})
-		if err != nil {
-			return 0, err
-		}
-		changed = append(changed, found...)
-	}
-	if len(changed) == 0 {
-		return 0, nil
+	// The dump has no filter, because the kernel does not yield the CPU while it skips entries.
+	changed, err := collect(Mark{}, func(e *Entry) (Entry, bool) {
+		c, must := t.tended(e, idle)
+		return c, must && e.Zone == zone && slices.Contains(marks, e.Mark&mask)
+	})
+	if err != nil || len(changed) == 0 {
+		return 0, err
 	}
 	w, err := NewWriter()
 	if err != nil {
@@ -125,16 +118,4 @@ func (t Timeouts) hasIdled(e *Entry, idle time.Duration) bool {
 	return idle == 0 || !slices.ContainsFunc([]time.Duration{t.unacknowledged, t.retransmitted, t.tcp[tcpClose]}, func(set time.Duration) bool {
 		return e.Timeout <= set && e.Timeout+time.Second > set-idle
 	})
-}
-
-// covering returns filters that together match all the marks, and no entry without a mark. Each dump walks the whole
-// table, so marks with the same lowest bit share a filter.
-func covering(mask uint32, marks []uint32) []Mark {
-	filters := map[Mark]bool{}
-	for _, m := range marks {
-		if lowest := m & -m; lowest != 0 {
-			filters[Mark{Value: lowest, Mask: mask & (lowest | (lowest - 1))}] = true
-		}
-	}
-	return slices.Collect(maps.Keys(filters))
 }

@@ -1,7 +1,6 @@
 package conntrack
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -74,25 +73,5 @@ func TestTendTakesBackAConnectionThatOutlivedAnRST(t *testing.T) {
 	e := Entry{Original: Tuple{Protocol: unix.IPPROTO_TCP}, TCPState: TCPEstablished, Status: SeenReply, Timeout: time.Hour, tcpFlags: beLiberal | maxAckSet}
 	if c, _ := defaultTimeouts().tended(&e, 0); c.change != (flagChange{prolongable, prolongable | maxAckSet}) || c.Timeout != 0 {
 		t.Errorf("the correction is %+v with timeout %s", c.change, c.Timeout)
-	}
-}
-
-func TestFewFiltersCoverAllMarks(t *testing.T) {
-	const mask = 0xff00
-	var marks []uint32
-	for slot := uint32(1); slot < 255; slot++ {
-		marks = append(marks, slot<<8)
-	}
-	filters := covering(mask, marks)
-	matching := func(mark uint32) int {
-		return len(slices.DeleteFunc(slices.Clone(filters), func(f Mark) bool { return mark&f.Mask != f.Value }))
-	}
-	if len(filters) != 8 || matching(^uint32(mask)) != 0 {
-		t.Errorf("%d filters, of which %d match an entry with only foreign bits", len(filters), matching(^uint32(mask)))
-	}
-	for _, m := range marks {
-		if n := matching(m | 0x10001); n != 1 {
-			t.Errorf("%d filters match %#x", n, m)
-		}
 	}
 }
