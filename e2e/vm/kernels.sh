@@ -13,6 +13,7 @@ splits() {
 	echo "== Linux $1: the relay passes what GRO has merged"
 	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^TestTheRelayPassesWhatGROHasMerged' ./vip/relay || status=1
 }
+# TestVMBoot must be the first test of its machine, and tests run in the order of their file names.
 smoke='TestVMBoot|TestVMSmoke|TestAPartnerByItsName'
 retries=TestOnlySelectedPodsSYNsAreSentAgainSooner
 
@@ -39,6 +40,7 @@ if [ $? = 124 ]; then
 	echo "== Linux 5.10 was not tested: Debian no longer serves it"
 else
 	loads 5.10
-	vm 5.10 "$smoke|TestBesideCilium|TestVMBlocks"
+	vm 5.10 "$smoke|TestBesideCilium"
+	vm 5.10 TestVMBlocks
 fi
 exit $status
