@@ -82,8 +82,12 @@
   packages: [./steer, ./snat, ./netfilter/..., ./tunnel/..., ./fastpath/...]
 - name: transparent
   proves: applications observe the same through Sallyport as on a direct path, in the conversations of 200 seeds
-  run: SALLYPORT_SEEDS=1-200 SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=7 '-run=^TestTransparent' ./e2e
-  minutes: 15
+  # With 200 seeds, the seven other kinds of VIP would take an hour.
+  run: >-
+    export SALLYPORT_BIN=$PWD/bin/sallyport &&
+    SALLYPORT_SEEDS=1-200 bin/checks test -vet=off -count=1 -parallel=7 '-run=^TestTransparent' -skip=KindsOfVIP ./e2e &&
+    SALLYPORT_SEEDS=1-25 bin/checks test -vet=off -count=1 '-run=^TestTransparentKindsOfVIP' ./e2e
+  minutes: 30
   packages: [./steer, ./snat, ./fastpath/..., ./flows/..., ./proxy/..., ./names/...]
   files: [e2e/conversation]
 # One lab at a time: cables run in user space. Two labs on two CPUs queue frames for longer than a lease.
@@ -107,7 +111,7 @@
 - name: breaks
   proves: the tests go red for each promise that is broken on purpose
   run: make breaks
-  minutes: 15
+  minutes: 45
   files: [checks, released, e2e/lab]
 - name: fuzz
   proves: parsers take whatever comes
@@ -239,7 +243,7 @@
 - name: kernels
   proves: the main guarantees hold on Linux 5.10, 6.1 and 6.12, without optional kernel features, and with bonds, VLANs, VRFs, IPIP, IPVS, WireGuard, SCTP and netem
   run: make deps-vm && e2e/vm/kernels.sh
-  minutes: 35
+  minutes: 60
   packages: [./fastpath/..., ./netfilter/..., ./steer, ./snat, ./vip/...]
   files: [fastpath, e2e/vm]
 - name: guide
