@@ -151,6 +151,7 @@ func TestClassification(t *testing.T) {
 	t.Run("exceptions of all targets", func(t *testing.T) {
 		l := newLab(t) // without TCP packets to count
 		table := steering(map[string]int{pods[0]: 0}, []nf.Target{target(markB, "0.0.0.0/0"), target(markC, "203.0.113.130/32")})
+		l.apply(table) // so that the exceptions are added to an existing table
 		table.Classifiers[0].Except = []netip.Prefix{netip.MustParsePrefix("203.0.113.9/32"), netip.MustParsePrefix("203.0.113.128/25")}
 		l.apply(table)
 		l.via("b", "udp", pods[0], servers[0]+":443")
@@ -172,6 +173,9 @@ func TestClassification(t *testing.T) {
 			l.apply(v6)
 			l.via(way, "udp", pods6[0], "["+server6+"]:443")
 		}
+		v6.Classifiers[0].Except = nil
+		l.apply(v6)
+		l.via("b", "udp", pods6[0], "["+server6+"]:443")
 	})
 
 	t.Run("IPv6", func(t *testing.T) {
