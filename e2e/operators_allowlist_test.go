@@ -251,6 +251,7 @@ func TestRecordWhatAReleaseStores(t *testing.T) {
 		"audit-log":          w.recorded(holder),
 		"gateway-view":       filepath.Join(w.StateDir(lab.Gateway, holder), "gateway-view.json"),
 		"gateway-names":      filepath.Join(w.StateDir(lab.Gateway, holder), "gateway-names.json"),
+		"gateway-election":   filepath.Join(w.StateDir(lab.Gateway, holder), "gateway-election.json"),
 		"agent-names":        filepath.Join(w.StateDir(lab.Agent, 1), "agent-names.json"),
 		"allowlist-of-nft":   filepath.Join(partnerSide.state, "nft", "allowlist-nft-inet-firewall-partners"),
 		"allowlist-of-ipset": filepath.Join(partnerSide.state, "ipset", "allowlist-ipset-partners"),

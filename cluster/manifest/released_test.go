@@ -24,6 +24,9 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 			for _, vip := range r.VIPs[1:] {
 				lines = append(lines, fmt.Sprintf("route %s has the second VIP %s", r.Name, vip))
 			}
+			if r.Limits != (cluster.Limits{}) {
+				lines = append(lines, fmt.Sprintf("route %s has the limits %+v", r.Name, r.Limits))
+			}
 			for _, host := range r.Hosts {
 				lines = append(lines, fmt.Sprintf("route %s takes the host %s", r.Name, host))
 			}

@@ -1,0 +1,35 @@
+package owner
+
+import (
+	"encoding/json"
+	"log/slog"
+	"os"
+	"testing"
+
+	records "github.com/sallyport/sallyport/released"
+)
+
+func TestReleasedElectionStatesOpenWhole(t *testing.T) {
+	records.Each(t, "stored/gateway-election", func(t *testing.T, path string) {
+		before, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var flags memory
+		if err := json.Unmarshal(before, &flags); err != nil {
+			t.Fatal(err)
+		}
+		cfg := Config{Name: flags.Name, Replicas: flags.Replicas, Join: flags.Join, StateDir: t.TempDir()}
+		if err := os.WriteFile(cfg.memoryFile(), before, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := cfg.store(cfg.recall(electors{}, slog.New(slog.DiscardHandler))); err != nil {
+			t.Fatal(err)
+		}
+		now, err := os.ReadFile(cfg.memoryFile())
+		if err != nil {
+			t.Fatal(err)
+		}
+		records.Whole(t, before, now)
+	})
+}
