@@ -66,14 +66,24 @@ func (e *Entry) correction(r *netlink.Request, seq uint32) error {
 	return nil
 }
 
+// correct applies corrections. An entry that is gone is no error.
+func correct(corrections []Entry) error {
+	w, err := NewWriter()
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	return w.update(corrections, (*Entry).correction)
+}
+
 // TendEvery returns how often Tend must run, a minute with the kernel's default timeouts.
 func (t Timeouts) TendEvery() time.Duration {
 	return max(min(t.unacknowledged, t.retransmitted)/5, time.Second)
 }
 
-// Tend corrects the liberal entries that are in the zone and have one of the marks under mask. It clears their stale
-// flags, and replaces a short timeout by that of an established connection if the entry has seen no packet for idle. It
-// returns how many entries it changed.
+// Tend corrects the entries that are in the zone and have one of the marks under mask. It clears the stale flags of
+// liberal entries, and replaces a short timeout by that of an established connection if the entry has seen no packet for
+// idle. It returns how many entries it changed.
 func (t Timeouts) Tend(zone uint16, mask uint32, marks []uint32, idle time.Duration) (int, error) {
 	// The dump has no filter, because the kernel does not yield the CPU while it skips entries.
 	changed, err := collect(Mark{}, func(e *Entry) (Entry, bool) {
@@ -83,24 +93,26 @@ func (t Timeouts) Tend(zone uint16, mask uint32, marks []uint32, idle time.Durat
 	if err != nil || len(changed) == 0 {
 		return 0, err
 	}
-	w, err := NewWriter()
-	if err != nil {
-		return 0, err
-	}
-	defer w.Close()
-	return len(changed), w.update(changed, (*Entry).correction)
+	return len(changed), correct(changed)
 }
 
 // tended returns the correction that an entry needs, or false if it needs none.
 func (t Timeouts) tended(e *Entry, idle time.Duration) (Entry, bool) {
-	if e.TCPState != TCPEstablished || e.Status&SeenReply == 0 || e.tcpFlags&beLiberal == 0 {
+	if e.TCPState != TCPEstablished || e.Status&SeenReply == 0 {
 		return Entry{}, false
 	}
+	if e.tcpFlags&beLiberal == 0 {
+		return t.tendedStrict(e, idle)
+	}
 	c := Entry{Original: e.Original, Zone: e.Zone, change: flagChange{mask: e.tcpFlags & staleFlags}}
+	if e.replyAcked { // without maxAckSet, the old count would apply again
+		c.change.mask |= e.tcpFlags & promptFlags
+	}
 	// A long timeout that runs out looks like a short one in the end. Tend sees it at least once between short and
 	// ending, and then lets the entry expire.
-	short := max(t.unacknowledged, t.retransmitted)
-	ending, normal, marked := short+2*t.TendEvery(), t.Normal(*e), e.tcpFlags&prolongable != 0
+	short, ending := t.shortAndEnding()
+	normal := t.Normal(*e)
+	marked := e.tcpFlags&prolongable != 0
 	switch {
 	case e.Timeout > ending && !marked:
 		c.change.value, c.change.mask = prolongable, c.change.mask|prolongable
@@ -110,6 +122,28 @@ func (t Timeouts) tended(e *Entry, idle time.Duration) (Entry, bool) {
 		c.Timeout = normal
 	}
 	return c, c.change.mask != 0 || c.Timeout != 0
+}
+
+// tendedStrict is tended for an entry that sees all packets. Only repeated ACKs, such as a pod's answers to prompts,
+// shorten its timeout wrongly: no data is in flight then, and nothing follows. An entry whose long timeout runs out
+// gets the flag of unacknowledged data, and so expires. The next packets clear that flag.
+func (t Timeouts) tendedStrict(e *Entry, idle time.Duration) (Entry, bool) {
+	short, ending := t.shortAndEnding()
+	c := Entry{Original: e.Original, Zone: e.Zone}
+	switch {
+	case e.tcpFlags&unacknowledged != 0 || e.Timeout > ending || t.Normal(*e) <= ending:
+	case e.Timeout > short:
+		c.change = flagChange{unacknowledged, unacknowledged}
+	case e.Timeout > t.tcp[tcpClose] && t.hasIdled(e, idle): // an RST leaves less
+		c.Timeout = t.Normal(*e)
+	}
+	return c, c.change.mask != 0 || c.Timeout != 0
+}
+
+// shortAndEnding returns the longer of the short timeouts, and the time left from which a long timeout is running out.
+func (t Timeouts) shortAndEnding() (short, ending time.Duration) {
+	short = max(t.unacknowledged, t.retransmitted)
+	return short, short + 2*t.TendEvery()
 }
 
 // hasIdled reports whether an entry with a short timeout has seen no packet for idle, whichever short timeout its last

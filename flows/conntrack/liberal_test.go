@@ -30,6 +30,11 @@ func lifetime(t Timeouts, e Entry) (lived time.Duration) {
 
 func TestTendGivesAnIdleConnectionOneOrdinaryTimeout(t *testing.T) {
 	const short, days = 300 * time.Second, 120 * time.Hour
+	strict := func(e Entry, left time.Duration) Entry {
+		e.tcpFlags = 0
+		e.Timeout = left
+		return e
+	}
 	for _, c := range []struct {
 		what   string
 		change func(*Entry, *Timeouts)
@@ -41,7 +46,10 @@ func TestTendGivesAnIdleConnectionOneOrdinaryTimeout(t *testing.T) {
 		{"a standby's timeout", func(e *Entry, _ *Timeouts) { e.Timeout = StandbyLast }, StandbyLast},
 		{"a host that keeps connections for six minutes", func(_ *Entry, t *Timeouts) { t.tcp[TCPEstablished] = 6 * time.Minute }, short},
 		{"a reset connection", func(e *Entry, _ *Timeouts) { e.tcpFlags &^= prolongable }, short},
-		{"a strict entry", func(e *Entry, _ *Timeouts) { e.tcpFlags &^= beLiberal }, short},
+		{"a strict entry with unacknowledged data", func(e *Entry, _ *Timeouts) { e.tcpFlags = unacknowledged }, short},
+		{"a strict entry after repeated ACKs", func(e *Entry, _ *Timeouts) { e.tcpFlags = 0 }, days + time.Minute},
+		{"a strict entry with an ordinary timeout", func(e *Entry, _ *Timeouts) { *e = strict(*e, days) }, days},
+		{"a strict entry after an RST", func(e *Entry, _ *Timeouts) { *e = strict(*e, 3*time.Second) }, 3 * time.Second},
 		{"an unanswered connection", func(e *Entry, _ *Timeouts) { e.Status = 0 }, short},
 		{"a closing connection", func(e *Entry, _ *Timeouts) { e.TCPState = tcpFinWait }, short},
 	} {

@@ -141,6 +141,9 @@ func parseProtoInfo(b []byte, e *Entry) error {
 				var flags uint8
 				err := read8(value, &flags)
 				e.tcpFlags |= flags
+				if kind == ctaTCPFlagsReply {
+					e.replyAcked = flags&maxAckSet != 0
+				}
 				return err
 			}
 			return nil

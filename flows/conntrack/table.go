@@ -43,9 +43,10 @@ type Entry struct {
 	Sent, Received Counters
 	Counted        bool
 
-	id       uint32     // CTA_ID: guards against deleting a successor of the same tuple
-	tcpFlags uint8      // from a Dump: the flags that either direction has
-	change   flagChange // for a correction
+	id         uint32     // CTA_ID: guards against deleting a successor of the same tuple
+	tcpFlags   uint8      // from a Dump: the flags that either direction has
+	replyAcked bool       // from a Dump: the reply direction has maxAckSet
+	change     flagChange // for a correction
 }
 
 // Counters of one direction.

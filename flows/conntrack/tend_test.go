@@ -25,7 +25,7 @@ func TestTendProlongsOnlyLiveEntriesOfTheVIPs(t *testing.T) {
 		{"a mark that no VIP has", 0x0300, zone, conntrack.Insert, false},
 		{"no mark", 0, zone, conntrack.Insert, false},
 		{"another zone", 0x0100, 0, conntrack.Insert, false},
-		{"a strict entry", 0x0100, zone, conntrack.InsertStrict, false},
+		{"a strict entry", 0x0100, zone, conntrack.InsertStrict, true},
 		{"a reset connection", 0x0100, zone, func(e conntrack.Entry) error {
 			if err := conntrack.Insert(e); err != nil {
 				return err

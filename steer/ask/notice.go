@@ -18,7 +18,7 @@ import (
 // A notice tells a node's agent that a VIP has failed over. It is an empty ping from the VIP inside a tunnel packet, so
 // it needs no port of its own, and does nothing on a node of an earlier release.
 const (
-	noticeID   = 0x5a11
+	NoticeID   = 0x5a11
 	noticeSize = 8
 )
 
@@ -26,9 +26,9 @@ const (
 func Notify(cfg tunnel.Config, inside, from, node netip.Addr) error {
 	var conn net.Conn
 	var err error
-	notice := packet(cfg.VNI, inside, node, noticeID, 0)
+	notice := packet(cfg.VNI, inside, node, NoticeID, 0)
 	if from == node { // a host takes its own tunnel packet for a forged one
-		notice = echo(inside, node, noticeID, 0)
+		notice = echo(inside, node, NoticeID, 0)
 		conn, err = net.DialIP(icmpNetwork(node.Is6()), &net.IPAddr{IP: inside.AsSlice()}, &net.IPAddr{IP: node.AsSlice()})
 	} else {
 		conn, err = net.DialUDP("udp", &net.UDPAddr{IP: from.AsSlice()}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
@@ -63,7 +63,7 @@ func Notices(ctx context.Context, v6 bool, heard func(inside netip.Addr)) error 
 			return nil
 		case err != nil:
 			return fmt.Errorf("receive pings: %w", err)
-		case n == noticeSize && binary.BigEndian.Uint16(buf[4:]) == noticeID:
+		case n == noticeSize && binary.BigEndian.Uint16(buf[4:]) == NoticeID:
 			source, _ := netip.AddrFromSlice(from.IP)
 			heard(source.Unmap())
 		}

@@ -1,0 +1,60 @@
+package agent
+
+import (
+	"errors"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/steer/ask"
+)
+
+// A failover's notice may come while no agent runs. It is a ping, so conntrack remembers it for 30 seconds by default.
+// The modification time of a file tells the next agent whether that covers the whole gap.
+
+// aliveEvery is how often an agent renews that time, for the case that it crashes.
+const aliveEvery = 10 * time.Second
+
+func (a *Agent) aliveFile() string { return filepath.Join(a.cfg.StateDir, "agent-alive.json") }
+
+// markAlive records that an agent has handled all notices until now.
+func (a *Agent) markAlive() {
+	err := os.Chtimes(a.aliveFile(), time.Time{}, time.Now())
+	if errors.Is(err, fs.ErrNotExist) {
+		err = os.WriteFile(a.aliveFile(), []byte("{}\n"), 0o600)
+	}
+	if err != nil { // the view reports a directory that cannot be written
+		a.log.Debug("cannot record that the agent runs", "error", err)
+	}
+}
+
+// missedNotices returns the sources of the notices that may have come while no agent ran. The zero address stands for
+// all VIPs. Earlier releases leave no file, and an upgrade counts as a short gap.
+func (a *Agent) missedNotices() ([]netip.Addr, error) {
+	timeouts, err := conntrack.ReadTimeouts()
+	if err != nil {
+		return nil, err
+	}
+	remembered := timeouts.Normal(conntrack.Entry{Original: conntrack.Tuple{Protocol: unix.IPPROTO_ICMP}})
+	gap := remembered
+	if alive, err := os.Stat(a.aliveFile()); err == nil {
+		// The last agent may have stopped in the pause before a round, and the kernel rounds timeouts down.
+		gap = time.Since(alive.ModTime()).Abs() + promptPause + time.Second
+	}
+	if gap > remembered {
+		return []netip.Addr{{}}, nil
+	}
+	notices, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		return e.Original.ICMPID == ask.NoticeID && remembered-e.Timeout <= gap
+	})
+	sources := make([]netip.Addr, len(notices))
+	for i, e := range notices {
+		sources[i] = e.Original.Src
+	}
+	return sources, err
+}

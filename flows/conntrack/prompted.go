@@ -1,0 +1,45 @@
+package conntrack
+
+// A pod answers each prompt (package prompt) with the same ACK, and the partner does not reply. Every conntrack on the
+// path takes the third such ACK for a retransmission, and cuts the timeout from days to minutes
+// (nf_conntrack_tcp_max_retrans). That includes the partner's firewall, which Tend cannot reach. So a connection gets
+// at most two prompts until its partner has sent again.
+//
+// The count is kept in the entry of the pod's node, and so outlives the agent. It takes two TCP flags that the kernel
+// defines only for another field (last_flags, include/uapi/linux/netfilter/nf_conntrack_tcp.h). Counting a prompt
+// clears MAXACK_SET, which conntrack sets again in the reply direction at the partner's next packet.
+const (
+	promptedOnce  = 0x40
+	promptedTwice = 0x80
+
+	promptFlags = promptedOnce | promptedTwice
+)
+
+// prompts returns the flag for the number of prompts since the partner's last packet, or 0.
+func (e *Entry) prompts() uint8 {
+	if e.replyAcked {
+		return 0
+	}
+	return e.tcpFlags & promptFlags
+}
+
+// Promptable reports whether the connection of an entry from a Dump is open and can take another prompt without harm.
+func (e *Entry) Promptable() bool { return e.Open() && e.prompts() != promptedTwice }
+
+// counted returns the correction that counts one more prompt.
+func (e *Entry) counted() Entry {
+	change := flagChange{promptedTwice, promptFlags | maxAckSet}
+	if e.prompts() == 0 {
+		change.value = promptedOnce
+	}
+	return Entry{Original: e.Original, Zone: e.Zone, change: change}
+}
+
+// CountPrompts records one more prompt in each of the entries, which come from a Dump. One that is gone is no error.
+func CountPrompts(entries []Entry) error {
+	changed := make([]Entry, len(entries))
+	for i := range entries {
+		changed[i] = entries[i].counted()
+	}
+	return correct(changed)
+}
