@@ -71,6 +71,7 @@ type Mirror struct {
 	byVIP       map[netip.Addr]*replicator
 	anchors     conntrack.Anchors
 	overruns    atomic.Uint64
+	arrived     chan struct{} // signals that this gateway has become the holder of a VIP
 
 	listener atomic.Pointer[conntrack.Listener]
 }
@@ -89,7 +90,7 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	m := &Mirror{
 		Config: cfg, log: log, ring: ring,
 		server: stream.NewServer(ring, func() time.Duration { return time.Since(began) }, log),
-		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.Ways),
+		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.Ways), arrived: make(chan struct{}, 1),
 	}
 	m.timeouts.Store(&timeouts)
 	m.server.Lag = cfg.Lag
@@ -151,6 +152,10 @@ func (m *Mirror) Run(ctx context.Context) error {
 	}
 	g.Go(func() error {
 		reconcile.Every(ctx, readTimeoutsEvery, m.readTimeouts)
+		return nil
+	})
+	g.Go(func() error {
+		priority.Ordinary(func() { m.confirmPickups(ctx) })
 		return nil
 	})
 	g.Go(func() error { return m.server.Run(ctx, m.At) })

@@ -61,6 +61,15 @@ func (p *publisher) publish(now time.Duration) {
 	}
 }
 
+// inject publishes changes for which the kernel sends no event.
+func (p *publisher) inject(changes []flows.Change) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if f := p.feed.Load(); f != nil && len(changes) > 0 {
+		f.Add(changes...)
+	}
+}
+
 // forget drops the early batches from before a time. If there were any, the table has diverged.
 func (p *publisher) forget(before time.Duration) {
 	n := 0

@@ -110,6 +110,10 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 		feed := p.publisher.begin(r.since, func(diverged bool) *stream.Feed {
 			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, have, exact && !diverged, holderTable{p})
 		})
+		select {
+		case p.mirror.arrived <- struct{}{}:
+		default:
+		}
 		running.Go(func() {
 			for reconcile.Pause(ctx, wait) {
 				next := time.Now().Add(restoreDelay)
