@@ -4,7 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"net/http"
+	"os"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -21,6 +25,7 @@ import (
 // Client speaks to one API server.
 type Client struct {
 	config *rest.Config
+	http   *http.Client     // shared by the API groups, so that they use one connection
 	core   *rest.RESTClient // pods, namespaces, nodes, Services
 	slices *rest.RESTClient // EndpointSlices
 	routes *rest.RESTClient // EgressRoutes
@@ -59,6 +64,9 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 
 	c := &Client{config: config, troubles: newTroubles(config.Host, log)}
 	var err error
+	if c.http, err = httpClient(c.Config()); err != nil {
+		return nil, fmt.Errorf("create a client for the API server: %w", err)
+	}
 	if c.core, err = c.group(corev1.SchemeGroupVersion, "/api", runtime.ContentTypeProtobuf); err != nil {
 		return nil, err
 	}
@@ -69,6 +77,13 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 		return nil, err
 	}
 	return c, nil
+}
+
+func httpClient(config *rest.Config) (*http.Client, error) {
+	service := "https://" + net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"))
+	dialer := &net.Dialer{KeepAlive: 30 * time.Second}
+	config.Dial = redial(dialer.DialContext, config.Host == service)
+	return rest.HTTPClientFor(config)
 }
 
 // Config returns a copy of the configuration, for other clients of the same API server.
@@ -95,7 +110,7 @@ func (c *Client) group(gv schema.GroupVersion, path, contentType string) (*rest.
 	config.ContentType = contentType
 	config.AcceptContentTypes = contentType + "," + runtime.ContentTypeJSON
 	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
-	client, err := rest.RESTClientFor(config)
+	client, err := rest.RESTClientForConfigAndClient(config, c.http)
 	if err != nil {
 		return nil, fmt.Errorf("create a client for %s: %w", gv, err)
 	}

@@ -1,0 +1,75 @@
+package kube
+
+import (
+	"context"
+	"errors"
+	"net"
+	"syscall"
+	"time"
+)
+
+// After a boot, the agent and kube-proxy start together, and all pods wait for the agent. Conntrack decides about DNAT
+// at a connection's first SYN. A connection to the API server's Service that begins before kube-proxy has its rules
+// therefore never succeeds, and only a new one does.
+const (
+	dialTimeout    = 30 * time.Second // as client-go's own dialer
+	redialInterval = time.Second
+)
+
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+// redial returns a dialer that makes a further attempt every redialInterval. The first attempt stays open meanwhile, so
+// a slow or distant server has all of dialTimeout to answer.
+//
+// Without kube-proxy's rules, a router may also reject the Service's address. With viaService, the dialer continues
+// after that error too, because the backoff of a failed watch would soon reach many seconds.
+func redial(dial dialFunc, viaService bool) dialFunc {
+	type attempt struct {
+		conn  net.Conn
+		err   error
+		first bool
+	}
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		attempts := make(chan attempt)
+		try := func(timeout time.Duration, first bool) {
+			limited, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			conn, err := dial(limited, network, address)
+			select {
+			case attempts <- attempt{conn, err, first}:
+			case <-ctx.Done():
+				if err == nil {
+					_ = conn.Close()
+				}
+			}
+		}
+		go try(dialTimeout, true)
+		tick := time.NewTicker(redialInterval)
+		defer tick.Stop()
+		var rejected error
+		for {
+			select {
+			case <-tick.C:
+				go try(redialInterval, false)
+			case a := <-attempts:
+				switch {
+				case viaService && unreachable(a.err):
+					rejected = a.err
+				case a.err == nil || a.first || errors.Is(a.err, syscall.ECONNREFUSED):
+					return a.conn, a.err
+				}
+			case <-ctx.Done():
+				if rejected != nil {
+					return nil, rejected
+				}
+				return nil, &net.OpError{Op: "dial", Net: network, Err: ctx.Err()}
+			}
+		}
+	}
+}
+
+func unreachable(err error) bool {
+	return errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EHOSTUNREACH)
+}
