@@ -71,15 +71,15 @@ func oneLine(script string) string {
 	return strings.Join(strings.Split(strings.TrimSpace(script), "\n"), "; ")
 }
 
-// installCalico applies the manifest without what runs in containers.
-func installCalico(ctx context.Context, c *Cluster) error {
+// CalicoObjects returns Calico's manifest without what runs in containers.
+func CalicoObjects(ctx context.Context) (string, error) {
 	source, err := calicoModule.source(ctx, calicoPath)
 	if err != nil {
-		return err
+		return "", err
 	}
 	text, err := os.ReadFile(filepath.Join(source, "manifests", "calico-vxlan.yaml"))
 	if err != nil {
-		return fmt.Errorf("read Calico's manifest: %w", err)
+		return "", fmt.Errorf("read Calico's manifest: %w", err)
 	}
 	var objects []string
 	workload := regexp.MustCompile(`(?m)^kind: (DaemonSet|Deployment|PodDisruptionBudget)$`)
@@ -88,8 +88,16 @@ func installCalico(ctx context.Context, c *Cluster) error {
 			objects = append(objects, object)
 		}
 	}
+	return strings.Join(objects, "\n---\n"), nil
+}
+
+func installCalico(ctx context.Context, c *Cluster) error {
+	objects, err := CalicoObjects(ctx)
+	if err != nil {
+		return err
+	}
 	// The descriptions of its CRDs do not fit the annotation of a client-side apply.
-	if _, err := c.API.Kubectl(ctx, strings.Join(objects, "\n---\n"), "apply", "--server-side", "-f", "-"); err != nil {
+	if _, err := c.API.Kubectl(ctx, objects, "apply", "--server-side", "-f", "-"); err != nil {
 		return err
 	}
 	for _, account := range []string{"calico-node", "calico-cni-plugin"} {
