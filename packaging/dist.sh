@@ -12,8 +12,8 @@ umask 022
 
 VERSION=$(packaging/version.sh)
 [ "$VERSION" != devel ] || { echo "dist: this directory is not a Git checkout, so it has no version: build from a clone" >&2; exit 1; }
-default_image=$(sed -n 's/^  repository: //p' charts/sallyport/values.yaml)
-: "${IMAGE:=$default_image}" "${DOWNLOADS:=https://github.com/sallyport/sallyport/releases/download}"
+[ -n "${IMAGE:-}" ] || echo "dist: without IMAGE, the chart and install.yaml name an image that is not published: preload or mirror it, or give IMAGE" >&2
+: "${IMAGE:=ghcr.io/sallyport/sallyport}" "${DOWNLOADS:=https://github.com/sallyport/sallyport/releases/download}"
 [[ $IMAGE =~ ^[a-z0-9.-]+(:[0-9]+)?(/[a-z0-9._-]+)+$ ]] || { echo "dist: IMAGE=$IMAGE: give a repository without a tag, such as registry.example.com/sallyport" >&2; exit 1; }
 PATH=$(packaging/tools.sh goreleaser syft helm)
 export VERSION DOWNLOADS SYFT_CHECK_FOR_APP_UPDATE=false GOFLAGS=-trimpath CGO_ENABLED=0

@@ -149,9 +149,9 @@ agent:
   # Additional arguments for the agent
   extraArgs: []
 
-# The image of all containers. Set `repository` to your own, because the default image is not published. `tag` defaults to the chart's version. A `digest` (`sha256:...`) overrides the tag. `pullSecrets` is a list of Secret names
+# The image of all containers. Set `repository` to your own, because [no image is published](#the-image). `tag` defaults to the chart's version. A `digest` (`sha256:...`) overrides the tag. `pullSecrets` is a list of Secret names
 image:
-  repository: ghcr.io/sallyport/sallyport
+  repository: null
   tag: ""
   digest: ""
   pullPolicy: IfNotPresent

@@ -26,12 +26,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 
-{{- define "sallyport.image" -}}
-{{- with .Values.image -}}
-{{- if .digest }}{{ .repository }}@{{ .digest }}{{ else }}{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}
-{{- end }}
-{{- end }}
-
 {{- define "sallyport.gossipSecret" -}}
 {{- .Values.gossip.existingSecret | default (printf "%s-gossip" (include "sallyport.fullname" .)) }}
 {{- end }}

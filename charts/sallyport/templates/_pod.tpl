@@ -38,11 +38,6 @@ securityContext:
     add: [{{ join ", " . }}]
 {{- end }}
 
-{{- define "sallyport.image.fields" -}}
-image: {{ include "sallyport.image" . }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
-{{- end }}
-
 {{/* Who this is: the node's name and its addresses. Of these the gossip and the tunnel of IPv4 VIPs
 use the IPv4 one, whichever family the cluster has first. */}}
 {{- define "sallyport.nodeEnv" -}}

@@ -3,6 +3,9 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- define "sallyport.validate.running" -}}
 {{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-agent" (include "sallyport.fullname" .)) }}
 {{- range dig "spec" "template" "spec" "containers" list $agents }}
+{{- if eq .name "agent" }}
+{{- include "sallyport.validate.image" (list $ .) }}
+{{- end }}
 {{- if and (has "--cni-gate=true" .args) (not $.Values.agent.cni.confDir) }}
 {{- fail "agent.cni: without confDir and binDir the agents leave the CNI plugin on the nodes, and pods then cannot start after a reboot. First upgrade with agent.cni.enabled=false alone, until all agents have restarted" }}
 {{- end }}

@@ -1,0 +1,62 @@
+package packaging_test
+
+import (
+	"io/fs"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// manual returns the text of each page and example, with continued lines joined.
+func manual(t *testing.T) map[string]string {
+	t.Helper()
+	pages := map[string]string{}
+	for _, root := range []string{"../README.md", "../docs", "../examples", "../charts/sallyport/README.md", "../charts/sallyport/templates/NOTES.txt"} {
+		err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+			if err == nil && !d.IsDir() && filepath.Ext(path) != ".png" {
+				pages[path] = strings.ReplaceAll(string(read(t, path)), "\\\n", " ")
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return pages
+}
+
+// Nobody has published Sallyport's image. Whoever registered a name that the manual makes nodes pull would run as root.
+func TestNoCommandOfTheManualPullsAnUnpublishedImage(t *testing.T) {
+	for _, rule := range []struct {
+		commands, allowed, fix string
+		atLeast                int
+	}{
+		{
+			`helm (install|upgrade|template)\b[^\x60\n|]* (\S*/\S+|\$CHART)[^\x60\n|]*`,
+			` sallyport (\$CHART|dist/sallyport-VERSION\.tgz) |image\.repository=\$IMAGE.*image\.tag=`,
+			"name the chart $CHART, or set image.repository and image.tag", 12,
+		},
+		{`(?m)^ *(sudo )?make dist\b.*`, ` IMAGE=registry\.example\.com/`, "give IMAGE", 1},
+		{
+			`(--image=|\bimage: |\bIMAGE=|image\.repository=|\brepository: )[^\s\x60]+`,
+			`(=|: )"?(IMAGE$|\$IMAGE|\$image|(\$\{IMAGE:-)?registry\.example\.com/|\{\{)`,
+			"name the reader's own image", 12,
+		},
+	} {
+		allowed := regexp.MustCompile(rule.allowed)
+		commands := regexp.MustCompile(rule.commands)
+		seen := 0
+		for path, text := range manual(t) {
+			for _, command := range commands.FindAllString(text, -1) {
+				seen++
+				if !allowed.MatchString(command) {
+					t.Errorf("%s: %s: may pull an image that is not published: %s", path, command, rule.fix)
+				}
+			}
+		}
+		if seen < rule.atLeast {
+			t.Errorf("only %d commands match %s", seen, rule.commands)
+		}
+	}
+}
