@@ -92,6 +92,8 @@ type Gate struct {
 	mu      sync.Mutex
 	needed  bool // a route fails closed, so the gate must be installed
 	problem error
+	// volatile is the problem of a directory that a reboot empties. It counts only while the gate is needed.
+	volatile []cluster.Problem
 }
 
 // New builds a gate. It starts nothing.
@@ -179,6 +181,10 @@ func (g *Gate) Run(ctx context.Context) error {
 		}
 		before = missing
 		g.setProblem(err)
+		volatile := g.cfg.volatileProblems()
+		g.mu.Lock()
+		g.volatile = volatile
+		g.mu.Unlock()
 		select {
 		case <-ctx.Done():
 		case <-g.again:
@@ -230,6 +236,9 @@ func (g *Gate) setProblem(err error) {
 func (g *Gate) Problems() []cluster.Problem {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if g.problem == nil && g.needed {
+		return slices.Clone(g.volatile)
+	}
 	if g.problem == nil {
 		return nil
 	}

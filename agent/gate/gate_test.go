@@ -13,10 +13,19 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// host has the folders of a gate, with one configuration of a CNI's.
+// host has the folders of a gate, with one configuration of a CNI's. They are on a disk, which /tmp often is not.
 func host(t *testing.T) Config {
 	t.Helper()
-	dir := t.TempDir()
+	return hostIn(t, "/var/tmp")
+}
+
+func hostIn(t *testing.T, parent string) Config {
+	t.Helper()
+	dir, err := os.MkdirTemp(parent, "sallyport-gate-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
 	c := Config{ConfDir: filepath.Join(dir, "net.d"), BinDir: filepath.Join(dir, "bin"), RunDir: filepath.Join(dir, "run"), Program: filepath.Join(dir, "plugin")}
 	for _, d := range []string{c.ConfDir, c.BinDir} {
 		if err := os.Mkdir(d, 0o755); err != nil {
