@@ -75,6 +75,12 @@ func TestAPIServer(t testing.TB, flags ...string) *APIServer {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return TestAPIServerFrom(t, programs, flags...)
+}
+
+// TestAPIServerFrom is like TestAPIServer, with the programs of a directory.
+func TestAPIServerFrom(t testing.TB, programs string, flags ...string) *APIServer {
+	t.Helper()
 	a, err := StartAPIServer(t.Context(), programs, flags...)
 	if err != nil {
 		t.Fatal(err)

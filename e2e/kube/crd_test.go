@@ -16,7 +16,11 @@ import (
 // What Validate refuses the API server refuses by the CRD's rules, and nothing else.
 func TestTheCRDRefusesWhatIsWrong(t *testing.T) {
 	admin(t)
-	client, err := kube.Connect(server.Kubeconfig, "sallyport-test", slog.New(slog.DiscardHandler))
+	refusesWhatIsWrong(t, server.Kubeconfig)
+}
+
+func refusesWhatIsWrong(t *testing.T, kubeconfig string) {
+	client, err := kube.Connect(kubeconfig, "sallyport-test", slog.New(slog.DiscardHandler))
 	must(t, err)
 	for _, c := range routetest.Cases() {
 		t.Run(c.Name, func(t *testing.T) {

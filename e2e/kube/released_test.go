@@ -17,7 +17,11 @@ import (
 // Routes that a release took are in users' clusters and repositories.
 func TestTheCRDTakesReleasedRoutes(t *testing.T) {
 	admin(t)
-	client, err := kube.Connect(server.Kubeconfig, "sallyport-test", slog.New(slog.DiscardHandler))
+	takesReleasedRoutes(t, server.Kubeconfig)
+}
+
+func takesReleasedRoutes(t *testing.T, kubeconfig string) {
+	client, err := kube.Connect(kubeconfig, "sallyport-test", slog.New(slog.DiscardHandler))
 	must(t, err)
 	released.Each(t, "manifests", func(t *testing.T, path string) {
 		text, err := os.ReadFile(filepath.Join(path, "routes.yaml"))

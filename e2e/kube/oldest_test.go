@@ -1,0 +1,50 @@
+package kube_test
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/sallyport/sallyport/e2e/cluster"
+)
+
+// An older API server has other CEL libraries and cost estimates, and lacks newer fields.
+func TestTheOldestKubernetesTakesTheChart(t *testing.T) {
+	if _, err := exec.LookPath("micromamba"); err != nil {
+		t.Skip("needs micromamba, which downloads that API server")
+	}
+	chart, err := os.ReadFile(chartFolder + "/Chart.yaml")
+	must(t, err)
+	oldest := regexp.MustCompile(`(?m)^kubeVersion: ">=(\d+\.\d+)\.`).FindStringSubmatch(string(chart))
+	if oldest == nil {
+		t.Fatal("Chart.yaml names no oldest version of Kubernetes")
+	}
+	programs, err := cluster.WithAPIServerOf(t.Context(), oldest[1], t.Output())
+	must(t, err)
+	s := strictAPI{cluster.TestAPIServerFrom(t, programs)}
+	if version := s.do(t, "", "get", "--raw", "/version"); !strings.Contains(version, `"v`+oldest[1]+".") {
+		t.Fatalf("the API server is not %s: %s", oldest[1], version)
+	}
+	helm := func(verb string, options ...string) string {
+		t.Helper()
+		out, err := s.Helm(t.Context(), append([]string{verb, "sallyport", chartFolder, "-n", namespace}, options...)...)
+		must(t, err)
+		return out
+	}
+
+	helm("install", "--create-namespace", "--set", "gateway.vips={192.0.2.10}")
+	s.do(t, "", "wait", "--for=condition=Established", "--timeout=1h", "crd/egressroutes.sallyport.dev")
+	t.Run("wrong routes are refused", func(t *testing.T) { refusesWhatIsWrong(t, s.Kubeconfig) })
+	t.Run("released routes are accepted", func(t *testing.T) { takesReleasedRoutes(t, s.Kubeconfig) })
+
+	// Helm creates no hook here, and only warns of a field that the API server does not know.
+	everything := helm("template", "--dry-run=server", "-f", "../../examples/proxy-values.yaml", "-f", "../../examples/routed-values.yaml",
+		"--set", "strict=true,fullnameOverride=other,gossip.existingSecret=theirs,allowlist.expose=true,priorityClassQuota=true,cluster.internalCIDRs={10.96.0.0/12}")
+	s.do(t, everything, "apply", "--server-side", "--force-conflicts", "--dry-run=server", "--validate=strict", "-f-")
+
+	helm("upgrade", "--reset-then-reuse-values", "--set", "strict=true")
+	t.Run("an agent removes its own taint and nothing else", s.removesTheTaint)
+	t.Run("objects in use are not deleted", s.refusesDeletions)
+}
