@@ -238,7 +238,7 @@ priorityClassName: system-node-critical
 # Create a ResourceQuota that allows the priority class in this namespace. GKE requires it
 priorityClassQuota: false
 
-# SELinux options of gateways and agents (OpenShift: `type: spc_t`)
+# [SELinux options](#selinux) of the pods that mount host paths: gateways, agents and cleanup pods. `{}` sets none
 seLinuxOptions: null
 
 # SecurityContextConstraints that all pods of the release may use (OpenShift: `privileged`)

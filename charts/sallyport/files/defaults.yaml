@@ -28,5 +28,6 @@ kernel:
 cluster:
   internalCIDRs: []
   podCIDRs: []
-seLinuxOptions: {}
+seLinuxOptions:
+  type: spc_t
 securityContextConstraints: ""

@@ -26,6 +26,7 @@ reads only the release's namespace and, beside Cilium, the Nodes. Every user may
     {{- end }}
   {{- end }}
   {{- include "sallyport.keepUnmounted" (dict "cni" ((.Values.agent | default dict).cni) "agents" $agents) }}
+  {{- include "sallyport.keepUnlabelled" (dict "values" .Values "agents" $agents) }}
   {{- include "sallyport.fill" (dict "p" $p "path" "" "values" .Values "picked" $p.values "defaults" (.Files.Get "files/defaults.yaml" | fromYaml)) }}
   {{- include "sallyport.cloud.fill" . }}
   {{- $_ := set .Values "_platform" $p }}
@@ -62,12 +63,21 @@ meaning. Called with agent.cni and the agents' DaemonSet. */}}
 {{- end }}
 {{- end }}
 
-{{/* Fills one level of the values, and notes in p which of the picked values apply. */}}
+{{/* Agents that are ready without SELinux options need none. The default could stop them, because an admission policy
+may forbid the type, and a node's SELinux policy may lack it. Called with the values and the agents' DaemonSet. */}}
+{{- define "sallyport.keepUnlabelled" -}}
+{{- $labelled := dig "spec" "template" "spec" "securityContext" "seLinuxOptions" dict .agents }}
+{{- if and (kindIs "invalid" .values.seLinuxOptions) (dig "status" "numberReady" 0 .agents) (not $labelled) }}
+  {{- $_ := set .values "seLinuxOptions" dict }}
+{{- end }}
+{{- end }}
+
+{{/* Fills one level of the values, and notes in p which of the picked values apply. seLinuxOptions is one value. */}}
 {{- define "sallyport.fill" -}}
 {{- range $key, $default := .defaults }}
   {{- $path := print $.path $key }}
   {{- $given := index $.values $key }}
-  {{- if and (kindIs "map" $default) $default }}
+  {{- if and (kindIs "map" $default) (ne $key "seLinuxOptions") }}
     {{- /* The table is missing after --reuse-values from a release without it, which sallyport.validate reports. */}}
     {{- if kindIs "map" $given }}
       {{- include "sallyport.fill" (dict "p" $.p "path" (print $path ".") "values" $given "picked" (dig $key dict $.picked) "defaults" $default) }}

@@ -22,6 +22,7 @@ securityContext:
   seccompProfile:
     type: RuntimeDefault
   {{- with .Values.seLinuxOptions }}
+  # SELinux lets no confined container write to host paths, and the kubelet does not relabel them.
   seLinuxOptions:
     {{- toYaml . | nindent 4 }}
   {{- end }}
