@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	notice "github.com/sallyport/sallyport/steer/ask"
 )
 
 // waiting is a connection without keepalives that waits for the partner.
@@ -145,9 +146,21 @@ func (w *world) stillWait(connections []waiting) {
 	}
 }
 
-// prompts lets the partner speak on the connections, and returns a function that counts the segments that the client of
-// the least and of the most prompted one have received since.
-func (w *world) prompts(connections []waiting) func() (least, most uint32) {
+// dropNotices keeps the notices of failovers from the agents, until pass is called. A lab's first holder sends some too.
+func (w *world) dropNotices() (pass func()) {
+	w.t.Helper()
+	onEachNode := func(command string) {
+		for j := 1; j <= w.Options.Nodes; j++ {
+			_, err := w.Exec(lab.NodeName(j), "nft", command)
+			w.must(err)
+		}
+	}
+	onEachNode(fmt.Sprintf("table inet notices { chain input { type filter hook input priority -10; icmp id %[1]d drop; icmpv6 id %[1]d drop; }; }", notice.NoticeID))
+	return func() { onEachNode("flush table inet notices") }
+}
+
+// prompts lets the partner speak on the connections, and returns a function that counts the prompts of each since then.
+func (w *world) prompts(connections []waiting) func() []uint32 {
 	w.t.Helper()
 	received := func(c waiting) uint32 {
 		raw, err := c.client.SyscallConn()
@@ -162,12 +175,12 @@ func (w *world) prompts(connections []waiting) func() (least, most uint32) {
 		w.transfer(c.server, c.client, 1)
 		counts[i] = received(c)
 	}
-	return func() (least, most uint32) {
+	return func() []uint32 {
 		since := make([]uint32, len(connections))
 		for i, c := range connections {
 			since[i] = received(c) - counts[i]
 		}
-		return slices.Min(since), slices.Max(since)
+		return since
 	}
 }
 
@@ -177,8 +190,10 @@ func (w *world) arePrompted(connections []waiting, n uint32, event func()) {
 	count := w.prompts(connections)
 	event()
 	w.await(func() error {
-		if least, _ := count(); least < n {
-			return fmt.Errorf("an active connection has had %d prompts, want %d", least, n)
+		for i, got := range count() {
+			if got < n {
+				return fmt.Errorf("%s has had %d prompts, want %d", connections[i], got, n)
+			}
 		}
 		return nil
 	})
@@ -208,7 +223,8 @@ func (w *world) forget(j int, match func(*conntrack.Entry) bool) {
 
 func TestIdleConnectionsOutliveRestartsAndFailovers(t *testing.T) {
 	t.Parallel()
-	idleConnections(t, families[0], slices.Max(variants(1, []int{2, 5})))
+	failovers := variants(1, []int{2, 5})
+	idleConnections(t, families[0], slices.Max(failovers))
 }
 
 func TestIdleConnectionsOverIPv6OutliveRestartsAndFailovers(t *testing.T) {
@@ -227,6 +243,7 @@ func idleConnections(t *testing.T, s side, failovers int) {
 		w.must(err)
 	}
 	pods, guests := w.podsAndGuests()
+	passNotices := w.dropNotices()
 	w.begin()
 	for _, pod := range pods {
 		w.seenEventually(pod, s.partner, s.vip)
@@ -257,6 +274,7 @@ func idleConnections(t *testing.T, s side, failovers int) {
 		})
 	})
 	w.keeps(lab.NodeName(w.holder()), idle)
+	passNotices()
 
 	for i := range failovers {
 		t.Log("failover", i+1)
@@ -286,7 +304,7 @@ func idleConnections(t *testing.T, s side, failovers int) {
 			w.forget(j, func(e *conntrack.Entry) bool { return e.Original.ICMPID != 0 }) // the last failover is long past
 		})
 	}
-	if _, most := count(); most > 0 {
+	if most := slices.Max(count()); most > 0 {
 		t.Errorf("restarts without a failover have prompted a connection %d times", most)
 	}
 	w.noLeak()

@@ -27,27 +27,42 @@ func (w *world) exchange(role lab.Role, j int, program string) {
 
 func TestUpgradesFromRelease010BreakNothing(t *testing.T) {
 	t.Parallel()
-	upgrade(t, "0.1.0", lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", "wan"}}, variants(1, bothWays)) // which both know
+	upgrade(t, "0.1.0", lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", "wan"}}, variants(0, bothWays)) // which both know
 }
 
 func TestUpgradesFromRelease020BreakNothing(t *testing.T) {
 	t.Parallel()
-	upgrade(t, "0.2.0", lab.Options{}, variants(1, bothWays))
+	upgrade(t, "0.2.0", lab.Options{}, variants(0, bothWays))
 }
 
 func TestUpgradesFromRelease030BreakNothing(t *testing.T) {
 	t.Parallel()
-	upgrade(t, "0.3.0", lab.Options{}, variants(1, bothWays))
+	upgrade(t, "0.3.0", lab.Options{}, variants(0, bothWays))
+}
+
+func TestUpgradesFromRelease040BreakNothing(t *testing.T) {
+	t.Parallel()
+	upgrade(t, "0.4.0", lab.Options{}, variants(1, bothWays))
 }
 
 var bothWays = []string{"upgrade", "downgrade"}
 
 // upgrade goes node by node, gateways first, from a release's programs to today's and back, while pods of every node
-// have connections that stay, and make new ones. In each mixture one gateway holds the VIP, and the others follow it.
+// have busy and idle connections, and make new ones. In each mixture one gateway holds the VIP, and the others follow it.
 func upgrade(t *testing.T, version string, o lab.Options, steps []string) {
+	if len(steps) == 0 {
+		t.Skip("it belongs to the area variants")
+	}
 	old := released.Program(t, version)
 	w := newWorld(t, o)
 	nodes := w.Options.GatewayNodes
+	w.watchTimeouts()
+	pods, guests := w.podsAndGuests()
+	// An agent of 0.4.0 resets the connections of guests when it starts, and after a notice of a failover.
+	resetsGuests := version == "0.4.0"
+	if resetsGuests {
+		w.dropNotices()
+	}
 	for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
 		for _, j := range nodes {
 			_, err := w.StartOf(old, role, j)
@@ -62,6 +77,10 @@ func upgrade(t *testing.T, version string, o lab.Options, steps []string) {
 	tr := w.startTraffic(nodes...)
 	for _, step := range steps {
 		to := map[string]string{"upgrade": binary, "downgrade": old}[step]
+		idle := w.openWaiting(pods, partner)
+		if to != old || !resetsGuests {
+			idle = append(idle, w.openWaiting(guests, partner)...)
+		}
 		for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
 			for _, j := range nodes {
 				w.exchange(role, j, to)
@@ -69,6 +88,7 @@ func upgrade(t *testing.T, version string, o lab.Options, steps []string) {
 				w.flowsAgain(tr, time.Now())
 			}
 		}
+		w.stillWait(idle)
 	}
 	w.stop(tr)
 	w.noLeak()
