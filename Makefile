@@ -30,6 +30,8 @@ VERSION   ?= $(shell GIT_OPTIONAL_LOCKS=0 packaging/version.sh)
 FUZZTIME  ?= 10s
 # Which scenarios of e2e/k8s are run, as a pattern of go test.
 SCENARIOS ?= ^TestInstallToUninstall$$|^TestDifferencesOfRights
+# Which tests of e2e/stock are run.
+STOCK     ?= ^TestFlannel$$
 # Which of Debian's kernels `make vm` boots, and which tests of e2e it runs there.
 KERNEL    ?= 6.12
 VMTESTS   ?= ^TestVMBoot
@@ -43,9 +45,9 @@ export GIT_OPTIONAL_LOCKS := 0
 
 # Packages whose tests run no program that was built before, so that Go knows when to run them again.
 # The last ones mostly wait, and so go first.
-UNITS     = $$($(GO) list ./... | grep -Ev '/(charts|e2e|e2e/cluster|e2e/dist|e2e/kube|e2e/k8s)$$' | tac)
+UNITS     = $$($(GO) list ./... | grep -Ev '/(charts|e2e|e2e/cluster|e2e/dist|e2e/kube|e2e/k8s|e2e/stock)$$' | tac)
 
-.PHONY: help build test e2e scenarios vm test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release dist deps-dist publish deps deps-test deps-e2e deps-vm lint-programs shellcheck root clean
+.PHONY: help build test e2e scenarios stock vm test-all touched breaks helm cluster demo lab chaos bench bench-peers lint fuzz vuln docs generate bpf check-generated release dist deps-dist publish deps deps-test deps-e2e deps-stock deps-vm lint-programs shellcheck root clean
 
 help: ## Show the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -74,6 +76,9 @@ e2e: root deps-e2e build ## Run the tests that need Kubernetes (gets it first, o
 
 scenarios: root deps-e2e build ## Run scenarios on a real cluster (SCENARIOS=TestWaves)
 	@$(KUBERNETES) && $(BIN)/checks test -vet=off -count=1 -parallel=1 '-run=$(SCENARIOS)' ./e2e/k8s
+
+stock: root deps-stock build ## Follow the README on a cluster that kubeadm made (needs micromamba; STOCK=TestCalico)
+	@$(KUBERNETES) && $(BIN)/checks test -vet=off -count=1 -v '-run=$(STOCK)' ./e2e/stock
 
 vm: root deps-vm build ## Run tests on another kernel, under QEMU (KERNEL=6.1 VMTESTS=TestVMSmoke WITHOUT=NFT_FIB_IPV4)
 	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test -tags=vm -vet=off -count=1 -short -parallel=1 \
@@ -120,6 +125,9 @@ deps-test: deps
 
 deps-e2e: deps-test
 	@$(INSTALL) $(NEEDS_E2E)
+
+deps-stock: deps-e2e
+	@$(INSTALL) dnsmasq:dnsmasq-base
 
 deps-vm: deps
 	@$(INSTALL) $(NEEDS_VM)

@@ -188,6 +188,12 @@
   run: SALLYPORT_CLUSTER_BIN=$(bin/cluster bin) bin/checks test -vet=off -count=1 ./e2e/cluster
   minutes: 1
   files: [e2e/cluster]
+- name: stock
+  proves: the README's install works on a cluster that kubeadm made, with flannel, Calico and IPv6, through reboots and restarts
+  run: make stock STOCK=.
+  minutes: 18
+  packages: [./vip/..., ./tunnel/..., ./agent/gate, ./cluster/kube]
+  files: [e2e/stock, e2e/cluster, charts/sallyport, README.md, examples/basic.yaml]
 - name: cgroup2
   proves: a kubelet of the test cluster starts pods on a machine with cgroup v2 alone, also after a reboot
   run: >-

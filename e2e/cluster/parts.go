@@ -21,6 +21,11 @@ func Cached(name string, inputs []string, fill func(dir string) error) (string, 
 	return cached(name+"-"+hash(inputs), fill)
 }
 
+// Download installs packages from conda-forge once, and returns a directory with the named programs.
+func Download(ctx context.Context, progress io.Writer, packages []string, programs ...string) (string, error) {
+	return download(ctx, progress, packages, programs)
+}
+
 // MakeCgroups creates the cgroup PREFIX/NODE of node j in every hierarchy. The lab removes it.
 func MakeCgroups(l *lab.Lab, j int) error { return (&Cluster{Lab: l}).makeCgroups(j) }
 

@@ -1,0 +1,106 @@
+package stock
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/e2e/witness"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect/survey"
+)
+
+// healthy waits until all traffic flows, and status and doctor have nothing to report. It then checks the sources.
+func (w *world) healthy() {
+	w.t.Helper()
+	w.flows(bank, w.vip)
+	w.flows(shop, w.vip)
+	w.flows(bystander, w.NodeAddr)
+	w.await(w.quiet)
+	w.noWrongSource()
+	var gaps []time.Duration
+	for _, j := range Nodes {
+		gaps = append(gaps, w.sinceLastCheck(j, bank).Echo.LongestGap().Length().Round(time.Millisecond))
+	}
+	w.t.Logf("the longest gaps between replies, by node: %v", gaps)
+	w.checked = time.Now()
+}
+
+// quiet returns nil if doctor has no finding, and status shows no problem and all voters.
+func (w *world) quiet() error {
+	said, err := w.plugin("doctor", "-o", "json")
+	r, err := lab.Diagnosis([]byte(said), err)
+	if err != nil {
+		return err
+	}
+	if len(r.Findings) > 0 || len(r.Silent) > 0 || r.Hosts != 2*len(Nodes) {
+		return fmt.Errorf("doctor reports %+v", r)
+	}
+	if said, err = w.plugin("status", "-o", "json"); err != nil {
+		return err
+	}
+	var o survey.Overview
+	if err := json.Unmarshal([]byte(said), &o); err != nil {
+		return err
+	}
+	if len(o.Problems) > 0 || len(o.VIPs) != 1 || len(o.VIPs[0].Voters) != len(Nodes) {
+		return fmt.Errorf("status reports %+v, and the VIPs %+v", o.Problems, o.VIPs)
+	}
+	return nil
+}
+
+// holder waits until the gateway on one of the nodes holds the VIP, and returns that node.
+func (w *world) holder(among ...int) (holder int) {
+	w.t.Helper()
+	w.await(func() error {
+		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
+		defer cancel()
+		for _, holder = range among {
+			var s host.Status
+			_, body, err := w.Lab.Get(ctx, lab.Gateway, holder, "/status")
+			if err == nil && json.Unmarshal(body, &s) == nil && len(s.VIPs) > 0 && s.VIPs[0].Held {
+				return nil
+			}
+		}
+		return fmt.Errorf("none of the nodes %v holds the VIP", among)
+	})
+	return holder
+}
+
+// maxPodDelay is how long pods may wait for Sallyport after a boot, once kube-proxy has its rules.
+const maxPodDelay = 5 * time.Second
+
+// reboot reboots node j without a drain, and measures how long its pods wait for Sallyport.
+func (w *world) reboot(j int) {
+	w.t.Helper()
+	stalls, err := witness.Start()
+	w.must(err)
+	defer func() { _ = stalls.Stop() }()
+	began := time.Now()
+	w.must(w.Reboot(w.ctx, j))
+	booted := time.Now()
+	// The CNI plugin lets pods start once this file exists.
+	mark, err := w.Path(j, filepath.Join(gate.RunDir, "steering"))
+	w.must(err)
+	w.must(w.AwaitKubeProxy(w.ctx, j))
+	rules := time.Now()
+	var opened time.Time
+	w.await(func() error {
+		info, err := os.Stat(mark)
+		if err == nil {
+			opened = info.ModTime()
+		}
+		return err
+	})
+	delay := opened.Sub(rules)
+	w.t.Logf("%s shut down in %.1f s, kube-proxy had its rules after %.1f s, and pods could start %.1f s later",
+		lab.NodeName(j), booted.Sub(began).Seconds(), rules.Sub(booted).Seconds(), delay.Seconds())
+	if delay > maxPodDelay+stalls.Within(rules, opened) {
+		w.t.Errorf("Sallyport delayed the pods of %s by %v after kube-proxy had its rules, want at most %v", lab.NodeName(j), delay, maxPodDelay)
+	}
+}

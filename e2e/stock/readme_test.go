@@ -1,0 +1,80 @@
+package stock
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/e2e/cluster"
+	"github.com/sallyport/sallyport/e2e/guide"
+	"github.com/sallyport/sallyport/e2e/lab"
+)
+
+var (
+	imageVariable = regexp.MustCompile(`(?m)^IMAGE=(\S+)`)
+	buildAndPush  = regexp.MustCompile(`(?m)^docker build .* docker push \$IMAGE(:\S+)\n`)
+)
+
+// readme returns the README's commands for an installation, and the image that they build and push. The commands lack that
+// one line, because the test has no registry.
+func (w *world) readme(checkout string) (commands, image string) {
+	w.t.Helper()
+	page, err := os.ReadFile(filepath.Join(checkout, "README.md"))
+	w.must(err)
+	blocks, err := guide.Blocks(string(page))
+	w.must(err)
+	i := slices.IndexFunc(blocks, func(b guide.Block) bool { return strings.Contains(b.Commands, "helm install") })
+	if i < 0 {
+		w.t.Fatal("the README has no helm install")
+	}
+	commands = blocks[i].Commands
+	name := imageVariable.FindStringSubmatch(commands)
+	tag := buildAndPush.FindStringSubmatch(commands)
+	if name == nil || tag == nil {
+		w.t.Fatalf("the README does not set IMAGE, or does not build and push it:\n%s", commands)
+	}
+	return buildAndPush.ReplaceAllString(commands, ""), name[1] + tag[1]
+}
+
+// followReadme installs Sallyport from a checkout, and its image from an archive.
+func (w *world) followReadme(checkout, archive string) {
+	w.t.Helper()
+	commands, image := w.readme(checkout)
+	w.publish(archive, image)
+	w.must(w.typeIn(checkout, commands))
+}
+
+// publish stands in for a push to a registry.
+func (w *world) publish(archive, image string) {
+	w.t.Helper()
+	w.must(onEach(Nodes, func(j int) error { return w.Import(w.ctx, j, archive, cluster.Repository+":"+cluster.Tag, image) }))
+}
+
+// typeIn runs commands in a copy of the checkout's chart and examples. With IPv6, a reader replaces the addresses.
+func (w *world) typeIn(checkout, commands string) error {
+	w.t.Helper()
+	dir := w.t.TempDir()
+	for _, part := range []string{"charts", "examples"} {
+		w.must(os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(checkout, part))))
+	}
+	if w.Options.IPv6 {
+		cidr, err := lab.PartnerAddr.Prefix(24)
+		w.must(err)
+		addresses := strings.NewReplacer(readmeVIP.String(), w.Options.VIP.String(), cidr.String(), lab.TwinRange(cidr).String())
+		commands = addresses.Replace(commands)
+		example := filepath.Join(dir, "examples", "basic.yaml")
+		route, err := os.ReadFile(example)
+		w.must(err)
+		w.must(os.WriteFile(example, []byte(addresses.Replace(string(route))), 0o644))
+	}
+	page := filepath.Join(dir, "README.md")
+	w.must(os.WriteFile(page, []byte("```sh\n"+commands+"```\n"), 0o644))
+	reader := guide.Reader{
+		Dir: dir, Patience: cluster.WaitLimit, Tell: func(string, ...any) {}, // an error has the commands and their output
+		Command: func(_, name string, args ...string) (*exec.Cmd, error) { return w.Admin(name, args...) },
+	}
+	return reader.Read(w.ctx, page)
+}
