@@ -63,7 +63,7 @@ func (a *Applier) Check() []cluster.Problem {
 	if forwards && dev.forwarding == 0 {
 		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}
-	local, err := a.deviceAddr(dev)
+	local, err := a.recordedEnd(dev)
 	if err == nil && !local.IsValid() {
 		return problems
 	}

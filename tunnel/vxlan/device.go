@@ -34,6 +34,7 @@ func (a *Applier) applyDevice(ctx context.Context, local netip.Addr) (int, error
 		a.log.Info("tunnel device follows the underlay", "device", dev.name, "underlay", underlay.name, "mtu", mtu, "mtu_before", dev.mtu)
 	}
 	_, reqs := a.compareDevice(dev, addrs, local, mtu)
+	a.numbered = a.numbered || local.Is4()
 	if len(reqs) == 0 {
 		return dev.index, nil
 	}
@@ -74,9 +75,10 @@ func (a *Applier) compareDevice(dev link, addrs []address, local netip.Addr, mtu
 		}
 	}
 	if local.Is4() { // the address is for the reverse-path filter, which IPv6 does not have
-		if changes := addressChanges(addrs, dev, local); len(changes) > 0 {
-			wrong(fmt.Sprintf("lacks the address %s/32, or has a stale one", local), changes...)
+		if changes := a.addressChanges(addrs, dev); len(changes) > 0 {
+			wrong(fmt.Sprintf("lacks the address %s/32, or has a stale one", deviceAddr), changes...)
 		}
+		reqs = append(reqs, recordEnd(addrs, dev, local)...)
 	}
 	if !dev.up {
 		wrong("is down", setUp(dev.index, "bring up "+dev.name))
@@ -267,23 +269,4 @@ func (a *Applier) portTaken() error {
 		}
 	}
 	return errors.Join(fmt.Errorf("UDP port %d is in use by %s: remove that, or choose another port with --tunnel-port, the same on all nodes", a.cfg.Port, who), err)
-}
-
-// addressChanges returns the requests that give the device its address: on a device without one, even the loose filter
-// drops packets (net/ipv4/fib_frontend.c, __fib_validate_source). Another address of the device is removed as a
-// leftover unless some other interface has it too, for then it may be the other program's tunnel end. The new address
-// is added first, because the device would lose its routes with its last address (fib_inetaddr_event).
-func addressChanges(addrs []address, dev link, local netip.Addr) []request {
-	var reqs []request
-	want := address{addr: local, bits: 32, index: dev.index}
-	if !slices.Contains(addrs, want) {
-		reqs = append(reqs, changeAddress(unix.RTM_NEWADDR, want, fmt.Sprintf("add %s/32 on %s", local, dev.name)))
-	}
-	for _, ad := range addrs {
-		alive := func(other address) bool { return other.addr == ad.addr && other.index != dev.index }
-		if ad.index == dev.index && ad != want && (ad.bits != 32 || !slices.ContainsFunc(addrs, alive)) {
-			reqs = append(reqs, changeAddress(unix.RTM_DELADDR, ad, fmt.Sprintf("remove %s/%d from %s", ad.addr, ad.bits, dev.name)))
-		}
-	}
-	return reqs
 }

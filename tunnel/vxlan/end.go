@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"net/netip"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -55,17 +53,6 @@ func (a *Applier) end(plan tunnel.Plan, oif int) (end, error) {
 	return at, err
 }
 
-// deviceAddr returns the IPv4 tunnel end that is on the device, or the zero Addr.
-func (a *Applier) deviceAddr(dev link) (netip.Addr, error) {
-	addrs, err := a.conn.addresses(unix.AF_INET)
-	for _, ad := range addrs {
-		if ad.index == dev.index && ad.bits == 32 {
-			return ad.addr, err
-		}
-	}
-	return netip.Addr{}, err
-}
-
 // mtuSource returns the tunnel end whose interface decides the device's MTU. Both address families and both programs of
 // a host share the device, so they must agree: the IPv4 end wins if one was applied and this host still has it.
 func (a *Applier) mtuSource(local netip.Addr) netip.Addr {
@@ -73,7 +60,7 @@ func (a *Applier) mtuSource(local netip.Addr) netip.Addr {
 		return local
 	}
 	if dev, err := a.conn.link(a.cfg.Device, 0); err == nil {
-		if four, err := a.deviceAddr(dev); err == nil && four.IsValid() {
+		if four, err := a.recordedEnd(dev); err == nil && four.IsValid() {
 			if _, _, _, err := a.underlayOf(four); err == nil {
 				return four
 			}

@@ -117,7 +117,7 @@ func TestRepairAfterTampering(t *testing.T) {
 		"ip link del sally0",
 		"ip link set sally0 down",
 		"ip link set sally0 mtu 1400",
-		"ip addr del 192.0.2.1/32 dev sally0",
+		"ip addr del 127.83.0.3/32 dev sally0",
 		"ip addr add 10.1.2.3/32 dev sally0",
 		"ip addr add 192.0.2.1/24 dev sally0",
 		"sysctl -qw net.ipv4.conf.sally0.rp_filter=1",
@@ -218,11 +218,11 @@ func TestNewTunnelEndMovesTheRoutes(t *testing.T) {
 	apply(t, a, plan)
 	shell(t, "ip addr del 192.0.2.1/24 dev eth0; ip addr add 192.0.2.3/24 dev eth0 2>/dev/null || true")
 	plan.Local = netip.MustParseAddr("192.0.2.3")
-	if n := writes(a, func() { apply(t, a, plan) }); n != 12 {
-		t.Errorf("%d messages, want one address in and one out, and 10 routes with the new source", n)
+	if n := writes(a, func() { apply(t, a, plan) }); n != 11 {
+		t.Errorf("%d messages, want the alias, and 10 routes with the new source", n)
 	}
-	if got := shell(t, "ip -4 addr show dev sally0"); strings.Contains(got, "192.0.2.1/") || !strings.Contains(got, "192.0.2.3/32") {
-		t.Errorf("addresses:\n%s", got)
+	if got := shell(t, "ip link show dev sally0"); !strings.Contains(got, "alias tunnel end 192.0.2.3") {
+		t.Errorf("device:\n%s", got)
 	}
 	if n := writes(a, func() { apply(t, a, plan) }); n != 0 {
 		t.Errorf("then %d messages", n)

@@ -23,6 +23,7 @@ type link struct {
 	index, mtu int
 	master     int // the index of the VRF or bridge that the interface is in
 	name, kind string
+	alias      string
 	up         bool
 	loopback   bool
 	vxlan      vxlanInfo
@@ -84,6 +85,8 @@ func decodeLink(b []byte) link {
 	l.index, l.up, l.loopback = int(h.Index), h.Flags&unix.IFF_UP != 0, h.Flags&unix.IFF_LOOPBACK != 0
 	for typ, data := range attributes(b[unix.SizeofIfInfomsg:]) {
 		switch typ {
+		case unix.IFLA_IFALIAS:
+			l.alias = unix.ByteSliceToString(data)
 		case unix.IFLA_IFNAME:
 			l.name = unix.ByteSliceToString(data)
 		case unix.IFLA_MTU:
@@ -217,6 +220,7 @@ func (c *conn) addresses(family uint8) ([]address, error) {
 func changeAddress(typ uint16, a address, what string) request {
 	msg := nl.NewIfAddrmsg(unix.AF_INET)
 	msg.Prefixlen, msg.Index = uint8(a.bits), uint32(a.index)
+	msg.Scope = unix.RT_SCOPE_HOST // a deletion ignores the scope
 	r := request{typ: typ, what: func() string { return what }, body: body(msg,
 		attr(unix.IFA_LOCAL, a.addr.AsSlice()),
 		attr(unix.IFA_ADDRESS, a.addr.AsSlice()),

@@ -83,7 +83,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		{fmt.Sprintf("%srule del pref %d", family, rule.Priority), ruleString(rule)},
 		{fmt.Sprintf("%sroute del default table %d", family, route.Table), fmt.Sprintf("route %s in table", route.Dst)},
 		{fmt.Sprintf("%sroute flush table %d", family, route.Table), "in table"},
-		{"addr del " + local.String() + "/32 dev sally0", "address of interface sally0"},
+		{"addr del 127.83.0.3/32 dev sally0", "address of interface sally0"},
 		{"link set sally0 mtu 1300", "interface sally0"},
 		{"link set sally0 down", "interface sally0"},
 		{"link del sally0", "interface sally0"},

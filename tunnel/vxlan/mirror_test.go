@@ -93,7 +93,7 @@ func mirrorFollowsEverybody(t *testing.T, s *stack) {
 		func() string { return ip("link set sally0 down") + " and " + ip("link set sally0 up") },
 		func() string { return ip("link set sally0 mtu 1200") + " and " + ip("link set sally0 mtu 1464") },
 		func() string { return ip("link set eth0 down") + " and " + ip("link set eth0 up") },
-		func() string { return ip("addr del 192.0.2.1/32 dev sally0") },
+		func() string { return ip("addr del 127.83.0.3/32 dev sally0") },
 		func() string { return ip("link del sally0") },
 		func() string {
 			return ip("link add other0 type veth peer name other1") + " and " + ip("link del other0")

@@ -117,7 +117,7 @@ func TestApplyMakesWhatTheScriptMakes(t *testing.T) {
 	table := plan.Rules[0].Table
 
 	dev := shell(t, `ip -d link show sally0; ip addr show sally0`)
-	for _, want := range []string{"mtu 1464", "external", "gpe", "nolearning", "dstport 4793", ",UP", "addrgenmode none", "inet 192.0.2.1/32", "noprefixroute"} {
+	for _, want := range []string{"mtu 1464", "external", "gpe", "nolearning", "dstport 4793", ",UP", "addrgenmode none", "inet 127.83.0.3/32 scope host", "noprefixroute"} {
 		if !strings.Contains(dev, want) {
 			t.Errorf("device lacks %q:\n%s", want, dev)
 		}

@@ -33,11 +33,21 @@ func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logg
 	return loop.RunOn(ctx, h.Changes(ctx, Removals))
 }
 
-// Without returns an error once the host has been without the address for the duration patience. It returns nil when
-// ctx is done.
+// Without returns an error once the host has been without the address for the duration patience. That time does not run
+// while the address's interface has no other address either, as during an outage of its link. It returns nil when ctx is
+// done.
 func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
+	index := 0 // of the interface that had the address last
 	lost := reconcile.Lasting(ctx, h.Changes(ctx, Addresses), log, func() (reconcile.Condition, error) {
-		if present, err := h.present([]netip.Addr{addr}); err != nil || len(present) > 0 {
+		all, err := h.addresses()
+		if i := slices.IndexFunc(all, func(a address) bool { return a.addr == addr }); i >= 0 {
+			index = all[i].index
+			return reconcile.Condition{}, nil
+		}
+		replaced := slices.ContainsFunc(all, func(a address) bool {
+			return a.index == index && a.addr.Is6() == addr.Is6() && a.addr.IsGlobalUnicast()
+		})
+		if err != nil || (index != 0 && !replaced) {
 			return reconcile.Condition{}, err
 		}
 		return reconcile.Condition{What: fmt.Sprintf("this host has been without %s for %v", addr, patience), Patience: patience}, nil

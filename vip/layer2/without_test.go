@@ -37,3 +37,25 @@ func TestWithoutAnAddress(t *testing.T) {
 		t.Errorf("ended with %v", err)
 	}
 }
+
+// A network manager removes a leased address while the link is down. A program that ended then would be restarted with
+// a growing backoff, and come back later than the link.
+func TestAnOutageOfTheLinkIsNoNewAddress(t *testing.T) {
+	a := stations(t, "a")["a"]
+	done := make(chan error, 1)
+	go func() {
+		done <- a.Without(t.Context(), netip.MustParseAddr("192.0.2.1"), time.Millisecond, slog.New(slog.DiscardHandler))
+	}()
+	for _, change := range []string{"true", "ip addr del 192.0.2.1/24 dev eth0"} {
+		a.Sh(t, change)
+		select {
+		case err := <-done:
+			t.Fatalf("gives up an address that no other has replaced: %v", err)
+		case <-time.After(time.Second):
+		}
+	}
+	a.Sh(t, "ip addr add 192.0.2.77/24 dev eth0")
+	if await.From(t, done) == nil {
+		t.Error("a new address is no error")
+	}
+}
