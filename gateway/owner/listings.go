@@ -11,14 +11,16 @@ import (
 )
 
 // nodeListings distinguishes a VIP that is a Node's own address from one that the Node lists only because a gateway on
-// it held the VIP: cloud providers list whatever they find on a host's interfaces.
+// it held the VIP: cloud providers list whatever they find on a host's interfaces. Releases up to 0.4.0 put the VIP on
+// the node's own interface, where a kubelet without --node-ip lists it in place of the node's address.
 type nodeListings struct {
 	// holds reports whether a gateway on the node holds the VIP now.
 	holds func(vip netip.Addr, n cluster.Node) bool
 
 	mu    sync.Mutex
 	nodes map[netip.Addr]cluster.Node // the Node that lists each VIP
-	held  map[listing]bool            // a gateway on the node was seen to hold the VIP
+	all   []cluster.Node
+	held  map[listing]bool // a gateway on the node was seen to hold the VIP
 }
 
 type listing struct {
@@ -39,6 +41,7 @@ func (l *nodeListings) learn(nodes []cluster.Node, vips []netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.nodes = listed
+	l.all = nodes
 }
 
 // owner returns the Node whose own address the VIP is, or "".
@@ -50,6 +53,20 @@ func (l *nodeListings) owner(vip netip.Addr) string {
 		return ""
 	}
 	return n.Name
+}
+
+// isNodeOf reports whether a Node that lists the VIP is the host with the address. A Node whose address the VIP has
+// replaced no longer says so, but then no Node lists that address.
+func (l *nodeListings) isNodeOf(n cluster.Node, vip, host netip.Addr) bool {
+	lists := func(n cluster.Node) bool { return slices.Contains(n.Addrs, host) }
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return lists(n) || (hasOnly(n, vip) && !slices.ContainsFunc(l.all, lists))
+}
+
+// hasOnly reports whether the Node has no other address of the VIP's family.
+func hasOnly(n cluster.Node, vip netip.Addr) bool {
+	return !slices.ContainsFunc(n.Addrs, func(a netip.Addr) bool { return a != vip && a.Is6() == vip.Is6() })
 }
 
 // wasHeldOn reports whether a gateway on the node was seen to hold the VIP.
@@ -68,13 +85,19 @@ func (l *nodeListings) wasHeldOn(vip netip.Addr, node string) bool {
 
 func (l *nodeListings) problems() (problems []cluster.Problem) {
 	l.mu.Lock()
-	listed := slices.SortedFunc(maps.Keys(l.nodes), netip.Addr.Compare)
+	listed := l.nodes
 	l.mu.Unlock()
-	for _, addr := range listed {
+	for _, addr := range slices.SortedFunc(maps.Keys(listed), netip.Addr.Compare) {
 		if node := l.owner(addr); node != "" {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindVIP.Named(addr.String()), Field: "--vip", Reason: cluster.Misconfigured,
 				Message: fmt.Sprintf("%s is %s: choose an unused address on the gateways' layer 2 network", addr, ofNode(node)),
+			})
+		} else if n := listed[addr]; hasOnly(n, addr) {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindVIP.Named(addr.String()), Reason: cluster.Misconfigured,
+				Message: fmt.Sprintf("the kubelet of Node %s has taken the VIP for the node's address, so replies do not reach that node's pods: "+
+					"gateways of 0.4.0 and earlier cause this, so finish the upgrade, or delete the gateway pod on that Node", n.Name),
 			})
 		}
 	}
@@ -93,7 +116,7 @@ func (o *Owner) holdsOn(vip netip.Addr, n cluster.Node) bool {
 	}
 	for _, m := range o.cfg.Gossip.Members() {
 		if holder != "" && m.Name == holder {
-			return slices.Contains(n.Addrs, m.Addr.Addr())
+			return o.listings.isNodeOf(n, vip, m.Addr.Addr())
 		}
 	}
 	return false

@@ -47,3 +47,29 @@ func TestGatewaysKeepOffANodesOwnAddress(t *testing.T) {
 		})
 	}
 }
+
+// A kubelet without --node-ip lists only the VIP while a gateway of an earlier release holds it.
+func TestANodeWhoseAddressTheVIPHasReplacedIsTheHolders(t *testing.T) {
+	addr := netip.MustParseAddr("192.0.2.99")
+	second := netip.MustParseAddr("192.0.2.2")
+	third := netip.MustParseAddr("192.0.2.3")
+	for _, c := range []struct {
+		name    string
+		n2      []netip.Addr
+		holder  netip.Addr
+		problem string
+	}{
+		{"no Node has the holder's address", []netip.Addr{addr}, second, "the kubelet of Node n2 has taken the VIP"},
+		{"the holder is on another Node", []netip.Addr{addr}, third, "choose an unused address"},
+		{"the Node has another address than the holder", []netip.Addr{addr.Next(), addr}, second, "choose an unused address"},
+		{"a cloud provider lists both", []netip.Addr{second, addr}, second, ""},
+	} {
+		l := &nodeListings{held: map[listing]bool{}}
+		l.holds = func(vip netip.Addr, n cluster.Node) bool { return l.isNodeOf(n, vip, c.holder) }
+		l.learn([]cluster.Node{{Name: "n2", Addrs: c.n2}, {Name: "n3", Addrs: []netip.Addr{third}}}, []netip.Addr{addr})
+		problems := l.problems()
+		if (len(problems) == 0) != (c.problem == "") || (len(problems) > 0 && !strings.Contains(problems[0].Message, c.problem)) {
+			t.Errorf("%s: the problems are %v, want %q", c.name, problems, c.problem)
+		}
+	}
+}
