@@ -366,14 +366,14 @@ func TestAGatewayWithoutTranslationDoesNotHold(t *testing.T) {
 	w.noLeak()
 }
 
-// Two of three gateways cannot take the VIP, since their hosts have it from elsewhere.
+// Two of three gateways cannot take the VIP, since another device has the name of the one for VIPs.
 // Whichever wins the election, the one that can ends up with it, and packets pass.
 func TestAGatewayThatCannotClaimLetsAnother(t *testing.T) {
 	t.Parallel()
 	// A busy machine is to take no lease: who stands by would be right to claim then.
 	w := newWorld(t, fourNodes)
 	for _, j := range []int{1, 2} {
-		_, err := w.Exec(lab.NodeName(j), "ip", "addr", "add", theVIP.String()+"/32", "dev", "eth0")
+		_, err := w.Exec(lab.NodeName(j), "ip", "link", "add", "cnisally-held", "type", "bridge")
 		w.must(err)
 		_, err = w.StartGateway(j)
 		w.must(err)
@@ -381,7 +381,7 @@ func TestAGatewayThatCannotClaimLetsAnother(t *testing.T) {
 	w.await(func() error { // both have had their turn
 		for _, j := range []int{1, 2} {
 			vips := w.status(lab.Gateway, j).VIPs
-			if len(vips) == 0 || !strings.Contains(vips[0].Barred, "the host already has this address from another source: remove it there") {
+			if len(vips) == 0 || !strings.Contains(vips[0].Barred, "is not Sallyport's (kind bridge): rename it") {
 				return fmt.Errorf("n%d does not say why it cannot hold: %+v", j, vips)
 			}
 		}

@@ -198,9 +198,9 @@ var ailments = []ailment{
 	},
 	{
 		name:  "a gateway that answers no ARP",
-		fault: sh("n1", "sysctl -w net.ipv4.conf.eth0.arp_ignore=3"), mend: sh("n1", "sysctl -w net.ipv4.conf.eth0.arp_ignore=0"),
-		finding: doctor.Finding{Check: "arp", Severity: doctor.Error, Object: cluster.ObjectOf("sysctl net.ipv4.conf.eth0.arp_ignore"), Found: "is 3"},
-		step:    "gateway's tunnel", found: "sysctl net.ipv4.conf.eth0.arp_ignore is 3",
+		fault: sh("n1", "sysctl -w net.ipv4.conf.eth0.arp_ignore=8"), mend: sh("n1", "sysctl -w net.ipv4.conf.eth0.arp_ignore=0"),
+		finding: doctor.Finding{Check: "arp", Severity: doctor.Error, Object: cluster.ObjectOf("sysctl net.ipv4.conf.eth0.arp_ignore"), Found: "is 8"},
+		step:    "gateway's tunnel", found: "sysctl net.ipv4.conf.eth0.arp_ignore is 8",
 	},
 	{
 		name:  "a firewall that lets nothing through",

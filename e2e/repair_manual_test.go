@@ -49,15 +49,16 @@ func (w *repairWorld) listedObjects() (names []string) {
 	w.must(err)
 	cloud := w.Options.Cloud != nil
 	applies := map[string]bool{
-		"Every node":           true,
-		"Gateway nodes":        w.node != agentNode,
-		"The holder":           w.node == holderNode,
-		"Always":               true,
-		"A DROP policy":        true,
-		"The fast path":        programs != "", // depends on the kernel
-		"Routed or cloud VIPs": w.Options.Routed || cloud,
-		"Cloud VIPs":           cloud,
-		"Cilium":               slices.Contains(lab.CiliumModes, w.Options.Cilium),
+		"Every node":            true,
+		"Gateway nodes":         w.node != agentNode,
+		"The holder":            w.node == holderNode,
+		"Always":                true,
+		"A DROP policy":         true,
+		"The fast path":         programs != "", // depends on the kernel
+		"Routed or cloud VIPs":  w.Options.Routed || cloud,
+		"Layer 2 or cloud VIPs": !w.Options.Routed || cloud,
+		"Cloud VIPs":            cloud,
+		"Cilium":                slices.Contains(lab.CiliumModes, w.Options.Cilium),
 
 		"FQDN destinations":                        false,
 		"During a handover":                        false,

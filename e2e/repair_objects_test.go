@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 // A listing is a command that prints a host's kernel objects, one on each line. Each damage is a command that harms the
@@ -23,6 +25,9 @@ const (
 
 // needsEthernet matches the damages that change nothing on the tunnel device. It has no ARP, and cannot be in a bridge.
 var needsEthernet = regexp.MustCompile(`arp off|master otherbr`)
+
+// needsTraffic matches the damages that change nothing on the device of the held VIPs, which is down and carries no packet.
+var needsTraffic = regexp.MustCompile(`\$1 down$| mtu |/forwarding`)
 
 var listings = []listing{
 	{
@@ -102,6 +107,9 @@ func (w *world) kernelObjects(host string) kernelObjects {
 			if match := object.FindStringSubmatchIndex(line); match != nil {
 				for _, template := range l.damages {
 					if strings.Contains(line, "link/none") && needsEthernet.MatchString(template) {
+						continue
+					}
+					if strings.HasPrefix(line, layer2.HeldDevice) && needsTraffic.MatchString(template) {
 						continue
 					}
 					damages = append(damages, damage{string(object.ExpandString(nil, template, line, match)), template})

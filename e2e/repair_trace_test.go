@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/trace"
+	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 // numbers matches what distinguishes the objects of a series: numbers, addresses and the digests of rules.
@@ -35,6 +36,8 @@ func TestTraceSeesEveryKindOfKernelObject(t *testing.T) {
 				}
 				return numbers.ReplaceAllString(d.command, "") + strings.Join(tableNumber.FindAllString(d.command, -1), "")
 			})
+			// A VIP works on a device of any name.
+			damages = slices.DeleteFunc(damages, func(d damage) bool { return strings.Contains(d.command, layer2.HeldDevice+" name") })
 			t.Logf("%d damages", len(damages))
 			for _, d := range damages {
 				w.traceSees(d)

@@ -7,11 +7,10 @@ import (
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
-// muteProblems reports the sysctls that would keep this host's kernel from answering ARP for a VIP.
+// muteProblems reports the sysctls that would keep this host from answering ARP for a VIP.
 func (r *Replica) muteProblems() (problems []cluster.Problem) {
-	mute := r.host.MuteCheck()
 	for _, v := range r.owner.Holdable() {
-		setting, err := mute(v)
+		setting, err := r.host.Mute(v)
 		name, value, _ := strings.Cut(setting, " ")
 		switch {
 		case err != nil:

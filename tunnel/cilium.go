@@ -18,6 +18,9 @@ func (m Marks) Field() uint32 {
 // an address unless the name begins with "cni".
 const HiddenPrefix = "cnisally"
 
+// HeldPrefix begins the names of the devices that have a holder's VIPs, with every CNI.
+const HeldPrefix = HiddenPrefix + "-"
+
 // IsDeviceName reports whether a tunnel device may have the name.
 func IsDeviceName(name string) bool {
 	return strings.HasPrefix(name, "sally") || strings.HasPrefix(name, HiddenPrefix)

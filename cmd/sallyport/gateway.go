@@ -48,7 +48,7 @@ func gatewayCommand() *cobra.Command {
 		Use:   "gateway",
 		Short: "Run a gateway, which can hold VIPs and SNATs the traffic of selected pods",
 		Long: `Runs on every gateway node. The gateways elect a holder (leader) for each VIP. The holder
-adds the VIP to its interface and SNATs the traffic that the agents tunnel to it. If the
+claims the VIP and SNATs the traffic that the agents tunnel to it. If the
 holder fails, the VIP moves within one lease, provided that a quorum of the gateways
 (2 of 3) is up.
 

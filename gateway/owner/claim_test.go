@@ -71,15 +71,15 @@ func TestAClaimIsTriedAgainUntilTheInterfaceIsThere(t *testing.T) {
 	await.True(t, "no failure is told any more", func() bool { return len(k.failures()) == 0 })
 }
 
-// Somebody else's address is in the way and stays: the keeper says that it cannot.
+// Somebody else's device is in the way and stays: the keeper says that it cannot.
 func TestAKeeperThatCannotClaimSaysSo(t *testing.T) {
 	unfit := make(chan string, 100)
 	k, _, v, _ := keep(t, func(k *keeper) {
 		k.unfit = func(_ vip.VIP, why string, _ time.Duration) { unfit <- why }
 	})
-	sh(t, "ip addr add 192.0.2.10/32 dev eth0")
+	sh(t, "ip link add cnisally-held type bridge")
 	heartbeats(t, k, v)
-	if why := await.From(t, unfit); !strings.Contains(why, "the host already has this address from another source: remove it there") {
+	if why := await.From(t, unfit); !strings.Contains(why, "is not Sallyport's (kind bridge): rename it") {
 		t.Errorf("says %q, want the cure", why)
 	}
 }

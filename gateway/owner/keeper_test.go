@@ -12,6 +12,8 @@ import (
 
 	handle "github.com/vishvananda/netns"
 
+	vnetns "github.com/vishvananda/netns"
+
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/internal/netns"
@@ -34,7 +36,12 @@ func sh(t *testing.T, command string) string {
 func keep(t *testing.T, options ...func(*keeper)) (*keeper, *fence.Fence, vip.VIP, context.CancelFunc) {
 	netns.Test(t)
 	sh(t, "ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 192.0.2.1/24 dev eth0; ip addr add 10.0.0.1/24 dev far")
-	h, err := layer2.Open()
+	here, err := vnetns.Get() // a claim opens a socket in the keeper's goroutine
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = here.Close() })
+	h, err := layer2.OpenAt(here)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +173,7 @@ func TestAnAddressThatIsTakenOffIsPutBack(t *testing.T) {
 	k.lease(v, boottime.Now()+30*time.Second)
 	both := func() bool { return has(t, v.Addr) && has(t, v.Via) }
 	await.True(t, "both addresses are on their interfaces", both)
-	for _, command := range []string{"ip addr del 192.0.2.10/32 dev eth0", "ip addr flush dev far", "ip addr del 192.0.2.10/32 dev eth0"} {
+	for _, command := range []string{"ip addr del 192.0.2.10/32 dev " + layer2.HeldDevice, "ip addr flush dev " + layer2.HeldDevice, "ip link del " + layer2.HeldDevice} {
 		sh(t, command)
 		await.True(t, "both are back after "+command, both)
 	}

@@ -67,6 +67,7 @@ func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, er
 			put(in, "sally_tunnelled", p.SallyTunnelled)
 			put(out, "sally_steered", p.SallySteered)
 		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
+		case strings.HasPrefix(name, tunnel.HeldPrefix): // it carries no packets
 		case name == tunnel.CiliumHost:
 			dns(out, p.SallyDnsBack)
 		case name == "cilium_vxlan", name == "cilium_geneve":

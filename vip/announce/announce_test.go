@@ -3,6 +3,7 @@ package announce
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"net/netip"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -83,23 +85,23 @@ func TestClaimAndReleaseCanBeRepeated(t *testing.T) {
 	a.Sh(t, "sysctl -qw net.ipv6.conf.all.disable_ipv6=1 && ip link add link eth0 name eth1 type macvlan && ip link set eth1 up && ip addr add 10.0.0.1/24 dev eth1")
 	two := vip.VIP{Addr: addr, Interface: "eth0", Via: netip.MustParseAddr("10.0.0.10"), ViaInterface: "eth1"}
 	segment.Must(t, a.fence.Install(t.Context(), two.Addrs(), time.Minute))
-	before := a.Sh(t, "ip addr 2>/dev/null; ip route show table all")
+	const state = "ip -o addr 2>/dev/null; ip route show table all"
+	before := a.Sh(t, state)
 	segment.Must(t, a.say.Release(two))
 	for range 2 {
 		segment.Must(t, a.fence.Renew(two.Addrs(), time.Minute))
 		segment.Must(t, a.say.Claim(two))
-		for iface, want := range map[string]string{"eth0": "192.0.2.10/32", "eth1": "10.0.0.10/32"} {
-			out := a.Sh(t, "ip -d addr show dev "+iface)
-			if !strings.Contains(out, "inet "+want) || !strings.Contains(out, "noprefixroute") {
-				t.Errorf("on %s: %s", iface, out)
+		for _, want := range []string{"192.0.2.10/32", "10.0.0.10/32"} {
+			if out := a.Sh(t, "ip -d addr show dev "+layer2.HeldDevice); !strings.Contains(out, "inet "+want) || !strings.Contains(out, "noprefixroute") {
+				t.Errorf("want %s in %s", want, out)
 			}
 		}
-		a.Sh(t, "ip addr del 10.0.0.10/32 dev eth1") // claiming again heals
+		a.Sh(t, "ip addr del 10.0.0.10/32 dev "+layer2.HeldDevice) // claiming again heals
 	}
 	for range 2 {
 		segment.Must(t, a.say.Release(two))
 	}
-	if after := a.Sh(t, "ip addr 2>/dev/null; ip route show table all"); after != before {
+	if after := a.Sh(t, state); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)
 	}
 	a.Sh(t, "ip link del eth1")
@@ -119,9 +121,7 @@ func testClaimLeavesAnAddressOfOthersAlone(t *testing.T, addr netip.Addr) {
 	a.install(t)
 	a.Put(t, addr)
 	segment.Must(t, a.fence.Renew(only, time.Minute))
-	if err := a.say.Claim(v); err == nil || !strings.Contains(err.Error(), "from another source") {
-		t.Errorf("claim over an address of the host: %v", err)
-	}
+	segment.Must(t, a.say.Claim(v))
 	segment.Must(t, a.say.Release(v))
 	if _, err := a.Reap(only); err != nil || !a.Has(t, addr) {
 		t.Errorf("the host's own address is gone (%v)", err)
@@ -242,6 +242,7 @@ func testNothingIsLeftOnTheHost(t *testing.T, addr netip.Addr) {
 		_, err := a.Reap(only)
 		segment.Must(t, err)
 		segment.Must(t, a.fence.Remove())
+		segment.Must(t, a.Inside(func() error { return vxlan.Cleanup(t.Context(), slog.New(slog.DiscardHandler)) }))
 		if after := state(); after != before {
 			t.Errorf("before:\n%s\nafter:\n%s", before, after)
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // Follow restarts the announcements of a claimed VIP when its interface gets another MAC: a bond or a bridge takes the
-// MAC of another port, or somebody sets it. It returns when ctx is done.
+// MAC of another port, or somebody sets it. It also follows an interface that is recreated. It returns when ctx is done.
 func (a *Announcer) Follow(ctx context.Context) error {
 	for range a.host.Changes(ctx, layer2.Links) {
 		a.announceNewMACs()
@@ -22,8 +22,16 @@ func (a *Announcer) announceNewMACs() {
 	defer a.mu.Unlock()
 	for _, c := range a.claims {
 		ends, err := a.host.Ends(c.vip)
-		if err != nil || slices.EqualFunc(ends, c.ends, func(a, b layer2.End) bool { return bytes.Equal(a.MAC, b.MAC) }) {
+		if err != nil {
 			continue // a missing interface is reported elsewhere
+		}
+		for _, e := range ends {
+			if err := a.startAnswering(e); err != nil {
+				a.log.Warn("cannot answer ARP or NDP for the VIP", "vip", c.vip.Addr, "error", err)
+			}
+		}
+		if slices.EqualFunc(ends, c.ends, func(a, b layer2.End) bool { return bytes.Equal(a.MAC, b.MAC) }) {
+			continue
 		}
 		a.log.Info("the MAC address of the VIP's interface changed, announcing the VIP again", "vip", c.vip.Addr, "interface", c.vip.Interface)
 		a.stopAnnouncing(c.vip)

@@ -128,9 +128,19 @@ func TestPacketsAreTakenOnceAnAddressIsAdded(t *testing.T) {
 				t.Errorf("packets for %s go to %v", addr, routes[0])
 				break
 			}
-			segment.Must(t, a.TakeOff([]netip.Addr{addr}, nobody))
+			segment.Must(t, a.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, nobody))
 		}
 		close(over)
 		await.From(t, busy)
 	})
+}
+
+// Cilium may masquerade all pods as a public address of any other scope, on a device that is up.
+func TestARoutedVIPHasTheScopeNowhereBesideCilium(t *testing.T) {
+	a := stations(t, "a")["a"]
+	a.Sh(t, "ip link add cilium_host type bridge")
+	segment.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0", Routed: true})))
+	if got := a.Sh(t, "ip -o addr show dev eth0 to "+addr.String()); !strings.Contains(got, "scope nowhere") {
+		t.Errorf("the address is %q", got)
+	}
 }

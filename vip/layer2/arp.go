@@ -86,10 +86,10 @@ func (f arpFrame) send(h *Host, index int) error {
 	return h.Send(index, f)
 }
 
-// Send sends an ARP frame and lets the kernel build the link header. The kernel then knows where the ARP packet begins,
-// also on a VLAN, and the fence's rules need that.
+// Send sends an Ethernet frame and lets the kernel build the link header. The kernel then knows where an ARP packet
+// begins, also on a VLAN, and the fence's rules need that.
 func (h *Host) Send(ifindex int, frame []byte) error {
-	to := &unix.SockaddrLinklayer{Ifindex: ifindex, Protocol: networkOrder(unix.ETH_P_ARP), Halen: 6}
+	to := &unix.SockaddrLinklayer{Ifindex: ifindex, Protocol: binary.NativeEndian.Uint16(frame[12:]), Halen: 6}
 	copy(to.Addr[:], frame[:6])
 	return unix.Sendto(h.packetSocket, frame[14:], unix.MSG_DONTWAIT, to)
 }

@@ -21,8 +21,8 @@ const (
 	arpTarget    = 38
 )
 
-// BlockListener receives the ARP or NDP frames that concern an on-link block. The kernel ignores them,
-// because a block's addresses are on no interface.
+// BlockListener receives the ARP or NDP frames that concern an on-link block, or a single VIP. The kernel ignores them,
+// because these addresses are not on the interface.
 type BlockListener struct {
 	host   *Host
 	end    End
@@ -34,14 +34,26 @@ type BlockListener struct {
 // ListenBlock listens on the interface of the block's VIP.
 func (h *Host) ListenBlock(e End, block netip.Prefix) (*BlockListener, error) {
 	etherType, program := blockFilter(block)
-	conn, err := h.listenFrames(e.Index, etherType, program)
+	conn, err := h.listenFrames(e.Index, etherType, slices.Concat(forInterface(e.Index), program))
 	if err != nil {
-		return nil, fmt.Errorf("listen for the block %s on %s: %w", block, e.Interface, err)
+		return nil, fmt.Errorf("listen for ARP or NDP for %s on %s: %w", block, e.Interface, err)
 	}
 	if raw, err := conn.SyscallConn(); err == nil { // with the default buffer, some neighbours have to ask again
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, floodBuffer) })
 	}
 	return &BlockListener{host: h, end: e, conn: conn, joined: map[netip.Addr]bool{}}, nil
+}
+
+// forInterface rejects the frames that the kernel would not answer on the interface: those to other hosts' MACs, and
+// those of its VLANs, which its packet sockets receive too.
+func forInterface(index int) []bpf.Instruction {
+	return []bpf.Instruction{
+		bpf.LoadExtension{Num: bpf.ExtType},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.PACKET_OTHERHOST, SkipTrue: 2},
+		bpf.LoadExtension{Num: bpf.ExtInterfaceIndex},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(index), SkipTrue: 1},
+		bpf.RetConstant{},
+	}
 }
 
 // blockFilter accepts a frame if the last four bytes of its sender or of its target fit the block.
@@ -162,8 +174,8 @@ func (l *BlockListener) Next() (Query, error) {
 	}
 }
 
-// Answer tells a neighbour that an address of a block is at the end of its VIP. An advertisement has the VIP as its
-// source, so the VIP's fence covers it.
+// Answer tells a neighbour that a VIP, or an address of its block, is at the VIP's end. An advertisement for a block
+// has the VIP as its source, so the VIP's fence covers it.
 func (h *Host) Answer(e End, q Query) error {
 	switch {
 	case q.For.Is4():
@@ -172,6 +184,11 @@ func (h *Host) Answer(e End, q Query) error {
 		return h.Send(e.Index, frame)
 	case q.From.IsUnspecified(): // duplicate address detection (RFC 4861, section 7.2.4)
 		return h.AnnounceFor(e, q.For, 0)
+	case q.For == e.Addr:
+		// A frame goes straight to the neighbour's MAC, as the kernel's answer would. It bypasses the fence, so it lacks the
+		// override flag: a late one cannot replace the MAC of a new holder (RFC 4861, section 7.2.5).
+		m := icmpv6{from: e.Addr, to: q.From, body: ndpBody(advertisement, fromRouter|solicited, q.For, targetMAC, e.MAC)}
+		return h.Send(e.Index, m.frame(q.MAC))
 	}
 	return icmpv6{from: e.Addr, to: q.From, body: ndpBody(advertisement, fromRouter|solicited|override, q.For, targetMAC, e.MAC)}.send(h, e.Index)
 }

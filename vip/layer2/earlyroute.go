@@ -19,9 +19,9 @@ const (
 	localRouteTimeout   = 100 * time.Millisecond
 )
 
-// addEarlyRoute adds a local route for an IPv6 address that is about to be added. The kernel answers neighbours for a
-// new address at once, but adds its own local route later, in a work queue (addrconf_dad_work, net/ipv6/addrconf.c);
-// packets that arrive in between would be lost. cleanUp removes our route if the kernel's appears within
+// addEarlyRoute adds a local route for an IPv6 address that is about to be added. The kernel adds its own local route
+// later, in a work queue (addrconf_dad_work, net/ipv6/addrconf.c), and packets that arrive in between
+// would be lost. cleanUp removes our route if the kernel's appears within
 // localRouteTimeout. Otherwise ours is removed with the address.
 func (h *Host) addEarlyRoute(e End) (cleanUp func(), err error) {
 	route := earlyRoute(e.Addr, e.Index)

@@ -5,15 +5,18 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/vishvananda/netlink"
+
 	"github.com/sallyport/sallyport/vip"
 )
 
-// End is one address on one interface.
+// End is one address, and the interface that carries its packets.
 type End struct {
 	Addr      netip.Addr
 	Interface string
 	Index     int // of the interface
 	MAC       net.HardwareAddr
+	VRF       int  // the index of the interface's VRF, or 0
 	Routed    bool // the address has a lifetime
 	Cloud     bool // a broadcast is one packet for each node
 	// PrefixRoute is for BGP: FRR ignores an address with noprefixroute. In IPv6 the kernel would take a cloud VIP's route
@@ -54,6 +57,9 @@ func (h *Host) Ends(v vip.VIP) ([]End, error) {
 			return nil, fmt.Errorf("find interface %q of %s: %w", ends[i].Interface, ends[i].Addr, err)
 		}
 		ends[i].Index, ends[i].MAC = link.Attrs().Index, link.Attrs().HardwareAddr
+		if _, is := link.Attrs().Slave.(*netlink.VrfSlave); is {
+			ends[i].VRF = link.Attrs().MasterIndex
+		}
 	}
 	return ends, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -18,6 +19,9 @@ import (
 func (h *Host) routesLostWith(a address) ([]netlink.Route, error) {
 	if !a.addr.Is4() {
 		return nil, nil
+	}
+	if link, err := h.links.LinkByIndex(a.index); err == nil && link.Attrs().Flags&net.FlagUp == 0 {
+		return nil, nil // HeldDevice has no routes, and listing them would delay a handover
 	}
 	all, err := h.addresses()
 	if err != nil {

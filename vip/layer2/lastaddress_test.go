@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/internal/segment"
 )
 
-// TestRoutesOutliveTheVIP of an interface that has no other address: the kernel removes them with it.
-func TestRoutesOutliveTheVIP(t *testing.T) {
+// The kernel removes an interface's routes with its last address.
+func TestRoutesOutliveThePlaceholder(t *testing.T) {
 	a := stations(t, "a")["a"]
 	a.Sh(t, "ip addr flush dev eth0; ip route add 192.0.2.0/24 dev eth0; ip route add default via 192.0.2.254 dev eth0 metric 1000; "+
 		"ip route add 203.0.113.0/24 via 198.51.100.1 dev eth0 onlink table 77")
@@ -16,10 +16,13 @@ func TestRoutesOutliveTheVIP(t *testing.T) {
 		return a.Sh(t, "ip route show table main; ip route show table 77")
 	}
 	before := routes()
-	segment.Must(t, a.Add(a.end(t, v)))
-	segment.Must(t, a.TakeOff(only, nobody))
-	if a.Has(t, addr) {
-		t.Error("the VIP is still there")
+	segment.Must(t, a.KeepPlaceholders([]string{"eth0"}))
+	if !a.Has(t, placeholder) {
+		t.Fatal("the interface has no placeholder")
+	}
+	segment.Must(t, a.KeepPlaceholders(nil))
+	if a.Has(t, placeholder) {
+		t.Error("the placeholder is still there")
 	}
 	if after := routes(); after != before || strings.Count(after, "\n") != 3 {
 		t.Errorf("the routes were\n%sand are\n%s", before, after)

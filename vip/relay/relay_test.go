@@ -124,7 +124,7 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 		segment.Must(t, err)
 		segment.Must(t, h.Add(ends[0]))
 		segment.Must(t, r.Leave(addr))
-		segment.Must(t, h.TakeOff([]netip.Addr{addr}, take))
+		segment.Must(t, h.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, take))
 	}
 	passed, err := r.Passed(addr)
 	segment.Must(t, err)

@@ -1,0 +1,79 @@
+package announce
+
+import (
+	"net/netip"
+	"sync"
+
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// A responder answers ARP or NDP for one address while it is claimed, where the kernel does not: see layer2.HeldDevice.
+// Its socket outlives a claim, because closing a packet socket takes longer than a handover.
+type responder struct {
+	listener *layer2.BlockListener
+
+	mu  sync.Mutex  // held while an answer is sent
+	end *layer2.End // nil unless the address is claimed
+}
+
+// startAnswering answers for the end until stopAnswering. The caller holds mu.
+func (a *Announcer) startAnswering(e layer2.End) (err error) {
+	if len(e.MAC) != 6 {
+		return nil // no Ethernet: no neighbour asks on such a link
+	}
+	r := a.responders[e.Addr]
+	if r == nil || !r.listener.Listens(e) {
+		if r, err = a.openResponder(e); err != nil {
+			return err
+		}
+	}
+	r.setEnd(&e)
+	return r.listener.Join([]netip.Addr{e.Addr})
+}
+
+// stopAnswering returns when no further answer for the addresses can follow. The caller holds mu.
+func (a *Announcer) stopAnswering(addrs []netip.Addr) {
+	for _, addr := range addrs {
+		if r := a.responders[addr]; r != nil {
+			r.setEnd(nil)
+		}
+	}
+}
+
+// openResponder replaces the responder of the end's address.
+func (a *Announcer) openResponder(e layer2.End) (*responder, error) {
+	listener, err := a.host.ListenBlock(e, netip.PrefixFrom(e.Addr, e.Addr.BitLen()))
+	if err != nil {
+		return nil, err
+	}
+	a.closeResponder(e.Addr)
+	r := &responder{listener: listener}
+	a.responders[e.Addr] = r
+	a.responding.Go(func() { priority.Ordinary(func() { a.respond(r) }) }) // any neighbour can flood it
+	return r, nil
+}
+
+func (a *Announcer) closeResponder(addr netip.Addr) {
+	if r := a.responders[addr]; r != nil {
+		delete(a.responders, addr)
+		a.responding.Go(r.listener.Close)
+	}
+}
+
+// respond serves until the listener is closed.
+func (a *Announcer) respond(r *responder) {
+	for q, err := r.listener.Next(); err == nil; q, err = r.listener.Next() {
+		r.mu.Lock()
+		if e := r.end; e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.Open(e.Addr) {
+			_ = a.host.Answer(*e, q) // the neighbour asks again
+		}
+		r.mu.Unlock()
+	}
+}
+
+func (r *responder) setEnd(e *layer2.End) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.end = e
+}

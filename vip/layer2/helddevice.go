@@ -1,0 +1,110 @@
+package layer2
+
+import (
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// HeldDevice has the addresses of the VIPs that this host holds, in place of the interfaces that carry their packets.
+// Linux accepts packets for an address on any interface, also if the address is on a device that is down.
+//
+// Other software takes none of its addresses for the node's. The kubelet and k3s read only the default route's interface
+// and lo. Talos and Cilium skip a device that is down, and Calico skips a name that begins with "cni".
+//
+// It is a VXLAN device, because not every kernel has dummy devices, and because the cleanup of every release removes it.
+// GPE makes it a point-to-point device, which network managers leave alone.
+const HeldDevice = tunnel.HeldPrefix + "held"
+
+// heldPort is the discard port. The device opens no socket while it is down.
+const heldPort = 9
+
+// heldDeviceName returns the name of the device for a VRF's index, or for 0. A VRF accepts only its own devices' addresses.
+func heldDeviceName(vrf int) string {
+	if vrf == 0 {
+		return HeldDevice
+	}
+	return fmt.Sprintf("%s%x", tunnel.HeldPrefix, vrf)
+}
+
+// placed returns the end with the device that gets its address.
+func (h *Host) placed(e End) (End, error) {
+	if e.PrefixRoute {
+		return e, nil // BGP speakers watch that interface
+	}
+	device, err := h.keepHeldDevice(e.VRF)
+	if err != nil {
+		return e, err
+	}
+	e.Interface = device.Name
+	e.Index = device.Index
+	return e, nil
+}
+
+// keepHeldDevice returns the device, which it creates or corrects if necessary.
+func (h *Host) keepHeldDevice(vrf int) (*netlink.LinkAttrs, error) {
+	name := heldDeviceName(vrf)
+	link, err := h.links.LinkByName(name)
+	if errors.As(err, &netlink.LinkNotFoundError{}) {
+		if err = h.createHeldDevice(name, vrf); err == nil || errors.Is(err, unix.EEXIST) {
+			link, err = h.links.LinkByName(name)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("create the VXLAN device %s: %w", name, err)
+	}
+	if !isHeldDevice(link, vrf) {
+		return nil, fmt.Errorf("device %s exists and is not Sallyport's (kind %s): rename it", name, link.Type())
+	}
+	if link.Attrs().Flags&net.FlagUp != 0 {
+		if err := h.links.LinkSetDown(link); err != nil {
+			return nil, fmt.Errorf("set %s down: %w", name, err)
+		}
+	}
+	if link.Attrs().MasterIndex != vrf {
+		if err := h.links.LinkSetMasterByIndex(link, vrf); err != nil {
+			return nil, fmt.Errorf("move %s to the VRF of the VIP's interface: %w", name, err)
+		}
+	}
+	return link.Attrs(), nil
+}
+
+// isHeldDevice goes by the port, and by the VNI, which is the VRF's index.
+func isHeldDevice(link netlink.Link, vrf int) bool {
+	device, is := link.(*netlink.Vxlan)
+	return is && device.FlowBased && device.Port == heldPort && device.VxlanId == vrf
+}
+
+// createHeldDevice creates the device, or gives a renamed one its name back.
+func (h *Host) createHeldDevice(name string, vrf int) error {
+	links, err := h.linkList()
+	if err != nil {
+		return err
+	}
+	for _, link := range links {
+		if isHeldDevice(link, vrf) {
+			return errors.Join(h.links.LinkSetDown(link), h.links.LinkSetName(link, name))
+		}
+	}
+	req := nl.NewNetlinkRequest(unix.RTM_NEWLINK, unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK)
+	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: h.routes}
+	req.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
+	req.AddData(nl.NewRtAttr(unix.IFLA_IFNAME, nl.ZeroTerminated(name)))
+	info := nl.NewRtAttr(unix.IFLA_LINKINFO, nil)
+	info.AddRtAttr(unix.IFLA_INFO_KIND, nl.NonZeroTerminated("vxlan"))
+	data := info.AddRtAttr(unix.IFLA_INFO_DATA, nil)
+	data.AddRtAttr(unix.IFLA_VXLAN_ID, nl.Uint32Attr(uint32(vrf)))
+	data.AddRtAttr(unix.IFLA_VXLAN_COLLECT_METADATA, []byte{1})
+	data.AddRtAttr(unix.IFLA_VXLAN_GPE, nil)
+	data.AddRtAttr(unix.IFLA_VXLAN_LEARNING, []byte{0})
+	data.AddRtAttr(unix.IFLA_VXLAN_PORT, nl.Uint16Attr(networkOrder(heldPort)))
+	req.AddData(info)
+	_, err = req.Execute(unix.NETLINK_ROUTE, 0)
+	return err
+}
