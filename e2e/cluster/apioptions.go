@@ -4,7 +4,7 @@ import "strconv"
 
 // The range of Services, and the first address in it, which is the API server's.
 const (
-	serviceCIDR = "10.96.0.0/16"
+	serviceCIDR = "10.96.0.0/12"
 	serviceIP   = "10.96.0.1"
 )
 
@@ -20,9 +20,8 @@ rules:
 - {level: Metadata, userGroups: ["system:serviceaccounts"]}
 `
 
-// arguments of the API server. Pods leave a node that is not ready after 300 seconds, as
-// everywhere: when an API server comes back, the controllers first take all nodes for dead,
-// and a kubelet may need half a minute to say that it is not.
+// arguments of the API server are kubeadm's, with two additions. Kubernetes' own programs have tokens instead of
+// certificates, which hides their rotation. The audit log only records.
 func (a *APIServer) arguments(etcd string) []string {
 	pki := a.ca.file
 	return []string{
@@ -39,7 +38,6 @@ func (a *APIServer) arguments(etcd string) []string {
 		"--service-account-key-file", pki("sa.pub"), "--service-account-signing-key-file", pki("sa.key"),
 		"--service-account-issuer", "https://kubernetes.default.svc",
 		"--authorization-mode", "Node,RBAC", "--enable-admission-plugins", "NodeRestriction",
-		"--shutdown-delay-duration", "0s",
 		"--audit-policy-file", a.Dir + "/audit.yaml", "--audit-log-path", a.AuditLog, "--audit-log-maxsize", "0",
 	}
 }

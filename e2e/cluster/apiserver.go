@@ -117,6 +117,7 @@ func (a *APIServer) up(ctx context.Context) error {
 		return err
 	}
 	client, peer := fmt.Sprintf("http://127.0.0.1:%d", p.etcdPort), fmt.Sprintf("http://127.0.0.1:%d", p.etcdPeer)
+	// A busy disk would stall etcd in fsync. Without it, writes are faster than in any real cluster, which could hide a race.
 	err = a.run(Etcd, "--data-dir", filepath.Join(a.Dir, "etcd"), "--unsafe-no-fsync", "--log-level", "warn",
 		"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer,
 		"--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)

@@ -39,9 +39,10 @@ var Calico = &CNI{
 	Config: func(j int) string {
 		return fmt.Sprintf(`{"cniVersion": "0.3.1", "name": "k8s-pod-network", "plugins": [
   {"type": "calico", "log_level": "info", "log_file_path": "/var/log/calico-cni.log", "datastore_type": "kubernetes",
-   "nodename": %q, "mtu": 1450, "ipam": {"type": "calico-ipam"}, "policy": {"type": "k8s"},
+   "nodename": %q, "mtu": 0, "ipam": {"type": "calico-ipam"}, "policy": {"type": "k8s"},
    "kubernetes": {"kubeconfig": "/etc/cni/net.d/calico.kubeconfig"}},
-  {"type": "portmap", "snat": true, "capabilities": {"portMappings": true}}]}
+  {"type": "portmap", "snat": true, "capabilities": {"portMappings": true}},
+  {"type": "bandwidth", "capabilities": {"bandwidth": true}}]}
 `, lab.NodeName(j))
 	},
 	Daemons: func(c *Cluster, j int, programs string) []Daemon {
@@ -50,10 +51,16 @@ var Calico = &CNI{
 		script := "cp " + filepath.Join(c.dir, "calico-cni-plugin.kubeconfig") + " /etc/cni/net.d/calico.kubeconfig\n" + calicoScript
 		return []Daemon{{"calico-node", []string{"/usr/bin/env",
 			"PATH=" + programs + ":/usr/sbin:/usr/bin:/sbin:/bin", "KUBECONFIG=" + kubeconfig, "DATASTORE_TYPE=kubernetes",
-			"NODENAME=" + lab.NodeName(j), "IP=" + lab.OutsideAddr(j).String(), "CALICO_NETWORKING_BACKEND=vxlan", "CLUSTER_TYPE=k8s",
-			"CALICO_IPV4POOL_CIDR=" + podCIDRs.String(), "CALICO_IPV4POOL_VXLAN=Always", "CALICO_IPV4POOL_IPIP=Never", "NO_DEFAULT_POOLS=false",
-			"FELIX_DEFAULTENDPOINTTOHOSTACTION=ACCEPT", "FELIX_IPV6SUPPORT=false", "FELIX_BPFENABLED=false", "FELIX_LOGSEVERITYSCREEN=Info",
-			"FELIX_HEALTHENABLED=true", "CALICO_DISABLE_FILE_LOGGING=true", "CALICO_MANAGE_CNI=false", "CALICO_K8S_NODE_REF=" + lab.NodeName(j),
+			"NODENAME=" + lab.NodeName(j), "IP=" + lab.OutsideAddr(j).String(), "CALICO_NETWORKING_BACKEND=vxlan", "CLUSTER_TYPE=k8s,bgp",
+			"FELIX_DEFAULTENDPOINTTOHOSTACTION=ACCEPT", "FELIX_IPV6SUPPORT=false", "FELIX_HEALTHENABLED=true", "CALICO_DISABLE_FILE_LOGGING=true",
+			"CALICO_K8S_NODE_REF=" + lab.NodeName(j), "CALICO_IPV4POOL_IPIP=Never",
+			// Calico would read the pool from kubeadm's ConfigMap, which this cluster lacks.
+			"CALICO_IPV4POOL_CIDR=" + podCIDRs.String(),
+			// The nodes share a subnet, so the manifest's CrossSubnet would never use the tunnel. Always hides a node
+			// address with a wrong prefix length.
+			"CALICO_IPV4POOL_VXLAN=Always",
+			// Outside a pod there is no token to renew. This hides only a rewrite of the plugin's kubeconfig.
+			"CALICO_MANAGE_CNI=false",
 			"bash", "-c", oneLine(script),
 		}}}
 	},

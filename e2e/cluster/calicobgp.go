@@ -34,7 +34,7 @@ func CalicoWithBGP(ctx context.Context) (*CNI, error) {
 	cni.Name = "Calico with BGP"
 	cni.Daemons = func(c *Cluster, j int, programs string) []Daemon {
 		node := Calico.Daemons(c, j, programs)[0]
-		replace := strings.NewReplacer("BACKEND=vxlan", "BACKEND=bird", "CLUSTER_TYPE=k8s", "CLUSTER_TYPE=k8s,bgp", "PATH="+programs, "PATH="+programs+":"+filepath.Dir(bird))
+		replace := strings.NewReplacer("BACKEND=vxlan", "BACKEND=bird", "PATH="+programs, "PATH="+programs+":"+filepath.Dir(bird))
 		for i, word := range node.Command {
 			node.Command[i] = replace.Replace(word)
 		}

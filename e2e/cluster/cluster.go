@@ -178,6 +178,7 @@ func (c *Cluster) startControlPlane(ctx context.Context, programs string) error 
 	}
 	c.proxy = newUser("system:kube-proxy", "")
 	controllers, scheduler := newUser("system:kube-controller-manager", ""), newUser("system:kube-scheduler", "")
+	// The control plane's host has no kube-proxy, so it reaches webhooks at their pods. Sallyport has no webhook.
 	plane.options = append([]string{"--enable-aggregator-routing"}, c.Options.APIServer...)
 	c.API = &APIServer{Dir: filepath.Join(c.dir, "plane"), programs: programs, daemons: map[string]*daemon{},
 		users: append([]user{c.proxy, controllers, scheduler}, c.kubelets...), place: plane, progress: c.Options.Progress}

@@ -12,7 +12,8 @@ import (
 // CNI makes the network of the pods.
 type CNI struct {
 	Name string
-	// Config gives node j's list of plugins, /etc/cni/net.d/10-cluster.conflist.
+	// Config gives node j's list of plugins, /etc/cni/net.d/10-cluster.conflist. No installer runs, so the file is
+	// there before the first boot. That hides an agent that starts before the CNI is installed.
 	Config func(j int) string
 	// Boot prepares node j each time it boots, before its kubelet runs; nil for nothing.
 	Boot func(l *lab.Lab, j int) error
@@ -22,7 +23,7 @@ type CNI struct {
 	// in; nil for Debian's plugins alone.
 	Programs func(ctx context.Context, progress io.Writer) (string, error)
 	// Daemons of node j, from the folder of its programs, in the order in which they are
-	// started at each boot, before the kubelet; nil for none.
+	// started at each boot, after the kubelet; nil for none.
 	Daemons func(c *Cluster, j int, programs string) []Daemon
 }
 
@@ -33,7 +34,8 @@ type Daemon struct {
 }
 
 // Bridge is the bridge plugin, which masquerades what leaves the node's own pods, and
-// routes between the nodes that somebody made by hand.
+// routes between the nodes that somebody made by hand. The plugin has no default configuration. The gateway and the
+// hairpin mode are those that flannel gives it.
 var Bridge = CNI{
 	Name: "bridge",
 	Config: func(j int) string {

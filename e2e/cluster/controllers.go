@@ -14,11 +14,12 @@ func (a *APIServer) startControllers(ctx context.Context, controllers, scheduler
 	if err := errors.Join(controllers.kubeconfig(forControllers, a.URL, a.CAFile), scheduler.kubeconfig(forScheduler, a.URL, a.CAFile)); err != nil {
 		return err
 	}
+	// With leader election, both would exit while the API server is away, and nothing restarts them here. That hides
+	// the pause until they lead again.
 	err := a.run(ControllerManager, "--kubeconfig", forControllers, "--leader-elect=false",
 		"--authentication-kubeconfig", forControllers, "--authorization-kubeconfig", forControllers,
 		"--service-account-private-key-file", pki("sa.key"), "--root-ca-file", pki("ca.crt"), "--use-service-account-credentials",
-		"--allocate-node-cidrs=false", "--cluster-signing-cert-file", pki("ca.crt"), "--cluster-signing-key-file", pki("ca.key"),
-		"--node-monitor-period", "1s", "--node-monitor-grace-period", "12s")
+		"--cluster-signing-cert-file", pki("ca.crt"), "--cluster-signing-key-file", pki("ca.key"))
 	if err != nil {
 		return err
 	}

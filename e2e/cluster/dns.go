@@ -26,7 +26,8 @@ func dnsImage(ctx context.Context, dir string, progress io.Writer) (string, erro
 	return programImage(dir, programs, "coredns", dnsReference)
 }
 
-// coreDNS is CoreDNS with the settings that kubeadm gives it.
+// coreDNS is CoreDNS with the settings that kubeadm gives it. Its pods become ready and end sooner, which saves time and
+// hides queries to a server that is shutting down.
 const coreDNS = `apiVersion: v1
 kind: ServiceAccount
 metadata: {name: coredns, namespace: kube-system}

@@ -16,7 +16,9 @@ import (
 
 func (c *Cluster) nodeDir(j int) string { return filepath.Join(c.dir, lab.NodeName(j)) }
 
-// register makes the Node object with the range of its pods, as a cloud's controller does.
+// register makes the Node object with the range of its pods, as a cloud's controller does. kubeadm's controller
+// manager would allocate the ranges in any order, but the lab's routes are fixed. That hides a Node without a range,
+// except after Join.
 func (c *Cluster) register(ctx context.Context, j int) error {
 	_, err := c.API.Kubectl(ctx, fmt.Sprintf(`apiVersion: v1
 kind: Node

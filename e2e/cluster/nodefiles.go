@@ -18,69 +18,48 @@ var nodeScript string
 // podCIDRs holds the ranges of all nodes' pods.
 var podCIDRs = netip.MustParsePrefix("10.244.0.0/16")
 
-// The kubelet judges a node by the machine's whole disk, which is not the node's; the
-// lease is short, so that a dead node is seen within seconds. It reports often: one that is
-// taken for dead when the API server comes back knows nothing of it until its watches are back.
+// Each setting below that is neither the program's default nor kubeadm's says why the machine needs it, and what it could hide.
+
 const kubeletConfig = `apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
-failCgroupV1: false
-cgroupDriver: cgroupfs
-cgroupRoot: %[1]s
-cgroupsPerQOS: true
-enforceNodeAllocatable: [pods]
-containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
-authentication: {anonymous: {enabled: false}, webhook: {enabled: true}, x509: {clientCAFile: %[2]q}}
-authorization: {mode: Webhook}
-address: 0.0.0.0
-oomScoreAdj: 0
-failSwapOn: false
-resolvConf: /etc/resolv.conf
+authentication: {x509: {clientCAFile: %[2]q}}
 clusterDomain: cluster.local
 clusterDNS: [%[3]s]
+# The nodes share one cgroup tree, and have no systemd, which is kubeadm's driver. This hides systemd's cgroup paths.
+cgroupDriver: cgroupfs
+cgroupRoot: %[1]s
+# Lowering the score needs CAP_SYS_RESOURCE, which containers lack. This hides the order of OOM kills.
+oomScoreAdj: 0
+# The machine may have swap. This could hide nothing: pods still get none.
+failSwapOn: false
+# The default is in /usr, which is the machine's. No test has such a plugin.
 volumePluginDir: /var/lib/kubelet/volumeplugins
+# The disk is the machine's and may be nearly full, and no registry has the images. This hides evictions, and an
+# image that must be pulled again.
 evictionHard: {memory.available: 100Mi, nodefs.available: 1%%, imagefs.available: 1%%, nodefs.inodesFree: 1%%}
 imageGCHighThresholdPercent: 100
 imageGCLowThresholdPercent: 99
-nodeStatusUpdateFrequency: 3s
-nodeStatusReportFrequency: 10s
-nodeLeaseDurationSeconds: 8
-syncFrequency: 10s
-maxPods: 110
 `
 
-// conntrack's sizes are the machine's, not to be changed by a node.
 const proxyConfig = `apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 clientConnection: {kubeconfig: %q}
 mode: %s
 clusterCIDR: %s
-hostnameOverride: %s
-conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}
-iptables: {minSyncPeriod: 0s, syncPeriod: 10s}
-nftables: {minSyncPeriod: 0s, syncPeriod: 10s}
+# The size of conntrack's table is the machine's. This hides a table that fills at kube-proxy's size.
+conntrack: {maxPerCore: 0}
 `
 
 const containerdConfig = `version = 2
-root = "/var/lib/containerd"
-state = "/run/containerd"
-oom_score = 0
-disabled_plugins = ["io.containerd.snapshotter.v1.aufs", "io.containerd.snapshotter.v1.btrfs",
-  "io.containerd.snapshotter.v1.devmapper", "io.containerd.snapshotter.v1.zfs", "io.containerd.internal.v1.opt"]
-[grpc]
-  address = "/run/containerd/containerd.sock"
+# These would load a module into the machine's kernel and write to its /opt. No test uses them.
+disabled_plugins = ["io.containerd.snapshotter.v1.aufs", "io.containerd.internal.v1.opt"]
 [plugins."io.containerd.grpc.v1.cri"]
+  # No registry has the usual pause image.
   sandbox_image = %q
+  # Lowering the score needs CAP_SYS_RESOURCE, which containers lack. This hides the order of OOM kills.
   restrict_oom_score_adj = true
+  # The profile would be loaded into the machine's kernel. This hides what the default profile denies.
   disable_apparmor = true
-  [plugins."io.containerd.grpc.v1.cri".cni]
-    bin_dir = "/opt/cni/bin"
-    conf_dir = "/etc/cni/net.d"
-  [plugins."io.containerd.grpc.v1.cri".containerd]
-    snapshotter = "overlayfs"
-    [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
-      runtime_type = "io.containerd.runc.v2"
-      [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
-        SystemdCgroup = false
 `
 
 // Debian's containernetworking-plugins.
@@ -98,10 +77,11 @@ func (c *Cluster) nodeFiles(j int) error {
 		"etc-containerd/config.toml":        fmt.Sprintf(containerdConfig, PodImage),
 		"etc-cni/net.d/10-cluster.conflist": c.Options.CNI.Config(j),
 		"kubelet.yaml":                      fmt.Sprintf(kubeletConfig, c.kubeletCgroupRoot(j), c.API.CAFile, servers),
-		"proxy.yaml":                        fmt.Sprintf(proxyConfig, proxy, c.Options.ProxyMode, podCIDRs, name),
+		"proxy.yaml":                        fmt.Sprintf(proxyConfig, proxy, c.Options.ProxyMode, podCIDRs),
 		"kubelet.options": lines("--config", filepath.Join(dir, "kubelet.yaml"), "--kubeconfig", kubeconfig,
-			"--hostname-override", name, "--node-ip", lab.OutsideAddr(j).String()),
+			"--node-ip", lab.OutsideAddr(j).String()),
 		"kube-proxy.options": lines("--config", filepath.Join(dir, "proxy.yaml")),
+		"hosts":              lines("127.0.0.1 localhost", "127.0.1.1 "+name), // as Debian's installer writes it
 		"node.sh":            nodeScript,
 	}
 	var daemons []string

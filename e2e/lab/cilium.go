@@ -149,7 +149,7 @@ func (l *Lab) buildCilium(n *machine, j int) error {
 		links += "link add cilium_vxlan up type vxlan external dstport 8472\n"
 	}
 	feed(links, "ip", "-batch", "-")
-	if o.Cilium.overlay() {
+	if o.Cilium.overlay() { // Cilium turns rp_filter off on its own devices
 		errs = append(errs, n.Sysctls("ipv4/conf/cilium_vxlan/rp_filter=0"))
 	}
 	own, policy, podMTU, overlayMTU := host(PodCIDR(j), 1), "ACCEPT", 1500, 1450

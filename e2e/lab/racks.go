@@ -41,7 +41,7 @@ func (l *Lab) inRack(j int) bool {
 
 // buildRack makes node j's router. Its Ethernet address towards the spine identifies the node to a SourceWatch.
 func (l *Lab) buildRack(spine *machine, j int) error {
-	r, err := l.newMachine(RackName(j), "ipv4/ip_forward=1", "ipv6/conf/all/forwarding=1", "ipv4/conf/all/rp_filter=0", "ipv4/conf/default/rp_filter=0", "ipv6/conf/default/accept_dad=0")
+	r, err := l.newMachine(RackName(j), "ipv4/ip_forward=1", "ipv6/conf/all/forwarding=1", "ipv4/conf/all/rp_filter=0", "ipv4/conf/default/rp_filter=0")
 	if err != nil {
 		return err
 	}

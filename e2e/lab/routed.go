@@ -89,7 +89,8 @@ func (l *Lab) hasSharedNet() bool {
 
 func sharedPort(j int) string { return NodeName(j) + "-l2" }
 
-// routingSysctls make a host use all next hops of a route, except those whose link is down.
+// routingSysctls make a host use all next hops of a route, except those whose link is down. They are not the
+// defaults: a routing daemon would withdraw such a next hop, and none runs here. They hide a dead next hop that stays in use.
 var routingSysctls = []string{
 	"ipv4/fib_multipath_hash_policy=1", "ipv6/fib_multipath_hash_policy=1",
 	"ipv4/conf/all/ignore_routes_with_linkdown=1", "ipv6/conf/all/ignore_routes_with_linkdown=1",
@@ -97,7 +98,7 @@ var routingSysctls = []string{
 
 // buildSubnets makes the router's side of each uplink, and routes each VIP to the first gateway.
 func (l *Lab) buildSubnets(r *machine) error {
-	errs := []error{r.Sysctls("ipv6/conf/default/accept_dad=0"), r.Sysctls(routingSysctls...), r.nft(routerTable)}
+	errs := []error{r.Sysctls(routingSysctls...), r.nft(routerTable)}
 	for j := 1; j <= l.Options.Nodes; j++ {
 		if l.inRack(j) {
 			errs = append(errs, l.buildRack(r, j))

@@ -72,6 +72,7 @@ func (l *Lab) hostTenants(j int) error {
 	if err != nil {
 		return err
 	}
+	// One namespace stands in for a thousand pods, so it binds to addresses that it lacks. That hides their neighbour entries.
 	_, err = l.Exec(pod.Name, "sh", "-ec",
 		fmt.Sprintf("ip route add local %s dev lo; ip route add local %s dev lo; echo 1 >/proc/sys/net/ipv6/ip_nonlocal_bind", tenantNet(j), TwinRange(tenantNet(j))))
 	return errors.Join(err, l.Route(NodeName(j), tenantNet(j), pod.Addr))

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -83,7 +82,8 @@ func (l *Lab) nodeAddrs(j int) []netip.Addr {
 }
 
 // buildSwitch makes the segments. Their frames must not pass the switch's own
-// iptables, or its conntrack would see every flow a second time.
+// iptables, or its conntrack would see every flow a second time. Its bridges run no
+// spanning tree, which hides a port that blocks for a while after its link comes up.
 func (l *Lab) buildSwitch() error {
 	sw, err := l.newMachine(Switch, "ipv6/conf/all/disable_ipv6=1", "ipv6/conf/default/disable_ipv6=1")
 	if err != nil {
@@ -136,8 +136,7 @@ func (l *Lab) buildOutside() error {
 }
 
 func (l *Lab) buildNode(j int) error {
-	rp := "=" + strconv.Itoa(max(l.Options.RPFilter, 0))
-	n, err := l.newMachine(NodeName(j), "ipv4/ip_forward=1", "ipv6/conf/all/forwarding=1", "ipv4/conf/all/rp_filter=0", "ipv4/conf/default/rp_filter"+rp)
+	n, err := l.newMachine(NodeName(j), l.nodeSysctls()...)
 	if err != nil {
 		return err
 	}
@@ -147,7 +146,8 @@ func (l *Lab) buildNode(j int) error {
 	}
 	errs := []error{connect(n, j)}
 	if l.Options.BareNodes {
-		return errors.Join(errs...)
+		// Other software makes all further interfaces, and gets the kernel's default.
+		return errors.Join(append(errs, n.Sysctls("ipv6/conf/default/accept_dad=1"))...)
 	}
 	if l.Options.Cilium != "" {
 		return errors.Join(append(errs, l.buildCilium(n, j))...)
@@ -243,7 +243,8 @@ func (m *machine) bridge(name string, hw net.HardwareAddr) error {
 	return nil
 }
 
-// veth joins two machines; a master other than 0 is the bridge the near end is in.
+// veth joins two machines; a master other than 0 is the bridge the near end is in. A veth keeps its default offloads,
+// so it neither segments nor verifies checksums, and it has no queue. That hides what a NIC does: see Options.Wires.
 func (m *machine) veth(name string, hw net.HardwareAddr, master int, far *machine, farName string, farHW net.HardwareAddr) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.HardwareAddr, attrs.Flags, attrs.MasterIndex = name, hw, net.FlagUp, master
@@ -278,6 +279,7 @@ func (m *machine) upWith(ifname string, addrs ...netip.Prefix) error {
 }
 
 // nodad has an IPv6 address be used at once, and not after a second of asking who else has it.
+// See nodeSysctls for what that hides.
 func nodad(a netip.Prefix) int {
 	if a.Addr().Is6() {
 		return unix.IFA_F_NODAD
