@@ -51,7 +51,7 @@ var Calico = &CNI{
 		script := "cp " + filepath.Join(c.dir, "calico-cni-plugin.kubeconfig") + " /etc/cni/net.d/calico.kubeconfig\n" + calicoScript
 		return []Daemon{{"calico-node", []string{"/usr/bin/env",
 			"PATH=" + programs + ":/usr/sbin:/usr/bin:/sbin:/bin", "KUBECONFIG=" + kubeconfig, "DATASTORE_TYPE=kubernetes",
-			"NODENAME=" + lab.NodeName(j), "IP=" + lab.OutsideAddr(j).String(), "CALICO_NETWORKING_BACKEND=vxlan", "CLUSTER_TYPE=k8s,bgp",
+			"NODENAME=" + lab.NodeName(j), "IP=autodetect", "CALICO_NETWORKING_BACKEND=vxlan", "CLUSTER_TYPE=k8s,bgp",
 			"FELIX_DEFAULTENDPOINTTOHOSTACTION=ACCEPT", "FELIX_IPV6SUPPORT=false", "FELIX_HEALTHENABLED=true", "CALICO_DISABLE_FILE_LOGGING=true",
 			"CALICO_K8S_NODE_REF=" + lab.NodeName(j), "CALICO_IPV4POOL_IPIP=Never",
 			// Calico would read the pool from kubeadm's ConfigMap, which this cluster lacks.

@@ -43,7 +43,7 @@ func Flannel(backend string) *CNI {
 		Daemons: func(c *Cluster, j int, programs string) []Daemon {
 			return []Daemon{{"flanneld", []string{
 				"/usr/bin/env", "NODE_NAME=" + lab.NodeName(j), filepath.Join(programs, "flanneld"), "--kube-subnet-mgr", "--ip-masq",
-				"--iface=eth0", "--kubeconfig-file=" + filepath.Join(c.dir, "flannel.kubeconfig"),
+				"--kubeconfig-file=" + filepath.Join(c.dir, "flannel.kubeconfig"),
 				"--net-config-path=" + filepath.Join(c.dir, "net-conf.json"),
 			}}}
 		},

@@ -78,11 +78,10 @@ func (c *Cluster) nodeFiles(j int) error {
 		"etc-cni/net.d/10-cluster.conflist": c.Options.CNI.Config(j),
 		"kubelet.yaml":                      fmt.Sprintf(kubeletConfig, c.kubeletCgroupRoot(j), c.API.CAFile, servers),
 		"proxy.yaml":                        fmt.Sprintf(proxyConfig, proxy, c.Options.ProxyMode, podCIDRs),
-		"kubelet.options": lines("--config", filepath.Join(dir, "kubelet.yaml"), "--kubeconfig", kubeconfig,
-			"--node-ip", lab.OutsideAddr(j).String()),
-		"kube-proxy.options": lines("--config", filepath.Join(dir, "proxy.yaml")),
-		"hosts":              lines("127.0.0.1 localhost", "127.0.1.1 "+name), // as Debian's installer writes it
-		"node.sh":            nodeScript,
+		"kubelet.options":                   lines("--config", filepath.Join(dir, "kubelet.yaml"), "--kubeconfig", kubeconfig),
+		"kube-proxy.options":                lines("--config", filepath.Join(dir, "proxy.yaml")),
+		"hosts":                             lines("127.0.0.1 localhost", "127.0.1.1 "+name), // as Debian's installer writes it
+		"node.sh":                           nodeScript,
 	}
 	var daemons []string
 	if c.Options.CNI.Daemons != nil {
