@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"sync"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -81,7 +80,7 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 
 func httpClient(config *rest.Config) (*http.Client, error) {
 	service := "https://" + net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"))
-	dialer := &net.Dialer{KeepAlive: 30 * time.Second}
+	dialer := &net.Dialer{KeepAlive: keepAliveIdle}
 	config.Dial = redial(dialer.DialContext, config.Host == service)
 	return rest.HTTPClientFor(config)
 }

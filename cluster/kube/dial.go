@@ -16,6 +16,11 @@ const (
 	redialInterval = time.Second
 )
 
+// keepAliveIdle limits how long a watch can be dead unnoticed. kube-proxy masquerades a node's connections to a Service,
+// and the kernel forgets them when the node's address goes away for a moment, as in `networkctl reconfigure`. Only the
+// client's next packet brings a reset. Until then, new pods cannot reach the routes' destinations.
+const keepAliveIdle = 3 * time.Second
+
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
 // redial returns a dialer that makes a further attempt every redialInterval. The first attempt stays open meanwhile, so
