@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/witness"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/inspect/survey"
 )
 
@@ -23,6 +27,7 @@ func (w *world) healthy() {
 	w.flows(bystander, w.NodeAddr)
 	w.await(w.quiet)
 	w.noWrongSource()
+	w.seenOnlyAs(shop, w.vip)
 	var gaps []time.Duration
 	for _, j := range Nodes {
 		gaps = append(gaps, w.sinceLastCheck(j, bank).Echo.LongestGap().Length().Round(time.Millisecond))
@@ -38,6 +43,7 @@ func (w *world) quiet() error {
 	if err != nil {
 		return err
 	}
+	r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return endedAtSelection(f.Object, f.Found) })
 	if len(r.Findings) > 0 || len(r.Silent) > 0 || r.Hosts != 2*len(Nodes) {
 		return fmt.Errorf("doctor reports %+v", r)
 	}
@@ -48,10 +54,17 @@ func (w *world) quiet() error {
 	if err := json.Unmarshal([]byte(said), &o); err != nil {
 		return err
 	}
+	o.Problems = slices.DeleteFunc(o.Problems, func(p cluster.Problem) bool { return endedAtSelection(p.Object, p.Message) })
 	if len(o.Problems) > 0 || len(o.VIPs) != 1 || len(o.VIPs[0].Voters) != len(Nodes) {
 		return fmt.Errorf("status reports %+v, and the VIPs %+v", o.Problems, o.VIPs)
 	}
 	return nil
+}
+
+// endedAtSelection matches the one report that a correct run can have. If a connection of shop is open at the moment when
+// the route first selects its pod, strict mode ends it and says so for ten minutes. seenOnlyAs checks shop's later connections.
+func endedAtSelection(object cluster.Object, message string) bool {
+	return strings.HasPrefix(object.String(), "Pod "+shop.namespace+"/"+shop.name+"-") && strings.Contains(message, "the agent has ended it")
 }
 
 // holder waits until the gateway on one of the nodes holds the VIP, and returns that node.

@@ -64,7 +64,8 @@ func (w *world) typeIn(checkout, commands string) error {
 		cidr, err := lab.PartnerAddr.Prefix(24)
 		w.must(err)
 		addresses := strings.NewReplacer(readmeVIP.String(), w.Options.VIP.String(), cidr.String(), lab.TwinRange(cidr).String())
-		commands = addresses.Replace(commands)
+		// An address from DHCPv6 is a /128, so no subnet shows the VIP's interface. docs/ipv6.md says to name it.
+		commands = strings.ReplaceAll(commands, readmeVIP.String()+"}", w.Options.VIP.String()+"@eth0}")
 		example := filepath.Join(dir, "examples", "basic.yaml")
 		route, err := os.ReadFile(example)
 		w.must(err)

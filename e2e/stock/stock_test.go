@@ -24,7 +24,7 @@ func installToUninstall(w *world) {
 		w.flows(bystander, w.NodeAddr)
 		w.flows(shop, w.NodeAddr)
 		w.followReadme(repository, w.image)
-		w.flows(shop, w.vip)
+		w.selected()
 		w.deploy(bank)
 		w.healthy()
 	})
@@ -53,7 +53,7 @@ func installToUninstall(w *world) {
 		w.healthy()
 	})
 	// networkd removes the node's address for a moment. The kernel then forgets the connections that the CNI has masqueraded,
-	// with or without Sallyport.
+	// with or without Sallyport. It also forgets each agent's connection to the API server, which new pods depend on.
 	w.step("networkctl reconfigure", func() {
 		w.remove(bystander)
 		w.onAllNodes("networkctl reconfigure eth0")
@@ -62,6 +62,7 @@ func installToUninstall(w *world) {
 		}
 		w.deploy(bystander)
 		w.healthy()
+		w.startedAtOnce(bystander)
 	})
 	w.step("restart of containerd", func() {
 		w.onAllNodes("systemctl restart containerd")

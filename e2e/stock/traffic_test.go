@@ -49,6 +49,7 @@ spec:
       - name: client
         image: %[3]s
         args: [client, "--to=%[4]s", --connects=200ms, --echo=%[5]s, --stream=%[5]s]
+        resources: {requests: {cpu: 100m}} # or the control plane starves it
 `
 
 func (w *world) deploy(apps ...app) {
@@ -136,7 +137,8 @@ func (w *world) flowsOn(nodes []int, a app, source func(node int) netip.Addr) {
 	}
 }
 
-// noWrongSource checks that the partner has seen bank only as the VIP, and each bystander only as its node.
+// noWrongSource checks that bank's partner has received no packet from another source than the VIP, and that each bystander
+// has used only its node's address.
 func (w *world) noWrongSource() {
 	w.t.Helper()
 	refused, err := w.Lab.Partner.Refused()
@@ -144,13 +146,39 @@ func (w *world) noWrongSource() {
 	if len(refused) > 0 {
 		w.t.Errorf("packets with a wrong source at the partner: %+v", refused)
 	}
+	w.seenOnlyAs(bystander, w.NodeAddr)
+}
+
+// seenOnlyAs checks the source of the connections that the app has opened since the last check.
+func (w *world) seenOnlyAs(a app, source func(node int) netip.Addr) {
+	w.t.Helper()
 	for _, j := range Nodes {
-		for source := range w.sinceLastCheck(j, bystander).Sources() {
-			if source != w.NodeAddr(j) {
-				w.t.Errorf("the partner saw the bystander on %s as %s", lab.NodeName(j), source)
+		for seen := range w.sinceLastCheck(j, a).Connects.Sources() {
+			if seen != source(j) {
+				w.t.Errorf("the partner saw %s on %s as %s, want %s", a.name, lab.NodeName(j), seen, source(j))
 			}
 		}
 	}
+}
+
+// startedAtOnce checks that no pod of the app has exited, which it does after 10 s without a connection to its partner.
+func (w *world) startedAtOnce(a app) {
+	w.t.Helper()
+	for _, j := range Nodes {
+		p, err := w.podOn(j, a)
+		w.must(err)
+		if p.Status.ContainerStatuses[0].RestartCount > 0 {
+			w.t.Errorf("%s on %s could not connect for its first 10 s", p.Name, lab.NodeName(j))
+		}
+	}
+}
+
+// selected waits until the route applies to shop, whose earlier connections have used the nodes' addresses.
+func (w *world) selected() {
+	w.t.Helper()
+	w.flows(shop, w.vip)
+	w.noWrongSource()
+	w.checked = time.Now()
 }
 
 func (w *world) sinceLastCheck(j int, a app) (r traffic.Report) {
