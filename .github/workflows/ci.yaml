@@ -23,6 +23,7 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26"
+      - uses: mamba-org/setup-micromamba@v2 # make stock gets kubeadm with it
       - run: sudo env "PATH=$PATH" .ci/run
 
   # .ci/run has time for few of the areas in checks/areas.yaml, and never for the long ones. Once a week, each gets a job.
