@@ -29,6 +29,7 @@ func (a *Announcer) startAnswering(e layer2.End) (err error) {
 		}
 	}
 	r.setEnd(&e)
+	r.listener.Leave() // no switch notices, because the listener for conflicts stays in the group
 	return r.listener.Join([]netip.Addr{e.Addr})
 }
 

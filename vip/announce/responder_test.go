@@ -98,3 +98,22 @@ func TestANeighbourInAnotherSubnetIsAnswered(t *testing.T) {
 		return b.resolves(t, a)
 	})
 }
+
+func TestAVIPIsAnsweredAfterItsInterfaceHadNoIPv6(t *testing.T) {
+	s := stations(t, netip.MustParseAddr("2001:db8:2::10"), "a")
+	a := s["a"]
+	segment.Must(t, a.say.Claim(a.holds(t)))
+	a.Sh(t, "ip link set eth0 mtu 1200; ip link set eth0 mtu 1500")
+	a.say.announceNewMACs()
+	if groups := a.Sh(t, "ip -6 maddress show dev eth0"); !strings.Contains(groups, "ff02::1:ff00:10") {
+		t.Errorf("the interface is not in the VIP's group:\n%s", groups)
+	}
+}
+
+func TestAnIPv6VIPIsHeldWhereNewDevicesGetNoIPv6(t *testing.T) {
+	s := stations(t, netip.MustParseAddr("2001:db8:2::10"), "a", "b")
+	a, b := s["a"], s["b"]
+	a.Sh(t, "sysctl -qw net.ipv6.conf.default.disable_ipv6=1")
+	a.holds(t)
+	b.Sh(t, "ping -c 1 -w 9 "+a.addr.String())
+}

@@ -137,9 +137,17 @@ func (l *BlockListener) Join(addrs []netip.Addr) error {
 // Close ends Next, and leaves the groups.
 func (l *BlockListener) Close() {
 	_ = l.conn.Close()
+	l.Leave()
+}
+
+// Leave leaves the groups, so that Join joins them again. An interface forgets its groups while its MTU is too small for
+// IPv6, and does not tell the sockets.
+func (l *BlockListener) Leave() {
 	for _, socket := range l.groups {
 		_ = unix.Close(socket)
 	}
+	l.groups = nil
+	clear(l.joined)
 }
 
 // Query is a neighbour's frame.

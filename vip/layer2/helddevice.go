@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -42,9 +43,22 @@ func (h *Host) placed(e End) (End, error) {
 	if err != nil {
 		return e, err
 	}
+	if e.Addr.Is6() && h.lacksIPv6(device.Name) {
+		return e, nil // a pod cannot write the sysctl, and traffic matters more than the place of the address
+	}
 	e.Interface = device.Name
 	e.Index = device.Index
 	return e, nil
+}
+
+// lacksIPv6 reports whether IPv6 is off on a device. A new device inherits net.ipv6.conf.default.disable_ipv6.
+func (h *Host) lacksIPv6(device string) bool {
+	var off int
+	_ = h.Inside(func() (err error) { // adding the address reports what else is wrong
+		off, err = sysctl.Int("net/ipv6/conf/" + device + "/disable_ipv6")
+		return err
+	})
+	return off != 0
 }
 
 // keepHeldDevice returns the device, which it creates or corrects if necessary.
