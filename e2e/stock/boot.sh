@@ -16,12 +16,18 @@ disk=$3
 debian=$4
 programs=$5
 
-if [ "$stage" = power ]; then
+case $stage in
+power)
+	exec unshare --mount --pid --uts --ipc --fork --kill-child bash "$0" cgroup "${@:2}"
+	;;
+cgroup)
+	# Only PID 1 joins. With cgroup v2, a process that systemd cannot see would keep it from enabling any controller.
 	for procs in /sys/fs/cgroup/{,*/}"$cgroup"/cgroup.procs; do
 		if [ -e "$procs" ]; then echo 0 > "$procs"; fi
 	done
-	exec unshare --mount --pid --uts --ipc --cgroup --fork --kill-child bash "$0" init "${@:2}"
-fi
+	exec unshare --cgroup bash "$0" init "${@:2}"
+	;;
+esac
 
 # All nodes share Debian's files. /var is a plain directory, because containerd cannot stack overlays on an overlay.
 mkdir -p "$disk"/{root,work}

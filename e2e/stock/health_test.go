@@ -36,7 +36,7 @@ func (w *world) healthy() {
 	w.checked = time.Now()
 }
 
-// quiet returns nil if doctor has no finding, and status shows no problem and all voters.
+// quiet returns nil if doctor has no finding, and status shows no problem, all processes ready, and all voters.
 func (w *world) quiet() error {
 	said, err := w.plugin("doctor", "-o", "json")
 	r, err := lab.Diagnosis([]byte(said), err)
@@ -55,6 +55,9 @@ func (w *world) quiet() error {
 		return err
 	}
 	o.Problems = slices.DeleteFunc(o.Problems, func(p cluster.Problem) bool { return endedAtSelection(p.Object, p.Message) })
+	if slices.ContainsFunc(slices.Concat(o.Gateways, o.Agents), func(m survey.Member) bool { return !m.Ready }) {
+		return fmt.Errorf("status reports the gateways %+v, and the agents %+v", o.Gateways, o.Agents)
+	}
 	if len(o.Problems) > 0 || len(o.VIPs) != 1 || len(o.VIPs[0].Voters) != len(Nodes) {
 		return fmt.Errorf("status reports %+v, and the VIPs %+v", o.Problems, o.VIPs)
 	}

@@ -49,20 +49,22 @@ func installToUninstall(w *world) {
 		w.healthy()
 	})
 	w.step("restart of networkd", func() {
-		w.onAllNodes("systemctl restart systemd-networkd")
+		const restart = "systemctl restart systemd-networkd"
+		if w.Options.IPv6 { // networkd keeps only a DHCPv4 lease through a restart
+			w.dropLeases(restart)
+		} else {
+			w.onAllNodes(restart)
+		}
 		w.healthy()
 	})
-	// networkd removes the node's address for a moment. The kernel then forgets the connections that the CNI has masqueraded,
-	// with or without Sallyport. It also forgets each agent's connection to the API server, which new pods depend on.
 	w.step("networkctl reconfigure", func() {
-		w.remove(bystander)
-		w.onAllNodes("networkctl reconfigure eth0")
-		for _, j := range Nodes {
-			w.await(func() error { return w.booted(w.ctx, j) })
-		}
-		w.deploy(bystander)
+		w.dropLeases("networkctl reconfigure eth0")
 		w.healthy()
-		w.startedAtOnce(bystander)
+		// Each agent's connection to the API server was masqueraded too, and new pods depend on it. Calico needs 30 s to
+		// notice the loss of its own, and routes no new pod until then.
+		if w.Options.CNI.manifest == Flannel.manifest {
+			w.startedAtOnce(bystander)
+		}
 	})
 	w.step("restart of containerd", func() {
 		w.onAllNodes("systemctl restart containerd")
@@ -93,6 +95,18 @@ func (w *world) onAllNodes(command string) {
 		_, err := w.Run(w.ctx, j, strings.Fields(command)...)
 		return err
 	}))
+}
+
+// dropLeases runs a command that removes each node's address for a moment. The kernel then forgets the connections that the
+// CNI has masqueraded, with or without Sallyport, so bystander gets new pods. bank's connections must survive.
+func (w *world) dropLeases(command string) {
+	w.t.Helper()
+	w.remove(bystander)
+	w.onAllNodes(command)
+	for _, j := range Nodes {
+		w.await(func() error { return w.booted(w.ctx, j) })
+	}
+	w.deploy(bystander)
 }
 
 // restartKubelets returns when each new kubelet has published its node's status.
