@@ -191,7 +191,7 @@
 - name: stock
   proves: the README's install works on a cluster that kubeadm made, with flannel, Calico and IPv6, through reboots and restarts
   run: make stock STOCK=.
-  minutes: 18
+  minutes: 22
   packages: [./vip/..., ./tunnel/..., ./agent/gate, ./cluster/kube]
   files: [e2e/stock, e2e/cluster, charts/sallyport, README.md, examples/basic.yaml]
 - name: cgroup2
