@@ -35,13 +35,13 @@
   run: SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -v '-run=^TestSourcePortsLastUnderLoad$' ./e2e
   minutes: 6
   packages: [./snat]
-  files: [gateway/census.go]
+  files: [gateway/census]
 - name: tenants
   proves: a namespace that leaks connections leaves ports and conntrack entries to the others, and a route keeps to its bandwidth
   run: SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -v '-run=^TestTenants' ./e2e
   minutes: 5
   packages: [./snat]
-  files: [gateway/census.go, gateway/tenants.go, e2e/tenants_test.go, e2e/tenants_limits_test.go]
+  files: [gateway/census, e2e/tenants_test.go, e2e/tenants_limits_test.go]
 - name: blocks
   proves: 1,000 tenants keep their own egress IPs of a routed or on-link block through a handover and a crash, also by BGP and beside 0.3.0
   run: >-
@@ -50,7 +50,7 @@
     make scenarios SCENARIOS=TestABlock
   minutes: 13
   packages: [./snat, ./vip/announce, ./vip/fence, ./vip/relay]
-  files: [cluster/block.go, cluster/blockpeers.go, gateway/blocks.go, gateway/agentprobe.go, gateway/blockdelivery.go, charts/sallyport/templates/_blocks.tpl, e2e/k8s/blocks_test.go]
+  files: [cluster/block.go, cluster/blockpeers.go, gateway/blocks, gateway/agents, charts/sallyport/templates/_blocks.tpl, e2e/k8s/blocks_test.go]
 - name: leaks
   proves: connections that bypass the VIP are reported and ended, and --strict blocks pods without their route, also beside Cilium
   run: >-
@@ -130,7 +130,7 @@
     "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/impaired_test.go | cut -c6- | paste -sd'|'))$" ./e2e
   minutes: 2
   packages: [./election]
-  files: [gateway/problems.go, gateway/owner, e2e/impaired_test.go]
+  files: [gateway/problems.go, gateway/parts.go, gateway/owner, e2e/impaired_test.go]
 - name: rollouts
   proves: a helm upgrade with a typo in a VIP stops at the first gateway, and the corrected one finishes by itself
   run: make scenarios SCENARIOS=TestABadRollout
