@@ -1,4 +1,4 @@
-package gateway
+package settings
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -14,18 +15,18 @@ const rpFilterSamples = 50
 
 // rpFilterProblems reports the interfaces whose reverse-path filter drops packets to a VIP. That hits tunnel packets if
 // the reverse lookup uses our mark (src_valid_mark), and the replies of partners that are routed by another interface.
-func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
-	marks := r.cfg.SNAT.Tunnel.Marks
+func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
+	marks := env.SNAT.Tunnel.Marks
 	var problems []cluster.Problem
 	suspect := map[string]bool{"": false} // by interface: its filter is strict, and no problem names it yet
 	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
 		if _, known := suspect[iface]; !known {
-			suspect[iface] = r.tunnel.FiltersStrictly(iface)
+			suspect[iface] = env.Tunnel.FiltersStrictly(iface)
 		}
-		if !suspect[iface] || from == r.cfg.NodeIP || !from.Is4() || !end.Is4() {
+		if !suspect[iface] || from == env.NodeIP || !from.Is4() || !end.Is4() {
 			return
 		}
-		if refused, err := r.tunnel.Refused(iface, from, end, mark); err != nil || !refused {
+		if refused, err := env.Tunnel.Refused(iface, from, end, mark); err != nil || !refused {
 			return
 		}
 		suspect[iface] = false
@@ -34,7 +35,7 @@ func (r *Replica) rpFilterProblems(vips map[string]vip.VIP, plan cluster.Plan) [
 			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", who, from, to),
 		})
 	}
-	for _, v := range r.cfg.VIPs {
+	for _, v := range env.VIPs {
 		v = vips[v.Addr.String()]
 		inside := v.Outside()
 		switch {

@@ -1,4 +1,4 @@
-package gateway
+package settings
 
 import (
 	"log/slog"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/tunnel"
@@ -27,19 +28,23 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 	}
 	addr, prefix := netip.MustParseAddr, netip.MustParsePrefix
 	v, pod, node := vip.VIP{Addr: addr("198.51.100.10"), Interface: "eth1"}, addr("10.244.2.10"), addr("192.0.2.2")
-	cfg := Config{NodeIP: addr("192.0.2.1"), VIPs: []vip.VIP{v}, SNAT: snat.Config{Tunnel: tunnel.DefaultConfig()}}
-	applier, err := vxlan.New(cfg.SNAT.Tunnel, slog.New(slog.DiscardHandler))
+	env := part.Env{NodeIP: addr("192.0.2.1"), VIPs: []vip.VIP{v}, SNAT: snat.Config{Tunnel: tunnel.DefaultConfig()}}
+	applier, err := vxlan.New(env.SNAT.Tunnel, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer applier.Close()
-	if err := cfg.reserveMarks(t.Context(), applier); err != nil {
+	env.Tunnel = applier
+	if _, err := applier.Reserve(t.Context(), env.SNAT.Tunnel.Marks, func(m tunnel.Marks) (_ tunnel.Plan, err error) {
+		env.SNAT.Tunnel.Marks = m
+		env.Ways, err = env.SNAT.Tunnel.Ways([]tunnel.Remote{{VIP: v.Addr, Inside: v.Inside()}})
+		return env.SNAT.Tunnel.Downward(env.NodeIP, nil, env.Ways...), err
+	}); err != nil {
 		t.Fatal(err)
 	}
-	r := &Replica{cfg: cfg, tunnel: applier}
 	plan := cluster.Plan{Members: []cluster.Member{{Addr: pod, Node: node}}}
-	down := cfg.SNAT.Tunnel.Downward(cfg.NodeIP, plan.Nodes(), cfg.ways...)
-	cfg.SNAT.Tunnel.Callbacks(&down, cfg.ways[0], plan.Nodes())
+	down := env.SNAT.Tunnel.Downward(env.NodeIP, plan.Nodes(), env.Ways...)
+	env.SNAT.Tunnel.Callbacks(&down, env.Ways[0], plan.Nodes())
 	if err := applier.Apply(t.Context(), down); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +54,7 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 	named := func(when string, want bool) {
 		t.Helper()
 		for what, p := range map[string]cluster.Plan{"destination": route, "caller": call} {
-			found := r.rpFilterProblems(map[string]vip.VIP{v.Addr.String(): v}, p)
+			found := rpFilterProblems(env, map[string]vip.VIP{v.Addr.String(): v}, p)
 			if got := len(found) == 1 && strings.Contains(found[0].Message, "to VIP 198.51.100.10 are dropped"); got != want || !want && len(found) > 0 {
 				t.Errorf("%s, %s: %v", what, when, found)
 			}
@@ -57,7 +62,7 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 	}
 	named("by the host's routes", true)
 	ways := []wayout.Way{{Dst: prefix("203.0.113.0/24"), Interface: "eth1", Via: addr("198.51.100.254")}}
-	if err := applier.ApplyRoutes(t.Context(), wayout.Routes(cfg.SNAT.Tunnel, false, ways)); err != nil {
+	if err := applier.ApplyRoutes(t.Context(), wayout.Routes(env.SNAT.Tunnel, false, ways)); err != nil {
 		t.Fatal(err)
 	}
 	named("led out", false)

@@ -1,0 +1,87 @@
+// Package allowed serves the addresses that partners' firewalls must allow.
+package allowed
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+
+	"github.com/sallyport/sallyport/allowlist"
+	"github.com/sallyport/sallyport/allowlist/endpoint"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host"
+)
+
+// View says how far the cluster state can be trusted.
+type View interface {
+	Live() bool
+	Problems() []cluster.Problem
+}
+
+// List is a gateway's allowlist.
+type List struct {
+	env      part.Env
+	view     View
+	listen   string
+	endpoint *endpoint.Endpoint
+	last     atomic.Pointer[allowlist.List] // nil before the first view
+}
+
+// New returns a List that has no addresses yet. If listen is not empty, the list is also served alone at that address.
+func New(env part.Env, view View, listen string) *List {
+	l := &List{env: env, view: view, listen: listen}
+	l.endpoint = endpoint.New(l.current)
+	return l
+}
+
+// Part returns what the list adds to the gateway.
+func (l *List) Part() part.Part {
+	if l.listen == "" {
+		return part.Part{}
+	}
+	return part.Part{Tasks: []host.Task{{Name: "allowlist", Run: func(ctx context.Context) error {
+		return host.ServeOnly(ctx, "--allowlist-listen", l.listen, l.Handlers(), l.env.Log)
+	}}}}
+}
+
+// Handlers returns the list's HTTP handlers.
+func (l *List) Handlers() map[string]http.Handler {
+	return map[string]http.Handler{"GET " + endpoint.Path: l.endpoint}
+}
+
+// Learn takes in the next plan, and the view that it was built from.
+func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
+	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Doubtful()}
+	for _, route := range plan.Routes {
+		entry := allowlist.Entry{Name: route.Name, Addresses: route.EgressIPs()}
+		for name, addrs := range snap.Names[route.VIP()] {
+			if len(addrs) > 0 && slices.ContainsFunc(route.Hosts, func(h string) bool { return cluster.HostTakes(h, name) }) {
+				if entry.Hosts == nil {
+					entry.Hosts = map[string][]netip.Addr{}
+				}
+				entry.Hosts[name] = addrs
+			}
+		}
+		list.Entries = append(list.Entries, entry)
+	}
+	l.last.Store(&list)
+	l.endpoint.Changed()
+}
+
+// current returns the list, or false before the first view.
+func (l *List) current() (allowlist.List, bool) {
+	last := l.last.Load()
+	if last == nil {
+		return allowlist.List{}, false
+	}
+	list := *last
+	if problems := l.view.Problems(); !l.view.Live() {
+		list.Doubt = "this gateway has only the cluster state that it saved in an earlier run"
+	} else if len(problems) > 0 {
+		list.Doubt = problems[0].String()
+	}
+	return list, true
+}
