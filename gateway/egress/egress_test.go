@@ -1,0 +1,41 @@
+package egress
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/vip/wayout"
+)
+
+func TestOnlyAMissingRouteImpairs(t *testing.T) {
+	vip := netip.MustParseAddr("192.0.2.10")
+	dst := netip.MustParsePrefix("203.0.113.0/24")
+	for name, c := range map[string]struct {
+		stray           wayout.Stray
+		problems, notes int
+		impairs, astray bool
+	}{
+		"no route":          {stray: wayout.Stray{}, problems: 1, impairs: true},
+		"a route to a part": {stray: wayout.Stray{Partly: true}, notes: 1},
+		"another interface": {stray: wayout.Stray{Interface: "eth1", Leaves: "eth0"}, problems: 1, astray: true},
+	} {
+		c.stray.VIP = vip
+		c.stray.Dst = dst
+		c.stray.Route = "payments"
+		routes := New(part.Env{}, nil)
+		routes.strays = []wayout.Stray{c.stray}
+		var s host.Status
+		routes.Part().Describe(&s, cluster.Plan{})
+		s.Collect(routes.Part().Watched)
+		if len(s.Problems) != c.problems || len(s.Notes) != c.notes || (cluster.FaultsOf(s.Problems, vip) != 0) != c.impairs {
+			t.Errorf("%s: the problems are %+v, and the notes %+v", name, s.Problems, s.Notes)
+		}
+		if why := routes.Bypasses(vip); strings.Contains(why, "leaves through eth0") != c.astray {
+			t.Errorf("%s: Bypasses returns %q", name, why)
+		}
+	}
+}
