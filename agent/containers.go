@@ -13,9 +13,9 @@ import (
 )
 
 // describeContainers reports where the container networks of a plain host do not fit its hand-written Pods.
-func (a *Agent) describeContainers(s *host.Status, pods []cluster.PlannedPod) {
-	if slices.ContainsFunc(pods, handWritten) {
-		s.Problems = append(s.Problems, shieldedContainers(pods, a.cfg.Tunnel.Device)...)
+func (a *Agent) describeContainers(s *host.Status, plan cluster.Plan) {
+	if slices.ContainsFunc(plan.Pods, handWritten) {
+		s.Problems = append(s.Problems, shieldedContainers(plan.Pods, a.cfg.Tunnel.Device)...)
 		s.Notes = append(s.Notes, absentSubnets(s.Pods)...)
 	}
 }

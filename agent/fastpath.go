@@ -206,7 +206,7 @@ func (p programs) CorrectNext() error {
 
 func (p programs) Counts(int) (out, in tcx.Count, err error) { return p.Path.Counts() }
 
-func (f *fastPath) describe(s *host.Status) {
+func (f *fastPath) describe(s *host.Status, _ cluster.Plan) {
 	if f.mode != fastpath.Off {
 		f.loop.Describe(s)
 	}

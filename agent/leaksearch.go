@@ -191,7 +191,7 @@ func localAddrs() (map[netip.Addr]bool, error) {
 	return local, nil
 }
 
-func (l *leakSearch) describe(s *host.Status) {
+func (l *leakSearch) describe(s *host.Status, _ cluster.Plan) {
 	reports, total := l.Reports()
 	s.WrongSourceConnections = total
 	for _, r := range reports {

@@ -58,7 +58,7 @@ func (r *retrier) apply(plan cluster.Plan) {
 	r.note(r.program.Load().Apply(steer.NewRetries(plan)))
 }
 
-func (r *retrier) describe(s *host.Status) {
+func (r *retrier) describe(s *host.Status, _ cluster.Plan) {
 	flag := "--syn-retry"
 	if r.SYN == 0 {
 		flag = "--request-retry"

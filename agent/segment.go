@@ -126,7 +126,7 @@ func (e *segmentEnd) apply(context.Context) error {
 	return err
 }
 
-func (e *segmentEnd) describe(s *host.Status) {
+func (e *segmentEnd) describe(s *host.Status, _ cluster.Plan) {
 	if e.segment == nil {
 		return
 	}

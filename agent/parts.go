@@ -1,0 +1,126 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// part is all that one feature adds to an agent, apart from its steps in an apply. It is the agent's form of a gateway's
+// part.Part. Any field may be nil.
+type part struct {
+	Tasks []host.Task
+	// Problems are asked for each status.
+	Problems []host.ProblemSource
+	// Describe adds to a status that lists the VIPs, the drop counters and the routes of the plan.
+	Describe func(s *host.Status, plan cluster.Plan)
+}
+
+type sources = []host.ProblemSource
+
+// listParts returns the one list of an agent's features. A status shows their problems in this order.
+func (a *Agent) listParts() []part {
+	return []part{
+		a.viewPart(),
+		a.kernelPart(),
+		{Tasks: []host.Task{{Name: "unknown sources", Run: host.Infallible(a.watchStrangers)}}, Problems: sources{
+			func() []cluster.Problem { return a.strangers.problems(a.cfg.NodeName) },
+		}},
+		a.pathPart(),
+		a.processPart(),
+		{Tasks: []host.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},
+		a.hostPart(),
+		a.gatePart(),
+		{Tasks: []host.Task{{Name: "data plane", Run: a.runDataPlane}}, Problems: sources{a.plane.Problems}},
+		{Describe: a.describeContainers},
+		{Tasks: []host.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
+		{Tasks: []host.Task{{Name: "leaks", Run: host.Infallible(a.watchLeaks)}}, Describe: a.leaks.describe},
+		{Tasks: []host.Task{{Name: "young connections", Run: a.rescueYoung}}},
+		{Describe: a.retry.describe},
+		{Describe: a.fast.describe},
+		{Tasks: []host.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.run(ctx, a.loop.Mend) }}}, Describe: a.names.describe},
+	}
+}
+
+func (a *Agent) viewPart() part {
+	p := part{Tasks: []host.Task{{Name: "view", Run: a.view.Run}, {Name: "senders", Run: host.Infallible(a.watchSenders)}}}
+	if a.cfg.Teller != nil {
+		p.Tasks = append(p.Tasks, host.Task{Name: "events", Run: host.Infallible(a.cfg.Teller.Run)})
+	}
+	return p
+}
+
+func (a *Agent) kernelPart() part {
+	return part{
+		Tasks: []host.Task{
+			{Name: "reconcile", Run: func(ctx context.Context) error {
+				return a.loop.RunOn(ctx, a.host.Changes(ctx, layer2.Addresses|layer2.DefaultRoutes))
+			}},
+			{Name: "wiring", Run: a.wiring.Run},
+			{Name: "VIP probe", Run: a.vipProbe.Run},
+			{Name: "tunnel watch", Run: func(ctx context.Context) error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Mend) }},
+			{Name: "rule watch", Run: func(ctx context.Context) error { return a.filter.Watch(ctx, a.mendRules) }},
+			{Name: "firewall", Run: a.filter.Run},
+		},
+		Problems: sources{
+			func() []cluster.Problem { return host.Stuck(a.cfg.NodeName, a.Healthy()) },
+			a.filter.Problems,
+			func() []cluster.Problem { return host.Undone(a.loop.Undone()) },
+			a.tunnel.Check,
+			a.routingProblems,
+			a.replyProblems,
+		},
+	}
+}
+
+func (a *Agent) pathPart() part {
+	return part{
+		Tasks: []host.Task{{Name: "path probe", Run: a.probePaths}},
+		Describe: func(s *host.Status, _ cluster.Plan) {
+			paths, portless := a.probed.get()
+			s.Problems = append(s.Problems, doctor.Narrows(paths)...)
+			s.Notes = append(s.Notes, doctor.Notes(usesIPVS(), paths, portless)...)
+		},
+	}
+}
+
+func (a *Agent) processPart() part {
+	return part{
+		Tasks: []host.Task{{Name: "HTTP", Run: func(ctx context.Context) error {
+			return host.Serve(ctx, a.cfg.HTTP, a.cfg.TokenFile, a, a.metrics, a.log)
+		}}},
+		Problems: sources{
+			func() []cluster.Problem { return host.TokenProblems(a.cfg.TokenFile) },
+			func() []cluster.Problem { return host.Exposed(a.cfg.TokenFile) },
+		},
+	}
+}
+
+// hostPart watches what other software, and a dead gateway, do to this host.
+func (a *Agent) hostPart() part {
+	return part{
+		Tasks: []host.Task{
+			{Name: "clashes", Run: a.clash.Run},
+			{Name: "reaper", Run: a.reaper.Run},
+			{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
+		},
+		Problems: sources{a.clash.Problems},
+		Describe: func(s *host.Status, _ cluster.Plan) {
+			s.Problems = append(s.Problems, host.Obstacles("agent", s.VIPs)...)
+			s.Problems = append(s.Problems, host.LeftBehind(a.host, a.floating())...)
+		},
+	}
+}
+
+func (a *Agent) gatePart() part {
+	return part{
+		Tasks: []host.Task{
+			{Name: "gate", Run: a.gate.Run},
+			{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.welcome) }},
+		},
+		Problems: sources{a.gate.Problems},
+	}
+}
