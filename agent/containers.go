@@ -45,7 +45,7 @@ func shieldedContainers(pods []cluster.PlannedPod, device string) []cluster.Prob
 		return nil
 	}
 	return []cluster.Problem{{
-		Object: doctor.HostFirewall, Reason: cluster.Misconfigured,
+		Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop,
 		Message: fmt.Sprintf("Docker's PREROUTING rule drops all replies to %s of Pod %s/%s: create its network with -o com.docker.network.bridge.trusted_host_interfaces=%s",
 			pods[i].Addr, pods[i].Namespace, pods[i].Name, device),
 	}}
@@ -64,7 +64,7 @@ func absentSubnets(pods []host.Pod) (notes []cluster.Problem) {
 		}
 		if p.Subnet.IsValid() && !slices.ContainsFunc(addrs, attached) {
 			notes = append(notes, cluster.Problem{
-				Object: cluster.KindPod.Named(p.Namespace + "/" + p.Name), Field: "status.podIPs", Reason: cluster.Misconfigured,
+				Object: cluster.KindPod.Named(p.Namespace + "/" + p.Name), Field: "status.podIPs", Reason: cluster.Misconfigured, Effect: cluster.Bypass,
 				Message: fmt.Sprintf("no interface of Node %s is in %s: give the containers' bridge network this subnet, or correct the Pod; "+
 					"Podman creates the bridge with the first container", p.Node, p.Subnet),
 			})

@@ -216,6 +216,10 @@ func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 	why := d.refusal()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	effect := cluster.Drop
+	if d.ovnShared {
+		effect = cluster.Bypass
+	}
 	for _, r := range d.routes {
 		if why == nil || r.Pods == 0 && !r.Exclusive {
 			continue
@@ -227,7 +231,7 @@ func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 		if d.blocks && r.Exclusive {
 			message += "; with eBPF host routing, exclusive is not enforced on that node"
 		}
-		problems = append(problems, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Message: message})
+		problems = append(problems, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Effect: effect, Message: message})
 	}
 	return problems
 }

@@ -173,20 +173,21 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 	problems, bypassed := s.inspector.Findings.Problems(s.cfg.NodeName, routes), s.bypass.found(s.listener.Seen())
 	blind := sync.OnceValue(knownBypass)
 	for _, r := range routes {
-		add := func(format string, args ...any) {
+		add := func(effect cluster.Effect, format string, args ...any) {
 			problems = append(problems, cluster.Problem{
-				Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations", Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...),
+				Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations", Reason: cluster.Misconfigured, Effect: effect, Message: fmt.Sprintf(format, args...),
 			})
 		}
 		switch {
 		case len(r.Hosts) == 0 || r.Pods == 0:
 		case broken != nil:
-			add("pods on Node %s cannot resolve the route's hosts, because the agent cannot inspect DNS responses: %s; "+
+			add(cluster.Drop, "pods on Node %s cannot resolve the route's hosts, because the agent cannot inspect DNS responses: %s; "+
 				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.NodeName, plain.Brief(broken.Error(), 300))
 		case blind() != "":
-			add("connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.NodeName, blind())
+			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.NodeName, blind())
 		case bypassed.IsValid():
-			add("connections to the route's hosts may leave Node %s with the node's IP: pod %s connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; "+
+			add(cluster.Bypass, "connections to the route's hosts may leave Node %s with the node's IP: "+
+				"pod %s connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; "+
 				"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, run Docker containers with --dns, "+
 				"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS", s.cfg.NodeName, bypassed)
 		}

@@ -96,7 +96,7 @@ func (a *Agent) routingProblems() (problems []cluster.Problem) {
 			continue
 		}
 		problems = append(problems, cluster.Problem{
-			Object: cluster.KindInterface.Named(device), Reason: cluster.Misconfigured,
+			Object: cluster.KindInterface.Named(device), Reason: cluster.Misconfigured, Effect: cluster.Drop,
 			Message: fmt.Sprintf("does not receive the traffic of selected pods for VIP %s: routing table %d sends it to %s, "+
 				"where it is dropped; an ip rule of other software comes first: remove that rule, or lower --rule-priority", w.VIP, way.Table, way.Device),
 		})
@@ -117,7 +117,7 @@ func (a *Agent) replyProblems() (problems []cluster.Problem) {
 		}
 		if _, err := a.tunnel.Lookup(cluster.SampleAddr(r.Destinations[i].CIDR), 0); errors.Is(err, unix.ENETUNREACH) {
 			problems = append(problems, cluster.Problem{
-				Object: cluster.KindNode.Named(a.cfg.NodeName), Reason: cluster.Misconfigured,
+				Object: cluster.KindNode.Named(a.cfg.NodeName), Reason: cluster.Misconfigured, Effect: cluster.Drop,
 				Message: fmt.Sprintf("has no route to %s, a destination of EgressRoute %s, so its reverse-path filter drops the replies: give the node a default route",
 					r.Destinations[i].CIDR, r.Name),
 			})

@@ -53,7 +53,7 @@ func (s *strangers) problems(node string) []cluster.Problem {
 		return nil
 	}
 	return []cluster.Problem{{
-		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured,
+		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured, Effect: cluster.Drop,
 		Message: "keeps dropping packets to routes' destinations from addresses in its pod CIDR that no Pod has (" + steer.Unknown + "): " +
 			"on a plain host, add a Pod for the container or its subnet; otherwise check the agent's --source and --pod-cidr",
 	}}

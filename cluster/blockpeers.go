@@ -59,6 +59,7 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 		problem.Harm = Block.Of(vip)
 		effect = ", so " + self + " cannot serve some routes"
 	case p.UsesOutside(own, theirs) && other == holder:
+		problem.Effect = Drop
 		effect = ", so the holder " + other + " drops the traffic of some routes"
 		fix = "move the VIP with `sallyport handover`, and " + fix
 	case p.UsesOutside(own, theirs):
@@ -82,7 +83,7 @@ func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
 
 // AgentsWithoutBlock returns the Problem of an object whose pods are on nodes whose agents do not know the VIP's block.
 func (p Plan) AgentsWithoutBlock(object Object, vip netip.Addr, nodes []string) Problem {
-	return Problem{Object: object, Reason: Outdated, Message: fmt.Sprintf(
+	return Problem{Object: object, Reason: Outdated, Effect: Bypass, Message: fmt.Sprintf(
 		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip (releases up to 0.3.0 have no blocks)",
 		abbreviate(nodes), p.Blocks[vip])}
 }

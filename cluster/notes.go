@@ -45,7 +45,7 @@ func Notes(s Snapshot) []Problem {
 			if takes[true] {
 				has, lacks = lacks, has
 			}
-			found.add(routeObject(r.Name), "spec.destinations", OneFamily,
+			found.bypass(routeObject(r.Name), "spec.destinations", OneFamily,
 				"only %s CIDRs, but the cluster's pods also have %s: connections to a partner's %[2]s address use the node's IP; add the partner's %[2]s CIDR, which is blocked if the route has no %[2]s VIP",
 				has, lacks)
 		}
@@ -76,10 +76,10 @@ func (s Snapshot) noteUnmatchedSelectors(found *problems) {
 		admits := sel.admits[i]
 		switch {
 		case !admits.empty() && !slices.ContainsFunc(s.Namespaces, func(ns Namespace) bool { return admits.matches(ns.Labels) }):
-			found.add(routeObject(r.Name), "spec.namespaceSelector", UnknownNamespace,
+			found.bypass(routeObject(r.Name), "spec.namespaceSelector", UnknownNamespace,
 				"matches no namespace, so the route selects no pods: label the namespace, or correct the selector")
 		case r.PodSelector != nil && !selects[i]:
-			found.add(routeObject(r.Name), "spec.podSelector", Misconfigured,
+			found.bypass(routeObject(r.Name), "spec.podSelector", Misconfigured,
 				"matches no pod in the permitted namespaces: pods use the node's IP until their labels match")
 		}
 	}

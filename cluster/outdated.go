@@ -10,7 +10,7 @@ func AgentsWithoutPools(plan Plan, nodes []string) []Problem {
 	var found problems
 	for _, r := range plan.Routes {
 		if len(nodes) > 0 && r.Pooled() {
-			found.add(routeObject(r.Name), "spec.vips", Outdated,
+			found.bypass(routeObject(r.Name), "spec.vips", Outdated,
 				"the agent on Node %s has not accepted the pool, so selected pods there use the node's IP or an earlier version of the route: "+
 					"upgrade the agent (releases up to 0.2.0 have no pools), or check that it runs and can read the route", abbreviate(nodes))
 		}
@@ -27,7 +27,7 @@ func GatewaysWithoutPools(plan Plan, gateways []string, holders map[netip.Addr]s
 			continue
 		}
 		if i := slices.IndexFunc(r.VIPs, func(vip netip.Addr) bool { return slices.Contains(gateways, holders[vip]) }); i >= 0 {
-			found.add(routeObject(r.Name), "spec.vips", Outdated,
+			found.drop(routeObject(r.Name), "spec.vips", Outdated,
 				"gateway %s holds %s and drops the pool's traffic, because its release has no pools: run the same version on all gateways", holders[r.VIPs[i]], r.VIPs[i])
 			continue
 		}

@@ -18,10 +18,10 @@ func OwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.
 		found.add(nodeObject(node), "--node-name", Misconfigured, "%s, the --node-ip of this %s, is an address of Node %s: give it --node-name %s, or --node-ip of Node %s",
 			addr, program, other, other, node)
 	case slices.ContainsFunc(nodes, own):
-		found.add(nodeObject(node), "status.addresses", UnknownNode,
+		found.drop(nodeObject(node), "status.addresses", UnknownNode,
 			"%s, the --node-ip of this %s, is not among them, so other hosts drop its tunnel packets: add it as InternalIP, or correct --node-ip", addr, program)
 	default:
-		found.add(nodeObject(node), "", UnknownNode,
+		found.drop(nodeObject(node), "", UnknownNode,
 			"there is no such Node, and none has %s, the --node-ip of this %s, so other hosts drop its tunnel packets: add the Node with that InternalIP, or correct --node-name", addr, program)
 	}
 	if len(found) > 0 && found[0].Reason == UnknownNode {

@@ -166,7 +166,7 @@ func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, blocks Blocks,
 			if len(offered) > 0 {
 				hint += " (blocks: " + abbreviate(offered) + ")"
 			}
-			found.add(routeObject(r.Name), r.vipField(), UnknownVIP,
+			found.drop(routeObject(r.Name), r.vipField(), UnknownVIP,
 				"no gateway holds %s, so %s is dropped: start the gateways with --vip %[1]s, or correct %[3]s%[4]s", vip, lost, r.vipField(), hint)
 		}
 	}

@@ -19,15 +19,32 @@ func (ps *problems) note(object Object, field string, reason Reason, format stri
 	(*ps)[len(*ps)-1].Note = true
 }
 
-// SortProblems returns the problems sorted and without duplicates.
+// bypass adds a Problem that lets traffic leave without the VIP.
+func (ps *problems) bypass(object Object, field string, reason Reason, format string, args ...any) {
+	ps.add(object, field, reason, format, args...)
+	(*ps)[len(*ps)-1].Effect = Bypass
+}
+
+// drop adds a Problem for which traffic is dropped.
+func (ps *problems) drop(object Object, field string, reason Reason, format string, args ...any) {
+	ps.add(object, field, reason, format, args...)
+	(*ps)[len(*ps)-1].Effect = Drop
+}
+
+// SortProblems returns the problems sorted and without duplicates. If programs differ only about a problem's Effect, the
+// heaviest stays.
 func SortProblems(ps []Problem) []Problem {
 	slices.SortFunc(ps, func(a, b Problem) int {
 		return cmp.Or(
 			a.Object.compare(b.Object), strings.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line),
 			strings.Compare(a.Field, b.Field), strings.Compare(string(a.Reason), string(b.Reason)), strings.Compare(a.Message, b.Message),
+			b.Effect.Weight()-a.Effect.Weight(), cmp.Compare(b.Effect, a.Effect),
 		)
 	})
-	return slices.Compact(ps)
+	return slices.CompactFunc(ps, func(a, b Problem) bool {
+		a.Effect = b.Effect
+		return a == b
+	})
 }
 
 const annotation = "sallyport.dev/egress-routes"

@@ -181,10 +181,14 @@ type Problem struct {
 	Field   string `json:"field,omitempty"`
 	Reason  Reason `json:"reason"`
 	Message string `json:"message"` // what is wrong and what to do about it
+	// Effect must stay empty in a Snapshot's Problems: older releases reject a saved view with an unknown field.
+	Effect Effect `json:"effect,omitempty"`
+	// Repeat means that the Problem repeats for one route's conditions what another says of a VIP. A status omits it.
+	Repeat bool `json:"-"`
 	// Note means that `sallyport check` prints the Problem and does not fail. It must be set if a release's check
 	// accepted the same input, because users' pipelines depend on the exit status.
 	Note bool `json:"-"`
-	// Harm ranks the gateway that reports the Problem. An agent's Problems may have it too, without an effect.
+	// Harm ranks the gateway that reports the Problem. An agent ignores it.
 	Harm Harm `json:"-"`
 }
 

@@ -90,7 +90,7 @@ func (s Snapshot) noteStraySubnets(found *problems) {
 				return n.Name == p.Node && len(n.PodCIDRs) > 0 && !slices.ContainsFunc(n.PodCIDRs, subnet.Overlaps)
 			}
 			if slices.ContainsFunc(s.Nodes, lacks) {
-				found.add(podObject(p), "status.podIPs", Misconfigured,
+				found.bypass(podObject(p), "status.podIPs", Misconfigured,
 					"%s is in no pod CIDR of Node %s: correct the subnet or spec.nodeName, or add the subnet to the Node's podCIDRs", subnet, p.Node)
 			}
 		}

@@ -26,11 +26,14 @@ func CollectFacts(ctx context.Context, clash *Clashes, filter *Filter, status fu
 	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
 	for _, n := range s.Notes {
 		if n.Reason == cluster.Unanswered && s.Program == "gateway" { // an agent's have checks of their own
+			n.Effect = cluster.NoEffect // the fault may be the partner's, so this is only a warning
 			out.Problems = append(out.Problems, n)
 		}
 	}
 	out.Kernel.Missing = filter.Missing(ctx)
-	out.Firewall = filter.Dropped(ctx, false)
+	if out.Firewall = filter.Dropped(ctx, false); len(out.Firewall) > 0 { // the check of the firewall reports these drops
+		out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Firewall })
+	}
 	return out
 }
 

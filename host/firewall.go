@@ -189,7 +189,7 @@ func (w *firewall) problems() []cluster.Problem {
 		problems = append(problems, w.reversePathProblems()...)
 	}
 	for _, d := range w.blame(func(of int) bool { return w.losses[of].whole() }) {
-		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Message: d.String(), Harm: cluster.Firewall.OfAll()})
+		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: cluster.Firewall.OfAll()})
 	}
 	return problems
 }
@@ -202,7 +202,7 @@ func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
 	}
 	for _, chain := range chains {
 		problems = append(problems, cluster.Problem{
-			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Harm: cluster.ReversePath.OfFamily(true),
+			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(true),
 			Message: "a strict reverse-path filter drops the packets of IPv6 VIPs, in " + chain +
 				": set IPv6_rpfilter=loose in /etc/firewalld/firewalld.conf (no, if firewalld does not know loose) and restart firewalld",
 		})

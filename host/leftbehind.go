@@ -24,7 +24,7 @@ func LeftBehind(h *layer2.Host, vips []netip.Addr) (problems []cluster.Problem) 
 			if slices.Contains(own, l.Addr) {
 				message = fmt.Sprintf("has %s as this host's own address, so it cannot be a VIP: choose an unused address on the gateways' layer 2 network", l.Addr)
 			}
-			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(l.Interface), Reason: cluster.Misconfigured, Message: message})
+			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(l.Interface), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: message})
 		}
 	}
 	if err != nil {

@@ -31,7 +31,7 @@ func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
 				continue
 			}
 			problems = append(problems, cluster.Problem{
-				Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Misconfigured,
+				Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Misconfigured, Effect: cluster.Drop,
 				Message: fmt.Sprintf("other software has added the route local %s, so this node cannot reach the holder or relay to it: "+
 					"on Google Cloud, set ip_forwarding = false in /etc/default/instance_configs.cfg and restart the guest agent; then run ip route del table local local %[1]s", r.Dst),
 			})

@@ -30,7 +30,7 @@ func Undone(what string) []cluster.Problem {
 		return nil
 	}
 	return []cluster.Problem{{
-		Object: cluster.ObjectOf(what), Reason: cluster.Misconfigured, Harm: cluster.Rules.OfAll(),
+		Object: cluster.ObjectOf(what), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Rules.OfAll(),
 		Message: "belongs to Sallyport, but other software keeps removing or changing it, so it is restored only every few seconds: stop that software, " +
 			"or configure it to ignore foreign entries (systemd-networkd: ManageForeignRoutingPolicyRules=no and ManageForeignRoutes=no)",
 	}}

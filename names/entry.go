@@ -52,7 +52,7 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 		for _, host := range r.Hosts {
 			if host[0] == '*' && len(entries) >= MostOfWildcard && countUnder(host, r.VIP(), entries) >= MostOfWildcard {
 				found = append(found, cluster.Problem{
-					Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + host + "]", Reason: cluster.NotResolved,
+					Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + host + "]", Reason: cluster.NotResolved, Effect: cluster.Bypass,
 					Message: fmt.Sprintf("%s has reached the limit of %d names, so the least recently used are dropped; a pod that has cached such a name's address "+
 						"cannot connect, or uses the node's IP, until it resolves the name again: use narrower wildcards, or write the partner's cidr", host, MostOfWildcard),
 				})

@@ -49,15 +49,17 @@ func (r Restriction) Covers(namespace, pod, route string, ports Resource) bool {
 // Problem describes the restriction. It names nothing of another namespace, so it may go into a pod's Event.
 func (r Restriction) Problem() cluster.Problem {
 	if r.Route != "" {
-		return cluster.Problem{Object: cluster.KindPod.Named(r.Pod.Namespace + "/" + r.Pod.Name), Reason: cluster.OverLimit, Message: fmt.Sprintf(
+		return cluster.Problem{Object: cluster.KindPod.Named(r.Pod.Namespace + "/" + r.Pod.Name), Reason: cluster.OverLimit, Effect: cluster.Drop, Message: fmt.Sprintf(
 			"has %d open connections and EgressRoute %s allows %d, so its new connections are rejected: close some, or raise spec.limits.connectionsPerPod", r.PodHolds, r.Route, r.Size)}
 	}
-	effect := "its new connections are rejected"
+	effect := cluster.Drop
+	consequence := "its new connections are rejected"
 	if r.PerSecond > 0 {
-		effect = fmt.Sprintf("it may open at most %d connections a second", r.PerSecond)
+		effect = cluster.NoEffect
+		consequence = fmt.Sprintf("it may open at most %d connections a second", r.PerSecond)
 	}
-	return cluster.Problem{Object: cluster.KindNamespace.Named(r.Pod.Namespace), Reason: cluster.OverShare, Message: fmt.Sprintf(
-		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d", r.Held, r.Size, r.Resource, effect, r.Pod.Name, r.PodHolds)}
+	return cluster.Problem{Object: cluster.KindNamespace.Named(r.Pod.Namespace), Reason: cluster.OverShare, Effect: effect, Message: fmt.Sprintf(
+		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d", r.Held, r.Size, r.Resource, consequence, r.Pod.Name, r.PodHolds)}
 }
 
 // restrict returns the chains and sets that carry out cfg.Restrictions. Until the first restriction there are none. They

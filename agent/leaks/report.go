@@ -34,7 +34,7 @@ type Report struct {
 
 // Problem returns the report as a problem of its pod.
 func (r Report) Problem() cluster.Problem {
-	return cluster.Problem{Object: cluster.KindPod.Named(r.Namespace + "/" + r.Name), Reason: cluster.WrongSource, Message: r.Message}
+	return cluster.Problem{Object: cluster.KindPod.Named(r.Namespace + "/" + r.Name), Reason: cluster.WrongSource, Effect: cluster.Bypass, Message: r.Message}
 }
 
 func (d *Detector) report(pod podID, route string, c Connection, v verdict, ends bool) {

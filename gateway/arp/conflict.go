@@ -149,7 +149,7 @@ func (c *conflicts) problems() []cluster.Problem {
 			continue
 		}
 		problems = append(problems, cluster.Problem{
-			Object: vipObject(found.Addr), Reason: cluster.Duplicate,
+			Object: vipObject(found.Addr), Reason: cluster.Duplicate, Effect: cluster.Drop,
 			Message: fmt.Sprintf("the host with MAC %s on %s claims it as well, and packets may go there: remove the address from that host",
 				found.MAC, found.Interface),
 		})

@@ -95,7 +95,7 @@ func (l *nodeListings) problems() (problems []cluster.Problem) {
 			})
 		} else if n := listed[addr]; hasOnly(n, addr) {
 			problems = append(problems, cluster.Problem{
-				Object: cluster.KindVIP.Named(addr.String()), Reason: cluster.Misconfigured,
+				Object: cluster.KindVIP.Named(addr.String()), Reason: cluster.Misconfigured, Effect: cluster.Drop,
 				Message: fmt.Sprintf("the kubelet of Node %s has taken the VIP for the node's address, so replies do not reach that node's pods: "+
 					"gateways of 0.4.0 and earlier cause this, so finish the upgrade, or delete the gateway pod on that Node", n.Name),
 			})

@@ -69,20 +69,20 @@ func (a *Announcer) Describe(s *host.Status) {
 	counts, _ := a.relay.Counts() // tend reports a failure
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	problem := func(of cluster.Object, reason cluster.Reason, format string, args ...any) {
-		s.Problems = append(s.Problems, cluster.Problem{Object: of, Reason: reason, Message: fmt.Sprintf(format, args...)})
+	problem := func(of cluster.Object, reason cluster.Reason, effect cluster.Effect, format string, args ...any) {
+		s.Problems = append(s.Problems, cluster.Problem{Object: of, Reason: reason, Effect: effect, Message: fmt.Sprintf(format, args...)})
 	}
 	device := cluster.KindInterface.Named(vip.SegmentDevice)
 	if a.failure != "" {
-		problem(device, cluster.Misconfigured, "cannot set up the gateways' segment: %s", a.failure)
+		problem(device, cluster.Misconfigured, cluster.Drop, "cannot set up the gateways' segment: %s", a.failure)
 	}
 	for _, name := range a.silent {
-		problem(device, cluster.Misconfigured, "gateway %s is not heard on the segment, so packets that it relays are lost: "+
+		problem(device, cluster.Misconfigured, cluster.Drop, "gateway %s is not heard on the segment, so packets that it relays are lost: "+
 			"allow UDP port %d between the gateways, and give all of them the same routed VIPs and --segment-port", name, a.cfg.Port)
 	}
 	for _, v := range a.cfg.VIPs {
 		if fault := a.healthFault(v); fault != "" {
-			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.Misconfigured, "%s; this gateway is not eligible to hold it", fault)
+			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.Misconfigured, cluster.NoEffect, "%s; this gateway is not eligible to hold it", fault)
 		}
 		d := a.detours[v.Addr]
 		if d == nil {
@@ -91,7 +91,7 @@ func (a *Announcer) Describe(s *host.Status) {
 		c := counts[v.Addr]
 		s.VIP(v.Addr).Relay = &inspect.Relay{Sent: c.Sent, Received: c.Received, Outbound: c.Outbound, Seconds: d.lasted().Seconds()}
 		if d.lasted() >= relayedTooLong && !(v.Cloud && a.cfg.Copies) { // a mover has its own problems
-			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.Relayed, "the network has been delivering it to another gateway for %d s or more, and relaying is slow: "+
+			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.Relayed, cluster.NoEffect, "the network has been delivering it to another gateway for %d s or more, and relaying is slow: "+
 				"check this node's BGP session or the route to the VIP, or move the VIP with `sallyport handover`", int(relayedTooLong.Seconds()))
 		}
 	}
@@ -108,7 +108,7 @@ func (a *Announcer) GROProblems() (problems []cluster.Problem) {
 	features := host.MergesUDP()
 	for _, name := range underlays {
 		if on := features[name]; len(on) > 0 {
-			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(name), Reason: cluster.Misconfigured, Message: fmt.Sprintf(
+			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(
 				"the relay of routed and cloud VIPs drops the UDP datagrams that GRO has merged: run ethtool -K %s %s off", name, strings.Join(on, " off "))})
 		}
 	}

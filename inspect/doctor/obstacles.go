@@ -12,7 +12,10 @@ import (
 func Obstacles(h Host) []cluster.Problem {
 	var problems []cluster.Problem
 	for _, f := range slices.Concat(fwmarkReflect(h), conntrackFull(h), masquerade(h)) {
-		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Message: f.Found + ": " + f.Cure}
+		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: f.Found + ": " + f.Cure}
+		if slices.Contains(h.Kernel.Earlier, f.Object.Name) {
+			p.Effect = cluster.Bypass
+		}
 		if f.Object == conntrackObject {
 			p.Harm = cluster.Conntrack.OfAll()
 		}
@@ -25,7 +28,7 @@ func Obstacles(h Host) []cluster.Problem {
 func Narrows(paths []Path) (problems []cluster.Problem) {
 	for _, p := range paths {
 		if found, cure := p.Narrow(); found != "" {
-			problems = append(problems, cluster.Problem{Object: p.object(), Reason: cluster.Misconfigured, Message: found + ": " + cure})
+			problems = append(problems, cluster.Problem{Object: p.object(), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: found + ": " + cure})
 		}
 	}
 	return problems
@@ -33,18 +36,18 @@ func Narrows(paths []Path) (problems []cluster.Problem) {
 
 // Notes returns, as notes for an agent's status, the warnings that need not be a fault of its host.
 func Notes(ipvs bool, paths []Path, portless []Portless) (notes []cluster.Problem) {
-	note := func(reason cluster.Reason, found []Finding) {
+	note := func(reason cluster.Reason, effect cluster.Effect, found []Finding) {
 		for _, f := range found {
-			notes = append(notes, cluster.Problem{Object: f.Object, Reason: reason, Message: f.Found + ": " + f.Cure})
+			notes = append(notes, cluster.Problem{Object: f.Object, Reason: reason, Effect: effect, Message: f.Found + ": " + f.Cure})
 		}
 	}
 	if ipvs {
-		note(cluster.Misconfigured, byIPVS())
+		note(cluster.Misconfigured, cluster.Bypass, byIPVS())
 	}
 	for _, p := range paths {
-		note(cluster.Unanswered, slices.Concat(noPing(p), unanswered(p)))
+		note(cluster.Unanswered, cluster.Drop, slices.Concat(noPing(p), unanswered(p)))
 	}
-	note(cluster.Unanswered, unansweredPortless(portless))
+	note(cluster.Unanswered, cluster.Drop, unansweredPortless(portless))
 	return notes
 }
 

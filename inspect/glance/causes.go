@@ -55,15 +55,15 @@ func Findings(programs ...host.Status) (faults []Fault) {
 
 // Doubt returns the verdict on a status without faults whose notes forbid a plain "No problems", and otherwise "".
 func Doubt(notes []cluster.Problem) string {
-	noted := func(reason cluster.Reason) bool {
-		return slices.ContainsFunc(notes, func(n cluster.Problem) bool { return n.Reason == reason })
+	if len(notes) == 0 {
+		return ""
 	}
-	switch {
-	case noted(cluster.ImpairedHolder):
+	switch worst := slices.MinFunc(notes, compareNotes); {
+	case worst.Reason == cluster.ImpairedHolder:
 		return "Another gateway has a problem that harms traffic:"
-	case noted(cluster.Unanswered):
+	case cluster.EffectOfNote(worst) == cluster.Drop:
 		return "No problems here, but some traffic gets no reply:"
-	case noted(cluster.Misconfigured):
+	case cluster.EffectOfNote(worst) == cluster.Bypass:
 		return "No problems here, but some pods may use the node's IP:"
 	}
 	return ""
@@ -71,8 +71,18 @@ func Doubt(notes []cluster.Problem) string {
 
 // Notes converts notes. Those that Doubt announces come first, so that a summary has them.
 func Notes(notes []cluster.Problem) []Fault {
-	weight := map[cluster.Reason]int{cluster.ImpairedHolder: 3, cluster.Unanswered: 2, cluster.Misconfigured: 1}
-	return Problems(slices.SortedStableFunc(slices.Values(notes), func(a, b cluster.Problem) int { return weight[b.Reason] - weight[a.Reason] }))
+	return Problems(slices.SortedStableFunc(slices.Values(notes), compareNotes))
+}
+
+// compareNotes orders notes by their effect. An impaired holder comes first, because it may be the cause of the others.
+func compareNotes(a, b cluster.Problem) int {
+	weight := func(n cluster.Problem) int {
+		if n.Reason == cluster.ImpairedHolder {
+			return cluster.Drop.Weight() + 1
+		}
+		return cluster.EffectOfNote(n).Weight()
+	}
+	return weight(b) - weight(a)
 }
 
 // Cause is the first of the faults whose messages differ only in the object's name, in addresses and in numbers.

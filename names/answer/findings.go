@@ -108,8 +108,10 @@ func (f *Findings) Problems(node string, routes []cluster.PlannedRoute) (problem
 // Notes report the names that pods resolve and that a wildcard misses by its depth.
 func (f *Findings) Notes(node string, routes []cluster.PlannedRoute) (notes []cluster.Problem) {
 	for key, found := range f.recent(&f.tooDeep, routes) {
-		notes = append(notes, key.problem(fmt.Sprintf("a pod on Node %s resolved %s, which is not steered, because * matches only one label: write *%s to match any number",
-			node, found.name, key.host)))
+		note := key.problem(fmt.Sprintf("a pod on Node %s resolved %s, which is not steered, because * matches only one label: write *%s to match any number",
+			node, found.name, key.host))
+		note.Effect = cluster.Bypass
+		notes = append(notes, note)
 	}
 	return cluster.SortProblems(notes)
 }

@@ -33,7 +33,7 @@ func (a *Applier) Check() []cluster.Problem {
 	var problems []cluster.Problem
 	with := func(harm cluster.Harm) reporter {
 		return func(object cluster.Object, format string, args ...any) {
-			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...), Harm: harm})
+			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(format, args...), Harm: harm})
 		}
 	}
 	found := with(cluster.Harm{})

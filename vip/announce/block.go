@@ -225,7 +225,7 @@ func (b *Block) Problems() (problems []cluster.Problem) {
 	maps.DeleteFunc(b.rivals, func(_ netip.Addr, r rival) bool { return time.Since(r.seen) > rivalsFor })
 	for addr, r := range b.rivals {
 		problems = append(problems, cluster.Problem{
-			Object: cluster.KindVIP.Named(b.vip.Addr.String()), Reason: cluster.Duplicate,
+			Object: cluster.KindVIP.Named(b.vip.Addr.String()), Reason: cluster.Duplicate, Effect: cluster.Drop,
 			Message: fmt.Sprintf("the host with the MAC %s also uses %s of its block: remove the address there, or give the route another", r.mac, addr),
 		})
 	}

@@ -26,6 +26,9 @@ func (m *Mover) describe() *inspect.Cloud {
 		if reason == cluster.MoverFails {
 			p.Harm = cluster.Mover.Of(m.vip.Addr)
 		}
+		if reason == cluster.NotDelivered {
+			p.Effect = cluster.Drop
+		}
 		c.Problems = append(c.Problems, p)
 	}
 	if r.Undelivered > 0 {

@@ -1,0 +1,36 @@
+package cluster
+
+// Effect is what a Problem does to selected traffic, against the author's intention. The verdict of `status` and the
+// severity in `doctor` follow from it.
+//
+// The code that finds a problem sets Bypass or Drop. StateEffects fills in NoEffect before a program answers, so an
+// answer without an Effect comes from an older release: see older.go.
+type Effect string
+
+// Effects of Problems.
+const (
+	Bypass   Effect = "bypass" // traffic may leave without the VIP
+	Drop     Effect = "drop"   // traffic is dropped or rejected, or gets no reply
+	NoEffect Effect = "none"   // neither, at least until the next failure or reboot
+)
+
+// Weight orders effects for display. The heaviest comes first.
+func (e Effect) Weight() int {
+	switch e {
+	case Drop:
+		return 2
+	case Bypass:
+		return 1
+	default:
+		return 0
+	}
+}
+
+// StateEffects gives NoEffect to the problems that have no Effect.
+func StateEffects(problems []Problem) {
+	for i := range problems {
+		if problems[i].Effect == "" {
+			problems[i].Effect = NoEffect
+		}
+	}
+}

@@ -1,0 +1,47 @@
+package gateway
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/inspect/report"
+)
+
+func TestAnAuditWithoutALogIsRemarkedInTheConditions(t *testing.T) {
+	vips := []netip.Addr{netip.MustParseAddr("192.0.2.10")}
+	r := &Replica{wanted: &wanted{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: vips, Audit: true}}}}
+	r.parts = []part.Part{r.replicationPart()}
+	state := report.ReplicaState{Applied: true, Plan: r.plan, VIPs: []inspect.VIP{{Addr: vips[0], Holder: "a", Held: true}}, Problems: r.reportedProblems()}
+	changes := report.Changes(state, []report.Route{{Name: "payments", VIPs: vips}}, time.Unix(0, 0))
+	if len(changes) != 1 {
+		t.Fatalf("the changes are %+v", changes)
+	}
+	if s := changes[0].Status; !strings.Contains(s.Accepted.Message, "keeps no audit log") || s.Accepted.Status != report.True || s.Programmed.Status != report.True {
+		t.Errorf("the route's status is %+v", s)
+	}
+}
+
+func TestAFaultDropsTrafficOnlyOnTheHolder(t *testing.T) {
+	held := netip.MustParseAddr("192.0.2.10")
+	other := held.Next()
+	s := host.Status{
+		VIPs:     []inspect.VIP{{Addr: held, Held: true}, {Addr: other}},
+		Problems: []cluster.Problem{{Harm: cluster.Routing.Of(held)}, {Harm: cluster.Routing.Of(other)}, {Harm: cluster.Mover.Of(held)}, {Effect: cluster.Bypass}},
+		Notes:    []cluster.Problem{{Reason: cluster.Misconfigured}},
+	}
+	stateEffects(&s)
+	for i, want := range []cluster.Effect{cluster.Drop, cluster.NoEffect, cluster.NoEffect, cluster.Bypass} {
+		if got := s.Problems[i].Effect; got != want {
+			t.Errorf("problem %d has the effect %q, want %q", i, got, want)
+		}
+	}
+	if s.Notes[0].Effect != cluster.NoEffect {
+		t.Error("a note states no effect, so its readers will guess one")
+	}
+}
