@@ -146,19 +146,29 @@ func (w *world) node(p place) (int, error) {
 	return holder, err
 }
 
-// fill builds the table's labs, and measures its callers in turn.
-func (b *bench) fill(ctx context.Context, t costTable) (err error) {
-	worlds := map[string]*world{}
-	for i, c := range t.callers {
-		w := worlds[c.way.name]
-		if w == nil {
-			progress("path: making the lab for %s", c.title)
-			if w, err = b.fourNodes(c.way, "--timing", "wan"); err != nil { // pauses move no VIP
-				return err
-			}
-			worlds[c.way.name] = w
-			defer func() { err = errors.Join(err, w.Close()) }()
+// fill measures the table's callers, with one lab up at a time.
+func (b *bench) fill(ctx context.Context, t costTable) error {
+	var labs [][]*caller
+	for _, c := range t.callers {
+		c.columns = make([]trials, len(t.columns))
+		if i := slices.IndexFunc(labs, func(l []*caller) bool { return l[0].way.name == c.way.name }); i >= 0 {
+			labs[i] = append(labs[i], c)
+		} else {
+			labs = append(labs, []*caller{c})
 		}
+	}
+	return oneLabAtATime(len(labs), b.trials, func(i, share int) error { return b.fillFromLab(ctx, t, labs[i], share) })
+}
+
+// fillFromLab builds the callers' lab, measures them in turn, and removes the lab.
+func (b *bench) fillFromLab(ctx context.Context, t costTable, callers []*caller, share int) (err error) {
+	progress("path: %d trials in the lab for %s", share, callers[0].title)
+	w, err := b.fourNodes(callers[0].way, "--timing", "wan") // pauses move no VIP
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, w.Close()) }()
+	for i, c := range callers {
 		j, err := w.node(c.place)
 		if err != nil {
 			return err
@@ -171,15 +181,15 @@ func (b *bench) fill(ctx context.Context, t costTable) (err error) {
 			return err
 		}
 		defer c.close()
-		c.ours, c.columns = len(w.programs()) > 0, make([]trials, len(t.columns))
+		c.ours = len(w.programs()) > 0
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	for n := range b.trials {
+	for n := range share {
 		for k, col := range t.columns {
 			for round := range col.rounds {
-				for i := range t.callers {
-					c := t.callers[(i+n+round)%len(t.callers)]
+				for i := range callers {
+					c := callers[(i+n+round)%len(callers)]
 					used, err := col.measure(c.pair)
 					if err = errors.Join(err, ctx.Err()); err != nil {
 						return fmt.Errorf("%s, %s: %w\n%s", c.title, col.title, err, c.LogTails(10))
@@ -188,7 +198,6 @@ func (b *bench) fill(ctx context.Context, t costTable) (err error) {
 				}
 			}
 		}
-		progress("path %d/%d: %s", n+1, b.trials, t.title)
 	}
 	return nil
 }
@@ -206,7 +215,7 @@ func (t costTable) text() string {
 			if ratios := used.against(base.columns[k]); !base.ours && base != c {
 				cell += "; " + ratios.inRange()
 				if k < len(c.targets) {
-					verdict(c.title+", "+t.columns[k].title, ratios.median(), c.targets[k], ratios.quantile(.25) <= c.targets[k], "%.2f")
+					progress("%s, %s: %s", c.title, t.columns[k].title, ratios.atMost(c.targets[k]))
 				}
 			}
 			row = append(row, cell)

@@ -86,8 +86,50 @@ func (b *bench) path(ctx context.Context) (string, error) {
 
 // packetCosts measures the time of one send, which holds all that the
 // kernel does with the packet and nothing that other work on the machine does.
-func (b *bench) packetCosts(ctx context.Context) (_ string, err error) {
-	measured := append(slices.Insert(b.ways(), 2, byHand), called, manyVIPs)
+func (b *bench) packetCosts(ctx context.Context) (string, error) {
+	measured := slices.DeleteFunc(append(slices.Insert(b.ways(), 2, byHand), called, manyVIPs), func(v way) bool { return !b.wants(v.name) })
+	if len(measured) == 0 {
+		return "", nil
+	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	results, err := b.sendPackets(ctx, measured)
+	if err != nil {
+		return "", err
+	}
+	err = oneLabAtATime(len(measured), b.trials, func(i, share int) error {
+		medians, err := b.shakeHands(ctx, measured[i], share)
+		result := results[measured[i].name]
+		result.connect = append(result.connect, medians...)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	return pathText(measured, results), nil
+}
+
+// stretch builds a way's lab, and opens its sockets.
+func (b *bench) stretch(v way) (*stretch, error) {
+	progress("path: making %s", v.title)
+	v.options.GatewayArgs = append([]string{"--timing", "wan"}, v.options.GatewayArgs...) // a busy machine moves no VIP
+	w, err := b.up(v.suffix, v.options)
+	if err != nil {
+		return nil, err
+	}
+	w.own = v.own
+	s := &stretch{world: w, asker: -1, answerer: -1, listener: -1, stream: -1, sink: -1}
+	if err = errors.Join(v.make(w), w.asSeparateHosts()); err == nil {
+		err = s.open(v.name == called.name)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w\n%s", v.title, err, w.LogTails(10)), s.close())
+	}
+	return s, nil
+}
+
+// sendPackets measures the packets of all ways in alternation, and removes their labs.
+func (b *bench) sendPackets(ctx context.Context, measured []way) (_ map[string]*stretch, err error) {
 	results := map[string]*stretch{}
 	defer func() {
 		for _, s := range results {
@@ -95,44 +137,38 @@ func (b *bench) packetCosts(ctx context.Context) (_ string, err error) {
 		}
 	}()
 	for _, v := range measured {
-		if !b.wants(v.name) {
-			continue
-		}
-		progress("path: making %s", v.title)
-		v.options.GatewayArgs = append([]string{"--timing", "wan"}, v.options.GatewayArgs...) // a busy machine moves no VIP
-		w, err := b.up(v.suffix, v.options)
+		s, err := b.stretch(v)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
-		w.own = v.own
-		s := &stretch{world: w, asker: -1, answerer: -1, listener: -1, stream: -1, sink: -1}
 		results[v.name] = s
-		if err := errors.Join(v.make(w), w.asSeparateHosts()); err != nil {
-			return "", fmt.Errorf("%s: %w\n%s", v.title, err, w.LogTails(10))
-		}
-		if err := s.open(v.name == called.name); err != nil {
-			return "", fmt.Errorf("%s: %w", v.title, err)
-		}
 	}
-	if len(results) == 0 {
-		return "", nil
-	}
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	for n := range b.trials {
 		for i := range measured {
 			v := measured[(i+n)%len(measured)]
 			s := results[v.name]
-			if s == nil {
-				continue
-			}
 			if err := errors.Join(ctx.Err(), beStill(results, s.round), wait(ctx, stir)); err != nil {
-				return "", fmt.Errorf("round %d of %s: %w\n%s", n+1, v.title, err, s.LogTails(10))
+				return nil, fmt.Errorf("round %d of %s: %w\n%s", n+1, v.title, err, s.LogTails(10))
 			}
 		}
 		progress("path %d/%d", n+1, b.trials)
 	}
-	return pathText(measured, results), nil
+	return results, nil
+}
+
+// shakeHands builds a way's lab, returns the median of each round of connections, and removes the lab.
+func (b *bench) shakeHands(ctx context.Context, v way, rounds int) (_ trials, err error) {
+	s, err := b.stretch(v)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, s.close()) }()
+	for range rounds {
+		if err := errors.Join(ctx.Err(), beStill(map[string]*stretch{v.name: s}, s.connections), wait(ctx, stir)); err != nil {
+			return nil, fmt.Errorf("connections of %s: %w\n%s", v.title, err, s.LogTails(10))
+		}
+	}
+	return s.connect, nil
 }
 
 // stir is how long all programs run between two measurements, and hear each other.
@@ -229,9 +265,9 @@ func (s *stretch) close() error {
 	return s.Close()
 }
 
-// round takes the median of many datagrams to and fro, and of connections.
+// round takes the median of many datagrams to and fro, and of large packets.
 func (s *stretch) round() error {
-	var there, back, connect trials
+	var there, back trials
 	message := make([]byte, 64)
 	for range pathExchanges {
 		began := time.Now()
@@ -258,7 +294,16 @@ func (s *stretch) round() error {
 	if err != nil {
 		return err
 	}
-	err = s.from.Do(func() error {
+	s.there = append(s.there, there.median())
+	s.back = append(s.back, back.median())
+	s.large = append(s.large, large.median())
+	return nil
+}
+
+// connections takes the median of many handshakes.
+func (s *stretch) connections() error {
+	var connect trials
+	err := s.from.Do(func() error {
 		for range pathConnects {
 			began := time.Now()
 			if err := connectOnce(s.to); err != nil {
@@ -273,8 +318,7 @@ func (s *stretch) round() error {
 		}
 		return nil
 	})
-	s.there, s.back = append(s.there, there.median()), append(s.back, back.median())
-	s.large, s.connect = append(s.large, large.median()), append(s.connect, connect.median())
+	s.connect = append(s.connect, connect.median())
 	return err
 }
 
@@ -309,9 +353,6 @@ func pathText(measured []way, results map[string]*stretch) string {
 	cell := func(t trials) string { return fmt.Sprintf("%.1f / %.1f", 1e6*t.median(), 1e6*t.quantile(.95)) }
 	for _, v := range measured {
 		s := results[v.name]
-		if s == nil {
-			continue
-		}
 		row := []string{v.title, cell(s.there), cell(s.back), cell(s.large), cell(s.connect), "-", "-", "-"}
 		if base := results[v.base()]; base != nil && base != s {
 			row[5] = fmt.Sprintf("%.2f", (s.there.median()+s.back.median())/(base.there.median()+base.back.median()))

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -102,17 +103,17 @@ func peersText(results map[cell]*suffered, anew map[string]int) string {
 
 func peersVerdicts(results map[cell]*suffered) {
 	atMost := func(what string, value, target float64) {
-		verdict(what, value, target, value <= target, "%.0f")
+		verdict(what, math.Round(value), target, math.Round(value) <= target, "%.0f")
 	}
 	if auto, fixed := results[cell{"auto", "crash"}], results[cell{"default", "crash"}]; auto != nil && fixed != nil {
-		atMost("auto, crash, median of the echo, % of default's", 100*auto.echo.median()/fixed.echo.median(), 110)
+		progress("auto, crash, echo, to default's median: %s", auto.echo.times(1/fixed.echo.median()).atMost(1.1))
 	}
 	for _, goal := range []struct {
 		name        string
 		median, p95 float64
 	}{{"default", 110, 140}, {"fast", 37, 46}} {
 		if r := results[cell{goal.name, "crash"}]; r != nil {
-			atMost(goal.name+", crash, median of the echo, ms", 1e3*r.echo.median(), goal.median)
+			progress("%s, crash, echo, ms: %s", goal.name, r.echo.times(1e3).atMost(goal.median))
 			atMost(goal.name+", crash, its p95, ms", 1e3*r.echo.quantile(.95), goal.p95)
 		}
 		if r := results[cell{goal.name, "stop"}]; r != nil {

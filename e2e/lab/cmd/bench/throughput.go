@@ -260,8 +260,11 @@ func throughputText(ways []way, results map[string]*figures) string {
 				ratios := k.of(r).against(k.of(base))
 				text += "; " + ratios.inRange()
 				if v.aimed && k.target != 0 {
-					met := k.more && ratios.quantile(.75) >= k.target || !k.more && ratios.quantile(.25) <= k.target
-					verdict(k.title+", "+v.title+", against hand-made", ratios.median(), k.target, met, "%.2f")
+					judge := ratios.atMost
+					if k.more {
+						judge = ratios.atLeast
+					}
+					progress("%s, %s, against hand-made: %s", k.title, v.title, judge(k.target))
 				}
 			}
 			row = append(row, text)

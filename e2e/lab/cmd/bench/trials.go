@@ -32,6 +32,14 @@ func (t trials) against(base trials) trials {
 	return ratios
 }
 
+// times returns the values multiplied by a factor.
+func (t trials) times(factor float64) (scaled trials) {
+	for _, value := range t {
+		scaled = append(scaled, factor*value)
+	}
+	return scaled
+}
+
 // inRange renders the median of ratios, and between what the middle half of them lies.
 func (t trials) inRange() string {
 	return fmt.Sprintf("%.2f (%.2f to %.2f)", t.median(), t.quantile(.25), t.quantile(.75))
@@ -47,13 +55,4 @@ func (t trials) inMillis(format string) string {
 		return "none"
 	}
 	return fmt.Sprintf(format+" / "+format, t.median()*1e3, t.quantile(0.95)*1e3)
-}
-
-// verdict tells whoever measures whether a target was met, and by what.
-func verdict(what string, value, target float64, met bool, format string) {
-	word := "MISSED"
-	if met {
-		word = "met"
-	}
-	progress("%s: "+format+", target "+format+": %s", what, value, target, word)
 }
