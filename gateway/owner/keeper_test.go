@@ -12,8 +12,6 @@ import (
 
 	handle "github.com/vishvananda/netns"
 
-	vnetns "github.com/vishvananda/netns"
-
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/internal/netns"
@@ -36,7 +34,7 @@ func sh(t *testing.T, command string) string {
 func keep(t *testing.T, options ...func(*keeper)) (*keeper, *fence.Fence, vip.VIP, context.CancelFunc) {
 	netns.Test(t)
 	sh(t, "ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 192.0.2.1/24 dev eth0; ip addr add 10.0.0.1/24 dev far")
-	here, err := vnetns.Get() // a claim opens a socket in the keeper's goroutine
+	here, err := handle.Get() // a claim opens a socket in the keeper's goroutine
 	if err != nil {
 		t.Fatal(err)
 	}
