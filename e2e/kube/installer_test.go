@@ -82,12 +82,12 @@ func TestHelmNeedsNoPermissionsInKubeSystem(t *testing.T) {
 	})
 }
 
-// withoutDetection returns the value with which the installer can install a release.
+// withoutDetection returns the value with which the installer can install a release. The first two detect nothing.
 func withoutDetection(commitFile string) string {
-	if strings.Contains(commitFile, "/0.3.0/") {
-		return "detectPlatform=false"
+	if strings.Contains(commitFile, "/0.1.0/") || strings.Contains(commitFile, "/0.2.0/") {
+		return ""
 	}
-	return ""
+	return "detectPlatform=false"
 }
 
 // With the plugin off, null directories mount nothing in 0.2.0. In 0.3.0 they mount the default ones, from which the
