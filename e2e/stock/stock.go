@@ -166,7 +166,7 @@ func output(ctx context.Context, cmd *exec.Cmd) (string, error) {
 	var out, said strings.Builder
 	cmd.Stdout = &out
 	cmd.Stderr = &said
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = time.Minute // on a busy machine, reading the output can outlast the command by seconds
 	if err := cmd.Start(); err != nil {
 		return "", err
 	}
