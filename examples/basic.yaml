@@ -7,5 +7,6 @@ spec:
   namespaceSelector:           # namespaces that may use this route
     matchLabels:
       kubernetes.io/metadata.name: shop
+  podSelector: {}              # every pod of those namespaces
   destinations:
     - cidr: 203.0.113.0/24

@@ -2,6 +2,5 @@
 gateway:
   vips: [192.0.2.10]
   nodeSelector:
-    kubernetes.io/os: linux
-    example.com/egress: "true"   # label exactly n1, n2 and n3
+    egress-gateway: "true"   # label exactly n1, n2 and n3
   extraArgs: [--vote-only=n3]

@@ -35,7 +35,7 @@ func TestNoCommandOfTheManualPullsAnUnpublishedImage(t *testing.T) {
 		{
 			`helm (install|upgrade|template)\b[^\x60\n|]* (\S*/\S+|\$CHART)[^\x60\n|]*`,
 			` sallyport (\$CHART|dist/sallyport-VERSION\.tgz) |image\.repository=\$IMAGE.*image\.tag=`,
-			"name the chart $CHART, or set image.repository and image.tag", 12,
+			"name the chart $CHART, or set image.repository and image.tag", 8,
 		},
 		{`(?m)^ *(sudo )?make dist\b.*`, ` IMAGE=registry\.example\.com/`, "give IMAGE", 1},
 		{

@@ -17,15 +17,36 @@ const securityPage = "../../docs/security.md"
 
 var units = map[string]int64{"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "ms": 1e6, "s": 1e9, "min": 60e9}
 
+// limitConstants has the constant for each row of the page's table, in the table's order.
+var limitConstants = []string{
+	"vip.MostInRange",
+	"cluster/objects.MostPieces",
+	"cluster/objects.MostAnnotationNames",
+	"cluster/objects.MostServicePorts",
+	"cluster/objects.MostSourceRanges",
+	"cluster.MostCallerRanges",
+	"cluster/objects.MostSlices",
+	"cluster/objects.MostEndpoints",
+	"cluster/objects.MostAffinityEndpoints",
+	"cluster/manifest.MostFile",
+	"inspect/page.mostReaders",
+	"allowlist/endpoint.maxWaiting",
+	"proxy/wire.mostRequestBytes",
+	"names.MostAddresses",
+	"names.MostOfWildcard",
+	"cluster.MostWildcardRules",
+	"names/answer.holdTimeout",
+}
+
 // The page says of each limit what the code has.
 func TestSecurityPageHasTheLimits(t *testing.T) {
-	rows := regexp.MustCompile("(?m)^\\|.*\\| ([0-9,]+) ?([A-Za-z]*) \\| `([a-z0-9/]+): ([A-Za-z]+)` \\|$").FindAllStringSubmatch(page(t, securityPage), -1)
-	if len(rows) < 15 {
-		t.Fatalf("%s has %d limits: look where they went", securityPage, len(rows))
+	rows := regexp.MustCompile(`(?m)^\|.*\| ([0-9,]+) ?([A-Za-z]*) \|$`).FindAllStringSubmatch(page(t, securityPage), -1)
+	if len(rows) != len(limitConstants) {
+		t.Fatalf("%s has %d limits, and limitConstants has %d", securityPage, len(rows), len(limitConstants))
 	}
 	limits := map[string]map[string]int64{}
-	for _, row := range rows {
-		folder, name := row[3], row[4]
+	for i, row := range rows {
+		folder, name, _ := strings.Cut(limitConstants[i], ".")
 		if limits[folder] == nil {
 			limits[folder] = numbers(t, filepath.Join("../..", folder))
 		}

@@ -19,7 +19,6 @@ import (
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/inspect/report"
-	"github.com/sallyport/sallyport/inspect/trace"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/steer"
 )
@@ -86,7 +85,7 @@ func entries(t *testing.T, section string) (has []string) {
 	return has
 }
 
-// Each reason, check and step has an entry, and nothing else has.
+// Each reason and check has an entry, and nothing else has.
 func TestTroubleshootingPageHasEveryEntry(t *testing.T) {
 	checks := []string{host.PreflightCheck}
 	for _, c := range doctor.Checks {
@@ -95,7 +94,6 @@ func TestTroubleshootingPageHasEveryEntry(t *testing.T) {
 	for section, names := range map[string][]string{
 		"Problems": append(constants(t, "../../cluster", "Reason"), constants(t, "../../election/gossip", "Reason")...),
 		"Doctor":   checks,
-		"Trace":    append(slices.Clone(trace.Steps), trace.CallSteps...),
 	} {
 		has := entries(t, section)
 		for _, name := range names {

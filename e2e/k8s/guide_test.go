@@ -20,8 +20,10 @@ func TestGettingStartedDoesWhatItSays(t *testing.T) {
 	w := start(t, cluster.Options{})
 	repository, err := filepath.Abs("../..")
 	w.must(err)
+	dir := t.TempDir()
+	w.must(guide.Checkout(dir, repository, filepath.Join(repository, "bin", "sallyport")))
 	r := guide.Reader{
-		Dir: repository, Env: []string{"IMAGE=" + cluster.Repository, "TAG=" + cluster.Tag}, Patience: await.Limit, Tell: t.Logf,
+		Dir: dir, Env: []string{"IMAGE=" + cluster.Repository, "TAG=" + cluster.Tag}, Patience: await.Limit, Tell: t.Logf,
 		Command: func(host, name string, args ...string) (*exec.Cmd, error) {
 			switch host {
 			case "":

@@ -58,7 +58,8 @@ func (w *world) quiet() error {
 	if slices.ContainsFunc(slices.Concat(o.Gateways, o.Agents), func(m survey.Member) bool { return !m.Ready }) {
 		return fmt.Errorf("status reports the gateways %+v, and the agents %+v", o.Gateways, o.Agents)
 	}
-	if len(o.Problems) > 0 || len(o.VIPs) != 1 || len(o.VIPs[0].Voters) != len(Nodes) {
+	unsettled := func(v survey.VIP) bool { return v.Holder == "" || len(v.Voters) != len(Nodes) }
+	if len(o.Problems) > 0 || len(o.VIPs) == 0 || slices.ContainsFunc(o.VIPs, unsettled) {
 		return fmt.Errorf("status reports %+v, and the VIPs %+v", o.Problems, o.VIPs)
 	}
 	return nil

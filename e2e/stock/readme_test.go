@@ -15,7 +15,7 @@ import (
 
 var (
 	imageVariable = regexp.MustCompile(`(?m)^IMAGE=(\S+)`)
-	buildAndPush  = regexp.MustCompile(`(?m)^docker build .* docker push \$IMAGE(:\S+)\n`)
+	buildAndPush  = regexp.MustCompile(`(?m)^(?:make build && )?docker build .* docker push \$IMAGE(:\S+)\n`)
 )
 
 // readme returns the README's commands for an installation, and the image that they build and push. The commands lack that
@@ -57,19 +57,19 @@ func (w *world) publish(archive, image string) {
 func (w *world) typeIn(checkout, commands string) error {
 	w.t.Helper()
 	dir := w.t.TempDir()
-	for _, part := range []string{"charts", "examples"} {
-		w.must(os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(checkout, part))))
-	}
+	w.must(guide.Checkout(dir, checkout, w.binary))
 	if w.Options.IPv6 {
 		cidr, err := lab.PartnerAddr.Prefix(24)
 		w.must(err)
-		addresses := strings.NewReplacer(readmeVIP.String(), w.Options.VIP.String(), cidr.String(), lab.TwinRange(cidr).String())
-		// An address from DHCPv6 is a /128, so no subnet shows the VIP's interface. docs/ipv6.md says to name it.
-		commands = strings.ReplaceAll(commands, readmeVIP.String()+"}", w.Options.VIP.String()+"@eth0}")
-		example := filepath.Join(dir, "examples", "basic.yaml")
-		route, err := os.ReadFile(example)
-		w.must(err)
-		w.must(os.WriteFile(example, []byte(addresses.Replace(string(route))), 0o644))
+		addresses := strings.NewReplacer(readmeVIP.String(), w.Options.VIP.String(), cidr.String(), lab.TwinRange(cidr).String(),
+			// An address from DHCPv6 is a /128, so no subnet shows the VIPs' interface. docs/ipv6.md says to name it.
+			lastVIP.String(), lab.Twin(lastVIP).String()+"@eth0")
+		for _, name := range []string{"basic.yaml", "recommended-values.yaml"} {
+			example := filepath.Join(dir, "examples", name)
+			text, err := os.ReadFile(example)
+			w.must(err)
+			w.must(os.WriteFile(example, []byte(addresses.Replace(string(text))), 0o644))
+		}
 	}
 	page := filepath.Join(dir, "README.md")
 	w.must(os.WriteFile(page, []byte("```sh\n"+commands+"```\n"), 0o644))

@@ -21,8 +21,11 @@ import (
 
 const repository = "../.."
 
-// readmeVIP is the VIP of the README's commands.
-var readmeVIP = netip.MustParseAddr("192.0.2.10")
+// The recommended values have a range of VIPs. The README's route uses the first.
+var (
+	readmeVIP = netip.MustParseAddr("192.0.2.10")
+	lastVIP   = netip.MustParseAddr("192.0.2.13")
+)
 
 // world is a cluster under test.
 type world struct {

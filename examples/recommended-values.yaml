@@ -1,0 +1,8 @@
+# The recommended Helm values.
+strict: true                   # block a pod instead of letting it use its node's IP
+gateway:
+  vips:
+    - 192.0.2.10-192.0.2.13    # free addresses in the gateway nodes' subnet, outside the DHCP range
+  timing: auto                 # fail over in 100 ms, or in up to 3 s on nodes that pause
+  nodeSelector:
+    egress-gateway: "true"
