@@ -161,6 +161,12 @@ func (h *Hearing) Answered(r Request) {
 	o.misses = 0
 }
 
+// Struck reports whether the request has gone unanswered while the next hop answered another.
+func (h *Hearing) Struck(r Request) bool {
+	l := h.line(r)
+	return l != nil && l.strikes > 0
+}
+
 // strike counts a miss that the next hop's silence does not explain.
 func (h *Hearing) strike(l *line) {
 	if l.strikes++; l.strikes < refusalStrikes {

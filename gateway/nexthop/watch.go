@@ -204,6 +204,9 @@ func (w *Watch) note(a layer2.Answer) {
 // send asks by unicast while the next hop answers. An error needs no report, because the request then goes unanswered.
 func (w *Watch) send(l link, r vip.Request) {
 	n := neighbour{l, r.Hop}
+	if w.hearings[l].Struck(r) { // some routers answer only broadcasts
+		delete(w.macs, n)
+	}
 	if p, _ := w.pathTo(n); !r.From.IsValid() {
 		r.From = p.own
 	}

@@ -321,3 +321,18 @@ func TestAnAdvertisementFromAnotherLinkIsNoAnswer(t *testing.T) {
 	b.router.Sh(t, "nft 'table ip6 t { chain o { type filter hook output priority 0; icmpv6 type nd-neighbor-advert ip6 hoplimit set 254; }; }'")
 	b.reports("2001:db8:2::2", "does not answer")
 }
+
+// Neighbour solicitations are always multicast.
+func TestARouterThatIgnoresUnicastARPIsNoProblem(t *testing.T) {
+	b := newBench(t, vip4, "203.0.113.0/24", "ip route add default via 192.0.2.2")
+	b.drop("ether daddr != ff:ff:ff:ff:ff:ff arp saddr ip 192.0.2.10") // the worst phase, in which the VIP has all unicasts
+	b.claim(vip4)
+	for _, struck := range []bool{true, false, true, false} {
+		await.True(t, fmt.Sprint("the VIP's request has a strike: ", struck), func() bool {
+			if problems := b.tick(b.answers); cluster.FaultsOf(problems, vip4.Addr)&cluster.SwitchPort != 0 {
+				t.Fatalf("the gateway is impaired: %v", problems)
+			}
+			return b.hearings[b.paths[0].link].Struck(b.paths[0].Request) == struck
+		})
+	}
+}
