@@ -5,6 +5,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/sallyport/sallyport/election"
 )
 
@@ -14,6 +16,8 @@ type received struct {
 	election.Message
 	Entries entries `cbor:"7,keyasint"`
 	VIPs    names   `cbor:"8,keyasint"`
+	// Hints is reserved for facts that safety does not depend on, and is ignored. Releases up to 0.4 refuse the key.
+	Hints cbor.RawMessage `cbor:"12,keyasint"`
 }
 
 type (

@@ -1,5 +1,5 @@
 // Package wire encodes and decodes the election's messages in CBOR (RFC 8949). It refuses any message that this version
-// does not understand completely: a half-understood promise is worse than none.
+// does not understand completely: a half-understood promise is worse than none. Only the key 12 is ignored.
 package wire
 
 import (

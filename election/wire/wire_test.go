@@ -135,9 +135,12 @@ func TestDecodeRefuses(t *testing.T) {
 }
 
 func decodesAsTheLibrary(t *testing.T, data []byte) {
-	var want election.Message
-	valid := len(data) <= MaxSize && decoding.Unmarshal(data, &want) == nil && check(want) == nil
-	if got, err := Decode(data); valid != (err == nil) || (valid && !reflect.DeepEqual(got, want)) {
+	var want struct {
+		election.Message
+		Hints cbor.RawMessage `cbor:"12,keyasint"`
+	}
+	valid := len(data) <= MaxSize && decoding.Unmarshal(data, &want) == nil && check(want.Message) == nil
+	if got, err := Decode(data); valid != (err == nil) || (valid && !reflect.DeepEqual(got, want.Message)) {
 		t.Fatalf("%x became %+v, %v; the library says %+v, valid %t", data, got, err, want, valid)
 	}
 }
@@ -174,4 +177,11 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("%+v became %+v, %v", msg, got, err)
 		}
 	})
+}
+
+func TestTheReservedKeyIsIgnored(t *testing.T) {
+	data, _ := cbor.Marshal(map[int]any{1: "n1", 2: 1, 3: 3, 12: map[int]any{1: []string{"a later fact"}}})
+	if msg, err := Decode(data); err != nil || msg.From != "n1" {
+		t.Errorf("the message is %+v, and the error %v", msg, err)
+	}
 }
