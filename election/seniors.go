@@ -46,6 +46,24 @@ func (m *Machine) compare(now time.Duration, e Entry) {
 	}
 }
 
+// OthersVoters returns the voters that the other live members count. It returns nil if they disagree, if none has a full
+// list yet, or while the voters change.
+func (m *Machine) OthersVoters() (voters []string) {
+	for id, p := range m.members.known {
+		switch {
+		case !m.fresh(id):
+		case p.change != (Change{}) || len(m.cfg.Previous) > 0:
+			return nil
+		case len(p.voters) != m.cfg.Replicas:
+		case voters != nil && !slices.Equal(voters, p.voters):
+			return nil
+		default:
+			voters = slices.Clone(p.voters)
+		}
+	}
+	return voters
+}
+
 // Compare returns how this member's configuration differs from that of its seniors.
 func (m *Machine) Compare() (d Comparison) {
 	d.Early = m.seniors.firstHeard != 0 && m.last-m.seniors.firstHeard < m.cfg.Timing.Lease

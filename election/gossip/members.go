@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"net"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -31,6 +32,17 @@ func (g *Gossip) Members() []Member {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr))
 	})
 	return out
+}
+
+// Answers sends the member one UDP ping, and reports whether the answer came within the probe timeout. Alive does not prove
+// that, because memberlist also probes over TCP and through other members.
+func (g *Gossip) Answers(m Member) bool {
+	list := g.list.Load()
+	if list == nil {
+		return false
+	}
+	_, err := list.Ping(m.Name, net.UDPAddrFromAddrPort(m.Addr))
+	return err == nil
 }
 
 // Counts are totals since the start, for metrics.
