@@ -84,6 +84,6 @@ func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
 // AgentsWithoutBlock returns the Problem of an object whose pods are on nodes whose agents do not know the VIP's block.
 func (p Plan) AgentsWithoutBlock(object Object, vip netip.Addr, nodes []string) Problem {
 	return Problem{Object: object, Reason: Outdated, Effect: Bypass, Message: fmt.Sprintf(
-		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip (releases up to 0.3.0 have no blocks)",
+		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip (releases up to 0.3.0 have no blocks)"+orFirewall,
 		abbreviate(nodes), p.Blocks[vip])}
 }

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// orFirewall ends the message about a node that has sent no hello, and answers no ping through the tunnel.
+const orFirewall = "; if the traffic works, let the node reach --names-port at the VIP, or allow pings on its tunnel device (agents up to 0.4.0 need that)"
+
 // AgentsWithoutPools returns a Problem for each route with a pool, if there are nodes whose agents reject such routes.
 func AgentsWithoutPools(plan Plan, nodes []string) []Problem {
 	var found problems
@@ -12,7 +15,7 @@ func AgentsWithoutPools(plan Plan, nodes []string) []Problem {
 		if len(nodes) > 0 && r.Pooled() {
 			found.bypass(routeObject(r.Name), "spec.vips", Outdated,
 				"the agent on Node %s has not accepted the pool, so selected pods there use the node's IP or an earlier version of the route: "+
-					"upgrade the agent (releases up to 0.2.0 have no pools), or check that it runs and can read the route", abbreviate(nodes))
+					"upgrade the agent (releases up to 0.2.0 have no pools), or check that it runs and can read the route"+orFirewall, abbreviate(nodes))
 		}
 	}
 	return found

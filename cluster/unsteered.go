@@ -51,7 +51,7 @@ func CallbacksUnreachable(route string, vip netip.Addr, nodes []string) Problem 
 	return Problem{
 		Object: routeObject(route), Field: "spec.callbacks", Reason: Unreached, Effect: Drop,
 		Message: fmt.Sprintf("callbacks to %s do not reach pods on Node %s, which accepts no tunnel packets from that address: "+
-			"run an agent there that supports callbacks, and allow the tunnel's UDP port from the VIP to the nodes",
+			"run an agent there that supports callbacks, and allow the tunnel's UDP port from the VIP to the nodes"+orFirewall,
 			vip, abbreviate(nodes)),
 	}
 }

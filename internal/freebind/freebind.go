@@ -20,5 +20,6 @@ func Listen(ctx context.Context, at netip.AddrPort) (net.Listener, error) {
 		}
 		return errors.Join(c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) }), err)
 	}}
+	free.SetMultipathTCP(false) // an MPTCP socket lacks TCP_SAVE_SYN
 	return free.Listen(ctx, "tcp", at.String())
 }

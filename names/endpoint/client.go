@@ -47,7 +47,7 @@ const (
 // from: a holder asks itself too, and would otherwise use the VIP as its source.
 func NewClient(userAgent string, from netip.Addr, at netip.AddrPort) *Client {
 	dialer := net.Dialer{
-		LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0)), Timeout: 2 * time.Second,
+		LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0)), Timeout: 2 * time.Second, Control: sendHighestTTL,
 		// After a failover, a keepalive makes the new holder reset the connection, which it does not know.
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3},
 	}

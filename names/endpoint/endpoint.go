@@ -1,4 +1,4 @@
-// Package endpoint serves a VIP's names to standby gateways and agents, takes the agents' reports of new pods, and has
+// Package endpoint serves a VIP's names to standby gateways and agents, takes the agents' hellos and reports, and has
 // the client for both. It listens at the VIP itself: a host that cannot reach the VIP has no use for either.
 package endpoint
 
@@ -58,6 +58,7 @@ type Server struct {
 	HasNames func(vip netip.Addr) bool
 	// Arrived returns once the traffic of a new pod is admitted. from is the address of the node that reports it.
 	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
+	Nodes   Nodes
 	Log     *slog.Logger
 
 	waiting  *places.Places
@@ -71,6 +72,10 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	if err != nil {
 		return fmt.Errorf("listen for --names-port: %w", err)
 	}
+	defer listener.Close()
+	if err := saveSYNs(listener); err != nil {
+		return fmt.Errorf("listen for --names-port: %w", err)
+	}
 	s.waiting = places.New(mostWaiting, mostOfOneHost)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
@@ -78,6 +83,9 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 		other, _ := netip.ParseAddr(r.PathValue("vip")) // HasNames refuses the zero Addr
 		s.serve(w, r, from, other)
 	}))
+	mux.HandleFunc("PUT "+helloPath, s.limited(s.takeHello))
+	mux.HandleFunc("GET "+connectionsPath, unforwarded(s.limited(s.listConnections)))
+	mux.HandleFunc("DELETE "+connectionsPath, unforwarded(s.limited(s.forgetConnections)))
 	mux.HandleFunc("PUT "+podsPath, s.limited(s.takeReport))
 	mux.HandleFunc("PUT "+problemsPath, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
 		if s.Heard != nil {
@@ -87,7 +95,7 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	}))
 	server := &http.Server{
 		Handler: mux, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: readTimeout, IdleTimeout: 2 * pollTimeout,
-		ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
+		ConnContext: withTTL, ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
 	defer context.AfterFunc(ctx, func() { server.Close() })()
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {

@@ -32,13 +32,10 @@ func Unsteered(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (b
 	return probe(ctx, cfg, from, from, node)
 }
 
-// RefusesCallbacks reports whether the node cannot take callbacks: it has no agent, or it answers ordinary pings but not a ping
+// RefusesCallbacks reports whether the node cannot take callbacks: it answers ordinary pings but not a ping
 // through the tunnel with the VIP as the outer source. A partner's first packets arrive that way, and the agent of a
 // release without callbacks refuses them.
 func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
-	if none, err := Unsteered(ctx, cfg, from, node); none || err != nil {
-		return none, err
-	}
 	if heard, err := probe(ctx, cfg, vip, from, node); heard || err != nil {
 		return false, err
 	}
@@ -49,10 +46,15 @@ func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node ne
 // the pool's VIPs, but not that ping inside a tunnel packet. The agent of a release without pools drops all pings from
 // the tunnel. A node without an agent is left to Unsteered.
 func RefusesPools(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
-	if heard, err := probe(ctx, cfg, from, vip, node); heard || err != nil {
+	if heard, err := AnswersVIP(ctx, cfg, vip, from, node); heard || err != nil {
 		return false, err
 	}
 	return probe(ctx, tunnel.Config{}, from, vip, node)
+}
+
+// AnswersVIP reports whether the node answers a ping from the VIP inside a tunnel packet from this host's own address.
+func AnswersVIP(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
+	return probe(ctx, cfg, from, vip, node)
 }
 
 // LacksBlock reports whether the node's agent knows none of the blocks with the IDs: the node answers an ordinary ping, but

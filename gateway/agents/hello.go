@@ -1,0 +1,74 @@
+package agents
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/names/endpoint"
+)
+
+const (
+	// hellosPerSecond is the rate that a holder asks of all agents together.
+	hellosPerSecond = 80
+	// helloDelay allows for a hello that is late, as when its first SYN went to the previous holder.
+	helloDelay = 2 * time.Second
+	// helloLasts bridges an agent's restart, during which its rules stay.
+	helloLasts = time.Minute
+)
+
+// helloEvery returns the time between two hellos of an agent.
+func helloEvery(nodes int) time.Duration {
+	return endpoint.Welcome{AgainSeconds: nodes / hellosPerSecond}.Again().Truncate(endpoint.HelloEvery)
+}
+
+// hello is what an agent has last said about this gateway's VIPs.
+type hello struct {
+	until time.Time
+	vips  map[netip.Addr]uint16 // with the IDs of their blocks, or 0
+}
+
+// Greeted implements endpoint.Nodes.
+func (p *Probe) Greeted(from netip.Addr, said endpoint.Hello) (endpoint.Welcome, error) {
+	_, snap := p.env.Planned()
+	node, err := nodeAt(snap, from)
+	if err != nil {
+		return endpoint.Welcome{}, err
+	}
+	again := helloEvery(len(snap.Nodes))
+	h := hello{until: time.Now().Add(again + helloLasts), vips: map[netip.Addr]uint16{}}
+	for _, v := range p.env.VIPs {
+		if slices.Contains(said.VIPs, v.Addr) {
+			h.vips[v.Addr] = said.Blocks.ID(v.Addr)
+		}
+	}
+	p.hellos.Store(node, h)
+	return endpoint.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(again.Seconds())}, nil
+}
+
+// confirmed reports whether the node's agent has said that it has what the question is about.
+func (p *Probe) confirmed(q question, blockIDs []uint16) bool {
+	last, _ := p.hellos.Load(q.node)
+	h, _ := last.(hello)
+	block, has := h.vips[q.vip]
+	return has && (q.topic != aboutBlock || slices.Contains(blockIDs, block))
+}
+
+func (p *Probe) expireHellos() {
+	for node, h := range p.hellos.Range {
+		if time.Now().After(h.(hello).until) {
+			p.hellos.Delete(node)
+		}
+	}
+}
+
+func nodeAt(snap cluster.Snapshot, addr netip.Addr) (name string, err error) {
+	i := slices.IndexFunc(snap.Nodes, func(n cluster.Node) bool { return slices.Contains(n.Addrs, addr) })
+	if i < 0 {
+		return "", fmt.Errorf("%s is the address of no Node", addr)
+	}
+	return snap.Nodes[i].Name, nil
+}

@@ -1,0 +1,73 @@
+package agents
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/names/endpoint"
+	"github.com/sallyport/sallyport/vip"
+)
+
+var (
+	addr  = netip.MustParseAddr
+	pool  = []netip.Addr{addr("192.0.2.10"), addr("192.0.2.11")}
+	node2 = addr("192.0.2.2")
+)
+
+// newHolder returns the probe of a pool's holder, whose nodes answer no ping through the tunnel.
+func newHolder() *Probe {
+	plan := cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: pool}}, Pods: []cluster.PlannedPod{{Addr: addr("10.244.3.10"), Node: "n3"}}}
+	view := cluster.Snapshot{Nodes: []cluster.Node{{Name: "n2", Addrs: []netip.Addr{node2}}, {Name: "n3", Addrs: []netip.Addr{addr("192.0.2.3")}}}}
+	return &Probe{
+		env: part.Env{
+			Node: "n1", NodeIP: addr("192.0.2.1"), VIPs: []vip.VIP{{Addr: pool[0]}, {Addr: pool[1]}}, Log: slog.New(slog.DiscardHandler),
+			Planned: func() (cluster.Plan, cluster.Snapshot) { return plan, view },
+			States:  func() []election.Status { return []election.Status{{VIP: pool[0].String(), Role: election.Holder}} },
+		},
+		nextAsk: map[question]time.Time{},
+		ask:     func(context.Context, question, []uint16, netip.Addr, netip.Addr) (answer, error) { return silent, nil },
+	}
+}
+
+func TestAHelloOutranksALostPing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newHolder()
+		after := func(d time.Duration, checked bool, want string) {
+			t.Helper()
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(askEvery) {
+				p.probe(t.Context())
+			}
+			if got := fmt.Sprint(p.problems(p.env.Plan())); !strings.Contains(got, want) || p.PoolsChecked() != checked {
+				t.Fatalf("the problems are %s, and pools are checked: %t, want %q and %t", got, p.PoolsChecked(), want, checked)
+			}
+		}
+		after(endpoint.HelloEvery, false, "[]")
+		if _, err := p.Greeted(node2, endpoint.Hello{VIPs: pool}); err != nil {
+			t.Fatal(err)
+		}
+		after(endpoint.HelloEvery, true, "Node n3 has not")
+		after(2*helloLasts, true, "Node n2, n3 has not")
+	})
+}
+
+func TestANodeSpeaksOnlyForItself(t *testing.T) {
+	p := newHolder()
+	if _, err := p.Greeted(addr("192.0.2.99"), endpoint.Hello{VIPs: pool}); err == nil {
+		t.Error("a stranger's hello is accepted")
+	}
+	others := endpoint.Connection{Pod: netip.MustParseAddrPort("10.244.3.10:40000"), Partner: netip.MustParseAddrPort("203.0.113.5:443")}
+	netns.Test(t)
+	if err := p.Forget(node2, []endpoint.Connection{others}); !strings.Contains(fmt.Sprint(err), "is no connection of a pod on the Node") {
+		t.Errorf("deleting another node's connection gives %v", err)
+	}
+}

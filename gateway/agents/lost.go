@@ -1,0 +1,88 @@
+package agents
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/names/endpoint"
+)
+
+// A node that has booted asks for its pods' connections, and names those that it has lost.
+
+const (
+	// mostListed limits the answer to one node.
+	mostListed = 250_000
+	// listingRest is the pause after a listing, as a multiple of its duration. Many nodes may boot at once.
+	listingRest = 4
+)
+
+var errBusy = errors.New("the holder is listing another node's connections: try again")
+
+// Connections implements endpoint.Nodes.
+func (p *Probe) Connections(from netip.Addr) (open []endpoint.Connection, err error) {
+	if !p.listing.TryLock() {
+		return nil, errBusy
+	}
+	began := time.Now()
+	defer func() { time.AfterFunc(listingRest*time.Since(began), p.listing.Unlock) }()
+	pods, err := p.podsAt(from)
+	if len(pods) == 0 {
+		return nil, err
+	}
+	held := p.env.Held()
+	anchors := conntrack.AnchorsOf(p.env.Ways)
+	priority.Ordinary(func() {
+		_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+			if o := e.Original; e.Zone == p.env.SNAT.Zone && e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < mostListed {
+				open = append(open, endpoint.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
+			}
+			return false
+		})
+	})
+	return open, err
+}
+
+// Forget implements endpoint.Nodes. Replication deletes the connections on the standbys.
+func (p *Probe) Forget(from netip.Addr, lost []endpoint.Connection) error {
+	pods, err := p.podsAt(from)
+	if err != nil {
+		return err
+	}
+	entries := make([]conntrack.Entry, len(lost))
+	for i, c := range lost {
+		if !pods[c.Pod.Addr()] || c.Partner.Addr().BitLen() != c.Pod.Addr().BitLen() {
+			return fmt.Errorf("%s to %s is no connection of a pod on the Node at %s", c.Pod, c.Partner, from)
+		}
+		entries[i] = conntrack.Entry{Zone: p.env.SNAT.Zone, Original: conntrack.Tuple{
+			Protocol: unix.IPPROTO_TCP, Src: c.Pod.Addr(), SrcPort: c.Pod.Port(), Dst: c.Partner.Addr(), DstPort: c.Partner.Port(),
+		}}
+	}
+	table, err := conntrack.NewWriter()
+	if err != nil {
+		return err
+	}
+	defer table.Close()
+	return table.Delete(entries)
+}
+
+// podsAt returns the addresses of the selected pods on the node with the address.
+func (p *Probe) podsAt(addr netip.Addr) (map[netip.Addr]bool, error) {
+	plan, snap := p.env.Planned()
+	node, err := nodeAt(snap, addr)
+	if err != nil {
+		return nil, err
+	}
+	pods := map[netip.Addr]bool{}
+	for i := range plan.Pods {
+		if pod := &plan.Pods[i]; pod.Node == node && !pod.Disputed {
+			pods[pod.Addr] = true
+		}
+	}
+	return pods, nil
+}

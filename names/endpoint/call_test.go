@@ -1,0 +1,83 @@
+package endpoint
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/sallyport/sallyport/e2e/await"
+)
+
+// echoNodes holds the VIPs of each hello, and counts the connections that it is to forget.
+type echoNodes struct{ forgotten atomic.Int64 }
+
+func (*echoNodes) Greeted(_ netip.Addr, h Hello) (Welcome, error) { return Welcome{Held: h.VIPs}, nil }
+func (*echoNodes) Connections(netip.Addr) ([]Connection, error)   { return nil, nil }
+
+func (n *echoNodes) Forget(_ netip.Addr, lost []Connection) error {
+	n.forgotten.Add(int64(len(lost)))
+	return nil
+}
+
+func serveCalls(t *testing.T, nodes Nodes) *Client {
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	at := netip.MustParseAddrPort(free.Addr().String())
+	free.Close()
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		_ = (&Server{Nodes: nodes, Log: slog.New(slog.DiscardHandler)}).Run(t.Context(), at.Addr(), at)
+	})
+	t.Cleanup(serving.Wait)
+	c := NewClient(Agent, at.Addr(), at)
+	t.Cleanup(c.Close)
+	await.Until(t, func() error {
+		_, err := c.Greet(context.Background(), Hello{})
+		return err
+	})
+	c.Close() // that connection may be older than the listener's options
+	return c
+}
+
+func TestAHelloMayHaveUnknownFieldsButIsLimited(t *testing.T) {
+	c := serveCalls(t, new(echoNodes))
+	for want, hello := range map[string]map[string]any{
+		"[2001:db8::10] <nil>":  {"vips": []string{"2001:db8::10"}, "later": map[string]int{"fact": 1}},
+		"read the request":      {"vips": []string{"no address"}},
+		"more than 32768 bytes": {"later": strings.Repeat("x", maxBodyBytes)},
+	} {
+		var welcome Welcome
+		err := c.call(t.Context(), http.MethodPut, helloPath, hello, &welcome)
+		if got := fmt.Sprint(welcome.Held, err); !strings.Contains(got, want) {
+			t.Errorf("the answer is %s, want %s", got, want)
+		}
+	}
+}
+
+func TestOnlyTheNodeItselfMayListAndDeleteConnections(t *testing.T) {
+	var nodes echoNodes
+	c := serveCalls(t, &nodes)
+	longest := netip.MustParseAddrPort("[fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535")
+	lost := slices.Repeat([]Connection{{longest, longest}}, 1001)
+	if err := c.Forget(t.Context(), lost); err != nil || nodes.forgotten.Load() != 1001 {
+		t.Errorf("%d connections are forgotten: %v", nodes.forgotten.Load(), err)
+	}
+	c.Close()
+	c.http.Transport = &http.Transport{} // with a lower TTL, as after a hop
+	_, listing := c.Connections(t.Context())
+	for _, err := range []error{listing, c.Forget(t.Context(), lost)} {
+		if !strings.Contains(fmt.Sprint(err), "TTL of 255") {
+			t.Errorf("a forwarded request gives %v", err)
+		}
+	}
+}

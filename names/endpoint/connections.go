@@ -1,0 +1,53 @@
+package endpoint
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"slices"
+)
+
+const (
+	connectionsPath = "/agent/connections"
+	// forgetAtOnce IPv6 connections fit into maxBodyBytes.
+	forgetAtOnce = 250
+)
+
+// Connection is a TCP connection that a pod has opened, with the addresses that it has inside the tunnel.
+type Connection struct {
+	Pod     netip.AddrPort `json:"pod"`
+	Partner netip.AddrPort `json:"partner"`
+}
+
+type connectionList struct {
+	Connections []Connection `json:"connections"`
+}
+
+// Connections returns the open connections that the holder has for this node's pods.
+func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
+	var list connectionList
+	err := c.call(ctx, http.MethodGet, connectionsPath, nil, &list)
+	return list.Connections, err
+}
+
+// Forget makes the holder delete connections that this node has lost.
+func (c *Client) Forget(ctx context.Context, lost []Connection) error {
+	for some := range slices.Chunk(lost, forgetAtOnce) {
+		if err := c.call(ctx, http.MethodDelete, connectionsPath, connectionList{some}, &struct{}{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Server) listConnections(w http.ResponseWriter, _ *http.Request, from netip.Addr) {
+	open, err := s.Nodes.Connections(from)
+	answer(w, connectionList{open}, err)
+}
+
+func (s *Server) forgetConnections(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+	var lost connectionList
+	if readBody(w, r, &lost) {
+		answer(w, struct{}{}, s.Nodes.Forget(from, lost.Connections))
+	}
+}
