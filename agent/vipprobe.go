@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -13,10 +14,11 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// vipProbe finds the former VIPs that no gateway holds any more: they answer no ping, while a current VIP does. Their
-// connections would otherwise wait for ever.
+// vipProbe finds the former VIPs that no gateway holds any more: they answer neither a ping nor at the agents' TCP
+// port, while a current VIP answers pings. Their connections would otherwise wait for ever.
 type vipProbe struct {
 	answers func(ctx context.Context, addr netip.Addr) bool
+	listens func(ctx context.Context, addr netip.Addr) bool
 	changed func()
 
 	mu              sync.Mutex
@@ -31,12 +33,23 @@ const (
 	goneAfterMisses = 3
 )
 
-func newVIPProbe(changed func()) *vipProbe {
-	return &vipProbe{changed: changed, misses: map[netip.Addr]int{}, answers: func(ctx context.Context, addr netip.Addr) bool {
+func newVIPProbe(changed func(), listens func(context.Context, netip.Addr) bool) *vipProbe {
+	return &vipProbe{changed: changed, listens: listens, misses: map[netip.Addr]int{}, answers: func(ctx context.Context, addr netip.Addr) bool {
 		const small = 84
 		size, err := ping.Largest(ctx, addr, small)
 		return err != nil || size > 0 // a ping that cannot be sent proves nothing
 	}}
+}
+
+// holderListens reports whether the agents' port is open at a VIP's tunnel end. A firewall that drops pings must still
+// allow that port.
+func (a *Agent) holderListens(ctx context.Context, at netip.Addr) bool {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: 2 * time.Second}
+	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(at, a.cfg.Names.Port).String())
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
 }
 
 // mark records the current ways, and sets Gone in those whose VIP is gone.
@@ -68,7 +81,9 @@ func (p *vipProbe) probe(ctx context.Context) {
 		return
 	}
 	answered := make([]bool, len(former)+len(current))
-	forAll(slices.Concat(former, current), func(i int, addr netip.Addr) { answered[i] = p.answers(ctx, addr) })
+	forAll(slices.Concat(former, current), func(i int, addr netip.Addr) {
+		answered[i] = p.answers(ctx, addr) || (i < len(former) && p.listens(ctx, addr))
+	})
 	// If no current VIP answers, the network may be dropping pings.
 	if !slices.Contains(answered[len(former):], true) {
 		return

@@ -26,13 +26,16 @@ func TestVIPProbe(t *testing.T) {
 		{"r r rf r", false, 0},
 		{"r r r rf", false, 2},
 		{". . . . .", false, 0}, // nobody is reached: the network may let no pings pass
+		{"rt rt rt", false, 0},  // the former VIP's holder filters pings, and answers over TCP
 		{"r . r . r", true, 1},
 	} {
 		t.Run(c.looks, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				looks, told := strings.Fields(c.looks), 0
-				u := newVIPProbe(func() { told++ })
 				begun := time.Now()
+				u := newVIPProbe(func() { told++ }, func(context.Context, netip.Addr) bool {
+					return strings.Contains(looks[time.Since(begun)/pingEvery-1], "t")
+				})
 				u.answers = func(_ context.Context, a netip.Addr) bool {
 					now := looks[time.Since(begun)/pingEvery-1]
 					return a == former && strings.Contains(now, "f") || a == current && strings.Contains(now, "r")
@@ -59,7 +62,7 @@ func TestVIPProbe(t *testing.T) {
 func TestSilentVIPsDelayNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = time.Second
-		p := newVIPProbe(func() {})
+		p := newVIPProbe(func() {}, func(context.Context, netip.Addr) bool { return false })
 		for i := range byte(16) {
 			p.former = append(p.former, netip.AddrFrom4([4]byte{192, 0, 2, i}))
 			p.current = append(p.current, netip.AddrFrom4([4]byte{198, 51, 100, i}))
