@@ -74,6 +74,7 @@ func (a *Agent) kernelPart() part {
 			a.routingProblems,
 			a.replyProblems,
 		},
+		Describe: func(s *host.Status, _ cluster.Plan) { s.Notes = append(s.Notes, a.filter.Notes()...) },
 	}
 }
 

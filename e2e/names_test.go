@@ -102,7 +102,7 @@ func roomForConnections(most string) func(w *tracer) error {
 
 // namesTheFirewall reports whether the program's status does.
 func (w *tracer) namesTheFirewall(role lab.Role, j int) error {
-	if s := w.status(role, j); !slices.ContainsFunc(s.Problems, func(p cluster.Problem) bool { return p.Object == doctor.HostFirewall }) {
+	if s := w.status(role, j); !slices.ContainsFunc(append(s.Problems, s.Notes...), func(p cluster.Problem) bool { return p.Object == doctor.HostFirewall }) {
 		return fmt.Errorf("status has %v", s.Problems)
 	}
 	return nil
@@ -205,8 +205,8 @@ var ailments = []ailment{
 	{
 		name:  "a firewall that lets nothing through",
 		fault: walled(lab.Agent, sickNode, "forward", "ip daddr 203.0.113.9"), mend: sh("n2", "nft delete table ip theirs"),
-		status: []string{doctor.HostFirewall.Name, "dropped", "chain forward", "accept forwarded traffic"}, at: map[lab.Role]int{lab.Agent: sickNode},
-		finding: doctor.Finding{Check: "firewall", Severity: doctor.Error, Object: doctor.HostFirewall, Found: "chain forward"},
+		notes:   []string{doctor.HostFirewall.Name, "dropped", "chain forward", "accept forwarded traffic"},
+		finding: doctor.Finding{Check: "firewall", Severity: doctor.Warning, Object: doctor.HostFirewall, Found: "chain forward"},
 		step:    "tunnel", found: "the host's firewall dropped", cut: true,
 	},
 	{

@@ -152,6 +152,9 @@ func (f *Filter) Dropped(ctx context.Context, whole bool) []doctor.Dropped {
 // Problems returns the trouble with the host's own firewall: it cannot be set up, or lets nothing through.
 func (f *Filter) Problems() []cluster.Problem { return f.wall.problems() }
 
+// Notes returns the drops of the node's own pods' packets, which may be intended.
+func (f *Filter) Notes() []cluster.Problem { return f.wall.notes() }
+
 // Pending returns the differences between the kernel and the table, with its accept rules.
 func (f *Filter) Pending(ctx context.Context, table netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
 	found, err := f.applier.Pending(ctx, table, about)

@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/snat"
 )
 
 // firewallEvery is how often the host's own chains are checked. The kernel sends no events for iptables-legacy.
@@ -42,12 +43,13 @@ type firewall struct {
 // The kinds of packet whose losses are counted.
 const (
 	forwarded = iota
+	inZone    // those of forwarded that a gateway carries for a VIP
 	received  // this and sent are the tunnel's outer packets
 	sent
 )
 
 // lossHooks has, for each kind of packet, the hook at which other programs' rules may drop it.
-var lossHooks = [...]netfilter.Hook{forwarded: netfilter.ForwardFilter, received: netfilter.InputFilter, sent: netfilter.OutputFilter}
+var lossHooks = [...]netfilter.Hook{forwarded: netfilter.ForwardFilter, inZone: netfilter.ForwardFilter, received: netfilter.InputFilter, sent: netfilter.OutputFilter}
 
 // loss tracks how many packets of one kind other programs' rules drop, and since when.
 type loss struct {
@@ -188,10 +190,21 @@ func (w *firewall) problems() []cluster.Problem {
 	if w.needed[true] {
 		problems = append(problems, w.reversePathProblems()...)
 	}
-	for _, d := range w.blame(func(of int) bool { return w.losses[of].whole() }) {
+	for _, d := range w.blame(func(of int) bool { return of != forwarded && w.losses[of].whole() }) {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: cluster.Firewall.OfAll()})
 	}
 	return problems
+}
+
+// notes reports that no packet of the node's own pods is forwarded. A firewall looks like that, but so does a
+// NetworkPolicy while only denied pods send.
+func (w *firewall) notes() (notes []cluster.Problem) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, d := range w.blame(func(of int) bool { return of == forwarded && w.losses[of].whole() }) {
+		notes = append(notes, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String()})
+	}
+	return notes
 }
 
 // reversePathProblems reports firewalld's default filter for IPv6. It drops at prerouting, where nothing is counted.
@@ -216,10 +229,19 @@ func (w *firewall) count(ctx context.Context) {
 	if err != nil || len(counts) == 0 {
 		return // the table does not exist yet, or its absence is reported elsewhere
 	}
+	var ofZone map[string]netfilter.Counts
+	if w.accepts.Table == snat.TableName {
+		if ofZone, err = w.applier.Counters(ctx, snat.TableName); err != nil {
+			return // the status reports it
+		}
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for of, hook := range lossHooks {
 		lost, passed := hostfirewall.Lost(counts, hook)
+		if of == inZone {
+			lost, passed = hostfirewall.Lost(ofZone, hook)
+		}
 		w.losses[of].record(lost, passed, time.Now())
 	}
 }
@@ -231,6 +253,9 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 	defer w.mu.Unlock()
 	return w.blame(func(of int) bool {
 		l := &w.losses[of]
+		if impairs := w.losses[inZone].whole(); (of == forwarded && impairs) || (of == inZone && !impairs) {
+			return false // both count the same drops
+		}
 		return l.total != l.baseline && (!whole || l.whole())
 	})
 }
@@ -249,7 +274,7 @@ func (w *firewall) blame(meant func(of int) bool) (found []doctor.Dropped) {
 			continue // the rules that dropped them are gone
 		}
 		d := doctor.Dropped{
-			Packets: w.losses[of].total - w.losses[of].baseline, Tunnelled: of == received || of == sent,
+			Packets: w.losses[of].total - w.losses[of].baseline, Tunnelled: of == received || of == sent, MayBePolicy: of == forwarded,
 			Device: w.accepts.Tunnel.Device, Port: w.accepts.Tunnel.Port, Chains: chains,
 		}
 		found = append(found, d)

@@ -96,3 +96,22 @@ func TestAStrictReversePathFilterIsAProblemForIPv6(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyDropsOfAGatewaysOwnTrafficImpairIt(t *testing.T) {
+	netns.Test(t)
+	sh(t, "nft 'table inet theirs { chain forward { type filter hook forward priority 0; tcp dport 25 drop; }; }'")
+	w := newFirewall(hostfirewall.Accepts{}, nil, slog.New(slog.DiscardHandler))
+	dropAll := func(of int) {
+		for i := range 4 {
+			w.losses[of].record(uint64(i), 0, time.Now().Add(time.Duration(i)*lossGrace))
+		}
+	}
+	dropAll(forwarded)
+	if problems, notes := w.problems(), w.notes(); len(problems) != 0 || len(notes) != 1 {
+		t.Errorf("a denied pod causes the problems %v, and the notes %v", problems, notes)
+	}
+	dropAll(inZone)
+	if problems := w.problems(); len(problems) != 1 || problems[0].Harm.Fault == 0 {
+		t.Errorf("drops in the gateway's zone cause the problems %v", problems)
+	}
+}

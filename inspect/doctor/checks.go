@@ -322,7 +322,11 @@ func firewall(h Host) []Finding {
 	var out []Finding
 	for _, d := range h.Firewall {
 		found, cure := d.describe()
-		out = append(out, finding(Error, HostFirewall, found, cure)...)
+		severity := Error
+		if d.MayBePolicy {
+			severity = Warning
+		}
+		out = append(out, finding(severity, HostFirewall, found, cure)...)
 	}
 	return out
 }

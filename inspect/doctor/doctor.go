@@ -109,6 +109,8 @@ type Dropped struct {
 	Packets uint64 `json:"packets"`
 	// Tunnelled is true for the tunnel's outer packets, as opposed to those between pods and partners.
 	Tunnelled bool `json:"tunnelled,omitempty"`
+	// MayBePolicy is true if a NetworkPolicy that denies a pod on purpose would cause the same drops.
+	MayBePolicy bool `json:"mayBePolicy,omitempty"`
 	// Questions is true for pods' DNS queries for partners' names, which the node's agent answers.
 	Questions bool     `json:"questions,omitempty"`
 	Device    string   `json:"device"`

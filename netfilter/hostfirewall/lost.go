@@ -61,3 +61,15 @@ func Lost(counts map[string]nf.Counts, at nf.Hook) (lost, passed uint64) {
 	passed = counts[behind].Packets
 	return max(counts[before].Packets, passed) - passed, passed
 }
+
+// ZoneCounting returns chains for a gateway's own table, which count the forwarded packets of its conntrack zone for
+// Lost. The Counting table also counts the packets of the node's own pods, which a NetworkPolicy may deny. That table
+// must not change, because an agent of another release would change it back.
+func ZoneCounting(t tunnel.Config, zone uint16) []nf.Chain {
+	admitted := nf.Match{Zone: zone, NotConnMark: &nf.Masked{Mask: t.Marks.Mask}}
+	before, behind := counters(nf.ForwardFilter)
+	return []nf.Chain{
+		{Name: "before-firewall", Hook: nf.ForwardBefore, Rules: []nf.Rule{{Match: admitted, Count: before}}},
+		{Name: "after-firewall", Hook: nf.ForwardBehind, Rules: []nf.Rule{{Match: admitted, Count: behind}}},
+	}
+}
