@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -141,6 +142,21 @@ func TestBlockLeavesASwitchPortThatDropsIt(t *testing.T) {
 	w.awaitImpaired(1, "block delivery")
 	w.says(lab.Gateway, 1, "when this gateway held the VIP")
 	w.noLeak()
+}
+
+func TestBlockWorksBehindARouterThatFiltersItsPings(t *testing.T) {
+	inAreaBlocks(t)
+	w := prepareBlocks(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, 4)
+	w.nft(lab.Router, fmt.Sprintf("table inet acl { chain input { type filter hook input priority 0; ip saddr %s drop; ip6 saddr %s drop; }; }", lab.Block, lab.TwinRange(lab.Block)))
+	w.begin()
+	for _, f := range families {
+		w.awaitNote(lab.Gateway, 1, "a route for "+w.Options.Blocks[f.vip].String(), true)
+	}
+	w.connectTenants()
+	w.awaitNote(lab.Gateway, 1, "only filters pings", false)
+	if problems := w.status(lab.Gateway, 1).Problems; len(problems) > 0 || strings.Contains(w.gatewayLog(1), "is impaired") {
+		t.Errorf("the gateway was impaired, or has the problems %v", problems)
+	}
 }
 
 // The router has a dead host's MAC for the address, so the switch floods the replies to the holder too.

@@ -146,6 +146,8 @@ type Match struct {
 	Ping Direction
 	// PingSequence matches the sequence number of a Ping.
 	PingSequence uint16
+	// NotReset matches TCP segments without the RST flag. It needs Protocol.
+	NotReset bool
 	// Unicast matches the frames that were sent to this host's MAC.
 	Unicast bool
 	// Asks matches the name in the question of a DNS message over UDP.

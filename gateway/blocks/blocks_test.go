@@ -28,18 +28,52 @@ func TestOnlyLiveGatewaysWithAnotherBlockAreReported(t *testing.T) {
 		{Name: "unasked", Alive: true},
 		{Name: "dead", RTT: time.Millisecond},
 	}
-	found := New(env, func() []gossip.Member { return members }, nil, nil).blockDisagreements()
+	found := New(env, func() []gossip.Member { return members }, nil, nil, nil).blockDisagreements()
 	if len(found) != 1 || !strings.HasPrefix(found[0].Message, "gateway old has no block") {
 		t.Errorf("the problems are %v", found)
 	}
 }
 
-func TestOnlyARepeatedTotalLossImpairs(t *testing.T) {
-	var d blockDelivery
-	for i, step := range []struct{ total, harms bool }{{true, false}, {true, true}, {false, false}, {false, false}, {true, false}} {
-		d.note(theVIP, deliveryTest{total: step.total})
-		if got := d.last(theVIP).harms; got != step.harms {
-			t.Errorf("after test %d, harms is %v", i, got)
+// In a history, s is a pod's segment and r a reply. The pings between ( and ) are all lost, and those at ! are answered.
+func TestLostPingsImpairOnlyIfTheTrafficGetsNoReplies(t *testing.T) {
+	for name, c := range map[string]struct{ history, want string }{
+		"an idle block":                {"()()()", "note"},
+		"one test":                     {"s(s)", "note"},
+		"a route that comes late":      {"s()s!s()", "note"},
+		"an undelivered block":         {"sr!sr()s()", "harm"},
+		"its pods give up":             {"()s()()()", "harm"},
+		"its repair behind a filter":   {"()s()sr()", "nothing"},
+		"a filter":                     {"sr(sr)sr(sr)sr(sr)", "nothing"},
+		"a filter, and sparse traffic": {"()sr()()()", "nothing"},
+		"a filter, and a dead partner": {"()sssssr()sssssr()", "nothing"},
+		"a reply that is under way":    {"()(s)", "note"},
+		"a last ACK":                   {"()(sr)s()()()", "nothing"},
+		"a fault behind a filter":      {"()sr()s()", "harm"},
+	} {
+		w := Watch{env: part.Env{VIPs: []vip.VIP{{Addr: theVIP, Routed: true}}}}
+		var before, now traffic
+		for _, event := range c.history {
+			switch event {
+			case 's':
+				now.sent++
+			case 'r':
+				now.replies++
+			case '(':
+				before = now
+			case ')':
+				w.delivery.note(theVIP, deliveryTest{total: true, before: before, after: now})
+			case '!':
+				w.delivery.note(theVIP, deliveryTest{})
+			}
+		}
+		got := "nothing"
+		if w.delivery.last(theVIP).harms {
+			got = "harm"
+		} else if len(w.deliveryNotes()) > 0 {
+			got = "note"
+		}
+		if got != c.want {
+			t.Errorf("%s: the result is %s, want %s", name, got, c.want)
 		}
 	}
 }

@@ -118,6 +118,10 @@ func (w *wanted) matchHeaders(m netfilter.Match) (s wire.Statement) {
 	if m.PingSequence != 0 {
 		s = append(s, wire.Transport(6, 2).Is(wire.Big16(m.PingSequence))...)
 	}
+	if m.NotReset {
+		const rst = 0x04
+		s = append(s, wire.TCPFlags.Masked(wire.Byte(rst)).Is(wire.Byte(0))...)
+	}
 	if m.Unicast {
 		s = append(s, wire.PacketType.Is(wire.Byte(unix.PACKET_HOST))...)
 	}

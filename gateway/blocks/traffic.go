@@ -1,0 +1,46 @@
+package blocks
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+
+	nf "github.com/sallyport/sallyport/netfilter"
+)
+
+// traffic is a reading of a block's counters. They miss the fast path, but each direction of a busy connection leaves
+// that once a second.
+type traffic struct {
+	sent    uint64 // TCP segments other than resets; a datagram may need no reply
+	replies uint64
+}
+
+func counterNames(vip netip.Addr) (sent, replies string) {
+	return fmt.Sprintf("block_sent_%x", vip.AsSlice()), fmt.Sprintf("block_replies_%x", vip.AsSlice())
+}
+
+// Counting returns the chains that count the traffic of one address family's blocks, for the gateway's table.
+func (w *Watch) Counting(v6 bool) []nf.Chain {
+	out := nf.Chain{Name: "block-sent", Hook: nf.AfterQueue} // after SNAT
+	in := nf.Chain{Name: "block-replies", Hook: nf.PreroutingMangle}
+	zone := w.env.SNAT.Zone
+	for _, vip := range w.env.Blocks.VIPs() {
+		if vip.Is6() != v6 {
+			continue
+		}
+		block := w.env.Blocks[vip]
+		sent, replies := counterNames(vip)
+		out.Rules = append(out.Rules, nf.Rule{Match: nf.Match{SrcNet: block, Zone: zone, Direction: nf.Original, Protocol: nf.Protocols{"tcp"}, NotReset: true}, Count: sent})
+		in.Rules = append(in.Rules, nf.Rule{Match: nf.Match{DstNet: block, Zone: zone, Direction: nf.Reply}, Count: replies})
+	}
+	if out.Rules == nil {
+		return nil
+	}
+	return []nf.Chain{out, in}
+}
+
+func (w *Watch) traffic(ctx context.Context, vip netip.Addr) (traffic, error) {
+	counts, err := w.counters(ctx)
+	sent, replies := counterNames(vip)
+	return traffic{counts[sent].Packets, counts[replies].Packets}, err
+}
