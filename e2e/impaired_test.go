@@ -2,13 +2,17 @@ package e2e
 
 import (
 	"fmt"
+	"net"
+	"net/netip"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/inspect"
 )
 
@@ -16,6 +20,25 @@ import (
 func (w *world) awaitImpaired(j int, faults ...string) {
 	w.t.Helper()
 	w.awaitVIP(j, theVIP, fmt.Sprintf("the faults %q", faults), func(v inspect.VIP) bool { return slices.Equal(v.Impaired, faults) })
+}
+
+func inAreaImpaired(t *testing.T) {
+	t.Helper()
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all AREA=impaired runs it")
+	}
+}
+
+// awaitNote waits until a program has a note with the words, or has none.
+func (w *world) awaitNote(role lab.Role, j int, words string, want bool) {
+	w.t.Helper()
+	w.await(func() error {
+		if notes := fmt.Sprint(w.status(role, j).Notes); strings.Contains(notes, words) != want {
+			return fmt.Errorf("the notes of the %s on n%d are %s, want %q: %t", role, j, notes, words, want)
+		}
+		return nil
+	})
 }
 
 // otherGateways returns the two gateways' nodes beside one.
@@ -59,10 +82,7 @@ func TestAnImpairedHolderHandsItsVIPToAHealthyGateway(t *testing.T) {
 }
 
 func TestAHandoverToAnImpairedGatewayIsRefused(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all AREA=impaired runs it")
-	}
+	inAreaImpaired(t)
 	w := newWorld(t, lab.Options{Nodes: 3, GatewayArgs: []string{"--handover-timeout", "3s"}})
 	w.begin()
 	holder := w.holder()
@@ -80,10 +100,7 @@ func TestAHandoverToAnImpairedGatewayIsRefused(t *testing.T) {
 
 // The standbys cannot see this fault, because no tunnel packet comes to them.
 func TestAHolderWhoseFirewallDropsTheTunnelIsReplaced(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all AREA=impaired runs it")
-	}
+	inAreaImpaired(t)
 	w := newWorld(t, fourNodes)
 	w.begin()
 	first := w.holder()
@@ -97,10 +114,7 @@ func TestAHolderWhoseFirewallDropsTheTunnelIsReplaced(t *testing.T) {
 }
 
 func TestAFaultOfAllGatewaysMovesNothing(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all AREA=impaired runs it")
-	}
+	inAreaImpaired(t)
 	w := newWorld(t, fourNodes)
 	w.begin()
 	first := w.holder()
@@ -122,10 +136,7 @@ func TestAFaultOfAllGatewaysMovesNothing(t *testing.T) {
 }
 
 func TestAVoterReportsAnImpairedHolder(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all AREA=impaired runs it")
-	}
+	inAreaImpaired(t)
 	w := start(t, lab.Options{GatewayArgs: []string{"--vote-only", "n1,n2"}})
 	w.awaitHolder(3)
 	w.prints("status", "No problems")
@@ -145,10 +156,7 @@ func (w *world) gatewayLog(j int) string {
 }
 
 func TestAStandbyWhoseMoverFailsIsPassedOver(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all AREA=impaired runs it")
-	}
+	inAreaImpaired(t)
 	w := startRelayWorld(t, lab.Options{Cloud: &lab.CloudOptions{}}, families[:1])
 	w.moveTo(1)
 	w.settles()
@@ -165,10 +173,7 @@ func TestAStandbyWhoseMoverFailsIsPassedOver(t *testing.T) {
 }
 
 func TestAHolderWithoutARouteToOneDestinationIsReplaced(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all AREA=impaired runs it")
-	}
+	inAreaImpaired(t)
 	w := newWorld(t, fourNodes)
 	w.begin()
 	first := w.holder()
@@ -185,10 +190,7 @@ func TestAHolderWithoutARouteToOneDestinationIsReplaced(t *testing.T) {
 }
 
 func TestDoctorFindsANetworkThatBlocksTheTunnelToANode(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all AREA=impaired runs it")
-	}
+	inAreaImpaired(t)
 	w := newWorld(t, fourNodes)
 	w.begin()
 	reports := func(want bool) func() error {
@@ -203,4 +205,158 @@ func TestDoctorFindsANetworkThatBlocksTheTunnelToANode(t *testing.T) {
 	w.await(reports(false))
 	w.nft(lab.Switch, "table bridge acl { chain forward { type filter hook forward priority 0; oifname n4 udp dport 4793 drop; }; }")
 	w.await(reports(true))
+}
+
+func TestADeniedPodImpairsNoGatewayButAFirewallDoes(t *testing.T) {
+	inAreaImpaired(t)
+	w := startFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families)
+	tryUntil := func(pod string, sides []side, done func() bool) {
+		w.await(func() error {
+			for _, s := range sides {
+				if _, err := w.Dial(pod, tcpTo(s.partner), 100*time.Millisecond); err == nil {
+					t.Fatalf("%s has passed the firewall", pod)
+				}
+			}
+			if !done() {
+				return fmt.Errorf("the drops of %s are not reported", pod)
+			}
+			return nil
+		})
+	}
+	w.nft("n1", "table inet theirs { chain forward { type filter hook forward priority 0; iifname cni0 drop; }; }")
+	tryUntil(selected(1), families, func() bool { return strings.Contains(fmt.Sprint(w.status(lab.Agent, 1).Notes), "NetworkPolicy") })
+	if out, err := w.Exec("n1", binary, "doctor"); err != nil || strings.Contains(w.gatewayLog(1), "is impaired") {
+		t.Errorf("a denied pod impairs the gateway, or fails doctor: %v\n%s", err, out)
+	}
+	w.nft("n1", "add rule inet theirs forward iifname sally0 drop")
+	tryUntil(selected(2), families[1:], func() bool { return slices.Contains(w.status(lab.Gateway, 1).VIPs[0].Impaired, "firewall") })
+	if out, err := w.Exec("n1", binary, "doctor"); err == nil || !strings.Contains(out, "chain forward") {
+		t.Errorf("doctor behind a firewall that drops the VIP's traffic: %v\n%s", err, out)
+	}
+}
+
+// Node n3 sends no hellos, so its report shows that the holder has judged n2 too.
+func TestANodeThatFiltersPingsIsNotOutdated(t *testing.T) {
+	inAreaImpaired(t)
+	w := prepareBlocks(t, lab.Options{GatewayNodes: []int{1}}, 0)
+	for _, node := range []string{"n2", "n3"} {
+		w.nft(node, "table inet theirs { chain input { type filter hook input priority 0; iifname sally0 drop; }; }")
+	}
+	w.nft("n3", "table inet theirs { chain output { type filter hook output priority 0; tcp dport 7966 drop; }; }")
+	w.begin()
+	for _, f := range families {
+		w.says(lab.Gateway, 1, "the agent on Node n3 does not know the block "+w.Options.Blocks[f.vip].String(), "allow pings")
+	}
+	w.nft("n3", "flush chain inet theirs output")
+	w.content(lab.Gateway, 1)
+	if log := w.gatewayLog(1); regexp.MustCompile(`does not know the block.*n2`).MatchString(log) {
+		t.Errorf("a current agent was reported:\n%s", log)
+	}
+}
+
+// The callbacks to n3 are lost, and n2 only filters pings. So does n4, which sends no hellos and is judged last.
+func TestOnlyAFilterThatDropsCallbacksIsReported(t *testing.T) {
+	inAreaImpaired(t)
+	w := prepareFor(t, lab.Options{Nodes: 4, GatewayNodes: []int{1}}, families)
+	for _, node := range []string{"n2", "n4"} {
+		w.nft(node, "table inet theirs { chain input { type filter hook input priority 0; iifname sally0 drop; }; }")
+	}
+	w.nft("n4", "table inet theirs { chain output { type filter hook output priority 0; tcp dport 7966 drop; }; }")
+	w.nft(lab.Switch, fmt.Sprintf("table bridge acl { chain forward { type filter hook forward priority 0; "+
+		"oifname n3 ip saddr %s udp dport 4793 drop; oifname n3 ip6 saddr %s udp dport 4793 drop; }; }", theVIP, theVIP6))
+	w.begin()
+	w.called(families, 2, 3, 4)
+	for _, f := range families {
+		w.says(lab.Gateway, 1, fmt.Sprintf("callbacks to %s do not reach pods on Node n3, n4,", f.vip))
+	}
+}
+
+func TestGatewaysForgetOnlyTheConnectionsThatANodeHasLost(t *testing.T) {
+	inAreaImpaired(t)
+	w := startFor(t, fourNodes, families)
+	open := func(j int) (conns []net.Conn) {
+		for _, f := range families {
+			w.seenEventually(selected(j), f.partner, f.vip)
+			c, err := w.Dial(selected(j), tcpTo(f.partner), 0)
+			w.must(err)
+			t.Cleanup(func() { c.Close() })
+			conns = append(conns, c)
+		}
+		return conns
+	}
+	gatewaysHave := func(conns []net.Conn, want int) {
+		t.Helper()
+		for j := 1; j <= 3; j++ {
+			w.await(func() error {
+				var found []conntrack.Entry
+				w.in(lab.NodeName(j), func() (err error) {
+					found, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+						from := netip.AddrPortFrom(e.Original.Src, e.Original.SrcPort).String()
+						return e.Zone == gatewayZone && slices.ContainsFunc(conns, func(c net.Conn) bool { return c.LocalAddr().String() == from })
+					})
+					return err
+				})
+				if len(found) != want {
+					return fmt.Errorf("n%d has %d of the connections, want %d", j, len(found), want)
+				}
+				return nil
+			})
+		}
+	}
+	lost := open(4)
+	living := open(1)
+	gatewaysHave(lost, len(lost))
+	_, err := w.PowerCut(4)
+	w.must(err)
+	w.must(w.Reboot(4))
+	w.nft("n4", "table inet theirs { chain output { type filter hook output priority 0; tcp dport 7966 drop; }; }")
+	_, err = w.StartAgent(4)
+	w.must(err)
+	w.await(w.ready(lab.Agent, 4))
+	living = append(living, open(4)...)
+	gatewaysHave(append(lost, living...), len(lost)+len(living))
+
+	// The next agent finds no rules either, but the node has living connections now.
+	w.must(w.agent(4).Stop())
+	w.nft("n4", "delete table inet theirs; delete table ip sally_node; delete table ip6 sally_node")
+	_, err = w.StartAgent(4)
+	w.must(err)
+	gatewaysHave(lost, 0)
+	gatewaysHave(living, len(living))
+}
+
+func TestAGatewayThatCannotVoteWithAllOthersIsNotReady(t *testing.T) {
+	inAreaImpaired(t)
+	w := newWorld(t, lab.Options{GatewayArgs: unhurried})
+	w.begin()
+	holder := w.holder()
+	first, other := otherGateways(holder)
+	restart := func(want string, args ...string) {
+		t.Helper()
+		w.must(w.gateway(first).Stop())
+		_, err := w.StartGateway(first, args...)
+		w.must(err)
+		w.await(func() error {
+			err := w.ready(lab.Gateway, first)()
+			if strings.Contains(fmt.Sprint(err), want) {
+				return nil
+			}
+			if err == nil {
+				t.Fatalf("the gateway is ready, want %q", want)
+			}
+			return err
+		})
+	}
+	restart("--members lacks gateway "+lab.NodeName(other), "--members", fmt.Sprintf("n%d,n%d,m%d", holder, first, other))
+	restart("<nil>", "--members", "n1,n2,n3")
+	for _, way := range [][2]int{{first, holder}, {first, other}, {other, first}} {
+		w.nft(lab.Switch, fmt.Sprintf("table bridge acl { chain forward { type filter hook forward priority 0; iifname n%d oifname n%d udp dport 7964 drop; }; }", way[0], way[1]))
+		restart("does not answer this gateway's datagrams")
+		w.await(w.ready(lab.Gateway, holder))
+		w.nft(lab.Switch, "delete table bridge acl")
+		w.await(w.ready(lab.Gateway, first))
+	}
+	_, err := w.PowerCut(other)
+	w.must(err)
+	restart("<nil>")
 }
