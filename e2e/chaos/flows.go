@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/miekg/dns"
@@ -121,26 +122,55 @@ func (t *traffic) hangUp(node int) {
 	}
 }
 
+// stop ends all kept flows at once. The lab would wait for one after the other.
+func (t *traffic) stop() {
+	var all sync.WaitGroup
+	for _, flow := range t.kept {
+		all.Go(func() { flow.Stop() })
+	}
+	all.Wait()
+}
+
+// publish gives a name an address in each family.
+func (t *traffic) publish(name string, four netip.Addr) {
+	var addrs []string
+	for _, a := range t.site.inFamilies(four) {
+		addrs = append(addrs, a.String())
+	}
+	t.zone.Set(name, addrs...)
+}
+
+// resolve returns an error unless a pod's DNS query for the name gets the address.
+func (t *traffic) resolve(pod string, server netip.AddrPort, name string, want netip.Addr) error {
+	ns, err := t.Namespace(pod)
+	if err != nil {
+		return err
+	}
+	query := new(dns.Msg).SetQuestion(name+".", map[bool]uint16{false: dns.TypeA, true: dns.TypeAAAA}[want.Is6()])
+	return ns.Do(func() error {
+		response, _, err := (&dns.Client{Timeout: 2 * probeTimeout}).Exchange(query, server.String())
+		if err != nil {
+			return fmt.Errorf("the DNS query of %s for %s: %w", pod, name, err)
+		}
+		if !slices.ContainsFunc(response.Answer, func(rr dns.RR) bool { return dns.Field(rr, 1) == want.String() }) {
+			return fmt.Errorf("the DNS query of %s for %s gets %s %v, and not %s", pod, name, dns.RcodeToString[response.Rcode], response.Answer, want)
+		}
+		return nil
+	})
+}
+
 // fqdnsAnswered resolves a new name under the pool's wildcard, and connects to its address.
 func (t *traffic) fqdnsAnswered() error {
 	if !t.site.FQDNs {
 		return nil
 	}
 	pod := selected(workerNode)
-	ns, err := t.Namespace(pod)
-	if err != nil {
-		return err
-	}
 	for _, to := range t.site.inFamilies(lab.PublicAddr) {
 		t.names++
 		name := fmt.Sprintf("h%d.pay.example", t.names)
 		t.zone.Set(name, to.String())
-		query := new(dns.Msg).SetQuestion(name+".", map[bool]uint16{false: dns.TypeA, true: dns.TypeAAAA}[to.Is6()])
-		if err := ns.Do(func() error {
-			_, _, err := (&dns.Client{Timeout: 2 * probeTimeout}).Exchange(query, t.site.nameserver(t.Options).String())
+		if err := t.resolve(pod, t.site.nameserver(t.Options), name, to); err != nil {
 			return err
-		}); err != nil {
-			return fmt.Errorf("the DNS query of %s for %s: %w", pod, name, err)
 		}
 		if source, err := t.SeenAs(pod, to, probeTimeout); err != nil {
 			return fmt.Errorf("a new connection of %s to %s: %w", pod, name, err)

@@ -17,15 +17,11 @@ const (
 	turnLasts = 3 * spreadDelay
 	// unreadyFor is how long a gateway must stay unready to count as stopping a rollout.
 	unreadyFor = 10 * time.Second
-	// routeFollows is the delay of the router's routes on a routed site.
-	routeFollows = 300 * time.Millisecond
 )
 
 // lastingRun is a run in which faults stay, on a site that the seed draws.
 type lastingRun struct {
-	*run
-	site    Site
-	traffic *traffic
+	*siteRun
 
 	present  troubles
 	mends    map[int]func() error
@@ -36,26 +32,16 @@ type lastingRun struct {
 
 // runLasting tells the seed's story until the time is over, and returns the first violation.
 func runLasting(ctx context.Context, o Options) (err error) {
-	site := SiteOf(o.Seed)
-	began := time.Now()
-	l, err := lab.Up(site.labOptions(o.Lab))
+	s, err := buildSite(o, SiteOf(o.Seed))
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, l.Close()) }()
-	r := &lastingRun{
-		run:  &run{Options: o, world: &world{Lab: l, failingMovers: map[int]bool{}}, began: began},
-		site: site, present: troubles{}, mends: map[int]func() error{},
-		traffic: &traffic{Lab: l, site: site, pool: siteVIPs, zone: lab.NewZone(), kept: map[flowKey]keptFlow{}},
-	}
-	defer r.traffic.zone.Close()
-	if err := errors.Join(site.populate(l), r.traffic.zone.Serve(l, lab.NodeName(workerNode), site.nameserver(l.Options)), l.StartAll()); err != nil {
+	defer func() { err = errors.Join(err, s.close()) }()
+	r := &lastingRun{siteRun: s, present: troubles{}, mends: map[int]func() error{}}
+	if err := r.world.StartAll(); err != nil {
 		return err
 	}
-	if site.Network == Routed {
-		l.FollowHolder(routeFollows)
-	}
-	r.say("%s; seed %d, timing %s", site, o.Seed, o.Timing)
+	r.say("%s; seed %d, timing %s", r.site, o.Seed, o.Timing)
 	start := Turn{Operation: MendAll}
 	err = r.world.await(ctx, wholeWithin, r.allReady(ctx)) // until its agent is ready, a node's pods are not steered
 	if err == nil {
@@ -217,19 +203,6 @@ func (r *lastingRun) handOver(ctx context.Context, vip netip.Addr, to int) {
 	}
 }
 
-func (r *lastingRun) ready(ctx context.Context, role lab.Role, j int) func() error {
-	return func() error { return r.world.Ready(ctx, role, j) }
-}
-
-func (r *lastingRun) allReady(ctx context.Context) func() error {
-	return func() (err error) {
-		for _, p := range r.world.running() {
-			err = errors.Join(err, r.world.Ready(ctx, p.Role, p.Node))
-		}
-		return err
-	}
-}
-
 // awaitReturn waits until node j's programs are ready again. Other troubles may keep the gateway from that.
 func (r *lastingRun) awaitReturn(ctx context.Context, j int) error {
 	if err := r.world.await(ctx, wholeWithin, r.ready(ctx, lab.Agent, j)); err != nil {
@@ -254,11 +227,8 @@ func (r *lastingRun) rollOut(ctx context.Context) error {
 
 // restartAll makes the programs forget the troubles that they would report for minutes.
 func (r *lastingRun) restartAll(ctx context.Context) error {
-	w := r.world
-	for j := 1; j <= workerNode; j++ {
-		if err := errors.Join(w.end(lab.Agent, j), w.starter(lab.Agent, j)()); err != nil {
-			return err
-		}
+	if err := r.world.restartAgents(); err != nil {
+		return err
 	}
 	return r.rollOut(ctx)
 }

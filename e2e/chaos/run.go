@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,13 @@ type Options struct {
 	Last int
 	// Lasting draws a site, and faults that stay for several turns, instead of short faults in one configuration.
 	Lasting bool
-	// Timing of the gateways.
+	// Healthy draws a site without faults, harmless oddities and routine work. Duration, First and Last do not apply.
+	Healthy bool
+	// Oddities replace those that a healthy run draws. See DayOf.
+	Oddities []string
+	// From is the program of an earlier release. A healthy run then begins with an upgrade from it.
+	From string
+	// Timing of the gateways. If it is empty, a healthy run draws one, and other runs use the default.
 	Timing string
 	// Reports is the folder for what one wants to see of a violation; a run has one of its
 	// seed in it.
@@ -38,6 +45,10 @@ type Options struct {
 
 // Run breaks a lab until the time is over, and gives what did not hold.
 func Run(ctx context.Context, o Options) (err error) {
+	if o.Healthy {
+		return runHealthy(ctx, o)
+	}
+	o.Timing = cmp.Or(o.Timing, "default")
 	o.Lab.GatewayArgs = append(o.Lab.GatewayArgs, "--timing", o.Timing)
 	if o.Lasting {
 		return runLasting(ctx, o)
@@ -171,6 +182,9 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	dir := filepath.Join(r.Reports, fmt.Sprintf("chaos-%d", r.Seed))
 	failed := errors.Join(r.world.WriteReport(dir), r.writeARP(filepath.Join(dir, "arp.txt")), os.WriteFile(filepath.Join(dir, "history.txt"), []byte(strings.Join(r.history, "\n")+"\n"), 0o644))
 	mode := map[bool]string{true: " ROUTED=1"}[r.Lab.Routed] + map[bool]string{true: " LASTING=1"}[r.Lasting]
+	if r.Healthy {
+		mode = fmt.Sprintf(" HEALTHY=1 ODDITIES=%s FROM=%s", strings.Join(r.Oddities, ","), r.From)
+	}
 	last := r.history[max(0, len(r.history)-12):]
 	return errors.Join(fmt.Errorf("seed %d, %s, at %s: %w\n\nthe last of what was done:\n%s\n\nrules, connections and logs of all nodes: %s\nagain: make chaos SEED=%d DURATION=%s TIMING=%s%s",
 		r.Seed, s, clock(time.Now()), err, strings.Join(last, "\n"), dir, r.Seed, r.Duration, r.Timing, mode), failed)

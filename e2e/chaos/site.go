@@ -26,7 +26,7 @@ const (
 
 var networks = []Network{ARP, TwoNetworks, Routed, RoutedCloud, NATCloud}
 
-// Site is the configuration of a run with lasting faults. It has three gateways, a worker and three VIPs in each family.
+// Site is the configuration of a run with lasting faults, or of a healthy run. It has three gateways, a worker and three VIPs in each family.
 type Site struct {
 	Network                                           Network
 	DualStack, FQDNs, Callbacks, Voter, Zones, Strict bool
@@ -36,6 +36,13 @@ type Site struct {
 	Blocks bool
 	// Limits gives the first pinned route limits that it never reaches, and adds the pod capped.
 	Limits bool
+
+	// Only a healthy run draws the following.
+
+	// OnLink puts the block into the nodes' subnet, without a route.
+	OnLink bool
+	// FairShares adds the pod tenant in a second namespace, without which no share applies.
+	FairShares bool
 }
 
 // The nodes of a site.
@@ -47,9 +54,13 @@ const (
 var (
 	gatewayNodes = []int{1, 2, 3}
 	siteVIPs     = pingPool[:3]
+	onLinkBlock  = netip.MustParsePrefix("192.0.2.128/27")
 )
 
-const callbackPort = 443
+const (
+	callbackPort = 443
+	tenant       = "tenant"
+)
 
 // SiteOf draws a site. Five seeds in a row have all networks. Draw a new option last, so that each seed keeps the others.
 func SiteOf(seed uint64) Site {
@@ -66,9 +77,9 @@ func SiteOf(seed uint64) Site {
 
 func (s Site) String() string {
 	text := string(s.Network)
-	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones, s.Strict, s.Retimed, s.Blocks, s.Limits} {
+	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones, s.Strict, s.Retimed, s.Blocks, s.Limits, s.OnLink, s.FairShares} {
 		if has {
-			text += ", " + []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones", "strict", "changes of the timing", "blocks", "limits"}[i]
+			text += ", " + []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones", "strict", "changes of the timing", "blocks", "limits", "on-link", "fair shares"}[i]
 		}
 	}
 	return text
@@ -112,6 +123,12 @@ func (s Site) labOptions(o lab.Options) lab.Options {
 	if s.Blocks {
 		o.Blocks = lab.BlocksOf(s.inFamilies(siteVIPs[0])...)
 	}
+	if s.OnLink {
+		o.Blocks[siteVIPs[0]] = onLinkBlock
+		if s.DualStack {
+			o.Blocks[lab.Twin(siteVIPs[0])] = lab.TwinRange(onLinkBlock)
+		}
+	}
 	// doctor and trace run on the worker.
 	o.GatewayArgs = append(o.GatewayArgs, "--http", ":9871")
 	o.AgentArgs = append(o.AgentArgs, "--http", ":9872")
@@ -138,6 +155,9 @@ func pinned(vip int) string { return fmt.Sprint("pinned-", vip) }
 
 // egressIPs returns the IPv4 source address of each pinned pod.
 func (s Site) egressIPs() []netip.Addr {
+	if s.OnLink {
+		return append([]netip.Addr{lab.Nth(onLinkBlock, 12)}, siteVIPs[1:]...)
+	}
 	if s.Blocks {
 		return append([]netip.Addr{blockAddr}, siteVIPs[1:]...)
 	}
@@ -165,6 +185,11 @@ func (s Site) populate(l *lab.Lab) error {
 		route := s.route(s.egressIPs()[:1])
 		route["limits"] = spec{"connectionsPerPod": cappedAt}
 		errs = append(errs, addRoutedPod(l, capped, route))
+	}
+	if s.FairShares {
+		errs = append(errs, l.Manifests.WriteNamespace(tenant, nil, nil))
+		_, err := l.AddPod(lab.PodSpec{Name: tenant, Namespace: tenant, Node: workerNode, Annotations: map[string]string{lab.RoutesAnnotation: "pool"}})
+		errs = append(errs, err)
 	}
 	if !s.Callbacks {
 		return errors.Join(errs...)

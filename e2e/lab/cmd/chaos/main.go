@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ func main() {
 
 // longest that a fault lasts, for each timing: a few leases are in it, and not so much
 // that a TCP connection waits for minutes to try again.
-var longest = map[string]time.Duration{"default": 3 * time.Second, "fast": 2 * time.Second, "cloud": 5 * time.Second, "wan": 12 * time.Second}
+var longest = map[string]time.Duration{"default": 3 * time.Second, "auto": 5 * time.Second, "fast": 2 * time.Second, "cloud": 5 * time.Second, "wan": 12 * time.Second}
 
 func newCommand() *cobra.Command {
 	o := chaos.Options{Out: os.Stdout}
@@ -51,14 +52,28 @@ while their node lives on. While one gateway could carry the traffic, every flow
 answered within 45 s. While a flow fails, status must name the cause, and doctor and trace
 must fail. While all is well, they must report nothing.
 
+With --healthy, the seed draws a configuration, harmless oddities and routine work, and no
+fault. No connection may end, no packet may have a wrong source, no VIP may move unasked,
+and status and doctor must be quiet. To run several seeds at once, give each a --prefix.
+
 Needs root; leaves nothing behind but its report of a violation.`,
 		SilenceUsage: true, SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.Longest = longest[o.Timing]; o.Longest == 0 {
-				return fmt.Errorf("--timing %q: give default, fast, cloud or wan", o.Timing)
+			if o.Longest = longest[cmp.Or(o.Timing, "default")]; o.Longest == 0 {
+				return fmt.Errorf("--timing %q: give default, auto, fast, cloud or wan", o.Timing)
 			}
 			if o.Lasting && o.Lab.Routed {
 				return errors.New("--lasting draws the network from the seed: leave out --routed")
+			}
+			if !o.Healthy && (o.From != "" || len(o.Oddities) > 0) {
+				return errors.New("--from and --oddities need --healthy")
+			}
+			if plan && o.Healthy {
+				day, err := chaos.DayOf(o.Seed, o.Oddities...)
+				if err == nil {
+					fmt.Println(day)
+				}
+				return err
 			}
 			if plan && o.Lasting {
 				fmt.Println(chaos.SiteOf(o.Seed))
@@ -94,12 +109,18 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.IntVar(&o.First, "first", 1, "number of the first step, to come sooner to a later one")
 	f.IntVar(&o.Last, "last", 0, "number of the last step; with --lasting, every sixth step ends all faults")
 	f.BoolVar(&plan, "plan", false, "print the first 50 steps of the seed and do nothing")
-	f.StringVar(&o.Timing, "timing", "default", "of the gateways: fast, default, cloud or wan")
+	f.StringVar(&o.Timing, "timing", "", "of the gateways: fast, default, auto, cloud or wan; without it, --healthy draws one")
+	f.BoolVar(&o.Healthy, "healthy", false, "no faults, but oddities and routine work, on a site that the seed draws")
+	f.StringSliceVar(&o.Oddities, "oddities", nil, "with --healthy, instead of those that the seed draws: their names, all or none")
+	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
 	f.BoolVar(&o.Lasting, "lasting", false, "faults that stay, on a site that the seed draws")
 	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
 	f.StringVar(&o.Reports, "reports", os.TempDir(), "folder for the report of a violation")
 	f.StringVar(&o.Lab.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Lab.Prefix, "prefix", "spc", "first part of the names of all its namespaces")
 	f.StringVar(&o.Lab.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
+	for _, other := range []string{"lasting", "routed", "first", "last"} {
+		c.MarkFlagsMutuallyExclusive("healthy", other)
+	}
 	return c
 }
