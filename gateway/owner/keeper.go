@@ -86,7 +86,7 @@ func (k *keeper) lease(v vip.VIP, until time.Duration) {
 func (k *keeper) open(p *vipState, until time.Duration) {
 	err := k.fence.RenewUntil(p.vip.Addrs(), until)
 	k.mu.Lock()
-	fresh := p.noteRenewal(until, err)
+	fresh := p.noteRenewal(k.now(), until, err)
 	k.mu.Unlock()
 	if fresh {
 		k.log.Error("cannot renew the fence: the VIP will stop answering on this gateway", "vip", p.vip.Addr, "error", err)

@@ -254,3 +254,26 @@ func TestTheEndOfWhatIsWithdrawnClosesTheFence(t *testing.T) {
 		t.Errorf("the fence is open for %v, %v", held, err)
 	}
 }
+
+// A holder that resumes after a pause can be elected again before its keeper has seen the lease end.
+func TestALeaseAfterAGapClaimsAgain(t *testing.T) {
+	var paused atomic.Int64
+	k, _, v, _ := keep(t, func(k *keeper) {
+		k.now = func() time.Duration { return boottime.Now() + time.Duration(paused.Load()) }
+	})
+	settled := func() bool {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		return k.states[v.Addr.String()].settled(k.now())
+	}
+	k.lease(v, k.now()+20*time.Second)
+	await.True(t, "the VIP is claimed", settled)
+	sh(t, "ip addr flush dev "+layer2.HeldDevice) // as the agent does while the fence is closed
+	paused.Store(int64(25 * time.Second))
+	k.reclaimMissing(nil)
+	k.lease(v, k.now()+20*time.Second)
+	await.True(t, "the keeper has nothing more to do", settled)
+	if !has(t, v.Addr) || !has(t, v.Via) {
+		t.Error("the VIP is held without its addresses")
+	}
+}

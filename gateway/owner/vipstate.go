@@ -32,11 +32,12 @@ type vipState struct {
 }
 
 // noteRenewal records the result of a fence renewal, and reports whether it is the first failure in a row.
-func (p *vipState) noteRenewal(until time.Duration, err error) (fresh bool) {
+func (p *vipState) noteRenewal(now, until time.Duration, err error) (fresh bool) {
 	switch {
 	case err == nil:
-		// While the fence was closed, the agent may have removed the address.
-		p.reclaim = p.reclaim || p.claimed && p.renewErr != nil
+		// While the fence was closed, the agent may have removed the address, and another gateway may have announced it.
+		wasClosed := p.renewErr != nil || p.openUntil <= now
+		p.reclaim = p.reclaim || (p.claimed && wasClosed)
 		p.openUntil, p.renewErr, p.renewFailures = until, nil, attempts{}
 	case errors.Is(err, fence.ErrTooLate): // the lease is as good as over
 	case p.renewErr == nil:
