@@ -63,8 +63,8 @@ test: root deps-test build ## Run all tests that need no Kubernetes (root: they 
 	@$(GO) run ./released/build || echo "upgrades from releases are not tested"
 	$(GO) list -test -export $(UNITS) ./e2e > /dev/null
 	SALLYPORT_BIN=$(CURDIR)/$(BIN)/sallyport $(BIN)/checks test \
-	  '--not-run=what needs Kubernetes (make e2e), and variants, load and the other long checks (make test-all, make touched)' \
-	  -vet=off -p=6 $(UNITS) -- -vet=off -count=1 -parallel=$(LABS) -short '-skip=^TestMany' ./e2e
+	  '--not-run=the tests that need Kubernetes (make e2e), and the other long checks (make touched)' \
+	  -vet=off -p=6 $(UNITS) -- -vet=off -count=1 -parallel=$(LABS) -short '-skip=^(TestMany|TestRecordWhatAReleaseStores)' ./e2e
 
 # Where the programs of the test cluster are; they are downloaded by micromamba, or else built, once.
 KUBERNETES = programs=$$($(BIN)/cluster bin $(if $(NEIGHBOURS),--neighbours)) && \

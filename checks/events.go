@@ -118,7 +118,7 @@ func (r *results) ofPackage(e event) {
 	case "start":
 		r.progress()
 	case "output", "build-output":
-		if e.Output != "PASS\n" && e.Output != "FAIL\n" {
+		if e.Output != "PASS\n" && e.Output != "FAIL\n" && !strings.HasSuffix(e.Output, "[no test files]\n") {
 			fmt.Fprint(r.out, e.Output)
 		}
 	case "fail":

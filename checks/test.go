@@ -33,7 +33,7 @@ func testCommand() *cobra.Command {
 		Short: "Run go test until it is done, or nothing has moved for ten minutes",
 		Long: `Runs go test without its time limit, once for each group of arguments. A failed test is run a second
 time only if the machine stalled for long enough to end a lease in the test's lab, and never after a leak.
-The last line counts the retries and the skipped tests, and ends in the text of --not-run.`,
+The summary counts the retries, names the areas that run the skipped tests, and ends in the text of --not-run.`,
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w, err := witness.Start()
@@ -56,7 +56,7 @@ The last line counts the retries and the skipped tests, and ends in the text of 
 // standstill returns the longest time for which the machine stood still within a span.
 type standstill func(from, to time.Time) time.Duration
 
-// runTests runs go test for each group of arguments, up to the first that is red, and sums them up in the last line.
+// runTests runs go test for each group of arguments, up to the first that is red, and prints a summary.
 func runTests(ctx context.Context, out io.Writer, args []string, stoodStill standstill) error {
 	var sum tally
 	if len(args) > 0 && strings.HasPrefix(args[0], notRunFlag) {
@@ -111,26 +111,6 @@ func (t *tally) run(ctx context.Context, out io.Writer, args []string, stoodStil
 		}
 		t.passed++
 		t.secondTries++
-	}
-	return nil
-}
-
-func (t *tally) print(out io.Writer) error {
-	if len(t.skipped) > 0 {
-		fmt.Fprintf(out, "skipped:\n  %s\n", strings.Join(t.skipped, "\n  "))
-	}
-	if len(t.repeated) > 0 {
-		fmt.Fprintf(out, "repeated after a stall:\n  %s\n", strings.Join(t.repeated, "\n  "))
-	}
-	line := fmt.Sprintf("%d tests passed, %d of them at a second try after a stall of the machine; %d steps repeated after a stall; %d skipped",
-		t.passed, t.secondTries, len(t.repeated), len(t.skipped))
-	if t.notRun != "" {
-		line += "; not run: " + t.notRun
-	}
-	fmt.Fprintln(out, line)
-	if len(t.red) > 0 {
-		fmt.Fprintf(out, "%d failed:\n  %s\n", len(t.red), strings.Join(t.red, "\n  "))
-		return errRed
 	}
 	return nil
 }

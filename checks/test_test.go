@@ -18,7 +18,7 @@ import (
 func module(t *testing.T, tests string) {
 	t.Helper()
 	t.Chdir(t.TempDir())
-	t.Setenv("GOFLAGS", "")
+	t.Setenv("GOFLAGS", "-trimpath") // as make compiles, or the standard library is compiled again
 	for name, text := range map[string]string{
 		"go.mod":    "module sample\n",
 		"a_test.go": "package sample\nimport (\"os\"; \"testing\"; \"time\")\nvar _, _ = os.Exit, time.Now\n" + tests,
@@ -74,9 +74,12 @@ func TestGood(t *testing.T) {}
 	}
 }
 
-func TestTheLastLineSumsUpAllRuns(t *testing.T) {
+func TestTheSummaryCoversAllRuns(t *testing.T) {
 	module(t, `func TestOnce(t *testing.T) { `+shortLease+`; if os.Mkdir("tried", 0o700) == nil { t.Error("the first time") } }
 func TestGood(t *testing.T) { `+attr(witness.RepeatedAttr, "seed 7")+`; t.Run("part", func(t *testing.T) { t.Skip("needs a moon") }) }
+func TestLong(t *testing.T) { t.Skip("it takes minutes: make test-all AREA=wires") }
+func TestLonger(t *testing.T) { t.Skip("make test-all AREA=blocks runs it") }
+func TestLongest(t *testing.T) { t.Skip("make test-all AREA=wires") }
 func TestSkipped(t *testing.T) { t.Skip("needs a sun") }`)
 	var out strings.Builder
 	args := []string{"--not-run=the stars", "-count=1", "-run=Once", "./...", "--", "-count=1", "-skip=Once", "./..."}
@@ -88,7 +91,9 @@ func TestSkipped(t *testing.T) { t.Skip("needs a sun") }`)
   TestSkipped: .*needs a sun
 repeated after a stall:
   TestGood: seed 7
-2 tests passed, 1 of them at a second try after a stall of the machine; 1 steps repeated after a stall; 2 skipped; not run: the stars
+2 tests passed, 1 of them at a second try after a stall of the machine.
+make test-all AREA=NAME runs 3 more: blocks, wires.
+Not run: the stars.
 $`)
 	if !want.MatchString(out.String()) {
 		t.Errorf("it does not end in\n%s\nbut says\n%s", want, out.String())
