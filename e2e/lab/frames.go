@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -36,6 +37,7 @@ func openFrames(ns *netns.NS, ifname string, ethertype uint16) (*os.File, error)
 		}
 		err = errors.Join(err,
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20),
+			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1),
 			unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: proto, Ifindex: link.Index}),
 		)
 		if err != nil {
@@ -53,34 +55,39 @@ func openFrames(ns *netns.NS, ifname string, ethertype uint16) (*os.File, error)
 // readFrames hands over every frame until the socket's read deadline is set or it
 // is closed; what has arrived by then is handed over too.
 func readFrames(f *os.File, each func(at time.Time, frame []byte)) {
-	buf := make([]byte, 65535)
-	for {
-		n, err := f.Read(buf)
-		switch {
-		case err == nil:
-			each(time.Now(), buf[:n])
-		case errors.Is(err, os.ErrDeadlineExceeded):
-			drain(f, buf, each)
-			return
-		case errors.Is(err, os.ErrClosed):
-			return
-		}
-		// Any other error says that the interface went down; it may come up again.
-	}
-}
-
-func drain(f *os.File, buf []byte, each func(at time.Time, frame []byte)) {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return
 	}
+	frame := make([]byte, 65535)
+	control := make([]byte, 64)
+	next := func(fd uintptr) (more bool) {
+		n, controlLen, _, _, err := unix.Recvmsg(int(fd), frame, control, 0)
+		if err == nil {
+			each(arrival(control[:controlLen]), frame[:n])
+		}
+		return !errors.Is(err, unix.EAGAIN) // any other error says that the interface went down, and it may come up again
+	}
+	for err == nil {
+		err = raw.Read(next)
+	}
 	_ = raw.Control(func(fd uintptr) {
-		for {
-			n, err := unix.Read(int(fd), buf)
-			if err != nil {
-				return
-			}
-			each(time.Now(), buf[:n])
+		for more := true; more; {
+			more = next(fd)
 		}
 	})
+}
+
+// arrival returns the kernel's timestamp of a frame. On a busy machine, a frame is read long after it has arrived.
+func arrival(control []byte) time.Time {
+	now := time.Now()
+	messages, err := unix.ParseSocketControlMessage(control)
+	if err != nil || len(messages) == 0 {
+		return now
+	}
+	var stamp unix.Timespec
+	if _, err := binary.Decode(messages[0].Data, binary.NativeEndian, &stamp); err != nil {
+		return now
+	}
+	return now.Add(time.Unix(stamp.Unix()).Sub(now)) // with a reading of the monotonic clock
 }

@@ -12,6 +12,8 @@ import "strconv"
 //     That hides tentative IPv6 addresses. Nodes of Options.BareNodes have it on all interfaces but the lab's.
 //   - Settings without a namespace are the machine's: the sizes of the conntrack and neighbour tables, the default
 //     qdisc, and whether br_netfilter is loaded. The lab must not change them. That hides full tables and fq_codel.
+//   - TCP's congestion control is the machine's, because a namespace can choose only those that the machine allows.
+//     BBR hides how much a loss slows down Debian's CUBIC.
 //
 // Pods inherit the machine's IPv4 settings, as they would their node's.
 func (l *Lab) nodeSysctls() []string {
