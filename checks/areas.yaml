@@ -9,11 +9,11 @@
   minutes: 4
   packages: [./cmd/..., ./agent/..., ./allowlist/..., ./audit/..., ./cluster/..., ./election/..., ./flows/..., ./gateway/..., ./host/..., ./proxy/...]
 - name: variants
-  proves: the promises of the labs hold in the other circumstances, too, such as IPv6, other masquerades and clients, and the way back from an upgrade
+  proves: the promises of the labs hold in the other circumstances, too, such as IPv6, other masquerades and clients, older releases, and the way back from an upgrade
   run: >-
     SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=7
-    "-run=^($(awk -F'[ (]' '/^func / {name = $2} / variants\(/ {print name}' e2e/*_test.go | paste -sd'|'))$" ./e2e
-  minutes: 5
+    "-run=^($(awk -F'[ (]' '/^func / {name = $2} /[ (]variants\(|\trepeats\(/ {print name}' e2e/*_test.go | paste -sd'|'))$" ./e2e
+  minutes: 9
   packages: [./flows/..., ./fastpath/tcx, ./netfilter/..., ./proxy/..., ./gateway/...]
   files: [e2e/lab]
 - name: load

@@ -199,20 +199,8 @@ func TestEveryBreakApplies(t *testing.T) {
 			t.Error(err)
 		}
 		for _, red := range f.red {
-			files, err := filepath.Glob(filepath.Join(red.pkg, "*_test.go"))
-			if err != nil {
-				t.Fatal(err)
-			}
 			name, _, _ := strings.Cut(red.test, "/")
-			found := false
-			for _, file := range files {
-				text, err := os.ReadFile(file)
-				if err != nil {
-					t.Fatal(err)
-				}
-				found = found || strings.Contains(string(text), "func "+name+"(")
-			}
-			if !found {
+			if !strings.Contains(testSources(t, red.pkg), "func "+name+"(") {
 				t.Errorf("%s: there is no test %s in %s", f.file, name, red.pkg)
 			}
 		}

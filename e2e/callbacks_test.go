@@ -155,6 +155,7 @@ func TestPartnersCallBack(t *testing.T) {
 // An agent of a release without callbacks refuses them: its node is named.
 func TestANodeThatTakesNoCallbacksIsNamed(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestANodeThatSteersOneFamilyIsNamed")
 	old := released.Program(t, "0.1.0")
 	w := newWorld(t, lab.Options{IPv4Only: true, GatewayNodes: []int{1}, GatewayArgs: unhurried})
 	w.called(families[:1], 2, 3)

@@ -26,6 +26,7 @@ func (w *world) callIn() (calls []*lab.Stream) {
 // Established callbacks go on while all gateways and agents are exchanged, one after the other.
 func TestCallbacksOutliveAnUpgrade(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestACallbackOutlivesItsHolder")
 	w := startFor(t, lab.Options{GatewayArgs: unhurried}, families[:1])
 	_, err := w.Serve(unselected(2))
 	w.must(err)
@@ -45,6 +46,7 @@ func TestCallbacksOutliveAnUpgrade(t *testing.T) {
 // hears a partner, until it is upgraded.
 func TestAGatewayThatKnowsNoCallbacksIsNamed(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./flows/stream TestReleasedStandbysAreToldOfAllButCallbacks")
 	old := released.Program(t, "0.1.0")
 	w := newWorld(t, lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", "wan"}}) // which both know
 	_, err := w.Serve(unselected(2))

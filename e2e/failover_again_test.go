@@ -17,6 +17,7 @@ import (
 // that the first one heard of it or that it did not, and the one between is dead.
 func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./flows TestWhatBeganInAnInterimIsKept", "TestConnectionsSurviveAHolderThatTheNextOneMissed")
 	for _, way := range variants(2, []struct {
 		name     string
 		away     func(w *world, first int) error
@@ -139,6 +140,7 @@ func (w *world) gone(s *lab.Stream, nodes ...int) {
 // again, and can take over.
 func TestGatewaysMayChangePlaces(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./election/gossip TestMembersChangePlacesAtOnce")
 	for _, dies := range variants(1, []string{"the holder and a standby", "both standbys"}) {
 		t.Run(dies, func(t *testing.T) {
 			w := newWorld(t, lab.Options{GatewayArgs: slices.Concat(unhurried, []string{"--members", "gw-1,gw-2,gw-3"})})
@@ -214,6 +216,7 @@ func TestGatewaysMayChangePlaces(t *testing.T) {
 // opens nothing, and whoever has only the new one is followed by and follows the others.
 func TestKeysRotateUnderWay(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./election/gossip TestKeysRotateWithoutLosingAMessage", "./flows/stream TestKeysChangeWithoutALoss")
 	old, fresh := lab.NewKey(), lab.NewKey()
 	w := newWorld(t, lab.Options{GatewayArgs: unhurried})
 	w.must(w.SetGossipKeys(old))

@@ -320,6 +320,7 @@ func TestAJoinerCatchesUp(t *testing.T) {
 // notice it; and it catches up when it goes on.
 func TestAStoppedStandbyHurtsNobody(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./flows/stream TestAStoppedStandbyHurtsNobody")
 	// A busy machine is to take no vote from the two that are left.
 	w := start(t, lab.Options{GatewayArgs: []string{"--timing", election.ForTests}})
 	holder := w.holder()

@@ -18,7 +18,7 @@ import (
 // goes on. Its kernel has the address all the time, and traffic to forward.
 func TestADeadHolderIsSilent(t *testing.T) {
 	t.Parallel()
-	for _, f := range []struct {
+	for _, f := range variants(1, []struct {
 		name   string
 		strike func(w *world, holder int) (goOn func())
 	}{
@@ -44,7 +44,7 @@ func TestADeadHolderIsSilent(t *testing.T) {
 				w.must(h.LetGo())
 			}
 		}},
-	} {
+	}) {
 		t.Run(f.name, func(t *testing.T) {
 			w := start(t, fourNodes)
 			w.watchARP()
@@ -159,6 +159,7 @@ func TestAFenceThatIsRemovedIsPutUpAgain(t *testing.T) {
 // A standby sends no renewals, so only an event can tell it that its fence is gone.
 func TestAStandbyRestoresItsFenceAfterAFlush(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./vip/fence TestTheFenceIsRestoredWithoutARenewal")
 	w := newWorld(t, lab.Options{}) // the flush also removes the lab's own tables
 	for _, j := range w.Options.GatewayNodes {
 		_, err := w.StartOf(binary, lab.Gateway, j)

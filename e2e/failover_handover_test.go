@@ -135,7 +135,7 @@ func TestHandOversLoseNothing(t *testing.T) {
 		loads = append(loads, w.startLoadOn(s, 1, 2, 3))
 	}
 	before := map[netip.Addr]int{}
-	for n := range 12 {
+	for n := range slices.Max(variants(1, []int{4, 12})) {
 		vip := families[n%2].vip
 		holder := w.holderOf(vip)
 		// Never back at once: that would look as if two held.
@@ -177,6 +177,7 @@ func TestHandOversLoseNothing(t *testing.T) {
 // again, as an upgrade or the drain of one node after another does.
 func TestARollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestHandOversLoseNothing", "TestAnotherListOfVIPsIsRolledOut")
 	// A gateway that was started again takes no VIP for a lease.
 	w := start(t, lab.Options{GatewayArgs: append([]string{"--handover-timeout", "1m"}, unhurried...)})
 	w.watchARP()
@@ -297,6 +298,7 @@ func TestAnotherListOfVIPsIsRolledOut(t *testing.T) {
 // holder keeps what it had for as long as a standby does.
 func TestStandbysGoOnWithoutASnapshot(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./flows/stream TestWhoHasTheSameNeedsNoSnapshot")
 	// A lab of its own: a connection of an earlier test that ends within the hand-over rightly costs a snapshot.
 	w := newWorld(t, lab.Options{Everyday: true})
 	w.begin()

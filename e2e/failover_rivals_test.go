@@ -29,6 +29,7 @@ import (
 // names that host; however often that one goes on, it is not fought with.
 func TestAForeignOwnerOfTheVIPIsMetAndNamed(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestWhatIsWrongIsNamed", "./gateway/arp TestAForeignClaimIsDefendedOncePerInterval")
 	w := newWorld(t, fourNodes) // of its own: a claim is told for a minute
 	w.begin()
 	w.watchARP()
@@ -120,6 +121,7 @@ func TestAForeignOwnerOfTheVIPIsMetAndNamed(t *testing.T) {
 // claim: who claims asks at once, names that host and tells the segment, and traffic goes on.
 func TestAForeignOwnerIsFoundByWhoClaims(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./gateway/arp TestAProbeWaitsForTheSegmentToLearnOfTheClaim")
 	w := newWorld(t, fourNodes) // of its own: a claim is told for a minute
 	w.begin()
 	w.watchARP()

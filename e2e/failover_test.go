@@ -199,7 +199,7 @@ func TestTrafficGoesOnAfter(t *testing.T) {
 	tried := variants(1, families)
 	struckAll := startFor(t, lab.Options{GatewayArgs: hurried}, tried)
 	struckAll.watchARP()
-	for _, f := range faults {
+	for _, f := range variants(6, faults) {
 		t.Run(f.name, func(t *testing.T) {
 			w, sides := &world{Lab: struckAll.Lab, t: t, arp: struckAll.arp}, tried
 			if f.two {
@@ -370,6 +370,7 @@ func TestAGatewayWithoutTranslationDoesNotHold(t *testing.T) {
 // Whichever wins the election, the one that can ends up with it, and packets pass.
 func TestAGatewayThatCannotClaimLetsAnother(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestAGatewayWithoutTranslationDoesNotHold", "./gateway/owner TestAKeeperThatCannotClaimSaysSo")
 	// A busy machine is to take no lease: who stands by would be right to claim then.
 	w := newWorld(t, fourNodes)
 	for _, j := range []int{1, 2} {

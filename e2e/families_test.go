@@ -73,6 +73,7 @@ func prepareFor(t *testing.T, o lab.Options, sides []side) *world {
 
 func TestPartnersOfBothFamiliesSeeTheVIPs(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestConnectionsOfBothFamiliesSurviveTheirHolders")
 	w := startFor(t, lab.Options{GatewayArgs: unhurried}, families)
 	for _, f := range families {
 		for j := 1; j <= w.Options.Nodes; j++ {

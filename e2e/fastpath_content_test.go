@@ -102,7 +102,7 @@ func TestAGatewayLearnsAnewWhatItCarried(t *testing.T) {
 	for begun := time.Now(); time.Since(begun) < 3*time.Second; { // several leases, each by a packet that tracking judges
 		stream.goesOn()
 	}
-	for range 3 {
+	for range slices.Max(variants(1, []int{1, 3})) {
 		w.passesBeside(1)
 		w.must(w.gateway(1).Kill())
 		w.restartGateway(1)
@@ -111,6 +111,7 @@ func TestAGatewayLearnsAnewWhatItCarried(t *testing.T) {
 	}
 	for range 5 { // or what was beside netfilter may have had to pass it just then
 		w.silentAfterItsLease(1, selected(2))
+		stream.goesOn() // or TCP backs off further with each pause
 	}
 	w.passesBeside(1)
 	stream.stop()

@@ -187,6 +187,7 @@ func TestACIDRThatBecomesAHostStaysSteeredWhileDNSIsDown(t *testing.T) {
 // In a rolling upgrade an agent and the holder differ in either way, and each reads the list that the other saved.
 func TestNamesResolveInEveryMixtureWithRelease020(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestUpgradesFromRelease040BreakNothing", "TestAPartnerByItsName")
 	old := released.Program(t, "0.2.0")
 	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())
@@ -211,6 +212,7 @@ func TestNamesResolveInEveryMixtureWithRelease020(t *testing.T) {
 // The holder of a route's first VIP resolves its names. No gateway has the IPv6 VIP, and none is eligible for far.
 func TestAPoolResolvesNamesAlthoughItsFirstVIPHasNoHolder(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestPools")
 	far, unknown := netip.MustParseAddr("198.51.100.10"), lab.Twin(otherVIP)
 	spec := func(first netip.Addr) string {
 		return strings.Replace(byHost, "vip: 192.0.2.10", fmt.Sprintf("vips: ['%s', %s]", first, theVIP), 1)

@@ -313,7 +313,7 @@ func TestAPartnerOfBothFamiliesByItsName(t *testing.T) {
 func TestNoPacketToAPartnersNewAddressWithAWrongSource(t *testing.T) {
 	t.Parallel()
 	w, z := hosts(t, lab.Options{}, byHost)
-	const first, moves = 20, 60
+	const first, moves = 20, 45
 	var at []netip.Addr
 	for i := range moves {
 		a := netip.AddrFrom4([4]byte{203, 0, 113, byte(first + i)})
@@ -397,6 +397,7 @@ func TestNoPacketToAPartnersNewAddressWithAWrongSource(t *testing.T) {
 // TestAnAgentThatKnowsNoHostsIsNamed until one that does is on its node.
 func TestAnAgentThatKnowsNoHostsIsNamed(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestANodeThatSteersOneFamilyIsNamed")
 	old := released.Program(t, "0.1.0")
 	w, z := hosts(t, lab.Options{IPv4Only: true, GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())

@@ -31,6 +31,7 @@ func (w *world) awaitVIP(j int, addr netip.Addr, what string, condition func(ins
 // Only n1 ever gets the VIPs' interface. One VIP names it, and the other finds it by its subnet.
 func TestAVIPFollowsAnInterfaceThatComesLateGoesAndReturns(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestEachNeedOfAGatewayMayComeLateGoAndReturn", "./gateway/owner TestAClaimIsTriedAgainUntilTheInterfaceIsThere")
 	w := newWorld(t, lab.Options{})
 	named := netip.MustParseAddr("198.51.100.10")
 	bySubnet := netip.MustParseAddr("198.51.100.11")
@@ -194,7 +195,7 @@ func (n need) comesLateGoesAndReturns(t *testing.T, role lab.Role, j int, lackin
 
 func TestEachNeedOfAGatewayMayComeLateGoAndReturn(t *testing.T) {
 	t.Parallel()
-	for _, n := range variants(3, needsOfAGateway()) {
+	for _, n := range variants(1, needsOfAGateway()) {
 		t.Run(n.name, func(t *testing.T) {
 			n.comesLateGoesAndReturns(t, lab.Gateway, 1, func(w *world, addr netip.Addr) {
 				w.awaitVIP(1, addr, "barred for "+n.says, func(v inspect.VIP) bool { return !v.Held && v.Barred != "" && strings.Contains(v.Barred, n.says) })

@@ -149,6 +149,15 @@ func variants[T any](first int, all []T) []T {
 	return all
 }
 
+// repeats leaves a test to the area variants, because it proves a promise once more, in other circumstances or at a higher
+// level. The arguments name the tests that prove that promise in make test, as "TestName" or "./package TestName".
+func repeats(t *testing.T, tests ...string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skipf("it repeats %q: make test-all AREA=variants", tests)
+	}
+}
+
 func selected(j int) string   { return fmt.Sprintf("pod-%d-1", j) }
 func unselected(j int) string { return fmt.Sprintf("pod-%d-2", j) }
 

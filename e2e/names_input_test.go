@@ -293,6 +293,7 @@ var misfits = []misfit{
 // TestAMisfitIsNamedOnBothSides: the two that agree hold on whatever the third says.
 func TestAMisfitIsNamedOnBothSides(t *testing.T) {
 	t.Parallel()
+	repeats(t, "./election/gossip TestWrongKeyIsNamedOnBothSides", "./election/gossip TestTwoMembersOfOneName")
 	whole := newWorld(t, lab.Options{})
 	for j := 1; j <= whole.Options.Nodes; j++ {
 		_, err := whole.StartAgent(j)

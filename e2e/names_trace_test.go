@@ -164,6 +164,7 @@ func (w *tracer) until(fault func() error, holds func(doctor.Report) bool) {
 // A path of each family is well, and the doctor, who probes both, finds nothing.
 func TestTraceWalksInBothFamilies(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestTraceWalksAcrossHosts")
 	w := tracerFor(t, lab.Options{}, families)
 	for _, f := range families {
 		w.seenEventually(selected(sickNode), f.partner, f.vip)

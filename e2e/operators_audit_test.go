@@ -154,7 +154,7 @@ func (w *world) followed(nodes ...int) {
 // test has it moved, whatever the load of the machine.
 func TestThePartnersViewIsOnRecord(t *testing.T) {
 	t.Parallel()
-	for _, fault := range []string{"power cut", "handover"} {
+	for _, fault := range variants(1, []string{"power cut", "handover"}) {
 		t.Run(fault, func(t *testing.T) {
 			w := newAuditor(t, lab.Options{GatewayArgs: alone.GatewayArgs}, "c.jsonl", nil, "--audit-start")
 			holder := w.holder()

@@ -20,7 +20,9 @@ func TestReleasedSeriesAndKeysAreThere(t *testing.T) {
 	w, z := hosts(t, lab.Options{IPv4Only: true, GatewayNodes: []int{1}, GatewayArgs: []string{"--timing", "wan"}}, byHost)
 	z.Set(theHost, partner.String())
 	w.begin()
-	for _, version := range released.Versions(t) {
+	versions := released.Versions(t)
+	slices.Reverse(versions)
+	for _, version := range variants(1, versions) {
 		if version == "0.1.0" { // it rejects the lab's route, and 0.2.0 kept its series
 			continue
 		}

@@ -82,7 +82,7 @@ var listings = []listing{
 // A damage is a shell command that harms one kernel object.
 type damage struct {
 	command string
-	kind    string // the same for the damages that do the same to objects of one listing
+	listing string // the name of the listing that has the object
 }
 
 // kernelObjects has the damages for each line of a host's listings.
@@ -112,7 +112,7 @@ func (w *world) kernelObjects(host string) kernelObjects {
 					if strings.HasPrefix(line, layer2.HeldDevice) && needsTraffic.MatchString(template) {
 						continue
 					}
-					damages = append(damages, damage{string(object.ExpandString(nil, template, line, match)), template})
+					damages = append(damages, damage{string(object.ExpandString(nil, template, line, match)), l.name})
 				}
 			}
 			objects[l.name+": "+line] = damages

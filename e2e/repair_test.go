@@ -176,14 +176,12 @@ func firstOfEach(damages []damage, key func(damage) string) (first []damage) {
 }
 
 // The tests find the programs' objects by comparing the kernel before and after their start. This one takes one damage
-// of each kind, and one more if it concerns the tunnel device, on one node.
+// for each kind of object, on one node.
 func TestEachKindOfDamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	w := startRepairWorld(t, repairCases()[0])
 	w.equalsInstallPage()
-	w.repairs(firstOfEach(slices.DeleteFunc(w.damages, withoutEvent), func(d damage) string {
-		return fmt.Sprint(d.kind, strings.Contains(d.command, "sally0"))
-	}))
+	w.repairs(firstOfEach(slices.DeleteFunc(w.damages, withoutEvent), func(d damage) string { return d.listing }))
 }
 
 func TestEveryKernelObjectIsRepaired(t *testing.T) {

@@ -60,6 +60,7 @@ func startWithNames(t *testing.T, o lab.Options, sides []side) (*relayWorld, *la
 
 func TestRoutedVIPsWorkWithTwoUplinks(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestARoutedHandoverLosesNothingWhereverTheRouteLeads")
 	w, z := startWithNames(t, lab.Options{TwoUplinks: true}, families)
 	w.moveTo(1)
 	w.startCalls()
@@ -99,6 +100,7 @@ func TestARoutedVIPLeavesAHolderWithoutADefaultRoute(t *testing.T) {
 
 func TestAPoolHasRoutedAndARPVIPs(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestPools")
 	pool := []netip.Addr{theVIP, theVIP.Next(), netip.MustParseAddr("172.30.0.10")}
 	w := newWorld(t, lab.Options{Routed: true, Everyday: true, VIPs: pool})
 	w.must(w.Manifests.WriteRoute("payments", poolSpec(pool, "")))

@@ -138,7 +138,7 @@ func TestARoutedVIPFailsOverWhileItsRouteStays(t *testing.T) {
 	}
 	w := startRelayWorld(t, lab.Options{}, families)
 	w.startLoads(1, 4)
-	for _, f := range faults {
+	for _, f := range variants(1, faults) {
 		t.Log(f.name)
 		w.moveTo(1)
 		w.flows()

@@ -86,6 +86,7 @@ func (w *world) loseNothing(echoes []*lab.Echo) {
 
 func TestARollingRestartEndsWithTheVIPsSpread(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestPools", "./election TestSpreadingEndsEvenAfterRandomFaults")
 	vips := vipsFrom(theVIP, 7)
 	used, spare := vips[:6], vips[6]
 	w := newWorld(t, lab.Options{VIPs: vips, Everyday: true, Spread: 2 * time.Second})

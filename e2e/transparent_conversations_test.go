@@ -21,6 +21,7 @@ import (
 // Both ends of a TCP or UDP conversation observe the same through Sallyport as on a direct path.
 func TestTransparentConversations(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestTransparentHandovers")
 	for _, fast := range variants(1, []bool{true, false}) {
 		t.Run(fmt.Sprintf("fast-path=%t", fast), func(t *testing.T) { newTalks(t, lab.Options{}, fast, false).compareAll() })
 	}

@@ -338,7 +338,7 @@ func TestTransparentDNSOnALongLivedSocket(t *testing.T) {
 	for _, network := range []string{"udp", "tcp"} {
 		for j := 1; j <= 3; j++ {
 			r := w.resolverAt(selected(j), network, steeredDNS)
-			for i := range 3 {
+			for _, i := range variants(1, []int{0, 1, 2}) {
 				for range 40 {
 					r.addresses("www.other.example")
 					time.Sleep(time.Millisecond)

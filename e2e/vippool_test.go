@@ -272,6 +272,7 @@ func TestAGatewayRefusesAVIPOutsideThePool(t *testing.T) {
 // The first gateway checks its own node in the kernel, and the others by probes.
 func TestRelease020IsReportedAndGetsNoVIPOfAPool(t *testing.T) {
 	t.Parallel()
+	repeats(t, "TestANodeThatSteersOneFamilyIsNamed", "TestAGatewayRefusesAVIPOutsideThePool")
 	old, pool := released.Program(t, "0.2.0"), vipsFrom(theVIP, 3)
 	w := newWorld(t, lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, VIPs: pool, Everyday: true, Spread: time.Second})
 	for j, program := range map[int]string{1: old, 2: binary, 3: binary, 4: old} {
