@@ -320,7 +320,7 @@ var ailments = []ailment{
 			w.well(selected(sickNode), "203.0.113.9:8443") // the other destination
 			return errors.Join(sh("n1", "ip route del unreachable 198.51.100.9/32")(w), w.Manifests.WriteRoute("payments", traceable))
 		},
-		finding: problem(doctor.Warning, "VIP 192.0.2.10", "has no route to 198.51.100.9/32"),
+		finding: problem(doctor.Error, "VIP 192.0.2.10", "has no route to 198.51.100.9/32"),
 	},
 	{
 		name:  "no way out",

@@ -81,21 +81,23 @@ func ownProblems(h Host) []Finding {
 		if obstacle || probed || isARP(p) || counted {
 			continue // another check reports it
 		}
-		s := Warning
-		// Wrong settings of the host or its Node, and a second owner of a VIP, are errors. A clash with a flag may work
-		// by luck, so it stays a warning.
-		if p.Reason == cluster.Misconfigured && (p.Object.Kind == cluster.KindSysctl || p.Object.Kind == cluster.KindInterface && p.Field == "") ||
-			p.Reason == cluster.Duplicate && p.Object.Kind == cluster.KindVIP || p.Reason == cluster.UnknownNode && p.Object.Kind == cluster.KindNode ||
-			p.Reason == cluster.Unreadable || p.Reason == cluster.UnknownVIP || p.Reason == cluster.NoAgent {
-			s = Error
-		}
 		found := p.Message
 		if p.Field != "" {
 			found = p.Field + ": " + found
 		}
-		out = append(out, Finding{Severity: s, Object: p.Object, Found: found})
+		out = append(out, Finding{Severity: severity(p), Object: p.Object, Found: found})
 	}
 	return out
+}
+
+// severity is Error for a problem that has an effect on traffic, or for something unreadable, which may hide one. The
+// problem of one pod, namespace or Service is its owner's, and does not fail the installation. Nor does a limit that works.
+func severity(p cluster.Problem) Severity {
+	ofTenant := p.Object.Kind == cluster.KindPod || p.Object.Kind == cluster.KindNamespace || p.Object.Kind == cluster.KindService
+	if p.Reason == cluster.Unreadable || (cluster.EffectOfProblem(p).Weight() > 0 && !ofTenant && p.Reason != cluster.OverLimit) {
+		return Error
+	}
+	return Warning
 }
 
 func holders(hosts []Host) []Finding {
