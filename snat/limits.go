@@ -35,7 +35,7 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, room int) {
 	}
 	entries, connecting := map[Restriction]int{}, map[Restriction]int{}
 	u.each(plan, func(pod Pod, c Connection, n int) {
-		if r, has := limited[c.Route]; has && !c.Closed && !c.To.isICMP() && pod != (Pod{}) {
+		if r, has := limited[c.Route]; has && !c.Closed && !c.Brief && !c.To.isICMP() && pod != (Pod{}) {
 			r.Pod = pod
 			entries[r] += n
 			if c.Connecting {

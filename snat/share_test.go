@@ -171,3 +171,15 @@ func TestTheLowerRangeHasItsOwnShares(t *testing.T) {
 		}
 	}
 }
+
+func TestUDPStreamsCountTowardsTheLimitAndLookupsDoNot(t *testing.T) {
+	plan := tenantsPlan()
+	plan.Routes[0].Limits.ConnectionsPerPod = 10
+	stream := flowOf(0)
+	stream.To.Protocol = uint8(cluster.UDP)
+	lookup := stream
+	lookup.Brief = true
+	if all, room := (Usage{stream: 4, lookup: 150}).Limits(plan); len(all) > 0 || room != 6 {
+		t.Errorf("4 streams and 150 lookups restrict %+v and leave room for %d, want nobody and 6", all, room)
+	}
+}
