@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"errors"
-	"io/fs"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -10,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/steer/ask"
 )
@@ -25,10 +24,10 @@ func (a *Agent) aliveFile() string { return filepath.Join(a.cfg.StateDir, "agent
 // markAlive records that an agent has handled all notices until now.
 func (a *Agent) markAlive() {
 	err := os.Chtimes(a.aliveFile(), time.Time{}, time.Now())
-	if errors.Is(err, fs.ErrNotExist) {
-		err = os.WriteFile(a.aliveFile(), []byte("{}\n"), 0o600)
+	if err != nil || lastview.Unsaved(a.aliveFile()) {
+		err = lastview.ReplaceUnsynced(a.aliveFile(), []byte("{}\n"))
 	}
-	if err != nil { // the view reports a directory that cannot be written
+	if err != nil { // the status reports it
 		a.log.Debug("cannot record that the agent runs", "error", err)
 	}
 }

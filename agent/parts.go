@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -96,6 +97,7 @@ func (a *Agent) processPart() part {
 		}}},
 		Problems: sources{
 			func() []cluster.Problem { return host.TokenProblems(a.cfg.TokenFile) },
+			func() []cluster.Problem { return lastview.Problems(a.cfg.StateDir) },
 			func() []cluster.Problem { return host.Exposed(a.cfg.TokenFile) },
 		},
 	}

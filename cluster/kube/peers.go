@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -73,9 +74,16 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		}, hosts, p.client.troubles)
 	})
 	for {
+		var retry <-chan time.Time
+		if lastview.Unsaved(p.file) {
+			retry = time.After(saveAgainAfter)
+		}
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-retry:
+			_ = p.save(last) // the status reports a failure
+			continue
 		case <-kick:
 		}
 		each, _, _ := hosts.values()
@@ -128,6 +136,8 @@ func (p *Peers) saved() ([]netip.Addr, error) {
 	}
 	return addrs, nil
 }
+
+const saveAgainAfter = 15 * time.Second
 
 func (p *Peers) save(addrs []netip.Addr) error {
 	text, err := json.Marshal(addrs)

@@ -9,11 +9,13 @@ import (
 
 // Replace atomically replaces the file by the concatenated parts. Whatever happens meanwhile, the file has either the
 // old contents or the new.
-func Replace(file string, parts ...[]byte) error { return replace(file, true, parts) }
+func Replace(file string, parts ...[]byte) error { return record(file, replace(file, true, parts)) }
 
 // ReplaceUnsynced is like Replace, but does not wait for the disk. The file survives a crash of the process. A power
 // cut may leave it empty.
-func ReplaceUnsynced(file string, parts ...[]byte) error { return replace(file, false, parts) }
+func ReplaceUnsynced(file string, parts ...[]byte) error {
+	return record(file, replace(file, false, parts))
+}
 
 func replace(file string, sync bool, parts [][]byte) error {
 	tmp, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*")

@@ -211,6 +211,9 @@ func (s *Store) Applied() {
 		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
 	s.mu.Unlock()
 	if same {
+		if lastview.Unsaved(s.File) {
+			_ = save(s.File, taken, transitions) // the status reports a failure
+		}
 		return
 	}
 	if err := save(s.File, taken, transitions); err != nil {
