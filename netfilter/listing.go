@@ -144,6 +144,7 @@ func (m Match) String() string {
 	add(m.DstSet != "", "to %s", m.DstSet)
 	add(m.OriginalDstSet != "", "originally to %s", m.OriginalDstSet)
 	add(m.InnerSrcSet != "", "tunnelled for %s", m.InnerSrcSet)
+	add(m.InnerDstSet != "", "tunnelled to %s", m.InnerDstSet)
 	add(m.NotSenders != "", "by none of %s", m.NotSenders)
 	add(m.NotSrcSocket != "", "from a socket not in %s", m.NotSrcSocket)
 	add(m.DstLocal, "to this host")
@@ -179,6 +180,7 @@ func (m Match) String() string {
 	}
 	add(m.Unselected != "", "source not in %s", m.Unselected)
 	add(m.Unconfirmed, "unconfirmed")
+	add(m.DNATed, "after dnat")
 	add(m.Above.PerSecond > 0 && m.Above.Bytes, "above %d bytes/s", m.Above.PerSecond)
 	add(m.Above.PerSecond > 0 && !m.Above.Bytes, "above %d packets/s", m.Above.PerSecond)
 	if len(parts) == 0 {

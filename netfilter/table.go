@@ -92,6 +92,10 @@ const (
 	OutputBefore  Hook = "output-before"
 	OutputBehind  Hook = "output-behind"
 
+	// Before and behind the host's mangle rules in postrouting.
+	PostroutingBefore Hook = "postrouting-before"
+	PostroutingBehind Hook = "postrouting-behind"
+
 	// Before and after a Queue, in postrouting. NAT is over by then, so a reply has the addresses that its client sees.
 	BeforeQueue Hook = "before-queue"
 	AfterQueue  Hook = "after-queue"
@@ -134,6 +138,8 @@ type Match struct {
 	// NotSenders matches if the packet's Sender is not in the SenderSet, and InnerSrcSet if its inner source is in the
 	// Set. Both are for chains that only tunnel packets reach.
 	NotSenders, InnerSrcSet string
+	// InnerDstSet is like InnerSrcSet, for the inner destination.
+	InnerDstSet string
 	// SrcPortIn matches one of several source ports. It needs Protocol.
 	SrcPortIn []uint16
 
@@ -172,6 +178,8 @@ type Match struct {
 	// Unconfirmed matches if the connection is not in the conntrack table yet. State New also matches the later packets
 	// of a connection without replies.
 	Unconfirmed bool
+	// DNATed matches the connections whose destination netfilter has translated.
+	DNATed bool
 	// Above matches the packets that exceed a rate, among those that all other fields match.
 	Above Rate
 }

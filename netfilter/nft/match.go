@@ -29,8 +29,9 @@ var (
 		ipv4: {netfilter.Original: icmp(unix.IPPROTO_ICMP, 8), netfilter.Reply: icmp(unix.IPPROTO_ICMP, 0)},
 		ipv6: {netfilter.Original: icmp(unix.IPPROTO_ICMPV6, 128), netfilter.Reply: icmp(unix.IPPROTO_ICMPV6, 129)},
 	}
-	// innerSrc is in the IP header that follows the 16 bytes of UDP and VXLAN-GPE.
+	// innerSrc and innerDst are in the IP header that follows the 16 bytes of UDP and VXLAN-GPE.
 	innerSrc = map[family]wire.Field{ipv4: wire.Transport(16+12, 4), ipv6: wire.Transport(16+8, 16)}
+	innerDst = map[family]wire.Field{ipv4: wire.Transport(16+16, 4), ipv6: wire.Transport(16+24, 16)}
 	// noDNSAnswer tests ANCOUNT and TC (RFC 1035, section 4.1.1), after the 8 bytes of the UDP header.
 	noDNSAnswer = wire.All(wire.Transport(14, 2).Is(wire.Big16(0)), wire.Transport(10, 1).Masked(wire.Byte(2)).Is(wire.Byte(0)))
 )
@@ -149,6 +150,10 @@ func matchConnection(m netfilter.Match) (s wire.Statement) {
 		const confirmed = 1 << 3 // IPS_CONFIRMED
 		s = append(s, wire.ConnStatus.Masked(wire.Native(confirmed)).Is(wire.Native(0))...)
 	}
+	if m.DNATed {
+		const destinationNAT = 1 << 5 // IPS_DST_NAT
+		s = append(s, wire.ConnStatus.HasAny(destinationNAT)...)
+	}
 	if m.Unselected != "" {
 		s = append(s, wire.Priority.Is(wire.Native(0))...)
 	}
@@ -174,6 +179,7 @@ func (w *wanted) matchByName(m netfilter.Match) (s wire.Statement) {
 	add(m.NotOut, wire.NotOut)
 	lookUp(m.NotSenders, wire.Set.Lacks, innerSrc[w.family], src)
 	lookUp(m.InnerSrcSet, wire.Set.Has, innerSrc[w.family])
+	lookUp(m.InnerDstSet, wire.Set.Has, innerDst[w.family])
 	lookUp(m.SrcSet, wire.Set.Has, src)
 	lookUp(m.NotSrcSet, wire.Set.Lacks, src)
 	lookUp(m.DstSet, wire.Set.Has, dst)

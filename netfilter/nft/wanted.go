@@ -61,6 +61,8 @@ var hooks = map[netfilter.Hook]chainShape{
 	netfilter.InputBehind:          {kind: "filter", hook: unix.NF_INET_LOCAL_IN, priority: 300},
 	netfilter.OutputBefore:         {kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -140},
 	netfilter.OutputBehind:         {kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: 300},
+	netfilter.PostroutingBefore:    {kind: "filter", hook: unix.NF_INET_POST_ROUTING, priority: -160},
+	netfilter.PostroutingBehind:    {kind: "filter", hook: unix.NF_INET_POST_ROUTING, priority: -140},
 	netfilter.BeforeQueue:          {kind: "filter", hook: unix.NF_INET_POST_ROUTING, priority: queuePriority - 1},
 	netfilter.AfterQueue:           {kind: "filter", hook: unix.NF_INET_POST_ROUTING, priority: queuePriority + 1},
 }
