@@ -2,10 +2,12 @@ package agent
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
@@ -15,26 +17,28 @@ type nodeWatch interface {
 	HeardStranger()
 }
 
-// watchSenders tells such a source of packets from nodes that it may lack. It polls, because the kernel announces no change
-// of a counter.
+// watchSenders tells such a source of packets from a gateway whose Node it lacks. It polls, because the kernel announces
+// no change of a counter.
 func (a *Agent) watchSenders(ctx context.Context) {
 	if a.nodeWatch == nil || a.nodeWatch.AlwaysWatchesAllNodes() {
 		return
 	}
 	before := map[string]uint64{}
-	note := func(counter string, packets uint64) {
-		if was, known := before[counter]; known && packets > was {
+	grew := func(counter string, packets uint64) bool {
+		was, known := before[counter]
+		before[counter] = packets
+		return known && packets > was
+	}
+	// The segment's counter includes stray datagrams, so it matters only while a VIP there is out of reach.
+	unreachable := func(v vip.VIP) bool { return v.Cloud && !a.vipProbe.answers(ctx, v.Inside()) }
+	reconcile.Every(ctx, 2*time.Second, func(ctx context.Context) {
+		dropped, err := a.filter.Counters(ctx) // Status reports the error
+		if err == nil && grew(steer.UnknownGateway, dropped[steer.UnknownGateway].Packets) {
 			a.nodeWatch.HeardStranger()
 		}
-		before[counter] = packets
-	}
-	reconcile.Every(ctx, 2*time.Second, func(ctx context.Context) {
-		if dropped, err := a.filter.Counters(ctx); err == nil { // Status reports the error
-			note(steer.Stranger, dropped[steer.Stranger].Packets)
-		}
 		if s := a.segment.segment; s != nil {
-			if refused, err := s.Refused(); err == nil {
-				note(segment.Refused, refused.Packets)
+			if refused, err := s.Refused(); err == nil && grew(segment.Refused, refused.Packets) && slices.ContainsFunc(a.cfg.VIPs, unreachable) {
+				a.nodeWatch.HeardStranger()
 			}
 		}
 	})

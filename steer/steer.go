@@ -37,6 +37,9 @@ const (
 	NotSelected = "kept_out"
 )
 
+// UnknownGateway counts those Stranger packets that carry a packet for a pod or a node. A port scan sends none.
+const UnknownGateway = "unknown_gateway"
+
 // notSelectedPrefix and a namespace make the name of the counter for that namespace's share of NotSelected.
 const notSelectedPrefix = NotSelected + "/"
 
@@ -100,6 +103,8 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		}},
 		{Name: "stranger", Rules: []nf.Rule{
 			{Match: nf.Match{NotMark: &none, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
+			{Match: nf.Match{InnerDstSet: known}, Count: UnknownGateway},
+			{Match: nf.Match{InnerDstSet: peers}, Count: UnknownGateway},
 			{Count: Stranger, Action: nf.Drop{}},
 		}},
 		{Name: "marked-out", Rules: []nf.Rule{
@@ -203,7 +208,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 			{Name: remotes, Addrs: cluster.SortedAddrs(slices.Concat(insides, plan.Peers))},
 		}, back.sets...),
 		Classifiers: append([]nf.Classifier{cluster.Classifier(classifier, plan.Chosen(), value)}, back.classifiers...),
-		Counters:    []string{Strayed, Stranger, Unknown, Unmatched, Shut, NotSelected},
+		Counters:    []string{Strayed, Stranger, Unknown, Unmatched, Shut, NotSelected, UnknownGateway},
 		Chains: append([]nf.Chain{
 			{Name: "tunnel-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
 				{Match: atPort, Action: nf.Goto{Chain: "at-port"}},
