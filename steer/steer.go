@@ -166,6 +166,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		errors.Rules = []nf.Rule{{Match: aboutAReply, Action: nf.Goto{Chain: answers.Name}}}
 	}
 	ways = append(ways, tunnelled, ofCalled, answers)
+	ways = append(ways, aroundSavedMarks(none, to)...)
 	// A route without a VIP of this family must not let its packets out another way. They are rejected, not dropped, so
 	// that the client tries the partner's other addresses at once.
 	noWay := nf.Masked{Value: cfg.Marks.Value(cfg.Marks.Down()), Mask: cfg.Marks.Mask}

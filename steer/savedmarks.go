@@ -1,0 +1,30 @@
+package steer
+
+import (
+	"maps"
+	"slices"
+
+	nf "github.com/sallyport/sallyport/netfilter"
+)
+
+// aroundSavedMarks returns the chains that protect a steered connection from CONNMARK --save-mark, which the usual rules
+// for policy routing have in postrouting. That target copies the fwmark over the ct mark, and a connection without its ct
+// mark would bypass the tunnel. So a packet has its VIP's fwmark while it passes the host's mangle rules.
+//
+// toVIPs has the chain that sets each VIP's mark.
+func aroundSavedMarks(none nf.Masked, toVIPs map[uint32]string) []nf.Chain {
+	if none.Field() != none.Mask {
+		return nil // the packet may have a fwmark of Cilium in the same bits
+	}
+	// The chains exist without VIPs too, because removing a base chain empties all NFQUEUEs.
+	before := nf.Chain{Name: "before-mangle", Hook: nf.PostroutingBefore}
+	behind := nf.Chain{Name: "behind-mangle", Hook: nf.PostroutingBehind}
+	if len(toVIPs) > 0 {
+		steered := &nf.MaskedValues{Mask: none.Mask, Values: slices.Sorted(maps.Keys(toVIPs))}
+		before.Rules = []nf.Rule{{
+			Match: nf.Match{HostZone: true, NotConnMark: &none}, Action: nf.GotoByConnMark{Mask: none.Mask, To: toVIPs}, Why: "the host may copy the fwmark over the ct mark",
+		}}
+		behind.Rules = []nf.Rule{{Match: nf.Match{NotMark: &none, HostZone: true, ConnMarkIn: steered}, Action: nf.SetMark(none)}}
+	}
+	return []nf.Chain{before, behind}
+}
