@@ -8,7 +8,4 @@ import nf "github.com/sallyport/sallyport/netfilter"
 const Abandoned = "abandoned"
 
 // AbandonedMark returns the ct mark of such an entry. It has the slot of replies, which no VIP has.
-func (cfg Config) AbandonedMark() nf.Masked {
-	marks := cfg.Tunnel.Marks
-	return nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Mask}
-}
+func (cfg Config) AbandonedMark() nf.Masked { return cfg.ReplyMark() }

@@ -15,6 +15,7 @@ type blockRules struct {
 	outer, unmatched []nf.Rule
 	chains           []nf.Chain
 	maps             []nf.AddrMap
+	sets             []nf.Set
 }
 
 func egressMap(vip netip.Addr) string { return "egress-" + vip.String() }
@@ -32,7 +33,15 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.Way, dow
 			}
 		}
 		b.maps = append(b.maps, sources)
-		b.outer = append(b.outer, nf.Rule{Match: nf.Match{DstNet: block, NotIn: cfg.Tunnel.Device, Unicast: true}, Action: nf.Goto{Chain: "to-block"}})
+		replies := nf.Match{DstNet: block, NotIn: cfg.Tunnel.Device, Unicast: true}
+		// Other hosts may have the unused addresses of an on-link block, and this node's pods must reach them. A packet
+		// from the link is a reply at any address, because a connection keeps an address that its route has lost.
+		if link := cfg.BlockLinks[w.VIP]; link != "" {
+			b.outer = append(b.outer, nf.Rule{Match: nf.Match{DstNet: block, In: link, Unicast: true}, Action: nf.Goto{Chain: "to-block"}})
+			replies.DstSet = "in-use-" + w.VIP.String()
+			b.sets = append(b.sets, nf.Set{Name: replies.DstSet, Addrs: plan.InBlock(w.VIP)})
+		}
+		b.outer = append(b.outer, nf.Rule{Match: replies, Action: nf.Goto{Chain: "to-block"}})
 		b.unmatched = append(b.unmatched, nf.Rule{Match: nf.Match{DstNet: block, Mark: &down}, Action: nf.Goto{Chain: "block-unmatched"}})
 	}
 	if b.maps == nil {

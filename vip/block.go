@@ -127,6 +127,17 @@ func (v VIP) BlockIsOnLink(seen []Interface) bool {
 	})
 }
 
+// BlockLinks returns the interface of each VIP whose block is on the link.
+func BlockLinks(vips []VIP, seen []Interface) map[netip.Addr]string {
+	links := map[netip.Addr]string{}
+	for _, v := range vips {
+		if placed, err := Resolve(v, seen); err == nil && placed.BlockIsOnLink(seen) {
+			links[v.Addr] = placed.Interface
+		}
+	}
+	return links
+}
+
 // AnnouncingTakes returns how long the announcements of n addresses of an on-link block take.
 func (v VIP) AnnouncingTakes(n int) time.Duration {
 	return time.Duration(n) * time.Second / time.Duration(cmp.Or(v.Pace, defaultPace))

@@ -6,19 +6,22 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 )
 
-// SetBlocks makes the fence close for each block together with its VIP. Call it before Install.
-func (f *Fence) SetBlocks(blocks cluster.Blocks) {
+// SetBlocks makes the fence close for each block together with its VIP. Call it before Install. The gateway's table gives
+// partners' packets the fwmark of replies.
+func (f *Fence) SetBlocks(blocks cluster.Blocks, replies netfilter.Masked) {
 	f.rulesMu.Lock()
 	defer f.rulesMu.Unlock()
 	f.blocks = blocks
+	f.replies = replies
 }
 
 // silenceBlocks adds to the rules of silencePackets. It drops only the gateway's packets, so a host that has an address
-// of a block by mistake still reaches this node's pods.
-func (t table) silenceBlocks(tx *wire.Transaction, blocks cluster.Blocks) {
+// of a block still reaches this node's pods.
+func (t table) silenceBlocks(tx *wire.Transaction, blocks cluster.Blocks, replies netfilter.Masked) {
 	vips := t.ipFamily.Of(blocks.VIPs())
 	if len(vips) > 0 {
 		// The gateway's table has given partners' packets a fwmark by now, and conntrack has not seen them yet.
@@ -26,7 +29,7 @@ func (t table) silenceBlocks(tx *wire.Transaction, blocks cluster.Blocks) {
 	}
 	for _, vip := range vips {
 		from := t.inUnheldBlock(t.Family.Src(), vip, blocks[vip])
-		t.rule(tx, "to-blocks", t.inUnheldBlock(t.Family.Dst(), vip, blocks[vip]), wire.Mark.IsNot(wire.Native(0)), drop)
+		t.rule(tx, "to-blocks", t.inUnheldBlock(t.Family.Dst(), vip, blocks[vip]), wire.Mark.Masked(wire.Native(replies.Mask)).Is(wire.Native(replies.Value)), drop)
 		t.rule(tx, "postrouting", from, wire.ConnZone.IsNot(wire.Zone(0)), drop)
 		t.rule(tx, "renew", from, wire.SrcNotLocal, drop) // the gateway's own pings
 	}

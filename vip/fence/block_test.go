@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -21,7 +22,7 @@ func fencesBlock(t *testing.T, vip netip.Addr, block netip.Prefix) {
 	s := stations(t, vip, "a", "b")
 	a, b := s["a"], s["b"]
 	tenant := block.Addr().Next()
-	a.fence.SetBlocks(cluster.Blocks{vip: block})
+	a.fence.SetBlocks(cluster.Blocks{vip: block}, netfilter.Masked{Value: 1, Mask: 1})
 	a.install(t)
 	a.Sh(t, fmt.Sprintf(`nft 'table %s gateway {
 			chain own { type filter hook output priority -301; udp dport 7 ct zone set 51; }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -42,6 +43,7 @@ type Fence struct {
 	guarded map[string]bool           // the interfaces that were passed to Guard
 	anchors map[netip.Addr]netip.Addr // the VIP of each
 	blocks  cluster.Blocks
+	replies netfilter.Masked // see SetBlocks
 
 	mu        sync.Mutex
 	raw       map[*layer2.Family]int // raw sockets for renewals, of the families that have a VIP
@@ -148,7 +150,7 @@ func (f *Fence) writeFamily(family *layer2.Family, write writer) error {
 	}
 	packets.replace(&tx, len(addrs), f.withoutSpared(addrs), f.rungs)
 	packets.silencePackets(&tx)
-	packets.silenceBlocks(&tx, f.blocks)
+	packets.silenceBlocks(&tx, f.blocks, f.replies)
 	if family == layer2.IPv4 {
 		packets.silenceAnchors(&tx, f.anchors)
 	}
