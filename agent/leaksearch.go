@@ -152,6 +152,7 @@ func connectionOf(e *conntrack.Entry) leaks.Connection {
 	return leaks.Connection{
 		ID: uint64(e.ID()), Pod: e.Original.Src, Protocol: cluster.Protocol(e.Original.Protocol), Source: e.Reply.Dst,
 		Dialled: netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort), To: netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort),
+		DNATed: e.Status&conntrack.DstNAT != 0, Answered: e.Status&conntrack.SeenReply != 0,
 	}
 }
 

@@ -31,7 +31,9 @@ type Config struct {
 type View struct {
 	cluster.Snapshot
 	Plan cluster.Plan
-	Live bool // it is not the saved view
+	// Networks are the host's container networks whose published ports are not steered.
+	Networks []netip.Prefix
+	Live     bool // it is not the saved view
 	// Applied means that the plan's rules are in the kernel. Without them, ending a connection would not help.
 	Applied bool
 }
@@ -49,9 +51,12 @@ type Detector struct {
 	lastUsed map[netip.Addr]time.Time
 	// resolvedBy is when a node that started bare has the addresses of the routes' hostnames.
 	resolvedBy time.Time
+	hostnames  hostnames
 
 	destinations map[string][]cluster.Destination // that each route has had during a search
 	wasInside    func(netip.Addr) bool            // the cluster's own addresses at the last search
+	hadNetworks  []netip.Prefix                   // View.Networks at the last search
+	searchedPlan int                              // hostnames.plans at the last search
 	known        map[uint64]verdict               // by Connection.ID
 	reports      map[podID]*Report
 	total        uint64
@@ -82,6 +87,9 @@ func New(cfg Config) *Detector {
 	d := &Detector{cfg: cfg, lastUsed: map[netip.Addr]time.Time{}, known: map[uint64]verdict{}, reports: map[podID]*Report{}, wasInside: cfg.Saved.Inside()}
 	if !cfg.Saved.Empty() {
 		d.pods = histories(cfg.Saved.Pods, nil, nil)
+	}
+	if !cfg.Bare {
+		d.hostnames = inheritedHostnames(cfg.Saved.Routes)
 	}
 	return d
 }
@@ -122,6 +130,7 @@ func (d *Detector) Follow(v View, now time.Time) {
 			}
 		}
 	})
+	d.hostnames = d.hostnames.follow(v.Plan, now)
 	d.view = v
 	d.next = v.Plan
 }

@@ -29,6 +29,8 @@ type node struct {
 	conn      Connection
 	local     netip.Addr
 	unapplied bool
+	networks  []netip.Prefix
+	blocks    cluster.Blocks
 	now       time.Time
 }
 
@@ -41,7 +43,7 @@ func newNode() *node {
 		Config: Config{Bare: true, Booted: booted}, now: booted.Add(2 * time.Hour),
 		route: cluster.Route{Name: "payments", Created: booted.Add(time.Hour), VIPs: []netip.Addr{vip}, Destinations: to("203.0.113.0/24")},
 		pod:   cluster.Pod{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{podAddr}, Annotation: "payments", Annotated: true},
-		conn:  Connection{ID: 1, Pod: podAddr, Protocol: cluster.TCP, Dialled: partner, To: partner, Source: nodeIP, Open: true},
+		conn:  Connection{ID: 1, Pod: podAddr, Protocol: cluster.TCP, Dialled: partner, To: partner, Source: nodeIP, Open: true, Answered: true},
 	}
 }
 
@@ -49,7 +51,7 @@ func (n *node) snapshot() cluster.Snapshot {
 	s := n.others
 	s.Routes = []cluster.Route{n.route}
 	s.Pods = []cluster.Pod{n.pod}
-	return s
+	return s.WithBlocks(n.blocks)
 }
 
 // search applies the view, searches the connections, and reports whether any is ended.
@@ -59,7 +61,7 @@ func (n *node) search(conns ...Connection) bool {
 	}
 	n.now = n.now.Add(20 * time.Second)
 	plan, _ := cluster.Build(n.snapshot(), nil)
-	n.Follow(View{Snapshot: n.snapshot(), Plan: plan, Live: true, Applied: !n.unapplied}, n.now)
+	n.Follow(View{Snapshot: n.snapshot(), Plan: plan, Networks: n.networks, Live: true, Applied: !n.unapplied}, n.now)
 	s := n.Begin()
 	conns = slices.DeleteFunc(conns, func(c Connection) bool { return !s.Suspects(c) })
 	return len(s.Judge(conns, n.isLocal, n.now)) > 0
@@ -98,6 +100,27 @@ func byService(n *node)  { n.conn.Dialled = service }
 func hostname(n *node)   { n.route.Destinations = []cluster.Destination{{Host: "api.example"}} }
 func resolved(n *node)   { n.others.Names = cluster.Names{vip: {"api.example": {partner.Addr()}}} }
 
+func moved(n *node) { n.others.Names = cluster.Names{vip: {"api.example": {partner.Addr().Next()}}} }
+func later(n *node) { n.now = n.now.Add(resolveWithin) }
+func alsoByCIDR(n *node) {
+	n.route.Destinations = append(n.route.Destinations, to("203.0.113.0/24")...)
+}
+func everything(n *node)  { n.route.Destinations = to("0.0.0.0/0") }
+func withoutSNAT(n *node) { n.conn.Source = podAddr }
+func inABlock(n *node)    { n.blocks = cluster.Blocks{vip: netip.MustParsePrefix("203.0.113.0/27")} }
+func onABridge(n *node)   { n.networks = []netip.Prefix{netip.MustParsePrefix("203.0.113.0/27")} }
+
+func toAPod(n *node) {
+	n.conn.To = netip.MustParseAddrPort("10.244.4.10:80")
+	n.conn.Dialled = n.conn.To
+}
+
+func published(n *node) {
+	n.local = nodeIP
+	n.conn.Dialled = netip.AddrPortFrom(nodeIP, 8080)
+	n.conn.DNATed = true
+}
+
 func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 	const ended, open, silent = "has ended it", "still open", ""
 	for _, c := range []struct {
@@ -122,6 +145,12 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"that of a pod that left a moment ago", []step{while(unselected), while(noPod), nextPod, youngPod, closed}, true, silent},
 		{"an unknown source", []step{steered, func(n *node) { n.conn.Source = netip.Addr{} }}, true, silent},
 		{"the first selection, strict", []step{strict, while(unselected)}, true, ended},
+		{"a hostname's first address, strict", []step{strict, hostname, steered, resolved}, true, ended},
+		{"a gap after a new address", []step{hostname, while(moved), resolved, steered}, true, ended},
+		{"a new address that a CIDR had before", []step{hostname, alsoByCIDR, while(moved), resolved}, true, ended},
+		{"a local port that leads to the partner", []step{steered, published}, true, ended},
+		{"a partner without SNAT after a restart", []step{strict, everything, withRules, saved, withoutSNAT}, true, ended},
+		{"a private partner after a restart", []step{strict, everything, withRules, saved, toAPod}, true, ended},
 
 		{"a first installation", nil, false, open},
 		{"an upgrade", []step{oldRoute, youngPod, withRules, saved}, false, open},
@@ -134,7 +163,17 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"refused rules", []step{oldRoute, func(n *node) { n.unapplied = true }}, false, "cannot apply"},
 		{"IPVS", []step{steered, byService, func(n *node) { n.local = service.Addr() }}, false, "IPVS"},
 		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, false, "endpoints"},
+		{"a host inside a block", []step{strict, inABlock, steered}, false, "inside a block"},
 
+		{"another site at a new address", []step{strict, hostname, while(moved), resolved}, false, silent},
+		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, false, silent},
+		{"another site at a late first address", []step{strict, hostname, steered, later, resolved}, false, silent},
+		{"another site after a restart", []step{strict, hostname, withRules, saved, resolved}, false, silent},
+		{"a deleted node's pod after a restart", []step{strict, everything, withRules, saved, toAPod, withoutSNAT}, false, silent},
+		{"a published port", []step{onABridge, steered, published}, false, silent},
+		{"an unused address of a block", []step{inABlock, func(n *node) { n.conn.Answered = false }}, false, silent},
+		{"an internal host inside a block", []step{everything, inABlock, func(n *node) { n.others.Internal = []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")} }}, false, silent},
+		{"a broadcast", []step{everything, steered, func(n *node) { n.conn.To = netip.MustParseAddrPort("255.255.255.255:9") }}, false, silent},
 		{"closed before the first selection", []step{while(unselected), closed}, false, silent},
 		{"an unselected pod", []step{steered, unselected}, false, silent},
 		{"a Service in a wide CIDR", []step{byService, func(n *node) { n.route.Destinations = to("10.0.0.0/8") }}, false, silent},

@@ -75,6 +75,8 @@ func adviceFor(c cause, ends bool) string {
 		return "the agent cannot apply its rules: see the node's other problems"
 	case c == ipvs:
 		return "connections through an IPVS Service are not steered: connect to the partner's own address"
+	case c == block:
+		return "no route matches a host inside a block of egress IPs: narrow the block, or add the host to the route's except"
 	case c == clusterIP:
 		return "routes match after Service DNAT: list the addresses of the Service's endpoints in the route"
 	}

@@ -21,6 +21,7 @@ import (
 const (
 	SeenReply uint32 = 1 << 1
 	Assured   uint32 = 1 << 2
+	DstNAT    uint32 = 1 << 5
 
 	confirmed uint32 = 1 << 3
 )

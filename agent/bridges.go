@@ -1,0 +1,46 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/listed"
+)
+
+// coveredNetworks returns the container networks of a plain host that lie inside a wider destination, such as docker0's
+// in 0.0.0.0/0. A container network is the subnet of a bridge that has only veths, and so leads to no partner.
+func coveredNetworks(plan cluster.Plan) (networks []netip.Prefix, err error) {
+	if !slices.ContainsFunc(plan.Pods, handWritten) {
+		return nil, nil
+	}
+	links, linksErr := listed.Whole(netlink.LinkList)
+	addrs, addrsErr := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	if err := errors.Join(linksErr, addrsErr); err != nil {
+		return nil, fmt.Errorf("list the host's bridges: %w", err)
+	}
+	bridges := map[int]bool{}
+	for _, l := range links {
+		bridges[l.Attrs().Index] = l.Type() == "bridge"
+	}
+	for _, l := range links {
+		if l.Type() != "veth" {
+			delete(bridges, l.Attrs().MasterIndex)
+		}
+	}
+	for _, a := range addrs {
+		if p, err := netip.ParsePrefix(a.IPNet.String()); err == nil && bridges[a.LinkIndex] && inWiderDestination(plan, p.Masked()) {
+			networks = append(networks, p.Masked())
+		}
+	}
+	return networks, nil
+}
+
+func inWiderDestination(plan cluster.Plan, network netip.Prefix) bool {
+	covers := func(d cluster.Destination) bool { return d.CIDR.Bits() < network.Bits() && d.Contains(network.Addr()) }
+	return slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return slices.ContainsFunc(r.Destinations, covers) })
+}

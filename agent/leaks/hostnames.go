@@ -1,0 +1,73 @@
+package leaks
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// answersWithin is how long after a hostname's first address the others follow, such as those of the other family.
+const answersWithin = 5 * time.Second
+
+// hostnames finds the new addresses of hostnames that a route already had. The agent holds a DNS response until its
+// addresses are steered. An earlier connection to a new address therefore went to another site, as on a CDN.
+type hostnames struct {
+	// resolvedBy is when each hostname has its initial addresses, which pods may have got before the route.
+	resolvedBy map[routeHost]time.Time
+	// learned has, for each current address, the number of the plan in which it was new, or 0 for an initial address.
+	learned map[hostAddr]int
+	plans   int
+}
+
+type routeHost struct{ route, host string }
+
+type hostAddr struct {
+	routeHost
+	addr netip.Addr
+}
+
+// inheritedHostnames takes the routes of the previous agent. Any of their addresses may have been new to that agent.
+func inheritedHostnames(routes []cluster.Route) hostnames {
+	h := hostnames{resolvedBy: map[routeHost]time.Time{}}
+	for _, r := range routes {
+		for _, d := range r.Destinations {
+			h.resolvedBy[routeHost{r.Name, d.Host}] = time.Time{}
+		}
+	}
+	return h
+}
+
+// follow returns the state after the next plan.
+func (h hostnames) follow(plan cluster.Plan, now time.Time) hostnames {
+	next := hostnames{resolvedBy: map[routeHost]time.Time{}, learned: make(map[hostAddr]int, len(h.learned)), plans: h.plans + 1}
+	for _, r := range plan.Routes {
+		for _, host := range r.Hosts {
+			by, had := h.resolvedBy[routeHost{r.Name, host}]
+			if !had {
+				by = now.Add(resolveWithin)
+			}
+			next.resolvedBy[routeHost{r.Name, host}] = by
+		}
+		for _, d := range r.Destinations {
+			if d.Host == "" {
+				continue
+			}
+			key := hostAddr{routeHost{r.Name, d.Host}, d.CIDR.Addr()}
+			number, had := h.learned[key]
+			switch by := next.resolvedBy[key.routeHost]; {
+			case by.Sub(now) > answersWithin:
+				next.resolvedBy[key.routeHost] = now.Add(answersWithin)
+			case !had && now.After(by):
+				number = next.plans
+			}
+			next.learned[key] = number
+		}
+	}
+	return next
+}
+
+// newSince reports whether a route's destination is an address that was new after the plan with that number.
+func (h hostnames) newSince(plan int, route string, d *cluster.Destination) bool {
+	return h.learned[hostAddr{routeHost{route, d.Host}, d.CIDR.Addr()}] > plan
+}
