@@ -91,7 +91,7 @@ func (l *leakSearch) run(limit conntrack.Mark, stale func(*conntrack.Entry) bool
 	for _, r := range l.News() {
 		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
-	err = l.end(entries, end)
+	err = l.end(slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !end[uint64(e.ID())] }), func(conntrack.Entry) bool { return true })
 	for _, b := range bypassing {
 		if err == nil && end[b.Opened] {
 			err = l.catch.Divert(b)
@@ -113,22 +113,20 @@ func connectionPastNetfilter(b catch.Bypassing) leaks.Connection {
 	return leaks.Connection{ID: b.Opened, Pod: b.Pod, Protocol: cluster.TCP, Dialled: b.To, To: b.To}
 }
 
-// end makes the next packet of each chosen connection get a reset, or take the tunnel.
-func (l *leakSearch) end(entries []conntrack.Entry, chosen map[uint64]bool) error {
-	if len(chosen) == 0 {
+// end makes the next packet of each connection get a reset, or be classified anew. Without the node's rules for a
+// connection, the reset is left to the partner.
+func (l *leakSearch) end(entries []conntrack.Entry, hasRules func(conntrack.Entry) bool) error {
+	if len(entries) == 0 {
 		return nil
 	}
 	var reset, deleted, open []conntrack.Entry
 	for _, e := range entries {
-		if !chosen[uint64(e.ID())] {
-			continue
-		}
 		if e.Open() {
 			open = append(open, e)
 		}
 		// The node sends the reset, because a partner's firewall may silently drop a packet of an unknown connection. After
 		// DNAT it cannot: on a bridge, the reset would have the endpoint's address (nf_send_reset).
-		if e.Open() && e.Reply.Src == e.Original.Dst {
+		if e.Open() && e.Reply.Src == e.Original.Dst && hasRules(e) {
 			reset = append(reset, conntrack.Entry{Original: e.Original, Mark: e.Mark | steer.Ended(l.marks).Value})
 		} else {
 			deleted = append(deleted, e)

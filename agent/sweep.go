@@ -15,13 +15,14 @@ import (
 
 // sweepState is what the last apply saw, and what has changed since the last one that succeeded.
 type sweepState struct {
-	plan   cluster.Plan
-	pods   []cluster.Pod
-	owners cluster.Owners
-	gained map[netip.Addr]bool // addresses with other routes than before
-	left   map[netip.Addr]bool // VIPs that a route has lost
-	ended  cluster.Owners      // owners that are gone; nil before the first sweep
-	marks  map[uint32]bool     // the marks that had a way, and whether a gateway still had the VIP
+	plan    cluster.Plan
+	pods    []cluster.Pod
+	owners  cluster.Owners
+	gained  map[netip.Addr]bool // addresses with other routes than before
+	left    map[netip.Addr]bool // VIPs that a route has lost
+	ended   cluster.Owners      // owners that are gone; nil before the first sweep
+	marks   map[uint32]bool     // the marks that had a way, and whether a gateway still had the VIP
+	deleted deletedRoutes
 }
 
 // follow takes in the next view.
@@ -40,11 +41,13 @@ func (m *sweepState) follow(pods []cluster.Pod, plan cluster.Plan) {
 		m.owners = cluster.OwnersOf(pods)
 	} else {
 		for addr, owner := range m.owners.Follow(m.pods, pods) {
+			delete(m.deleted.had, addr)
 			if _, known := m.ended[addr]; m.ended != nil && !known {
 				m.ended[addr] = owner
 			}
 		}
 	}
+	m.deleted.follow(plan)
 	m.plan, m.pods = plan, pods
 }
 
@@ -77,18 +80,21 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 	m.follow(pods, plan)
 	marks := make(map[uint32]bool, len(ways))
 	left := map[uint32]bool{}
+	vips := map[uint32]netip.Addr{}
 	for _, w := range ways {
+		vips[w.Mark] = w.VIP
 		marks[w.Mark] = !w.Gone
 		left[w.Mark] = m.left[w.VIP] || !slices.Contains(plan.VIPs, w.VIP)
 	}
 	over := m.ended == nil || len(m.owners.Over(m.ended)) > 0 || !maps.Equal(m.marks, marks)
 	limit := conntrack.Mark{Mask: a.cfg.Tunnel.Marks.Mask} // dump only the entries without a mark
 	switch {
-	case over || len(m.left) > 0:
+	case over || len(m.left) > 0 || m.deleted.due():
 		limit = conntrack.Mark{}
 	case len(m.gained) == 0 && !damaged:
 		return nil
 	}
+	var orphans []conntrack.Entry
 	// Walking the table takes the kernel milliseconds, however few entries it has.
 	if err := a.leaks.run(limit, func(e *conntrack.Entry) bool {
 		mark, ended := e.Mark&a.cfg.Tunnel.Marks.Mask, over && m.podGone(e)
@@ -99,6 +105,9 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 			return true
 		case mark == steer.Ended(a.cfg.Tunnel.Marks).Value:
 			return ended
+		case mark != 0 && !ended && m.deleted.orphaned(e, vips[mark]):
+			orphans = append(orphans, *e)
+			return false
 		case mark != 0:
 			held, known := marks[mark]
 			// If the VIP is gone, TCP entries stay so that they get a reset. Other flows continue as new ones.
@@ -113,6 +122,10 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 	}); err != nil {
 		return err
 	}
+	if err := a.endOrphans(orphans); err != nil {
+		return err
+	}
+	m.deleted.swept()
 	m.gained, m.ended, m.marks = nil, cluster.Owners{}, marks
 	return nil
 }

@@ -57,7 +57,7 @@ const (
 	toVIP      = "to-"        // begins the name of the chain that marks a packet for a VIP
 )
 
-// Ended returns the ct mark of a TCP connection that has bypassed the VIP. The pod's next packet gets a reset.
+// Ended returns the ct mark of a TCP connection that has bypassed the VIP or lost its route. The pod's next packet gets a reset.
 func Ended(marks tunnel.Marks) nf.Masked {
 	return nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Mask}
 }
@@ -186,7 +186,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 	}
 	ended := Ended(cfg.Marks)
 	ways = append(ways, nf.Chain{Name: "no-vip", Rules: []nf.Rule{
-		{Match: nf.Match{ConnMark: &ended, Protocol: tcp, HostZone: true}, Action: nf.Reset{}, Why: "the connection has bypassed the VIP: make the pod reconnect"},
+		{Match: nf.Match{ConnMark: &ended, Protocol: tcp, HostZone: true}, Action: nf.Reset{}, Why: "the connection has bypassed the VIP or lost its route: make the pod reconnect"},
 		{Count: Strayed, Action: nf.Drop{}, Why: "the connection's VIP has no route any more: do not leak the pod's address"},
 	}})
 	classify.Rules = append(classify.Rules,

@@ -1,0 +1,48 @@
+package agent
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
+)
+
+func TestWhichConnectionsEndWithARoute(t *testing.T) {
+	pod := netip.MustParseAddr("10.244.1.10")
+	vip := netip.MustParseAddr("192.0.2.10")
+	// A view is "routes/the pod's routes". All routes are alike, but v has another VIP, and d another destination.
+	planOf := func(view string) cluster.Plan {
+		routes, selected, _ := strings.Cut(view, "/")
+		plan := cluster.Plan{Pods: []cluster.PlannedPod{{Addr: pod}}}
+		for i, name := range routes {
+			r := cluster.PlannedRoute{Name: string(name), VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}}}
+			switch name {
+			case 'v':
+				r.VIPs[0] = vip.Next()
+			case 'd':
+				r.Destinations[0].CIDR = netip.MustParsePrefix("198.51.100.0/24")
+			}
+			plan.Routes = append(plan.Routes, r)
+			if strings.ContainsRune(selected, name) {
+				plan.Pods[0].Routes = append(plan.Pods[0].Routes, i)
+			}
+		}
+		return plan
+	}
+	ending := []string{"ab/a b/", "ab/a ab/ b/", "av/av v/v", "ad/ad d/d"}
+	lasting := []string{"ab/a a/a", "ab/a ab/", "ab/a ab/ a/", "ab/ab b/b", "a/a b/b", "av/av a/a", "ad/ad a/a", "ab/a b/ b/"}
+	original := conntrack.Tuple{Src: pod, Dst: netip.MustParseAddr("203.0.113.5"), Protocol: 6}
+	for _, views := range slices.Concat(ending, lasting) {
+		var d deletedRoutes
+		for view := range strings.FieldsSeq(views) {
+			d.swept()
+			d.follow(planOf(view))
+		}
+		if ends := d.due() && d.orphaned(&conntrack.Entry{Original: original, Reply: original.Inverse()}, vip); ends != slices.Contains(ending, views) {
+			t.Errorf("%s: the connection ends: %t", views, ends)
+		}
+	}
+}
