@@ -15,14 +15,11 @@ type reservedRange struct {
 	what string
 }
 
-var limitedBroadcast = netip.MustParsePrefix("255.255.255.255/32") // RFC 919, section 7
-
 var alwaysReserved = []reservedRange{
 	{netip.MustParsePrefix("127.0.0.0/8"), "the loopback range"},      // RFC 1122, 3.2.1.3
 	{netip.MustParsePrefix("169.254.0.0/16"), "the link-local range"}, // RFC 3927
 	{netip.MustParsePrefix("224.0.0.0/4"), "the multicast range"},     // RFC 5771
-	{limitedBroadcast, "the broadcast range"},
-	{netip.MustParsePrefix("::1/128"), "the loopback address"}, // RFC 4291
+	{netip.MustParsePrefix("::1/128"), "the loopback address"},        // RFC 4291
 	{netip.MustParsePrefix("fe80::/10"), "the link-local range"},
 	{netip.MustParsePrefix("ff00::/8"), "the multicast range"},
 }
@@ -77,7 +74,6 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 	}
 	if in, ok := r.containing(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
 		problem(Misconfigured, "%s is in %s (%s), which is excluded from all routes: remove it", d.text(), in.what, in.Prefix)
-		(*found)[len(*found)-1].Note = in.Prefix == limitedBroadcast // released checks accept it
 		return d, false
 	}
 	d.Except = normalize(d.Except)

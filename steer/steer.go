@@ -57,6 +57,8 @@ const (
 	toVIP      = "to-"        // begins the name of the chain that marks a packet for a VIP
 )
 
+var limitedBroadcast = netip.MustParseAddr("255.255.255.255") // RFC 919, section 7
+
 // Ended returns the ct mark of a TCP connection that has bypassed the VIP or lost its route. The pod's next packet gets a reset.
 func Ended(marks tunnel.Marks) nf.Masked {
 	return nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Mask}
@@ -193,10 +195,13 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		nf.Rule{Match: nf.Match{NotConnMark: &none}, Action: nf.Goto{Chain: "no-vip"}},
 		nf.Rule{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 		nf.Rule{Match: nf.Match{DstLocal: true}, Action: nf.Return{}, Why: "local addresses, including IPVS Services, are never steered"},
-		// This classifies new connections, and also invalid and untracked packets: no NAT touches those, so they would
-		// leave with the pod's address.
-		nf.Rule{Action: sending},
 	)
+	if !v6 {
+		classify.Rules = append(classify.Rules, nf.Rule{Match: nf.Match{Dst: limitedBroadcast}, Action: nf.Return{}, Why: "a broadcast stays on its bridge"})
+	}
+	// This classifies new connections, and also invalid and untracked packets: no NAT touches those, so they would
+	// leave with the pod's address.
+	classify.Rules = append(classify.Rules, nf.Rule{Action: sending})
 	back := holdBackOf(plan, h)
 	classify.Rules = append(classify.Rules, back.rules...)
 	ways = append(ways, back.chains...)
