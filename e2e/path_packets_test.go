@@ -91,7 +91,7 @@ func (w *world) sendDatagram(from string, to netip.AddrPort, payload []byte) {
 	ns, err := w.Namespace(from)
 	w.must(err)
 	w.must(ns.Do(func() error {
-		c, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(to))
+		c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
 		if err != nil {
 			return err
 		}
