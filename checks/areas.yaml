@@ -54,11 +54,11 @@
 - name: leaks
   proves: connections that bypass the VIP are reported and ended, and --strict blocks pods without their route, also beside Cilium
   run: >-
-    SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=5 '-run=^TestLeaks' ./e2e &&
+    SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=5 '-run=^Test(Leaks|Bystander)' ./e2e &&
     LAB_CILIUM=tunnel SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 '-run=^TestLeaks.*(Gap|Strict)' ./e2e
   minutes: 2
   packages: [./agent/leaks, ./steer/...]
-  files: [agent/leaksearch.go, e2e/leaks_test.go]
+  files: [agent/leaksearch.go, e2e/leaks_test.go, agent/deleted.go, agent/bridges.go, agent/retired.go, gateway/settings/marks.go, e2e/leaks_bystanders_test.go]
 - name: stuck
   proves: a stuck loop fails /healthz in both programs, and a loop whose child process times out does not
   run: SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 '-run=^TestOnlyAStuckLoopFailsLiveness$' ./e2e
