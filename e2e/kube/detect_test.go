@@ -181,6 +181,9 @@ func detects(t *testing.T, own *cluster.APIServer) {
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("the objects differ from those of %v (-want +got):\n%s", c.files, diff)
 			}
+			if screenLines(notes) > 24 || strings.Index(strings.TrimSpace(notes), "WARNING") > 0 {
+				t.Errorf("the notes must fit on one screen, with warnings first:\n%s", notes)
+			}
 			if !strings.Contains(notes, c.says) || strings.Contains(notes, "Detected") != (len(c.files) > 0) {
 				t.Errorf("want %q in the notes:\n%s", c.says, notes)
 			}
@@ -241,4 +244,12 @@ func keepsTheSettingsOf(p platform, commitFile string) {
 			p.t.Errorf("an upgrade with %s changed the settings: %v\n%s", how, err, notes)
 		}
 	}
+}
+
+// screenLines counts the lines of a text on a terminal of 80 columns.
+func screenLines(text string) (n int) {
+	for line := range strings.Lines(strings.TrimSpace(text)) {
+		n += (len(line) + 79) / 80
+	}
+	return n
 }
