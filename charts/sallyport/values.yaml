@@ -176,8 +176,6 @@ replication:
 names:
   # TCP port on the VIPs for [FQDN destinations](../../docs/names.md), and the number of the agents' NFQUEUE
   port: 7966
-  # Has no effect, except on agents of 0.2.0, where it is the conntrack zone of DNS queries
-  zone: null
   # DNS servers that resolve FQDN destinations, such as `[10.96.0.10]`. If empty, the cluster's DNS is used
   servers: []
 
@@ -190,8 +188,6 @@ tunnel:
   device: null
 
 kernel:
-  # Has no effect: every value means nftables
-  netfilter: auto
   # The contiguous bits of the fwmark and ct mark that Sallyport uses, or `0xf1f` beside Cilium. The default allows [30 VIPs](../../docs/sizing.md#number-of-vips)
   markMask: null
   # Number of Sallyport's first routing table. Each mark value has its own table

@@ -99,6 +99,7 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 	cmd.Flags().StringVar(&gatewayNodes, "gateway-nodes", "",
 		"label selector of the Nodes that may run a gateway: watch only these and this Node, to spare the API server of a large cluster. Needs --internal-cidr with the CIDRs of all nodes and pods")
 	cmd.Flags().Uint16("names-zone", 52, "has no effect; accepted so that configurations of 0.2.0 keep working")
+	cmd.Flags().Lookup("names-zone").Hidden = true
 	cmd.Flags().StringSliceVar(&podRanges, "pod-cidr", nil,
 		"pod CIDRs of this node; default: the podCIDRs of its Node object")
 	return cmd

@@ -43,7 +43,7 @@ func flagTable(commands map[string]*cobra.Command, of []string) string {
 		inGroup := slices.ContainsFunc(groups, func(group []string) bool {
 			return slices.Contains(group, of[0]) && shared(commands, group, f.Name)
 		})
-		if f.Name == "help" || inGroup != (len(of) > 1) {
+		if f.Name == "help" || f.Hidden || inGroup != (len(of) > 1) {
 			return
 		}
 		value := "`" + f.DefValue + "`"

@@ -18,8 +18,6 @@ agent:
     enabled: true
     binDir: /opt/cni/bin
     confDir: /etc/cni/net.d
-names:
-  zone: 52
 tunnel:
   device: sally0
 kernel:

@@ -6,8 +6,6 @@ seLinuxOptions:
   type: spc_t
 gateway:
   conntrackZone: 60000  # OVN counts its own from 1 upwards
-names:
-  zone: 60001
 agent:
   cni:
     # Multus' configuration is no list that a plugin could be put behind: after a boot pods do not

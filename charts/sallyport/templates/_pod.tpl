@@ -56,7 +56,6 @@ use the IPv4 one, whichever family the cluster has first. */}}
 - --source=kube
 - --log-level={{ .Values.logLevel }}
 - --state-dir={{ .Values.stateDir }}
-- --netfilter={{ .Values.kernel.netfilter }}
 - --mark-mask={{ .Values.kernel.markMask }}
 - --table-base={{ int .Values.kernel.tableBase }}
 - --rule-priority={{ int .Values.kernel.rulePriority }}

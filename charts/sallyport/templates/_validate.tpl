@@ -3,7 +3,7 @@
 {{- $v := .Values }}
 
 {{- if not $v.names }}
-{{- fail "names.zone: the value is missing, because --reuse-values omits values that are new in the chart: upgrade with --reset-then-reuse-values" }}
+{{- fail "names.port: the value is missing, because --reuse-values omits values that are new in the chart: upgrade with --reset-then-reuse-values" }}
 {{- end }}
 
 {{- if and (eq (mod (int $v.gateway.replicas) 2) 0) (not $v.gateway.acceptEvenReplicas) }}
@@ -14,9 +14,6 @@
 {{- fail "gateway.previousReplicas: is the same as gateway.replicas: give the number before the change, or 0" }}
 {{- end }}
 
-{{- if eq (int $v.names.zone) (int $v.gateway.conntrackZone) }}
-{{- fail (printf "names.zone: %d is gateway.conntrackZone too, and on one host each needs a zone of its own" (int $v.names.zone)) }}
-{{- end }}
 {{- $ports := dict }}
 {{- with include "sallyport.segment.port" . }}
 {{- $_ := set $ports . "gateway.segmentPort" }}

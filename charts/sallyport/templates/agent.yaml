@@ -84,7 +84,6 @@ spec:
             - --cgroup=/host/cgroup
             {{- end }}
             - --fast-path={{ .Values.agent.fastPath }}
-            - --names-zone={{ int .Values.names.zone }}
             {{- include "sallyport.commonArgs" . | nindent 12 }}
             {{- with .Values.agent.extraArgs }}
             {{- toYaml . | nindent 12 }}
