@@ -6,12 +6,12 @@ import (
 )
 
 // tell passes to the Teller the events that are new since the last successful apply.
-func (a *Agent) tell(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) {
+func (a *Agent) tell(local cluster.Snapshot, plan cluster.Plan, problems []cluster.Problem) {
 	if a.cfg.Teller == nil {
 		return
 	}
-	now := report.Pods(pods, plan, problems)
-	a.cfg.Teller.Tell(report.Changed(pods, a.told, now))
+	now := report.PodsAfter(a.told, local, plan, problems)
+	a.cfg.Teller.Tell(report.Changed(local.Pods, a.told, now))
 	a.told = now
 }
 

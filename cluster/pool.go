@@ -131,7 +131,7 @@ func (p Plan) FitVIPs(marked []netip.Addr, fit func([]netip.Addr) error) ([]neti
 			continue
 		}
 		if err := fit(with); err != nil {
-			found.add(routeObject(r.Name), (&Route{VIPs: r.VIPs}).vipField(), Misconfigured,
+			found.drop(routeObject(r.Name), (&Route{VIPs: r.VIPs}).vipField(), Misconfigured,
 				"connections through this route's new VIPs are rejected, because the routes' %v, or use fewer VIPs", err)
 			continue
 		}

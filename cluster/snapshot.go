@@ -66,8 +66,16 @@ type Route struct {
 	Limits Limits `json:"-"`
 	// Sources is set by Snapshot.WithBlocks.
 	Sources Sources `json:"-"`
+	// Reported is set only in the view of one node, for its pods' events. No rule depends on it.
+	Reported Reported `json:"-"`
 
 	hosts []string // the destinations' host names, set when Snapshot.resolved replaces them by addresses
+}
+
+// Reported is what the gateways have written into a route's status.
+type Reported struct {
+	Pending  bool // the status does not describe the current spec yet
+	Problems []Problem
 }
 
 // Destination is one address range of a route, less its exceptions, on certain ports. Until it is resolved it may have

@@ -33,6 +33,10 @@ const (
 	Accepted = "Accepted"
 	// Programmed: the VIP is held and the holder carries out the current spec.
 	Programmed = "Programmed"
+	// Ready has the status of Programmed, and the reason of the first condition that is false.
+	Ready = "Ready"
+	// Dropping is present only while the route drops all or part of its pods' traffic.
+	Dropping = "Dropping"
 )
 
 // GroupVersion of this package.

@@ -56,7 +56,12 @@ func NewSource(client *Client, node string) *Source {
 	s := &Source{client: client, node: node, kick: make(chan struct{}, 1)}
 	shared := objects.NewIntern()
 	s.routes = newTable(v1alpha1.Kind, s.changed, func(obj any) (cluster.Route, field.ErrorList) {
-		return objects.Route(obj.(*v1alpha1.EgressRoute))
+		r := obj.(*v1alpha1.EgressRoute)
+		route, errs := objects.Route(r)
+		if node != "" {
+			route.Reported = objects.Reported(r)
+		}
+		return route, errs
 	})
 	s.pods = newTable("Pod", s.changed, func(obj any) (cluster.Pod, field.ErrorList) {
 		p, errs := objects.Pod(obj.(*corev1.Pod))

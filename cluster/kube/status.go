@@ -213,6 +213,10 @@ func toReport(r *v1alpha1.EgressRoute) report.Route {
 			out.Status.Accepted = condition
 		case v1alpha1.Programmed:
 			out.Status.Programmed = condition
+		case v1alpha1.Ready:
+			out.Status.Ready = condition
+		case v1alpha1.Dropping:
+			out.Status.Dropping = condition
 		}
 	}
 	return out
@@ -243,15 +247,15 @@ func patchOf(r *v1alpha1.EgressRoute, to report.Status) patch {
 			Type: name, Status: metav1.ConditionStatus(c.Status), Reason: c.Reason, Message: c.Message,
 			LastTransitionTime: metav1.NewTime(c.Since), ObservedGeneration: c.ObservedGeneration,
 		}
-		i := slices.IndexFunc(p.Status.Conditions, func(c metav1.Condition) bool { return c.Type == name })
-		if i < 0 {
+		p.Status.Conditions = slices.DeleteFunc(p.Status.Conditions, func(c metav1.Condition) bool { return c.Type == name })
+		if c.Status != "" {
 			p.Status.Conditions = append(p.Status.Conditions, condition)
-			return
 		}
-		p.Status.Conditions[i] = condition
 	}
 	set(v1alpha1.Accepted, to.Accepted)
 	set(v1alpha1.Programmed, to.Programmed)
+	set(v1alpha1.Ready, to.Ready)
+	set(v1alpha1.Dropping, to.Dropping)
 	slices.SortStableFunc(p.Status.Conditions, func(a, b metav1.Condition) int { return cmp.Compare(a.Type, b.Type) })
 	return p
 }

@@ -160,7 +160,7 @@ func TestTheHolderWritesTheStatusAndNothingTwice(t *testing.T) {
 		t.Errorf("another's condition is gone: %+v", r.Status.Conditions)
 	}
 	out, err := server.Kubectl(t.Context(), "", "get", "egressroutes", "payments")
-	if err != nil || !contains(strings.Join(strings.Fields(out), " "), "NAME VIP HOLDER PODS READY AGE VIPS payments 192.0.2.10 n1 3 True") {
+	if err != nil || !contains(strings.Join(strings.Fields(out), " "), "NAME VIP HOLDER PODS READY AGE payments 192.0.2.10 n1 3 True") {
 		t.Errorf("kubectl get: %v\n%s", err, out)
 	}
 	await.True(t, "two events", func() bool {

@@ -46,8 +46,9 @@ func transitions(r Route, to Status) []Event {
 	return events
 }
 
-// Pods returns the events that describe the pods' current state: that they are steered, their problems, and the
-// problems of the namespace's annotation where it applies. A pod's warnings come last. See Changed.
+// Pods returns the events that describe the pods' current state: that they are steered, their problems, the problems of
+// the namespace's annotation where it applies, and those for which their routes drop traffic. Steered leaves out such routes.
+// A pod's warnings come last. See Changed.
 func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []Event {
 	affected := make(map[cluster.Object][]Object, len(pods))
 	for _, p := range pods {
@@ -56,10 +57,16 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 			affected[namespace] = append(affected[namespace], podObject(p))
 		}
 	}
+	drops := map[cluster.Object][]cluster.Problem{}
+	for _, p := range problems {
+		if dropsEgress(p) {
+			drops[p.Object] = append(drops[p.Object], p)
+		}
+	}
 	var events []Event
 	routes, planned := map[Object][]int{}, map[Object]cluster.PlannedPod{}
 	for _, p := range plan.Pods {
-		o := Object{Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID}
+		o := plannedObject(p)
 		routes[o], planned[o] = append(routes[o], p.Routes...), p
 	}
 	for o, indexes := range routes {
@@ -69,12 +76,21 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 			r := plan.Routes[i]
 			vips := []netip.Addr{r.Sources.Of(r.Pool(false).VIPFor(planned[o])), r.Sources.Of(r.Pool(true).VIPFor(planned[o]))}
 			vips = slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !vip.IsValid() })
-			ways = append(ways, fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips)))
+			way := fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips))
+			causes := drops[cluster.KindRoute.Named(r.Name)]
+			for _, p := range causes {
+				events = append(events, warning(o, p, "EgressRoute "+way+": "+p.Message))
+			}
+			if len(causes) == 0 {
+				ways = append(ways, way)
+			}
 		}
-		events = append(events, Event{
-			Object: o, Reason: Steered, Action: "Steer",
-			Note: brief("new connections use the EgressRoutes " + strings.Join(ways, ", ")),
-		})
+		if len(ways) > 0 {
+			events = append(events, Event{
+				Object: o, Reason: Steered, Action: "Steer",
+				Note: brief("new connections use the EgressRoutes " + strings.Join(ways, ", ")),
+			})
+		}
 	}
 	for _, p := range problems {
 		if p.Reason == cluster.Duplicate { // it may name a pod of another namespace
@@ -82,11 +98,44 @@ func Pods(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem) []E
 		}
 		for _, o := range affected[p.Object] {
 			note := strings.TrimPrefix(p.String(), "Pod "+o.Namespace+"/"+o.Name+": ")
-			events = append(events, Event{Object: o, Warning: true, Reason: string(p.Reason), Action: "Steer", Note: brief(note)})
+			events = append(events, warning(o, p, note))
 		}
 	}
 	slices.SortFunc(events, compareEvents)
 	return slices.Compact(events)
+}
+
+// PodsAfter is Pods with what the gateways have reported of the routes. While they have yet to judge one of a pod's routes,
+// the pod keeps the events that it had before, and gains only warnings.
+func PodsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, problems []cluster.Problem) []Event {
+	pending := map[string]bool{}
+	problems = slices.Clone(problems)
+	for _, r := range view.Routes {
+		pending[r.Name] = r.Reported.Pending
+		problems = append(problems, r.Reported.Problems...)
+	}
+	waits := map[Object]bool{}
+	for _, p := range plan.Pods {
+		if slices.ContainsFunc(p.Routes, func(i int) bool { return pending[plan.Routes[i].Name] }) {
+			waits[plannedObject(p)] = true
+		}
+	}
+	events := slices.DeleteFunc(Pods(view.Pods, plan, problems), func(e Event) bool { return waits[e.Object] && !e.Warning })
+	for _, e := range before {
+		if waits[e.Object] {
+			events = append(events, e)
+		}
+	}
+	slices.SortFunc(events, compareEvents)
+	return slices.Compact(events)
+}
+
+func warning(pod Object, p cluster.Problem, note string) Event {
+	return Event{Object: pod, Warning: true, Reason: string(p.Reason), Action: "Steer", Note: brief(note)}
+}
+
+func plannedObject(p cluster.PlannedPod) Object {
+	return Object{Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID}
 }
 
 func podObject(p cluster.Pod) Object {

@@ -74,6 +74,13 @@ func TestAPodsNewestEventIsTrue(t *testing.T) {
 	}
 	pod := &snap.Pods[0]
 	namespace := &snap.Namespaces[0]
+	reported := func(field string, effect cluster.Effect) func() {
+		return func() {
+			payments[0].Reported = cluster.Reported{Problems: []cluster.Problem{
+				{Object: cluster.KindRoute.Named("payments"), Field: field, Reason: "Any", Message: "the cause", Effect: effect},
+			}}
+		}
+	}
 	var before []Event
 	for _, step := range []struct {
 		name, reasons, note string
@@ -85,6 +92,14 @@ func TestAPodsNewestEventIsTrue(t *testing.T) {
 		{"no change", "", "", func() {}},
 		{"the route is deleted", "UnknownRoute", "Namespace shop: ", func() { snap.Routes = nil }},
 		{"the route returns", "Steered", "", func() { snap.Routes = payments }},
+		{"the gateways have yet to judge another VIP", "", "", func() {
+			payments[0].VIPs[0] = other
+			payments[0].Reported.Pending = true
+		}},
+		{"the route drops traffic", "Any", "EgressRoute payments (VIP 192.0.2.11): the cause", reported("", cluster.Drop)},
+		{"the gateways have yet to judge a correction", "", "", func() { payments[0].Reported = cluster.Reported{Pending: true} }},
+		{"its problem drops nothing", "Steered", "", reported("", cluster.NoEffect)},
+		{"it drops only callbacks", "", "", reported("spec.callbacks", cluster.Drop)},
 		{"a misspelt key", "Steered UnknownAnnotation", "did you mean sallyport.dev/egress-routes?", func() { pod.MisspeltKey = "sallyport.dev/route" }},
 		{"only the warning ends", "Steered", "", func() { pod.MisspeltKey = "" }},
 		{"the pod opts out", "NotSteered", "", func() { pod.Annotated = true }},
@@ -94,7 +109,7 @@ func TestAPodsNewestEventIsTrue(t *testing.T) {
 	} {
 		step.change()
 		plan, problems := cluster.Build(snap, nil)
-		now := Pods(snap.Pods, plan, problems)
+		now := PodsAfter(before, snap, plan, problems)
 		var reasons []string
 		var newest string
 		for _, e := range Changed(snap.Pods, before, now) {

@@ -42,7 +42,9 @@ type Route struct {
 // Status of a route.
 type Status struct {
 	Accepted, Programmed Condition
-	Holder               string // node that holds the first VIP
+	Ready                Condition
+	Dropping             Condition // zero unless traffic is dropped
+	Holder               string    // node that holds the first VIP
 	Pods                 int
 	ObservedGeneration   int64
 }

@@ -57,6 +57,10 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 		}
 		keepSince(&status.Accepted, r.Status.Accepted, now)
 		keepSince(&status.Programmed, r.Status.Programmed, now)
+		status.Ready = ready(status)
+		if status.Dropping.Status == True {
+			keepSince(&status.Dropping, r.Status.Dropping, now)
+		}
 		if status == r.Status {
 			continue
 		}
@@ -139,7 +143,36 @@ func (s ReplicaState) status(r Route, pods int, problems []cluster.Problem) Stat
 	status.Programmed = s.programmed(vips, status.Accepted, problems)
 	status.Accepted.Message, status.Programmed.Message = brief(status.Accepted.Message), brief(status.Programmed.Message)
 	status.Accepted.ObservedGeneration, status.Programmed.ObservedGeneration = r.Generation, r.Generation
+	if reason, message := s.dropCause(vips, problems); reason != "" {
+		status.Dropping = Condition{Status: True, Reason: reason, Message: brief(message), ObservedGeneration: r.Generation}
+	}
 	return status
+}
+
+func ready(s Status) Condition {
+	c := s.Programmed
+	if s.Accepted.Status != True {
+		c.Reason = s.Accepted.Reason
+		c.Message = s.Accepted.Message
+	}
+	return c
+}
+
+// dropCause returns why a route drops traffic of its pods, or no reason. Agents cannot know that by themselves.
+func (s ReplicaState) dropCause(vips []inspect.VIP, problems []cluster.Problem) (reason, message string) {
+	if i := slices.IndexFunc(problems, dropsEgress); i >= 0 {
+		return string(problems[i].Reason), problems[i].Message
+	}
+	if i := slices.IndexFunc(vips, func(v inspect.VIP) bool { return v.Holder == "" }); i >= 0 {
+		c := s.vipCondition(vips[i], "the traffic for that VIP is dropped")
+		return c.Reason, c.Message
+	}
+	return "", ""
+}
+
+// dropsEgress reports whether a problem drops connections that pods open. Callbacks have their Services' events.
+func dropsEgress(p cluster.Problem) bool {
+	return p.Effect == cluster.Drop && p.Field != "spec.callbacks"
 }
 
 func accepted(r Route, problems []cluster.Problem) Condition {

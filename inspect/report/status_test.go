@@ -61,6 +61,7 @@ func TestStatusSaysWhatIsWrongAndWhoSaysIt(t *testing.T) {
 		Programmed: Condition{Status: True, Reason: Programmed, Message: "node n1 holds 192.0.2.10 and has applied the SNAT rules", Since: early, ObservedGeneration: 3},
 		Holder:     "n1", Pods: 2, ObservedGeneration: 3,
 	}
+	settled.Ready = settled.Programmed
 	for _, test := range []struct {
 		name string
 		edit func(*ReplicaState, *Route)
@@ -122,6 +123,10 @@ func TestStatusSaysWhatIsWrongAndWhoSaysIt(t *testing.T) {
 			r.Status = settled
 			r.Status.Programmed = Condition{Status: False, Reason: NoHolder, Message: "gateway gw-2 hears 1", ObservedGeneration: 3}
 		}, "", ""},
+		{"an older release has written no Ready", func(_ *ReplicaState, r *Route) {
+			r.Status = settled
+			r.Status.Ready = Condition{}
+		}, "True/Accepted True/Programmed n1 2", ""},
 		{"said already", func(_ *ReplicaState, r *Route) { r.Status = settled }, "", ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -214,5 +219,25 @@ func TestFailoverIsOneEvent(t *testing.T) {
 	}
 	if p := got[0].Status.Programmed; p.Since != early {
 		t.Errorf("lastTransitionTime moved to %v with a status that stayed", p.Since)
+	}
+}
+
+func TestReadyAndDroppingHaveTheCause(t *testing.T) {
+	with := func(reason cluster.Reason, effect cluster.Effect) ReplicaState {
+		s := sight("payments", lowest)
+		s.Problems = []cluster.Problem{{Object: cluster.KindRoute.Named("payments"), Reason: reason, Effect: effect}}
+		return s
+	}
+	for want, s := range map[[3]string]ReplicaState{
+		{"True", "Programmed", ""}:            sight("payments", lowest),
+		{"False", "UnknownVIP", "UnknownVIP"}: with(cluster.UnknownVIP, cluster.Drop),
+		{"False", "Outdated", "Outdated"}:     with(cluster.Outdated, cluster.Drop),
+		{"False", "Outdated", ""}:             with(cluster.Outdated, cluster.Bypass),
+		{"False", "NoHolder", "NoHolder"}:     unheld(sight("payments", lowest), lowest, early),
+	} {
+		status := Changes(s, []Route{{Name: "payments", Generation: 3, VIPs: []netip.Addr{lowest}}}, noon)[0].Status
+		if got := [3]string{string(status.Ready.Status), status.Ready.Reason, status.Dropping.Reason}; got != want {
+			t.Errorf("Ready, its reason and that of Dropping are %q, want %q", got, want)
+		}
 	}
 }
