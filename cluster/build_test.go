@@ -232,7 +232,7 @@ func TestBuildPlan(t *testing.T) {
 	s.Routes[0].Created = time.Unix(2, 0)
 	s.Routes = append(s.Routes, Route{Name: "zz-oldest", Created: time.Unix(1, 0), VIPs: []netip.Addr{addr("192.0.2.10")}})
 	plan, found := Build(s, []netip.Addr{addr("192.0.2.10")})
-	wantProblems(t, found, "EgressRoute kyc: spec.vip: no gateway holds 192.0.2.11, so the route's traffic is dropped: start the gateways with --vip 192.0.2.11")
+	wantProblems(t, found, "EgressRoute kyc: spec.vip: no gateway holds 192.0.2.11, so the route's traffic is dropped: add it to the gateways' --vip")
 	var names []string
 	ids := map[uint16]bool{}
 	for _, r := range plan.Routes {

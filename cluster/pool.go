@@ -167,7 +167,7 @@ func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, blocks Blocks,
 				hint += " (blocks: " + abbreviate(offered) + ")"
 			}
 			found.drop(routeObject(r.Name), r.vipField(), UnknownVIP,
-				"no gateway holds %s, so %s is dropped: start the gateways with --vip %[1]s, or correct %[3]s%[4]s", vip, lost, r.vipField(), hint)
+				"no gateway holds %s, so %s is dropped: add it to the gateways' --vip, or correct %[3]s%[4]s", vip, lost, r.vipField(), hint)
 		}
 	}
 }

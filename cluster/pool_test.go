@@ -78,5 +78,5 @@ func TestAnUnknownVIPOfAPoolComesWithTheFreeOnes(t *testing.T) {
 	known := slices.Concat(poolOf("192.0.2.16", 3).VIPs, poolOf("2001:db8:2::10", 1).VIPs)
 	_, found := Build(Snapshot{Routes: []Route{{Name: "crawler", VIPs: []netip.Addr{known[0], addr("192.0.2.30")}}}}, known)
 	wantProblems(t, found, "EgressRoute crawler: spec.vips: no gateway holds 192.0.2.30, so the traffic of the pods that use it is dropped: "+
-		"start the gateways with --vip 192.0.2.30, or correct spec.vips (free VIPs: 192.0.2.17, 192.0.2.18)")
+		"add it to the gateways' --vip, or correct spec.vips (free VIPs: 192.0.2.17, 192.0.2.18)")
 }

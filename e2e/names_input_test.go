@@ -71,7 +71,7 @@ var badInputs = []badInput{
 		name: "a VIP that nobody holds",
 		do:   writeRoute("bad", "{vip: 192.0.2.77, namespaceSelector: {}, destinations: [{cidr: 198.51.100.0/24}]}"),
 		mend: removeObject("EgressRoute", "bad"),
-		words: []string{"EgressRoute bad", "spec.vip", "no gateway holds 192.0.2.77", "start the gateways with --vip 192.0.2.77",
+		words: []string{"EgressRoute bad", "spec.vip", "no gateway holds 192.0.2.77", "add it to the gateways' --vip",
 			"or correct spec.vip"},
 		by: []lab.Role{lab.Gateway},
 	},

@@ -4,7 +4,9 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/inspect/page"
 )
 
@@ -21,7 +23,21 @@ func (r *Replica) pageView(ctx context.Context) (v page.View) {
 		for _, n := range snap.Nodes {
 			nodes = append(nodes, n.Name)
 		}
-		v = page.See(r.Status(ctx), r.owner.Spells, nodes)
+		s := r.Status(ctx)
+		if r.cfg.Reporter != nil { // in a cluster
+			s.Problems = forHelm(s.Problems)
+			s.Notes = forHelm(s.Notes)
+		}
+		v = page.See(s, r.owner.Spells, nodes)
 	})
 	return v
+}
+
+func forHelm(problems []cluster.Problem) (reworded []cluster.Problem) {
+	for _, p := range problems {
+		p.Field = inspect.ForHelm(p.Field)
+		p.Message = inspect.ForHelm(p.Message)
+		reworded = append(reworded, p)
+	}
+	return reworded
 }

@@ -90,7 +90,7 @@ func (c *clusterStatus) run(cmd *cobra.Command, output string) error {
 func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) error {
 	printReady(w, "gateways", o.Gateways)
 	printReady(w, "agents", o.Agents)
-	top := summary{faults: clusterProblems(o), notes: o.Notes, well: "No problems.", holders: map[netip.Addr]string{}}
+	top := summary{faults: clusterProblems(o), notes: o.Notes, well: "No problems.", holders: map[netip.Addr]string{}, ofCluster: true}
 	for _, v := range o.VIPs {
 		top.holders[v.VIP] = v.Holder
 		top.blocks = glance.AppendBlock(top.blocks, v.Block, v.VIP, v.Holder, v.BlockUsed)
@@ -108,9 +108,15 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 		say(t, "%s\t%s\t%s\t%s\t%d\t%d of %d: %s\t%s\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
 			len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), usedBy(v.Routes, v.Free), v.Note)
 	}
+	gatewayOn := map[string]string{} // a route's status has its holder's node
+	for _, g := range o.Gateways {
+		if g.Node != "" {
+			gatewayOn[g.Node] = g.Pod
+		}
+	}
 	printHeader(t, "ROUTE\tVIP\tHOLDER\tPODS\tREADY\tNOTE", len(o.Routes))
 	for _, r := range o.Routes {
-		say(t, "%s\t%s\t%s\t%d\t%s\t%s\n", r.Name, r.VIP, cmp.Or(r.Holder, "-"), r.Pods, r.Ready, r.Message)
+		say(t, "%s\t%s\t%s\t%d\t%s\t%s\n", r.Name, r.VIP, cmp.Or(gatewayOn[r.Holder], "-"), r.Pods, r.Ready, r.Message)
 	}
 	printNames(t, o.Names, now)
 	if pods {

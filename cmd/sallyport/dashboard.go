@@ -51,7 +51,7 @@ The page shows the state as one gateway sees it. --gateway chooses the gateway.`
 			if err != nil {
 				return err
 			}
-			d := &survey.Dashboard{Config: access.survey, Cluster: client, Dialer: forwarder, Gateway: gateway, Moved: func(m survey.Member) {
+			d := &survey.Dashboard{Config: access.survey, Cluster: client, Dialer: forwarder, Forwarder: forwarder, Gateway: gateway, Moved: func(m survey.Member) {
 				say(cmd.ErrOrStderr(), "gateway %s/%s on %s\n", m.Namespace, m.Pod, m.Node)
 			}}
 			if _, err := d.Pick(cmd.Context()); err != nil {
@@ -67,7 +67,7 @@ The page shows the state as one gateway sees it. --gateway chooses the gateway.`
 	}
 	f := cmd.Flags()
 	access.register(f)
-	f.StringVar(&gateway, "gateway", "", "pod or node of the gateway; default: any that is ready")
+	f.StringVar(&gateway, "gateway", "", "pod or node of the gateway; default: the holder of the most VIPs in use")
 	f.Uint16Var(&port, "port", 0, "local port to listen on; 0: any free port")
 	f.StringVar(&addr, "http", "127.0.0.1:9871", "address of a gateway on this host, for use without Kubernetes")
 	f.BoolVar(&open, "open", false, "open the page in the default browser")

@@ -80,7 +80,7 @@ did not answer, or --preflight could not examine the host.`,
 					return unaskedError{err}
 				}
 			} else {
-				printDoctor(cmd.OutOrStdout(), r, preflight)
+				printDoctor(advising(cmd.OutOrStdout(), asksCluster && !preflight), r, preflight)
 			}
 			switch {
 			case r.Errors():

@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/internal/plain"
 )
 
@@ -34,4 +35,19 @@ func printError(w io.Writer, err error) {
 	for i, line := range strings.Split(err.Error(), "\n") {
 		say(w, map[bool]string{true: "sallyport: %s\n", false: "  %s\n"}[i == 0], line)
 	}
+}
+
+// advising returns the writer for a report. For a cluster, it replaces the flags in each line by Helm values.
+func advising(w io.Writer, ofCluster bool) io.Writer {
+	if ofCluster {
+		return helmWriter{w}
+	}
+	return w
+}
+
+type helmWriter struct{ io.Writer }
+
+func (w helmWriter) Write(lines []byte) (int, error) {
+	_, err := io.WriteString(w.Writer, inspect.ForHelm(string(lines)))
+	return len(lines), err
 }

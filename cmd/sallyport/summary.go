@@ -26,11 +26,12 @@ const (
 
 // summary begins every status. It says whether anything is wrong, and which gateway holds what.
 type summary struct {
-	faults  []glance.Fault
-	well    string // the verdict if nothing is wrong
-	notes   []cluster.Problem
-	holders map[netip.Addr]string
-	blocks  []glance.Block
+	faults    []glance.Fault
+	well      string // the verdict if nothing is wrong
+	notes     []cluster.Problem
+	holders   map[netip.Addr]string
+	blocks    []glance.Block
+	ofCluster bool
 }
 
 // printAbove prints the summary, the tables, and then the problems and notes in full if the summary has abridged them.
@@ -60,7 +61,7 @@ func (s summary) printAbove(w io.Writer, tables func(io.Writer)) error {
 	if scrolls(w, text) {
 		text += "\n" + top.String()
 	}
-	_, err := io.WriteString(w, text)
+	_, err := io.WriteString(advising(w, s.ofCluster), text)
 	return err
 }
 

@@ -80,7 +80,7 @@ The exit status is 0 if all steps pass, 1 if a step is wrong, and 2 if a step co
 				if host != "" {
 					say(cmd.OutOrStdout(), "%s is %s\n", host, q.Packet.Dst)
 				}
-				printTrace(cmd.OutOrStdout(), r)
+				printTrace(advising(cmd.OutOrStdout(), t.asksCluster(cmd)), r)
 			}
 			switch {
 			case err != nil:

@@ -287,4 +287,5 @@ func addresses(vips []netip.Addr) string {
 // longestMessage is in bytes. The API allows 32768 for a condition's message, and 1024 for an event's note.
 const longestMessage = 900
 
-func brief(s string) string { return plain.Brief(s, longestMessage) }
+// brief prepares a message for the API.
+func brief(s string) string { return plain.Brief(inspect.ForHelm(s), longestMessage) }

@@ -86,8 +86,8 @@ func TestStatusSaysWhatIsWrongAndWhoSaysIt(t *testing.T) {
 		}, "", ""},
 		{"unknown VIP", func(s *ReplicaState, r *Route) {
 			r.VIPs = []netip.Addr{netip.MustParseAddr("192.0.2.99")}
-			s.Problems = []cluster.Problem{{Object: cluster.ObjectOf("EgressRoute payments"), Field: "spec.vip", Reason: cluster.UnknownVIP, Message: "start the gateways with --vip 192.0.2.99"}}
-		}, "False/UnknownVIP False/NotAccepted - 2", "--vip 192.0.2.99"},
+			s.Problems = []cluster.Problem{{Object: cluster.ObjectOf("EgressRoute payments"), Field: "spec.vip", Reason: cluster.UnknownVIP, Message: "add it to the gateways' --vip"}}
+		}, "False/UnknownVIP False/NotAccepted - 2", "Helm value gateway.vips"},
 		{"overlap is named, and in force", func(s *ReplicaState, _ *Route) {
 			s.Problems = []cluster.Problem{
 				{Object: cluster.ObjectOf("EgressRoute payments"), Field: "spec.destinations[0].cidr", Reason: cluster.Overlap, Message: "EgressRoute kyc wins"},

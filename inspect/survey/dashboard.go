@@ -24,10 +24,11 @@ type Dialer interface {
 // Dashboard proxies requests to one gateway's status page, and switches to another gateway when that one does not
 // answer.
 type Dashboard struct {
-	Config  Config // its Timeout limits how long connecting to a gateway may take
-	Cluster Installation
-	Dialer  Dialer
-	// Gateway, a pod's or a node's name, selects the only gateway to use; "": any that is ready.
+	Config    Config // its Timeout limits how long connecting to a gateway may take
+	Cluster   Installation
+	Dialer    Dialer
+	Forwarder Forwarder // asks which gateways are holders
+	// Gateway, a pod's or a node's name, selects the only gateway to use; "": a ready one, preferably a holder.
 	Gateway string
 	// Moved, if not nil, is called with each newly picked gateway.
 	Moved func(Member)
@@ -63,6 +64,10 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 	if len(members) == 0 {
 		return Member{}, fmt.Errorf("no gateway is ready of %s: kubectl sallyport status shows why, and --gateway NAME opens the page of a gateway that is not ready", strings.Join(names, ", "))
 	}
+	if len(members) > 1 {
+		Config{Timeout: d.Config.Timeout, AtOnce: len(members)}.askAll(ctx, members, d.Forwarder)
+		slices.SortStableFunc(members, func(a, b Member) int { return b.heldInUse() - a.heldInUse() })
+	}
 	i := slices.IndexFunc(members, func(m Member) bool { return !d.failed[m.Pod] })
 	if i < 0 { // all have failed: begin again
 		d.failed, i = nil, 0
@@ -72,6 +77,19 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 		d.Moved(members[i])
 	}
 	return members[i], nil
+}
+
+// heldInUse counts the VIPs that the gateway holds for routes. Only a holder has their traffic's counters and problems.
+func (m Member) heldInUse() (n int) {
+	if m.Status == nil {
+		return -1
+	}
+	for _, v := range m.Status.VIPs {
+		if v.Held && !v.Free {
+			n++
+		}
+	}
+	return n
 }
 
 // drop marks the gateway as failed, so that Pick chooses another.

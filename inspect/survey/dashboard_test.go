@@ -21,8 +21,9 @@ import (
 
 // installation is what the API server says of the pods, and the servers in them.
 type installation struct {
-	pods    []corev1.Pod
-	release string // its namespace as the CRD says
+	pods     []corev1.Pod
+	release  string            // its namespace as the CRD says
+	statuses map[string]string // JSON by pod
 
 	mu      sync.Mutex
 	servers map[string]string // address by pod; "": nothing listens there
@@ -48,6 +49,13 @@ func (i *installation) Dial(ctx context.Context, _, pod string, _ int) (io.ReadW
 		return ours, nil
 	}
 	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+}
+
+func (i *installation) Get(_ context.Context, _, pod string, _ int, _ string) ([]byte, error) {
+	if status, answers := i.statuses[pod]; answers {
+		return []byte(status), nil
+	}
+	return nil, errors.New("no route to host")
 }
 
 func (i *installation) set(pod, addr string, known bool) {
@@ -83,6 +91,7 @@ func serves(t *testing.T, d *Dashboard, i *installation) string {
 		t.Cleanup(web.Close)
 		i.servers[p.Name] = web.Listener.Addr().String()
 	}
+	d.Forwarder = i
 	d.Cluster, d.Dialer, d.Config.Timeout = i, i, 200*time.Millisecond
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -195,5 +204,15 @@ func TestDashboardPassesOnTheRequestsOfAPageOnly(t *testing.T) {
 		if resp.StatusCode != c.want {
 			t.Errorf("%+v: %s", c, resp.Status)
 		}
+	}
+}
+
+func TestDashboardOpensAHoldersPage(t *testing.T) {
+	i := &installation{
+		pods:     []corev1.Pod{gatewayPod("gw-0", "n1", "True"), gatewayPod("gw-1", "n2", "True"), gatewayPod("gw-2", "n3", "True")},
+		statuses: map[string]string{"gw-0": `{"vips":[{}]}`, "gw-1": `{"vips":[{"held":true,"free":true}]}`, "gw-2": `{"vips":[{"held":true}]}`},
+	}
+	if got := page(t, serves(t, &Dashboard{}, i)); got != "gw-2" {
+		t.Errorf("the page is that of %s, want the holder of the VIP in use", got)
 	}
 }

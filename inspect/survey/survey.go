@@ -51,6 +51,8 @@ type Member struct {
 
 	port int
 	err  error
+	// nodeLost is true if the control plane has marked the pod as not ready, while its kubelet last said otherwise.
+	nodeLost bool
 }
 
 // Take surveys the cluster. It fails only if it can learn nothing at all. If a single pod does not answer, its Member
@@ -103,12 +105,15 @@ func member(p *corev1.Pod) Member {
 			}
 		}
 	}
+	met := map[corev1.PodConditionType]bool{}
 	for _, c := range p.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			m.Ready = c.Status == corev1.ConditionTrue
-		}
+		met[c.Type] = c.Status == corev1.ConditionTrue
 	}
+	m.Ready = met[corev1.PodReady]
+	m.nodeLost = !m.Ready && met[corev1.ContainersReady]
 	switch {
+	case m.Node == "" && m.Program == "gateway":
+		m.Problem = "the pod is not scheduled: uncordon or add a node that matches gateway.nodeSelector and has no gateway, or see kubectl describe pod"
 	case m.Node == "":
 		m.Problem = "the pod is not scheduled: kubectl describe pod shows why"
 	case p.Status.Phase != corev1.PodRunning:
@@ -149,6 +154,9 @@ func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwa
 		}
 	}
 	switch {
+	case err != nil && m.nodeLost && m.Program == "gateway":
+		m.err = err
+		m.Problem = "does not answer, and its node is not ready: if the node is powered off and will not return, replace the gateway with kubectl delete node " + m.Node
 	case err != nil:
 		m.Ready, m.err, m.Problem = false, err, "does not answer: "+err.Error()
 	case m.Status.Apply.Error != "":

@@ -60,7 +60,7 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 		w.notAVIP(vip, w.Gateways[0].Blocks)
 		return h, false
 	case len(known) == 0:
-		w.add(Wrong, "no gateway is configured to hold "+vip.String(), "one that holds it", fmt.Sprintf("start the gateways with --vip %s, or correct the route's spec.vip", vip))
+		w.add(Wrong, "no gateway is configured to hold "+vip.String(), "one that holds it", "add it to the gateways' --vip, or correct the route's spec.vip")
 		return h, false
 	case len(holders) == 0:
 		if holder := w.silentHolder(known); holder != "" {
