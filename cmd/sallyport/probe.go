@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/inspect/trace"
 	"github.com/sallyport/sallyport/inspect/trace/probe"
 )
@@ -23,7 +24,7 @@ func probeCommand() *cobra.Command {
 	var report, echoURL string
 	var expect []string
 	cmd := &cobra.Command{
-		Use:   "probe ADDRESS:PORT[/udp]",
+		Use:   "probe HOST:PORT[/udp]",
 		Short: "Open a connection and print, as JSON, the source address that the server saw",
 		Long: `"sallyport trace --probe" runs this command in the pod's network namespace. The destination
 must run "sallyport reflect", unless you give --echo-url. The exit status is 1 if the
@@ -31,7 +32,7 @@ connection fails, or if the server does not see an address of --expect.`,
 		Example: `  sallyport probe 203.0.113.5:7000 --expect 192.0.2.10`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			to, err := trace.Destination(args[0])
+			host, to, err := probeTarget(args[0])
 			if err != nil {
 				return err
 			}
@@ -39,7 +40,7 @@ connection fails, or if the server does not see an address of --expect.`,
 			if err != nil {
 				return err
 			}
-			p := probe.Run(cmd.Context(), probe.Config{To: to, EchoURL: echoURL, Timeout: probeTimeout})
+			p := probe.Run(cmd.Context(), probe.Config{To: to, Host: host, EchoURL: echoURL, Timeout: probeTimeout})
 			text, err := json.Marshal(p)
 			if err != nil {
 				return fmt.Errorf("encode the answer: %w", err)
@@ -65,6 +66,18 @@ connection fails, or if the server does not see an address of --expect.`,
 	cmd.Flags().StringSliceVar(&expect, "expect", nil, "source address that the server must see; for a pool, give all of its VIPs")
 	cmd.Flags().StringVar(&report, "report", "", "also write the result to this file")
 	return cmd
+}
+
+// probeTarget parses a destination. If that has a hostname, the packet has only the protocol and the port.
+func probeTarget(text string) (host string, to cluster.Packet, err error) {
+	if to, err = trace.Destination(text); err == nil {
+		return "", to, nil
+	}
+	host, port, _ := strings.Cut(text, ":")
+	if to, err = trace.Destination("0.0.0.0:" + port); err != nil || host == "" {
+		return "", to, fmt.Errorf("destination %s: give ADDRESS:PORT, [IPV6ADDRESS]:PORT, HOSTNAME:PORT, or one of them with /udp", text)
+	}
+	return host, to, nil
 }
 
 // expectedSources parses --expect. An empty value, as from a script's unset variable, must not turn the check off.

@@ -38,3 +38,21 @@ func TestProbeFailsUnlessItSeesAnExpectedAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestProbeTakesAHostname(t *testing.T) {
+	reflector, err := reflect.Listen("127.0.0.1:0", slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	go reflector.Run(t.Context())
+	// The resolver rejects the second name without a query.
+	for host, connects := range map[string]bool{"localhost": true, "no..name": false, "": false} {
+		cmd := probeCommand()
+		cmd.SetOut(io.Discard)
+		cmd.SetErr(io.Discard)
+		cmd.SetArgs([]string{strings.Replace(reflector.Addr().String(), "127.0.0.1", host, 1)})
+		if err := cmd.Execute(); (err == nil) != connects {
+			t.Errorf("probe of %q ends with %v", host, err)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package probe
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"net/http"
 	"net/netip"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,6 +23,7 @@ import (
 // Config of a probe.
 type Config struct {
 	To      cluster.Packet
+	Host    string // a hostname that takes the place of To.Dst
 	EchoURL string // of a server that answers with its client's address; "": To is asked
 	Timeout time.Duration
 }
@@ -46,9 +49,9 @@ func (c Config) run(ctx context.Context) (seen netip.Addr, connected bool, err e
 	}
 	network := c.To.Protocol.String()
 	if network == "sctp" {
-		return seen, false, fmt.Errorf("probe %s: give a TCP or UDP port", c.To)
+		return seen, false, fmt.Errorf("probe port %d/sctp: give a TCP or UDP port", c.To.Port)
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, network, netip.AddrPortFrom(c.To.Dst, c.To.Port).String())
+	conn, err := new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(cmp.Or(c.Host, c.To.Dst.String()), strconv.Itoa(int(c.To.Port))))
 	if err != nil {
 		return seen, false, err
 	}
