@@ -133,6 +133,11 @@ func (p Plan) RouteOf(pod PlannedPod, packet Packet) (PlannedRoute, bool) {
 }
 
 func chances(s Snapshot, pod *Pod, packet Packet) []RouteVerdict {
+	return slices.DeleteFunc(Verdicts(s, pod, packet), func(c RouteVerdict) bool { return c.By == "" && c.Refuses != "" })
+}
+
+// Verdicts judges all routes by precedence, and then those that an annotation names but that do not exist.
+func Verdicts(s Snapshot, pod *Pod, packet Packet) []RouteVerdict {
 	var found problems
 	routes := byPrecedence(s.resolved(), &found)
 	sel := newSelection(routes, s.Namespaces, &found)
@@ -154,12 +159,10 @@ func chances(s Snapshot, pod *Pod, packet Packet) []RouteVerdict {
 		switch {
 		case slices.Contains(names, r.Name):
 			c.By = by
-		case slices.Contains(chosen, i):
+		case slices.Contains(chosen, i) && c.Admits:
 			c.By = BySelector
 		}
-		if c.By != "" || c.Refuses == "" {
-			out = append(out, c)
-		}
+		out = append(out, c)
 	}
 	for _, name := range names {
 		if _, exists := sel.byName[name]; !exists {

@@ -223,7 +223,7 @@ func (s *selection) report(object Object, namespace string, w wrongName) {
 			"Namespace %s is unknown, so EgressRoute %s cannot allow it: add the Namespace with its labels", namespace, w.name)
 	default:
 		s.found.bypass(object, annotationField, w.reason,
-			"EgressRoute %s does not allow namespace %s: label the namespace to match the route's namespaceSelector, or remove the route from the annotation", w.name, namespace)
+			"EgressRoute %s does not allow namespace %s: remove the route from the annotation, or name one that allows the namespace", w.name, namespace)
 	}
 }
 

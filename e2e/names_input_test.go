@@ -65,7 +65,7 @@ var badInputs = []badInput{
 			w.must(w.Annotate(unselected(1), ""))
 			w.must(w.Manifests.Remove("EgressRoute", "", "bad"))
 		},
-		words: []string{"Pod default/pod-1-2", "EgressRoute bad does not allow namespace default", "label the namespace"},
+		words: []string{"Pod default/pod-1-2", "EgressRoute bad does not allow namespace default", "remove the route from the annotation"},
 	},
 	{
 		name: "a VIP that nobody holds",

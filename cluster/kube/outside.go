@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -13,6 +14,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/objects"
 )
 
 // Outside returns a client for the API server that kubectl would use: that of the given kubeconfig file, else of
@@ -69,6 +72,38 @@ func (c *Client) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, 
 		return nil, fmt.Errorf("get pod %s/%s: %w", namespace, name, err)
 	}
 	return &pod, nil
+}
+
+// PodView returns the routes, and a pod with its namespace if that pod exists. A namespace's role `view` and the chart's
+// reader role suffice. Invalid routes are left out.
+func (c *Client) PodView(ctx context.Context, namespace, name string) (view cluster.Snapshot, _ error) {
+	p, err := c.Pod(ctx, namespace, name)
+	if p == nil {
+		return view, err
+	}
+	var n corev1.Namespace
+	if err := get(c.core, "namespaces", "").Name(namespace).Do(ctx).Into(&n); err != nil {
+		return view, fmt.Errorf("get namespace %s: %w", namespace, err)
+	}
+	routes, err := c.EgressRoutes(ctx)
+	if apierrors.IsForbidden(err) {
+		return view, fmt.Errorf("%w: ask the platform team to add you to the Helm value readers", err)
+	} else if err != nil {
+		return view, err
+	}
+	pod, podErrs := objects.Pod(p)
+	ns, nsErrs := objects.Namespace(&n)
+	if errs := slices.Concat(podErrs, nsErrs); len(errs) > 0 {
+		return view, fmt.Errorf("pod %s/%s or its namespace is invalid: %w", namespace, name, errs.ToAggregate())
+	}
+	view = cluster.Snapshot{Pods: []cluster.Pod{pod}, Namespaces: []cluster.Namespace{ns}}
+	for i := range routes {
+		if r, errs := objects.Route(&routes[i]); len(errs) == 0 {
+			r.Reported = objects.Reported(&routes[i])
+			view.Routes = append(view.Routes, r)
+		}
+	}
+	return view, nil
 }
 
 // EgressRoutes lists the cluster's EgressRoutes.

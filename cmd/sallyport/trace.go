@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/inspect/survey"
@@ -24,7 +25,7 @@ import (
 func traceCommand() *cobra.Command {
 	var t traceFlags
 	cmd := &cobra.Command{
-		Use:   "trace {POD[.NAMESPACE] | ADDRESS | --from CALLER} DESTINATION:PORT[/udp]",
+		Use:   "trace {[NAMESPACE/]POD | ADDRESS | --from CALLER} [DESTINATION:PORT[/udp]]",
 		Short: "Trace the path of a pod's packets, and show the first fault and its fix",
 		Long: `Checks, step by step, how the pod's node and the gateways handle a packet from the pod to
 the destination: the matching route, the nftables sets and rules, the fwmark, policy routing,
@@ -37,7 +38,11 @@ There, a container's address can take the place of the pod's name.
 
 With --kubeconfig, --context or --namespace, and as kubectl sallyport trace, it queries a
 cluster through the API server. That needs RBAC permissions to get the pod, to list Sallyport's
-pods and to get and create pods/portforward.
+pods and to get and create pods/portforward. Name the pod as NAMESPACE/POD, POD.NAMESPACE or
+-n NAMESPACE POD.
+
+Without a destination, it shows which routes of a cluster select the pod, and why the others
+do not. That needs only permissions to get the pod and its namespace, and to list egressroutes.
 
 --probe also opens a real connection from the pod's network namespace, and prints the source
 address that the server saw. The server is the destination, if it runs "sallyport reflect", or
@@ -48,7 +53,8 @@ pod's status. Agents and gateways never enter pods. On a host, run as root and g
 --from traces a callback, an inbound connection to a VIP, and queries only the gateways.
 
 The exit status is 0 if all steps pass, 1 if a step is wrong, and 2 if a step could not be checked.`,
-		Example: `  kubectl sallyport trace bank-0.shop 203.0.113.9:443 --probe
+		Example: `  kubectl sallyport trace -n shop bank-0
+  kubectl sallyport trace shop/bank-0 203.0.113.9:443 --probe
   sallyport trace bank-0.shop 203.0.113.9:443 --http ssh://n1,ssh://n2,ssh://n3
   kubectl sallyport trace bank-0.shop api.partner.example:443
   kubectl sallyport trace --from 198.51.100.7 192.0.2.10:443`,
@@ -56,18 +62,17 @@ The exit status is 0 if all steps pass, 1 if a step is wrong, and 2 if a step co
 			if t.from != "" {
 				return cobra.ExactArgs(1)(cmd, args)
 			}
-			return cobra.ExactArgs(2)(cmd, args)
+			return cobra.RangeArgs(1, 2)(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			host, err := t.resolveHost(cmd, args)
-			if err != nil {
-				return unaskedError{err}
+			var r trace.Report
+			q, host, err := t.question(cmd, args)
+			if err == nil {
+				r, err = t.run(cmd, q)
 			}
-			q, err := t.question(args)
-			if err != nil {
-				return unaskedError{err}
+			if apierrors.IsForbidden(err) && len(args) == 2 {
+				err = errors.Join(err, errors.New("with permissions only in the pod's namespace, leave out the destination to see which routes select the pod"))
 			}
-			r, err := t.run(cmd, q)
 			if err != nil {
 				return unaskedError{err}
 			}
@@ -120,7 +125,7 @@ type traceFlags struct {
 // there is no name to resolve.
 func (t *traceFlags) resolveHost(cmd *cobra.Command, args []string) (string, error) {
 	name, rest, is := trace.Host(args[len(args)-1])
-	if !is || t.from != "" {
+	if !is {
 		return "", nil
 	}
 	var known []names.Entry
@@ -151,18 +156,32 @@ func (t *traceFlags) asksCluster(cmd *cobra.Command) bool {
 	return t.cluster.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http")
 }
 
-// question parses the arguments into the packet to trace.
-func (t *traceFlags) question(args []string) (q trace.Question, err error) {
+// question parses the arguments into the packet to trace. host is the destination's hostname, if it has one.
+func (t *traceFlags) question(cmd *cobra.Command, args []string) (q trace.Question, host string, err error) {
 	if t.from != "" {
 		if q.From, err = trace.Caller(t.from); err == nil {
 			q.Packet, err = trace.Destination(args[0])
 		}
-		return q, err
+		return q, "", err
 	}
-	if q, err = trace.PodName(args[0], "default"); err == nil {
+	if q, err = t.pod(cmd, args[0]); err != nil || len(args) == 1 {
+		return q, "", err
+	}
+	if host, err = t.resolveHost(cmd, args); err == nil {
 		q.Packet, err = trace.Destination(args[1])
 	}
-	return q, err
+	return q, host, err
+}
+
+func (t *traceFlags) pod(cmd *cobra.Command, name string) (trace.Question, error) {
+	if t.cluster.survey.Namespace == "" {
+		return trace.PodName(name, "default")
+	}
+	client, _, err := t.cluster.connect("trace")
+	if err != nil {
+		return trace.Question{}, err
+	}
+	return t.cluster.survey.Locate(cmd.Context(), client, name)
 }
 
 func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, error) {
@@ -170,6 +189,8 @@ func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, er
 	switch {
 	case t.output != "text" && t.output != "json":
 		return trace.Report{}, fmt.Errorf("--output %s: choose text or json", t.output)
+	case !q.Packet.Dst.IsValid() && (t.probe || !asksCluster):
+		return trace.Report{}, errors.New("give DESTINATION:PORT after the pod: you can leave it out only in a cluster, and without --probe")
 	case q.Source().IsValid() && asksCluster:
 		return trace.Report{}, fmt.Errorf("pod %s: in a cluster, give POD.NAMESPACE: kubectl get pods -A --field-selector status.podIP=%[1]s finds it", q.Source())
 	case q.Source().IsValid() && q.Source().Is4() != q.Packet.Dst.Is4():
@@ -196,6 +217,10 @@ func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, er
 	client, forwarder, err := t.cluster.connect("trace")
 	if err != nil {
 		return trace.Report{}, err
+	}
+	if !q.Packet.Dst.IsValid() {
+		view, err := client.PodView(ctx, q.Namespace, q.Pod)
+		return trace.Routes(q, view), err
 	}
 	var made *trace.Probe
 	if t.probe {
@@ -256,7 +281,10 @@ func printTrace(w io.Writer, r trace.Report) {
 	if r.From != "" {
 		whose = "Call from " + r.From
 	}
-	say(w, "%s to %s\n\n", whose, r.Destination)
+	if r.Destination != "" {
+		whose += " to " + r.Destination
+	}
+	say(w, "%s\n\n", whose)
 	for i, s := range r.Steps {
 		verdict := string(s.Verdict)
 		if s.Verdict == trace.Wrong {
@@ -291,6 +319,8 @@ func printTrace(w io.Writer, r trace.Report) {
 		for _, note := range notes {
 			say(w, "  %s\n", note)
 		}
+	case r.Destination == "":
+		fmt.Fprintln(w, "The pod is selected. Its node and the gateways were not checked: that needs a destination.")
 	default:
 		fmt.Fprintln(w, "Nothing is wrong.")
 	}

@@ -15,7 +15,7 @@ func TestATraceEndsInItsNotes(t *testing.T) {
 		"\nNo step is wrong, but read the notes:\n  step 2, connections: none was answered: see the partner\n": {well, dead},
 	} {
 		var out strings.Builder
-		printTrace(&out, trace.Report{Asked: true, Steps: steps})
+		printTrace(&out, trace.Report{Destination: "203.0.113.9:443 tcp", Asked: true, Steps: steps})
 		if !strings.HasSuffix(out.String(), want) {
 			t.Errorf("want the end %q:\n%s", want, out.String())
 		}

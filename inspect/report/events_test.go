@@ -47,7 +47,7 @@ func TestPodsAreToldWhatConcernsThem(t *testing.T) {
 		event("good", Steered, "new connections use the EgressRoutes kyc (VIP 192.0.2.11), payments (VIP 192.0.2.10)"),
 		event("mixed", Steered, "new connections use the EgressRoutes payments (VIP 192.0.2.10)"),
 		event("mixed", "NotAllowed", "metadata.annotations[sallyport.dev/egress-routes]: EgressRoute closed does not allow namespace shop: "+
-			"label the namespace to match the route's namespaceSelector, or remove the route from the annotation"),
+			"remove the route from the annotation, or name one that allows the namespace"),
 		event("on-node", "HostNetwork", "spec.hostNetwork: the pod shares its node's address, so EgressRoute payments cannot steer its traffic: remove hostNetwork, or remove the route from the pod"),
 		event("stray", "UnknownRoute", "metadata.annotations[sallyport.dev/egress-routes]: there is no EgressRoute paymnets: create it, or correct the annotation (did you mean payments?)"),
 	}

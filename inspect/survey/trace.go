@@ -27,6 +27,24 @@ type Workloads interface {
 	Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error)
 }
 
+// Locate parses a pod's name, and decides whether c.Namespace is the pod's namespace, as for kubectl, or the release's, as
+// for the other commands. In the first case it clears c.Namespace.
+func (c *Config) Locate(ctx context.Context, cluster Workloads, name string) (trace.Question, error) {
+	given := c.Namespace
+	if pod, _ := cluster.Pod(ctx, given, name); pod != nil { // the trace meets an error again
+		c.Namespace = ""
+		return trace.Question{Namespace: given, Pod: name}, nil
+	}
+	if _, err := c.pods(ctx, cluster); err == nil {
+		return trace.PodName(name, corev1.NamespaceDefault)
+	}
+	q, err := trace.PodName(name, given)
+	if q.Namespace == given {
+		c.Namespace = ""
+	}
+	return q, err
+}
+
 // target is a program to be asked for /trace. Whether it is an agent or a gateway may only show in its answer.
 type target struct {
 	program, where string

@@ -37,7 +37,7 @@ func (w *walk) noGatewayAnswered(vip netip.Addr) {
 			found += "; " + s.Why
 		}
 	}
-	w.at("holder", "gateways").add(Unknown, found, "one that holds "+vip.String(), "start the gateways, or query their hosts too with --http ssh://HOST,ssh://HOST")
+	w.at("holder", "gateways").add(Unknown, found, "one that holds "+vip.String(), "start the gateways"+w.onHosts(", or query their hosts too with --http ssh://HOST,ssh://HOST"))
 }
 
 // findHolder returns the VIP's holder. It returns false unless exactly one gateway answered that it holds the VIP.

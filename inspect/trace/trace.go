@@ -55,18 +55,20 @@ func Host(text string) (name, rest string, is bool) {
 	return name, ":" + rest, is && err != nil && !strings.ContainsAny(name, "[]/ ") && strings.Contains(name, ".")
 }
 
-// PodName parses "POD", "POD.NAMESPACE" or an address. It splits at the last dot, because a pod's name may have dots and a
-// namespace's may not.
+// PodName parses "POD", "NAMESPACE/POD", "POD.NAMESPACE" or an address. It splits at the last dot, because a pod's name may
+// have dots and a namespace's may not.
 func PodName(text, namespace string) (q Question, err error) {
 	if addr, err := netip.ParseAddr(text); err == nil {
 		return Question{Pod: addr.Unmap().WithZone("").String()}, nil
 	}
 	q = Question{Namespace: namespace, Pod: text}
-	if i := strings.LastIndexByte(text, '.'); i >= 0 {
+	if namespace, pod, has := strings.Cut(text, "/"); has {
+		q = Question{Namespace: namespace, Pod: pod}
+	} else if i := strings.LastIndexByte(text, '.'); i >= 0 {
 		q.Pod, q.Namespace = text[:i], text[i+1:]
 	}
-	if q.Pod == "" || q.Namespace == "" {
-		return q, fmt.Errorf("pod %q: give POD.NAMESPACE", text)
+	if q.Pod == "" || q.Namespace == "" || strings.Contains(q.Pod, "/") {
+		return q, fmt.Errorf("pod %q: give POD.NAMESPACE or NAMESPACE/POD", text)
 	}
 	return q, nil
 }

@@ -22,6 +22,14 @@ func (w *walk) add(v Verdict, found, expected, cure string) {
 
 func (w *walk) ok(format string, args ...any) { w.add(OK, fmt.Sprintf(format, args...), "", "") }
 
+// onHosts returns advice that applies only without a cluster.
+func (w *walk) onHosts(advice string) string {
+	if w.API != nil {
+		return ""
+	}
+	return advice
+}
+
 // at begins a step.
 func (w *walk) at(name, where string) *walk {
 	w.name, w.where = name, where
@@ -77,7 +85,7 @@ func (w *walk) pod() bool {
 				w.where, why = s.Where, "it does not answer: "+s.Why
 			}
 		}
-		w.add(Unknown, why, "an agent on the pod's node", "start the agent, or query its host too with --http ssh://HOST; the remaining steps need its answer")
+		w.add(Unknown, why, "an agent on the pod's node", "start the agent"+w.onHosts(", or query its host too with --http ssh://HOST")+"; the remaining steps need its answer")
 		return false
 	}
 	w.at("agent's view", w.Agent.Node)
@@ -160,15 +168,16 @@ func (w *walk) selection() bool {
 		switch {
 		case c.By != "" && c.Exists && c.Admits:
 			admitted = append(admitted, c)
-		case c.By != "":
+		case c.By != "" && c.By != cluster.BySelector: // older agents report the podSelector of any namespace's route
 			selected = append(selected, c)
-		default:
+		case c.Admits:
 			would = append(would, c.Route)
 		}
 	}
-	take := "none"
+	// A route that does not allow the namespace has another team's egress IP, so no advice may lead to it.
+	instead := "ask the platform team for a route that allows namespace " + w.Question.Namespace + " and has the destination"
 	if len(would) > 0 {
-		take = strings.Join(would, ", ")
+		instead = "annotate the pod with sallyport.dev/egress-routes; routes that allow its namespace and have the destination: " + strings.Join(would, ", ")
 	}
 	// Among the routes that select the pod, those that have the destination are most likely the ones that were meant.
 	slices.SortStableFunc(selected, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
@@ -182,7 +191,7 @@ func (w *walk) selection() bool {
 		}
 		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", c.Route, c.By)
 		w.at("access", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace),
-			"a namespaceSelector that matches the namespace's labels", "label the namespace to match the route's namespaceSelector, or use a route that allows it")
+			"a route that allows the namespace", "remove the route from the annotation; "+instead)
 	case len(admitted) > 0:
 		var why []string
 		for _, c := range admitted {
@@ -190,10 +199,10 @@ func (w *walk) selection() bool {
 		}
 		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].By)
 		w.at("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes",
-			"add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); routes that have it: "+take)
+			"add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or "+instead)
 	default:
 		w.at("selection", w.Agent.Node).add(Wrong, "no route selects the pod: neither it nor its namespace has the annotation, and no podSelector matches",
-			"a route that selects the pod", "annotate the pod with sallyport.dev/egress-routes; routes that have the destination: "+take)
+			"a route that selects the pod", instead)
 	}
 	return false
 }

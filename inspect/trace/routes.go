@@ -1,0 +1,96 @@
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// Routes reports which routes select a pod, and why the others do not. It needs no agent or gateway: the view has only the
+// routes, the pod and its namespace. The report has no Destination.
+func Routes(q Question, view cluster.Snapshot) Report {
+	w := &walk{Facts: Facts{Question: q}}
+	w.at("pod", "API")
+	switch pod, _ := view.FindPod(q.Namespace, q.Pod); {
+	case pod == nil:
+		w.add(Wrong, "there is no Pod "+q.name(), "a running pod", "correct the name or the namespace")
+	case pod.HostNetwork:
+		w.add(Wrong, "the pod uses hostNetwork", "an address of its own", "remove hostNetwork from the pod, or use the proxy")
+	default:
+		w.at("selection", "API").routes(view, pod)
+	}
+	r := reportOf(q, w.steps)
+	r.Destination = ""
+	return r
+}
+
+func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
+	if pod.MisspeltKey != "" {
+		w.add(Wrong, "the pod has the key "+pod.MisspeltKey, "", "make it the annotation sallyport.dev/egress-routes")
+	}
+	routes := map[string]cluster.Route{}
+	for _, r := range view.Routes {
+		routes[r.Name] = r
+	}
+	var foreign []string
+	selected := false
+	cure := "ask the platform team for a route that allows namespace " + pod.Namespace
+	for _, c := range cluster.Verdicts(view, pod, cluster.Packet{}) {
+		switch {
+		case !c.Exists:
+			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist or is invalid", c.By, c.Route), "", "correct the annotation sallyport.dev/egress-routes")
+		case !c.Admits && c.By != "":
+			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not allow namespace %s", c.By, c.Route, pod.Namespace), "", "remove the route from the annotation")
+		case !c.Admits:
+			foreign = append(foreign, c.Route)
+		case c.By == "":
+			w.missedBy(routes[c.Route], pod)
+			cure = "if a route that allows the namespace is meant for the pod, list it in the pod's annotation sallyport.dev/egress-routes"
+		default:
+			w.selectedBy(routes[c.Route], c.By)
+			selected = true
+		}
+	}
+	if len(foreign) > 0 {
+		w.add(Note, fmt.Sprintf("these EgressRoutes do not allow namespace %s: %s", pod.Namespace, strings.Join(foreign, ", ")), "", "")
+	}
+	if !selected {
+		w.add(Wrong, "no route selects the pod", "", cure)
+	}
+}
+
+func (w *walk) selectedBy(r cluster.Route, by string) {
+	var destinations []string
+	for _, d := range r.Destinations {
+		text := cmp.Or(d.Host, d.CIDR.String())
+		if len(d.Ports) > 0 {
+			text += " (" + list(d.Ports) + ")"
+		}
+		if len(d.Except) > 0 {
+			text += " except " + list(d.Except)
+		}
+		destinations = append(destinations, text)
+	}
+	w.ok("EgressRoute %s selects the pod by %s, with VIP %s, for %s", r.Name, by, list(r.VIPs), cmp.Or(strings.Join(destinations, "; "), "no destination"))
+	if r.Reported.Pending {
+		w.add(Note, "no gateway has reported on the current spec of EgressRoute "+r.Name, "", "if this lasts, tell the platform team")
+	}
+	for _, p := range r.Reported.Problems {
+		w.add(Wrong, p.String(), "", "tell the platform team")
+	}
+}
+
+// missedBy says why a route that allows the pod's namespace does not select the pod.
+func (w *walk) missedBy(r cluster.Route, pod *cluster.Pod) {
+	selector := "it has no podSelector"
+	if r.PodSelector != nil {
+		selector = "its podSelector does not match the pod's labels"
+	}
+	annotation := "no annotation lists it"
+	if pod.Annotated {
+		annotation = "the pod's annotation, which replaces its namespace's, does not list it"
+	}
+	w.add(Note, fmt.Sprintf("EgressRoute %s allows the namespace, but %s, and %s", r.Name, selector, annotation), "", "")
+}
