@@ -43,7 +43,7 @@ var HelmValues = map[string]string{
 
 // flagInText matches a flag. The match includes a command before the flag, and a remark that already has the Helm value,
 // so that HelmValues has no entry for those.
-var flagInText = regexp.MustCompile(`(sallyport \w+ |[\w-]+)?--[a-z][a-z-]*([ =][^ ,]+ \(Helm| \(Helm)?`)
+var flagInText = regexp.MustCompile(`(sallyport \w+ |[\w-]+)?--[a-z][a-z-]*( \(Helm)?`)
 
 // ForHelm rewrites advice for a reader in a cluster. Messages name flags, which the chart sets from its values.
 func ForHelm(text string) string {
