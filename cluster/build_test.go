@@ -115,7 +115,7 @@ func TestBuildSelects(t *testing.T) {
 			problems: []string{"Namespace shop: metadata.annotations[sallyport.dev/egress-routes]: there is no EgressRoute paymnts"}},
 		{name: "namespace not admitted",
 			change:   func(s *Snapshot) { s.Pods[0].Namespace = "other" },
-			problems: []string{"Pod other/a: metadata.annotations[sallyport.dev/egress-routes]: EgressRoute payments does not allow namespace other: label"}},
+			problems: []string{"Pod other/a: metadata.annotations[sallyport.dev/egress-routes]: EgressRoute payments does not allow namespace other: remove"}},
 		{name: "namespace not in the view",
 			change:   func(s *Snapshot) { s.Pods[0].Namespace = "nowhere" },
 			problems: []string{"Namespace nowhere is unknown"}},
