@@ -118,7 +118,7 @@ func TestWhoInstallsByAPageHasANamespaceThatTakesThePods(t *testing.T) {
 		t.Fatal(err)
 	}
 	seen := 0
-	for _, file := range append(pages, readme) {
+	for _, file := range append(pages, readme, "../README.md") {
 		if before, _, installs := strings.Cut(page(t, file), "\nhelm install "); installs {
 			seen++
 			if !strings.Contains(before, "\nkubectl label namespace sallyport pod-security.kubernetes.io/enforce=privileged") {

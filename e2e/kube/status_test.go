@@ -380,3 +380,32 @@ func TestManyPodChangesAreFewWrites(t *testing.T) {
 	}
 	await.True(t, "the last counts", same)
 }
+
+func TestKubectlAndReadersLearnWhyARouteIsNotReady(t *testing.T) {
+	c := admin(t)
+	addRoute(t, "payments", vip.String(), "203.0.113.0/24")
+	kubectl(t, "", "patch", "egressroute", "payments", "--type=merge", "-p", `{"spec":{"vip":null,"vips":["192.0.2.10","192.0.2.99"]}}`)
+	must(t, c.addPod(t.Context(), pod("web", "n1"), "10.244.1.2", "192.0.2.1"))
+	e := holder("gw-0", "n1", "payments")
+	e.sight.Plan.Routes[0].Generation = 2
+	e.sight.Problems = []cluster.Problem{{Object: cluster.KindRoute.Named("payments"), Reason: cluster.UnknownVIP, Effect: cluster.Drop, Message: "correct --vip"}}
+	write(t, e)
+	client, err := kube.Connect(server.Kubeconfig, "test", slog.New(slog.DiscardHandler))
+	must(t, err)
+	expect := func(ready, reason, reported string) {
+		t.Helper()
+		kubectl(t, "", "wait", "egressroute/payments", "--for=condition=Ready="+ready, "--timeout="+await.Limit.String())
+		table, err := server.Kubectl(t.Context(), "", "get", "egressroutes", "-o", "wide")
+		if err != nil || !contains(strings.Join(strings.Fields(table), " "), `payments ["192.0.2.10","192.0.2.99"] n1 3 `+ready, reason) {
+			t.Errorf("want the VIPs, %s and %s: %v\n%s", ready, reason, err, table)
+		}
+		view, err := client.PodView(t.Context(), "default", "web")
+		must(t, err)
+		if got := fmt.Sprint(view.Routes[0].Reported.Problems); got != reported {
+			t.Errorf("the gateways have reported %s, want %s", got, reported)
+		}
+	}
+	expect("False", "UnknownVIP", "[EgressRoute payments: correct Helm value gateway.vips]")
+	e.see(func(s *report.ReplicaState) { s.Problems = nil })
+	expect("True", "Programmed", "[]")
+}
