@@ -191,9 +191,9 @@
 - name: stock
   proves: the README's install works on a cluster that kubeadm made, with flannel, Calico and IPv6, through reboots and restarts
   run: make stock STOCK=.
-  minutes: 22
+  minutes: 30
   packages: [./vip/..., ./tunnel/..., ./agent/gate, ./cluster/kube]
-  files: [e2e/stock, e2e/cluster, charts/sallyport, README.md, examples/basic.yaml]
+  files: [e2e/stock, e2e/cluster, charts/sallyport, README.md, examples/basic.yaml, examples/recommended-values.yaml, docs/daily-tasks.md]
 - name: cgroup2
   proves: a kubelet of the test cluster starts pods on a machine with cgroup v2 alone, also after a reboot
   run: >-
