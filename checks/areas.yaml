@@ -124,13 +124,13 @@
   minutes: 3
   packages: [./election]
 - name: impaired
-  proves: a VIP leaves a gateway that cannot carry its traffic, and a fault that all gateways share moves nothing
+  proves: a VIP leaves a gateway that cannot carry its traffic, a shared fault or a harmless filter moves nothing, and an unheard gateway is not ready
   run: >-
     SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=4
     "-run=^($(grep -ho '^func Test[A-Za-z0-9]*' e2e/impaired_test.go | cut -c6- | paste -sd'|'))$" ./e2e
-  minutes: 2
+  minutes: 3
   packages: [./election]
-  files: [gateway/problems.go, gateway/parts.go, gateway/owner, e2e/impaired_test.go]
+  files: [gateway/problems.go, gateway/parts.go, gateway/ready.go, gateway/owner, gateway/agents, agent/hello.go, agent/lost.go, host/firewall.go, e2e/impaired_test.go]
 - name: rollouts
   proves: a helm upgrade with a typo in a VIP stops at the first gateway, and the corrected one finishes by itself
   run: make scenarios SCENARIOS=TestABadRollout
