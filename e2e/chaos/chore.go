@@ -132,7 +132,11 @@ func (r *healthyRun) failOver(ctx context.Context) error {
 		return err
 	}
 	_, err = r.holder(ctx, siteVIPs[0]) // until its lease ends, the dead gateway's kernel still forwards
-	return errors.Join(err, r.flowing(ctx), r.startGateway(ctx, j))
+	if err := errors.Join(err, r.flowing(ctx)); err != nil {
+		return err
+	}
+	r.say("  all flows are answered without n%d's gateway", j)
+	return r.startGateway(ctx, j)
 }
 
 // replaceVoter moves the third gateway to the worker, in the two rollouts of docs/operations.md.

@@ -19,7 +19,7 @@ import (
 
 const (
 	// guardsActWithin is the first rest. A restart resets the guards, so they get this time before the chores.
-	guardsActWithin = 30 * time.Second
+	guardsActWithin = 24 * time.Second
 	// shortTimeout replaces conntrack's five minutes for a connection that it takes to be in trouble. The last rest is longer.
 	shortTimeout = 12 * time.Second
 	// quietWithin is how long status may still report the programs that a chore has stopped.
@@ -153,6 +153,11 @@ func (r *healthyRun) settle(ctx context.Context) error {
 			return errors.Join(err, r.quiet(ctx))
 		}
 	}
+	err := r.quiet(ctx)
+	if err == nil {
+		return nil
+	}
+	r.say("  at first, %v", err)
 	return lab.AwaitEvery(ctx, time.Second/2, quietWithin, func() error { return r.quiet(ctx) })
 }
 
