@@ -76,17 +76,18 @@ var Oddities = []*Oddity{
 	},
 }
 
-// virtualRouter moves the router's addresses and its MAC to a macvlan, as keepalived does with use_vmac.
+// virtualRouter moves the router's addresses and its MAC to a macvlan, as keepalived does with use_vmac. In this order, no
+// node learns the real MAC for them.
 const virtualRouter = `virtual=$(ip -br link show eth0 | awk '{print $3}')
 sysctl -w net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2 net.ipv4.conf.eth0.promote_secondaries=1
-ip link set eth0 address 02:00:00:00:00:0a
-ip link add vrrp link eth0 address $virtual up type macvlan mode bridge
 ip addr add 192.0.2.252/24 dev eth0
 ip addr add 2001:db8::c000:2fc/120 dev eth0 nodad
-ip addr add 192.0.2.254/32 dev vrrp
-ip addr add 2001:db8::c000:2fe/128 dev vrrp nodad
 ip addr del 192.0.2.254/24 dev eth0
 ip addr del 2001:db8::c000:2fe/120 dev eth0
+ip link set eth0 address 02:00:00:00:00:0a
+ip link add vrrp link eth0 address $virtual up type macvlan mode bridge
+ip addr add 192.0.2.254/32 dev vrrp
+ip addr add 2001:db8::c000:2fe/128 dev vrrp nodad
 `
 
 func filter(table, hook, rules string) string {
