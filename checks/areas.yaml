@@ -147,6 +147,14 @@
   minutes: 15
   packages: [./election/..., ./gateway/..., ./inspect/...]
   files: [e2e/chaos]
+- name: healthy
+  proves: on twenty sites with harmless oddities, routine work and an upgrade end no connection, no VIP moves unasked, and the tools are quiet
+  run: >-
+    for seed in $(seq 0 19); do make chaos HEALTHY=1 SEED=$seed || exit; done &&
+    release=$(go run ./released/build 0.4.0) && make chaos HEALTHY=1 SEED=6 FROM=${release#* }
+  minutes: 25
+  packages: [./agent/..., ./gateway/..., ./inspect/...]
+  files: [e2e/chaos]
 - name: routed
   proves: routed VIPs with each documented BGP speaker against FRR routers, and through faults while their routes move at random
   run: >-
