@@ -50,14 +50,20 @@ func (b *dnsBypass) learn(view cluster.Snapshot, pods []netip.Addr) {
 	b.view, b.pods = view, pods
 }
 
-// found returns a pod that shows the bypass, or the zero Addr.
-func (b *dnsBypass) found(responseSeen bool) netip.Addr {
+// notes reports a pod that shows the sign. That is no proof, because the pod may need no lookup.
+func (b *dnsBypass) notes(node string, responseSeen bool) []cluster.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if responseSeen || len(b.pods) == 0 {
-		return netip.Addr{}
+	if responseSeen || len(b.pods) == 0 || !b.sender.IsValid() {
+		return nil
 	}
-	return b.sender
+	return []cluster.Problem{{
+		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured, Effect: cluster.Bypass,
+		Message: "connections to FQDN destinations may use the node's IP: " +
+			"pod " + b.sender.String() + " connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; " +
+			"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, run Docker containers with --dns, " +
+			"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS; no action is needed if the pod uses literal or cached addresses",
+	}}
 }
 
 // watch scans conntrack until the first response has been seen, or the context ends.

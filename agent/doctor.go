@@ -42,5 +42,6 @@ func (a *Agent) path(ctx context.Context, to netip.Addr) (p doctor.Path, ok bool
 	if p.Largest, err = ping.Largest(ctx, to, size, min(size, 1450), min(size, 1400), min(size, 1280), 576); err != nil {
 		p.Error = err.Error()
 	}
+	p.Reached = err == nil && p.Largest == 0 && a.holderListens(ctx, to)
 	return p, true
 }

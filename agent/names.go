@@ -170,7 +170,7 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 	s.mu.Lock()
 	routes, broken := s.routes, errors.Join(s.listening.Err(), s.tableErr)
 	s.mu.Unlock()
-	problems, bypassed := s.inspector.Findings.Problems(s.cfg.NodeName, routes), s.bypass.found(s.listener.Seen())
+	problems := s.inspector.Findings.Problems(s.cfg.NodeName, routes)
 	blind := sync.OnceValue(knownBypass)
 	for _, r := range routes {
 		add := func(effect cluster.Effect, format string, args ...any) {
@@ -185,11 +185,6 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.NodeName, plain.Brief(broken.Error(), 300))
 		case blind() != "":
 			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.NodeName, blind())
-		case bypassed.IsValid():
-			add(cluster.Bypass, "connections to the route's hosts may leave Node %s with the node's IP: "+
-				"pod %s connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; "+
-				"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, run Docker containers with --dns, "+
-				"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS", s.cfg.NodeName, bypassed)
 		}
 	}
 	return slices.DeleteFunc(append(s.plane.ofRoutes(), problems...), func(p cluster.Problem) bool {
@@ -199,6 +194,6 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 
 func (s *nameService) describe(status *host.Status, plan cluster.Plan) {
 	status.Problems = slices.Concat(status.Problems, s.Problems(), s.ofRoutes(netip.Addr{}))
-	status.Notes = append(status.Notes, s.inspector.Findings.Notes(s.cfg.NodeName, plan.Routes)...)
+	status.Notes = slices.Concat(status.Notes, s.inspector.Findings.Notes(s.cfg.NodeName, plan.Routes), s.bypass.notes(s.cfg.NodeName, s.listener.Seen()))
 	status.Names = s.Entries()
 }

@@ -68,6 +68,7 @@ func (a *Agent) paths(ctx context.Context) (paths []doctor.Path, portless []doct
 	forAll(want.ways, func(i int, w tunnel.Way) {
 		if p, ok := a.path(ctx, w.Inside); ok {
 			p.Unanswered = flows.count(w.Mark)
+			p.Answered = flows.answered[w.Mark]
 			paths[i] = p
 		}
 	})

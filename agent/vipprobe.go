@@ -44,7 +44,7 @@ func newVIPProbe(changed func(), listens func(context.Context, netip.Addr) bool)
 // holderListens reports whether the agents' port is open at a VIP's tunnel end. A firewall that drops pings must still
 // allow that port.
 func (a *Agent) holderListens(ctx context.Context, at netip.Addr) bool {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: 2 * time.Second}
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(at, a.cfg.Names.Port).String())
 	if err == nil {
 		conn.Close()

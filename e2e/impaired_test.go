@@ -249,6 +249,10 @@ func TestANodeThatFiltersPingsIsNotOutdated(t *testing.T) {
 	}
 	w.nft("n3", "flush chain inet theirs output")
 	w.content(lab.Gateway, 1)
+	w.nft("n1", "table inet theirs { chain input { type filter hook input priority 0; icmp type echo-request drop; icmpv6 type echo-request drop; }; }")
+	if out, err := w.Exec("n2", binary, "doctor", "--http", "127.0.0.1:9872"); err != nil || strings.Contains(out, "no ping") {
+		t.Errorf("doctor beside a holder that filters pings: %v\n%s", err, out)
+	}
 	if log := w.gatewayLog(1); regexp.MustCompile(`does not know the block.*n2`).MatchString(log) {
 		t.Errorf("a current agent was reported:\n%s", log)
 	}

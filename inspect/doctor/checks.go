@@ -261,12 +261,16 @@ func paths(h Host) []Finding {
 
 const noPingFound = "no ping of any size comes back"
 
-// noPing finds a path that is dead, or on which pings are dropped.
+// noPing finds a path that is dead, or on which both pings and the agents' TCP port are blocked.
 func noPing(p Path) []Finding {
-	if p.Error != "" || p.Largest > 0 {
+	if p.Error != "" || p.Largest > 0 || p.Reached {
 		return nil
 	}
-	return finding(Error, p.object(), noPingFound, "check that the VIP has a holder, and that the network allows ICMP to it")
+	severity := Error
+	if p.Answered {
+		severity = Warning
+	}
+	return finding(severity, p.object(), noPingFound, "check that the VIP has a holder, and that the network allows ICMP to it, and TCP to its --names-port")
 }
 
 // unanswered warns of a path on which none of the pods' connections was answered. The partners may be at fault, so it

@@ -125,6 +125,10 @@ type Path struct {
 	Size    int        `json:"size"`    // that the tunnel sends
 	Largest int        `json:"largest"` // the largest probe that came back; 0: none
 	Error   string     `json:"error,omitempty"`
+	// Reached is true if no ping came back, but the holder has accepted a TCP connection.
+	Reached bool `json:"reached,omitempty"`
+	// Answered is true if a connection of the node's pods by the VIP has recently had replies.
+	Answered bool `json:"answered,omitempty"`
 	// Unanswered is how many connections the node's pods have recently tried by the VIP. It is 0 if any was answered.
 	Unanswered int `json:"unanswered,omitempty"`
 }

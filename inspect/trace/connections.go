@@ -71,7 +71,7 @@ func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	switch {
 	case len(h.Connections) == 0 && len(unanswered) > 0:
 		found = fmt.Sprintf("%d went into the tunnel to %s, and none came out of it", len(unanswered), to)
-	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.Largest == 0 && w.Agent.Path.Error == "":
+	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.Largest == 0 && !w.Agent.Path.Reached && w.Agent.Path.Error == "":
 		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", to)
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):
 		found, from, at = "replies went into the tunnel to "+tunnelEnd(h.Back)+", and none came out of it", h.Node, node
