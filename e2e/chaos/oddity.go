@@ -54,8 +54,8 @@ var Oddities = []*Oddity{
 		Name:    "masked-connmark",
 		prepare: onNodes(connmark("--mask 0xf") + iptables("-t mangle -A PREROUTING -m conntrack --ctstate NEW -j MARK --set-mark 1/0xf")),
 	},
-	{ // On a holder these rules are a true fault.
-		Name: "whole-connmark", report: regexp.MustCompile(`its rules write fwmark bits`),
+	{ // On a holder, and for callbacks, these rules are a true fault.
+		Name: "whole-connmark", on: func(s Site) bool { return !s.Callbacks }, report: regexp.MustCompile(`its rules write fwmark bits`),
 		prepare: inOrder(onHost(lab.NodeName(workerNode), connmark("")), (*healthyRun).workerOnlyVotes),
 	},
 	{Name: "nat-in-pods", prepare: (*healthyRun).addGuests},
