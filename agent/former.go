@@ -96,7 +96,7 @@ func (a *Agent) restoreFormerVIPs() error {
 	a.former.current = map[string][]netip.Addr{}
 	saved, _ := a.view.Saved()
 	plan, _ := cluster.Build(a.local(saved), nil)
-	a.sweep.deleted.follow(plan)
+	a.sweep.deleted.follow(plan, time.Now())
 	for _, r := range plan.Routes {
 		a.former.current[r.Name] = r.VIPs
 	}

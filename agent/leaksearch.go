@@ -113,7 +113,7 @@ func connectionPastNetfilter(b catch.Bypassing) leaks.Connection {
 	return leaks.Connection{ID: b.Opened, Pod: b.Pod, Protocol: cluster.TCP, Dialled: b.To, To: b.To}
 }
 
-// end makes the next packet of each connection get a reset, or be classified anew. Without the node's rules for a
+// end makes the next packet of each connection get a reset, or be classified again. Without the node's rules for a
 // connection, the reset is left to the partner.
 func (l *leakSearch) end(entries []conntrack.Entry, hasRules func(conntrack.Entry) bool) error {
 	if len(entries) == 0 {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -47,7 +48,6 @@ func (m *sweepState) follow(pods []cluster.Pod, plan cluster.Plan) {
 			}
 		}
 	}
-	m.deleted.follow(plan)
 	m.plan, m.pods = plan, pods
 }
 
@@ -78,6 +78,9 @@ func (m *sweepState) sendsUnanswered(e *conntrack.Entry) bool {
 func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way, damaged bool) error {
 	m := &a.sweep
 	m.follow(pods, plan)
+	if m.deleted.follow(plan, time.Now()) {
+		time.AfterFunc(deletionGrace, a.loop.Kick)
+	}
 	marks := make(map[uint32]bool, len(ways))
 	left := map[uint32]bool{}
 	vips := map[uint32]netip.Addr{}
