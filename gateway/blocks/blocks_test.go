@@ -37,18 +37,19 @@ func TestOnlyLiveGatewaysWithAnotherBlockAreReported(t *testing.T) {
 // In a history, s is a pod's segment and r a reply. The pings between ( and ) are all lost, and those at ! are answered.
 func TestLostPingsImpairOnlyIfTheTrafficGetsNoReplies(t *testing.T) {
 	for name, c := range map[string]struct{ history, want string }{
-		"an idle block":                {"()()()", "note"},
-		"one test":                     {"s(s)", "note"},
-		"a route that comes late":      {"s()s!s()", "note"},
-		"an undelivered block":         {"sr!sr()s()", "harm"},
-		"its pods give up":             {"()s()()()", "harm"},
-		"its repair behind a filter":   {"()s()sr()", "nothing"},
-		"a filter":                     {"sr(sr)sr(sr)sr(sr)", "nothing"},
-		"a filter, and sparse traffic": {"()sr()()()", "nothing"},
-		"a filter, and a dead partner": {"()sssssr()sssssr()", "nothing"},
-		"a reply that is under way":    {"()(s)", "note"},
-		"a last ACK":                   {"()(sr)s()()()", "nothing"},
-		"a fault behind a filter":      {"()sr()s()", "harm"},
+		"an idle block":                  {"()()()", "note"},
+		"one test":                       {"s(s)", "note"},
+		"a route that comes late":        {"s()s!s()", "note"},
+		"an undelivered block":           {"sr!sr()s()", "harm"},
+		"its pods give up":               {"()s()()()", "harm"},
+		"its repair behind a filter":     {"()s()sr()", "nothing"},
+		"a filter":                       {"sr(sr)sr(sr)sr(sr)", "nothing"},
+		"a filter, and sparse traffic":   {"()sr()()()", "nothing"},
+		"a filter, and a dead partner":   {"()sssssr()sssssr()", "nothing"},
+		"a reply that is under way":      {"()(s)", "note"},
+		"a last ACK":                     {"()(sr)s()()()", "nothing"},
+		"a filter, and a partner outage": {"()sr()s()", "note"},
+		"a fault with late replies":      {"sr!(r)sr()s()", "harm"},
 	} {
 		w := Watch{env: part.Env{VIPs: []vip.VIP{{Addr: theVIP, Routed: true}}}}
 		var before, now traffic
@@ -63,7 +64,7 @@ func TestLostPingsImpairOnlyIfTheTrafficGetsNoReplies(t *testing.T) {
 			case ')':
 				w.delivery.note(theVIP, deliveryTest{total: true, before: before, after: now})
 			case '!':
-				w.delivery.note(theVIP, deliveryTest{})
+				w.delivery.note(theVIP, deliveryTest{passed: true})
 			}
 		}
 		got := "nothing"
