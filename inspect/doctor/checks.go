@@ -90,11 +90,15 @@ func ownProblems(h Host) []Finding {
 	return out
 }
 
+// onlyWarnings can occur on a healthy system. A limit drops by intention, and a node that filters pings can seem to lack
+// a feature.
+var onlyWarnings = []cluster.Reason{cluster.OverLimit, cluster.Outdated, cluster.Unreached}
+
 // severity is Error for a problem that has an effect on traffic, or for something unreadable, which may hide one. The
-// problem of one pod, namespace or Service is its owner's, and does not fail the installation. Nor does a limit that works.
+// problem of one pod, namespace or Service is its owner's, and does not fail the installation.
 func severity(p cluster.Problem) Severity {
 	ofTenant := p.Object.Kind == cluster.KindPod || p.Object.Kind == cluster.KindNamespace || p.Object.Kind == cluster.KindService
-	if p.Reason == cluster.Unreadable || (cluster.EffectOfProblem(p).Weight() > 0 && !ofTenant && p.Reason != cluster.OverLimit) {
+	if p.Reason == cluster.Unreadable || (cluster.EffectOfProblem(p).Weight() > 0 && !ofTenant && !slices.Contains(onlyWarnings, p.Reason)) {
 		return Error
 	}
 	return Warning

@@ -14,7 +14,8 @@ func TestTheSeverityFollowsTheEffect(t *testing.T) {
 		want   Severity
 	}{
 		{"VIP 192.0.2.10", cluster.Misconfigured, cluster.Drop, Error},
-		{"EgressRoute a", cluster.Outdated, cluster.Bypass, Error},
+		{"EgressRoute a", cluster.Misconfigured, cluster.Bypass, Error},
+		{"EgressRoute a", cluster.Outdated, cluster.Bypass, Warning},
 		{"interface eth0", cluster.Misconfigured, cluster.NoEffect, Warning},
 		{"Pod shop/web", cluster.UnknownRoute, cluster.Bypass, Warning},
 		{"EgressRoute a", cluster.OverLimit, cluster.Drop, Warning},
