@@ -74,14 +74,26 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 		return 0, fmt.Errorf("set up a socket for pings: %w", err)
 	}
 	// Try the largest size alone, because it usually passes; then all others at once.
-	for _, some := range [][]int{sizes[:1], sizes[1:]} {
-		for range tries {
-			if ctx.Err() != nil {
-				return 0, context.Cause(ctx)
-			}
-			if back, err := f.ping(conn, to, uint16(rand.Uint32()), some); back > 0 || err != nil {
-				return back, err
-			}
+	if back, err := f.try(ctx, conn, to, sizes[:1]); back > 0 || err != nil {
+		return back, err
+	}
+	smaller, err := f.try(ctx, conn, to, sizes[1:])
+	if smaller == 0 {
+		return 0, err
+	}
+	// The path may have been down until now, as during a failover.
+	back, err := f.try(ctx, conn, to, sizes[:1])
+	return max(back, smaller), err
+}
+
+// try repeats ping until an echo comes back, or the tries are used up.
+func (f family) try(ctx context.Context, conn net.PacketConn, to netip.Addr, sizes []int) (int, error) {
+	for range tries {
+		if ctx.Err() != nil {
+			return 0, context.Cause(ctx)
+		}
+		if back, err := f.ping(conn, to, uint16(rand.Uint32()), sizes); back > 0 || err != nil {
+			return back, err
 		}
 	}
 	return 0, nil

@@ -11,6 +11,7 @@ import (
 
 // Of two hosts one takes packets of 1400 bytes at most, and says nothing of larger ones.
 func TestTheLargestThatComesBackInBothFamilies(t *testing.T) {
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("makes network namespaces: run it as root")
 	}
@@ -43,5 +44,29 @@ done`, hosts[0].Name, hosts[1].Name)
 		if err != nil || got != 1400 {
 			t.Errorf("%s: %d, %v, want 1400", to, got, err)
 		}
+	}
+}
+
+func TestAnOutageThatEndsDuringTheProbeIsNoNarrowPath(t *testing.T) {
+	t.Parallel()
+	if os.Getuid() != 0 {
+		t.Skip("makes network namespaces: run it as root")
+	}
+	ns, err := netns.New(fmt.Sprintf("spp-%d-outage", os.Getpid()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ns.Close() })
+	const dropFirst = "table ip outage { chain in { type filter hook input priority 0; icmp type echo-request numgen inc mod 100 < %d drop; }; }"
+	if out, err := ns.Run("sh", "-ec", fmt.Sprintf("ip link set lo up; nft '"+dropFirst+"'", tries)); err != nil {
+		t.Fatal(err, out)
+	}
+	var got int
+	err = ns.Do(func() (err error) {
+		got, err = Largest(t.Context(), netip.MustParseAddr("127.0.0.1"), 1500, 1450)
+		return err
+	})
+	if err != nil || got != 1500 {
+		t.Errorf("the largest size is %d (%v), want 1500", got, err)
 	}
 }
