@@ -35,7 +35,8 @@ type deletedRoutes struct {
 // routeHistory has the latest versions of a route, because a connection outlasts an edit.
 type routeHistory struct {
 	versions []routeVersion
-	deleted  time.Time // zero while the route exists
+	missing  bool
+	deleted  time.Time // when it last left the view; zero once that is swept
 }
 
 type routeVersion struct {
@@ -71,13 +72,14 @@ func (d *deletedRoutes) follow(plan cluster.Plan, now time.Time) (begun bool) {
 			continue
 		}
 		delete(missing, r.Name)
-		h.deleted = time.Time{}
+		h.missing = false
 		current := routeVersion{r.VIPs, r.Destinations}
 		h.versions = append(slices.DeleteFunc(h.versions, current.equal), current)
 		h.versions = slices.Delete(h.versions, 0, max(0, len(h.versions)-versionsKept))
 	}
 	for _, h := range missing {
-		if h.deleted.IsZero() {
+		if !h.missing {
+			h.missing = true
 			h.deleted = now
 			begun = true
 		}
@@ -85,49 +87,78 @@ func (d *deletedRoutes) follow(plan cluster.Plan, now time.Time) (begun bool) {
 	return begun
 }
 
-// due reports whether a pod of this node may have orphans.
+// due reports whether the connections of a pod of this node have to be judged.
 func (d *deletedRoutes) due() bool {
 	for _, names := range d.had {
-		if slices.ContainsFunc(names, d.isGone) {
+		if slices.ContainsFunc(names, d.graceIsOver) {
 			return true
 		}
 	}
 	return false
 }
 
-// isGone reports whether a route is deleted, and its grace is over.
-func (d *deletedRoutes) isGone(name string) bool {
+func (d *deletedRoutes) graceIsOver(name string) bool {
 	at := d.routes[name].deleted
 	return !at.IsZero() && d.now.Sub(at) >= deletionGrace
 }
 
-// orphaned reports whether only deleted routes account for a steered connection. vip is zero if no route has it any more.
-// There is no grace then, because the node's kernel route to that VIP is gone.
-func (d *deletedRoutes) orphaned(e *conntrack.Entry, vip netip.Addr) (is bool) {
+func (d *deletedRoutes) isGone(name string) bool {
+	return d.routes[name].missing && d.graceIsOver(name)
+}
+
+// fate is what the deletion of routes means for a connection.
+type fate int
+
+const (
+	untouched fate = iota
+	orphaned       // only deleted routes account for it
+	adopted        // a route still allows it, as after a renaming, but the gateways may have deleted its entry
+)
+
+// fateOf judges a steered connection. vip is zero if no route has it any more. There is no grace then, because the
+// node's kernel route to that VIP is gone.
+func (d *deletedRoutes) fateOf(e *conntrack.Entry, vip netip.Addr) fate {
 	matches := func(to cluster.Destination) bool {
 		return to.Matches(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort)
 	}
 	accounts := func(v routeVersion) bool {
 		return (!vip.IsValid() || slices.Contains(v.vips, vip)) && slices.ContainsFunc(v.destinations, matches)
 	}
+	var lost, allowed bool
 	for _, name := range d.had[e.Original.Src] {
-		switch h := d.routes[name]; {
-		case !slices.ContainsFunc(h.versions, accounts):
-		case vip.IsValid() && !d.isGone(name):
-			return false
-		case !h.deleted.IsZero():
-			is = true
+		if h := d.routes[name]; slices.ContainsFunc(h.versions, accounts) {
+			lost = lost || d.graceIsOver(name) || (h.missing && !vip.IsValid())
+			allowed = allowed || (vip.IsValid() && !d.isGone(name))
 		}
 	}
-	return is
+	switch {
+	case !lost:
+		return untouched
+	case allowed:
+		return adopted
+	}
+	return orphaned
 }
 
-// swept forgets the routes that are gone.
+// swept forgets the deletions whose grace is over.
 func (d *deletedRoutes) swept() {
 	for addr, names := range d.had {
 		d.had[addr] = slices.DeleteFunc(names, d.isGone)
 	}
-	maps.DeleteFunc(d.routes, func(name string, _ *routeHistory) bool { return d.isGone(name) })
+	for name, h := range d.routes {
+		if d.isGone(name) {
+			delete(d.routes, name)
+		} else if d.graceIsOver(name) {
+			h.deleted = time.Time{}
+		}
+	}
+}
+
+// restoreAdopted prompts connections as after a failover. The pod's answer gives the holder a new entry.
+func (a *Agent) restoreAdopted(connections []conntrack.Entry) {
+	if err := a.sendPrompts(context.Background(), connections); err != nil {
+		a.log.Warn("cannot recover idle connections of a replaced route", "error", err)
+	}
 }
 
 // promptAgainAfter outlasts the second for which the fast path may still take a pod's answer past the rule that resets.

@@ -38,12 +38,10 @@ func TestWhichConnectionsEndWithARoute(t *testing.T) {
 		return plan
 	}
 	ending := []string{"ab/a b/ .", "ab/a ab/ b/ .", "av/av v/v .", "ad/ad d/d .", "ab/a Vb/V b/ .", "ab/a Db/D b/ ."}
-	lasting := []string{
-		"ab/a a/a .", "ab/a ab/ .", "ab/a ab/ a/ .", "ab/ab b/b .", "a/a b/b .", "av/av a/a .", "ad/ad a/a .", "ab/a b/ . .",
-		"ab/a b/", "ab/a b/ ab/a .", "ab/a b/ b/b .", "ab/ab Db/Db D/D .",
-	}
+	prompted := []string{"ab/ab b/b .", "a/a b/b .", "ab/a b/ ab/a .", "ab/a b/ b/b .", "ab/ab Db/Db D/D ."}
+	lasting := []string{"ab/a a/a .", "ab/a ab/ .", "ab/a ab/ a/ .", "av/av a/a .", "ad/ad a/a .", "ab/a b/ . .", "ab/a b/", "ab/a b/ ab/a . ."}
 	original := conntrack.Tuple{Src: pod, Dst: netip.MustParseAddr("203.0.113.5"), Protocol: 6}
-	for _, views := range slices.Concat(ending, lasting) {
+	for _, views := range slices.Concat(ending, prompted, lasting) {
 		var d deletedRoutes
 		var plan cluster.Plan
 		now := time.Now()
@@ -56,7 +54,11 @@ func TestWhichConnectionsEndWithARoute(t *testing.T) {
 			d.swept()
 			d.follow(plan, now)
 		}
-		if ends := d.due() && d.orphaned(&conntrack.Entry{Original: original, Reply: original.Inverse()}, vip); ends != slices.Contains(ending, views) {
+		got := d.fateOf(&conntrack.Entry{Original: original, Reply: original.Inverse()}, vip)
+		if prompts := d.due() && got == adopted; prompts != slices.Contains(prompted, views) {
+			t.Errorf("%s: the connection is prompted: %t", views, prompts)
+		}
+		if ends := d.due() && got == orphaned; ends != slices.Contains(ending, views) {
 			t.Errorf("%s: the connection ends: %t", views, ends)
 		}
 	}

@@ -97,7 +97,7 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 	case len(m.gained) == 0 && !damaged:
 		return nil
 	}
-	var orphans []conntrack.Entry
+	var orphans, adoptees []conntrack.Entry
 	// Walking the table takes the kernel milliseconds, however few entries it has.
 	if err := a.leaks.run(limit, func(e *conntrack.Entry) bool {
 		mark, ended := e.Mark&a.cfg.Tunnel.Marks.Mask, over && m.podGone(e)
@@ -108,13 +108,19 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 			return true
 		case mark == steer.Ended(a.cfg.Tunnel.Marks).Value:
 			return ended
-		case mark != 0 && !ended && m.deleted.orphaned(e, vips[mark]):
-			orphans = append(orphans, *e)
-			return false
 		case mark != 0:
+			switch fate := m.deleted.fateOf(e, vips[mark]); {
+			case ended:
+				return true
+			case fate == orphaned:
+				orphans = append(orphans, *e)
+				return false
+			case fate == adopted && e.Promptable():
+				adoptees = append(adoptees, *e)
+			}
 			held, known := marks[mark]
 			// If the VIP is gone, TCP entries stay so that they get a reset. Other flows continue as new ones.
-			return ended || !known || !held && e.Original.Protocol != unix.IPPROTO_TCP
+			return !known || !held && e.Original.Protocol != unix.IPPROTO_TCP
 		case e.Status&conntrack.SeenReply == 0 && m.gained[e.Original.Src]:
 			return true
 		}
@@ -128,6 +134,7 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 	if err := a.endOrphans(orphans); err != nil {
 		return err
 	}
+	go a.restoreAdopted(adoptees) // prompts are paced, and new pods wait for this apply
 	m.deleted.swept()
 	m.gained, m.ended, m.marks = nil, cluster.Owners{}, marks
 	return nil
