@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"golang.org/x/net/bpf"
@@ -22,6 +23,8 @@ import (
 const (
 	tries        = 3
 	replyTimeout = 400 * time.Millisecond
+	// copies is how many pings of the largest size each try sends before a path counts as too narrow for it.
+	copies = 10
 	// sendTimeout limits all sends of one probe. A send blocks while a stalled interface holds the earlier packets.
 	sendTimeout = 10 * time.Second
 )
@@ -81,8 +84,8 @@ func Largest(ctx context.Context, to netip.Addr, sizes ...int) (int, error) {
 	if smaller == 0 {
 		return 0, err
 	}
-	// The path may have been down until now, as during a failover.
-	back, err := f.try(ctx, conn, to, sizes[:1])
+	// The path may have been down until now, as during a failover, or may lose pings of any size.
+	back, err := f.try(ctx, conn, to, slices.Repeat(sizes[:1], copies))
 	return max(back, smaller), err
 }
 

@@ -47,7 +47,7 @@ done`, hosts[0].Name, hosts[1].Name)
 	}
 }
 
-func TestAnOutageThatEndsDuringTheProbeIsNoNarrowPath(t *testing.T) {
+func TestLostPingsAreNoNarrowPath(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("makes network namespaces: run it as root")
@@ -57,8 +57,8 @@ func TestAnOutageThatEndsDuringTheProbeIsNoNarrowPath(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { ns.Close() })
-	const dropFirst = "table ip outage { chain in { type filter hook input priority 0; icmp type echo-request numgen inc mod 100 < %d drop; }; }"
-	if out, err := ns.Run("sh", "-ec", fmt.Sprintf("ip link set lo up; nft '"+dropFirst+"'", tries)); err != nil {
+	const dropFirst = "table ip outage { chain in { type filter hook input priority 0; icmp type echo-request ip length 1500 numgen inc mod 100 < 12 drop; }; }"
+	if out, err := ns.Run("sh", "-ec", "ip link set lo up; nft '"+dropFirst+"'"); err != nil {
 		t.Fatal(err, out)
 	}
 	var got int
