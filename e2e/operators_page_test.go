@@ -27,7 +27,7 @@ const hostile = `<img src=x onerror=document.title=1>`
 func TestThePageShowsAFailoverLive(t *testing.T) {
 	t.Parallel()
 	// One failover happens, whatever else the machine does.
-	w := newWorld(t, lab.Options{GatewayArgs: []string{"--timing", election.ForTests}})
+	w := newWorld(t, lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", election.ForTests}})
 	w.must(w.Manifests.WriteRoute("kyc", "vip: 192.0.2.99\nnamespaceSelector: {}\ndestinations:\n- cidr: 203.0.113.7/32\n"))
 	w.must(w.Manifests.WriteRoute("strange", "vip: \""+hostile+"\"\nnamespaceSelector: {}\ndestinations:\n- cidr: 203.0.113.8/32\n"))
 	w.must(w.StartAll())
@@ -79,14 +79,18 @@ func TestThePageShowsAFailoverLive(t *testing.T) {
 
 	w.must(w.Manifests.Remove("EgressRoute", "", "strange"))
 	w.must(p.Await(`[...document.querySelectorAll(".problem")].filter(p => p.textContent.includes("EgressRoute")).length === 1`))
+	w.must(w.Manifests.Remove("EgressRoute", "", "kyc"))
 	w.restartGateway(holder)
 	w.must(p.Await(`document.querySelector("[data-vip='192.0.2.10']").textContent.includes("3 of 3 gateways reach each other")`))
-	if heir == 1 {
-		w.must(p.Await(`[...document.querySelectorAll(".standby.good")].filter(s => / in sync, lag [0-9]+ ms$/.test(s.textContent)).length === 2`))
-		w.must(p.Await(`/^[1-9].* [kM]?B$/.test([...document.querySelectorAll("#routes tbody tr")].find(r => r.textContent.startsWith("payments")).querySelector("[data-name=Bytes]").textContent)`))
-	} else {
+	if heir != 1 {
 		w.must(p.Await(`document.querySelector("[data-vip='192.0.2.10']").textContent.includes("this gateway is in sync")`))
+		_, err := w.handOver(heir, "--to", "n1")
+		w.must(err)
 	}
+	// The pictures show a healthy holder with traffic.
+	w.must(p.Await(`[...document.querySelectorAll(".standby.good")].filter(s => / in sync, lag [0-9]+ ms$/.test(s.textContent)).length === 2`))
+	w.must(p.Await(`/^[1-9].* [kM]?B$/.test([...document.querySelectorAll("#routes tbody tr")].find(r => r.textContent.startsWith("payments")).querySelector("[data-name=Bytes]").textContent)`))
+	w.must(p.Await(`document.querySelectorAll(".problem").length === 0`))
 	w.must(p.Eval(`(() => { const s = document.getElementById("span"); s.value = "300"; s.dispatchEvent(new Event("change")) })()`, nil))
 	picture(t, p, "page-light.png")
 	w.must(p.Dark(true))
