@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/await"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -54,6 +55,9 @@ func (i *installation) Dial(ctx context.Context, _, pod string, _ int) (io.ReadW
 func (i *installation) Get(_ context.Context, _, pod string, _ int, _ string) ([]byte, error) {
 	if status, answers := i.statuses[pod]; answers {
 		return []byte(status), nil
+	}
+	if pod == "orphan" {
+		return nil, apierrors.NewNotFound(corev1.Resource("pods"), "n3")
 	}
 	return nil, errors.New("no route to host")
 }

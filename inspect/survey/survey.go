@@ -154,6 +154,9 @@ func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwa
 		}
 	}
 	switch {
+	case apierrors.IsNotFound(err) && m.nodeLost:
+		m.err = err
+		m.Problem = "its Node has been deleted: Kubernetes removes the pod in about a minute"
 	case err != nil && m.nodeLost && m.Program == "gateway":
 		m.err = err
 		m.Problem = "does not answer, and its node is not ready: if the node is powered off and will not return, replace the gateway with kubectl delete node " + m.Node

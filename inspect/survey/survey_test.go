@@ -11,7 +11,7 @@ import (
 func TestOnlyADeadNodesGatewayGetsTheStepThatReplacesIt(t *testing.T) {
 	cluster := &installation{statuses: map[string]string{"answers": "{}"}}
 	for name, conditions := range map[string][2]corev1.ConditionStatus{
-		"dead": {"False", "True"}, "answers": {"False", "True"}, "crashes": {"False", "False"}, "slow": {"True", "True"},
+		"dead": {"False", "True"}, "orphan": {"False", "True"}, "answers": {"False", "True"}, "crashes": {"False", "False"}, "slow": {"True", "True"},
 	} {
 		pod := gatewayPod(name, "n3", conditions[0])
 		pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.ContainersReady, Status: conditions[1]})
