@@ -116,12 +116,28 @@ func (c *Cluster) adaptCorefile(ctx context.Context) error {
 	return err
 }
 
+// Replace joins a new machine that has the name and the address of node j, which must have no power.
+func (c *Cluster) Replace(ctx context.Context, j int) error {
+	pod, err := cluster.WritePodImage(ctx, c.Lab.Options.Dir)
+	if err := errors.Join(err, os.RemoveAll(c.disk(j))); err != nil {
+		return err
+	}
+	if err := c.startNode(ctx, j, pod); err != nil {
+		return err
+	}
+	return c.join(ctx, j)
+}
+
 func (c *Cluster) joinWorkers(ctx context.Context) error {
+	return c.join(ctx, c.Lab.Others(ControlPlane)...)
+}
+
+func (c *Cluster) join(ctx context.Context, nodes ...int) error {
 	join, err := c.Run(ctx, ControlPlane, "kubeadm", "token", "create", "--print-join-command")
 	if err != nil {
 		return err
 	}
-	return onEach(c.Lab.Others(ControlPlane), func(j int) error {
+	return onEach(nodes, func(j int) error {
 		_, err := c.Run(ctx, j, strings.Fields(join)...)
 		return err
 	})

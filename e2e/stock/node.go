@@ -120,6 +120,12 @@ func (c *Cluster) Reboot(ctx context.Context, j int) error {
 	return c.boot(ctx, j)
 }
 
+// CutPower ends node j's processes and its kernel's state at once, and leaves its link down.
+func (c *Cluster) CutPower(j int) error {
+	c.nodes[j].cutPower()
+	return errors.Join(lab.RemoveCgroups(c.cgroup(j)), c.Lab.Reboot(j), c.unconfigure(j))
+}
+
 // Path returns the path under which the machine sees a file of node j, until the node shuts down.
 func (c *Cluster) Path(j int, file string) (string, error) {
 	pid, err := c.nodes[j].pid()
