@@ -11,9 +11,9 @@ import (
 
 const (
 	helloPath = "/agent"
-	// HelloEvery is the shortest time between two hellos of an agent, and HelloAtLeastEvery the longest.
+	// HelloEvery is the shortest time between two hellos of an agent, and helloAtLeastEvery the longest.
 	HelloEvery        = 5 * time.Second
-	HelloAtLeastEvery = time.Minute
+	helloAtLeastEvery = time.Minute
 )
 
 // Hello tells a holder what the agent's rules have. The request's source address says which node that is.
@@ -32,7 +32,7 @@ type Welcome struct {
 
 // Again returns the time until the next hello.
 func (w Welcome) Again() time.Duration {
-	return min(max(time.Duration(w.AgainSeconds)*time.Second, HelloEvery), HelloAtLeastEvery)
+	return min(max(time.Duration(w.AgainSeconds)*time.Second, HelloEvery), helloAtLeastEvery)
 }
 
 // Greet sends a hello. A holder of 0.4.0 or earlier answers with an error.
