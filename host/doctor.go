@@ -32,7 +32,7 @@ func CollectFacts(ctx context.Context, clash *Clashes, filter *Filter, status fu
 	}
 	out.Kernel.Missing = filter.Missing(ctx)
 	if out.Firewall = filter.Dropped(ctx, false); len(out.Firewall) > 0 { // the check of the firewall reports these drops
-		out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Firewall })
+		out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Firewall && p.Field == "" })
 	}
 	return out
 }

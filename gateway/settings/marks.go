@@ -46,7 +46,7 @@ func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilte
 			return nil
 		}
 		return []cluster.Problem{{
-			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Firewall.OfAll(),
+			Object: doctor.HostFirewall, Field: "CONNMARK", Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Firewall.OfAll(),
 			Message: fmt.Sprintf("a rule has overwritten the ct mark of pods' connections, so the gateway has dropped them (%s): "+
 				"give CONNMARK --save-mark and --restore-mark a --mask without the bits %#x", snat.RefusedUnmarked, snat.RouteMask|env.SNAT.Tunnel.Marks.Mask),
 		}}
