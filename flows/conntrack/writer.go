@@ -53,8 +53,16 @@ func (w *Writer) Put(entries []Entry) error {
 		return errors.Join(append(errs, err)...)
 	}
 	refused, err = w.each(exist, (*Entry).update)
+	var assured []Entry // the kernel never clears that flag, so these keep their status
+	for i, e := range exist {
+		if errors.Is(refused[i], unix.EBUSY) {
+			delete(refused, i)
+			e.Status = 0
+			assured = append(assured, e)
+		}
+	}
 	clashing, more := sift(exist, refused, unix.ENOENT, "update")
-	errs = append(errs, more...)
+	errs = append(append(errs, more...), w.Update(assured))
 	if len(clashing) == 0 || err != nil {
 		return errors.Join(append(errs, err)...)
 	}

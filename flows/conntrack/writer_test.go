@@ -276,3 +276,17 @@ func TestRestoreMakesLiberal(t *testing.T) {
 		t.Errorf("%d packets were invalid after the VIP had come back", n)
 	}
 }
+
+func TestPutUpdatesAnEntryThatIsAlreadyAssured(t *testing.T) {
+	track(t)
+	w := writer(t)
+	flow := tcpFlow(1)
+	flow.Status = uint8(conntrack.SeenReply | conntrack.Assured)
+	apply(t, w, flows.Change{Op: flows.Put, Flow: flow})
+	flow.Status = uint8(conntrack.SeenReply)
+	flow.State = 5 // CLOSE_WAIT
+	apply(t, w, flows.Change{Op: flows.Put, Flow: flow})
+	if got := table(t)[flow.Key]; got.State != flow.State {
+		t.Errorf("put %+v, there is %+v", flow, got)
+	}
+}
