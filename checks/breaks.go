@@ -152,7 +152,7 @@ func (f fault) seen(ctx context.Context, out io.Writer) (bool, error) {
 func (t redTest) failedIn(r *results) bool {
 	for _, f := range r.failed {
 		for line := range strings.Lines(f.said) {
-			if strings.Contains(line, t.message) && !strings.Contains(line, waits) {
+			if strings.Contains(line, t.message) && !waits.MatchString(line) {
 				return true
 			}
 		}

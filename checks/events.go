@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -82,7 +83,7 @@ func (r *results) follow(events io.Reader) error {
 }
 
 // waits marks the lines that package await prints for a test that waits for long.
-const waits = " waits for "
+var waits = regexp.MustCompile(` waits for \d`)
 
 // tellEvery is how often the progress is printed.
 const tellEvery = time.Minute
@@ -151,7 +152,7 @@ func (r *results) ofTest(e event) {
 		if line := strings.TrimSpace(e.Output); !strings.HasPrefix(line, "--- ") && !strings.HasPrefix(line, "=== ") {
 			t.last = line
 		}
-		if strings.Contains(e.Output, waits) {
+		if waits.MatchString(e.Output) {
 			fmt.Fprint(r.out, e.Output)
 		}
 	case "attr":
