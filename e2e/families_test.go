@@ -227,8 +227,10 @@ func TestAClusterOfIPv6Only(t *testing.T) {
 	w.noLeak()
 	w.oneHolder()
 	for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
-		if s := w.status(role, w.Others(holder)[0]); len(s.Problems) > 0 {
-			t.Errorf("problems of the %s: %v", role, s.Problems)
+		for _, p := range w.status(role, w.Others(holder)[0]).Problems {
+			if p.Object.String() != "Member "+lab.NodeName(holder) { // the killed gateway is reported after a while
+				t.Errorf("problem of the %s: %v", role, p)
+			}
 		}
 	}
 }

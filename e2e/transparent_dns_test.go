@@ -338,6 +338,9 @@ func TestTransparentDNSOnALongLivedSocket(t *testing.T) {
 	for _, network := range []string{"udp", "tcp"} {
 		for j := 1; j <= 3; j++ {
 			r := w.resolverAt(selected(j), network, steeredDNS)
+			if network == "udp" {
+				r = r.lossy()
+			}
 			for _, i := range variants(1, []int{0, 1, 2}) {
 				for range 40 {
 					r.addresses("www.other.example")

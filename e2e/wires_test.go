@@ -70,8 +70,8 @@ func (w *world) noDamage(hosts ...string) {
 	}
 }
 
+// It runs alone. The cables are goroutines of this process, which the gateways of other labs can starve for a lease.
 func TestWiresRelayMergedPacketsInAHandover(t *testing.T) {
-	t.Parallel()
 	sides := variants(1, families)
 	w := startFor(t, lab.Options{Wires: true}, sides)
 	unsent := func() (n uint64) {
