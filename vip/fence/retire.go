@@ -16,7 +16,7 @@ import (
 )
 
 // Retire takes the addresses that are not in use out of a fence that a gateway has left behind, and returns them. It also
-// takes them out of the set "vips" of that gateway's own table. A gateway that starts writes both anew.
+// takes them out of the set "vips" of that gateway's own table. A gateway that starts writes both again.
 //
 // Retire does nothing while a gateway's process exists, however long that has hung. It skips an address that is still claimed.
 func (f *Fence) Retire(inUse []netip.Addr, gatewayTable string) (retired []netip.Addr, err error) {
