@@ -176,12 +176,14 @@ func firstOfEach(damages []damage, key func(damage) string) (first []damage) {
 }
 
 // The tests find the programs' objects by comparing the kernel before and after their start. This one takes one damage
-// for each kind of object, on one node.
+// for each kind of object, and the tunnel device's forwarding, whose event is of another kind.
 func TestEachKindOfDamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	w := startRepairWorld(t, repairCases()[0])
 	w.equalsInstallPage()
-	w.repairs(firstOfEach(slices.DeleteFunc(w.damages, withoutEvent), func(d damage) string { return d.listing }))
+	w.repairs(firstOfEach(slices.DeleteFunc(w.damages, withoutEvent), func(d damage) string {
+		return fmt.Sprint(d.listing, strings.HasSuffix(d.command, "sally0/forwarding"))
+	}))
 }
 
 func TestEveryKernelObjectIsRepaired(t *testing.T) {
