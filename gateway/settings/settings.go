@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/trace"
@@ -15,7 +16,8 @@ import (
 // New returns the gateway's part.
 func New(env part.Env) part.Part {
 	rpFilter := func() []cluster.Problem { return rpFilterProblems(env, env.Owner.VIPs(), env.Plan()) }
-	obstacles := func() []cluster.Problem { return host.Obstacles("gateway", nil) }
+	table := &fullTable{drops: conntrack.Drops}
+	obstacles := func() []cluster.Problem { return table.judge(host.Obstacles("gateway", nil)) }
 	mute := func() []cluster.Problem { return muteProblems(env) }
 	return part.Part{
 		Watched: []host.ProblemSource{rpFilter, obstacles, mute},
