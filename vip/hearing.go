@@ -250,6 +250,12 @@ func (h *Hearing) Verdict(r Request, holder bool) Verdict {
 	return Heard
 }
 
+// InDoubt reports whether the next hop has left a request unanswered, so that the Verdict may soon not be Heard.
+func (h *Hearing) InDoubt(r Request) bool {
+	o := h.hop(r.Hop)
+	return o != nil && (o.misses > 0 || h.refused[r] > h.now || slices.ContainsFunc(o.lines, func(l *line) bool { return l.strikes > 0 && h.usable(l) }))
+}
+
 // Undecided reports whether a next hop must answer this host's own address, and has neither done so nor long been Silent.
 func (h *Hearing) Undecided(addr netip.Addr) bool {
 	own := h.line(Request{Hop: addr})

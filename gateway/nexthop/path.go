@@ -22,6 +22,9 @@ type path struct {
 	// aside is true for a partner on the link if the VIP also has routers. Their answers show whether this host is heard.
 	aside  bool
 	static string // the MAC of the next hop's static neighbour entry, or ""
+
+	sources []netip.Prefix // of the VIP's connections
+	subnets []netip.Prefix // of the interface
 }
 
 // link is an interface with one of the two neighbour protocols.
@@ -32,12 +35,16 @@ type link struct {
 
 // paths returns the paths from one address of a VIP to those of the next hops that can be asked.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
+	sources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
+	if v.Block.IsValid() {
+		sources = append(sources, v.Block)
+	}
 	for _, hop := range hops {
 		iface, resolves := f.host.Resolves(hop.Index)
 		if !resolves || slices.Contains(f.floating, hop.Router) {
 			continue
 		}
-		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface}
+		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, sources: sources, subnets: f.subnets[iface]}
 		if !v.Routed && from.Is6() == p.v6 {
 			p.From = from
 		}

@@ -14,6 +14,9 @@ import (
 // Problems returns the next hops that do not hear this gateway.
 func (w *Watch) Problems() []cluster.Problem { return slices.Clone(*w.problems.Load()) }
 
+// Notes returns the next hops that do not answer, and yet carry traffic.
+func (w *Watch) Notes() []cluster.Problem { return slices.Clone(*w.notes.Load()) }
+
 func (w *Watch) publish(problems []cluster.Problem) {
 	if before := w.problems.Swap(&problems); !slices.Equal(*before, problems) {
 		w.cfg.Changed()
@@ -24,8 +27,9 @@ func (w *Watch) publish(problems []cluster.Problem) {
 // the election wait again, which must not delay the handover when one cut hits several next hops.
 const secondHopAfter = int(5 * time.Second / vip.AskEvery)
 
-// judge needs mu.
-func (w *Watch) judge() (problems []cluster.Problem) {
+func (w *Watch) judge() (problems, notes []cluster.Problem) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	unheardFor := map[netip.Addr]int{}
 	for _, p := range w.paths {
 		verdict := w.hearings[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
@@ -34,6 +38,11 @@ func (w *Watch) judge() (problems []cluster.Problem) {
 			continue
 		}
 		problem := cluster.Problem{Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unheard, Message: message}
+		if w.carries(p) {
+			problem.Message = fmt.Sprintf("the next hop %s on %s leaves ARP or NDP requests unanswered, but the VIP's connections get replies: check for a filter or a rate limit", p.Hop, p.iface)
+			notes = append(notes, problem)
+			continue
+		}
 		if p.aside {
 			problems = append(problems, problem)
 			continue
@@ -49,7 +58,7 @@ func (w *Watch) judge() (problems []cluster.Problem) {
 		problems = append(problems, problem)
 	}
 	w.unheardFor = unheardFor
-	return problems
+	return problems, notes
 }
 
 // Undecided reports whether a next hop of the VIP that must answer has not yet done so, and is no problem yet either.

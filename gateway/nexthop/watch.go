@@ -41,6 +41,10 @@ type Watch struct {
 	// Other goroutines exchange these without mu, so that a claim never waits for a thread of lower priority.
 	found    atomic.Pointer[[]path] // until the next tick takes them
 	problems atomic.Pointer[[]cluster.Problem]
+	notes    atomic.Pointer[[]cluster.Problem]
+
+	traffic map[vipLink]*traffic
+	closing sync.WaitGroup
 
 	mu       sync.Mutex
 	claimed  map[netip.Addr]bool // addresses of VIPs
@@ -65,6 +69,8 @@ const searchSettle = 300 * time.Millisecond
 func New(cfg Config) *Watch {
 	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, hearings: map[link]*vip.Hearing{}, macs: map[neighbour]net.HardwareAddr{}, heardAt: map[neighbour]string{}}
 	w.problems.Store(new([]cluster.Problem))
+	w.notes.Store(new([]cluster.Problem))
+	w.traffic = map[vipLink]*traffic{}
 	w.search = reconcile.New("next hops", cfg.Log, nil)
 	w.search.Settle = searchSettle
 	w.search.Failure = "cannot read the host's interfaces"
@@ -101,6 +107,8 @@ func (w *Watch) Ask(ctx context.Context) error {
 		return err
 	}
 	defer answers.Close()
+	defer w.closing.Wait()
+	defer w.watchTraffic(nil)
 	reconcile.Every(ctx, vip.AskEvery, func(context.Context) {
 		w.publish(w.tick(answers))
 	})
@@ -135,6 +143,15 @@ func (w *Watch) Release(v vip.VIP) {
 func (w *Watch) holds(addr netip.Addr) bool { return w.claimed[addr] && w.cfg.Leased(addr) }
 
 func (w *Watch) tick(answers *layer2.Answers) []cluster.Problem {
+	w.exchange(answers)
+	w.watchTraffic(w.doubted())
+	problems, notes := w.judge()
+	w.notes.Store(&notes)
+	return problems
+}
+
+// exchange takes in the answers, and sends the requests that are due.
+func (w *Watch) exchange(answers *layer2.Answers) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if paths := w.found.Swap(nil); paths != nil {
@@ -148,7 +165,6 @@ func (w *Watch) tick(answers *layer2.Answers) []cluster.Problem {
 			w.send(l, r)
 		}
 	}
-	return w.judge()
 }
 
 func (w *Watch) follow(paths []path) {

@@ -62,6 +62,8 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 	b.answers, err = h.ListenAnswers()
 	segment.Must(t, err)
 	t.Cleanup(b.answers.Close)
+	t.Cleanup(b.closing.Wait)
+	t.Cleanup(func() { b.watchTraffic(nil) })
 	ctx, cancel := context.WithCancel(t.Context())
 	var searching sync.WaitGroup
 	searching.Go(func() { _ = b.Search(ctx) })

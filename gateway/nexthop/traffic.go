@@ -1,0 +1,105 @@
+package nexthop
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+const (
+	// progressLasts is for how many ticks a connection's progress outranks unanswered requests.
+	progressLasts = int(2 * time.Second / vip.AskEvery)
+	// unacknowledged is more than an idle sender sends without an acknowledgement.
+	unacknowledged = 64 << 10
+	maxConnections = 10000
+)
+
+// traffic looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
+// VIP's next hops there answers. An arriving packet alone is no proof: a partner retransmits after a cut in one direction.
+type traffic struct {
+	sample      *layer2.Sample
+	connections map[[2]netip.AddrPort]layer2.Acknowledgement
+	provenFor   int // ticks
+}
+
+type vipLink struct {
+	vip   netip.Addr
+	index int
+}
+
+// progresses reports whether the partner has acknowledged more, or has sent more than it could without acknowledgements.
+func (t *traffic) progresses(a layer2.Acknowledgement) bool {
+	if len(t.connections) >= maxConnections {
+		clear(t.connections)
+	}
+	connection := [2]netip.AddrPort{a.From, a.To}
+	before, known := t.connections[connection]
+	progress := known && (int32(a.Ack-before.Ack) > 0 || int32(a.Seq-before.Seq) > unacknowledged)
+	if progress || !known {
+		t.connections[connection] = a
+	}
+	return progress
+}
+
+// watchTraffic samples the VIPs whose next hops are in doubt. Only Ask calls it, without mu.
+func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
+	for l, t := range w.traffic {
+		if doubted[l] == nil {
+			w.closing.Go(t.sample.Close)
+			delete(w.traffic, l)
+		}
+	}
+	for l, paths := range doubted {
+		t := w.traffic[l]
+		if t == nil {
+			sample, err := w.cfg.Host.SampleTCP(paths[0].sources...)
+			if err != nil {
+				w.cfg.Log.Debug("cannot sample a VIP's traffic", "error", err)
+				continue
+			}
+			t = &traffic{sample: sample, connections: map[[2]netip.AddrPort]layer2.Acknowledgement{}}
+			w.traffic[l] = t
+		}
+		t.provenFor = max(0, t.provenFor-1)
+		for _, a := range t.sample.Read() {
+			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.progresses(a) {
+				t.provenFor = progressLasts
+			}
+		}
+	}
+}
+
+// doubted returns the paths of the held VIPs, for the links on which no next hop answers them. A next hop that answers
+// would explain all traffic.
+func (w *Watch) doubted() map[vipLink][]path {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	paths := map[vipLink][]path{}
+	var answered []vipLink
+	for _, p := range w.paths {
+		switch l := (vipLink{p.vip, p.index}); {
+		case p.aside:
+		case w.hearings[p.link].InDoubt(p.Request) && w.cfg.Leased(p.vip):
+			paths[l] = append(paths[l], p)
+		default:
+			answered = append(answered, l)
+		}
+	}
+	for _, l := range answered {
+		delete(paths, l)
+	}
+	return paths
+}
+
+// carries reports whether connections prove that the path works.
+func (w *Watch) carries(p path) bool {
+	t := w.traffic[vipLink{p.vip, p.index}]
+	return t != nil && t.provenFor > 0 && !p.aside
+}
+
+func (p path) leadsTo(partner netip.Addr) bool {
+	return partner == p.Hop || !slices.ContainsFunc(p.subnets, func(subnet netip.Prefix) bool { return subnet.Contains(partner) })
+}

@@ -1,0 +1,102 @@
+package nexthop
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"testing"
+
+	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// connect returns both ends of a TCP connection from the gateway to an address of the router.
+func (b *bench) connect(from netip.Addr, to string) (client, server net.Conn) {
+	var listener net.Listener
+	segment.Must(b.t, b.router.NS.Do(func() (err error) {
+		listener, err = net.Listen("tcp", net.JoinHostPort(to, "0"))
+		return err
+	}))
+	defer listener.Close()
+	segment.Must(b.t, b.gateway.NS.Do(func() (err error) {
+		client, err = net.DialTCP("tcp", &net.TCPAddr{IP: from.AsSlice()}, listener.Addr().(*net.TCPAddr))
+		return err
+	}))
+	server, err := listener.Accept()
+	segment.Must(b.t, err)
+	b.t.Cleanup(func() { _, _ = client.Close(), server.Close() })
+	return client, server
+}
+
+// converse sends a byte in each direction before each tick, and returns how many ticks had a problem.
+func (b *bench) converse(client, server net.Conn) (problems int) {
+	for range 40 {
+		for _, ends := range [][2]net.Conn{{client, server}, {server, client}} {
+			_, err := ends[0].Write([]byte{0})
+			segment.Must(b.t, err)
+			_, err = io.ReadFull(ends[1], []byte{0})
+			segment.Must(b.t, err)
+		}
+		problems += len(b.tick(b.answers))
+	}
+	return problems
+}
+
+func TestRepliesOutrankUnansweredRequests(t *testing.T) {
+	withBlock := vip4
+	withBlock.Block = netip.MustParsePrefix("192.0.2.64/27")
+	for _, c := range []struct {
+		name                             string
+		vip                              vip.VIP
+		source, router, partner, dropped string
+		proves                           bool
+	}{
+		{"all ARP", vip4, "192.0.2.10", "192.0.2.2", "203.0.113.9", "ether type arp", true},
+		{"the VIP's ARP", vip4, "192.0.2.10", "192.0.2.2", "203.0.113.9", "arp saddr ip 192.0.2.10", true},
+		{"all NDP", vip6, "2001:db8:2::10", "2001:db8:2::2", "2001:db8:5::9", "icmpv6 type nd-neighbor-solicit", true},
+		{"a block's connection", withBlock, "192.0.2.95", "192.0.2.2", "203.0.113.9", "ether type arp", true},
+		{"the host's own connection", withBlock, "192.0.2.96", "192.0.2.2", "203.0.113.9", "ether type arp", false},
+		{"a connection on the link", vip4, "192.0.2.10", "192.0.2.2", "192.0.2.99", "ether type arp", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			b := newBench(t, c.vip, map[bool]string{false: "0.0.0.0/0", true: "::/0"}[c.vip.Addr.Is6()], "ip route add default via "+c.router)
+			b.router.Sh(t, fmt.Sprintf("ip addr add %s dev eth0 nodad", c.partner))
+			b.gateway.Sh(t, fmt.Sprintf("ip addr add %s dev eth0 nodad", c.source))
+			b.Claim(c.vip)
+			client, server := b.connect(netip.MustParseAddr(c.source), c.partner)
+			b.drop(c.dropped)
+			if problems := b.converse(client, server); (problems == 0) != c.proves || (len(b.Notes()) == 1) != c.proves {
+				t.Errorf("%d ticks had a problem, and the notes are %v", problems, b.Notes())
+			}
+			b.reports(c.router, "answer")
+			b.heal()
+			b.reports("", "")
+			if len(b.traffic) > 0 {
+				t.Error("the gateway still samples its traffic")
+			}
+		})
+	}
+}
+
+func TestOnlyAnExchangeIsProgress(t *testing.T) {
+	watched := traffic{connections: map[[2]netip.AddrPort]layer2.Acknowledgement{}}
+	for _, step := range []struct {
+		name     string
+		seq, ack uint32
+		progress bool
+	}{
+		{"the first segment", 1000, 1<<32 - 1, false},
+		{"a retransmission", 1000, 1<<32 - 1, false},
+		{"a keepalive", 999, 1<<32 - 1, false},
+		{"an initial window", 15600, 1<<32 - 1, false},
+		{"a download", 70000, 1<<32 - 1, true},
+		{"an acknowledgement that wraps", 70000, 5, true},
+		{"an old acknowledgement", 70000, 1, false},
+	} {
+		if got := watched.progresses(layer2.Acknowledgement{Seq: step.seq, Ack: step.ack}); got != step.progress {
+			t.Errorf("%s: progress is %t", step.name, got)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package layer2
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+)
+
+// Acknowledgement is the header of a TCP segment with the ACK flag that has arrived on an interface.
+type Acknowledgement struct {
+	Index    int
+	From, To netip.AddrPort
+	Seq, Ack uint32
+}
+
+// Sample collects as many arriving TCP headers as its socket holds. It sees them before the fast path does.
+// While it is open, every packet of the host passes its filter.
+type Sample struct{ socket int }
+
+// sampleSize holds the longest IPv4 header, and a TCP header without options.
+const sampleSize = 80
+
+// SampleTCP opens a Sample of the segments to the prefixes, which are of one address family.
+func (h *Host) SampleTCP(to ...netip.Prefix) (*Sample, error) {
+	s := &Sample{-1}
+	err := h.Inside(func() (err error) {
+		// The socket has no protocol at first, so that it gets no packet before it has its filter.
+		if s.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0); err != nil {
+			return err
+		}
+		return errors.Join(
+			attachFilter(s.socket, tcpTo(to)),
+			unix.SetsockoptInt(s.socket, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1),
+			unix.Bind(s.socket, &unix.SockaddrLinklayer{Protocol: networkOrder(unix.ETH_P_ALL)}))
+	})
+	if err != nil {
+		s.Close()
+		return nil, fmt.Errorf("sample TCP to %v: %w", to, err)
+	}
+	return s, nil
+}
+
+func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
+	const etherType = 0xfffff000 // SKF_AD_PROTOCOL
+	type word struct{ offset, mask, value uint32 }
+	for _, prefix := range prefixes {
+		words := []word{{etherType, 0xffff, unix.ETH_P_IP}, {6, 0x1fff00ff, unix.IPPROTO_TCP}} // and no fragment offset
+		destination := 16
+		if prefix.Addr().Is6() {
+			words = []word{{etherType, 0xffff, unix.ETH_P_IPV6}, {4, 0xff00, unix.IPPROTO_TCP << 8}}
+			destination = 24
+		}
+		addr := prefix.Masked().Addr().AsSlice()
+		for i := 0; 8*i < prefix.Bits(); i += 4 {
+			words = append(words, word{uint32(destination + i), math.MaxUint32 << max(0, 8*i+32-prefix.Bits()), binary.BigEndian.Uint32(addr[i:])})
+		}
+		for i, w := range words {
+			toNextPrefix := uint8(3*(len(words)-1-i) + 1)
+			filter = append(filter,
+				unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: w.offset},
+				unix.SockFilter{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: w.mask},
+				unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: w.value, Jf: toNextPrefix})
+		}
+		filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: sampleSize})
+	}
+	return append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K})
+}
+
+// Close waits for an RCU grace period.
+func (s *Sample) Close() { _ = unix.Close(s.socket) }
+
+// Read returns what has arrived since the last call. It does not wait.
+func (s *Sample) Read() (all []Acknowledgement) {
+	var b [sampleSize]byte
+	for range readLimit {
+		n, from, err := unix.Recvfrom(s.socket, b[:], 0)
+		if err != nil {
+			break
+		}
+		source, destination, start := b[12:16], b[16:20], int(b[0]&0xf)*4
+		if b[0]>>4 == 6 {
+			source, destination, start = b[8:24], b[24:40], 40
+		}
+		const ack, reset = 0x10, 0x04
+		tcp := b[start:]
+		if link, is := from.(*unix.SockaddrLinklayer); is && link.Pkttype == unix.PACKET_HOST && n >= start+20 && tcp[13]&(ack|reset) == ack {
+			all = append(all, Acknowledgement{
+				Index: link.Ifindex, From: addrPort(source, tcp), To: addrPort(destination, tcp[2:]),
+				Seq: binary.BigEndian.Uint32(tcp[4:]), Ack: binary.BigEndian.Uint32(tcp[8:]),
+			})
+		}
+	}
+	return all
+}
+
+func addrPort(addr, port []byte) netip.AddrPort {
+	a, _ := netip.AddrFromSlice(addr)
+	return netip.AddrPortFrom(a, binary.BigEndian.Uint16(port))
+}
