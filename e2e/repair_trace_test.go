@@ -40,6 +40,7 @@ func TestTraceSeesEveryKindOfKernelObject(t *testing.T) {
 			damages = slices.DeleteFunc(damages, func(d damage) bool { return strings.Contains(d.command, layer2.HeldDevice+" name") })
 			t.Logf("%d damages", len(damages))
 			for _, d := range damages {
+				t.Log(d.command) // a test that is silent for ten minutes counts as hung
 				w.traceSees(d)
 			}
 		})
