@@ -30,6 +30,7 @@ func (a *Agent) listParts() []part {
 		{Tasks: []host.Task{{Name: "unknown sources", Run: host.Infallible(a.watchStrangers)}}, Problems: sources{
 			func() []cluster.Problem { return a.strangers.problems(a.cfg.NodeName) },
 		}},
+		a.outsidePart(),
 		a.pathPart(),
 		a.processPart(),
 		{Tasks: []host.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},

@@ -46,10 +46,14 @@ func (s *strangers) count(dropped uint64, known []netip.Addr) {
 	s.known = known
 }
 
-func (s *strangers) problems(node string) []cluster.Problem {
+func (s *strangers) lasting() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.rounds < lastingRounds {
+	return s.rounds >= lastingRounds
+}
+
+func (s *strangers) problems(node string) []cluster.Problem {
+	if !s.lasting() {
 		return nil
 	}
 	return []cluster.Problem{{

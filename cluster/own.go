@@ -20,6 +20,9 @@ func OwnNode(program, node string, addr netip.Addr, nodes []Node, peers []netip.
 	case slices.ContainsFunc(nodes, own):
 		found.drop(nodeObject(node), "status.addresses", UnknownNode,
 			"%s, the --node-ip of this %s, is not among them, so other hosts drop its tunnel packets: add it as InternalIP, or correct --node-ip", addr, program)
+	case program == "gateway" && slices.ContainsFunc(nodes, func(n Node) bool { return n.Outside }):
+		found.drop(nodeObject(node), "", UnknownNode,
+			"this gateway is neither on a Node nor in %s, so other hosts drop its tunnel packets: add %s=%s there on all hosts, or correct --node-name", outsideFlag, node, addr)
 	default:
 		found.drop(nodeObject(node), "", UnknownNode,
 			"there is no such Node, and none has %s, the --node-ip of this %s, so other hosts drop its tunnel packets: add the Node with that InternalIP, or correct --node-name", addr, program)

@@ -18,6 +18,7 @@ func TestOwnNode(t *testing.T) {
 		{"by its second address", []Node{node("n1", typo, first)}, ""},
 		{"no Node", []Node{node("n2", second)}, "Node n1: there is no such Node, and none has 192.0.2.1, the --node-ip of this gateway, so other hosts drop"},
 		{"no Nodes at all", nil, "Node n1: there is no such Node"},
+		{"not among the outside gateways", []Node{{Name: "n2", Outside: true}}, "Node n1: this gateway is neither on a Node nor in --outside-gateways"},
 		{"another address", []Node{node("n1", typo), node("n2", second)}, "Node n1: status.addresses: 192.0.2.1, the --node-ip of this gateway, is not among them"},
 		{"another's address", []Node{node("n1", second), node("n2", first)}, "Node n1: --node-name: 192.0.2.1, the --node-ip of this gateway, is an address of Node n2: give it --node-name n2"},
 		{"another's name", []Node{node("n2", first)}, "Node n1: --node-name: 192.0.2.1, the --node-ip of this gateway, is an address of Node n2"},

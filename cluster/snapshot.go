@@ -154,6 +154,8 @@ type Node struct {
 	Zone string `json:",omitempty"`
 	// OVNShared means that OVN-Kubernetes runs in shared gateway mode, where pods' packets bypass the node's netfilter.
 	OVNShared bool `json:"-"` // not saved: earlier releases reject a view with an unknown field
+	// Outside marks an outside gateway, which has neither a Node object nor an agent.
+	Outside bool `json:"-"`
 }
 
 // Selector is a label selector; the zero value selects everything.

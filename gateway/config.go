@@ -42,11 +42,14 @@ type Config struct {
 	SNAT     snat.Config
 	// Internal are ranges that no route takes, besides those of nodes, pods and VIPs.
 	Internal  []netip.Prefix
+	Outside   cluster.Outside
 	Netfilter string
 	HTTP      string
 	TokenFile string // holds the token that other hosts must give on HTTP; "": they get all but the status page
 	StateDir  string
 	Reporter  Reporter // may be nil
+	// Credentials reports an expiring token of the source. It may be nil.
+	Credentials func() []cluster.Problem
 	// Tell records Events, and must not block. It may be nil.
 	Tell func([]report.Event)
 	// FairShares keeps a namespace from taking the last source ports or conntrack entries from the others.

@@ -21,7 +21,9 @@ func (r *Replica) pageView(ctx context.Context) (v page.View) {
 		snap, _ := r.view.Snapshot()
 		nodes := make([]string, 0, len(snap.Nodes))
 		for _, n := range snap.Nodes {
-			nodes = append(nodes, n.Name)
+			if !n.Outside {
+				nodes = append(nodes, n.Name)
+			}
 		}
 		s := r.Status(ctx)
 		if r.cfg.Reporter != nil { // in a cluster

@@ -66,6 +66,9 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 	if a, ok := p.(aloneProgram); ok {
 		mux.HandleFunc("POST /alone", localProgramOnly(serveAlone(a)))
 	}
+	if f, ok := p.(forwardingProgram); ok {
+		mux.HandleFunc("GET "+OutsidePath("{name}", "/{path}"), access.data(false, access.forward(f)))
+	}
 	mux.Handle("GET /metrics", refuseRebinding(withWriteDeadline(promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}))))
 	if more, ok := p.(interface {
 		Handlers() map[string]http.Handler

@@ -38,9 +38,11 @@ type View struct {
 	// roster has all pods after Narrow, and is nil otherwise. sourceFillsRoster means that the source's views have no pods.
 	roster            *roster.Roster
 	sourceFillsRoster bool
+	outside           cluster.Outside
 
 	mu           sync.Mutex
 	snap         cluster.Snapshot
+	joined       cluster.Memo[joinedNodes]
 	have         bool
 	live         bool
 	podsDue      bool      // snap has changed since the last call of Pods
@@ -76,7 +78,7 @@ func (v *View) File() string { return v.file }
 func (v *View) Snapshot() (cluster.Snapshot, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.snap, v.have
+	return v.withOutside(v.snap), v.have
 }
 
 // Live reports whether the view comes from the source rather than from the saved file.
@@ -117,6 +119,7 @@ func (v *View) trackAge(ctx context.Context) error {
 // view of an earlier run.
 func (v *View) Saved() (cluster.Snapshot, bool) {
 	s, err := lastview.Restore(v.file)
+	s.Nodes, _ = v.outside.Join(s.Nodes)
 	return s, err == nil
 }
 
@@ -241,7 +244,9 @@ func (v *View) save(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
-		s, _ := v.Snapshot()
+		v.mu.Lock()
+		s := v.snap
+		v.mu.Unlock()
 		began := time.Now()
 		var err error
 		// On a busy host, an ordinary thread would wait long for a CPU, and the garbage collector's pause would wait for it.

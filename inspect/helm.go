@@ -23,6 +23,7 @@ var HelmValues = map[string]string{
 	"--names-port":          "names.port",
 	"--names-server":        "names.servers",
 	"--node-ports":          "cluster.nodePorts",
+	"--outside-gateways":    "gateway.outside",
 	"--pod-cidr":            "cluster.podCIDRs",
 	"--priority":            "gateway.priority",
 	"--replicas":            "gateway.replicas",

@@ -42,8 +42,8 @@ func Connect(kubeconfig, userAgent string, log *slog.Logger) (*Client, error) {
 		if errors.Is(err, rest.ErrNotInCluster) {
 			return nil, errors.New("--source kube: not running in a pod: give --kubeconfig FILE")
 		}
-	} else {
-		config, err = clientcmd.BuildConfigFromFlags("", kubeconfig)
+	} else if config, err = clientcmd.BuildConfigFromFlags("", kubeconfig); err != nil {
+		err = fmt.Errorf("--kubeconfig %s: %w", kubeconfig, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--source kube: load the API server's client configuration: %w", err)

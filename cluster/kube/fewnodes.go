@@ -19,6 +19,7 @@ import (
 // At any sign that these are too few, the source follows all Nodes for the rest of its life.
 type fewNodes struct {
 	selector      string
+	mayMatchNone  bool
 	internal      []netip.Prefix
 	own, gateways *table[cluster.Node]
 
@@ -33,7 +34,7 @@ func (s *Source) WatchFewNodes(selector string, internal []netip.Prefix) error {
 		return fmt.Errorf("%w: give a label selector such as role=egress", err)
 	}
 	s.few = &fewNodes{
-		selector: selector, internal: internal, tooFew: make(chan struct{}),
+		selector: selector, mayMatchNone: s.WithOutsideGateways, internal: internal, tooFew: make(chan struct{}),
 		own: newTable(s.nodes.kind, s.changed, s.nodes.convert), gateways: newTable(s.nodes.kind, s.changed, s.nodes.convert),
 	}
 	return nil
@@ -100,7 +101,7 @@ func (f *fewNodes) values() ([]cluster.Node, []cluster.Problem, bool) {
 		f.giveUp("") // the view has a Problem about that
 	case len(own) > 0 && slices.ContainsFunc(gateways, func(n cluster.Node) bool { return n.Name == own[0].Name }):
 		f.giveUp("") // a gateway's node exchanges packets with all nodes
-	case len(gateways) == 0:
+	case len(gateways) == 0 && !f.mayMatchNone:
 		f.giveUp("no Node matched " + f.selector + ": label the gateways' Nodes")
 	case len(outside) > 0:
 		f.giveUp(fmt.Sprintf("--internal-cidr lacks %s: add the CIDRs of all nodes and pods", outside[0]))

@@ -34,6 +34,8 @@ const (
 type Source struct {
 	// WithAPIServers adds the API server's endpoints to the view of one node. The view of all nodes always has them.
 	WithAPIServers bool
+	// WithOutsideGateways means that the selector of WatchFewNodes need not match any Node. Set it before that call.
+	WithOutsideGateways bool
 
 	client *Client
 	node   string

@@ -85,6 +85,7 @@ func (t *troubles) explain(resource string, err error) (object, message string) 
 	var unknown x509.UnknownAuthorityError
 	var hostname x509.HostnameError
 	var network net.Error
+	var lookup *net.DNSError
 	var status apierrors.APIStatus
 	switch {
 	case apierrors.IsNotFound(err) && resource == v1alpha1.Plural:
@@ -97,6 +98,8 @@ func (t *troubles) explain(resource string, err error) (object, message string) 
 		return server, fmt.Sprintf("it answers %q for %s: check its health and its log", status.Status().Reason, resource)
 	case errors.As(err, &unknown), errors.As(err, &hostname):
 		return server, "its TLS certificate is not trusted by the kubeconfig or the pod's service account: correct the certificate authority or the server's address"
+	case errors.As(err, &lookup):
+		return server, "its hostname does not resolve: correct the server in the kubeconfig, or check this host's DNS"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return server, "it refuses connections: start it, or correct its address"
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):

@@ -23,6 +23,7 @@ func agentCommand() *cobra.Command {
 	var segmentPort segmentPortFlag
 	var join []string
 	var strict bool
+	var outsidePort uint16
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Steer the traffic of this node's selected pods to the VIPs",
@@ -54,6 +55,7 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 			source, fromKube := r.source.(*kube.Source)
 			if fromKube {
 				source.WithAPIServers = strict
+				source.WithOutsideGateways = len(r.outside) > 0
 			}
 			if gatewayNodes != "" {
 				if !fromKube || len(r.internal) == 0 {
@@ -67,7 +69,7 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Tunnel: r.tunnel, Taint: taint,
 				Internal: r.internal, PodRanges: ranges, Netfilter: c.netfilter, HTTP: c.http, TokenFile: c.tokenFile, StateDir: c.stateDir,
 				Teller: teller, Retry: retry, FastPath: fast, Gate: waiting, BPFDir: bpfDir, Strict: strict,
-				Names: agent.Names{Port: c.namesPort, Resolver: r.resolver}, Segment: segment,
+				Names: agent.Names{Port: c.namesPort, Resolver: r.resolver}, Segment: segment, Outside: r.outside, OutsideHTTPPort: outsidePort,
 			}, r.source, log)
 			if err != nil {
 				return err
@@ -82,6 +84,7 @@ When the agent stops, its rules stay in the kernel; "sallyport cleanup" removes 
 	cmd.Flags().BoolVar(&strict, "strict", false,
 		"drop the external traffic of pods whose annotation names a route that they cannot use, except DNS and the API server; "+
 			"drop traffic that reaches a route's destination through IPVS; end connections that are older than their pod's route")
+	cmd.Flags().Uint16Var(&outsidePort, "outside-http-port", 9871, "HTTP port of the --outside-gateways")
 	first.register(cmd.Flags())
 	cmd.Flags().BoolVar(&first.gate, "cni-gate", true,
 		"after a reboot, make pods wait until the node's rules are in place; false removes the CNI plugin that an earlier agent installed. Needs --cni-conf-dir")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/cluster/manifest"
 	"github.com/sallyport/sallyport/host"
@@ -40,6 +41,7 @@ type nodeFlags struct {
 	internal         []string
 	namesPort        uint16
 	namesServers     []string
+	outside          []string
 }
 
 func (c *nodeFlags) register(f *pflag.FlagSet, http, vipUsage string) {
@@ -66,6 +68,7 @@ func (c *nodeFlags) register(f *pflag.FlagSet, http, vipUsage string) {
 	f.Uint16Var(&c.namesPort, "names-port", 7966,
 		"TCP port at the VIPs for new pods and the addresses of FQDN destinations, and the agents' NFQUEUE number; the same on all nodes")
 	f.StringSliceVar(&c.namesServers, "names-server", nil, "DNS servers that resolve FQDN destinations, ADDR[:PORT]; default: those in /etc/resolv.conf")
+	f.StringSliceVar(&c.outside, "outside-gateways", nil, "gateway hosts that have no Node, as NAME=ADDR for each address; the same on all hosts")
 	f.IntVar(&c.rulePriority, "rule-priority", d.RulePriority, "priority of Sallyport's ip rules; must be below 32766")
 }
 
@@ -77,6 +80,20 @@ type nodeConfig struct {
 	source   host.Source
 	tunnel   tunnel.Config
 	resolver lookup.Resolver
+	outside  cluster.Outside
+}
+
+// checkOutside compares --outside-gateways with a gateway's other flags. An agent reports a clash as a problem instead,
+// because its pods would use the node's IP if it did not start.
+func (r nodeConfig) checkOutside(nodeName string) error {
+	if !r.nodeIP.IsValid() {
+		return nil // resolve has reported that
+	}
+	var floating []netip.Addr
+	for _, v := range r.vips {
+		floating = append(floating, v.Addr, v.Inside())
+	}
+	return r.outside.CheckGateway(nodeName, r.nodeIP, floating)
 }
 
 // connect returns the client for the API server, and creates it on the first call.
@@ -109,6 +126,9 @@ func (c *nodeFlags) resolve(program, podsOf string, log *slog.Logger) (nodeConfi
 		errs = append(errs, err)
 	}
 	if r.internal, err = parsePrefixes("--internal-cidr", c.internal); err != nil {
+		errs = append(errs, err)
+	}
+	if r.outside, err = cluster.ParseOutside(c.outside); err != nil {
 		errs = append(errs, err)
 	}
 	if c.namesPort == 0 {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
@@ -64,7 +65,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 				return err
 			}
 			r, err := c.resolve("gateway", "", log)
-			errs := []error{err, segmentPort.check(r, gossipPort), checkHealthPort(healthPort, c.namesPort, r.vips)}
+			errs := []error{err, segmentPort.check(r, gossipPort), checkHealthPort(healthPort, c.namesPort, r.vips), r.checkOutside(c.nodeName)}
 			if len(c.vips) == 0 {
 				errs = append(errs, errors.New("--vip is missing: give at least one address to hold, such as 192.0.2.10@eth0"))
 			}
@@ -132,6 +133,10 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 				reporter = kube.NewStatus(c.cluster, events, log)
 				tell = events.Tell
 			}
+			var credentials func() []cluster.Problem
+			if c.cluster != nil && c.kubeconfig != "" { // the kubelet renews a pod's token
+				credentials = func() []cluster.Problem { return c.cluster.TokenProblems(name) }
+			}
 			patience, _ := time.ParseDuration(os.Getenv(restartPatience)) // it is not set in the first process
 			replica, err := gateway.New(cmd.Context(), gateway.Config{
 				Version: version(), NodeName: c.nodeName, NodeIP: r.nodeIP, VIPs: r.vips, Replicas: replicas, Members: members, Timing: timing, Priority: way,
@@ -144,7 +149,7 @@ Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 				Internal: r.internal, Netfilter: c.netfilter, HTTP: c.http, TokenFile: c.tokenFile, StateDir: filepath.Clean(c.stateDir),
 				SegmentPort: segmentPort.port,
 				FlowsPort:   flowsPort, Audit: recorded, HandoverTimeout: handover, SpreadDelay: spreadDelay, FastPath: fast, Resolver: r.resolver,
-				RestartPatience: patience, PreviousMembers: previous, FairShares: fairShares, Tell: tell,
+				RestartPatience: patience, PreviousMembers: previous, FairShares: fairShares, Tell: tell, Outside: r.outside, Credentials: credentials,
 			}, r.source, log)
 			if err != nil {
 				return err

@@ -151,6 +151,9 @@ func clusterProblems(o survey.Overview) (wrong []glance.Fault) {
 		for _, m := range side.members {
 			if m.Problem != "" {
 				subject := fmt.Sprintf("%s %s/%s on %s", m.Program, m.Namespace, m.Pod, cmp.Or(m.Node, "no node"))
+				if m.Outside {
+					subject = "outside gateway " + m.Node
+				}
 				wrong = append(wrong, glance.Fault{Subject: subject, Message: m.Problem, Reason: m.Program, Name: m.Pod})
 			}
 			if m.Status != nil {

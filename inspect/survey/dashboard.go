@@ -51,12 +51,16 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 	if err != nil {
 		return Member{}, err
 	}
+	outside := slices.ContainsFunc(members, func(m Member) bool { return m.Outside })
+	named := slices.ContainsFunc(members, func(m Member) bool { return m.Outside && m.Node == d.Gateway })
+	members = slices.DeleteFunc(members, func(m Member) bool { return m.Outside || m.Program != "gateway" })
+	if named || (outside && len(members) == 0) {
+		return Member{}, errors.New("the page of an outside gateway cannot be forwarded: open http://HOST:9871/ in a browser, and give the token of the Helm value http.tokenSecret")
+	}
 	var names []string
 	members = slices.DeleteFunc(members, func(m Member) bool {
-		if m.Program == "gateway" {
-			names = append(names, m.Pod)
-		}
-		return m.Program != "gateway" || m.Problem != "" || d.Gateway == "" && !m.Ready || d.Gateway != "" && d.Gateway != m.Pod && d.Gateway != m.Node
+		names = append(names, m.Pod)
+		return m.Problem != "" || d.Gateway == "" && !m.Ready || d.Gateway != "" && d.Gateway != m.Pod && d.Gateway != m.Node
 	})
 	if len(members) == 0 && d.Gateway != "" {
 		return Member{}, fmt.Errorf("no running gateway is called %s or is on a node of that name: there are %s", d.Gateway, strings.Join(names, ", "))

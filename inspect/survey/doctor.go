@@ -28,7 +28,7 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 			if m.Problem != "" {
 				return nil, errors.New(m.Problem)
 			}
-			return forwarder.Get(ctx, m.Namespace, m.Pod, m.port, "/doctor")
+			return m.get(ctx, forwarder, "/doctor")
 		}})
 	}
 	// Only the gateways' status has the selected pods, among them those of nodes without an agent.

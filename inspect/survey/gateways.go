@@ -45,6 +45,9 @@ func AskGateways(ctx context.Context, c Config, cluster Installation, forwarder 
 
 // Dial connects to the member's HTTP port.
 func (m Member) Dial(ctx context.Context, dialer Dialer) (io.ReadWriteCloser, error) {
+	if m.Outside {
+		return nil, fmt.Errorf("gateway %s is outside the cluster, and accepts no change from there: run the command on its host", m.Node)
+	}
 	return dialer.Dial(ctx, m.Namespace, m.Pod, m.port)
 }
 

@@ -48,7 +48,10 @@ type Member struct {
 	Ready     bool         `json:"ready"`
 	Problem   string       `json:"problem,omitempty"` // why it is not ready, or did not answer
 	Status    *host.Status `json:"status,omitempty"`  // its answer
+	// Outside marks a gateway outside the cluster. Pod and Node then both have its name.
+	Outside bool `json:"outside,omitempty"`
 
+	via  []Member // the agents through which an outside gateway is asked
 	port int
 	err  error
 	// nodeLost is true if the control plane has marked the pod as not ready, while its kubelet last said otherwise.
@@ -86,7 +89,7 @@ func (c Config) members(ctx context.Context, cluster Installation) ([]Member, er
 	if err != nil {
 		return nil, err
 	}
-	members := make([]Member, 0, len(pods))
+	members := outsideMembers(pods)
 	for i := range pods {
 		members = append(members, member(&pods[i]))
 	}
@@ -143,15 +146,27 @@ func (c Config) askAll(ctx context.Context, members []Member, forwarder Forwarde
 	asked.Wait()
 }
 
+func (m Member) get(ctx context.Context, forwarder Forwarder, path string) ([]byte, error) {
+	if m.Outside {
+		return m.getThroughAgents(ctx, forwarder, path)
+	}
+	return forwarder.Get(ctx, m.Namespace, m.Pod, m.port, path)
+}
+
 func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwarder) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
-	body, err := forwarder.Get(ctx, m.Namespace, m.Pod, m.port, "/status")
+	body, err := m.get(ctx, forwarder, "/status")
 	if err == nil {
 		var s host.Status
 		if err = json.Unmarshal(body, &s); err == nil {
 			m.Status = &s
 		}
+	}
+	var unready error
+	if err == nil && m.Outside { // no kubelet probes it
+		_, unready = m.get(ctx, forwarder, "/readyz")
+		m.Ready = unready == nil
 	}
 	switch {
 	case apierrors.IsNotFound(err) && m.nodeLost:
@@ -164,6 +179,8 @@ func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwa
 		m.Ready, m.err, m.Problem = false, err, "does not answer: "+err.Error()
 	case m.Status.Apply.Error != "":
 		m.Ready, m.Problem = false, "not applied: "+m.Status.Apply.Error
+	case unready != nil:
+		m.Problem = "is not ready: " + unready.Error()
 	case !m.Ready:
 		m.Problem = "its readiness probe fails: see its problems, or kubectl describe pod"
 	case !m.Status.Live:

@@ -84,7 +84,7 @@ func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder
 			if m.Problem != "" {
 				return nil, errors.New(m.Problem)
 			}
-			return forwarder.Get(ctx, m.Namespace, m.Pod, m.port, path)
+			return m.get(ctx, forwarder, path)
 		}})
 	}
 	facts := gather(ctx, q, c.Timeout, targets)

@@ -1,0 +1,93 @@
+package survey
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+)
+
+// An outside gateway has no pod. A survey finds its name in the agents' pods, and asks it through those agents.
+
+const (
+	outsideVariable = "SALLYPORT_OUTSIDE_GATEWAYS"
+	// A dead node's pod stays ready for almost a minute. So up to mostAgentsTried are asked, each nextAgentAfter the last.
+	mostAgentsTried = 3
+	nextAgentAfter  = time.Second
+)
+
+// outsideMembers returns the outside gateways that any agent lists.
+func outsideMembers(pods []corev1.Pod) (members []Member) {
+	agents := map[string][]Member{}
+	for i := range pods {
+		if m := member(&pods[i]); m.Program == "agent" {
+			for _, h := range outsideOf(&pods[i]) {
+				agents[h.Name] = append(agents[h.Name], m)
+			}
+		}
+	}
+	for name, all := range agents {
+		ready := slices.DeleteFunc(slices.Clone(all), func(m Member) bool { return !m.Ready })
+		via := append(ready, slices.DeleteFunc(slices.Clone(all), func(m Member) bool { return m.Ready || m.Problem != "" })...)
+		members = append(members, Member{Program: "gateway", Namespace: all[0].Namespace, Pod: name, Node: name, Outside: true, via: via[:min(len(via), mostAgentsTried)]})
+	}
+	return members
+}
+
+func outsideOf(p *corev1.Pod) cluster.Outside {
+	for _, c := range p.Spec.Containers {
+		for _, variable := range c.Env {
+			if variable.Name == outsideVariable {
+				hosts, _ := cluster.ParseOutside(strings.Split(variable.Value, ",")) // the agent fails with that error
+				return hosts
+			}
+		}
+	}
+	return nil
+}
+
+// getThroughAgents returns the first answer, or else the first error.
+func (m Member) getThroughAgents(ctx context.Context, forwarder Forwarder, path string) ([]byte, error) {
+	if len(m.via) == 0 {
+		return nil, errors.New("no agent is running that could forward the request: run the command on the gateway's host")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		body []byte
+		err  error
+	}
+	answers := make(chan answer, len(m.via))
+	var first error
+	for asked, failed := 0, 0; failed < len(m.via); {
+		if asked < len(m.via) {
+			agent := m.via[asked]
+			asked++
+			go func() {
+				body, err := agent.get(ctx, forwarder, host.OutsidePath(m.Node, path))
+				if err != nil {
+					err = fmt.Errorf("through the agent on %s: %w", agent.Node, err)
+				}
+				answers <- answer{body, err}
+			}()
+		}
+		select {
+		case a := <-answers:
+			if a.err == nil {
+				return a.body, nil
+			}
+			first = cmp.Or(first, a.err)
+			failed++
+		case <-time.After(nextAgentAfter):
+		}
+	}
+	return nil, first
+}

@@ -1,0 +1,26 @@
+package snat
+
+import (
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/netfilter"
+)
+
+// OutsideChains returns the chains that only an outside gateway needs, because it lacks two things that a node has:
+//   - An agent, which drops what was tunnelled to the host's own address. The host would forward that for any sender.
+//   - The CNI's routes to the pods, by which ICMP errors such as "fragmentation needed" reach them.
+func OutsideChains(cfg Config, v6 bool) []nf.Chain {
+	if !slices.ContainsFunc(cfg.Nodes, func(n cluster.Node) bool { return n.Outside && n.Name == cfg.Node }) {
+		return nil
+	}
+	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
+	return []nf.Chain{
+		{Name: "outside-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
+			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &none}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "this host has no pods, so the tunnel ends only at a VIP"},
+		}},
+		{Name: "outside-errors", Hook: nf.OutputRoute, Rules: []nf.Rule{
+			{Match: nf.Match{Protocol: nf.ICMP(v6), Zone: cfg.Zone, DstSet: podSet}, Action: nf.SetMark(cfg.ReplyMark()), Why: "send ICMP errors to pods through the tunnel"},
+		}},
+	}
+}
