@@ -64,6 +64,7 @@ func TestThePodsSayWhatTheProgramsUnderstand(t *testing.T) {
 	// that only who keeps it on the hosts can name, and what a site with two machines gives by extraArgs.
 	elsewhere := []string{"--name", "--node-name", "--node-ip", "--kubeconfig", "--http-token-file", "--vote-only"}
 	elsewhere = append(elsewhere, "--mover", "--health-port", "--segment-port", "--join") // see TestACloudsSettings
+	elsewhere = append(elsewhere, "--outside-gateways", "--outside-http-port")            // see TestOutsideGatewaysReplaceThePods
 	for name, kind := range map[string]string{
 		"egress-sallyport-gateway": "StatefulSet", "egress-sallyport-agent": "DaemonSet",
 		"egress-sallyport-cleanup": "DaemonSet", "egress-sallyport-uninstall": "Job",

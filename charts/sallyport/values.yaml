@@ -12,6 +12,8 @@ gateway:
   fairShares: true
   # Number of gateways, each on its own node. A VIP has a holder only while more than half are up
   replicas: 3
+  # [Gateway hosts outside the cluster](../../docs/outside.md), each as `NAME=ADDR`. They count towards `replicas`, and pods are the rest. Requires `http.tokenSecret`
+  outside: []
   # The former `replicas`, in the first of the two upgrades that change the number of gateways. Otherwise 0
   previousReplicas: 0
   # Allow an even number of gateways. It tolerates no more failures than the next lower odd number

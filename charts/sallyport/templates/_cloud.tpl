@@ -98,7 +98,7 @@
 {{- if and (not (include "sallyport.cloud.mover" .)) (or $cloud.secret $cloud.env $cloud.serviceAccountAnnotations) }}
 {{- fail "cloud.provider: credentials or variables are given, but no mover would use them: choose aws, hetzner or command" }}
 {{- end }}
-{{- if and (eq $provider "hetzner") (not $cloud.secret) }}
+{{- if and (eq $provider "hetzner") (not $cloud.secret) (include "sallyport.gateway.pods" . | int) }}
 {{- fail "cloud.secret: Hetzner's mover needs an API token: name a Secret with the key HCLOUD_TOKEN" }}
 {{- end }}
 {{- range $name, $_ := $cloud.env }}

@@ -35,5 +35,8 @@ Kubernetes 1.33 the API server tells it. */}}
 {{- range $vip := include "sallyport.vips" . | splitList " " }}
 {{- $ranges = append $ranges (printf "%s/%s" $vip (contains ":" $vip | ternary "128" "32")) }}
 {{- end }}
+{{- range .Values.gateway.outside }}
+{{- $ranges = append $ranges (printf "%s/%s" (splitList "=" . | last) (contains ":" . | ternary "128" "32")) }}
+{{- end }}
 {{- concat $ranges (.Values.cluster.podCIDRs | default list) | uniq | join "," }}
 {{- end }}

@@ -81,6 +81,7 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- end }}
 {{- end }}
 {{- end }}
+{{- include "sallyport.validate.outside.running" (list . $agents $set) }}
 {{- end }}
 
 {{/* The lines of a key file. Called with namespace, Secret and its key. */}}

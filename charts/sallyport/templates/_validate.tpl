@@ -33,7 +33,7 @@
 {{- end }}
 {{- range $part := regexReplaceAll ",(routed|cloud|zone=|anchor=|block=|onlink|pace=)[^,]*" $vip "" | splitList "," }}
 {{- range $address := splitList "@" (regexReplaceAll "^(via|gateway)=" $part "") | first | include "sallyport.address.expand" | splitList " " }}
-{{- if regexMatch "^((0|127|22[4-9]|2[3-5][0-9]|169\\.254)\\.|[fF][eE][89abAB][0-9a-fA-F]:|[fF][fF][0-9a-fA-F]{2}:|[0:]*:[01]?$)" $address }}
+{{- if include "sallyport.address.unusable" $address }}
 {{- fail (printf "gateway.vips: %s is not a usable host address: give a unicast address on the gateways' layer 2 network" $address) }}
 {{- end }}
 {{- if not (hasPrefix "gateway=" $part) }}
@@ -49,6 +49,9 @@
 
 {{- include "sallyport.validate.routed" . }}
 {{- include "sallyport.validate.cloud" . }}
+{{- if $v.gateway.outside }}
+{{- include "sallyport.validate.outside" . }}
+{{- end }}
 
 {{- /* The mask's highest value is for replies, and 0 is no mark. Only the lowest run of bits counts, as in 0xf1f. */}}
 {{- $room := sub (int64 $v.kernel.markMask | printf "%b" | regexFind "1+0*$" | trimAll "0" | printf "0b%s" | int64) 1 }}

@@ -68,3 +68,8 @@
 {{- include "sallyport.address.expand" (splitList "," $vip | first | splitList "@" | first) }}
 {{- end }}
 {{- end }}
+
+{{/* "true" for an address that no host can be reached at. */}}
+{{- define "sallyport.address.unusable" -}}
+{{- if regexMatch "^((0|127|22[4-9]|2[3-5][0-9]|169\\.254)\\.|[fF][eE][89abAB][0-9a-fA-F]:|[fF][fF][0-9a-fA-F]{2}:|[0:]*:[01]?$)" . }}true{{ end }}
+{{- end }}

@@ -1,6 +1,10 @@
-{{/* The names of the first gateways. Called with the StatefulSet's name and their number. */}}
+{{/* The names of the first gateways. Called with the root and their number. */}}
 {{- define "sallyport.members" -}}
-{{- range $i := until (index . 1 | int) }}{{ if $i }},{{ end }}{{ index $ 0 }}-{{ $i }}{{ end }}
+{{- $names := include "sallyport.outside.names" (first .) | splitList "," | compact }}
+{{- range $i := until (index . 1 | int) }}
+{{- $names = append $names (printf "%s-gateway-%d" (include "sallyport.fullname" (first $)) $i) }}
+{{- if $i }},{{ end }}{{ index $names $i }}
+{{- end }}
 {{- end }}
 
 {{/* Refuses a change of the voters or of the timing that the running gateways cannot roll to. Called with the root, the

@@ -9,6 +9,10 @@ metadata:
   labels:
     {{- include "sallyport.labels" . | nindent 4 }}
     app.kubernetes.io/component: agent
+  {{- if .Values.gateway.outside }}
+  annotations:
+    sallyport.dev/outside: {{ include "sallyport.outside.record" . | quote }}
+  {{- end }}
 spec:
   updateStrategy:
     type: RollingUpdate
@@ -46,17 +50,21 @@ spec:
             {{- end }}
             {{- end }}
             {{- if include "sallyport.cloud.vips" . }}
-            - --join=kube:{{ .Release.Namespace }}/sallyport.dev/gateways={{ include "sallyport.fullname" . }}
+            - --join={{ include "sallyport.join" . }}
             {{- end }}
             {{- with include "sallyport.segment.port" . }}
             - --segment-port={{ . }}
             {{- end }}
             {{- if eq (toString .Values.agent.watchAllNodes) "false" }}
-            {{- if not (and .Values.cluster.internalCIDRs (omit (.Values.gateway.nodeSelector | default dict) "kubernetes.io/os")) }}
+            {{- $selector := .Values.gateway.nodeSelector | default dict }}
+            {{- if not (include "sallyport.gateway.pods" . | int) }}
+            {{- $selector = dict "sallyport.dev/no-such-label" "true" }}
+            {{- end }}
+            {{- if not (and .Values.cluster.internalCIDRs (omit $selector "kubernetes.io/os")) }}
             {{- fail "agent.watchAllNodes=false: set gateway.nodeSelector to a label of the gateways' nodes, and cluster.internalCIDRs to the CIDRs of all nodes and pods" }}
             {{- end }}
             {{- $labels := list }}
-            {{- range $key, $value := .Values.gateway.nodeSelector }}
+            {{- range $key, $value := $selector }}
             {{- $labels = append $labels (printf "%s=%v" $key $value) }}
             {{- end }}
             - --gateway-nodes={{ join "," $labels }}
@@ -90,6 +98,11 @@ spec:
             {{- end }}
           env:
             {{- include "sallyport.nodeEnv" . | nindent 12 }}
+            {{- with .Values.gateway.outside }}
+            # An agent of an earlier release ignores a variable, and fails closed. With an unknown flag, it would steer nothing.
+            - {name: SALLYPORT_OUTSIDE_GATEWAYS, value: {{ join "," . | quote }}}
+            - {name: SALLYPORT_OUTSIDE_HTTP_PORT, value: {{ int $.Values.gateway.httpPort | quote }}}
+            {{- end }}
           ports:
             - {name: http, containerPort: {{ int .Values.agent.httpPort }}, protocol: TCP}
           startupProbe:

@@ -1,4 +1,4 @@
-{{- if .Values.allowlist.expose }}
+{{- if and .Values.allowlist.expose (include "sallyport.gateway.pods" . | int) }}
 # Where partners ask what they must admit. Gateways that are not ready do not know.
 apiVersion: v1
 kind: Service

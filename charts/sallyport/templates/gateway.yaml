@@ -1,6 +1,7 @@
 {{- include "sallyport.platform" . }}
 {{- $name := printf "%s-gateway" (include "sallyport.fullname" .) }}
 {{- $mover := include "sallyport.cloud.mover" . }}
+{{- if include "sallyport.gateway.pods" . | int }}
 # A StatefulSet alone promises at most one pod of each name, and the names are who has a
 # vote: a Deployment's replacement beside a gateway that is only cut off would be one
 # voter more, and two quorums.
@@ -17,7 +18,7 @@ metadata:
     # Gateways of 0.3.0 and earlier cannot change it while they run.
     sallyport.dev/electorate-rolls: "true"
 spec:
-  replicas: {{ max (int .Values.gateway.replicas) (int .Values.gateway.previousReplicas) }}
+  replicas: {{ include "sallyport.gateway.pods" . }}
   serviceName: {{ $name }}
   # With OrderedReady, a corrected rollout would wait forever for the pod that has stopped the bad one.
   podManagementPolicy: Parallel
@@ -67,51 +68,7 @@ spec:
           {{- include "sallyport.image.fields" . | nindent 10 }}
           args:
             - gateway
-            {{- range .Values.gateway.vips }}
-            - {{ printf "--vip=%s" . | quote }}
-            {{- end }}
-            {{- with include "sallyport.segment.port" . }}
-            - --segment-port={{ . }}
-            {{- end }}
-            {{- with $mover }}
-            - {{ print "--mover=" . | quote }}
-            {{- end }}
-            {{- with .Values.cloud.healthPort }}
-            - --health-port={{ int . }}
-            {{- end }}
-            - --replicas={{ int .Values.gateway.replicas }}
-            - --members={{ include "sallyport.members" (list $name .Values.gateway.replicas) }}
-            {{- with int .Values.gateway.previousReplicas }}
-            - --previous-members={{ include "sallyport.members" (list $name .) }}
-            {{- end }}
-            - --join=kube:{{ .Release.Namespace }}/sallyport.dev/gateways={{ include "sallyport.fullname" . }}
-            - --gossip-port={{ int .Values.gossip.port }}
-            - --gossip-key-file=/etc/sallyport/gossip/{{ include "sallyport.gossipKey" . }}
-            - --replicate={{ .Values.replication.enabled }}
-            {{- /* --reuse-values omits these three values if the release before did not have them. */}}
-            - --fair-shares={{ ne (toString .Values.gateway.fairShares) "false" }}
-            - --spread={{ ne (toString .Values.gateway.spread) "false" }}
-            - --spread-delay={{ .Values.gateway.spreadDelaySeconds | default 60 | int64 | duration }}
-            - --flows-port={{ int .Values.replication.port }}
-            - --timing={{ .Values.gateway.timing }}
-            - --priority={{ .Values.gateway.priority }}
-            - --handover-timeout={{ int .Values.gateway.handoverSeconds }}s
-            - --fast-path={{ .Values.agent.fastPath }}
-            {{- if ne .Values.gateway.audit.output "none" }}
-            - --audit-log={{ if eq .Values.gateway.audit.output "stdout" }}-{{ else }}{{ .Values.stateDir }}/audit/connections.jsonl{{ end }}
-            - --audit-keep={{ .Values.gateway.audit.keep }}
-            - --audit-keep-for={{ .Values.gateway.audit.keepFor }}
-            - --audit-start={{ .Values.gateway.audit.starts }}
-            - --audit-queue={{ int .Values.gateway.audit.queue }}
-            {{- end }}
-            - --conntrack-zone={{ int .Values.gateway.conntrackZone }}
-            - --node-ports={{ .Values.cluster.nodePorts }}
-            {{- include "sallyport.httpArg" (dict "root" . "port" .Values.gateway.httpPort) | nindent 12 }}
-            - --allowlist-listen={{ if .Values.allowlist.expose }}:{{ int .Values.allowlist.port }}{{ end }}
-            {{- include "sallyport.commonArgs" . | nindent 12 }}
-            {{- with .Values.gateway.extraArgs }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "sallyport.gateway.args" . | trim | nindent 12 }}
           env:
             - name: SALLYPORT_NAME
               valueFrom:
@@ -215,3 +172,4 @@ spec:
     matchLabels:
       {{- include "sallyport.selector" . | nindent 6 }}
       app.kubernetes.io/component: gateway
+{{- end }}

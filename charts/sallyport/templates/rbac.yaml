@@ -1,7 +1,14 @@
 {{- include "sallyport.platform" . }}
 {{- /* No wildcards, no secrets. Gateways read all pods, of which each agent asks for its
 node's only; RBAC cannot say so. */ -}}
-{{- range $component := list "gateway" "agent" }}
+{{- $components := list "agent" }}
+{{- if include "sallyport.gateway.pods" . | int }}
+{{- $components = prepend $components "gateway" }}
+{{- end }}
+{{- if .Values.gateway.outside }}
+{{- $components = append $components "outside" }}
+{{- end }}
+{{- range $component := $components }}
 {{- $name := printf "%s-%s" (include "sallyport.fullname" $) $component }}
 ---
 apiVersion: v1
@@ -49,7 +56,7 @@ rules:
     resources: [nodes]
     verbs: [patch]
   {{- end }}
-  {{- if eq $component "gateway" }}
+  {{- if ne $component "agent" }}
   # A route to a Service's address is named.
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
