@@ -143,14 +143,17 @@
   packages: [./election/..., ./vip/..., ./flows/..., ./gateway/...]
 - name: lasting
   proves: traffic flows while one gateway can carry it, and the tools report exactly the outages, on ten sites with faults that stay
-  run: for seed in 0 1 2 3 4 5 6 7 8 9; do make chaos LASTING=1 SEED=$seed LAST=6 || exit; done
-  minutes: 15
+  run: >-
+    for seed in 0 1 2 3 4 5 6 7 8 9; do make chaos LASTING=1 SEED=$seed LAST=6 || exit; done &&
+    bin/chaos --lasting --seed 0 --last 6 --outside 1,2,3
+  minutes: 17
   packages: [./election/..., ./gateway/..., ./inspect/...]
   files: [e2e/chaos]
 - name: healthy
   proves: on twenty sites with harmless oddities, routine work and an upgrade end no connection, no VIP moves unasked, and the tools are quiet
   run: >-
     for seed in $(seq 0 19); do make chaos HEALTHY=1 SEED=$seed || exit; done &&
+    bin/chaos --healthy --seed 2 --outside 1,2,3 &&
     release=$(go run ./released/build 0.4.0) && make chaos HEALTHY=1 SEED=6 FROM=${release#* }
   minutes: 25
   packages: [./agent/..., ./gateway/..., ./inspect/...]
@@ -174,6 +177,14 @@
   minutes: 7
   packages: [./cmd/sallyport-cloud, ./gateway/cloud, ./vip/mover]
   files: [charts/sallyport/templates/_cloud.tpl, docs/cloud-aws.md, e2e/cloudapi, examples/digitalocean]
+- name: outside
+  proves: the guide for outside gateways works behind its firewall, through a power cut, an API outage, an expired token and an upgrade; a failover is as fast as inside
+  run: >-
+    SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=2 '-run=^TestOutside' ./e2e &&
+    make scenarios SCENARIOS=TestOutsideGateways
+  minutes: 10
+  packages: [./inspect/survey, ./cluster/kube]
+  files: [docs/outside.md, examples/outside-files.sh, charts/sallyport/templates, packaging/linux, agent/outside.go, e2e/outside_test.go, e2e/k8s/outside_test.go, e2e/k8s/dmz_test.go]
 - name: cni
   proves: flannel, Calico, MetalLB, an ingress controller and each mode of kube-proxy beside us; partners call back
   run: make scenarios SCENARIOS='^(TestOtherCNIs|TestMetalLB)$$' NEIGHBOURS=1

@@ -96,7 +96,7 @@ func calm(o lab.Options) lab.Options {
 func (w *world) prepare() {
 	w.t.Helper()
 	w.must(w.Manifests.WriteRoute("payments", payments))
-	for j := 1; j <= w.Options.Nodes; j++ {
+	for _, j := range w.ClusterNodes() {
 		w.must(w.Annotate(selected(j), "payments"))
 	}
 }
@@ -178,7 +178,7 @@ func (w *world) awaitReady() {
 	for _, j := range w.Options.GatewayNodes {
 		w.await(w.ready(lab.Gateway, j))
 	}
-	for j := 1; j <= w.Options.Nodes; j++ {
+	for _, j := range w.ClusterNodes() {
 		w.await(w.ready(lab.Agent, j))
 	}
 }

@@ -35,7 +35,7 @@ func TestTransparentHandovers(t *testing.T) {
 	}
 }
 
-// The same holds for pools, blocks, routed VIPs and cloud VIPs. The last two use the relay until the network has followed the handover.
+// The same holds for outside gateways, pools, blocks, routed VIPs and cloud VIPs. The last two use the relay until the network has followed the handover.
 func TestTransparentKindsOfVIP(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -44,6 +44,7 @@ func TestTransparentKindsOfVIP(t *testing.T) {
 	blocks := lab.BlocksOf(theVIP, theVIP6)
 	for name, o := range map[string]lab.Options{
 		"pool":     {VIPs: []netip.Addr{theVIP.Next(), theVIP6.Next()}},
+		"outside":  {Nodes: 6, GatewayNodes: []int{4, 5, 6}, Outside: []int{4, 5, 6}},
 		"routed":   {Routed: true, Nodes: 3},
 		"cloud":    {Cloud: &lab.CloudOptions{}, Nodes: 3},
 		"anchored": {Cloud: &lab.CloudOptions{NAT: true}, Nodes: 3},
@@ -60,6 +61,7 @@ func TestTransparentKindsOfVIP(t *testing.T) {
 type talks struct {
 	*world
 	fast, handover bool
+	first, heir    int // the holders before and after a handover
 	paths          []talkPath
 	clock          conversation.Clock
 	stalls         *witness.W
@@ -68,14 +70,16 @@ type talks struct {
 func newTalks(t *testing.T, o lab.Options, fast, handover bool) *talks {
 	k := &talks{world: startTalkLab(t, o, fast), fast: fast, handover: handover}
 	k.stalls = k.witness()
-	k.moveVIPs(1)
+	k.first = k.Options.GatewayNodes[0]
+	k.heir = k.Options.GatewayNodes[1]
+	k.moveVIPs(k.first)
 	proxy := k.startTalkProxy()
 	k.startClock(netip.AddrPortFrom(proxy.Addr.Addr(), clockPort))
 	for _, f := range families {
 		k.paths = append(k.paths, k.talkPaths(f, proxy)...)
 	}
 	for _, p := range k.paths {
-		k.awaitPath(p, 1)
+		k.awaitPath(p, k.first)
 	}
 	return k
 }
@@ -186,7 +190,7 @@ func (k *talks) compareAll() {
 	}
 	if k.handover {
 		for _, p := range k.paths {
-			k.awaitPath(p, 2)
+			k.awaitPath(p, k.heir)
 		}
 	}
 }
@@ -196,7 +200,7 @@ func (k *talks) compareAll() {
 func (k *talks) compare(batch []conversation.Conversation) {
 	const mostTries = 4
 	for try := 1; len(batch) > 0; try++ {
-		k.moveVIPs(1)
+		k.moveVIPs(k.first)
 		began, stalled, terms := time.Now(), k.clock.Stalled(), k.terms()
 		comparisons := k.run(batch)
 		if k.handover {
@@ -223,7 +227,7 @@ func (k *talks) compare(batch []conversation.Conversation) {
 		}
 		k.noLeakExcept(func(r lab.Refusal) bool { return disturbed && k.ofExpiredCallback(r) })
 		k.must(k.Partner.ForgetRefused())
-		if !k.fast && (k.fastPackets(lab.Gateway, 1).On || k.fastPackets(lab.Agent, 2).On) {
+		if !k.fast && (k.fastPackets(lab.Gateway, k.first).On || k.fastPackets(lab.Agent, 2).On) {
 			k.t.Error("the fast path is on despite --fast-path=false")
 		}
 	}
@@ -238,7 +242,7 @@ func (k *talks) ofExpiredCallback(r lab.Refusal) bool {
 
 // terms is the sum of the VIPs' election terms.
 func (k *talks) terms() (sum uint64) {
-	for _, v := range k.status(lab.Gateway, 1).VIPs {
+	for _, v := range k.status(lab.Gateway, k.first).VIPs {
 		sum += v.Term
 	}
 	return sum
@@ -301,7 +305,7 @@ func (k *talks) run(batch []conversation.Conversation) (all []comparison) {
 	if k.handover {
 		approaching.Wait()
 		close(begun)
-		k.moveVIPs(2)
+		k.moveVIPs(k.heir)
 		for _, c := range all {
 			close(c.resume)
 			k.clock.AwaitTick()

@@ -111,7 +111,10 @@ func startTalkLab(t *testing.T, o lab.Options, fast bool) *world {
 		run(lab.Router, "nft add rule inet cloud own ip saddr %s accept; add rule inet cloud own ip6 saddr %s accept", callee, lab.Twin(callee))
 	}
 	hosts := []string{lab.Router, lab.PartnerHost}
-	for j := 1; j <= w.Options.Nodes; j++ {
+	for _, j := range w.Options.Outside {
+		hosts = append(hosts, lab.NodeName(j))
+	}
+	for _, j := range w.ClusterNodes() {
 		hosts = append(hosts, lab.NodeName(j), selected(j), unselected(j))
 		node, err := w.Namespace(lab.NodeName(j))
 		w.must(err)
@@ -188,7 +191,7 @@ func (w *world) startTalkProxy() *lab.Proxy {
 	return w.startProxy(3, "payments", args...)
 }
 
-// talkPaths returns all paths of one family. n1 holds the VIPs at first, and n2 after a handover.
+// talkPaths returns all paths of one family. The first gateway holds the VIPs at first, and the second after a handover.
 func (w *world) talkPaths(f side, proxy *lab.Proxy) (paths []talkPath) {
 	host := func(name string) conversation.Host {
 		ns, err := w.Namespace(name)

@@ -44,6 +44,7 @@ type traffic struct {
 // answered returns an error for the first flow of these nodes that has no answer since the moment, or whose new
 // connection fails. The turn's connections are kept for the later turns.
 func (t *traffic) answered(nodes []int, turn int, since time.Time) error {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), t.IsOutside)
 	for _, partner := range t.site.inFamilies(lab.PartnerAddr) {
 		for i, vip := range t.site.egressIPs() {
 			if err := t.podAnswered(workerNode, pinned(i), partner, []netip.Addr{vip}, 0); err != nil {

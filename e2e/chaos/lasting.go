@@ -205,8 +205,10 @@ func (r *lastingRun) handOver(ctx context.Context, vip netip.Addr, to int) {
 
 // awaitReturn waits until node j's programs are ready again. Other troubles may keep the gateway from that.
 func (r *lastingRun) awaitReturn(ctx context.Context, j int) error {
-	if err := r.world.await(ctx, wholeWithin, r.ready(ctx, lab.Agent, j)); err != nil {
-		return err
+	if !r.world.IsOutside(j) {
+		if err := r.world.await(ctx, wholeWithin, r.ready(ctx, lab.Agent, j)); err != nil {
+			return err
+		}
 	}
 	err := r.world.await(ctx, backWithin, r.ready(ctx, lab.Gateway, j))
 	if len(r.present) > 1 {

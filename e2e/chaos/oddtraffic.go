@@ -14,7 +14,7 @@ import (
 // The pods, hosts and packets of the oddities that need more than a script.
 
 func (r *healthyRun) retryDeniedPort(ctx context.Context) error {
-	for j := 1; j <= workerNode; j++ {
+	for _, j := range r.world.ClusterNodes() {
 		for _, to := range r.site.inFamilies(lab.PartnerAddr) {
 			r.every(ctx, time.Second, func() { _, _ = r.world.Dial(selected(j), netip.AddrPortFrom(to, 25), time.Second/2) })
 		}
@@ -24,7 +24,7 @@ func (r *healthyRun) retryDeniedPort(ctx context.Context) error {
 
 // addGuests puts a host behind the NAT of two selected pods, as with Docker in Docker or KubeVirt.
 func (r *healthyRun) addGuests(context.Context) error {
-	for _, j := range []int{1, workerNode} {
+	for _, j := range slices.DeleteFunc([]int{1, workerNode}, r.world.IsOutside) {
 		guest, err := r.world.AddGuest(selected(j))
 		if err != nil {
 			return err

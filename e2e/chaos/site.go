@@ -171,7 +171,7 @@ var endpoints = []string{"endpoint-1", "endpoint-2"}
 func (s Site) populate(l *lab.Lab) error {
 	_, err := l.AddPod(lab.PodSpec{Name: gapped, Node: workerNode, Annotations: map[string]string{lab.RoutesAnnotation: gapped}})
 	errs := []error{err, writeGappedRoute(l), s.writePool(l, siteVIPs)}
-	for j := 1; j <= workerNode; j++ {
+	for _, j := range l.ClusterNodes() {
 		errs = append(errs, l.Annotate(selected(j), "pool"))
 	}
 	for i, addr := range s.egressIPs() {

@@ -59,7 +59,7 @@ func (r *siteRun) allReady(ctx context.Context) func() error {
 }
 
 func (w *world) restartAgents() error {
-	for j := 1; j <= workerNode; j++ {
+	for _, j := range w.ClusterNodes() {
 		if err := errors.Join(w.end(lab.Agent, j), w.starter(lab.Agent, j)()); err != nil {
 			return err
 		}

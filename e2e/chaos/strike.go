@@ -107,6 +107,9 @@ func (w *world) starter(role lab.Role, nodes ...int) func() error {
 }
 
 func (w *world) start(j int) error {
+	if w.IsOutside(j) {
+		return w.starter(lab.Gateway, j)()
+	}
 	return errors.Join(w.starter(lab.Gateway, j)(), w.starter(lab.Agent, j)())
 }
 

@@ -39,7 +39,7 @@ func (r *healthyRun) ownAddr(j int) []netip.Addr {
 }
 
 func (r *healthyRun) addUsualPaths() {
-	for j := 1; j <= workerNode; j++ {
+	for _, j := range r.world.ClusterNodes() {
 		r.paths = append(r.paths, path{selected(j), lab.PartnerHost, lab.PartnerAddr, siteVIPs})
 	}
 	for i, addr := range r.site.egressIPs() {
@@ -51,12 +51,17 @@ func (r *healthyRun) addUsualPaths() {
 	r.addBystanderPaths(lab.PartnerHost, lab.PublicAddr)
 }
 
-// bystanders returns node j itself and its unselected pod.
-func bystanders(j int) []string { return []string{lab.NodeName(j), unselected(j)} }
+// bystanders returns node j itself and its unselected pod, which an outside gateway lacks.
+func (w *world) bystanders(j int) []string {
+	if w.IsOutside(j) {
+		return []string{lab.NodeName(j)}
+	}
+	return []string{lab.NodeName(j), unselected(j)}
+}
 
 func (r *healthyRun) addBystanderPaths(server string, to netip.Addr) {
 	for j := 1; j <= workerNode; j++ {
-		for _, client := range bystanders(j) {
+		for _, client := range r.world.bystanders(j) {
 			r.paths = append(r.paths, path{client, server, to, r.ownAddr(j)})
 		}
 	}
@@ -65,7 +70,7 @@ func (r *healthyRun) addBystanderPaths(server string, to netip.Addr) {
 // keepBystanders gives each bystander a busy connection.
 func (r *healthyRun) keepBystanders() (err error) {
 	for j := 1; j <= workerNode; j++ {
-		for _, client := range bystanders(j) {
+		for _, client := range r.world.bystanders(j) {
 			err = errors.Join(err, r.keepBusy(client, lab.PublicAddr))
 		}
 	}

@@ -26,6 +26,8 @@ type Options struct {
 	Nodes int
 	// Spare is how many of the last nodes stay off, without a Node object, until Join.
 	Spare int
+	// DMZ lists spare nodes that never join, and are in the lab's DMZ.
+	DMZ []int
 	// VIPs that the partner admits, default 192.0.2.10.
 	VIPs []netip.Addr
 	// CNI of the nodes, default Bridge.
@@ -83,7 +85,7 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 			return nil, fmt.Errorf("build the CNI %s: %w", o.CNI.Name, err)
 		}
 	}
-	l, err := lab.Up(lab.Options{Prefix: o.Prefix, Nodes: o.Nodes, VIPs: o.VIPs, PodsPerNode: -1, BareNodes: true})
+	l, err := lab.Up(lab.Options{Prefix: o.Prefix, Nodes: o.Nodes, VIPs: o.VIPs, PodsPerNode: -1, BareNodes: true, Outside: o.DMZ, DMZ: len(o.DMZ) > 0})
 	if err != nil {
 		return nil, err
 	}

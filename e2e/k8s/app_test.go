@@ -58,7 +58,7 @@ spec:
 func (w *world) deploy(a app) app {
 	w.t.Helper()
 	if a.replicas == 0 {
-		a.replicas = w.Lab.Options.Nodes
+		a.replicas = len(w.Lab.ClusterNodes())
 	}
 	routes := "null"
 	if a.routes != "" {

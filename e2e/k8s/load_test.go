@@ -3,6 +3,7 @@ package k8s
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -25,7 +26,7 @@ func (w *world) load() *load {
 	w.t.Helper()
 	l := &load{w: w, pods: map[int]pod{}, app: w.deploy(app{name: "bank", to: partner, routes: "payments",
 		echo: 5 * time.Millisecond, connects: 50 * time.Millisecond, stream: 5 * time.Millisecond})}
-	w.first(l.app, asVIP)
+	w.first(l.app, func(pod) netip.Addr { return w.vip })
 	for _, p := range w.pods(l.app) {
 		l.pods[p.node] = p
 	}
@@ -68,7 +69,7 @@ func (l *load) kept(nodes ...int) {
 			l.w.t.Errorf("the stream from n%d broke: %s", j, r.Broken)
 		}
 		for source := range r.Sources() {
-			if source != theVIP {
+			if source != l.w.vip {
 				l.w.t.Errorf("the partner saw the pod on n%d as %s", j, source)
 			}
 		}

@@ -34,6 +34,7 @@ type world struct {
 	t   *testing.T
 	ctx context.Context
 	arp *lab.ARPWatch
+	vip netip.Addr // the source that a load must have
 }
 
 // need skips where no cluster can be started. What builds something comes behind it.
@@ -61,7 +62,7 @@ func start(t *testing.T, o cluster.Options) *world {
 		cancel()
 		t.Fatal(err)
 	}
-	w := &world{Cluster: c, t: t, ctx: ctx}
+	w := &world{Cluster: c, t: t, ctx: ctx, vip: theVIP}
 	frames, err := os.CreateTemp("", "sallyport-segment-*.pcap")
 	w.must(err)
 	w.must(frames.Close())

@@ -50,6 +50,8 @@ func OutsideAddr(j int) netip.Addr { return host(outsideNet, j) }
 // there are two networks.
 func (l *Lab) NodeIP(j int) netip.Addr {
 	switch {
+	case l.inDMZ(j):
+		return host(DMZ, j)
 	case l.Options.TwoNetworks:
 		return host(insideNet, j)
 	case l.Options.TwoUplinks:

@@ -47,6 +47,10 @@ type Options struct {
 	Nodes int
 	// GatewayNodes run a gateway replica; default all.
 	GatewayNodes []int
+	// Outside are the GatewayNodes that are outside gateways. They have no Node, no agent, no CNI and no route to any pod.
+	Outside []int
+	// DMZ puts the Outside hosts into the subnet of that name, behind the router. Give them VIPs in that subnet.
+	DMZ bool
 	// PodsPerNode that exist from the beginning: pod-1-1, pod-1-2, ...; default 2,
 	// negative for none.
 	PodsPerNode int
@@ -192,11 +196,19 @@ func (o Options) Validate() error {
 			errs = append(errs, fmt.Errorf("gateway on node %d: there are nodes 1 to %d", j, o.Nodes))
 		}
 	}
+	for _, j := range o.Outside {
+		if !slices.Contains(o.GatewayNodes, j) {
+			errs = append(errs, fmt.Errorf("outside gateway %d: give some of the gateways %v", j, o.GatewayNodes))
+		}
+	}
 	for _, v := range o.VIPs {
-		in, bytes := inBoth(outsideNet, v) || o.Routed && (inBoth(spareVIPNet, v) || Covers[1].Contains(v) || inBoth(SharedNet, v)), v.AsSlice()
+		in, bytes := inBoth(outsideNet, v) || (o.DMZ && inBoth(DMZ, v)) || o.Routed && (inBoth(spareVIPNet, v) || Covers[1].Contains(v) || inBoth(SharedNet, v)), v.AsSlice()
 		if last := bytes[len(bytes)-1]; !in || last < 10 || last > 250 {
 			errs = append(errs, fmt.Errorf("VIP %s: give one of 192.0.2.10 to 192.0.2.250, or a twin of one", v))
 		}
+	}
+	if o.DMZ && (o.Routed || o.TwoNetworks) {
+		errs = append(errs, errors.New("a lab with a DMZ is not routed, and has no second network"))
 	}
 	if o.Routed && o.TwoNetworks {
 		errs = append(errs, errors.New("a routed lab has no second network: choose one of the two"))

@@ -95,7 +95,7 @@ func (l *Lab) run(key programKey, line []string) (*Program, error) {
 	}
 	defer out.Close()
 	cmd := node.Command(line[0], line[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.Env = out, out, slices.Concat(os.Environ(), l.spreadEnv(), l.ciliumEnv(key.node), l.Options.Env)
+	cmd.Stdout, cmd.Stderr, cmd.Env = out, out, slices.Concat(os.Environ(), l.spreadEnv(), l.outsideEnv(), l.ciliumEnv(key.node), l.Options.Env)
 	if slices.Contains(line, InheritedCgroup) {
 		cgroup, err := l.openCgroup()
 		if err != nil {
@@ -179,7 +179,7 @@ func (l *Lab) StartAll() error {
 			return err
 		}
 	}
-	for j := 1; j <= l.Options.Nodes; j++ {
+	for _, j := range l.ClusterNodes() {
 		if _, err := l.StartAgent(j); err != nil {
 			return err
 		}

@@ -57,7 +57,7 @@ func (l *Lab) build() error {
 	}
 	for j := 1; j <= l.Options.Nodes; j++ {
 		g.Go(func() error {
-			if err := l.buildNode(j); err != nil {
+			if err := l.buildNode(j); err != nil || l.IsOutside(j) {
 				return err
 			}
 			if err := l.Manifests.WriteNode(NodeName(j), PodCIDR(j), l.nodeAddrs(j)); err != nil {
@@ -132,6 +132,7 @@ func (l *Lab) buildOutside() error {
 		r.up("eth1", netip.PrefixFrom(routerPartner, 24)),
 		p.up("eth0", netip.PrefixFrom(PartnerAddr, 24), netip.PrefixFrom(PublicAddr, 24)),
 		p.route(netip.Prefix{}, routerPartner),
+		l.buildDMZ(r),
 	)
 }
 
@@ -144,8 +145,11 @@ func (l *Lab) buildNode(j int) error {
 	if l.Options.Routed {
 		connect, nodes = l.connectRouted, routedNet
 	}
+	if l.inDMZ(j) {
+		connect = l.connectDMZ
+	}
 	errs := []error{connect(n, j)}
-	if l.Options.BareNodes {
+	if l.Options.BareNodes || l.IsOutside(j) {
 		// Other software makes all further interfaces, and gets the kernel's default.
 		return errors.Join(append(errs, n.Sysctls("ipv6/conf/default/accept_dad=1"))...)
 	}
@@ -156,7 +160,7 @@ func (l *Lab) buildNode(j int) error {
 		return err
 	}
 	errs = append(errs, n.up("cni0", netip.PrefixFrom(host(PodCIDR(j), 1), 24)))
-	for k := 1; k <= l.Options.Nodes; k++ {
+	for _, k := range l.ClusterNodes() {
 		if k != j && !l.Options.Routed { // a routed lab's router has these routes
 			errs = append(errs, n.route(PodCIDR(k), l.NodeIP(k)))
 		}

@@ -68,6 +68,9 @@ Needs root; leaves nothing behind but its report of a violation.`,
 			if !o.Healthy && (o.From != "" || len(o.Oddities) > 0) {
 				return errors.New("--from and --oddities need --healthy")
 			}
+			if len(o.Lab.Outside) > 0 && !o.Healthy && !o.Lasting {
+				return errors.New("--outside needs --healthy or --lasting")
+			}
 			if plan && o.Healthy {
 				day, err := chaos.DayOf(o.Seed, o.Oddities...)
 				if err == nil {
@@ -115,6 +118,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
 	f.BoolVar(&o.Lasting, "lasting", false, "faults that stay, on a site that the seed draws")
 	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
+	f.IntSliceVar(&o.Lab.Outside, "outside", nil, "with --healthy or --lasting, the gateways that are outside the cluster: some of 1,2,3")
 	f.StringVar(&o.Reports, "reports", os.TempDir(), "folder for the report of a violation")
 	f.StringVar(&o.Lab.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Lab.Prefix, "prefix", "spc", "first part of the names of all its namespaces")
