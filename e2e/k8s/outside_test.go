@@ -38,6 +38,17 @@ func TestOutsideGateways(t *testing.T) {
 		d.kubectl("wait", "egressroute/payments", "--for=condition=Ready", "--timeout=10m")
 		l = d.load()
 	})
+	d.step("options of the script", func() {
+		for command, want := range map[string]string{
+			"examples/outside-files.sh gw9":                                                 "gw9 is not in the Helm value gateway.outside",
+			"NAMESPACE=default examples/outside-files.sh gw1":                               "namespace default has no release",
+			"SERVER=https://api.invalid examples/outside-files.sh gw1 | tar -xO kubeconfig": "server: https://api.invalid",
+		} {
+			if said, _ := d.API.Shell("env", "-C", d.dir, "sh", "-c", command).CombinedOutput(); !strings.Contains(string(said), want) {
+				d.t.Errorf("%s prints %s, want %s", command, said, want)
+			}
+		}
+	})
 	d.step("new pod", func() { // the API has no address of a pod until its hook has ended
 		d.apply(fmt.Sprintf(eager, "eager", "payments", "n1", cluster.PodImage, partner, fmt.Sprintf("postStart: {exec: {command: [/pod, call, %s, %s]}}", partner, dmzVIP)))
 		d.kubectl("wait", "pod/eager", "--for=condition=Ready", "--timeout=10m")
