@@ -81,6 +81,9 @@ SALLYPORT_{{ upper $flag | replace "-" "_" }}={{ quote $value }}
 {{- end }}
 
 {{- define "sallyport.validate.outside" -}}
+{{- if gt (len .Values.gateway.outside) 64 }}
+{{- fail "gateway.outside: it has too many entries: give at most 64" }}
+{{- end }}
 {{- $taken := dict }}
 {{- range include "sallyport.vips" . | splitList " " }}
 {{- $_ := set $taken (include "sallyport.address.split" .) "a VIP" }}
