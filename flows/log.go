@@ -54,6 +54,9 @@ func NewLog(term uint64, limit int, now time.Duration) *Log {
 	return &Log{Term: term, limit: limit, first: 1, index: map[Key]int{}, standbys: map[*Cursor]bool{}, touched: newKeySet(), termBegan: now, resumable: true}
 }
 
+// SetLimit changes the limit of NewLog, from the next batch on.
+func (l *Log) SetLimit(bytes int) { l.limit = bytes }
+
 // Add records a change that the kernel reported, and returns how many changes wait for Seal.
 func (l *Log) Add(now time.Duration, c Change) int {
 	l.touch(now, c.Flow.Key)

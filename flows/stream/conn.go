@@ -6,16 +6,19 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/flows"
 )
 
-const (
-	// handshakeTimeout is how long the other end may take to prove that it has a key.
-	handshakeTimeout = 5 * time.Second
-	// beatEvery is how often an idle holder sends a Beat.
+// handshakeTimeout is how long the other end may take to prove that it has a key.
+const handshakeTimeout = 5 * time.Second
+
+// Only tests change these.
+var (
+	// beatEvery is how often an idle holder, or an end that is busy with its table, sends a Beat.
 	beatEvery = 3 * time.Second
 	// silenceTimeout is how long the other end may be silent before the stream is closed. A process that is paused for
 	// a shorter time keeps its streams.
@@ -28,14 +31,20 @@ type conn struct {
 	in, out []byte
 	decoder flows.Decoder
 	bytes   *atomic.Uint64 // counts both directions; may be nil
+	// watched means that another goroutine closes the connection when the other end is silent.
+	watched bool
 }
 
 func (c *conn) send(m flows.Message) error { return c.sendFrame(flows.Encode(m)) }
 
-// sendFrame blocks while the other end does not read, for at most silenceTimeout.
+// sendFrame blocks while the other end does not read, for at most silenceTimeout unless the connection is watched.
 func (c *conn) sendFrame(frame []byte) error {
 	c.out = append(binary.BigEndian.AppendUint32(c.out[:0], uint32(len(frame))), frame...)
-	if err := c.SetWriteDeadline(time.Now().Add(silenceTimeout)); err != nil {
+	var deadline time.Time
+	if !c.watched {
+		deadline = time.Now().Add(silenceTimeout)
+	}
+	if err := c.SetWriteDeadline(deadline); err != nil {
 		return err
 	}
 	n, err := c.Write(c.out)
@@ -43,6 +52,26 @@ func (c *conn) sendFrame(frame []byte) error {
 		c.bytes.Add(uint64(n))
 	}
 	return err
+}
+
+// beatDuring sends Beats while work, which must not send, goes through a whole table. On a busy host that takes longer than
+// silenceTimeout, and the next stream would begin with the same work.
+func (c *conn) beatDuring(term uint64, work func() error) error {
+	done := make(chan struct{})
+	var beating sync.WaitGroup
+	defer beating.Wait()
+	defer close(done)
+	beating.Go(func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(beatEvery):
+				_ = c.send(flows.Message{Kind: flows.Beat, Term: term}) // the next message fails too
+			}
+		}
+	})
+	return work()
 }
 
 // receive returns the next message, which is valid until the next call.

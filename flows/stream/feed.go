@@ -42,6 +42,10 @@ type Feed struct {
 // hundred thousand connections.
 const maxLogBytes = 8 << 20
 
+// logBytesPerFlow raises that limit for a large table. A snapshot takes a standby as long as about four changes for each flow.
+// If the changes of that time did not fit, each snapshot would cause the next.
+const logBytesPerFlow = 128
+
 // Kernel is the holder's conntrack table.
 type Kernel interface {
 	// Flows returns all flows, including those whose events have not been added to the Feed yet.

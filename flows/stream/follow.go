@@ -110,8 +110,6 @@ func (w *Following) Run(ctx context.Context) error {
 		case err != nil:
 		case m.Kind == flows.Ask:
 			priority.Ordinary(func() { err = w.upload(c, m) })
-		case m.Kind == flows.Begin || m.Kind == flows.End: // these concern the whole table
-			priority.Ordinary(func() { err = w.answer(ctx, c, standby, m) })
 		default:
 			err = w.answer(ctx, c, standby, m)
 		}
@@ -138,13 +136,24 @@ func (w *Following) Run(ctx context.Context) error {
 }
 
 // answer applies a message to the table, and then confirms it.
-func (w *Following) answer(ctx context.Context, c *conn, standby *flows.Standby, m flows.Message) error {
+func (w *Following) answer(ctx context.Context, c *conn, standby *flows.Standby, m flows.Message) (err error) {
 	w.setPosition(standby.Position(), false) // not exact while the changes are applied
-	if err := w.step(ctx, standby, m); err != nil {
+	if m.Kind == flows.Begin || m.Kind == flows.End {
+		err = w.stepThroughTable(ctx, c, standby, m)
+	} else {
+		err = w.step(ctx, standby, m)
+	}
+	if err != nil {
 		return err
 	}
 	w.setPosition(standby.Position(), standby.Exact())
 	return c.send(standby.Answer(m))
+}
+
+// stepThroughTable is step for a message that concerns the whole table.
+func (w *Following) stepThroughTable(ctx context.Context, c *conn, standby *flows.Standby, m flows.Message) (err error) {
+	priority.Ordinary(func() { err = c.beatDuring(m.Term, func() error { return w.step(ctx, standby, m) }) })
+	return err
 }
 
 func (w *Following) step(ctx context.Context, standby *flows.Standby, m flows.Message) error {

@@ -203,6 +203,7 @@ func (s *Server) serve(ctx context.Context, raw net.Conn, proven func()) error {
 			return err
 		}
 	}
+	c.watched = true // by readAcks
 	heard := make(chan error, 1)
 	ctx, stopSending := context.WithCancel(ctx)
 	defer stopSending()
@@ -314,11 +315,16 @@ func (st *stream) snapshot(ctx context.Context) error {
 	f.seal()
 	begin := st.cursor.Rewind()
 	f.mu.Unlock()
-	all, err := f.kernel.Flows()
-	if err != nil {
-		return err
-	}
-	if err := f.kernel.Flush(ctx); err != nil {
+	var all []flows.Flow
+	if err := st.conn.beatDuring(begin.Term, func() (err error) {
+		if all, err = f.kernel.Flows(); err != nil {
+			return err
+		}
+		f.mu.Lock()
+		f.log.SetLimit(max(maxLogBytes, logBytesPerFlow*len(all)))
+		f.mu.Unlock()
+		return f.kernel.Flush(ctx)
+	}); err != nil {
 		return err
 	}
 	f.mu.Lock()
