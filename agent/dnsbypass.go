@@ -18,11 +18,13 @@ const firstBypassScan, lastBypassScan = 5 * time.Second, time.Minute
 // pods with FQDN destinations open connections to external addresses while no DNS response has ever been queued.
 type dnsBypass struct {
 	firstPod chan struct{} // receives when the node gets its first such pod
+	mask     uint32        // of the VIPs' marks
 
 	mu     sync.Mutex
-	view   cluster.Snapshot
-	pods   []netip.Addr // whose responses are inspected, sorted
-	sender netip.Addr   // one of them that has opened such a connection
+	inside func() func(netip.Addr) bool // see cluster.Snapshot.Inside
+	pods   []netip.Addr                 // whose responses are inspected, sorted
+	sender netip.Addr                   // one of them that has opened such a connection
+	hinted bool                         // such a connection was observed since the last scan
 }
 
 // ovsDevices are the devices by which the CNIs that are built on Open vSwitch connect to a node's network stack.
@@ -47,7 +49,16 @@ func (b *dnsBypass) learn(view cluster.Snapshot, pods []netip.Addr) {
 		default:
 		}
 	}
-	b.view, b.pods = view, pods
+	b.inside = sync.OnceValue(view.Inside)
+	b.pods = pods
+}
+
+func (b *dnsBypass) observe(e *conntrack.Entry) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if _, inspected := slices.BinarySearchFunc(b.pods, e.Original.Src, netip.Addr.Compare); inspected && !b.hinted {
+		b.hinted = b.isUnsteered(e, b.inside())
+	}
 }
 
 // notes reports a pod that shows the sign. That is no proof, because the pod may need no lookup.
@@ -66,17 +77,24 @@ func (b *dnsBypass) notes(node string, responseSeen bool) []cluster.Problem {
 	}}
 }
 
-// watch scans conntrack until the first response has been seen, or the context ends.
-func (b *dnsBypass) watch(ctx context.Context, markMask uint32, responseSeen func() bool) error {
+// watch scans conntrack until the first response has been seen, or the context ends. It skips the scans that can find
+// nothing new.
+func (b *dnsBypass) watch(ctx context.Context, responseSeen func() bool) error {
 	var before map[conntrack.Tuple]bool
 	var podsBefore []netip.Addr
 	for pause := firstBypassScan; !responseSeen(); {
 		b.mu.Lock()
-		view, pods := b.view, b.pods
+		inside := b.inside
+		pods := b.pods
+		due := !slices.Equal(pods, podsBefore) || (b.hinted && !slices.Contains(pods, b.sender))
+		b.hinted = false
 		b.mu.Unlock()
 		var next <-chan time.Time
 		if len(pods) > 0 {
-			now := unsteeredConnections(view, pods, markMask)
+			now := before
+			if due {
+				now = b.unsteeredConnections(inside(), pods)
+			}
 			for connection := range now {
 				// A connection that is older than the pod's rules proves nothing.
 				if !before[connection] && slices.Contains(podsBefore, connection.Src) {
@@ -100,18 +118,19 @@ func (b *dnsBypass) watch(ctx context.Context, markMask uint32, responseSeen fun
 
 // unsteeredConnections returns the pods' connections to external addresses that no route has matched. It ignores
 // errors, because other checks report an unreadable table.
-func unsteeredConnections(view cluster.Snapshot, pods []netip.Addr, markMask uint32) map[conntrack.Tuple]bool {
-	found, inside := map[conntrack.Tuple]bool{}, view.Inside()
-	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		if e.Mark&markMask != 0 {
-			return false
-		}
-		o := e.Original
-		_, selected := slices.BinarySearchFunc(pods, o.Src, netip.Addr.Compare)
-		if toService := e.Reply.Src != o.Dst; selected && e.Zone == 0 && o.DstPort != 0 && o.DstPort != 53 && !toService && !inside(o.Dst) {
-			found[o] = true
+func (b *dnsBypass) unsteeredConnections(inside func(netip.Addr) bool, pods []netip.Addr) map[conntrack.Tuple]bool {
+	found := map[conntrack.Tuple]bool{}
+	_, _ = conntrack.Filter{Sources: pods}.Dump(func(e *conntrack.Entry) bool {
+		if b.isUnsteered(e, inside) {
+			found[e.Original] = true
 		}
 		return false
 	})
 	return found
+}
+
+func (b *dnsBypass) isUnsteered(e *conntrack.Entry, inside func(netip.Addr) bool) bool {
+	o := e.Original
+	toService := e.Reply.Src != o.Dst
+	return e.Mark&b.mask == 0 && e.Zone == 0 && o.DstPort != 0 && o.DstPort != 53 && !toService && !inside(o.Dst)
 }

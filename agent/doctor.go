@@ -16,7 +16,7 @@ import (
 // Doctor implements host.Program. It also probes the path to each VIP.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := host.CollectFacts(ctx, a.clash, a.filter, a.Status)
-	out.Paths, out.Kernel.Unanswered = a.paths(ctx)
+	out.Paths, out.Kernel.Unanswered = a.paths(ctx, a.replies.dump)
 	out.Kernel.Tunnelling = tunnellingPods(a.cfg.Tunnel.Marks.Mask)
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)
 	view, _ := a.view.Snapshot()

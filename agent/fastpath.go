@@ -24,6 +24,8 @@ type fastPath struct {
 	cfg   tunnel.Config
 	log   *slog.Logger
 	loop  *fastpath.Loop
+	// loosened gets each connection that moves to the fast path.
+	loosened func(conntrack.Tuple)
 
 	// While the programs are loaded in the background, the loader owns the fields from unneeded on.
 	loader  sync.WaitGroup
@@ -46,11 +48,6 @@ func newFastPath(cfg Config, log *slog.Logger) *fastPath {
 
 // apply runs after the rules are applied, so that the new rules judge the connections that it takes off the fast path.
 func (f *fastPath) apply(plan cluster.Plan, tenancy *cluster.Tenancy, ways []tunnel.Way, local6 netip.Addr) {
-	marks := make([]uint32, len(ways))
-	for i, w := range ways {
-		marks[i] = w.Mark
-	}
-	f.loop.Tend(0, f.cfg.Marks.Mask, marks)
 	if f.mode == fastpath.Off {
 		return
 	}
@@ -159,7 +156,7 @@ func (f *fastPath) open() error {
 		if err == nil {
 			f.path, f.loadable = path, true
 		}
-		return programs{path, f.loop}, err
+		return programs{path, f.loop, f.loosened}, err
 	})
 	if err != nil {
 		return err
@@ -174,7 +171,8 @@ const nodeRoute = 0
 
 type programs struct {
 	*tcx.Path
-	loop *fastpath.Loop
+	loop     *fastpath.Loop
+	loosened func(conntrack.Tuple)
 }
 
 // LetNext moves the next long-lived connection to the fast path. It first turns off conntrack's TCP window checks for
@@ -188,11 +186,11 @@ func (p programs) LetNext() error {
 	if err != nil {
 		return err
 	}
-	if err := table.Loosen(conntrack.Tuple{
-		Src: flow.Src.Addr(), Dst: flow.Dst.Addr(), SrcPort: flow.Src.Port(), DstPort: flow.Dst.Port(), Protocol: unix.IPPROTO_TCP,
-	}, 0); err != nil {
+	tuple := conntrack.Tuple{Src: flow.Src.Addr(), Dst: flow.Dst.Addr(), SrcPort: flow.Src.Port(), DstPort: flow.Dst.Port(), Protocol: unix.IPPROTO_TCP}
+	if err := table.Loosen(tuple, 0); err != nil {
 		return err
 	}
+	p.loosened(tuple)
 	return p.Let(flow)
 }
 

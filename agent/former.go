@@ -14,9 +14,10 @@ import (
 // formerVIPs tracks the VIPs that routes had before they got others. A connection keeps its first way for life, so that
 // way stays for as long as a connection uses it.
 type formerVIPs struct {
-	current  map[string][]netip.Addr        // the VIPs of each route
-	had      map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
-	prunedAt time.Time                      // when their connections were last checked
+	current   map[string][]netip.Addr        // the VIPs of each route
+	had       map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
+	prunedAt  time.Time                      // when their connections were last checked
+	witnesses map[uint32]conntrack.Entry     // for each mark, the connection that had the longest timeout then
 }
 
 // unknownRoute stands for a route from before this agent's start, of which only the VIP's mark is left.
@@ -50,8 +51,7 @@ func (f *formerVIPs) add(vip netip.Addr, route string) {
 	f.had[vip][route] = true
 }
 
-// pruneEvery is how often to check whether former VIPs have connections left. Walking the conntrack table takes the
-// kernel milliseconds.
+// pruneEvery is how often to check whether former VIPs have connections left.
 const pruneEvery = 30 * time.Second
 
 // prune forgets the VIPs that have no connection left.
@@ -60,19 +60,31 @@ func (f *formerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 		return nil
 	}
 	f.prunedAt = now
-	alive := map[uint32]bool{}
-	if _, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		if e.Zone == 0 {
-			alive[e.Mark&marks.Mask] = true
+	var tuples []conntrack.Tuple
+	for _, e := range f.witnesses {
+		tuples = append(tuples, e.Original)
+	}
+	f.witnesses = map[uint32]conntrack.Entry{}
+	see := func(e *conntrack.Entry) {
+		if mark := e.Mark & marks.Mask; e.Zone == 0 && mark != 0 && e.Timeout >= f.witnesses[mark].Timeout {
+			f.witnesses[mark] = *e
 		}
+	}
+	unused := func(vip netip.Addr) bool {
+		slot, marked := marks.Given[vip] // a VIP that did not fit the mask has no slot and no connection
+		_, alive := f.witnesses[marks.Value(slot)]
+		return !marked || !alive
+	}
+	if conntrack.LookUp(tuples, see) == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(f.had)), unused) {
+		return nil
+	}
+	if _, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		see(e)
 		return false
 	}); err != nil {
 		return err
 	}
-	maps.DeleteFunc(f.had, func(vip netip.Addr, _ map[string]bool) bool {
-		slot, marked := marks.Given[vip] // a VIP that did not fit the mask has no slot and no connection
-		return !marked || !alive[marks.Value(slot)]
-	})
+	maps.DeleteFunc(f.had, func(vip netip.Addr, _ map[string]bool) bool { return unused(vip) })
 	return nil
 }
 

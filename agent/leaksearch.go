@@ -29,6 +29,8 @@ import (
 const (
 	// searchEvery is below the 30 seconds for which conntrack keeps an unanswered UDP flow.
 	searchEvery = 20 * time.Second
+	// drainEvery lets the selected pods open about 50,000 connections a second before events are lost.
+	drainEvery = time.Second
 	// abandonedAfter is how long a TCP connection may be idle and still count as open. Conntrack keeps the entry of a
 	// connection whose ends have vanished for five days.
 	abandonedAfter = time.Hour
@@ -43,34 +45,46 @@ type leakSearch struct {
 	catch *catch.Catch // may be nil
 	log   *slog.Logger
 
-	running sync.Mutex
+	running  sync.Mutex
+	suspects *suspects
 	// damaged means that the rules may have been missing, so that the next apply must search.
 	damaged atomic.Bool
 }
 
 func (a *Agent) newLeakSearch(ctx context.Context, saved cluster.Snapshot) *leakSearch {
-	return &leakSearch{marks: a.cfg.Tunnel.Marks, catch: a.plane.catch, log: a.log, Detector: leaks.New(leaks.Config{
+	suspects := newSuspects(a.cfg.Tunnel.Marks.Mask, a.tender.observe, a.replies.observe, a.names.bypass.observe)
+	return &leakSearch{suspects: suspects, marks: a.cfg.Tunnel.Marks, catch: a.plane.catch, log: a.log, Detector: leaks.New(leaks.Config{
 		Strict: a.cfg.Strict, Bare: a.filter.Absent(ctx), Booted: time.Now().Add(-boottime.Now()), Saved: a.local(saved),
 	})}
 }
 
-// run searches the conntrack entries within limit, which must include all unmarked ones. The same dump deletes the
-// entries for which stale, if not nil, returns true. They may be the only evidence of a leak.
-func (l *leakSearch) run(limit conntrack.Mark, stale func(*conntrack.Entry) bool) error {
+// expect announces a plan before the kernel gets it.
+func (l *leakSearch) expect(plan cluster.Plan) {
+	l.Expect(plan)
+	if err := l.suspects.listenTo(plan); err != nil {
+		l.log.Warn("leak detection dumps the conntrack table, because it gets no events", "error", err)
+	}
+}
+
+func (l *leakSearch) close() { _ = l.suspects.listenTo(cluster.Plan{}) }
+
+func (l *leakSearch) drain() {
+	l.running.Lock()
+	defer l.running.Unlock()
+	l.suspects.drain(sync.OnceValue(l.Begin))
+}
+
+// run searches once. The zero sweep deletes nothing.
+func (l *leakSearch) run(also sweep) error {
 	l.running.Lock()
 	defer l.running.Unlock()
 	search := l.Begin()
-	if search.Idle() && stale == nil {
-		search.Judge(nil, nil, time.Now())
-		return nil
+	if also.stale == nil && !search.Idle() { // new pods wait for a sweep
+		l.suspects.drain(func() *leaks.Search { return search })
+		l.suspects.checkMarks()
 	}
-	var entries []conntrack.Entry
-	if _, err := conntrack.Forget(limit, func(e *conntrack.Entry) bool {
-		if e.Zone == 0 && e.Mark&l.marks.Mask == 0 && search.Suspects(connectionOf(e)) {
-			entries = append(entries, *e)
-		}
-		return stale != nil && stale(e)
-	}); err != nil {
+	entries, gone, err := l.suspects.read(search, also)
+	if err != nil {
 		return err
 	}
 	bypassing, err := l.bypassing(search)
@@ -78,6 +92,9 @@ func (l *leakSearch) run(limit conntrack.Mark, stale func(*conntrack.Entry) bool
 		return err
 	}
 	suspects := connectionsOf(entries)
+	for i := range gone {
+		suspects = append(suspects, connectionOf(&gone[i]))
+	}
 	for _, b := range bypassing {
 		suspects = append(suspects, connectionPastNetfilter(b))
 	}
@@ -89,6 +106,7 @@ func (l *leakSearch) run(limit conntrack.Mark, stale func(*conntrack.Entry) bool
 	}
 	end := search.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, time.Now())
 	for _, r := range l.News() {
+		l.suspects.incomplete = true // the cause may have taken the ct mark off older connections too
 		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
 	err = l.end(slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !end[uint64(e.ID())] }), func(conntrack.Entry) bool { return true })
@@ -212,9 +230,14 @@ func (l *leakSearch) problemsOf(pods []cluster.Pod) (problems []cluster.Problem)
 
 // watchLeaks searches on a timer, because a leak may have a cause that the agent never hears of.
 func (a *Agent) watchLeaks(ctx context.Context) {
-	reconcile.Every(ctx, searchEvery, func(context.Context) {
+	ticks := 0
+	reconcile.Every(ctx, drainEvery, func(context.Context) {
+		if ticks++; ticks%int(searchEvery/drainEvery) != 0 {
+			a.leaks.drain()
+			return
+		}
 		before, _ := a.leaks.Reports()
-		if err := a.leaks.run(conntrack.Mark{}, nil); err != nil {
+		if err := a.leaks.run(sweep{}); err != nil {
 			a.log.Warn("cannot search for connections that bypass the VIP", "error", err)
 		}
 		after, _ := a.leaks.Reports()

@@ -65,6 +65,7 @@ func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
 			return endpoint.NewClient(endpoint.Agent, a.end(at.Is6()), netip.AddrPortFrom(at, a.cfg.Names.Port))
 		},
 	}
+	s.bypass.mask = a.cfg.Tunnel.Marks.Mask
 	s.bypass.firstPod = make(chan struct{}, 1)
 	s.inspector = answer.New(s, a.loop.Kick)
 	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: a.cfg.Tunnel}.Queue(a.cfg.Names.Port), Inspect: s.inspector.Inspect}
@@ -129,7 +130,7 @@ func (s *nameService) run(ctx context.Context, mend func(what string)) error {
 	case <-s.needed:
 		g.Go(func() error { return s.listening.RunNow(ctx) })
 		g.Go(func() error { return s.tables.Watch(ctx, s.log, mend) })
-		g.Go(func() error { return s.bypass.watch(ctx, s.cfg.Tunnel.Marks.Mask, s.listener.Seen) })
+		g.Go(func() error { return s.bypass.watch(ctx, s.listener.Seen) })
 	}
 	return g.Wait()
 }

@@ -40,6 +40,7 @@ func (a *Agent) listParts() []part {
 		{Describe: a.describeContainers},
 		{Tasks: []host.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
 		{Tasks: []host.Task{{Name: "leaks", Run: host.Infallible(a.watchLeaks)}}, Describe: a.leaks.describe},
+		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.tender.run)}}},
 		{Tasks: []host.Task{{Name: "young connections", Run: a.rescueYoung}}},
 		{Tasks: []host.Task{{Name: "hello", Run: host.Infallible(a.greetHolders)}, {Name: "lost connections", Run: host.Infallible(a.reportLost)}}},
 		{Describe: a.retry.describe},

@@ -41,7 +41,7 @@ func (p *pathCache) set(paths []doctor.Path, portless []doctor.Portless) {
 
 // probePaths probes periodically, because the network between the hosts does not announce its MTU.
 func (a *Agent) probePaths(ctx context.Context) error {
-	reconcile.Every(ctx, probeEvery, func(ctx context.Context) { a.paths(ctx) })
+	reconcile.Every(ctx, probeEvery, func(ctx context.Context) { a.paths(ctx, a.replies.check) })
 	return nil
 }
 
@@ -55,20 +55,19 @@ func forAll[T any](vips []T, do func(i int, vip T)) {
 }
 
 // paths probes the path to each VIP, and finds the pods' flows that get no reply.
-func (a *Agent) paths(ctx context.Context) (paths []doctor.Path, portless []doctor.Portless) {
+func (a *Agent) paths(ctx context.Context, read func() *unansweredFlows) (paths []doctor.Path, portless []doctor.Portless) {
 	a.mu.Lock()
 	want := a.wanted
 	a.mu.Unlock()
 	if want == nil {
 		return nil, nil
 	}
-	flows := newUnansweredFlows(a.cfg.Tunnel.Marks.Mask)
-	flows.read()
+	flows := read()
 	paths = make([]doctor.Path, len(want.ways))
 	forAll(want.ways, func(i int, w tunnel.Way) {
 		if p, ok := a.path(ctx, w.Inside); ok {
 			p.Unanswered = flows.count(w.Mark)
-			p.Answered = flows.answered[w.Mark]
+			_, p.Answered = flows.answered[w.Mark]
 			paths[i] = p
 		}
 	})

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/agent/leaks"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/steer"
@@ -24,6 +25,8 @@ type sweepState struct {
 	ended   cluster.Owners      // owners that are gone; nil before the first sweep
 	marks   map[uint32]bool     // the marks that had a way, and whether a gateway still had the VIP
 	deleted deletedRoutes
+	// called means that a route has had callbacks, so that a pod may have steered connections of which it is not the source.
+	called bool
 }
 
 // follow takes in the next view.
@@ -90,20 +93,18 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 		left[w.Mark] = m.left[w.VIP] || !slices.Contains(plan.VIPs, w.VIP)
 	}
 	over := m.ended == nil || len(m.owners.Over(m.ended)) > 0 || !maps.Equal(m.marks, marks)
-	limit := conntrack.Mark{Mask: a.cfg.Tunnel.Marks.Mask} // dump only the entries without a mark
-	switch {
-	case over || len(m.left) > 0 || m.deleted.due():
-		limit = conntrack.Mark{}
-	case len(m.gained) == 0 && !damaged:
+	scope := sweep{sources: slices.AppendSeq(m.owners.Over(m.ended), maps.Keys(m.gained))}
+	scope.everything = m.ended == nil || !maps.Equal(m.marks, marks) || len(m.left) > 0 || m.deleted.due() || (over && m.called)
+	if damaged {
+		scope.sources = append(scope.sources, leaks.Selected(plan)...)
+	}
+	if !scope.everything && len(scope.sources) == 0 {
 		return nil
 	}
 	var orphans, adoptees []conntrack.Entry
-	// Walking the table takes the kernel milliseconds, however few entries it has.
-	if err := a.leaks.run(limit, func(e *conntrack.Entry) bool {
+	scope.stale = func(e *conntrack.Entry) bool {
 		mark, ended := e.Mark&a.cfg.Tunnel.Marks.Mask, over && m.podGone(e)
 		switch {
-		case e.Zone != 0:
-			return false
 		case left[mark] && m.sendsUnanswered(e):
 			return true
 		case mark == steer.Ended(a.cfg.Tunnel.Marks).Value:
@@ -128,7 +129,8 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 		// skips these, because a source that is no pod may be the host itself. The reply tuple has the real destination
 		// behind a Service.
 		return ended && m.ended != nil && plan.Takes(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort)
-	}); err != nil {
+	}
+	if err := a.leaks.run(scope); err != nil {
 		return err
 	}
 	if err := a.endOrphans(orphans); err != nil {
@@ -138,4 +140,8 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 	m.deleted.swept()
 	m.gained, m.ended, m.marks = nil, cluster.Owners{}, marks
 	return nil
+}
+
+func hasCallbacks(routes []cluster.Route) bool {
+	return slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 })
 }

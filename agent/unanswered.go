@@ -18,8 +18,8 @@ type unansweredFlows struct {
 	// portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up
 	// here: the gateway cannot tell the two pods' replies apart, and its kernel drops the flow.
 	portless []doctor.Portless
-	tried    map[uint32]int // unanswered TCP connections by mark; datagrams may need no reply
-	answered map[uint32]bool
+	tried    map[uint32]int             // unanswered TCP connections by mark; datagrams may need no reply
+	answered map[uint32]conntrack.Tuple // by mark, a connection that was answered recently
 }
 
 const (
@@ -31,19 +31,7 @@ const (
 )
 
 func newUnansweredFlows(mask uint32) *unansweredFlows {
-	return &unansweredFlows{mask: mask, tried: map[uint32]int{}, answered: map[uint32]bool{}}
-}
-
-// read scans the conntrack table. It ignores errors, because other checks report an unreadable table.
-func (u *unansweredFlows) read() {
-	timeouts, err := conntrack.ReadTimeouts()
-	if err != nil {
-		return
-	}
-	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		u.add(e, timeouts.Normal(*e)-e.Timeout)
-		return false
-	})
+	return &unansweredFlows{mask: mask, tried: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
 }
 
 // add counts an entry that has been idle for the duration ago.
@@ -52,7 +40,9 @@ func (u *unansweredFlows) add(e *conntrack.Entry, ago time.Duration) {
 	switch o := e.Original; {
 	case e.Zone != 0 || mark == 0:
 	case o.Protocol == unix.IPPROTO_TCP && answered:
-		u.answered[mark] = u.answered[mark] || ago < answerCountsFor
+		if ago < answerCountsFor {
+			u.answered[mark] = o
+		}
 	case o.Protocol == unix.IPPROTO_TCP && ago > answerWithin:
 		u.tried[mark]++
 	case !answered && !slices.Contains(protocolsWithPorts, o.Protocol):
@@ -66,10 +56,20 @@ func (u *unansweredFlows) add(e *conntrack.Entry, ago time.Duration) {
 
 // count returns the number of unanswered connections through the mark's VIP, or 0 if any was answered recently.
 func (u *unansweredFlows) count(mark uint32) int {
-	if u.answered[mark] {
+	if _, answered := u.answered[mark]; answered {
 		return 0
 	}
 	return u.tried[mark]
+}
+
+// noteworthy reports whether the flows cause a note.
+func (u *unansweredFlows) noteworthy() bool {
+	for mark := range u.tried {
+		if u.count(mark) > 0 {
+			return true
+		}
+	}
+	return len(u.portless) > 0
 }
 
 var (

@@ -60,6 +60,7 @@ func (w *repairWorld) listedObjects() (names []string) {
 		"Cloud VIPs":            cloud,
 		"Cilium":                slices.Contains(lab.CiliumModes, w.Options.Cilium),
 
+		"A gateway, selected pods or callbacks":    true,
 		"FQDN destinations":                        false,
 		"During a handover":                        false,
 		"The kernel rejects `sally_node`":          false,

@@ -70,7 +70,6 @@ type Loop struct {
 	log  *slog.Logger
 
 	following sync.WaitGroup
-	tender    *tender           // nil: no entries are tended
 	table     *conntrack.Writer // nil until Table is called
 
 	mu         sync.Mutex
@@ -245,12 +244,8 @@ func (l *Loop) Describe(s *host.Status) map[uint16]Counts {
 	return counts
 }
 
-// Close detaches the programs, and tends conntrack's entries a last time: the process may stay away for longer than the
-// short timeouts last.
-func (l *Loop) Close() {
-	l.Detach()
-	l.endTending(true)
-}
+// Close detaches the programs for good.
+func (l *Loop) Close() { l.Detach() }
 
 // Detach closes the programs; packets take the slow path.
 func (l *Loop) Detach() {

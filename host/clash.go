@@ -134,8 +134,8 @@ func (c *Clashes) foreignEntries() ([]cluster.Problem, error) {
 	if c.zone == 0 {
 		return nil, nil
 	}
-	entries, err := conntrack.Dump(conntrack.Mark{Mask: c.marks.Mask}, func(e *conntrack.Entry) bool {
-		return e.Zone == c.zone && e.Original.Protocol != unix.IPPROTO_ICMP && e.Original.Protocol != unix.IPPROTO_ICMPV6
+	entries, err := conntrack.Filter{Mark: conntrack.Mark{Mask: c.marks.Mask}, Zone: c.zone}.Dump(func(e *conntrack.Entry) bool {
+		return e.Original.Protocol != unix.IPPROTO_ICMP && e.Original.Protocol != unix.IPPROTO_ICMPV6
 	})
 	if err != nil || len(entries) == 0 {
 		return nil, err

@@ -140,6 +140,14 @@ func (f *Filter) Run(ctx context.Context) error { return f.wall.loop.RunNow(ctx)
 // AcceptPort has Run also keep the accept rules for a port. Call it before Run.
 func (f *Filter) AcceptPort(p hostfirewall.Port) { f.wall.port = p }
 
+// SpareCounters says whether the host has no traffic whose drops could be counted. The counters' table, which every packet
+// of the host passes, is then not created.
+func (f *Filter) SpareCounters(spare bool) {
+	if f.wall.spared.Swap(spare) && !spare {
+		f.wall.loop.Kick()
+	}
+}
+
 // Stuck returns an error while Run is stuck.
 func (f *Filter) Stuck() error { return f.wall.loop.Stuck() }
 

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -32,6 +33,7 @@ type firewall struct {
 	applier *nft.Applier
 	log     *slog.Logger
 	loop    *reconcile.Loop
+	spared  atomic.Bool // see Filter.SpareCounters
 
 	mu     sync.Mutex
 	needed map[bool]bool         // by family (true: IPv6), whether the table lets anything through
@@ -135,7 +137,7 @@ func (w *firewall) keep(ctx context.Context) error {
 		accepts := w.accepts
 		accepts.Inlets = inlets[ipv6]
 		err := accepts.Keep(ctx, ipv6, some, vips[ipv6]...)
-		if some { // the other program of this host may need it when this one does not
+		if some && !w.spared.Load() { // the other program of this host may need it when this one does not
 			err = errors.Join(err, w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6)))
 		}
 		switch {
@@ -167,7 +169,10 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 	if !needed {
 		return found
 	}
-	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // keep reports a failure
+	var counters []netfilter.Pending
+	if !w.spared.Load() {
+		counters, _ = w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // keep reports a failure
+	}
 	return slices.Concat(found, accepts.Pending(ctx, ipv6, vips...), counters)
 }
 

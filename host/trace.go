@@ -61,7 +61,7 @@ func (k Kernel) Look(ctx context.Context, c *trace.Common, packet cluster.Packet
 	if c.Way, err = k.Tunnel.Lookup(way, mark); err != nil {
 		c.NoWay = err.Error()
 	}
-	entries, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+	entries, err := conntrack.Filter{Zone: k.Zone}.Dump(func(e *conntrack.Entry) bool {
 		o, r := e.Original, e.Reply // the reply tuple has the endpoint if the pod dialled a Service
 		return e.Zone == k.Zone && o.Src == c.View.Addr && r.Src == packet.Dst && o.Protocol == uint8(packet.Protocol) && r.SrcPort == packet.Port
 	})

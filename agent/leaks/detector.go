@@ -52,6 +52,7 @@ type Detector struct {
 	// resolvedBy is when a node that started bare has the addresses of the routes' hostnames.
 	resolvedBy time.Time
 	hostnames  hostnames
+	unread     map[netip.Addr]int // with the number of the plan that made each address unread
 
 	destinations map[string][]cluster.Destination // that each route has had during a search
 	wasInside    func(netip.Addr) bool            // the cluster's own addresses at the last search
@@ -85,6 +86,7 @@ const closedFor = 2 * time.Minute
 // New returns a Detector without a view.
 func New(cfg Config) *Detector {
 	d := &Detector{cfg: cfg, lastUsed: map[netip.Addr]time.Time{}, known: map[uint64]verdict{}, reports: map[podID]*Report{}, wasInside: cfg.Saved.Inside()}
+	d.unread = map[netip.Addr]int{}
 	if !cfg.Saved.Empty() {
 		d.pods = histories(cfg.Saved.Pods, nil, nil)
 	}
@@ -131,6 +133,9 @@ func (d *Detector) Follow(v View, now time.Time) {
 		}
 	})
 	d.hostnames = d.hostnames.follow(v.Plan, now)
+	for _, addr := range withNewClaims(d.view.Plan, v.Plan) {
+		d.unread[addr] = d.hostnames.plans
+	}
 	d.view = v
 	d.next = v.Plan
 }

@@ -15,7 +15,7 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	gap := a.queue.takeGaps()
 	d := a.directory.Load()
 	var present []audit.Sighting
-	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+	_, err := conntrack.Filter{Zone: a.zone}.Dump(func(e *conntrack.Entry) bool {
 		if e.Zone == a.zone && d.Concerns(snat.RouteOf(e.Mark)) {
 			s, _ := a.sighting(&conntrack.Event{Entry: *e})
 			s.Kind = audit.Present

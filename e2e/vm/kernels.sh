@@ -13,11 +13,16 @@ splits() {
 	echo "== Linux $1: the relay passes what GRO has merged"
 	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^TestTheRelayPassesWhatGROHasMerged' ./vip/relay || status=1
 }
+walks() {
+	echo "== Linux $1: conntrack dumps are split and filtered, also in a full table"
+	SALLYPORT_OWN_KERNEL=1 CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^Test(Walks|Openings)' ./flows/conntrack || status=1
+}
 # TestVMBoot must be the first test of its machine, and tests run in the order of their file names.
 smoke='TestVMBoot|TestVMSmoke|TestAPartnerByItsName'
 retries=TestOnlySelectedPodsSYNsAreSentAgainSooner
 
 loads 6.12
+walks 6.12
 splits 6.12
 vm 6.12 "$smoke|TestVMNetwork"
 vm 6.12 $retries
@@ -31,6 +36,7 @@ export LAB_CILIUM=netkit
 vm 6.12 TestBesideCilium
 unset LAB_CILIUM
 loads 6.1
+walks 6.1
 splits 6.1
 vm 6.1 "$smoke|TestBesideCilium"
 vm 6.1 $retries
@@ -40,6 +46,7 @@ if [ $? = 124 ]; then
 	echo "== Linux 5.10 was not tested: Debian no longer serves it"
 else
 	loads 5.10
+	walks 5.10
 	vm 5.10 "$smoke|TestBesideCilium"
 	vm 5.10 TestVMBlocks
 fi

@@ -19,13 +19,18 @@ const (
 	// Changes selects the events that Scope.Change needs. New events are not among them, because a connection is not
 	// replicated until it is answered.
 	Changes
+	// beginnings selects the New events.
+	beginnings
 )
 
 // groups returns the bits for NFNLGRP_CONNTRACK_NEW, _UPDATE and _DESTROY (include/uapi/linux/netfilter/nfnetlink.h).
 // The kernel does not even build an event that no socket subscribes to.
 func (i Interest) groups() uint32 {
-	if i == Changes {
+	switch i {
+	case Changes:
 		return 1<<1 | 1<<2
+	case beginnings:
+		return 1 << 0
 	}
 	return 1<<0 | 1<<1 | 1<<2
 }
@@ -55,7 +60,7 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(zone), SkipTrue: 1}, drop,
 	})
-	if what == Everything {
+	if what != Changes {
 		return append(program, accept)
 	}
 	deleted := uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, deleteEntry))) // BPF loads are big-endian

@@ -2,6 +2,7 @@ package conntrack
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"golang.org/x/sys/unix"
@@ -25,6 +26,26 @@ func (w *Writer) Find(reply Tuple, zone uint16) (found Entry, err error) {
 		return Entry{}, fmt.Errorf("find the conntrack entry with reply tuple %s in zone %d: %w", reply, zone, err)
 	}
 	return found, nil
+}
+
+// LookUp calls see for each entry of zone 0 that has one of the tuples, in either direction.
+func LookUp(tuples []Tuple, see func(*Entry)) error {
+	if len(tuples) == 0 {
+		return nil
+	}
+	w, err := NewWriter()
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	for _, t := range tuples {
+		if e, err := w.Find(t, 0); err == nil {
+			see(&e)
+		} else if !errors.Is(err, unix.ENOENT) {
+			return err
+		}
+	}
+	return nil
 }
 
 // Loosen turns off the window checks of the TCP entry with the given original tuple. If there is none, the error matches

@@ -1,6 +1,7 @@
 package conntrack
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 //     zero, or if the last segments were retransmissions.
 //
 // Netlink can clear the flags, but the next packet inside the window sets them again, and netlink cannot change the
-// window or the count of retransmissions. So Tend has to correct the entries for as long as they live.
+// window or the count of retransmissions. So Tending has to correct the entries for as long as they live.
 
 // TCP flags of an entry (include/uapi/linux/netfilter/nf_conntrack_tcp.h).
 const (
@@ -28,7 +29,7 @@ const (
 	maxAckSet      = 0x20
 
 	staleFlags = unacknowledged | maxAckSet
-	// prolongable marks the liberal entries whose short timeout Tend may replace. Conntrack uses SACK_PERM only for the
+	// prolongable marks the liberal entries whose short timeout Tending may replace. Conntrack uses SACK_PERM only for the
 	// window check, so the flag is free for this, and it outlives the process.
 	prolongable = sackPermitted
 )
@@ -51,7 +52,7 @@ func Unpin(t Tuple, zone uint16) error {
 	return execute(Entry{Original: t, Zone: zone, change: flagChange{mask: staleFlags}}, (*Entry).correction, "update")
 }
 
-// LetExpire keeps Tend from prolonging the entry of a connection that was reset. Conntrack leaves such an entry
+// LetExpire keeps Tending from prolonging the entry of a connection that was reset. Conntrack leaves such an entry
 // established, with a short timeout, unless the RST has exactly the sequence number that it expects. The arguments and
 // the error are those of Unpin.
 func LetExpire(t Tuple, zone uint16) error {
@@ -76,24 +77,51 @@ func correct(corrections []Entry) error {
 	return w.update(corrections, (*Entry).correction)
 }
 
-// TendEvery returns how often Tend must run, a minute with the kernel's default timeouts.
+// TendEvery returns how often Tending must run, a minute with the kernel's default timeouts.
 func (t Timeouts) TendEvery() time.Duration {
 	return max(min(t.unacknowledged, t.retransmitted)/5, time.Second)
 }
 
-// Tend corrects the entries that are in the zone and have one of the marks under mask. It clears the stale flags of
-// liberal entries, and replaces a short timeout by that of an established connection if the entry has seen no packet for
-// idle. It returns how many entries it changed.
-func (t Timeouts) Tend(zone uint16, mask uint32, marks []uint32, idle time.Duration) (int, error) {
-	// The dump has no filter, because the kernel does not yield the CPU while it skips entries.
-	changed, err := collect(Mark{}, func(e *Entry) (Entry, bool) {
-		c, must := t.tended(e, idle)
-		return c, must && e.Zone == zone && slices.Contains(marks, e.Mark&mask)
-	})
-	if err != nil || len(changed) == 0 {
-		return 0, err
+// Tending is one pass over the entries that are in the zone and have one of the marks under the mask. It clears the stale
+// flags of liberal entries, and replaces the short timeout of an idle entry by that of an established connection.
+type Tending struct {
+	Timeouts Timeouts
+	Zone     uint16
+	Mask     uint32
+	Marks    []uint32
+	// Last also prolongs busy entries, because the process may stay away for longer than the short timeouts last.
+	Last bool
+
+	corrections []Entry
+	err         error
+}
+
+// See takes an entry from a dump or a look-up.
+func (t *Tending) See(e *Entry) {
+	var idle time.Duration
+	if !t.Last { // a busy connection can wait for a later pass, and might close before the update
+		idle = t.Timeouts.TendEvery() / 10
 	}
-	return len(changed), correct(changed)
+	if c, must := t.Timeouts.tended(e, idle); must && e.Zone == t.Zone && slices.Contains(t.Marks, e.Mark&t.Mask) {
+		t.corrections = append(t.corrections, c)
+	}
+	if len(t.corrections) == chunkLen {
+		_ = t.Finish() // the last call returns the error
+	}
+}
+
+// Finish writes the remaining corrections, and returns the first error of the pass.
+func (t *Tending) Finish() error {
+	if len(t.corrections) > 0 {
+		t.err = cmp.Or(t.err, correct(t.corrections))
+		t.corrections = t.corrections[:0]
+	}
+	return t.err
+}
+
+// MayExpireEarly reports whether an established connection is liberal, was prompted, or has a short timeout already.
+func (e *Entry) MayExpireEarly() bool {
+	return e.TCPState == TCPEstablished && (e.tcpFlags&(beLiberal|promptFlags) != 0 || e.Timeout <= 5*time.Minute)
 }
 
 // tended returns the correction that an entry needs, or false if it needs none.
@@ -108,7 +136,7 @@ func (t Timeouts) tended(e *Entry, idle time.Duration) (Entry, bool) {
 	if e.replyAcked { // without maxAckSet, the old count would apply again
 		c.change.mask |= e.tcpFlags & promptFlags
 	}
-	// A long timeout that runs out looks like a short one in the end. Tend sees it at least once between short and
+	// A long timeout that runs out looks like a short one in the end. Tending sees it at least once between short and
 	// ending, and then lets the entry expire.
 	short, ending := t.shortAndEnding()
 	normal := t.Normal(*e)

@@ -187,7 +187,7 @@ func (l *Listener) appendEvent(h netlink.Header, body []byte) error {
 		return nil
 	}
 	e, err := parse(body)
-	if err == nil {
+	if err == nil && !e.isMilestone() {
 		l.batch = append(l.batch, Event{Kind: kind, Asked: isOwn(h.Port), Entry: e})
 	}
 	return err

@@ -4,16 +4,11 @@ package conntrack
 
 import (
 	"errors"
-	"fmt"
 	"net/netip"
-	"runtime"
-	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -100,90 +95,6 @@ const (
 	ctaMarkMask   = 21
 )
 
-// Mark limits a dump to entries whose mark has Value under Mask; the zero Mark
-// limits nothing.
-//
-// The kernel blocks a CPU until it has filled a buffer with matching entries. Skipping 250,000 entries takes 100 ms, which
-// can cost a gateway its lease. A frequent dump should therefore use the zero Mark, although that takes more CPU time.
-type Mark struct{ Value, Mask uint32 }
-
-// Dump returns the entries of both address families that match mark and for which keep returns true. The kernel filters
-// by mark. The argument of keep is valid only during the call.
-func Dump(mark Mark, keep func(*Entry) bool) ([]Entry, error) {
-	return collect(mark, func(e *Entry) (Entry, bool) {
-		kept := keep(e)
-		return *e, kept
-	})
-}
-
-// chunkLen limits the slices that collect grows. Go cannot preempt the copying of a slice, and while the garbage
-// collector waits for a long copy, heartbeats wait too.
-const chunkLen = 1024
-
-// collect is Dump for what pick makes of the entries.
-func collect[T any](mark Mark, pick func(*Entry) (T, bool)) ([]T, error) {
-	var r netlink.Request
-	r.BeginNetfilter(getEntries, unix.NLM_F_DUMP, 1, unix.AF_UNSPEC)
-	if mark.Mask != 0 {
-		r.Put32(ctaMark, mark.Value)
-		r.Put32(ctaMarkMask, mark.Mask)
-	}
-	r.End()
-	var chunks [][]T
-	var chunk []T
-	var e Entry // one for all, because it escapes to the heap
-	if err := dump(&r, func(m []byte) (err error) {
-		if e, err = parse(m); err != nil {
-			return err
-		}
-		if picked, ok := pick(&e); ok {
-			chunk = append(chunk, picked)
-		}
-		if len(chunk) == chunkLen {
-			chunks = append(chunks, chunk)
-			chunk = make([]T, 0, chunkLen)
-		}
-		return nil
-	}); err != nil {
-		return nil, fmt.Errorf("read the conntrack table: %w", err)
-	}
-	all := slices.Grow([]T(nil), len(chunks)*chunkLen+len(chunk))
-	for _, full := range chunks {
-		all = append(all, full...)
-		runtime.Gosched() // this loop has no other preemption point
-	}
-	return append(all, chunk...), nil
-}
-
-// dumpMu serializes dumps. For a dump the kernel walks all of the host's buckets, those of every namespace, with the
-// processor's softirqs disabled (ctnetlink_dump_table). That takes 9 ms for the 262,144 buckets of a host with more
-// than 4 GB, during which that processor forwards no packet. Two dumps at once would block two processors, or one for
-// twice as long.
-var (
-	dumpMu        sync.Mutex
-	lastDumpEnded time.Time
-)
-
-// dumpRest separates two dumps. A failover of thirty VIPs needs sixty in a row, which would keep heartbeats from the CPU
-// for longer than a lease.
-const dumpRest = 20 * time.Millisecond
-
-// dump sends the request and calls each for every entry of the answer. It reuses one buffer, so that a table of some
-// hundred thousand entries leaves no garbage.
-func dump(r *netlink.Request, each func(body []byte) error) error {
-	dumpMu.Lock()
-	defer dumpMu.Unlock()
-	time.Sleep(dumpRest - time.Since(lastDumpEnded))
-	defer func() { lastDumpEnded = time.Now() }()
-	sock, err := openSocket()
-	if err != nil {
-		return err
-	}
-	defer sock.Close()
-	sock.Around = priority.Unpreemptible
-	return sock.Ask(r, each)
-}
-
 // Delete removes an entry. One that is gone already is no error. If e came from Dump or a Listener on this host, its id
 // protects a successor with the same tuple.
 func Delete(e Entry) error {
@@ -222,20 +133,6 @@ func (e *Entry) putZone(r *netlink.Request) {
 	if e.Zone != 0 {
 		r.Put16(ctaZone, e.Zone)
 	}
-}
-
-// Forget deletes the entries for which match returns true, and returns their number.
-func Forget(mark Mark, match func(*Entry) bool) (int, error) {
-	entries, err := Dump(mark, match)
-	if err != nil || len(entries) == 0 {
-		return 0, err
-	}
-	w, err := NewWriter()
-	if err != nil {
-		return 0, err
-	}
-	defer w.Close()
-	return len(entries), w.Delete(entries)
 }
 
 // UpdateAll changes entries as Update does. One that is gone is no error.

@@ -1,6 +1,7 @@
 package conntrack_test
 
 import (
+	"errors"
 	"net/netip"
 	"testing"
 	"time"
@@ -47,10 +48,12 @@ func TestTendProlongsOnlyLiveEntriesOfTheVIPs(t *testing.T) {
 		}
 	}
 	timeouts, err := conntrack.ReadTimeouts()
-	if err == nil {
-		_, err = timeouts.Tend(zone, 0xff00, []uint32{0x0100, 0x0600}, 10*time.Second)
-	}
-	if err != nil {
+	tending := conntrack.Tending{Timeouts: timeouts, Zone: zone, Mask: 0xff00, Marks: []uint32{0x0100, 0x0600}}
+	count(t, conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		tending.See(e)
+		return false
+	})
+	if err := errors.Join(err, tending.Finish()); err != nil {
 		t.Fatal(err)
 	}
 	for i, c := range cases {

@@ -43,7 +43,7 @@ func afterMove(ctx context.Context, s conntrack.Scope, here bool, log *slog.Logg
 	if here {
 		n, err = restoreNow(ctx, s)
 	} else {
-		n, err = conntrack.Forget(conntrack.Mark{}, s.Has)
+		n, err = s.Filter().Forget(s.Has)
 	}
 	if err != nil {
 		log.Error("cannot update the conntrack entries of a VIP that moved", "vip", s.VIP, "here", here, "error", err)

@@ -40,7 +40,7 @@ func (m *Mirror) confirmPickups(ctx context.Context) {
 
 // confirm makes the picked-up connections of the VIPs that are held here ordinary ones, and publishes them.
 func (m *Mirror) confirm() error {
-	pickups, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { return e.Zone == m.Zone && e.PickedUp() })
+	pickups, err := conntrack.Filter{Zone: m.Zone}.Dump((*conntrack.Entry).PickedUp)
 	if err != nil {
 		return err
 	}

@@ -38,8 +38,8 @@ func (p *Probe) Connections(from netip.Addr) (open []endpoint.Connection, err er
 	held := p.env.Held()
 	anchors := conntrack.AnchorsOf(p.env.Ways)
 	priority.Ordinary(func() {
-		_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-			if o := e.Original; e.Zone == p.env.SNAT.Zone && e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < mostListed {
+		_, err = conntrack.Filter{Zone: p.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
+			if o := e.Original; e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < mostListed {
 				open = append(open, endpoint.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
 			}
 			return false

@@ -30,17 +30,8 @@ func NotRealTime(do func()) {
 	runAs(niced, do)
 }
 
-// Unpreemptible prepares for a system call that the kernel cannot preempt for milliseconds. In a real-time process, a
-// thread of Ordinary or NotRealTime has the highest priority until done is called. The scheduler then wakes the election's
-// threads on another CPU. It would queue them behind a thread that it expects to preempt (select_task_rq_rt,
-// kernel/sched/rt.c). The election's own priority is not enough: the scheduler moves no thread away from a CPU on which a
-// more urgent thread waits (push_rt_task).
-func Unpreemptible() (done func()) {
-	if !inRealTime.Load() {
-		return func() {}
-	}
-	return exempt.suspend()
-}
+// InRealTime reports whether the process has real-time priority.
+func InRealTime() bool { return inRealTime.Load() }
 
 func runAs(c class, do func()) {
 	done := make(chan struct{})
@@ -76,23 +67,6 @@ func (e *exceptions) enter(c class) (leave func()) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		delete(e.classes, tid)
-	}
-}
-
-// suspend gives the calling thread the highest priority until resume is called, if the thread is an exception.
-func (e *exceptions) suspend() (resume func()) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	tid := unix.Gettid() // after the wait, in which an unlocked goroutine's thread could become an exception
-	c, listed := e.classes[tid]
-	if !listed {
-		return func() {}
-	}
-	_ = set(tid, highest)
-	return func() {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		_ = set(tid, c)
 	}
 }
 

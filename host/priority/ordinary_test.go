@@ -19,12 +19,6 @@ func besideChild(w Way, run func(func()), raisedTo, want class) string {
 	}
 	said := ""
 	run(func() {
-		done := Unpreemptible()
-		during, err := classOf(0)
-		done()
-		if err != nil || (during == highest) != (w == RealTime) {
-			said = fmt.Sprintf("an unpreemptible call runs at %v, %v", during, err)
-		}
 		if c, err := classOf(0); err != nil || c != want {
 			said = fmt.Sprintf("it runs at %v, %v", c, err)
 			return

@@ -44,7 +44,6 @@ func (c class) String() string {
 var (
 	// The lowest real-time priority, so that programs that ask for more go first.
 	realtime = class{policy: unix.SCHED_RR, rank: 1}
-	highest  = class{policy: unix.SCHED_RR, rank: 99} // see Unpreemptible
 	niced    = class{nice: -20}
 	ordinary = class{}
 )

@@ -50,7 +50,7 @@ func (s *Socket) setUp(c Config) (err error) {
 		unix.SetsockoptInt(s.fd, unix.SOL_NETLINK, unix.NETLINK_CAP_ACK, 1), // errors do not echo the whole request
 		unix.SetsockoptTimeval(s.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: answerTimeoutSeconds}),
 		s.enlarge(unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, c.ReceiveBuffer),
-		s.attach(c.Filter),
+		s.SetFilter(c.Filter),
 	); err != nil {
 		return err
 	}
@@ -71,7 +71,8 @@ func (s *Socket) enlarge(forced, limited, bytes int) error {
 	return unix.SetsockoptInt(s.fd, unix.SOL_SOCKET, limited, bytes)
 }
 
-func (s *Socket) attach(filter []bpf.Instruction) error {
+// SetFilter replaces Config.Filter. After an error, the former filter stays.
+func (s *Socket) SetFilter(filter []bpf.Instruction) error {
 	if len(filter) == 0 {
 		return nil
 	}

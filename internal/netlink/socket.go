@@ -15,8 +15,8 @@ import (
 
 // Socket is a netlink socket. Only Close may be called while another method runs.
 type Socket struct {
-	// Around, if set, is called before each send or receive, and its result afterwards.
-	Around func() (after func())
+	// ReadSize, if set, limits the datagrams of a dump. The kernel fills as much as the largest read so far has asked for.
+	ReadSize int
 
 	fd   int
 	file *os.File
@@ -48,9 +48,6 @@ func (s *Socket) NextSeq() uint32 {
 // call runs a system call, and again after a signal. The runtime's preemption signals do not restart a call that has a
 // timeout.
 func (s *Socket) call(f func() error) (err error) {
-	if s.Around != nil {
-		defer s.Around()()
-	}
 	if s.raw.Control(func(uintptr) {
 		for err = f(); errors.Is(err, unix.EINTR); {
 			err = f()
@@ -94,10 +91,11 @@ func (s *Socket) ReceiveQueued(each func(h Header, body []byte) error) error {
 func (s *Socket) receive(flags int, each func(h Header, body []byte) error) error {
 	buf := buffers.Get().(*[maxDatagram]byte)
 	defer buffers.Put(buf)
+	room := cmp.Or(s.ReadSize, maxDatagram)
 	var size int
 	var from unix.Sockaddr
 	err := s.call(func() (err error) {
-		size, from, err = unix.Recvfrom(s.fd, buf[:], flags|unix.MSG_TRUNC)
+		size, from, err = unix.Recvfrom(s.fd, buf[:room], flags|unix.MSG_TRUNC)
 		return err
 	})
 	sender, _ := from.(*unix.SockaddrNetlink)
@@ -108,7 +106,7 @@ func (s *Socket) receive(flags int, each func(h Header, body []byte) error) erro
 		return fmt.Errorf("receive from the kernel: %w", err)
 	case sender == nil || sender.Pid != 0: // any process may send to a netlink socket
 		return nil
-	case size > maxDatagram:
+	case size > room:
 		return ErrTruncated
 	}
 	return Messages(buf[:size], each)

@@ -1,0 +1,66 @@
+package leaks
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// A pod is unread from a change of its destinations until the next search. Any of its connections may have become a suspect.
+// If that search missed one, a later search would take it for a connection from a gap, and end it.
+
+// Selected returns the addresses of a plan's selected pods.
+func Selected(plan cluster.Plan) []netip.Addr {
+	addrs := make([]netip.Addr, len(plan.Pods))
+	for i := range plan.Pods {
+		addrs[i] = plan.Pods[i].Addr
+	}
+	return addrs
+}
+
+// Selected returns the addresses of the selected pods.
+func (s *Search) Selected() []netip.Addr { return Selected(s.began.Plan) }
+
+// Unread returns the addresses whose connections must all be read. Of other pods, the search needs only the new
+// connections and those for which MaySuspect was true.
+func (s *Search) Unread() []netip.Addr { return s.toRead }
+
+// MaySuspect reports whether Judge needs the connection now, or once it is answered.
+func (s *Search) MaySuspect(c Connection) bool {
+	c.Answered = true
+	return s.Suspects(c)
+}
+
+// withNewClaims returns the addresses for which a plan may claim connections that the plan before did not.
+func withNewClaims(before, now cluster.Plan) (addrs []netip.Addr) {
+	if !maps.Equal(before.Blocks, now.Blocks) || !slices.Equal(before.Excluded, now.Excluded) {
+		return Selected(now)
+	}
+	earlier := make(map[string]int, len(before.Routes))
+	for i := range before.Routes {
+		earlier[before.Routes[i].Name] = i
+	}
+	unchanged := map[int]int{} // each route's index in before
+	for i := range now.Routes {
+		r := &now.Routes[i]
+		if was, had := earlier[r.Name]; had && r.Pods > 0 && slices.EqualFunc(r.Destinations, before.Routes[was].Destinations, sameDestination) {
+			unchanged[i] = was
+		}
+	}
+	for _, addr := range Selected(now) {
+		had := routesOf(before, addr)
+		if slices.ContainsFunc(routesOf(now, addr), func(r int) bool {
+			was, same := unchanged[r]
+			return !same || !slices.Contains(had, was)
+		}) {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
+}
+
+func sameDestination(a, b cluster.Destination) bool {
+	return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
+}

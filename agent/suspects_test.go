@@ -1,0 +1,219 @@
+package agent
+
+import (
+	"log/slog"
+	"net/netip"
+	"os/exec"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+var (
+	watchedPod  = netip.MustParseAddr("10.244.1.10")
+	testedMarks = tunnel.DefaultConfig().Marks
+	steeredMark = testedMarks.Value(1)
+)
+
+// watchedNode searches a real conntrack table for one selected pod.
+type watchedNode struct {
+	*leakSearch
+	t       *testing.T
+	tender  *tender
+	replies *replyWatch
+	port    uint16
+	dumps   int // of the last search
+}
+
+func newWatchedNode(t *testing.T) *watchedNode {
+	netns.Test(t)
+	log := slog.New(slog.DiscardHandler)
+	n := &watchedNode{t: t, tender: newTender(testedMarks.Mask, log), replies: newReplyWatch(testedMarks.Mask)}
+	old := n.open("192.0.2.99", 0) // it has no event, so only a dump shows it
+	countDumps := func(e *conntrack.Entry) {
+		if e.Original == old.Original {
+			n.dumps++
+		}
+	}
+	n.leakSearch = &leakSearch{
+		Detector: leaks.New(leaks.Config{}), marks: testedMarks, log: log, suspects: newSuspects(testedMarks.Mask, countDumps, n.tender.observe, n.replies.observe),
+	}
+	t.Cleanup(n.close)
+	n.route("203.0.113.0/25")
+	n.open("192.0.2.99", 0)
+	n.finds("the start", 0, 1)
+	return n
+}
+
+func (n *watchedNode) must(err error) {
+	n.t.Helper()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+func (n *watchedNode) route(cidr string) {
+	snap := cluster.Snapshot{
+		Routes: []cluster.Route{{Name: "a", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(cidr)}}}},
+		Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{watchedPod}, Annotation: "a", Annotated: true}},
+	}
+	plan, _ := cluster.Build(snap, nil)
+	n.expect(plan)
+	n.Follow(leaks.View{Snapshot: snap, Plan: plan, Live: true, Applied: true}, time.Now())
+}
+
+// open creates the entry of a connection that has been idle for days.
+func (n *watchedNode) open(to string, mark uint32, changes ...func(*conntrack.Entry)) conntrack.Entry {
+	n.port++
+	o := conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: watchedPod, SrcPort: n.port, Dst: netip.MustParseAddr(to), DstPort: 443}
+	e := conntrack.Entry{Original: o, Mark: mark, Timeout: time.Hour, Status: conntrack.SeenReply, TCPState: conntrack.TCPEstablished}
+	for _, change := range changes {
+		change(&e)
+	}
+	e.Reply = e.Original.Inverse()
+	n.must(conntrack.Insert(e))
+	return e
+}
+
+// finds searches, and checks the total of leaks and the search's dumps.
+func (n *watchedNode) finds(what string, total uint64, dumps int) {
+	n.t.Helper()
+	n.dumps = 0
+	n.must(n.run(sweep{}))
+	if _, got := n.Reports(); got != total || n.dumps != dumps {
+		n.t.Errorf("%s: %d leaks and %d dumps, want %d and %d", what, got, n.dumps, total, dumps)
+	}
+}
+
+func TestEventsShowLeaksWithoutADump(t *testing.T) {
+	n := newWatchedNode(t)
+	n.route("203.0.113.0/25")
+	n.open("203.0.113.5", steeredMark)
+	n.finds("steady operation", 0, 0)
+	n.open("203.0.113.5", 0)
+	n.must(conntrack.Delete(n.open("203.0.113.5", 0)))
+	n.finds("an open and a reset connection", 2, 0)
+	n.finds("after a new report", 2, 1)
+	n.finds("steady again", 2, 0)
+}
+
+func TestLeaksWithoutEventsAreFoundByADump(t *testing.T) {
+	for what, leak := range map[string]func(*watchedNode){
+		"events are off": func(n *watchedNode) {
+			n.must(exec.Command("sysctl", "-w", "net.netfilter.nf_conntrack_events=0").Run())
+			n.open("203.0.113.5", 0)
+		},
+		"a lost ct mark": func(n *watchedNode) {
+			e := n.open("203.0.113.5", steeredMark)
+			n.finds("while it is steered", 0, 0)
+			n.must(conntrack.Update(conntrack.Entry{Original: e.Original, Mark: 1}))
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			n := newWatchedNode(t)
+			leak(n)
+			n.finds(what, 1, 1)
+		})
+	}
+}
+
+func TestAConnectionFromBeforeItsDestinationNeverBecomesALeak(t *testing.T) {
+	n := newWatchedNode(t)
+	n.open("203.0.113.200", 0)
+	n.finds("outside the route", 0, 0)
+	n.route("203.0.113.0/24")
+	n.finds("a wider route", 0, 1)
+	if present, _, err := n.suspects.read(n.Begin(), sweep{}); err != nil || len(present) != 1 {
+		t.Errorf("the next search gets %d suspects, so the verdict is forgotten: %v", len(present), err)
+	}
+	n.suspects.incomplete = true
+	n.finds("a later dump", 0, 1)
+}
+
+func TestKnownConnectionsAreTendedAgainAndAgain(t *testing.T) {
+	n := newWatchedNode(t)
+	e := n.open("203.0.113.5", steeredMark)
+	n.tender.follow([]tunnel.Way{{Mark: steeredMark}})
+	n.tender.add(e.Reply)
+	for pass := range 4 {
+		if n.tender.incomplete = pass == 2; n.tender.incomplete {
+			clear(n.tender.tuples)
+		}
+		n.must(conntrack.Update(conntrack.Entry{Original: e.Original, Timeout: 200 * time.Second}))
+		n.tender.pass(false)
+		var left time.Duration
+		n.must(conntrack.LookUp([]conntrack.Tuple{e.Original}, func(e *conntrack.Entry) { left = e.Timeout }))
+		if left < time.Hour {
+			t.Errorf("after pass %d the connection lasts for %s", pass, left)
+		}
+	}
+	n.must(conntrack.Delete(e))
+	if n.tender.pass(false); len(n.tender.tuples) > 0 {
+		t.Error("a connection that is gone is still tended")
+	}
+}
+
+func TestEventsLeadToTheUnansweredFlows(t *testing.T) {
+	n := newWatchedNode(t)
+	unanswered := func(e *conntrack.Entry) { e.Status = 0 }
+	n.open("203.0.113.5", steeredMark, unanswered)
+	latest := n.open("203.0.113.5", steeredMark, unanswered)
+	n.drain()
+	if got := n.replies.check().count(steeredMark); got != 2 {
+		t.Errorf("%d connections are unanswered, want 2", got)
+	}
+	n.must(conntrack.Update(conntrack.Entry{Original: latest.Original, Status: conntrack.SeenReply, Timeout: 5 * 24 * time.Hour}))
+	if n.replies.check().noteworthy() {
+		t.Error("the note outlasts an answer")
+	}
+	if n.replies.check().tried[steeredMark] > 0 {
+		t.Error("the table is dumped although the latest connection was answered")
+	}
+	n.open("203.0.113.5", steeredMark, unanswered, func(e *conntrack.Entry) { e.Original.Protocol = unix.IPPROTO_ESP })
+	n.drain()
+	for range 2 {
+		if got := n.replies.check().portless; len(got) != 1 {
+			t.Errorf("the flows without ports are %v, want one", got)
+		}
+	}
+}
+
+func TestAFormerVIPOutlastsItsWitness(t *testing.T) {
+	n := newWatchedNode(t)
+	vip := netip.MustParseAddr("192.0.2.11")
+	marks := testedMarks
+	marks.Given = map[netip.Addr]int{vip: 1}
+	n.open("203.0.113.5", steeredMark)
+	n.open("203.0.113.5", steeredMark)
+	var f formerVIPs
+	f.add(vip, "a")
+	for i, want := range []int{1, 1, 0} {
+		n.must(f.prune(marks, f.prunedAt.Add(pruneEvery)))
+		if len(f.had) != want {
+			t.Fatalf("with %d connections there are %d former VIPs", 2-i, len(f.had))
+		}
+		if want > 0 {
+			n.must(conntrack.Delete(f.witnesses[steeredMark]))
+		}
+	}
+}
+
+func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
+	n := newWatchedNode(t)
+	b := &dnsBypass{mask: testedMarks.Mask}
+	b.learn(cluster.Snapshot{}, []netip.Addr{watchedPod})
+	n.suspects.observers = append(n.suspects.observers, b.observe)
+	for _, mark := range []uint32{steeredMark, 0} {
+		n.open("198.51.100.1", mark)
+		if n.drain(); b.hinted != (mark == 0) {
+			t.Errorf("after a connection with the mark %#x, a scan is due: %t", mark, b.hinted)
+		}
+	}
+}

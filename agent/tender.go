@@ -1,0 +1,117 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// mostTended limits the memory and the look-ups. With more connections, each pass dumps.
+const mostTended = 32_768
+
+// tender keeps conntrack from expiring idle TCP connections early (see conntrack.Tending). That can happen to those that
+// have used the fast path, or were prompted. The first sweep finds the ones that an earlier agent has left.
+type tender struct {
+	mask  uint32 // of the VIPs' marks
+	log   *slog.Logger
+	swept chan struct{} // closed after the first sweep
+
+	mu         sync.Mutex
+	marks      []uint32 // nil before the first sweep
+	tuples     map[conntrack.Tuple]bool
+	incomplete bool
+}
+
+func newTender(mask uint32, log *slog.Logger) *tender {
+	return &tender{mask: mask, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
+}
+
+// follow takes in the ways after a sweep.
+func (t *tender) follow(ways []tunnel.Way) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.marks == nil {
+		close(t.swept)
+	}
+	t.marks = make([]uint32, len(ways))
+	for i, w := range ways {
+		t.marks[i] = w.Mark
+	}
+}
+
+// add has a connection tended for as long as it is established. The tuple may be that of either direction.
+func (t *tender) add(tuple conntrack.Tuple) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.tuples) < mostTended {
+		t.tuples[tuple] = true
+	} else {
+		t.incomplete = true
+	}
+}
+
+func (t *tender) observe(e *conntrack.Entry) {
+	if e.Zone == 0 && e.Mark&t.mask != 0 && e.MayExpireEarly() {
+		t.add(e.Original)
+	}
+}
+
+func (t *tender) run(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-t.swept:
+	}
+	for ctx.Err() == nil {
+		reconcile.Pause(ctx, t.pass(false))
+	}
+}
+
+// pass tends the entries once, and returns the time until the next pass.
+func (t *tender) pass(last bool) time.Duration {
+	next := time.Minute
+	timeouts, err := conntrack.ReadTimeouts()
+	if err == nil {
+		next = timeouts.TendEvery()
+		err = t.tend(timeouts, last)
+	}
+	if err != nil {
+		t.log.Warn("idle connections may expire early", "error", err)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.incomplete = true
+	}
+	return next
+}
+
+func (t *tender) tend(timeouts conntrack.Timeouts, last bool) (err error) {
+	t.mu.Lock()
+	tending := conntrack.Tending{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, Last: last}
+	tuples := t.tuples
+	incomplete := t.incomplete
+	t.tuples = map[conntrack.Tuple]bool{}
+	t.incomplete = false
+	t.mu.Unlock()
+	if incomplete {
+		_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+			tending.See(e)
+			t.observe(e)
+			return false
+		})
+	} else {
+		err = conntrack.LookUp(slices.Collect(maps.Keys(tuples)), func(e *conntrack.Entry) {
+			tending.See(e)
+			if e.TCPState == conntrack.TCPEstablished {
+				t.add(e.Original)
+			}
+		})
+	}
+	return errors.Join(err, tending.Finish())
+}
