@@ -74,6 +74,11 @@ var Oddities = []*Oddity{
 			return nil
 		},
 	},
+	{ // The manual of conntrackd advises this filter. The agents hear of no new connection.
+		Name:    "few-conntrack-events",
+		prepare: onNodes(filter("inet events", "prerouting", "ct zone 0 ct event set assured,destroy")),
+	},
+	{Name: "busy-neighbour", prepare: (*healthyRun).crowdConntrack},
 }
 
 // virtualRouter moves the router's addresses and its MAC to a macvlan, as keepalived does with use_vmac. In this order, no
