@@ -66,6 +66,9 @@ func (b *bench) costTables() []costTable {
 		return b.ways()[slices.IndexFunc(b.ways(), func(v way) bool { return v.name == name })]
 	}
 	bare := way{name: "bare", suffix: "n", make: func(*world) error { return nil }}
+	unused := way{name: "unused", suffix: "u", make: func(w *world) error {
+		return errors.Join(w.Annotate(pod(plainNode), ""), w.StartAll(), w.seen(pod(1)), lab.Await(patience, w.ready(lab.Agent, plainNode)))
+	}}
 	https := costTable{
 		title: "one HTTPS connection: CPU time, µs, and to hand-made", selected: true,
 		columns: []column{
@@ -90,7 +93,8 @@ func (b *bench) costTables() []costTable {
 		columns: []column{{"datagram there and back", 10, kernelsAlone(51, (*pair).datagram)}, {"HTTPS connection", 10, kernelsAlone(9, (*pair).https)}},
 		callers: []*caller{
 			{name: "unselected", title: "node without Sallyport", way: bare},
-			{name: "unselected", title: "node with an agent", way: named(idle), targets: []float64{1.1, 1.1}},
+			{name: "unselected", title: "node without selected pods", way: unused, targets: []float64{1.09, 1.1}},
+			{name: "unselected", title: "node with an agent", way: named(idle), targets: []float64{1.1, 1.14}},
 			{name: "unselected", title: "the holder's node", way: named(idle), place: holderNode, targets: []float64{1.25, 1.25}},
 		},
 	}}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,7 +111,7 @@ func newCrowd(w *world, holder int) (*crowd, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &crowd{w: w, holder: holder, standby: w.Others(holder)[0], scope: conntrack.Scope{
+	return &crowd{w: w, holder: holder, standby: cmp.Or(w.Others(holder)...), scope: conntrack.Scope{
 		VIP: vip, Zone: 51, Mark: conntrack.Mark{Value: marks.Value(slots[vip]), Mask: marks.Mask},
 	}}, nil
 }

@@ -16,14 +16,20 @@ import (
 // tracking makes a node track all connections, as kube-proxy's NAT rules do. The rule matches no packet.
 const tracking = `table inet tracking { chain c { type nat hook postrouting priority srcnat; oifname "none" masquerade; }; }`
 
+// onlyWantedEvents leaves a node the events of new connections if an agent subscribes to them, and otherwise none.
+const onlyWantedEvents = `if grep -qE '^\S+ +12 +\S+ +00000001 ' /proc/net/netlink
+then nft 'table inet tracking { chain events { type nat hook prerouting priority -150; ct event set new; }; }'
+else sysctl net.netfilter.nf_conntrack_events=0
+fi`
+
 // asSeparateHosts removes two differences between a lab and a cluster. Every node of a cluster tracks connections. And
-// a kernel builds conntrack events only if a gateway listens, but in a lab one listener is enough for all namespaces.
+// a kernel builds conntrack events only if a program listens, but in a lab one listener is enough for all namespaces.
 func (w *world) asSeparateHosts() error {
 	var errs []error
 	for j := 1; j <= w.Options.Nodes; j++ {
 		_, err := w.Exec(lab.NodeName(j), "nft", tracking)
 		if _, none := w.Program(lab.Gateway, j); none != nil && err == nil {
-			_, err = w.Exec(lab.NodeName(j), "sysctl", "net.netfilter.nf_conntrack_events=0")
+			_, err = w.Exec(lab.NodeName(j), "sh", "-c", onlyWantedEvents)
 		}
 		errs = append(errs, err)
 	}

@@ -35,7 +35,7 @@ type bench struct {
 	beside              string // another build of the program, to compare with
 	trials              int
 	duration, rest      time.Duration
-	handovers           int
+	handovers, entries  int
 	only                []string // of the variants of a section, by name; empty: all
 	command             string   // what to type to get the same
 }
@@ -60,6 +60,7 @@ var sections = []section{
 	{"vips", "what thirty idle VIPs cost beside one", (*bench).idleVIPs},
 	{"cost", "what the gateways use at 50 connections a second, beside keepalived with conntrackd", (*bench).cost},
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
+	{"entries", "what a large conntrack table costs", (*bench).largeTable},
 	{"blocks", "a block with 1,000 egress IPs in use, beside one VIP", (*bench).blocks},
 	{"crash", "a crash among 50,000 connections", (*bench).crash},
 	{"young", "how old a connection must be to survive a crash", (*bench).young},
@@ -90,6 +91,9 @@ func newCommand() *cobra.Command {
 			if b.handovers < 1 {
 				return fmt.Errorf("--handovers %d: give at least 1, and 50 for figures to publish", b.handovers)
 			}
+			if b.entries < 10 || b.entries > 5_000_000 {
+				return fmt.Errorf("--entries %d: give 10 to 5000000", b.entries)
+			}
 			if b.rest < 0 || b.rest > restEvery/2 {
 				return fmt.Errorf("--rest %v: give 0 to %v", b.rest, restEvery/2)
 			}
@@ -101,10 +105,11 @@ func newCommand() *cobra.Command {
 	f.DurationVar(&b.duration, "duration", 10*time.Minute, "of the section quiet")
 	f.DurationVar(&b.rest, "rest", 0, fmt.Sprintf("of every %v, in which all busy loops of the section quiet rest: for a host that makes a guest stand still which is never idle", restEvery))
 	f.IntVar(&b.handovers, "handovers", 50, "of the section handover; of rolling restarts a tenth of it")
+	f.IntVar(&b.entries, "entries", 250_000, "conntrack entries of the section entries, which also measures a tenth of them")
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
 	f.StringVar(&b.out, "out", "docs/benchmarks.md", "document to write to; - prints")
 	f.StringVar(&b.binary, "binary", "bin/sallyport", "the sallyport program")
-	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of throughput, path, idle and cost; go run ./released/build prints a release's")
+	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of throughput, path, idle, cost and entries; go run ./released/build prints a release's")
 	f.StringVar(&b.prefix, "prefix", "spb", "first part of the names of all namespaces")
 	c.AddCommand(spinCommand(), instrumentCommand())
 	return c
@@ -114,7 +119,7 @@ func newCommand() *cobra.Command {
 // consequence and left out.
 func commandLine(cmd *cobra.Command, args []string) string {
 	words := append([]string{"bin/bench"}, args...)
-	for _, name := range []string{"trials", "duration", "rest", "handovers", "only"} {
+	for _, name := range []string{"trials", "duration", "rest", "handovers", "entries", "only"} {
 		if f := cmd.Flags().Lookup(name); f.Changed {
 			words = append(words, "--"+name, strings.Trim(f.Value.String(), "[]"))
 		}
