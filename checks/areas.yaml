@@ -51,6 +51,13 @@
   minutes: 13
   packages: [./snat, ./vip/announce, ./vip/fence, ./vip/relay]
   files: [cluster/block.go, cluster/blockpeers.go, gateway/blocks, gateway/agents, charts/sallyport/templates/_blocks.tpl, e2e/k8s/blocks_test.go]
+- name: networks
+  proves: each VIP's traffic keeps to its own network and router, through failovers, faults, typos and an upgrade
+  run: >-
+    SALLYPORT_BIN=$PWD/bin/sallyport bin/checks test -vet=off -count=1 -parallel=2 '-run=^TestNetworks' ./e2e
+  minutes: 2
+  packages: [./gateway/egress, ./gateway/nexthop, ./gateway/offload]
+  files: [e2e/networks_test.go, e2e/lab/networks.go]
 - name: leaks
   proves: connections that bypass the VIP are reported and ended, and --strict blocks pods without their route, also beside Cilium
   run: >-
@@ -82,7 +89,7 @@
   packages: [./steer, ./snat, ./netfilter/..., ./tunnel/..., ./fastpath/...]
 - name: transparent
   proves: applications observe the same through Sallyport as on a direct path, in the conversations of 200 seeds
-  # With 200 seeds, the seven other kinds of VIP would take an hour.
+  # With 200 seeds, the other kinds of VIP would take an hour.
   run: >-
     export SALLYPORT_BIN=$PWD/bin/sallyport &&
     SALLYPORT_SEEDS=1-200 bin/checks test -vet=off -count=1 -parallel=7 '-run=^TestTransparent' -skip=KindsOfVIP ./e2e &&
@@ -145,8 +152,9 @@
   proves: traffic flows while one gateway can carry it, and the tools report exactly the outages, on ten sites with faults that stay
   run: >-
     for seed in 0 1 2 3 4 5 6 7 8 9; do make chaos LASTING=1 SEED=$seed LAST=6 || exit; done &&
-    bin/chaos --lasting --seed 0 --last 6 --outside 1,2,3
-  minutes: 17
+    bin/chaos --lasting --seed 0 --last 6 --outside 1,2,3 &&
+    bin/chaos --lasting --seed 1 --last 6 --second-router
+  minutes: 18
   packages: [./election/..., ./gateway/..., ./inspect/...]
   files: [e2e/chaos]
 - name: healthy
@@ -154,6 +162,7 @@
   run: >-
     for seed in $(seq 0 19); do make chaos HEALTHY=1 SEED=$seed || exit; done &&
     bin/chaos --healthy --seed 2 --outside 1,2,3 &&
+    bin/chaos --healthy --seed 6 --second-router &&
     release=$(go run ./released/build 0.4.0) && make chaos HEALTHY=1 SEED=6 FROM=${release#* }
   minutes: 25
   packages: [./agent/..., ./gateway/..., ./inspect/...]

@@ -75,6 +75,9 @@ func startRepairWorld(t *testing.T, c repairCase) *repairWorld {
 	o.Everyday = true
 	o.RPFilter = -1 // so that our devices' setting differs from the default
 	w := &repairWorld{relayWorld: &relayWorld{world: prepareFor(t, o, families), sides: families}, node: c.node, host: lab.NodeName(c.node)}
+	for _, further := range c.lab.VIPs {
+		w.sides = append(slices.Clone(w.sides), side{vip: further})
+	}
 	if o.Blocks != nil {
 		w.payAs(w.lastOfBlock(theVIP), w.lastOfBlock(theVIP6))
 	}

@@ -49,6 +49,8 @@ func TestTransparentKindsOfVIP(t *testing.T) {
 		"cloud":    {Cloud: &lab.CloudOptions{}, Nodes: 3},
 		"anchored": {Cloud: &lab.CloudOptions{NAT: true}, Nodes: 3},
 
+		"two-routers": twoRouters(),
+
 		"block-static": {Blocks: blocks},
 		"block-onlink": {Blocks: blocks, BlocksOnLink: true},
 		"block-routed": {Blocks: blocks, Routed: true, Nodes: 3},

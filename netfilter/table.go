@@ -74,6 +74,10 @@ const (
 	// PreroutingTranslated lies behind destination NAT and before the routing decision, so rules see a packet's real
 	// destination, such as a Service's endpoint.
 	PreroutingTranslated Hook = "prerouting-translated"
+	// BeforeRouting lies behind PreroutingTranslated, where an agent clears the fwmarks of packets from the tunnel.
+	BeforeRouting Hook = "before-routing"
+	// OutputRouteLate is like OutputRoute, directly before OutputBehind.
+	OutputRouteLate Hook = "output-route-late"
 	// PreroutingNAT lies before kube-proxy's chain at -100, which might otherwise translate the packet first.
 	PreroutingNAT Hook = "prerouting-nat"
 	// OutputRoute routes a packet again if a rule changes its mark.

@@ -96,6 +96,33 @@ func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
 	return found[0], nil
 }
 
+// CheckGateway returns an error if the VIP's gateway= is an address that the kernel refuses as a next hop.
+func (v VIP) CheckGateway(seen []Interface, floating []netip.Addr) error {
+	wrong := func(what string) error {
+		return fmt.Errorf("gateway=%s is %s: give the address of the router on %s", v.Gateway, what, v.Outside())
+	}
+	if slices.Contains(floating, v.Gateway) {
+		return wrong("an address of a VIP")
+	}
+	var links []string // whose subnets contain the address
+	for _, i := range seen {
+		for _, p := range i.Prefixes {
+			if !p.Contains(v.Gateway) {
+				continue
+			}
+			links = append(links, i.Name)
+			// Another interface may be in a VRF, and some routers have the first address of a subnet.
+			if why := reserved(v.Gateway, p); why != "" && i.Name == v.Outside() && v.Gateway != p.Masked().Addr() {
+				return wrong(why)
+			}
+		}
+	}
+	if v.Gateway.Is6() && v.Gateway.IsGlobalUnicast() && len(links) > 0 && !slices.Contains(links, v.Outside()) { // net/ipv6/route.c, ip6_route_check_nh_onlink
+		return wrong("in the subnet of " + links[0])
+	}
+	return nil
+}
+
 // reserved returns the role that the address already has in the subnet, or "" if it has none.
 func reserved(addr netip.Addr, p netip.Prefix) string {
 	switch {

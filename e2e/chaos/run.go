@@ -28,6 +28,8 @@ type Options struct {
 	Lasting bool
 	// Healthy draws a site without faults, harmless oddities and routine work. Duration, First and Last do not apply.
 	Healthy bool
+	// SecondRouter gives a site's first VIP its own router. No seed draws that.
+	SecondRouter bool
 	// Oddities replace those that a healthy run draws. See DayOf.
 	Oddities []string
 	// From is the program of an earlier release. A healthy run then begins with an upgrade from it.

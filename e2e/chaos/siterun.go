@@ -21,6 +21,9 @@ type siteRun struct {
 // buildSite builds the site's lab, pods and routes. It starts no program.
 func buildSite(o Options, site Site) (*siteRun, error) {
 	began := time.Now()
+	if o.SecondRouter {
+		o.Lab.SecondRouter = site.inFamilies(siteVIPs[0])
+	}
 	l, err := lab.Up(site.labOptions(o.Lab))
 	if err != nil {
 		return nil, err

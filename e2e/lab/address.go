@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 )
 
 // The addresses of every lab (RFC 5737 for what is outside of it).
@@ -90,6 +91,9 @@ func (l *Lab) zonelessFlag(vip netip.Addr) string {
 		return fmt.Sprintf("%s@eth2,gateway=%s", vip, inFamilyOf(vip, routerShared))
 	}
 	flag := vip.String() + "@eth0"
+	if slices.Contains(l.Options.SecondRouter, vip) {
+		flag += ",gateway=" + inFamilyOf(vip, secondRouter).String()
+	}
 	if l.Options.NextHop.IsValid() {
 		flag += ",gateway=" + l.Options.NextHop.String()
 	}

@@ -89,7 +89,7 @@ func Up(o Options) (_ *Lab, err error) {
 	if l.Partner, err = l.startPartner(); err != nil {
 		return nil, err
 	}
-	return l, errors.Join(l.deliverBlocks(), l.save())
+	return l, errors.Join(l.deliverBlocks(), l.addSecondRouter(), l.save())
 }
 
 func newLab(o Options) *Lab {

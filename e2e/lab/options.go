@@ -73,6 +73,8 @@ type Options struct {
 	NICs map[string]NIC
 	// NextHop is the option gateway= of each --vip; default none.
 	NextHop netip.Addr
+	// SecondRouter lists the VIPs whose gateway= is a second router on the nodes' segment.
+	SecondRouter []netip.Addr
 	// VIPs that the gateways hold and the partner admits; default 192.0.2.10.
 	VIPs []netip.Addr
 	// VIPZones are the options zone= of the VIPs, and NodeZones the nodes' labels topology.kubernetes.io/zone.
@@ -215,6 +217,9 @@ func (o Options) Validate() error {
 	}
 	if o.Cloud != nil && (o.TwoUplinks || len(o.GatewayNodes) == 0 || slices.ContainsFunc(o.VIPs, func(v netip.Addr) bool { return inBoth(SharedNet, v) })) {
 		errs = append(errs, errors.New("a cloud needs a gateway, and has neither two uplinks nor VIPs that move by ARP"))
+	}
+	if len(o.SecondRouter) > 0 && (o.Routed || o.NextHop.IsValid()) {
+		errs = append(errs, errors.New("a second router needs VIPs that move by ARP, and no other next hop"))
 	}
 	if o.Racks && (o.TwoUplinks || o.Cloud != nil) {
 		errs = append(errs, errors.New("a lab with racks has one uplink for each node, and is no cloud"))

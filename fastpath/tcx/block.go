@@ -5,11 +5,12 @@ import (
 	"net/netip"
 )
 
-// blockAddrs returns all addresses of the VIPs' blocks.
-func (g Front) blockAddrs() (addrs []netip.Addr) {
+// blockAddrs returns all addresses of the VIPs' blocks, each with its VIP.
+func (g Front) blockAddrs() map[netip.Addr]netip.Addr {
+	addrs := map[netip.Addr]netip.Addr{}
 	for _, v := range g.VIPs {
 		for a := v.Block.Addr(); v.Block.Contains(a); a = a.Next() {
-			addrs = append(addrs, a)
+			addrs[a] = v.VIP
 		}
 	}
 	return addrs
@@ -17,8 +18,8 @@ func (g Front) blockAddrs() (addrs []netip.Addr) {
 
 // addBlocks makes the programs report the connections of the blocks' addresses, like those of a VIP.
 func (p *Gateway) addBlocks() error {
-	for _, a := range p.front.blockAddrs() {
-		if err := p.kernel.SallyVips.Put(a.As16(), uint32(0)); err != nil {
+	for a, vip := range p.front.blockAddrs() {
+		if err := p.kernel.SallyVips.Put(a.As16(), p.front.Marks[vip]); err != nil {
 			return fmt.Errorf("write the blocks to a BPF map: %w", err)
 		}
 	}

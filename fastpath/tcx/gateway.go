@@ -30,11 +30,13 @@ type Front struct {
 	VIPs []Address
 	// Aside maps the interfaces of the remaining VIPs, whose packets all pass netfilter, to the reason.
 	Aside map[string]string
+	// Marks has the fwmarks that select the outward tables, for the VIPs that have one.
+	Marks map[netip.Addr]uint32
 }
 
 // Equal reports whether g and h are the same.
 func (g Front) Equal(h Front) bool {
-	return g.Device == h.Device && slices.Equal(g.VIPs, h.VIPs) && maps.Equal(g.Aside, h.Aside)
+	return g.Device == h.Device && slices.Equal(g.VIPs, h.VIPs) && maps.Equal(g.Aside, h.Aside) && maps.Equal(g.Marks, h.Marks)
 }
 
 func (g Front) localOf(v6 bool) netip.Addr {
@@ -73,6 +75,9 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		return nil, err
 	}
 	spec.Maps["sally_vips"].MaxEntries += uint32(len(g.blockAddrs()))
+	if err := spec.Variables["has_outward_tables"].Set(len(g.Marks) > 0); err != nil {
+		return nil, err
+	}
 	if err := load(spec, g.Device, p.seal, &p.kernel, pass.loadOptions(spec)); err != nil {
 		return nil, err
 	}
@@ -81,7 +86,7 @@ func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
 		if len(v.Inner.All()) > 1 {
 			at.Interface = 0
 		}
-		if err := errors.Join(p.kernel.SallyVips.Put(v.VIP.As16(), uint32(0)), p.kernel.SallyInsides.Put(v.Inside.As16(), at)); err != nil {
+		if err := errors.Join(p.kernel.SallyVips.Put(v.VIP.As16(), g.Marks[v.VIP]), p.kernel.SallyInsides.Put(v.Inside.As16(), at)); err != nil {
 			return nil, fmt.Errorf("write the VIPs to a BPF map: %w", err)
 		}
 	}

@@ -16,26 +16,27 @@ import (
 //
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
-	gatewayMapSallyHome      = "sally_home"
-	gatewayMapSallyInsides   = "sally_insides"
-	gatewayMapSallyLong      = "sally_long"
-	gatewayMapSallyOut       = "sally_out"
-	gatewayMapSallyPass      = "sally_pass"
-	gatewayMapSallyRoutes    = "sally_routes"
-	gatewayMapSallySenders   = "sally_senders"
-	gatewayMapSallySlow      = "sally_slow"
-	gatewayMapSallyStale     = "sally_stale"
-	gatewayMapSallyVips      = "sally_vips"
-	gatewayMapSallyWays      = "sally_ways"
-	gatewayMapSallyWires     = "sally_wires"
-	gatewayProgSallyFromTun  = "sally_from_tun"
-	gatewayProgSallyFromWire = "sally_from_wire"
-	gatewayProgSallyLendOut  = "sally_lend_out"
-	gatewayProgSallyLendWire = "sally_lend_wire"
-	gatewayProgSallyReplies  = "sally_replies"
-	gatewayProgSallyToTun    = "sally_to_tun"
-	gatewayVarSeal           = "seal"
-	gatewayVarTunnel         = "tunnel"
+	gatewayMapSallyHome        = "sally_home"
+	gatewayMapSallyInsides     = "sally_insides"
+	gatewayMapSallyLong        = "sally_long"
+	gatewayMapSallyOut         = "sally_out"
+	gatewayMapSallyPass        = "sally_pass"
+	gatewayMapSallyRoutes      = "sally_routes"
+	gatewayMapSallySenders     = "sally_senders"
+	gatewayMapSallySlow        = "sally_slow"
+	gatewayMapSallyStale       = "sally_stale"
+	gatewayMapSallyVips        = "sally_vips"
+	gatewayMapSallyWays        = "sally_ways"
+	gatewayMapSallyWires       = "sally_wires"
+	gatewayProgSallyFromTun    = "sally_from_tun"
+	gatewayProgSallyFromWire   = "sally_from_wire"
+	gatewayProgSallyLendOut    = "sally_lend_out"
+	gatewayProgSallyLendWire   = "sally_lend_wire"
+	gatewayProgSallyReplies    = "sally_replies"
+	gatewayProgSallyToTun      = "sally_to_tun"
+	gatewayVarHasOutwardTables = "has_outward_tables"
+	gatewayVarSeal             = "seal"
+	gatewayVarTunnel           = "tunnel"
 )
 
 // loadGateway returns the embedded CollectionSpec for gateway.
@@ -110,8 +111,9 @@ type gatewayMapSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type gatewayVariableSpecs struct {
-	Seal   *ebpf.VariableSpec `ebpf:"seal"`
-	Tunnel *ebpf.VariableSpec `ebpf:"tunnel"`
+	HasOutwardTables *ebpf.VariableSpec `ebpf:"has_outward_tables"`
+	Seal             *ebpf.VariableSpec `ebpf:"seal"`
+	Tunnel           *ebpf.VariableSpec `ebpf:"tunnel"`
 }
 
 // gatewayObjects contains all objects after they have been loaded into the kernel.
@@ -169,8 +171,9 @@ func (m *gatewayMaps) Close() error {
 //
 // It can be passed to loadGatewayObjects or ebpf.CollectionSpec.LoadAndAssign.
 type gatewayVariables struct {
-	Seal   *ebpf.Variable `ebpf:"seal"`
-	Tunnel *ebpf.Variable `ebpf:"tunnel"`
+	HasOutwardTables *ebpf.Variable `ebpf:"has_outward_tables"`
+	Seal             *ebpf.Variable `ebpf:"seal"`
+	Tunnel           *ebpf.Variable `ebpf:"tunnel"`
 }
 
 // gatewayPrograms contains all programs after they have been loaded into the kernel.

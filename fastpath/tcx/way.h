@@ -12,6 +12,9 @@ struct way {
 
 #define WAYS_BITS 6
 
+/* BPF_FIB_LOOKUP_MARK. Linux before 6.10 refuses the flag, which leaves the packet to netfilter. */
+#define LOOKUP_MARK (1U << 5)
+
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
 	__uint(max_entries, 1 << WAYS_BITS);
@@ -29,9 +32,9 @@ static __always_inline bool same_flow(const struct key *a, const struct key *b)
 }
 
 /* Looks up the route and the neighbour for the flow's destination, and returns NULL if either is missing. interface
- * is the one by which the flow's packets came in. */
+ * is the one by which the flow's packets came in, and mark is their fwmark. */
 static __always_inline const struct way *find_way(struct __sk_buff *skb, const struct key *flow, bool v6, __u8 tos,
-						  __u32 interface)
+						  __u32 interface, __u32 mark)
 {
 	/* The golden ratio spreads addresses that differ in any byte (Knuth, volume 3, section 6.4). */
 	__u32 slot = (flow->dst.words[3] + flow->src_port) * 0x9e3779b1 >> (32 - WAYS_BITS);
@@ -55,7 +58,9 @@ static __always_inline const struct way *find_way(struct __sk_buff *skb, const s
 		found.ipv4_src = flow->src.words[3];
 		found.ipv4_dst = flow->dst.words[3];
 	}
-	if (bpf_fib_lookup(skb, &found, sizeof(found), 0))
+	if (mark) /* newer headers have the field mark in a union with smac */
+		__builtin_memcpy(found.smac, &mark, sizeof(mark));
+	if (bpf_fib_lookup(skb, &found, sizeof(found), mark ? LOOKUP_MARK : 0))
 		return NULL;
 	way->flow = *flow;
 	way->tick = tick;

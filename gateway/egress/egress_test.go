@@ -27,7 +27,7 @@ func TestOnlyAMissingRouteImpairs(t *testing.T) {
 		c.stray.Dst = dst
 		c.stray.Route = "payments"
 		routes := New(part.Env{}, nil)
-		routes.strays = []wayout.Stray{c.stray}
+		routes.families[false] = family{strays: []wayout.Stray{c.stray}}
 		var s host.Status
 		routes.Part().Describe(&s, cluster.Plan{})
 		s.Collect(routes.Part().Watched)

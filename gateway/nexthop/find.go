@@ -9,6 +9,8 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -31,6 +33,7 @@ type finder struct {
 	plan     cluster.Plan
 	floating []netip.Addr                // the addresses of all VIPs
 	tunnel   int                         // the index of the tunnel device
+	marks    map[netip.Addr]uint32       // of the VIPs that have an outward table
 	subnets  map[string][]netip.Prefix   // the host's addresses, by interface
 	pods     map[bool]map[int]netip.Addr // by family (true: IPv6), one pod for each index of plan.Routes
 
@@ -41,16 +44,21 @@ type finder struct {
 type lookup struct {
 	from, to netip.Addr
 	index    int
+	mark     uint32
 }
 
 // findPaths returns the paths of the VIPs. It must run in the host's network namespace.
-func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, tunnel string) (paths []path, err error) {
+func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string) (paths []path, err error) {
 	seen, err := h.Interfaces()
 	if err != nil {
 		return nil, err
 	}
+	rules, err := vxlan.Rules()
+	if err != nil {
+		return nil, err
+	}
 	f := &finder{
-		host: h, plan: plan, floating: vip.Addrs(vips), tunnel: h.Link(tunnel).Index, subnets: map[string][]netip.Prefix{},
+		host: h, plan: plan, floating: vip.Addrs(vips), tunnel: h.Link(device).Index, marks: tunnel.OutwardMarks(rules), subnets: map[string][]netip.Prefix{},
 		pods: map[bool]map[int]netip.Addr{false: {}, true: {}}, hops: map[lookup][]uplink.Hop{}, static: map[int]map[netip.Addr]net.HardwareAddr{},
 	}
 	for _, i := range seen {
@@ -122,7 +130,7 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 	return flows
 }
 
-// hopsOf asks the kernel how it forwards the flow, which takes ip rules and the way-out table into account. The kernel
+// hopsOf asks the kernel how it forwards the flow, which takes ip rules and the VIP's table into account. The kernel
 // cannot tell without a pod, or if its reverse-path filter objects. The choice of package wayout then applies.
 func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
 	to := uplink.Anywhere(v.Addr.Is6())
@@ -130,7 +138,7 @@ func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
 		to = flow.to.Samples()[0]
 	}
 	if flow.pod.IsValid() && f.tunnel != 0 {
-		if hops := f.lookUp(lookup{flow.pod, to, index}); len(hops) > 0 {
+		if hops := f.lookUp(lookup{flow.pod, to, index, f.marks[v.Addr]}); len(hops) > 0 {
 			return hops
 		}
 	}
@@ -165,7 +173,7 @@ func (f *finder) lookUp(l lookup) []uplink.Hop {
 		return hops
 	}
 	if l.from.IsValid() {
-		hops = uplink.ForwardedHops(l.from, l.to, f.tunnel)
+		hops = uplink.ForwardedHops(l.from, l.to, f.tunnel, l.mark)
 	} else {
 		hops = uplink.Hops(l.to, l.index)
 	}

@@ -69,6 +69,32 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 				}
 			}
 		}
+		if suspect[v.Outside()] && len(plan.Members) > 0 {
+			asked = 0
+			for _, part := range contested(v, vips, plan) {
+				partner(part, plan.Members[0].Addr, marks.Value(marks.Down()))
+			}
+		}
 	}
 	return problems
+}
+
+// contested returns the destinations of other interfaces' VIPs that lie inside a destination of v. The filter accepts the
+// replies from such a range on only one interface.
+func contested(v vip.VIP, vips map[string]vip.VIP, plan cluster.Plan) []netip.Prefix {
+	var own []cluster.Destination
+	var others []netip.Prefix
+	for _, r := range plan.RoutesByVIP() {
+		other, known := vips[r.VIP().String()]
+		for _, d := range r.Destinations {
+			if r.VIP() == v.Addr && !d.CIDR.IsSingleIP() {
+				own = append(own, d)
+			} else if known && other.Outside() != v.Outside() {
+				others = append(others, d.CIDR)
+			}
+		}
+	}
+	return slices.DeleteFunc(others, func(p netip.Prefix) bool {
+		return !slices.ContainsFunc(own, func(d cluster.Destination) bool { return d.Contains(cluster.SampleAddr(p)) })
+	})
 }

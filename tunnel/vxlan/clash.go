@@ -40,8 +40,10 @@ func (a *Applier) Clashes() ([]cluster.Problem, error) {
 	}
 	down, mask := a.cfg.TableBase+a.cfg.Marks.Down(), a.cfg.Marks.Field()
 	first, last, priorities := a.cfg.TableBase, down, []int{a.cfg.RulePriority}
+	outward := a.cfg.Outward(false, nil)
 	for _, r := range rules { // callbacks and package wayout use further tables and priorities
-		if r.protocol == tunnel.Protocol && (r.Table == first || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {
+		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
+		if r.protocol == tunnel.Protocol && (r.Table == first || isOutward || down < r.Table && r.Table <= down+a.cfg.Marks.Down()) {
 			last, priorities = max(last, r.Table), append(priorities, r.Priority)
 		}
 	}

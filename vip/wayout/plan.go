@@ -11,12 +11,18 @@ import (
 type Host struct {
 	// Interfaces are the interfaces of the VIPs that the host may hold. A routed VIP that may use any has "".
 	Interfaces map[netip.Addr]string
+	// Awaited are the named interfaces of the other VIPs. When one appears, its VIP can be claimed before the next apply.
+	Awaited map[netip.Addr]string
 	// Given are the next hops configured for VIPs. They take precedence over the host's own routes.
 	Given map[netip.Addr]netip.Addr
 	// Routers by interface: the next hop of the interface's own default route.
 	Routers map[string]netip.Addr
 	// Segments by interface: the subnets that need no next hop.
 	Segments map[string][]netip.Prefix
+	// Default is the interface of the host's default route, or "".
+	Default string
+	// Pods are the addresses of the host's own pods.
+	Pods []netip.Addr
 	// Leaves returns the interface by which the host itself sends to an address, or "" if it has no route.
 	Leaves func(netip.Addr) string
 	// RoutesPart reports whether the host has a route to a part of a CIDR.
@@ -31,23 +37,41 @@ type Stray struct {
 	Interface string // of the VIP
 	Dst       netip.Prefix
 	Leaves    string
-	Shared    bool // an earlier route has already decided the destination's interface
 	Partly    bool // the host has routes to a part of Dst and to other destinations of the EgressRoute, so this may be meant
 }
 
-// Plan returns the ways to the routes' destinations in one address family, in the routes' precedence: if two routes
+// Plan returns the shared ways to the routes' destinations in one address family, in the routes' precedence: if two routes
 // have the same destination, the first decides. The ways to the callers of callbacks follow. Plan returns no ways if
 // the host's own routes already use the right interfaces.
-func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
-	by := map[netip.Prefix]string{} // the interface that each destination leaves by
-	lead := func(w Way, leaves string) {
-		if _, taken := by[w.Dst]; !taken {
-			by[w.Dst] = leaves
-			ways = append(ways, w)
-		}
+func Plan(plan cluster.Plan, h Host) ([]Way, []Stray) {
+	t, strays := planDestinations(plan, h)
+	if !slices.ContainsFunc(t.ways, func(w Way) bool { return w.Interface != "" }) {
+		return nil, strays
 	}
-	var except []netip.Prefix
-	needed, routes := false, plan.RoutesByVIP()
+	for _, e := range slices.Concat(t.except, plan.Excluded) {
+		t.lead(Way{Dst: e.Masked()}, "")
+	}
+	return t.ways, strays
+}
+
+// table collects the first way to each destination.
+type table struct {
+	ways   []Way
+	by     map[netip.Prefix]string // the interface that each destination leaves by
+	except []netip.Prefix          // of the destinations
+}
+
+func (t *table) lead(w Way, leaves string) {
+	if _, taken := t.by[w.Dst]; !taken {
+		t.by[w.Dst] = leaves
+		t.ways = append(t.ways, w)
+	}
+}
+
+// planDestinations leads the destinations and the callers of the VIPs in h.Interfaces.
+func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
+	t = &table{by: map[netip.Prefix]string{}}
+	routes := plan.RoutesByVIP()
 	for _, r := range slices.Concat(routes, callerRoutes(plan, routes)) {
 		iface, holdable := h.Interfaces[r.VIP()]
 		if !holdable {
@@ -61,9 +85,9 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 		for _, d := range r.Destinations {
 			dst := d.CIDR.Masked()
 			if iface != "" {
-				except = append(except, d.Except...)
+				t.except = append(t.except, d.Except...)
 			}
-			leaves, taken := by[dst]
+			leaves, taken := t.by[dst]
 			for _, sample := range d.Samples() {
 				if !taken && leaves == "" {
 					leaves = h.Leaves(sample)
@@ -74,16 +98,15 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 				nowhere = append(nowhere, dst)
 			case iface == "": // the host's own routes decide
 			case leaves == iface && (taken || !given):
-				lead(Way{Dst: dst}, leaves) // a wider range may lead elsewhere
+				t.lead(Way{Dst: dst}, leaves) // a wider range may lead elsewhere
 			case taken || !router.IsValid():
-				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Leaves: leaves, Shared: taken})
-				lead(Way{Dst: dst}, leaves)
+				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Leaves: leaves})
+				t.lead(Way{Dst: dst}, leaves)
 			default:
-				needed = true
-				lead(Way{Dst: dst, Interface: iface, Via: router}, iface)
+				t.lead(Way{Dst: dst, Interface: iface, Via: router}, iface)
 				for _, p := range h.Segments[iface] {
 					if dst.Bits() <= p.Bits() && dst.Contains(p.Addr()) {
-						lead(Way{Dst: p.Masked(), Interface: iface}, iface)
+						t.lead(Way{Dst: p.Masked(), Interface: iface}, iface)
 					}
 				}
 			}
@@ -93,13 +116,7 @@ func Plan(plan cluster.Plan, h Host) (ways []Way, strays []Stray) {
 			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Partly: partly})
 		}
 	}
-	if !needed {
-		return nil, strays
-	}
-	for _, e := range slices.Concat(except, plan.Excluded) {
-		lead(Way{Dst: e.Masked()}, "")
-	}
-	return ways, strays
+	return t, strays
 }
 
 // callerRoutes returns pseudo routes for the pods' answers to callers that are not destinations of their route. Ranges

@@ -59,8 +59,8 @@ func TestPlan(t *testing.T) {
 		t.Errorf("ways %v\nwant %v", ways, want)
 	}
 	lost := []Stray{
-		{"late", addr("192.0.2.10"), "eth0", prefix("203.0.113.5/32"), "eth1", true, false},
-		{"no router", addr("10.9.0.10"), "eth2", prefix("203.0.113.9/32"), "eth0", false, false},
+		{"late", addr("192.0.2.10"), "eth0", prefix("203.0.113.5/32"), "eth1", false},
+		{"no router", addr("10.9.0.10"), "eth2", prefix("203.0.113.9/32"), "eth0", false},
 	}
 	if !slices.Equal(strays, lost) {
 		t.Errorf("strays %v\nwant %v", strays, lost)

@@ -1,8 +1,9 @@
 // Package wayout makes packets with a VIP as source leave by the VIP's own interface when the host would send them by
 // another. They go to the next hop of that interface's own default route.
 //
-// One routing table for each address family has the destinations, and one ip rule sends packets from the tunnel to that
-// table. The host's own packets follow the host's own routes.
+// The shared table of an address family has the destinations of all VIPs, and one ip rule sends packets from the tunnel to
+// it. Where the VIPs need different ways, each also has its own table, which comes first. The shared table then serves only
+// the reverse-path filter. The host's own packets follow the host's own routes.
 package wayout
 
 import (
@@ -24,21 +25,50 @@ type Way struct {
 	Via netip.Addr
 }
 
-// Routes returns the routes and the ip rule for the ways of an address family. They use the first of our routing tables,
+// Routes returns the routes and the ip rule for the shared ways of an address family. They use the first of our routing tables,
 // to which no mark leads. No two ways may have the same destination.
 func Routes(cfg tunnel.Config, v6 bool, ways []Way) tunnel.Plan {
 	p := tunnel.OneTable(v6, cfg.TableBase)
-	for _, w := range ways {
-		r := tunnel.Route{Table: cfg.TableBase, Dst: w.Dst.Masked(), Device: w.Interface, Via: w.Via}
-		if w.Interface != "" {
-			r.Type = tunnel.Unicast
-		}
-		p.Routes = append(p.Routes, r)
-	}
+	p.Routes = routesOf(cfg.TableBase, ways)
 	if len(ways) > 0 {
 		p.Rules = []tunnel.Rule{{IPv6: v6, From: cfg.Device, Table: cfg.TableBase, Priority: cfg.Unmarked()}}
 	}
 	return p
+}
+
+// Own is the table of one VIP.
+type Own struct {
+	Ways []Way
+	// Only is the interface of all the VIP's packets, or "" if the host's own routes have a say.
+	Only string
+	// Closed rejects the VIP's packets.
+	Closed bool
+}
+
+// OwnRoutes is like Routes, for the VIPs' own tables. If there are none, the plan removes them.
+func OwnRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.Way, own map[netip.Addr]Own) tunnel.Plan {
+	if len(own) == 0 {
+		return cfg.Outward(v6, nil)
+	}
+	p := cfg.Outward(v6, vips)
+	for _, v := range vips {
+		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), own[v.VIP].Ways)...)
+		if own[v.VIP].Closed {
+			p.Routes = append(p.Routes, tunnel.Route{Table: cfg.OutwardTable(v), Dst: everywhere(v.VIP), Type: tunnel.Prohibit})
+		}
+	}
+	return p
+}
+
+func routesOf(table int, ways []Way) (routes []tunnel.Route) {
+	for _, w := range ways {
+		r := tunnel.Route{Table: table, Dst: w.Dst.Masked(), Device: w.Interface, Via: w.Via}
+		if w.Interface != "" {
+			r.Type = tunnel.Unicast
+		}
+		routes = append(routes, r)
+	}
+	return routes
 }
 
 // Routers returns the next hops of the host's own default routes of an address family, by interface.

@@ -1,0 +1,411 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/e2e/witness"
+	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/released"
+)
+
+// twoRouters puts the VIPs of families behind a second router, and adds VIPs that use the first.
+func twoRouters() lab.Options {
+	return lab.Options{VIPs: []netip.Addr{theVIP.Next(), theVIP6.Next()}, SecondRouter: []netip.Addr{theVIP, theVIP6}}
+}
+
+// tenantNetwork has its own router, and its own partner at the address of the lab's partner. Its name is also that of the
+// nodes' interface, of the router and of the EgressRoute.
+type tenantNetwork struct {
+	name   string
+	subnet netip.Prefix
+}
+
+var (
+	redNetwork     = tenantNetwork{"red", netip.MustParsePrefix("198.18.1.0/24")}
+	blueNetwork    = tenantNetwork{"blue", netip.MustParsePrefix("198.18.2.0/24")}
+	tenantNetworks = []tenantNetwork{redNetwork, blueNetwork}
+	redBlock       = netip.MustParsePrefix("198.18.1.128/30")
+)
+
+func (n tenantNetwork) addr(f side, last int) netip.Addr { return f.inFamily(lab.Nth(n.subnet, last)) }
+
+func (n tenantNetwork) vip(f side) netip.Addr { return n.addr(f, 10) }
+
+func (n tenantNetwork) router(f side) netip.Addr { return n.addr(f, 254) }
+
+func (n tenantNetwork) pod(j int) string { return fmt.Sprint(n.name, "-", j) }
+
+// networksWorld has three tenants, each with pods on n1 and n2:
+//   - payments has theVIP on the nodes' own network, and all destinations.
+//   - red has a VIP with gateway=, an address of its block, all destinations, and callbacks from everywhere.
+//   - blue has a pool that uses the default route of its interface, and the partner as its only destination.
+type networksWorld struct {
+	*world
+	vips    []netip.Addr
+	flows   []tenantFlow
+	streams []*lab.Stream
+	strays  map[string]func() int // by router: the packets of other tenants
+}
+
+type tenantFlow struct {
+	pod    string
+	to, as netip.Addr
+}
+
+func inAreaNetworks(t *testing.T) *networksWorld {
+	t.Helper()
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all AREA=networks runs it")
+	}
+	w := prepareFor(t, lab.Options{Everyday: true}, families)
+	return prepareNetworks(w, func(node string, n tenantNetwork) {
+		w.sh(lab.Switch, "ip link add %s-%s master %[2]s up type veth peer name %[2]s netns %s", node, n.name, w.FullName(node))
+	})
+}
+
+// prepareNetworks starts no program. plug gives a node its interface on a network.
+func prepareNetworks(base *world, plug func(node string, n tenantNetwork)) *networksWorld {
+	w := &networksWorld{world: base, vips: slices.Clone(base.Options.VIPs), strays: map[string]func() int{}}
+	four, six := families[0], families[1]
+	for _, n := range tenantNetworks {
+		w.must(w.AddNetwork(n.name, n.subnet))
+		w.countStrays(n.name, n.subnet)
+		for _, j := range w.Options.GatewayNodes {
+			plug(lab.NodeName(j), n)
+			w.sh(lab.NodeName(j), "ip link set %s up; ip address add %s/24 dev %[1]s; ip address add %[3]s/120 dev %[1]s nodad", n.name, n.addr(four, j), n.addr(six, j))
+		}
+		for j := 1; j <= 2; j++ {
+			_, err := w.AddPod(lab.PodSpec{Name: n.pod(j), Node: j, Annotations: map[string]string{lab.RoutesAnnotation: n.name}})
+			w.must(err)
+		}
+	}
+	w.countStrays(lab.Router, netip.PrefixFrom(theVIP, 32))
+	for i, f := range families {
+		pool := []netip.Addr{blueNetwork.vip(f), blueNetwork.vip(f).Next()}
+		block := []netip.Prefix{redBlock, lab.TwinRange(redBlock)}[i]
+		w.addVIP(f, redNetwork.vip(f), fmt.Sprintf("red,gateway=%s,block=%s", redNetwork.router(f), block))
+		w.addVIP(f, pool[0], "blue")
+		w.addVIP(f, pool[1], "blue")
+		for _, j := range w.Options.GatewayNodes {
+			w.sh(lab.NodeName(j), "ip route add %s via %s metric 2000", netip.PrefixFrom(f.vip, 0).Masked(), blueNetwork.router(f))
+		}
+		for j := 1; j <= 2; j++ {
+			w.flows = append(w.flows, tenantFlow{selected(j), f.partner, f.vip}, tenantFlow{redNetwork.pod(j), f.partner, block.Addr()},
+				tenantFlow{blueNetwork.pod(j), f.partner, vipOf(blueNetwork.pod(j), pool)})
+		}
+	}
+	const everywhere = `namespaceSelector: {}, destinations: [{cidr: 0.0.0.0/0}, {cidr: "::/0"}]`
+	w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf("{vips: [%q, %q], %s}", theVIP, theVIP6, everywhere)))
+	w.must(w.Manifests.WriteRoute("red", fmt.Sprintf("{vips: [%q, %q], %s}", redBlock.Addr(), lab.Twin(redBlock.Addr()), everywhere)))
+	w.must(w.Manifests.WriteRoute("blue", poolSpec([]netip.Addr{blueNetwork.vip(four), blueNetwork.vip(four).Next(), blueNetwork.vip(six), blueNetwork.vip(six).Next()}, "")))
+	w.must(w.Manifests.WriteRoute("red-hooks", fmt.Sprintf(`{vips: [%q, %q], namespaceSelector: {}, destinations: [{cidr: 198.51.100.1/32}],
+  callbacks: [{from: [0.0.0.0/0, "::/0"], ports: [{port: %d}, {protocol: UDP, port: %d}]}]}`, redNetwork.vip(four), redNetwork.vip(six), callbackPort, callUDPPort)))
+	_, err := w.Serve(unselected(2))
+	w.must(err)
+	callee := w.addrOf(unselected(2))
+	w.must(w.Manifests.WriteService("hooks", "red-hooks", []netip.Addr{callee, lab.Twin(callee)},
+		lab.Called{Name: "ask", Protocol: "TCP", Port: callbackPort, Target: lab.TCPPort}, lab.Called{Name: "datagrams", Protocol: "UDP", Port: callUDPPort, Target: lab.UDPPort}))
+	for _, f := range families { // it calls from the partner's address
+		w.sh("red", "ip route add %s dev eth0 src %s", redNetwork.vip(f), f.partner)
+	}
+	return w
+}
+
+// addVIP adds a VIP that the nodes reach at an address of their own network.
+func (w *networksWorld) addVIP(f side, vip netip.Addr, place string) {
+	flag := []string{"--vip", fmt.Sprintf("%s@%s,via=%s@eth0", vip, place, f.node(20+len(w.vips)))}
+	w.vips = append(w.vips, vip)
+	w.Options.GatewayArgs = slices.Concat(w.Options.GatewayArgs, flag)
+	w.Options.AgentArgs = slices.Concat(w.Options.AgentArgs, flag)
+}
+
+func (w *networksWorld) countStrays(router string, own netip.Prefix) {
+	w.sh(router, `nft 'table inet strays { counter seen { }; chain in { type filter hook prerouting priority 0;
+		ip daddr %s ip saddr != %s counter name seen; ip6 daddr %s ip6 saddr != %s counter name seen; }; }'`, partner, own, partner6, lab.TwinRange(own))
+	w.strays[router] = func() int {
+		listing, err := w.Exec(router, "nft", "list counter inet strays seen")
+		w.must(err)
+		return w.numberAfter(listing, "packets ")
+	}
+}
+
+func (w *networksWorld) moveTo(j int) {
+	for _, vip := range w.vips {
+		w.await(func() error {
+			holder := w.holderOf(vip)
+			if holder == j {
+				return nil
+			}
+			said, _ := w.handOverOf(vip, holder, "--to", lab.NodeName(j))
+			return fmt.Errorf("n%d holds %s: %s", holder, vip, said)
+		})
+	}
+}
+
+func (w *networksWorld) noStrays() {
+	w.t.Helper()
+	for router, count := range w.strays {
+		if n := count(); n > 0 {
+			witness.Final(w.t, "wrong source")
+			w.t.Fatalf("%d packets of other tenants have reached the host %s", n, router)
+		}
+	}
+}
+
+// carries checks new connections of the flows.
+func (w *networksWorld) carries(flows []tenantFlow) {
+	w.t.Helper()
+	for _, f := range flows {
+		w.await(func() error {
+			got, err := w.SeenAs(f.pod, f.to, 3*time.Second)
+			if err != nil {
+				w.noStrays()
+			} else if got != f.as {
+				w.t.Fatalf("%s is seen as %s, want %s", f.pod, got, f.as)
+			}
+			return err
+		})
+	}
+	w.noStrays()
+}
+
+// works checks all open connections, new ones, and callbacks.
+func (w *networksWorld) works() {
+	w.t.Helper()
+	w.flowsAgain(&traffic{streams: w.streams}, time.Now())
+	for _, f := range families {
+		w.await(func() error {
+			c, err := w.Dial("red", netip.AddrPortFrom(redNetwork.vip(f), callbackPort), 3*time.Second)
+			if err != nil {
+				w.noStrays()
+				return err
+			}
+			return c.Close()
+		})
+	}
+	w.carries(w.flows)
+}
+
+// keepsApart starts the programs, and checks the fast path, a handover and a failover.
+func (w *networksWorld) keepsApart(every time.Duration) {
+	w.begin()
+	w.moveTo(1)
+	w.works()
+	for _, f := range w.flows {
+		if f.pod == redNetwork.pod(2) || f.pod == selected(2) { // the shared table leads both to blue's router
+			s, err := w.StartStream(f.pod, f.to, pace/4)
+			w.must(err)
+			before := w.besideAt(1).PacketsOut
+			w.await(func() error {
+				if w.besideAt(1).PacketsOut < before+enough {
+					return fmt.Errorf("the packets from %s to %s are not on the fast path", f.pod, f.to)
+				}
+				return nil
+			})
+			s.Stop()
+		}
+	}
+	for _, f := range w.flows {
+		s, err := w.StartStream(f.pod, f.to, every)
+		w.must(err)
+		w.streams = append(w.streams, s)
+	}
+	w.content(lab.Gateway, 1)
+	w.content(lab.Agent, 2)
+	w.moveTo(2)
+	w.works()
+	w.allFollow()
+	w.must(w.gateway(2).Kill())
+	w.works()
+}
+
+func TestNetworksKeepTenantsApart(t *testing.T) {
+	w := inAreaNetworks(t)
+	// Calico's WireGuard sets src_valid_mark, and RHEL gives new interfaces a strict filter.
+	w.sh("n1", "sysctl -qw net.ipv4.conf.all.src_valid_mark=1 net.ipv4.conf.cni0.rp_filter=1")
+	w.keepsApart(2 * pace)
+}
+
+func (w *networksWorld) flowsExcept(n tenantNetwork) []tenantFlow {
+	return slices.DeleteFunc(slices.Clone(w.flows), func(f tenantFlow) bool { return strings.HasPrefix(f.pod, n.name) })
+}
+
+// impairs waits until n1 is impaired for exactly these VIPs.
+func (w *networksWorld) impairs(vips ...netip.Addr) {
+	w.t.Helper()
+	for _, vip := range slices.Concat(vips, w.vips) {
+		want := slices.Contains(vips, vip)
+		w.awaitVIP(1, vip, fmt.Sprint("impaired: ", want), func(v inspect.VIP) bool { return (len(v.Impaired) > 0) == want })
+	}
+}
+
+func TestNetworksFailOneByOne(t *testing.T) {
+	w := inAreaNetworks(t)
+	four, six := families[0], families[1]
+	w.begin()
+	w.moveTo(1)
+	w.works()
+
+	t.Log("trace follows the VIP's table")
+	for pod, iface := range map[string]string{selected(1): "eth0", redNetwork.pod(1): "red", blueNetwork.pod(1): "blue"} {
+		out, err := w.Exec("n1", binary, "trace", pod, tcpTo(partner).String())
+		if err != nil || !strings.Contains(out, fmt.Sprintf("to %s through %s", partner, iface)) {
+			t.Errorf("the trace of %s does not lead through %s: %v\n%s", pod, iface, err, out)
+		}
+	}
+
+	t.Log("a caller and a partner learn the tunnel's MTU")
+	for _, f := range families {
+		w.await(func() error {
+			w.sh("red", "bash -c 'head -c 1450 /dev/zero >/dev/udp/%s/%d'", redNetwork.vip(f), callUDPPort)
+			w.sendDatagram(redNetwork.pod(2), udpTo(f.partner), make([]byte, 1425))
+			w.noStrays()
+			_, err := w.Exec("red", "sh", "-ec", fmt.Sprintf("for a in %s %s; do ip route get $a | grep mtu; done", redNetwork.vip(f), f.inFamily(redBlock.Addr())))
+			return err
+		})
+	}
+
+	t.Log("without its route, a VIP's packets take no other network")
+	w.await(func() error {
+		w.sh("n1", "ip rule add priority 80 iif %s from %s lookup main", w.TunnelDevice(), w.addrOf(redNetwork.pod(2)))
+		defer w.sh("n1", "ip rule del priority 80")
+		_, _ = w.SeenAs(redNetwork.pod(2), partner, 200*time.Millisecond)
+		if w.noStrays(); w.dropped(lab.Gateway, 1)["strayed"].Packets == 0 {
+			return errors.New("the holder has dropped nothing")
+		}
+		return nil
+	})
+
+	t.Log("a dead router")
+	w.sh(lab.Switch, "ip link set red-router nomaster")
+	w.impairs(redNetwork.vip(four), redNetwork.vip(six))
+	w.carries(w.flowsExcept(redNetwork))
+	w.sh(lab.Switch, "ip link set red-router master red")
+	w.works()
+
+	t.Log("a strict filter accepts the partner's replies only from blue")
+	w.sh("n1", "sysctl -qw net.ipv4.conf.eth0.rp_filter=1")
+	w.says(lab.Gateway, 1, "net.ipv4.conf.eth0.rp_filter", partner.String(), "set it to 2")
+}
+
+func TestNetworksWithATypo(t *testing.T) {
+	w := inAreaNetworks(t)
+	w.Options.GatewayNodes = []int{1}
+	w.begin()
+	for _, c := range []struct{ right, wrong, message string }{
+		{"@red", "@rde", "this host has no interface rde"},
+		{"gateway=198.18.1.254", "gateway=198.18.1.255", "gateway=198.18.1.255 is the broadcast address"},
+		{"gateway=198.18.1.254", "gateway=198.18.2.254", "the next hop 198.18.2.254 on red does not answer"},
+		{"gateway=2001:db8::c612:1fe", "gateway=2001:db8::c612:101", "is this host's own address"},
+	} {
+		w.must(w.gateway(1).Stop())
+		_, err := w.StartMistyped(lab.Gateway, 1, c.right, c.wrong)
+		w.must(err)
+		w.says(lab.Gateway, 1, c.message)
+		for _, f := range families {
+			_, _ = w.SeenAs(redNetwork.pod(2), f.partner, 200*time.Millisecond)
+		}
+		w.carries(w.flowsExcept(redNetwork))
+		w.awaitImpaired(1) // a failed apply would impair all VIPs
+	}
+}
+
+func TestNetworksAreRepaired(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all AREA=networks runs it")
+	}
+	w := startRepairWorld(t, repairCase{lab: twoRouters(), node: holderNode})
+	outward := regexp.MustCompile(`pref 9[127] |table 53(6[5-9]|[7-9])|sally_gw (outward|routed|errors)$`)
+	damages := slices.DeleteFunc(w.damages, func(d damage) bool { return !outward.MatchString(d.command) })
+	if len(damages) == 0 {
+		t.Fatal("the holder has no outward tables")
+	}
+	w.repairs(damages)
+	for _, d := range firstOfEach(damages, func(d damage) string { return d.listing }) {
+		w.traceSees(d)
+	}
+	w.noLeak()
+}
+
+func TestNetworksComeAndGo(t *testing.T) {
+	w := inAreaNetworks(t)
+	old := released.Program(t, "0.4.0")
+	w.Options.GatewayNodes = []int{1}
+	objects := func() string {
+		out, err := w.Exec("n1", "sh", "-c", `(ip rule; ip -6 rule; ip route show table all; nft list ruleset) 2>&1 | grep -E '^9[17]:|table 53(6[5-9]|[7-9])|outward' || true`)
+		w.must(err)
+		return out
+	}
+	w.begin()
+	w.works()
+
+	t.Log("a rollback leaves ip rules that no packet matches")
+	w.exchange(lab.Gateway, 1, old)
+	w.carries(slices.DeleteFunc(slices.Clone(w.flows), func(f tenantFlow) bool { return !strings.HasPrefix(f.pod, "blue") }))
+	if left := objects(); strings.Contains(left, "outward") {
+		t.Errorf("0.4.0 has kept the chains: %s", left)
+	}
+	t.Log("an upgrade, beside an old agent")
+	w.exchange(lab.Agent, 1, old)
+	w.exchange(lab.Gateway, 1, binary)
+	w.works()
+
+	restart := func(vips ...netip.Addr) {
+		_, err := w.StartGateway(1)
+		w.must(err)
+		for _, vip := range vips {
+			w.holderOf(vip)
+		}
+	}
+	t.Log("a network appears under a running gateway")
+	four, six := families[0], families[1]
+	w.must(w.gateway(1).Stop())
+	w.sh("n1", "for n in red blue; do ip link set $n down; ip link set $n name $n-off; done")
+	restart(theVIP, theVIP6)
+	echo, err := w.StartEcho(redNetwork.pod(1), partner, time.Millisecond)
+	w.must(err)
+	w.sh("n1", "ip link set red-off name red up; ip address add %s/120 dev red nodad", redNetwork.addr(six, 1))
+	w.carries(w.flowsExcept(blueNetwork))
+	echo.Stop()
+
+	t.Log("with VIPs on one network, the gateway removes the tables")
+	hooks := w.Manifests.Path("Service", "default", "hooks")
+	aside := filepath.Join(w.Options.Dir, "hooks")
+	w.must(os.Rename(hooks, aside))
+	w.Options.VIPs = nil
+	w.Options.GatewayArgs = slices.Clone(unhurried)
+	for flag := range slices.Chunk(w.Options.AgentArgs, 2) {
+		if strings.Contains(flag[1], "@red") {
+			w.Options.GatewayArgs = append(w.Options.GatewayArgs, flag...)
+		}
+	}
+	w.must(w.gateway(1).Stop())
+	w.must(os.RemoveAll(w.StateDir(lab.Gateway, 1))) // the saved view has the Service
+	restart(redNetwork.vip(four), redNetwork.vip(six))
+	if left := objects(); left != "" {
+		t.Errorf("a gateway with one network has %s", left)
+	}
+	t.Log("callers from everywhere bring them back")
+	w.must(os.Rename(aside, hooks))
+	w.flows = slices.DeleteFunc(w.flows, func(f tenantFlow) bool { return !strings.HasPrefix(f.pod, "red") })
+	w.works()
+
+	w.must(w.gateway(1).Stop())
+	w.must(w.agent(1).Stop())
+	w.cleanup(1)
+	if left := objects(); left != "" {
+		t.Errorf("cleanup has left %s", left)
+	}
+}

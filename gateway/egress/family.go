@@ -1,0 +1,147 @@
+package egress
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/wayout"
+)
+
+// family is the result of an apply in one address family. It is replaced, and never changed.
+type family struct {
+	applied bool
+	shared  []wayout.Way
+	own     map[netip.Addr]wayout.Own // by VIP; nil while the shared table serves all VIPs
+	strays  []wayout.Stray
+	faults  []cluster.Problem // of the flags
+}
+
+// applyFamily is Apply for one address family.
+//
+// Once the VIPs have their own tables, they keep them until the gateway restarts. Only its first apply removes them,
+// when it holds no VIP yet. So no packet has a fwmark whose table is gone.
+func (o *Routes) applyFamily(ctx context.Context, v6 bool, plan cluster.Plan, seen []vip.Interface, asked map[netip.Addr]string) (family, error) {
+	before := o.family(v6)
+	h, wrong, err := o.readHost(v6, plan, seen, asked)
+	if err != nil {
+		return before, err
+	}
+	cfg := o.env.SNAT.Tunnel
+	vips := tunnel.OfFamily(v6, o.env.Ways)
+	f := family{applied: true}
+	f.shared, f.strays = wayout.Plan(plan, h)
+	if before.own != nil || len(wrong) > 0 || wayout.NeedOwn(plan, h, f.shared) {
+		f.planOwn(vips, plan, h, wrong)
+	}
+	switch noRoom := cfg.OutwardRoom(); {
+	case noRoom == nil && (f.own != nil || !before.applied):
+		err = o.env.Tunnel.ApplyRoutes(ctx, wayout.OwnRoutes(cfg, v6, vips, f.own))
+	case f.own != nil:
+		f.own = nil
+		f.faults = append(f.faults, cluster.Problem{
+			Object: cluster.KindNode.Named(o.env.Node), Reason: cluster.Misconfigured,
+			Message: "the VIPs have to share one routing table, so one VIP's traffic may use another's router: " + noRoom.Error(),
+		})
+	}
+	if before.applied && before.own == nil && f.own != nil {
+		o.Moved() // packets follow the shared table until this apply has changed the rules, so the next one updates it
+		return f, err
+	}
+	return f, errors.Join(err, o.env.Tunnel.ApplyRoutes(ctx, wayout.Routes(cfg, v6, f.shared)))
+}
+
+// planOwn gives each VIP its own table.
+func (f *family) planOwn(vips []tunnel.Way, plan cluster.Plan, h wayout.Host, wrong map[netip.Addr]error) {
+	f.own = map[netip.Addr]wayout.Own{}
+	f.strays = nil
+	for _, v := range vips {
+		own := wayout.Own{Only: h.Awaited[v.VIP]}
+		if err := wrong[v.VIP]; err != nil {
+			own.Closed = true
+			f.faults = append(f.faults, cluster.Problem{
+				Object: cluster.KindVIP.Named(v.VIP.String()), Reason: cluster.Misconfigured, Harm: cluster.NextHop.Of(v.VIP), Message: err.Error(),
+			})
+		}
+		if iface, holdable := h.Interfaces[v.VIP]; holdable {
+			ways, strays := wayout.PlanOwn(v.VIP, plan, h)
+			own.Ways = ways
+			f.strays = append(f.strays, strays...)
+			if h.Given[v.VIP].IsValid() {
+				own.Only = iface
+			}
+		}
+		f.own[v.VIP] = own
+	}
+}
+
+// readHost leaves out the VIPs whose gateway= is wrong, because the kernel would refuse their routes and fail the apply
+// for all VIPs. The Host adds its route lookups to asked.
+func (o *Routes) readHost(v6 bool, plan cluster.Plan, seen []vip.Interface, asked map[netip.Addr]string) (h wayout.Host, wrong map[netip.Addr]error, err error) {
+	h = wayout.Host{Interfaces: map[netip.Addr]string{}, Given: map[netip.Addr]netip.Addr{}, Segments: map[string][]netip.Prefix{}, Pods: o.localPods(plan)}
+	if h.Routers, err = wayout.Routers(v6); err != nil {
+		return h, nil, err
+	}
+	h.Awaited = map[netip.Addr]string{}
+	for _, v := range o.env.VIPs {
+		if v.Addr.Is6() == v6 && v.Outside() != "" {
+			h.Awaited[v.Addr] = v.Outside()
+		}
+		if v.Gateway.IsValid() {
+			h.Given[v.Addr] = v.Gateway
+		}
+	}
+	wrong = map[netip.Addr]error{}
+	routers := slices.Collect(maps.Values(h.Routers)) // a VIP with such an address is the typo, and is never claimed
+	floating := slices.DeleteFunc(vip.Addrs(o.env.VIPs), func(a netip.Addr) bool { return slices.Contains(routers, a) })
+	for _, v := range o.env.Owner.Holdable() {
+		if v.Addr.Is6() != v6 {
+			continue
+		}
+		if err := v.CheckGateway(seen, floating); err != nil {
+			wrong[v.Addr] = err
+			continue
+		}
+		h.Interfaces[v.Addr] = v.Outside()
+		delete(h.Awaited, v.Addr)
+	}
+	for _, i := range seen {
+		for _, p := range i.Prefixes {
+			if p.Addr().Is6() == v6 && !p.IsSingleIP() && (!v6 || p.Addr().IsGlobalUnicast()) {
+				h.Segments[i.Name] = append(h.Segments[i.Name], p)
+			}
+		}
+	}
+	h.Leaves = func(to netip.Addr) string {
+		if _, is := asked[to]; !is {
+			way, _ := o.env.Tunnel.Lookup(to, 0) // a destination without a route is reported as a stray
+			asked[to] = way.Device
+		}
+		return asked[to]
+	}
+	h.Default = h.Leaves(uplink.Anywhere(v6))
+	routed := sync.OnceValues(wayout.Routed)
+	h.RoutesPart = func(dst netip.Prefix) bool {
+		firsts, err := routed()
+		return err != nil || slices.ContainsFunc(firsts, dst.Contains)
+	}
+	return h, wrong, nil
+}
+
+// localPods returns the IPv4 addresses of this node's pods. IPv6 has no reverse-path filter.
+func (o *Routes) localPods(plan cluster.Plan) (pods []netip.Addr) {
+	end := o.env.End(false)
+	for pod, node := range plan.Nodes() {
+		if node == end && pod.Is4() {
+			pods = append(pods, pod)
+		}
+	}
+	return pods
+}

@@ -1,0 +1,55 @@
+package snat
+
+import (
+	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// outwardChains give a packet to a partner its VIP's fwmark, which selects the VIP's outward table. The packet has the
+// fwmark only while it is routed, because an agent on this host would take it for a steered packet.
+func outwardChains(cfg Config, v6 bool, vips []tunnel.Way) (chains []nf.Chain) {
+	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
+	bit := nf.Masked{Value: cfg.Tunnel.Marks.ErrorBit(), Mask: cfg.Tunnel.Marks.ErrorBit()}
+	mark := nf.GotoByConnMark{Mask: none.Mask, To: map[uint32]string{}}
+	unmark := nf.GotoByMark{Mask: none.Mask, To: map[uint32]string{}}
+	for _, v := range vips {
+		only, has := cfg.Outward[v.VIP]
+		if !has {
+			continue
+		}
+		before := nf.Chain{Name: "outward-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark{Value: v.Mark, Mask: none.Mask}}}}
+		after := nf.Chain{Name: "routed-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(none)}}}
+		if only != "" {
+			after.Rules = append(after.Rules, nf.Rule{Match: nf.Match{NotOut: only}, Count: Strayed, Action: nf.Drop{}, Why: "fail closed: the VIP's route or ip rule is missing"})
+		}
+		mark.To[v.Mark] = before.Name
+		unmark.To[v.Mark] = after.Name
+		chains = append(chains, before, after)
+	}
+	if chains == nil {
+		return nil
+	}
+	toPartner := nf.Goto{Chain: "error-to-partner"}
+	return append(chains,
+		nf.Chain{Name: "outward", Hook: nf.BeforeRouting, Rules: []nf.Rule{
+			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &none, Zone: cfg.Zone}, Action: mark},
+		}},
+		nf.Chain{Name: "routed", Hook: nf.ForwardMangle, Early: true, Rules: []nf.Rule{
+			{Match: nf.Match{In: cfg.Tunnel.Device, Zone: cfg.Zone}, Action: unmark},
+		}},
+		// This host tells a partner that its packet is too large for the tunnel.
+		nf.Chain{Name: "errors", Hook: nf.OutputRouteLate, Rules: []nf.Rule{
+			{Match: nf.Match{Protocol: nf.ICMP(v6), Zone: cfg.Zone}, Action: nf.Goto{Chain: "error"}},
+		}},
+		nf.Chain{Name: "error", Rules: []nf.Rule{
+			{Match: nf.Match{DNATed: true, Direction: nf.Reply}, Action: toPartner, Why: "about a caller's packet"},
+			{Match: nf.Match{DNATed: true}, Action: nf.Return{}},
+			{Match: nf.Match{Direction: nf.Original}, Action: toPartner, Why: "about a partner's reply"},
+		}},
+		nf.Chain{Name: toPartner.Chain, Rules: []nf.Rule{{Action: nf.SetMark(bit)}, {Action: mark}}},
+		nf.Chain{Name: "errors-routed", Hook: nf.OutputBehind, Rules: []nf.Rule{
+			{Match: nf.Match{Mark: &bit, Zone: cfg.Zone}, Action: nf.Goto{Chain: "error-routed"}},
+		}},
+		nf.Chain{Name: "error-routed", Rules: []nf.Rule{{Action: nf.SetMark(none)}, {Action: nf.SetMark{Mask: bit.Mask}}}},
+	)
+}

@@ -1,0 +1,72 @@
+package tunnel
+
+import (
+	"errors"
+	"math/bits"
+	"net/netip"
+)
+
+// On a gateway with several networks, each VIP has an outward table, with its routes to the partners. A packet from the
+// tunnel selects that table by the VIP's fwmark.
+
+// OutwardTable returns the outward table of a VIP.
+func (c Config) OutwardTable(w Way) int { return c.BypassTable() + w.Table - c.TableBase }
+
+// outwardPriority comes before all rules of an agent, which uses the same fwmarks.
+func (c Config) outwardPriority() int { return c.shortcutPriority() - 1 }
+
+// OutwardRoom returns an error if no rule priorities or table numbers are left for the outward tables.
+func (c Config) OutwardRoom() error {
+	switch {
+	case c.outwardPriority() < 1 || c.Unmarked() == lastPriority:
+		return errors.New("give --rule-priority a number from 5 to 32763")
+	case c.BypassTable()+c.Marks.Down() > lastTable:
+		return errors.New("give --table-base a lower number")
+	}
+	return nil
+}
+
+// ErrorBit returns a bit outside the mask. A gateway's own ICMP error has it beside the VIP's fwmark for one route lookup.
+// Without it, the error would follow those of an agent into the tunnel.
+func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask) }
+
+// Outward returns a plan without routes for the outward tables of one address family. A packet that has no route in its
+// table skips Sallyport's other rules, and follows the host's own routes.
+func (c Config) Outward(v6 bool, ways []Way) Plan {
+	p := Plan{IPv6: v6, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.Down() - 1}
+	if len(ways) == 0 {
+		return p
+	}
+	lookUp := c.outwardPriority()
+	past := c.Unmarked() + 1
+	bit := c.Marks.ErrorBit()
+	p.Rules = []Rule{
+		{IPv6: v6, Table: p.FirstTable, Priority: past, Nop: true},
+		{IPv6: v6, Table: p.FirstTable, Priority: lookUp + 1, From: "lo", Value: bit, Mask: bit, Past: past},
+	}
+	for _, w := range ways {
+		table := c.OutwardTable(w)
+		p.Rules = append(p.Rules,
+			Rule{IPv6: v6, Table: table, Priority: lookUp, From: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
+			Rule{IPv6: v6, Table: table, Priority: lookUp, From: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
+			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, From: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Past: past},
+		)
+	}
+	return p
+}
+
+// OutwardMarks returns the fwmark of each VIP for which Sallyport's ip rules select an outward table. The rules must be in the
+// kernel's order, in which the reservations are last.
+func OutwardMarks(rules []Rule) map[netip.Addr]uint32 {
+	selects := map[uint32]bool{}
+	marks := map[netip.Addr]uint32{}
+	for _, r := range rules {
+		switch {
+		case r.From != "" && r.Past == 0:
+			selects[r.Value] = true
+		case r.To.IsValid() && selects[r.Value]:
+			marks[r.To] = r.Value
+		}
+	}
+	return marks
+}

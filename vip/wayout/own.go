@@ -1,0 +1,122 @@
+package wayout
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// exit is the interface and the router of a VIP.
+type exit struct {
+	iface  string
+	router netip.Addr
+}
+
+func (h Host) exit(vip netip.Addr) exit {
+	iface := cmp.Or(h.Interfaces[vip], h.Awaited[vip])
+	if router, given := h.Given[vip]; given {
+		return exit{iface, router}
+	}
+	return exit{iface, h.Routers[iface]}
+}
+
+// NeedOwn reports whether the shared ways, which Plan has returned, cannot serve all VIPs. For VIPs on several networks
+// the answer does not depend on the routes, so that no tenant's edit changes how another tenant's packets are routed.
+func NeedOwn(plan cluster.Plan, h Host, shared []Way) bool {
+	exits := map[exit]bool{}
+	for vip := range h.Awaited {
+		exits[h.exit(vip)] = true
+	}
+	for vip := range h.Interfaces {
+		if e := h.exit(vip); e.iface != "" || len(shared) > 0 {
+			exits[e] = true
+		}
+	}
+	if len(exits) > 1 {
+		return true
+	}
+	for e := range exits {
+		if e.router.IsValid() && e != (exit{h.Default, h.Routers[h.Default]}) {
+			return leavesOutPartners(plan)
+		}
+	}
+	return false
+}
+
+// leavesOutPartners reports whether the shared ways leave a partner to the host's routes, to spare the cluster's addresses.
+func leavesOutPartners(plan cluster.Plan) bool {
+	lists, _ := cluster.CallerLists(plan.Callbacks)
+	for _, c := range lists {
+		if slices.ContainsFunc(c.From, func(from netip.Prefix) bool { return containsClusterAddr(plan, from) }) {
+			return true
+		}
+	}
+	var wide []cluster.Destination
+	except := map[netip.Prefix]bool{}
+	for _, r := range plan.Routes {
+		for _, d := range r.Destinations {
+			if !d.CIDR.IsSingleIP() {
+				wide = append(wide, d)
+			}
+			for _, e := range d.Except {
+				except[e] = true
+			}
+		}
+	}
+	for e := range except {
+		if slices.ContainsFunc(wide, func(d cluster.Destination) bool { return d.CIDR.Bits() < e.Bits() && d.Contains(e.Addr()) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// PlanOwn returns the ways of one VIP, as if no other VIP had a route. Only admitted packets use them, so they need no
+// exceptions. They also cover all other addresses, because a connection can outlive its destination.
+func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Way, []Stray) {
+	alone := h
+	alone.Interfaces = map[netip.Addr]string{vip: h.Interfaces[vip]}
+	t, strays := planDestinations(plan, alone)
+	e := h.exit(vip)
+	if !e.router.IsValid() {
+		return nil, strays
+	}
+	for _, s := range strays {
+		t.lead(Way{Dst: s.Dst}, s.Leaves)
+	}
+	_, given := h.Given[vip]
+	if given || e.iface != h.Default {
+		t.lead(Way{Dst: everywhere(vip), Interface: e.iface, Via: e.router}, e.iface)
+		for _, p := range h.Segments[e.iface] {
+			t.lead(Way{Dst: p.Masked(), Interface: e.iface}, e.iface)
+		}
+	}
+	if !given { // the host's own routes would lead straight into the other VIPs' networks
+		for _, other := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
+			for _, p := range h.Segments[other] {
+				if !slices.ContainsFunc(h.Segments[e.iface], p.Overlaps) {
+					t.lead(Way{Dst: p.Masked(), Interface: e.iface, Via: e.router}, e.iface)
+				}
+			}
+		}
+	}
+	// With src_valid_mark, the reverse-path filter looks a steered pod up in this table: see tunnel.Config.reversePathRule.
+	for _, pod := range h.Pods {
+		t.lead(Way{Dst: netip.PrefixFrom(pod, pod.BitLen())}, "")
+	}
+	return withoutIdleThrows(t.ways), strays
+}
+
+// withoutIdleThrows removes the ways without an interface that are no exception from a wider way. In IPv6, the fast path's lookup
+// ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
+func withoutIdleThrows(ways []Way) []Way {
+	wide := slices.DeleteFunc(slices.Clone(ways), func(w Way) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
+	return slices.DeleteFunc(ways, func(w Way) bool {
+		return w.Interface == "" && !slices.ContainsFunc(wide, func(led Way) bool { return led.Dst.Bits() < w.Dst.Bits() && led.Dst.Overlaps(w.Dst) })
+	})
+}
+
+func everywhere(family netip.Addr) netip.Prefix { return netip.PrefixFrom(family, 0).Masked() }
