@@ -19,6 +19,7 @@ func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out.Paths, out.Kernel.Unanswered = a.paths(ctx, a.replies.dump)
 	out.Kernel.Tunnelling = tunnellingPods(a.cfg.Tunnel.Marks.Mask)
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)
+	out.Kernel.BypassedWireGuard = bypassedWireGuard(a.cfg.NodeIP, out.Paths)
 	view, _ := a.view.Snapshot()
 	out.Size = doctor.Size{Nodes: len(view.Nodes), WatchesAllNodes: a.nodeWatch != nil && a.nodeWatch.AlwaysWatchesAllNodes()}
 	return out

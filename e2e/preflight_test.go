@@ -50,10 +50,10 @@ func TestPreflightNamesWhatWouldNotWork(t *testing.T) {
 	preflight(1, "--vip 192.0.2.10,routed --vip 198.51.100.2,anchor=10.99.0.0/24 --segment-port 4793", "leave routed out", "10.99.0.0/24", "UDP port 4793 is also that of")
 	preflight(2, "--vip 192.0.2", "192.0.2")
 
-	shell("n1", `ip link set eth0 mtu 1300; sysctl -w net.ipv4.ip_forward=0 net.ipv4.conf.eth0.arp_ignore=8 net.ipv4.fwmark_reflect=1
+	shell("n1", `ip link set eth0 mtu 1270; sysctl -w net.ipv4.ip_forward=0 net.ipv4.conf.eth0.arp_ignore=8 net.ipv4.fwmark_reflect=1
 		ip link add theirs up type vxlan id 7 dstport 4793; ip rule add priority 95 lookup 77; ip link add spare type veth
 		iptables-nft -t mangle -A PREROUTING -j MARK --set-xmark 0xf00/0xf00`)
-	preflight(1, "--vip 192.0.2.10 --vip 192.0.2.11@spare", "has an MTU of 1300", "ip_forward: is 0", "does not answer ARP requests for 192.0.2.10", "fwmark_reflect: is 1",
+	preflight(1, "--vip 192.0.2.10 --vip 192.0.2.11@spare", "has an MTU of 1270", "ip_forward: is 0", "does not answer ARP requests for 192.0.2.10", "fwmark_reflect: is 1",
 		"UDP port 4793 is in use", "has the priority of Sallyport's ip rules", "write fwmark bits 0xf00", "spare: is down", "not ready for Sallyport")
 	shell("n1", "sysctl -w net.ipv4.ip_forward=1 net.ipv4.fwmark_reflect=0")
 	preflight(0, "--tunnel-port 4794 --rule-priority 105 --mark-mask 0x1f", "0 findings")

@@ -226,19 +226,22 @@ func TestVMNetworkWireGuard(t *testing.T) {
 	keys := t.TempDir()
 	w.eachNode(func(j int, node string) { w.run(node, "umask 077; wg genkey >%s/%d", keys, j) })
 	w.eachNode(func(j int, node string) {
-		w.run(node, `ip link add wg0 mtu 1420 up type wireguard
-			wg set wg0 listen-port 51820 fwmark 0x100000 private-key %[1]s/%[2]d
-			ip address add 10.244.%[2]d.253/32 dev wg0
+		w.run(node, `ip link add wireguard.cali mtu 1420 up type wireguard
+			wg set wireguard.cali listen-port 51820 fwmark 0x100000 private-key %[1]s/%[2]d
+			ip address add 10.244.%[2]d.253/32 dev wireguard.cali
 			ip rule add priority 99 not fwmark 0x100000/0x100000 lookup 1
 			sysctl -qw net.ipv4.conf.all.src_valid_mark=1`, keys, j)
 		for _, k := range w.Others(j) {
-			w.run(node, `wg set wg0 peer "$(wg pubkey <%[1]s/%[2]d)" endpoint %[3]s:51820 allowed-ips %[4]s
-				ip route add %[4]s dev wg0 table 1`, keys, k, lab.OutsideAddr(k), lab.PodCIDR(k))
+			w.run(node, `wg set wireguard.cali peer "$(wg pubkey <%[1]s/%[2]d)" endpoint %[3]s:51820 allowed-ips %[4]s
+				ip route add %[4]s dev wireguard.cali table 1`, keys, k, lab.OutsideAddr(k), lab.PodCIDR(k))
 		}
 	})
 	tr := beginTour(w, families[:1])
-	tr.podsReachEachOther("wg0")
+	tr.podsReachEachOther("wireguard.cali")
 	tr.step("steered traffic is not encrypted", (*tour).isReadableAtTheSwitch)
+	if !tr.notesWireGuard(tr.Others(tr.holder())[0]) {
+		t.Error("doctor has no note about the CNI's WireGuard")
+	}
 	tr.survives()
 }
 

@@ -224,10 +224,10 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 			p.fail(object, "is down, or has no carrier", "bring it up")
 			return nil
 		}
-		// The tunnel ends at the first end, and must leave the packets in it IPv6's minimum MTU.
-		needed := 1280 + tunnel.Overhead
+		// The tunnel ends at the first end, and must leave IPv6 packets in it their minimum MTU.
+		needed := 1280
 		if end.Addr.Is6() {
-			needed = 1280 + tunnel.OverheadIPv6
+			needed += tunnel.OverheadIPv6
 		}
 		if i == 0 && link.MTU < needed {
 			p.fail(object, fmt.Sprintf("has an MTU of %d, too small for the tunnel", link.MTU), fmt.Sprintf("raise it to %d or more", needed))

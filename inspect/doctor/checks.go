@@ -41,6 +41,7 @@ var Checks = []Check{
 	{Name: "neighbours", Host: neighbours},
 	{Name: "offload", Host: mergedUDP, All: podTunnels},
 	{Name: "fragments", Host: fragments},
+	{Name: "encryption", Host: encryption},
 	{Name: "size", All: size},
 	{Name: "api-load", All: apiLoad},
 }

@@ -113,6 +113,7 @@ func TestEachCheck(t *testing.T) {
 		}, "replication", Warning, "n1", "gw-1 has not caught up"},
 		{"no standby", func(h []Host) { h[0].VIPs[0].Standbys = nil }, "replication", Warning, "n1", "no standby"},
 		{"MTU", func(h []Host) { h[2].Paths[0].Largest = 1400 }, "mtu", Error, "n1", "the path MTU is too small: packets of 1400 bytes pass, but the tunnel needs 1500"},
+		{"WireGuard", func(h []Host) { h[2].Kernel.BypassedWireGuard = "flannel-wg" }, "encryption", Info, "n1", "does not encrypt"},
 		{"no way", func(h []Host) { h[2].Paths[0].Largest = 0 }, "mtu", Error, "n1", "no ping"},
 		{"not probed", func(h []Host) { h[2].Paths[0].Error = "no NET_RAW" }, "mtu", Warning, "n1", "no NET_RAW"},
 		{"marks are reflected", func(h []Host) { h[2].Kernel.Reflected = true }, "mark", Error, "n1", "fragmentation needed"},

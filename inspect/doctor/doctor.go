@@ -94,6 +94,8 @@ type Kernel struct {
 	Tunnelling []netip.Addr `json:"tunnelling,omitempty"`
 	// Refragments is true if a node with br_netfilter has fragmented IPv6 datagrams for the tunnel.
 	Refragments bool `json:"refragments,omitempty"`
+	// BypassedWireGuard is a CNI's WireGuard device on a node whose tunnel packets are not encrypted.
+	BypassedWireGuard string `json:"bypassedWireGuard,omitempty"`
 }
 
 // Portless is a pod's traffic of a protocol that has no ports.

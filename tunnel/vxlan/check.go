@@ -19,7 +19,7 @@ const (
 	netconfaAll        = -1
 )
 
-// minMTU is IPv6's minimum (RFC 8200, section 5), below which some stacks and middleboxes no longer believe a path MTU.
+// minMTU is IPv6's minimum (RFC 8200, section 5). IPv6 needs it inside the tunnel. For IPv4 it is enough outside, as on a VPN.
 const minMTU = 1280
 
 // Check returns the settings of this host that keep the tunnel from working, each with its remedy. They belong to the
@@ -78,8 +78,8 @@ func (a *Applier) Check() []cluster.Problem {
 	if forwards && underlay.forwarding == 0 {
 		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"), "is 0, so packets that arrive on this interface are not forwarded: set it to 1")
 	}
-	if dev.mtu < minMTU {
-		found(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU+tunnel.Overhead)
+	if dev.mtu+tunnel.Overhead < minMTU {
+		found(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU)
 	}
 	return problems
 }

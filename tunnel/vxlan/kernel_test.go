@@ -233,21 +233,24 @@ func TestMTUFollowsTheUnderlay(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
-	for _, mtu := range []int{1500, 9000, 1400, 1300} {
+	for _, mtu := range []int{1500, 9000, 1400, 1280, 1279} {
 		shell(t, fmt.Sprintf("ip link set eth0 mtu %d", mtu))
 		apply(t, a, cfg.Downward(local, nil))
 		if dev, err := a.conn.link("sally0", 0); err != nil || dev.mtu != mtu-tunnel.Overhead {
 			t.Errorf("underlay %d, tunnel %d, %v", mtu, dev.mtu, err)
 		}
+		if problems := fmt.Sprint(a.Check()); mtu >= 1280 && strings.Contains(problems, "MTU") {
+			t.Errorf("an MTU of %d is enough for IPv4: %s", mtu, problems)
+		}
 	}
 	problems := fmt.Sprint(a.Check())
-	if !strings.Contains(problems, "eth0") || !strings.Contains(problems, "MTU of 1264") {
+	if !strings.Contains(problems, "eth0") || !strings.Contains(problems, "MTU of 1243") {
 		t.Errorf("problems are %s", problems)
 	}
 	shell(t, "ip addr add 192.0.2.200/32 dev lo")
 	plan := cfg.Downward(netip.MustParseAddr("192.0.2.200"), nil)
 	apply(t, a, plan)
-	if dev, err := a.conn.link("sally0", 0); err != nil || dev.mtu != 1300-tunnel.Overhead {
+	if dev, err := a.conn.link("sally0", 0); err != nil || dev.mtu != 1279-tunnel.Overhead {
 		t.Errorf("with the tunnel end on lo the MTU is %d, %v", dev.mtu, err)
 	}
 }

@@ -1,0 +1,47 @@
+package agent
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// cniWireGuards are the devices of Calico, flannel, Cilium, Antrea and Kilo. Any other may be an administrator's VPN.
+var cniWireGuards = []string{"wireguard.cali", "wg-v6.cali", "flannel-wg", "flannel-wg-v6", "cilium_wg0", "antrea-wg0", "kilo0"}
+
+// bypassedWireGuard returns the CNI's WireGuard device if the tunnel's packets on one of the paths leave the node unencrypted.
+func bypassedWireGuard(nodeIP netip.Addr, paths []doctor.Path) string {
+	i := slices.IndexFunc(cniWireGuards, func(name string) bool {
+		link, err := netlink.LinkByName(name)
+		return err == nil && link.Attrs().Flags&net.FlagUp != 0
+	})
+	if i < 0 || !slices.ContainsFunc(paths, func(p doctor.Path) bool { return isUnencrypted(nodeIP, p.To) }) {
+		return ""
+	}
+	return cniWireGuards[i]
+}
+
+func isUnencrypted(nodeIP, to netip.Addr) bool {
+	link := linkTo(to)
+	if link != nil && link.Attrs().Name == vip.SegmentDevice {
+		link = linkTo(nodeIP)
+	}
+	return link != nil && !tunnel.IsDeviceName(link.Attrs().Name) && link.Type() != "wireguard" && link.Type() != "tuntap" // WireGuard in user space
+}
+
+// linkTo returns the interface of the route to an address, or nil. For a local address, that is the interface that has it.
+func linkTo(addr netip.Addr) netlink.Link {
+	for _, hop := range uplink.Hops(addr, 0) {
+		if link, err := netlink.LinkByIndex(hop.Index); err == nil {
+			return link
+		}
+	}
+	return nil
+}
