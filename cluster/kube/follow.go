@@ -48,8 +48,16 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 			return list, err
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			w, err := inner.WatchWithContext(ctx, o)
+			var last error
+			w, err := inner.WatchWithContext(observeAttempts(ctx, func(err error) {
+				// One broken connection is normal when one of several API servers stops.
+				if err != nil && ctx.Err() == nil && (last != nil || utilnet.IsTimeout(err)) {
+					troubles.addError(key, r.plural, err)
+				}
+				last = err
+			}), o)
 			switch {
+			case err == nil && last != nil: // the watch is empty, and the reflector asks again
 			case err == nil:
 				troubles.clear(key)
 			case o.SendInitialEvents != nil:
