@@ -33,6 +33,8 @@ const (
 	Block
 	// BlockDelivery means that a router answers the VIP, but no address of its block.
 	BlockDelivery
+	// Credentials means that the gateway's token has expired or is rejected, so that it learns of no new pod.
+	Credentials
 )
 
 // Remembered are the faults that only a holder can test. A standby reports them for a while, even after their repair.
@@ -50,6 +52,7 @@ func (f Faults) About(subject string) Faults {
 
 var faultNames = [...]string{
 	"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port", "block", "block delivery",
+	"credentials",
 }
 
 // Names returns the names of the faults. Those that only a later release knows are called "other".

@@ -32,6 +32,7 @@ func (c *Client) TokenProblems(gateway string) []cluster.Problem {
 	p.Message = "the token expires at " + at + ": " + fix
 	if time.Now().After(expires) {
 		p.Reason = cluster.Unreadable
+		p.Harm = cluster.Credentials.OfAll()
 		p.Message = "the token expired at " + at + ": " + fix + "; known pods keep their routes, but the gateway learns of no new pod or route"
 	}
 	return []cluster.Problem{p}

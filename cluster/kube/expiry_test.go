@@ -4,11 +4,14 @@ import (
 	"encoding/base64"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 func TestAKubeconfigAndItsTokenAreChecked(t *testing.T) {
@@ -43,6 +46,9 @@ func TestAKubeconfigAndItsTokenAreChecked(t *testing.T) {
 		write("token", token)
 		if got := fmt.Sprint(client.TokenProblems("gw1")); !strings.Contains(got, want) {
 			t.Errorf("the token's problems are %s, want %s", got, want)
+		}
+		if faults := cluster.FaultsOf(client.TokenProblems("gw1"), netip.MustParseAddr("192.0.2.10")); (faults != 0) != (want == "expired at") {
+			t.Errorf("a token with the problem %q gives the faults %q", want, faults)
 		}
 	}
 }

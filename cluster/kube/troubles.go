@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net"
 	"sync"
 	"syscall"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -21,21 +23,41 @@ type troubles struct {
 	server string // the API server's name in messages
 	log    *slog.Logger
 
-	mu      sync.Mutex
-	current map[string]cluster.Problem // by watch
+	mu       sync.Mutex
+	current  map[string]cluster.Problem // by watch
+	rejected map[string]rejections      // by watch
 }
 
+// rejections is an unbroken series of answers with status 401.
+type rejections struct{ first, last time.Time }
+
+// rejectedFor is how long such a series must be to impair a gateway. An API server that starts may reject a valid token.
+// Other failures impair no gateway: the gateways notice an outage and its end at different times, which would move VIPs.
+const rejectedFor = 10 * time.Second
+
 func newTroubles(server string, log *slog.Logger) *troubles {
-	return &troubles{server: server, log: log, current: map[string]cluster.Problem{}}
+	return &troubles{server: server, log: log, current: map[string]cluster.Problem{}, rejected: map[string]rejections{}}
 }
 
 // addError records that the watch named followed failed with err.
 func (t *troubles) addError(followed, resource string, err error) {
+	t.noteRejection(followed, err)
 	object, message := t.explain(resource, err)
 	t.add(followed, cluster.Problem{
 		Object: cluster.Object{Name: object}, Reason: cluster.Unreadable,
 		Message: message + "; the last good state stays in effect",
 	})
+}
+
+func (t *troubles) noteRejection(followed string, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !apierrors.IsUnauthorized(err) {
+		delete(t.rejected, followed)
+		return
+	}
+	now := time.Now()
+	t.rejected[followed] = rejections{first: cmp.Or(t.rejected[followed].first, now), last: now}
 }
 
 func (t *troubles) add(followed string, p cluster.Problem) {
@@ -57,6 +79,7 @@ func (t *troubles) clear(followed string) {
 	defer t.mu.Unlock()
 	p, was := t.current[followed]
 	delete(t.current, followed)
+	delete(t.rejected, followed)
 	if !was {
 		return
 	}
@@ -71,8 +94,17 @@ func (t *troubles) clear(followed string) {
 func (t *troubles) problems() []cluster.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	var harm cluster.Harm // the same for all rejected watches, so that they make one problem
+	for _, r := range t.rejected {
+		if r.last.Sub(r.first) >= rejectedFor {
+			harm = cluster.Credentials.OfAll()
+		}
+	}
 	problems := make([]cluster.Problem, 0, len(t.current))
-	for _, p := range t.current {
+	for followed, p := range t.current {
+		if _, rejected := t.rejected[followed]; rejected {
+			p.Harm = harm
+		}
 		problems = append(problems, p)
 	}
 	return cluster.SortProblems(problems)

@@ -6,13 +6,18 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"net/url"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 func dial(port int, err error) error {
@@ -84,4 +89,26 @@ func TestATroubleIsSaidOnce(t *testing.T) {
 	if got := lines(); got != "INFO" || len(troubles.problems()) != 0 {
 		t.Errorf("lines %q, problems %+v", got, troubles.problems())
 	}
+}
+
+func TestOnlyLastingRejectionImpairsAGateway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		troubles := newTroubles("S", slog.New(slog.DiscardHandler))
+		rejected := apierrors.NewUnauthorized("")
+		down := dial(1, syscall.ECONNREFUSED)
+		for i, attempt := range []struct {
+			err  error
+			want cluster.Faults
+		}{{down, 0}, {down, 0}, {rejected, 0}, {down, 0}, {rejected, 0}, {rejected, cluster.Credentials}, {nil, 0}, {rejected, 0}} {
+			if attempt.err == nil {
+				troubles.clear("pods")
+			} else {
+				troubles.addError("pods", "pods", attempt.err)
+			}
+			time.Sleep(time.Minute)
+			if got := cluster.FaultsOf(troubles.problems(), netip.MustParseAddr("192.0.2.10")); got != attempt.want {
+				t.Errorf("attempt %d: the faults are %q, want %q", i, got, attempt.want)
+			}
+		}
+	})
 }
