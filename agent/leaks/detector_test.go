@@ -115,6 +115,16 @@ func toAPod(n *node) {
 	n.conn.Dialled = n.conn.To
 }
 
+func lookup(n *node) {
+	n.conn.Protocol = cluster.UDP
+	n.conn.To = netip.AddrPortFrom(partner.Addr(), 53)
+	n.conn.Dialled = n.conn.To
+}
+
+func forDNS(n *node) {
+	n.route.Destinations[0].Ports = []cluster.Port{{Protocol: cluster.UDP, First: 53, Last: 53}}
+}
+
 func published(n *node) {
 	n.local = nodeIP
 	n.conn.Dialled = netip.AddrPortFrom(nodeIP, 8080)
@@ -148,6 +158,9 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"a hostname's first address, strict", []step{strict, hostname, steered, resolved}, true, ended},
 		{"a gap after a new address", []step{hostname, while(moved), resolved, steered}, true, ended},
 		{"a new address that a CIDR had before", []step{hostname, alsoByCIDR, while(moved), resolved}, true, ended},
+		{"a DNS query in a gap", []step{hostname, resolved, steered, lookup}, true, ended},
+		{"a DNS query that a CIDR has too", []step{oldRoute, hostname, alsoByCIDR, resolved, lookup}, true, ended},
+		{"a DNS query of a route for DNS", []step{oldRoute, hostname, forDNS, steered, resolved, lookup}, true, ended},
 		{"a local port that leads to the partner", []step{steered, published}, true, ended},
 		{"a partner without SNAT after a restart", []step{strict, everything, withRules, saved, withoutSNAT}, true, ended},
 		{"a private partner after a restart", []step{strict, everything, withRules, saved, toAPod}, true, ended},
@@ -170,6 +183,8 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"another site at a late first address", []step{strict, hostname, steered, later, resolved}, false, silent},
 		{"another site after a restart", []step{strict, hostname, withRules, saved, resolved}, false, silent},
 		{"a deleted node's pod after a restart", []step{strict, everything, withRules, saved, toAPod, withoutSNAT}, false, silent},
+		{"the lookup of the DNS server's name, strict", []step{strict, hostname, steered, resolved, lookup}, false, silent},
+		{"that lookup on a new node", []step{oldRoute, hostname, steered, resolved, lookup}, false, silent},
 		{"a published port", []step{onABridge, steered, published}, false, silent},
 		{"an unused address of a block", []step{inABlock, func(n *node) { n.conn.Answered = false }}, false, silent},
 		{"an internal host inside a block", []step{everything, inABlock, func(n *node) { n.others.Internal = []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")} }}, false, silent},
