@@ -38,6 +38,7 @@ type Host struct {
 	Program   string            `json:"program"`
 	Name      string            `json:"name,omitempty"` // a gateway's
 	Node      string            `json:"node"`
+	Outside   bool              `json:"outside,omitempty"` // the gateway's host has no Node, and needs no agent
 	Version   string            `json:"version"`
 	Netfilter string            `json:"netfilter"`
 	Priority  string            `json:"priority,omitempty"` // a gateway's

@@ -49,7 +49,7 @@ func DoctorAt(ctx context.Context, addrs []string, c Config) doctor.Report {
 	defer http.DefaultClient.CloseIdleConnections()
 	var targets []*doctorTarget
 	for _, e := range endpoints(addrs) {
-		targets = append(targets, &doctorTarget{program: "program", where: e.String(), get: func(ctx context.Context) ([]byte, error) { return e.get(ctx, "/doctor") }})
+		targets = append(targets, &doctorTarget{program: "program", where: e.String(), at: e, get: func(ctx context.Context) ([]byte, error) { return e.get(ctx, "/doctor") }})
 	}
 	return examine(ctx, c, targets)
 }
@@ -57,6 +57,7 @@ func DoctorAt(ctx context.Context, addrs []string, c Config) doctor.Report {
 // doctorTarget is a program to be asked for /doctor, and its answer.
 type doctorTarget struct {
 	program, where string
+	at             endpoint // zero in a cluster
 	get            func(ctx context.Context) ([]byte, error)
 
 	host doctor.Host
@@ -78,16 +79,22 @@ func examine(ctx context.Context, c Config, targets []*doctorTarget, problems ..
 	var hosts []doctor.Host
 	var silent []doctor.Silent
 	for _, p := range targets {
-		if p.err != nil {
-			silent = append(silent, doctor.Silent{Program: p.program, Where: p.where, Why: p.err.Error()})
-		} else {
+		if p.err == nil {
 			hosts = append(hosts, p.host)
+		} else if !p.isAgentOfOutsideHost(targets) {
+			silent = append(silent, doctor.Silent{Program: p.program, Where: p.where, Why: p.err.Error()})
 		}
 	}
 	if len(hosts) > 0 {
 		hosts[0].Problems = append(hosts[0].Problems, problems...)
 	}
 	return doctor.Examine(hosts, silent)
+}
+
+// isAgentOfOutsideHost reports whether the target is the default address of an agent on a host that needs none.
+func (p *doctorTarget) isAgentOfOutsideHost(all []*doctorTarget) bool {
+	gateway := endpoint{p.at.host, defaultAddrs[1]}
+	return p.at.addr == defaultAddrs[0] && slices.ContainsFunc(all, func(t *doctorTarget) bool { return t.at == gateway && t.host.Outside })
 }
 
 func (p *doctorTarget) ask(ctx context.Context, timeout time.Duration) {

@@ -51,3 +51,14 @@ func TestOutsideGatewaysAreAskedThroughAnAgentThatAnswers(t *testing.T) {
 		}
 	})
 }
+
+func TestDoctorMissesNoAgentOnAnOutsideHost(t *testing.T) {
+	answers := forwardingAgents{"ssh://gw1 127.0.0.1:9871": `{"program": "gateway", "outside": true}`, "ssh://n1 127.0.0.1:9871": `{"program": "gateway"}`}
+	var targets []*doctorTarget
+	for _, e := range endpoints([]string{"ssh://gw1", "ssh://n1"}) {
+		targets = append(targets, &doctorTarget{where: e.String(), at: e, get: func(ctx context.Context) ([]byte, error) { return answers.Get(ctx, "", "", 0, e.String()) }})
+	}
+	if silent := examine(t.Context(), Config{Timeout: time.Minute}, targets).Silent; len(silent) != 1 || silent[0].Where != "ssh://n1 127.0.0.1:9872" {
+		t.Errorf("the silent programs are %v, want only the agent of n1", silent)
+	}
+}
