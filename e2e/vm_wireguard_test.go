@@ -179,6 +179,7 @@ func TestVMNetworkWireGuardMesh(t *testing.T) {
 	w.begin()
 	w.open()
 	w.pings(w.pod, partner, "-s", "3000")
+	w.run("n3", "ping -c 1 -w 30 %s", encryptedVIP) // the answers to agents take the same path
 	w.run("n3", "ip link add wireguard.cali up type bridge")
 	if w.notesWireGuard(3) || w.diagnose(3).Errors() {
 		t.Errorf("doctor finds %+v", w.diagnose(3).Findings)

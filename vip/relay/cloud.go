@@ -128,7 +128,13 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 				r.add(out, wire.Carries(ip), ip.Src().OneOf(strayed...), wire.Untagged, wire.Drop)
 			}
 			if len(vips) > 0 { // the cloud would drop what the VIP sends to a node
-				r.add(out, wire.Carries(ip), ip.Src().OneOf(vips...), wire.DstMAC.SetTo(nodesOf(ip).At(ip.Dst())), wire.SrcMAC.SetTo(own), wire.Send(l.Segment))
+				toNode := wire.DstMAC.SetTo(nodesOf(ip).At(ip.Dst()))
+				if slices.Contains(l.Headerless, iface) {
+					r.add(out, wire.Carries(ip), ip.Src().OneOf(vips...), setOf("node-addresses", ip).Has(ip.Dst()), l.forwardWithHeader(ip))
+					r.add(segmentOut, wire.Carries(ip), ip.Src().OneOf(vips...), toNode)
+				} else {
+					r.add(out, wire.Carries(ip), ip.Src().OneOf(vips...), toNode, wire.SrcMAC.SetTo(own), wire.Send(l.Segment))
+				}
 			}
 			if len(copied) > 0 && !l.Alone {
 				r.add(out, wire.Carries(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.Segment))
@@ -140,6 +146,15 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 			l.sendCopies(r, segmentIn, v)
 		}
 	}
+}
+
+// forwardWithHeader passes a packet without an Ethernet header to the segment. Only a neighbour entry can add that
+// header. The entry for all hosts needs no ARP or NDP, and a rule on the segment then writes the node's MAC.
+func (l Layout) forwardWithHeader(ip wire.Family) wire.Statement {
+	if ip == wire.IPv6 {
+		return wire.Forward(netip.IPv6LinkLocalAllNodes(), l.Segment)
+	}
+	return wire.Forward(netip.AddrFrom4([4]byte{255, 255, 255, 255}), l.Segment)
 }
 
 // redirectICMP sends the host's own ICMP from an anchor, such as "fragmentation needed", out by the anchor's interface.

@@ -26,6 +26,7 @@ type Layout struct {
 	// The rest is for cloud VIPs.
 	MAC, AllGateways net.HardwareAddr                // on the segment
 	Nodes            map[netip.Addr]net.HardwareAddr // the other hosts on the segment, by each of their addresses
+	Headerless       []string                        // the underlays without Ethernet headers
 	// Alone is true without another gateway. The device then has no entry for AllGateways, and would send a copy to every node.
 	Alone bool
 }

@@ -1,6 +1,8 @@
 package relay
 
 import (
+	"fmt"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -37,4 +39,31 @@ func TestAStandingRelayRestoresLostRules(t *testing.T) {
 			t.Errorf("after nft %s, the relay is:\n%s", damage, got)
 		}
 	}
+}
+
+// The holder's route to the node leads into a VPN, which would refuse the VIP as a source. eth0 stands for the segment.
+func TestACloudVIPAnswersANodeBehindAVPN(t *testing.T) {
+	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+		hosts := segment.New(t, "holder", "node")
+		holder, node := hosts["holder"], hosts["node"]
+		to := node.Self(addr)
+		holder.Put(t, addr)
+		holder.Sh(t, fmt.Sprintf("ip link add vpn up type vxlan external gpe; ip route add %s dev vpn", to))
+		node.Sh(t, "nft 'table inet unicast { chain in { type filter hook input priority 0; meta pkttype != host drop; }; }'")
+		_, h := open(t, holder, addr)
+		standing, err := NewStanding(h)
+		segment.Must(t, err)
+		t.Cleanup(func() { _ = standing.Stop() })
+		link := holder.NS.Link(t, "eth0")
+		segment.Must(t, standing.Apply(Layout{
+			VIPs: []Routed{{VIP: vip.VIP{Addr: addr, Routed: true, Cloud: true}}}, Device: "eth0", Segment: link.Index, Underlays: []string{"vpn"}, Headerless: []string{"vpn"},
+			MAC: link.HardwareAddr, AllGateways: net.HardwareAddr{3, 5: 1}, Nodes: map[netip.Addr]net.HardwareAddr{to: node.NS.Link(t, "eth0").HardwareAddr},
+		}))
+		listener := node.UDP(t, to, 7966)
+		_, err = holder.UDP(t, addr, 0).WriteToUDPAddrPort([]byte("answer"), netip.AddrPortFrom(to, 7966))
+		segment.Must(t, err)
+		if got := segment.Read(t, listener); got != "answer" {
+			t.Errorf("the node has received %q", got)
+		}
+	})
 }

@@ -122,6 +122,8 @@ type Device struct {
 	Index int
 	// Underlays are the interfaces by which packets of the other hosts and of partners may arrive.
 	Underlays []string
+	// Headerless are the underlays without Ethernet headers, such as WireGuard's.
+	Headerless []string
 }
 
 // Apply makes the kernel equal to the members, and restores whatever other software has removed. The Device is valid if
@@ -147,7 +149,7 @@ func (s *Segment) Apply(m Members) (Device, error) {
 	if err != nil {
 		return Device{}, err
 	}
-	d := Device{Index: link.Attrs().Index, Underlays: underlays}
+	d := Device{Index: link.Attrs().Index, Underlays: underlays, Headerless: s.underlays.headerless}
 	due := d.Index != s.index || !reflect.DeepEqual(m, s.members) || time.Since(s.verified) >= verifyEvery+later
 	if stale := s.stale.Swap(false); !stale && !due {
 		return d, nil

@@ -22,6 +22,8 @@ type underlays struct {
 	links   *netlink.Handle
 	known   map[int]bool // by index
 	scanned time.Time    // when all interfaces were last checked for a default route
+
+	headerless []string // of the last find
 }
 
 // find returns the names of the underlays, and the smallest of their MTUs. They are the interface of this host's end, the
@@ -57,6 +59,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 		}
 	}
 	mtu = math.MaxInt
+	u.headerless = nil
 	for _, index := range slices.Sorted(maps.Keys(u.known)) {
 		link, err := u.links.LinkByIndex(index)
 		switch {
@@ -66,6 +69,9 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 			return nil, 0, fmt.Errorf("read interface %d: %w", index, err)
 		case link.Attrs().Flags&net.FlagLoopback == 0 && link.Type() != "dummy" && !uplink.IsOurs(link):
 			names, mtu = append(names, link.Attrs().Name), min(mtu, link.Attrs().MTU)
+			if link.Attrs().EncapType != "ether" {
+				u.headerless = append(u.headerless, link.Attrs().Name)
+			}
 		}
 	}
 	if len(names) == 0 {
