@@ -23,6 +23,20 @@ func (h Host) exit(vip netip.Addr) exit {
 	return exit{iface, h.Routers[iface]}
 }
 
+// onlyGiven returns the gateway= of an interface's VIPs, or the zero Addr if they have none or several.
+func (h Host) onlyGiven(iface string) (only netip.Addr) {
+	for vip, router := range h.Given {
+		if iface == "" || h.Interfaces[vip] != iface {
+			continue
+		}
+		if only.IsValid() && only != router {
+			return netip.Addr{}
+		}
+		only = router
+	}
+	return only
+}
+
 // NeedOwn reports whether the shared ways, which Plan has returned, cannot serve all VIPs. For VIPs on several networks
 // the answer does not depend on the routes, so that no tenant's edit changes how another tenant's packets are routed.
 func NeedOwn(plan cluster.Plan, h Host, shared []Way) bool {
@@ -77,6 +91,9 @@ func leavesOutPartners(plan cluster.Plan) bool {
 // PlanOwn returns the ways of one VIP, as if no other VIP had a route. Only admitted packets use them, so they need no
 // exceptions. They also cover all other addresses, because a connection can outlive its destination.
 func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Way, []Stray) {
+	if e := h.exit(vip); !e.router.IsValid() && e.iface != h.Default {
+		h.Routers = map[string]netip.Addr{e.iface: h.onlyGiven(e.iface)}
+	}
 	alone := h
 	alone.Interfaces = map[netip.Addr]string{vip: h.Interfaces[vip]}
 	t, strays := planDestinations(plan, alone)

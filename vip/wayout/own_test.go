@@ -118,3 +118,23 @@ func TestEachVIPUsesItsOwnRouter(t *testing.T) {
 		}
 	}
 }
+
+func TestAVIPWithoutARouterUsesTheOnlyOneOfItsInterface(t *testing.T) {
+	const bare = "198.18.2.10"
+	plan := cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(bare, "203.0.113.9/32")}}
+	for flags, want := range map[string]string{
+		"@eth2 198.18.2.11@eth2,gateway=198.18.2.254":                                       "198.18.2.254",
+		"@eth2 198.18.2.11@eth2,gateway=198.18.2.254 198.18.2.12@eth2,gateway=198.18.2.253": "",
+		"@eth2 198.18.3.11@eth3,gateway=198.18.3.254":                                       "",
+		"@eth1 198.18.2.11@eth1,gateway=198.18.2.254":                                       "198.51.100.254",
+	} {
+		ways, strays := PlanOwn(netip.MustParseAddr(bare), plan, hostWith(t, strings.Fields(bare+flags)...))
+		got := ""
+		if len(strays) == 0 {
+			got = ways[0].Via.String()
+		}
+		if got != want {
+			t.Errorf("%s%s: the router is %q, want %q", bare, flags, got, want)
+		}
+	}
+}
