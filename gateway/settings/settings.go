@@ -19,13 +19,16 @@ func New(env part.Env) part.Part {
 	table := &fullTable{drops: conntrack.Drops}
 	obstacles := func() []cluster.Problem { return table.judge(host.Obstacles("gateway", nil)) }
 	mute := func() []cluster.Problem { return muteProblems(env) }
+	forwarding := func() []cluster.Problem {
+		return forwardingProblems(env.Owner.Holdable(), env.NodeIP, env.Host.Interfaces)
+	}
 	return part.Part{
-		Watched: []host.ProblemSource{rpFilter, obstacles, mute},
+		Watched: []host.ProblemSource{rpFilter, obstacles, mute, forwarding},
 		Trace: func(out *trace.Gateway, _ cluster.Packet, _ netip.Addr) {
 			if !out.View.Addr.IsValid() {
 				return
 			}
-			for _, p := range slices.Concat(rpFilter(), mute(), obstacles()) {
+			for _, p := range slices.Concat(rpFilter(), mute(), forwarding(), obstacles()) {
 				out.Settings = append(out.Settings, p.Object.String()+" "+p.Message)
 			}
 		},
