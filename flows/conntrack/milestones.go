@@ -118,8 +118,10 @@ func (w walk) placeMilestones() (remove func()) {
 		t.ICMPID++
 		all[i] = Entry{Original: t, Reply: t.Inverse(), Zone: w.zone, Mark: w.mark.Value, Timeout: milestoneLasts}
 	}
+	patience := listenerPatience
 	inBursts := func(write func([]Entry) error) {
 		for burst := range slices.Chunk(all, milestoneBurst) {
+			patience = awaitListeners(patience)
 			_ = write(burst)
 			time.Sleep(burstPause)
 		}

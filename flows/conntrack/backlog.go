@@ -1,0 +1,53 @@
+package conntrack
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// The default socket buffer holds about 170 events, fewer than the milestones of one walk cause. So a burst of milestones waits
+// until other software has read the one before.
+
+const (
+	// With more than shortBacklog bytes queued, a burst would leave little room for other events.
+	shortBacklog = 64 << 10
+	// With more than longBacklog bytes queued, a listener has a larger buffer, or has lost events already.
+	longBacklog = 200 << 10
+)
+
+// listenerPatience is how long one walk waits for listeners in total.
+var listenerPatience = 200 * time.Millisecond
+
+// awaitListeners waits while a listener lags, and returns what is left of the patience.
+func awaitListeners(patience time.Duration) time.Duration {
+	deadline := time.Now().Add(patience)
+	for time.Now().Before(deadline) && listenerLags() {
+		time.Sleep(2 * burstPause)
+	}
+	return time.Until(deadline)
+}
+
+// listenerLags skips Sallyport's listeners. Their buffers are large, and an agent reads only once a second.
+func listenerLags() bool {
+	sockets, _ := os.ReadFile("/proc/thread-self/net/netlink") // without the list, bursts are only paced
+	for line := range strings.Lines(string(sockets)) {
+		var address string
+		var protocol, port, groups, queued uint32
+		_, err := fmt.Sscanf(line, "%s %d %d %x %d", &address, &protocol, &port, &groups, &queued)
+		listens := err == nil && protocol == unix.NETLINK_NETFILTER && groups&Everything.groups() != 0
+		if listens && !isSallyport(port, groups) && shortBacklog < queued && queued <= longBacklog {
+			return true
+		}
+	}
+	return false
+}
+
+// isSallyport also looks at the groups, because one in eight of the ports that the kernel chooses is in ownRange.
+func isSallyport(port, groups uint32) bool {
+	const mostPIDs = 1 << 22 // PID_MAX_LIMIT
+	return isOwn(port) || (port&^(mostPIDs*ownPorts-1) == ownRange && (groups == beginnings.groups() || groups == Changes.groups()))
+}
