@@ -25,8 +25,9 @@ const (
 
 // suspects keeps the suspects between searches. Only listenTo may be called while another method runs.
 type suspects struct {
-	mask uint32 // of the VIPs' marks
-	// observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps.
+	mask   uint32      // of the VIPs' marks
+	hidden func() bool // see host.Clashes.HidesLeaks
+	// observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	observers []func(*conntrack.Entry)
 
 	mu       sync.Mutex // guards openings
@@ -38,8 +39,8 @@ type suspects struct {
 	incomplete bool                       // the next search must dump the entries of all selected pods
 }
 
-func newSuspects(mask uint32, observers ...func(*conntrack.Entry)) *suspects {
-	return &suspects{mask: mask, observers: observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
+func newSuspects(mask uint32, hidden func() bool, observers ...func(*conntrack.Entry)) *suspects {
+	return &suspects{mask: mask, hidden: hidden, observers: observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
 }
 
 // listenTo subscribes to the new entries of the plan's pods.
@@ -59,7 +60,7 @@ func (s *suspects) drain(search func() *leaks.Search) {
 			s.opened[e.ID()] = *e
 		}
 	})
-	s.incomplete = s.incomplete || !complete || len(s.opened) == mostSuspects
+	s.incomplete = s.incomplete || !complete || s.hidden() || len(s.opened) == mostSuspects
 }
 
 func (s *suspects) observe(e *conntrack.Entry) {
@@ -78,8 +79,8 @@ func (s *suspects) checkMarks() {
 	err := conntrack.LookUp(sample, func(e *conntrack.Entry) {
 		if e.Mark&s.mask == 0 {
 			s.incomplete = true
-		} else if !e.Over() {
-			s.steered[e.Original] = true
+		} else {
+			s.observe(e)
 		}
 	})
 	s.incomplete = s.incomplete || err != nil

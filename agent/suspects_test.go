@@ -29,6 +29,7 @@ type watchedNode struct {
 	tender  *tender
 	replies *replyWatch
 	port    uint16
+	hidden  bool
 	dumps   int // of the last search
 }
 
@@ -43,7 +44,8 @@ func newWatchedNode(t *testing.T) *watchedNode {
 		}
 	}
 	n.leakSearch = &leakSearch{
-		Detector: leaks.New(leaks.Config{}), marks: testedMarks, log: log, suspects: newSuspects(testedMarks.Mask, countDumps, n.tender.observe, n.replies.observe),
+		Detector: leaks.New(leaks.Config{}), marks: testedMarks, log: log,
+		suspects: newSuspects(testedMarks.Mask, func() bool { return n.hidden }, countDumps, n.tender.observe, n.replies.observe),
 	}
 	t.Cleanup(n.close)
 	n.route("203.0.113.0/25")
@@ -110,6 +112,11 @@ func TestLeaksWithoutEventsAreFoundByADump(t *testing.T) {
 			n.must(exec.Command("sysctl", "-w", "net.netfilter.nf_conntrack_events=0").Run())
 			n.open("203.0.113.5", 0)
 		},
+		"a rule suppresses some events": func(n *watchedNode) {
+			n.hidden = true
+			n.open("203.0.113.5", 0)
+			n.suspects.openings.Drain(func(*conntrack.Entry) {}) // no rule applies to an entry that netlink creates
+		},
 		"a lost ct mark": func(n *watchedNode) {
 			e := n.open("203.0.113.5", steeredMark)
 			n.finds("while it is steered", 0, 0)
@@ -157,6 +164,17 @@ func TestKnownConnectionsAreTendedAgainAndAgain(t *testing.T) {
 	n.must(conntrack.Delete(e))
 	if n.tender.pass(false); len(n.tender.tuples) > 0 {
 		t.Error("a connection that is gone is still tended")
+	}
+}
+
+func TestAConnectionWhoseTimeoutRepeatedACKsHaveCutIsTended(t *testing.T) {
+	n := newWatchedNode(t)
+	e := n.open("203.0.113.5", steeredMark)
+	n.drain()
+	clear(n.tender.tuples) // the inserted entry is liberal, unlike a pod's
+	n.must(conntrack.Update(conntrack.Entry{Original: e.Original, Timeout: 200 * time.Second}))
+	if n.finds("steady operation", 0, 0); !n.tender.tuples[e.Original] {
+		t.Error("the connection is not tended")
 	}
 }
 

@@ -19,6 +19,7 @@ const mostTended = 32_768
 
 // tender keeps conntrack from expiring idle TCP connections early (see conntrack.Tending). That can happen to those that
 // have used the fast path, or were prompted. The first sweep finds the ones that an earlier agent has left.
+// The leak search's sample shows those whose timeout other repeated ACKs have cut.
 type tender struct {
 	mask  uint32 // of the VIPs' marks
 	log   *slog.Logger

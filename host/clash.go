@@ -43,8 +43,9 @@ type Clashes struct {
 	modern, legacy []netfilter.Writes
 	earlier        []string
 
-	mu       sync.Mutex
-	problems []cluster.Problem
+	mu         sync.Mutex
+	problems   []cluster.Problem
+	hidesLeaks bool
 }
 
 // NewClashes returns a Clashes that has not scanned yet. zone is 0 for a program without a conntrack zone.
@@ -66,12 +67,22 @@ func (c *Clashes) Problems() []cluster.Problem {
 	return slices.Clone(c.problems)
 }
 
+// HidesLeaks reports whether the last scan found a rule that can keep a leak out of the conntrack events of new
+// connections. Such a rule suppresses those events, or may take the ct mark off a connection later.
+func (c *Clashes) HidesLeaks() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hidesLeaks
+}
+
 func (c *Clashes) scan(ctx context.Context) {
 	errTunnel := rescan(&c.tunnelProblems, c.tunnel.Clashes)
 	errModern := rescan(&c.modern, nft.Others)
 	errLegacy := rescan(&c.legacy, func() ([]netfilter.Writes, error) { return hostfirewall.LegacyOthers(ctx) })
 	problems := slices.Clone(c.tunnelProblems)
+	hidesLeaks := false
 	for _, w := range slices.Concat(c.modern, c.legacy) {
+		hidesLeaks = hidesLeaks || w.MutesNew || w.Mark&c.marks.Mask != 0
 		problems = append(problems, c.judge(w)...)
 	}
 	var errZone error
@@ -88,6 +99,7 @@ func (c *Clashes) scan(ctx context.Context) {
 	c.mu.Lock()
 	before := c.problems
 	c.problems = problems
+	c.hidesLeaks = hidesLeaks
 	c.mu.Unlock()
 	for _, p := range problems {
 		if !slices.Contains(before, p) {

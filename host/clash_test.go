@@ -217,3 +217,21 @@ func TestAFailedScanKeepsTheClashesOfTheOneBefore(t *testing.T) {
 		t.Error("the failed scan has removed the clash")
 	}
 }
+
+func TestRulesThatHideLeaksFromEvents(t *testing.T) {
+	c, _ := clashes(t)
+	for _, step := range []struct {
+		rule     string
+		hides    bool
+		problems int
+	}{
+		{"meta l4proto tcp ct event set assured,destroy", true, 0},
+		{"ct mark set 0", true, 1},
+		{"meta mark set meta mark | 0x4000", false, 0},
+	} {
+		sh(t, "nft 'table ip theirs; flush table ip theirs; table ip theirs { chain c { "+step.rule+"; }; }'")
+		if c.scan(t.Context()); c.HidesLeaks() != step.hides || len(c.Problems()) != step.problems {
+			t.Errorf("%s: hides leaks: %t, with the problems %v", step.rule, c.HidesLeaks(), c.Problems())
+		}
+	}
+}

@@ -7,4 +7,6 @@ type Writes struct {
 	// Mark has the bits of the packet or connection mark that the chain's rules may change.
 	Mark  uint32
 	Zones []uint16 // the conntrack zones that the rules put packets in
+	// MutesNew means that a rule suppresses the conntrack events of new connections.
+	MutesNew bool
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -44,7 +45,8 @@ func writesOf(program, save string) []netfilter.Writes {
 			continue
 		}
 		mark, zone := writtenBy(f[2:])
-		if mark == 0 && zone == 0 {
+		mutes := mutesNew(f[2:])
+		if mark == 0 && zone == 0 && !mutes {
 			continue
 		}
 		where := program + " table " + table + ", chain " + f[1]
@@ -54,6 +56,7 @@ func writesOf(program, save string) []netfilter.Writes {
 			index[where], list = i, append(list, netfilter.Writes{Where: where})
 		}
 		list[i].Mark |= mark
+		list[i].MutesNew = list[i].MutesNew || mutes
 		if zone != 0 {
 			list[i].Zones = append(list[i].Zones, zone)
 		}
@@ -90,6 +93,11 @@ func writtenBy(rule []string) (mark uint32, zone uint16) {
 		}
 	}
 	return mark, zone
+}
+
+func mutesNew(rule []string) bool {
+	i := slices.Index(rule[:len(rule)-1], "--ctevents")
+	return i >= 0 && !slices.Contains(strings.Split(rule[i+1], ","), "new")
 }
 
 func number(s string) uint32 {

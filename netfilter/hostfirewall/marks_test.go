@@ -22,6 +22,8 @@ COMMIT
 -A PREROUTING -i eth1 -j CT --zone 51
 -A PREROUTING -i eth2 -j CT --zone 52
 -A OUTPUT -j CT --notrack
+-A OUTPUT -j CT --ctevents new,destroy
+-A SYNC -p tcp -j CT --ctevents destroy,assured
 COMMIT
 *nat
 -A CNI-HOSTPORT-SETMARK -m comment --comment "CNI portfwd masquerade mark" -j MARK --set-xmark 0x2000/0x2000
@@ -32,6 +34,7 @@ COMMIT
 		{Where: "iptables-legacy table mangle, chain PREROUTING", Mark: 0x539},
 		{Where: "iptables-legacy table mangle, chain VPN", Mark: 0xff0010 | 0x40000},
 		{Where: "iptables-legacy table raw, chain PREROUTING", Zones: []uint16{51, 52}},
+		{Where: "iptables-legacy table raw, chain SYNC", MutesNew: true},
 		{Where: "iptables-legacy table nat, chain CNI-HOSTPORT-SETMARK", Mark: 0x2000},
 		{Where: "iptables-legacy table nat, chain KUBE-POSTROUTING", Mark: 0x4000},
 	}

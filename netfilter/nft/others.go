@@ -27,7 +27,7 @@ func Others() ([]netfilter.Writes, error) {
 			clear(found)
 			return everyRule(f, func(at place, expressions string) error {
 				rule := writes(expressions)
-				if rule.mark == 0 && len(rule.zones) == 0 {
+				if rule.mark == 0 && len(rule.zones) == 0 && !rule.mutesNew {
 					return nil
 				}
 				w := found[at]
@@ -36,6 +36,7 @@ func Others() ([]netfilter.Writes, error) {
 					found[at] = w
 				}
 				w.Mark |= rule.mark
+				w.MutesNew = w.MutesNew || rule.mutesNew
 				w.Zones = append(w.Zones, rule.zones...)
 				return nil
 			})
@@ -98,9 +99,13 @@ func ours(table, chain string) bool {
 
 // effect is what a rule writes.
 type effect struct {
-	mark  uint32
-	zones []uint16
+	mark     uint32
+	zones    []uint16
+	mutesNew bool
 }
+
+// eventNew is the bit of IPCT_NEW in a mask of conntrack events.
+const eventNew = 1
 
 // register models an nftables register while a rule is analysed: which mark it was loaded from, and which bits may have
 // changed since.
@@ -155,6 +160,9 @@ func (e *effect) expression(name string, attrs attributes, regs map[uint32]regis
 			load(unix.NFTA_CT_DREG)
 		case mark:
 			e.mark |= regs[num(unix.NFTA_CT_SREG)].into(name)
+		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_EVENTMASK:
+			v := regs[num(unix.NFTA_CT_SREG)].value
+			e.mutesNew = len(v) != 4 || native32(v)&eventNew == 0
 		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_ZONE:
 			if v := regs[num(unix.NFTA_CT_SREG)].value; len(v) >= 2 {
 				e.zones = append(e.zones, binary.NativeEndian.Uint16([]byte(v)))
@@ -201,6 +209,7 @@ func (e *effect) target(name string, revision uint32, info string) {
 	case name == "CONNMARK": // one mark copied to the other
 		e.mark |= word(1) | word(2)
 	case name == "CT" && len(info) >= 4:
+		e.mutesNew = word(1) != 0 && word(1)&eventNew == 0
 		if zone := binary.NativeEndian.Uint16([]byte(info[2:4])); zone != 0 {
 			e.zones = append(e.zones, zone)
 		}

@@ -30,6 +30,10 @@ func TestWhatOthersWrite(t *testing.T) {
 		{"meta mark set ip saddr map { 10.0.0.1 : 0x5 }", netfilter.Writes{Mark: allBits}},
 		{"meta mark set meta mark map { 0x1 : 0x100 }", netfilter.Writes{Mark: allBits}},
 		{"ct mark & 0x100 == 0x100 meta mark set meta mark | 0x20", netfilter.Writes{Mark: 0x20}},
+		{"ct event set assured,destroy", netfilter.Writes{MutesNew: true}},
+		{"ct event set new,destroy", netfilter.Writes{}},
+		{"-t raw -A PREROUTING -p tcp -j CT --ctevents assured,destroy", netfilter.Writes{MutesNew: true}},
+		{"-t raw -A PREROUTING -j CT --ctevents new", netfilter.Writes{}},
 		{"ct zone set 51", netfilter.Writes{Zones: []uint16{51}}},
 		{"meta mark & 0x100 == 0x100 counter accept", netfilter.Writes{}},
 		{"meta priority set 1:2", netfilter.Writes{}},
@@ -62,7 +66,7 @@ func TestWhatOthersWrite(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			var want []netfilter.Writes
-			if c.want.Mark != 0 || c.want.Zones != nil {
+			if c.want.Mark != 0 || c.want.Zones != nil || c.want.MutesNew {
 				want = []netfilter.Writes{c.want}
 			}
 			got, err := Others()
