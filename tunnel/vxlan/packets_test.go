@@ -339,9 +339,7 @@ func TestStrictFiltersOfPods(t *testing.T) {
 		{"loose, and no address", "sysctl -qw net.ipv4.conf.pod0.rp_filter=2; ip -4 addr flush dev pod0; ip route add 10.244.1.10 dev pod0"},
 	} {
 		l.sh(l.one, c.set)
-		if err := l.answered(ipv4, 100, impatience); err != nil {
-			t.Errorf("%s: %v", c.name, err)
-		}
+		l.mustAnswer(ipv4, c.name)
 	}
 }
 
