@@ -179,6 +179,9 @@ func (b *Block) stopListening() {
 func (b *Block) answer(l *layer2.BlockListener) {
 	for q, err := l.Next(); err == nil; q, err = l.Next() {
 		if end := b.hear(q); end != nil && b.announcer.fence.Open(end.Addr) {
+			if q.From.Is6() { // the kernel learns from ARP requests for addresses that it does not have
+				_ = b.announcer.host.Learn(*end, q) // fails if there is no entry
+			}
 			_ = b.announcer.host.Answer(*end, q) // the neighbour asks again
 			// The kernel sends an answer to another subnet through a router, and the neighbour discards it (RFC 4861, section 7.1.2).
 			if b.vip.OnLink && q.From.Is6() && q.From.IsGlobalUnicast() {

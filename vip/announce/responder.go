@@ -66,10 +66,15 @@ func (a *Announcer) closeResponder(addr netip.Addr) {
 func (a *Announcer) respond(r *responder) {
 	for q, err := r.listener.Next(); err == nil; q, err = r.listener.Next() {
 		r.mu.Lock()
-		if e := r.end; e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.Open(e.Addr) {
+		e := r.end
+		answers := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.Open(e.Addr)
+		if answers {
 			_ = a.host.Answer(*e, q) // the neighbour asks again
 		}
 		r.mu.Unlock()
+		if answers {
+			_ = a.host.Learn(*e, q) // fails if there is no entry
+		}
 	}
 }
 

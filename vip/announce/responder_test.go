@@ -117,3 +117,30 @@ func TestAnIPv6VIPIsHeldWhereNewDevicesGetNoIPv6(t *testing.T) {
 	a.holds(t)
 	b.Sh(t, "ping -c 1 -w 9 "+a.addr.String())
 }
+
+// A replaced node or router has its predecessor's address, and need not announce it.
+func TestARequestCorrectsTheHoldersNeighbourEntry(t *testing.T) {
+	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+		const oldMAC = "02:00:00:00:99:99"
+		s := stations(t, addr, "holder", "replaced", "static")
+		holder := s["holder"]
+		holder.Sh(t, "sysctl -qw net.ipv4.conf.all.arp_ignore=1") // otherwise the kernel answers ARP, and learns
+		// Otherwise the kernel's own probes could correct the entry within the test's deadline.
+		holder.Sh(t, "sysctl -qw net.ipv4.neigh.eth0.base_reachable_time_ms=3600000 net.ipv6.neigh.eth0.base_reachable_time_ms=3600000")
+		v := holder.holds(t)
+		entry := func(name string) string { return holder.Sh(t, "ip neigh show to "+s[name].Self(addr).String()) }
+		asks := func(name, state string) {
+			holder.Sh(t, fmt.Sprintf("ip neigh replace %s dev eth0 lladdr %s router nud %s", s[name].Self(addr), oldMAC, state))
+			segment.Eventually(t, "the holder answers", func() bool {
+				segment.Must(t, holder.fence.Renew(v.Addrs(), 10*time.Second))
+				return s[name].resolves(t, holder)
+			})
+		}
+		asks("static", "permanent")
+		asks("replaced", "reachable")
+		segment.Eventually(t, "the holder learns the new MAC", func() bool { return strings.Contains(entry("replaced"), s["replaced"].MAC+" router") })
+		if got := entry("static"); !strings.Contains(got, oldMAC) {
+			t.Errorf("a request changed a static entry: %s", got)
+		}
+	})
+}

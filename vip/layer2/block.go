@@ -155,6 +155,8 @@ type Query struct {
 	From netip.Addr
 	MAC  net.HardwareAddr
 	For  netip.Addr // the zero Addr if the frame asks nothing
+
+	impliedMAC bool // see binding
 }
 
 // Next waits for a frame.
@@ -169,7 +171,7 @@ func (l *BlockListener) Next() (Query, error) {
 			return Query{}, err
 		}
 		sender, valid := neighbourProtocolOf(l.end.Addr).parse(b[:n])
-		q := Query{From: sender.addr, MAC: sender.mac}
+		q := Query{From: sender.addr, MAC: sender.mac, impliedMAC: sender.impliedMAC}
 		switch {
 		case !valid:
 			continue

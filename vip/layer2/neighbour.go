@@ -25,6 +25,8 @@ type binding struct {
 	addr netip.Addr
 	mac  net.HardwareAddr
 	to   net.HardwareAddr // the MAC of the asker; nil if the frame is unsolicited
+
+	impliedMAC bool // the message names no MAC, so mac is the frame's source
 }
 
 // message is an ARP frame or an ICMPv6 message that can be sent on an interface.

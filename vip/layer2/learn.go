@@ -1,0 +1,37 @@
+package layer2
+
+import (
+	"bytes"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// Learn corrects the neighbour entry of a query's sender, as the kernel does when it answers (RFC 826, and RFC 4861,
+// section 7.2.3). Otherwise the packets to a replaced node or router would go to the old MAC until the entry fails.
+// It creates no entry, and leaves static entries and those of a control plane alone.
+func (h *Host) Learn(e End, q Query) error {
+	if q.impliedMAC {
+		return nil
+	}
+	return h.Inside(func() error { // with its own sockets, so that a flood of queries delays no claim
+		req := nl.NewNetlinkRequest(unix.RTM_GETNEIGH, 0)
+		req.AddData(&netlink.Ndmsg{Family: uint8(nl.GetIPFamily(q.From.AsSlice())), Index: uint32(e.Index)})
+		req.AddData(nl.NewRtAttr(unix.NDA_DST, q.From.AsSlice()))
+		found, err := req.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWNEIGH)
+		if err != nil || len(found) == 0 {
+			return err
+		}
+		entry, err := netlink.NeighDeserialize(found[0])
+		if err != nil {
+			return err
+		}
+		static := entry.State&(unix.NUD_PERMANENT|unix.NUD_NOARP) != 0 || entry.Flags&unix.NTF_EXT_LEARNED != 0 || entry.FlagsExt != 0
+		if static || bytes.Equal(entry.HardwareAddr, q.MAC) {
+			return nil
+		}
+		entry.HardwareAddr, entry.State = q.MAC, unix.NUD_STALE
+		return netlink.NeighSet(entry)
+	})
+}
