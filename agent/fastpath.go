@@ -90,7 +90,7 @@ func (f *fastPath) take() (do func()) {
 
 func (f *fastPath) close() {
 	f.loader.Wait()
-	f.loop.Close()
+	f.loop.Detach()
 }
 
 // fastPathState returns the part of a view that the fast path needs.

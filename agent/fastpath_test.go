@@ -46,7 +46,7 @@ func TestTheFastPathLooksWhenSomethingChanged(t *testing.T) {
 		return len(found.Programs) > 0
 	}
 	f := newFastPath(Config{FastPath: fastpath.On, NodeName: "n1", NodeIP: netip.MustParseAddr("192.0.2.1"), Tunnel: tunnel.DefaultConfig()}, slog.New(slog.DiscardHandler))
-	defer f.loop.Close()
+	defer f.loop.Detach()
 	f.loop.WatchEvery = 0
 	first := tcx.State{Homes: map[netip.Addr]int{netip.MustParseAddr("10.9.0.2"): pod.Index}, Remotes: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}
 	more := first

@@ -244,9 +244,6 @@ func (l *Loop) Describe(s *host.Status) map[uint16]Counts {
 	return counts
 }
 
-// Close detaches the programs for good.
-func (l *Loop) Close() { l.Detach() }
-
 // Detach closes the programs; packets take the slow path.
 func (l *Loop) Detach() {
 	l.mu.Lock()

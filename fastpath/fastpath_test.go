@@ -41,7 +41,7 @@ func (c counting) Close() error             { close(c.errs); return nil }
 
 func TestCountsOutliveThePrograms(t *testing.T) {
 	l := New("n1", On, slog.New(slog.DiscardHandler))
-	defer l.Close()
+	defer l.Detach()
 	for i, packets := range []uint64{5, 30} {
 		if err := l.Replace(func() (Programs, error) { return counting{packets, make(chan error)}, nil }); err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestCountsOutliveThePrograms(t *testing.T) {
 	if p := *s.FastPath; !reflect.DeepEqual(p, host.FastPath{On: true, Flows: 7, PacketsOut: 35, PacketsIn: 2, Share: 37. / 72, Aside: others}) || len(s.Problems) > 0 {
 		t.Errorf("%+v, %v", p, s.Problems)
 	}
-	l.Close()
+	l.Detach()
 	l.Describe(&s)
 	if p := *s.FastPath; !reflect.DeepEqual(p, host.FastPath{PacketsOut: 35, PacketsIn: 2, Share: 37. / 72}) {
 		t.Errorf("closed: %+v", p)
@@ -70,7 +70,7 @@ func TestCountsOutliveThePrograms(t *testing.T) {
 
 func TestWhatKeepsConnectionsOnTheSlowPathIsNamed(t *testing.T) {
 	l := New("n1", On, slog.New(slog.DiscardHandler))
-	defer l.Close()
+	defer l.Detach()
 	became := make(chan error)
 	if err := l.Replace(func() (Programs, error) { return counting{errs: became}, nil }); err != nil {
 		t.Fatal(err)
@@ -136,7 +136,7 @@ func TestClosedProgramsAreNotAskedForCounts(t *testing.T) {
 	if err := l.Replace(func() (Programs, error) { return late{counting{errs: make(chan error)}, l}, nil }); err != nil {
 		t.Fatal(err)
 	}
-	l.Close()
+	l.Detach()
 	if counts := l.Describe(&host.Status{}); len(counts) > 0 {
 		t.Errorf("counts of no programs: %v", counts)
 	}
