@@ -187,8 +187,8 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	if r.Healthy {
 		mode = fmt.Sprintf(" HEALTHY=1 ODDITIES=%s FROM=%s", strings.Join(r.Oddities, ","), r.From)
 	}
-	if len(r.Lab.Outside) > 0 {
-		mode += ", with the same --outside added to the command that it prints"
+	if len(r.Lab.Outside) > 0 || r.SecondRouter {
+		mode += ", with the same --outside or --second-router added to the command that it prints"
 	}
 	last := r.history[max(0, len(r.history)-12):]
 	return errors.Join(fmt.Errorf("seed %d, %s, at %s: %w\n\nthe last of what was done:\n%s\n\nrules, connections and logs of all nodes: %s\nagain: make chaos SEED=%d DURATION=%s TIMING=%s%s",
