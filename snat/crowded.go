@@ -37,11 +37,11 @@ func (c *PortCount) Crowded() []Crowded {
 		if !both || key.pool != upper {
 			continue
 		}
-		below := c.used[poolKey{key.vip, key.to, lower}]
+		below := cmp.Or(c.used[poolKey{key.vip, key.to, lower}], &tally{})
 		if float64(above.all+below.all) < crowdedFrom*float64(size(c.pools[upper])) {
 			continue
 		}
-		toLower, toUpper := weight(reliefPorts(c.pools[lower], key.to, c.tunnelPort), below), weight(c.pools[upper], above)
+		toLower, toUpper := weight(reliefPorts(c.pools[lower], key.to, c.tunnelPort), *below), weight(c.pools[upper], *above)
 		percent := 100 * toLower / cmp.Or(toLower+toUpper, 1)
 		if percent > 99 { // the upper range is so full that the kernel would find no port there
 			percent = 100

@@ -68,7 +68,7 @@ func (u PortUse) Share() float64 { return float64(u.Used) / float64(u.Usable) }
 type PortCount struct {
 	pools      []nf.Ports
 	tunnelPort uint16
-	used       map[poolKey]tally
+	used       map[poolKey]*tally
 }
 
 type tally struct{ all, timeWait, lasting int }
@@ -93,7 +93,7 @@ func NewPortCount(c Config) *PortCount {
 		// The range from which the kernel picks a port by itself (net/netfilter/nf_nat_core.c).
 		pools = []nf.Ports{{First: 1024, Last: 65535}}
 	}
-	return &PortCount{pools: pools, tunnelPort: c.Tunnel.Port, used: map[poolKey]tally{}}
+	return &PortCount{pools: pools, tunnelPort: c.Tunnel.Port, used: map[poolKey]*tally{}}
 }
 
 // Add counts one connection of the VIP with the given source port.
@@ -106,6 +106,10 @@ func (c *PortCount) Add(vip netip.Addr, to Destination, port Port) {
 			continue
 		}
 		t := c.used[poolKey{vip, to, i}]
+		if t == nil {
+			t = &tally{}
+			c.used[poolKey{vip, to, i}] = t
+		}
 		t.all++
 		if port.TimeWait {
 			t.timeWait++
@@ -113,7 +117,6 @@ func (c *PortCount) Add(vip netip.Addr, to Destination, port Port) {
 		if !port.Expiring {
 			t.lasting++
 		}
-		c.used[poolKey{vip, to, i}] = t
 	}
 }
 
@@ -138,7 +141,7 @@ func (c *PortCount) Worst(vip netip.Addr, n int) []PortUse {
 func (c *PortCount) Towards(vip netip.Addr, to Destination) (use PortUse, some bool) {
 	for i, p := range c.pools {
 		used := c.used[poolKey{vip, to, i}]
-		if used.all == 0 {
+		if used == nil {
 			continue
 		}
 		u := PortUse{Destination: to, Range: p, Used: used.all, TimeWait: used.timeWait, Usable: size(p)}
