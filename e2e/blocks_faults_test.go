@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -144,6 +145,25 @@ func TestBlockLeavesASwitchPortThatDropsIt(t *testing.T) {
 	w.noLeak()
 }
 
+// The new holder never gets an answer to its pings, but it gets the partner's keepalives during its first tests.
+func TestBlockLeavesANewHolderWhosePortDropsIt(t *testing.T) {
+	inAreaBlocks(t)
+	w := startBlocks(t, lab.Options{}, 0)
+	for _, f := range families {
+		w.sees(selected(3), f.partner, w.lastOfBlock(f.vip))
+		c := w.openWaiting([]string{selected(3)}, f.partner)[0]
+		w.must(c.server.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 15}))
+	}
+	w.allInStep()
+	w.sh(lab.Switch, "nft 'add rule bridge lab loss iifname n2 ip saddr %s drop; add rule bridge lab loss iifname n2 ip6 saddr %s drop'", lab.Block, lab.TwinRange(lab.Block))
+	w.moveTo(2)
+	for _, f := range families {
+		w.sees(selected(3), f.partner, w.lastOfBlock(f.vip))
+	}
+	w.awaitImpaired(2, "block delivery")
+	w.noLeak()
+}
+
 func TestBlockWorksBehindARouterThatFiltersItsPings(t *testing.T) {
 	inAreaBlocks(t)
 	w := prepareBlocks(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, 4)
@@ -152,8 +172,16 @@ func TestBlockWorksBehindARouterThatFiltersItsPings(t *testing.T) {
 	for _, f := range families {
 		w.awaitNote(lab.Gateway, 1, "a route for "+w.Options.Blocks[f.vip].String(), true)
 	}
-	w.connectTenants()
+	for _, f := range families {
+		s, err := w.StartStream(selected(2), f.partner, pace)
+		w.must(err)
+		w.goesOn(s)
+	}
 	w.awaitNote(lab.Gateway, 1, "only filters pings", false)
+	w.nft(lab.Router, "table inet outage { chain forward { type filter hook forward priority 0; drop; }; }")
+	for _, f := range families {
+		w.awaitNote(lab.Gateway, 1, "a route for "+w.Options.Blocks[f.vip].String(), true)
+	}
 	if problems := w.status(lab.Gateway, 1).Problems; len(problems) > 0 || strings.Contains(w.gatewayLog(1), "is impaired") {
 		t.Errorf("the gateway was impaired, or has the problems %v", problems)
 	}

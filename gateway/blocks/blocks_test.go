@@ -34,35 +34,41 @@ func TestOnlyLiveGatewaysWithAnotherBlockAreReported(t *testing.T) {
 	}
 }
 
-// In a history, s is a pod's segment and r a reply. The pings between ( and ) are all lost, and those at ! are answered.
+// In a history, s is a pod's segment, r a reply, and p a connection's progress.
+// The pings between ( and ) are all lost, and those at ! are answered.
 func TestLostPingsImpairOnlyIfTheTrafficGetsNoReplies(t *testing.T) {
 	for name, c := range map[string]struct{ history, want string }{
-		"an idle block":                  {"()()()", "note"},
-		"one test":                       {"s(s)", "note"},
-		"a route that comes late":        {"s()s!s()", "note"},
-		"an undelivered block":           {"sr!sr()s()", "harm"},
-		"its pods give up":               {"()s()()()", "harm"},
-		"its repair behind a filter":     {"()s()sr()", "nothing"},
-		"a filter":                       {"sr(sr)sr(sr)sr(sr)", "nothing"},
-		"a filter, and sparse traffic":   {"()sr()()()", "nothing"},
-		"a filter, and a dead partner":   {"()sssssr()sssssr()", "nothing"},
-		"a reply that is under way":      {"()(s)", "note"},
-		"a last ACK":                     {"()(sr)s()()()", "nothing"},
-		"a filter, and a partner outage": {"()sr()s()", "note"},
-		"a fault with late replies":      {"sr!(r)sr()s()", "harm"},
+		"an idle block":                   {"()()()", "note"},
+		"one test":                        {"s(s)", "note"},
+		"a route that comes late":         {"s()s!s()", "note"},
+		"an undelivered block":            {"sr!sr()s()", "harm"},
+		"its pods give up":                {"()s()()()", "harm"},
+		"its repair behind a filter":      {"()s()sr()", "nothing"},
+		"a filter":                        {"sr(sr)sr(sr)sr(sr)", "nothing"},
+		"a filter, and sparse traffic":    {"()sr()()()", "nothing"},
+		"a filter, and a dead partner":    {"()sssssr()sssssr()", "nothing"},
+		"a reply that is under way":       {"()(s)", "note"},
+		"a last ACK":                      {"()(sr)s()()()", "nothing"},
+		"a filter, and a partner outage":  {"()srp()s()", "note"},
+		"retransmissions to a new holder": {"(r)sr()s()", "harm"},
+		"a fault with late replies":       {"sr!(r)sr()s()", "harm"},
 	} {
 		w := Watch{env: part.Env{VIPs: []vip.VIP{{Addr: theVIP, Routed: true}}}}
 		var before, now traffic
+		progress := false
 		for _, event := range c.history {
 			switch event {
 			case 's':
 				now.sent++
 			case 'r':
 				now.replies++
+			case 'p':
+				progress = true
 			case '(':
 				before = now
 			case ')':
-				w.delivery.note(theVIP, deliveryTest{total: true, before: before, after: now})
+				w.delivery.note(theVIP, deliveryTest{total: true, before: before, after: now, filtered: progress})
+				progress = false
 			case '!':
 				w.delivery.note(theVIP, deliveryTest{passed: true})
 			}

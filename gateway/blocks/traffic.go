@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 // traffic is a reading of a block's counters. They miss the fast path, but each direction of a busy connection leaves
@@ -43,4 +45,30 @@ func (w *Watch) traffic(ctx context.Context, vip netip.Addr) (traffic, error) {
 	counts, err := w.counters(ctx)
 	sent, replies := counterNames(vip)
 	return traffic{counts[sent].Packets, counts[replies].Packets}, err
+}
+
+// progressWatch samples a block's TCP traffic while nothing has proved that this holder can carry it.
+type progressWatch struct {
+	sample      *layer2.Sample
+	connections layer2.Progress
+}
+
+// start ignores an error, because the next call tries again.
+func (p *progressWatch) start(h *layer2.Host, block netip.Prefix) {
+	if p.sample == nil {
+		p.sample, _ = h.SampleTCP(block)
+		p.connections = layer2.Progress{}
+	}
+}
+
+func (p *progressWatch) stop() {
+	if p.sample != nil {
+		p.sample.Close()
+	}
+	*p = progressWatch{}
+}
+
+// seen reports whether a connection has made progress since the last call.
+func (p *progressWatch) seen() bool {
+	return p.sample != nil && slices.ContainsFunc(p.sample.Read(), p.connections.Advances)
 }

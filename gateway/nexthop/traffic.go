@@ -9,39 +9,20 @@ import (
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
-const (
-	// progressLasts is for how many ticks a connection's progress outranks unanswered requests.
-	progressLasts = int(2 * time.Second / vip.AskEvery)
-	// unacknowledged is more than an idle sender sends without an acknowledgement.
-	unacknowledged = 64 << 10
-	maxConnections = 10000
-)
+// progressLasts is for how many ticks a connection's progress outranks unanswered requests.
+const progressLasts = int(2 * time.Second / vip.AskEvery)
 
 // traffic looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
-// VIP's next hops there answers. An arriving packet alone is no proof: a partner retransmits after a cut in one direction.
+// VIP's next hops there answers.
 type traffic struct {
 	sample      *layer2.Sample
-	connections map[[2]netip.AddrPort]layer2.Acknowledgement
+	connections layer2.Progress
 	provenFor   int // ticks
 }
 
 type vipLink struct {
 	vip   netip.Addr
 	index int
-}
-
-// progresses reports whether the partner has acknowledged more, or has sent more than it could without acknowledgements.
-func (t *traffic) progresses(a layer2.Acknowledgement) bool {
-	if len(t.connections) >= maxConnections {
-		clear(t.connections)
-	}
-	connection := [2]netip.AddrPort{a.From, a.To}
-	before, known := t.connections[connection]
-	progress := known && (int32(a.Ack-before.Ack) > 0 || int32(a.Seq-before.Seq) > unacknowledged)
-	if progress || !known {
-		t.connections[connection] = a
-	}
-	return progress
 }
 
 // watchTraffic samples the VIPs whose next hops are in doubt. Only Ask calls it, without mu.
@@ -60,12 +41,12 @@ func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
 				w.cfg.Log.Debug("cannot sample a VIP's traffic", "error", err)
 				continue
 			}
-			t = &traffic{sample: sample, connections: map[[2]netip.AddrPort]layer2.Acknowledgement{}}
+			t = &traffic{sample: sample, connections: layer2.Progress{}}
 			w.traffic[l] = t
 		}
 		t.provenFor = max(0, t.provenFor-1)
 		for _, a := range t.sample.Read() {
-			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.progresses(a) {
+			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.connections.Advances(a) {
 				t.provenFor = progressLasts
 			}
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
-	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 // connect returns both ends of a TCP connection from the gateway to an address of the router.
@@ -77,26 +76,5 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 				t.Error("the gateway still samples its traffic")
 			}
 		})
-	}
-}
-
-func TestOnlyAnExchangeIsProgress(t *testing.T) {
-	watched := traffic{connections: map[[2]netip.AddrPort]layer2.Acknowledgement{}}
-	for _, step := range []struct {
-		name     string
-		seq, ack uint32
-		progress bool
-	}{
-		{"the first segment", 1000, 1<<32 - 1, false},
-		{"a retransmission", 1000, 1<<32 - 1, false},
-		{"a keepalive", 999, 1<<32 - 1, false},
-		{"an initial window", 15600, 1<<32 - 1, false},
-		{"a download", 70000, 1<<32 - 1, true},
-		{"an acknowledgement that wraps", 70000, 5, true},
-		{"an old acknowledgement", 70000, 1, false},
-	} {
-		if got := watched.progresses(layer2.Acknowledgement{Seq: step.seq, Ack: step.ack}); got != step.progress {
-			t.Errorf("%s: progress is %t", step.name, got)
-		}
 	}
 }
