@@ -53,12 +53,12 @@ type progressWatch struct {
 	connections layer2.Progress
 }
 
-// start ignores an error, because the next call tries again.
-func (p *progressWatch) start(h *layer2.Host, block netip.Prefix) {
+func (p *progressWatch) start(h *layer2.Host, block netip.Prefix) (err error) {
 	if p.sample == nil {
-		p.sample, _ = h.SampleTCP(block)
+		p.sample, err = h.SampleTCP(block)
 		p.connections = layer2.Progress{}
 	}
+	return err
 }
 
 func (p *progressWatch) stop() {
