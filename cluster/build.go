@@ -30,7 +30,7 @@ func (b *Builder) Build(s Snapshot, known []netip.Addr) (Plan, []Problem) {
 	}
 	plan.VIPs = SortedAddrs(plan.VIPs)
 	if known != nil {
-		reportUnknownVIPs(routes, plan.VIPs, known, s.Blocks, &found)
+		reportUnknownVIPs(routes, plan.VIPs, known, s.Blocks, s.Nodes, &found)
 	}
 
 	sel := newSelection(routes, s.Namespaces, &found)

@@ -141,7 +141,7 @@ func (p Plan) FitVIPs(marked []netip.Addr, fit func([]netip.Addr) error) ([]neti
 }
 
 // reportUnknownVIPs adds a Problem for each VIP of a route that the gateways do not hold.
-func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, blocks Blocks, found *problems) {
+func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, blocks Blocks, nodes []Node, found *problems) {
 	for _, r := range routes {
 		for _, vip := range r.VIPs {
 			if slices.Contains(known, vip) {
@@ -166,8 +166,11 @@ func reportUnknownVIPs(routes []*Route, used, known []netip.Addr, blocks Blocks,
 			if len(offered) > 0 {
 				hint += " (blocks: " + abbreviate(offered) + ")"
 			}
-			found.drop(routeObject(r.Name), r.vipField(), UnknownVIP,
-				"no gateway holds %s, so %s is dropped: add it to the gateways' --vip, or correct %[3]s%[4]s", vip, lost, r.vipField(), hint)
+			cure := "add it to the gateways' --vip, or correct"
+			if slices.ContainsFunc(nodes, func(n Node) bool { return slices.Contains(n.Addrs, vip) }) {
+				cure = "a Node's address cannot be a VIP, so correct"
+			}
+			found.drop(routeObject(r.Name), r.vipField(), UnknownVIP, "no gateway holds %s, so %s is dropped: %s %s%s", vip, lost, cure, r.vipField(), hint)
 		}
 	}
 }

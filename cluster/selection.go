@@ -30,7 +30,7 @@ type selection struct {
 	classes         map[classKey]*class
 	sets            map[string]*routeSet
 
-	unknown map[string][]int // name of a missing route → indexes into found
+	unknown map[string][]mention // by the name of a missing route
 
 	values []byte // scratch
 }
@@ -79,7 +79,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 		admitting: map[label][]int{}, unlabelled: make([]verdict, len(routes)),
 		choosing: map[label][]int{}, choices: map[string]int32{},
 		namespaces: make(map[string]*namespace, len(namespaces)), annotations: map[string]int32{},
-		classes: map[classKey]*class{}, sets: map[string]*routeSet{}, unknown: map[string][]int{},
+		classes: map[classKey]*class{}, sets: map[string]*routeSet{}, unknown: map[string][]mention{},
 	}
 	keys := map[string]bool{}
 	for i, r := range routes {
@@ -216,7 +216,7 @@ func (s *selection) resolve(ns *namespace, annotation int32) (routes []int, wron
 func (s *selection) report(object Object, namespace string, w wrongName) {
 	switch w.reason {
 	case UnknownRoute:
-		s.unknown[w.name] = append(s.unknown[w.name], len(*s.found))
+		s.unknown[w.name] = append(s.unknown[w.name], mention{len(*s.found), namespace})
 		s.found.bypass(object, annotationField, w.reason, "there is no EgressRoute %s: create it, or correct the annotation", w.name)
 	case UnknownNamespace:
 		s.found.bypass(object, annotationField, w.reason,

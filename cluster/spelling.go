@@ -49,7 +49,13 @@ func (s *selection) reportLabel(object Object) {
 	}
 }
 
-// suggestRoutes adds the likely spelling to the Problems about unknown routes.
+// mention is an annotation that names a missing route.
+type mention struct {
+	problem   int // index into selection.found
+	namespace string
+}
+
+// suggestRoutes adds the likely spelling to the Problems about unknown routes, unless that route is another team's.
 func (s *selection) suggestRoutes() {
 	if len(s.unknown) == 0 {
 		return
@@ -58,8 +64,10 @@ func (s *selection) suggestRoutes() {
 	names := slices.Sorted(maps.Keys(s.unknown))
 	for _, name := range names[:min(len(names), mostSuggestions)] {
 		if meant := spelling.Nearest(strings.ToLower(name), routes); meant != "" {
-			for _, i := range s.unknown[name] {
-				(*s.found)[i].Message += " (did you mean " + meant + "?)"
+			for _, m := range s.unknown[name] {
+				if s.admitted(s.namespace(m.namespace), s.byName[meant]) {
+					(*s.found)[m.problem].Message += " (did you mean " + meant + "?)"
+				}
 			}
 		}
 	}
