@@ -30,6 +30,8 @@ type Client struct {
 	routes *rest.RESTClient // EgressRoutes
 	// troubles is shared by all watches, so that each failure is logged once.
 	troubles *troubles
+
+	namespace string // set by Outside
 }
 
 // Connect returns a client for the API server of the kubeconfig file or, without one, of the cluster that this pod is

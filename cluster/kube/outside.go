@@ -28,8 +28,16 @@ func Outside(kubeconfig, context, userAgent string, log *slog.Logger) (*Client, 
 	if err != nil {
 		return nil, fmt.Errorf("load the kubeconfig: %w: give --kubeconfig FILE and --context NAME", err)
 	}
-	return connect(config, userAgent, log)
+	c, err := connect(config, userAgent, log)
+	if err != nil {
+		return nil, err
+	}
+	c.namespace, _, err = loader.Namespace()
+	return c, err
 }
+
+// Namespace returns the namespace that kubectl would use without --namespace.
+func (c *Client) Namespace() string { return c.namespace }
 
 // Pods lists the pods that match the label selector in the namespace, or in all namespaces if it is "".
 func (c *Client) Pods(ctx context.Context, namespace, labels string) ([]corev1.Pod, error) {

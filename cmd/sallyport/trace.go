@@ -39,7 +39,7 @@ There, a container's address can take the place of the pod's name.
 With --kubeconfig, --context or --namespace, and as kubectl sallyport trace, it queries a
 cluster through the API server. That needs RBAC permissions to get the pod, to list Sallyport's
 pods and to get and create pods/portforward. Name the pod as NAMESPACE/POD, POD.NAMESPACE or
--n NAMESPACE POD.
+-n NAMESPACE POD. POD alone is looked up in the namespace default, and then in the context's.
 
 Without a destination, it shows which routes of a cluster select the pod, and why the others
 do not. That needs only permissions to get the pod and its namespace, and to list egressroutes.
@@ -174,14 +174,14 @@ func (t *traceFlags) question(cmd *cobra.Command, args []string) (q trace.Questi
 }
 
 func (t *traceFlags) pod(cmd *cobra.Command, name string) (trace.Question, error) {
-	if t.cluster.survey.Namespace == "" {
+	if _, err := netip.ParseAddr(name); err == nil || !t.asksCluster(cmd) {
 		return trace.PodName(name, "default")
 	}
 	client, _, err := t.cluster.connect("trace")
 	if err != nil {
 		return trace.Question{}, err
 	}
-	return t.cluster.survey.Locate(cmd.Context(), client, name)
+	return t.cluster.survey.Locate(cmd.Context(), client, name, client.Namespace())
 }
 
 func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, error) {

@@ -28,9 +28,19 @@ type Workloads interface {
 }
 
 // Locate parses a pod's name, and decides whether c.Namespace is the pod's namespace, as for kubectl, or the release's, as
-// for the other commands. In the first case it clears c.Namespace.
-func (c *Config) Locate(ctx context.Context, cluster Workloads, name string) (trace.Question, error) {
+// for the other commands. In the first case it clears c.Namespace. current is the namespace of the kubeconfig's context.
+func (c *Config) Locate(ctx context.Context, cluster Workloads, name, current string) (trace.Question, error) {
+	name = strings.TrimPrefix(name, "pod/") // as kubectl get -o name prints it
 	given := c.Namespace
+	if given == "" {
+		q, err := trace.PodName(name, current)
+		if q.Pod == name && q.Namespace == current {
+			if pod, _ := cluster.Pod(ctx, corev1.NamespaceDefault, name); pod != nil { // scripts for 0.4.0 mean this pod
+				q.Namespace = corev1.NamespaceDefault
+			}
+		}
+		return q, err
+	}
 	if pod, _ := cluster.Pod(ctx, given, name); pod != nil { // the trace meets an error again
 		c.Namespace = ""
 		return trace.Question{Namespace: given, Pod: name}, nil

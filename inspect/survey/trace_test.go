@@ -17,10 +17,12 @@ func (i *installation) Pod(_ context.Context, namespace, name string) (*corev1.P
 }
 
 func TestTheNamespaceIsThePodsOrTheReleases(t *testing.T) {
-	var web corev1.Pod
+	var web, old corev1.Pod
+	old.Namespace = "default"
+	old.Name = "old"
 	web.Namespace = "shop"
 	web.Name = "web.v1"
-	cluster := &installation{pods: []corev1.Pod{gatewayPod("gw-0", "n1", "True"), web}}
+	cluster := &installation{pods: []corev1.Pod{gatewayPod("gw-0", "n1", "True"), web, old}}
 	for _, c := range []struct{ flag, name, pod, release string }{
 		{"shop", "web.v1", "shop/web.v1", ""},
 		{"shop", "shop/web.v1", "shop/web.v1", ""},
@@ -28,9 +30,15 @@ func TestTheNamespaceIsThePodsOrTheReleases(t *testing.T) {
 		{"sallyport", "web", "default/web", "sallyport"},
 		{"sallyport", "web.v1.shop", "shop/web.v1", "sallyport"},
 		{"typo", "shop/web.v1", "shop/web.v1", "typo"},
+		{"shop", "pod/web.v1", "shop/web.v1", ""},
+		{"", "web", "current/web", ""},
+		{"", "pod/web", "current/web", ""},
+		{"", "web.v1.shop", "shop/web.v1", ""},
+		{"", "shop/web.v1", "shop/web.v1", ""},
+		{"", "old", "default/old", ""},
 	} {
 		config := Config{Namespace: c.flag}
-		q, err := config.Locate(t.Context(), cluster, c.name)
+		q, err := config.Locate(t.Context(), cluster, c.name, "current")
 		if err != nil || q.Namespace+"/"+q.Pod != c.pod || config.Namespace != c.release {
 			t.Errorf("%+v: the pod is %s/%s, and the release is in %q: %v", c, q.Namespace, q.Pod, config.Namespace, err)
 		}
