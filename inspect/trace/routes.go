@@ -3,6 +3,7 @@ package trace
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -86,11 +87,23 @@ func (w *walk) selectedBy(r cluster.Route, by string) {
 func (w *walk) missedBy(r cluster.Route, pod *cluster.Pod) {
 	selector := "it has no podSelector"
 	if r.PodSelector != nil {
-		selector = "its podSelector does not match the pod's labels"
+		selector = "its podSelector (" + selectorText(*r.PodSelector) + ") does not match the pod's labels"
 	}
 	annotation := "no annotation lists it"
 	if pod.Annotated {
 		annotation = "the pod's annotation, which replaces its namespace's, does not list it"
 	}
 	w.add(Note, fmt.Sprintf("EgressRoute %s allows the namespace, but %s, and %s", r.Name, selector, annotation), "", "")
+}
+
+func selectorText(s cluster.Selector) string {
+	var terms []string
+	for key, value := range s.MatchLabels {
+		terms = append(terms, key+"="+value)
+	}
+	for _, e := range s.Expressions {
+		terms = append(terms, strings.TrimSuffix(fmt.Sprintf("%s %s %v", e.Key, e.Operator, e.Values), " []"))
+	}
+	slices.Sort(terms)
+	return strings.Join(terms, ", ")
 }

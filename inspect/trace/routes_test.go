@@ -48,7 +48,7 @@ func TestNoAdviceLeadsToAnotherTeamsRoute(t *testing.T) {
 func TestRoutesSaysWhyARouteDoesNotSelect(t *testing.T) {
 	for annotation, wants := range map[string][]string{
 		"": {
-			"payments allows the namespace, but it has no podSelector, and no annotation", "ledger allows the namespace, but its podSelector does not match",
+			"payments allows the namespace, but it has no podSelector, and no annotation", "ledger allows the namespace, but its podSelector (app=ledger) does not match",
 			"do not allow namespace shop: batch", "wrong no route selects",
 		},
 		"payments":       {"ok EgressRoute payments selects the pod by the pod's annotation, with VIP 192.0.2.10, for 203.0.113.0/24", "replaces its namespace's"},
@@ -60,5 +60,13 @@ func TestRoutesSaysWhyARouteDoesNotSelect(t *testing.T) {
 				t.Errorf("with the annotation %q, want %q: %+v", annotation, want, r)
 			}
 		}
+	}
+}
+
+func TestAMistypedNamespaceIsNotBlamedOnThePodSelector(t *testing.T) {
+	q := Question{Namespace: "shop", Pod: "web", Packet: cluster.Packet{Dst: netip.MustParseAddr("192.0.2.99"), Protocol: cluster.TCP, Port: 443}}
+	r := Walk(Facts{Question: q, Agent: &Agent{Common: Common{Live: true, View: cluster.Explain(twoTeams(""), q.Namespace, q.Pod, q.Packet)}}})
+	if found := r.Steps[r.First-1].Found; !strings.Contains(found, "no route with this destination allows namespace shop") {
+		t.Error(found)
 	}
 }

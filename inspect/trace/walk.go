@@ -200,6 +200,9 @@ func (w *walk) selection() bool {
 		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].By)
 		w.at("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes",
 			"add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or "+instead)
+	case len(would) == 0:
+		w.at("selection", w.Agent.Node).add(Wrong, "no route selects the pod: no route with this destination allows namespace "+w.Question.Namespace,
+			"a route that selects the pod", instead)
 	default:
 		w.at("selection", w.Agent.Node).add(Wrong, "no route selects the pod: neither it nor its namespace has the annotation, and no podSelector matches",
 			"a route that selects the pod", instead)
