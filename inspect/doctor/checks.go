@@ -275,7 +275,7 @@ func noPing(p Path) []Finding {
 	if p.Answered {
 		severity = Warning
 	}
-	return finding(severity, p.object(), noPingFound, "check that the VIP has a holder, and that the network allows ICMP to it, and TCP to its --names-port")
+	return finding(severity, p.object(), noPingFound, "check that the VIP has a holder, and that the network allows ICMP and TCP to it (--names-port, 7966 by default)")
 }
 
 // unanswered warns of a path on which none of the pods' connections was answered. The partners may be at fault, so it

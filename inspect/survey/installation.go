@@ -47,8 +47,8 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 	}
 	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !controlled(&p) })
 	if len(pods) == 0 {
-		return nil, fmt.Errorf("no gateway or agent %s has the labels %s and belongs to the chart's StatefulSet or DaemonSet: "+
-			"is Sallyport installed there? Check with helm list -A, or give --namespace and --selector", where, c.Selector)
+		return nil, fmt.Errorf("no gateway or agent %s has the labels %s and belongs to the chart's StatefulSet or DaemonSet: %s",
+			where, c.Selector, adviceWithoutPods(ctx, cluster, namespace))
 	}
 	var in []string
 	for _, p := range pods {
@@ -59,6 +59,17 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 		return nil, fmt.Errorf("the namespaces %s all have pods with Sallyport's labels, and the release's namespace cannot be read from the CRD: give --namespace", strings.Join(in, ", "))
 	}
 	return pods, nil
+}
+
+func adviceWithoutPods(ctx context.Context, cluster Installation, namespace string) string {
+	switch release, _ := cluster.ReleaseNamespace(ctx); release {
+	case "":
+		return "is Sallyport installed there? Check with helm list -A, or give --namespace and --selector"
+	case namespace: // the CRD outlives its release
+		return "if helm list -A has the release, kubectl -n " + release + " events shows what rejects its pods, such as Pod Security; or give --namespace and --selector"
+	default:
+		return "according to the CRD, the Helm release is in namespace " + release + ": leave out --namespace"
+	}
 }
 
 // controlled reports whether the pod belongs to a StatefulSet or DaemonSet that is named as the chart names it.

@@ -22,6 +22,8 @@ func TestOnlyTheReleasesPodsAreAsked(t *testing.T) {
 		{"nothing else", "", "", []corev1.Pod{labelled}, "", "is Sallyport installed there?"},
 		{"the CRD tells", "sallyport", "", []corev1.Pod{owned, ours}, "gw-0", ""},
 		{"the CRD tells of one that is gone", "sallyport", "", []corev1.Pod{owned}, "", "in namespace sallyport"},
+		{"admission rejects the pods", "sallyport", "", nil, "", "kubectl -n sallyport events"},
+		{"the user gives a team's namespace", "sallyport", "shop", []corev1.Pod{ours}, "", "the Helm release is in namespace sallyport"},
 		{"nobody tells", "", "", []corev1.Pod{owned, ours}, "", "the namespaces sallyport, tenant"},
 		{"the user tells", "elsewhere", "sallyport", []corev1.Pod{owned, ours}, "gw-0", ""},
 	} {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -116,7 +117,7 @@ func member(p *corev1.Pod) Member {
 	m.nodeLost = !m.Ready && met[corev1.ContainersReady]
 	switch {
 	case m.Node == "" && m.Program == "gateway":
-		m.Problem = "the pod is not scheduled: uncordon or add a node that matches gateway.nodeSelector and has no gateway, or see kubectl describe pod"
+		m.Problem = "the pod is not scheduled: it needs a node that matches gateway.nodeSelector and has no gateway: label, uncordon or add one, or see kubectl describe pod"
 	case m.Node == "":
 		m.Problem = "the pod is not scheduled: kubectl describe pod shows why"
 	case p.Status.Phase != corev1.PodRunning:
@@ -150,7 +151,16 @@ func (m Member) get(ctx context.Context, forwarder Forwarder, path string) ([]by
 	if m.Outside {
 		return m.getThroughAgents(ctx, forwarder, path)
 	}
-	return forwarder.Get(ctx, m.Namespace, m.Pod, m.port, path)
+	body, err := forwarder.Get(ctx, m.Namespace, m.Pod, m.port, path)
+	switch {
+	case err == nil || !m.nodeLost || apierrors.IsForbidden(err):
+		return body, err
+	case apierrors.IsNotFound(err):
+		return nil, errors.New("its Node has been deleted: Kubernetes removes the pod in about a minute")
+	case m.Program == "gateway":
+		return nil, errors.New("its node is not ready: if the node is powered off and will not return, replace the gateway with kubectl delete node " + m.Node)
+	}
+	return nil, errors.New("its node is not ready")
 }
 
 func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwarder) {
@@ -169,12 +179,6 @@ func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwa
 		m.Ready = unready == nil
 	}
 	switch {
-	case apierrors.IsNotFound(err) && m.nodeLost:
-		m.err = err
-		m.Problem = "its Node has been deleted: Kubernetes removes the pod in about a minute"
-	case err != nil && m.nodeLost && m.Program == "gateway":
-		m.err = err
-		m.Problem = "does not answer, and its node is not ready: if the node is powered off and will not return, replace the gateway with kubectl delete node " + m.Node
 	case err != nil:
 		m.Ready, m.err, m.Problem = false, err, "does not answer: "+err.Error()
 	case m.Status.Apply.Error != "":

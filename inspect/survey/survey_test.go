@@ -1,11 +1,15 @@
 package survey
 
 import (
+	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/sallyport/sallyport/inspect/trace"
 )
 
 func TestOnlyADeadNodesGatewayGetsTheStepThatReplacesIt(t *testing.T) {
@@ -19,6 +23,20 @@ func TestOnlyADeadNodesGatewayGetsTheStepThatReplacesIt(t *testing.T) {
 		m.ask(t.Context(), time.Minute, cluster)
 		if strings.Contains(m.Problem, "kubectl delete node n3") != (name == "dead") {
 			t.Errorf("%s: %s", name, m.Problem)
+		}
+	}
+}
+
+func TestDoctorAndTraceExplainADeadNodeToo(t *testing.T) {
+	pod := gatewayPod("dead", "n3", "False")
+	pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.ContainersReady, Status: "True"})
+	cluster := &installation{pods: []corev1.Pod{pod}}
+	config := Config{Timeout: time.Minute}
+	report, _ := Doctor(t.Context(), config, cluster, cluster)
+	facts, _ := Trace(t.Context(), config, cluster, cluster, trace.Question{From: netip.MustParseAddr("203.0.113.9")})
+	for _, said := range []string{fmt.Sprint(report.Silent), fmt.Sprint(facts.Silent)} {
+		if !strings.Contains(said, "kubectl delete node n3") {
+			t.Error(said)
 		}
 	}
 }
