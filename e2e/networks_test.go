@@ -321,6 +321,39 @@ func TestNetworksWithATypo(t *testing.T) {
 	}
 }
 
+// The holder drops these tunnel packets itself, which is no fault of its firewall.
+func TestNetworksWithAnAgentThatHasAnotherVia(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all AREA=networks runs it")
+	}
+	w := prepareFor(t, lab.Options{TwoNetworks: true, GatewayNodes: []int{1}}, families[:1])
+	w.begin()
+	w.must(w.agent(1).Stop())
+	_, err := w.StartMistyped(lab.Agent, 1, fmt.Sprintf(",via=%s@eth1", w.InsideOf(theVIP)), "")
+	w.must(err)
+	before := w.dropped(lab.Gateway, 1)["refused_unmatched"].Packets
+	w.await(func() error {
+		if _, err := w.SeenAs(selected(1), partner, 200*time.Millisecond); err == nil || w.dropped(lab.Gateway, 1)["refused_unmatched"].Packets < before+3 {
+			return errors.New("the holder still accepts the agent's packets")
+		}
+		return nil
+	})
+	counted := func(name string) int {
+		listing, err := w.Exec("n1", "nft", "list counter ip sally_wall", name)
+		w.must(err)
+		return w.numberAfter(listing, "packets ")
+	}
+	if lost := counted("input_1_before") - counted("input_2_behind"); lost > 0 {
+		t.Errorf("%d packets count as dropped by the host's firewall", lost)
+	}
+	if out, _ := w.Exec("n1", binary, "trace", selected(1), tcpTo(partner).String()); !strings.Contains(out, "with the same via=") {
+		t.Errorf("trace does not name the cause:\n%s", out)
+	}
+	w.seenEventually(selected(2), partner, theVIP)
+	w.noLeak()
+}
+
 func TestNetworksAreRepaired(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

@@ -180,6 +180,10 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	}
 	w.lacking("SNAT", missing, fmt.Sprintf("the source is SNATed to %s", a.View.EgressIP()))
 	w.address(h, vip)
+	if a.Remote.IsValid() && h.Inside.IsValid() && a.Remote != h.Inside {
+		w.add(Wrong, fmt.Sprintf("the agent on %s tunnels to %s, but the holder accepts the tunnel only at %s", a.Node, a.Remote, h.Inside),
+			"one address", "give the agents and the gateways a --vip with the same via=")
+	}
 	w.name = "way out"
 	switch {
 	case h.NoOutward != "":

@@ -172,6 +172,12 @@ var wrongs = []struct {
 		f.Gateways[0].Filter = missing(false, "chain source", `rule "snat to 192.0.2.10" is missing`)
 	}, "SNAT", "snat to"},
 	{"address", func(f *Facts) { f.Gateways[0].Has = nil }, "address", "no interface of the holder has 192.0.2.10"},
+	{"an agent without via=", func(f *Facts) {
+		h := &f.Gateways[0]
+		h.Inside = vip.Next()
+		h.Has = append(h.Has, h.Inside)
+		h.Open[h.Inside] = time.Second
+	}, "address", "the holder accepts the tunnel only at 192.0.2.11"},
 	{"fence", func(f *Facts) { f.Gateways[0].Open = nil }, "address", "the fence is closed"},
 	{"conflict", func(f *Facts) { f.Gateways[0].Conflict = "another host claims it" }, "address", "another host"},
 	{"impaired holder", func(f *Facts) { f.Gateways[0].Impairments = []string{"the next hop is silent"} }, "impaired", "the next hop is silent"},
