@@ -70,7 +70,7 @@ func (w *world) dailyTasks(reader guide.Reader) {
 		w.must(w.CutPower(3))
 		w.prints("kubectl delete node n3", "status")
 		do("Replace a dead node")
-		w.prints("add a node that matches gateway.nodeSelector", "status")
+		w.prints("a node that matches gateway.nodeSelector", "status")
 		w.must(w.Replace(w.ctx, 3))
 		w.must(w.Import(w.ctx, 3, w.image, cluster.Repository+":"+cluster.Tag, readersImage+":dev"))
 		do("Add a node")
