@@ -50,6 +50,7 @@ func TestTransparentKindsOfVIP(t *testing.T) {
 		"anchored": {Cloud: &lab.CloudOptions{NAT: true}, Nodes: 3},
 
 		"two-routers": twoRouters(),
+		"tenant-net":  {VIPs: []netip.Addr{lab.TenantVIP, lab.Twin(lab.TenantVIP)}},
 
 		"block-static": {Blocks: blocks},
 		"block-onlink": {Blocks: blocks, BlocksOnLink: true},

@@ -123,7 +123,7 @@ func (r *lastingRun) judge(ctx context.Context, turn int, acted time.Time) error
 		if outage = r.traffic.answered(nodes, turn, since); outage == nil || mustFlow {
 			return outage
 		}
-		if err := r.world.admit(ctx, r.present); err != nil {
+		if err := r.world.admit(ctx, r.site, r.present); err != nil {
 			return fmt.Errorf("%v, and %w", outage, err) // not wrapped: this outage may break connections
 		}
 		return nil

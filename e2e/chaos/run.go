@@ -28,7 +28,7 @@ type Options struct {
 	Lasting bool
 	// Healthy draws a site without faults, harmless oddities and routine work. Duration, First and Last do not apply.
 	Healthy bool
-	// SecondRouter gives a site's first VIP its own router. No seed draws that.
+	// SecondRouter gives a site's first VIP its own router, and adds a VIP on a tenant's network. No seed draws that.
 	SecondRouter bool
 	// Oddities replace those that a healthy run draws. See DayOf.
 	Oddities []string

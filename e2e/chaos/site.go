@@ -43,6 +43,9 @@ type Site struct {
 	OnLink bool
 	// FairShares adds the pod tenant in a second namespace, without which no share applies.
 	FairShares bool
+
+	// TenantNet adds lab.TenantVIP and its pinned pod. No seed draws it.
+	TenantNet bool
 }
 
 // The nodes of a site.
@@ -89,6 +92,15 @@ func (s Site) usesARP() bool { return s.Network == ARP || s.Network == TwoNetwor
 
 func (s Site) isCloud() bool { return s.Network == RoutedCloud || s.Network == NATCloud }
 
+// vips returns the IPv4 VIPs.
+func (s Site) vips() []netip.Addr {
+	vips := slices.Clone(siteVIPs)
+	if s.TenantNet {
+		vips = append(vips, lab.TenantVIP)
+	}
+	return vips
+}
+
 // holders returns the nodes that may hold a VIP.
 func (s Site) holders() []int {
 	return slices.DeleteFunc(slices.Clone(gatewayNodes), func(j int) bool { return s.Voter && j == voterNode })
@@ -113,7 +125,7 @@ func (s Site) nameserver(o lab.Options) netip.AddrPort {
 func (s Site) labOptions(o lab.Options) lab.Options {
 	o.Nodes = workerNode
 	o.GatewayNodes = gatewayNodes
-	o.VIPs = s.inFamilies(siteVIPs...)
+	o.VIPs = s.inFamilies(s.vips()...)
 	o.Spread = spreadDelay
 	o.TwoNetworks = s.Network == TwoNetworks
 	o.Routed = !s.usesARP()
@@ -142,7 +154,7 @@ func (s Site) labOptions(o lab.Options) lab.Options {
 		o.NodeZones = map[string]string{"n1": "a", "n2": "b", "n3": "c", "n4": "a"}
 		o.VIPZones = map[netip.Addr]string{}
 		for i, vip := range o.VIPs {
-			o.VIPZones[vip] = o.NodeZones[lab.NodeName(1+i%len(siteVIPs))]
+			o.VIPZones[vip] = o.NodeZones[lab.NodeName(1+i%len(s.vips())%len(gatewayNodes))]
 		}
 	}
 	o.Env = append(o.Env, "SALLYPORT_NAMES_SERVER="+s.nameserver(o).String())
@@ -155,13 +167,13 @@ func pinned(vip int) string { return fmt.Sprint("pinned-", vip) }
 
 // egressIPs returns the IPv4 source address of each pinned pod.
 func (s Site) egressIPs() []netip.Addr {
+	addrs := s.vips()
 	if s.OnLink {
-		return append([]netip.Addr{lab.Nth(onLinkBlock, 12)}, siteVIPs[1:]...)
+		addrs[0] = lab.Nth(onLinkBlock, 12)
+	} else if s.Blocks {
+		addrs[0] = blockAddr
 	}
-	if s.Blocks {
-		return append([]netip.Addr{blockAddr}, siteVIPs[1:]...)
-	}
-	return siteVIPs
+	return addrs
 }
 
 // endpoints are the worker's pods behind the Service.

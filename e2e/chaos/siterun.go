@@ -23,6 +23,7 @@ func buildSite(o Options, site Site) (*siteRun, error) {
 	began := time.Now()
 	if o.SecondRouter {
 		o.Lab.SecondRouter = site.inFamilies(siteVIPs[0])
+		site.TenantNet = true
 	}
 	l, err := lab.Up(site.labOptions(o.Lab))
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // The second oracle: status, doctor and trace tell the truth.
 
 // admit returns an error unless the tools report an outage with the cause of one of the troubles.
-func (w *world) admit(ctx context.Context, present troubles) error {
+func (w *world) admit(ctx context.Context, site Site, present troubles) error {
 	problems, err := w.problems(ctx)
 	if err != nil {
 		return err
@@ -28,7 +28,7 @@ func (w *world) admit(ctx context.Context, present troubles) error {
 	if said, failed, err := w.tool("doctor"); err != nil || !failed {
 		return errors.Join(err, fmt.Errorf("doctor exits with 0: %s", said))
 	}
-	for i := range siteVIPs {
+	for i := range site.vips() {
 		if _, err := w.SeenAs(pinned(i), lab.PartnerAddr, probeTimeout); err == nil {
 			continue
 		}

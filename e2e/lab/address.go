@@ -68,6 +68,9 @@ func (l *Lab) InsideOf(vip netip.Addr) netip.Addr {
 	if l.Options.TwoNetworks {
 		return inFamilyOf(vip, host(insideNet, int(vip.As16()[15])))
 	}
+	if isTenantVIP(vip) {
+		return inFamilyOf(vip, host(outsideNet, int(vip.As16()[15])))
+	}
 	return vip
 }
 
@@ -81,6 +84,8 @@ func (l *Lab) VIPFlag(vip netip.Addr) string {
 
 func (l *Lab) zonelessFlag(vip netip.Addr) string {
 	switch {
+	case isTenantVIP(vip):
+		return fmt.Sprintf("%s@%s,gateway=%s,via=%s", vip, tenantLink, inFamilyOf(vip, tenantRouter), l.InsideOf(vip))
 	case l.anchored(vip):
 		return fmt.Sprintf("%s,cloud,anchor=%s", vip, l.AnchorRange(vip))
 	case l.Options.Cloud != nil:

@@ -205,7 +205,7 @@ func (o Options) Validate() error {
 	}
 	for _, v := range o.VIPs {
 		in, bytes := inBoth(outsideNet, v) || (o.DMZ && inBoth(DMZ, v)) || o.Routed && (inBoth(spareVIPNet, v) || Covers[1].Contains(v) || inBoth(SharedNet, v)), v.AsSlice()
-		if last := bytes[len(bytes)-1]; !in || last < 10 || last > 250 {
+		if last := bytes[len(bytes)-1]; !in && !isTenantVIP(v) || last < 10 || last > 250 {
 			errs = append(errs, fmt.Errorf("VIP %s: give one of 192.0.2.10 to 192.0.2.250, or a twin of one", v))
 		}
 	}
@@ -218,8 +218,8 @@ func (o Options) Validate() error {
 	if o.Cloud != nil && (o.TwoUplinks || len(o.GatewayNodes) == 0 || slices.ContainsFunc(o.VIPs, func(v netip.Addr) bool { return inBoth(SharedNet, v) })) {
 		errs = append(errs, errors.New("a cloud needs a gateway, and has neither two uplinks nor VIPs that move by ARP"))
 	}
-	if len(o.SecondRouter) > 0 && (o.Routed || o.NextHop.IsValid()) {
-		errs = append(errs, errors.New("a second router needs VIPs that move by ARP, and no other next hop"))
+	if (len(o.SecondRouter) > 0 || o.hasTenantNet()) && (o.Routed || o.NextHop.IsValid()) {
+		errs = append(errs, errors.New("a second router or a tenant's network needs VIPs that move by ARP, and no other next hop"))
 	}
 	if o.Racks && (o.TwoUplinks || o.Cloud != nil) {
 		errs = append(errs, errors.New("a lab with racks has one uplink for each node, and is no cloud"))

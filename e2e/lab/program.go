@@ -126,7 +126,7 @@ func (l *Lab) arguments(key programKey) []string {
 	if o.Netfilter != "" {
 		args = append(args, "--netfilter", o.Netfilter)
 	}
-	if key.role == Gateway || o.TwoNetworks || o.Cloud != nil || len(o.VIPZones) > 0 || len(o.Blocks) > 0 {
+	if key.role == Gateway || o.TwoNetworks || o.hasTenantNet() || o.Cloud != nil || len(o.VIPZones) > 0 || len(o.Blocks) > 0 {
 		for _, v := range o.VIPs {
 			args = append(args, "--vip", l.VIPFlag(v)+l.blockOptions(v))
 		}

@@ -112,10 +112,13 @@ func (l *Lab) setCarrier(port string, up bool) error {
 
 // ports are the switch's ports of node j.
 func (l *Lab) ports(j int) []string {
-	if l.Options.TwoNetworks {
-		return []string{NodeName(j), insidePort(j)}
-	}
 	var ports []string
+	if l.Options.hasTenantNet() {
+		ports = append(ports, tenantPort(NodeName(j)))
+	}
+	if l.Options.TwoNetworks {
+		return append(ports, NodeName(j), insidePort(j))
+	}
 	for _, u := range l.uplinks(j) {
 		ports = append(ports, u.port())
 	}

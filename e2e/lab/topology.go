@@ -94,7 +94,11 @@ func (l *Lab) buildSwitch() error {
 			return err
 		}
 	}
-	for i, name := range []string{"outside", "inside"} {
+	segments := []string{"outside", "inside"}
+	if l.Options.hasTenantNet() {
+		segments = append(segments, tenantLink)
+	}
+	for i, name := range segments {
 		if err := sw.bridge(name, mac(0xfe, 16+i)); err != nil {
 			return err
 		}
@@ -133,6 +137,7 @@ func (l *Lab) buildOutside() error {
 		p.up("eth0", netip.PrefixFrom(PartnerAddr, 24), netip.PrefixFrom(PublicAddr, 24)),
 		p.route(netip.Prefix{}, routerPartner),
 		l.buildDMZ(r),
+		l.routeTenantNet(r),
 	)
 }
 
@@ -149,6 +154,9 @@ func (l *Lab) buildNode(j int) error {
 		connect = l.connectDMZ
 	}
 	errs := []error{connect(n, j)}
+	if l.Options.hasTenantNet() {
+		errs = append(errs, l.connectTenantNet(n, NodeName(j), j))
+	}
 	if l.Options.BareNodes || l.IsOutside(j) {
 		// Other software makes all further interfaces, and gets the kernel's default.
 		return errors.Join(append(errs, n.Sysctls("ipv6/conf/default/accept_dad=1"))...)

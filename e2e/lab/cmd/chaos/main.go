@@ -118,7 +118,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.StringVar(&o.Timing, "timing", "", "of the gateways: fast, default, auto, cloud or wan; without it, --healthy draws one")
 	f.BoolVar(&o.Healthy, "healthy", false, "no faults, but oddities and routine work, on a site that the seed draws")
 	f.StringSliceVar(&o.Oddities, "oddities", nil, "with --healthy, instead of those that the seed draws: their names, all or none")
-	f.BoolVar(&o.SecondRouter, "second-router", false, "with --healthy or --lasting, give the first VIP its own router; the site must use ARP")
+	f.BoolVar(&o.SecondRouter, "second-router", false, "with --healthy or --lasting, give the first VIP its own router, and add a VIP on a tenant's network; the site must use ARP")
 	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
 	f.BoolVar(&o.Lasting, "lasting", false, "faults that stay, on a site that the seed draws")
 	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
