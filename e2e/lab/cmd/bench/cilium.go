@@ -21,14 +21,13 @@ func (b *bench) cilium(ctx context.Context) (text string, _ error) {
 	named := way{name: "names", suffix: "q", options: o, make: (*world).startWithNames}
 	named.options.Env = []string{"SALLYPORT_NAMES_SERVER=" + lab.PublicAddr.String()}
 	bridge := way{name: "bridge", suffix: "f", options: slowPath, make: (*world).start}
-	columns := []column{{"datagram there and back", 10, kernelsAlone(51, (*pair).datagram)}, {"HTTPS connection", 10, kernelsAlone(9, (*pair).https)}}
 	for _, t := range []costTable{
-		{title: "an unselected pod: CPU time, µs, and to a node without Sallyport", columns: columns, callers: []*caller{
+		{title: "an unselected pod: CPU time, µs, and to a node without Sallyport", columns: datagramAndHTTPS, callers: []*caller{
 			{title: "the stand-in without Sallyport", way: bare},
 			{title: "with an agent", way: beside, targets: []float64{1.07}},
 			{title: "with an agent, and a route with an FQDN destination", way: named, targets: []float64{1.07}},
 		}},
-		{title: "a steered pod: CPU time, µs", selected: true, columns: columns, callers: []*caller{
+		{title: "a steered pod: CPU time, µs", selected: true, columns: datagramAndHTTPS, callers: []*caller{
 			{title: "behind a bridge, `--fast-path=false`", way: bridge},
 			{title: "behind the stand-in", way: beside},
 		}},

@@ -40,6 +40,13 @@ type column struct {
 	title   string
 	rounds  int // for each trial
 	measure func(*pair) (float64, error)
+	// eventless measurements cause no conntrack events, so all labs can take turns, which cancels the machine's slow spells.
+	eventless bool
+}
+
+var datagramAndHTTPS = []column{
+	{title: "datagram there and back", rounds: 10, measure: kernelsAlone(51, (*pair).datagram), eventless: true},
+	{title: "HTTPS connection", rounds: 10, measure: kernelsAlone(9, (*pair).https)},
 }
 
 // costTable compares callers with the first one of their address family.
@@ -72,9 +79,9 @@ func (b *bench) costTables() []costTable {
 	https := costTable{
 		title: "one HTTPS connection: CPU time, µs, and to hand-made", selected: true,
 		columns: []column{
-			{"kernels alone", 10, kernelsAlone(9, (*pair).https)},
-			{"with the processes, high rate", 1, func(p *pair) (float64, error) { return p.withProcesses(atOnce, p.inStep) }},
-			{fmt.Sprintf("with the processes, %d per second", perSecond), 1, func(p *pair) (float64, error) { return p.withProcesses(perSecond, p.paced) }},
+			{title: "kernels alone", rounds: 10, measure: kernelsAlone(9, (*pair).https)},
+			{title: "with the processes, high rate", rounds: 1, measure: func(p *pair) (float64, error) { return p.withProcesses(atOnce, p.inStep) }},
+			{title: fmt.Sprintf("with the processes, %d per second", perSecond), rounds: 1, measure: func(p *pair) (float64, error) { return p.withProcesses(perSecond, p.paced) }},
 		},
 		callers: []*caller{
 			{name: "https", title: "hand-made", way: named(handMade)},
@@ -90,7 +97,7 @@ func (b *bench) costTables() []costTable {
 	}
 	return []costTable{https, {
 		title:   "an unselected pod: CPU time, µs, and to a node without Sallyport",
-		columns: []column{{"datagram there and back", 10, kernelsAlone(51, (*pair).datagram)}, {"HTTPS connection", 10, kernelsAlone(9, (*pair).https)}},
+		columns: datagramAndHTTPS,
 		callers: []*caller{
 			{name: "unselected", title: "node without Sallyport", way: bare},
 			{name: "unselected", title: "node without selected pods", way: unused, targets: []float64{1.09, 1.1}},
@@ -150,7 +157,7 @@ func (w *world) node(p place) (int, error) {
 	return holder, err
 }
 
-// fill measures the table's callers, with one lab up at a time.
+// fill measures the table's callers.
 func (b *bench) fill(ctx context.Context, t costTable) error {
 	var labs [][]*caller
 	for _, c := range t.callers {
@@ -161,36 +168,54 @@ func (b *bench) fill(ctx context.Context, t costTable) error {
 			labs = append(labs, []*caller{c})
 		}
 	}
-	return oneLabAtATime(len(labs), b.trials, func(i, share int) error { return b.fillFromLab(ctx, t, labs[i], share) })
+	if slices.ContainsFunc(t.columns, func(c column) bool { return c.eventless }) {
+		if err := b.fillFromLabs(ctx, t, labs, b.trials, true); err != nil {
+			return err
+		}
+	}
+	return oneLabAtATime(len(labs), b.trials, func(i, share int) error { return b.fillFromLabs(ctx, t, labs[i:i+1], share, false) })
 }
 
-// fillFromLab builds the callers' lab, measures them in turn, and removes the lab.
-func (b *bench) fillFromLab(ctx context.Context, t costTable, callers []*caller, share int) (err error) {
-	progress("path: %d trials in the lab for %s", share, callers[0].title)
-	w, err := b.fourNodes(callers[0].way, "--timing", "wan") // pauses move no VIP
+// open opens the caller's sockets.
+func (c *caller) open(w *world, selected bool, port uint16) error {
+	j, err := w.node(c.place)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, w.Close()) }()
-	for i, c := range callers {
-		j, err := w.node(c.place)
-		if err != nil {
-			return err
-		}
-		from, to := pod(j), w.partner()
-		if !t.selected {
-			from, to = unselected(j), lab.PublicAddr
-		}
-		if c.pair, err = w.pair(from, netip.AddrPortFrom(to, pathPort+uint16(i))); err != nil {
-			return err
-		}
-		defer c.close()
-		c.ours = len(w.programs()) > 0
+	from, to := pod(j), w.partner()
+	if !selected {
+		from, to = unselected(j), lab.PublicAddr
 	}
+	c.ours = len(w.programs()) > 0
+	c.pair, err = w.pair(from, netip.AddrPortFrom(to, port))
+	return err
+}
+
+// fillFromLabs builds the labs, measures their callers in turn, and removes the labs. It fills either the eventless
+// columns or the others.
+func (b *bench) fillFromLabs(ctx context.Context, t costTable, labs [][]*caller, share int, eventless bool) (err error) {
+	for _, callers := range labs {
+		progress("path: %d trials in the lab for %s", share, callers[0].title)
+		var w *world
+		if w, err = b.fourNodes(callers[0].way, "--timing", "wan"); err != nil { // pauses move no VIP
+			return err
+		}
+		defer func() { err = errors.Join(err, w.Close()) }()
+		for i, c := range callers {
+			if err := c.open(w, t.selected, pathPort+uint16(i)); err != nil {
+				return err
+			}
+			defer c.close()
+		}
+	}
+	callers := slices.Concat(labs...)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	for n := range share {
 		for k, col := range t.columns {
+			if col.eventless != eventless {
+				continue
+			}
 			for round := range col.rounds {
 				for i := range callers {
 					c := callers[(i+n+round)%len(callers)]
