@@ -99,6 +99,33 @@ func TestBystanderSavesConnectionMarks(t *testing.T) {
 	}
 }
 
+func TestBystanderNodeGetsTheChainsForMarksWithItsFirstSelectedPod(t *testing.T) {
+	w := longLeakTest(t)
+	hasChains := func(when string, want int) {
+		t.Helper()
+		chains, err := w.Exec("n2", "nft", "list chains")
+		w.must(err)
+		if got := strings.Count(chains, steer.BeforeMangle); got != want {
+			t.Fatalf("%s, %d address families have the chains, want %d", when, got, want)
+		}
+	}
+	w.createRoute(noTimestamp)
+	w.must(w.Annotate(selected(2), ""))
+	w.runAgent()
+	hasChains("without a selected pod", 0)
+
+	w.must(w.Annotate(selected(2), "public"))
+	w.isSteered(selected(2))
+	hasChains("with a selected pod", len(families))
+
+	agent, err := w.Program(lab.Agent, 2)
+	w.must(err)
+	w.must(agent.Stop())
+	w.must(w.Annotate(selected(2), ""))
+	w.runAgent()
+	hasChains("after a restart", len(families)) // removing a base chain would empty other programs' NFQUEUEs
+}
+
 func TestBystanderPublishesAPort(t *testing.T) {
 	w := longLeakTest(t)
 	bridge := netip.MustParsePrefix("172.17.0.1/24")

@@ -7,6 +7,18 @@ import (
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
+// The names of the chains that protect the ct mark.
+const (
+	BeforeMangle = "before-mangle"
+	behindMangle = "behind-mangle"
+)
+
+// LeaveMarksUnprotected removes those chains, which every packet of the host passes. A node needs them only once it has
+// steered connections.
+func LeaveMarksUnprotected(t *nf.Table) {
+	t.Chains = slices.DeleteFunc(t.Chains, func(c nf.Chain) bool { return c.Name == BeforeMangle || c.Name == behindMangle })
+}
+
 // aroundSavedMarks returns the chains that protect a steered connection from CONNMARK --save-mark, which the usual rules
 // for policy routing have in postrouting. That target copies the fwmark over the ct mark, and a connection without its ct
 // mark would bypass the tunnel. So a packet has its VIP's fwmark while it passes the host's mangle rules.
@@ -17,8 +29,8 @@ func aroundSavedMarks(none nf.Masked, toVIPs map[uint32]string) []nf.Chain {
 		return nil // the packet may have a fwmark of Cilium in the same bits
 	}
 	// The chains exist without VIPs too, because removing a base chain empties all NFQUEUEs.
-	before := nf.Chain{Name: "before-mangle", Hook: nf.PostroutingBefore}
-	behind := nf.Chain{Name: "behind-mangle", Hook: nf.PostroutingBehind}
+	before := nf.Chain{Name: BeforeMangle, Hook: nf.PostroutingBefore}
+	behind := nf.Chain{Name: behindMangle, Hook: nf.PostroutingBehind}
 	if len(toVIPs) > 0 {
 		steered := &nf.MaskedValues{Mask: none.Mask, Values: slices.Sorted(maps.Keys(toVIPs))}
 		before.Rules = []nf.Rule{{

@@ -113,6 +113,17 @@ func readOnce(c *wire.Conn, t wire.Table, chains ...string) (*kernelTable, error
 
 func elementOf(e wire.Element) element { return element{key{e.Key, cmp.Or(e.KeyEnd, e.Key)}, e.Data} }
 
+// LacksChain reports whether the kernel is known to lack a chain in both address families.
+func LacksChain(table, chain string) bool {
+	lacks := func(f family) bool {
+		found, err := connected(func(c *wire.Conn) (map[string]chainShape, error) {
+			return readChains(c, wire.Table{Family: f, Name: table}, objectName(chain))
+		})
+		return err == nil && len(found) == 0
+	}
+	return lacks(ipv4) && lacks(ipv6)
+}
+
 // readChains returns the named chains of a table, or all of them if none is named.
 func readChains(c *wire.Conn, t wire.Table, names ...string) (map[string]chainShape, error) {
 	chains := map[string]chainShape{}
