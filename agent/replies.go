@@ -10,44 +10,62 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
-// replyWatch finds the unanswered flows, and dumps only if there may be some. For each VIP it looks up the latest TCP
-// connection, and one that was answered. It ignores errors, because other checks report an unreadable table.
+// replyWatch finds the unanswered flows, and dumps only if there may be some. For each VIP it looks up some TCP
+// connections that it has last seen with and without a reply. It ignores errors, because other checks report an
+// unreadable table.
 type replyWatch struct {
 	mask uint32 // of the VIPs' marks
 
-	mu               sync.Mutex
-	latest, answered map[uint32]conntrack.Tuple // by mark
+	mu       sync.Mutex
+	latest   map[sighting][]conntrack.Tuple
+	answered map[uint32]conntrack.Tuple // by mark, as the last check found them
 	// doubtful means that the last dump has caused a note, or that a flow without ports has begun since.
 	doubtful bool
 }
 
+// sighting is the state in which a connection was observed.
+type sighting struct {
+	mark     uint32
+	answered bool
+}
+
+// latestKept is how many connections are kept for each sighting.
+const latestKept = 16
+
 func newReplyWatch(mask uint32) *replyWatch {
-	return &replyWatch{mask: mask, latest: map[uint32]conntrack.Tuple{}}
+	return &replyWatch{mask: mask, latest: map[sighting][]conntrack.Tuple{}}
 }
 
 func (w *replyWatch) observe(e *conntrack.Entry) {
-	if e.Mark&w.mask == 0 || e.Status&conntrack.SeenReply != 0 {
+	seen := sighting{mark: e.Mark & w.mask, answered: e.Status&conntrack.SeenReply != 0}
+	if seen.mark == 0 {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if e.Original.Protocol == unix.IPPROTO_TCP {
-		w.latest[e.Mark&w.mask] = e.Original
+	if kept := w.latest[seen]; e.Original.Protocol == unix.IPPROTO_TCP && !slices.Contains(kept, e.Original) {
+		if len(kept) == latestKept {
+			kept = slices.Delete(kept, 0, 1)
+		}
+		w.latest[seen] = append(kept, e.Original)
 	}
-	w.doubtful = w.doubtful || !slices.Contains(protocolsWithPorts, e.Original.Protocol)
+	w.doubtful = w.doubtful || !seen.answered && !slices.Contains(protocolsWithPorts, e.Original.Protocol)
 }
 
 // check returns flows that cause the same notes as those of a dump.
 func (w *replyWatch) check() *unansweredFlows {
 	w.mu.Lock()
-	tuples := slices.AppendSeq(slices.Collect(maps.Values(w.answered)), maps.Values(w.latest))
+	tuples := slices.Collect(maps.Values(w.answered))
+	for _, kept := range w.latest {
+		tuples = append(tuples, kept...)
+	}
 	doubtful := w.doubtful
 	w.mu.Unlock()
 	sample := newUnansweredFlows(w.mask)
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
 		err = conntrack.LookUp(tuples, func(e *conntrack.Entry) {
-			sample.add(e, max(timeouts.Normal(*e)-e.Timeout, 2*answerWithin)) // the latest connection stands for older ones
+			sample.add(e, max(timeouts.Normal(*e)-e.Timeout, 2*answerWithin)) // the latest connections stand for older ones
 		})
 	}
 	if err != nil || doubtful || sample.noteworthy() {

@@ -191,7 +191,8 @@ func TestEventsLeadToTheUnansweredFlows(t *testing.T) {
 	if n.replies.check().noteworthy() {
 		t.Error("the note outlasts an answer")
 	}
-	if n.replies.check().tried[steeredMark] > 0 {
+	n.open("203.0.113.5", steeredMark, unanswered) // until the next drain, only a dump shows it
+	if n.replies.check().tried[steeredMark] > 1 {
 		t.Error("the table is dumped although the latest connection was answered")
 	}
 	n.open("203.0.113.5", steeredMark, unanswered, func(e *conntrack.Entry) { e.Original.Protocol = unix.IPPROTO_ESP })
@@ -200,6 +201,22 @@ func TestEventsLeadToTheUnansweredFlows(t *testing.T) {
 		if got := n.replies.check().portless; len(got) != 1 {
 			t.Errorf("the flows without ports are %v, want one", got)
 		}
+	}
+}
+
+func TestUnansweredConnectionsAmongAnsweredOnesCauseNoDump(t *testing.T) {
+	n := newWatchedNode(t)
+	unanswered := func(e *conntrack.Entry) { e.Status = 0 }
+	working := n.open("203.0.113.5", steeredMark, unanswered)
+	n.must(conntrack.Update(conntrack.Entry{Original: working.Original, Status: conntrack.SeenReply, Timeout: 5 * 24 * time.Hour}))
+	const toADeadPartner = 100
+	for range toADeadPartner {
+		n.open("203.0.113.6", steeredMark, unanswered)
+	}
+	n.drain()
+	n.finds("steady operation", 0, 0)
+	if flows := n.replies.check(); flows.noteworthy() || flows.tried[steeredMark] == toADeadPartner {
+		t.Errorf("the check has read %d unanswered connections, want only a sample, and no note", flows.tried[steeredMark])
 	}
 }
 
