@@ -16,6 +16,8 @@ import (
 	"github.com/cilium/ebpf/link"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/fastpath/bpf"
 )
 
 // HostState is what a host's kernel is configured to do, as the usual tools list
@@ -191,7 +193,7 @@ func eachTCXProgram(do func(func() error) error, visit func(device string, at eb
 		}
 		for _, i := range interfaces {
 			for _, at := range []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress} {
-				found, err := link.QueryPrograms(link.QueryOptions{Target: i.Index, Attach: at})
+				found, err := bpf.Attached(i.Index, at)
 				if errors.Is(err, ebpf.ErrNotSupported) || errors.Is(err, unix.ENODEV) {
 					continue
 				}

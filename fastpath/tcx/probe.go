@@ -4,8 +4,9 @@ import (
 	"errors"
 
 	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/fastpath/bpf"
 )
 
 var errNoTCX = errors.New("the kernel has no tcx hook: it needs to be Linux 6.6 or later, built with CONFIG_BPF_SYSCALL and CONFIG_NET_XGRESS")
@@ -17,6 +18,6 @@ func lacksTCX() bool {
 		return true
 	}
 	const loopback = 1 // its index in every network namespace
-	_, err := link.QueryPrograms(link.QueryOptions{Target: loopback, Attach: ebpf.AttachTCXIngress})
+	_, err := bpf.Attached(loopback, ebpf.AttachTCXIngress)
 	return errors.Is(err, unix.EINVAL) // the library says ErrNotSupported when a capability is missing
 }

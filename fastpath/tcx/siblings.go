@@ -9,6 +9,8 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
+
+	"github.com/sallyport/sallyport/fastpath/bpf"
 )
 
 // socketOf returns the abstract socket that marks a BPF program as Sallyport's. The agent and the gateway of a host
@@ -63,7 +65,7 @@ var directions = []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress}
 // fast path bypasses would see only one packet a second.
 func (o ownPrograms) hasForeign(index int) (bool, error) {
 	for _, direction := range directions {
-		there, err := link.QueryPrograms(link.QueryOptions{Target: index, Attach: direction})
+		there, err := bpf.Attached(index, direction)
 		if errors.Is(err, fs.ErrNotExist) { // no programs, or the interface is gone
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/fastpath/bpf"
 	"github.com/sallyport/sallyport/fastpath/tc"
 )
 
@@ -44,7 +45,7 @@ func pinOf(s tc.Site, p tc.Program) string {
 }
 
 func (links) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
-	there, err := link.QueryPrograms(link.QueryOptions{Target: s.Index, Attach: hookOf(s)})
+	there, err := bpf.Attached(s.Index, hookOf(s))
 	if err != nil {
 		return nil, err
 	}
