@@ -87,7 +87,7 @@ func (s *Segment) admit(tx *wire.Transaction, t wire.Table, g guard) {
 		tx.AddRule(t, "at-port", "", wire.In(name), wire.Return)
 	}
 	tx.AddRule(t, "at-port", "a pod's packet with a forged source", refuse)
-	tx.AddChain(t, "input", wire.Filter(unix.NF_INET_LOCAL_IN, -10+later))
+	tx.AddChain(t, "input", wire.Filter(unix.NF_INET_LOCAL_IN, -145+later)) // before the gateway drops all other packets to a VIP
 	tx.AddRule(t, "input", "", toPort, wire.Goto("at-port"))
 }
 
