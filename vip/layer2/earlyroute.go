@@ -22,7 +22,7 @@ const (
 // addEarlyRoute adds a local route for an IPv6 address that is about to be added. The kernel adds its own local route
 // later, in a work queue (addrconf_dad_work, net/ipv6/addrconf.c), and packets that arrive in between
 // would be lost. cleanUp removes our route if the kernel's appears within
-// localRouteTimeout. Otherwise ours is removed with the address.
+// localRouteTimeout. Otherwise ours is removed by Prolong, or with the address.
 func (h *Host) addEarlyRoute(e End) (cleanUp func(), err error) {
 	route := earlyRoute(e.Addr, e.Index)
 	if err := h.links.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
@@ -33,13 +33,21 @@ func (h *Host) addEarlyRoute(e End) (cleanUp func(), err error) {
 	}
 	return func() {
 		for begun := time.Now(); time.Since(begun) < localRouteTimeout; time.Sleep(localRoutePollEvery) {
-			routes, err := h.links.RouteGet(e.Addr.AsSlice())
-			if err == nil && len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL && routes[0].Protocol == unix.RTPROT_KERNEL {
-				_ = h.links.RouteDel(route)
+			if h.retireEarlyRoute(e) {
 				return
 			}
 		}
 	}, nil
+}
+
+// retireEarlyRoute removes our route if the kernel has added its own, and reports whether the kernel has.
+func (h *Host) retireEarlyRoute(e End) bool {
+	routes, err := h.links.RouteGet(e.Addr.AsSlice())
+	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL || routes[0].Protocol != unix.RTPROT_KERNEL {
+		return false
+	}
+	_ = h.links.RouteDel(earlyRoute(e.Addr, e.Index)) // it may be gone
+	return true
 }
 
 func earlyRoute(addr netip.Addr, index int) *netlink.Route {
