@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/utils/clock"
 )
 
 // resource is what a reflector follows.
@@ -76,9 +77,17 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 	// client-go's default backoff reaches a minute: new pods would wait that long for their route after the API server
 	// is back.
 	backoff := wait.Backoff{Duration: 500 * time.Millisecond, Factor: 2, Steps: 10, Cap: 10 * time.Second, Jitter: 0.5}
-	cache.NewReflectorWithOptions(outer, r.example, store, cache.ReflectorOptions{
+	reflector := cache.NewReflectorWithOptions(outer, r.example, store, cache.ReflectorOptions{
 		Name: r.plural, TypeDescription: r.plural, Backoff: &backoff,
-	}).RunWithContext(ctx)
+	})
+	// Reflector.Run has one backoff for refused connections and for lists. A restarted API server needs a new list, which
+	// would wait for the longest delay once more.
+	_ = backoff.DelayWithReset(clock.RealClock{}, 2*time.Minute).Until(ctx, true, true, func(ctx context.Context) (bool, error) {
+		if err := reflector.ListAndWatchWithContext(ctx); err != nil {
+			cache.DefaultWatchErrorHandler(ctx, reflector, err)
+		}
+		return false, nil
+	})
 }
 
 // watchExpired reports whether the server no longer has the resourceVersion that was asked for. The reflector then
