@@ -82,7 +82,7 @@ func connect(config *rest.Config, userAgent string, log *slog.Logger) (*Client, 
 
 func httpClient(config *rest.Config) (*http.Client, error) {
 	service := "https://" + net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"))
-	dialer := &net.Dialer{KeepAlive: keepAliveIdle}
+	dialer := &net.Dialer{KeepAliveConfig: keepAlive}
 	config.Dial = redial(dialer.DialContext, config.Host == service)
 	config.Wrap(func(inner http.RoundTripper) http.RoundTripper { return observedTransport{inner} })
 	return rest.HTTPClientFor(config)

@@ -16,10 +16,13 @@ const (
 	redialInterval = time.Second
 )
 
-// keepAliveIdle limits how long a watch can be dead unnoticed. kube-proxy masquerades a node's connections to a Service,
+// keepAlive limits how long a watch can be dead unnoticed. kube-proxy masquerades a node's connections to a Service,
 // and the kernel forgets them when the node's address goes away for a moment, as in `networkctl reconfigure`. Only the
 // client's next packet brings a reset. Until then, new pods cannot reach the routes' destinations.
-const keepAliveIdle = 3 * time.Second
+//
+// Linux waits for Interval after every keepalive, answered or not, so Interval must be short too. Count leaves a silent
+// server to client-go's own health check, which takes 45 seconds.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 60}
 
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
