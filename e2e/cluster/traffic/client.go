@@ -48,7 +48,10 @@ func (c *Client) Start(from *lab.Lab, to netip.Addr, echo, connects, stream time
 	if stream == 0 {
 		return nil
 	}
-	if c.stream, err = from.StartStream(lab.HerePod, to, stream); err != nil {
+	// A restarted container needs another port. A SYN from before the CNI had its rules leaves a conntrack entry without
+	// SNAT for two minutes.
+	port := 20000 + int(time.Now().Unix()%10000)
+	if c.stream, err = from.StartStreamFrom(lab.HerePod, port, to, stream); err != nil {
 		return err
 	}
 	return c.stream.KeepAlive(time.Second)
