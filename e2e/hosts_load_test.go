@@ -14,33 +14,44 @@ import (
 // takes about as long as with 2.
 func TestManyNamesCostMicroseconds(t *testing.T) {
 	t.Parallel()
-	const names, queries, rounds = 500, 100, 41
+	const queries, rounds = 100, 41
 	const other = "api.p499.examplx" // the one that is compared longest
+	few, many := labWithNames(t, 0, other), labWithNames(t, 500, other)
+	pods := []*resolver{few.resolver(unselected(2), "udp"), few.resolver(selected(2), "udp"), many.resolver(selected(2), "udp")}
+	// All pods take turns in short rounds, since the host's speed changes within seconds.
+	var took [rounds][3]float64
+	for round := range rounds {
+		for i, pod := range pods {
+			began := time.Now()
+			for range queries {
+				pod.addresses(other)
+			}
+			took[round][i] = float64(time.Since(began).Microseconds()) / queries
+		}
+	}
+	compare := func(what string, pod, baseline int) float64 {
+		var added, ratios []float64
+		for _, round := range took {
+			added, ratios = append(added, round[pod]-round[baseline]), append(ratios, round[pod]/round[baseline])
+		}
+		slices.Sort(added)
+		slices.Sort(ratios)
+		t.Logf("%s: a lookup takes %.0f µs longer, or %.2f times as long", what, added[rounds/2], ratios[rounds/2])
+		return ratios[rounds/2]
+	}
+	compare("2 names against an unselected pod", 1, 0)
+	compare("500 names against an unselected pod", 2, 0)
+	if ratio := compare("500 names against 2", 2, 1); ratio > 1.5 {
+		t.Errorf("500 names make a lookup take %.2f times as long as 2 do", ratio)
+	}
+}
+
+// labWithNames starts a lab whose selected pod on node 2 has that many further names. No route has the name other.
+func labWithNames(t *testing.T, names int, other string) *world {
 	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())
 	z.Set(other, "198.51.100.1")
 	w.begin()
-	pods := []*resolver{w.resolver(selected(2), "udp"), w.resolver(unselected(2), "udp")}
-	// ratio is the median of short rounds that take turns, since the host's speed changes within seconds.
-	ratio := func(when string) float64 {
-		var added, ratios []float64
-		for range rounds {
-			var took [2]float64
-			for i, pod := range pods {
-				began := time.Now()
-				for range queries {
-					pod.addresses(other)
-				}
-				took[i] = float64(time.Since(began).Microseconds()) / queries
-			}
-			added, ratios = append(added, took[0]-took[1]), append(ratios, took[0]/took[1])
-		}
-		slices.Sort(added)
-		slices.Sort(ratios)
-		t.Logf("%s: a selected pod's lookup takes %.0f µs longer, %.2f times as long as another pod's", when, added[rounds/2], ratios[rounds/2])
-		return ratios[rounds/2]
-	}
-	few := ratio("2 names")
 	routes := "payments"
 	for first := 0; first < names; first += 100 { // a route has 128 destinations at most
 		spec := byHost
@@ -61,7 +72,5 @@ func TestManyNamesCostMicroseconds(t *testing.T) {
 		}
 		return nil
 	})
-	if many := ratio("500 names"); many > 1.5*few {
-		t.Errorf("500 names make a lookup take %.2f times as long as 2 do", many/few)
-	}
+	return w
 }
