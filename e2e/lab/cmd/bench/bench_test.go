@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"os"
 	"slices"
@@ -31,6 +32,16 @@ func TestFiguresGoBetweenTheirMarks(t *testing.T) {
 	}
 	if _, err := splice(strings.Replace(document, closing("quiet"), "", 1), "quiet", "x"); err == nil {
 		t.Error("figures without an end were replaced: what follows them would be lost")
+	}
+}
+
+func TestRatioWithoutBaselineIsNotPublished(t *testing.T) {
+	var unmeasured trials
+	for _, value := range []float64{0, 1} {
+		cell := fmt.Sprintf("%.2f", value/unmeasured.median())
+		if _, err := splice(opening("blocks")+closing("blocks"), "blocks", cell); err == nil {
+			t.Errorf("the ratio %s was written to the document", cell)
+		}
 	}
 }
 

@@ -115,6 +115,9 @@ func (b *bench) measureTenantLabs(ctx context.Context, labs []*tenantLab) (err e
 	if err := inTurns("packets", b.trials, func(l *tenantLab) error { return l.round() }); err != nil {
 		return err
 	}
+	if err := inTurns("connections", b.trials, func(l *tenantLab) error { return l.connections() }); err != nil {
+		return err
+	}
 	return inTurns("failovers", b.trials, func(l *tenantLab) error { return l.failOver(ctx) })
 }
 

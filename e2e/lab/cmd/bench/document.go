@@ -12,6 +12,9 @@ func closing(name string) string { return "<!-- end " + name + " -->" }
 
 // splice puts a section's figures between its marks in the document and leaves all else alone.
 func splice(document, name, figures string) (string, error) {
+	if strings.Contains(figures, "NaN") || strings.Contains(figures, "+Inf") {
+		return "", fmt.Errorf("the baseline of a ratio was not measured:\n%s", figures)
+	}
 	before, rest, found := strings.Cut(document, opening(name))
 	_, after, closed := strings.Cut(rest, closing(name))
 	if !found || !closed {
