@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/sallyport/sallyport/host/priority"
 )
 
 // Gossip is one member. New starts nothing; Run does.
@@ -39,7 +41,7 @@ type Gossip struct {
 
 	// mu guards the fields below. memberlist calls the delegate with its own locks held, so never call memberlist while
 	// holding mu.
-	mu       sync.Mutex
+	mu       priority.Mutex
 	book     book
 	names    names
 	proofs   proofs

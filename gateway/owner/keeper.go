@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -39,7 +40,7 @@ type keeper struct {
 	// gateways. It may be nil.
 	unfit func(v vip.VIP, why string, pause time.Duration)
 
-	mu     sync.Mutex
+	mu     priority.Mutex
 	states map[string]*vipState
 	wake   chan struct{}
 	jobs   sync.WaitGroup

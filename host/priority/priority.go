@@ -51,6 +51,9 @@ var (
 // inRealTime is true once Raise has succeeded with RealTime.
 var inRealTime atomic.Bool
 
+// isRaised is true once Raise has succeeded in either way.
+var isRaised atomic.Bool
+
 // Raise raises the priority of every thread of the process. inForce describes the result for the log and the status:
 // "real time 1", "nice -20", or the priority that remained and why. A refusal is not an error, because a replica still
 // serves at normal priority. Call Raise once, before anything else in this package.
@@ -64,6 +67,7 @@ func Raise(w Way) (inForce string, raised bool) {
 	err := setAll(realtime, nil)
 	if worst, readErr := lowest(); err == nil && readErr == nil && worst == realtime {
 		inRealTime.Store(true)
+		isRaised.Store(true)
 		exempt.addSysmon()
 		return worst.String(), true
 	}
@@ -85,6 +89,7 @@ func raise(to class) (inForce string, raised bool) {
 	case readErr != nil:
 		return fmt.Sprintf("unknown: %v", readErr), false
 	case err == nil && worst == to:
+		isRaised.Store(true)
 		return to.String(), true
 	case errors.Is(err, unix.EACCES), errors.Is(err, unix.EPERM):
 		return worst.String() + ": CAP_SYS_NICE missing", false

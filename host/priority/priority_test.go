@@ -40,6 +40,8 @@ func TestMain(m *testing.M) {
 		said = collectChild()
 	case "ended":
 		said = endedChild()
+	case "mutex":
+		said = mutexChild()
 	case "watcher":
 		said = watcherChild()
 	case "ordinary":

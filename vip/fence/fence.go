@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft"
@@ -45,7 +46,7 @@ type Fence struct {
 	blocks  cluster.Blocks
 	replies netfilter.Masked // see SetBlocks
 
-	mu        sync.Mutex
+	mu        priority.Mutex
 	raw       map[*layer2.Family]int // raw sockets for renewals, of the families that have a VIP
 	addrs     []netip.Addr
 	rungs     []time.Duration              // durations the kernel has a rule for, longest first
