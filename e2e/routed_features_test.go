@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
 	"time"
@@ -27,10 +28,22 @@ func (w *relayWorld) startCalls() {
 	}
 }
 
-// takesFastPath waits until a transfer from the worker bypasses netfilter there and on the holder.
+// takesFastPath waits until a transfer from the worker bypasses netfilter there and on the holder. It may need several
+// connections: with two uplinks, half of them leave the holder through netfilter (docs/fast-path.md).
 func (w *relayWorld) takesFastPath(holder int) {
 	w.t.Helper()
-	stop := w.bulk(selected(4))
+	stop := func() error { return nil }
+	w.await(func() error {
+		w.must(stop())
+		stop = w.bulk(selected(4))
+		before := w.besideAt(holder).PacketsOut
+		return lab.Await(2*time.Second, func() error {
+			if sent := w.besideAt(holder).PacketsOut - before; sent < enough {
+				return fmt.Errorf("the fast path of n%d sent %d packets to the partner", holder, sent)
+			}
+			return nil
+		})
+	})
 	w.goesBeside(4)
 	w.passesBeside(holder)
 	w.must(stop())
