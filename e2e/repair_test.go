@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -214,10 +215,13 @@ func TestDetachedBPFProgramsAreRestored(t *testing.T) {
 	if programs, err := w.TCXPrograms(w.host); err == nil && programs == "" {
 		t.Skip("this kernel has no tcx")
 	}
-	w.must(w.DetachTCXPrograms(w.host))
-	if w.asFresh() == nil {
-		t.Fatal("no program was detached")
-	}
+	w.await(func() error { // a resync can restore the programs before they are listed
+		w.must(w.DetachTCXPrograms(w.host))
+		if w.asFresh() == nil {
+			return errors.New("no program was detached")
+		}
+		return nil
+	})
 	w.await(w.asFresh)
 	w.comesToRest()
 	w.noLeak()
