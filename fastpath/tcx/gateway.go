@@ -61,7 +61,7 @@ type Gateway struct {
 
 // OpenGateway loads the programs and attaches them to the gateway's interfaces. They know no connection yet.
 func OpenGateway(g Front, pass *Pass) (_ *Gateway, err error) {
-	p := &Gateway{front: g, pass: pass, own: ownPrograms{}, seal: newSeal()}
+	p := &Gateway{front: g, pass: pass, own: ownPrograms{}, seal: newSeal(ofGateway)}
 	defer func() {
 		if err != nil {
 			err = explain(errors.Join(err, p.Close()))

@@ -8,10 +8,20 @@ import (
 // seal is the random factor of the checksums that bind a map's values to their keys. seal.h says why.
 type seal uint64
 
-func newSeal() seal {
+// A seal's low 16 bits are also the tc_index by which programs recognise the packets that they have sent (OURS in
+// tunnel.h). An agent's packets reach a gateway with that value if both share a kernel, and vice versa. So one bit tells
+// their seals apart.
+const (
+	ofAgent   seal = 0
+	ofGateway seal = 1 << 1
+)
+
+// newSeal returns a random seal of an agent or of a gateway.
+func newSeal(owner seal) seal {
 	var b [8]byte
-	_, _ = rand.Read(b[:])                            // never fails
-	return seal(binary.NativeEndian.Uint64(b[:]) | 1) // odd, so that multiplying loses no bits
+	_, _ = rand.Read(b[:])                               // never fails
+	random := seal(binary.NativeEndian.Uint64(b[:]) | 1) // odd, so that multiplying loses no bits
+	return random&^ofGateway | owner
 }
 
 // of returns the seal of what under the key k. The length of what must be a multiple of eight.

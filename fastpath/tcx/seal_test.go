@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"testing/cryptotest"
 
 	"github.com/sallyport/sallyport/e2e/await"
 
@@ -173,3 +174,24 @@ func TestAFlowThatIsHalfAnothersIsNotUsed(t *testing.T) {
 // home and way are what the seals of a flow are to be, which only programs write.
 func (s seal) home(k key, f flow) uint64 { return s.of(k, binaryOf(f)[56:80]) }
 func (s seal) way(k key, f flow) uint64  { return s.of(k, binaryOf(f)[8:40]) }
+
+// With the agent's tc_index, a gateway would take that agent's packets for its own, and count none of their connections.
+func TestAgentsAndGatewaysNeverShareATCIndex(t *testing.T) {
+	gateway, _ := openGateway(t)
+	front := gateway.Front()
+	for seed := range uint64(4) {
+		cryptotest.SetGlobalRandom(t, seed)
+		agent, err := Open(front.Device)
+		opened(t, err)
+		cryptotest.SetGlobalRandom(t, seed)
+		twin, err := OpenGateway(front, gateway.pass)
+		opened(t, errors.Join(err, agent.Close()))
+		opened(t, twin.Close())
+		if agent.seal>>16 != twin.seal>>16 {
+			t.Fatalf("the seals %#x and %#x are not from the same random bytes", agent.seal, twin.seal)
+		}
+		if uint16(agent.seal)|1 == uint16(twin.seal)|1 {
+			t.Errorf("the agent and the gateway both have the tc_index %#x", uint16(agent.seal))
+		}
+	}
+}

@@ -73,7 +73,7 @@ type Path struct {
 
 // Open loads the programs and attaches them to the tunnel device and the underlay. They know no flow yet.
 func Open(d Device) (_ *Path, err error) {
-	p := &Path{device: d, own: ownPrograms{}, pods: map[int][]*attachment{}, seal: newSeal()}
+	p := &Path{device: d, own: ownPrograms{}, pods: map[int][]*attachment{}, seal: newSeal(ofAgent)}
 	defer func() {
 		if err != nil {
 			err = explain(errors.Join(err, p.Close()))
@@ -131,7 +131,7 @@ func Check() error {
 	}
 	const lo = 1
 	var kernel nodeObjects
-	if err := load(spec, Device{Index: lo, Underlays: Interfaces{lo}}, newSeal(), &kernel, nil); err != nil {
+	if err := load(spec, Device{Index: lo, Underlays: Interfaces{lo}}, newSeal(ofAgent), &kernel, nil); err != nil {
 		return explain(err)
 	}
 	return kernel.Close()
