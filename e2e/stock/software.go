@@ -20,7 +20,7 @@ const (
 )
 
 // coreDNS is the newest version on conda-forge. It is older than kubeadm's, but needs no compiling. No test here
-// uses FQDN destinations, which the area "names" tests with a current CoreDNS.
+// uses FQDN destinations, which the area cluster tests with a current CoreDNS.
 const coreDNS = "coredns=1.8.4"
 
 // software has the directories, all in the user's cache, that a cluster is installed from.
