@@ -95,6 +95,10 @@ func breaksCommand() *cobra.Command {
 			if err := os.Chdir(copied); err != nil {
 				return err
 			}
+			// The labs must build the patched program.
+			if err := os.Unsetenv("SALLYPORT_BIN"); err != nil {
+				return err
+			}
 			unseen := 0
 			for _, f := range faults {
 				seen, err := f.seen(cmd.Context(), os.Stdout)
