@@ -2,17 +2,19 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
 )
 
-// breaksDir has a patch for each promise of the README. Each breaks the promise, and names the tests
+// breaksDir has patches that each break a promise. Every invariant of docs/design.md needs one. A patch names the tests
 // that go red for it: "Promise: TEXT", then "Red: PACKAGE TEST: MESSAGE" once or more, then the patch.
 // MESSAGE is a part of the message with which the test must fail. A test that fails in its set-up has another one.
 const breaksDir = "checks/breaks"
@@ -24,6 +26,7 @@ type fault struct {
 	file    string
 	promise string
 	red     []redTest
+	diff    string
 }
 
 // redTest is a test that a fault must fail, with a part of its failure message.
@@ -35,7 +38,8 @@ func readFault(file string) (fault, error) {
 		return fault{}, err
 	}
 	f := fault{file: file}
-	head, _, _ := strings.Cut(string(text), "\ndiff --git ")
+	head, diff, _ := strings.Cut(string(text), "\ndiff --git ")
+	f.diff = diff
 	for line := range strings.Lines(head) {
 		switch key, value, _ := strings.Cut(strings.TrimSpace(line), ": "); key {
 		case "Promise":
@@ -132,7 +136,11 @@ func copyTree(to string) error {
 
 // seen applies the patch to the working directory, runs the tests that must fail, and takes the patch back.
 func (f fault) seen(ctx context.Context, out io.Writer) (bool, error) {
-	if err := gitApply(f.file); err != nil {
+	restore, err := f.saveFiles()
+	if err != nil {
+		return false, err
+	}
+	if err := f.apply(); err != nil {
 		return false, err
 	}
 	all := true
@@ -149,7 +157,7 @@ func (f fault) seen(ctx context.Context, out io.Writer) (bool, error) {
 		all = false
 		fmt.Fprintf(out, "%-45s %s %s: NOT FOUND: %s expects a failure with %q\n%s", f.promise, t.pkg, t.test, f.file, t.message, said.String())
 	}
-	return all, gitApply("--reverse", f.file)
+	return all, restore()
 }
 
 // failedIn reports whether the test failed with its message. A wait's report of its progress is no failure message.
@@ -164,7 +172,36 @@ func (t redTest) failedIn(r *results) bool {
 	return false
 }
 
-func gitApply(args ...string) error {
+var patchedFile = regexp.MustCompile(`(?m)^--- a/(\S+)`)
+
+// saveFiles returns a function that restores the patched files. Without its context, a patch cannot be reversed reliably.
+func (f fault) saveFiles() (restore func() error, err error) {
+	saved := map[string][]byte{}
+	for _, found := range patchedFile.FindAllStringSubmatch(f.diff, -1) {
+		if saved[found[1]], err = os.ReadFile(found[1]); err != nil {
+			return nil, err
+		}
+	}
+	return func() (err error) {
+		for file, text := range saved {
+			err = errors.Join(err, os.WriteFile(file, text, 0o644))
+		}
+		return err
+	}, nil
+}
+
+var removedLine = regexp.MustCompile(`\n-[^-]`)
+
+// apply runs git apply, which uses as much of the context as still matches. The lines that a hunk removes are enough to
+// find its place. A hunk that only adds lines needs one line of context on each side.
+func (f fault) apply(args ...string) error {
+	leastContext := "-C0"
+	for _, hunk := range strings.Split(f.diff, "\n@@ ")[1:] {
+		if !removedLine.MatchString(hunk) {
+			leastContext = "-C1"
+		}
+	}
+	args = append(args, leastContext, f.file)
 	c := exec.Command("git", append([]string{"apply"}, args...)...)
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("git apply %s: %w: %s", strings.Join(args, " "), err, out)
