@@ -1,3 +1,5 @@
+//go:build linux
+
 package host
 
 import (
@@ -7,12 +9,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/priority"
 )
 
 // Task is a part of a daemon that runs until its context ends. Its failure ends the daemon.
 type Task struct {
 	Name string // labels its goroutines in profiles
-	// Priority runs the task in a scheduling class, as priority.Ordinary does; nil: in that of the process.
+	// Priority runs the task in a scheduling class, such as priority.Urgent. The default is normal priority.
+	// Goroutines that the task starts have the priority of the process.
 	Priority func(run func())
 	Run      func(ctx context.Context) error
 }
@@ -32,7 +36,7 @@ func RunTasks(ctx context.Context, tasks []Task) error {
 		g.Go(func() (err error) {
 			run := func() { pprof.Do(ctx, pprof.Labels("task", t.Name), func(ctx context.Context) { err = t.Run(ctx) }) }
 			if t.Priority == nil {
-				run()
+				priority.Default(run)
 			} else {
 				t.Priority(run)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/priority"
 )
 
 // View says how far the cluster state can be trusted.
@@ -42,7 +43,7 @@ func (l *List) Part() part.Part {
 	if l.listen == "" {
 		return part.Part{}
 	}
-	return part.Part{Tasks: []host.Task{{Name: "allowlist", Run: func(ctx context.Context) error {
+	return part.Part{Tasks: []host.Task{{Name: "allowlist", Priority: priority.Urgent, Run: func(ctx context.Context) error {
 		return host.ServeOnly(ctx, "--allowlist-listen", l.listen, l.Handlers(), l.env.Log)
 	}}}}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport/sallyport/gateway/owner"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/announce"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -39,7 +40,7 @@ func NewStation(env owner.Env, r announce.Relay) *Station {
 			default:
 			}
 		})
-		s.listeners = append(s.listeners, host.Task{Name: "conflicts", Run: host.Infallible(func(ctx context.Context) {
+		s.listeners = append(s.listeners, host.Task{Name: "conflicts", Priority: priority.Urgent, Run: host.Infallible(func(ctx context.Context) {
 			s.conflicts.listen(ctx, func() vip.VIP { return env.Current(v) }, moved)
 		})})
 	}
@@ -50,8 +51,8 @@ func NewStation(env owner.Env, r announce.Relay) *Station {
 func (s *Station) Run(ctx context.Context) error {
 	defer s.announcer.Close()
 	return host.RunTasks(ctx, append(s.listeners,
-		host.Task{Name: "announcements", Run: s.announcer.Follow},
-		host.Task{Name: "probes", Run: host.Infallible(s.probeClaimed)},
+		host.Task{Name: "announcements", Priority: priority.Urgent, Run: s.announcer.Follow},
+		host.Task{Name: "probes", Priority: priority.Urgent, Run: host.Infallible(s.probeClaimed)},
 	))
 }
 

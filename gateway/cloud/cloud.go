@@ -80,9 +80,9 @@ func (a *Announcer) Run(ctx context.Context) error {
 		return nil
 	}
 	return host.RunTasks(ctx, []host.Task{
-		{Name: "movers", Run: a.movers.Run},
+		{Name: "movers", Priority: priority.Urgent, Run: a.movers.Run},
 		{Name: "delivery", Priority: priority.Ordinary, Run: a.loop.Run},
-		{Name: "holders", Run: host.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
+		{Name: "holders", Priority: priority.Urgent, Run: host.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/freebind"
 	"github.com/sallyport/sallyport/vip"
@@ -40,7 +41,7 @@ func (a *Announcer) newHealthLoop(v vip.VIP) *reconcile.Loop {
 func (a *Announcer) serveHealth(ctx context.Context) error {
 	var tasks []host.Task
 	for _, loop := range a.health {
-		tasks = append(tasks, host.Task{Name: "health port", Run: loop.RunNow})
+		tasks = append(tasks, host.Task{Name: "health port", Priority: priority.Urgent, Run: loop.RunNow})
 	}
 	return host.RunTasks(ctx, tasks)
 }

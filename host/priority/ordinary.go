@@ -19,6 +19,18 @@ const extraProcs = 4
 // that would otherwise take the CPU from the election and from packets.
 func Ordinary(do func()) { runAs(ordinary, do) }
 
+// Default is Ordinary in a process whose priority was raised. Any other process calls do directly, which saves a thread.
+func Default(do func()) {
+	if !isRaised.Load() {
+		do()
+		return
+	}
+	Ordinary(do)
+}
+
+// Urgent calls do directly. In a new goroutine of a gateway, do then has the election's priority, which can be real time.
+func Urgent(do func()) { do() }
+
 // NotRealTime runs do on a thread of its own at nice -20 if the process runs in real time, and otherwise calls it
 // directly. It is for urgent work that takes a while or runs other programs: a real-time thread would keep the election
 // from the CPU for as long.
