@@ -1,0 +1,169 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// applyView brings the view into the kernel: view, plan, desired state, rules, and then whatever relies on the rules.
+func (a *Agent) applyView(ctx context.Context) error {
+	run := a.readView()
+	a.buildPlan(run)
+	// The rules contain the VIPs' fwmarks, so those are chosen first.
+	if err := a.assignMarks(ctx, run); err != nil {
+		return err
+	}
+	a.buildWanted(run)
+	// Status and trace must show the desired state even if the kernel rejects it.
+	a.publishWanted(run)
+	if err := a.writeKernel(ctx, run); err != nil {
+		return err
+	}
+	// Under the old rules, the next packet of an ended connection would create its conntrack entry again.
+	if err := a.sweepConnections(run); err != nil {
+		return err
+	}
+	// Pods start last, when they are steered and the connections of their addresses' previous pods are gone.
+	return a.releasePods(run)
+}
+
+// applyRun has the results of the steps of one applyView.
+type applyRun struct {
+	// From readView.
+	live  bool             // false for a saved view
+	snap  cluster.Snapshot // the whole view
+	local cluster.Snapshot // this node's part
+
+	// From buildPlan.
+	plan         cluster.Plan
+	planProblems []cluster.Problem
+
+	// From assignMarks.
+	tunnel       tunnel.Config
+	ways         []tunnel.Way
+	markProblems []cluster.Problem
+
+	// From buildWanted.
+	responses    steer.Responses
+	steers       bool // whether the node has selected pods or callbacks
+	families     host.Families
+	nodeProblems []cluster.Problem
+	allProblems  []cluster.Problem
+
+	// From writeKernel.
+	damaged bool // whether rules may have been missing before this run
+}
+
+// readView adds to the view what the API server does not know: new pods, pods that have lost their addresses, and the
+// addresses of FQDN destinations.
+func (a *Agent) readView() *applyRun {
+	live := a.view.Live() // before the snapshot, so that a saved view is never taken for a live one
+	snap, _ := a.view.Snapshot()
+	snap = snap.WithBlocks(vip.Blocks(a.cfg.VIPs))
+	local := a.local(snap)
+	local.Pods = a.tenants(a.arrivals.Into(local.Pods))
+	local.Routes = a.names.Want(snap.Routes)
+	local.Names = a.names.Take()
+	return &applyRun{live: live, snap: snap, local: local}
+}
+
+func (a *Agent) buildPlan(run *applyRun) {
+	run.plan, run.planProblems = a.builder.Build(run.local, nil)
+	run.plan.SparePorts(a.cfg.Tunnel.Port, a.cfg.Names.Port) // the gateways report these ports
+}
+
+// assignMarks gives each current or former VIP a fwmark and a routing table.
+func (a *Agent) assignMarks(ctx context.Context, run *applyRun) error {
+	vips, err := a.neededVIPs(run.plan)
+	if err != nil {
+		return err
+	}
+	run.tunnel, run.ways, run.markProblems, err = a.reserveMarks(ctx, run.plan, vips)
+	if err != nil {
+		return err
+	}
+	run.ways = a.plane.begin(run.snap, run.plan, run.ways)
+	a.vipProbe.mark(run.ways, run.plan.VIPs)
+	return nil
+}
+
+// buildWanted works out the rules and kernel routes of both address families.
+func (a *Agent) buildWanted(run *applyRun) {
+	run.responses = a.names.responses(run.local, run.plan)
+	if networks, err := coveredNetworks(run.plan); err == nil {
+		a.networks = networks
+	} else {
+		a.log.Warn("cannot update the container networks", "error", err)
+	}
+	a.sweep.called = a.sweep.called || hasCallbacks(run.snap.Routes)
+	run.steers = len(run.plan.Pods) > 0 || a.sweep.called
+	a.hasSteered = a.hasSteered || run.steers
+
+	four, problems4 := a.want(run.tunnel, false, run.snap, run.local, run.plan, run.planProblems, run.ways, run.responses)
+	six, problems6 := a.want(run.tunnel, true, run.snap, run.local, run.plan, run.planProblems, run.ways, run.responses)
+	run.families = host.Families{Four: four, Six: six}
+	run.nodeProblems = cluster.OwnNode("agent", a.cfg.NodeName, a.cfg.NodeIP, run.snap.Nodes, run.plan.Peers)
+	run.allProblems = cluster.SortProblems(slices.Concat(run.planProblems, run.markProblems, problems4, problems6, run.nodeProblems))
+}
+
+// publishWanted shows the plan and the desired state to the agent's other tasks.
+func (a *Agent) publishWanted(run *applyRun) {
+	a.mu.Lock()
+	a.plan = run.plan
+	a.problems = run.allProblems
+	a.wanted = &wanted{view: run.local, own: run.nodeProblems, ways: run.ways, Families: run.families}
+	a.mu.Unlock()
+	a.segment.loop.Kick()
+}
+
+// writeKernel applies the desired state. The DNS queue and the leak detector must be ready before the rules change.
+// DNS responses are released, and the fast path is updated, only after the rules are in place.
+func (a *Agent) writeKernel(ctx context.Context, run *applyRun) error {
+	a.names.prepare(run.local, run.plan, run.families)
+	run.damaged = a.leaks.damaged.Swap(false) || a.applied.Ready() != nil
+	a.leaks.expect(run.plan)
+	a.filter.SpareCounters(!run.steers)
+
+	err := errors.Join(a.kernel.Apply(ctx, run.families, nil), a.plane.apply(ctx, a.tunnel, run.local.Pods, run.families))
+	a.leaks.Follow(leaks.View{Snapshot: run.local, Plan: run.plan, Networks: a.networks, Live: run.live, Applied: err == nil}, time.Now())
+	if err != nil {
+		return err
+	}
+
+	a.names.applied(run.local, run.plan, run.responses.Pods)
+	a.fast.apply(run.plan, &a.tenancy, run.ways, a.end(true))
+	a.retry.apply(run.plan)
+	return nil
+}
+
+// sweepConnections ends the connections that the plan no longer allows.
+func (a *Agent) sweepConnections(run *applyRun) error {
+	if err := a.forget(run.local.Pods, run.plan, run.ways, run.damaged); err != nil {
+		return err
+	}
+	a.tender.follow(run.ways)
+	return a.forgetHairpins(run.snap, run.local.Pods, run.plan)
+}
+
+// releasePods answers the CNI plugin, publishes the pods' events, and lets the node start pods.
+func (a *Agent) releasePods(run *applyRun) error {
+	a.arrivals.Applied()
+	a.tell(run.local, run.plan, slices.Concat(run.allProblems, a.leaks.problemsOf(run.local.Pods)))
+	refusal := a.plane.refusal()
+	// A saved view keeps the gate as it is: a route may be newer. Besides, the kubelet has no pods to start while it
+	// cannot reach the API server.
+	if !run.live || a.plane.failsOpen() {
+		return refusal
+	}
+	a.cfg.Taint.Lift()
+	return errors.Join(refusal, a.gate.Open(run.snap))
+}
