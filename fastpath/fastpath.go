@@ -1,5 +1,3 @@
-// Package fastpath lets the packets of established connections bypass netfilter, on agents and on gateways. Nothing
-// else depends on it: a failure is reported in the status, and the packets take the slow path.
 package fastpath
 
 import (

@@ -1,6 +1,3 @@
-// Package steer says, as netfilter rules, what a node's agent does to the packets
-// of its selected pods: mark them for the tunnel, keep them from every other way
-// out, and keep their source as it is until a gateway translates it. It is pure.
 package steer
 
 import (

@@ -1,9 +1,3 @@
-// Package tunnel says which device, rules and routes carry packets between the
-// nodes and the holder of a VIP. It is pure; vxlan puts it into the kernel.
-//
-// There is one VXLAN-GPE device in external mode: no MAC, no FDB, no neighbour
-// entries, the route carries the remote. Towards the gateways the remote is the
-// VIP itself, so that a failover needs no change on any node.
 package tunnel
 
 import (

@@ -1,9 +1,3 @@
-// Package leaks finds the connections of selected pods that bypass the VIP, and decides which of them to end. It compares
-// the kernel's connections with the plan, so it does not depend on the agent's rules. It uses no clock and no I/O.
-//
-// A connection began in a gap if a route should have steered it then. The kernel does not record when a connection
-// began. So the first search after a pod gains a destination takes its connections there as older than the route, and
-// any that a later search adds began in a gap.
 package leaks
 
 import (

@@ -1,5 +1,3 @@
-// Package arrivals keeps the addresses that nodes report for new pods, until the API reports them. Agents and gateways
-// add them to their view before they apply it.
 package arrivals
 
 import (

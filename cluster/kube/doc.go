@@ -3,4 +3,10 @@
 //
 // A failure of the API server never removes anything: while it is unreachable or refuses requests, the objects read
 // before stay in force, and a Problem names the remedy.
+//
+// A view in which the API server lists no nodes is ignored for the same reason.
+//
+// A connection to the API server's Service that begins before kube-proxy has its rules never gets DNAT. The client
+// therefore dials again each second, and keeps its first attempt open in case the server is only slow. A TCP keepalive
+// after 3 seconds, repeated each second, finds a connection whose masquerade entry the kernel has dropped.
 package kube

@@ -1,7 +1,3 @@
-// Package roster keeps all pods of a cluster for a gateway, and puts only those into its view that concern it (see
-// cluster.Concern). An event of any other pod then costs no apply, no kernel route and no write to disk.
-//
-// A pod stays in the view until it is deleted, because its connections outlive its selection.
 package roster
 
 import (

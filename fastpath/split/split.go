@@ -1,6 +1,3 @@
-// Package split segments the tunnel packets that GRO has merged, which Linux can receive but not send on. The relays pass
-// tunnel packets through lo, where two programs do that. The programs are tc filters, so they outlive the gateway as the
-// relays' rules do.
 package split
 
 import (

@@ -1,5 +1,3 @@
-// Package conntrack dumps the kernel's connection-tracking table, listens to its events, and creates, updates and
-// deletes entries, over nfnetlink (include/uapi/linux/netfilter/nfnetlink_conntrack.h).
 package conntrack
 
 import (

@@ -1,4 +1,3 @@
-// Package allowed serves the addresses that partners' firewalls must allow.
 package allowed
 
 import (

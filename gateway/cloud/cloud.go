@@ -1,5 +1,3 @@
-// Package cloud announces VIPs that a cloud's API moves. They are routed VIPs whose route a mover changes. The lease
-// alone decides who translates, and the gateways relay in both directions until the cloud has caught up.
 package cloud
 
 import (

@@ -1,6 +1,3 @@
-// Package nexthop checks that the next hops of each VIP hear this gateway. It asks them by ordinary ARP and neighbour
-// discovery: from the host's own address, and from each VIP that the gateway holds. A request from a VIP also teaches
-// the new holder to a router that ignores gratuitous ARP.
 package nexthop
 
 import (

@@ -1,6 +1,3 @@
-// Package routed announces VIPs that the network delivers by a route. The holder has such a VIP on the gateways' own
-// segment, where a BGP speaker can see it. The network may deliver its packets to any gateway, which relays them to the
-// holder.
 package routed
 
 import (

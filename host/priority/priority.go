@@ -1,5 +1,3 @@
-// Package priority raises the scheduling priority of the process: an election misses heartbeats for lack of a CPU long
-// before it misses them for a slow network.
 package priority
 
 import (

@@ -1,5 +1,3 @@
-// Package reconcile runs a level-triggered function: soon after a request, with close requests coalesced into one run;
-// again after a failure; and periodically, to undo what other programs changed in the kernel.
 package reconcile
 
 import (

@@ -1,6 +1,3 @@
-// Package doctor judges the facts that agents and gateways collect on their hosts. It finds the settings, other
-// programs and limits that keep, or may keep, Sallyport from working, and gives a cure for each. The checks are a list
-// of small functions of those facts. The package is pure.
 package doctor
 
 import (

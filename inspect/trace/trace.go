@@ -1,5 +1,3 @@
-// Package trace follows one packet from its pod to the partner and back, using what agents and gateways found in their
-// kernels. It reports what was found at each decision, and the cure for the first that is wrong. The package is pure.
 package trace
 
 import (

@@ -1,6 +1,3 @@
-// Package answer inspects the DNS responses that pods receive. A response about a route's host waits until its
-// addresses are steered, and then goes on as the pod's DNS server sent it. Only an address that the VIP's holder does
-// not find by its own lookup is replaced: a pod can choose its DNS server, and must not choose the route's destinations.
 package answer
 
 import (

@@ -1,6 +1,3 @@
-// Package hostfirewall deals with the host's own iptables rules, in both variants. It keeps our accept rules in chains
-// whose policy is DROP, counts the packets of ours that the host's firewall drops, finds rules that write our marks,
-// and removes the rules that earlier releases made with iptables.
 package hostfirewall
 
 import (

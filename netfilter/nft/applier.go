@@ -1,7 +1,3 @@
-// Package nft makes the kernel's nftables equal to a netfilter.Table. It reads the table over netlink, keeps that copy
-// current from the kernel's events, and applies the difference in one transaction. It compares with the kernel, not
-// with what it last wrote, so the next Apply repairs whatever others do to our tables, and an Apply with nothing to do
-// writes nothing.
 package nft
 
 import (

@@ -1,4 +1,3 @@
-// Package server admits the clients of a proxy and carries their tunnels.
 package server
 
 import (

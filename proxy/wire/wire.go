@@ -1,4 +1,3 @@
-// Package wire speaks with the clients of a proxy: HTTP (CONNECT and http:// URLs) and SOCKS5, told apart by their first byte.
 package wire
 
 import (

@@ -1,6 +1,3 @@
-// Package catch hands pods' packets to netfilter beside a CNI that forwards them in BPF, as Cilium does. Its programs
-// run before the CNI's, and decide only whether netfilter sees a packet. Programs and maps are pinned, so they stay when
-// the agent ends, as its rules do.
 package catch
 
 import (

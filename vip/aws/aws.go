@@ -1,4 +1,3 @@
-// Package aws moves an Elastic IP to the anchor of this host.
 package aws
 
 import (

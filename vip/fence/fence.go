@@ -1,4 +1,3 @@
-// Package fence makes the kernel silence a VIP on a host that does not hold it, whatever happens to the process.
 package fence
 
 import (

@@ -1,5 +1,3 @@
-// Package layer2 connects this host to the segments that VIPs live on. It adds and removes addresses, watches links,
-// and sends and receives ARP and neighbour discovery.
 package layer2
 
 import (

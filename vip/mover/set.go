@@ -1,5 +1,3 @@
-// Package mover has a cloud deliver VIPs to their holder. It runs the program in --mover, on the schedule of
-// vip.Delivery. The program never decides who holds a VIP, and a failover does not wait for it.
 package mover
 
 import (

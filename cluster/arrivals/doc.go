@@ -1,0 +1,11 @@
+// Package arrivals keeps the addresses that nodes report for new pods, until the API reports them. Agents and gateways
+// add them to their view before they apply it.
+//
+// A pod can send before the API server has its address, and those packets would be dropped. So the CNI plugin reports a
+// new pod's addresses to the agent, and the agent reports them to the holders (package names/endpoint). The agent
+// repeats its report every second, so that a new holder receives it too.
+//
+// Gateways could instead allow a node's whole pod CIDR while a selected pod there has no address. That needs no report,
+// but CNIs with their own IPAM have no CIDR per node to route the replies to. The gateways could also not tell two new
+// pods with different routes apart, nor name the pod in the audit log.
+package arrivals

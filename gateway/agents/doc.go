@@ -1,0 +1,23 @@
+// Package agents is what a holder asks and tells the nodes' agents by pings through the tunnel, and what they tell it
+// at the VIP's TCP port. An agent's word outranks a ping that gets no answer.
+//
+// # The hello
+//
+// An agent tells the holders of blocks and callbacks which VIPs and blocks its rules have. This hello is JSON over TCP
+// 7966, and both ends ignore unknown fields, so new facts about a node belong there. The answer lists the holder's
+// VIPs, so that an agent greets each gateway only once. The answer also sets the interval, from 5 s to a minute, which
+// keeps a holder at about 100 hellos a second.
+//
+// Agents up to 0.4.0 send no hello, so the holder pings a node that has sent none, and waits one interval before it
+// reports silence. An agent's rules answer a tunnelled ping whose sequence number is the hash of a block that the agent
+// knows.
+//
+// # Lost connections
+//
+// After a node's reboot, the holder still has the connections of that node's pods. An agent that starts without rules
+// therefore fetches its pods' TCP connections from each holder, and names those that its own conntrack lacks. This
+// needs no clock and no boot ID, and spares the connections that were opened since.
+//
+// A masqueraded pod has its node's address, and could pose as the agent. The holder therefore lists and deletes
+// connections only for a request with a TTL of 255, which no host has forwarded (RFC 5082).
+package agents

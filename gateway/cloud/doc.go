@@ -1,0 +1,13 @@
+// Package cloud announces VIPs that a cloud's API moves. They are routed VIPs whose route a mover changes. The lease
+// alone decides who translates, and the gateways relay in both directions until the cloud has caught up.
+//
+// The nodes join the gateways' segment, because they cannot reach a public address inside a VPC. Each host's MAC
+// follows from its address, so the holder can send to a node without ARP. The outbound relay copies frames at the
+// uplink's egress, after the fence, to a multicast address of the gateways. A relayed frame has its own source MAC,
+// which tells a partner's packet from a node's.
+//
+// Some clouds map the VIP to a private address of each gateway, its anchor. An anchor stands for the VIP only in one
+// host's kernel: in SNAT, conntrack and the fast path. Replication carries the VIP, and each standby puts in its own
+// anchor. Rewriting the VIP to the anchor after SNAT would hide the packets from the fast path. Failing closed requires
+// that the cloud drops the packets of an anchor that has no public address.
+package cloud

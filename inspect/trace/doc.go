@@ -1,0 +1,10 @@
+// Package trace follows one packet from its pod to the partner and back, using what agents and gateways found in their
+// kernels. It reports what was found at each decision, and the cure for the first that is wrong. The package is pure.
+//
+// Agents and gateways answer by asking what an apply would change in their kernel. This one mechanism covers rules,
+// sets, kernel routes and devices, including the fence and the segment. It does not cover the fast path's programs, or
+// the relay of a running handover.
+//
+// Without a destination, the command asks only the API server. Application developers can thus use it without the
+// permission for a port-forward, which would also allow the commands handover and alone.
+package trace

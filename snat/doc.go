@@ -1,0 +1,38 @@
+// Package snat says, as netfilter rules, what a gateway does with the packets that
+// nodes send it: admit only what a route allows, translate the source to the
+// VIP, and send replies back. Every replica has all of it in its kernel before it
+// ever holds a VIP. It is pure.
+//
+// A connection's ct mark has its VIP and its route's ID, for which the fwmark has no room. If other software erases
+// that mark, the gateway cannot choose the source address, and drops the connection. For a block, one nftables map
+// gives SNAT the address by the route's ID.
+//
+// # Source ports
+//
+// An SNAT rule has one range of ports, and the NodePorts split the usable ports into two ranges. When a destination has
+// used much of the upper range, one more rule sends a random share of its new connections to the lower range. The
+// gateway sets that share after each count of the ports. Other destinations have no such rule, so their connections
+// keep the pod's port.
+//
+// # Callbacks
+//
+// A callback is an inbound connection to a VIP. The gateway checks the caller before any NAT. A hash map translates
+// VIP, protocol and port to a list of callers, and an interval map translates that list and the source address to the
+// route. Ports with the same callers share a list, so a Service costs the sum of its ports and CIDRs, not their
+// product.
+//
+// The pod's node must send the replies back through the VIP. Until the pod has replied, the tunnel packets therefore
+// have the VIP as their outer source, and the agent needs no Services to choose the way back. Later packets reach the
+// pod like replies to its outbound connections, whether or not the pod is ready.
+//
+// A TCP packet is dropped if it neither opens a connection nor belongs to a known one. A pod would answer it with an
+// RST, although another gateway may know the connection.
+//
+// For session affinity, each endpoint has a set of its clients, which the rules fill and which is deleted with the
+// endpoint. These sets are not replicated. Instead, a consistent hash chooses the endpoint for a client that is in no
+// set, so a new holder repeats the old holder's choice unless endpoints were added in between.
+//
+// # Bandwidth
+//
+// Bandwidth is policed by nftables and not shaped, because Sallyport must not own a host's root qdisc.
+package snat

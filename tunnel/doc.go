@@ -1,0 +1,16 @@
+// Package tunnel says which device, rules and routes carry packets between the
+// nodes and the holder of a VIP. It is pure; vxlan puts it into the kernel.
+//
+// There is one VXLAN-GPE device in external mode: no MAC, no FDB, no neighbour
+// entries, the route carries the remote. Towards the gateways the remote is the
+// VIP itself, so that a failover needs no change on any node.
+//
+// # Fwmarks and routing tables
+//
+// Each VIP has a slot in Sallyport's fwmark bits, and slot n selects the routing table --table-base + n. The highest
+// slot is for replies. If two VIPs want the same slot, the first one keeps it. A host's agent and gateway must agree on
+// the slots, so both record each slot's VIP in an ip rule of priority 32768, which does not affect routing.
+//
+// Every packet of the host walks the ip rules. With more than two VIPs of one address family, a further rule therefore
+// lets unmarked packets skip the VIPs' rules. That rule is left out if it would also skip a rule of other software.
+package tunnel

@@ -1,0 +1,17 @@
+// Package fence makes the kernel silence a VIP on a host that does not hold it, whatever happens to the process.
+//
+// The fence is open for a VIP while the VIP is in the nftables set "held", whose elements expire. rules.go has the
+// rules, and renew.go sends the packets that renew an element. A rule's timeout is a constant, so there is one rule for
+// each duration: ladder.go calls them rungs. docs/design.md explains how the fence and the lease work together.
+//
+// The fence filters ARP in two places, because neither exists on every kernel: in nftables' arp family, and at the
+// egress hook of the VIP's interface. That hook needs Linux 5.16, and also stops the late announcements of a paused
+// process. Without the arp family, the fence uses the egress hook of every interface except the links to pods.
+//
+// The tables do not have nftables' owner flag, because releases 0.1 and 0.2 could not replace an owned table after a
+// downgrade. Instead every gateway, also a standby, restores them as soon as other software changes them. A restored
+// table is closed. The gateway then renews the leases that still last, and no others.
+//
+// The tables outlive the gateway, so the node's agent takes unused VIPs out of them. It does so only if no process has
+// the socket that renews the fence, so that a hung gateway stays fenced.
+package fence
