@@ -85,6 +85,9 @@ func (r *results) follow(events io.Reader) error {
 // waits marks the lines that package await prints for a test that waits for long.
 var waits = regexp.MustCompile(` waits for \d`)
 
+// slowTest is the duration above which a passed test is reported. It shows where a run spends its time.
+const slowTest = 20 * time.Second
+
 // tellEvery is how often the progress is printed.
 const tellEvery = time.Minute
 
@@ -173,6 +176,9 @@ func (r *results) ofTest(e event) {
 		t.began = e.Time
 	case "pass":
 		r.passed++
+		if took := e.Time.Sub(t.began); took > slowTest {
+			fmt.Fprintf(r.out, "slow: %s passed in %v\n", name, took.Round(time.Second))
+		}
 		delete(r.running, id)
 	case "skip":
 		delete(r.running, id)

@@ -14,7 +14,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/sallyport/sallyport/e2e/cluster"
-	"github.com/sallyport/sallyport/released"
 )
 
 // The objects by which the chart recognizes a platform. They are written after the platforms' documentation.
@@ -137,7 +136,7 @@ func TestPlatformDetection(t *testing.T) {
 	t.Run("a new installation", func(t *testing.T) { detects(t, own) })
 	t.Run("upgrades keep what was detected", func(t *testing.T) { keepsWhatWasDetected(platform{own, t}) })
 	t.Run("upgrades of releases keep their settings", func(t *testing.T) {
-		released.Each(t, "commit", func(t *testing.T, path string) { keepsTheSettingsOf(platform{own, t}, path) })
+		eachRelease(t, func(t *testing.T, path string) { keepsTheSettingsOf(platform{own, t}, path) })
 	})
 }
 

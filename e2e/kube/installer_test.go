@@ -6,7 +6,6 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/cluster"
-	"github.com/sallyport/sallyport/released"
 )
 
 // installer has the least that installs 0.2.0: the release's namespace, and the chart's cluster-wide objects.
@@ -53,7 +52,7 @@ func TestHelmNeedsNoPermissionsInKubeSystem(t *testing.T) {
 	}
 	t.Run("install", func(t *testing.T) { platform{own, t}.must("install", chartFolder, asInstaller, "--dry-run=server") })
 	t.Run("upgrade", func(t *testing.T) {
-		released.Each(t, "commit", func(t *testing.T, path string) { upgrade(t, path) })
+		eachRelease(t, func(t *testing.T, path string) { upgrade(t, path) })
 	})
 
 	p.serves("cilium.io/v2/CiliumNode")
@@ -61,7 +60,7 @@ func TestHelmNeedsNoPermissionsInKubeSystem(t *testing.T) {
 		"--patch", `[{"op": "add", "path": "/rules/-", "value": {"apiGroups": [""], "resources": ["nodes"], "verbs": ["list"]}}]`)
 	awaitPermission("list", "nodes")
 	t.Run("upgrade beside the CRDs that Cilium has left", func(t *testing.T) {
-		released.Each(t, "commit", func(t *testing.T, path string) {
+		eachRelease(t, func(t *testing.T, path string) {
 			if strings.Contains(upgrade(t, path), "--bpf-dir=") {
 				t.Error("the agents get the BPF file system")
 			}
@@ -93,6 +92,7 @@ func withoutDetection(commitFile string) string {
 // With the plugin off, null directories mount nothing in 0.2.0. In 0.3.0 they mount the default ones, from which the
 // agents remove the plugin.
 func TestNullCNIDirectoriesKeepTheirMeaning(t *testing.T) {
+	skipRepeat(t)
 	p := platform{cluster.TestAPIServer(t), t}
 	const null = "--set=agent.cni.enabled=false,agent.cni.confDir=null,agent.cni.binDir=null"
 	for version, mounted := range map[string]bool{"0.2.0": false, "0.3.0": true} {

@@ -33,6 +33,7 @@ func TestAWatchNeedsNoResourceVersion(t *testing.T) {
 
 // API servers stream a list as the start of a watch, unless they or their etcd are too old.
 func TestBothKindsOfListGiveTheWholeState(t *testing.T) {
+	skipRepeat(t)
 	for _, c := range []struct {
 		want  cluster.ListKind
 		flags []string

@@ -12,6 +12,7 @@ import (
 
 // An older API server has other CEL libraries and cost estimates, and lacks newer fields.
 func TestTheOldestKubernetesTakesTheChart(t *testing.T) {
+	skipRepeat(t)
 	if _, err := exec.LookPath("micromamba"); err != nil {
 		t.Skip("needs micromamba, which downloads that API server")
 	}

@@ -26,6 +26,9 @@ func TestThePodsOfEachPlatformAreAdmitted(t *testing.T) {
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".yaml")
 		t.Run(name, func(t *testing.T) {
+			if file != files[0] {
+				skipRepeat(t)
+			}
 			namespace := "on-" + name
 			kubectl(t, "", "create", "namespace", namespace)
 			t.Cleanup(func() { kubectl(t, "", "delete", "namespace", namespace, "--wait=false") })

@@ -44,11 +44,11 @@ func installToUninstall(w *world) {
 		w.reboot(w.holder(w.Lab.Others(ControlPlane)...))
 		w.healthy()
 	})
-	w.step("reboot of the control plane", func() {
+	w.longStep("reboot of the control plane", func() {
 		w.reboot(ControlPlane)
 		w.healthy()
 	})
-	w.step("restart of networkd", func() {
+	w.longStep("restart of networkd", func() {
 		const restart = "systemctl restart systemd-networkd"
 		if w.Options.IPv6 { // networkd keeps only a DHCPv4 lease through a restart
 			w.dropLeases(restart)
@@ -57,7 +57,7 @@ func installToUninstall(w *world) {
 		}
 		w.healthy()
 	})
-	w.step("networkctl reconfigure", func() {
+	w.longStep("networkctl reconfigure", func() {
 		w.dropLeases("networkctl reconfigure eth0")
 		w.healthy()
 		// Each agent's connection to the API server was masqueraded too, and new pods depend on it. Calico needs 30 s to
@@ -66,7 +66,7 @@ func installToUninstall(w *world) {
 			w.startedAtOnce(bystander)
 		}
 	})
-	w.step("restart of containerd", func() {
+	w.longStep("restart of containerd", func() {
 		w.onAllNodes("systemctl restart containerd")
 		w.healthy()
 	})

@@ -100,6 +100,16 @@ func (w *world) step(name string, do func()) {
 	}
 }
 
+// longStep is a step that -short skips. No later step may depend on it.
+func (w *world) longStep(name string, do func()) {
+	w.step(name, func() {
+		if testing.Short() {
+			w.t.Skip("a long check: make test-all AREA=stock")
+		}
+		do()
+	})
+}
+
 func (w *world) must(err error) {
 	w.t.Helper()
 	if err != nil {
