@@ -1,6 +1,3 @@
-// Package chaos breaks a lab at random, over and over, and watches from outside that
-// what Sallyport promises holds: what happens is a function of a seed, and so happens
-// again with it.
 package chaos
 
 import (

@@ -1,8 +1,3 @@
-// Package conversation generates TCP and UDP conversations from a seed, runs them over a network path, and
-// compares what the applications at both ends observe on two paths.
-//
-// One process plays both ends, so each step can wait for an event at the other end. The generator makes only
-// conversations that have exactly one result on a direct path, however slow the machine is.
 package conversation
 
 import (

@@ -1,17 +1,3 @@
-// Package lab makes, out of network namespaces on one Linux machine, the network
-// that Sallyport is for: nodes with pods behind a masquerading bridge CNI, the
-// segment they share, a router, and a partner behind it that admits only the VIP.
-// It runs the programs on the nodes, breaks things on demand, and measures what
-// pods and partner see of it. The packet tests, the demo, the benchmarks and the
-// command cmd/lab all stand on it.
-//
-//	pod-1-1 pod-1-2     pod-2-1 …            partner 203.0.113.5 (only the VIP)
-//	    \   /              |                    |    203.0.113.9 (everyone)
-//	 cni0 10.244.1.1   cni0 10.244.2.1       router 203.0.113.1
-//	   node n1            node n2               |   192.0.2.254
-//	 eth0 192.0.2.1     eth0 192.0.2.2          |
-//	      \________________|___________________/
-//	             switch: one port each, cut one by one
 package lab
 
 import (

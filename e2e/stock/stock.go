@@ -1,10 +1,3 @@
-// Package stock makes a cluster the way a new user does: Debian nodes that boot systemd and get their addresses by DHCP,
-// `kubeadm init`, `kubeadm join`, and kube-proxy and the CNI as pods. The kubelet gets no --node-ip.
-//
-// Package cluster starts faster, because it configures each program by hand. This package finds the faults that such
-// configuration hides. Each setting that differs from a default has its reason beside it.
-//
-// The network is a lab's. Node 1 is the control plane, and keeps its taint.
 package stock
 
 import (

@@ -1,7 +1,3 @@
-// Vm runs a command on one of Debian's kernels, in a virtual machine that QEMU emulates. It lets the tests run on
-// other kernels than the host's:
-//
-//	go test -exec "$PWD/bin/vm 6.12" -run TestName ./e2e
 package main
 
 import (

@@ -27,7 +27,7 @@ func loadDrivers(models []string) (lines []string, _ error) {
 		lines = append(lines, "/sbin/modprobe -a virtio_net "+drivers[model])
 	}
 	if len(models) > 0 {
-		// On a hub, QEMU 7.2 damages the TSO packets of IPv6: see CONTRIBUTING.md.
+		// On a hub, QEMU 7.2 damages the TSO packets of IPv6: see doc.go.
 		lines = append(lines, `for nic in /sys/class/net/eth*; do /sbin/ethtool -K "${nic##*/}" tso off; done`)
 	}
 	return lines, nil

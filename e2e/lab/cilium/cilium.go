@@ -1,11 +1,3 @@
-// Package cilium is a stand-in for Cilium's data path, written from a reading of Cilium's source. It has never been
-// compared with Cilium itself.
-//
-// It has BPF host routing, BPF masquerading, an overlay, ClusterIP Services, policies with connection tracking, the
-// identity mark, the redirect to an L7 proxy, and Cilium's choice of devices and of the masquerade address. It has no
-// NodePorts, DSR, socket load balancing, host firewall or encryption, and leaves the TTL alone.
-//
-// All functions act on the network namespace of the calling thread. All state is pinned, as Cilium's is.
 package cilium
 
 import (

@@ -1,0 +1,22 @@
+// Package chaos breaks a lab at random, over and over, and watches from outside that
+// what Sallyport promises holds: what happens is a function of a seed, and so happens
+// again with it.
+//
+// # Healthy sites
+//
+// `make chaos HEALTHY=1` checks in about a minute that Sallyport leaves a healthy system alone. The seed draws a
+// configuration and harmless oddities, such as filtered pings or a NAT inside a pod. Then comes routine work: agent
+// restarts, handovers, a failover, edits of another route, and for most seeds a rollout or a change of voters.
+// Conntrack's timeouts of five minutes last 12 seconds. A run fails in these cases:
+//
+//   - A busy or waiting connection of a pod or a host ends, or has a wrong source.
+//   - A gateway loses a VIP unasked. A witnessed stall excuses only a lease that ran out.
+//   - status has a problem, or doctor fails, except with the one report that an oddity names. After each piece of work,
+//     status has 20 seconds to become quiet.
+//
+// For each new guard, add a row to oddity.go with whatever can look like its evidence. ODDITIES=vrrp,idle (or all, or
+// none) replaces the seed's oddities. FROM=PATH begins with an upgrade from that sallyport binary.
+//
+// To run several seeds at once, give each `bin/chaos --healthy` its own --prefix. `bin/chaos --outside 1,2,3` puts
+// those gateways of a healthy or lasting site outside the cluster.
+package chaos
