@@ -23,23 +23,75 @@ func splice(document, name, figures string) (string, error) {
 	return before + opening(name) + "\n" + strings.TrimSpace(figures) + "\n" + closing(name) + after, nil
 }
 
-func (b *bench) write(name, body string) error {
-	if b.out == "-" || slices.Contains(printedOnly, name) {
-		fmt.Println(body)
+// details has, by section, texts that identify the rows which are printed but left out of the document. A text in a
+// table's heading leaves out the whole table.
+var details = map[string][]string{
+	"peers":      {"`SIGSTOP`", "keepalived 50 ms", "labs rebuilt"},
+	"path":       {"large packet"},
+	"throughput": {"dual stack, IPv4"},
+	"flows":      {"event overruns", "meanwhile"},
+	"scale":      {"status writes", "applies for"},
+	"dense":      {"part of it", "resident after"},
+}
+
+func withoutDetails(section, tables string) string {
+	isDetail := func(row string) bool {
+		return slices.ContainsFunc(details[section], func(text string) bool { return strings.Contains(row, text) })
+	}
+	var kept []string
+	for one := range strings.SplitSeq(tables, "\n\n") {
+		if rows := strings.Split(one, "\n"); !isDetail(rows[0]) {
+			kept = append(kept, strings.Join(slices.DeleteFunc(rows, isDetail), "\n"))
+		}
+	}
+	return strings.Join(kept, "\n\n")
+}
+
+// measurement is the result of one section.
+type measurement struct {
+	section string
+	tables  string
+	command string
+	machine string
+	fullRun bool // whether the same run measures all of the document's sections
+}
+
+// into returns the document with the measurement. The document describes the machine of the last full run once. A table
+// has its own caption only if it comes from another machine, or from a command with flags.
+func (m measurement) into(document string) (string, error) {
+	described, err := splice(document, "machine", m.machine)
+	if err != nil {
+		return "", err
+	}
+	if m.fullRun {
+		document = described
+	}
+	var caption string
+	switch {
+	case document != described:
+		caption = fmt.Sprintf("`%s`, on another machine: %s\n\n", m.command, m.machine)
+	case strings.Contains(m.command, " --"):
+		caption = fmt.Sprintf("`%s`\n\n", m.command)
+	}
+	return splice(document, m.section, caption+withoutDetails(m.section, m.tables))
+}
+
+func (b *bench) write(m measurement) error {
+	if b.out == "-" || slices.Contains(printedOnly, m.section) {
 		return nil
 	}
 	text, err := os.ReadFile(b.out)
 	if err != nil {
 		return fmt.Errorf("read the document: %w", err)
 	}
-	document, err := splice(string(text), name, body)
+	document, err := m.into(string(text))
 	if err != nil {
 		return fmt.Errorf("write to %s: %w", b.out, err)
 	}
 	if err := os.WriteFile(b.out, []byte(document), 0o644); err != nil {
 		return fmt.Errorf("write the document: %w", err)
 	}
-	progress("%s is in %s", name, b.out)
+	progress("%s is in %s", m.section, b.out)
 	return nil
 }
 

@@ -8,19 +8,17 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"time"
 )
 
-// stamp says on what and by which command a section was measured.
-func (b *bench) stamp(began time.Time) string {
+// describeMachine names this machine's kernel, hardware and tools.
+func describeMachine() string {
 	tools := []string{runtime.Version()}
 	for _, t := range [][]string{{"nft", "--version"}, {"keepalived", "--version"}, {"conntrackd", "-v"}} {
 		if path, err := exec.LookPath(t[0]); err == nil {
 			tools = append(tools, t[0]+" "+toolVersion(path, t[1:]...))
 		}
 	}
-	return fmt.Sprintf("`%s`, in %s. Linux %s, %d × %s, %s memory; %s.",
-		b.command, time.Since(began).Round(time.Second),
+	return fmt.Sprintf("Linux %s, %d × %s, %s memory; %s.",
 		kernelVersion(), runtime.NumCPU(), field("/proc/cpuinfo", "model name"), memory(), strings.Join(tools, ", "))
 }
 

@@ -69,7 +69,7 @@ var sections = []section{
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
-var printedOnly = []string{"routed", "quiet", "crash"}
+var printedOnly = []string{"routed", "quiet", "wires", "cilium", "entries", "crash"}
 
 func newCommand() *cobra.Command {
 	b := &bench{}
@@ -107,7 +107,7 @@ func newCommand() *cobra.Command {
 	f.IntVar(&b.handovers, "handovers", 50, "of the section handover; of rolling restarts a tenth of it")
 	f.IntVar(&b.entries, "entries", 250_000, "conntrack entries of the section entries, which also measures a tenth of them")
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
-	f.StringVar(&b.out, "out", "docs/benchmarks.md", "document to write to; - prints")
+	f.StringVar(&b.out, "out", "docs/benchmarks.md", "document to write to; - only prints")
 	f.StringVar(&b.binary, "binary", "bin/sallyport", "the sallyport program")
 	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of throughput, path, idle, cost and entries; go run ./released/build prints a release's")
 	f.StringVar(&b.prefix, "prefix", "spb", "first part of the names of all namespaces")
@@ -142,8 +142,9 @@ func (b *bench) run(ctx context.Context, wanted []string) error {
 		began := time.Now()
 		body, err := s.measure(b, ctx)
 		if err == nil {
-			body = b.stamp(began) + "\n\n" + body
-			err = b.write(s.name, body)
+			m := measurement{section: s.name, tables: body, command: b.command, machine: describeMachine(), fullRun: len(wanted) == 0}
+			fmt.Printf("%s: `%s`, in %s. %s\n\n%s\n", s.name, m.command, time.Since(began).Round(time.Second), m.machine, body)
+			err = b.write(m)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", s.name, err))
