@@ -26,8 +26,12 @@ const hostile = `<img src=x onerror=document.title=1>`
 // afterwards how long nobody held the VIP.
 func TestThePageShowsAFailoverLive(t *testing.T) {
 	t.Parallel()
-	// One failover happens, whatever else the machine does.
-	w := newWorld(t, lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", election.ForTests}})
+	timing := election.ForTests // one failover happens, whatever else the machine does
+	if *update {
+		// The pictures show the timing, and the version: set SALLYPORT_BIN to a binary from make build.
+		timing = election.Auto
+	}
+	w := newWorld(t, lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", timing}})
 	w.must(w.Manifests.WriteRoute("kyc", "vip: 192.0.2.99\nnamespaceSelector: {}\ndestinations:\n- cidr: 203.0.113.7/32\n"))
 	w.must(w.Manifests.WriteRoute("strange", "vip: \""+hostile+"\"\nnamespaceSelector: {}\ndestinations:\n- cidr: 203.0.113.8/32\n"))
 	w.must(w.StartAll())
