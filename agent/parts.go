@@ -111,7 +111,7 @@ func (a *Agent) hostPart() part {
 		Tasks: []host.Task{
 			{Name: "clashes", Run: a.clash.Run},
 			{Name: "reaper", Run: a.reaper.Run},
-			{Name: "retired VIPs", Run: host.Infallible(a.retireVIPs)},
+			{Name: "former gateway", Run: host.Infallible(a.removeLeftovers)},
 			{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
 		},
 		Problems: sources{a.clash.Problems},

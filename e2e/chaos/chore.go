@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport/sallyport/agent/leftovers"
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
@@ -158,7 +159,24 @@ func (r *healthyRun) replaceVoter(ctx context.Context) error {
 		}
 	}
 	r.setVoters(next, nil)
-	return errors.Join(r.stopGateway(voterNode), r.restartGateways(ctx, next))
+	if err := errors.Join(r.stopGateway(voterNode), r.moveEndpointTo(voterNode), r.restartGateways(ctx, next)); err != nil {
+		return err
+	}
+	return w.await(ctx, leftovers.Grace+wholeWithin, r.traffic.callbacksAnswered)
+}
+
+// moveEndpointTo starts a pod on a node that a gateway has left, and sends all new callbacks to that pod.
+func (r *healthyRun) moveEndpointTo(j int) error {
+	const late = "late-endpoint"
+	w := r.world
+	if !r.site.Callbacks || w.IsOutside(j) {
+		return nil
+	}
+	if _, err := w.AddPod(lab.PodSpec{Name: late, Node: j}); err != nil {
+		return err
+	}
+	_, err := w.Serve(late)
+	return errors.Join(err, r.site.writeService(w.Lab, []string{late}))
 }
 
 // workerOnlyVotes keeps the VIPs off the gateway that the worker gets in a change of voters.

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -33,7 +34,10 @@ type Standing struct {
 	settled map[netip.Addr]bool
 }
 
-var standingTable = wire.Table{Family: wire.Netdev, Name: "sally_routed"}
+// StandingName is the name of a Standing's table.
+const StandingName = "sally_routed"
+
+var standingTable = wire.Table{Family: wire.Netdev, Name: StandingName}
 
 // NewStanding returns a Standing. It changes nothing in the kernel.
 func NewStanding(h *layer2.Host) (*Standing, error) {
@@ -166,6 +170,24 @@ func (s *Standing) Counts() (map[netip.Addr]Counts, error) {
 	all := map[netip.Addr]Counts{}
 	for _, v := range s.applied.VIPs {
 		all[v.Addr] = Counts{counters[v.name(sent)].Packets, counters[v.name(received)].Packets, counters[v.name(outbound)].Packets}
+	}
+	return all, nil
+}
+
+// Sent returns Counts.Sent of these VIPs, whichever process has installed the relay.
+func Sent(vips []netip.Addr) (map[netip.Addr]uint64, error) {
+	c, err := wire.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	counters, err := c.Counters(standingTable)
+	if err != nil {
+		return nil, fmt.Errorf("read the counters of the relay: %w", err)
+	}
+	all := map[netip.Addr]uint64{}
+	for _, addr := range vips {
+		all[addr] = counters[Routed{VIP: vip.VIP{Addr: addr}}.name(sent)].Packets
 	}
 	return all, nil
 }

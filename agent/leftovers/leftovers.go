@@ -1,0 +1,174 @@
+// Package leftovers removes the kernel state of a gateway that has left a node.
+//
+// A gateway that stops leaves its rules and routing tables for its next start. They list pods and VIPs, and nobody
+// updates them, so they drop the traffic of new pods and of hosts that get a former VIP.
+//
+// The removal has two stages. The SNAT rules and the routing tables go first. The relay of routed VIPs works without a
+// process, so it stays while it is in use. The fence goes with the relay, because it silences the anchors that a cloud may
+// still map to VIPs. Conntrack entries stay, so that a gateway that returns late still has its connections.
+package leftovers
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/fastpath/split"
+	"github.com/sallyport/sallyport/netfilter/hostfirewall"
+	"github.com/sallyport/sallyport/snat"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
+	"github.com/sallyport/sallyport/vip/fence"
+	"github.com/sallyport/sallyport/vip/layer2"
+	"github.com/sallyport/sallyport/vip/relay"
+	"github.com/sallyport/sallyport/vip/segment"
+)
+
+const (
+	// Grace is how long no gateway must have run. It outlasts a usual restart.
+	Grace = 20 * time.Second
+	// RelayGrace is how long the relay of routed VIPs must have passed no packet to a holder.
+	RelayGrace = 10 * time.Minute
+)
+
+// Remover works in the network namespace of the calling thread.
+type Remover struct {
+	Host   *layer2.Host
+	Fence  *fence.Fence
+	Routes *vxlan.Applier
+	Tunnel tunnel.Config
+	Log    *slog.Logger
+
+	abandoned time.Time // when the leftovers were first seen without a gateway; zero if there are none
+	rulesGone bool      // the first stage is done
+	relay     relayUse
+}
+
+// Check removes the leftovers that are due. Call it every few seconds.
+func (r *Remover) Check(ctx context.Context, now time.Time) error {
+	if found, err := r.found(); err != nil || !found {
+		r.abandoned = time.Time{}
+		return err
+	}
+	tables, err := r.Fence.Tables(snat.TableName)
+	if err != nil {
+		return err
+	}
+	if ranBetweenChecks := r.rulesGone && len(tables) > 0; ranBetweenChecks || r.abandoned.IsZero() {
+		r.abandoned = now
+		r.rulesGone = false
+		r.relay = relayUse{last: now}
+	}
+	if now.Sub(r.abandoned) < Grace {
+		return nil
+	}
+	if err := r.remove(ctx, now); !errors.Is(err, fence.ErrNeeded) {
+		return err
+	}
+	return nil
+}
+
+// found reports whether the host has a gateway's state, but neither its process nor a lease.
+func (r *Remover) found() (bool, error) {
+	if exists, err := r.Fence.GatewayExists(); err != nil || exists {
+		return false, err
+	}
+	tables, err := r.Fence.Tables(fence.TableName, snat.TableName, string(segment.Gateway))
+	if err != nil {
+		return false, err
+	}
+	if len(tables) > 0 {
+		held, err := r.Fence.Held()
+		return len(held) == 0, err
+	}
+	rules, err := vxlan.Rules() // they outlive "nft flush ruleset"
+	return slices.ContainsFunc(r.emptyPlans(), func(p tunnel.Plan) bool {
+		return slices.ContainsFunc(rules, func(rule tunnel.Rule) bool { return p.FirstTable <= rule.Table && rule.Table <= p.LastTable })
+	}), err
+}
+
+// emptyPlans returns the plans that remove a gateway's routing tables and their ip rules.
+func (r *Remover) emptyPlans() (plans []tunnel.Plan) {
+	down := r.Tunnel.Downward(netip.Addr{}, nil)
+	for _, v6 := range []bool{false, true} {
+		if r.Tunnel.OutwardRoom() == nil {
+			plans = append(plans, r.Tunnel.Outward(v6, nil))
+		}
+		plans = append(plans,
+			tunnel.OneTable(v6, r.Tunnel.TableBase),
+			tunnel.Plan{IPv6: v6, FirstTable: down.FirstTable, LastTable: r.Tunnel.ProhibitTable() - 1},
+		)
+	}
+	return plans
+}
+
+func (r *Remover) remove(ctx context.Context, now time.Time) error {
+	if !r.rulesGone {
+		if err := r.removeRules(ctx); err != nil {
+			return err
+		}
+		r.rulesGone = true
+		r.Log.Info("removed the SNAT rules and routing tables of a former gateway")
+	}
+	if needed, err := r.relayNeeded(now); err != nil || needed {
+		return err
+	}
+	if err := r.whileAbandoned(
+		func() error { return r.Fence.RemoveAbandoned(relay.StandingName) },
+		func() error { return segment.Remove(segment.Gateway) },
+		r.removeHandoverRelay,
+		split.Remove,
+		func() error { return r.Fence.RemoveAbandoned(fence.TableName) }, // last, so that a failed step is retried
+	); err != nil {
+		return err
+	}
+	r.abandoned = time.Time{}
+	r.Log.Info("removed the fence and the relays of a former gateway")
+	return nil
+}
+
+// removeRules begins with the VIPs. Without the SNAT rules, packets that are tunnelled to a VIP of this host would leak.
+func (r *Remover) removeRules(ctx context.Context) error {
+	steps := []func() error{r.removeVIPs, func() error { return r.Fence.RemoveAbandoned(snat.TableName) }}
+	for _, plan := range r.emptyPlans() {
+		steps = append(steps, func() error { return r.Routes.ApplyRoutes(ctx, plan) })
+	}
+	for _, v6 := range []bool{false, true} {
+		steps = append(steps, func() error { return hostfirewall.Accepts{Table: snat.TableName}.Keep(ctx, v6, false) })
+	}
+	return r.whileAbandoned(steps...)
+}
+
+// whileAbandoned runs the steps until one fails or a gateway starts. Such a gateway restores what one step may still remove.
+func (r *Remover) whileAbandoned(steps ...func() error) error {
+	for _, step := range steps {
+		if exists, err := r.Fence.GatewayExists(); err != nil || exists {
+			return cmp.Or(err, fence.ErrNeeded)
+		}
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeVIPs removes the addresses that the agent's reaper cannot recognise: before Linux 5.18, the VIPs without a route.
+func (r *Remover) removeVIPs() error {
+	vips, err := r.Fence.Addrs()
+	if err == nil {
+		_, err = r.Host.Reap(vips)
+	}
+	return err
+}
+
+func (r *Remover) removeHandoverRelay() error {
+	left, err := relay.New(r.Host, nil, 0, r.Log)
+	if err != nil {
+		return err
+	}
+	return errors.Join(left.Remove(), left.Stop())
+}

@@ -1,0 +1,59 @@
+package leftovers
+
+import (
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/relay"
+)
+
+// relayUse is what the relay of routed VIPs was last seen to do.
+type relayUse struct {
+	sent map[netip.Addr]uint64 // packets, by VIP
+	last time.Time             // when it passed one to a holder
+}
+
+// relayNeeded reports whether the host has a relay of routed VIPs that was in use within RelayGrace. Packets for a VIP
+// whose holder does not answer are no use: they may be meant for the address's next owner.
+func (r *Remover) relayNeeded(now time.Time) (bool, error) {
+	if tables, err := r.Fence.Tables(relay.StandingName); err != nil || len(tables) == 0 {
+		return false, err
+	}
+	answering, err := r.segmentNeighbours()
+	if err != nil {
+		return false, err
+	}
+	sent, err := relay.Sent(answering)
+	if err != nil {
+		return false, err
+	}
+	for addr, packets := range sent {
+		if packets != r.relay.sent[addr] {
+			r.relay.last = now
+		}
+	}
+	r.relay.sent = sent
+	return now.Sub(r.relay.last) < RelayGrace, nil
+}
+
+// segmentNeighbours returns the addresses that the kernel has resolved on the gateways' segment.
+func (r *Remover) segmentNeighbours() (addrs []netip.Addr, err error) {
+	index := r.Host.Link(vip.SegmentDevice).Index
+	if index == 0 {
+		return nil, nil
+	}
+	entries, err := netlink.NeighList(index, netlink.FAMILY_ALL)
+	if err != nil {
+		return nil, fmt.Errorf("list the neighbours on %s: %w", vip.SegmentDevice, err)
+	}
+	for _, e := range entries {
+		if addr, ok := netip.AddrFromSlice(e.IP); ok && len(e.HardwareAddr) > 0 {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs, nil
+}

@@ -1,0 +1,92 @@
+package fence
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/netfilter/nft/wire"
+)
+
+// ErrNeeded means that a gateway's process or one of its VIPs is on this host, or that a gateway may have just started.
+var ErrNeeded = errors.New("a gateway may still need its tables")
+
+// RemoveAbandoned deletes a gateway's tables of one name, in all families and in one transaction. It returns ErrNeeded
+// while a gateway's process exists, however long that has hung, and while the host has a VIP.
+func (f *Fence) RemoveAbandoned(name string) error {
+	for range 5 { // a service proxy's transactions change the generation too
+		tx, err := f.removal(name)
+		if err != nil {
+			return err
+		}
+		if err := f.nft.Commit(tx); !errors.Is(err, unix.ERESTART) {
+			return err
+		}
+	}
+	return ErrNeeded
+}
+
+// removal returns the transaction of RemoveAbandoned. A gateway that starts after the checks installs its fence first.
+// That changes the ruleset's generation, so the kernel then rejects the transaction.
+func (f *Fence) removal(name string) (*wire.Transaction, error) {
+	var generation uint32
+	if err := f.host.Inside(func() (err error) {
+		generation, err = nft.Generation()
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	if exists, err := f.GatewayExists(); err != nil || exists {
+		return nil, cmp.Or(err, ErrNeeded)
+	}
+	vips, err := f.Addrs()
+	if err != nil {
+		return nil, err
+	}
+	if claimed, err := f.host.Claimed(vips); err != nil || len(claimed) > 0 {
+		return nil, cmp.Or(err, ErrNeeded)
+	}
+	found, err := f.Tables(name)
+	tx := wire.AtGeneration(generation)
+	for _, t := range found {
+		tx.DeleteTable(t)
+	}
+	return tx, err
+}
+
+// Tables returns the kernel's tables that have one of the names, in the families that a gateway uses.
+func (f *Fence) Tables(names ...string) (found []wire.Table, err error) {
+	for _, t := range tables {
+		all, err := f.nft.Tables(t.Family)
+		if err != nil {
+			return nil, fmt.Errorf("list the tables of family %s: %w", t.Family, err)
+		}
+		for _, name := range names {
+			if _, exists := all[name]; exists {
+				found = append(found, wire.Table{Family: t.Family, Name: name})
+			}
+		}
+	}
+	return found, nil
+}
+
+// GatewayExists looks for the raw socket that sends renewals. A gateway of any release opens it before it installs its fence.
+func (f *Fence) GatewayExists() (exists bool, err error) {
+	err = f.host.Inside(func() error {
+		for _, list := range []string{"raw", "raw6"} {
+			sockets, err := os.ReadFile("/proc/thread-self/net/" + list)
+			if withoutIPv6 := list == "raw6" && errors.Is(err, fs.ErrNotExist); err != nil && !withoutIPv6 {
+				return fmt.Errorf("list the raw sockets: %w", err)
+			}
+			exists = exists || bytes.Contains(sockets, fmt.Appendf(nil, ":%04X ", renewProtocol)) // in place of a port
+		}
+		return nil
+	})
+	return exists, err
+}
