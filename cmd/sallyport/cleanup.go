@@ -118,7 +118,7 @@ func cleanVIPs(log *slog.Logger) error {
 	if err != nil {
 		return fmt.Errorf("%w; the fence stays", err)
 	}
-	return errors.Join(h.KeepPlaceholders(nil), f.Remove(), r.Remove(), split.Remove())
+	return errors.Join(h.RemovePlaceholders(), f.Remove(), r.Remove(), split.Remove())
 }
 
 // forget deletes the conntrack entries whose mark matches one of the ip rules.

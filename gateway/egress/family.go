@@ -43,6 +43,9 @@ func (o *Routes) applyFamily(ctx context.Context, v6 bool, plan cluster.Plan, se
 	}
 	switch noRoom := cfg.OutwardRoom(); {
 	case noRoom == nil && (f.own != nil || !before.applied):
+		if f.own != nil {
+			f.shared = wayout.PreferUnnumbered(plan, h, f.shared)
+		}
 		err = o.env.Tunnel.ApplyRoutes(ctx, wayout.OwnRoutes(cfg, v6, vips, f.own))
 	case f.own != nil:
 		f.own = nil
@@ -113,6 +116,9 @@ func (o *Routes) readHost(v6 bool, plan cluster.Plan, seen []vip.Interface, aske
 		delete(h.Awaited, v.Addr)
 	}
 	for _, i := range seen {
+		if !v6 && !slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() }) {
+			h.Unnumbered = append(h.Unnumbered, i.Name)
+		}
 		for _, p := range i.Prefixes {
 			if p.Addr().Is6() == v6 && !p.IsSingleIP() && (!v6 || p.Addr().IsGlobalUnicast()) {
 				h.Segments[i.Name] = append(h.Segments[i.Name], p)

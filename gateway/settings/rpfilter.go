@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -18,22 +19,27 @@ const rpFilterSamples = 50
 func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) []cluster.Problem {
 	marks := env.SNAT.Tunnel.Marks
 	var problems []cluster.Problem
-	suspect := map[string]bool{"": false} // by interface: its filter is strict, and no problem names it yet
+	suspect := map[string]vxlan.Strictness{"": vxlan.NotStrict} // by interface, until a problem names it
 	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
 		if _, known := suspect[iface]; !known {
-			suspect[iface] = env.Tunnel.FiltersStrictly(iface)
+			suspect[iface] = env.Tunnel.StrictnessOf(iface)
 		}
-		if !suspect[iface] || from == env.NodeIP || !from.Is4() || !end.Is4() {
+		if suspect[iface] == vxlan.NotStrict || from == env.NodeIP || !from.Is4() || !end.Is4() {
 			return
 		}
 		if refused, err := env.Tunnel.Refused(iface, from, end, mark); err != nil || !refused {
 			return
 		}
-		suspect[iface] = false
-		problems = append(problems, cluster.Problem{
+		p := cluster.Problem{
 			Object: cluster.KindSysctl.Named("net.ipv4.conf." + iface + ".rp_filter"), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(false),
 			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", who, from, to),
-		})
+		}
+		if suspect[iface] == vxlan.StrictWithoutAddress {
+			p.Object = cluster.KindInterface.Named(iface)
+			p.Message = fmt.Sprintf("has no IPv4 address, so rp_filter drops packets from %s %s to VIP %s: give the interface any IPv4 address in your network manager", who, from, to)
+		}
+		suspect[iface] = vxlan.NotStrict
+		problems = append(problems, p)
 	}
 	for _, v := range env.VIPs {
 		v = vips[v.Addr.String()]
@@ -69,7 +75,7 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 				}
 			}
 		}
-		if suspect[v.Outside()] && len(plan.Members) > 0 {
+		if suspect[v.Outside()] != vxlan.NotStrict && len(plan.Members) > 0 {
 			asked = 0
 			for _, part := range contested(v, vips, plan) {
 				partner(part, plan.Members[0].Addr, marks.Value(marks.Down()))

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
@@ -11,6 +12,17 @@ import (
 
 // strictFilter is the rp_filter that drops a packet if its answer would leave by another interface.
 const strictFilter = 1
+
+// Strictness says whether an interface drops such packets, and why.
+type Strictness int
+
+// The causes. On an interface without an IPv4 address, the loose filter acts as the strict one (__fib_validate_source,
+// net/ipv4/fib_frontend.c).
+const (
+	NotStrict Strictness = iota
+	StrictBySysctl
+	StrictWithoutAddress
+)
 
 // Refused reports whether a strict reverse-path filter would drop a packet with the mark that arrives on the interface.
 func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool, error) {
@@ -20,7 +32,7 @@ func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool,
 		return false, nil
 	}
 	index, strict, err := a.reverseFilter(iface)
-	if !strict {
+	if strict == NotStrict {
 		return false, err
 	}
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: unix.AF_INET, Dst_len: 32, Src_len: 32}}
@@ -29,19 +41,29 @@ func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool,
 	return errors.Is(err, unix.EXDEV) || errors.Is(err, unix.EINVAL), nil // the latter from Linux 6.13 on
 }
 
-// FiltersStrictly reports whether the interface is known to have a strict reverse-path filter.
-func (a *Applier) FiltersStrictly(iface string) bool {
+// StrictnessOf returns NotStrict if the interface cannot be read.
+func (a *Applier) StrictnessOf(iface string) Strictness {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	_, strict, _ := a.reverseFilter(iface)
 	return strict
 }
 
-func (a *Applier) reverseFilter(iface string) (index int, strict bool, err error) {
+func (a *Applier) reverseFilter(iface string) (index int, strict Strictness, err error) {
 	in, err := a.conn.link(iface, 0)
 	if err != nil {
-		return 0, false, fmt.Errorf("read interface %s: %w", iface, err)
+		return 0, NotStrict, fmt.Errorf("read interface %s: %w", iface, err)
 	}
 	all, err := a.conn.netconf(unix.AF_INET, netconfaAll, netconfaRPFilter)
-	return in.index, err == nil && max(int(all), in.rpFilter) == strictFilter, err
+	switch filter := max(int(all), in.rpFilter); {
+	case err != nil || filter == 0:
+		return in.index, NotStrict, err
+	case filter == strictFilter:
+		return in.index, StrictBySysctl, nil
+	}
+	addrs, err := a.conn.addresses(unix.AF_INET)
+	if err != nil || slices.ContainsFunc(addrs, func(ad address) bool { return ad.index == in.index }) {
+		return in.index, NotStrict, err
+	}
+	return in.index, StrictWithoutAddress, nil
 }

@@ -16,11 +16,8 @@ func TestRoutesOutliveThePlaceholder(t *testing.T) {
 		return a.Sh(t, "ip route show table main; ip route show table 77")
 	}
 	before := routes()
-	segment.Must(t, a.KeepPlaceholders([]string{"eth0"}))
-	if !a.Has(t, placeholder) {
-		t.Fatal("the interface has no placeholder")
-	}
-	segment.Must(t, a.KeepPlaceholders(nil))
+	a.Sh(t, "ip addr add 127.83.0.4/32 dev eth0")
+	segment.Must(t, a.RemovePlaceholders())
 	if a.Has(t, placeholder) {
 		t.Error("the placeholder is still there")
 	}

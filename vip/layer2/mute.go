@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -39,7 +41,28 @@ func (h *Host) NeedsAnswer(e End) bool {
 	ignore, errIgnore := h.effectiveSysctl(e.Interface, "arp_ignore")
 	filter, errFilter := h.effectiveSysctl(e.Interface, "arp_filter")
 	byDefault := errors.Join(errIgnore, errFilter) == nil && ignore == 0 && filter == 0
-	return !byDefault && ignore != ignoreAll
+	return ignore != ignoreAll && (!byDefault || h.filtersNeighbours(e.Interface))
+}
+
+// filtersNeighbours reports whether the interface has a reverse-path filter and no IPv4 address. Even a loose filter then
+// drops a neighbour's ARP request, unless a route to that neighbour uses the interface.
+func (h *Host) filtersNeighbours(iface string) bool {
+	if filter, err := h.effectiveSysctl(iface, "rp_filter"); err == nil && filter == 0 {
+		return false
+	}
+	err := h.Inside(func() error { // listing all addresses would be slow beside IPVS
+		request, err := unix.NewIfreq(iface)
+		if err != nil {
+			return err
+		}
+		socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(socket)
+		return unix.IoctlIfreq(socket, unix.SIOCGIFADDR, request)
+	})
+	return err != nil
 }
 
 // effectiveSysctl returns an interface's setting as the kernel applies it: the larger of its own value and that of

@@ -3,7 +3,6 @@ package layer2
 import (
 	"context"
 	"log/slog"
-	"net/netip"
 	"strings"
 	"testing"
 
@@ -22,21 +21,12 @@ func (s station) prepare(t *testing.T, vips ...vip.VIP) {
 	})
 }
 
-// The VIP's interface has no address, and the route back to the partner leads through another interface.
-func TestALooseFilterPassesRepliesOnAnInterfaceWithoutAnAddress(t *testing.T) {
-	s := stations(t, "a", "b")
-	a, b := s["a"], s["b"]
-	a.Sh(t, `sysctl -qw net.ipv4.conf.all.rp_filter=2; ip -4 addr flush dev eth0
-		ip link add inside up type veth peer name far; ip link set far up; ip addr add 10.0.0.1/24 dev inside; ip route add default via 10.0.0.254`)
+func TestAnInterfaceIsLeftWithoutAnAddress(t *testing.T) {
+	a := stations(t, "a")["a"]
+	a.Sh(t, "ip -4 addr flush dev eth0; ip addr add 127.83.0.4/32 dev eth0")
 	a.prepare(t, v)
 	segment.Must(t, a.Add(a.end(t, v)))
-	segment.Eventually(t, "the interface has the placeholder", func() bool { return a.Has(t, placeholder) })
-	listener := a.UDP(t, addr, 7)
-	_, err := b.UDP(t, b.Self(addr), 0).WriteToUDPAddrPort([]byte("reply"), netip.AddrPortFrom(addr, 7))
-	segment.Must(t, err)
-	segment.Read(t, listener)
-	a.Sh(t, "ip addr add 192.0.2.1/24 dev eth0")
-	segment.Eventually(t, "the placeholder goes when the interface has an address", func() bool { return !a.Has(t, placeholder) })
+	segment.Eventually(t, "the interface has no address", func() bool { return a.Sh(t, "ip -4 -o addr show dev eth0") == "" })
 }
 
 func TestTheHeldDeviceStaysDownAndKeepsItsName(t *testing.T) {
