@@ -138,3 +138,30 @@ func TestAVIPWithoutARouterUsesTheOnlyOneOfItsInterface(t *testing.T) {
 		}
 	}
 }
+
+func TestPartnersThatNeedNoRouter(t *testing.T) {
+	netns.Test(t)
+	ip(t, "link add eth1 up type veth peer name vpn")
+	ip(t, "link set vpn up")
+	kernel := applier(t)
+	for _, c := range []struct{ family, vip, subnet, router, partner string }{
+		{"-4", "198.51.100.10", "198.51.100.0/24", "198.51.100.254", "198.51.100.48/30"},
+		{"-6", "2001:db8:2::10", "2001:db8:2::/64", "2001:db8:2::fe", "2001:db8:2::/64"},
+	} {
+		v6 := c.family == "-6"
+		ip(t, c.family+" route add default dev vpn metric 500")
+		for iface, options := range map[string]string{"eth1": ",gateway=" + c.router, "vpn": ""} {
+			h := hostWith(t, c.vip+"@"+iface+options)
+			h.Segments["eth1"] = []netip.Prefix{netip.MustParsePrefix(c.subnet)}
+			routers, err := Routers(v6)
+			h.Routers = routers
+			ways, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(c.vip, c.partner)}}, h)
+			if err := errors.Join(err, kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), v6, ways))); err != nil {
+				t.Fatal(err)
+			}
+			if got := ip(t, c.family+" route show table all proto 83"); !strings.Contains(got, c.partner+" dev "+iface) || len(strays) > 0 {
+				t.Errorf("%s is not reached directly through %s: %s %v", c.partner, iface, got, strays)
+			}
+		}
+	}
+}

@@ -15,7 +15,7 @@ type Host struct {
 	Awaited map[netip.Addr]string
 	// Given are the next hops configured for VIPs. They take precedence over the host's own routes.
 	Given map[netip.Addr]netip.Addr
-	// Routers by interface: the next hop of the interface's own default route.
+	// Routers by interface: the next hop of the interface's own default route, or the unspecified address if it has none.
 	Routers map[string]netip.Addr
 	// Segments by interface: the subnets that need no next hop.
 	Segments map[string][]netip.Prefix
@@ -29,6 +29,11 @@ type Host struct {
 	Leaves func(netip.Addr) string
 	// RoutesPart reports whether the host has a route to a part of a CIDR.
 	RoutesPart func(netip.Prefix) bool
+}
+
+// onSegment reports whether one of the interface's subnets contains the whole range.
+func (h Host) onSegment(iface string, dst netip.Prefix) bool {
+	return slices.ContainsFunc(h.Segments[iface], func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) })
 }
 
 // Stray is a destination whose packets leave by another interface than the VIP's, because there is no way by that
@@ -109,6 +114,8 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 			case taken || !router.IsValid():
 				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Leaves: leaves})
 				t.lead(Way{Dst: dst}, leaves)
+			case h.onSegment(iface, dst): // a stateful router would see only one direction
+				t.lead(Way{Dst: dst, Interface: iface}, iface)
 			default:
 				t.lead(Way{Dst: dst, Interface: iface, Via: router}, iface)
 				for _, p := range h.Segments[iface] {

@@ -1,6 +1,7 @@
 package wayout
 
 import (
+	"cmp"
 	"net/netip"
 
 	"github.com/vishvananda/netlink"
@@ -15,7 +16,7 @@ type Way struct {
 	Dst netip.Prefix
 	// Interface is the outgoing interface; "" leaves the choice to the host's own routes.
 	Interface string
-	// Via is the next hop; the zero Addr means that the destination is on the segment.
+	// Via is the next hop; the zero Addr and the unspecified address mean that the destination is on the segment.
 	Via netip.Addr
 }
 
@@ -56,7 +57,10 @@ func OwnRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.Way, own map[netip.Addr
 
 func routesOf(table int, ways []Way) (routes []tunnel.Route) {
 	for _, w := range ways {
-		r := tunnel.Route{Table: table, Dst: w.Dst.Masked(), Device: w.Interface, Via: w.Via}
+		r := tunnel.Route{Table: table, Dst: w.Dst.Masked(), Device: w.Interface}
+		if !w.Via.IsUnspecified() {
+			r.Via = w.Via
+		}
 		if w.Interface != "" {
 			r.Type = tunnel.Unicast
 		}
@@ -65,7 +69,8 @@ func routesOf(table int, ways []Way) (routes []tunnel.Route) {
 	return routes
 }
 
-// Routers returns the next hops of the host's own default routes of an address family, by interface.
+// Routers returns the next hops of the host's own default routes of an address family, by interface. A route
+// without a router, as through a VPN device, counts only if the interface has no other.
 func Routers(v6 bool) (map[string]netip.Addr, error) {
 	hops, err := uplink.DefaultHops(v6)
 	if err != nil {
@@ -74,11 +79,12 @@ func Routers(v6 bool) (map[string]netip.Addr, error) {
 	routers := map[string]netip.Addr{}
 	for _, hop := range hops {
 		link, err := netlink.LinkByIndex(hop.Index)
-		if err != nil || !hop.Router.IsValid() || hop.Router.Is6() != v6 {
+		router := cmp.Or(hop.Router, everywhere(uplink.Anywhere(v6)).Addr())
+		if err != nil || router.Is6() != v6 {
 			continue // the interface has gone, or a Way cannot have this next hop
 		}
-		if name := link.Attrs().Name; !routers[name].IsValid() {
-			routers[name] = hop.Router
+		if name := link.Attrs().Name; !routers[name].IsValid() || routers[name].IsUnspecified() {
+			routers[name] = router
 		}
 	}
 	return routers, nil
