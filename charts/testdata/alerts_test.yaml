@@ -57,6 +57,8 @@ tests:
         values: '0+9x60'
       - series: 'sallyport_dropped_packets_total{instance="a",reason="refused_caller"}'
         values: '0+9x60'
+      - series: 'sallyport_dropped_packets_total{instance="a",reason="refused_unmatched"}'
+        values: '0+9x60'
       - series: 'sallyport_exclusive_dropped_packets_total{instance="a",namespace="n"}'
         values: '8x60'
     promql_expr_test:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
 	"github.com/sallyport/sallyport/vip/segment"
@@ -30,6 +31,25 @@ func TestADetourLastsWhilePacketsKeepBeingRelayedToTheHolder(t *testing.T) {
 		d.record(relay.Counts{Received: uint64(step.received)}, step.holds, start.Add(time.Duration(step.second)*time.Second))
 		if got := d.lasted(); got != time.Duration(step.lasted)*time.Second {
 			t.Errorf("at %d s the detour has lasted %v, want %d s", step.second, got, step.lasted)
+		}
+	}
+}
+
+func TestADetourIsNoProblemIfNothingMovesTheRoute(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg             Config
+		cloud           bool
+		problems, notes int
+	}{
+		"BGP":           {problems: 1},
+		"load balancer": {cfg: Config{HealthPort: 80}, cloud: true, problems: 1},
+		"mover":         {cfg: Config{Copies: true}, cloud: true},
+		"static route":  {cloud: true, notes: 1},
+	} {
+		var s host.Status
+		c.cfg.describeDetour(&s, vip.VIP{Routed: true, Cloud: c.cloud})
+		if len(s.Problems) != c.problems || len(s.Notes) != c.notes {
+			t.Errorf("%s: problems %v, notes %v", name, s.Problems, s.Notes)
 		}
 	}
 }

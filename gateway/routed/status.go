@@ -90,10 +90,24 @@ func (a *Announcer) Describe(s *host.Status) {
 		}
 		c := counts[v.Addr]
 		s.VIP(v.Addr).Relay = &inspect.Relay{Sent: c.Sent, Received: c.Received, Outbound: c.Outbound, Seconds: d.lasted().Seconds()}
-		if d.lasted() >= relayedTooLong && !(v.Cloud && a.cfg.Copies) { // a mover has its own problems
-			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.Relayed, cluster.NoEffect, "the network has been delivering it to another gateway for %d s or more, and relaying is slow: "+
-				"check this node's BGP session or the route to the VIP, or move the VIP with `sallyport handover`", int(relayedTooLong.Seconds()))
+		if d.lasted() >= relayedTooLong {
+			a.cfg.describeDetour(s, v)
 		}
+	}
+}
+
+// describeDetour reports a VIP that has been relayed for long. That is a problem only if something should have moved its route.
+func (cfg Config) describeDetour(s *host.Status, v vip.VIP) {
+	p := cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Relayed, Effect: cluster.NoEffect}
+	switch {
+	case v.Cloud && cfg.Copies: // a mover has its own problems
+	case v.Cloud && cfg.HealthPort == 0:
+		p.Message = "the network delivers it to another gateway, which relays it: for the faster direct path, move the VIP there with `sallyport handover`"
+		s.Notes = append(s.Notes, p)
+	default:
+		p.Message = fmt.Sprintf("the network has been delivering it to another gateway for %d s or more, and relaying is slow: "+
+			"check this node's BGP session or the route to the VIP, or move the VIP with `sallyport handover`", int(relayedTooLong.Seconds()))
+		s.Problems = append(s.Problems, p)
 	}
 }
 

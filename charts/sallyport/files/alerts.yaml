@@ -141,7 +141,7 @@ groups:
           description: 'An agent or gateway has reported a problem for five minutes. kubectl sallyport status shows the object and the fix.'
           runbook_url: https://github.com/sallyport/sallyport/blob/main/docs/operations.md#sallyportproblem
       - alert: SallyportPacketsRefused
-        expr: sum by (instance, reason) (rate(sallyport_dropped_packets_total{reason=~"strayed|refused_.*",reason!="refused_caller"}[5m])) > 0
+        expr: sum by (instance, reason) (rate(sallyport_dropped_packets_total{reason=~"strayed|refused_.*",reason!~"refused_caller|refused_unmatched"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
