@@ -87,12 +87,14 @@ func (a *Agent) assignMarks(ctx context.Context, run *applyRun) error {
 	if err != nil {
 		return err
 	}
+	inherited := a.marks
 	run.tunnel, run.ways, run.markProblems, err = a.reserveMarks(ctx, run.plan, vips)
 	if err != nil {
 		return err
 	}
 	run.ways = a.plane.begin(run.snap, run.plan, run.ways)
 	a.vipProbe.mark(run.ways, run.plan.VIPs)
+	a.followMarks(run, inherited)
 	return nil
 }
 
@@ -104,7 +106,6 @@ func (a *Agent) buildWanted(run *applyRun) {
 	} else {
 		a.log.Warn("cannot update the container networks", "error", err)
 	}
-	a.sweep.called = a.sweep.called || hasCallbacks(run.snap.Routes)
 	run.steers = len(run.plan.Pods) > 0 || a.sweep.called
 	a.hasSteered = a.hasSteered || run.steers
 

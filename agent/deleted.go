@@ -170,7 +170,7 @@ func (a *Agent) endOrphans(orphans []conntrack.Entry) error {
 		return nil
 	}
 	time.AfterFunc(promptAgainAfter, func() {
-		open, dumpErr := conntrack.Dump(conntrack.Mark(steer.Ended(a.cfg.Tunnel.Marks)), func(e *conntrack.Entry) bool { return e.Zone == 0 && e.Open() })
+		open, dumpErr := conntrack.Dump(conntrack.Mark(steer.Ended(a.cfg.Tunnel.Marks)), func(e *conntrack.Entry) bool { return a.ctMarks.of(e) != 0 && e.Open() })
 		_, err := prompt.Send(context.Background(), open)
 		if err = errors.Join(dumpErr, err); err != nil {
 			a.log.Warn("cannot reset idle connections of a deleted route", "error", err)

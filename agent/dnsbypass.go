@@ -18,7 +18,7 @@ const firstBypassScan, lastBypassScan = 5 * time.Second, time.Minute
 // pods with FQDN destinations open connections to external addresses while no DNS response has ever been queued.
 type dnsBypass struct {
 	firstPod chan struct{} // receives when the node gets its first such pod
-	mask     uint32        // of the VIPs' marks
+	markOf   markReader
 
 	mu     sync.Mutex
 	inside func() func(netip.Addr) bool // see cluster.Snapshot.Inside
@@ -132,5 +132,5 @@ func (b *dnsBypass) unsteeredConnections(inside func(netip.Addr) bool, pods []ne
 func (b *dnsBypass) isUnsteered(e *conntrack.Entry, inside func(netip.Addr) bool) bool {
 	o := e.Original
 	toService := e.Reply.Src != o.Dst
-	return e.Mark&b.mask == 0 && e.Zone == 0 && o.DstPort != 0 && o.DstPort != 53 && !toService && !inside(o.Dst)
+	return b.markOf(e) == 0 && e.Zone == 0 && o.DstPort != 0 && o.DstPort != 53 && !toService && !inside(o.Dst)
 }

@@ -17,7 +17,7 @@ import (
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := host.CollectFacts(ctx, a.clash, a.filter, a.Status)
 	out.Paths, out.Kernel.Unanswered = a.paths(ctx, a.replies.dump)
-	out.Kernel.Tunnelling = tunnellingPods(a.cfg.Tunnel.Marks.Mask)
+	out.Kernel.Tunnelling = tunnellingPods(a.ctMarks.intact)
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)
 	out.Kernel.BypassedWireGuard = bypassedWireGuard(a.cfg.NodeIP, out.Paths)
 	view, _ := a.view.Snapshot()

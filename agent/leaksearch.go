@@ -52,7 +52,7 @@ type leakSearch struct {
 }
 
 func (a *Agent) newLeakSearch(ctx context.Context, saved cluster.Snapshot) *leakSearch {
-	suspects := newSuspects(a.cfg.Tunnel.Marks.Mask, a.clash.HidesLeaks, a.tender.observe, a.replies.observe, a.names.bypass.observe)
+	suspects := newSuspects(a.ctMarks.of, a.clash.HidesLeaks, a.tender.observe, a.replies.observe, a.names.bypass.observe)
 	return &leakSearch{suspects: suspects, marks: a.cfg.Tunnel.Marks, catch: a.plane.catch, log: a.log, Detector: leaks.New(leaks.Config{
 		Strict: a.cfg.Strict, Bare: a.filter.Absent(ctx), Booted: time.Now().Add(-boottime.Now()), Saved: a.local(saved),
 	})}
@@ -145,7 +145,7 @@ func (l *leakSearch) end(entries []conntrack.Entry, hasRules func(conntrack.Entr
 		// The node sends the reset, because a partner's firewall may silently drop a packet of an unknown connection. After
 		// DNAT it cannot: on a bridge, the reset would have the endpoint's address (nf_send_reset).
 		if e.Open() && e.Reply.Src == e.Original.Dst && hasRules(e) {
-			reset = append(reset, conntrack.Entry{Original: e.Original, Mark: e.Mark | steer.Ended(l.marks).Value})
+			reset = append(reset, conntrack.Entry{Original: e.Original, Mark: e.Mark&^l.marks.Mask | steer.Ended(l.marks).Value})
 		} else {
 			deleted = append(deleted, e)
 		}

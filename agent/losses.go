@@ -20,10 +20,10 @@ import (
 // usualTunnelPorts are those of VXLAN, VXLAN-GPE and Geneve, and Linux's default for VXLAN.
 var usualTunnelPorts = []uint16{4789, 4790, 6081, 8472}
 
-// tunnellingPods returns doctor.Kernel.Tunnelling. mask is that of the VIPs' ct marks.
-func tunnellingPods(mask uint32) (pods []netip.Addr) {
+// tunnellingPods returns doctor.Kernel.Tunnelling.
+func tunnellingPods(markOf markReader) (pods []netip.Addr) {
 	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		if o := e.Original; e.Zone == 0 && e.Mark&mask != 0 && o.Protocol == unix.IPPROTO_UDP && slices.Contains(usualTunnelPorts, o.DstPort) {
+		if o := e.Original; markOf(e) != 0 && o.Protocol == unix.IPPROTO_UDP && slices.Contains(usualTunnelPorts, o.DstPort) {
 			pods = append(pods, o.Src)
 		}
 		return false

@@ -14,7 +14,7 @@ import (
 // connections that it has last seen with and without a reply. It ignores errors, because other checks report an
 // unreadable table.
 type replyWatch struct {
-	mask uint32 // of the VIPs' marks
+	markOf markReader
 
 	mu       sync.Mutex
 	latest   map[sighting][]conntrack.Tuple
@@ -32,12 +32,12 @@ type sighting struct {
 // latestKept is how many connections are kept for each sighting.
 const latestKept = 16
 
-func newReplyWatch(mask uint32) *replyWatch {
-	return &replyWatch{mask: mask, latest: map[sighting][]conntrack.Tuple{}}
+func newReplyWatch(markOf markReader) *replyWatch {
+	return &replyWatch{markOf: markOf, latest: map[sighting][]conntrack.Tuple{}}
 }
 
 func (w *replyWatch) observe(e *conntrack.Entry) {
-	seen := sighting{mark: e.Mark & w.mask, answered: e.Status&conntrack.SeenReply != 0}
+	seen := sighting{mark: w.markOf(e), answered: e.Status&conntrack.SeenReply != 0}
 	if seen.mark == 0 {
 		return
 	}
@@ -61,7 +61,7 @@ func (w *replyWatch) check() *unansweredFlows {
 	}
 	doubtful := w.doubtful
 	w.mu.Unlock()
-	sample := newUnansweredFlows(w.mask)
+	sample := newUnansweredFlows(w.markOf)
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
 		err = conntrack.LookUp(tuples, func(e *conntrack.Entry) {
@@ -79,7 +79,7 @@ func (w *replyWatch) dump() *unansweredFlows {
 	w.mu.Lock()
 	w.doubtful = false
 	w.mu.Unlock()
-	all := newUnansweredFlows(w.mask)
+	all := newUnansweredFlows(w.markOf)
 	if timeouts, err := conntrack.ReadTimeouts(); err == nil {
 		_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 			all.add(e, timeouts.Normal(*e)-e.Timeout)

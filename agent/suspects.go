@@ -25,7 +25,7 @@ const (
 
 // suspects keeps the suspects between searches. Only listenTo may be called while another method runs.
 type suspects struct {
-	mask   uint32      // of the VIPs' marks
+	markOf markReader
 	hidden func() bool // see host.Clashes.HidesLeaks
 	// observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	observers []func(*conntrack.Entry)
@@ -39,8 +39,8 @@ type suspects struct {
 	incomplete bool                       // the next search must dump the entries of all selected pods
 }
 
-func newSuspects(mask uint32, hidden func() bool, observers ...func(*conntrack.Entry)) *suspects {
-	return &suspects{mask: mask, hidden: hidden, observers: observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
+func newSuspects(markOf markReader, hidden func() bool, observers ...func(*conntrack.Entry)) *suspects {
+	return &suspects{markOf: markOf, hidden: hidden, observers: observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
 }
 
 // listenTo subscribes to the new entries of the plan's pods.
@@ -56,7 +56,7 @@ func (s *suspects) drain(search func() *leaks.Search) {
 	defer s.mu.Unlock()
 	complete := s.openings.Drain(func(e *conntrack.Entry) {
 		s.observe(e)
-		if e.Mark&s.mask == 0 && len(s.opened) < mostSuspects && search().MaySuspect(connectionOf(e)) {
+		if s.markOf(e) == 0 && len(s.opened) < mostSuspects && search().MaySuspect(connectionOf(e)) {
 			s.opened[e.ID()] = *e
 		}
 	})
@@ -64,7 +64,7 @@ func (s *suspects) drain(search func() *leaks.Search) {
 }
 
 func (s *suspects) observe(e *conntrack.Entry) {
-	if e.Mark&s.mask != 0 && !e.Over() && len(s.steered) < mostSampled {
+	if s.markOf(e) != 0 && !e.Over() && len(s.steered) < mostSampled {
 		s.steered[e.Original] = true
 	}
 	for _, see := range s.observers {
@@ -77,7 +77,7 @@ func (s *suspects) checkMarks() {
 	sample := slices.Collect(maps.Keys(s.steered))
 	clear(s.steered)
 	err := conntrack.LookUp(sample, func(e *conntrack.Entry) {
-		if e.Mark&s.mask == 0 {
+		if s.markOf(e) == 0 {
 			s.incomplete = true
 		} else {
 			s.observe(e)
@@ -98,7 +98,7 @@ func (s *suspects) read(search *leaks.Search, also sweep) (present, gone []connt
 	s.drain(func() *leaks.Search { return search })
 	found := map[uint32]conntrack.Entry{}
 	take := func(e *conntrack.Entry) {
-		if e.Mark&s.mask == 0 && search.MaySuspect(connectionOf(e)) {
+		if s.markOf(e) == 0 && search.MaySuspect(connectionOf(e)) {
 			found[e.ID()] = *e
 		} else {
 			delete(s.opened, e.ID())

@@ -22,6 +22,9 @@ var (
 	steeredMark = testedMarks.Value(1)
 )
 
+// anyMark is the markReader of a node without other software.
+func anyMark(e *conntrack.Entry) uint32 { return e.Mark & testedMarks.Mask }
+
 // watchedNode searches a real conntrack table for one selected pod.
 type watchedNode struct {
 	*leakSearch
@@ -36,7 +39,7 @@ type watchedNode struct {
 func newWatchedNode(t *testing.T) *watchedNode {
 	netns.Test(t)
 	log := slog.New(slog.DiscardHandler)
-	n := &watchedNode{t: t, tender: newTender(testedMarks.Mask, log), replies: newReplyWatch(testedMarks.Mask)}
+	n := &watchedNode{t: t, tender: newTender(testedMarks.Mask, anyMark, log), replies: newReplyWatch(anyMark)}
 	old := n.open("192.0.2.99", 0) // it has no event, so only a dump shows it
 	countDumps := func(e *conntrack.Entry) {
 		if e.Original == old.Original {
@@ -45,7 +48,7 @@ func newWatchedNode(t *testing.T) *watchedNode {
 	}
 	n.leakSearch = &leakSearch{
 		Detector: leaks.New(leaks.Config{}), marks: testedMarks, log: log,
-		suspects: newSuspects(testedMarks.Mask, func() bool { return n.hidden }, countDumps, n.tender.observe, n.replies.observe),
+		suspects: newSuspects(anyMark, func() bool { return n.hidden }, countDumps, n.tender.observe, n.replies.observe),
 	}
 	t.Cleanup(n.close)
 	n.route("203.0.113.0/25")
@@ -242,7 +245,7 @@ func TestAFormerVIPOutlastsItsWitness(t *testing.T) {
 
 func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
 	n := newWatchedNode(t)
-	b := &dnsBypass{mask: testedMarks.Mask}
+	b := &dnsBypass{markOf: anyMark}
 	b.learn(cluster.Snapshot{}, []netip.Addr{watchedPod})
 	n.suspects.observers = append(n.suspects.observers, b.observe)
 	for _, mark := range []uint32{steeredMark, 0} {

@@ -103,7 +103,7 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 	}
 	var orphans, adoptees []conntrack.Entry
 	scope.stale = func(e *conntrack.Entry) bool {
-		mark, ended := e.Mark&a.cfg.Tunnel.Marks.Mask, over && m.podGone(e)
+		mark, ended := a.ctMarks.intact(e), over && m.podGone(e)
 		switch {
 		case left[mark] && m.sendsUnanswered(e):
 			return true
@@ -138,6 +138,9 @@ func (a *Agent) forget(pods []cluster.Pod, plan cluster.Plan, ways []tunnel.Way,
 	}
 	go a.restoreAdopted(adoptees) // prompts are paced, and new pods wait for this apply
 	m.deleted.swept()
+	if over {
+		a.ctMarks.forget(func(addr netip.Addr) bool { return m.owners.Ended(m.ended, addr) }, m.owners, plan)
+	}
 	m.gained, m.ended, m.marks = nil, cluster.Owners{}, marks
 	return nil
 }

@@ -21,9 +21,10 @@ const mostTended = 32_768
 // have used the fast path, or were prompted. The first sweep finds the ones that an earlier agent has left.
 // The leak search's sample shows those whose timeout other repeated ACKs have cut.
 type tender struct {
-	mask  uint32 // of the VIPs' marks
-	log   *slog.Logger
-	swept chan struct{} // closed after the first sweep
+	mask   uint32 // of the VIPs' marks
+	markOf markReader
+	log    *slog.Logger
+	swept  chan struct{} // closed after the first sweep
 
 	mu         sync.Mutex
 	marks      []uint32 // nil before the first sweep
@@ -31,8 +32,8 @@ type tender struct {
 	incomplete bool
 }
 
-func newTender(mask uint32, log *slog.Logger) *tender {
-	return &tender{mask: mask, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
+func newTender(mask uint32, markOf markReader, log *slog.Logger) *tender {
+	return &tender{mask: mask, markOf: markOf, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
 }
 
 // follow takes in the ways after a sweep.
@@ -60,7 +61,7 @@ func (t *tender) add(tuple conntrack.Tuple) {
 }
 
 func (t *tender) observe(e *conntrack.Entry) {
-	if e.Zone == 0 && e.Mark&t.mask != 0 && e.MayExpireEarly() {
+	if t.markOf(e) != 0 && e.MayExpireEarly() {
 		t.add(e.Original)
 	}
 }
@@ -102,8 +103,10 @@ func (t *tender) tend(timeouts conntrack.Timeouts, last bool) (err error) {
 	t.mu.Unlock()
 	if incomplete {
 		_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-			tending.See(e)
-			t.observe(e)
+			if t.markOf(e) != 0 {
+				tending.See(e)
+				t.observe(e)
+			}
 			return false
 		})
 	} else {

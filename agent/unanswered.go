@@ -14,7 +14,7 @@ import (
 // unansweredFlows collects the flows that the node's pods send by VIPs and that get no reply. Only the node can see
 // traffic that never arrives at a gateway.
 type unansweredFlows struct {
-	mask uint32 // of VIPs' marks
+	markOf markReader
 	// portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up
 	// here: the gateway cannot tell the two pods' replies apart, and its kernel drops the flow.
 	portless []doctor.Portless
@@ -30,13 +30,13 @@ const (
 	answerCountsFor = 2 * time.Minute
 )
 
-func newUnansweredFlows(mask uint32) *unansweredFlows {
-	return &unansweredFlows{mask: mask, tried: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
+func newUnansweredFlows(markOf markReader) *unansweredFlows {
+	return &unansweredFlows{markOf: markOf, tried: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
 }
 
 // add counts an entry that has been idle for the duration ago.
 func (u *unansweredFlows) add(e *conntrack.Entry, ago time.Duration) {
-	mark, answered := e.Mark&u.mask, e.Status&conntrack.SeenReply != 0
+	mark, answered := u.markOf(e), e.Status&conntrack.SeenReply != 0
 	switch o := e.Original; {
 	case e.Zone != 0 || mark == 0:
 	case o.Protocol == unix.IPPROTO_TCP && answered:

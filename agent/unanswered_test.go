@@ -34,7 +34,7 @@ func TestUnansweredConnectionsOfAVIP(t *testing.T) {
 		{"another VIP is well", []entry{tried, answered(other, time.Second)}, 1},
 		{"past all VIPs", []entry{{protocol: unix.IPPROTO_TCP, ago: 10 * time.Second}}, 0},
 	} {
-		u := newUnansweredFlows(0xf00)
+		u := newUnansweredFlows(anyMark)
 		for _, e := range c.all {
 			u.add(&conntrack.Entry{Original: conntrack.Tuple{Protocol: e.protocol}, Mark: e.mark, Status: e.status}, e.ago)
 		}

@@ -142,6 +142,7 @@ func (m Match) String() string {
 	add(m.Dst.IsValid(), "to %s", m.Dst)
 	add(m.DstNet.IsValid(), "to %s", m.DstNet)
 	add(m.DstSet != "", "to %s", m.DstSet)
+	add(m.OriginalSrcSet != "", "originally from %s", m.OriginalSrcSet)
 	add(m.OriginalDstSet != "", "originally to %s", m.OriginalDstSet)
 	add(m.InnerSrcSet != "", "tunnelled for %s", m.InnerSrcSet)
 	add(m.InnerDstSet != "", "tunnelled to %s", m.InnerDstSet)

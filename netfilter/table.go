@@ -87,6 +87,8 @@ const (
 	ForwardFilter  Hook = "forward-filter"
 	ForwardMangle  Hook = "forward-mangle"
 	PostroutingNAT Hook = "postrouting-nat"
+	// InputNAT is for the SNAT of packets to this host.
+	InputNAT Hook = "input-nat"
 
 	// Before and behind whatever firewall the host has.
 	ForwardBefore Hook = "forward-before"
@@ -136,6 +138,8 @@ type Match struct {
 	DstLocal  bool // destination is an address of this host
 	// OriginalDstSet matches connections whose destination before DNAT is in the set.
 	OriginalDstSet string
+	// OriginalSrcSet matches the packets of both directions of the connections that an address in the set has opened.
+	OriginalSrcSet string
 	// NotSrcSocket matches packets whose source address, protocol and source port are not in the SocketSet. It needs
 	// Protocol.
 	NotSrcSocket string

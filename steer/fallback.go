@@ -26,7 +26,7 @@ func Fallback(t nf.Table, device string) nf.Table {
 			out.Chains = append(out.Chains, c)
 		}
 		for _, r := range c.Rules {
-			if sending, is := r.Action.(nf.Classify); is && sending.By == classifier {
+			if sending, is := r.Action.(nf.Classify); is && c.Hook != "" && sending.By == classifier {
 				rejecting := nf.Classify{By: classifier, To: map[uint32]string{}}
 				for value := range sending.To {
 					rejecting.To[value] = Shut

@@ -24,19 +24,22 @@ func LeaveMarksUnprotected(t *nf.Table) {
 // mark would bypass the tunnel. So a packet has its VIP's fwmark while it passes the host's mangle rules.
 //
 // toVIPs has the chain that sets each VIP's mark.
-func aroundSavedMarks(none nf.Masked, toVIPs map[uint32]string) []nf.Chain {
+func aroundSavedMarks(device string, none nf.Masked, toVIPs map[uint32]string) []nf.Chain {
 	if none.Field() != none.Mask {
 		return nil // the packet may have a fwmark of Cilium in the same bits
 	}
 	// The chains exist without VIPs too, because removing a base chain empties all NFQUEUEs.
 	before := nf.Chain{Name: BeforeMangle, Hook: nf.PostroutingBefore}
 	behind := nf.Chain{Name: behindMangle, Hook: nf.PostroutingBehind}
-	if len(toVIPs) > 0 {
-		steered := &nf.MaskedValues{Mask: none.Mask, Values: slices.Sorted(maps.Keys(toVIPs))}
-		before.Rules = []nf.Rule{{
-			Match: nf.Match{HostZone: true, NotConnMark: &none}, Action: nf.GotoByConnMark{Mask: none.Mask, To: toVIPs}, Why: "the host may copy the fwmark over the ct mark",
-		}}
-		behind.Rules = []nf.Rule{{Match: nf.Match{NotMark: &none, HostZone: true, ConnMarkIn: steered}, Action: nf.SetMark(none)}}
+	if len(toVIPs) == 0 {
+		return []nf.Chain{before, behind}
 	}
-	return []nf.Chain{before, behind}
+	restore := nf.Chain{Name: "restore-fwmark"}
+	for _, ours := range []nf.Match{{Out: device}, {In: device}, {OriginalSrcSet: senders}} {
+		restore.Rules = append(restore.Rules, nf.Rule{Match: ours, Action: nf.GotoByConnMark{Mask: none.Mask, To: toVIPs}})
+	}
+	before.Rules = []nf.Rule{{Match: nf.Match{HostZone: true, NotConnMark: &none}, Action: nf.Goto{Chain: restore.Name}, Why: "the host may copy the fwmark over the ct mark"}}
+	steered := &nf.MaskedValues{Mask: none.Mask, Values: slices.Sorted(maps.Keys(toVIPs))}
+	behind.Rules = []nf.Rule{{Match: nf.Match{NotMark: &none, HostZone: true, ConnMarkIn: steered}, Action: nf.SetMark(none)}}
+	return []nf.Chain{before, behind, restore}
 }

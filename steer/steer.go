@@ -62,8 +62,9 @@ func Ended(marks tunnel.Marks) nf.Masked {
 }
 
 // Table returns the agent's rules for one address family's part of a plan. vips are the VIPs that this node has routes
-// to; h says whose packets the node holds back.
-func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips []tunnel.Way) nf.Table {
+// to; h says whose packets the node holds back; marked has the connections of earlier plans.
+func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips []tunnel.Way, marked Marked) nf.Table {
+	marked = marked.With(cfg.Marks, plan, vips)
 	marks := make(map[netip.Addr]uint32, len(vips))
 	var insides []netip.Addr
 	for _, v := range vips {
@@ -74,20 +75,27 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 	sending := nf.Classify{By: classifier, To: map[uint32]string{}}
 	classify := nf.Chain{Name: "steer", Hook: nf.PreroutingTranslated, Rules: []nf.Rule{
 		{Match: nf.Match{NotMark: &none}, Action: nf.Goto{Chain: "marked-in"}},
-		{Match: nf.Match{NotIn: cfg.Device, Direction: nf.Reply, NotConnMark: &none}, Action: nf.Goto{Chain: byItsVIP}, Why: "a pod's reply to a callback"},
+		{Match: nf.Match{NotIn: cfg.Device, Direction: nf.Reply, NotConnMark: &none}, Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback"},
 		{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}, Why: "replies on other inbound connections are not steered"},
 		{Match: nf.Match{In: cfg.Device}, Action: nf.Goto{Chain: "from-tunnel"}},
 	}}
 	tcp, udp, icmp := nf.Protocols{"tcp"}, nf.Protocols{"udp"}, nf.ICMP(v6)
 	// A packet to this host's tunnel port that has a mark was already checked by a gateway on this host.
 	atPort := nf.Match{Mark: &none, Protocol: udp, DstPort: cfg.Port, DstLocal: true}
+	toCallee, fromCallee := marked.calleeRules(v6, "called", byItsVIP)
 	ways := []nf.Chain{
+		{Name: "marked-reply", Rules: append([]nf.Rule{
+			{Match: nf.Match{DNATed: true}, Action: nf.Return{}, Why: "a port that this host publishes"},
+		}, fromCallee...)},
 		// Replies have already passed, and a gateway's own connections carry a VIP's mark. Any other packet belongs to
 		// a connection that this node does not know. Conntrack would record it as begun by the partner, and the pod's
 		// packets as its replies, which are not steered.
 		{Name: "from-tunnel", Rules: []nf.Rule{
 			{Match: nf.Match{ConnMark: &none, Protocol: icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
 			{Match: nf.Match{ConnMark: &none}, Count: Unmatched, Action: nf.Drop{}},
+			// The ct mark of a new connection in the host's zone is that of other software.
+			{Match: nf.Match{HostZone: true, Unconfirmed: true, Protocol: icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
+			{Match: nf.Match{HostZone: true, Unconfirmed: true}, Count: Unmatched, Action: nf.Drop{}},
 			// An invalid packet has no connection, and so no connection mark to match. An example is a pod's RST that
 			// was tunnelled here after this host took over the VIP.
 			{Match: nf.Match{State: nf.Invalid}, Count: Unmatched, Action: nf.Drop{}},
@@ -98,8 +106,14 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		}},
 		// A gateway on this host sets these marks, on packets that are tunnelled to it. Pods' packets have none.
 		{Name: "marked-in", Rules: []nf.Rule{
+			{Match: nf.Match{In: cfg.Device, HostZone: true, State: nf.New}, Action: nf.Goto{Chain: "new-call"}},
 			{Match: nf.Match{In: cfg.Device}, Action: nf.Goto{Chain: "called"}},
 		}},
+		{Name: "new-call", Rules: slices.Concat(
+			[]nf.Rule{{Match: nf.Match{DNATed: true}, Count: Unmatched, Action: nf.Drop{}, Why: "the replies would miss the tunnel"}},
+			toCallee,
+			[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "called"}}, {Count: Unmatched, Action: nf.Drop{}, Why: "no known pod"}},
+		)},
 		{Name: "stranger", Rules: []nf.Rule{
 			{Match: nf.Match{NotMark: &none, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
 			{Match: nf.Match{InnerDstSet: known}, Count: UnknownGateway},
@@ -150,9 +164,10 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 	tunnelled := nf.Chain{Name: "at-port", Rules: []nf.Rule{
 		{Match: nf.Match{SrcSet: peers}, Action: nf.NoTrack{}, Why: "avoid a second conntrack entry for each tunnelled flow"},
 	}}
+	ofSender := nf.Match{NotConnMark: &none, OriginalSrcSet: senders}
 	if len(vips) > 0 {
 		byConnMark := nf.GotoByConnMark{Mask: none.Mask, To: to}
-		classify.Rules = append(classify.Rules, nf.Rule{Action: byConnMark})
+		classify.Rules = append(classify.Rules, nf.Rule{Match: ofSender, Action: byConnMark})
 		answers.Rules = append(answers.Rules, nf.Rule{Action: byConnMark})
 		tunnelled.Rules = append(tunnelled.Rules, nf.Rule{Action: fromVIP})
 		pin := nf.GotoByMark{Mask: none.Mask, To: called}
@@ -161,11 +176,11 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 			nf.Rule{Match: nf.Match{Protocol: udp}, Action: pin, Why: "a caller with a fixed port may have moved to this VIP"},
 		)
 		// The errors of a gateway on this host are in its own zone, and go straight to the partner.
-		aboutAReply := nf.Match{Mark: &none, NotConnMark: &none, Direction: nf.Original, Protocol: icmp, HostZone: true}
+		aboutAReply := nf.Match{Mark: &none, NotConnMark: &none, Direction: nf.Original, Protocol: icmp, HostZone: true, OriginalSrcSet: senders}
 		errors.Rules = []nf.Rule{{Match: aboutAReply, Action: nf.Goto{Chain: answers.Name}}}
 	}
 	ways = append(ways, tunnelled, ofCalled, answers)
-	ways = append(ways, aroundSavedMarks(none, to)...)
+	ways = append(ways, aroundSavedMarks(cfg.Device, none, to)...)
 	// A route without a VIP of this family must not let its packets out another way. They are rejected, not dropped, so
 	// that the client tries the partner's other addresses at once.
 	noWay := nf.Masked{Value: cfg.Marks.Value(cfg.Marks.Down()), Mask: cfg.Marks.Mask}
@@ -189,16 +204,21 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 		{Count: Strayed, Action: nf.Drop{}, Why: "the connection's VIP has no route any more: do not leak the pod's address"},
 	}})
 	classify.Rules = append(classify.Rules,
-		nf.Rule{Match: nf.Match{NotConnMark: &none}, Action: nf.Goto{Chain: "no-vip"}},
-		nf.Rule{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
+		nf.Rule{Match: nf.Match{State: nf.Established, ConnMark: &none}, Action: nf.Return{}},
+		nf.Rule{Match: nf.Match{OriginalSrcSet: senders, ConnMarkIn: &nf.MaskedValues{Mask: none.Mask, Values: marked.Values}}, Action: nf.Goto{Chain: "no-vip"}},
 		nf.Rule{Match: nf.Match{DstLocal: true}, Action: nf.Return{}, Why: "local addresses, including IPVS Services, are never steered"},
 	)
 	if !v6 {
 		classify.Rules = append(classify.Rules, nf.Rule{Match: nf.Match{Dst: limitedBroadcast}, Action: nf.Return{}, Why: "a broadcast stays on its bridge"})
 	}
 	// This classifies new connections, and also invalid and untracked packets: no NAT touches those, so they would
-	// leave with the pod's address.
-	classify.Rules = append(classify.Rules, nf.Rule{Action: sending})
+	// leave with the pod's address. So would a steered connection whose ct mark other software has replaced.
+	classify.Rules = append(classify.Rules,
+		nf.Rule{Match: nf.Match{State: nf.Established, NotSrcSet: senders}, Action: nf.Return{}},
+		nf.Rule{Match: nf.Match{State: nf.Established}, Action: nf.Goto{Chain: "foreign-mark"}},
+		nf.Rule{Action: sending},
+	)
+	ways = append(ways, nf.Chain{Name: "foreign-mark", Rules: []nf.Rule{{Action: sending}}})
 	back := holdBackOf(plan, h)
 	classify.Rules = append(classify.Rules, back.rules...)
 	ways = append(ways, back.chains...)
@@ -209,7 +229,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 			// A cloud provider may list a VIP as an address of the node that holds it.
 			{Name: peers, Addrs: slices.DeleteFunc(slices.Clone(plan.Peers), func(a netip.Addr) bool { return slices.Contains(insides, a) })},
 			{Name: remotes, Addrs: cluster.SortedAddrs(slices.Concat(insides, plan.Peers))},
-		}, back.sets...),
+		}, slices.Concat(back.sets, marked.sets(v6))...),
 		Classifiers: append([]nf.Classifier{cluster.Classifier(classifier, plan.Chosen(), value)}, back.classifiers...),
 		Counters:    []string{Strayed, Stranger, Unknown, Unmatched, Shut, NotSelected, UnknownGateway},
 		Chains: append([]nf.Chain{
@@ -230,7 +250,7 @@ func Table(cfg tunnel.Config, v6 bool, plan cluster.Plan, h cluster.Hold, vips [
 			}, gone...), nf.Rule{Match: nf.Match{NotMark: &none}, Action: nf.Goto{Chain: "marked-out"}})},
 			{Name: "keep", Hook: nf.PostroutingNAT, Rules: []nf.Rule{
 				{Match: nf.Match{Out: cfg.Device}, Action: nf.KeepSource{}, Why: "keep the pod's address: runs before the CNI masquerades"},
-				{Match: nf.Match{NotConnMark: &none}, Action: nf.KeepSource{}, Why: "keep the caller's address for a callback"},
+				{Match: nf.Match{In: cfg.Device, NotConnMark: &none}, Action: nf.KeepSource{}, Why: "keep the caller's address for a callback"},
 			}},
 		}, ways...),
 	}

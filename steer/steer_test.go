@@ -145,7 +145,7 @@ func TestTable(t *testing.T) {
 		for i := range c.gone {
 			ways[i].Gone = true
 		}
-		table := Table(tunnel.DefaultConfig(), slices.Equal(c.plan.VIPs, six().VIPs), c.plan, c.hold, ways)
+		table := Table(tunnel.DefaultConfig(), slices.Equal(c.plan.VIPs, six().VIPs), c.plan, c.hold, ways, Marked{Callees: c.hold.Known, CalleeRanges: c.hold.Ranges})
 		if err := table.Validate(); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}

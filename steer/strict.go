@@ -23,7 +23,7 @@ const (
 )
 
 // AddStrict adds the drops of --strict to a table that Table has made.
-func AddStrict(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Routeless) {
+func AddStrict(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Routeless, marked Marked) {
 	t.Counters = append(t.Counters, NoRoute, ByIPVS)
 	// The agent cannot know all resolvers: a pod may have its own, and the DNS pods may be outside the known pod CIDRs.
 	exempt := []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dnsPort}, Action: nf.Return{}, Why: "DNS stays reachable"}}
@@ -31,7 +31,7 @@ func AddStrict(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Rout
 		to := nf.Match{Dst: server.Addr(), Protocol: nf.Protocols{"tcp"}, DstPort: server.Port()}
 		exempt = append(exempt, nf.Rule{Match: to, Action: nf.Return{}, Why: "the API server stays reachable"})
 	}
-	dropFromIPVS(t, cfg, plan, exempt)
+	dropFromIPVS(t, cfg, plan, exempt, marked)
 	if s.Any() {
 		dropRouteless(t, s, exempt)
 	}
@@ -39,7 +39,7 @@ func AddStrict(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Rout
 
 // dropFromIPVS uses the output hook, which a pod's packet passes after IPVS has translated its destination
 // (net/netfilter/ipvs/ip_vs_xmit.c, ip_vs_nat_send_or_cont). Forwarded packets therefore cost nothing more.
-func dropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, exempt []nf.Rule) {
+func dropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, exempt []nf.Rule, marked Marked) {
 	const found = 1
 	t.Classifiers = append(t.Classifiers, cluster.Classifier(fromIPVS, plan, func(cluster.PlannedRoute) uint32 { return found }))
 	t.Chains = append(t.Chains,
@@ -48,7 +48,7 @@ func dropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, exempt []nf
 		}},
 		nf.Chain{Name: fromIPVS, Rules: slices.Concat(exempt, []nf.Rule{
 			{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
-			{Match: nf.Match{NotConnMark: &nf.Masked{Mask: cfg.Marks.Mask}}, Action: nf.Return{}},
+			{Match: nf.Match{SrcSet: senders, ConnMarkIn: &nf.MaskedValues{Mask: cfg.Marks.Mask, Values: marked.Values}}, Action: nf.Return{}},
 			{Action: nf.Classify{By: fromIPVS, To: map[uint32]string{found: ByIPVS}}},
 			{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 		})},

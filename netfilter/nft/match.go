@@ -183,6 +183,7 @@ func (w *wanted) matchByName(m netfilter.Match) (s wire.Statement) {
 	lookUp(m.SrcSet, wire.Set.Has, src)
 	lookUp(m.NotSrcSet, wire.Set.Lacks, src)
 	lookUp(m.DstSet, wire.Set.Has, dst)
+	lookUp(m.OriginalSrcSet, wire.Set.Has, w.family.OriginalSrc())
 	lookUp(m.OriginalDstSet, wire.Set.Has, w.family.OriginalDst())
 	lookUp(m.NotSrcSocket, wire.Set.Lacks, src, wire.Protocol, wire.SrcPort)
 	if m.DstLocal {

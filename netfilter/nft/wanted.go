@@ -57,6 +57,7 @@ var hooks = map[netfilter.Hook]chainShape{
 	netfilter.ForwardFilter:        {kind: "filter", hook: unix.NF_INET_FORWARD, priority: 0},
 	netfilter.ForwardMangle:        {kind: "filter", hook: unix.NF_INET_FORWARD, priority: -150},
 	netfilter.PostroutingNAT:       {kind: "nat", hook: unix.NF_INET_POST_ROUTING, priority: 95},
+	netfilter.InputNAT:             {kind: "nat", hook: unix.NF_INET_LOCAL_IN, priority: 95},
 	netfilter.ForwardBefore:        {kind: "filter", hook: unix.NF_INET_FORWARD, priority: -140},
 	netfilter.ForwardBehind:        {kind: "filter", hook: unix.NF_INET_FORWARD, priority: 300},
 	netfilter.InputBefore:          {kind: "filter", hook: unix.NF_INET_LOCAL_IN, priority: -140},

@@ -206,7 +206,7 @@ func TestTheProgramCatchesWhatTheClassifiersMatch(t *testing.T) {
 		caught, tables := steer.NewCaught(), map[bool]nf.Table{}
 		for _, v6 := range []bool{false, true} {
 			plan, hold := anyPlan(t, v6)
-			tables[v6] = steer.Table(tunnel.DefaultConfig(), v6, plan, hold, nil)
+			tables[v6] = steer.Table(tunnel.DefaultConfig(), v6, plan, hold, nil, steer.Marked{})
 			caught.Add(v6, plan, hold, cluster.Hairpin{}, steer.Responses{})
 		}
 		if rapid.IntRange(0, 9).Draw(t, "restart") == 0 {

@@ -105,7 +105,15 @@ func (f Family) Dst() Field {
 
 // OriginalDst returns the connection's destination address before DNAT.
 func (f Family) OriginalDst() Field {
-	key := map[Family]uint32{IPv4: unix.NFT_CT_DST_IP, IPv6: unix.NFT_CT_DST_IP6}[f]
+	return f.original(map[Family]uint32{IPv4: unix.NFT_CT_DST_IP, IPv6: unix.NFT_CT_DST_IP6}[f])
+}
+
+// OriginalSrc returns the address that has opened the packet's connection.
+func (f Family) OriginalSrc() Field {
+	return f.original(map[Family]uint32{IPv4: unix.NFT_CT_SRC_IP, IPv6: unix.NFT_CT_SRC_IP6}[f])
+}
+
+func (f Family) original(key uint32) Field {
 	return Field{typ: f.AddrType(), load: func(register uint32) Statement {
 		return own("ct", func(r *netlink.Request) {
 			r.Put32(unix.NFTA_CT_KEY, key)

@@ -1,0 +1,49 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+)
+
+// Other software's ct marks neither stop a selected pod's traffic, nor let a packet bypass the VIP.
+func TestForeignCTMarksOpenNoLeak(t *testing.T) {
+	t.Parallel()
+	w := prepareFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, AgentArgs: []string{"--fast-path=false"}}, families) // the rules see each packet
+	w.begin()
+	pod := selected(2)
+	var streams []*lab.Stream
+	open := func() {
+		t.Helper()
+		for _, f := range families {
+			w.seenEventually(pod, f.partner, f.vip)
+			w.sees(pod, f.public, f.node(2))
+			steered, err := w.StartStream(pod, f.partner, pace)
+			w.must(err)
+			direct, err := w.StartStream(pod, f.public, pace)
+			w.must(err)
+			streams = append(streams, steered, direct)
+		}
+	}
+	open()
+	for _, hook := range []string{"postrouting", "prerouting"} {
+		w.nft("n2", fmt.Sprintf("table inet vpn { chain marks { type filter hook %s priority -150; ct direction original ct mark set 0x1000; }; }", hook))
+		open()
+		w.survive(streams)
+		w.sh("n2", "nft delete table inet vpn")
+		w.survive(streams)
+	}
+
+	t.Log("the next agent finds the connections of a pod that no view selects")
+	w.must(w.Annotate(pod, ""))
+	w.awaitSelected(2, pod, false)
+	for range 2 { // the second agent's saved view is newer than the edit
+		w.exchange(lab.Agent, 2, binary)
+		w.survive(streams)
+	}
+	w.noLeak()
+	if n := w.status(lab.Agent, 2).WrongSourceConnections; n > 0 {
+		t.Errorf("the agent reports %d connections with a wrong source", n)
+	}
+}
