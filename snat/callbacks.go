@@ -81,12 +81,13 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 	}
 	c.arrives = []nf.Rule{
 		{Match: nf.Match{Mark: &down, State: nf.New}, Action: nf.Classify{By: ports, To: map[uint32]string{1: call}}},
+		{Match: nf.Match{Mark: &down, Unconfirmed: true, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software"},
 		{Match: nf.Match{Mark: &down, NotConnMark: &none}, Action: routes},
 		{Match: nf.Match{Mark: &down, NotConnMark: &none}, Action: nf.Return{}},
 	}
 	c.out = []nf.Rule{{Match: nf.Match{NotMark: &none, DstSet: called}, Action: nf.Goto{Chain: "reply-out"}}}
-	c.keep = []nf.Rule{{Match: nf.Match{NotConnMark: &none, DstSet: called}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"}}
-	first := nf.Match{NotIn: device, NotMark: &none}
+	c.keep = []nf.Rule{{Match: nf.Match{Zone: cfg.Zone, NotConnMark: &none, DstSet: called}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"}}
+	first := nf.Match{NotIn: device, NotMark: &none, Zone: cfg.Zone}
 	c.chains = append(c.chains,
 		nf.Chain{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
 			{Match: first, Action: nf.DNAT{By: called}},

@@ -1,0 +1,33 @@
+package snat
+
+import nf "github.com/sallyport/sallyport/netfilter"
+
+// unmatched is the chain for the packets to a VIP that belong to no pod's connection and to no callback.
+const unmatched = "unmatched"
+
+// closedRules keep such packets from the host's DNAT. Published ports and NodePorts match every local address, and
+// would take a packet past the input chain.
+type closedRules struct {
+	inner, forward []nf.Rule
+	chains         []nf.Chain
+}
+
+func closedRulesOf(cfg Config, v6 bool) (c closedRules) {
+	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
+	down := cfg.ReplyMark()
+	rules := []nf.Rule{
+		{Action: nf.SetMark(none)},
+		{Match: nf.Match{Protocol: nf.ICMP(v6), State: nf.New}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "pings are untracked, so this is another request"},
+		{Match: nf.Match{Protocol: nf.ICMP(v6)}, Action: nf.Return{}},
+	}
+	if cfg.HealthPort != 0 {
+		rules = append(rules, nf.Rule{Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: cfg.HealthPort}, Action: nf.Return{}})
+		c.forward = []nf.Rule{{
+			Match: nf.Match{Zone: cfg.Zone, DNATed: true, Unconfirmed: true, NotIn: cfg.Tunnel.Device, NotOut: cfg.Tunnel.Device}, Count: RefusedUnmatched, Action: nf.Drop{},
+			Why: "the host publishes the health port too",
+		}}
+	}
+	c.inner = []nf.Rule{{Match: nf.Match{Mark: &down, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}}}
+	c.chains = []nf.Chain{{Name: unmatched, Rules: append(rules, nf.Rule{Count: RefusedUnmatched, Action: nf.Drop{}})}}
+	return c
+}

@@ -1,0 +1,37 @@
+package snat
+
+import (
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// ownAddressRules let pods reach an address of the holder that its Node does not list, such as a floating one. The
+// connection is SNATed on its way in, as if that address were on another node. The host then replies to the VIP, and that
+// destination tells its replies from those to other clients.
+func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.Way) (output []nf.Rule, chains []nf.Chain) {
+	if len(vips) == 0 {
+		return nil, nil
+	}
+	as := nf.GotoByConnMark{Mask: cfg.Tunnel.Marks.Mask, To: map[uint32]string{}}
+	for _, v := range vips {
+		as.To[v.Mark] = "as-" + v.VIP.String()
+		// A block's addresses are local nowhere, so a reply to one would not show that this host is the holder.
+		if _, hasBlock := plan.Blocks[v.VIP]; hasBlock {
+			as.To[v.Mark] = "own-as-" + v.VIP.String()
+			reserve, _ := reservePorts(cfg, v.Source(), plan.Callbacks)
+			chains = append(chains, nf.Chain{Name: as.To[v.Mark], Rules: slices.Concat(reserve, translate(cfg, v.Source()))})
+		}
+	}
+	output = []nf.Rule{{Match: nf.Match{Out: "lo", DstSet: vipSet, NotSrcSet: peers}, Action: nf.Goto{Chain: "own-reply"}}}
+	return output, append(chains,
+		nf.Chain{Name: "own-source", Hook: nf.InputNAT, Rules: []nf.Rule{{Match: nf.Match{In: cfg.Tunnel.Device, Zone: cfg.Zone}, Action: as}}},
+		nf.Chain{Name: "own-reply", Rules: []nf.Rule{
+			{Match: nf.Match{Ping: nf.Original}, Action: nf.Return{}},
+			{Match: nf.Match{Protocol: nf.Protocols{"udp"}, DstPort: cfg.Tunnel.Port}, Action: nf.Return{}},
+			{Match: nf.Match{NotSrcSet: vipSet}, Action: nf.Goto{Chain: "reply"}},
+		}},
+	)
+}
