@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/tunnel"
 )
@@ -104,7 +105,7 @@ func (a *Agent) withEarlierMarks(m steer.Marked, run *applyRun, inherited tunnel
 	for _, n := range run.snap.Nodes {
 		internal = append(internal, n.PodCIDRs...)
 	}
-	local, _ := localAddrs() // without them, more pods count
+	local, _ := host.LocalAddrs() // without them, more pods count
 	found := map[netip.Addr]bool{}
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		from := e.Original.Src

@@ -3,9 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -100,7 +98,7 @@ func (l *leakSearch) run(also sweep) error {
 	}
 	var local map[netip.Addr]bool
 	if len(suspects) > 0 {
-		if local, err = localAddrs(); err != nil {
+		if local, err = host.LocalAddrs(); err != nil {
 			return err
 		}
 	}
@@ -192,20 +190,6 @@ func connectionsOf(entries []conntrack.Entry) (all []leaks.Connection) {
 		all = append(all, c)
 	}
 	return all
-}
-
-func localAddrs() (map[netip.Addr]bool, error) {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return nil, fmt.Errorf("list the node's addresses: %w", err)
-	}
-	local := make(map[netip.Addr]bool, len(addrs))
-	for _, addr := range addrs {
-		if p, err := netip.ParsePrefix(addr.String()); err == nil {
-			local[p.Addr()] = true
-		}
-	}
-	return local, nil
 }
 
 func (l *leakSearch) describe(s *host.Status, _ cluster.Plan) {

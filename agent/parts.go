@@ -115,7 +115,8 @@ func (a *Agent) hostPart() part {
 			{Name: "node address", Run: func(ctx context.Context) error { return host.KeepsNodeIP(ctx, a.host, a.cfg.NodeIP, a.log) }},
 		},
 		Problems: sources{a.clash.Problems},
-		Describe: func(s *host.Status, _ cluster.Plan) {
+		Describe: func(s *host.Status, plan cluster.Plan) {
+			a.clash.Describe(s, plan)
 			s.Problems = append(s.Problems, host.Obstacles("agent", s.VIPs)...)
 			s.Problems = append(s.Problems, host.LeftBehind(a.host, a.floating())...)
 		},

@@ -45,6 +45,7 @@ type Clashes struct {
 
 	mu         sync.Mutex
 	problems   []cluster.Problem
+	notes      []cluster.Problem
 	hidesLeaks bool
 }
 
@@ -67,6 +68,13 @@ func (c *Clashes) Problems() []cluster.Problem {
 	return slices.Clone(c.problems)
 }
 
+// Describe adds the notes of the last scan to a status.
+func (c *Clashes) Describe(s *Status, _ cluster.Plan) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s.Notes = append(s.Notes, c.notes...)
+}
+
 // HidesLeaks reports whether the last scan found a rule that can keep a leak out of the conntrack events of new
 // connections. Such a rule suppresses those events, or may take the ct mark off a connection later.
 func (c *Clashes) HidesLeaks() bool {
@@ -81,8 +89,15 @@ func (c *Clashes) scan(ctx context.Context) {
 	errLegacy := rescan(&c.legacy, func() ([]netfilter.Writes, error) { return hostfirewall.LegacyOthers(ctx) })
 	problems := slices.Clone(c.tunnelProblems)
 	hidesLeaks := false
+	var notes []cluster.Problem
 	for _, w := range slices.Concat(c.modern, c.legacy) {
-		hidesLeaks = hidesLeaks || w.MutesNew || w.Mark&c.marks.Mask != 0
+		hidesLeaks = hidesLeaks || w.MutesNew || (w.Mark|w.ConnMark)&c.marks.Mask != 0
+		if bits := w.ConnMark & c.marks.Field(); bits != 0 { // the leak search and the holder report any harm
+			notes = append(notes, cluster.Problem{
+				Object: cluster.Object{Name: w.Where}, Field: "--mark-mask", Reason: cluster.Misconfigured, Effect: cluster.NoEffect,
+				Message: fmt.Sprintf("its rules write the ct mark, of which Sallyport uses the bits %#x: no action is needed unless they match selected pods' connections or callbacks", bits),
+			})
+		}
 		problems = append(problems, c.judge(w)...)
 	}
 	var errZone error
@@ -99,6 +114,7 @@ func (c *Clashes) scan(ctx context.Context) {
 	c.mu.Lock()
 	before := c.problems
 	c.problems = problems
+	c.notes = notes
 	c.hidesLeaks = hidesLeaks
 	c.mu.Unlock()
 	for _, p := range problems {

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/tunnel"
@@ -94,6 +95,17 @@ func TestClashesAreNamedLoggedOnceAndGoAway(t *testing.T) {
 	c.scan(t.Context())
 	if got := c.Problems(); len(got) != 0 {
 		t.Errorf("named after they are gone: %v", got)
+	}
+}
+
+func TestARuleThatWritesOnlyTheCTMarkIsANote(t *testing.T) {
+	c, log := clashes(t)
+	sh(t, `nft 'table inet published { chain port { ct mark set meta mark | 0x1000; }; }'`)
+	c.scan(t.Context())
+	var s Status
+	c.Describe(&s, cluster.Plan{})
+	if len(c.Problems()) != 0 || log.Len() != 0 || len(s.Notes) != 1 || !c.HidesLeaks() {
+		t.Errorf("problems %v, notes %v, may hide leaks: %t, log: %s", c.Problems(), s.Notes, c.HidesLeaks(), log)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/fastpath/split"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/netfilter/nft/wire"
@@ -126,7 +127,15 @@ func forget(marked []tunnel.Rule) error {
 	if len(marked) == 0 {
 		return nil
 	}
-	_, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+	local, err := host.LocalAddrs()
+	if err != nil {
+		return err
+	}
+	_, err = conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		// The agent steers neither masqueraded connections nor those of the host's own ports, so other software has marked them.
+		if o := e.Original; e.Zone == 0 && (e.Reply.Dst != o.Src || local[o.Src] || (local[o.Dst] && o.DstPort != 0)) {
+			return false
+		}
 		return slices.ContainsFunc(marked, func(r tunnel.Rule) bool { return r.Value != 0 && e.Mark&r.Mask == r.Value })
 	})
 	return err

@@ -55,7 +55,11 @@ func writesOf(program, save string) []netfilter.Writes {
 			i = len(list)
 			index[where], list = i, append(list, netfilter.Writes{Where: where})
 		}
-		list[i].Mark |= mark
+		if strings.Contains(line, "-j CONNMARK --set-xmark") {
+			list[i].ConnMark |= mark
+		} else {
+			list[i].Mark |= mark
+		}
 		list[i].MutesNew = list[i].MutesNew || mutes
 		if zone != 0 {
 			list[i].Zones = append(list[i].Zones, zone)

@@ -14,6 +14,7 @@ func TestWhatOthersWriteByLegacyRules(t *testing.T) {
 :PREROUTING ACCEPT [0:0]
 -A PREROUTING -m mark --mark 0x100/0x100 -j ACCEPT
 -A PREROUTING -p tcp -j TPROXY --on-port 15001 --on-ip 0.0.0.0 --tproxy-mark 0x539/0xfff
+-A VPN -j CONNMARK --set-xmark 0x1000/0x1000
 -A VPN -j MARK --set-xmark 0x40000/0xff0000
 -A VPN -j CONNMARK --save-mark --nfmask 0xff0000 --ctmask 0x10
 -A SALLY-NODE-steer -j MARK --set-xmark 0x100/0x1f00
@@ -32,7 +33,7 @@ COMMIT
 `
 	want := []netfilter.Writes{
 		{Where: "iptables-legacy table mangle, chain PREROUTING", Mark: 0x539},
-		{Where: "iptables-legacy table mangle, chain VPN", Mark: 0xff0010 | 0x40000},
+		{Where: "iptables-legacy table mangle, chain VPN", Mark: 0xff0010 | 0x40000, ConnMark: 0x1000},
 		{Where: "iptables-legacy table raw, chain PREROUTING", Zones: []uint16{51, 52}},
 		{Where: "iptables-legacy table raw, chain SYNC", MutesNew: true},
 		{Where: "iptables-legacy table nat, chain CNI-HOSTPORT-SETMARK", Mark: 0x2000},

@@ -27,7 +27,7 @@ func Others() ([]netfilter.Writes, error) {
 			clear(found)
 			return everyRule(f, func(at place, expressions string) error {
 				rule := writes(expressions)
-				if rule.mark == 0 && len(rule.zones) == 0 && !rule.mutesNew {
+				if rule.mark|rule.connMark == 0 && len(rule.zones) == 0 && !rule.mutesNew {
 					return nil
 				}
 				w := found[at]
@@ -36,6 +36,7 @@ func Others() ([]netfilter.Writes, error) {
 					found[at] = w
 				}
 				w.Mark |= rule.mark
+				w.ConnMark |= rule.connMark
 				w.MutesNew = w.MutesNew || rule.mutesNew
 				w.Zones = append(w.Zones, rule.zones...)
 				return nil
@@ -100,6 +101,7 @@ func ours(table, chain string) bool {
 // effect is what a rule writes.
 type effect struct {
 	mark     uint32
+	connMark uint32
 	zones    []uint16
 	mutesNew bool
 }
@@ -159,7 +161,7 @@ func (e *effect) expression(name string, attrs attributes, regs map[uint32]regis
 		case !set:
 			load(unix.NFTA_CT_DREG)
 		case mark:
-			e.mark |= regs[num(unix.NFTA_CT_SREG)].into(name)
+			e.connMark |= regs[num(unix.NFTA_CT_SREG)].into(name)
 		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_EVENTMASK:
 			v := regs[num(unix.NFTA_CT_SREG)].value
 			e.mutesNew = len(v) != 4 || native32(v)&eventNew == 0
@@ -205,7 +207,7 @@ func (e *effect) target(name string, revision uint32, info string) {
 	case name == "TPROXY": // the packet goes to a local socket, so the bits that the mask clears do not matter
 		e.mark |= word(1)
 	case name == "CONNMARK" && len(info) > mode && info[mode] == set:
-		e.mark |= word(0) | word(1)
+		e.connMark |= word(0) | word(1)
 	case name == "CONNMARK": // one mark copied to the other
 		e.mark |= word(1) | word(2)
 	case name == "CT" && len(info) >= 4:

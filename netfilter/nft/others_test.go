@@ -24,8 +24,8 @@ func TestWhatOthersWrite(t *testing.T) {
 		{"meta mark set meta mark | 0x4000", netfilter.Writes{Mark: 0x4000}},
 		{"meta mark set meta mark & 0xffff00ff | 0x0200", netfilter.Writes{Mark: 0xff00}},
 		{"meta mark set meta mark ^ 0x3", netfilter.Writes{Mark: 0x3}},
-		{"ct mark set ct mark | 0x8", netfilter.Writes{Mark: 0x8}},
-		{"ct mark set meta mark", netfilter.Writes{Mark: allBits}},
+		{"ct mark set ct mark | 0x8", netfilter.Writes{ConnMark: 0x8}},
+		{"ct mark set meta mark", netfilter.Writes{ConnMark: allBits}},
 		{"meta mark set ct mark & 0xff", netfilter.Writes{Mark: allBits}},
 		{"meta mark set ip saddr map { 10.0.0.1 : 0x5 }", netfilter.Writes{Mark: allBits}},
 		{"meta mark set meta mark map { 0x1 : 0x100 }", netfilter.Writes{Mark: allBits}},
@@ -40,7 +40,7 @@ func TestWhatOthersWrite(t *testing.T) {
 		{"ct mark != 0 ip saddr 10.0.0.1 drop", netfilter.Writes{}},
 		{"-t mangle -A PREROUTING -j MARK --set-xmark 0x400/0xf00", netfilter.Writes{Mark: 0xf00}},
 		{"-t mangle -A PREROUTING -j MARK --or-mark 0x2000", netfilter.Writes{Mark: 0x2000}},
-		{"-t mangle -A PREROUTING -j CONNMARK --set-xmark 0x1/0x3", netfilter.Writes{Mark: 0x3}},
+		{"-t mangle -A PREROUTING -j CONNMARK --set-xmark 0x1/0x3", netfilter.Writes{ConnMark: 0x3}},
 		{"-t mangle -A PREROUTING -j CONNMARK --restore-mark --nfmask 0xf0 --ctmask 0xf", netfilter.Writes{Mark: 0xff}},
 		{"-t mangle -A PREROUTING -p tcp -j TPROXY --on-port 1 --tproxy-mark 0x539/0xfff", netfilter.Writes{Mark: 0x539}},
 		{"-t raw -A PREROUTING -j CT --zone 7", netfilter.Writes{Zones: []uint16{7}}},
@@ -66,7 +66,7 @@ func TestWhatOthersWrite(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			var want []netfilter.Writes
-			if c.want.Mark != 0 || c.want.Zones != nil || c.want.MutesNew {
+			if c.want.Mark|c.want.ConnMark != 0 || c.want.Zones != nil || c.want.MutesNew {
 				want = []netfilter.Writes{c.want}
 			}
 			got, err := Others()
