@@ -20,7 +20,7 @@ func TestTheHostsDNATOpensNothingAtAVIP(t *testing.T) {
 	container := unselected(1)
 	w.accepts(container)
 	w.nft("n1", fmt.Sprintf(`table inet published {
-		chain marks { type filter hook prerouting priority -160; th dport %d ct mark set 0x1000; }
+		chain marks { type filter hook prerouting priority -160; udp dport %d ct mark set 0x1000 meta mark set 1; }
 		chain ports { type nat hook prerouting priority -110; th dport %[1]d dnat ip to %s; th dport %[1]d dnat ip6 to %[3]s; }
 	}`, bystanderPort, w.addrOf(container), lab.Twin(w.addrOf(container))))
 	w.connectsInBothFamilies(lab.Router, families[0].node(1))

@@ -1,6 +1,10 @@
 package snat
 
-import nf "github.com/sallyport/sallyport/netfilter"
+import (
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/tunnel"
+)
 
 // unmatched is the chain for the packets to a VIP that belong to no pod's connection and to no callback.
 const unmatched = "unmatched"
@@ -8,11 +12,11 @@ const unmatched = "unmatched"
 // closedRules keep such packets from the host's DNAT. Published ports and NodePorts match every local address, and
 // would take a packet past the input chain.
 type closedRules struct {
-	inner, forward []nf.Rule
-	chains         []nf.Chain
+	restore, inner, forward []nf.Rule
+	chains                  []nf.Chain
 }
 
-func closedRulesOf(cfg Config, v6 bool) (c closedRules) {
+func closedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.Way) (c closedRules) {
 	none := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	down := cfg.ReplyMark()
 	rules := []nf.Rule{
@@ -26,6 +30,18 @@ func closedRulesOf(cfg Config, v6 bool) (c closedRules) {
 			Match: nf.Match{Zone: cfg.Zone, DNATed: true, Unconfirmed: true, NotIn: cfg.Tunnel.Device, NotOut: cfg.Tunnel.Device}, Count: RefusedUnmatched, Action: nf.Drop{},
 			Why: "the host publishes the health port too",
 		}}
+	}
+	restore := func(to nf.Match) {
+		to.NotMark = &down
+		to.Zone = cfg.Zone
+		to.NotIn = cfg.Tunnel.Device
+		c.restore = append(c.restore, nf.Rule{Match: to, Action: nf.SetMark(down), Why: "the host has overwritten the fwmark"})
+	}
+	restore(nf.Match{DstSet: vipSet})
+	for _, v := range vips {
+		if block, has := blocks[v.VIP]; has {
+			restore(nf.Match{DstNet: block})
+		}
 	}
 	c.inner = []nf.Rule{{Match: nf.Match{Mark: &down, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}}}
 	c.chains = []nf.Chain{{Name: unmatched, Rules: append(rules, nf.Rule{Count: RefusedUnmatched, Action: nf.Drop{}})}}
