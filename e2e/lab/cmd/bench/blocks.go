@@ -71,7 +71,7 @@ func (b *bench) blocks(ctx context.Context) (string, error) {
 }
 
 func (l *tenantLab) figures() []float64 {
-	return []float64{1e3 * l.gaps.median(), 100 * l.idle.cpu.median(), 1e6 * l.there.median(), 1e6 * l.back.median(), 1e6 * l.connect.median()}
+	return []float64{1e3 * l.gaps.median(), 100 * l.idle.cpu.median(), 1e6 * l.there.median(), 1e6 * l.back.median(), 1e6 * l.turnTimes.connect.median()}
 }
 
 func (l *tenantLab) row(base *tenantLab, columns []string) []string {
@@ -112,10 +112,10 @@ func (b *bench) measureTenantLabs(ctx context.Context, labs []*tenantLab) (err e
 	if err := inTurns("sockets", 1, func(l *tenantLab) error { return l.open(false) }); err != nil {
 		return err
 	}
-	if err := inTurns("packets", b.trials, func(l *tenantLab) error { return l.round() }); err != nil {
+	if err := inTurns("packets", b.trials, func(l *tenantLab) error { return l.round(pathExchanges) }); err != nil {
 		return err
 	}
-	if err := inTurns("connections", b.trials, func(l *tenantLab) error { return l.connections() }); err != nil {
+	if err := inTurns("connections", b.trials, func(l *tenantLab) error { return l.connections(pathConnects) }); err != nil {
 		return err
 	}
 	return inTurns("failovers", b.trials, func(l *tenantLab) error { return l.failOver(ctx) })

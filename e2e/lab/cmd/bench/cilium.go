@@ -27,7 +27,8 @@ func (b *bench) cilium(ctx context.Context) (text string, _ error) {
 			{title: "with an agent", way: beside, targets: []float64{1.07}},
 			{title: "with an agent, and a route with an FQDN destination", way: named, targets: []float64{1.07}},
 		}},
-		{title: "a steered pod: CPU time, µs", selected: true, columns: datagramAndHTTPS, callers: []*caller{
+		{title: "a steered pod: CPU time, µs, and to hand-made", selected: true, columns: datagramAndHTTPS, callers: []*caller{
+			{title: "hand-made, behind a bridge", way: b.way(handMade)},
 			{title: "behind a bridge, `--fast-path=false`", way: bridge},
 			{title: "behind the stand-in", way: beside},
 		}},

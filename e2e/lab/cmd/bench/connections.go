@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"runtime"
 	"slices"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -30,26 +29,24 @@ type caller struct {
 	place       place
 	targets     []float64 // of the ratios, by column
 
-	*pair
-	ours    bool     // its lab runs Sallyport
-	columns []trials // CPU time in seconds
+	columns []compared // CPU time; nil until it is measured
 }
 
 // column is a figure of each caller.
 type column struct {
-	title   string
-	rounds  int // for each trial
-	measure func(*pair) (float64, error)
-	// eventless measurements cause no conntrack events, so all labs can take turns, which cancels the machine's slow spells.
-	eventless bool
+	title string
+	trial trial
 }
+
+// trial measures a pair and its baseline in turns, and returns the times of both.
+type trial func(ctx context.Context, pairs [2]*pair) ([2]trials, error)
 
 var datagramAndHTTPS = []column{
-	{title: "datagram there and back", rounds: 10, measure: kernelsAlone(51, (*pair).datagram), eventless: true},
-	{title: "HTTPS connection", rounds: 10, measure: kernelsAlone(9, (*pair).https)},
+	{title: "datagram there and back", trial: kernelsAlone(turnOfPackets, (*pair).datagram)},
+	{title: "HTTPS connection", trial: kernelsAlone(turnOfHTTPS, (*pair).https)},
 }
 
-// costTable compares callers with the first one of their address family.
+// costTable compares callers with the first one of their address family, whose lab runs no programs.
 type costTable struct {
 	title    string
 	selected bool
@@ -57,21 +54,23 @@ type costTable struct {
 	callers  []*caller
 }
 
-// kernelsAlone returns a measurement of the median of n repetitions, with the lab's processes paused.
-func kernelsAlone(n int, once func(*pair) (float64, error)) func(*pair) (float64, error) {
-	return func(p *pair) (float64, error) {
-		took, err := make(trials, n), p.rest()
-		for i := 0; i < n && err == nil; i++ {
-			took[i], err = once(p)
-		}
-		return took.median(), errors.Join(err, p.resume())
+// kernelsAlone returns a trial whose turns are the median of n repetitions, with the lab's processes paused.
+func kernelsAlone(n int, once func(*pair) (float64, error)) trial {
+	return func(ctx context.Context, pairs [2]*pair) (turns [2]trials, err error) {
+		err = pairs[0].takeTurns(ctx, func(path int) (err error) {
+			took := make(trials, n)
+			for i := 0; i < n && err == nil; i++ {
+				took[i], err = once(pairs[path])
+			}
+			turns[path] = append(turns[path], took.median())
+			return err
+		})
+		return turns, err
 	}
 }
 
 func (b *bench) costTables() []costTable {
-	named := func(name string) way {
-		return b.ways()[slices.IndexFunc(b.ways(), func(v way) bool { return v.name == name })]
-	}
+	named := b.way
 	bare := way{name: "bare", suffix: "n", make: func(*world) error { return nil }}
 	unused := way{name: "unused", suffix: "u", make: func(w *world) error {
 		return errors.Join(w.Annotate(pod(plainNode), ""), w.StartAll(), w.seen(pod(1)), lab.Await(patience, w.ready(lab.Agent, plainNode)))
@@ -79,9 +78,8 @@ func (b *bench) costTables() []costTable {
 	https := costTable{
 		title: "one HTTPS connection: CPU time, µs, and to hand-made", selected: true,
 		columns: []column{
-			{title: "kernels alone", rounds: 10, measure: kernelsAlone(9, (*pair).https)},
-			{title: "with the processes, high rate", rounds: 1, measure: func(p *pair) (float64, error) { return p.withProcesses(atOnce, p.inStep) }},
-			{title: fmt.Sprintf("with the processes, %d per second", perSecond), rounds: 1, measure: func(p *pair) (float64, error) { return p.withProcesses(perSecond, p.paced) }},
+			{title: "kernels alone", trial: kernelsAlone(turnOfHTTPS, (*pair).https)},
+			{title: "with the processes, high rate", trial: atHighRate},
 		},
 		callers: []*caller{
 			{name: "https", title: "hand-made", way: named(handMade)},
@@ -110,8 +108,7 @@ func (b *bench) costTables() []costTable {
 // connectionCosts measures the CPU time of short connections, of selected pods and of others.
 func (b *bench) connectionCosts(ctx context.Context) (text string, _ error) {
 	for _, t := range b.costTables() {
-		t.callers = slices.DeleteFunc(t.callers, func(c *caller) bool { return !b.wants(c.name) })
-		if len(t.callers) == 0 {
+		if len(b.wanted(t)) == 0 {
 			continue
 		}
 		if accountsSoftirqs() {
@@ -157,75 +154,61 @@ func (w *world) node(p place) (int, error) {
 	return holder, err
 }
 
+func (t costTable) base(c *caller) *caller {
+	return t.callers[slices.IndexFunc(t.callers, func(b *caller) bool { return b.way.base() == c.way.base() })]
+}
+
+// wanted returns the callers that are to be compared with a baseline.
+func (b *bench) wanted(t costTable) []*caller {
+	return slices.DeleteFunc(slices.Clone(t.callers), func(c *caller) bool { return c == t.base(c) || (c.name != "" && !b.wants(c.name)) })
+}
+
 // fill measures the table's callers.
 func (b *bench) fill(ctx context.Context, t costTable) error {
-	var labs [][]*caller
-	for _, c := range t.callers {
-		c.columns = make([]trials, len(t.columns))
-		if i := slices.IndexFunc(labs, func(l []*caller) bool { return l[0].way.name == c.way.name }); i >= 0 {
-			labs[i] = append(labs[i], c)
-		} else {
-			labs = append(labs, []*caller{c})
-		}
+	callers := b.wanted(t)
+	for _, c := range callers {
+		c.columns = make([]compared, len(t.columns))
+		t.base(c).columns = make([]compared, len(t.columns))
 	}
-	if slices.ContainsFunc(t.columns, func(c column) bool { return c.eventless }) {
-		if err := b.fillFromLabs(ctx, t, labs, b.trials, true); err != nil {
-			return err
-		}
-	}
-	return oneLabAtATime(len(labs), b.trials, func(i, share int) error { return b.fillFromLabs(ctx, t, labs[i:i+1], share, false) })
+	return oneLabAtATime(len(callers), b.trials, func(i, share int) error { return b.compare(ctx, t, callers[i], share) })
 }
 
 // open opens the caller's sockets.
-func (c *caller) open(w *world, selected bool, port uint16) error {
+func (c *caller) open(w *world, selected bool) (*pair, error) {
 	j, err := w.node(c.place)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	from, to := pod(j), w.partner()
-	if !selected {
-		from, to = unselected(j), lab.PublicAddr
+	if selected {
+		return w.pair(pod(j), netip.AddrPortFrom(w.partner(), pathPort))
 	}
-	c.ours = len(w.programs()) > 0
-	c.pair, err = w.pair(from, netip.AddrPortFrom(to, port))
-	return err
+	return w.pair(unselected(j), netip.AddrPortFrom(lab.PublicAddr, pathPort))
 }
 
-// fillFromLabs builds the labs, measures their callers in turn, and removes the labs. It fills either the eventless
-// columns or the others.
-func (b *bench) fillFromLabs(ctx context.Context, t costTable, labs [][]*caller, share int, eventless bool) (err error) {
-	for _, callers := range labs {
-		progress("path: %d trials in the lab for %s", share, callers[0].title)
+// compare builds the labs of a caller and of its baseline, measures them in turns, and removes them.
+func (b *bench) compare(ctx context.Context, t costTable, c *caller, share int) (err error) {
+	progress("path: %d trials in the lab for %s", share, c.title)
+	base := t.base(c)
+	var pairs [2]*pair
+	for i, c := range []*caller{c, base} {
 		var w *world
-		if w, err = b.fourNodes(callers[0].way, "--timing", "wan"); err != nil { // pauses move no VIP
+		if w, err = b.fourNodes(c.way, "--timing", "wan"); err != nil { // pauses move no VIP
 			return err
 		}
 		defer func() { err = errors.Join(err, w.Close()) }()
-		for i, c := range callers {
-			if err := c.open(w, t.selected, pathPort+uint16(i)); err != nil {
-				return err
-			}
-			defer c.close()
+		if pairs[i], err = c.open(w, t.selected); err != nil {
+			return err
 		}
+		defer pairs[i].close()
 	}
-	callers := slices.Concat(labs...)
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	for n := range share {
-		for k, col := range t.columns {
-			if col.eventless != eventless {
-				continue
+	for k, col := range t.columns {
+		for range share {
+			times, err := col.trial(ctx, pairs)
+			if err != nil {
+				return fmt.Errorf("%s, %s: %w\n%s", c.title, col.title, err, pairs[0].LogTails(10))
 			}
-			for round := range col.rounds {
-				for i := range callers {
-					c := callers[(i+n+round)%len(callers)]
-					used, err := col.measure(c.pair)
-					if err = errors.Join(err, ctx.Err()); err != nil {
-						return fmt.Errorf("%s, %s: %w\n%s", c.title, col.title, err, c.LogTails(10))
-					}
-					c.columns[k] = append(c.columns[k], used)
-				}
-			}
+			c.columns[k].add(times[0], times[1])
+			base.columns[k].add(times[1], nil)
 		}
 	}
 	return nil
@@ -237,15 +220,18 @@ func (t costTable) text() string {
 		rows[0] = append(rows[0], col.title)
 	}
 	for _, c := range t.callers {
-		base := t.callers[slices.IndexFunc(t.callers, func(b *caller) bool { return b.way.base() == c.way.base() })]
+		if c.columns == nil {
+			continue
+		}
+		base := t.base(c)
 		row := []string{c.title}
 		for k, used := range c.columns {
-			cell := fmt.Sprintf("%.0f", 1e6*used.median())
-			if ratios := used.against(base.columns[k]); !base.ours && base != c {
-				cell += "; " + ratios.inRange()
-				if k < len(c.targets) {
-					progress("%s, %s: %s", c.title, t.columns[k].title, ratios.atMost(c.targets[k]))
-				}
+			cell := fmt.Sprintf("%.0f", used.micros(base.columns[k]))
+			if base != c {
+				cell += "; " + used.ratios.inRange()
+			}
+			if k < len(c.targets) {
+				progress("%s, %s: %s", c.title, t.columns[k].title, used.ratios.atMost(c.targets[k]))
 			}
 			row = append(row, cell)
 		}

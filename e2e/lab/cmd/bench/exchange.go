@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -175,25 +176,29 @@ func (p *pair) https() (float64, error) {
 }
 
 const (
-	atOnce     = 200 // connections in step
+	atOnce     = 20 * turnsPerTrial // connections in step
 	perSecond  = 50
 	digestTime = 150 * time.Millisecond // for the processes to replicate a flight
 )
 
-// inStep carries the exchanges flight by flight. The processes are paused during a flight, so they find its events in
-// one batch, as at several thousand connections per second.
-func (p *pair) inStep(all []*exchange) error {
+// inStep carries the exchanges of this lab and of its baseline flight by flight. The processes are paused during a flight,
+// so they find its events in one batch, as at several thousand connections per second.
+func (p *pair) inStep(ctx context.Context, all [2][]*exchange) error {
 	for range flights {
-		err := p.rest()
-		for _, e := range all {
-			if err == nil {
-				err = e.next()
+		left := all
+		err := p.takeTurns(ctx, func(path int) error {
+			n := len(all[path]) / turnsPerTrial
+			for _, e := range left[path][:n] {
+				if err := e.next(); err != nil {
+					return err
+				}
 			}
-		}
-		if err = errors.Join(err, p.resume()); err != nil {
+			left[path] = left[path][n:]
+			return nil
+		})
+		if err != nil {
 			return err
 		}
-		time.Sleep(digestTime)
 	}
 	return nil
 }
@@ -216,28 +221,31 @@ func (p *pair) paced(all []*exchange) error {
 	return nil
 }
 
-// withProcesses returns the CPU time of one of n exchanges, in all kernels and all of Sallyport's processes. It
-// subtracts what the processes use in the same procedure without any exchange.
-func (p *pair) withProcesses(n int, carry func([]*exchange) error) (float64, error) {
-	all, err := p.exchanges(n)
-	if err != nil {
-		return 0, err
+// atHighRate is a trial of the CPU time of one exchange, in all kernels and all of Sallyport's processes. It subtracts
+// what the processes use in the same procedure without any exchange.
+func atHighRate(ctx context.Context, pairs [2]*pair) (times [2]trials, err error) {
+	var all [2][]*exchange
+	for i, p := range pairs {
+		if all[i], err = p.exchanges(atOnce); err != nil {
+			return times, err
+		}
 	}
+	own := pairs[0]
 	used := func() (sum float64) {
-		for _, program := range p.programs() {
+		for _, program := range own.programs() {
 			sum += processTime(program.Pid)
 		}
 		return sum
 	}
 	first := used()
-	if len(p.programs()) > 0 {
-		err = carry(nil)
-	}
+	err = own.inStep(ctx, [2][]*exchange{})
 	second := used()
-	err = errors.Join(err, carry(all))
-	sum := used() - second - (second - first)
-	for _, e := range all {
-		sum += e.used
+	err = errors.Join(err, own.inStep(ctx, all))
+	for i, sum := range [2]float64{used() - second - (second - first), 0} {
+		for _, e := range all[i] {
+			sum += e.used
+		}
+		times[i] = trials{sum / atOnce}
 	}
-	return sum / float64(n), err
+	return times, err
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
-	"runtime"
 	"slices"
 	"time"
 
@@ -20,6 +19,8 @@ const (
 	pathExchanges = 500
 	pathConnects  = 50
 	pathLarge     = 60_000 // bytes that TCP makes one packet of
+	// warmUpTrials are not counted. During them, the programs move the flows to the fast path.
+	warmUpTrials = 2
 	// pathPort is a pair of sockets of this program at the partner's.
 	pathPort = 9011
 )
@@ -71,8 +72,11 @@ type stretch struct {
 	from                      *netns.NS
 	to                        netip.AddrPort
 
-	there, back, large, connect trials // medians of rounds, seconds
+	turnTimes
 }
+
+// turnTimes has the median of each turn, in seconds.
+type turnTimes struct{ there, back, both, large, connect trials }
 
 // path measures what a packet costs, and then what a whole connection costs.
 func (b *bench) path(ctx context.Context) (string, error) {
@@ -84,29 +88,41 @@ func (b *bench) path(ctx context.Context) (string, error) {
 	return packets + connections, err
 }
 
+// packetCost is a row of the table of packets.
+type packetCost struct{ there, back, both, large, connect compared }
+
+func (c *packetCost) add(own, base turnTimes) {
+	c.there.add(own.there, base.there)
+	c.back.add(own.back, base.back)
+	c.both.add(own.both, base.both)
+	c.large.add(own.large, base.large)
+	c.connect.add(own.connect, base.connect)
+}
+
 // packetCosts measures the time of one send, which holds all that the
 // kernel does with the packet and nothing that other work on the machine does.
 func (b *bench) packetCosts(ctx context.Context) (string, error) {
-	measured := slices.DeleteFunc(append(slices.Insert(b.ways(), 2, byHand), called, manyVIPs), func(v way) bool { return !b.wants(v.name) })
+	all := append(slices.Insert(b.ways(), 2, byHand), called, manyVIPs)
+	measured := slices.DeleteFunc(slices.Clone(all), func(v way) bool { return !b.wants(v.name) || v.name == v.base() })
 	if len(measured) == 0 {
 		return "", nil
 	}
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	results, err := b.sendPackets(ctx, measured)
-	if err != nil {
-		return "", err
+	results := map[string]*packetCost{}
+	for _, v := range measured {
+		results[v.name] = &packetCost{}
+		results[v.base()] = &packetCost{}
 	}
-	err = oneLabAtATime(len(measured), b.trials, func(i, share int) error {
-		medians, err := b.shakeHands(ctx, measured[i], share)
-		result := results[measured[i].name]
-		result.connect = append(result.connect, medians...)
+	err := oneLabAtATime(len(measured), b.trials, func(i, share int) error {
+		v := measured[i]
+		own, base, err := b.sendPackets(ctx, v, share)
+		results[v.name].add(own, base)
+		results[v.base()].add(base, turnTimes{})
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
-	return pathText(measured, results), nil
+	return pathText(all, results), nil
 }
 
 // stretch builds a way's lab, and opens its sockets.
@@ -128,63 +144,37 @@ func (b *bench) stretch(v way) (*stretch, error) {
 	return s, nil
 }
 
-// sendPackets measures the packets of all ways in alternation, and removes their labs.
-func (b *bench) sendPackets(ctx context.Context, measured []way) (_ map[string]*stretch, err error) {
-	results := map[string]*stretch{}
-	defer func() {
-		for _, s := range results {
-			err = errors.Join(err, s.close())
+// sendPackets builds the labs of a way and of its baseline, measures them in turns, and removes them.
+func (b *bench) sendPackets(ctx context.Context, v way, share int) (own, base turnTimes, err error) {
+	var paths [2]*stretch
+	for i, v := range []way{v, b.way(v.base())} {
+		if paths[i], err = b.stretch(v); err != nil {
+			return own, base, err
 		}
-	}()
-	for _, v := range measured {
-		s, err := b.stretch(v)
-		if err != nil {
-			return nil, err
-		}
-		results[v.name] = s
+		defer func() { err = errors.Join(err, paths[i].close()) }()
 	}
-	for n := range b.trials {
-		for i := range measured {
-			v := measured[(i+n)%len(measured)]
-			s := results[v.name]
-			if err := errors.Join(ctx.Err(), beStill(results, s.round), wait(ctx, stir)); err != nil {
-				return nil, fmt.Errorf("round %d of %s: %w\n%s", n+1, v.title, err, s.LogTails(10))
+	for n := range warmUpTrials + share {
+		if n == warmUpTrials {
+			paths[0].turnTimes = turnTimes{}
+			paths[1].turnTimes = turnTimes{}
+		}
+		for _, turn := range []func(int) error{
+			func(i int) error { return paths[i].round(turnOfPackets) },
+			func(i int) error { return paths[i].connections(turnOfHandshakes) },
+		} {
+			if err := paths[0].takeTurns(ctx, turn); err != nil {
+				return own, base, fmt.Errorf("%s: %w\n%s", v.title, err, paths[0].LogTails(10))
 			}
 		}
-		progress("path %d/%d", n+1, b.trials)
 	}
-	return results, nil
+	own = paths[0].turnTimes
+	base = paths[1].turnTimes
+	progress("path: datagrams %s, connections %s", own.both.against(base.both).inRange(), own.connect.against(base.connect).inRange())
+	return own, base, nil
 }
 
-// shakeHands builds a way's lab, returns the median of each round of connections, and removes the lab.
-func (b *bench) shakeHands(ctx context.Context, v way, rounds int) (_ trials, err error) {
-	s, err := b.stretch(v)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, s.close()) }()
-	for range rounds {
-		if err := errors.Join(ctx.Err(), beStill(map[string]*stretch{v.name: s}, s.connections), wait(ctx, stir)); err != nil {
-			return nil, fmt.Errorf("connections of %s: %w\n%s", v.title, err, s.LogTails(10))
-		}
-	}
-	return s.connect, nil
-}
-
-// stir is how long all programs run between two measurements, and hear each other.
-const stir = 50 * time.Millisecond
-
-// beStill measures while no program of any lab runs, which takes a small part of a lease.
-func beStill(all map[string]*stretch, measure func() error) error {
-	var errs []error
-	for _, s := range all {
-		errs = append(errs, s.rest())
-	}
-	errs = append(errs, measure())
-	for _, s := range all {
-		errs = append(errs, s.resume())
-	}
-	return errors.Join(errs...)
+func (b *bench) way(name string) way {
+	return b.ways()[slices.IndexFunc(b.ways(), func(v way) bool { return v.name == name })]
 }
 
 // open the sockets, of a pod and of the partner.
@@ -265,11 +255,11 @@ func (s *stretch) close() error {
 	return s.Close()
 }
 
-// round takes the median of many datagrams to and fro, and of large packets.
-func (s *stretch) round() error {
+// round takes the median of n datagrams to and fro, and of large packets.
+func (s *stretch) round(n int) error {
 	var there, back trials
 	message := make([]byte, 64)
-	for range pathExchanges {
+	for range n {
 		began := time.Now()
 		_, err := unix.Write(s.asker, message)
 		there.add(time.Since(began))
@@ -290,21 +280,22 @@ func (s *stretch) round() error {
 			return fmt.Errorf("receive the answer: %w", err)
 		}
 	}
-	large, err := s.carry()
+	large, err := s.carry(n)
 	if err != nil {
 		return err
 	}
 	s.there = append(s.there, there.median())
 	s.back = append(s.back, back.median())
+	s.both = append(s.both, there.median()+back.median())
 	s.large = append(s.large, large.median())
 	return nil
 }
 
-// connections takes the median of many handshakes.
-func (s *stretch) connections() error {
+// connections takes the median of n handshakes.
+func (s *stretch) connections(n int) error {
 	var connect trials
-	err := s.from.Do(func() error {
-		for range pathConnects {
+	shakeHands := func() error {
+		for range n {
 			began := time.Now()
 			if err := connectOnce(s.to); err != nil {
 				return err
@@ -317,16 +308,17 @@ func (s *stretch) connections() error {
 			unix.Close(fd)
 		}
 		return nil
-	})
-	s.connect = append(s.connect, connect.median())
+	}
+	err := s.from.Do(func() error { return onOneCPU(shakeHands) }) // Do uses another thread
+	s.turnTimes.connect = append(s.turnTimes.connect, connect.median())
 	return err
 }
 
 // carry writes as much as TCP makes one packet of and reads it, each time: the packet's way, that of what
 // acknowledges it, and two copies of the bytes.
-func (s *stretch) carry() (took trials, _ error) {
+func (s *stretch) carry(n int) (took trials, _ error) {
 	message := make([]byte, pathLarge)
-	for range pathExchanges {
+	for range n {
 		began := time.Now()
 		if _, err := unix.Write(s.stream, message); err != nil {
 			return nil, fmt.Errorf("write %d bytes: %w", len(message), err)
@@ -346,18 +338,24 @@ func (s *stretch) carry() (took trials, _ error) {
 	return took, nil
 }
 
-func pathText(measured []way, results map[string]*stretch) string {
+func pathText(ways []way, results map[string]*packetCost) string {
 	rows := [][]string{{
-		"median / p95, µs", "there", "back", "large packet", "connection", "both ways to hand-made", "large packet to hand-made", "connection to hand-made",
+		"median, µs", "there", "back", "large packet", "connection", "both ways to hand-made", "large packet to hand-made", "connection to hand-made",
 	}}
-	cell := func(t trials) string { return fmt.Sprintf("%.1f / %.1f", 1e6*t.median(), 1e6*t.quantile(.95)) }
-	for _, v := range measured {
-		s := results[v.name]
-		row := []string{v.title, cell(s.there), cell(s.back), cell(s.large), cell(s.connect), "-", "-", "-"}
-		if base := results[v.base()]; base != nil && base != s {
-			row[5] = fmt.Sprintf("%.2f", (s.there.median()+s.back.median())/(base.there.median()+base.back.median()))
-			row[6] = s.large.against(base.large).inRange()
-			row[7] = s.connect.against(base.connect).inRange()
+	for _, v := range ways {
+		c := results[v.name]
+		if c == nil {
+			continue
+		}
+		base := results[v.base()]
+		row := []string{v.title}
+		for _, took := range []float64{c.there.micros(base.there), c.back.micros(base.back), c.large.micros(base.large), c.connect.micros(base.connect)} {
+			row = append(row, fmt.Sprintf("%.1f", took))
+		}
+		if c == base {
+			row = append(row, "-", "-", "-")
+		} else {
+			row = append(row, c.both.ratios.inRange(), c.large.ratios.inRange(), c.connect.ratios.inRange())
 		}
 		rows = append(rows, row)
 	}
