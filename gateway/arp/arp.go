@@ -2,6 +2,7 @@
 package arp
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/gateway/nexthop"
 	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/announce"
@@ -29,18 +31,21 @@ type Announcer struct {
 	*Station
 	relay    *relay.Relay
 	nextHops *nexthop.Watch
+	spares   *spares
 	blocks   map[netip.Addr]*announce.Block // by VIP
 	// lingering counts the relays that stay up after a handover, because packets may still arrive here.
 	lingering sync.WaitGroup
 }
 
-// New returns an Announcer. Port is the tunnel's UDP port.
-func New(env owner.Env, port uint16, nextHops *nexthop.Watch) (*Announcer, error) {
+// New returns an Announcer. Port is the tunnel's UDP port, and zone is the gateway's conntrack zone.
+func New(env owner.Env, port, zone uint16, nextHops *nexthop.Watch) (*Announcer, error) {
 	r, err := relay.New(env.Host, env.VIPs, port, env.Log)
 	if err != nil {
 		return nil, err
 	}
 	a := &Announcer{Station: NewStation(env, r), relay: r, nextHops: nextHops}
+	a.spares = &spares{env: env, connections: connections{zone: zone}, held: map[netip.Addr]*tenure{}}
+	a.conflicts.yields = a.spares.yields
 	a.addBlocks()
 	return a, nil
 }
@@ -51,11 +56,15 @@ func (a *Announcer) Start(context.Context) error { return a.relay.Remove() }
 // Run implements owner.Announcer.
 func (a *Announcer) Run(ctx context.Context) error {
 	defer a.relay.Stop()
+	defer a.spares.watching.Wait()
 	return a.Station.Run(ctx)
 }
 
 // Claim implements owner.Announcer.
 func (a *Announcer) Claim(v vip.VIP) error {
+	if !a.spares.claim(v) {
+		return cmp.Or(a.takeOff(v), owner.ErrWithheld)
+	}
 	if a.env.Election.State(v.Addr).Offered {
 		if err := a.relay.Expect(v); err != nil {
 			a.env.Log.Warn("cannot enlarge the neighbour queue: a handover may drop packets", "vip", v.Addr, "error", err)
@@ -70,8 +79,19 @@ func (a *Announcer) Claim(v vip.VIP) error {
 
 // Release implements owner.Announcer.
 func (a *Announcer) Release(v vip.VIP) error {
+	a.spares.release(v)
+	return a.takeOff(v)
+}
+
+func (a *Announcer) takeOff(v vip.VIP) error {
 	a.nextHops.Release(v)
 	return a.Station.Release(v)
+}
+
+// Describe implements owner.Announcer.
+func (a *Announcer) Describe(status *host.Status) {
+	a.Station.Describe(status)
+	a.spares.describe(status)
 }
 
 // Unfit implements owner.Announcer. A link is all that ARP needs, and the owner watches that.

@@ -23,11 +23,12 @@ func (a *Announcer) addBlocks() {
 // Block returns nil unless the VIP moves by ARP or NDP, and has a block.
 func (a *Announcer) Block(vip netip.Addr) *announce.Block { return a.blocks[vip] }
 
-// Learn takes note of the addresses that routes name in blocks.
+// Learn takes note of the VIPs that routes use, and of the addresses that they name in blocks.
 func (a *Announcer) Learn(plan cluster.Plan) {
 	for vip, b := range a.blocks {
 		b.Name(plan.InBlock(vip))
 	}
+	a.spares.learn(plan.VIPs)
 }
 
 // Count takes note of the source addresses that have connections.

@@ -32,6 +32,8 @@ type conflicts struct {
 	now   func() time.Duration // CLOCK_BOOTTIME
 	// defend announces the VIP.
 	defend func(v vip.VIP)
+	// yields reports whether the VIP is left to a host that claims it. It may be nil.
+	yields func(v vip.VIP) bool
 	log    *slog.Logger
 
 	mu   sync.Mutex
@@ -104,7 +106,7 @@ func (c *conflicts) note(found layer2.Conflict) {
 		return
 	}
 	for _, v := range c.vips {
-		if !slices.Contains(v.Addrs(), found.Addr) {
+		if !slices.Contains(v.Addrs(), found.Addr) || (c.yields != nil && c.yields(v)) {
 			continue
 		}
 		foreign, announce := c.judge(v, found, since)

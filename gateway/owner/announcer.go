@@ -24,7 +24,7 @@ type Announcer interface {
 	Run(ctx context.Context) error
 	// Unfit returns why this host cannot announce the VIP now, or "". Env.Changed reports a change.
 	Unfit(v vip.VIP) string
-	// Claim puts the VIP on this host. It must return within a second, and so leaves slow work to Run.
+	// Claim puts the VIP on this host. It must return within a second, and so leaves slow work to Run. See also ErrWithheld.
 	Claim(v vip.VIP) error
 	// Release undoes Claim, also a failed one.
 	Release(v vip.VIP) error
@@ -35,6 +35,9 @@ type Announcer interface {
 	// Describe adds to a status that already lists the VIPs.
 	Describe(s *host.Status)
 }
+
+// ErrWithheld is the result of a Claim that has left the VIP off this host on purpose. It is no failure: the lease goes on.
+var ErrWithheld = errors.New("the VIP is withheld")
 
 // Election is what an Announcer may know of the election, and ask of it.
 type Election interface {
@@ -57,7 +60,8 @@ type Env struct {
 	Fence    *fence.Fence
 	Election Election
 	Lease    time.Duration
-	Changed  func() // tells the election that the answer of Unfit has changed
+	Changed  func()               // tells the election that the answer of Unfit has changed
+	Reclaim  func(vip netip.Addr) // has Claim called again if the VIP is held; it does not block
 	Log      *slog.Logger
 }
 
@@ -67,6 +71,7 @@ func Announce[A Announcer](o *Owner, takes func(vip.VIP) bool, build func(Env) (
 	a, err := build(Env{
 		VIPs: vips, Current: o.watch.current, OnMove: o.OnMove,
 		Host: o.cfg.Host, Fence: o.cfg.Fence, Election: o, Lease: o.lease, Changed: o.watch.changed, Log: o.log,
+		Reclaim: func(vip netip.Addr) { o.keeper.announce(vip.String()) },
 	})
 	if err != nil {
 		return a, err

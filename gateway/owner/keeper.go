@@ -165,7 +165,7 @@ func (k *keeper) claim(p *vipState) {
 	err := k.claimer.Claim(p.vip)
 	k.mu.Lock()
 	fresh, recovered, pause := p.noteClaim(k.now(), err)
-	if err == nil {
+	if err == nil || p.withheld {
 		k.noteProgress()
 	}
 	k.mu.Unlock()

@@ -12,7 +12,7 @@ func (k *keeper) reclaimMissing(addrs []netip.Addr) {
 	defer k.mu.Unlock()
 	for _, p := range k.states {
 		missing := slices.DeleteFunc(p.vip.Addrs(), func(a netip.Addr) bool { return slices.Contains(addrs, a) })
-		if len(missing) == 0 || !p.claimed || p.withdrawn || p.until <= k.now() {
+		if len(missing) == 0 || !p.claimed || p.withdrawn || (p.withheld && !p.busy) || p.until <= k.now() {
 			continue
 		}
 		p.reclaim = true

@@ -23,6 +23,7 @@ type vipState struct {
 	reclaim bool // the address must be put back
 	// withdrawn is true while the address is off on purpose although the VIP is held.
 	withdrawn bool
+	withheld  bool          // the last claim returned ErrWithheld
 	warnAfter time.Duration // no further warning about a removed address before this time
 	// busy is true while the address is being added or removed.
 	busy      bool
@@ -114,7 +115,8 @@ func (p *vipState) begin(now time.Duration) {
 // failures, and how long to leave the VIP to other replicas.
 func (p *vipState) noteClaim(now time.Duration, err error) (fresh, recovered bool, pause time.Duration) {
 	p.busy = false
-	if err == nil {
+	p.withheld = errors.Is(err, ErrWithheld)
+	if err == nil || p.withheld {
 		recovered = p.tries != nil
 		p.tries, p.failed = nil, ""
 		return false, recovered, 0

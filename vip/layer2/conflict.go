@@ -170,6 +170,11 @@ const probeCount = 3
 // Probe asks the segments who has the VIP's addresses, and
 // returns the first other host that answers within wait. Waiting for its turn (see InTurn) adds to that time.
 func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Conflict, bool, error) {
+	return h.ProbeWith(ctx, v, ProbeOptions{Wait: wait})
+}
+
+// ProbeWith is Probe with options.
+func (h *Host) ProbeWith(ctx context.Context, v vip.VIP, o ProbeOptions) (Conflict, bool, error) {
 	c, err := h.ListenConflicts(v)
 	if err != nil {
 		return Conflict{}, false, fmt.Errorf("probe %s: %w", v, err)
@@ -184,6 +189,9 @@ func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Confli
 			if !got.Answered {
 				return // it may have been sent before the probe
 			}
+			if h.isMACOf(got.MAC, o.Except) {
+				return
+			}
 			select {
 			case found <- got:
 			default:
@@ -195,14 +203,14 @@ func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Confli
 		defer cancel()
 		for round := range probeCount + 1 { // the last round only listens
 			if round < probeCount {
-				if err := c.probe(ctx); err != nil {
+				if err := c.probe(ctx, o.Ordinary); err != nil {
 					return err
 				}
 			}
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(wait / time.Duration(probeCount+1)):
+			case <-time.After(o.Wait / time.Duration(probeCount+1)):
 			}
 		}
 		return nil
@@ -216,9 +224,13 @@ func (h *Host) Probe(ctx context.Context, v vip.VIP, wait time.Duration) (Confli
 	}
 }
 
-func (c *Conflicts) probe(ctx context.Context) (err error) {
+func (c *Conflicts) probe(ctx context.Context, ordinary bool) (err error) {
 	for _, e := range c.ends {
-		c.host.InTurn(ctx, e, 1, func() { err = neighbourProtocolOf(e.Addr).probe(e).send(c.host, e.Index) })
+		request := neighbourProtocolOf(e.Addr).probe(e)
+		if ordinary && e.Addr.Is4() { // the probe of IPv6 is always an ordinary solicitation
+			request = arpFrame(ARP(Request, e.MAC, c.host.addressBeside(e), nil, e.Addr))
+		}
+		c.host.InTurn(ctx, e, 1, func() { err = request.send(c.host, e.Index) })
 		if err != nil {
 			return fmt.Errorf("probe %s on %s: %w", e.Addr, e.Interface, err)
 		}

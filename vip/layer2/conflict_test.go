@@ -134,3 +134,29 @@ func TestSwitchesKnowWhereTheVIPWillBeAskedFor(t *testing.T) {
 	defer ears.Close()
 	segment.Eventually(t, "the switch has the group at the standby's port", known)
 }
+
+func TestAProbeIgnoresTheMACOfAnExceptedNeighbour(t *testing.T) {
+	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+		s := stations(t, "a", "b")
+		a := s["a"]
+		s["b"].Put(t, addr)
+		spare := vip.VIP{Addr: addr, Interface: "eth0"}
+		gateway := []netip.Addr{netip.MustParseAddr("192.0.2.77")}
+		if _, answered, err := a.ProbeWith(t.Context(), spare, ProbeOptions{Wait: 10 * time.Second, Except: gateway}); err != nil || !answered {
+			t.Fatalf("another MAC does not count (%v)", err)
+		}
+		a.Sh(t, "ip neigh add 192.0.2.77 dev eth0 lladdr "+s["b"].MAC)
+		if _, answered, err := a.ProbeWith(t.Context(), spare, ProbeOptions{Wait: 200 * time.Millisecond, Except: gateway}); err != nil || answered {
+			t.Errorf("the excepted MAC counts (%v)", err)
+		}
+	})
+}
+
+func TestAnOrdinaryProbeHasASender(t *testing.T) {
+	s := stations(t, "a", "b")
+	s["b"].Put(t, addr)
+	_, answered, err := s["a"].ProbeWith(t.Context(), v, ProbeOptions{Wait: 10 * time.Second, Ordinary: true})
+	if learnt := s["b"].Sh(t, "ip -4 neigh"); err != nil || !answered || !strings.Contains(learnt, s["a"].MAC) {
+		t.Errorf("answered: %t (%v), and the neighbour has learnt %q", answered, err, learnt)
+	}
+}

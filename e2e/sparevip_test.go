@@ -1,0 +1,178 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/e2e/lab"
+)
+
+// spareWorld has one spare VIP of each family. The occupant is a host on their network that runs no program.
+type spareWorld struct {
+	*world
+	spares []netip.Addr
+}
+
+const occupant = "n4"
+
+func newSpareWorld(t *testing.T) spareWorld {
+	if testing.Short() {
+		t.Skip("make test-all AREA=labs")
+	}
+	t.Parallel()
+	spares := []netip.Addr{theVIP.Next(), theVIP6.Next()}
+	w := spareWorld{prepareFor(t, lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, VIPs: spares, GatewayArgs: unhurried}, families), spares}
+	w.must(w.Annotate(selected(4), ""))
+	w.accepts(occupant)
+	return w
+}
+
+func (w spareWorld) startPrograms() {
+	for _, j := range w.Options.GatewayNodes {
+		_, errGateway := w.StartGateway(j)
+		_, errAgent := w.StartAgent(j)
+		w.must(errors.Join(errGateway, errAgent))
+	}
+	for _, j := range w.Options.GatewayNodes {
+		w.await(w.ready(lab.Gateway, j))
+		w.await(w.ready(lab.Agent, j))
+	}
+}
+
+func (w spareWorld) occupy() {
+	w.sh(occupant, "%s", addTwins("eth0", netip.PrefixFrom(w.spares[0], 24)))
+}
+
+// countFrames counts the frames that arrive at the occupant and match one of the rules.
+func (w spareWorld) countFrames(format string, args ...any) func() int {
+	rules := strings.ReplaceAll(fmt.Sprintf(format, args...), ";", " counter name seen;")
+	w.nft(occupant, "table netdev frames { counter seen { }; chain in { type filter hook ingress device eth0 priority 0; "+rules+" }; }")
+	return func() int {
+		listing, err := w.Exec(occupant, "nft", "list counter netdev frames seen")
+		w.must(err)
+		return w.numberAfter(listing, "packets ")
+	}
+}
+
+func (w spareWorld) areAnnounced(among ...int) {
+	for _, vip := range w.spares {
+		await.True(w.t, vip.String()+" is on its holder", func() bool {
+			listed, _ := w.Exec(lab.NodeName(w.holderOf(vip, among...)), "ip", "address")
+			return strings.Contains(listed, vip.String()+"/")
+		})
+	}
+}
+
+func (w spareWorld) areWithheld(among ...int) {
+	for _, vip := range w.spares {
+		w.says(lab.Gateway, w.holderOf(vip, among...), vip.String(), "remove it from the list")
+	}
+	w.connectsInBothFamilies(lab.Router, w.spares[0])
+}
+
+func (w spareWorld) handOverSpares() {
+	for _, vip := range w.spares {
+		w.await(func() error {
+			_, err := w.handOverOf(vip, w.holderOf(vip))
+			return err
+		})
+	}
+}
+
+func TestASpareVIPLeavesANeighbourItsAddress(t *testing.T) {
+	w := newSpareWorld(t)
+	w.occupy()
+	claims := w.countFrames("arp saddr ip %s; ip6 saddr %s;", w.spares[0], w.spares[1])
+	staysSilent := func(among ...int) {
+		await.True(t, "the holder has probed", func() bool {
+			return claims() > 0 || len(w.status(lab.Gateway, w.holderOf(w.spares[0], among...)).Problems) > 0
+		})
+		if claims() > 0 {
+			t.Fatal("a gateway has announced the neighbour's address")
+		}
+		w.areWithheld(among...)
+	}
+	w.startPrograms()
+	staysSilent()
+	for _, j := range w.Options.GatewayNodes {
+		for _, from := range []string{lab.NodeName(j), selected(j), unselected(j)} {
+			w.connectsInBothFamilies(from, w.spares[0])
+		}
+	}
+	w.handOverSpares()
+	staysSilent()
+	dead := w.holderOf(w.spares[0])
+	left := others(w.Options.GatewayNodes, dead)
+	w.must(w.gateway(dead).Kill())
+	staysSilent(left...)
+
+	w.sh(occupant, "ip address del %s/24 dev eth0; ip address del %s/120 dev eth0", w.spares[0], w.spares[1])
+	for _, vip := range w.spares {
+		await.True(t, "a note replaces the problem", func() bool {
+			s := w.status(lab.Gateway, w.holderOf(vip, left...))
+			return strings.Contains(fmt.Sprint(s.Notes), "may be rebooting") && !strings.Contains(fmt.Sprint(s.Problems), "from the list")
+		})
+	}
+	if claims() > 0 {
+		t.Fatal("a gateway has announced the address of a neighbour that may be rebooting")
+	}
+	w.payAs(w.spares...)
+	w.areAnnounced(left...)
+	for i, f := range families {
+		w.seenEventually(selected(1), f.partner, w.spares[i])
+	}
+}
+
+func TestASpareVIPYieldsToANeighbourThatBootsLater(t *testing.T) {
+	w := newSpareWorld(t)
+	// The router answers all ARP requests, as in a private VLAN.
+	w.sh(lab.Router, "sysctl -qw net.ipv4.conf.eth0.proxy_arp_pvlan=1")
+	w.startPrograms()
+	w.areAnnounced()
+	w.sh(lab.Router, "sysctl -qw net.ipv4.conf.eth0.proxy_arp_pvlan=0")
+	w.handOverSpares()
+	w.areAnnounced()
+	w.occupy()
+	w.sh(occupant, "ip neigh flush all; ping -c1 -W1 -I %s %s; ping -c1 -W1 -I %s %s; true", w.spares[0], families[0].node(254), w.spares[1], families[1].node(254))
+	w.areWithheld()
+	log, err := os.ReadFile(w.gateway(w.holderOf(w.spares[0])).Log)
+	w.must(err)
+	for _, alarm := range []string{"other software removed", "cannot claim", "another host claims"} {
+		if strings.Contains(string(log), alarm) {
+			t.Errorf("the holder logs %q", alarm)
+		}
+	}
+}
+
+// A probe would find the occupant, so a VIP that is announced beside it has not waited for one.
+func TestAVIPInUseIsNoSpareVIP(t *testing.T) {
+	w := newSpareWorld(t)
+	w.payAs(w.spares...)
+	w.startPrograms()
+	for i, f := range families {
+		w.seenEventually(selected(1), f.partner, w.spares[i])
+		c, err := w.Dial(selected(1), tcpTo(f.partner), 0)
+		w.must(err)
+		w.must(c.SetKeepAlive(false))
+		t.Cleanup(func() { c.Close() })
+		w.transfer(c, c, 1000)
+	}
+	w.occupy()
+	w.handOverSpares()
+	w.areAnnounced()
+
+	w.payAs(theVIP, theVIP6) // the connections keep their VIPs
+	for _, j := range w.Options.GatewayNodes {
+		await.True(t, "no route has the VIP", func() bool {
+			s := w.status(lab.Gateway, j)
+			return s.VIP(w.spares[0]).Free
+		})
+	}
+	w.handOverSpares()
+	w.areAnnounced()
+}

@@ -1,0 +1,48 @@
+package arp
+
+import (
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// connections finds the VIPs that have open connections. A connection keeps its VIP when its route gets another.
+type connections struct {
+	zone uint16
+
+	mu      sync.Mutex
+	dumped  time.Time // when the last dump began
+	sources map[netip.Addr]bool
+}
+
+// exist reports whether the VIP or its block has a connection. Callers that wait at the same time share one dump.
+func (c *connections) exist(v vip.VIP) bool {
+	asked := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.dumped.Before(asked) {
+		priority.Ordinary(c.dump)
+	}
+	for source := range c.sources {
+		if source == v.Addr || v.Block.Contains(source) {
+			return true
+		}
+	}
+	return false
+}
+
+// dump ignores a failure, which only costs a VIP the time of a probe.
+func (c *connections) dump() {
+	c.dumped = time.Now()
+	c.sources = map[netip.Addr]bool{}
+	_, _ = conntrack.Filter{Zone: c.zone}.Dump(func(e *conntrack.Entry) bool {
+		if e.Status&conntrack.SeenReply != 0 && !e.Over() {
+			c.sources[e.VIP()] = true
+		}
+		return false
+	})
+}

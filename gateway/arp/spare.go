@@ -1,0 +1,214 @@
+package arp
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/boottime"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// A spare VIP is one that no route and no connection uses. It may be the address of another host, the occupant, and it
+// has no failover to hurry. Its holder therefore probes first, and withholds the VIP while an occupant answers.
+// The holder keeps the lease, so the election and readiness are the same as for any VIP.
+
+// spares decides which of the held VIPs are withheld. The owner's keeper still adds and removes all addresses.
+type spares struct {
+	env         owner.Env
+	connections connections
+	watching    sync.WaitGroup
+
+	mu   priority.Mutex
+	used []netip.Addr // the VIPs of routes. A gateway holds no VIP before it knows them.
+	held map[netip.Addr]*tenure
+}
+
+// tenure lasts from a VIP's claim to its release.
+type tenure struct {
+	finding
+	recheck chan struct{}
+	end     context.CancelFunc
+}
+
+// finding is the result of a check. It counts only while no route uses the VIP.
+type finding struct {
+	announce  bool
+	connected bool
+	occupant  string // describes a confirmed occupant
+	answers   bool   // the occupant has answered the last probe
+	err       error
+}
+
+func (t *tenure) kick() {
+	select {
+	case t.recheck <- struct{}{}:
+	default:
+	}
+}
+
+// claim reports whether the VIP's address belongs on this host now.
+func (s *spares) claim(v vip.VIP) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.held[v.Addr]
+	if t == nil {
+		ctx, end := context.WithCancel(context.Background())
+		t = &tenure{recheck: make(chan struct{}, 1), end: end}
+		s.held[v.Addr] = t
+		s.watching.Go(func() { s.watch(ctx, v, t) })
+	}
+	if slices.Contains(s.used, v.Addr) {
+		t.finding = finding{announce: true}
+	}
+	return t.announce
+}
+
+func (s *spares) release(v vip.VIP) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t := s.held[v.Addr]; t != nil {
+		t.end()
+		delete(s.held, v.Addr)
+	}
+}
+
+// learn takes note of the VIPs that routes use. Callbacks, FQDN destinations and proxies all belong to a route.
+func (s *spares) learn(used []netip.Addr) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for addr, t := range s.held {
+		uses := slices.Contains(used, addr)
+		if uses != slices.Contains(s.used, addr) {
+			t.kick()
+		}
+		if uses && !t.announce {
+			s.env.Reclaim(addr)
+		}
+	}
+	s.used = used
+}
+
+// yields is told of another host's claim to a VIP. It reports whether the VIP is spare, and so is not defended.
+func (s *spares) yields(v vip.VIP) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.held[v.Addr]
+	if slices.Contains(s.used, v.Addr) {
+		return false
+	}
+	if t != nil && t.announce {
+		t.kick()
+	}
+	return t == nil || !t.connected
+}
+
+func (s *spares) hasRoute(v vip.VIP) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(s.used, v.Addr)
+}
+
+// watch checks the VIP until the tenure ends. An announced VIP is probed only after an event (RFC 5227, section 2.1).
+func (s *spares) watch(ctx context.Context, v vip.VIP, t *tenure) {
+	var occupancy vip.Occupancy
+	var last finding
+	for {
+		var due <-chan time.Time
+		retrying := last != finding{} && !last.announce // a silent VIP gets no new connections
+		switch {
+		case s.hasRoute(v):
+			last = finding{announce: true}
+		case !retrying && s.connections.exist(v):
+			last = finding{announce: true, connected: true}
+		default:
+			var next time.Duration
+			if last, next = s.probe(ctx, s.env.Current(v), &occupancy, last); next > 0 {
+				due = time.After(next)
+			}
+		}
+		if last.announce {
+			occupancy = vip.Occupancy{}
+		}
+		if ctx.Err() == nil {
+			s.publish(v, t, last)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.recheck:
+		case <-due:
+		}
+	}
+}
+
+// probe returns the finding that follows the last one, and the time until the next probe, or 0.
+func (s *spares) probe(ctx context.Context, v vip.VIP, occupancy *vip.Occupancy, last finding) (finding, time.Duration) {
+	// The fence silences the other gateways. An answer with one of their MACs comes from a switch's cache or from proxy ARP.
+	options := layer2.ProbeOptions{Wait: time.Second, Ordinary: occupancy.Confirmed(), Except: s.env.Election.OtherGateways()}
+	found, answered, err := s.env.Host.ProbeWith(ctx, v, options)
+	if err != nil {
+		last.err = err
+		return last, vip.ProbeAfter
+	}
+	next := occupancy.Probed(boottime.Now(), answered)
+	now := finding{announce: next == 0, answers: answered}
+	if occupancy.Confirmed() {
+		now.occupant = last.occupant
+		if answered {
+			now.occupant = fmt.Sprintf("the host with MAC %s on %s", found.MAC, found.Interface)
+		}
+		if answered && found.Addr != v.Addr {
+			now.occupant += fmt.Sprintf(" (at via=%s)", found.Addr)
+		}
+	}
+	return now, next
+}
+
+func (s *spares) publish(v vip.VIP, t *tenure, now finding) {
+	s.mu.Lock()
+	if slices.Contains(s.used, v.Addr) { // a route has come during the probe
+		now = finding{announce: true}
+	}
+	before := t.finding
+	t.finding = now
+	s.mu.Unlock()
+	if now.announce != before.announce {
+		s.env.Reclaim(v.Addr)
+	}
+	if now.occupant != "" && before.occupant == "" {
+		s.env.Log.Warn("another host has a VIP that no route uses, so the VIP is not announced", "vip", v.Addr, "host", now.occupant)
+	}
+}
+
+func (s *spares) describe(status *host.Status) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range s.env.VIPs {
+		p := cluster.Problem{Object: vipObject(v.Addr), Reason: cluster.Duplicate}
+		switch t := s.held[v.Addr]; {
+		case t == nil || t.announce:
+		case t.err != nil:
+			p.Reason = cluster.Unreadable
+			p.Message = "is not announced until a route uses it, because the probe for another host fails: " + t.err.Error()
+			status.Notes = append(status.Notes, p)
+		case t.occupant == "":
+		case t.answers:
+			p.Message = fmt.Sprintf("%s has the address, so it is not announced, but a route that uses it would cut that host off: "+
+				"remove it from the list of VIPs (gateway.vips or --vip)", t.occupant)
+			status.Problems = append(status.Problems, p)
+		default:
+			p.Message = fmt.Sprintf("%s no longer answers, and may be rebooting: the VIP is announced after %.0f minutes of silence, or when a route uses it",
+				t.occupant, vip.VacantAfter.Minutes())
+			status.Notes = append(status.Notes, p)
+		}
+	}
+}

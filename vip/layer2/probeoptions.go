@@ -1,0 +1,48 @@
+package layer2
+
+import (
+	"bytes"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/internal/listed"
+)
+
+// ProbeOptions are the options of ProbeWith.
+type ProbeOptions struct {
+	Wait time.Duration
+	// Ordinary asks from this host's own address, if it has one in the subnet. A host that is just probing for the address
+	// would take an ARP probe for a conflict (RFC 5227, section 2.1.1).
+	Ordinary bool
+	// Except are neighbours whose MACs do not count in an answer.
+	Except []netip.Addr
+}
+
+// isMACOf reports whether the kernel has resolved one of the neighbours to the MAC.
+func (h *Host) isMACOf(mac net.HardwareAddr, neighbours []netip.Addr) bool {
+	if len(neighbours) == 0 {
+		return false
+	}
+	all, _ := listed.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(0, netlink.FAMILY_ALL) }) // then the answer counts
+	return slices.ContainsFunc(all, func(n netlink.Neigh) bool {
+		addr, _ := netip.AddrFromSlice(n.IP)
+		return bytes.Equal(n.HardwareAddr, mac) && slices.Contains(neighbours, addr.Unmap())
+	})
+}
+
+// addressBeside returns this host's IPv4 address in the subnet of the end, or 0.0.0.0.
+func (h *Host) addressBeside(e End) netip.Addr {
+	all, _ := h.Interfaces() // 0.0.0.0 works too
+	for _, i := range all {
+		for _, p := range i.Prefixes {
+			if i.Name == e.Interface && p.Contains(e.Addr) && p.Addr() != e.Addr {
+				return p.Addr()
+			}
+		}
+	}
+	return netip.IPv4Unspecified()
+}

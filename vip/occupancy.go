@@ -1,0 +1,36 @@
+package vip
+
+import "time"
+
+const (
+	// RecheckEvery is how often a holder asks whether another host still has a spare VIP.
+	RecheckEvery = 10 * time.Second
+	// VacantAfter is how long that host must be silent before the VIP is announced. A host that reboots must find its
+	// address free, or its duplicate address detection fails (RFC 5227, section 2.1.1; RFC 4862, section 5.4.5).
+	VacantAfter = 10 * time.Minute
+)
+
+// Occupancy judges the probes for a spare VIP, which is one that no route or connection uses.
+type Occupancy struct {
+	answers int
+	last    time.Duration // of the last answer
+}
+
+// Probed takes in a probe's result. It returns the time until the next probe, or 0 if the VIP may be announced.
+func (o *Occupancy) Probed(now time.Duration, answered bool) (next time.Duration) {
+	if answered {
+		o.answers++
+		o.last = now
+	}
+	switch {
+	case o.Confirmed() && now-o.last < VacantAfter:
+		return RecheckEvery
+	case answered:
+		return ProbeAfter
+	}
+	*o = Occupancy{}
+	return 0
+}
+
+// Confirmed reports whether another host has the address. One answer may be a switch's, for the last holder.
+func (o *Occupancy) Confirmed() bool { return o.answers > 1 }
