@@ -12,6 +12,6 @@
 // downgrade. Instead every gateway, also a standby, restores them as soon as other software changes them. A restored
 // table is closed. The gateway then renews the leases that still last, and no others.
 //
-// The tables outlive the gateway, so the node's agent takes unused VIPs out of them. It does so only if no process has
+// The tables outlive the gateway, so the node's agent removes them (package leftovers). It does so only if no process has
 // the socket that renews the fence, so that a hung gateway stays fenced.
 package fence
