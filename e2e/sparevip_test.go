@@ -70,7 +70,13 @@ func (w spareWorld) areAnnounced(among ...int) {
 
 func (w spareWorld) areWithheld(among ...int) {
 	for _, vip := range w.spares {
-		w.says(lab.Gateway, w.holderOf(vip, among...), vip.String(), "remove it from the list")
+		holder := w.holderOf(vip, among...)
+		w.says(lab.Gateway, holder, vip.String(), "remove it from the list")
+		for _, p := range w.status(lab.Gateway, holder).Problems {
+			if p.Object.Name == vip.String() && strings.Contains(p.Message, "from that host") {
+				w.t.Errorf("status blames the neighbour: %s", p)
+			}
+		}
 	}
 	w.connectsInBothFamilies(lab.Router, w.spares[0])
 }
@@ -142,7 +148,7 @@ func TestASpareVIPYieldsToANeighbourThatBootsLater(t *testing.T) {
 	w.areWithheld()
 	log, err := os.ReadFile(w.gateway(w.holderOf(w.spares[0])).Log)
 	w.must(err)
-	for _, alarm := range []string{"other software removed", "cannot claim", "another host claims"} {
+	for _, alarm := range []string{"other software removed", "cannot claim", `"announced":true`} {
 		if strings.Contains(string(log), alarm) {
 			t.Errorf("the holder logs %q", alarm)
 		}

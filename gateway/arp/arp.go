@@ -45,7 +45,7 @@ func New(env owner.Env, port, zone uint16, nextHops *nexthop.Watch) (*Announcer,
 	}
 	a := &Announcer{Station: NewStation(env, r), relay: r, nextHops: nextHops}
 	a.spares = &spares{env: env, connections: connections{zone: zone}, held: map[netip.Addr]*tenure{}}
-	a.conflicts.yields = a.spares.yields
+	a.conflicts.claimed = a.spares.claimedByOther
 	a.addBlocks()
 	return a, nil
 }
@@ -63,6 +63,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 // Claim implements owner.Announcer.
 func (a *Announcer) Claim(v vip.VIP) error {
 	if !a.spares.claim(v) {
+		a.conflicts.forget(v)
 		return cmp.Or(a.takeOff(v), owner.ErrWithheld)
 	}
 	if a.env.Election.State(v.Addr).Offered {

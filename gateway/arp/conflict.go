@@ -32,9 +32,9 @@ type conflicts struct {
 	now   func() time.Duration // CLOCK_BOOTTIME
 	// defend announces the VIP.
 	defend func(v vip.VIP)
-	// yields reports whether the VIP is left to a host that claims it. It may be nil.
-	yields func(v vip.VIP) bool
-	log    *slog.Logger
+	// claimed is spares.claimedByOther. It may be nil.
+	claimed func(v vip.VIP) (spare, withheld bool)
+	log     *slog.Logger
 
 	mu   sync.Mutex
 	seen map[string]layer2.Conflict
@@ -106,10 +106,18 @@ func (c *conflicts) note(found layer2.Conflict) {
 		return
 	}
 	for _, v := range c.vips {
-		if !slices.Contains(v.Addrs(), found.Addr) || (c.yields != nil && c.yields(v)) {
+		if !slices.Contains(v.Addrs(), found.Addr) {
+			continue
+		}
+		var spare, withheld bool
+		if c.claimed != nil {
+			spare, withheld = c.claimed(v)
+		}
+		if withheld {
 			continue
 		}
 		foreign, announce := c.judge(v, found, since)
+		announce = announce && !spare
 		if foreign {
 			c.log.Error("another host claims the VIP", "address", found.Addr, "mac", found.MAC.String(), "interface", found.Interface, "announced", announce)
 		}
@@ -131,6 +139,13 @@ func (c *conflicts) judge(v vip.VIP, found layer2.Conflict, since time.Duration)
 		c.counts[v.Addr]++
 	}
 	return foreign, announce
+}
+
+// forget ends the reports about a VIP that this host no longer announces.
+func (c *conflicts) forget(v vip.VIP) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.seen, func(_ string, found layer2.Conflict) bool { return slices.Contains(v.Addrs(), found.Addr) })
 }
 
 // count returns how often another host was seen to claim the VIP.

@@ -97,18 +97,19 @@ func (s *spares) learn(used []netip.Addr) {
 	s.used = used
 }
 
-// yields is told of another host's claim to a VIP. It reports whether the VIP is spare, and so is not defended.
-func (s *spares) yields(v vip.VIP) bool {
+// claimedByOther is told of another host's claim to a VIP. A spare VIP is not defended, and a withheld one has no conflict.
+func (s *spares) claimedByOther(v vip.VIP) (spare, withheld bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.held[v.Addr]
 	if slices.Contains(s.used, v.Addr) {
-		return false
+		return false, false
 	}
-	if t != nil && t.announce {
-		t.kick()
+	if t == nil || !t.announce {
+		return true, true
 	}
-	return t == nil || !t.connected
+	t.kick()
+	return !t.connected, false
 }
 
 func (s *spares) hasRoute(v vip.VIP) bool {
