@@ -5,13 +5,17 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
+	"net/url"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	utilnet "k8s.io/apimachinery/pkg/util/net"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
@@ -116,6 +120,9 @@ func (t *troubles) explain(resource string, err error) (object, message string) 
 	server, kind := "API server "+t.server, "API resource "+resource
 	var unknown x509.UnknownAuthorityError
 	var hostname x509.HostnameError
+	var invalid x509.CertificateInvalidError
+	var request *url.Error
+	var socket *net.OpError
 	var network net.Error
 	var lookup *net.DNSError
 	var status apierrors.APIStatus
@@ -130,6 +137,8 @@ func (t *troubles) explain(resource string, err error) (object, message string) 
 		return server, fmt.Sprintf("it answers %q for %s: check its health and its log", status.Status().Reason, resource)
 	case errors.As(err, &unknown), errors.As(err, &hostname):
 		return server, "its TLS certificate is not trusted by the kubeconfig or the pod's service account: correct the certificate authority or the server's address"
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return server, "its TLS certificate has expired or is not yet valid: renew it, or correct this host's clock"
 	case errors.As(err, &lookup):
 		return server, "its hostname does not resolve: correct the server in the kubeconfig, or check this host's DNS"
 	case errors.Is(err, syscall.ECONNREFUSED):
@@ -138,6 +147,13 @@ func (t *troubles) explain(resource string, err error) (object, message string) 
 		return server, "there is no route to it: check this node's network"
 	case errors.As(err, &network) && network.Timeout():
 		return server, "it does not answer: check its health and the network path to it"
+	case utilnet.IsProbableEOF(err), utilnet.IsHTTP2ConnectionLost(err), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.EPIPE), errors.Is(err, syscall.ECONNRESET):
+		return server, "the connection to it broke: check its health and the network path to it"
+	case errors.As(err, &socket): // without the ports
+		err = socket.Err
+	case errors.As(err, &request): // without the URL's parameters
+		err = request.Err
 	}
-	return server, "the connection to it broke: check its health and the network path to it"
+	reason, _, _ := strings.Cut(err.Error(), "\n") // client-go appends paragraphs of advice
+	return server, fmt.Sprintf("the request fails with %q", reason)
 }

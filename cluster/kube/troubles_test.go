@@ -3,6 +3,7 @@ package kube
 import (
 	"bytes"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -43,6 +44,8 @@ func TestErrorsAreExplained(t *testing.T) {
 		{"no route", "pods", dial(1, syscall.EHOSTUNREACH), "API server S", "no route"},
 		{"silence", "pods", dial(1, syscall.ETIMEDOUT), "API server S", "does not answer"},
 		{"a wrong certificate", "pods", &url.Error{Op: "Get", Err: x509.UnknownAuthorityError{}}, "API server S", "certificate authority"},
+		{"an expired certificate", "pods", x509.CertificateInvalidError{Reason: x509.Expired}, "API server S", "has expired"},
+		{"a missing plugin", "pods", &url.Error{URL: "https://s?timeout=7s", Err: errors.New("exec: login not found\n\nIt looks like")}, "API server S", `with "exec: login not found"`},
 		{"a broken connection", "pods", dial(1, syscall.ECONNRESET), "API server S", "broke"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
