@@ -151,12 +151,15 @@ func isBystanders(e *conntrack.Entry) bool {
 // noteConntrack notes the entries of the established connections on all nodes. A deleted entry can come back with the
 // next packet, but then has another ID.
 func noteConntrack(w *world, visits []*visit) {
-	for _, j := range w.ClusterNodes() {
-		var entries []conntrack.Entry
-		w.must(onHost(w.Lab, lab.NodeName(j), func() (err error) {
+	tables, err := fromNodes(w, func(l *lab.Lab, j int) (entries []conntrack.Entry, err error) {
+		err = onHost(l, lab.NodeName(j), func() (err error) {
 			entries, err = conntrack.Dump(conntrack.Mark{}, isBystanders)
 			return err
-		}))
+		})
+		return entries, err
+	})
+	w.must(err)
+	for j, entries := range tables {
 		for _, v := range visits {
 			var notes []string
 			for _, e := range entries {
@@ -175,9 +178,11 @@ var portAndFwmark = regexp.MustCompile(`(\d+) \. 0x\w+`)
 
 // noteFwmarks notes which packets have passed each node, and with which fwmarks.
 func noteFwmarks(w *world, visits []*visit) {
-	for _, j := range w.ClusterNodes() {
-		set, err := w.Exec(lab.NodeName(j), "nft", "list set inet other fwmarks")
-		w.must(err)
+	sets, err := fromNodes(w, func(l *lab.Lab, j int) (string, error) {
+		return l.Exec(lab.NodeName(j), "nft", "list set inet other fwmarks")
+	})
+	w.must(err)
+	for j, set := range sets {
 		elements := portAndFwmark.FindAllStringSubmatch(set, -1)
 		slices.SortFunc(elements, slices.Compare)
 		for _, element := range elements {

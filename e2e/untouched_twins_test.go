@@ -53,6 +53,19 @@ func (tw twins) onNodes(do func(l *lab.Lab, j int) error) {
 	tw.with.must(g.Wait())
 }
 
+// fromNodes reads all nodes of a lab at once. The result's index is the node's number.
+func fromNodes[T any](w *world, read func(l *lab.Lab, j int) (T, error)) ([]T, error) {
+	all := make([]T, twinNodes+1)
+	var g errgroup.Group
+	for _, j := range w.ClusterNodes() {
+		g.Go(func() (err error) {
+			all[j], err = read(w.Lab, j)
+			return err
+		})
+	}
+	return all, g.Wait()
+}
+
 // begin starts Sallyport, and takes the gateway off one node. The route has the bystanders' destinations, and callbacks.
 func (tw twins) begin() {
 	w := tw.with
@@ -177,11 +190,16 @@ var upkeeps = []struct {
 		}
 	}},
 	{"the removal of the former gateway's rules", func(tw twins) {
+		// The test does the agent's work, to skip the grace period. A running agent could remove the same rules at once.
+		tw.with.must(tw.with.agent(twinFormerNode).Stop())
 		check := tw.with.leftoverChecks(twinFormerNode)
 		tw.with.await(func() error {
 			check(leftovers.Grace)
 			return tw.with.hasNoGatewayState(twinFormerNode)
 		})
+		_, err := tw.with.StartAgent(twinFormerNode)
+		tw.with.must(err)
+		tw.with.await(tw.with.ready(lab.Agent, twinFormerNode))
 	}},
 }
 
@@ -211,13 +229,12 @@ func hostsOwn(l *lab.Lab, j int) (own []string, _ error) {
 
 // sameHosts returns an error if a node's own addresses, routes or ip rules differ between the labs.
 func (tw twins) sameHosts() error {
-	var errs []error
+	plain, errPlain := fromNodes(tw.plain, hostsOwn)
+	with, errWith := fromNodes(tw.with, hostsOwn)
+	errs := []error{errPlain, errWith}
 	for _, j := range tw.with.ClusterNodes() {
-		plain, errPlain := hostsOwn(tw.plain.Lab, j)
-		with, errWith := hostsOwn(tw.with.Lab, j)
-		errs = append(errs, errPlain, errWith)
-		if !slices.Equal(plain, with) {
-			errs = append(errs, fmt.Errorf("n%d has other addresses, routes or ip rules\n%s", j, twinDiff(plain, with)))
+		if !slices.Equal(plain[j], with[j]) {
+			errs = append(errs, fmt.Errorf("n%d has other addresses, routes or ip rules\n%s", j, twinDiff(plain[j], with[j])))
 		}
 	}
 	return errors.Join(errs...)
