@@ -173,3 +173,33 @@ func TestAFormerGatewayRelaysWhileTheRouterNeedsIt(t *testing.T) {
 		return w.hasNoGatewayState(2) == nil
 	})
 }
+
+func TestAFormerGatewayRelaysUntilTheCloudHasMovedTheVIP(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all AREA=labs")
+	}
+	t.Parallel()
+	w := startRelayWorld(t, anchoredCloud(), families)
+	w.moveTo(1)
+	w.settles()
+	w.startLoads(1, 4)
+	w.Cloud.Fail(1, 2, 3)
+	w.must(w.gateway(1).Kill())
+	w.awaitHolders(2, 3)
+	check := w.leftoverChecks(1)
+	for range 4 {
+		w.flows()
+		check(leftovers.RelayGrace)
+	}
+	if left := w.gatewayState(1); strings.Contains(left, snat.TableName) || !strings.Contains(left, fence.TableName) {
+		t.Fatalf("want the fence without the SNAT rules, have:\n%s", left)
+	}
+	w.Cloud.Fail()
+	w.settles()
+	await.True(t, "the relay and the fence are removed", func() bool {
+		check(leftovers.RelayGrace)
+		return !strings.Contains(w.gatewayState(1), "sally_") // the agent keeps the device sally-vip
+	})
+	w.flows()
+	w.keptConnections()
+}
