@@ -3,13 +3,17 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/vip"
 )
 
 // spareWorld has one spare VIP of each family. The occupant is a host on their network that runs no program.
@@ -160,6 +164,7 @@ func TestAVIPInUseIsNoSpareVIP(t *testing.T) {
 	w := newSpareWorld(t)
 	w.payAs(w.spares...)
 	w.startPrograms()
+	var conns []*net.TCPConn
 	for i, f := range families {
 		w.seenEventually(selected(1), f.partner, w.spares[i])
 		c, err := w.Dial(selected(1), tcpTo(f.partner), 0)
@@ -167,6 +172,7 @@ func TestAVIPInUseIsNoSpareVIP(t *testing.T) {
 		w.must(c.SetKeepAlive(false))
 		t.Cleanup(func() { c.Close() })
 		w.transfer(c, c, 1000)
+		conns = append(conns, c)
 	}
 	w.occupy()
 	w.handOverSpares()
@@ -181,4 +187,22 @@ func TestAVIPInUseIsNoSpareVIP(t *testing.T) {
 	}
 	w.handOverSpares()
 	w.areAnnounced()
+
+	for _, spare := range w.spares { // the occupant's last answer must not be what makes the holder look again
+		w.awaitVIP(w.holderOf(spare), spare, "probed", func(v inspect.VIP) bool { return time.Since(v.Since) > 2*vip.ProbeAfter })
+	}
+	for _, c := range conns {
+		w.must(errors.Join(c.SetLinger(0), c.Close()))
+	}
+	w.areWithheld()
+}
+
+func TestASpareVIPStaysWithANeighbourThatAnswersOnlyProbes(t *testing.T) {
+	w := newSpareWorld(t)
+	w.occupy()
+	w.nft(occupant, fmt.Sprintf("table arp picky { chain in { type filter hook input priority 0; arp daddr ip %s arp saddr ip != 0.0.0.0 drop; }; }", w.spares[0]))
+	requests := w.countFrames("arp daddr ip %s arp saddr ip != 0.0.0.0;", w.spares[0])
+	w.startPrograms()
+	await.True(t, "a round of three ordinary requests is over", func() bool { return requests() > 3 })
+	w.says(lab.Gateway, w.holderOf(w.spares[0]), w.spares[0].String(), "remove it from the list")
 }

@@ -20,7 +20,8 @@ func LeftBehind(h *layer2.Host, vips []netip.Addr) (problems []cluster.Problem) 
 		left, err = h.LeftBehind(vips)
 		for _, l := range left {
 			message := fmt.Sprintf("has the VIP %s, which Sallyport did not add, so the steered traffic of this host's pods ends here: "+
-				"remove it (ip addr del %s/%d dev %s), also from its source, such as keepalived, netplan or a Service's externalIPs", l.Addr, l.Addr, l.Bits, l.Interface)
+				"remove it (ip addr del %s/%d dev %s), also from its source, such as keepalived, netplan or a Service's externalIPs; "+
+				"if no route uses the VIP, remove it from the list of VIPs instead", l.Addr, l.Addr, l.Bits, l.Interface)
 			if slices.Contains(own, l.Addr) {
 				message = fmt.Sprintf("has %s as this host's own address, so it cannot be a VIP: choose an unused address on the gateways' layer 2 network", l.Addr)
 			}

@@ -21,6 +21,9 @@ import (
 // has no failover to hurry. Its holder therefore probes first, and withholds the VIP while an occupant answers.
 // The holder keeps the lease, so the election and readiness are the same as for any VIP.
 
+// drainedEvery is how often to check whether a VIP without a route has connections left. Each check is a conntrack dump.
+const drainedEvery = 30 * time.Second
+
 // spares decides which of the held VIPs are withheld. The owner's keeper still adds and removes all addresses.
 type spares struct {
 	env         owner.Env
@@ -45,6 +48,7 @@ type finding struct {
 	connected bool
 	occupant  string // describes a confirmed occupant
 	answers   bool   // the occupant has answered the last probe
+	ordinary  bool   // the occupant has ever answered an ordinary request
 	err       error
 }
 
@@ -130,6 +134,7 @@ func (s *spares) watch(ctx context.Context, v vip.VIP, t *tenure) {
 			last = finding{announce: true}
 		case !retrying && s.connections.exist(v):
 			last = finding{announce: true, connected: true}
+			due = time.After(drainedEvery)
 		default:
 			var next time.Duration
 			if last, next = s.probe(ctx, s.env.Current(v), &occupancy, last); next > 0 {
@@ -156,12 +161,17 @@ func (s *spares) probe(ctx context.Context, v vip.VIP, occupancy *vip.Occupancy,
 	// The fence silences the other gateways. An answer with one of their MACs comes from a switch's cache or from proxy ARP.
 	options := layer2.ProbeOptions{Wait: time.Second, Ordinary: occupancy.Confirmed(), Except: s.env.Election.OtherGateways()}
 	found, answered, err := s.env.Host.ProbeWith(ctx, v, options)
+	ordinary := options.Ordinary && (answered || last.ordinary)
+	if err == nil && options.Ordinary && !ordinary { // with arp_ignore=2, a host in another subnet answers only probes
+		options.Ordinary = false
+		found, answered, err = s.env.Host.ProbeWith(ctx, v, options)
+	}
 	if err != nil {
 		last.err = err
 		return last, vip.ProbeAfter
 	}
 	next := occupancy.Probed(boottime.Now(), answered)
-	now := finding{announce: next == 0, answers: answered}
+	now := finding{announce: next == 0, answers: answered, ordinary: ordinary}
 	if occupancy.Confirmed() {
 		now.occupant = last.occupant
 		if answered {

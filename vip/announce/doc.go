@@ -7,4 +7,6 @@
 // previous holder or a switch's ARP suppression cache may answer. If a claim had to wait for the probe, a forged answer
 // could keep every gateway from claiming the VIP. If another host claims the VIP, the holder defends it at most once
 // every 10 seconds, and never gives it up (RFC 5227, section 2.4 (c)).
+//
+// A VIP that no route or connection uses is the exception: gateway/arp probes first, and leaves it to another host.
 package announce
