@@ -19,6 +19,7 @@ import (
 type family struct {
 	applied bool
 	shared  []wayout.Way
+	sources []netip.Addr              // the VIPs whose own packets use the shared table
 	own     map[netip.Addr]wayout.Own // by VIP; nil while the shared table serves all VIPs
 	strays  []wayout.Stray
 	faults  []cluster.Problem // of the flags
@@ -38,14 +39,14 @@ func (o *Routes) applyFamily(ctx context.Context, v6 bool, plan cluster.Plan, se
 	vips := tunnel.OfFamily(v6, o.env.Ways)
 	f := family{applied: true}
 	f.shared, f.strays = wayout.Plan(plan, h)
+	if unnumbered := o.unnumbered(h); !v6 && len(unnumbered) > 0 && cfg.OutwardRoom() == nil {
+		f.shared, f.sources = wayout.ThroughUnnumbered(plan, h, unnumbered, o.podRanges())
+	}
 	if before.own != nil || len(wrong) > 0 || wayout.NeedOwn(plan, h, f.shared) {
 		f.planOwn(vips, plan, h, wrong)
 	}
 	switch noRoom := cfg.OutwardRoom(); {
 	case noRoom == nil && (f.own != nil || !before.applied):
-		if f.own != nil {
-			f.shared = wayout.PreferUnnumbered(plan, h, f.shared)
-		}
 		err = o.env.Tunnel.ApplyRoutes(ctx, wayout.OwnRoutes(cfg, v6, vips, f.own))
 	case f.own != nil:
 		f.own = nil
@@ -58,7 +59,7 @@ func (o *Routes) applyFamily(ctx context.Context, v6 bool, plan cluster.Plan, se
 		o.Moved() // packets follow the shared table until this apply has changed the rules, so the next one updates it
 		return f, err
 	}
-	return f, errors.Join(err, o.env.Tunnel.ApplyRoutes(ctx, wayout.Routes(cfg, v6, f.shared)))
+	return f, errors.Join(err, o.env.Tunnel.ApplyRoutes(ctx, wayout.Routes(cfg, v6, f.shared, f.sources...)))
 }
 
 // planOwn gives each VIP its own table.
@@ -116,9 +117,6 @@ func (o *Routes) readHost(v6 bool, plan cluster.Plan, seen []vip.Interface, aske
 		delete(h.Awaited, v.Addr)
 	}
 	for _, i := range seen {
-		if !v6 && !slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() }) {
-			h.Unnumbered = append(h.Unnumbered, i.Name)
-		}
 		for _, p := range i.Prefixes {
 			if p.Addr().Is6() == v6 && !p.IsSingleIP() && (!v6 || p.Addr().IsGlobalUnicast()) {
 				h.Segments[i.Name] = append(h.Segments[i.Name], p)

@@ -91,8 +91,8 @@ func leavesOutPartners(plan cluster.Plan) bool {
 // PlanOwn returns the ways of one VIP, as if no other VIP had a route. Only admitted packets use them, so they need no
 // exceptions. They also cover all other addresses, because a connection can outlive its destination.
 func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Way, []Stray) {
-	if e := h.exit(vip); !e.router.IsValid() && e.iface != h.Default {
-		h.Routers = map[string]netip.Addr{e.iface: h.onlyGiven(e.iface)}
+	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
+		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.onlyGiven(e.iface), e.router)}
 	}
 	alone := h
 	alone.Interfaces = map[netip.Addr]string{vip: h.Interfaces[vip]}

@@ -165,3 +165,14 @@ func TestPartnersThatNeedNoRouter(t *testing.T) {
 		}
 	}
 }
+
+// Zeroconf gives an Ethernet interface such a route, and no host there answers for the partners.
+func TestAnotherVIPsRouterOutranksADefaultRouteWithoutOne(t *testing.T) {
+	const borrower = "198.51.100.11"
+	h := hostWith(t, "198.51.100.10@eth1,gateway=198.51.100.200", borrower+"@eth1")
+	h.Routers["eth1"] = netip.IPv4Unspecified()
+	ways, _ := PlanOwn(netip.MustParseAddr(borrower), cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(borrower, "203.0.113.9/32")}}, h)
+	if ways[0].Via.String() != "198.51.100.200" {
+		t.Errorf("ways %v", ways)
+	}
+}

@@ -19,8 +19,6 @@ type Host struct {
 	Routers map[string]netip.Addr
 	// Segments by interface: the subnets that need no next hop.
 	Segments map[string][]netip.Prefix
-	// Unnumbered are the interfaces without an IPv4 address. In IPv6 there are none.
-	Unnumbered []string
 	// Default is the interface of the host's default route, or "".
 	Default string
 	// Pods are the addresses of the host's own pods.
@@ -52,18 +50,13 @@ type Stray struct {
 // the host's own routes already use the right interfaces.
 func Plan(plan cluster.Plan, h Host) ([]Way, []Stray) {
 	t, strays := planDestinations(plan, h)
-	return t.withExceptions(plan), strays
-}
-
-// withExceptions returns the ways and the exceptions from them, or nothing if all ways follow the host's own routes.
-func (t *table) withExceptions(plan cluster.Plan) []Way {
 	if !slices.ContainsFunc(t.ways, func(w Way) bool { return w.Interface != "" }) {
-		return nil
+		return nil, strays
 	}
 	for _, e := range slices.Concat(t.except, plan.Excluded) {
 		t.lead(Way{Dst: e.Masked()}, "")
 	}
-	return t.ways
+	return t.ways, strays
 }
 
 // table collects the first way to each destination.

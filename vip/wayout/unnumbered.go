@@ -8,29 +8,37 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// PreferUnnumbered returns the shared ways for a host on which they serve only the reverse-path filter. Even a loose filter
-// accepts a reply on an interface without an address only if the route back uses that interface. So the destinations of
-// such an interface's VIPs replace all other VIPs' ways inside them.
-func PreferUnnumbered(plan cluster.Plan, h Host, shared []Way) []Way {
-	h.Interfaces = maps.Clone(h.Interfaces)
-	maps.DeleteFunc(h.Interfaces, func(_ netip.Addr, iface string) bool { return !slices.Contains(h.Unnumbered, iface) })
-	t, _ := planDestinations(plan, h)
-	if len(t.ways) == 0 {
-		return shared
-	}
-	others := slices.DeleteFunc(slices.Clone(shared), func(w Way) bool { return t.covers(w.Dst) })
-	for _, w := range others {
-		t.lead(w, w.Interface)
-	}
-	return t.withExceptions(plan)
-}
+// An unnumbered interface has no IPv4 address. Even a loose reverse-path filter accepts a packet there only if the route back
+// to its source uses that interface. On all other interfaces, any route will do. So the shared table leads everything but the
+// pods through the unnumbered interface. If there are several, each gets its own destinations.
 
-// covers reports whether a way contains the whole range.
-func (t *table) covers(p netip.Prefix) bool {
-	for bits := range p.Bits() + 1 {
-		if _, has := t.by[netip.PrefixFrom(p.Addr(), bits).Masked()]; has {
-			return true
+// ThroughUnnumbered returns such shared ways. It also returns the VIPs on the interface of their default route, whose own
+// packets must use them too: see Routes. If the host has VIPs on other networks, they need their own tables.
+func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (ways []Way, vips []netip.Addr) {
+	var order []netip.Addr // the first VIP gets the default route
+	for _, r := range plan.Routes {
+		if slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Bits() == 0 }) {
+			order = append(order, r.VIPs...)
 		}
 	}
-	return false
+	t := &table{by: map[netip.Prefix]string{}}
+	for _, vip := range slices.Concat(order, plan.VIPs, slices.SortedFunc(maps.Keys(h.Interfaces), netip.Addr.Compare)) {
+		if !slices.Contains(unnumbered, h.Interfaces[vip]) || slices.Contains(vips, vip) {
+			continue
+		}
+		vips = append(vips, vip)
+		own, _ := PlanOwn(vip, plan, h)
+		for _, w := range own {
+			t.lead(w, w.Interface)
+		}
+	}
+	if len(t.ways) == 0 {
+		return nil, nil
+	}
+	for _, pods := range podRanges {
+		if pods.Addr().Is4() && !slices.ContainsFunc(plan.Peers, pods.Contains) {
+			t.lead(Way{Dst: pods.Masked()}, "")
+		}
+	}
+	return t.ways, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.by[everywhere(vip)] })
 }

@@ -21,12 +21,16 @@ type Way struct {
 }
 
 // Routes returns the routes and the ip rule for the shared ways of an address family. They use the first of our routing tables,
-// to which no mark leads. No two ways may have the same destination.
-func Routes(cfg tunnel.Config, v6 bool, ways []Way) tunnel.Plan {
+// to which no mark leads. No two ways may have the same destination. The packets from the sources use that table too, and so
+// does the reverse-path filter for packets to them.
+func Routes(cfg tunnel.Config, v6 bool, ways []Way, sources ...netip.Addr) tunnel.Plan {
 	p := tunnel.OneTable(v6, cfg.TableBase)
 	p.Routes = routesOf(cfg.TableBase, ways)
 	if len(ways) > 0 {
 		p.Rules = []tunnel.Rule{{IPv6: v6, From: cfg.Device, Table: cfg.TableBase, Priority: cfg.Unmarked()}}
+	}
+	for _, source := range sources {
+		p.Rules = append(p.Rules, tunnel.Rule{IPv6: v6, Src: netip.PrefixFrom(source, source.BitLen()), Table: cfg.TableBase, Priority: cfg.Unmarked()})
 	}
 	return p
 }

@@ -1,0 +1,37 @@
+package egress
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/tunnel/vxlan"
+	"github.com/sallyport/sallyport/vip/wayout"
+)
+
+// unnumbered returns the VIPs' interfaces that need wayout.ThroughUnnumbered. It returns none beside a strict reverse-path
+// filter, which needs the usual shared table.
+func (o *Routes) unnumbered(h wayout.Host) (names []string) {
+	for _, name := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
+		switch o.env.Tunnel.StrictnessOf(cmp.Or(name, h.Default)) {
+		case vxlan.StrictBySysctl:
+			return nil
+		case vxlan.StrictWithoutAddress:
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// podRanges returns the ranges in which this node can have a pod that the plan lacks.
+func (o *Routes) podRanges() []netip.Prefix {
+	_, view := o.env.Planned()
+	ranges := slices.Clone(view.Internal)
+	for _, n := range view.Nodes {
+		if n.Name == o.env.Node {
+			ranges = append(ranges, n.PodCIDRs...)
+		}
+	}
+	return ranges
+}
