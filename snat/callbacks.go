@@ -86,8 +86,11 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 		{Match: nf.Match{Mark: &down, NotConnMark: &none}, Action: nf.Return{}},
 	}
 	c.out = []nf.Rule{{Match: nf.Match{NotMark: &none, DstSet: called}, Action: nf.Goto{Chain: "reply-out"}}}
-	c.keep = []nf.Rule{{Match: nf.Match{Zone: cfg.Zone, NotConnMark: &none, DstSet: called}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"}}
-	first := nf.Match{NotIn: device, NotMark: &none, Zone: cfg.Zone}
+	c.keep = []nf.Rule{
+		{Match: nf.Match{Out: device, NotConnMark: &none, DstSet: called}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"},
+		{Match: nf.Match{In: device, NotConnMark: &none, DstSet: called}, Action: nf.KeepSource{}},
+	}
+	first := nf.Match{NotIn: device, NotMark: &none, DstSet: vipSet}
 	c.chains = append(c.chains,
 		nf.Chain{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
 			{Match: first, Action: nf.DNAT{By: called}},

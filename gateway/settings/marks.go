@@ -47,8 +47,8 @@ func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilte
 		}
 		return []cluster.Problem{{
 			Object: doctor.HostFirewall, Field: "CONNMARK", Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Firewall.OfAll(),
-			Message: fmt.Sprintf("a rule has overwritten the ct mark of pods' connections, so the gateway has dropped them (%s): "+
-				"give CONNMARK --save-mark and --restore-mark a --mask without the bits %#x", snat.RefusedUnmarked, snat.RouteMask|env.SNAT.Tunnel.Marks.Mask),
+			Message: fmt.Sprintf("a rule has overwritten the ct mark or the fwmark of pods' connections, so the gateway has dropped them (%s): "+
+				"give each MARK and CONNMARK rule a mask without the bits %#x", snat.RefusedUnmarked, snat.RouteMask|env.SNAT.Tunnel.Marks.Mask),
 		}}
 	}
 	watch := func(ctx context.Context) { reconcile.Every(ctx, countUnmarkedEvery, count) }
