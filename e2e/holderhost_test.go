@@ -84,3 +84,40 @@ func TestPodsReachAFurtherAddressOfTheHolder(t *testing.T) {
 		w.content(lab.Gateway, holder)
 	}
 }
+
+func TestStatusAdvisesExceptForAPublishedPortOfAGatewaysNode(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all AREA=labs")
+	}
+	w := prepareFor(t, lab.Options{}, families)
+	w.must(w.Manifests.WriteRoute("payments", routeToEverything(theVIP, theVIP6)))
+	floating := func(j int) netip.Addr { return families[0].node(100 + j) }
+	endpoint := w.addrOf(unselected(2))
+	w.accepts(unselected(2))
+	for _, j := range []int{1, 2} {
+		w.sh(lab.NodeName(j), "%s preferred_lft 0", addTwins("eth0", netip.PrefixFrom(floating(j), 32)))
+		w.nft(lab.NodeName(j), fmt.Sprintf(`table inet published {
+			chain in { type nat hook prerouting priority -100; ip daddr %s tcp dport %d dnat ip to %s; ip6 daddr %s tcp dport %[2]d dnat ip6 to %[5]s; }
+			chain out { type nat hook postrouting priority 100; oifname eth0 ct status dnat masquerade; }
+		}`, floating(j), bystanderPort, endpoint, lab.Twin(floating(j)), lab.Twin(endpoint)))
+	}
+	w.begin()
+	(&networksWorld{world: w, vips: w.Options.VIPs}).moveTo(1)
+	var except []any
+	for _, f := range families {
+		w.seenEventually(selected(3), f.partner, f.vip)
+		for _, j := range []int{1, 2} {
+			to := f.inFamily(floating(j))
+			_, _ = w.Dial(selected(3), netip.AddrPortFrom(to, bystanderPort), 1500*time.Millisecond)
+			except = append(except, netip.PrefixFrom(to, to.BitLen()))
+		}
+	}
+	for _, p := range except {
+		w.awaitNote(lab.Gateway, 1, fmt.Sprintf("add %s to the destination's except", p), true)
+	}
+	w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf(`{vips: [%q, %q], namespaceSelector: {}, destinations: [%s]}`, theVIP, theVIP6,
+		fmt.Sprintf(`{cidr: 0.0.0.0/0, except: [%q, %q]}, {cidr: "::/0", except: [%q, %q]}`, except...))))
+	w.connectsInBothFamilies(selected(3), floating(1))
+	w.connectsInBothFamilies(selected(3), floating(2))
+}

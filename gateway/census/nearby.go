@@ -1,0 +1,28 @@
+package census
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+)
+
+// hostSubnets returns this host's subnets, or none if they cannot be read.
+func hostSubnets() (subnets []netip.Prefix) {
+	addrs, _ := net.InterfaceAddrs()
+	for _, addr := range addrs {
+		if p, err := netip.ParsePrefix(addr.String()); err == nil {
+			subnets = append(subnets, p)
+		}
+	}
+	return subnets
+}
+
+// adviceForNodes ends the note about a silent partner that may be a floating address of a node. A gateway's node cannot
+// pass a VIP's packets on to a published port: a standby's fence drops them, and a holder can miss the replies.
+func adviceForNodes(partner netip.Addr, subnets []netip.Prefix) string {
+	if !slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(partner) }) {
+		return ""
+	}
+	return fmt.Sprintf("; if a node has that address, add %s to the destination's except", netip.PrefixFrom(partner, partner.BitLen()))
+}
