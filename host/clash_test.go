@@ -238,7 +238,8 @@ func TestRulesThatHideLeaksFromEvents(t *testing.T) {
 		problems int
 	}{
 		{"meta l4proto tcp ct event set assured,destroy", true, 0},
-		{"ct mark set 0", true, 1},
+		{"ct mark set 0", true, 0}, // a note
+		{"meta mark set 0", true, 1},
 		{"meta mark set meta mark | 0x4000", false, 0},
 	} {
 		sh(t, "nft 'table ip theirs; flush table ip theirs; table ip theirs { chain c { "+step.rule+"; }; }'")
