@@ -29,7 +29,7 @@ type family struct {
 //
 // Once the VIPs have their own tables, they keep them until the gateway restarts. Only its first apply removes them,
 // when it holds no VIP yet. So no packet has a fwmark whose table is gone.
-func (o *Routes) applyFamily(ctx context.Context, v6 bool, plan cluster.Plan, seen []vip.Interface, asked map[netip.Addr]string) (family, error) {
+func (o *Routes) applyFamily(ctx context.Context, v6 bool, view cluster.Snapshot, plan cluster.Plan, seen []vip.Interface, asked map[netip.Addr]string) (family, error) {
 	before := o.family(v6)
 	h, wrong, err := o.readHost(v6, plan, seen, asked)
 	if err != nil {
@@ -40,7 +40,7 @@ func (o *Routes) applyFamily(ctx context.Context, v6 bool, plan cluster.Plan, se
 	f := family{applied: true}
 	f.shared, f.strays = wayout.Plan(plan, h)
 	if unnumbered := o.unnumbered(h); !v6 && len(unnumbered) > 0 && cfg.OutwardRoom() == nil {
-		f.shared, f.sources = wayout.ThroughUnnumbered(plan, h, unnumbered, o.podRanges())
+		f.shared, f.sources = wayout.ThroughUnnumbered(plan, h, unnumbered, o.podRanges(view))
 	}
 	if before.own != nil || len(wrong) > 0 || wayout.NeedOwn(plan, h, f.shared) {
 		f.planOwn(vips, plan, h, wrong)

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip/wayout"
 )
@@ -25,8 +26,7 @@ func (o *Routes) unnumbered(h wayout.Host) (names []string) {
 }
 
 // podRanges returns the ranges in which this node can have a pod that the plan lacks.
-func (o *Routes) podRanges() []netip.Prefix {
-	_, view := o.env.Planned()
+func (o *Routes) podRanges(view cluster.Snapshot) []netip.Prefix {
 	ranges := slices.Clone(view.Internal)
 	for _, n := range view.Nodes {
 		if n.Name == o.env.Node {
