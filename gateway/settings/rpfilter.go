@@ -20,6 +20,8 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 	marks := env.SNAT.Tunnel.Marks
 	var problems []cluster.Problem
 	suspect := map[string]vxlan.Strictness{"": vxlan.NotStrict} // by interface, until a problem names it
+	var checked netip.Addr                                      // the VIP
+	var unnumbered []string                                     // these harm only their own VIPs, so each VIP gets a problem
 	check := func(iface string, from, to, end netip.Addr, mark uint32, who string) {
 		if _, known := suspect[iface]; !known {
 			suspect[iface] = env.Tunnel.StrictnessOf(iface)
@@ -35,6 +37,8 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", who, from, to),
 		}
 		if suspect[iface] == vxlan.StrictWithoutAddress {
+			p.Harm = cluster.ReversePath.Of(checked)
+			unnumbered = append(unnumbered, iface)
 			p.Object = cluster.KindInterface.Named(iface)
 			p.Message = fmt.Sprintf("has no IPv4 address, so rp_filter drops packets from %s %s to VIP %s: give the interface any IPv4 address in your network manager", who, from, to)
 		}
@@ -43,6 +47,10 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 	}
 	for _, v := range env.VIPs {
 		v = vips[v.Addr.String()]
+		checked = v.Addr
+		for _, iface := range unnumbered {
+			suspect[iface] = vxlan.StrictWithoutAddress
+		}
 		inside := v.Outside()
 		switch {
 		case v.Via.IsValid():
