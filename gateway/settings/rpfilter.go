@@ -26,7 +26,7 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		if _, known := suspect[iface]; !known {
 			suspect[iface] = env.Tunnel.StrictnessOf(iface)
 		}
-		if suspect[iface] == vxlan.NotStrict || from == env.NodeIP || !from.Is4() || !end.Is4() {
+		if suspect[iface] == vxlan.NotStrict || from == env.NodeIP || !from.Is4() || !to.Is4() || !end.Is4() {
 			return
 		}
 		if refused, err := env.Tunnel.Refused(iface, from, end, mark); err != nil || !refused {
