@@ -64,7 +64,8 @@ func (t Table) Validate() error {
 	for _, c := range t.Chains {
 		for i, r := range c.Rules {
 			at := fmt.Sprintf("chain %s rule %d", c.Name, i+1)
-			for _, s := range []string{r.Match.SrcSet, r.Match.NotSrcSet, r.Match.DstSet, r.Match.OriginalSrcSet, r.Match.OriginalDstSet, r.Match.NotSrcSocket, r.Match.NotSenders, r.Match.InnerSrcSet, r.Match.InnerDstSet} {
+			m := r.Match
+			for _, s := range []string{m.SrcSet, m.NotSrcSet, m.DstSet, m.OriginalSrcSet, m.OriginalDstSet, m.NotSrcSocket, m.NotSenders, m.InnerSrcSet, m.InnerDstSet} {
 				if s != "" && !sets[s] {
 					bad("%s: there is no set %s", at, s)
 				}
