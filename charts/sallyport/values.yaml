@@ -22,6 +22,8 @@ gateway:
   timing: default
   # Scheduling priority of the election: `nice`, `realtime` or `auto`. `auto` means realtime with `timing: fast`, and nice otherwise. [Some kernels](../../docs/troubleshooting.md#doctor-priority) deny realtime to pods
   priority: auto
+  # Keeps the gateway's program in memory, so that a node that is short of memory cannot pause it. Adds the capability `IPC_LOCK`
+  lockMemory: false
   # How long a stopping gateway waits for an eligible successor. The pod's termination grace period is 10 s longer, or 40 s with a mover
   handoverSeconds: 5
   # UDP port on which the gateways relay the packets of [routed VIPs](../../docs/routed.md) to each other
