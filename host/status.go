@@ -28,6 +28,9 @@ type Status struct {
 	Lease    Lease  `json:"lease,omitzero"`
 	// PriorityRefused is true if a gateway did not get the priority that it asked for.
 	PriorityRefused bool `json:"priorityRefused,omitempty"`
+	// LockedBytes is the size of a gateway's program if that is locked in memory. Otherwise NotLocked has the reason.
+	LockedBytes uint64 `json:"lockedBytes,omitempty"`
+	NotLocked   string `json:"notLocked,omitempty"`
 	// Live is false while the view is the one saved by an earlier run.
 	Live bool `json:"live"`
 	// ViewAgeSeconds is the time since the view was last known to be complete and current; nil if it never was.

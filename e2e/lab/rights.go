@@ -25,6 +25,9 @@ func (l *Lab) confine(command string, without ...string) []string {
 		capabilities = append(slices.Clone(capabilities), "SYS_RESOURCE") // as with agent.liftMemlock
 		limits = []string{"prlimit", "--memlock=65536"}                   // the stand-in has lifted the lab's own limit
 	}
+	if command == string(Gateway) && l.Options.LockMemory {
+		capabilities = append(slices.Clone(capabilities), "IPC_LOCK")
+	}
 	for _, c := range capabilities {
 		if c = strings.ToLower(c); !slices.Contains(without, c) {
 			set += ",+" + c

@@ -46,14 +46,14 @@ func TestProgramsHaveOnlyTheChartsCapabilities(t *testing.T) {
 }
 
 func TestTheSystemdUnitsHaveTheChartsCapabilities(t *testing.T) {
-	for _, role := range []string{"gateway", "agent"} {
+	for role, optional := range map[string][]string{"gateway": {"IPC_LOCK"}, "agent": nil} {
 		unit, err := os.ReadFile("../../packaging/linux/sallyport-" + role + ".service")
 		if err != nil {
 			t.Fatal(err)
 		}
 		line := regexp.MustCompile(`(?m)^CapabilityBoundingSet=.*`).FindString(string(unit))
 		got := strings.Fields(strings.NewReplacer("CapabilityBoundingSet=", "", "CAP_", "").Replace(line))
-		if want := slices.Sorted(slices.Values(Capabilities[role])); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
+		if want := slices.Sorted(slices.Values(slices.Concat(Capabilities[role], optional))); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 			t.Errorf("the %s's unit has %v, want %v", role, got, want)
 		}
 	}

@@ -40,6 +40,8 @@ func TestMain(m *testing.M) {
 		said = collectChild()
 	case "ended":
 		said = endedChild()
+	case "lock":
+		said = lockChild()
 	case "mutex":
 		said = mutexChild()
 	case "watcher":

@@ -1,0 +1,70 @@
+package priority
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// roomyLimit is a memory limit that holds the locked program beside the largest gateway of docs/sizing.md. A gateway may
+// fit into a lower limit only because the kernel evicts its unused code, and the lock would then get it killed.
+const roomyLimit = 512 << 20
+
+// LockProgram reads the whole program into memory, locks it there, and returns its size. After an error nothing is locked.
+//
+// A host that is short of memory evicts the pages of programs. Reading them again stops a process for seconds, at any
+// priority. The code of a failover would go first, because it has not run yet.
+//
+// The heap is not locked, so no allocation counts against RLIMIT_MEMLOCK. Only swap can take the heap away.
+func LockProgram() (bytes uint64, err error) { return lockProgram(os.DirFS("/")) }
+
+func lockProgram(root fs.FS) (bytes uint64, err error) {
+	for _, text := range cgroupFiles(root, "memory", "memory.max", "memory.high", "memory.limit_in_bytes") {
+		if limit, err := strconv.ParseUint(text, 10, 64); err == nil && limit < roomyLimit {
+			return 0, fmt.Errorf("the memory limit of %d MiB is below %d MiB", limit>>20, roomyLimit>>20)
+		}
+	}
+	mappings, err := programMappings(root)
+	if err != nil {
+		return 0, err
+	}
+	for _, m := range mappings {
+		if _, _, errno := unix.Syscall(unix.SYS_MLOCK, m.start, m.end-m.start, 0); errno != 0 {
+			_ = unix.Munlockall()
+			if errno == unix.EPERM || errno == unix.ENOMEM { // RLIMIT_MEMLOCK is zero, or too low
+				return 0, errors.New("CAP_IPC_LOCK missing")
+			}
+			return 0, fmt.Errorf("mlock: %w", errno)
+		}
+		bytes += uint64(m.end - m.start)
+	}
+	return bytes, nil
+}
+
+type mapping struct{ start, end uintptr }
+
+// programMappings returns the readable, private mappings of files: the program and any libraries (proc_pid_maps(5)). It
+// does not compare them with /proc/self/exe, whose device and inode can differ on overlayfs.
+func programMappings(root fs.FS) (mappings []mapping, err error) {
+	text, err := fs.ReadFile(root, "proc/self/maps")
+	if err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(string(text)) {
+		var m mapping
+		var mode, skipped, file string
+		_, err := fmt.Sscanf(line, "%x-%x %s %s %s %s %s", &m.start, &m.end, &mode, &skipped, &skipped, &skipped, &file)
+		if err == nil && strings.HasPrefix(mode, "r") && strings.HasSuffix(mode, "p") && strings.HasPrefix(file, "/") {
+			mappings = append(mappings, m)
+		}
+	}
+	if len(mappings) == 0 {
+		return nil, errors.New("/proc/self/maps lists no program")
+	}
+	return mappings, nil
+}
