@@ -63,6 +63,11 @@ type RouteVerdict struct {
 	Refuses string `json:"refuses,omitempty"` // why no destination of the route matches; "" if one does
 }
 
+const excludedFromAll = "which is excluded from all routes"
+
+// Excluded reports whether no route can ever match the packet's destination.
+func (c RouteVerdict) Excluded() bool { return strings.HasSuffix(c.Refuses, excludedFromAll) }
+
 // Values of RouteVerdict.By.
 const (
 	ByAnnotation = "the pod's annotation"
@@ -184,7 +189,7 @@ func vipsOf(routes []*Route) []netip.Addr {
 // comes closest to matching.
 func refusal(r *Route, own reserved, packet Packet) string {
 	if in, reserved := own.containing(packet.Dst); reserved {
-		return fmt.Sprintf("%s is in %s (%s), which is excluded from all routes", packet.Dst, in.what, in.Prefix)
+		return fmt.Sprintf("%s is in %s (%s), %s", packet.Dst, in.what, in.Prefix, excludedFromAll)
 	}
 	var ranges, ports []string
 	except := ""

@@ -192,6 +192,10 @@ func (w *walk) selection() bool {
 		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", c.Route, c.By)
 		w.at("access", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace),
 			"a route that allows the namespace", "remove the route from the annotation; "+instead)
+	case len(admitted) > 0 && admitted[0].Excluded():
+		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].By)
+		w.at("destination", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s: %s", admitted[0].Route, admitted[0].Refuses), "an address that a route can match",
+			"trace the partner's own address: no route can match this one (for a Service, connect from a pod first, so that the node knows the endpoint)")
 	case len(admitted) > 0:
 		var why []string
 		for _, c := range admitted {

@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -352,6 +353,19 @@ func TestAHolderThatWasNotAskedIsNotBlamed(t *testing.T) {
 		unasked[name](&f)
 		if steps := Walk(f).Steps; !slices.ContainsFunc(steps, func(s Step) bool { return strings.HasSuffix(s.Found, want) }) {
 			t.Errorf("%s: no step ends with %q: %+v", name, want, steps)
+		}
+	}
+}
+
+func TestNoAdviceAddsAnAddressThatNoRouteCanMatch(t *testing.T) {
+	for dst, want := range map[string]bool{"169.254.10.1": false, "fe80::1": false, "224.0.0.9": false, "198.51.100.1": true} {
+		view := cluster.Snapshot{Routes: []cluster.Route{{Name: "x", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}}}
+		verdict := cluster.Verdicts(view, &cluster.Pod{Annotated: true, Annotation: "x"}, cluster.Packet{Dst: netip.MustParseAddr(dst)})[0]
+		verdict.Admits = true
+		f := wellFacts()
+		unselected(&f, verdict)
+		if said := fmt.Sprint(Walk(f).Steps); strings.Contains(said, "add it to the route") != want {
+			t.Errorf("%s: %s", dst, said)
 		}
 	}
 }
