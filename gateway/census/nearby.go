@@ -2,18 +2,15 @@ package census
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 )
 
 // hostSubnets returns this host's subnets, or none if they cannot be read.
-func hostSubnets() (subnets []netip.Prefix) {
-	addrs, _ := net.InterfaceAddrs()
-	for _, addr := range addrs {
-		if p, err := netip.ParsePrefix(addr.String()); err == nil {
-			subnets = append(subnets, p)
-		}
+func (c *Census) hostSubnets() (subnets []netip.Prefix) {
+	seen, _ := c.env.Host.Interfaces()
+	for _, i := range seen {
+		subnets = append(subnets, i.Prefixes...)
 	}
 	return subnets
 }
