@@ -41,7 +41,7 @@ func (a *Agent) reportLost(ctx context.Context) {
 			if !used[vip] || reported[vip] {
 				continue
 			}
-			welcome, err := a.greet(ctx, vip, plan)
+			welcome, err := a.greet(ctx, vip, a.hello(plan))
 			if err == nil {
 				err = a.reportLostTo(ctx, vip)
 			}

@@ -84,17 +84,30 @@ type Harm struct {
 	Fault Faults
 	// To contains the VIPs. The zero value stands for all VIPs of both address families.
 	To netip.Prefix
+	// Total means that none of the VIPs' traffic passes. The Stopping faults need not say so.
+	Total bool
 }
 
+// Totally returns the harm with Total set.
+func (h Harm) Totally() Harm {
+	h.Total = true
+	return h
+}
+
+// Hits reports whether the harm concerns the VIP.
+func (h Harm) Hits(vip netip.Addr) bool { return !h.To.IsValid() || h.To.Contains(vip) }
+
 // Of returns the harm to one VIP.
-func (f Faults) Of(vip netip.Addr) Harm { return Harm{f, netip.PrefixFrom(vip, vip.BitLen())} }
+func (f Faults) Of(vip netip.Addr) Harm {
+	return Harm{Fault: f, To: netip.PrefixFrom(vip, vip.BitLen())}
+}
 
 // OfFamily returns the harm to the VIPs of one address family.
 func (f Faults) OfFamily(v6 bool) Harm {
 	if v6 {
-		return Harm{f, netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
+		return Harm{Fault: f, To: netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
 	}
-	return Harm{f, netip.PrefixFrom(netip.IPv4Unspecified(), 0)}
+	return Harm{Fault: f, To: netip.PrefixFrom(netip.IPv4Unspecified(), 0)}
 }
 
 // OfAll returns the harm to all VIPs.
@@ -103,7 +116,7 @@ func (f Faults) OfAll() Harm { return Harm{Fault: f} }
 // FaultsOf returns the faults by which the problems harm the traffic of the VIP.
 func FaultsOf(problems []Problem, vip netip.Addr) (f Faults) {
 	for _, p := range problems {
-		if !p.Harm.To.IsValid() || p.Harm.To.Contains(vip) {
+		if p.Harm.Hits(vip) {
 			f |= p.Harm.Fault
 		}
 	}

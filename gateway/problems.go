@@ -3,8 +3,11 @@ package gateway
 import (
 	"context"
 	"net/netip"
+	"runtime"
 	"slices"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
 )
@@ -44,7 +47,7 @@ func (r *Replica) faults(problems []cluster.Problem) map[netip.Addr]cluster.Faul
 }
 
 // The watched sources are asked every assessEvery. On a host with so many addresses or routes that this would take more
-// than a hundredth of the time, they are asked less often, but at least every assessAtLeastEvery.
+// than a hundredth of a CPU, they are asked less often, but at least every assessAtLeastEvery.
 const (
 	assessEvery        = 2 * time.Second
 	assessAtLeastEvery = 15 * time.Second
@@ -52,18 +55,32 @@ const (
 
 // assessAgain is the work of the loop assess.
 func (r *Replica) assessAgain(context.Context) error {
-	began := time.Now()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	began := threadTime()
 	r.assessNow()
-	r.assess.Resync = min(max(assessEvery, 100*time.Since(began)), assessAtLeastEvery)
+	r.assess.Resync = min(max(assessEvery, 100*(threadTime()-began)), assessAtLeastEvery)
 	return nil
 }
 
-// assessNow tells the election about the problems that harm traffic.
+// threadTime returns the CPU time of the calling thread. Elapsed time would make a busy host find its faults late.
+func threadTime() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // every kernel has this clock
+	return time.Duration(t.Nano())
+}
+
+// assessNow tells the election and the Reporter about the problems that harm traffic.
 func (r *Replica) assessNow() {
 	r.assessing.Lock()
 	defer r.assessing.Unlock()
-	r.owner.SetFaults(r.faults(r.watchedProblems()))
+	problems := r.watchedProblems()
+	r.owner.SetFaults(r.faults(problems))
 	r.blocks.Impute()
+	r.mu.Lock()
+	r.watched = problems
+	r.mu.Unlock()
+	r.outageSearch.Kick()
 }
 
 // watchedProblems returns the problems that may harm traffic.

@@ -160,6 +160,14 @@ func (f *Filter) Dropped(ctx context.Context, whole bool) []doctor.Dropped {
 // Problems returns the trouble with the host's own firewall: it cannot be set up, or lets nothing through.
 func (f *Filter) Problems() []cluster.Problem { return f.wall.problems() }
 
+// Count reads the counters around the host's firewall, sooner than Run would.
+func (f *Filter) Count(ctx context.Context) { f.wall.count(ctx) }
+
+// Outages returns the outages that the host's firewall causes, also those of single routes among the given ones.
+func (f *Filter) Outages(routes []cluster.PlannedRoute) []cluster.Outage {
+	return f.wall.outages(routes)
+}
+
 // Notes returns the drops of the node's own pods' packets, which may be intended.
 func (f *Filter) Notes() []cluster.Problem { return f.wall.notes() }
 

@@ -5,6 +5,7 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -39,7 +40,14 @@ type firewall struct {
 	needed map[bool]bool         // by family (true: IPv6), whether the table lets anything through
 	vips   map[bool][]netip.Addr // by family
 	inlets map[bool][]string     // by family
-	losses [len(lossHooks)]loss
+	losses map[bool]*losses      // by family
+}
+
+// losses are those of one address family.
+type losses struct {
+	of [len(lossHooks)]loss
+	// The counters of a gateway's table: now, and when a packet of its zone last passed.
+	counts, whenPassed map[string]netfilter.Counts
 }
 
 // The kinds of packet whose losses are counted.
@@ -53,50 +61,10 @@ const (
 // lossHooks has, for each kind of packet, the hook at which other programs' rules may drop it.
 var lossHooks = [...]netfilter.Hook{forwarded: netfilter.ForwardFilter, inZone: netfilter.ForwardFilter, received: netfilter.InputFilter, sent: netfilter.OutputFilter}
 
-// loss tracks how many packets of one kind other programs' rules drop, and since when.
-type loss struct {
-	total, baseline uint64    // drops up to baseline are no longer reported
-	first, last     time.Time // times of the first and last reported drop
-	known           bool
-	passed          uint64 // packets that were not dropped
-	lastPassed      time.Time
-}
-
-// lossGrace is how long a firewall must drop everything before the status reports it. A firewall that drops only some
-// packets may be enforcing a NetworkPolicy.
-const lossGrace = 10 * time.Second
-
-// lasts reports whether the drops go on for longer than a new pod waits for its own rules.
-func (l *loss) lasts() bool { return l.total != l.baseline && l.last.Sub(l.first) >= lossGrace }
-
-// whole reports whether the drops last and no packet gets through.
-func (l *loss) whole() bool { return l.lasts() && l.last.Sub(l.lastPassed) > lossGrace }
-
-// lossReportedFor is how long drops are reported after the last one.
-const lossReportedFor = 5 * time.Minute
-
-// record takes a new reading of the counters. They restart from zero when the table is recreated.
-func (l *loss) record(total, passed uint64, now time.Time) {
-	if !l.known || passed != l.passed {
-		l.passed, l.lastPassed = passed, now
-	}
-	switch {
-	case !l.known || total < l.total:
-		l.baseline, l.known = total, true
-	case total > l.total:
-		if l.last = now; l.total == l.baseline {
-			l.first = now
-		}
-	case now.Sub(l.last) > lossReportedFor:
-		l.baseline = total
-	}
-	l.total = total
-}
-
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	w := &firewall{
 		accepts: accepts, applier: applier, log: log,
-		needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{},
+		needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{}, losses: map[bool]*losses{false: {}, true: {}},
 	}
 	w.loop = reconcile.New("firewall", log, w.keep)
 	w.loop.Resync = firewallEvery
@@ -195,10 +163,45 @@ func (w *firewall) problems() []cluster.Problem {
 	if w.needed[true] {
 		problems = append(problems, w.reversePathProblems()...)
 	}
-	for _, d := range w.blame(func(of int) bool { return of != forwarded && w.losses[of].whole() }) {
-		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: cluster.Firewall.OfAll()})
+	for _, d := range w.blame(func(l *losses, of int) bool { return of != forwarded && l.of[of].whole() }) {
+		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.harm()})
 	}
 	return problems
+}
+
+// harm returns the harm of a firewall that lets nothing through. It spares an address family whose packets still pass.
+func (w *firewall) harm() cluster.Harm {
+	for ipv6, l := range w.losses {
+		passes := l.of[received].passed > 0 && time.Since(l.of[received].lastPassed) < lossGrace
+		if passes && !l.of[inZone].blocked() && !l.of[received].blocked() && !l.of[sent].blocked() {
+			return cluster.Firewall.OfFamily(!ipv6)
+		}
+	}
+	return cluster.Firewall.OfAll()
+}
+
+// outages returns the address families whose tunnel packets are all dropped, and those of the routes whose forwarded
+// packets are. A firewall may deny one route's destinations while the other routes are idle.
+func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Outage) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for ipv6, l := range w.losses {
+		o := cluster.Outage{Harm: cluster.Firewall.OfFamily(ipv6), Lasting: true}
+		switch {
+		case l.of[received].stopped() || l.of[sent].stopped():
+			o.Cause = fmt.Sprintf("the host's firewall drops the tunnel's packets: accept UDP port %d", w.accepts.Tunnel.Port)
+			outages = append(outages, o)
+		case l.of[inZone].stopped():
+			o.Cause = "the host's firewall drops the route's packets: accept forwarded traffic from and to interface " + w.accepts.Tunnel.Device
+			for _, r := range routes {
+				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.whenPassed[counter] {
+					o.Route = r.Name
+					outages = append(outages, o)
+				}
+			}
+		}
+	}
+	return outages
 }
 
 // notes reports that no packet of the node's own pods is forwarded. A firewall looks like that, but so does a
@@ -206,7 +209,7 @@ func (w *firewall) problems() []cluster.Problem {
 func (w *firewall) notes() (notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, d := range w.blame(func(of int) bool { return of == forwarded && w.losses[of].whole() }) {
+	for _, d := range w.blame(func(l *losses, of int) bool { return of == forwarded && l.of[of].whole() }) {
 		notes = append(notes, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String()})
 	}
 	return notes
@@ -220,7 +223,7 @@ func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
 	}
 	for _, chain := range chains {
 		problems = append(problems, cluster.Problem{
-			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(true),
+			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(true).Totally(),
 			Message: "a strict reverse-path filter drops the packets of IPv6 VIPs, in " + chain +
 				": set IPv6_rpfilter=loose in /etc/firewalld/firewalld.conf (no, if firewalld does not know loose) and restart firewalld",
 		})
@@ -230,24 +233,34 @@ func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
 
 // count reads the counters and updates the losses.
 func (w *firewall) count(ctx context.Context) {
-	counts, err := w.applier.Counters(ctx, hostfirewall.CountingName)
-	if err != nil || len(counts) == 0 {
-		return // the table does not exist yet, or its absence is reported elsewhere
-	}
-	var ofZone map[string]netfilter.Counts
-	if w.accepts.Table == snat.TableName {
-		if ofZone, err = w.applier.Counters(ctx, snat.TableName); err != nil {
-			return // the status reports it
-		}
-	}
-	w.mu.Lock()
+	w.mu.Lock() // also for the readings, because an older one must not follow a newer one
 	defer w.mu.Unlock()
-	for of, hook := range lossHooks {
-		lost, passed := hostfirewall.Lost(counts, hook)
-		if of == inZone {
-			lost, passed = hostfirewall.Lost(ofZone, hook)
+	for ipv6, l := range w.losses {
+		counts, err := w.applier.CountersOf(ctx, hostfirewall.CountingName, ipv6)
+		if err == nil && len(counts) > 0 && w.accepts.Table == snat.TableName {
+			l.counts, err = w.applier.CountersOf(ctx, snat.TableName, ipv6)
 		}
-		w.losses[of].record(lost, passed, time.Now())
+		if err != nil {
+			continue // the status reports it
+		}
+		now := time.Now()
+		for of, hook := range lossHooks {
+			lost, passed := hostfirewall.Lost(counts, hook)
+			if of == inZone {
+				lost, passed = hostfirewall.Lost(l.counts, hook)
+			}
+			one := &l.of[of]
+			one.record(lost, passed, now)
+			// A NetworkPolicy can drop forwarded packets for ever, which must not cost a listing of all rules each time.
+			if of != forwarded && one.needsReview(now) {
+				if rules, err := nft.Digest(hook, ipv6); err == nil {
+					one.review(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
+				}
+			}
+		}
+		if !l.of[inZone].blocked() {
+			l.whenPassed = l.counts
+		}
 	}
 }
 
@@ -256,9 +269,9 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 	w.count(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.blame(func(of int) bool {
-		l := &w.losses[of]
-		if impairs := w.losses[inZone].whole(); (of == forwarded && impairs) || (of == inZone && !impairs) {
+	return w.blame(func(all *losses, of int) bool {
+		l := &all.of[of]
+		if impairs := all.of[inZone].whole(); (of == forwarded && impairs) || (of == inZone && !impairs) {
 			return false // both count the same drops
 		}
 		return l.total != l.baseline && (!whole || l.whole())
@@ -266,9 +279,15 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 }
 
 // blame returns the losses that meant selects, with the chains that may have caused them. The caller holds w.mu.
-func (w *firewall) blame(meant func(of int) bool) (found []doctor.Dropped) {
+func (w *firewall) blame(meant func(l *losses, of int) bool) (found []doctor.Dropped) {
 	for of, hook := range lossHooks {
-		if !meant(of) {
+		var packets uint64
+		for _, l := range w.losses {
+			if meant(l, of) {
+				packets += l.of[of].total - l.of[of].baseline
+			}
+		}
+		if packets == 0 {
 			continue
 		}
 		chains, err := nft.Droppers(hook)
@@ -279,7 +298,7 @@ func (w *firewall) blame(meant func(of int) bool) (found []doctor.Dropped) {
 			continue // the rules that dropped them are gone
 		}
 		d := doctor.Dropped{
-			Packets: w.losses[of].total - w.losses[of].baseline, Tunnelled: of == received || of == sent, MayBePolicy: of == forwarded,
+			Packets: packets, Tunnelled: of == received || of == sent, MayBePolicy: of == forwarded,
 			Device: w.accepts.Tunnel.Device, Port: w.accepts.Tunnel.Port, Chains: chains,
 		}
 		found = append(found, d)

@@ -1,13 +1,17 @@
 package host
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
+	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 // What was dropped before the program came, or long ago, is nobody's concern.
@@ -103,7 +107,7 @@ func TestOnlyDropsOfAGatewaysOwnTrafficImpairIt(t *testing.T) {
 	w := newFirewall(hostfirewall.Accepts{}, nil, slog.New(slog.DiscardHandler))
 	dropAll := func(of int) {
 		for i := range 4 {
-			w.losses[of].record(uint64(i), 0, time.Now().Add(time.Duration(i)*lossGrace))
+			w.losses[false].of[of].record(uint64(i), 0, time.Now().Add(time.Duration(i)*lossGrace))
 		}
 	}
 	dropAll(forwarded)
@@ -113,5 +117,45 @@ func TestOnlyDropsOfAGatewaysOwnTrafficImpairIt(t *testing.T) {
 	dropAll(inZone)
 	if problems := w.problems(); len(problems) != 1 || problems[0].Harm.Fault == 0 {
 		t.Errorf("drops in the gateway's zone cause the problems %v", problems)
+	}
+}
+
+func TestDropsAreForgottenWithTheirRule(t *testing.T) {
+	for program, to := range map[string]string{"iptables-nft": "127.0.0.1", "ip6tables-nft": "::1", "iptables-legacy": "127.0.0.1"} {
+		t.Run(program, func(t *testing.T) {
+			netns.Test(t)
+			const rule = " theirs -p udp --dport 4793 -j DROP"
+			sh(t, strings.ReplaceAll("ip link set lo up; X -N theirs; X -A INPUT -j theirs; X -A INPUT -p tcp --dport 25 -j DROP; X -A"+rule, "X", program))
+			log := slog.New(slog.DiscardHandler)
+			applier, err := nft.New(log)
+			if err != nil {
+				t.Fatal(err)
+			}
+			w := newFirewall(hostfirewall.Accepts{Tunnel: tunnel.DefaultConfig()}, applier, log)
+			v6 := to == "::1"
+			if err := applier.Apply(t.Context(), hostfirewall.Counting(w.accepts.Tunnel, v6)); err != nil {
+				t.Fatal(err)
+			}
+			after := func(script string, want int) {
+				t.Helper()
+				sh(t, script)
+				l := &w.losses[v6].of[received]
+				for _, at := range []*time.Time{&l.first, &l.last, &l.lastPassed, &l.blockedSince} {
+					*at = at.Add(-lossGrace)
+				}
+				w.count(t.Context())
+				outages := w.outages(nil)
+				if problems := w.problems(); len(problems) != want || len(outages) != want || (want > 0 && outages[0].Harm != cluster.Firewall.OfFamily(v6)) {
+					t.Fatalf("after %s, the problems are %v, and the outages %v", script, problems, outages)
+				}
+			}
+			send := "bash -c 'echo >/dev/udp/" + to + "/%d'"
+			after("true", 0)
+			after(fmt.Sprintf(send, 4793), 0)
+			after(fmt.Sprintf(send, 4793), 1)
+			after(fmt.Sprintf(send, 53), 1) // this changes only the rules' counters
+			after(program+" -D"+rule+"; "+program+" -A"+rule, 1)
+			after(program+" -D"+rule, 0)
+		})
 	}
 }

@@ -27,3 +27,11 @@ func readObstacles(k *doctor.Kernel) {
 	six, _ := sysctl.Int("net/ipv6/fwmark_reflect")
 	k.Reflected, k.Reflected6 = four == 1, six == 1
 }
+
+// EventProblems reports that conntrack sends no events, which replication needs.
+func EventProblems() []cluster.Problem {
+	if on, err := sysctl.Int(conntrackSysctl + "events"); err != nil || on != 0 {
+		return nil
+	}
+	return []cluster.Problem{doctor.EventsOff()}
+}

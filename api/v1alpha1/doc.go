@@ -31,7 +31,7 @@ const (
 const (
 	// Accepted: the spec is valid and a gateway is configured to hold its VIP.
 	Accepted = "Accepted"
-	// Programmed: the VIP is held and the holder carries out the current spec.
+	// Programmed: the VIP is held, and the holder carries out the current spec and knows of no outage.
 	Programmed = "Programmed"
 	// Ready has the status of Programmed, and the reason of the first condition that is false.
 	Ready = "Ready"

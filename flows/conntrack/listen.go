@@ -30,9 +30,10 @@ const (
 // Event is one change of the table. An Updated or Destroyed event has the entry's tuples, zone, status and mark. Its
 // timeout and TCP state are zero when the kernel omits them.
 type Event struct {
-	Kind  EventKind
-	Asked bool // this process requested the change
-	Entry Entry
+	Kind    EventKind
+	Asked   bool // this process requested the change
+	Foreign bool // another process requested it; the kernel's own changes, such as an expiry, are neither
+	Entry   Entry
 }
 
 // Listener receives the events of one zone that match an Interest. To miss nothing, call Listen, then Dump, then Run:
@@ -188,7 +189,7 @@ func (l *Listener) appendEvent(h netlink.Header, body []byte) error {
 	}
 	e, err := parse(body)
 	if err == nil && !e.isMilestone() {
-		l.batch = append(l.batch, Event{Kind: kind, Asked: isOwn(h.Port), Entry: e})
+		l.batch = append(l.batch, Event{Kind: kind, Asked: isOwn(h.Port), Foreign: h.Port != 0 && !isOwn(h.Port), Entry: e})
 	}
 	return err
 }

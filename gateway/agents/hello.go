@@ -29,6 +29,10 @@ func helloEvery(nodes int) time.Duration {
 type hello struct {
 	until time.Time
 	vips  map[netip.Addr]uint16 // with the IDs of their blocks, or 0
+	// stopped has the faults for which the node drops its pods' traffic, by family (true: IPv6). They expire early, because
+	// an agent that restarts after the repair does not revoke them.
+	stopped      map[bool]cluster.Faults
+	stoppedUntil time.Time
 }
 
 // Greeted implements endpoint.Nodes.
@@ -40,7 +44,12 @@ func (p *Probe) Greeted(from netip.Addr, said endpoint.Hello) (endpoint.Welcome,
 	}
 	again := helloEvery(len(snap.Nodes))
 	h := hello{until: time.Now().Add(again + helloLasts), vips: map[netip.Addr]uint16{}}
+	h.stopped = map[bool]cluster.Faults{}
+	h.stoppedUntil = time.Now().Add(2*again + helloDelay)
 	for _, v := range p.env.VIPs {
+		if faults := said.Stopped[v.Addr]; faults != 0 {
+			h.stopped[v.Addr.Is6()] |= faults
+		}
 		if slices.Contains(said.VIPs, v.Addr) {
 			h.vips[v.Addr] = said.Blocks.ID(v.Addr)
 		}

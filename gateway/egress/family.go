@@ -39,8 +39,10 @@ func (o *Routes) applyFamily(ctx context.Context, v6 bool, view cluster.Snapshot
 	vips := tunnel.OfFamily(v6, o.env.Ways)
 	f := family{applied: true}
 	f.shared, f.strays = wayout.Plan(plan, h)
-	if unnumbered := o.unnumbered(h); !v6 && len(unnumbered) > 0 && cfg.OutwardRoom() == nil {
-		f.shared, f.sources = wayout.ThroughUnnumbered(plan, h, unnumbered, o.podRanges(view))
+	if !v6 && cfg.OutwardRoom() == nil {
+		if unnumbered := o.unnumbered(h); len(unnumbered) > 0 {
+			f.shared, f.sources = wayout.ThroughUnnumbered(plan, h, unnumbered, o.podRanges(view))
+		}
 	}
 	if before.own != nil || len(wrong) > 0 || wayout.NeedOwn(plan, h, f.shared) {
 		f.planOwn(vips, plan, h, wrong)
@@ -71,7 +73,7 @@ func (f *family) planOwn(vips []tunnel.Way, plan cluster.Plan, h wayout.Host, wr
 		if err := wrong[v.VIP]; err != nil {
 			own.Closed = true
 			f.faults = append(f.faults, cluster.Problem{
-				Object: cluster.KindVIP.Named(v.VIP.String()), Reason: cluster.Misconfigured, Harm: cluster.NextHop.Of(v.VIP), Message: err.Error(),
+				Object: cluster.KindVIP.Named(v.VIP.String()), Reason: cluster.Misconfigured, Harm: cluster.NextHop.Of(v.VIP).Totally(), Message: err.Error(),
 			})
 		}
 		if iface, holdable := h.Interfaces[v.VIP]; holdable {

@@ -75,11 +75,12 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 		}
 		routers, partners := f.toPartners(v, h.Link(v.Outside()).Index)
 		toRouters := f.paths(v, v.Addr, routers, true)
-		paths = append(paths, toRouters...)
+		toPartners := toRouters
 		for _, p := range f.paths(v, v.Addr, partners, false) {
 			p.aside = len(toRouters) > 0
-			paths = append(paths, p)
+			toPartners = append(toPartners, p)
 		}
+		paths = append(paths, neededBy(f.needs(v), toPartners)...)
 		if v.Via.IsValid() {
 			paths = append(paths, f.paths(v, v.Via, f.toNodes(v, h.Link(v.ViaInterface).Index), true)...)
 		}

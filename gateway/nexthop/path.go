@@ -23,6 +23,8 @@ type path struct {
 	aside  bool
 	static string // the MAC of the next hop's static neighbour entry, or ""
 
+	needs []need // see neededBy
+
 	sources []netip.Prefix // of the VIP's connections
 	subnets []netip.Prefix // of the interface
 }

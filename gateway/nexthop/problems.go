@@ -30,6 +30,7 @@ const secondHopAfter = int(5 * time.Second / vip.AskEvery)
 func (w *Watch) judge() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	var failures []failure
 	unheardFor := map[netip.Addr]int{}
 	for _, p := range w.paths {
 		verdict := w.hearings[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
@@ -56,7 +57,11 @@ func (w *Watch) judge() (problems, notes []cluster.Problem) {
 		unheardFor[p.vip] = w.unheardFor[p.vip] + 1
 		problem.Harm = fault.Of(p.vip)
 		problems = append(problems, problem)
+		if w.fails(p, verdict) {
+			failures = append(failures, failure{p, problem})
+		}
 	}
+	w.failures.Store(&failures)
 	w.unheardFor = unheardFor
 	return problems, notes
 }

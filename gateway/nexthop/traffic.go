@@ -12,12 +12,17 @@ import (
 // progressLasts is for how many ticks a connection's progress outranks unanswered requests.
 const progressLasts = int(2 * time.Second / vip.AskEvery)
 
+// trustLasts is for how many ticks that progress keeps the routes Ready, so that they do not flap with sparse traffic.
+const trustLasts = int(time.Minute / vip.AskEvery)
+
 // traffic looks for proof that a held VIP's packets pass one link in both directions. It exists only while none of the
 // VIP's next hops there answers.
 type traffic struct {
 	sample      *layer2.Sample
 	connections layer2.Progress
 	provenFor   int // ticks
+	trustedFor  int // ticks
+	age         int // ticks
 }
 
 type vipLink struct {
@@ -45,9 +50,14 @@ func (w *Watch) watchTraffic(doubted map[vipLink][]path) {
 			w.traffic[l] = t
 		}
 		t.provenFor = max(0, t.provenFor-1)
+		t.trustedFor = max(0, t.trustedFor-1)
+		t.age++
 		for _, a := range t.sample.Read() {
 			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.connections.Advances(a) {
 				t.provenFor = progressLasts
+				if t.age > progressLasts { // earlier acknowledgements may have been under way at a cut
+					t.trustedFor = trustLasts
+				}
 			}
 		}
 	}

@@ -39,6 +39,7 @@ type Watch struct {
 	found    atomic.Pointer[[]path] // until the next tick takes them
 	problems atomic.Pointer[[]cluster.Problem]
 	notes    atomic.Pointer[[]cluster.Problem]
+	failures atomic.Pointer[[]failure]
 
 	traffic map[vipLink]*traffic
 	closing sync.WaitGroup
@@ -67,6 +68,7 @@ func New(cfg Config) *Watch {
 	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, hearings: map[link]*vip.Hearing{}, macs: map[neighbour]net.HardwareAddr{}, heardAt: map[neighbour]string{}}
 	w.problems.Store(new([]cluster.Problem))
 	w.notes.Store(new([]cluster.Problem))
+	w.failures.Store(new([]failure))
 	w.traffic = map[vipLink]*traffic{}
 	w.search = reconcile.New("next hops", cfg.Log, nil)
 	w.search.Settle = searchSettle

@@ -338,3 +338,24 @@ func TestARouterThatIgnoresUnicastARPIsNoProblem(t *testing.T) {
 		})
 	}
 }
+
+func TestARouteHasAnOutageOnlyIfAllItsNextHopsFail(t *testing.T) {
+	for name, c := range map[string]struct {
+		destinations string
+		outages      int
+	}{
+		"one router":           {"203.0.113.0/24", 1},
+		"a second router":      {"203.0.113.0/24 198.51.100.0/24", 0},
+		"a subnet on the link": {"203.0.113.0/24 192.0.2.128/25", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t, vip4, c.destinations, "ip route add default via 192.0.2.2; ip route add 198.51.100.0/24 via 192.0.2.3")
+			b.claim(vip4)
+			b.drop("arp daddr ip 192.0.2.2")
+			b.reports("192.0.2.2", "does not answer")
+			if got := b.Outages(); len(got) != c.outages {
+				t.Errorf("the outages are %+v", got)
+			}
+		})
+	}
+}

@@ -18,7 +18,7 @@ func muteProblems(env part.Env) (problems []cluster.Problem) {
 			problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Unreadable, Message: err.Error()})
 		case setting != "":
 			problems = append(problems, cluster.Problem{
-				Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.Mute(value, v.Addr), Harm: cluster.ARP.Of(v.Addr),
+				Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.Mute(value, v.Addr), Harm: cluster.ARP.Of(v.Addr).Totally(),
 			})
 		}
 	}

@@ -51,15 +51,8 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		for _, iface := range unnumbered {
 			suspect[iface] = vxlan.StrictWithoutAddress
 		}
-		inside := v.Outside()
-		switch {
-		case v.Via.IsValid():
-			inside = v.ViaInterface
-		case v.Cloud: // nodes' packets arrive on the segment, whose filter is loose
-			inside = ""
-		}
 		for _, node := range plan.Peers[:min(len(plan.Peers), rpFilterSamples)] {
-			check(inside, node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
+			check(towardsNodes(v), node, v.Inside(), v.Inside(), marks.Value(marks.Given[v.Addr]), "node")
 		}
 		asked := 0
 		// Check partners' packets with a pod as their destination: only then does the kernel consult the way-out table.
@@ -91,6 +84,50 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		}
 	}
 	return problems
+}
+
+// towardsNodes returns the interface on which the nodes' tunnel packets meet a filter, or "".
+func towardsNodes(v vip.VIP) string {
+	switch {
+	case v.Via.IsValid():
+		return v.ViaInterface
+	case v.Cloud: // nodes' packets arrive on the segment, whose filter is loose
+		return ""
+	}
+	return v.Outside()
+}
+
+// rpFilterOutages returns the VIPs whose filter drops all nodes' packets, and the routes whose filter drops all partners'.
+func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, watched []cluster.Problem) (outages []cluster.Outage) {
+	marks := env.SNAT.Tunnel.Marks
+	for _, v := range vips {
+		if v.Addr.Is6() || cluster.FaultsOf(watched, v.Addr)&cluster.ReversePath == 0 || len(plan.Members) == 0 {
+			continue
+		}
+		check := func(route, iface, who string, from []netip.Addr, to netip.Addr, mark uint32) {
+			from = slices.DeleteFunc(from, func(a netip.Addr) bool { return a.Is6() || a == env.NodeIP })
+			passes := func(a netip.Addr) bool {
+				refused, _ := env.Tunnel.Refused(iface, a, to, mark) // an error proves nothing
+				return !refused
+			}
+			if iface != "" && to.Is4() && len(from) > 0 && !slices.ContainsFunc(from[:min(len(from), rpFilterSamples)], passes) {
+				cause := fmt.Sprintf("rp_filter on %s drops the packets of the %s: run kubectl sallyport status", iface, who)
+				outages = append(outages, cluster.Outage{Harm: cluster.ReversePath.Of(v.Addr), Route: route, Cause: cause})
+			}
+		}
+		check("", towardsNodes(v), "nodes", slices.Clone(plan.Peers), v.Inside(), marks.Value(marks.Given[v.Addr]))
+		for _, r := range plan.Routes {
+			if !slices.Contains(r.VIPs, v.Addr) {
+				continue
+			}
+			var partners []netip.Addr
+			for _, d := range r.Destinations {
+				partners = append(partners, cluster.SampleAddr(d.CIDR))
+			}
+			check(r.Name, v.Outside(), "partners", partners, plan.Members[0].Addr, marks.Value(marks.Down()))
+		}
+	}
+	return outages
 }
 
 // contested returns the destinations of other interfaces' VIPs that lie inside a destination of v. The filter accepts the

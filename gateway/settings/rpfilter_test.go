@@ -58,6 +58,9 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 			if got := len(found) == 1 && strings.Contains(found[0].Message, "to VIP 198.51.100.10 are dropped"); got != want || !want && len(found) > 0 {
 				t.Errorf("%s, %s: %v", what, when, found)
 			}
+			if outages := rpFilterOutages(env, env.VIPs, p, found); (len(outages) > 0) != (want && what == "destination") {
+				t.Errorf("%s, %s: the outages are %v", what, when, outages)
+			}
 		}
 	}
 	named("by the host's routes", true)

@@ -13,9 +13,12 @@ import (
 	"github.com/sallyport/sallyport/inspect/trace"
 )
 
-// New returns the gateway's part.
-func New(env part.Env) part.Part {
-	rpFilter := func() []cluster.Problem { return rpFilterProblems(env, env.Owner.VIPs(), env.Plan()) }
+// New returns the gateway's part. outward returns the fwmark with which a VIP's packets to partners are routed.
+func New(env part.Env, outward func(vip netip.Addr) uint32) part.Part {
+	rpFilter := func() []cluster.Problem {
+		plan := env.Plan()
+		return append(rpFilterProblems(env, env.Owner.VIPs(), plan), podRouteProblems(env, env.Owner.Holdable(), plan, outward)...)
+	}
 	table := &fullTable{drops: conntrack.Drops}
 	obstacles := func() []cluster.Problem { return table.judge(host.Obstacles("gateway", nil)) }
 	mute := func() []cluster.Problem { return muteProblems(env) }
@@ -24,6 +27,9 @@ func New(env part.Env) part.Part {
 	}
 	return part.Part{
 		Watched: []host.ProblemSource{rpFilter, obstacles, mute, forwarding},
+		Outages: func(watched []cluster.Problem) []cluster.Outage {
+			return rpFilterOutages(env, env.Owner.Holdable(), env.Plan(), watched)
+		},
 		Trace: func(out *trace.Gateway, _ cluster.Packet, _ netip.Addr) {
 			if !out.View.Addr.IsValid() {
 				return

@@ -79,7 +79,7 @@ func ownProblems(h Host) []Finding {
 		obstacle := p.Field == "" && slices.ContainsFunc(obstacles, func(o cluster.Problem) bool { return o.Object == p.Object })
 		probed := slices.ContainsFunc(h.Paths, func(way Path) bool { return way.object() == p.Object })
 		counted := p.Object == HostFirewall && len(h.Firewall) > 0 && cluster.RepeatsDropCount(p)
-		if obstacle || probed || isARP(p) || counted {
+		if obstacle || probed || isARP(p) || counted || (p.Object == eventsObject && h.Kernel.Unheard) {
 			continue // another check reports it
 		}
 		found := p.Message
@@ -378,8 +378,7 @@ func conntrack(h Host) []Finding {
 	k := h.Kernel
 	var out []Finding
 	if k.Unheard && h.Program == "gateway" {
-		out = finding(Error, cluster.KindSysctl.Named("net.netfilter.nf_conntrack_events"), "is 0, so new connections on this gateway are neither replicated nor audited",
-			"set it to 1 on this node; this affects new connections only")
+		out = finding(Error, eventsObject, eventsOff, eventsCure)
 	}
 	out = append(out, unansweredPortless(k.Unanswered)...)
 	room := conntrackFull(h)

@@ -90,3 +90,15 @@ func conntrackFull(h Host) []Finding {
 	}
 	return nil
 }
+
+var eventsObject = cluster.KindSysctl.Named("net.netfilter.nf_conntrack_events")
+
+const (
+	eventsOff  = "is 0, so new connections on this gateway are neither replicated nor audited"
+	eventsCure = "set it to 1 on this node; this affects new connections only"
+)
+
+// EventsOff returns the problem of a gateway whose kernel sends no conntrack events.
+func EventsOff() cluster.Problem {
+	return cluster.Problem{Object: eventsObject, Reason: cluster.Misconfigured, Message: eventsOff + ": " + eventsCure}
+}

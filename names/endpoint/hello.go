@@ -20,6 +20,8 @@ const (
 type Hello struct {
 	VIPs   []netip.Addr   `json:"vips"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"`
+	// Stopped has the VIPs that none of the node's pods can use, each with the node's faults. Releases up to 0.5.0 ignore it.
+	Stopped map[netip.Addr]cluster.Faults `json:"stopped,omitempty"`
 }
 
 // Welcome is the answer to a Hello.

@@ -112,9 +112,18 @@ func (a *Applier) mirror(t wire.Table) *mirror {
 // Counters reads the counters of a table, of both families together. A table that
 // is not there has none.
 func (a *Applier) Counters(_ context.Context, table string) (map[string]netfilter.Counts, error) {
+	return sumCounters(wire.Table{Family: ipv4, Name: table}, wire.Table{Family: ipv6, Name: table})
+}
+
+// CountersOf is Counters for one address family.
+func (a *Applier) CountersOf(_ context.Context, table string, v6 bool) (map[string]netfilter.Counts, error) {
+	return sumCounters(wire.Table{Family: wire.IP(v6), Name: table})
+}
+
+func sumCounters(tables ...wire.Table) (map[string]netfilter.Counts, error) {
 	return connected(func(c *wire.Conn) (map[string]netfilter.Counts, error) {
 		sum := map[string]netfilter.Counts{}
-		for _, t := range []wire.Table{{Family: ipv4, Name: table}, {Family: ipv6, Name: table}} {
+		for _, t := range tables {
 			counters, err := c.Counters(t)
 			if err != nil {
 				return nil, fmt.Errorf("read the counters of table %s: %w", t, err)

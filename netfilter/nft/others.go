@@ -69,9 +69,14 @@ func retryInterrupted(read func() error) error {
 
 // everyRule calls visit with the raw expressions of every rule of a family, whichever program made it.
 func everyRule(f family, visit func(at place, expressions string) error) error {
+	return everyRuleIn(f, nil, visit)
+}
+
+// everyRuleIn is everyRule for the rules whose attributes have the names.
+func everyRuleIn(f family, names map[uint16]string, visit func(at place, expressions string) error) error {
 	at, expressions := place{family: f}, ""
 	var bad error
-	err := ask(wire.Query{Message: unix.NFT_MSG_GETRULE, Family: f}, func(kind uint16, value string) error {
+	err := ask(wire.Query{Message: unix.NFT_MSG_GETRULE, Family: f, Names: names}, func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_RULE_TABLE:
 			at.table = wire.Text(value)

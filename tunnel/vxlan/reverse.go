@@ -35,10 +35,27 @@ func (a *Applier) Refused(iface string, from, to netip.Addr, mark uint32) (bool,
 	if strict == NotStrict {
 		return false, err
 	}
+	return a.refuses(index, from, to, mark), nil
+}
+
+// LacksRouteBack reports whether the tunnel device's loose filter would drop an IPv4 packet, because this host has no
+// route to its source.
+func (a *Applier) LacksRouteBack(from, to netip.Addr, mark uint32) bool {
+	if _, err := a.Lookup(from, 0); err == nil { // refuses alone would also be true of a blackhole route to the destination
+		return false
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	dev, err := a.conn.link(a.cfg.Device, 0)
+	return err == nil && a.refuses(dev.index, from, to, mark)
+}
+
+// refuses has the kernel route a packet that arrives on the interface, and reports whether it rejects the source.
+func (a *Applier) refuses(index int, from, to netip.Addr, mark uint32) bool {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{Family: unix.AF_INET, Dst_len: 32, Src_len: 32}}
-	_, err = a.conn.get(unix.RTM_GETROUTE, body(msg, attr(unix.RTA_DST, to.AsSlice()), attr(unix.RTA_SRC, from.AsSlice()),
+	_, err := a.conn.get(unix.RTM_GETROUTE, body(msg, attr(unix.RTA_DST, to.AsSlice()), attr(unix.RTA_SRC, from.AsSlice()),
 		attr(unix.RTA_IIF, u32(index)), attr(unix.RTA_MARK, nl.Uint32Attr(mark))))
-	return errors.Is(err, unix.EXDEV) || errors.Is(err, unix.EINVAL), nil // the latter from Linux 6.13 on
+	return errors.Is(err, unix.EXDEV) || errors.Is(err, unix.EINVAL) // the latter from Linux 6.13 on
 }
 
 // StrictnessOf returns NotStrict if the interface cannot be read.

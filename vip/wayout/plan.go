@@ -43,6 +43,7 @@ type Stray struct {
 	Dst       netip.Prefix
 	Leaves    string
 	Partly    bool // the host has routes to a part of Dst and to other destinations of the EgressRoute, so this may be meant
+	Total     bool // the host has no route to any part of any destination of the EgressRoute
 }
 
 // Plan returns the shared ways to the routes' destinations in one address family, in the routes' precedence: if two routes
@@ -77,7 +78,7 @@ func (t *table) lead(w Way, leaves string) {
 func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 	t = &table{by: map[netip.Prefix]string{}}
 	routes := plan.RoutesByVIP()
-	for _, r := range slices.Concat(routes, callerRoutes(plan, routes)) {
+	for i, r := range slices.Concat(routes, callerRoutes(plan, routes)) {
 		iface, holdable := h.Interfaces[r.VIP()]
 		if !holdable {
 			continue
@@ -118,9 +119,11 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 				}
 			}
 		}
+		total := i < len(routes) && len(nowhere) == len(r.Destinations) &&
+			!slices.ContainsFunc(nowhere, func(dst netip.Prefix) bool { return dst.Bits() > 0 && !dst.IsSingleIP() && h.RoutesPart(dst) })
 		for _, dst := range nowhere {
 			partly := len(nowhere) < len(r.Destinations) && dst.Bits() > 0 && !dst.IsSingleIP() && h.RoutesPart(dst)
-			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Partly: partly})
+			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Partly: partly, Total: total})
 		}
 	}
 	return t, strays

@@ -59,8 +59,8 @@ func TestPlan(t *testing.T) {
 		t.Errorf("ways %v\nwant %v", ways, want)
 	}
 	lost := []Stray{
-		{"late", addr("192.0.2.10"), "eth0", prefix("203.0.113.5/32"), "eth1", false},
-		{"no router", addr("10.9.0.10"), "eth2", prefix("203.0.113.9/32"), "eth0", false},
+		{"late", addr("192.0.2.10"), "eth0", prefix("203.0.113.5/32"), "eth1", false, false},
+		{"no router", addr("10.9.0.10"), "eth2", prefix("203.0.113.9/32"), "eth0", false, false},
 	}
 	if !slices.Equal(strays, lost) {
 		t.Errorf("strays %v\nwant %v", strays, lost)
@@ -89,7 +89,7 @@ func TestPlan(t *testing.T) {
 			{Route: "reached", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: two.CIDR},
 			{Route: "reached", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: wide.CIDR, Partly: true},
 			{Route: "reached", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: narrow.CIDR},
-			{Route: "lost", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: two.CIDR},
+			{Route: "lost", VIP: addr("192.0.2.10"), Interface: "eth0", Dst: two.CIDR, Total: true},
 		}) {
 		t.Errorf("strays %v, want each destination without a route, and only the wide one partly", strays)
 	}

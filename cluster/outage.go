@@ -1,0 +1,25 @@
+package cluster
+
+// Stopping are the faults that always stop all of a VIP's traffic. Under any other fault, some traffic may still flow.
+const Stopping = Forwarding | NodeAddress
+
+// Outage is the knowledge that a route's traffic through some VIPs cannot pass at all. The route is then not Ready.
+type Outage struct {
+	// Harm has the VIPs, and this gateway's fault. Without a fault, the cause is elsewhere, and no other holder would help.
+	Harm
+	Route string // "": every route of those VIPs
+	// Cause becomes the message of a condition, so it must have no figure that keeps changing.
+	Cause string
+	// Lasting means that the outage took seconds to find, so it is reported without a further wait.
+	Lasting bool
+}
+
+// OutagesOf returns an Outage for each problem that stops all traffic of its VIPs.
+func OutagesOf(problems []Problem) (outages []Outage) {
+	for _, p := range problems {
+		if p.Harm.Total || p.Harm.Fault&Stopping != 0 {
+			outages = append(outages, Outage{Harm: p.Harm, Cause: p.String()})
+		}
+	}
+	return outages
+}

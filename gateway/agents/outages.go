@@ -1,0 +1,48 @@
+package agents
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// outages returns the routes whose pods are all on nodes that have said that they drop the traffic.
+func (p *Probe) outages(plan cluster.Plan) (outages []cluster.Outage) {
+	for _, v6 := range []bool{false, true} {
+		stopped := p.stoppedNodes(v6)
+		if len(stopped) == 0 {
+			continue
+		}
+		flows := make([]bool, len(plan.Routes))
+		example := make([]string, len(plan.Routes))
+		for _, pod := range plan.Pods {
+			if pod.Addr.Is6() != v6 {
+				continue
+			}
+			for _, r := range pod.Routes {
+				flows[r] = flows[r] || stopped[pod.Node] == 0
+				example[r] = max(example[r], pod.Node)
+			}
+		}
+		for r, node := range example {
+			if node != "" && !flows[r] {
+				outages = append(outages, cluster.Outage{
+					Harm: cluster.Faults(0).OfFamily(v6), Route: plan.Routes[r].Name, Lasting: true,
+					Cause: fmt.Sprintf("all of its pods are on nodes that drop their traffic, such as node %s (%s): run kubectl sallyport status", node, stopped[node]),
+				})
+			}
+		}
+	}
+	return outages
+}
+
+func (p *Probe) stoppedNodes(v6 bool) map[string]cluster.Faults {
+	stopped := map[string]cluster.Faults{}
+	for node, last := range p.hellos.Range {
+		if h := last.(hello); h.stopped[v6] != 0 && time.Now().Before(h.stoppedUntil) {
+			stopped[node.(string)] = h.stopped[v6]
+		}
+	}
+	return stopped
+}

@@ -1,0 +1,83 @@
+package nexthop
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/uplink"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// need has all next hops of a route's traffic through one VIP. Some of that traffic flows while one of them works.
+type need struct {
+	route string
+	hops  []uplink.Hop
+}
+
+// needs returns the needs of the VIP's routes. A subnet on the link is a next hop without an address, which never fails.
+func (f *finder) needs(v vip.VIP) (needs []need) {
+	index := f.host.Link(v.Outside()).Index
+	for i, route := range f.plan.Routes {
+		if !slices.Contains(route.VIPs, v.Addr) {
+			continue
+		}
+		hops := map[uplink.Hop]bool{}
+		for _, d := range route.Destinations {
+			if d.CIDR.Addr().Is6() != v.Addr.Is6() {
+				continue
+			}
+			for _, hop := range f.hopsOf(v, flow{f.pods[v.Addr.Is6()][i], d}, index) {
+				if !hop.Router.IsValid() && d.CIDR.IsSingleIP() {
+					hop.Router = d.CIDR.Addr()
+				}
+				hops[hop] = true
+			}
+		}
+		if len(hops) > 0 {
+			needs = append(needs, need{route.Name, first(len(hops), hops)})
+		}
+	}
+	return needs
+}
+
+// neededBy gives each path the needs that begin with its next hop.
+func neededBy(needs []need, paths []path) []path {
+	for i, p := range paths {
+		paths[i].needs = slices.DeleteFunc(slices.Clone(needs), func(n need) bool { return n.hops[0] != p.hop() })
+	}
+	return paths
+}
+
+func (p path) hop() uplink.Hop { return uplink.Hop{Index: p.index, Router: p.Hop} }
+
+// failure is a path that carries nothing.
+type failure struct {
+	path
+	problem cluster.Problem
+}
+
+// Outages returns the routes whose next hops have all failed.
+func (w *Watch) Outages() (outages []cluster.Outage) {
+	failures := *w.failures.Load()
+	failed := map[netip.Addr][]uplink.Hop{}
+	for _, f := range failures {
+		failed[f.vip] = append(failed[f.vip], f.hop())
+	}
+	for _, f := range failures {
+		works := func(hop uplink.Hop) bool { return !slices.Contains(failed[f.vip], hop) }
+		for _, n := range f.needs {
+			if !slices.ContainsFunc(n.hops, works) {
+				outages = append(outages, cluster.Outage{Harm: f.problem.Harm, Route: n.route, Cause: f.problem.Message})
+			}
+		}
+	}
+	return outages
+}
+
+// fails reports whether a path with a problem is known to carry nothing. Silence does not prove that if the kernel needs
+// no answer, or if connections have worked despite it.
+func (w *Watch) fails(p path, verdict vip.Verdict) bool {
+	t := w.traffic[vipLink{p.vip, p.index}]
+	return (p.static == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)
+}
