@@ -2,6 +2,12 @@
 // what Sallyport promises holds: what happens is a function of a seed, and so happens
 // again with it.
 //
+// # Conditions
+//
+// `bin/chaos --lasting --conditions` gives the gateways a real API server. A route that has dropped all traffic for ten
+// seconds must not be Ready, and a route whose traffic flows must become Ready again. A story seldom leaves no healthy
+// gateway, so --outages gives each fault in turn to all gateways.
+//
 // # Healthy sites
 //
 // `make chaos HEALTHY=1` checks in about a minute that Sallyport leaves a healthy system alone. The seed draws a

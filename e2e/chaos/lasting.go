@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host/reconcile"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 // lastingRun is a run in which faults stay, on a site that the seed draws.
 type lastingRun struct {
 	*siteRun
+
+	conditions *conditions // nil without Options.Conditions
 
 	present  troubles
 	mends    map[int]func() error
@@ -38,6 +41,12 @@ func runLasting(ctx context.Context, o Options) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	r := &lastingRun{siteRun: s, present: troubles{}, mends: map[int]func() error{}}
+	if o.Conditions {
+		if r.conditions, err = watchConditions(ctx, r.world.Lab, o.Out); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, r.conditions.close()) }()
+	}
 	if err := r.world.StartAll(); err != nil {
 		return err
 	}
@@ -45,16 +54,23 @@ func runLasting(ctx context.Context, o Options) (err error) {
 	start := Turn{Operation: MendAll}
 	err = r.world.await(ctx, wholeWithin, r.allReady(ctx)) // until its agent is ready, a node's pods are not steered
 	if err == nil {
+		if o.Conditions {
+			r.conditions.begin(ctx, r.site)
+		}
 		err = r.turn(ctx, start)
 	}
 	if err != nil {
 		return r.report(start, err)
 	}
-	for t := range Story(o.Seed) {
+	episode := turnsPerEpisode
+	if o.Outages {
+		episode = turnsPerOutage
+	}
+	for t := range o.Turns() {
 		if r.endsBefore(t.Number) || ctx.Err() != nil {
 			break
 		}
-		if t.Number < o.First-(o.First-1)%turnsPerEpisode { // only an episode begins without faults
+		if t.Number < o.First-(o.First-1)%episode { // only an episode begins without faults
 			continue
 		}
 		r.say("%s", t)
@@ -63,7 +79,7 @@ func runLasting(ctx context.Context, o Options) (err error) {
 		}
 		r.steps++
 	}
-	r.say("%d turns, and both oracles held (seed %d)", r.steps, o.Seed)
+	r.say("%d turns, and all oracles held (seed %d)", r.steps, o.Seed)
 	return ctx.Err()
 }
 
@@ -83,6 +99,9 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 		return err
 	}
 	acted := time.Now()
+	if r.Conditions {
+		r.conditions.workerFails.Store(r.present[workerNode] != nil)
+	}
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -106,11 +125,11 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 		}
 	}
 	if t.Operation == MendAll {
-		if err := r.world.await(ctx, wholeWithin, r.allReady(ctx), func() error { return r.world.content(ctx, r.site) }); err != nil {
+		if err := r.world.await(ctx, wholeWithin, r.allReady(ctx), r.conditions.allReady, func() error { return r.world.content(ctx, r.site) }); err != nil {
 			return fmt.Errorf("all is well, but: %w", err)
 		}
 	}
-	return r.refused()
+	return errors.Join(r.conditions.err(), r.refused())
 }
 
 // judge waits until all flows are answered. Without a gateway that must carry them, the tools may admit an outage instead.
@@ -142,12 +161,20 @@ func (r *lastingRun) judge(ctx context.Context, turn int, acted time.Time) error
 	for j := 1; j <= workerNode; j++ { // TCP's backoff would outlast the next bound
 		r.traffic.hangUp(j)
 	}
+	if r.Conditions {
+		reconcile.Pause(ctx, outageWatched-time.Since(acted))
+	}
 	return nil
 }
 
 func (r *lastingRun) strike(ctx context.Context, t Turn) (err error) {
 	if t.Trouble == nil {
 		return nil
+	}
+	for _, j := range t.Also {
+		if err := r.strike(ctx, Turn{Trouble: t.Trouble, Node: j}); err != nil {
+			return err
+		}
 	}
 	if t.Trouble.cutsPods {
 		r.traffic.hangUp(t.Node)

@@ -26,6 +26,10 @@ type Options struct {
 	Last int
 	// Lasting draws a site, and faults that stay for several turns, instead of short faults in one configuration.
 	Lasting bool
+	// Conditions gives the gateways of a lasting run an API server, and judges the routes' conditions.
+	Conditions bool
+	// Outages replaces the story of a lasting run: each trouble in turn strikes all gateways at once.
+	Outages bool
 	// Healthy draws a site without faults, harmless oddities and routine work. Duration, First and Last do not apply.
 	Healthy bool
 	// SecondRouter gives a site's first VIP its own router, and adds a VIP on a tenant's network. No seed draws that.
@@ -187,8 +191,8 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	if r.Healthy {
 		mode = fmt.Sprintf(" HEALTHY=1 ODDITIES=%s FROM=%s", strings.Join(r.Oddities, ","), r.From)
 	}
-	if len(r.Lab.Outside) > 0 || r.SecondRouter {
-		mode += ", with the same --outside or --second-router added to the command that it prints"
+	if len(r.Lab.Outside) > 0 || r.SecondRouter || r.Conditions || r.Outages {
+		mode += ", with the same --outside, --second-router, --conditions or --outages added to the command that it prints"
 	}
 	last := r.history[max(0, len(r.history)-12):]
 	return errors.Join(fmt.Errorf("seed %d, %s, at %s: %w\n\nthe last of what was done:\n%s\n\nrules, connections and logs of all nodes: %s\nagain: make chaos SEED=%d DURATION=%s TIMING=%s%s",

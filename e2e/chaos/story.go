@@ -36,6 +36,7 @@ type Turn struct {
 	Trouble   *Trouble
 	Operation Operation
 	Node      int          // that has the trouble, or gets the VIP
+	Also      []int        // further nodes that get the trouble
 	VIPs      []netip.Addr // the pool's new VIPs; the first one is handed over
 }
 
@@ -47,6 +48,9 @@ func (t Turn) String() string {
 	switch {
 	case t.Trouble != nil:
 		parts = append(parts, fmt.Sprintf("%s: %s", placeName(t.Node), t.Trouble.Name))
+		for _, j := range t.Also {
+			parts = append(parts, "also on "+placeName(j))
+		}
 	case t.Operation == EditPool:
 		parts = append(parts, fmt.Sprintf("%s: %v", t.Operation, t.VIPs))
 	case t.Operation == MoveVIP:
@@ -71,13 +75,40 @@ func (ts troubles) any(is func(*Trouble) bool) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(ts)), is)
 }
 
-// mustFlow reports whether a gateway without any fault could carry the traffic. A story never breaks the quorum.
+// mustFlow reports whether a gateway without any fault could carry the traffic.
 func (ts troubles) mustFlow(s Site) bool {
-	return !ts.any((*Trouble).stopsAll) && slices.ContainsFunc(s.holders(), func(j int) bool { return ts[j] == nil })
+	voters := slices.DeleteFunc(slices.Clone(gatewayNodes), func(j int) bool { return ts[j] != nil && ts[j].takesVote })
+	return len(voters) > 1 && !ts.any((*Trouble).stopsAll) && slices.ContainsFunc(s.holders(), func(j int) bool { return ts[j] == nil })
 }
 
 // typoStopsAt returns the first gateway of a rollout that a typo in --vip affects.
 func (s Site) typoStopsAt() int { return slices.Max(s.holders()) }
+
+// Turns returns the turns of a run with lasting faults.
+func (o Options) Turns() iter.Seq[Turn] {
+	if o.Outages {
+		return slices.Values(outages(SiteOf(o.Seed)))
+	}
+	return Story(o.Seed)
+}
+
+const turnsPerOutage = 2
+
+// outages returns each of the site's troubles on so many nodes that no gateway can help, followed by its end.
+func outages(site Site) (turns []Turn) {
+	for _, trouble := range Troubles {
+		if trouble.harmless || (trouble.on != nil && !trouble.on(site)) {
+			continue
+		}
+		nodes := map[place][]int{oneGateway: gatewayNodes, theWorker: {workerNode}, theRouter: {0}}[trouble.place]
+		if trouble.takesVote { // one gateway stays, to write the conditions
+			nodes = nodes[1:]
+		}
+		n := len(turns)
+		turns = append(turns, Turn{Number: n + 1, Trouble: trouble, Node: nodes[0], Also: nodes[1:]}, Turn{Number: n + 2, Mend: nodes, Operation: MendAll})
+	}
+	return turns
+}
 
 // Story returns the turns of a seed, without end.
 func Story(seed uint64) iter.Seq[Turn] {

@@ -65,6 +65,9 @@ Needs root; leaves nothing behind but its report of a violation.`,
 			if o.SecondRouter && !o.Healthy && !o.Lasting {
 				return errors.New("--second-router needs --healthy or --lasting")
 			}
+			if (o.Conditions || o.Outages) && !o.Lasting {
+				return errors.New("--conditions and --outages need --lasting")
+			}
 			if o.Lasting && o.Lab.Routed {
 				return errors.New("--lasting draws the network from the seed: leave out --routed")
 			}
@@ -83,12 +86,13 @@ Needs root; leaves nothing behind but its report of a violation.`,
 			}
 			if plan && o.Lasting {
 				fmt.Println(chaos.SiteOf(o.Seed))
-				for t := range chaos.Story(o.Seed) {
+				for t := range o.Turns() {
 					if t.Number > 50 {
 						return nil
 					}
 					fmt.Println(t)
 				}
+				return nil
 			}
 			if plan {
 				for s := range o.Steps() {
@@ -121,6 +125,8 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.BoolVar(&o.SecondRouter, "second-router", false, "with --healthy or --lasting, give the first VIP its own router, and add a VIP on a tenant's network; the site must use ARP")
 	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
 	f.BoolVar(&o.Lasting, "lasting", false, "faults that stay, on a site that the seed draws")
+	f.BoolVar(&o.Conditions, "conditions", false, "with --lasting, run an API server and judge the routes' conditions; run it in the checkout")
+	f.BoolVar(&o.Outages, "outages", false, "with --lasting, give each fault in turn to all gateways at once")
 	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
 	f.IntSliceVar(&o.Lab.Outside, "outside", nil, "with --healthy or --lasting, the gateways that are outside the cluster: some of 1,2,3")
 	f.StringVar(&o.Reports, "reports", os.TempDir(), "folder for the report of a violation")

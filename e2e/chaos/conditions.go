@@ -1,0 +1,161 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/inspect/report"
+)
+
+const (
+	// unreadyWithin is how long a route may drop all traffic and be Ready.
+	unreadyWithin = 10 * time.Second
+	// readyWithin is how long a route may carry all traffic and say that it drops it.
+	readyWithin = 25 * time.Second
+	// outageWatched is how long an outage lasts at least. It covers the moves of a VIP that tries each gateway.
+	outageWatched = 45 * time.Second
+	tryEvery      = 500 * time.Millisecond
+)
+
+// conditions is the third oracle: a route's condition Ready agrees with its traffic, at every moment of a run.
+type conditions struct {
+	api     *api
+	out     io.Writer
+	stop    func()
+	running sync.WaitGroup
+	// workerFails excuses the pool, which also has pods on other nodes.
+	workerFails atomic.Bool
+
+	mu     sync.Mutex
+	routes map[string]*observed
+	failed error
+}
+
+// observed is what the worker's pods have seen of a route. The pool uses all pinned routes' VIPs, so it gets all their results.
+type observed struct {
+	answered      time.Time
+	lost          time.Time
+	droppingSince time.Time // zero if the last connection was answered
+	ready         metav1.Condition
+}
+
+// watchConditions starts an API server for the gateways. Call it before they start.
+func watchConditions(ctx context.Context, l *lab.Lab, out io.Writer) (*conditions, error) {
+	a, err := startAPI(ctx, l, out)
+	if err != nil {
+		return nil, err
+	}
+	return &conditions{api: a, out: out, stop: func() {}, routes: map[string]*observed{}}, nil
+}
+
+// begin starts the traffic and its judge. Call it once the pods are steered.
+func (c *conditions) begin(ctx context.Context, site Site) {
+	ctx, c.stop = context.WithCancel(ctx)
+	repeat := func(do func(context.Context)) { c.running.Go(func() { reconcile.Every(ctx, tryEvery, do) }) }
+	for i := range site.vips() {
+		for _, partner := range site.inFamilies(lab.PartnerAddr) {
+			repeat(func(context.Context) { c.try(pinned(i), partner) })
+		}
+	}
+	repeat(func(ctx context.Context) {
+		err := errors.Join(c.api.follow(ctx), c.judge(ctx))
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.failed = cmp.Or(c.failed, err)
+	})
+}
+
+func (c *conditions) close() error {
+	c.stop()
+	c.running.Wait()
+	return c.api.close()
+}
+
+func (c *conditions) try(pod string, partner netip.Addr) {
+	began := time.Now()
+	_, err := c.api.lab.SeenAs(pod, partner, tryEvery)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, route := range []string{pod, "pool"} {
+		o := cmp.Or(c.routes[route], &observed{lost: began})
+		c.routes[route] = o
+		if err != nil {
+			o.lost = time.Now()
+		}
+		if err == nil || (route == "pool" && c.workerFails.Load()) {
+			o.answered = time.Now()
+			o.droppingSince = time.Time{}
+		} else if o.droppingSince.IsZero() && began.After(o.answered) {
+			o.droppingSince = began
+		}
+	}
+}
+
+func (c *conditions) judge(ctx context.Context) error {
+	asked := time.Now()
+	list, err := c.api.client.Resource(v1alpha1.GroupVersion.WithResource(v1alpha1.Plural)).List(ctx, metav1.ListOptions{})
+	var routes v1alpha1.EgressRouteList
+	if err == nil {
+		err = runtime.DefaultUnstructuredConverter.FromUnstructured(list.UnstructuredContent(), &routes)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range routes.Items {
+		o := c.routes[r.Name]
+		ready := meta.FindStatusCondition(r.Status.Conditions, v1alpha1.Ready)
+		if o == nil || ready == nil {
+			continue
+		}
+		dropping := max(0, asked.Sub(cmp.Or(o.droppingSince, asked)))
+		if ready.Reason != o.ready.Reason {
+			fmt.Fprintf(c.out, "             %s: Ready is %s after %.1f s without traffic: %.200s\n", r.Name, ready.Status, dropping.Seconds(), ready.Message)
+		}
+		o.ready = *ready
+		if ready.Status == metav1.ConditionTrue && dropping > unreadyWithin {
+			err = errors.Join(err, violated("EgressRoute %s is Ready, but has dropped all traffic since %s", r.Name, clock(o.droppingSince)))
+		}
+		if ready.Reason == report.TrafficDropped && asked.Sub(o.lost) > readyWithin {
+			err = errors.Join(err, violated("EgressRoute %s has carried all traffic since %s, but says: %s", r.Name, clock(o.lost), ready.Message))
+		}
+	}
+	return err
+}
+
+// err returns the first violation. A run without this oracle has none.
+func (c *conditions) err() error {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failed
+}
+
+// allReady returns an error for a route that is not Ready.
+func (c *conditions) allReady() error {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, o := range c.routes {
+		if o.ready.Status != metav1.ConditionTrue {
+			return fmt.Errorf("EgressRoute %s is not Ready: %s", name, o.ready.Message)
+		}
+	}
+	return nil
+}
