@@ -23,6 +23,7 @@ import (
 func statusCommand() *cobra.Command {
 	var addr, output string
 	var wait time.Duration
+	var live bool
 	var remote clusterStatus
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -37,13 +38,16 @@ API server. That needs RBAC permissions to list pods and egressroutes and to get
 pods/portforward.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if live && wait == 0 {
+				return errors.New("--live needs --wait, such as --wait 1m")
+			}
 			if remote.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http") {
 				if wait != 0 {
 					return errors.New("--wait is for one host's gateway or agent: in a cluster, use kubectl rollout status")
 				}
 				return remote.run(cmd, output)
 			}
-			if err := awaitReady(cmd.Context(), addr, wait); err != nil {
+			if err := awaitReady(cmd.Context(), addr, wait, live); err != nil {
 				return err
 			}
 			body, s, err := fetchStatus(cmd.Context(), addr)
@@ -66,12 +70,13 @@ pods/portforward.`,
 	cmd.Flags().StringVar(&addr, "http", "127.0.0.1:9871", "gateway or agent to query; ssh://[USER@]HOST[:PORT] queries another host's gateway")
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "text or json")
 	cmd.Flags().DurationVar(&wait, "wait", 0, "first wait up to this long until the gateway or agent is ready, and exit with status 1 if it is not")
+	cmd.Flags().BoolVar(&live, "live", false, "with --wait, also wait until it has read the cluster state from its --source")
 	remote.register(cmd.Flags())
 	return cmd
 }
 
 // awaitReady polls /readyz until it succeeds. With a timeout of 0 it returns at once.
-func awaitReady(ctx context.Context, addr string, timeout time.Duration) (last error) {
+func awaitReady(ctx context.Context, addr string, timeout time.Duration, live bool) (last error) {
 	if timeout == 0 {
 		return nil
 	}
@@ -79,6 +84,9 @@ func awaitReady(ctx context.Context, addr string, timeout time.Duration) (last e
 	defer cancel()
 	for {
 		_, err := survey.Ask(ctx, addr, "/readyz")
+		if err == nil && live {
+			err = checkLive(ctx, addr)
+		}
 		if err == nil {
 			return nil
 		}

@@ -1,0 +1,24 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// checkLive returns an error while a gateway or an agent has only its saved view. /readyz accepts that view, so that a
+// restart works during an outage of the API server.
+func checkLive(ctx context.Context, addr string) error {
+	_, s, err := fetchStatus(ctx, addr)
+	if err != nil || s.Live {
+		return err
+	}
+	err = fmt.Errorf("the %s on %s has only its saved cluster state", s.Program, s.Node)
+	for _, p := range s.Problems {
+		if p.Reason == cluster.Unreadable {
+			return fmt.Errorf("%w: %s: %s", err, p.Object, p.Message)
+		}
+	}
+	return err
+}
