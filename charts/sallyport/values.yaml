@@ -14,6 +14,13 @@ gateway:
   replicas: 3
   # [Gateway hosts outside the cluster](../../docs/outside.md), each as `NAME=ADDR`. They count towards `replicas`, and pods are the rest. Requires `http.tokenSecret`
   outside: []
+  outsideAPI:
+    # The URL at which the outside gateways reach the API server, such as `https://api.example.com:6443`. If empty, their kubeconfig depends on who packs it
+    server: ""
+    # The CA certificate of that URL, in PEM. If empty, the cluster's own is used
+    ca: ""
+    # Give the outside gateways a token that needs no [renewal](../../docs/outside.md#renew-the-token). A stolen copy works until you revoke it
+    permanentToken: false
   # The former `replicas`, in the first of the two upgrades that change the number of gateways. Otherwise 0
   previousReplicas: 0
   # Allow an even number of gateways. It tolerates no more failures than the next lower odd number
