@@ -62,9 +62,13 @@ nfpms:
     rpm: {buildhost: sallyport}
     contents:
       - {src: "packaging/linux/*.service", dst: /usr/lib/systemd/system/, file_info: &text {mode: 0644}}
-      - {src: packaging/linux/env, dst: /etc/sallyport/env, type: "config|noreplace", file_info: *text}
+      # postinstall.sh copies the settings. As a conffile, each change to them would make dpkg ask on every host.
+      - {src: packaging/linux/env, dst: /usr/share/sallyport/env, file_info: *text}
+      # Packages up to 0.5.0 own this file, and rpm would remove it with them.
+      - {dst: /etc/sallyport/env, type: ghost, packager: rpm, file_info: *text}
       - {dst: /etc/sallyport, type: dir, file_info: &directory {mode: 0755}}
       - {dst: /etc/sallyport/cluster, type: dir, file_info: *directory}
+      - {dst: /usr/share/sallyport, type: dir, file_info: *directory}
       - {dst: /usr/share/doc/sallyport, type: dir, file_info: *directory}
       - {src: LICENSE, dst: /usr/share/doc/sallyport/copyright, file_info: *text}
       - {src: dist/work/completions/sallyport.bash, dst: /usr/share/bash-completion/completions/sallyport, file_info: *text}
@@ -72,7 +76,6 @@ nfpms:
       - {src: dist/work/completions/sallyport.zsh, dst: /usr/share/zsh/vendor-completions/_sallyport, packager: deb, file_info: *text}
       - {src: dist/work/completions/sallyport.zsh, dst: /usr/share/zsh/site-functions/_sallyport, packager: rpm, file_info: *text}
     scripts:
-      preinstall: packaging/linux/preinstall.sh
       postinstall: packaging/linux/postinstall.sh
       preremove: packaging/linux/preremove.sh
       postremove: packaging/linux/postremove.sh

@@ -176,22 +176,6 @@ func TestRemovingAnUnusedPackageKeepsTheRules(t *testing.T) {
 	}
 }
 
-func TestOnlyANewInstallationGetsTheAutomaticTiming(t *testing.T) {
-	current.dir(t)
-	m := boot(t, lab.Test(t, lab.Options{Prefix: lab.TestPrefix(t, "spd"), Nodes: 1, PodsPerNode: 1}), 1)
-	for before, want := range map[string]string{"": "auto", "#SALLYPORT_TIMING=default": "", "SALLYPORT_TIMING=wan": "wan", "SALLYPORT_TIMING=auto": "auto"} {
-		if before != "" {
-			m.run("mkdir -p /etc/sallyport; echo '" + before + "' > /etc/sallyport/env")
-		}
-		// dpkg replaces the file, as it does in an upgrade if the file was never edited.
-		m.run("DPKG_FORCE=confnew " + dpkg.installs(current) + "; grep SALLYPORT_SOURCE /etc/sallyport/env; test ! -e /etc/sallyport/env.timing")
-		if got := m.run(". /etc/sallyport/env; echo $SALLYPORT_TIMING"); got != want {
-			t.Errorf("after settings with %q the timing is %q, want %q", before, got, want)
-		}
-		m.run(dpkg.remove)
-	}
-}
-
 func TestAnAgentWithoutRulesStartsAllTheSame(t *testing.T) {
 	current.dir(t)
 	m := boot(t, lab.Test(t, lab.Options{Prefix: lab.TestPrefix(t, "spd"), Nodes: 1, PodsPerNode: 1}), 1)

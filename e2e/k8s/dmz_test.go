@@ -88,12 +88,11 @@ func (d *dmz) firewall(gateways string) {
 // packageScript makes a package of the program under test, with the units and scripts of a release. The area dist tests
 // GoReleaser's package, which takes minutes to build.
 const packageScript = `
-	from=$PWD/../../packaging/linux; cd "$0"; rm -rf dist deb; mkdir -p dist deb/DEBIAN
+	from=$PWD/../../packaging/linux; cd "$0"; rm -rf dist deb; mkdir -p dist deb/DEBIAN deb/etc/sallyport
 	install -D bin/sallyport deb/usr/bin/sallyport
 	install -Dm 644 -t deb/usr/lib/systemd/system "$from"/*.service
-	install -Dm 644 -t deb/etc/sallyport "$from/env"
-	for pair in preinstall:preinst postinstall:postinst preremove:prerm postremove:postrm; do install "$from/${pair%:*}.sh" "deb/DEBIAN/${pair#*:}"; done
-	echo /etc/sallyport/env > deb/DEBIAN/conffiles
+	install -Dm 644 -t deb/usr/share/sallyport "$from/env"
+	for pair in postinstall:postinst preremove:prerm postremove:postrm; do install "$from/${pair%:*}.sh" "deb/DEBIAN/${pair#*:}"; done
 	printf 'Package: sallyport\nVersion: %s\nArchitecture: all\nMaintainer: test\nDescription: test\n' "$1" > deb/DEBIAN/control
 	dpkg-deb -Znone --build deb "dist/sallyport_$1_amd64.deb"`
 
@@ -116,7 +115,7 @@ func (d *dmz) follow(text string, values ...string) {
 	file := filepath.Join(d.dir, "part.md")
 	d.must(os.WriteFile(filepath.Join(d.dir, "bin", "ssh"), []byte(ssh), 0o755))
 	d.must(os.WriteFile(file, []byte(text), 0o644))
-	values = append(values, "image.repository="+cluster.Repository, "image.tag="+cluster.Tag)
+	values = append(values, "image.repository="+cluster.Repository, "image.tag="+cluster.Tag, "gateway.outsideAPI.server="+d.API.URL)
 	d.must(guide.Reader{
 		Dir: d.dir, Patience: await.Limit, Tell: d.t.Logf,
 		Env:     []string{"CHART=charts/sallyport --set " + strings.Join(values, ","), "PATH=" + filepath.Join(d.dir, "bin") + ":" + d.API.Tool("") + ":" + os.Getenv("PATH")},

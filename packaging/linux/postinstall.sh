@@ -1,13 +1,7 @@
 #!/bin/sh
 # After an installation or an upgrade, by dpkg or rpm. It enables nothing, because the services need settings first.
 set -e
-# An existing installation keeps the timing that preinstall.sh has saved. The file is empty if none was set.
-saved=/etc/sallyport/env.timing
-auto=SALLYPORT_TIMING=auto
-if [ -f $saved ] && ! grep -qx $auto $saved && grep -qsx $auto /etc/sallyport/env; then
-	sed -i -e "/^$auto\$/r $saved" -e "s/^$auto\$/#&/" /etc/sallyport/env
-fi
-rm -f $saved
+[ -e /etc/sallyport/env ] || [ -L /etc/sallyport/env ] || install -m 644 /usr/share/sallyport/env /etc/sallyport/env
 
 # A chroot may share the host's /run. There, systemctl reports every unit as active.
 if [ ! -d /run/systemd/system ] || systemd-detect-virt --quiet --chroot; then exit 0; fi

@@ -4,6 +4,11 @@ set -e
 case $1 in remove | 0) ;; *) exit 0 ;; esac
 units="sallyport-agent.service sallyport-gateway.service"
 
+# rpm deletes a ghost file without the copy that it keeps of edited settings.
+if [ "$1" = 0 ] && [ -f /etc/sallyport/env ] && [ "$(cat /etc/sallyport/env)" != "$(cat /usr/share/sallyport/env)" ]; then
+	cp -p /etc/sallyport/env /etc/sallyport/env.rpmsave
+fi
+
 # In an image or a chroot no service runs. Links that stayed would enable the services at the next installation.
 if [ ! -d /run/systemd/system ] || systemd-detect-virt --quiet --chroot; then
 	! command -v systemctl > /dev/null || systemctl --no-reload disable $units || true
