@@ -2,8 +2,9 @@ package dist
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
-	"runtime"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -16,10 +17,17 @@ import (
 const probeAsVIP = " sallyport-local /sallyport probe 203.0.113.5:8443 --expect 192.0.2.10"
 
 func TestDockerHostsDoWhatTheTutorialSays(t *testing.T) {
-	pkg := current.file(t, "sallyport_VERSION_linux_"+runtime.GOARCH+".deb")
+	current.dir(t)
+	for _, e := range []engine{docker20, docker28} {
+		t.Run(e.atLeast, func(t *testing.T) { lifeOfDockerHosts(t, e) })
+	}
+}
+
+func lifeOfDockerHosts(t *testing.T, e engine) {
 	l := lab.Test(t, lab.Options{Prefix: lab.TestPrefix(t, "spd"), PodsPerNode: -1})
-	hosts := followTutorial(t, l, pkg)
+	hosts := followTutorial(t, l, e)
 	n1 := hosts["n1"]
+	n1.run("sallyport status --wait 2m")
 
 	t.Log("a restarted container's first connection")
 	n1.run("docker run --name once --network egress" + probeAsVIP + "; for i in 1 2 3; do docker start --attach once; done")
@@ -29,6 +37,21 @@ func TestDockerHostsDoWhatTheTutorialSays(t *testing.T) {
 
 	t.Log("a second, internal network")
 	n1.run("docker network create --internal backend; docker network connect backend once; docker start --attach once")
+
+	t.Log("a second network with the default route, as Compose makes it")
+	n1.run("docker network create app_default; docker network connect app_default once")
+	n1.awaitDrops("held_unknown")
+	n1.run("docker run --rm --network app_default sallyport-local /sallyport probe 203.0.113.9:8443 --expect 192.0.2.1")
+
+	t.Log("strict mode with the tutorial's pod CIDRs")
+	n1.run("docker network disconnect app_default once; sed -i 's/routes: payments/routes: typo/' /etc/sallyport/cluster/hosts.yaml")
+	n1.awaitDrops("held_no_route")
+	n1.run("sed -i 's/routes: typo/routes: payments/' /etc/sallyport/cluster/hosts.yaml")
+
+	t.Log("metrics from another host")
+	for _, port := range []string{"9871", "9872"} {
+		wantText(t, "the metrics", hosts["n2"].run(`bash -c 'exec 3<> /dev/tcp/192.0.2.1/`+port+`; printf "GET /metrics HTTP/1.0\n\n" >&3; cat <&3'`), "sallyport_view_live 1")
+	}
 
 	t.Log("a network with masquerading")
 	hosts["n2"].run("docker network rm egress; docker network create egress --subnet 10.89.2.0/24; docker run --rm --network egress" + probeAsVIP +
@@ -60,27 +83,37 @@ func TestDockerHostsDoWhatTheTutorialSays(t *testing.T) {
 	}
 }
 
+// awaitDrops runs the container "once" until the agent drops its packets for the reason.
+func (m machine) awaitDrops(reason string) {
+	m.t.Helper()
+	await.Until(m.t, func() error {
+		_, err := m.try("! docker start --attach once && sallyport status --http " + lab.AgentHTTP + " | grep ^" + reason)
+		return err
+	})
+}
+
 // followTutorial boots three hosts with Docker. They share the directory that the reader copies.
-func followTutorial(t *testing.T, l *lab.Lab, pkg string) map[string]machine {
+func followTutorial(t *testing.T, l *lab.Lab, e engine) map[string]machine {
 	t.Helper()
-	dir := t.TempDir()
-	run(t, "cp", pkg, dir)
+	dir := filepath.Join(current.dir(t), "bin", "setup")
+	must(t, os.RemoveAll(dir))
+	must(t, os.MkdirAll(dir, 0o755))
 	hosts := map[string]machine{}
 	for j := 1; j <= 3; j++ {
-		m := boot(t, l, j, "--bind", dir, "--tmpfs", "/var/lib/docker", "--system-call-filter", "@keyring")
-		// The lab has no DNS server, and each process of dockerd would wait 10 seconds for one.
-		m.run(": > /etc/resolv.conf; systemctl start docker")
-		hosts[lab.NodeName(j)] = m
+		hosts[lab.NodeName(j)] = e.boot(t, l, j, "--bind", dir)
 	}
 	t.Setenv("TMPDIR", dir) // where the Reader's shells keep their variables
 	r := guide.Reader{
-		Dir: dir, Patience: 2 * await.Limit, Tell: t.Logf,
+		Dir: current.dir(t), Patience: 5 * await.Limit, Tell: t.Logf,
 		Command: func(host, name string, args ...string) (*exec.Cmd, error) {
+			if host == "" {
+				return exec.Command(name, args...), nil
+			}
 			if host == "holder" {
 				host = lab.NodeName(holder(t, l))
 			}
 			cmd := exec.Command("nsenter", append([]string{"--target", hosts[host].init, "--all", "env", "--chdir", dir, name}, args...)...)
-			cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "N=" + strings.TrimPrefix(host, "n")}
+			cmd.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "N=" + strings.TrimPrefix(host, "n")}
 			return cmd, nil
 		},
 	}

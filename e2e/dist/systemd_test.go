@@ -24,15 +24,15 @@ type machine struct {
 // rootScript writes to $2 the path of a new root file system with the name $1.
 const rootScript = `
 	debian_image
-	if ! buildah inspect --type image localhost/sallyport-docker-host > /dev/null 2>&1; then
+	if ! buildah inspect --type image localhost/sallyport-container-host > /dev/null 2>&1; then
 		container=$(buildah from --pull-never "$debian")
 		buildah run --isolation chroot --env DEBIAN_FRONTEND=noninteractive "$container" \
-			sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd dbus iproute2 iptables rpm docker.io &&
+			sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd dbus iproute2 iptables rpm docker.io buildah &&
 				systemctl disable docker.service docker.socket containerd.service' > /dev/null
-		buildah commit --quiet --rm "$container" localhost/sallyport-docker-host > /dev/null
+		buildah commit --quiet --rm "$container" localhost/sallyport-container-host > /dev/null
 	fi
 	buildah rm "$1" > /dev/null 2>&1 || true # of an interrupted run
-	buildah mount "$(buildah from --pull-never --name "$1" localhost/sallyport-docker-host)" > "$2"`
+	buildah mount "$(buildah from --pull-never --name "$1" localhost/sallyport-container-host)" > "$2"`
 
 // bootScript runs systemd-nspawn in the cgroup $0, which the lab removes: without a systemd outside, nspawn uses its own.
 const bootScript = `
@@ -79,7 +79,7 @@ func boot(t *testing.T, l *lab.Lab, j int, options ...string) machine {
 
 func (m machine) try(script string) (string, error) {
 	cmd := exec.Command("nsenter", "--target", m.init, "--all", "sh", "-ec", script)
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
+	cmd.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", script, err, out)
