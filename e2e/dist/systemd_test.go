@@ -39,6 +39,7 @@ const bootScript = `
 	for root in /sys/fs/cgroup /sys/fs/cgroup/unified /sys/fs/cgroup/systemd; do
 		if [ -e "$root/cgroup.procs" ]; then mkdir -p "$root/$0"; echo $$ > "$root/$0/cgroup.procs"; fi
 	done
+	export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network # Docker 28 sets sysctls of its containers
 	SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 exec systemd-nspawn --quiet --boot --register=no --keep-unit --link-journal=no --resolv-conf=off \
 		--console=pipe --capability=CAP_NET_ADMIN,CAP_BPF --system-call-filter=bpf "$@"`
 

@@ -101,7 +101,7 @@ func (s site) ignoresTheCaller() {
 
 func (s site) takesOlderValues() {
 	s.upgrade("--set", "gateway.outsideAPI=null")
-	s.run(`set_cluster --tls-server-name kubernetes; SERVER=${URL/127.0.0.1/localhost} pack; as_host; grep localhost kubeconfig`)
+	s.run(`set_cluster --server "${URL/127.0.0.1/localhost}" --tls-server-name kubernetes; SERVER=$URL pack; as_host; grep -F "$URL" kubeconfig`)
 	// The script does not take this spelling of 127.0.0.1 for a tunnel.
 	s.run(`set_cluster --server "${URL/127.0.0.1/[::ffff:7f00:1]}"; pack; as_host`)
 	if got := s.run("pack; echo *"); got != "caller env http-token key token" {
