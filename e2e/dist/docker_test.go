@@ -54,7 +54,8 @@ func lifeOfDockerHosts(t *testing.T, e engine) {
 	}
 
 	t.Log("a network with masquerading")
-	hosts["n2"].run("docker network rm egress; docker network create egress --subnet 10.89.2.0/24; docker run --rm --network egress" + probeAsVIP +
+	hosts["n2"].run("docker network rm egress; docker network create egress --subnet 10.89.2.0/24 -o com.docker.network.bridge.trusted_host_interfaces=sally0")
+	hosts["n2"].run("docker run --rm --network egress" + probeAsVIP +
 		"; docker run --rm --network egress sallyport-local /sallyport probe 203.0.113.9:8443 --expect 192.0.2.2")
 
 	t.Log("Docker waits for an agent that has no rules yet")
