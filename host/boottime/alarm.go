@@ -65,6 +65,9 @@ func (a *Alarm) block() {
 			return
 		}
 		a.ring()
+		// The polling thread may have handed its P to a thread of low priority, which waits for a CPU. No socket is read
+		// meanwhile. A new goroutine wakes an idle thread, which then polls.
+		go func() {}()
 	}
 }
 

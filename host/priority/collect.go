@@ -15,6 +15,8 @@ const (
 	// minHeadroom is how much garbage may accumulate before a collection: sixteen times the runtime's minimum.
 	// Heartbeats allocate 2 MB a second, and on a busy host a collection takes as long as a lease of --timing fast.
 	minHeadroom = 64 << 20
+	// startUpHeap is about how much the live heap of a small gateway grows after Raise.
+	startUpHeap = 4 << 20
 )
 
 // gogc is the GOGC value that disableGC replaced. It is negative if collection was off already.
@@ -42,7 +44,9 @@ func Collect(ctx context.Context) {
 	// Reading the heap's size also spins, waiting for threads that are allocating.
 	NotRealTime(func() {
 		c := newCollector(gogc)
+		var idle spares
 		for {
+			idle.replenish()
 			select {
 			case <-ctx.Done():
 				return
@@ -76,19 +80,40 @@ func (c *collector) room() uint64 {
 	return max(size, live+max(live, minHeadroom)*c.percent/100) - size
 }
 
-func (c *collector) collectIfDue() {
-	if c.room() > 0 {
-		return
-	}
-	done := make(chan struct{})
+// reserve touches the memory that garbage will fill before each collection, and frees it. The runtime keeps those pages.
+// Otherwise heartbeats would take them from the kernel one by one, and wait for each on a host that is short of memory.
+func (c *collector) reserve() {
+	const chunk = 8 << 10 // a page of the runtime, so that it also allocates as many span records as small objects need
 	whileAllNice(func() {
-		go func() { // a goroutine that is locked to a thread would switch threads at every step of the collection
-			defer close(done)
-			runtime.GC()
-			c.setBackstop()
-		}()
-		<-done
+		for range (c.room() + startUpHeap) / chunk {
+			reserved = make([]byte, chunk)
+			reserved[0] = 1
+			reserved[chunk-1] = 1
+		}
+		c.collect()
 	})
+}
+
+// reserved makes the chunks of reserve escape to the heap.
+var reserved []byte
+
+func (c *collector) collectIfDue() {
+	if c.room() == 0 {
+		whileAllNice(c.collect)
+	}
+}
+
+func (c *collector) collect() {
+	done := make(chan struct{})
+	go func() { // a goroutine that is locked to a thread would switch threads at every step of the collection
+		defer close(done)
+		procs := runtime.GOMAXPROCS(0)
+		runtime.GOMAXPROCS(procs - realTimeProcs) // each P would get a worker, which competes with the election
+		defer runtime.GOMAXPROCS(procs)
+		runtime.GC()
+		c.setBackstop()
+	}()
+	<-done
 }
 
 // setBackstop sets GOGC so that the runtime collects by itself some way beyond our threshold, in case the heap grows

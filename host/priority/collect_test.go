@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"runtime"
 	"runtime/metrics"
+	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -33,6 +34,9 @@ func collectChild() string {
 	}
 	if f, o := cycles(); f-forced < 8 || f-forced > 17 || o != own {
 		return fmt.Sprintf("it collected %d times, the runtime %d times", f-forced, o-own)
+	}
+	if procs := runtime.GOMAXPROCS(0); procs <= extraProcs+realTimeProcs {
+		return fmt.Sprintf("%d Ps after the collections", procs)
 	}
 	said := ""
 	Ordinary(func() {
@@ -151,9 +155,50 @@ func watcherChild() string {
 	return "fine"
 }
 
+// reserveChild reports whether the first garbage needs new pages from the kernel.
+func reserveChild() string {
+	if said, raised := Raise(RealTime); !raised {
+		return said
+	}
+	var before, after unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &before)
+	for range minHeadroom / 2 >> 10 {
+		garbage = make([]byte, 1<<10)
+		garbage[0] = 1
+	}
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &after)
+	if faults := after.Minflt - before.Minflt; faults > 4000 { // half of the pages
+		return fmt.Sprintf("32 MB of garbage took %d new pages", faults)
+	}
+	return "fine"
+}
+
+// sparesChild reports whether a thread stays at nice -20, and whether ordinary work uses up the spare threads.
+func sparesChild() string {
+	if said, raised := Raise(RealTime); !raised {
+		return said
+	}
+	if err := set(0, niced); err != nil { // as if sysmon had created this thread
+		return err.Error()
+	}
+	new(spares).replenish()
+	before, _ := threads()
+	for range 3 * spareThreads {
+		var tid int
+		Ordinary(func() { tid = unix.Gettid() })
+		if !slices.Contains(before, tid) {
+			return "ordinary work needed a new thread"
+		}
+	}
+	if n := countThreads(); n < spareThreads || n > 4*spareThreads {
+		return fmt.Sprintf("%d threads", n)
+	}
+	return afterwards()
+}
+
 func TestCollectingInRealTime(t *testing.T) {
 	needsRealTime(t)
-	for _, what := range []string{"collect", "ended", "watcher"} {
+	for _, what := range []string{"collect", "ended", "watcher", "reserve", "spares"} {
 		t.Run(what, func(t *testing.T) {
 			if got := child(t, what, nil); got != "fine" {
 				t.Error(got)

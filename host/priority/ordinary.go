@@ -15,6 +15,10 @@ import (
 // heartbeat must not have to wait for that P.
 const extraProcs = 4
 
+// realTimeProcs is added as well in real time: about one for each ordinary task of a gateway. On an overcommitted host
+// they all wait for a CPU at once, and a real-time thread without a P would wait with them.
+const realTimeProcs = 28
+
 // Ordinary runs do on a thread of its own at normal priority, and returns when do has finished. It is for long work
 // that would otherwise take the CPU from the election and from packets.
 func Ordinary(do func()) { runAs(ordinary, do) }
@@ -49,7 +53,6 @@ func runAs(c class, do func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine, and no other is cloned from it
 		defer exempt.enter(c)()
 		do()
 	}()
@@ -65,11 +68,14 @@ type exceptions struct {
 	sysmon  int // thread ID of runtime.sysmon
 }
 
-// enter gives the calling thread class c, and lists it as an exception until leave is called.
+// enter gives the calling thread class c, and lists it as an exception until leave is called. The goroutine stays
+// locked to the thread, so that no other thread is cloned from it, and must end after leave. The thread ends with it,
+// except in real time, where it becomes one of the spareThreads again.
 //
 // Lowering a priority needs no capability. If a seccomp filter forbids it anyway, the thread keeps the process's
 // priority.
 func (e *exceptions) enter(c class) (leave func()) {
+	runtime.LockOSThread()
 	tid := unix.Gettid()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -79,6 +85,9 @@ func (e *exceptions) enter(c class) (leave func()) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		delete(e.classes, tid)
+		if e.sysmon != 0 && set(tid, realtime) == nil {
+			runtime.UnlockOSThread()
+		}
 	}
 }
 

@@ -62,13 +62,18 @@ func Raise(w Way) (inForce string, raised bool) {
 		return raise(niced)
 	}
 	disableGC()
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + realTimeProcs) // this stops the world, which is unsafe in real time
 	err := setAll(realtime, nil)
 	if worst, readErr := lowest(); err == nil && readErr == nil && worst == realtime {
 		inRealTime.Store(true)
 		isRaised.Store(true)
 		exempt.addSysmon()
+		if gogc >= 0 {
+			NotRealTime(func() { newCollector(gogc).reserve() })
+		}
 		return worst.String(), true
 	}
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) - realTimeProcs)
 	debug.SetGCPercent(gogc)
 	if errors.Is(err, unix.EPERM) {
 		err = errors.New("its cgroup has no real-time budget (cpu.rt_runtime_us), as in any pod on a kernel with RT_GROUP_SCHED")

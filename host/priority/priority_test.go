@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -42,6 +41,10 @@ func TestMain(m *testing.M) {
 		said = endedChild()
 	case "lock":
 		said = lockChild()
+	case "reserve":
+		said = reserveChild()
+	case "spares":
+		said = sparesChild()
 	case "mutex":
 		said = mutexChild()
 	case "watcher":
@@ -94,22 +97,6 @@ func needsRealTime(t *testing.T) {
 	if err := await.From(t, refused); err != nil {
 		t.Skipf("real time: %v", err)
 	}
-}
-
-// onThreads occupies n threads until the returned function is called.
-func onThreads(n int) func() {
-	var running, ended sync.WaitGroup
-	stop := make(chan struct{})
-	for range n {
-		running.Add(1)
-		ended.Go(func() {
-			runtime.LockOSThread()
-			running.Done()
-			<-stop
-		})
-	}
-	running.Wait()
-	return func() { close(stop); ended.Wait() }
 }
 
 func TestRaiseReachesEveryThread(t *testing.T) {

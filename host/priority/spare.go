@@ -1,0 +1,54 @@
+package priority
+
+import (
+	"runtime"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// spareThreads is how many idle threads a real-time process creates in advance. Without an idle thread, sysmon creates
+// one, which inherits nice -20 and then runs any goroutine, including the election's.
+const spareThreads = 16
+
+// spares keeps the runtime supplied with real-time threads.
+type spares struct{ threads uint64 }
+
+// replenish does nothing while the number of threads stays the same. Otherwise the spare ones may have run out.
+func (s *spares) replenish() {
+	if countThreads() == s.threads {
+		return
+	}
+	onThreads(spareThreads)()
+	s.threads = countThreads()
+	exempt.mu.Lock()
+	defer exempt.mu.Unlock()
+	_ = setAll(realtime, exempt.classes)
+}
+
+// countThreads is much cheaper than listing them. A directory has two links, and one for each subdirectory.
+func countThreads() uint64 {
+	var stat unix.Statx_t
+	_ = unix.Statx(unix.AT_FDCWD, "/proc/self/task", 0, unix.STATX_NLINK, &stat)
+	return uint64(stat.Nlink) - 2
+}
+
+// onThreads occupies n threads until release is called. They are then idle.
+func onThreads(n int) (release func()) {
+	var running, ended sync.WaitGroup
+	stop := make(chan struct{})
+	running.Add(n)
+	for range n {
+		ended.Go(func() {
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
+			running.Done()
+			<-stop
+		})
+	}
+	running.Wait()
+	return func() {
+		close(stop)
+		ended.Wait()
+	}
+}
