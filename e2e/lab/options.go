@@ -103,6 +103,8 @@ type Options struct {
 	Retries []string
 	// LockMemory lets the gateways lock their program, as the systemd unit and the chart's gateway.lockMemory do.
 	LockMemory bool
+	// Starvable starts the gateways so that Lab.Starve affects them. Do not combine it with Retries, which uses the same cgroup.
+	Starvable bool
 	// Spread is the gateways' --spread-delay. By default they do not spread, so that a VIP stays where a test has put it.
 	Spread time.Duration
 	// GatewayArgs and AgentArgs are further flags for the programs.

@@ -104,6 +104,11 @@ func (l *Lab) run(key programKey, line []string) (*Program, error) {
 		defer cgroup.Close()
 		cmd.ExtraFiles = []*os.File{cgroup}
 	}
+	if key.role == Gateway && l.Options.Starvable {
+		if err := l.Starvable(cmd, l.Options.Binary); err != nil {
+			return nil, fmt.Errorf("start %s: %w", key, err)
+		}
+	}
 	if err := l.spawn(cmd); err != nil {
 		return nil, fmt.Errorf("start %s: %w", key, err)
 	}

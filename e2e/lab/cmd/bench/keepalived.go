@@ -149,6 +149,11 @@ func (v *vrrp) run(j int, program string, args ...string) error {
 		return err
 	}
 	d := ns.Command(program, args...)
+	if v.w.Options.Starvable {
+		if err := v.w.Starvable(d, program); err != nil {
+			return err
+		}
+	}
 	d.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
 	out, err := os.OpenFile(v.file(j, program+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {

@@ -26,38 +26,46 @@ const (
 )
 
 // pausedPeers are the columns of the section pauses.
-var pausedPeers = []string{"default", election.Auto, "keepalived-1s"}
+var pausedPeers = []peer{
+	{name: "default", title: "sallyport", side: func() side { return &ours{} }},
+	{name: election.Auto, title: "`auto`, locked", side: func() side { return &ours{} }, args: []string{"--timing", "auto"}, locked: true},
+	{name: "realtime", title: "`auto`, locked, real time", side: func() side { return &ours{} }, args: []string{"--timing", "auto", "--priority", "realtime"}, locked: true},
+	{name: "keepalived-1s", title: "keepalived 1 s, conntrackd", side: func() side { return &vrrp{advert: "1", replicate: true} }},
+}
+
+// pauseParts are the groups of its rows, for --only.
+var pauseParts = []string{"pause", "overload", "memory", "crash"}
 
 // pauseRun is one contender's lab, and its column of the table.
 type pauseRun struct {
+	peer   peer
 	w      *world
 	side   side
 	titles []string
 	cells  []string
 	// lostAgain counts the datagrams that auto promises to deliver.
 	lostAgain int
+	// lostPercent is the loss in the latest row.
+	lostPercent float64
 }
 
-// pauses counts the datagrams that are lost while healthy gateways are paused or overloaded.
+// pauses counts the datagrams that are lost while healthy gateways are paused, overloaded or short of memory.
 func (b *bench) pauses(ctx context.Context) (string, error) {
-	if err := b.among("pauses", pausedPeers); err != nil {
+	var names []string
+	for _, p := range pausedPeers {
+		names = append(names, p.name)
+	}
+	if err := b.among("pauses", names, pauseParts); err != nil {
 		return "", err
 	}
 	rows := [][]string{{"datagrams lost"}}
-	for _, p := range peers {
-		if !slices.Contains(pausedPeers, p.name) || !b.wants(p.name) || !p.here() {
+	for _, p := range pausedPeers {
+		if !b.wantsOf(p.name, names) || !p.here() {
 			continue
 		}
-		var r pauseRun
-		// Each part has a new lab, so that auto has learnt nothing from the part before.
-		for _, part := range []func(context.Context) error{r.recurring, r.withoutSpare, r.overload} {
-			err := b.inLabOf(p, func(w *world, s side) error {
-				r.w, r.side = w, s
-				return part(ctx)
-			})
-			if err != nil {
-				return "", fmt.Errorf("%s: %w", p.name, err)
-			}
+		r := pauseRun{peer: p}
+		if err := r.measure(ctx, b); err != nil {
+			return "", fmt.Errorf("%s: %w", p.name, err)
 		}
 		rows[0] = append(rows[0], p.title)
 		for i, title := range r.titles {
@@ -66,15 +74,58 @@ func (b *bench) pauses(ctx context.Context) (string, error) {
 			}
 			rows[i+1] = append(rows[i+1], r.cells[i])
 		}
-		if p.name == election.Auto {
-			verdict("auto, datagrams lost after the first pause of a length", float64(r.lostAgain), 0, r.lostAgain == 0, "%.0f")
+		if slices.Contains(p.args, election.Auto) && b.wantsOf("pause", pauseParts) {
+			verdict(p.name+", datagrams lost after the first pause of a length", float64(r.lostAgain), 0, r.lostAgain == 0, "%.0f")
 		}
 	}
 	return table(rows), nil
 }
 
+func (r *pauseRun) measure(ctx context.Context, b *bench) error {
+	for _, part := range []struct {
+		name string
+		run  func(context.Context) error
+	}{{"pause", r.recurring}, {"pause", r.withoutSpare}, {"overload", r.overload}, {"memory", r.starved}} {
+		if !b.wantsOf(part.name, pauseParts) {
+			continue
+		}
+		if err := r.inLab(ctx, b, part.name == "memory", part.run); err != nil {
+			return err
+		}
+	}
+	if !b.wantsOf("crash", pauseParts) {
+		return nil
+	}
+	return r.crashes(ctx, b)
+}
+
+// inLab runs a part in a new lab, so that auto has learnt nothing from the part before.
+func (r *pauseRun) inLab(ctx context.Context, b *bench, starvable bool, part func(context.Context) error) error {
+	r.peer.starvable = starvable
+	return b.inLabOf(r.peer, func(w *world, s side) error {
+		r.w = w
+		r.side = s
+		if err := r.hasItsSettings(); err != nil {
+			return err
+		}
+		return part(ctx)
+	})
+}
+
+// hasItsSettings returns an error if the machine denies a gateway what its column's title says.
+func (r *pauseRun) hasItsSettings() error {
+	if !r.peer.locked {
+		return nil
+	}
+	s, err := r.w.status(lab.Gateway, 1)
+	if err == nil && (s.PriorityRefused || s.NotLocked != "") {
+		return fmt.Errorf("the gateway lacks its priority or its lock: priority %q, notLocked %q", s.Priority, s.NotLocked)
+	}
+	return err
+}
+
 func (r *pauseRun) record(title, cell string) {
-	progress("pauses: %s: %s", title, cell)
+	progress("pauses: %s: %s: %s", r.peer.name, title, cell)
 	r.titles, r.cells = append(r.titles, title), append(r.cells, cell)
 }
 
@@ -87,6 +138,7 @@ func (r *pauseRun) lostIn(title string, fault func() error) (int, error) {
 	err = fault()
 	sent := echo.Stop()
 	r.record(title, fmt.Sprintf("%d of %d", sent.Lost(), len(sent.Exchanges)))
+	r.lostPercent = 100 * float64(sent.Lost()) / float64(len(sent.Exchanges))
 	return sent.Lost(), err
 }
 
@@ -167,6 +219,9 @@ func (r *pauseRun) overload(ctx context.Context) error {
 		}
 		return err
 	})
+	if err == nil && r.peer.name == "realtime" {
+		verdict("realtime, percentage of datagrams lost beside busy loops", r.lostPercent, 0.1, r.lostPercent < 0.1, "%.2f")
+	}
 	return err
 }
 

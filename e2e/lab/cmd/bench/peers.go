@@ -19,6 +19,8 @@ type peer struct {
 	args        []string // of the gateways
 	retries     []string // of the agents
 	crashOnly   bool     // the other faults would make it choose a longer lease
+	locked      bool     // see lab.Options.LockMemory
+	starvable   bool     // see lab.Options.Starvable
 }
 
 var peers = []peer{
@@ -129,7 +131,7 @@ func (p peer) here() bool {
 // inLabOf measures in a new lab, once the contender carries its traffic.
 func (b *bench) inLabOf(p peer, measure func(*world, side) error) (err error) {
 	// The clients' node is no gateway: what is measured is never the heir's own pod.
-	w, err := b.up("p", lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: p.args, Retries: p.retries})
+	w, err := b.up("p", lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: p.args, Retries: p.retries, LockMemory: p.locked, Starvable: p.starvable})
 	if err != nil {
 		return err
 	}
