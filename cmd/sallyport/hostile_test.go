@@ -172,7 +172,7 @@ func TestThePageMakesNoMarkupOfText(t *testing.T) {
 func statusOf(s string) host.Status {
 	age := 1.0
 	return host.Status{
-		Program: "gateway", Node: s, Version: s, Priority: s, ViewAgeSeconds: &age, Apply: host.Apply{Error: s},
+		Program: "gateway", Node: s, Version: s, Priority: s, NotLocked: s, ViewAgeSeconds: &age, Apply: host.Apply{Error: s},
 		VIPs:     []inspect.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: s, Voters: []string{s}, Barred: s, Replication: &inspect.Replication{Standbys: []inspect.Standby{{Name: s}}}}},
 		Routes:   []host.Route{{Name: s, VIP: netip.MustParseAddr("192.0.2.10")}},
 		Pods:     []host.Pod{{Namespace: s, Name: s, Node: s, Routes: []string{s}}},

@@ -120,6 +120,11 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 	if s.Priority != "" {
 		say(w, ", timing %s, priority %s", s.Timing, s.Priority)
 	}
+	if s.LockedBytes > 0 {
+		say(w, ", program locked in memory (%d MiB)", s.LockedBytes>>20)
+	} else if s.NotLocked != "" {
+		say(w, ", program not locked in memory (%s)", s.NotLocked)
+	}
 	fmt.Fprintln(w)
 	printLease(w, s.Name, s.Lease)
 	switch {
