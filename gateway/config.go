@@ -83,6 +83,8 @@ type Peers interface {
 	Run(ctx context.Context, set func([]netip.Addr)) error
 	// Problems returns the reasons why the hosts cannot be found at present.
 	Problems() []cluster.Problem
+	// NextIsStopped reports whether a rollout waits for the gateway self, and would then replace one that does not run.
+	NextIsStopped(self string) bool
 }
 
 // evenReplicas returns the warning about an even number of replicas.

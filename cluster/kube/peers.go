@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -28,6 +29,13 @@ type Peers struct {
 	namespace, selector string
 	file                string // where the last known addresses are saved
 	log                 *slog.Logger
+	rollout             atomic.Pointer[[]rolloutPod]
+}
+
+// peer is a gateway's pod.
+type peer struct {
+	hosts []netip.Addr
+	rolloutPod
 }
 
 // NewPeers parses "kube:NAMESPACE/LABELSELECTOR", an entry of --join. The addresses are saved in file.
@@ -50,6 +58,12 @@ const Join = "kube:"
 // Problems returns why resources cannot be followed at present.
 func (p *Peers) Problems() []cluster.Problem { return p.client.troubles.problems() }
 
+// NextIsStopped reports whether a rollout waits for the pod self, and would then replace a pod that does not run.
+func (p *Peers) NextIsStopped(self string) bool {
+	pods := p.rollout.Load()
+	return pods != nil && nextIsStopped(*pods, self)
+}
+
 // Run calls set with the addresses that an earlier run saved, and then whenever they change, until the context ends.
 func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 	last, err := p.saved()
@@ -65,7 +79,10 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		case kick <- struct{}{}:
 		default:
 		}
-	}, hostOf)
+	}, func(obj any) (peer, field.ErrorList) {
+		addrs, errs := hostOf(obj)
+		return peer{addrs, rolloutPodOf(obj.(*corev1.Pod))}, errs
+	})
 	var reflector sync.WaitGroup
 	defer reflector.Wait()
 	reflector.Go(func() {
@@ -87,7 +104,14 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		case <-kick:
 		}
 		each, _, _ := hosts.values()
-		now := cluster.SortedAddrs(slices.Concat(each...))
+		var now []netip.Addr
+		var rollout []rolloutPod
+		for _, pod := range each {
+			now = append(now, pod.hosts...)
+			rollout = append(rollout, pod.rolloutPod)
+		}
+		p.rollout.Store(&rollout)
+		now = cluster.SortedAddrs(now)
 		if len(now) == 0 {
 			// An empty list cannot be right: this gateway's own pod belongs in it.
 			p.client.troubles.add(noPeers, cluster.Problem{
