@@ -119,7 +119,7 @@ func TestWhoInstallsByAPageHasANamespaceThatTakesThePods(t *testing.T) {
 	}
 	seen := 0
 	for _, file := range append(pages, readme, "../README.md") {
-		if before, _, installs := strings.Cut(page(t, file), "\nhelm install "); installs {
+		if before, _, installs := strings.Cut(page(t, file), "\nhelm upgrade --install sallyport charts/"); installs {
 			seen++
 			if !strings.Contains(before, "\nkubectl label namespace sallyport pod-security.kubernetes.io/enforce=privileged") {
 				t.Errorf("%s installs into a namespace without the label", file)

@@ -48,7 +48,9 @@ func TestRolesGiveWhatIsUsedAndNothingElse(t *testing.T) {
 			"[list watch] [discovery.k8s.io] [endpointslices]",
 			"[list watch] [sallyport.dev] [egressroutes]",
 		},
-		"ClusterRole egress-sallyport-uninstall": {"[get] [] [nodes]", "[list] [] [services]", "[patch] [] [services/status]"},
+		"ClusterRole egress-sallyport-uninstall": {
+			"[get] [] [nodes]", "[list] [] [services]", "[patch] [] [services/status]", "[list] [sallyport.dev] [egressroutes]", "[patch] [sallyport.dev] [egressroutes/status]",
+		},
 		"Role egress-sallyport-uninstall": {
 			"[delete] [apps] [daemonsets] [egress-sallyport-agent]",
 			"[delete] [apps] [statefulsets] [egress-sallyport-gateway]",

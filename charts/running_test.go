@@ -123,3 +123,19 @@ func whoMayGetNoNamespaceInstalls(r release) {
 		t.Error(err)
 	}
 }
+
+// A controller retries at once if its object changes. A complete installation must not differ from one upgrade to the next.
+func anUpgradeChangesOnlyWorkloadsThatLackPods(r release) {
+	for _, pods := range []string{"0", "2", "3"} {
+		r.kubectl("patch", "statefulset", r.namespace+"-gateway", "--subresource=status", "--type=merge", "-p", `{"status":{"observedGeneration":1,"replicas":`+pods+`}}`)
+		r.kubectl("patch", "daemonset", r.namespace+"-agent", "--subresource=status", "--type=merge", "-p",
+			`{"status":{"observedGeneration":1,"desiredNumberScheduled":3,"currentNumberScheduled":`+pods+`}}`)
+		if err := r.helm("upgrade"); err != nil {
+			r.t.Fatal(err)
+		}
+		got := strings.TrimSpace(r.kubectl("get", "statefulset,daemonset", "-o", `jsonpath={.items[*].metadata.annotations.sallyport\.dev/retry}`))
+		if want := map[string]string{"0": "2 2", "2": "3 3"}[pods]; got != want {
+			r.t.Errorf("with %s of 3 pods, the annotations are %q, want %q", pods, got, want)
+		}
+	}
+}

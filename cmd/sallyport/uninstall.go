@@ -60,6 +60,7 @@ is 1 if any other node is not clean in time.`,
 	f.StringVar(&cfg.Agent, "agent", "", "DaemonSet of the agents")
 	f.StringVar(&cfg.Cleanup, "cleanup", "", "DaemonSet whose pods clean a node before they are ready")
 	f.StringSliceVar(&cfg.PolicyBindings, "policy-binding", nil, "admission policy bindings to delete first")
+	f.StringVar(&cfg.OutsideBinding, "outside-binding", "", "ClusterRoleBinding of the outside gateways, to delete first")
 	f.StringVar(&cfg.StartupTaint, "startup-taint", "", "key of a taint to remove from all nodes")
 	f.DurationVar(&cfg.Timeout, "timeout", 4*time.Minute, "timeout for cleaning all nodes")
 	f.DurationVar(&cfg.AbsentAfter, "absent-after", 45*time.Second, "how long to wait for a node that is not ready")

@@ -157,12 +157,14 @@ func (s strictAPI) refusesDeletions(t *testing.T) {
 	s.do(t, fmt.Sprintf(route+route, "used", "unused")+"---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop}}", "create", "-f-")
 	s.do(t, "", "patch", "egressroute", "used", "--subresource=status", "--type=merge", "-p", `{"status":{"pods":2}}`)
 	const advice = "first run: kubectl "
-	for _, object := range []string{"egressroute/used", "crd/egressroutes.sallyport.dev", "namespace/" + namespace} {
+	for _, object := range []string{"egressroute/used", "crd/egressroutes.sallyport.dev"} {
 		_, override, _ := strings.Cut(s.refusal(t, advice, "delete", object), advice)
 		s.do(t, "", strings.Fields(override)...)
 		s.do(t, "", "delete", object, "--dry-run=server")
 	}
-	s.do(t, "", "delete", "egressroute/unused", "namespace/shop", "--dry-run=server")
+	s.refusal(t, "first run: helm uninstall sallyport --namespace "+namespace, "delete", "namespace", namespace)
+	s.do(t, "", "annotate", "namespace", namespace, "sallyport.dev/allow-deletion=true")
+	s.do(t, "", "delete", "egressroute/unused", "namespace/shop", "namespace/"+namespace, "--dry-run=server")
 }
 
 func TestStrictSaysWhatToDoWithoutMutatingPolicies(t *testing.T) {

@@ -76,7 +76,7 @@ func (l *leaving) run(timeout, absentAfter time.Duration) error {
 		l.t.Fatal(err)
 	}
 	u, err := uninstall.New(config, uninstall.Config{
-		Namespace: l.namespace, Gateway: "gateway", Agent: "agent", Cleanup: "cleanup",
+		Namespace: l.namespace, Gateway: "gateway", Agent: "agent", Cleanup: "cleanup", OutsideBinding: l.namespace,
 		Timeout: timeout, AbsentAfter: absentAfter, Interval: 20 * time.Millisecond,
 	}, slog.New(slog.NewTextHandler(&l.log, nil)))
 	if err != nil {
@@ -181,5 +181,29 @@ func TestAnUninstallTakesTheVIPsFromServices(t *testing.T) {
 		if at, _, _ := service(t, name); at != want {
 			t.Errorf("Service %s answers at %q, want %q", name, at, want)
 		}
+	}
+}
+
+func TestUninstallEndsReadyEvenIfANodeStaysDirty(t *testing.T) {
+	l := newLeaving(t, 2)
+	l.node("half-b", "True")
+	l.pod("half-a", cleanNode)
+	l.pod("half-b", dirtyNode)
+	l.do("", "create", "clusterrolebinding", l.namespace, "--clusterrole=view", "--user=outside")
+	l.do("{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: kept}, spec: {vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 203.0.113.0/24}]}}", "create", "-f-")
+	t.Cleanup(func() { l.do("", "delete", "egressroute", "kept") })
+	const condition = `{"type":%q,"status":"True","reason":"Yes","message":"","lastTransitionTime":"2020-01-01T00:00:00Z"}`
+	l.do("", "patch", "egressroute", "kept", "--subresource=status", "--type=merge", "-p",
+		fmt.Sprintf(`{"status":{"holder":"n1","pods":2,"conditions":[`+condition+","+condition+"]}}", "Foreign", "Ready"))
+	await.Until(t, func() error {
+		l.fails("node half-b")
+		const want = "0 Foreign=True Ready=False Programmed=False"
+		if got := l.do("", "get", "egressroute", "kept", "-o=jsonpath={.status.holder}{.status.pods}{range .status.conditions[*]} {.type}={.status}{end}"); got != want {
+			return fmt.Errorf("the status is %q, want %q", got, want)
+		}
+		return nil
+	})
+	if left := l.do("", "get", "clusterrolebinding", l.namespace, "--ignore-not-found"); left != "" {
+		t.Errorf("the outside gateways can still write the status: %s", left)
 	}
 }

@@ -89,3 +89,15 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- $secret := lookup "v1" "Secret" (index . 0) (index . 1) }}
 {{- regexReplaceAll "\\s*\n\\s*" (dig "data" (index . 2) "" $secret | b64dec | trim) "\n" }}
 {{- end }}
+
+{{/* An annotation for a StatefulSet or DaemonSet that lacks pods. After the API server has rejected its pods, a controller
+waits up to 17 minutes between attempts, unless the object changes. Called with the root, the kind and the name. */}}
+{{- define "sallyport.retry" -}}
+{{- $root := first . }}
+{{- $set := lookup "apps/v1" (index . 1) $root.Release.Namespace (last .) }}
+{{- $status := $set.status | default dict }}
+{{- $wanted := $status.desiredNumberScheduled | default (dig "spec" "replicas" 0 $set) | int }}
+{{- if and $status.observedGeneration (lt ($status.currentNumberScheduled | default $status.replicas | int) $wanted) -}}
+sallyport.dev/retry: {{ quote $root.Release.Revision }}
+{{- end }}
+{{- end }}

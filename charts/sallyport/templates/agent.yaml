@@ -9,9 +9,15 @@ metadata:
   labels:
     {{- include "sallyport.labels" . | nindent 4 }}
     app.kubernetes.io/component: agent
-  {{- if .Values.gateway.outside }}
+  {{- $retry := include "sallyport.retry" (list . "DaemonSet" $name) }}
+  {{- if or .Values.gateway.outside $retry }}
   annotations:
+    {{- if .Values.gateway.outside }}
     sallyport.dev/outside: {{ include "sallyport.outside.record" . | quote }}
+    {{- end }}
+    {{- with $retry }}
+    {{ . }}
+    {{- end }}
   {{- end }}
 spec:
   updateStrategy:

@@ -17,6 +17,9 @@ metadata:
     sallyport.dev/electorate: {{ include "sallyport.electorate" . }}
     # Gateways of 0.3.0 and earlier cannot change it while they run.
     sallyport.dev/electorate-rolls: "true"
+    {{- with include "sallyport.retry" (list . "StatefulSet" $name) }}
+    {{ . }}
+    {{- end }}
 spec:
   replicas: {{ include "sallyport.gateway.pods" . }}
   serviceName: {{ $name }}
@@ -114,6 +117,9 @@ spec:
           {{- $capabilities := list "NET_ADMIN" "NET_RAW" "SYS_NICE" "BPF" }}
           {{- if and .Values.cloud.healthPort (lt (int .Values.cloud.healthPort) 1024) }}
           {{- $capabilities = append $capabilities "NET_BIND_SERVICE" }}
+          {{- end }}
+          {{- if .Values.gateway.lockMemory }}
+          {{- $capabilities = append $capabilities "IPC_LOCK" }}
           {{- end }}
           {{- include "sallyport.securityContext" $capabilities | nindent 10 }}
           volumeMounts:

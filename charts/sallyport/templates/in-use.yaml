@@ -25,6 +25,9 @@ spec:
     - expression: oldObject.metadata.?annotations[?'sallyport.dev/allow-deletion'].orValue('') == 'true'
       reason: Forbidden
       messageExpression: >-
+        request.resource.resource == 'namespaces' ?
+        'deleting it would leave the rules and the CNI plugin of Sallyport on every node. Without Helm, see Uninstall in docs/operations.md. ' +
+        'Otherwise first run: helm uninstall {{ .Release.Name }} --namespace {{ .Release.Namespace }}' :
         'pods depend on it for their egress IP. To delete it anyway, first run: kubectl annotate --overwrite ' +
         request.resource.resource + ' ' + string(oldObject.metadata.name) + ' sallyport.dev/allow-deletion=true'
 ---

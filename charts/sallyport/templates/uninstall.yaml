@@ -6,7 +6,9 @@ for Jobs only, hence the Job. When it fails, the release is still there: uninsta
 
 Who applies what `helm template` prints creates the hooks as well. So the cleaning pods have
 no node before the Job gives them some, and it does nothing where it finds the ConfigMap,
-which a hook of after the uninstall cannot be there by then. */ -}}
+which a hook of after the uninstall cannot be there by then.
+
+All containers have the agents' resources, which the namespace's ResourceQuota and LimitRange accept. */ -}}
 {{- if ne (toString .Values.uninstall.hooks) "false" }}
 {{- $full := include "sallyport.fullname" . }}
 {{- $name := printf "%s-uninstall" $full }}
@@ -117,6 +119,19 @@ rules:
   - apiGroups: [""]
     resources: [services/status]
     verbs: [patch]
+  # The routes that stay are no longer Ready.
+  - apiGroups: [sallyport.dev]
+    resources: [egressroutes]
+    verbs: [list]
+  - apiGroups: [sallyport.dev]
+    resources: [egressroutes/status]
+    verbs: [patch]
+  {{- if .Values.gateway.outside }}
+  - apiGroups: [rbac.authorization.k8s.io]
+    resources: [clusterrolebindings]
+    resourceNames: [{{ $full }}-outside]
+    verbs: [delete]
+  {{- end }}
   {{- if .Values.strict }}
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingadmissionpolicybindings, mutatingadmissionpolicybindings]
@@ -181,6 +196,8 @@ spec:
       initContainers:
         - name: cleanup
           {{- include "sallyport.image.fields" . | nindent 10 }}
+          resources:
+            {{- toYaml .Values.agent.resources | nindent 12 }}
           args:
             - cleanup
             - --state-dir=/host/{{ base .Values.stateDir }}
@@ -201,6 +218,8 @@ spec:
         # Cleaned: this one stays to say so.
         - name: clean
           {{- include "sallyport.image.fields" . | nindent 10 }}
+          resources:
+            {{- toYaml .Values.agent.resources | nindent 12 }}
           args: [cleanup, --stay]
           ports:
             - {name: agent, containerPort: {{ int .Values.agent.httpPort }}, protocol: TCP}
@@ -272,6 +291,8 @@ spec:
       containers:
         - name: uninstall
           {{- include "sallyport.image.fields" . | nindent 10 }}
+          resources:
+            {{- toYaml .Values.agent.resources | nindent 12 }}
           args:
             - uninstall
             - --namespace={{ .Release.Namespace }}
@@ -280,6 +301,9 @@ spec:
             - --cleanup={{ $full }}-cleanup
             {{- if .Values.strict }}
             - --policy-binding={{ $full }}-in-use,{{ $full }}-new-nodes
+            {{- end }}
+            {{- if .Values.gateway.outside }}
+            - --outside-binding={{ $full }}-outside
             {{- end }}
             {{- with include "sallyport.startupTaint" . }}
             - --startup-taint={{ . }}

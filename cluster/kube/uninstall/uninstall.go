@@ -30,6 +30,8 @@ type Config struct {
 	Cleanup   string // DaemonSet of the cleaning pods; it must exist already
 	// PolicyBindings names the admission policy bindings to delete first.
 	PolicyBindings []string
+	// OutsideBinding names the outside gateways' ClusterRoleBinding; "": none.
+	OutsideBinding string
 	// StartupTaint is the key of a taint to remove from all nodes; "": none.
 	StartupTaint string
 	// Timeout is how long the nodes may take to become clean.
@@ -86,9 +88,11 @@ func (u *Uninstall) Run(ctx context.Context) error {
 	var lastErr error
 	for {
 		done, err := u.step(ctx, &now, time.Since(begin) >= u.cfg.AbsentAfter)
-		if done { // no gateway is left to write the Services' status again
-			err = errors.Join(u.clearServiceStatus(ctx), u.untaintNodes(ctx))
+		if done { // no gateway is left to write a status again
+			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.untaintNodes(ctx))
 			done = err == nil
+		} else if len(now.clean) > len(logged) { // another node may never become clean
+			err = errors.Join(err, u.markRoutes(ctx))
 		}
 		for _, node := range slices.Sorted(maps.Keys(now.clean)) {
 			if !logged[node] {
@@ -123,7 +127,7 @@ func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (don
 	if err := u.checkIsHook(ctx); err != nil {
 		return false, err
 	}
-	if err := u.unbindPolicies(ctx); err != nil {
+	if err := errors.Join(u.unbindPolicies(ctx), u.unbindOutside(ctx)); err != nil {
 		return false, err
 	}
 	if err := errors.Join(u.remove(ctx, "statefulsets", u.cfg.Gateway), u.remove(ctx, "daemonsets", u.cfg.Agent)); err != nil {
@@ -211,7 +215,7 @@ func (p *progress) count(pods []corev1.Pod) {
 
 func (p *progress) timeoutError(timeout time.Duration) error {
 	if len(p.waiting) == 0 {
-		return fmt.Errorf("not every node has a cleanup pod after %v: is the controller manager running?", timeout)
+		return fmt.Errorf("not every node has a cleanup pod after %v: kubectl sallyport status shows what rejects the pods; is the controller manager running?", timeout)
 	}
 	text := fmt.Sprintf("%d nodes are not clean after %v; fix the causes below and uninstall again:", len(p.waiting), timeout)
 	for _, node := range slices.Sorted(maps.Keys(p.waiting)) {
