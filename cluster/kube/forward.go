@@ -64,7 +64,7 @@ func httpGet(conn io.ReadWriter, path string) ([]byte, error) {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %.200s", resp.Status, bytes.TrimSpace(body))
+		err = fmt.Errorf("%s: %.500s", resp.Status, bytes.TrimSpace(body))
 	}
 	return body, err
 }

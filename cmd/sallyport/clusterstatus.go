@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -88,8 +89,8 @@ func (c *clusterStatus) run(cmd *cobra.Command, output string) error {
 }
 
 func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) error {
-	printReady(w, "gateways", o.Gateways)
-	printReady(w, "agents", o.Agents)
+	printReady(w, "gateways", o.Gateways, o.ExpectedGateways)
+	printReady(w, "agents", o.Agents, o.ExpectedAgents)
 	top := summary{faults: clusterProblems(o), notes: o.Notes, well: "No problems.", holders: map[netip.Addr]string{}, ofCluster: true}
 	for _, v := range o.VIPs {
 		top.holders[v.VIP] = v.Holder
@@ -130,17 +131,36 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 			printLease(&leases, g.Pod, g.Status.Lease)
 		}
 	}
+	printLocks(&leases, o.Gateways)
 	if leases.Len() > 0 {
 		fmt.Fprint(t, "\n", leases.String())
 	}
 }
 
-func printReady(w io.Writer, what string, members []survey.Member) {
+// printLocks has one line for the gateways whose program is locked, and one for each reason why it is not.
+func printLocks(w io.Writer, gateways []survey.Member) {
+	byState := map[string][]string{}
+	for _, g := range gateways {
+		if g.Status == nil || g.Status.LockedBytes == 0 && g.Status.NotLocked == "" { // older releases say neither
+			continue
+		}
+		state := "locked in memory"
+		if g.Status.NotLocked != "" {
+			state = "not locked in memory (" + g.Status.NotLocked + "; see the Helm value gateway.lockMemory)"
+		}
+		byState[state] = append(byState[state], g.Pod)
+	}
+	for _, state := range slices.Sorted(maps.Keys(byState)) {
+		say(w, "Program %s: %s\n", state, strings.Join(byState[state], ", "))
+	}
+}
+
+func printReady(w io.Writer, what string, members []survey.Member, expected int) {
 	ready := 0
 	for _, m := range members {
 		if m.Ready {
 			ready++
 		}
 	}
-	say(w, "%d of %d %s ready\n", ready, len(members), what)
+	say(w, "%d of %d %s ready\n", ready, max(len(members), expected), what)
 }

@@ -83,7 +83,7 @@ did not answer, or --preflight could not examine the host.`,
 				printDoctor(advising(cmd.OutOrStdout(), asksCluster && !preflight), r, preflight)
 			}
 			switch {
-			case r.Errors():
+			case r.Errors() && r.Hosts > 0:
 				return errSilent
 			case len(r.Silent) > 0 || r.Hosts == 0:
 				return unaskedError{errSilent}

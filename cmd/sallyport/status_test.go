@@ -110,7 +110,12 @@ func TestNothingWrongInAClusterStandsBesideNoProblems(t *testing.T) {
 		},
 			"gateway /gw-0 on no node: does not answer: refused"},
 		{"an agent that is not ready", func(o *survey.Overview) { o.Agents[0].Ready, o.Agents[0].Problem = false, "its readiness probe fails" }, "its readiness probe fails"},
-		{"no gateways", func(o *survey.Overview) { o.Gateways = nil }, "there is no gateway, so the traffic of all routes is dropped"},
+		{"no gateways", func(o *survey.Overview) {
+			o.Gateways = nil
+			o.ExpectedGateways = 3
+			o.Agents[0].Problem = "its readiness probe fails"
+			o.Problems = []cluster.Problem{{Object: survey.WholeInstallation, Message: "no gateway runs"}}
+		}, "0 of 3 gateways ready\n1 of 1 agents ready\n2 problems:\n  Sallyport: no gateway runs"},
 		{"no agents", func(o *survey.Overview) { o.Agents = nil }, "there is no agent, so selected pods use their node's IP"},
 		{"no holder", func(o *survey.Overview) { o.Gateways[0].Status.VIPs[0].Held = false }, "VIP 192.0.2.10: no gateway that answers holds it"},
 		{"a route that is not ready", func(o *survey.Overview) { o.Routes[0].Ready = "False" }, "EgressRoutes that are not ready (see the NOTE column): payments"},

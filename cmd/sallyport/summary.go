@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -137,37 +138,34 @@ func printNotes(w io.Writer, notes []cluster.Problem) {
 
 // clusterProblems returns everything that is wrong in a cluster's overview.
 func clusterProblems(o survey.Overview) (wrong []glance.Fault) {
+	problems := o.Problems
+	for len(problems) > 0 && problems[0].Object == survey.WholeInstallation {
+		wrong = append(wrong, glance.Problems(problems[:1])...)
+		problems = problems[1:]
+	}
+	if len(o.Agents) == 0 {
+		wrong = append(wrong, glance.Fault{Subject: "there is no agent, so selected pods use their node's IP", Message: "check the chart's objects, or --selector", Reason: "agent"})
+	}
 	var answered []host.Status
-	for _, side := range []struct {
-		program, lost string
-		members       []survey.Member
-	}{
-		{"gateway", "the traffic of all routes is dropped", o.Gateways},
-		{"agent", "selected pods use their node's IP", o.Agents},
-	} {
-		if len(side.members) == 0 {
-			wrong = append(wrong, glance.Fault{Subject: fmt.Sprintf("there is no %s, so %s", side.program, side.lost), Message: "check the chart's objects, or --selector", Reason: side.program})
+	for _, m := range slices.Concat(o.Gateways, o.Agents) {
+		if m.Problem != "" {
+			subject := fmt.Sprintf("%s %s/%s on %s", m.Program, m.Namespace, m.Pod, cmp.Or(m.Node, "no node"))
+			if m.Outside {
+				subject = "outside gateway " + m.Node
+			}
+			wrong = append(wrong, glance.Fault{Subject: subject, Message: m.Problem, Reason: m.Program, Name: m.Pod})
 		}
-		for _, m := range side.members {
-			if m.Problem != "" {
-				subject := fmt.Sprintf("%s %s/%s on %s", m.Program, m.Namespace, m.Pod, cmp.Or(m.Node, "no node"))
-				if m.Outside {
-					subject = "outside gateway " + m.Node
-				}
-				wrong = append(wrong, glance.Fault{Subject: subject, Message: m.Problem, Reason: m.Program, Name: m.Pod})
-			}
-			if m.Status != nil {
-				s := *m.Status
-				s.Live, s.Apply = true, host.Apply{Done: true} // m.Problem has reported these already
-				answered = append(answered, s)
-			}
+		if m.Status != nil {
+			s := *m.Status
+			s.Live, s.Apply = true, host.Apply{Done: true} // m.Problem has reported these already
+			answered = append(answered, s)
 		}
 	}
 	wrong = append(wrong, glance.Findings(answered...)...)
 	if names := unreadyRoutes(o.Routes); len(names) > 0 {
 		wrong = append(wrong, glance.Fault{Subject: "EgressRoutes that are not ready (see the NOTE column)", Message: abbreviate(names)})
 	}
-	return append(wrong, glance.Problems(o.Problems)...)
+	return append(wrong, glance.Problems(problems)...)
 }
 
 func unreadyRoutes(routes []survey.Route) (names []string) {

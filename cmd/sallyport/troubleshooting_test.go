@@ -19,6 +19,7 @@ import (
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/inspect/report"
+	"github.com/sallyport/sallyport/inspect/survey"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/steer"
 )
@@ -87,7 +88,7 @@ func entries(t *testing.T, section string) (has []string) {
 
 // Each reason and check has an entry, and nothing else has.
 func TestTroubleshootingPageHasEveryEntry(t *testing.T) {
-	checks := []string{host.PreflightCheck}
+	checks := []string{host.PreflightCheck, survey.InstallationCheck}
 	for _, c := range doctor.Checks {
 		checks = append(checks, c.Name)
 	}

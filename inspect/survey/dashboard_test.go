@@ -18,6 +18,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/sallyport/sallyport/cluster/kube"
 )
 
 // installation is what the API server says of the pods, and the servers in them.
@@ -35,6 +37,8 @@ func (i *installation) Pods(_ context.Context, namespace, _ string) ([]corev1.Po
 }
 
 func (i *installation) ReleaseNamespace(context.Context) (string, error) { return i.release, nil }
+
+func (i *installation) Release(context.Context, string, string) kube.Release { return kube.Release{} }
 
 func (i *installation) Dial(ctx context.Context, _, pod string, _ int) (io.ReadWriteCloser, error) {
 	i.mu.Lock()

@@ -36,6 +36,12 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 	agents := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program == "gateway" })
 	c.askAll(ctx, gateways, forwarder)
 	r := examine(ctx, c, targets, unsteered(gateways, agents)...)
+	whole := c.release(ctx, installation, members[0].Namespace, slices.Concat(gateways, agents))
+	if down := whole.noGateway(); len(down) > 0 && down[0].Severity == doctor.Error {
+		// The agents' probes of the VIPs fail too, and would blame the network.
+		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "mtu" })
+	}
+	r.Findings = slices.Insert(r.Findings, 0, whole.findings()...)
 	for _, p := range targets {
 		if apierrors.IsForbidden(p.err) {
 			return r, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in the namespace of the Helm release", p.err)

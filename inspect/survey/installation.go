@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/sallyport/sallyport/cluster/kube"
 )
 
 // Installation finds Sallyport's pods.
@@ -16,6 +18,7 @@ type Installation interface {
 	Pods(ctx context.Context, namespace, labels string) ([]corev1.Pod, error)
 	// ReleaseNamespace returns the namespace that the chart was installed in, or "" if that is not known.
 	ReleaseNamespace(ctx context.Context) (string, error)
+	Release(ctx context.Context, namespace, labels string) kube.Release
 }
 
 // componentLabel says what a pod of an installation is: "gateway" or "agent".
@@ -47,8 +50,7 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 	}
 	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !controlled(&p) })
 	if len(pods) == 0 {
-		return nil, fmt.Errorf("no gateway or agent %s has the labels %s and belongs to the chart's StatefulSet or DaemonSet: %s",
-			where, c.Selector, adviceWithoutPods(ctx, cluster, namespace))
+		return nil, fmt.Errorf("no gateway or agent runs %s (labels %s)\n%s", where, c.Selector, c.adviceWithoutPods(ctx, cluster, namespace))
 	}
 	var in []string
 	for _, p := range pods {
@@ -61,15 +63,17 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 	return pods, nil
 }
 
-func adviceWithoutPods(ctx context.Context, cluster Installation, namespace string) string {
-	switch release, _ := cluster.ReleaseNamespace(ctx); release {
-	case "":
-		return "is Sallyport installed there? Check with helm list -A, or give --namespace and --selector"
-	case namespace: // the CRD outlives its release
-		return "if helm list -A has the release, kubectl -n " + release + " events shows what rejects its pods, such as Pod Security; or give --namespace and --selector"
-	default:
-		return "according to the CRD, the Helm release is in namespace " + release + ": leave out --namespace"
+func (c Config) adviceWithoutPods(ctx context.Context, cluster Installation, namespace string) string {
+	home, _ := cluster.ReleaseNamespace(ctx) // the CRD outlives its release
+	if namespace != "" && namespace != home {
+		if r := c.release(ctx, cluster, namespace, nil); len(r.causes()) > 0 { // this release does not own the CRD
+			return r.whyAbsent(namespace)
+		}
 	}
+	if home == "" {
+		return "is Sallyport installed there? Check with helm list -A, or give --namespace and --selector"
+	}
+	return c.release(ctx, cluster, home, nil).whyAbsent(namespace)
 }
 
 // controlled reports whether the pod belongs to a StatefulSet or DaemonSet that is named as the chart names it.

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/names"
 )
 
@@ -27,6 +28,10 @@ type Overview struct {
 	Names    []names.Entry     `json:"names,omitempty"` // the routes' host names, as their VIPs' holders know them
 	Problems []cluster.Problem `json:"problems"`        // each once
 	Notes    []cluster.Problem `json:"notes,omitempty"`
+
+	// These counts include the gateways and agents that have no pod.
+	ExpectedGateways int `json:"expectedGateways"`
+	ExpectedAgents   int `json:"expectedAgents"`
 }
 
 // VIP as the gateways see it together.
@@ -86,11 +91,31 @@ func overview(members []Member, routes []v1alpha1.EgressRoute) Overview {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr))
 	})
 	o.VIPs, o.Names = vips(o.Gateways), entries(o.Gateways)
+	current := slices.ContainsFunc(o.Gateways, func(m Member) bool { return m.Status != nil && m.Status.Live })
 	for i := range routes {
-		o.Routes = append(o.Routes, route(&routes[i]))
+		r := route(&routes[i])
+		if !current {
+			r = Route{Name: r.Name, VIP: r.VIP, Pods: r.Pods, Accepted: "Unknown", Ready: "Unknown", Message: "no gateway is known to update its status"}
+		}
+		o.Routes = append(o.Routes, r)
 	}
 	slices.SortFunc(o.Routes, func(a, b Route) int { return strings.Compare(a.Name, b.Name) })
 	return o
+}
+
+// compareWith adds the counts and the findings of the release.
+func (o *Overview) compareWith(r release) {
+	o.ExpectedGateways = r.expected("gateway")
+	o.ExpectedAgents = r.expected("agent")
+	for _, f := range slices.Backward(r.findings()) {
+		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Message: f.Found + ": " + f.Cure}
+		if f.Severity == doctor.Info {
+			p.Effect = cluster.NoEffect
+			o.Notes = slices.Insert(o.Notes, 0, p)
+		} else {
+			o.Problems = slices.Insert(o.Problems, 0, p)
+		}
+	}
 }
 
 // vips merges the gateways' records. For each VIP it uses the holder's or, without one, that of the gateway that hears

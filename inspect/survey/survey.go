@@ -81,7 +81,9 @@ func Take(ctx context.Context, c Config, cluster Cluster, forwarder Forwarder) (
 		m := members[refused]
 		return Overview{}, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in namespace %s", m.err, m.Namespace)
 	}
-	return overview(members, routes), nil
+	o := overview(members, routes)
+	o.compareWith(c.release(ctx, cluster, members[0].Namespace, members))
+	return o, nil
 }
 
 // members returns the installation's gateways and agents, sorted.
@@ -115,14 +117,7 @@ func member(p *corev1.Pod) Member {
 	}
 	m.Ready = met[corev1.PodReady]
 	m.nodeLost = !m.Ready && met[corev1.ContainersReady]
-	switch {
-	case m.Node == "" && m.Program == "gateway":
-		m.Problem = "the pod is not scheduled: it needs a node that matches gateway.nodeSelector and has no gateway: label, uncordon or add one, or see kubectl describe pod"
-	case m.Node == "":
-		m.Problem = "the pod is not scheduled: kubectl describe pod shows why"
-	case p.Status.Phase != corev1.PodRunning:
-		m.Problem = "the pod is " + string(p.Status.Phase)
-	case m.port == 0:
+	if m.Problem = whyWaiting(p); m.Problem == "" && m.port == 0 {
 		m.Problem = "the pod has no container port named http"
 	}
 	return m
@@ -174,17 +169,18 @@ func (m *Member) ask(ctx context.Context, timeout time.Duration, forwarder Forwa
 		}
 	}
 	var unready error
-	if err == nil && m.Outside { // no kubelet probes it
+	if err == nil && !m.Ready {
 		_, unready = m.get(ctx, forwarder, "/readyz")
-		m.Ready = unready == nil
+		m.Ready = m.Outside && unready == nil // no kubelet probes an outside gateway
 	}
+	_, reason, _ := strings.Cut(fmt.Sprint(unready), "503 Service Unavailable: ")
 	switch {
 	case err != nil:
 		m.Ready, m.err, m.Problem = false, err, "does not answer: "+err.Error()
 	case m.Status.Apply.Error != "":
 		m.Ready, m.Problem = false, "not applied: "+m.Status.Apply.Error
-	case unready != nil:
-		m.Problem = "is not ready: " + unready.Error()
+	case reason != "" || unready != nil && m.Outside:
+		m.Problem = "is not ready: " + cmp.Or(reason, unready.Error())
 	case !m.Ready:
 		m.Problem = "its readiness probe fails: see its problems, or kubectl describe pod"
 	case !m.Status.Live:

@@ -1,0 +1,55 @@
+package kube
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+)
+
+// Release has the objects that say which pods an installation should have, and why they are missing.
+type Release struct {
+	StatefulSets []appsv1.StatefulSet
+	DaemonSets   []appsv1.DaemonSet
+	// Rejections are the namespace's events about pods that a controller could not create.
+	Rejections []corev1.Event
+	// Revisions are the metadata of the Secrets in which Helm records the namespace's releases.
+	Revisions []metav1.PartialObjectMetadata
+	// ClusterRoles outlive a deleted namespace.
+	ClusterRoles []metav1.PartialObjectMetadata
+	// Complete is false if a list could not be read, usually for lack of RBAC permissions.
+	Complete bool
+}
+
+const (
+	wholeObjects = "application/json"
+	onlyMetadata = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+)
+
+// Release reads as much of an installation as this account may.
+func (c *Client) Release(ctx context.Context, namespace, labels string) (r Release) {
+	labelled := func(path ...string) *rest.Request {
+		return c.core.Get().AbsPath(path...).Param("labelSelector", labels)
+	}
+	err := errors.Join(
+		listItems(ctx, labelled("/apis/apps/v1/namespaces", namespace, "statefulsets"), wholeObjects, &r.StatefulSets),
+		listItems(ctx, labelled("/apis/apps/v1/namespaces", namespace, "daemonsets"), wholeObjects, &r.DaemonSets),
+		listItems(ctx, get(c.core, "events", namespace).Param("fieldSelector", "reason=FailedCreate"), wholeObjects, &r.Rejections),
+		listItems(ctx, get(c.core, "secrets", namespace).Param("labelSelector", "owner=helm"), onlyMetadata, &r.Revisions),
+		listItems(ctx, labelled("/apis/rbac.authorization.k8s.io/v1/clusterroles"), onlyMetadata, &r.ClusterRoles),
+	)
+	r.Complete = err == nil
+	return r
+}
+
+func listItems[T any](ctx context.Context, request *rest.Request, accept string, items *[]T) error {
+	text, err := request.SetHeader("Accept", accept).Do(ctx).Raw()
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, &struct{ Items *[]T }{items})
+}

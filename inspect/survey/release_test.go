@@ -1,0 +1,108 @@
+package survey
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/inspect/doctor"
+)
+
+func daemonSet(component string, nodes int32) appsv1.DaemonSet {
+	labels := map[string]string{componentLabel: component, "app.kubernetes.io/instance": "egress"}
+	return appsv1.DaemonSet{
+		ObjectMeta: metav1.ObjectMeta{Name: "egress-" + component, UID: types.UID(component), Labels: labels},
+		Status:     appsv1.DaemonSetStatus{DesiredNumberScheduled: nodes},
+	}
+}
+
+func TestFindingsOfARelease(t *testing.T) {
+	record := func(r *release, name, version, status string) {
+		labels := map[string]string{"name": name, "version": version, "status": status}
+		r.Revisions = append(r.Revisions, metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: labels}})
+	}
+	reject := func(r *release, owner types.UID, second int64, message string) {
+		r.Rejections = append(r.Rejections, corev1.Event{InvolvedObject: corev1.ObjectReference{UID: owner}, LastTimestamp: metav1.Unix(second, 0), Message: message})
+	}
+	for _, c := range []struct {
+		name   string
+		change func(r *release)
+		want   string
+	}{
+		{"an old rejection", func(r *release) { reject(r, "agent", 1, "violates PodSecurity") }, "[]"},
+		{"no permissions", func(r *release) { r.Release = kube.Release{} }, "[]"},
+		{"another release's upgrade", func(r *release) { record(r, "other", "11", "pending-upgrade") }, "[]"},
+		{"an earlier interruption", func(r *release) { record(r, "egress", "9", "pending-upgrade") }, "[]"},
+		{"hooks that were applied as plain objects", func(r *release) { r.DaemonSets = append(r.DaemonSets, daemonSet("cleanup", 0)) }, "[]"},
+		{"leftover cleanup pods", func(r *release) { r.DaemonSets = append(r.DaemonSets, daemonSet("cleanup", 1)) }, "kubectl -n ns delete daemonset egress-cleanup"},
+		{"an interruption", func(r *release) { record(r, "egress", "11", "pending-rollback") }, "helm -n ns rollback egress 11"},
+		{"voters without pods", func(r *release) { r.members[0].Status.VIPs[0].Replicas = 3 }, "no pod exists for 2 of 3 gateways"},
+		{"the newest rejection", func(r *release) {
+			r.DaemonSets[0] = daemonSet("agent", 3)
+			reject(r, "agent", 2, `pods "a" is forbidden: exceeded quota: team`)
+			reject(r, "agent", 1, "violates PodSecurity")
+			reject(r, "other", 3, "violates PodSecurity")
+		}, "error  Sallyport no pod exists for 2 of 3 agents, because a ResourceQuota rejects them (exceeded quota: team)"},
+	} {
+		r := release{namespace: "ns", members: []Member{{Program: "gateway", Status: &host.Status{VIPs: []inspect.VIP{{Replicas: 1}}}}, {Program: "agent"}}}
+		r.DaemonSets = []appsv1.DaemonSet{daemonSet("agent", 1)}
+		record(&r, "egress", "10", "deployed")
+		c.change(&r)
+		if got := fmt.Sprint(r.findings()); !strings.Contains(got, c.want) {
+			t.Errorf("%s: want %q in %s", c.name, c.want, got)
+		}
+	}
+}
+
+func TestDoctorBeginsWithTheGatewaysThatDoNotAnswer(t *testing.T) {
+	for node, want := range map[string]doctor.Severity{"": doctor.Error, "unreachable": doctor.Warning} {
+		cluster := &installation{pods: []corev1.Pod{gatewayPod("gw-0", node, "False")}}
+		r, err := Doctor(t.Context(), Config{Timeout: time.Minute}, cluster, cluster)
+		if err != nil || len(r.Findings) == 0 || r.Findings[0].Severity != want || !strings.HasPrefix(r.Findings[0].Found, "no gateway") {
+			t.Errorf("on node %q: %+v, %v", node, r, err)
+		}
+	}
+}
+
+func TestARouteThatNobodyUpdatesIsUnknown(t *testing.T) {
+	var route v1alpha1.EgressRoute
+	route.Status.Conditions = []metav1.Condition{{Type: v1alpha1.Programmed, Status: "True"}, {Type: v1alpha1.Ready, Status: "True"}}
+	for status, want := range map[*host.Status]string{nil: "Unknown", {Live: false}: "Unknown", {Live: true}: "True"} {
+		members := []Member{{Program: "gateway", Status: status}, {Program: "agent", Status: &host.Status{Live: true}}}
+		if got := overview(members, []v1alpha1.EgressRoute{route}).Routes[0].Ready; got != want {
+			t.Errorf("with the gateway %+v: %s, want %s", status, got, want)
+		}
+	}
+}
+
+func TestWhyAPodWaits(t *testing.T) {
+	waits := func(reason, message string) corev1.ContainerState {
+		return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason, Message: message}}
+	}
+	ended := func(reason string) corev1.ContainerState {
+		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: reason, ExitCode: 2}}
+	}
+	for want, container := range map[string]corev1.ContainerStatus{
+		"cannot pull the image r/s:dve": {Image: "r/s:dve", State: waits("ImagePullBackOff", ""), LastTerminationState: ended("Error")},
+		"logs gw-0 -c gateway":          {Name: "gateway", State: waits("CrashLoopBackOff", ""), LastTerminationState: ended("Error")},
+		"ran out of memory":             {State: ended("OOMKilled")},
+		`secret "cloud" not found`:      {State: waits("CreateContainerConfigError", `secret "cloud" not found`)},
+		"":                              {State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}, LastTerminationState: ended("Error")},
+	} {
+		pod := gatewayPod("gw-0", "n1", "False")
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{container}
+		if got := member(&pod).Problem; !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("want %q, got %q", want, got)
+		}
+	}
+}
