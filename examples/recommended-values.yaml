@@ -4,5 +4,7 @@ gateway:
   vips:
     - 192.0.2.10-192.0.2.13    # free addresses in the gateway nodes' subnet, outside the DHCP range
   timing: auto                 # fail over in 100 ms, or in up to 3 s on nodes that pause
+  lockMemory: true             # keep forwarding while the nodes are short of memory
+  resources: {requests: {memory: 136Mi}}  # includes the locked 40 MiB
   nodeSelector:
     egress-gateway: "true"

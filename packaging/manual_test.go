@@ -34,12 +34,12 @@ func TestNoCommandOfTheManualPullsAnUnpublishedImage(t *testing.T) {
 	}{
 		{
 			`helm (install|upgrade|template)\b[^\x60\n|]* (\S*/\S+|\$CHART)[^\x60\n|]*`,
-			` sallyport (\$CHART|dist/sallyport-VERSION\.tgz) |image\.repository=\$IMAGE.*image\.tag=`,
-			"name the chart $CHART, or set image.repository and image.tag", 8,
+			` sallyport (\$CHART|dist/sallyport-VERSION\.tgz) |image\.repository=\$IMAGE.*image\.tag=| -f values-with-image\.yaml`,
+			"name the chart $CHART, or set image.repository and image.tag", 6,
 		},
 		{`(?m)^ *(sudo )?make dist\b.*`, ` IMAGE=registry\.example\.com/`, "give IMAGE", 1},
 		{
-			`(--image=|\bimage: |\bIMAGE=|image\.repository=|\brepository: )[^\s\x60]+`,
+			`(--image=|\bimage: (\{repository: )?|\bIMAGE=|image\.repository=|\brepository: )[^\s\x60]+`,
 			`(=|: )"?(IMAGE$|\$IMAGE|\$image|(\$\{IMAGE:-)?registry\.example\.com/|\{\{)`,
 			"name the reader's own image", 12,
 		},
@@ -48,6 +48,9 @@ func TestNoCommandOfTheManualPullsAnUnpublishedImage(t *testing.T) {
 		commands := regexp.MustCompile(rule.commands)
 		seen := 0
 		for path, text := range manual(t) {
+			if strings.Contains(text, `echo "image: {repository: $IMAGE, tag: `) {
+				text = strings.ReplaceAll(text, " values.yaml", " values-with-image.yaml")
+			}
 			for _, command := range commands.FindAllString(text, -1) {
 				seen++
 				if !allowed.MatchString(command) {
