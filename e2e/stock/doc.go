@@ -12,7 +12,7 @@
 //
 // The tests run the install commands of README.md on three nodes, under traffic. They import the image in place of the
 // line that builds and pushes it. Then come a failover, reboots of the holder and of the control plane, restarts of
-// networkd, containerd, the kubelet and the CNI, and the uninstall. A test fails in these cases:
+// networkd, containerd, the kubelet and the CNI, the uninstall, and three mistakes at another install. A test fails in these cases:
 //
 //   - The partner sees a wrong source, or a selected pod's established connection breaks.
 //   - The kubelet or the CNI records another address or prefix length for a node.
@@ -25,6 +25,7 @@
 //   - TestCalico uses Calico's own address detection.
 //   - TestIPv6 has Calico on nodes that have only IPv6.
 //   - TestTheTwoPages follows Getting started and Daily tasks, with a power cut and a new node.
+//   - The three tests of mistakes_test.go make each mistake of a table, read status, and take the way back.
 //   - TestAnUpgradeGivesTheNodeItsAddressBack upgrades a cluster on which release 0.4.0 has replaced a Node's address.
 //
 // The first run downloads kubeadm and CoreDNS from conda-forge, installs Debian, and compiles the CNI.

@@ -43,7 +43,7 @@ func TestTheTwoPages(t *testing.T) {
 }
 
 func (w *world) dailyTasks(reader guide.Reader) {
-	reader.Env = []string{"IMAGE=" + readersImage, "TAG=next"}
+	reader.Env = []string{"CHART=charts/sallyport"}
 	do := func(task string) { w.must(reader.Read(w.ctx, w.excerpt("daily-tasks.md", task, ""))) }
 	w.step("a second team", func() {
 		pods := func() string { return w.kubectl("-n", "sallyport", "get", "pods", "-o=jsonpath={..containerID}") }
@@ -78,6 +78,7 @@ func (w *world) dailyTasks(reader guide.Reader) {
 	})
 	w.step("an upgrade", func() {
 		w.publish(w.image, readersImage+":next")
+		w.replaceIn(filepath.Join(reader.Dir, "values.yaml"), "'dev'", "next")
 		do("Upgrade")
 		w.servesBothTeams()
 	})

@@ -26,9 +26,9 @@ func (w *world) readme(checkout string) (commands, image string) {
 	w.must(err)
 	blocks, err := guide.Blocks(string(page))
 	w.must(err)
-	i := slices.IndexFunc(blocks, func(b guide.Block) bool { return strings.Contains(b.Commands, "helm install") })
+	i := slices.IndexFunc(blocks, func(b guide.Block) bool { return strings.Contains(b.Commands, "\nhelm ") })
 	if i < 0 {
-		w.t.Fatal("the README has no helm install")
+		w.t.Fatal("the README has no helm command")
 	}
 	commands = blocks[i].Commands
 	name := imageVariable.FindStringSubmatch(commands)
@@ -39,24 +39,15 @@ func (w *world) readme(checkout string) (commands, image string) {
 	return buildAndPush.ReplaceAllString(commands, ""), name[1] + tag[1]
 }
 
-// followReadme installs Sallyport from a checkout, and its image from an archive.
-func (w *world) followReadme(checkout, archive string) {
-	w.t.Helper()
-	commands, image := w.readme(checkout)
-	w.publish(archive, image)
-	w.must(w.typeIn(checkout, commands))
-}
-
 // publish stands in for a push to a registry.
 func (w *world) publish(archive, image string) {
 	w.t.Helper()
 	w.must(onEach(Nodes, func(j int) error { return w.Import(w.ctx, j, archive, cluster.Repository+":"+cluster.Tag, image) }))
 }
 
-// typeIn runs commands in a copy of the checkout's chart and examples. With IPv6, a reader replaces the addresses.
-func (w *world) typeIn(checkout, commands string) error {
+// copyCheckout copies the checkout's chart and examples. With IPv6, a reader replaces the addresses.
+func (w *world) copyCheckout(dir, checkout string) {
 	w.t.Helper()
-	dir := w.t.TempDir()
 	w.must(guide.Checkout(dir, checkout, w.binary))
 	if w.Options.IPv6 {
 		cidr, err := lab.PartnerAddr.Prefix(24)
@@ -71,6 +62,13 @@ func (w *world) typeIn(checkout, commands string) error {
 			w.must(os.WriteFile(example, []byte(addresses.Replace(string(text))), 0o644))
 		}
 	}
+}
+
+// typeIn runs commands in a copy of the checkout.
+func (w *world) typeIn(checkout, commands string) error {
+	w.t.Helper()
+	dir := w.t.TempDir()
+	w.copyCheckout(dir, checkout)
 	page := filepath.Join(dir, "README.md")
 	w.must(os.WriteFile(page, []byte("```sh\n"+commands+"```\n"), 0o644))
 	reader := guide.Reader{

@@ -19,14 +19,14 @@ func TestIPv6(t *testing.T)    { installToUninstall(start(t, Options{CNI: Calico
 // installToUninstall follows the README, and then does to the cluster what its operators do. After each step, the traffic
 // must flow with the right sources, and doctor must have no finding. No Node's address may change at any time.
 func installToUninstall(w *world) {
+	w.deploy(bystander, shop)
+	w.publish(w.image, readersImage+":dev")
+	u := w.newUser(w.t)
 	w.step("install", func() {
-		w.deploy(bystander, shop)
 		w.flows(bystander, w.NodeAddr)
 		w.flows(shop, w.NodeAddr)
-		w.followReadme(repository, w.image)
-		w.selected()
-		w.deploy(bank)
-		w.healthy()
+		u.install()
+		u.statusNames("Program locked in memory")
 	})
 	w.step("failover", func() {
 		holder := w.holder(Nodes...)
@@ -77,16 +77,19 @@ func installToUninstall(w *world) {
 		w.must(w.awaitAddons(w.ctx))
 		w.healthy()
 	})
-	w.step("uninstall", func() {
-		w.remove(bank)
-		w.administer("helm", "uninstall", "sallyport", "--namespace", "sallyport")
-		w.flows(shop, w.NodeAddr)
-		w.flows(bystander, w.NodeAddr)
-		w.noWrongSource()
-		for _, j := range Nodes {
-			w.await(func() error { return w.clean(j) })
-		}
+	// These rows of the table of mistakes share one installation, so that CI has time for them.
+	w.step("uninstall, and three mistakes at the next install", func() {
+		otherNamespace.make(u)
+		u.statusNames(otherNamespace.named...)
+		otherNamespace.correct(u)
+		wrongImage.make(u)
+		u.failsWith(podSecurity, impatiently)
+		u.statusNames(podSecurity.named...)
+		podSecurity.correct(u)
+		u.statusNames(wrongImage.named...)
+		u.goBack(wrongImage)
 	})
+	w.step("uninstall", u.uninstall)
 }
 
 func (w *world) onAllNodes(command string) {
