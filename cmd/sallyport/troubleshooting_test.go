@@ -110,6 +110,7 @@ func TestTroubleshootingPageHasEveryEntry(t *testing.T) {
 	}
 	text := page(t, troubleshootingPage)
 	rows := append(snat.Refusals(), steer.Strayed, steer.Stranger, steer.Unknown, steer.Shut, steer.NotSelected, steer.Uninspected, gateway.Fenced)
+	rows = append(rows, report.TrafficDropped)
 	for _, name := range append(rows, report.Accepted, report.Invalid, report.NotAccepted, report.Programmed, report.NoHolder, report.ApplyFailed, report.ClaimFailed, report.VIPConflict) {
 		if !regexp.MustCompile("(?m)^\\|.*`" + name + "`.*\\|$").MatchString(text) {
 			t.Errorf("%s has no row of %s", troubleshootingPage, name)
