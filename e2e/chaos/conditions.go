@@ -27,7 +27,7 @@ const (
 	// readyWithin is how long a route may carry all traffic and say that it drops it.
 	readyWithin = 25 * time.Second
 	// outageWatched is how long an outage lasts at least. It covers the moves of a VIP that tries each gateway.
-	outageWatched = 45 * time.Second
+	outageWatched = 30 * time.Second
 	tryEvery      = 500 * time.Millisecond
 )
 

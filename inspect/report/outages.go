@@ -13,6 +13,8 @@ import (
 const (
 	// outagePatience gives an impaired holder the time to hand its VIP to a healthy gateway, without a change of Ready.
 	outagePatience = 4 * time.Second
+	// freshFor is how long a new holder may still report what it has concluded as a standby.
+	freshFor = 2 * time.Second
 	// probation is how long a new holder may need to find an outage that it shares with the last one.
 	probation = 10 * time.Second
 )
@@ -41,7 +43,8 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, told map[netip.A
 		theirs := told[v.Addr]
 		t.extend(v.Addr, theirs, now)
 		add := func(o cluster.Outage) {
-			o.Lasting = t.extend(v.Addr, o.Fault, now) >= outagePatience || o.Lasting
+			lasted := t.extend(v.Addr, o.Fault, now)
+			o.Lasting = (o.Lasting || lasted >= outagePatience) && now.Sub(v.Since) >= freshFor
 			found[v.Addr] = append(found[v.Addr], o)
 		}
 		ofHolder := func(f cluster.Faults) string {
@@ -86,24 +89,29 @@ func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (
 	return longest
 }
 
-// outage returns why the route's traffic through one of its VIPs cannot pass, or "".
-func (s ReplicaState) outage(r Route, vips []inspect.VIP, now time.Time) string {
+// outage returns why the route's traffic through one of its VIPs cannot pass, or "". The verdict is that of Dropping.
+// It is Unknown while a new holder is on probation. That condition's age ends the probation even if the VIP moves again.
+func (s ReplicaState) outage(r Route, vips []inspect.VIP, now time.Time) (cause string, _ Verdict) {
 	before := r.Status.Programmed
 	for _, v := range vips {
 		for _, o := range s.Outages[v.Addr] {
 			if (o.Route == "" || o.Route == r.Name) && (o.Lasting || before.Status == False) {
-				return o.Cause
+				return o.Cause, True
 			}
 		}
 	}
 	onProbation := func(v inspect.VIP) bool {
-		if v.Held {
-			return now.Sub(v.Since) < probation
+		age := now.Sub(v.Since)
+		if d := r.Status.Dropping; d.Status == Unknown {
+			age = max(age, now.Sub(d.Since))
 		}
-		return now.Sub(v.Since) < 2*probation // a holder tells of a firewall later than it knows of the outage
+		if v.Held {
+			return age < probation
+		}
+		return age < probation*3/2 // a holder tells of a firewall later than it knows of the outage
 	}
 	if before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation && slices.ContainsFunc(vips, onProbation) {
-		return before.Message
+		return before.Message, Unknown
 	}
-	return ""
+	return "", False
 }

@@ -21,6 +21,8 @@ func TestReadyFollowsOutages(t *testing.T) {
 		"a retreat ends it":                 {stopped, 0, ".xxxm....", "TTTTTTTTT"},
 		"the next holder has it too":        {stopped, 0, "xxxxxm.....xx", "TTTTFFFFFFFFF"},
 		"the next holder is healthy":        {stopped, 0, "xxxxxm...........", "TTTTFFFFFFFFFFFTT"},
+		"a rollout follows the repair":      {stopped, 0, "xxxxxm....m...m..", "TTTTFFFFFFFFFFFTT"},
+		"a standby's stale verdict":         {stopped, 0, "xxxxx.mx..", "TTTTFTTTTT"},
 		"the other family":                  {cluster.Outage{Harm: cluster.Forwarding.OfFamily(true)}, 0, "xxxxxx", "TTTTTT"},
 		"another route":                     {cluster.Outage{Harm: noRoute.Of(lowest), Route: "kyc"}, 0, "xxxxxx", "TTTTTT"},
 		"only a standby has it":             {cluster.Outage{Harm: noRoute.Of(other)}, cluster.Credentials, "xxxxxx", "TTTTTT"},
@@ -45,7 +47,7 @@ func TestReadyFollowsOutages(t *testing.T) {
 				route.Status = change.Status
 			}
 			got += string(route.Status.Ready.Status[0])
-			if (route.Status.Dropping.Status == True) == (route.Status.Ready.Status == True) {
+			if (route.Status.Dropping.Status != "") == (route.Status.Ready.Status == True) {
 				t.Errorf("%s, second %d: Ready and Dropping disagree: %+v", name, i, route.Status)
 			}
 		}
