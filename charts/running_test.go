@@ -40,6 +40,16 @@ func gatewaysGoOnHearingEachOther(r release) {
 			t.Errorf("to %s: %v", next, err)
 		}
 	}
+	r.kubectl("run", "gossip-gateway-0", "--image=none")
+	state := func(s string) {
+		r.kubectl("patch", "pod", "gossip-gateway-0", "--subresource=status", "--type=merge", "-p", `{"status":{"containerStatuses":[{"name":"gossip-gateway-0","state":{"`+s+`":{}}}]}}`)
+	}
+	state("waiting")
+	if err := r.helm("upgrade", "--set", secretly("none")); err != nil {
+		t.Errorf("while no gateway can start: %v", err)
+	}
+	state("running")
+	refused("gossip.port=7974", "while gateways run")
 	r.kubectl("delete", "statefulset", "gossip-gateway")
 	if err := r.helm("upgrade", "--set", "gossip.port=7974"); err != nil {
 		t.Errorf("with all gateways stopped: %v", err)

@@ -15,8 +15,8 @@ import (
 type Release struct {
 	StatefulSets []appsv1.StatefulSet
 	DaemonSets   []appsv1.DaemonSet
-	// Rejections are the namespace's events about pods that a controller could not create.
-	Rejections []corev1.Event
+	// Warnings are the namespace's events of that type.
+	Warnings []corev1.Event
 	// Revisions are the metadata of the Secrets in which Helm records the namespace's releases.
 	Revisions []metav1.PartialObjectMetadata
 	// ClusterRoles outlive a deleted namespace.
@@ -38,7 +38,7 @@ func (c *Client) Release(ctx context.Context, namespace, labels string) (r Relea
 	err := errors.Join(
 		listItems(ctx, labelled("/apis/apps/v1/namespaces", namespace, "statefulsets"), wholeObjects, &r.StatefulSets),
 		listItems(ctx, labelled("/apis/apps/v1/namespaces", namespace, "daemonsets"), wholeObjects, &r.DaemonSets),
-		listItems(ctx, get(c.core, "events", namespace).Param("fieldSelector", "reason=FailedCreate"), wholeObjects, &r.Rejections),
+		listItems(ctx, get(c.core, "events", namespace).Param("fieldSelector", "type=Warning"), wholeObjects, &r.Warnings),
 		listItems(ctx, get(c.core, "secrets", namespace).Param("labelSelector", "owner=helm"), onlyMetadata, &r.Revisions),
 		listItems(ctx, labelled("/apis/rbac.authorization.k8s.io/v1/clusterroles"), onlyMetadata, &r.ClusterRoles),
 	)

@@ -143,9 +143,6 @@ func clusterProblems(o survey.Overview) (wrong []glance.Fault) {
 		wrong = append(wrong, glance.Problems(problems[:1])...)
 		problems = problems[1:]
 	}
-	if len(o.Agents) == 0 {
-		wrong = append(wrong, glance.Fault{Subject: "there is no agent, so selected pods use their node's IP", Message: "check the chart's objects, or --selector", Reason: "agent"})
-	}
 	var answered []host.Status
 	for _, m := range slices.Concat(o.Gateways, o.Agents) {
 		if m.Problem != "" {

@@ -161,7 +161,9 @@ func TestUninstallSaysWhatKeepsANode(t *testing.T) {
 }
 
 func TestUninstallOfNoNodeIsAMistake(t *testing.T) {
-	newLeaving(t, 0).fails("uninstall.nodeSelector")
+	l := newLeaving(t, 0)
+	l.fails("uninstall.nodeSelector")
+	l.do("", "get", "statefulset/gateway", "daemonset/agent") // the traffic goes on
 }
 
 // Services would say for ever that they answer at a VIP that nobody holds.
@@ -185,9 +187,8 @@ func TestAnUninstallTakesTheVIPsFromServices(t *testing.T) {
 }
 
 func TestUninstallEndsReadyEvenIfANodeStaysDirty(t *testing.T) {
-	l := newLeaving(t, 2)
+	l := newLeaving(t, 1)
 	l.node("half-b", "True")
-	l.pod("half-a", cleanNode)
 	l.pod("half-b", dirtyNode)
 	l.do("", "create", "clusterrolebinding", l.namespace, "--clusterrole=view", "--user=outside")
 	l.do("{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: kept}, spec: {vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 203.0.113.0/24}]}}", "create", "-f-")

@@ -35,8 +35,8 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 	gateways := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program != "gateway" })
 	agents := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Program == "gateway" })
 	c.askAll(ctx, gateways, forwarder)
-	r := examine(ctx, c, targets, unsteered(gateways, agents)...)
 	whole := c.release(ctx, installation, members[0].Namespace, slices.Concat(gateways, agents))
+	r := examine(ctx, c, targets, whole.unsteered()...)
 	if down := whole.noGateway(); len(down) > 0 && down[0].Severity == doctor.Error {
 		// The agents' probes of the VIPs fail too, and would blame the network.
 		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "mtu" })

@@ -68,11 +68,12 @@ func (r release) cleanup() *metav1.ObjectMeta {
 
 // unfinishedUninstall also finds the cleanup pods that a failed uninstall has left. They occupy the ports of new agents.
 func (r release) unfinishedUninstall() []doctor.Finding {
-	removeHooks := fmt.Sprintf("kubectl -n %s delete job,daemonset -l '%s=%s,%s in (uninstall,cleanup)'", r.namespace, instanceLabel, r.lastRevision().release, componentLabel)
+	removeHooks := fmt.Sprintf("kubectl -n %s delete job,ds,sa,role,rolebinding,clusterrole,clusterrolebinding -l '%s=%s,%s in (uninstall,cleanup)'",
+		r.namespace, instanceLabel, r.lastRevision().release, componentLabel)
 	switch _, cleaning := r.workload("cleanup"); {
 	case r.lastRevision().status == uninstalling:
 		return finding(doctor.Warning, "helm uninstall has not finished"+r.whyHooksWait(),
-			"if helm no longer runs, remove the cause and repeat it. To keep Sallyport, or to change a value first, run: "+removeHooks+" && "+r.rollback())
+			"if helm no longer runs, repeat it. To keep Sallyport, or to correct a value such as the image first, run: "+removeHooks+" && "+r.rollback())
 	case cleaning > 0:
 		return finding(doctor.Warning, "the cleanup pods of an uninstall keep agents and gateways from starting",
 			"if no uninstall is running, run: kubectl -n "+r.namespace+" delete daemonset "+r.cleanup().Name)
@@ -92,7 +93,7 @@ func (r release) whyHooksWait() string {
 	if why != "" {
 		return " (it has no pods, because " + why + ")"
 	}
-	return " (it needs the agents' image)"
+	return ""
 }
 
 // whyAbsent explains an installation without any pod. The user has asked for the namespace asked.

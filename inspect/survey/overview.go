@@ -62,7 +62,7 @@ type Route struct {
 	Message  string `json:"message,omitempty"` // why it is not ready
 }
 
-func overview(members []Member, routes []v1alpha1.EgressRoute) Overview {
+func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...cluster.Problem) Overview {
 	o := Overview{
 		Routes: []Route{}, Pods: []host.Pod{}, Dropped: map[string]uint64{},
 		Gateways: []Member{}, Agents: []Member{}, Problems: []cluster.Problem{},
@@ -85,7 +85,7 @@ func overview(members []Member, routes []v1alpha1.EgressRoute) Overview {
 			o.Pods = append(o.Pods, m.Status.Pods...)
 		}
 	}
-	o.Problems = append(o.Problems, unsteered(o.Gateways, o.Agents)...)
+	o.Problems = append(o.Problems, ofCluster...)
 	o.Problems, o.Notes = cluster.SortProblems(o.Problems), cluster.SortProblems(o.Notes)
 	slices.SortFunc(o.Pods, func(a, b host.Pod) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr))

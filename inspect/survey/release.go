@@ -42,7 +42,7 @@ func finding(severity doctor.Severity, found, cure string) []doctor.Finding {
 
 // findings requires that the gateways have been asked for their status.
 func (r release) findings() []doctor.Finding {
-	return slices.Concat(r.noGateway(), r.causes())
+	return slices.Concat(r.noGateway(), r.causes(), r.failedMount(), r.noAgent())
 }
 
 func (r release) causes() []doctor.Finding {
@@ -65,6 +65,21 @@ func (r release) noGateway() []doctor.Finding {
 		return finding(doctor.Error, "no gateway runs, so no route works", "run helm upgrade --install to restore the gateways' StatefulSet, or correct --selector")
 	}
 	return finding(doctor.Error, "no gateway runs, so no route works", "correct what keeps the gateways from starting, and repeat the helm command")
+}
+
+func (r release) noAgent() []doctor.Finding {
+	if r.expected("agent") > 0 {
+		return nil
+	}
+	return finding(doctor.Error, "there is no agent, so selected pods may use their node's IP", "check the Helm value agent.nodeSelector, and repeat the helm command")
+}
+
+// unsteered leaves the verdict to the gateways' probes while agents' pods are missing. Such a node may still have its rules.
+func (r release) unsteered() []cluster.Problem {
+	if len(r.missingPods("agent")) > 0 {
+		return nil
+	}
+	return unsteered(r.membersOf("gateway"), r.membersOf("agent"))
 }
 
 // workload returns the StatefulSet or DaemonSet of a component, and the number of pods that it should have.
@@ -113,15 +128,33 @@ func (r release) missingPods(program string) []doctor.Finding {
 	return finding(doctor.Warning, found, "if that lasts, see kubectl -n "+r.namespace+" events, and repeat the helm command")
 }
 
-// rejection returns why the API server last rejected a pod of the owner, or "".
-func (r release) rejection(isOwner func(corev1.ObjectReference) bool) (why, cure string) {
+// warning returns the message of the object's last event with the reason, or "".
+func (r release) warning(reason string, isObject func(corev1.ObjectReference) bool) string {
 	var last corev1.Event
-	for _, e := range r.Rejections {
-		if isOwner(e.InvolvedObject) && !e.LastTimestamp.Before(&last.LastTimestamp) {
+	for _, e := range r.Warnings {
+		if e.Reason == reason && isObject(e.InvolvedObject) && !e.LastTimestamp.Before(&last.LastTimestamp) {
 			last = e
 		}
 	}
-	message := last.Message
+	return last.Message
+}
+
+// failedMount reports the first pod that waits for a volume. Only an event has that cause.
+func (r release) failedMount() []doctor.Finding {
+	for _, m := range r.members {
+		if !m.unmounted {
+			continue
+		}
+		if why := r.warning("FailedMount", func(o corev1.ObjectReference) bool { return o.UID == m.uid }); why != "" {
+			return finding(doctor.Warning, "pod "+m.Pod+" waits for a volume ("+why+")", "create it, or correct the value that names it, and repeat the helm command")
+		}
+	}
+	return nil
+}
+
+// rejection returns why the API server last rejected a pod of the owner, or "".
+func (r release) rejection(isOwner func(corev1.ObjectReference) bool) (why, cure string) {
+	message := r.warning("FailedCreate", isOwner)
 	if _, reason, found := strings.Cut(message, "is forbidden: "); found {
 		message = reason
 	}

@@ -32,7 +32,7 @@ func TestFindingsOfARelease(t *testing.T) {
 		r.Revisions = append(r.Revisions, metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: labels}})
 	}
 	reject := func(r *release, owner types.UID, second int64, message string) {
-		r.Rejections = append(r.Rejections, corev1.Event{InvolvedObject: corev1.ObjectReference{UID: owner}, LastTimestamp: metav1.Unix(second, 0), Message: message})
+		r.Warnings = append(r.Warnings, corev1.Event{Reason: "FailedCreate", InvolvedObject: corev1.ObjectReference{UID: owner}, LastTimestamp: metav1.Unix(second, 0), Message: message})
 	}
 	for _, c := range []struct {
 		name   string
@@ -47,6 +47,12 @@ func TestFindingsOfARelease(t *testing.T) {
 		{"leftover cleanup pods", func(r *release) { r.DaemonSets = append(r.DaemonSets, daemonSet("cleanup", 1)) }, "kubectl -n ns delete daemonset egress-cleanup"},
 		{"an interruption", func(r *release) { record(r, "egress", "11", "pending-rollback") }, "helm -n ns rollback egress 11"},
 		{"voters without pods", func(r *release) { r.members[0].Status.VIPs[0].Replicas = 3 }, "no pod exists for 2 of 3 gateways"},
+		{"no agents", func(r *release) { *r = release{members: r.members[:1]} }, "there is no agent"},
+		{"a mount that has failed earlier", func(r *release) { r.Warnings = []corev1.Event{{Reason: "FailedMount", Message: "no secret"}} }, "[]"},
+		{"a missing Secret", func(r *release) {
+			r.Warnings = []corev1.Event{{Reason: "FailedMount", Message: "no secret"}}
+			r.members[1] = member(&corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending}})
+		}, "waits for a volume (no secret)"},
 		{"the newest rejection", func(r *release) {
 			r.DaemonSets[0] = daemonSet("agent", 3)
 			reject(r, "agent", 2, `pods "a" is forbidden: exceeded quota: team`)

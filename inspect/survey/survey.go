@@ -15,6 +15,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/host"
@@ -57,6 +58,9 @@ type Member struct {
 	err  error
 	// nodeLost is true if the control plane has marked the pod as not ready, while its kubelet last said otherwise.
 	nodeLost bool
+	// unmounted is true for a pod without a sandbox, which the kubelet creates after it has mounted the volumes.
+	unmounted bool
+	uid       types.UID
 }
 
 // Take surveys the cluster. It fails only if it can learn nothing at all. If a single pod does not answer, its Member
@@ -81,8 +85,9 @@ func Take(ctx context.Context, c Config, cluster Cluster, forwarder Forwarder) (
 		m := members[refused]
 		return Overview{}, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in namespace %s", m.err, m.Namespace)
 	}
-	o := overview(members, routes)
-	o.compareWith(c.release(ctx, cluster, members[0].Namespace, members))
+	whole := c.release(ctx, cluster, members[0].Namespace, members)
+	o := overview(members, routes, whole.unsteered()...)
+	o.compareWith(whole)
 	return o, nil
 }
 
@@ -103,7 +108,7 @@ func (c Config) members(ctx context.Context, cluster Installation) ([]Member, er
 }
 
 func member(p *corev1.Pod) Member {
-	m := Member{Program: p.Labels[componentLabel], Namespace: p.Namespace, Pod: p.Name, Node: p.Spec.NodeName}
+	m := Member{Program: p.Labels[componentLabel], Namespace: p.Namespace, Pod: p.Name, Node: p.Spec.NodeName, uid: p.UID}
 	for _, c := range p.Spec.Containers {
 		for _, port := range c.Ports {
 			if port.Name == "http" {
@@ -117,6 +122,7 @@ func member(p *corev1.Pod) Member {
 	}
 	m.Ready = met[corev1.PodReady]
 	m.nodeLost = !m.Ready && met[corev1.ContainersReady]
+	m.unmounted = p.Status.Phase == corev1.PodPending && !met[corev1.PodReadyToStartContainers]
 	if m.Problem = whyWaiting(p); m.Problem == "" && m.port == 0 {
 		m.Problem = "the pod has no container port named http"
 	}

@@ -35,8 +35,11 @@ func whyUnscheduled(p *corev1.Pod) string {
 			why += " (" + first + ")"
 		}
 	}
-	if p.Labels[componentLabel] == "gateway" {
-		return why + ": it needs a node that matches gateway.nodeSelector and has no gateway: label, uncordon or add one"
+	switch component := p.Labels[componentLabel]; {
+	case strings.Contains(why, "Insufficient "):
+		return why + ": make room on a node, or lower the requests in the Helm values"
+	case component == "gateway":
+		return why + ": it needs a node that matches gateway.nodeSelector and gateway.tolerations, and has no gateway: label, uncordon or add one"
 	}
 	return why
 }

@@ -29,7 +29,7 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- end }}
 {{- range $args }}
 {{- if and (hasPrefix $flag .) (ne . (print $flag $new)) }}
-{{- fail (printf "%s: %s cannot become %v while gateways run: agents and gateways with different values cannot work together. Stop all first: %s" $value (trimPrefix $flag .) $new $stop) }}
+{{- include "sallyport.failUnlessStopped" (list $set (printf "%s: %s cannot become %v while gateways run: agents and gateways with different values cannot work together. Stop all first: %s" $value (trimPrefix $flag .) $new $stop)) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -37,7 +37,7 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- if include "sallyport.segment.port" . }}
 {{- range $arg := $args }}
 {{- if and (hasPrefix "--segment-port=" $arg) (ne $arg (print "--segment-port=" (include "sallyport.segment.port" $))) }}
-{{- fail (printf "gateway.segmentPort: %s cannot change while gateways run: gateways with different values cannot relay to each other. Stop all first: %s" (trimPrefix "--segment-port=" $arg) $stop) }}
+{{- include "sallyport.failUnlessStopped" (list $set (printf "gateway.segmentPort: %s cannot change while gateways run: gateways with different values cannot relay to each other. Stop all first: %s" (trimPrefix "--segment-port=" $arg) $stop)) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -54,7 +54,7 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- range splitList "," $vip | first | splitList "@" | first | include "sallyport.address.expand" | splitList " " }}
 {{- $key := include "sallyport.address.split" . }}
 {{- if and (hasKey $was $key) (ne (get $was $key) (regexMatch ",(routed|cloud)(,|$)" $vip)) }}
-{{- fail (printf "gateway.vips: %s cannot change between ARP and routed while gateways run: old and new gateways would expect it on different interfaces. Stop all first: %s" . $stop) }}
+{{- include "sallyport.failUnlessStopped" (list $set (printf "gateway.vips: %s cannot change between ARP and routed while gateways run: old and new gateways would expect it on different interfaces. Stop all first: %s" . $stop)) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -77,11 +77,26 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- $had := include "sallyport.keys" (list .Release.Namespace $old $oldKey) | splitList "\n" }}
 {{- $has := include "sallyport.keys" (list .Release.Namespace $new $newKey) | splitList "\n" }}
 {{- if not (and (has (first $had) $has) (has (first $has) $had)) }}
-{{- fail (printf "gossip.existingSecret: %s of Secret %s cannot become %s of Secret %s while gateways run: each Secret must contain the other's first key. Copy the lines of the old Secret into the new one, and rotate the key afterwards, as the chart's README describes. Or stop all first: %s" $oldKey $old $newKey $new $stop) }}
+{{- include "sallyport.failUnlessStopped" (list $set (printf "gossip.existingSecret: %s of Secret %s cannot become %s of Secret %s while gateways run: each Secret must contain the other's first key. Copy the lines of the old Secret into the new one, and rotate the key afterwards, as the chart's README describes. Or stop all first: %s" $oldKey $old $newKey $new $stop)) }}
 {{- end }}
 {{- end }}
 {{- end }}
 {{- include "sallyport.validate.outside.running" (list . $agents $set) }}
+{{- end }}
+
+{{/* Fails unless the StatefulSet has pods and none of them runs, as after an install with a wrong value. It reads the pods
+only for an upgrade that would otherwise fail, so no upgrade needs a further permission. Called with the StatefulSet and the message. */}}
+{{- define "sallyport.failUnlessStopped" -}}
+{{- $set := first . }}
+{{- $statuses := list }}
+{{- if not (dig "status" "readyReplicas" 0 $set) }}
+  {{- range (lookup "v1" "Pod" $set.metadata.namespace "").items }}
+    {{- if regexMatch (printf "^%s-[0-9]+$" $set.metadata.name) .metadata.name }}
+      {{- $statuses = append $statuses (dig "status" "containerStatuses" list .) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- if or (not $statuses) (contains `"state":{"running":` (toJson $statuses)) }}{{ fail (last .) }}{{ end }}
 {{- end }}
 
 {{/* The lines of a key file. Called with namespace, Secret and its key. */}}

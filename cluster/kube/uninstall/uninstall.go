@@ -91,7 +91,7 @@ func (u *Uninstall) Run(ctx context.Context) error {
 		if done { // no gateway is left to write a status again
 			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.untaintNodes(ctx))
 			done = err == nil
-		} else if len(now.clean) > len(logged) { // another node may never become clean
+		} else if now.clean != nil { // the gateways are deleted, and a node may never become clean
 			err = errors.Join(err, u.markRoutes(ctx))
 		}
 		for _, node := range slices.Sorted(maps.Keys(now.clean)) {
@@ -121,16 +121,10 @@ func (u *Uninstall) Run(ctx context.Context) error {
 	}
 }
 
-// step deletes the workloads if they still exist, updates p, and reports whether all nodes are done. With skipAbsent it
+// step deletes the workloads once the cleanup has nodes, updates p, and reports whether all nodes are done. With skipAbsent it
 // no longer waits for nodes that are not ready.
 func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (done bool, err error) {
 	if err := u.checkIsHook(ctx); err != nil {
-		return false, err
-	}
-	if err := errors.Join(u.unbindPolicies(ctx), u.unbindOutside(ctx)); err != nil {
-		return false, err
-	}
-	if err := errors.Join(u.remove(ctx, "statefulsets", u.cfg.Gateway), u.remove(ctx, "daemonsets", u.cfg.Agent)); err != nil {
 		return false, err
 	}
 	var set appsv1.DaemonSet
@@ -145,6 +139,12 @@ func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (don
 	}
 	if set.Status.DesiredNumberScheduled == 0 {
 		return false, fmt.Errorf("DaemonSet %s matches no node: correct uninstall.nodeSelector and uninstall.affinity", u.cfg.Cleanup)
+	}
+	if err := errors.Join(u.unbindPolicies(ctx), u.unbindOutside(ctx)); err != nil {
+		return false, err
+	}
+	if err := errors.Join(u.remove(ctx, "statefulsets", u.cfg.Gateway), u.remove(ctx, "daemonsets", u.cfg.Agent)); err != nil {
+		return false, err
 	}
 	var pods corev1.PodList
 	err = u.core.Get().Namespace(u.cfg.Namespace).Resource("pods").
