@@ -76,8 +76,8 @@ var Troubles = []*Trouble{
 			}, nil
 		},
 	},
-	{Name: "gateway killed", cause: noHolder, takesVote: true, strike: like(KillGateway)},
-	{Name: "power cut", cause: noHolder, takesVote: true, cutsPods: true, strike: like(PowerCut)},
+	{Name: "gateway killed", cause: deadGateway, takesVote: true, strike: like(KillGateway)},
+	{Name: "power cut", cause: deadGateway, takesVote: true, cutsPods: true, strike: like(PowerCut)},
 	{
 		Name: "forwarding off on the worker", place: theWorker, cause: forwardingOff,
 		strike: turnForwardingOff,
@@ -101,7 +101,7 @@ var typo = &Trouble{Name: "a typo in --vip", cause: regexp.MustCompile(`eth9`)}
 var (
 	forwardingOff = regexp.MustCompile(`ip_forward`)
 	silentNextHop = regexp.MustCompile(`(next hop|router).*(answer|respon|repl)`)
-	noHolder      = regexp.MustCompile(`no holder`)
+	deadGateway   = regexp.MustCompile(`gossip address .* does not answer`)
 
 	turnForwardingOff = shell("sysctl -w net.ipv4.ip_forward=0", "sysctl -w net.ipv4.ip_forward=1")
 )
