@@ -12,6 +12,8 @@ type Outage struct {
 	Cause string
 	// Lasting means that the outage took seconds to find, so it is reported without a further wait.
 	Lasting bool
+	// Stale means that the evidence is old. The outage then only explains the same fault of another holder.
+	Stale bool
 }
 
 // OutagesOf returns an Outage for each problem that stops all traffic of its VIPs.

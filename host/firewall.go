@@ -48,6 +48,8 @@ type losses struct {
 	of [len(lossHooks)]loss
 	// The counters of a gateway's table: now, and when a packet of its zone last passed.
 	counts, whenPassed map[string]netfilter.Counts
+	// arrived is snat.Arrived when a tunnel packet last passed.
+	arrived netfilter.Counts
 }
 
 // The kinds of packet whose losses are counted.
@@ -163,10 +165,17 @@ func (w *firewall) problems() []cluster.Problem {
 	if w.needed[true] {
 		problems = append(problems, w.reversePathProblems()...)
 	}
-	for _, d := range w.blame(func(l *losses, of int) bool { return of != forwarded && l.of[of].whole() }) {
+	for _, d := range w.blame(func(l *losses, of int) bool {
+		return of != forwarded && l.of[of].whole() && (of != received || w.fromNodes(l))
+	}) {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.harm()})
 	}
 	return problems
+}
+
+// fromNodes reports whether the dropped tunnel packets include those of nodes. An agent drops a stranger's packets itself.
+func (w *firewall) fromNodes(l *losses) bool {
+	return w.accepts.Table != snat.TableName || l.counts[snat.Arrived] != l.arrived
 }
 
 // harm returns the harm of a firewall that lets nothing through. It spares an address family whose packets still pass.
@@ -188,10 +197,11 @@ func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Out
 	for ipv6, l := range w.losses {
 		o := cluster.Outage{Harm: cluster.Firewall.OfFamily(ipv6), Lasting: true}
 		switch {
-		case l.of[received].stopped() || l.of[sent].stopped():
+		case (l.of[received].stopped() && w.fromNodes(l)) || l.of[sent].stopped():
+			o.Stale = min(time.Since(l.of[received].last), time.Since(l.of[sent].last)) > outageLasts
 			o.Cause = fmt.Sprintf("the host's firewall drops the tunnel's packets: accept UDP port %d", w.accepts.Tunnel.Port)
 			outages = append(outages, o)
-		case l.of[inZone].stopped():
+		case l.of[inZone].steady(time.Now()):
 			o.Cause = "the host's firewall drops the route's packets: accept forwarded traffic from and to interface " + w.accepts.Tunnel.Device
 			for _, r := range routes {
 				if counter := snat.RouteCounter(r.ID); l.counts[counter] != l.whenPassed[counter] {
@@ -257,6 +267,9 @@ func (w *firewall) count(ctx context.Context) {
 					one.review(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
 				}
 			}
+		}
+		if !l.of[received].blocked() {
+			l.arrived = l.counts[snat.Arrived]
 		}
 		if !l.of[inZone].blocked() {
 			l.whenPassed = l.counts

@@ -9,8 +9,10 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -157,5 +159,30 @@ func TestDropsAreForgottenWithTheirRule(t *testing.T) {
 			after(program+" -D"+rule+"; "+program+" -A"+rule, 1)
 			after(program+" -D"+rule, 0)
 		})
+	}
+}
+
+func TestIntendedDropsAreNoOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		of      int
+		counter string // of the gateway's table, which counts the packets too
+		drops   string // a letter for each second
+		outage  bool
+	}{
+		"a port scan":             {received, "", ".x....x", false},
+		"a node's tunnel packets": {received, snat.Arrived, ".x....x", true},
+		"long ago":                {received, snat.Arrived, ".x....x" + strings.Repeat(".", 31), false},
+		"one denied connection":   {inZone, snat.RouteCounter(1), ".xxxxxx.x...x", false},
+		"all connections":         {inZone, snat.RouteCounter(1), ".xxxxxxxxxx", true},
+	} {
+		w := newFirewall(hostfirewall.Accepts{Table: snat.TableName}, nil, slog.New(slog.DiscardHandler))
+		l := w.losses[false]
+		l.counts = map[string]netfilter.Counts{c.counter: {Packets: 1}}
+		for i := range c.drops {
+			l.of[c.of].record(uint64(strings.Count(c.drops[:i+1], "x")), 0, time.Now().Add(time.Duration(i+1-len(c.drops))*time.Second))
+		}
+		if got := w.outages([]cluster.PlannedRoute{{ID: 1}}); (len(got) > 0 && !got[0].Stale) != c.outage {
+			t.Errorf("%s: the outages are %+v", name, got)
+		}
 	}
 }

@@ -12,6 +12,7 @@ type loss struct {
 	passed          uint64 // packets that were not dropped
 	lastPassed      time.Time
 	blockedSince    time.Time // the first drop at or after lastPassed
+	steadySince     time.Time // the first drop after a pause of steadyPause
 	// Digests of the host's rules: at the last review, and those that dropped the packets. 0 means unknown.
 	rules, guilty uint64
 }
@@ -41,6 +42,9 @@ func (l *loss) record(total, passed uint64, now time.Time) {
 		if l.total == l.baseline || l.last.Before(l.lastPassed) {
 			l.blockedSince = now
 		}
+		if now.Sub(l.last) > steadyPause {
+			l.steadySince = now
+		}
 		if l.last = now; l.total == l.baseline {
 			l.first = now
 		}
@@ -58,6 +62,20 @@ const outageGrace = 3 * time.Second
 
 // stopped reports whether packets were dropped for outageGrace, and none has passed since.
 func (l *loss) stopped() bool { return l.blocked() && l.last.Sub(l.blockedSince) >= outageGrace }
+
+// The SYNs of one denied connection come without a longer pause for 7 s (net.ipv4.tcp_syn_linear_timeouts).
+const (
+	steadyPause = 2500 * time.Millisecond
+	steadyFor   = 8500 * time.Millisecond
+)
+
+// steady reports whether packets keep being dropped, and none passes. A firewall may deny some connections on purpose.
+func (l *loss) steady(now time.Time) bool {
+	return l.blocked() && now.Sub(l.last) <= steadyPause && min(l.last.Sub(l.steadySince), l.last.Sub(l.blockedSince)) >= steadyFor
+}
+
+// outageLasts is how long an outage outlasts its last drop. The digest of the rules misses a repair in a set.
+const outageLasts = 30 * time.Second
 
 // blocked reports whether packets were dropped after the last one passed.
 func (l *loss) blocked() bool { return l.total != l.baseline && l.last.After(l.lastPassed) }

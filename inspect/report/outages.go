@@ -16,7 +16,7 @@ const (
 	// freshFor is how long a new holder may still report what it has concluded as a standby.
 	freshFor = 2 * time.Second
 	// probation is how long a new holder may need to find an outage that it shares with the last one.
-	probation = 10 * time.Second
+	probation = 12 * time.Second
 )
 
 // Outages follows the outages of the VIPs from holder to holder. The zero value is ready for use.
@@ -52,7 +52,7 @@ func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, told map[netip.A
 		}
 		for _, o := range own {
 			switch {
-			case !o.Hits(v.Addr):
+			case !o.Hits(v.Addr), o.Stale && v.Held:
 				continue
 			case o.Fault == 0:
 			case v.Held:

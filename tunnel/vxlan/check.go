@@ -49,10 +49,14 @@ func (a *Applier) Check() []cluster.Problem {
 		found(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "%v", err)
 		return problems
 	}
+	dev, err := a.conn.link(a.cfg.Device, 0)
+	if !forwards && err == nil && dev.forwarding != 0 { // the kernel goes by the setting of the input interface
+		found(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so only interfaces with a setting of their own forward for this host's pods: set it to 1")
+		forwards = true
+	}
 	if !forwards {
 		stopped(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so this host forwards nothing for its pods: set it to 1")
 	}
-	dev, err := a.conn.link(a.cfg.Device, 0)
 	if errors.Is(err, unix.ENODEV) {
 		return problems
 	}

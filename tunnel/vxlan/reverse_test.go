@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
@@ -36,6 +37,20 @@ ip route add 203.0.113.0/24 dev eth7; sysctl -qw net.ipv4.ip_forward=1 net.ipv4.
 		gotPartner, err2 := a.Refused("eth0", partner, vipA, cfg.Marks.Value(cfg.Marks.Down()))
 		if err1 != nil || err2 != nil || gotNode != c.node || gotPartner != c.partner {
 			t.Errorf("after %s the node's packets are refused %t, want %t; the partner's %t, want %t; %v %v", c.set, gotNode, c.node, gotPartner, c.partner, err1, err2)
+		}
+	}
+}
+
+func TestForwardingOfSingleInterfacesIsNoOutage(t *testing.T) {
+	host(t)
+	cfg := tunnel.DefaultConfig()
+	a := applier(t, cfg)
+	apply(t, a, up(t, cfg, vipA))
+	shell(t, "sysctl -qw net.ipv4.ip_forward=1")
+	for i, set := range []string{"ip_forward=0", "conf.sally0.forwarding=1", "conf.eth0.forwarding=1"} {
+		shell(t, "sysctl -qw net.ipv4."+set)
+		if outages := cluster.OutagesOf(a.Check()); (len(outages) == 0) != (i == 2) {
+			t.Errorf("after %s, the outages are %v", set, outages)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 			}
 		}
 		total := i < len(routes) && len(nowhere) == len(r.Destinations) &&
-			!slices.ContainsFunc(nowhere, func(dst netip.Prefix) bool { return dst.Bits() > 0 && !dst.IsSingleIP() && h.RoutesPart(dst) })
+			!slices.ContainsFunc(nowhere, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.RoutesPart(dst) })
 		for _, dst := range nowhere {
 			partly := len(nowhere) < len(r.Destinations) && dst.Bits() > 0 && !dst.IsSingleIP() && h.RoutesPart(dst)
 			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Partly: partly, Total: total})

@@ -93,6 +93,11 @@ func TestPlan(t *testing.T) {
 		}) {
 		t.Errorf("strays %v, want each destination without a route, and only the wide one partly", strays)
 	}
+	h.RoutesPart = func(netip.Prefix) bool { return true }
+	everywhere := route("all", "192.0.2.10", cluster.Destination{CIDR: prefix("0.0.0.0/0")})
+	if _, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{everywhere}}, h); len(strays) != 1 || strays[0].Total {
+		t.Errorf("strays %v, want one that is not total, because some partners have a route", strays)
+	}
 	// What a VIP is given comes before the host's own routes, on the same interface, too.
 	h.Given = map[netip.Addr]netip.Addr{addr("10.9.0.10"): addr("10.9.0.1"), addr("192.0.2.10"): addr("192.0.2.253")}
 	given, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{
