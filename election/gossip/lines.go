@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"fmt"
 	"log"
 	"log/slog"
 	"net/netip"
@@ -175,7 +176,7 @@ func (g *Gossip) noteNoUDP(name string) {
 	}
 	g.mu.Unlock()
 	if addr.IsValid() {
-		g.noteStranger(addr, Unreachable, "answers over TCP but not over UDP, so it cannot vote: allow UDP between the gateways on the gossip port, and check for packet loss")
+		g.noteStranger(addr, Unreachable, fmt.Sprintf("answers over TCP but not over UDP, so it cannot vote: allow UDP %d between the gateways, and check for packet loss", addr.Port()))
 	}
 }
 

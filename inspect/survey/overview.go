@@ -67,6 +67,7 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 		Routes: []Route{}, Pods: []host.Pod{}, Dropped: map[string]uint64{},
 		Gateways: []Member{}, Agents: []Member{}, Problems: []cluster.Problem{},
 	}
+	anyReady := slices.ContainsFunc(members, func(m Member) bool { return m.Program == "gateway" && m.Ready })
 	for _, m := range members {
 		if m.Program == "gateway" {
 			o.Gateways = append(o.Gateways, m)
@@ -79,7 +80,11 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 		for reason, n := range m.Status.Dropped {
 			o.Dropped[reason] += n.Packets
 		}
-		o.Problems = append(o.Problems, m.Status.Problems...)
+		for _, p := range m.Status.Problems {
+			if m.Ready || !anyReady || p.Reason != cluster.UnknownVIP { // the gateway that stops a rollout may lack a VIP that works
+				o.Problems = append(o.Problems, p)
+			}
+		}
 		o.Notes = append(o.Notes, m.Status.Notes...)
 		if m.Program != "gateway" {
 			o.Pods = append(o.Pods, m.Status.Pods...)

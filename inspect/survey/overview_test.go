@@ -101,3 +101,12 @@ func TestARouteShowsBothVIPs(t *testing.T) {
 		t.Errorf("%q and %q", one, both)
 	}
 }
+
+func TestTheGatewayThatStopsARolloutDoesNotSpeakForTheOthersVIPs(t *testing.T) {
+	wrong := Member{Program: "gateway", Status: &host.Status{Problems: []cluster.Problem{{Reason: cluster.UnknownVIP}}}}
+	for ready, want := range map[bool]int{true: 0, false: 1} {
+		if o := overview([]Member{wrong, {Program: "gateway", Ready: ready, Status: &host.Status{}}}, nil); len(o.Problems) != want {
+			t.Errorf("beside a gateway that is ready (%t): %v", ready, o.Problems)
+		}
+	}
+}

@@ -154,6 +154,8 @@ func (m Member) get(ctx context.Context, forwarder Forwarder, path string) ([]by
 	}
 	body, err := forwarder.Get(ctx, m.Namespace, m.Pod, m.port, path)
 	switch {
+	case err != nil && strings.Contains(err.Error(), fmt.Sprintf(":%d: connect: connection refused", m.port)): // the runtime's text has 400 characters
+		return nil, fmt.Errorf("port %d refuses connections: the process is starting or has ended", m.port)
 	case err == nil || !m.nodeLost || apierrors.IsForbidden(err):
 		return body, err
 	case apierrors.IsNotFound(err):
