@@ -58,7 +58,7 @@ rules:
     verbs: [get, list]
   - apiGroups: [""]
     resources: [secrets]
-    resourceNames: [sallyport-gossip, sallyport-http]   # or your gossip.existingSecret and http.tokenSecret
+    resourceNames: [sallyport-gossip, sallyport-http, sallyport-outside]   # add your gossip.existingSecret and http.tokenSecret
     verbs: [get]
   - apiGroups: [""]
     resources: [serviceaccounts/token]
