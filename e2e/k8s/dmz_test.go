@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -105,6 +106,11 @@ func (d *dmz) buildPackage(version string) {
 // follow runs a part of the guide, with further Helm values. Its ssh enters the host's namespaces.
 func (d *dmz) follow(text string, values ...string) {
 	d.t.Helper()
+	d.must(d.tryToFollow(text, values...))
+}
+
+func (d *dmz) tryToFollow(text string, values ...string) error {
+	d.t.Helper()
 	ssh := "#!/bin/sh\ncase $1 in\n"
 	for _, j := range dmzHosts {
 		pid, err := d.machines.Pid(j)
@@ -115,12 +121,12 @@ func (d *dmz) follow(text string, values ...string) {
 	file := filepath.Join(d.dir, "part.md")
 	d.must(os.WriteFile(filepath.Join(d.dir, "bin", "ssh"), []byte(ssh), 0o755))
 	d.must(os.WriteFile(file, []byte(text), 0o644))
-	values = append(values, "image.repository="+cluster.Repository, "image.tag="+cluster.Tag, "gateway.outsideAPI.server="+d.API.URL)
-	d.must(guide.Reader{
+	values = slices.Insert(values, 0, "image.repository="+cluster.Repository, "image.tag="+cluster.Tag, "gateway.outsideAPI.server="+d.API.URL)
+	return guide.Reader{
 		Dir: d.dir, Patience: await.Limit, Tell: d.t.Logf,
 		Env:     []string{"CHART=charts/sallyport --set " + strings.Join(values, ","), "PATH=" + filepath.Join(d.dir, "bin") + ":" + d.API.Tool("") + ":" + os.Getenv("PATH")},
 		Command: func(_, name string, args ...string) (*exec.Cmd, error) { return d.API.Shell(name, args...), nil },
-	}.Read(d.ctx, file))
+	}.Read(d.ctx, file)
 }
 
 func (d *dmz) on(j int, script string) string {

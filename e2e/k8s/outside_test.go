@@ -124,6 +124,19 @@ func TestOutsideGateways(t *testing.T) {
 		}
 		quiet()
 	})
+	d.step("a wrong address of the API server", func() {
+		const wrong = "https://127.0.0.1:1"
+		err := d.tryToFollow(strings.Replace(d.section("Upgrade"), "--wait 1m", "--wait 10s", 1), "gateway.outsideAPI.server="+wrong)
+		if err == nil || !strings.Contains(err.Error(), "has only its saved cluster state") {
+			d.t.Errorf("the loop ended with %v", err)
+		}
+		for i, j := range dmzHosts {
+			if changed := strings.Contains(d.on(j, "cat /etc/sallyport/kubeconfig"), wrong); changed != (i == 0) {
+				d.t.Errorf("%s has the wrong address: %t", hostName(j), changed)
+			}
+		}
+		l.goesOn(nodes...)
+	})
 	d.step("upgrade", func() {
 		since := time.Now()
 		d.buildPackage("0.91.0")
@@ -142,6 +155,7 @@ func TestOutsideGateways(t *testing.T) {
 	d.step("uninstall", func() {
 		d.remove(l.app)
 		d.uninstall()
+		d.kubectl("wait", "egressroute/payments", "--for=condition=Ready=False", "--timeout=0") // although the gateways still run
 		d.kubectl("delete", "service/hooks", "egressroute/payments")
 		for _, j := range dmzHosts {
 			d.on(j, "dpkg --purge sallyport")
