@@ -162,7 +162,9 @@ func TestUninstallSaysWhatKeepsANode(t *testing.T) {
 
 func TestUninstallOfNoNodeIsAMistake(t *testing.T) {
 	l := newLeaving(t, 0)
-	l.fails("uninstall.nodeSelector")
+	if err := l.run(await.Limit, time.Hour); err == nil || !strings.HasSuffix(err.Error(), "correct uninstall.nodeSelector and uninstall.affinity") {
+		t.Errorf("want the cause without a timeout, got %v", err)
+	}
 	l.do("", "get", "statefulset/gateway", "daemonset/agent") // the traffic goes on
 }
 

@@ -42,6 +42,8 @@ type Config struct {
 	Interval time.Duration
 }
 
+var errNoNode = errors.New("matches no node")
+
 // Uninstall is one run.
 type Uninstall struct {
 	cfg  Config
@@ -107,7 +109,7 @@ func (u *Uninstall) Run(ctx context.Context) error {
 			u.log.Info("uninstalled", "clean", len(now.clean), "absent", len(now.absent))
 			return nil
 		}
-		if apierrors.IsForbidden(err) || errors.Is(err, errNotHook) {
+		if apierrors.IsForbidden(err) || errors.Is(err, errNotHook) || errors.Is(err, errNoNode) {
 			return err
 		}
 		if ctx.Err() == nil {
@@ -138,7 +140,7 @@ func (u *Uninstall) step(ctx context.Context, p *progress, skipAbsent bool) (don
 		return false, nil
 	}
 	if set.Status.DesiredNumberScheduled == 0 {
-		return false, fmt.Errorf("DaemonSet %s matches no node: correct uninstall.nodeSelector and uninstall.affinity", u.cfg.Cleanup)
+		return false, fmt.Errorf("DaemonSet %s %w: correct uninstall.nodeSelector and uninstall.affinity", u.cfg.Cleanup, errNoNode)
 	}
 	if err := errors.Join(u.unbindPolicies(ctx), u.unbindOutside(ctx)); err != nil {
 		return false, err
