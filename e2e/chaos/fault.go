@@ -88,6 +88,11 @@ func (f Fault) ofAll() bool {
 // empties: a kernel loses its connections.
 func (f Fault) empties() bool { return f.Kind == PowerCut || f.Kind == Reinstall }
 
+// startsGateway reports whether a gateway starts while the fault lasts. A starved node has no room for its BPF maps.
+func (f Fault) startsGateway() bool {
+	return slices.Contains([]Kind{KillGateways, FullDisk, SpoiltState, ForgetfulNode}, f.Kind)
+}
+
 // reach are the nodes whose pods must have their traffic while the fault lasts: a
 // quorum is whole, and the nodes reach it.
 func (f Fault) reach() []Role {
@@ -114,6 +119,8 @@ type Step struct {
 	Hold   time.Duration
 	// Await traffic, where it must come back while the faults last, before Hold begins.
 	Await bool
+	// Starved makes all nodes short of memory, from before the faults until they end. It excuses nothing.
+	Starved bool
 }
 
 // Single fault, of which no established connection of a node that stays may know.
@@ -134,6 +141,9 @@ func (s Step) String() string {
 			text += " with"
 		}
 		text += " " + f.String()
+	}
+	if s.Starved {
+		text += ", under memory pressure"
 	}
 	text += ", for " + s.Hold.Round(time.Millisecond).String()
 	if s.Await {

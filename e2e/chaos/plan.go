@@ -12,6 +12,8 @@ import (
 type Plan struct {
 	Seed    uint64
 	Longest time.Duration // that faults last; the shortest is a hundredth of it
+	// MemoryPressure starves about half of the steps. The seed's other faults stay the same.
+	MemoryPressure bool
 }
 
 // Steps are the same for the same plan. Of the single faults every kind strikes before
@@ -19,6 +21,7 @@ type Plan struct {
 func (p Plan) Steps() iter.Seq[Step] {
 	return func(yield func(Step) bool) {
 		r := rand.New(rand.NewPCG(p.Seed, 0))
+		pressure := rand.New(rand.NewPCG(p.Seed, 2))
 		var bag []Kind
 		for n := 1; ; n++ {
 			s := Step{Number: n, Hold: p.hold(r), Await: r.IntN(2) == 0}
@@ -31,6 +34,7 @@ func (p Plan) Steps() iter.Seq[Step] {
 				}
 				s.Faults, bag = []Fault{fault(r, bag[0], pick(r))}, bag[1:]
 			}
+			s.Starved = p.MemoryPressure && pressure.IntN(2) == 0 && !slices.ContainsFunc(s.Faults, Fault.startsGateway)
 			if !yield(s) {
 				return
 			}

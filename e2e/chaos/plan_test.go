@@ -133,3 +133,21 @@ func TestReach(t *testing.T) {
 		t.Errorf("two faults at once: reach %v, want none", got)
 	}
 }
+
+func TestMemoryPressureLeavesASeedItsFaults(t *testing.T) {
+	p := Plan{Seed: 1, Longest: time.Second}
+	plain := take(p, 100)
+	p.MemoryPressure = true
+	starved := 0
+	for i, s := range take(p, 100) {
+		if s.Starved {
+			starved++
+		}
+		if s.Starved = false; s.String() != plain[i].String() {
+			t.Errorf("%s, want %s", s, plain[i])
+		}
+	}
+	if starved < 20 || starved > 60 {
+		t.Errorf("%d of 100 steps have memory pressure", starved)
+	}
+}

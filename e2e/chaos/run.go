@@ -59,6 +59,8 @@ func Run(ctx context.Context, o Options) (err error) {
 	if o.Lasting {
 		return runLasting(ctx, o)
 	}
+	o.Lab.Starvable = o.MemoryPressure
+	o.Lab.LockMemory = o.MemoryPressure
 	began := time.Now()
 	w, err := build(ctx, o.Lab)
 	if err != nil {
@@ -125,12 +127,16 @@ func (r *run) say(format string, args ...any) {
 func (r *run) step(ctx context.Context, s Step) error {
 	w := r.world
 	r.now, r.booted = s, nil
+	relieve, err := w.starve(ctx, s)
+	if err != nil {
+		return err
+	}
 	at, err := w.places(ctx)
 	if err != nil {
 		return err
 	}
 	r.say("%s; n%d holds", s, at[Holder])
-	var mends []func() error
+	mends := []func() error{relieve}
 	for _, f := range s.Faults {
 		mend, err := w.strike(ctx, f, at)
 		if err != nil {
@@ -191,8 +197,8 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	if r.Healthy {
 		mode = fmt.Sprintf(" HEALTHY=1 ODDITIES=%s FROM=%s", strings.Join(r.Oddities, ","), r.From)
 	}
-	if len(r.Lab.Outside) > 0 || r.SecondRouter || r.Conditions || r.Outages {
-		mode += ", with the same --outside, --second-router, --conditions or --outages added to the command that it prints"
+	if len(r.Lab.Outside) > 0 || r.MemoryPressure || r.SecondRouter || r.Conditions || r.Outages {
+		mode += ", with the same --outside, --memory-pressure, --second-router, --conditions or --outages added to the command that it prints"
 	}
 	last := r.history[max(0, len(r.history)-12):]
 	return errors.Join(fmt.Errorf("seed %d, %s, at %s: %w\n\nthe last of what was done:\n%s\n\nrules, connections and logs of all nodes: %s\nagain: make chaos SEED=%d DURATION=%s TIMING=%s%s",

@@ -128,6 +128,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.BoolVar(&o.Conditions, "conditions", false, "with --lasting, run an API server and judge the routes' conditions; run it in the checkout")
 	f.BoolVar(&o.Outages, "outages", false, "with --lasting, give each fault in turn to all gateways at once")
 	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
+	f.BoolVar(&o.MemoryPressure, "memory-pressure", false, "make all nodes short of memory in about half of the steps; the gateways may lock their program")
 	f.IntSliceVar(&o.Lab.Outside, "outside", nil, "with --healthy or --lasting, the gateways that are outside the cluster: some of 1,2,3")
 	f.StringVar(&o.Reports, "reports", os.TempDir(), "folder for the report of a violation")
 	f.StringVar(&o.Lab.Binary, "binary", "", "the sallyport program (default the one beside this)")
@@ -136,5 +137,6 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	for _, other := range []string{"lasting", "routed", "first", "last"} {
 		c.MarkFlagsMutuallyExclusive("healthy", other)
 	}
+	c.MarkFlagsMutuallyExclusive("memory-pressure", "healthy", "lasting")
 	return c
 }

@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/lab"
+)
+
+func starvableWorld(t *testing.T, o lab.Options) *world {
+	if testing.Short() {
+		t.Skip("make test-all AREA=labs")
+	}
+	o.Starvable = true
+	w := newWorld(t, o)
+	w.begin()
+	return w
+}
+
+func TestAFailoverUnderMemoryPressureReadsNoCodeFromDisk(t *testing.T) {
+	w := starvableWorld(t, lab.Options{LockMemory: true})
+	holder := w.holder()
+	if s := w.status(lab.Gateway, holder); s.LockedBytes < 20<<20 || s.NotLocked != "" {
+		t.Errorf("%d bytes are locked: %s", s.LockedBytes, s.NotLocked)
+	}
+	if said, err := w.Exec(lab.NodeName(holder), binary, "status"); !strings.Contains(said, "program locked in memory") {
+		t.Errorf("status does not show the lock: %v\n%s", err, said)
+	}
+	standbys := w.Others(holder)
+	traffic := w.startTraffic(standbys...)
+	before := w.GatewayFaults()
+	_, err := w.Starve()
+	w.must(err)
+	_, err = w.Halt(holder)
+	w.must(err)
+	w.awaitHolder(standbys...)
+	w.flowsAgain(traffic, time.Now())
+	if faults := w.GatewayFaults() - before; faults > lab.StrayFaults {
+		t.Errorf("the gateways had %d major page faults", faults)
+	}
+	w.noLeak()
+}
+
+func TestAGatewayThatMemoryPressurePausesNamesTheCause(t *testing.T) {
+	w := starvableWorld(t, lab.Options{GatewayArgs: hurried})
+	if s := w.status(lab.Gateway, 1); s.LockedBytes > 0 {
+		t.Skip("RLIMIT_MEMLOCK lets any process lock the program")
+	} else if s.NotLocked != "CAP_IPC_LOCK missing" {
+		t.Errorf("notLocked is %q", s.NotLocked)
+	}
+	_, err := w.Starve()
+	w.must(err)
+	w.await(func() error {
+		if log, err := os.ReadFile(w.gateway(1).Log); !strings.Contains(string(log), `"cause":"page faults`) {
+			return fmt.Errorf("the log blames no pause on page faults: %v", err)
+		}
+		return nil
+	})
+}
