@@ -49,7 +49,7 @@ func TestRolesGiveWhatIsUsedAndNothingElse(t *testing.T) {
 			"[list watch] [sallyport.dev] [egressroutes]",
 		},
 		"ClusterRole egress-sallyport-uninstall": {
-			"[get] [] [nodes]", "[list] [] [services]", "[patch] [] [services/status]", "[list] [sallyport.dev] [egressroutes]", "[patch] [sallyport.dev] [egressroutes/status]",
+			"[get] [] [nodes]", "[list] [] [services]", "[list] [sallyport.dev] [egressroutes]", "[patch] [] [services/status]", "[patch] [sallyport.dev] [egressroutes/status]",
 		},
 		"Role egress-sallyport-uninstall": {
 			"[delete] [apps] [daemonsets] [egress-sallyport-agent]",

@@ -188,6 +188,8 @@ func TestRefusals(t *testing.T) {
 		{"a reader with other fields", []string{"--set-json", `readers=[{"x":1}]`}, []string{"/readers/0", "'kind', 'name'", "'x' not allowed"}},
 		{"a reader with wrong fields", []string{"--set-json", `readers=[{"kind":"Team","name":""}]`}, []string{"/readers/0/kind", "/readers/0/name"}},
 		{"a ServiceAccount without a namespace", []string{"--set-json", `readers=[{"kind":"ServiceAccount","name":"ci"}]`}, []string{"ci has no namespace"}},
+		{"a wrong API server for outside gateways", []string{"--set-json", `gateway.outsideAPI={"x":1,"server":"api:6443","ca":"ca.crt"}`},
+			[]string{"'x' not allowed", "/gateway/outsideAPI/server", "/gateway/outsideAPI/ca"}},
 		{"an unknown value", []string{"--set", "gateways.replicas=3"}, []string{"'gateways' not allowed"}},
 		{"an unknown value further in", []string{"--set", "gateway.vip=192.0.2.10"}, []string{"/gateway", "'vip' not allowed"}},
 		{"an unknown value in every part", []string{"--set", "gateway.audit.x=1,agent.x=1,agent.cni.x=1,image.x=1,gossip.x=1,tunnel.x=1,kernel.x=1," +

@@ -76,7 +76,7 @@ func (r release) noAgent() []doctor.Finding {
 
 // unsteered leaves the verdict to the gateways' probes while agents' pods are missing. Such a node may still have its rules.
 func (r release) unsteered() []cluster.Problem {
-	if len(r.missingPods("agent"))+len(r.noAgent()) > 0 {
+	if len(r.missingPods("agent")) > 0 {
 		return nil
 	}
 	return unsteered(r.membersOf("gateway"), r.membersOf("agent"))
