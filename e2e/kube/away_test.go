@@ -80,6 +80,10 @@ func TestAServerThatGoesAndComesChangesNothing(t *testing.T) {
 	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
 	v := watch(t, server.Kubeconfig, "n1")
 	await.True(t, "the first view", func() bool { return pods(v.last()) == "a@n1" })
+	// A list that arrives while the first view is built is in that view, and causes a second one. A single change
+	// wakes an idle source only once, so the count begins after one.
+	addRoute(t, "kyc", "192.0.2.11", "198.51.100.0/24")
+	await.True(t, "the second route", func() bool { return routes(v.last()) == "kyc payments" })
 	before := v.delivered()
 
 	up := down(t)
