@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/priority"
 )
 
 // viewProblems returns the problems of the manifests and of the list of peers, which may have the same ones.
@@ -57,17 +56,10 @@ const (
 func (r *Replica) assessAgain(context.Context) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	began := threadTime()
+	began := priority.ThreadTime() // elapsed time would make a busy host find its faults late
 	r.assessNow()
-	r.assess.Resync = min(max(assessEvery, 100*(threadTime()-began)), assessAtLeastEvery)
+	r.assess.Resync = min(max(assessEvery, 100*(priority.ThreadTime()-began)), assessAtLeastEvery)
 	return nil
-}
-
-// threadTime returns the CPU time of the calling thread. Elapsed time would make a busy host find its faults late.
-func threadTime() time.Duration {
-	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // every kernel has this clock
-	return time.Duration(t.Nano())
 }
 
 // assessNow tells the election and the Reporter about the problems that harm traffic.

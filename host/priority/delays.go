@@ -91,3 +91,10 @@ func (d Delays) Cause(pause time.Duration) string {
 	}
 	return strings.Join(causes, " and ")
 }
+
+// ThreadTime returns the CPU time of the calling thread.
+func ThreadTime() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // every kernel has this clock
+	return time.Duration(t.Nano())
+}
