@@ -27,8 +27,8 @@ func (u *Uninstall) unbindOutside(ctx context.Context) error {
 	return nil
 }
 
-// markRoutes makes every EgressRoute say that it is not in effect. If another release serves some of them, its gateways
-// write the status again.
+// markRoutes makes every EgressRoute say that it is not in effect. The gateways have reported on all routes, also on
+// those with an unknown VIP.
 func (u *Uninstall) markRoutes(ctx context.Context) error {
 	text, err := u.core.Get().AbsPath(routesPath).Do(ctx).Raw()
 	if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) { // older charts do not grant this permission
