@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/snat"
+	"github.com/sallyport/sallyport/steer"
 )
 
 // firewallEvery is how often the host's own chains are checked. The kernel sends no events for iptables-legacy.
@@ -35,6 +36,9 @@ type firewall struct {
 	log     *slog.Logger
 	loop    *reconcile.Loop
 	spared  atomic.Bool // see Filter.SpareCounters
+	// hasCounted has the families in which the loop has needed the shared table. The loop then keeps that table for good:
+	// the host's other program may need it, and only its owner can change its form.
+	hasCounted map[bool]bool
 
 	mu     sync.Mutex
 	needed map[bool]bool         // by family (true: IPv6), whether the table lets anything through
@@ -46,7 +50,7 @@ type firewall struct {
 // losses are those of one address family.
 type losses struct {
 	of [len(lossHooks)]loss
-	// The counters of a gateway's table: now, and when a packet of its zone last passed.
+	// The counters of the program's table: now, and when a packet of a gateway's zone last passed.
 	counts, whenPassed map[string]netfilter.Counts
 	// arrived is snat.Arrived when a tunnel packet last passed.
 	arrived netfilter.Counts
@@ -65,7 +69,7 @@ var lossHooks = [...]netfilter.Hook{forwarded: netfilter.ForwardFilter, inZone: 
 
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	w := &firewall{
-		accepts: accepts, applier: applier, log: log,
+		accepts: accepts, applier: applier, log: log, hasCounted: map[bool]bool{},
 		needed: map[bool]bool{}, vips: map[bool][]netip.Addr{}, inlets: map[bool][]string{}, losses: map[bool]*losses{false: {}, true: {}},
 	}
 	w.loop = reconcile.New("firewall", log, w.keep)
@@ -107,18 +111,41 @@ func (w *firewall) keep(ctx context.Context) error {
 		accepts := w.accepts
 		accepts.Inlets = inlets[ipv6]
 		err := accepts.Keep(ctx, ipv6, some, vips[ipv6]...)
-		if some && !w.spared.Load() { // the other program of this host may need it when this one does not
-			err = errors.Join(err, w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6)))
+		w.hasCounted[ipv6] = w.hasCounted[ipv6] || (some && !w.spared.Load())
+		if w.hasCounted[ipv6] {
+			err = errors.Join(err, w.keepCounting(ctx, ipv6))
 		}
 		switch {
 		case err != nil:
 			failure = err
-		case ipv6 && !some: // most hosts never have any of it
+		case ipv6 && !some && !w.hasCounted[ipv6]: // most hosts never have any of it
 			w.forget(ipv6)
 		}
 	}
 	w.count(ctx)
 	return failure
+}
+
+// counting returns the table that the host's agent and gateway share. Beside a program of an older release it has that
+// release's form, or each would keep changing it back.
+func (w *firewall) counting(ctx context.Context, ipv6 bool) (netfilter.Table, error) {
+	other := snat.TableName
+	if w.accepts.Table == other {
+		other = steer.TableName
+	}
+	counts, err := w.applier.CountersOf(ctx, other, ipv6)
+	return hostfirewall.Counting(w.accepts.Tunnel, ipv6, hostfirewall.IsOlder(counts)), err
+}
+
+func (w *firewall) keepCounting(ctx context.Context, ipv6 bool) error {
+	table, err := w.counting(ctx, ipv6)
+	if err == nil {
+		err = w.applier.Apply(ctx, table)
+	}
+	if errors.Is(err, nft.ErrNotPermitted) { // the other program owns the table, and changes its form at its next check
+		return nil
+	}
+	return err
 }
 
 // pending returns what the kernel lacks of a family's accept rules and their counters. While they cannot be added, only
@@ -140,8 +167,8 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 		return found
 	}
 	var counters []netfilter.Pending
-	if !w.spared.Load() {
-		counters, _ = w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // keep reports a failure
+	if table, err := w.counting(ctx, ipv6); err == nil && !w.spared.Load() { // keep reports a failure
+		counters, _ = w.applier.Pending(ctx, table, nil)
 	}
 	return slices.Concat(found, accepts.Pending(ctx, ipv6, vips...), counters)
 }
@@ -247,8 +274,8 @@ func (w *firewall) count(ctx context.Context) {
 	defer w.mu.Unlock()
 	for ipv6, l := range w.losses {
 		counts, err := w.applier.CountersOf(ctx, hostfirewall.CountingName, ipv6)
-		if err == nil && len(counts) > 0 && w.accepts.Table == snat.TableName {
-			l.counts, err = w.applier.CountersOf(ctx, snat.TableName, ipv6)
+		if err == nil && len(counts) > 0 {
+			l.counts, err = w.applier.CountersOf(ctx, w.accepts.Table, ipv6)
 		}
 		if err != nil {
 			continue // the status reports it
@@ -256,7 +283,7 @@ func (w *firewall) count(ctx context.Context) {
 		now := time.Now()
 		for of, hook := range lossHooks {
 			lost, passed := hostfirewall.Lost(counts, hook)
-			if of == inZone {
+			if of == forwarded || (of == inZone && w.accepts.Table == snat.TableName) {
 				lost, passed = hostfirewall.Lost(l.counts, hook)
 			}
 			one := &l.of[of]

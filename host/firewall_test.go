@@ -133,9 +133,9 @@ func TestDropsAreForgottenWithTheirRule(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w := newFirewall(hostfirewall.Accepts{Tunnel: tunnel.DefaultConfig()}, applier, log)
+			w := newFirewall(hostfirewall.Accepts{Table: "sally_node", Tunnel: tunnel.DefaultConfig()}, applier, log)
 			v6 := to == "::1"
-			if err := applier.Apply(t.Context(), hostfirewall.Counting(w.accepts.Tunnel, v6)); err != nil {
+			if err := applier.Apply(t.Context(), hostfirewall.Counting(w.accepts.Tunnel, v6, false)); err != nil {
 				t.Fatal(err)
 			}
 			after := func(script string, want int) {

@@ -158,6 +158,7 @@ func (m Match) String() string {
 	add(m.Ping == Reply, "the answer to a ping")
 	add(m.PingSequence != 0, "number %d", m.PingSequence)
 	add(m.NotReset, "not reset")
+	add(m.Received, "received")
 	add(m.Unicast, "unicast")
 	if m.ConnMarkIn != nil {
 		add(true, "connmark in %#x/%#x", m.ConnMarkIn.Values, m.ConnMarkIn.Mask)

@@ -128,6 +128,8 @@ type Rule struct {
 type Match struct {
 	In, NotIn   string // input interface
 	Out, NotOut string // output interface
+	// Received matches the packets that have an input interface, which those of the host itself have not.
+	Received bool
 
 	Src, Dst  netip.Addr
 	SrcNet    netip.Prefix // source is in the range

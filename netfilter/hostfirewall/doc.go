@@ -3,8 +3,8 @@
 // and removes the rules that earlier releases made with iptables.
 //
 // The accept rules go at the end of FORWARD, INPUT and OUTPUT, so that traffic which a NetworkPolicy denies stays
-// denied. The table sally_wall drops nothing. It counts our packets before and after the host's firewall, and doctor
-// reports the difference. A gateway also counts the packets of its conntrack zone, in its own table.
+// denied. The table sally_wall drops nothing. It counts the tunnel's packets before and after the host's firewall, and
+// doctor reports the difference. Each program counts its forwarded packets likewise, in its own table.
 //
 // iptables-save may not finish on a large node. A start therefore looks for the rules of 0.1.0 only if the kernel has
 // an ipset of that release.

@@ -31,13 +31,17 @@ func counters(at nf.Hook) (before, behind string) {
 	return chain + "_1_before", chain + "_2_behind"
 }
 
-// Counting returns a table that drops nothing. It counts our packets before and behind the host's own firewall.
-func Counting(t tunnel.Config, ipv6 bool) nf.Table {
+// Counting returns a table that drops nothing. It counts the tunnel's packets before and behind the host's own firewall.
+// withForwarded gives the table of releases up to 0.5.0, which count the forwarded packets there too.
+func Counting(t tunnel.Config, ipv6, withForwarded bool) nf.Table {
 	none := nf.Masked{Mask: t.Marks.Mask}
 	table := nf.Table{Name: CountingName, IPv6: ipv6}
 	for _, at := range Hooks {
 		matches := []nf.Match{{Protocol: nf.Protocols{"udp"}, DstPort: t.Port}}
 		if at == nf.ForwardFilter {
+			if !withForwarded {
+				continue
+			}
 			matches = []nf.Match{{In: t.Device, NotConnMark: &none}, {Out: t.Device, NotConnMark: &none}}
 		}
 		counted := func(hook nf.Hook, counter string) {
@@ -55,21 +59,13 @@ func Counting(t tunnel.Config, ipv6 bool) nf.Table {
 }
 
 // Lost returns how many packets other programs' rules at the hook have dropped, and how many they have passed, since
-// the Counting table was created.
+// the counters were created. Those of forwarded packets are in a program's own table.
 func Lost(counts map[string]nf.Counts, at nf.Hook) (lost, passed uint64) {
 	before, behind := counters(at)
+	if at == nf.ForwardFilter {
+		before = ForwardedBefore
+		behind = ForwardedBehind
+	}
 	passed = counts[behind].Packets
 	return max(counts[before].Packets, passed) - passed, passed
-}
-
-// ZoneCounting returns chains for a gateway's own table, which count the forwarded packets of its conntrack zone for
-// Lost. The Counting table also counts the packets of the node's own pods, which a NetworkPolicy may deny. That table
-// must not change, because an agent of another release would change it back.
-func ZoneCounting(t tunnel.Config, zone uint16) []nf.Chain {
-	admitted := nf.Match{Zone: zone, NotConnMark: &nf.Masked{Mask: t.Marks.Mask}}
-	before, behind := counters(nf.ForwardFilter)
-	return []nf.Chain{
-		{Name: "before-firewall", Hook: nf.ForwardBefore, Rules: []nf.Rule{{Match: admitted, Count: before}}},
-		{Name: "after-firewall", Hook: nf.ForwardBehind, Rules: []nf.Rule{{Match: admitted, Count: behind}}},
-	}
 }

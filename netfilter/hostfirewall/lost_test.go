@@ -30,12 +30,18 @@ func TestWhatOthersDropIsCountedAndTheirChainsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	lost := func() uint64 { return r.lost(applier, netfilter.ForwardFilter) }
-	if err := r.own.Do(func() error { return applier.Apply(t.Context(), Counting(r.accepts.Tunnel, false)) }); err != nil {
+	table := netfilter.Table{Name: CountingName, Chains: []netfilter.Chain{
+		{Name: "forward", Hook: netfilter.ForwardMangle, Rules: []netfilter.Rule{{Match: netfilter.Match{Out: "sally0"}, Action: netfilter.Goto{Chain: "out"}}}},
+		{Name: "out"}, {Name: "postrouting", Hook: netfilter.PostroutingBefore},
+	}}
+	CountTunnelled(&table, r.accepts.Tunnel, true)
+	if err := r.own.Do(func() error { return applier.Apply(t.Context(), table) }); err != nil {
 		t.Fatal(err)
 	}
 	if !r.answered(r.selected, 600) || lost() != 0 {
 		t.Errorf("%d packets are lost without a firewall", lost())
 	}
+	r.run(r.own, "bash -c 'for i in {1..99}; do echo >/dev/udp/"+r.partner+"/9; done'") // the host's own packets must hide no loss
 	// What iptables accepts, another table may still drop.
 	r.run(r.own, "nft 'table inet theirs { chain fw { type filter hook forward priority 0; policy drop; }; chain in { type filter hook input priority 0; }; }'")
 	r.keep(true)

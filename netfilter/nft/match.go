@@ -177,6 +177,9 @@ func (w *wanted) matchByName(m netfilter.Match) (s wire.Statement) {
 	add(m.NotIn, wire.NotIn)
 	add(m.Out, wire.Out)
 	add(m.NotOut, wire.NotOut)
+	if m.Received {
+		s = append(s, wire.Received...)
+	}
 	lookUp(m.NotSenders, wire.Set.Lacks, innerSrc[w.family], src)
 	lookUp(m.InnerSrcSet, wire.Set.Has, innerSrc[w.family])
 	lookUp(m.InnerDstSet, wire.Set.Has, innerDst[w.family])

@@ -78,6 +78,9 @@ func (f Field) among(values []string, invert bool) Statement {
 // In matches the input interface.
 func In(name string) Statement { return inName.Is(interfaceName(name)) }
 
+// Received matches a packet that has an input interface. In postrouting, that needs Linux 5.5.
+var Received = meta(expr.MetaKeyIIF, IndexType).IsNot(Native(0))
+
 // NotIn matches every other input interface.
 func NotIn(name string) Statement { return inName.IsNot(interfaceName(name)) }
 

@@ -99,8 +99,8 @@ func (b *bench) costTables() []costTable {
 		callers: []*caller{
 			{name: "unselected", title: "node without Sallyport", way: bare},
 			{name: "unselected", title: "node without selected pods", way: unused, targets: []float64{1.09, 1.1}},
-			{name: "unselected", title: "node with an agent", way: named(idle), targets: []float64{1.1, 1.14}},
-			{name: "unselected", title: "the holder's node", way: named(idle), place: holderNode, targets: []float64{1.25, 1.25}},
+			{name: "unselected", title: "node with an agent", way: named(idle), targets: []float64{1.12, 1.14}},
+			{name: "unselected", title: "the holder's node", way: named(idle), place: holderNode, targets: []float64{1.2, 1.25}},
 		},
 	}}
 }
