@@ -12,11 +12,10 @@ const (
 	// fastestGrowth of the heap, in bytes a millisecond, and soonestCheck give the time until its size is checked again.
 	fastestGrowth = 256 << 10
 	soonestCheck  = 20 * time.Millisecond
-	// minHeadroom is how much garbage may accumulate before a collection: sixteen times the runtime's minimum.
+	// minHeap is the size that the heap reaches before any collection: twenty times the runtime's minimum.
 	// Heartbeats allocate 2 MB a second, and on a busy host a collection takes as long as a lease of --timing fast.
-	minHeadroom = 64 << 20
-	// startUpHeap is about how much the live heap of a small gateway grows after Raise.
-	startUpHeap = 4 << 20
+	minHeap        = 20 * runtimeMinHeap
+	runtimeMinHeap = 4 << 20
 )
 
 // gogc is the GOGC value that disableGC replaced. It is negative if collection was off already.
@@ -57,27 +56,35 @@ func Collect(ctx context.Context) {
 	})
 }
 
-// collector paces collections as GOGC does, but counts the live heap as at least minHeadroom.
+// collector paces collections as GOGC does, but from minHeap on. It counts whole pages, because each P fills pages of
+// its own. So a small heap always peaks at the same size.
 type collector struct {
-	percent uint64           // GOGC
-	heap    []metrics.Sample // the heap's size, and the live heap after the last collection
+	percent uint64 // GOGC
+	goal    uint64 // the size at which a collection is due
+	heap    []metrics.Sample
 }
 
 func newCollector(percent int) *collector {
-	c := &collector{percent: uint64(percent), heap: []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}}
-	c.setBackstop()
+	c := &collector{percent: uint64(percent), heap: []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
+	}}
+	c.setGoal()
 	return c
 }
 
+// read returns the size of the pages in use, and the live heap after the last collection.
 func (c *collector) read() (size, live uint64) {
 	metrics.Read(c.heap)
-	return c.heap[0].Value.Uint64(), c.heap[1].Value.Uint64()
+	for _, part := range c.heap[1:] {
+		size += part.Value.Uint64()
+	}
+	return size, c.heap[0].Value.Uint64()
 }
 
 // room returns by how many bytes the heap may grow before a collection is due.
 func (c *collector) room() uint64 {
-	size, live := c.read()
-	return max(size, live+max(live, minHeadroom)*c.percent/100) - size
+	size, _ := c.read()
+	return max(size, c.goal) - size
 }
 
 // reserve touches the memory that garbage will fill before each collection, and frees it. The runtime keeps those pages.
@@ -85,7 +92,7 @@ func (c *collector) room() uint64 {
 func (c *collector) reserve() {
 	const chunk = 8 << 10 // a page of the runtime, so that it also allocates as many span records as small objects need
 	whileAllNice(func() {
-		for range (c.room() + startUpHeap) / chunk {
+		for range c.room() / chunk {
 			reserved = make([]byte, chunk)
 			reserved[0] = 1
 			reserved[chunk-1] = 1
@@ -111,14 +118,15 @@ func (c *collector) collect() {
 		runtime.GOMAXPROCS(procs - realTimeProcs) // each P would get a worker, which competes with the election
 		defer runtime.GOMAXPROCS(procs)
 		runtime.GC()
-		c.setBackstop()
+		c.setGoal()
 	}()
 	<-done
 }
 
-// setBackstop sets GOGC so that the runtime collects by itself some way beyond our threshold, in case the heap grows
-// too fast between two checks. GOGC also decides how much free memory the runtime keeps.
-func (c *collector) setBackstop() {
-	_, live := c.read()
-	debug.SetGCPercent(int(2 * c.percent * (max(live, 1) + minHeadroom) / max(live, 1)))
+// setGoal also sets GOGC so that the runtime collects by itself some way beyond the goal, in case the heap grows too
+// fast between two checks. GOGC also decides how much free memory the runtime keeps.
+func (c *collector) setGoal() {
+	size, live := c.read()
+	c.goal = max(minHeap*c.percent/100, size+size*c.percent/100)
+	debug.SetGCPercent(int(200 * c.goal / max(live, runtimeMinHeap)))
 }

@@ -155,20 +155,24 @@ func watcherChild() string {
 	return "fine"
 }
 
-// reserveChild reports whether the first garbage needs new pages from the kernel.
+// reserveChild reports whether the process needs new pages from the kernel before its first collection. Stacks and
+// live objects take their share of the reserve.
 func reserveChild() string {
 	if said, raised := Raise(RealTime); !raised {
 		return said
 	}
 	var before, after unix.Rusage
 	_ = unix.Getrusage(unix.RUSAGE_SELF, &before)
-	for range minHeadroom / 2 >> 10 {
-		garbage = make([]byte, 1<<10)
+	for range 8000 {
+		go func() { select {} }()
+	}
+	for c := newCollector(gogc); c.room() > 0; {
+		garbage = make([]byte, 4<<10)
 		garbage[0] = 1
 	}
 	_ = unix.Getrusage(unix.RUSAGE_SELF, &after)
-	if faults := after.Minflt - before.Minflt; faults > 4000 { // half of the pages
-		return fmt.Sprintf("32 MB of garbage took %d new pages", faults)
+	if faults := after.Minflt - before.Minflt; faults > 2000 { // a tenth of the pages
+		return fmt.Sprintf("the heap took %d new pages", faults)
 	}
 	return "fine"
 }

@@ -17,6 +17,9 @@ func besideChild(w Way, run func(func()), raisedTo, want class) string {
 	if runtime.GOMAXPROCS(0) <= before {
 		return "ordinary threads have no room beside"
 	}
+	if exempt.sysmon != 0 { // this test uses up the spare threads, and sysmon's new ones would have its class
+		_ = set(exempt.sysmon, realtime)
+	}
 	said := ""
 	run(func() {
 		if c, err := classOf(0); err != nil || c != want {

@@ -71,6 +71,7 @@ func Raise(w Way) (inForce string, raised bool) {
 		if gogc >= 0 {
 			NotRealTime(func() { newCollector(gogc).reserve() })
 		}
+		new(spares).replenish()
 		return worst.String(), true
 	}
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) - realTimeProcs)
