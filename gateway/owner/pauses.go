@@ -35,7 +35,7 @@ func (p *pauseLog) noteTurn(now, lease time.Duration) {
 	if !paused && now < p.nextReading {
 		return
 	}
-	p.nextReading = now + max(time.Second, 10*lease)
+	p.nextReading = now + time.Second
 	p.readers.Go(func() {
 		counters := p.read()
 		p.latest.Store(&counters)

@@ -24,11 +24,12 @@ func TestOnlyAPauseThatEndangersTheLeaseIsLogged(t *testing.T) {
 		p.readers.Wait()
 	}
 	for range 40 {
-		turn(50*ms, 100*ms)
+		turn(50*ms, 3000*ms) // an old baseline would blame delays that are over
 	}
 	if readings != 2 {
 		t.Errorf("%d readings in two quiet seconds, want 2", readings)
 	}
+	turn(50*ms, 100*ms)
 	turn(150*ms, 300*ms) // auto has learnt from this pause
 	turn(160*ms, 300*ms)
 	if got := out.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, `for=150ms cause="not in the kernel's counters"`) {
