@@ -41,7 +41,9 @@ func TestWhatOthersDropIsCountedAndTheirChainsNamed(t *testing.T) {
 	if !r.answered(r.selected, 600) || lost() != 0 {
 		t.Errorf("%d packets are lost without a firewall", lost())
 	}
-	r.run(r.own, "bash -c 'for i in {1..99}; do echo >/dev/udp/"+r.partner+"/9; done'") // the host's own packets must hide no loss
+	// The host's own packets with a ct mark, such as its ICMP errors, must hide no loss.
+	r.run(r.own, "nft 'table ip own { chain out { type filter hook output priority 0; ct mark set 0x100; }; }'")
+	r.run(r.own, "bash -c 'for i in {1..99}; do echo >/dev/udp/"+r.partner+"/9; done'")
 	// What iptables accepts, another table may still drop.
 	r.run(r.own, "nft 'table inet theirs { chain fw { type filter hook forward priority 0; policy drop; }; chain in { type filter hook input priority 0; }; }'")
 	r.keep(true)
