@@ -29,7 +29,7 @@ gateway:
   timing: default
   # Scheduling priority of the election: `nice`, `realtime` or `auto`. `auto` means realtime with `timing: fast`, and nice otherwise. [Some kernels](../../docs/troubleshooting.md#doctor-priority) deny realtime to pods
   priority: auto
-  # Keeps the gateway's program in memory, so that a node that is short of memory cannot pause it. Adds the capability `IPC_LOCK`
+  # Keeps the gateway's program in memory, so that a node that is short of memory cannot pause it. Adds the capability `IPC_LOCK`. Has no effect with a memory limit below `512Mi`
   lockMemory: false
   # How long a stopping gateway waits for an eligible successor. The pod's termination grace period is 10 s longer, or 40 s with a mover
   handoverSeconds: 5
@@ -78,7 +78,7 @@ gateway:
   affinity: {}
   # Tolerations of the gateway pods. By default a gateway stays on a node that is not ready, because that node may still forward traffic and a replacement would be an extra voter. No new gateway is scheduled there
   tolerations: auto
-  # The CPU request sets the gateway's share on a busy node. Too little delays heartbeats and causes needless failovers. Do not set a CPU limit. Realtime priority needs about 70 MB more [memory](../../docs/sizing.md#memory)
+  # The CPU request sets the gateway's share on a busy node. Too little delays heartbeats and causes needless failovers. Do not set a CPU limit. Realtime priority needs 80 MiB more [memory](../../docs/sizing.md#memory)
   resources:
     requests:
       cpu: 250m

@@ -54,6 +54,7 @@ holder fails, the VIP moves within one lease, provided that a quorum of the gate
 (2 of 3) is up.
 
 Needs root, or the capabilities NET_ADMIN, NET_RAW, SYS_NICE and, for the fast path, BPF.
+With IPC_LOCK, the gateway locks its program in memory.
 On SIGTERM the gateway hands its VIPs over to an eligible gateway without losing a connection.
 Its rules stay in the kernel; "sallyport cleanup" removes them.`,
 		Example: `  sallyport gateway --node-name n1 --node-ip 192.0.2.1 --vip 192.0.2.10@eth0 --replicas 3 \

@@ -2,8 +2,10 @@ package priority
 
 import (
 	"io/fs"
+	"math"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -30,4 +32,15 @@ func cgroupFiles(root fs.FS, controller string, names ...string) (contents []str
 		}
 	}
 	return contents
+}
+
+// memoryLimit returns the lowest memory limit of those cgroups in bytes, or math.MaxUint64.
+func memoryLimit(root fs.FS) uint64 {
+	lowest := uint64(math.MaxUint64)
+	for _, text := range cgroupFiles(root, "memory", "memory.max", "memory.high", "memory.limit_in_bytes") {
+		if limit, err := strconv.ParseUint(text, 10, 64); err == nil {
+			lowest = min(lowest, limit)
+		}
+	}
+	return lowest
 }

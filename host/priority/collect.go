@@ -2,6 +2,7 @@ package priority
 
 import (
 	"context"
+	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -60,6 +61,7 @@ func Collect(ctx context.Context) {
 // its own. So a small heap always peaks at the same size.
 type collector struct {
 	percent uint64 // GOGC
+	least   uint64 // see leastGoal
 	goal    uint64 // the size at which a collection is due
 	heap    []metrics.Sample
 }
@@ -68,9 +70,14 @@ func newCollector(percent int) *collector {
 	c := &collector{percent: uint64(percent), heap: []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
 	}}
+	c.least = leastGoal(c.percent, memoryLimit(os.DirFS("/")))
 	c.setGoal()
 	return c
 }
+
+// leastGoal returns minHeap, or less if GOGC or a memory limit asks for less. The limit must also hold the program and
+// the eBPF maps.
+func leastGoal(percent, limit uint64) uint64 { return min(minHeap, minHeap*percent/100, limit/4) }
 
 // read returns the size of the pages in use, and the live heap after the last collection.
 func (c *collector) read() (size, live uint64) {
@@ -127,6 +134,6 @@ func (c *collector) collect() {
 // fast between two checks. GOGC also decides how much free memory the runtime keeps.
 func (c *collector) setGoal() {
 	size, live := c.read()
-	c.goal = max(minHeap*c.percent/100, size+size*c.percent/100)
+	c.goal = max(c.least, size+size*c.percent/100)
 	debug.SetGCPercent(int(200 * c.goal / max(live, runtimeMinHeap)))
 }

@@ -210,3 +210,11 @@ func TestCollectingInRealTime(t *testing.T) {
 		})
 	}
 }
+
+func TestTheReserveRespectsGOGCAndAMemoryLimit(t *testing.T) {
+	for _, c := range []struct{ gogc, limitMiB, wantMiB uint64 }{{100, 1024, 80}, {400, 4096, 80}, {50, 1024, 40}, {100, 96, 24}} {
+		if got := leastGoal(c.gogc, c.limitMiB<<20) >> 20; got != c.wantMiB {
+			t.Errorf("%+v: %d MiB", c, got)
+		}
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -24,10 +23,8 @@ const roomyLimit = 512 << 20
 func LockProgram() (bytes uint64, err error) { return lockProgram(os.DirFS("/")) }
 
 func lockProgram(root fs.FS) (bytes uint64, err error) {
-	for _, text := range cgroupFiles(root, "memory", "memory.max", "memory.high", "memory.limit_in_bytes") {
-		if limit, err := strconv.ParseUint(text, 10, 64); err == nil && limit < roomyLimit {
-			return 0, fmt.Errorf("the memory limit of %d MiB is below %d MiB", limit>>20, roomyLimit>>20)
-		}
+	if limit := memoryLimit(root); limit < roomyLimit {
+		return 0, fmt.Errorf("the memory limit of %d MiB is below %d MiB", limit>>20, roomyLimit>>20)
 	}
 	mappings, err := programMappings(root)
 	if err != nil {
