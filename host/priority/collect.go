@@ -17,6 +17,9 @@ const (
 	// Heartbeats allocate 2 MB a second, and on a busy host a collection takes as long as a lease of --timing fast.
 	minHeap        = 20 * runtimeMinHeap
 	runtimeMinHeap = 4 << 20
+	// smallHeap and tolerantLease allow a collection in real time. It takes about a millisecond for each live MB.
+	smallHeap     = 32 << 20
+	tolerantLease = 100 * time.Millisecond
 )
 
 // gogc is the GOGC value that disableGC replaced. It is negative if collection was off already.
@@ -32,12 +35,15 @@ func disableGC() {
 // process runs in real time. The collector and its sweepers wait for other threads by spinning (runtime.suspendG,
 // runtime.GC, runtime.bgsweep). A spinning real-time thread never yields to a lower priority, and to an equal one only
 // after 100 ms (sched_rr_timeslice_ms). Two of them keep both CPUs of a small host from the thread that they wait for:
-// stalls of 150 ms were seen. So all threads run at the same nice level during a collection, where the kernel gives
-// each a turn within milliseconds.
+// stalls of 150 ms were seen. So a collection runs in one of two ways:
+//
+//   - All threads run in real time, but on one P, so that none spins for another. The election then shares that P in
+//     turns of up to 10 ms, which needs a small heap and a tolerant lease.
+//   - Otherwise all threads run at nice -20. On an overcommitted host, that can take seconds.
 //
 // Collect does not restore GOGC when it returns, because the process is about to exit. The runtime would collect
 // immediately, in real time: a stopping gateway was seen to starve its heir on the same CPUs for a second.
-func Collect(ctx context.Context) {
+func Collect(ctx context.Context, lease time.Duration) {
 	if !inRealTime.Load() || gogc < 0 {
 		return
 	}
@@ -51,7 +57,7 @@ func Collect(ctx context.Context) {
 			case <-ctx.Done():
 				return
 			case <-time.After(max(soonestCheck, time.Duration(c.room()/fastestGrowth)*time.Millisecond)):
-				c.collectIfDue()
+				c.collectIfDue(lease)
 			}
 		}
 	})
@@ -98,32 +104,39 @@ func (c *collector) room() uint64 {
 // Otherwise heartbeats would take them from the kernel one by one, and wait for each on a host that is short of memory.
 func (c *collector) reserve() {
 	const chunk = 8 << 10 // a page of the runtime, so that it also allocates as many span records as small objects need
-	whileAllNice(func() {
+	whileAll(niced, func() {
 		for range c.room() / chunk {
 			reserved = make([]byte, chunk)
 			reserved[0] = 1
 			reserved[chunk-1] = 1
 		}
-		c.collect()
+		c.collect(1)
 	})
 }
 
 // reserved makes the chunks of reserve escape to the heap.
 var reserved []byte
 
-func (c *collector) collectIfDue() {
-	if c.room() == 0 {
-		whileAllNice(c.collect)
+func (c *collector) collectIfDue(lease time.Duration) {
+	if size, live := c.read(); size >= c.goal {
+		level, procs := collection(live, lease)
+		whileAll(level, func() { c.collect(procs) })
 	}
 }
 
-func (c *collector) collect() {
+// collection returns the class and the number of Ps for a collection. See Collect.
+func collection(live uint64, lease time.Duration) (level class, procs int) {
+	if live <= smallHeap && lease >= tolerantLease {
+		return realtime, 1
+	}
+	return niced, runtime.GOMAXPROCS(0) - realTimeProcs // each P gets a worker, which competes with the election
+}
+
+func (c *collector) collect(procs int) {
 	done := make(chan struct{})
 	go func() { // a goroutine that is locked to a thread would switch threads at every step of the collection
 		defer close(done)
-		procs := runtime.GOMAXPROCS(0)
-		runtime.GOMAXPROCS(procs - realTimeProcs) // each P would get a worker, which competes with the election
-		defer runtime.GOMAXPROCS(procs)
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(procs))
 		runtime.GC()
 		c.setGoal()
 	}()

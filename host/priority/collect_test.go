@@ -9,6 +9,7 @@ import (
 	"runtime/metrics"
 	"slices"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -28,9 +29,9 @@ func collectChild() string {
 		return fmt.Sprintf("the runtime collected %d times at the start", o-own)
 	}
 	c := newCollector(gogc)
-	for range 1024 { // 1 GB: by its own pace the runtime would collect each 4 MB
+	for i := range 1024 { // 1 GB: by its own pace the runtime would collect each 4 MB
 		garbage = make([]byte, 1<<20)
-		c.collectIfDue()
+		c.collectIfDue(time.Duration(i/512) * tolerantLease) // in both ways
 	}
 	if f, o := cycles(); f-forced < 8 || f-forced > 17 || o != own {
 		return fmt.Sprintf("it collected %d times, the runtime %d times", f-forced, o-own)
@@ -40,7 +41,16 @@ func collectChild() string {
 	}
 	said := ""
 	Ordinary(func() {
-		whileAllNice(func() { said += classes(niced) })
+		for _, level := range []class{niced, realtime} {
+			var m Mutex
+			m.Lock()
+			whileAll(level, func() {
+				m.Unlock() // a Mutex must neither lower nor raise a thread now
+				m.Lock()
+				said += classes(level)
+				m.Unlock()
+			})
+		}
 		if c, err := classOf(0); err != nil || c != ordinary {
 			said += fmt.Sprintf("it is at %v afterwards, %v; ", c, err)
 		}
@@ -56,7 +66,7 @@ func collectChild() string {
 	if err := set(os.Getpid(), niced); err != nil {
 		return err.Error()
 	}
-	whileAllNice(func() {})
+	whileAll(niced, func() {})
 	if said == "fine" {
 		said = afterwards()
 	}
@@ -70,7 +80,7 @@ func classes(level class) (said string) {
 		return err.Error()
 	}
 	for _, tid := range tids {
-		if c, err := classOf(tid); err == nil && c != level && tid != exempt.sysmon {
+		if c, err := classOf(tid); err == nil && c != level {
 			said += fmt.Sprintf("a thread is at %v, not %v; ", c, level)
 		}
 	}
@@ -112,7 +122,7 @@ func endedChild() string {
 	}
 	over, end := context.WithCancel(context.Background())
 	end()
-	Collect(over)
+	Collect(over, tolerantLease)
 	_, before := cycles()
 	for range 96 { // 6 MB: by its own pace it would at 4
 		garbage = make([]byte, 64<<10)
@@ -215,6 +225,18 @@ func TestTheReserveRespectsGOGCAndAMemoryLimit(t *testing.T) {
 	for _, c := range []struct{ gogc, limitMiB, wantMiB uint64 }{{100, 1024, 80}, {400, 4096, 80}, {50, 1024, 40}, {100, 96, 24}} {
 		if got := leastGoal(c.gogc, c.limitMiB<<20) >> 20; got != c.wantMiB {
 			t.Errorf("%+v: %d MiB", c, got)
+		}
+	}
+}
+
+func TestOnlyASmallHeapWithATolerantLeaseIsCollectedInRealTime(t *testing.T) {
+	for _, c := range []struct {
+		liveMiB uint64
+		lease   time.Duration
+		want    class
+	}{{8, 100 * time.Millisecond, realtime}, {8, 30 * time.Millisecond, niced}, {100, time.Second, niced}} {
+		if level, procs := collection(c.liveMiB<<20, c.lease); level != c.want || (level == realtime && procs != 1) {
+			t.Errorf("%+v: %v on %d Ps", c, level, procs)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// Mutex is for data that the election shares with ordinary threads. Such a thread runs at nice -20 while it holds the
+// Mutex is for data that the election shares with ordinary threads. Such a thread has the election's class while it holds the
 // lock or waits for it (a priority ceiling). At normal priority, the process's other threads could keep it from the CPU
 // for longer than a lease, and the election would wait as long.
 //
@@ -14,21 +14,24 @@ import (
 type Mutex struct {
 	mu      sync.Mutex
 	waiting atomic.Int32
-	lifted  bool // Lock has raised the holder's thread
+	lifted  bool  // Lock has raised the holder's thread
+	before  class // of that thread
 }
 
 // Lock locks m.
 func (m *Mutex) Lock() {
-	lifted := isRaised.Load() && lift()
+	before, lifted := lift()
 	m.waiting.Add(1)
 	m.mu.Lock()
 	m.waiting.Add(-1)
 	m.lifted = lifted
+	m.before = before
 }
 
 // Unlock unlocks m.
 func (m *Mutex) Unlock() {
 	lifted := m.lifted
+	before := m.before
 	m.mu.Unlock()
 	if !lifted {
 		return
@@ -36,16 +39,25 @@ func (m *Mutex) Unlock() {
 	if m.waiting.Load() > 0 {
 		runtime.Gosched() // the next holder is queued on this thread's Go processor
 	}
-	_ = set(0, ordinary)
+	if !levelled.Load() { // otherwise whileAll restores the class
+		_ = set(0, before)
+	}
 	runtime.UnlockOSThread()
 }
 
-// lift raises the calling thread if it has normal priority. The goroutine then stays locked to that thread.
-func lift() bool {
+// lift raises the calling thread if its class is below the election's. The goroutine then stays locked to that thread.
+func lift() (before class, lifted bool) {
+	if !isRaised.Load() || levelled.Load() {
+		return before, false
+	}
+	ceiling := niced
+	if inRealTime.Load() {
+		ceiling = realtime
+	}
 	runtime.LockOSThread()
-	if c, err := classOf(0); err == nil && c == ordinary && set(0, niced) == nil {
-		return true
+	if c, err := classOf(0); err == nil && ceiling.before(c) && set(0, ceiling) == nil {
+		return c, true
 	}
 	runtime.UnlockOSThread()
-	return false
+	return before, false
 }

@@ -48,7 +48,7 @@ func TestMutexRaisesOnlyAnOrdinaryHolder(t *testing.T) {
 		ceiling, process class
 	}{
 		"nice":       {Nice, niced, niced},
-		"real time":  {RealTime, niced, realtime},
+		"real time":  {RealTime, realtime, realtime},
 		"not raised": {"", ordinary, ordinary},
 	} {
 		t.Run(name, func(t *testing.T) {

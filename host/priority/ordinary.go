@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -128,19 +129,35 @@ func Relax() (tid int) {
 	return tid
 }
 
-// whileAllNice runs do with every thread of a real-time process at nice -20, and then restores the threads' classes. It
-// leaves sysmon alone, and ignores changes that the kernel refuses.
-func whileAllNice(do func()) {
+// levelled is true while whileAll runs its function.
+var levelled atomic.Bool
+
+// whileAll runs do with every thread of a real-time process in one class, and then restores the threads' classes. It
+// ignores changes that the kernel refuses.
+func whileAll(level class, do func()) {
 	exempt.mu.Lock()
 	defer exempt.mu.Unlock()
-	// Change every thread: those that sysmon has created since the last time inherited its class.
-	defer func() { _ = setAll(realtime, exempt.classes) }()
-	_ = setAll(niced, exempt.classes)
-	for tid, c := range exempt.classes {
-		if tid != exempt.sysmon {
-			_ = setAlone(tid, niced)
-			defer func() { _ = set(tid, c) }()
+	_ = setAlone(0, level) // first, so that no half-done change waits for a CPU
+	levelled.Store(true)
+	_ = setAll(level, exempt.classes)
+	for tid := range exempt.classes {
+		if tid == exempt.sysmon {
+			_ = set(tid, level)
+		} else {
+			_ = setAlone(tid, level)
 		}
 	}
 	do()
+	levelled.Store(false)
+	_ = setAll(realtime, exempt.classes) // also the threads that sysmon has created since the last time
+	self := unix.Gettid()
+	for tid, c := range exempt.classes {
+		if tid != self {
+			_ = set(tid, c)
+		}
+	}
+	Relax() // real time has reset sysmon's timer slack
+	if c, is := exempt.classes[self]; is {
+		_ = set(self, c)
+	}
 }
