@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/e2e/witness"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/host"
@@ -45,8 +46,8 @@ type pauseRun struct {
 	cells  []string
 	// lostAgain counts the datagrams that auto promises to deliver.
 	lostAgain int
-	// lostPercent is the loss in the latest row.
-	lostPercent float64
+	// sent has the datagrams of the latest row.
+	sent lab.Timeline
 }
 
 // pauses counts the datagrams that are lost while healthy gateways are paused, overloaded or short of memory.
@@ -138,7 +139,7 @@ func (r *pauseRun) lostIn(title string, fault func() error) (int, error) {
 	err = fault()
 	sent := echo.Stop()
 	r.record(title, fmt.Sprintf("%d of %d", sent.Lost(), len(sent.Exchanges)))
-	r.lostPercent = 100 * float64(sent.Lost()) / float64(len(sent.Exchanges))
+	r.sent = sent
 	return sent.Lost(), err
 }
 
@@ -206,7 +207,11 @@ func (r *pauseRun) withoutSpare(ctx context.Context) error {
 
 func (r *pauseRun) overload(ctx context.Context) error {
 	_, sallyport := r.side.(*ours)
-	_, err := r.lostIn(fmt.Sprintf("%d busy loops for %v", overloadLoops, overloadLasts), func() error {
+	saw, err := witness.Start()
+	if err != nil {
+		return err
+	}
+	lost, err := r.lostIn(fmt.Sprintf("%d busy loops for %v", overloadLoops, overloadLasts), func() error {
 		stop, err := spin(overloadLoops, overloadLasts, 0)
 		if err != nil {
 			return err
@@ -220,9 +225,26 @@ func (r *pauseRun) overload(ctx context.Context) error {
 		return err
 	})
 	if err == nil && r.peer.name == "realtime" {
-		verdict("realtime, percentage of datagrams lost beside busy loops", r.lostPercent, 0.1, r.lostPercent < 0.1, "%.2f")
+		stalled := lostInStalls(r.sent, saw.Standstills())
+		percent := 100 * float64(lost-stalled) / float64(len(r.sent.Exchanges))
+		verdict(fmt.Sprintf("realtime, percentage of datagrams lost beside busy loops, without %d in stalls of the machine", stalled), percent, 0.1, percent < 0.1, "%.2f")
 	}
-	return err
+	return errors.Join(err, saw.Stop())
+}
+
+// lostInStalls counts the lost datagrams that were sent during a stall of a whole CPU, or in the election after it. No
+// priority helps against the hypervisor. A stall must be long enough to cost the lease.
+func lostInStalls(sent lab.Timeline, stalls []witness.Standstill) (lost int) {
+	lease := election.Profiles[election.Auto].Lease
+	for _, e := range sent.Exchanges {
+		covers := func(s witness.Standstill) bool {
+			return s.Took() > lease/2 && e.Sent.After(s.From) && e.Sent.Before(s.To.Add(lease/2))
+		}
+		if e.Answered.IsZero() && slices.ContainsFunc(stalls, covers) {
+			lost++
+		}
+	}
+	return lost
 }
 
 // misjudgesOverload returns an error if all gateways have barred themselves, or if one takes another for a foreign program.
