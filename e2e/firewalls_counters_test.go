@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,7 +35,7 @@ func TestEachMixtureOfReleasesHasOnlyItsOwnCounters(t *testing.T) {
 					}
 				}
 			}
-			if problems := append(w.status(lab.Agent, 1).Problems, w.status(lab.Gateway, 1).Problems...); len(problems) > 0 {
+			if problems := slices.Concat(w.status(lab.Agent, 1).Problems, w.status(lab.Gateway, 1).Problems); len(problems) > 0 {
 				return fmt.Errorf("with the old programs %v, the problems are %v", isOld, problems)
 			}
 			return nil
