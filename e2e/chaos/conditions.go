@@ -51,6 +51,9 @@ type observed struct {
 	lost          time.Time
 	droppingSince time.Time // zero if the last connection was answered
 	ready         metav1.Condition
+	// doubted is when the route was first seen Ready after unreadyWithin. The next connection decides, because the
+	// gateways can see the end of a fault before a connection has tried it.
+	doubted time.Time
 }
 
 // watchConditions starts an API server for the gateways. Call it before they start.
@@ -99,8 +102,12 @@ func (c *conditions) try(pod string, partner netip.Addr) {
 		if err == nil || (route == "pool" && c.workerFails.Load()) {
 			o.answered = time.Now()
 			o.droppingSince = time.Time{}
+			o.doubted = time.Time{}
 		} else if o.droppingSince.IsZero() && began.After(o.answered) {
 			o.droppingSince = began
+		}
+		if !o.doubted.IsZero() && began.After(o.doubted) {
+			c.failed = cmp.Or(c.failed, violated("EgressRoute %s was Ready at %s, but has dropped all traffic since %s", route, clock(o.doubted), clock(o.droppingSince)))
 		}
 	}
 }
@@ -126,7 +133,7 @@ func (c *conditions) judge(ctx context.Context) error {
 		}
 		o.ready = *ready
 		if ready.Status == metav1.ConditionTrue && dropping > unreadyWithin {
-			err = errors.Join(err, violated("EgressRoute %s is Ready, but has dropped all traffic since %s", r.Name, clock(o.droppingSince)))
+			o.doubted = cmp.Or(o.doubted, time.Now())
 		}
 		if ready.Reason == report.TrafficDropped && asked.Sub(o.lost) > readyWithin {
 			err = errors.Join(err, violated("EgressRoute %s has carried all traffic since %s, but says: %s", r.Name, clock(o.lost), ready.Message))
