@@ -83,7 +83,7 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, trouble
 	// Reflector.Run has one backoff for refused connections and for lists. A restarted API server needs a new list, which
 	// would wait for the longest delay once more.
 	_ = backoff.DelayWithReset(clock.RealClock{}, 2*time.Minute).Until(ctx, true, true, func(ctx context.Context) (bool, error) {
-		if err := reflector.ListAndWatchWithContext(ctx); err != nil {
+		if err := reflector.ListAndWatchWithContext(ctx); err != nil && ctx.Err() == nil {
 			cache.DefaultWatchErrorHandler(ctx, reflector, err)
 		}
 		return false, nil
