@@ -166,11 +166,15 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 	if !needed {
 		return found
 	}
-	var counters []netfilter.Pending
-	if table, err := w.counting(ctx, ipv6); err == nil && !w.spared.Load() { // keep reports a failure
-		counters, _ = w.applier.Pending(ctx, table, nil)
+	found = append(found, accepts.Pending(ctx, ipv6, vips...)...)
+	if w.spared.Load() {
+		return found
 	}
-	return slices.Concat(found, accepts.Pending(ctx, ipv6, vips...), counters)
+	if table, err := w.counting(ctx, ipv6); err == nil { // keep reports a failure
+		counters, _ := w.applier.Pending(ctx, table, nil)
+		found = append(found, counters...)
+	}
+	return found
 }
 
 // forget stops checking a family that needs no accept rules.
