@@ -47,15 +47,22 @@ func (p *idler) begin() (end func() error, _ error) {
 	}, nil
 }
 
-// idlers returns the processes to measure. It leaves the first node without a selected pod.
+// idlers returns the processes to measure. It leaves the gateways' nodes without a selected pod.
 func (w *world) idlers(suffix string) ([]*idler, error) {
+	for _, j := range w.Options.GatewayNodes {
+		if err := w.Annotate(pod(j), ""); err != nil {
+			return nil, err
+		}
+	}
 	at := func(p place) func() (int, error) { return func() (int, error) { return w.node(p) } }
 	return []*idler{
 		{world: w, title: "holder" + suffix, role: lab.Gateway, node: at(holderNode)},
 		{world: w, title: "standby" + suffix, role: lab.Gateway, node: at(standbyNode)},
 		{world: w, title: "agent" + suffix, role: lab.Agent, node: at(agentOnly)},
-		{world: w, title: "agent without a selected pod" + suffix, role: lab.Agent, node: func() (int, error) { return 1, nil }},
-	}, w.Annotate(pod(1), "")
+		{world: w, title: "agent without a selected pod" + suffix, role: lab.Agent, node: at(standbyNode)},
+		// Each renewal of the fence is an nftables event, which wakes this agent.
+		{world: w, title: "the same on the holder's node" + suffix, role: lab.Agent, node: at(holderNode)},
+	}, nil
 }
 
 // idleVIPs compares the CPU time of three gateways with thirty VIPs and with one.
