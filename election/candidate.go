@@ -83,6 +83,10 @@ func (c *contest) onRefuse(now time.Duration, e Entry) {
 	case c.stage == bidding && e.Wait == 0 && e.Term >= own:
 		c.giveUp(now)
 		c.standAt = now + c.m.jitter(c.m.cfg.Timing.Spread/4)
+	case c.stage == canvassing && known == 0 && e.Term > 0 && c.waitForFilled() > 0:
+		// This member has missed an election, so the voter may have the connections of that term's holder.
+		c.giveUp(now)
+		c.standAt = now + c.stagger() + c.waitForFilled()
 	case c.stage == canvassing:
 		again := now + c.m.cfg.Timing.Spread/32 + c.m.jitter(c.m.cfg.Timing.Spread/8)
 		if e.Wait > 0 {
@@ -123,5 +127,9 @@ func (c *contest) stagger() time.Duration {
 		rank += c.m.cfg.Replicas
 	}
 	spread := c.m.cfg.Timing.Spread
-	return time.Duration(rank)*spread + 1 + c.m.jitter(spread/4) + c.waitForFilled(gone)
+	wait := time.Duration(rank)*spread + 1 + c.m.jitter(spread/4)
+	if gone != "" {
+		wait += c.waitForFilled()
+	}
+	return wait
 }

@@ -18,10 +18,10 @@ func (m *Machine) Filled(now time.Duration, vip string) Ready {
 	return m.flush()
 }
 
-// waitForFilled returns how long this member lets the others go first, after the predecessor has gone. Without a
-// predecessor, no member is known to have connections.
-func (c *contest) waitForFilled(predecessor string) time.Duration {
-	if !c.m.cfg.Replicates || c.filled || predecessor == "" {
+// waitForFilled returns how long this member lets the others go first. Call it only if the VIP has had a holder, or an
+// election that this member missed. Otherwise no member is known to have connections.
+func (c *contest) waitForFilled() time.Duration {
+	if !c.m.cfg.Replicates || c.filled {
 		return 0
 	}
 	return emptyWait + time.Duration(2*c.m.cfg.Replicas)*c.m.cfg.Timing.Spread

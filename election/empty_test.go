@@ -33,3 +33,33 @@ func TestAMemberWithoutTheConnectionsStandsLast(t *testing.T) {
 		}
 	}
 }
+
+// The member that returns has never heard the holder, whose lease ended with the quorum.
+func TestAMemberThatRestoresTheQuorumStandsLast(t *testing.T) {
+	for seed := range uint64(100) {
+		w, holder := calm(t, seed)
+		standbys := w.standbys(holder)
+		lost := standbys[:len(standbys)/2+1]
+		returning := lost[0]
+		loseQuorum := func() {
+			for _, n := range lost {
+				n.kill(true)
+			}
+			w.run(3*w.timing.Lease + w.upTo(w.timing.Lease))
+		}
+		loseQuorum()
+		w.faults = faults{late: 0.5, lateBy: w.timing.Heartbeat / 2} // without delays, the others are ahead by one message
+		returning.restartEmpty()
+		if now := w.holders(vip); len(now) != 1 || now[0] == returning {
+			t.Fatalf("seed %d: no member with the connections holds the VIP\n%s", seed, w.report())
+		}
+
+		loseQuorum()
+		for _, n := range append(standbys[len(lost):], holder) {
+			n.do(func(m *Machine, now time.Duration) Ready { return m.SetEligible(now, vip, false, "no carrier") })
+		}
+		returning.restartEmpty()
+		w.run(emptyWait)
+		w.heldBy(t, returning, "while the others may not stand")
+	}
+}
