@@ -23,6 +23,8 @@ import (
 type Client struct {
 	// Problems returns what an agent reports to the holder. It is nil on a gateway.
 	Problems func() []cluster.Problem
+	// Standby is a gateway's name in the election. It is empty on an agent.
+	Standby string
 	// StandIns returns new clients for the VIPs whose holders may resolve the names while this VIP has none. It may be nil.
 	StandIns func() []*Client
 
@@ -67,6 +69,9 @@ func (c *Client) poll(ctx context.Context) (*names.Book, error) {
 	if c.tag != "" {
 		header.Set("If-None-Match", c.tag)
 		header.Set(changesHeader, "1")
+	}
+	if c.Standby != "" {
+		header.Set(standbyHeader, url.QueryEscape(c.Standby))
 	}
 	if c.Problems != nil {
 		header.Set(reportHeader, encodeReport(c.Problems()))

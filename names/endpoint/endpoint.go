@@ -10,8 +10,10 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -56,6 +58,8 @@ type Server struct {
 	Heard func(vip, agent netip.Addr, report Report)
 	// HasNames reports whether this endpoint serves a VIP's book now. It may be nil, which means always.
 	HasNames func(vip netip.Addr) bool
+	// Standbys returns the names of the gateways that may succeed this one. It may be nil.
+	Standbys func() []string
 	// Arrived returns once the traffic of a new pod is admitted. from is the address of the node that reports it.
 	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
 	Nodes   Nodes
@@ -63,6 +67,7 @@ type Server struct {
 
 	waiting  *places.Places
 	editions editions
+	copies   sync.Map // by VIP
 }
 
 // Run serves the VIP's names at the address that moves with it, until the context ends. It can listen before the host
@@ -132,14 +137,23 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
 	defer cancel()
+	tag := r.Header.Get("If-None-Match")
+	known, _ := strconv.ParseUint(strings.Trim(tag, `"`), 16, 64) // any other tag gets the whole book
+	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))
 	for {
 		book, version, news := s.InForce(vip)
-		if known := r.Header.Get("If-None-Match"); known != tagOf(version) {
+		if standby != "" && s.Standbys != nil && known <= version { // a later version is another holder's
+			s.copiesOf(vip).acknowledge(standby, known)
+		}
+		if tag != tagOf(version) {
 			var since uint64
 			if r.Header.Get(changesHeader) != "" {
-				since, _ = strconv.ParseUint(strings.Trim(known, `"`), 16, 64) // any other tag gets the whole book
+				since = known
 			}
 			parts, version := s.editions.encode(vip, book, version, since)
+			if r.UserAgent() == Agent && s.Standbys != nil {
+				s.copiesOf(vip).await(version)
+			}
 			w.Header().Set("Content-Type", "application/json")
 			w.Header().Set("ETag", tagOf(version))
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(readTimeout))
