@@ -160,7 +160,7 @@ func newDNSCase(r *rand.Rand, server *quirkyServer, id, host string) dnsCase {
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
 // exchangeDNS returns the response's bytes.
-func (w *world) exchangeDNS(pod string, c dnsCase) (wire []byte, err error) {
+func (w *world) exchangeDNS(pod string, c dnsCase, timeout time.Duration) (wire []byte, err error) {
 	query := new(dns.Msg).SetQuestion(c.name+".", c.kind)
 	if query.Id = 1; c.udpSize > 0 {
 		query.SetEdns0(c.udpSize, false)
@@ -178,7 +178,7 @@ func (w *world) exchangeDNS(pod string, c dnsCase) (wire []byte, err error) {
 	}
 	defer conn.Close()
 	conn.UDPSize = dns.MaxMsgSize
-	_ = conn.SetDeadline(time.Now().Add(heldAtMost))
+	_ = conn.SetDeadline(time.Now().Add(timeout))
 	if err := conn.WriteMsg(query); err != nil {
 		return nil, err
 	}
@@ -188,11 +188,11 @@ func (w *world) exchangeDNS(pod string, c dnsCase) (wire []byte, err error) {
 // compareDNS resolves a name in a selected and an unselected pod, and returns how their responses differ. The selected
 // pod then connects to addresses that it got: the partner must see the VIP.
 func (w *world) compareDNS(c dnsCase) error {
-	direct, err := w.exchangeDNS(unselected(1), c)
+	direct, err := w.exchangeDNS(unselected(1), c, heldAtMost)
 	if err != nil {
 		return fmt.Errorf("the unselected pod: %w", err)
 	}
-	through, err := w.exchangeDNS(c.pod, c)
+	through, err := w.exchangeDNS(c.pod, c, heldAtMost)
 	var want, got dns.Msg
 	if err := errors.Join(err, want.Unpack(direct), got.Unpack(through)); err != nil {
 		return err

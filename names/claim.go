@@ -39,6 +39,11 @@ type Answer struct {
 	TTL     uint32       // in seconds
 }
 
+// LookupError is the holder's reason why DNS gave it no address for a name.
+type LookupError string
+
+func (e LookupError) Error() string { return string(e) }
+
 // Claim is what a DNS response for a pod says about a name. A pod can choose its DNS server, so a claim adds nothing to
 // a book. It only makes the holder look the name up.
 type Claim struct {

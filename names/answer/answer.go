@@ -29,7 +29,8 @@ type Names interface {
 	Steered(vip netip.Addr, name string) *names.Name
 	// LeadingTo returns the names whose CNAME chain has the target.
 	LeadingTo(target string) []string
-	// Confirm has the VIP's holder look a name up, and returns when the result is steered.
+	// Confirm has the VIP's holder look a name up, and returns when the result is steered. Any error other than a
+	// names.LookupError means that the result is unknown.
 	Confirm(ctx context.Context, vip netip.Addr, claim names.Claim) error
 }
 
@@ -109,9 +110,10 @@ type inspection struct {
 	known bool // the pod is in the view
 	from  source
 
-	failed error // why the holder did not confirm a claim
-	late   bool  // the time for that was over
-	unsafe bool
+	failed     error // why the holder did not confirm a claim
+	late       bool  // the time for that was over
+	unanswered bool  // the result of a claim is unknown
+	unsafe     bool
 }
 
 // match is a route's host, and the name that it matches.
@@ -213,6 +215,7 @@ func (c *inspection) confirm(ctx context.Context, claims []claimAt) {
 	for _, claim := range claims {
 		if err := c.names.Confirm(ctx, claim.vip, claim.Claim); err != nil {
 			c.failed, c.late = errors.Join(c.failed, err), ctx.Err() != nil
+			c.unanswered = c.unanswered || !errors.As(err, new(names.LookupError))
 		}
 	}
 }

@@ -2,7 +2,6 @@ package answer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -54,7 +53,7 @@ func (h *holder) Confirm(_ context.Context, _ netip.Addr, c names.Claim) error {
 		answer.Addrs = append(answer.Addrs, netip.MustParseAddr(text))
 	}
 	if len(answer.Addrs) == 0 {
-		return errors.New("NXDOMAIN")
+		return names.LookupError("NXDOMAIN")
 	}
 	h.Add(c.Name, "", answer, time.Now())
 	return nil
@@ -151,6 +150,7 @@ func TestVerdicts(t *testing.T) {
 			"NOERROR CNAME 203.0.113.3/9", "eu.pay.example"},
 		{"only a CNAME", dualStack, "eu.pay.example AAAA; eu.pay.example 9 CNAME edge.eu.cdn.example", "unchanged", "eu.pay.example"},
 		{"only a CNAME that the holder lacks", dualStack, "eu.pay.example AAAA; eu.pay.example 9 CNAME x.example", "NOERROR", "eu.pay.example"},
+		{"a CNAME of a name without addresses", fourOnly, "key.pay.example CNAME; key.pay.example 9 CNAME x.example", "unchanged", "key.pay.example"},
 		{"a signed TTL of a week", fourOnly, api + " A; " + api + " 604800 A 203.0.113.1; " + api + signature, "NOERROR 203.0.113.1/43200 RRSIG", api},
 		{"signed IPv6 without a VIP", fourOnly, api + " AAAA; " + api + " 9 AAAA 2001:db8:5::1; " + api + strings.Replace(signature, " A ", " AAAA ", 1), "unchanged", api},
 		{"records out of order", fourOnly, "bank.svc A; eu.pay.example 9 A 203.0.113.3; bank.svc 9 CNAME eu.pay.example", "unchanged", "eu.pay.example"},
@@ -323,6 +323,28 @@ func TestAResponseThatTheHolderLeavesWaitingIsLate(t *testing.T) {
 		verdict := in.Inspect(t.Context(), fourOnly, clusterDNS, message(t, "eu.pay.example A; eu.pay.example 9 A 203.0.113.3"))
 		if got := describe(t, verdict); got != "SERVFAIL (required)" || !verdict.Late || time.Since(began) != holdTimeout {
 			t.Errorf("%s after %v, late: %t", got, time.Since(began), verdict.Late)
+		}
+	})
+}
+
+func TestNoTargetPassesWhileTheHolderIsAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct{ kind, rest, want string }{
+			{"CNAME", "", "SERVFAIL (required)"},
+			{"A", "", "SERVFAIL (required)"},
+			{"A", "; TC", "SERVFAIL (required)"},
+			{"A", "; x.example 9 A 198.18.0.9", "unchanged"}, // within the route's cidr
+			{"AAAA", "", "NOERROR (required)"},               // musl would fail the whole lookup for a SERVFAIL
+			{"AAAA", "; x.example 9 AAAA 2001:db8::9", "NOERROR (required)"},
+			{"TXT", "; x.example 9 TXT x", "NOERROR TXT (required)"},
+			{"HTTPS", "; x.example 9 HTTPS 1 . alpn=h2", "NOERROR HTTPS (required)"},
+		} {
+			in, h, _ := inspector()
+			in.names = awayHolder{h}
+			response := "eu.pay.example " + c.kind + "; eu.pay.example 9 CNAME x.example" + c.rest
+			if got := describe(t, in.Inspect(t.Context(), fourOnly, clusterDNS, message(t, response))); got != c.want {
+				t.Errorf("%s: the pod gets %s, want %s", response, got, c.want)
+			}
 		}
 	})
 }

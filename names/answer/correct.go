@@ -93,8 +93,19 @@ func (c *inspection) correct(set *addressSet) {
 func (c *inspection) hideUnknownTargets(set *addressSet) {
 	m := set.matches[0]
 	record := c.names.Steered(m.route.VIP(), m.name)
-	if len(record.Current(names.BothFamilies)) == 0 || record.HasTargets(m.chain[1:]) {
+	if record.HasTargets(m.chain[1:]) {
 		return
+	}
+	if len(record.Current(names.BothFamilies)) == 0 {
+		// The chain stays if the name has no address, like that of a DKIM key, or if the route's cidr covers the address.
+		if !c.unanswered || slices.ContainsFunc(set.addrs, c.steered(set.matches)) {
+			return
+		}
+		c.unsafe = true
+		if kind := c.Question[0].Qtype; kind == dns.TypeCNAME || kind == dns.TypeA {
+			c.fail() // an empty answer would keep the resolver from asking again
+			return
+		}
 	}
 	for _, name := range m.chain[:len(m.chain)-1] {
 		c.edit(name, dns.TypeCNAME, func(dns.RR) dns.RR { return nil })

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -98,7 +97,7 @@ func (s *Store) Confirm(ctx context.Context, vip netip.Addr, claim names.Claim, 
 		record, err := s.claim(ctx, vip, claim, holder)
 		switch {
 		case err == nil && record != nil && record.Trouble != "":
-			return errors.New(record.Trouble)
+			return names.LookupError(record.Trouble)
 		case err == nil:
 			return nil
 		}
