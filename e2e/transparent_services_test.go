@@ -421,6 +421,7 @@ callbacks: [{from: [0.0.0.0/0, "::/0"], ports: [{port: %d, endPort: 65535}, {pro
 	var generation int64
 	ports, port := map[string]*atomic.Uint32{}, 0
 	for batch := range slices.Chunk(seeds(t), servicesAtATime) {
+		t.Log("seeds from", batch[0]) // checks ends a run that is silent for long
 		var runs []*serviceRun
 		for _, seed := range batch {
 			runs, port = append(runs, w.newServiceRun(seed, uint16(firstCalledPort+port%20000), ports)), port+1

@@ -105,6 +105,7 @@ func compareBystanders(t *testing.T, r reserved, o lab.Options) {
 		all = all[:len(upkeeps)]
 	}
 	for _, seed := range all {
+		t.Log("seed", seed) // checks ends a run that is silent for long
 		if tw.compare(seed, drawScene(seed, r), r, outcomes); t.Failed() {
 			t.Fatalf("to repeat: %s=%d go test -run '^%s$' ./e2e", seedsVariable, seed, t.Name())
 		}
