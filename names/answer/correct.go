@@ -96,16 +96,15 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 	if record.HasTargets(m.chain[1:]) {
 		return
 	}
-	if len(record.Current(names.BothFamilies)) == 0 {
-		// The chain stays if the name has no address, like that of a DKIM key, or if the route's cidr covers the address.
-		if !c.unanswered || slices.ContainsFunc(set.addrs, c.steered(set.matches)) {
-			return
-		}
-		c.unsafe = true
-		if kind := c.Question[0].Qtype; kind == dns.TypeCNAME || kind == dns.TypeA {
-			c.fail() // an empty answer would keep the resolver from asking again
-			return
-		}
+	// The chain stays if the name has no address, like that of a DKIM key, or if the route's cidr covers the address.
+	unresolved := len(record.Current(names.BothFamilies)) == 0
+	if unresolved && (!c.unanswered || slices.ContainsFunc(set.addrs, c.steered(set.matches))) {
+		return
+	}
+	c.unsafe = true
+	if kind := c.Question[0].Qtype; unresolved && (kind == dns.TypeCNAME || kind == dns.TypeA) {
+		c.fail() // an empty answer would keep the resolver from asking again
+		return
 	}
 	for _, name := range m.chain[:len(m.chain)-1] {
 		c.edit(name, dns.TypeCNAME, func(dns.RR) dns.RR { return nil })
