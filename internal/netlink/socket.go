@@ -58,6 +58,15 @@ func (s *Socket) call(f func() error) (err error) {
 	return err
 }
 
+// InterfaceName returns the name of an interface in the socket's namespace. Unlike RTM_GETLINK, the ioctl does not wait
+// for the RTNL, which all namespaces share.
+func (s *Socket) InterfaceName(index int) (string, error) {
+	var request unix.Ifreq
+	request.SetUint32(uint32(index))
+	err := s.call(func() error { return unix.IoctlIfreq(s.fd, unix.SIOCGIFNAME, &request) })
+	return request.Name(), err
+}
+
 // Send sends messages as one datagram, and enlarges the send buffer if they need it.
 func (s *Socket) Send(messages []byte) error {
 	return s.call(func() error {

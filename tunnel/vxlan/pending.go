@@ -62,11 +62,11 @@ func (a *Applier) Lookup(to netip.Addr, mark uint32) (tunnel.Lookup, error) {
 		return tunnel.Lookup{}, fmt.Errorf("look up the route to %s with fwmark %#x: the kernel returned none", to, mark)
 	}
 	e := decodeRoute(answer)
-	l, err := a.conn.link("", e.oif)
+	device, err := a.conn.InterfaceName(e.oif)
 	if err != nil {
 		return tunnel.Lookup{}, fmt.Errorf("read interface %d: %w", e.oif, err)
 	}
-	return tunnel.Lookup{Device: l.name, Table: e.table, Remote: e.remote}, nil
+	return tunnel.Lookup{Device: device, Table: e.table, Remote: e.remote}, nil
 }
 
 // MTU returns the MTU of the interface by which this host reaches the address.
