@@ -38,18 +38,17 @@ func TestASuccessorHasTheAddressThatAPodWasJustGiven(t *testing.T) {
 			return slices.ContainsFunc(w.status(lab.Gateway, heir).Names, func(e names.Entry) bool { return e.Host == name })
 		})
 	}
-	const deaf = " INPUT -p tcp --sport 7966 -j DROP"
 	resolveNewName()
 	heirCatchesUp()
-	w.sh(lab.NodeName(heir), "iptables -I"+deaf)
+	w.sh(lab.NodeName(heir), "iptables -I"+dropHoldersReplies)
 	if took := resolveNewName(); took < patience {
 		t.Fatalf("after %v, the pod has an address that the heir lacks", took)
 	}
-	w.sh(lab.NodeName(heir), "iptables -D"+deaf)
+	w.sh(lab.NodeName(heir), "iptables -D"+dropHoldersReplies)
 	heirCatchesUp()
 
 	await.True(t, "a name resolves without a timeout", func() bool { return resolveNewName() < patience })
-	w.sh(lab.NodeName(heir), "iptables -I"+deaf)
+	w.sh(lab.NodeName(heir), "iptables -I"+dropHoldersReplies)
 	w.await(func() error {
 		_, err := w.handOver(holder, "--to", lab.NodeName(heir))
 		return err

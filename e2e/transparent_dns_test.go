@@ -281,9 +281,12 @@ func (c dnsCase) excuse(want, got *dns.Msg) (excused []difference) {
 	if want.Truncated && len(addressesIn(want)) == 0 {
 		edit(filledTruncation, got, of(dns.TypeA, dns.TypeAAAA))
 	}
-	// The host still has the addresses of an earlier case, and the holder cannot resolve its new target.
+	// The holder cannot resolve the target. The host may still have the addresses of an earlier case.
 	if unresolvable := c.quirk == missing || c.quirk == failing || c.quirk == refusing; unresolvable && c.kind == dns.TypeCNAME && len(got.Answer) == 0 {
 		edit(rotatedAddresses, want, of(dns.TypeCNAME))
+		if c.quirk != missing && got.Rcode == dns.RcodeServerFailure { // the name is new, and may have addresses
+			want.Rcode = got.Rcode
+		}
 	}
 	if c.kind == dns.TypeHTTPS && len(addressesIn(got)) == 0 {
 		edit(serviceBindings, want, of(dns.TypeHTTPS))

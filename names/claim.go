@@ -1,8 +1,10 @@
 package names
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -39,10 +41,30 @@ type Answer struct {
 	TTL     uint32       // in seconds
 }
 
-// LookupError is the holder's reason why DNS gave it no address for a name.
+// LookupError says that the holder's DNS server has reported no address for a name.
 type LookupError string
 
 func (e LookupError) Error() string { return string(e) }
+
+// hasNoAddress marks a LookupError in a record's Trouble. The holders of earlier releases send the same words.
+const hasNoAddress = " has no address for "
+
+// NoAddress returns the error for a server's NXDOMAIN or empty answer.
+func NoAddress(server netip.Addr, name string) error {
+	return LookupError(server.String() + hasNoAddress + name)
+}
+
+// Err returns the record's Trouble as an error, or nil. A server that failed or stayed silent gives no LookupError,
+// because the name may have addresses. n may be nil.
+func (n *Name) Err() error {
+	switch {
+	case n == nil || n.Trouble == "":
+		return nil
+	case strings.Contains(n.Trouble, hasNoAddress):
+		return LookupError(n.Trouble)
+	}
+	return errors.New(n.Trouble)
+}
 
 // Claim is what a DNS response for a pod says about a name. A pod can choose its DNS server, so a claim adds nothing to
 // a book. It only makes the holder look the name up.

@@ -59,7 +59,8 @@ func (in *Inspector) Learn(routes []cluster.Route, plan cluster.Plan, known []ne
 type Verdict struct {
 	// Replacement is the response to deliver instead, if there is one.
 	Replacement []byte
-	// Unsafe means that the response has an address that is not steered, and must not be delivered as it is.
+	// Unsafe means that the response must not be delivered as it is. It has an address that is not steered, or a CNAME
+	// target that the holder has not found.
 	Unsafe bool
 	// Late means that the replacement is a SERVFAIL only because the holder did not answer in time. It is better to drop
 	// such a response if the resolver will ask again.

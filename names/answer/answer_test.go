@@ -332,7 +332,7 @@ func TestNoTargetPassesWhileTheHolderIsAway(t *testing.T) {
 		for _, c := range []struct{ kind, rest, want string }{
 			{"CNAME", "", "SERVFAIL (required)"},
 			{"A", "", "SERVFAIL (required)"},
-			{"A", "; TC", "SERVFAIL (required)"},
+			{"A", "; TC", "NOERROR (required)"},              // by TCP, the address may turn out to be within the cidr
 			{"A", "; x.example 9 A 198.18.0.9", "unchanged"}, // within the route's cidr
 			{"AAAA", "", "NOERROR (required)"},               // musl would fail the whole lookup for a SERVFAIL
 			{"AAAA", "; x.example 9 AAAA 2001:db8::9", "NOERROR (required)"},

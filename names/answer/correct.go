@@ -102,7 +102,7 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 		return
 	}
 	c.unsafe = true
-	if kind := c.Question[0].Qtype; unresolved && (kind == dns.TypeCNAME || kind == dns.TypeA) {
+	if kind := c.Question[0].Qtype; unresolved && !c.Truncated && (kind == dns.TypeCNAME || kind == dns.TypeA) {
 		c.fail() // an empty answer would keep the resolver from asking again
 		return
 	}

@@ -79,7 +79,7 @@ func (r Resolver) records(ctx context.Context, name string, kind uint16) (out re
 		out.err, out.unanswered = err, true
 		return out
 	case answer.Rcode != dns.RcodeSuccess:
-		out.err = fmt.Errorf("%s has no address for %s (%s)", server, name, dns.RcodeToString[answer.Rcode])
+		out.err = fmt.Errorf("%w (%s)", names.NoAddress(server, name), dns.RcodeToString[answer.Rcode])
 		return out
 	}
 	out.TTL = math.MaxUint32
@@ -92,7 +92,7 @@ func (r Resolver) records(ctx context.Context, name string, kind uint16) (out re
 		}
 	}
 	if len(out.Addrs) == 0 {
-		out.err = fmt.Errorf("%s has no address for %s", server, name)
+		out.err = names.NoAddress(server, name)
 	}
 	return out
 }

@@ -95,11 +95,8 @@ func (s *Store) Confirm(ctx context.Context, vip netip.Addr, claim names.Claim, 
 			return err
 		}
 		record, err := s.claim(ctx, vip, claim, holder)
-		switch {
-		case err == nil && record != nil && record.Trouble != "":
-			return names.LookupError(record.Trouble)
-		case err == nil:
-			return nil
+		if err == nil {
+			return record.Err()
 		}
 		select {
 		case <-ctx.Done():

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -126,7 +127,9 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 		answer := new(dns.Msg).SetReply(q)
 		if name := q.Question[0].Name; name == "none.pay.example." {
 			answer.Rcode = dns.RcodeNameError
-		} else if q.Question[0].Qtype == dns.TypeA {
+		} else if name == "failing.pay.example." {
+			answer.Rcode = dns.RcodeServerFailure
+		} else if q.Question[0].Qtype == dns.TypeA && name != "empty.pay.example." {
 			answer.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 5}, A: partner.AsSlice()}}
 		}
 		_ = w.WriteMsg(answer)
@@ -216,6 +219,11 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	}
 	if err := follower.Confirm(ctx, vip, names.Claim{Name: "none.pay.example"}, client); err == nil || !strings.Contains(err.Error(), "NXDOMAIN") {
 		t.Errorf("a name that does not exist: %v", err)
+	}
+	for name, reported := range map[string]bool{"none.pay.example": true, "empty.pay.example": true, "failing.pay.example": false} {
+		if err := follower.Confirm(ctx, vip, names.Claim{Name: name}, client); err == nil || errors.As(err, new(names.LookupError)) != reported {
+			t.Errorf("%s: %T %v; want a LookupError: %t", name, err, err, reported)
+		}
 	}
 	for name, want := range map[string]int{"eu2.pay.example": http.StatusNoContent, "none.pay.example": http.StatusNotFound, "a.b.pay.example": http.StatusNotFound} {
 		response, err := http.Get("http://" + at.String() + "/names?name=" + name)
