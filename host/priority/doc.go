@@ -12,6 +12,9 @@
 // likeliest in a gateway's first seconds. Real time does not prevent it: the runtime's own locks have no priority ceiling,
 // and all threads run at nice -20 during some garbage collections (see Collect).
 //
+// The garbage collector spins while it waits for such a thread (runtime.suspendG). With a single busy CPU on Linux 6.1,
+// that spinning can take most of the CPU for seconds.
+//
 // With --timing fast, a heartbeat that is 7 to 10 ms late can close the fence for a moment, and packets are dropped.
 // Another program's conntrack dump can cause that delay.
 package priority
