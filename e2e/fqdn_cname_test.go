@@ -34,13 +34,13 @@ func TestAPodLearnsNoCNAMETargetThatTheHolderCannotConfirm(t *testing.T) {
 			return response
 		}
 
-		w.sh(outage.host, "iptables -I"+outage.rule)
+		w.sh(outage.host, "iptables -I%s", outage.rule)
 		if response := ask(); response.Rcode != dns.RcodeServerFailure {
 			query.name, query.kind = target, dns.TypeA
 			t.Fatalf("the pod got %v, want SERVFAIL; it follows the record: %v", response.Answer, w.compareDNS(query))
 		}
 
-		w.sh(outage.host, "iptables -D"+outage.rule)
+		w.sh(outage.host, "iptables -D%s", outage.rule)
 		await.True(t, "the pod gets the CNAME record", func() bool { return len(ask().Answer) > 0 })
 		w.must(w.compareDNS(query))
 	}
