@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/e2e/await"
 )
@@ -51,6 +53,10 @@ func TestAMissingDefinitionIsNamedAndItsInstallationIsSeen(t *testing.T) {
 	api.addNode(t, 1)
 	kubectl(t, "", "delete", "crd", v1alpha1.Plural+"."+v1alpha1.Group)
 	t.Cleanup(func() { must(t, install(context.WithoutCancel(t.Context()))) })
+	// The API server serves the resource until its own informer has seen the deletion, which kubectl does not wait for.
+	await.True(t, "the resource is gone", func() bool {
+		return apierrors.IsNotFound(api.Get().AbsPath("/apis", v1alpha1.Group, v1alpha1.Version, v1alpha1.Plural).Do(t.Context()).Error())
+	})
 	v := watch(t, server.Kubeconfig, "n1")
 	await.True(t, "the problem", func() bool {
 		message, is := v.problem("API resource " + v1alpha1.Plural)
