@@ -125,9 +125,10 @@ func breaksCommand() *cobra.Command {
 	}
 }
 
-// copyTree copies what git knows of the working tree.
+// copyTree copies what git knows of the working tree. The copy shares the history, from which tests build the releases.
 func copyTree(to string) error {
-	c := exec.Command("sh", "-c", `git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -cf - | tar -xf - -C "$0" && git -C "$0" init -q`, to)
+	c := exec.Command("sh", "-c", `git clone -q --shared --no-checkout . "$0" &&
+		git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -cf - | tar -xf - -C "$0"`, to)
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("copy the tree: %w: %s", err, out)
 	}
