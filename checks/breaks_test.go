@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"os/exec"
 	"testing"
 )
 
@@ -45,21 +44,12 @@ func TestABreakSurvivesChangedContext(t *testing.T) {
 // Without the history, a test that needs a release's program skips, and finds no break.
 func TestTheCopyHasTheWorkingTreeAndTheHistory(t *testing.T) {
 	t.Chdir(t.TempDir())
-	copied := t.TempDir()
-	shell := func(script string) string {
-		t.Helper()
-		out, err := exec.Command("sh", "-ec", script, copied).CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s: %v: %s", script, err, out)
-		}
-		return string(out)
-	}
-	shell(`git init -q; echo released > f; git add f
-		git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm release; echo edited > f`)
-	if err := copyTree(copied); err != nil {
+	t.Setenv("COPY", t.TempDir())
+	sh(t, `git init -q && echo released > f && git add f &&
+		git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm release && echo edited > f`)
+	if err := copyTree(os.Getenv("COPY")); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := shell(`cat "$0/f"; git -C "$0" show "$(git rev-parse HEAD):f"`), "edited\nreleased\n"; got != want {
-		t.Errorf("the file and its committed version are %q, want %q", got, want)
-	}
+	sh(t, `test "$(cat "$COPY/f")" = edited`)
+	sh(t, `test "$(git -C "$COPY" show "$(git rev-parse HEAD):f")" = released`)
 }
