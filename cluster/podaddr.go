@@ -169,7 +169,8 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 				plan.Routes[r].Pods++
 			}
 		}
-		if !end.IsValid() {
+		hasVIP := func(route int) bool { return len(addrsOfFamily(first.addr.Is6(), plan.Routes[route].VIPs)) > 0 }
+		if !end.IsValid() && slices.ContainsFunc(routes, hasVIP) { // a family without a VIP needs no tunnel
 			s.reportNoTunnelEnd(first, nodes)
 		}
 	}

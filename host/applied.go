@@ -14,17 +14,22 @@ type Applied struct {
 
 	mu   sync.Mutex
 	last Apply
+	// harm has the last run's error for each family that it concerns. finished is true if that run did all of its steps.
+	harm     FamilyErrors
+	finished bool
 }
 
 // NewApplied returns an empty record.
 func NewApplied(metrics *Metrics) *Applied {
-	return &Applied{metrics: metrics, first: make(chan struct{})}
+	never := errors.New("no rules have been applied yet: no cluster state has been loaded from --source")
+	return &Applied{metrics: metrics, first: make(chan struct{}), harm: FamilyErrors{Four: never, Six: never}}
 }
 
-// First returns a channel that is closed when the first run has succeeded.
+// First returns a channel that is closed when the first run has done all of its steps.
 func (a *Applied) First() <-chan struct{} { return a.first }
 
-// Run calls apply once and records the result. first reports whether this is the first run that succeeded.
+// Run calls apply once and records the result. An apply has done all of its steps if it returns nil, or FamilyErrors that
+// are not wrapped. first reports whether this is the first run that did.
 func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (first bool, err error) {
 	begin := time.Now()
 	err = apply(ctx)
@@ -37,13 +42,17 @@ func (a *Applied) Run(ctx context.Context, apply func(context.Context) error) (f
 	if err != nil {
 		a.last.Errors++
 		a.last.Error = err.Error()
+	}
+	a.harm, a.finished = err.(FamilyErrors) //nolint:errorlint // an error that wraps them has stopped the apply
+	if a.finished = a.finished || err == nil; !a.finished {
+		a.harm = FamilyErrors{Four: err, Six: err}
 		return false, err
 	}
 	if first = !a.last.Done; first {
 		close(a.first)
 	}
 	a.last.Done = true
-	return first, nil
+	return first, err
 }
 
 // Last returns the result of the last run.
@@ -53,13 +62,26 @@ func (a *Applied) Last() Apply {
 	return a.last
 }
 
-// Ready returns an error before the first run, and whenever the last run failed.
+// Ready returns an error before the first run, and whenever the last run had any error.
 func (a *Applied) Ready() error {
-	switch last := a.Last(); {
-	case last.Error != "":
-		return errors.New(last.Error)
-	case !last.Done:
-		return errors.New("no rules have been applied yet: no cluster state has been loaded from --source")
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.finished {
+		return a.harm.Err()
 	}
-	return nil
+	return a.harm.Four
+}
+
+// Finished reports whether the last run has done all of its steps, perhaps with an error of one family.
+func (a *Applied) Finished() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.finished
+}
+
+// Harm is Ready for the traffic of one address family.
+func (a *Applied) Harm(v6 bool) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.harm.Of(v6)
 }

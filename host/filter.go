@@ -81,29 +81,37 @@ func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilt
 	return nil
 }
 
+// rejection is the error of a table that the kernel has not taken.
+type rejection struct {
+	error
+	open bool // the table is the agent's, and nothing replaces it
+}
+
+func (r rejection) Unwrap() error { return r.error }
+
 // failClosed keeps selected pods from using the node's IP while the kernel refuses the agent's table. It returns the
 // refusal, with its consequence for the pods.
 func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table netfilter.Table, refusal error) error {
 	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(refusal, nft.ErrNotPermitted) {
-		return refusal
+		return rejection{refusal, f.table == steer.TableName}
 	}
 	f.noFallback[table.IPv6] = false
-	consequence := f.block(ctx, routes, table) // first, because the probes of Explain take time
-	return fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence)
+	consequence, closed := f.block(ctx, routes, table) // first, because the probes of Explain take time
+	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, refusal), consequence), !closed}
 }
 
 // block installs the best substitute for the agent's table that the kernel takes, and says what that means for pods.
-func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) string {
+func (f *Filter) block(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, closed bool) {
 	cfg := f.wall.accepts.Tunnel
 	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
 		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, nil, nil)) // if the routes stay, they only block more
-		return "selected pods' connections that are not steered yet are rejected"
+		return "selected pods' connections that are not steered yet are rejected", true
 	}
 	sources, destinations := steer.Blocked(table)
 	if err := routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, sources, destinations)); err != nil {
-		return "selected pods may use the node's IP as their source: " + err.Error()
+		return "selected pods may use the node's IP as their source: " + err.Error(), false
 	}
-	return "the routes' destinations are blocked by prohibit routes"
+	return "the routes' destinations are blocked by prohibit routes", true
 }
 
 // Explain adds to an error of nftables the kernel options that are missing, if that may be its cause.

@@ -32,12 +32,12 @@ func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	return errors.Join(refused, a.applyDirect(ctx, p))
 }
 
-// Mend applies the plans of ApplyRoutes again of which Watch has reported a loss.
-func (a *Applier) Mend(ctx context.Context) (err error) {
+// Mend applies a family's plans of ApplyRoutes again of which Watch has reported a loss.
+func (a *Applier) Mend(ctx context.Context, v6 bool) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, p := range a.direct {
-		if p.damaged {
+		if p.damaged && p.IPv6 == v6 {
 			err = errors.Join(err, a.applyDirect(ctx, p))
 		}
 	}

@@ -133,7 +133,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		}
 		await.True(t, "an event leads to the repair after "+lines[0], func() bool {
 			reported := moved.Load() || len(told) > 0
-			return reported && a.Mend(ctx) == nil && lacking() == 0
+			return reported && a.Mend(ctx, false) == nil && a.Mend(ctx, true) == nil && lacking() == 0
 		})
 		for len(told) > 0 {
 			await.From(t, told)
