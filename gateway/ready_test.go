@@ -104,3 +104,35 @@ func TestABadRolloutStopsAtTheFirstGateway(t *testing.T) {
 		}
 	}
 }
+
+func TestOneVIPWithoutAHolderMakesAtMostOneGatewayUnready(t *testing.T) {
+	all, alone := []string{"a", "b", "c"}, []string{"a"}
+	held := election.Status{VIP: "192.0.2.10", Holder: "b", Role: election.Standby}
+	barred := election.Status{VIP: "192.0.2.11", Role: election.Ineligible, Why: "eth1: no carrier"}
+	added := barred
+	added.Partial = true
+	elects := election.Status{VIP: "192.0.2.11", Role: election.Candidate}
+	for name, test := range map[string]struct {
+		states   []election.Status
+		voters   []string
+		wasReady bool
+		want     string
+	}{
+		"a tenant's switch fails":                 {[]election.Status{held, barred}, all, true, "<nil>"},
+		"a restart meanwhile":                     {[]election.Status{held, barred}, all, false, "<nil>"},
+		"the first gateway with a wrong new VIP":  {[]election.Status{held, added}, all, true, "<nil>"},
+		"the second gateway with a wrong new VIP": {[]election.Status{held, added}, all, false, "cannot hold it: eth1: no carrier"},
+		"a failover of one VIP":                   {[]election.Status{held, elects}, all, true, "<nil>"},
+		"the first election":                      {[]election.Status{held, elects}, all, false, "the election is in progress"},
+		"no VIP has a holder":                     {[]election.Status{barred}, all, true, "cannot hold it"},
+		"no quorum":                               {[]election.Status{held, barred}, alone, true, "1 of the 2 voters"},
+	} {
+		for i := range test.states {
+			test.states[i].Recent = test.voters
+			test.states[i].Quorum = 2
+		}
+		if got := fmt.Sprint(awaitedHolder(test.states, test.wasReady)); !strings.Contains(got, test.want) {
+			t.Errorf("%s: readiness is %s, want %s", name, got, test.want)
+		}
+	}
+}

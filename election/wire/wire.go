@@ -74,8 +74,8 @@ func check(msg election.Message) error {
 		return fmt.Errorf("%d VIPs", len(msg.VIPs))
 	case msg.Of < 0 || msg.Of > MaxSize:
 		return fmt.Errorf("%d VIPs in all", msg.Of)
-	case len(msg.Own) > election.MaxVIPs:
-		return fmt.Errorf("%d VIPs that are its host's own", len(msg.Own))
+	case max(len(msg.Own), len(msg.Floating)) > election.MaxVIPs:
+		return fmt.Errorf("%d VIPs that are its host's own", len(msg.Own)+len(msg.Floating))
 	case len(msg.Entries) > election.MaxEntries:
 		return fmt.Errorf("%d entries", len(msg.Entries))
 	}
@@ -84,7 +84,7 @@ func check(msg election.Message) error {
 			return fmt.Errorf("voter's name has %d bytes", len(id))
 		}
 	}
-	for _, vips := range [...][]string{msg.VIPs, msg.Own} {
+	for _, vips := range [...][]string{msg.VIPs, msg.Own, msg.Floating} {
 		if i := slices.IndexFunc(vips, func(vip string) bool { return !isName(vip) }); i >= 0 {
 			return fmt.Errorf("VIP has %d bytes", len(vips[i]))
 		}

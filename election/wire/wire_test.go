@@ -30,6 +30,7 @@ func TestRoundTrip(t *testing.T) {
 		msg.Leaving = rapid.Bool().Draw(t, "leaving")
 		msg.Of = rapid.IntRange(0, 1000).Draw(t, "of")
 		msg.Own = rapid.SampledFrom([][]string{nil, {"192.0.2.10"}}).Draw(t, "own")
+		msg.Floating = rapid.SampledFrom([][]string{nil, {"192.0.2.11"}}).Draw(t, "floating")
 		msg.Timing.Drift = rapid.Float64Range(0, 0.1).Draw(t, "drift")
 		msg.Entries[0].Term = rapid.Uint64Max(election.MaxTerm).Draw(t, "term")
 		msg.Entries[0].Sent = time.Duration(rapid.Int64Min(0).Draw(t, "sent"))

@@ -28,7 +28,7 @@ func (h *Host) Own(addrs []netip.Addr) ([]netip.Addr, error) {
 	var own []netip.Addr
 	numbered := map[onInterface]bool{} // interfaces on which an earlier address of the family was seen
 	for _, a := range all {
-		if a.addr.Is6() && a.addr.IsLinkLocalUnicast() || a.index == lo.Attrs().Index || h.ours(a, addrs) {
+		if a.addr.Is6() && a.addr.IsLinkLocalUnicast() || a.index == lo.Attrs().Index || a.duplicate || h.ours(a, addrs) {
 			continue
 		}
 		of := onInterface{FamilyOf(a.addr), a.index}
@@ -62,7 +62,7 @@ func (h *Host) LeftBehind(addrs []netip.Addr) ([]Left, error) {
 	}
 	var left []Left
 	for _, a := range all {
-		if !slices.Contains(addrs, a.addr) || h.ours(a, addrs) {
+		if !slices.Contains(addrs, a.addr) || a.duplicate || h.ours(a, addrs) {
 			continue
 		}
 		link, err := h.links.LinkByIndex(a.index)

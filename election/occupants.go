@@ -1,0 +1,57 @@
+package election
+
+import (
+	"slices"
+	"time"
+)
+
+// report is a list of addresses that another member's host has. The member repeats it with each hello, and sends none if
+// it is empty.
+type report struct {
+	addrs []string
+	heard time.Duration // when the member last sent it, or came back and may not have sent it yet
+}
+
+// hear takes the list of a message, and reports whether the report has changed.
+func (r *report) hear(now time.Duration, addrs []string, expiry time.Duration) (changed bool) {
+	if len(addrs) > 0 {
+		r.heard = now
+	} else if now-r.heard <= expiry {
+		return false
+	}
+	if changed = !slices.Equal(r.addrs, addrs); changed {
+		r.addrs = slices.Clone(addrs)
+	}
+	return changed
+}
+
+// SetAddresses replaces Config.Own, and sets the addresses that other software has added to this member's host. The next
+// hello tells the other members.
+func (m *Machine) SetAddresses(own, floating []string) {
+	m.cfg.Own = own
+	m.floating = floating
+}
+
+// Occupants returns the members whose hosts have an address as their own, and as a floating one. The caller decides
+// whether a floating address bars a VIP.
+func (m *Machine) Occupants(addr string) (own, floating string) {
+	return m.owner(addr), m.occupant(addr, func(p *member) report { return p.floating })
+}
+
+// owner returns the member whose host has the VIP as its own address, or "" if there is none.
+func (m *Machine) owner(vip string) string {
+	return m.occupant(vip, func(p *member) report { return p.own })
+}
+
+// occupant returns the first member that reports the address. A silent member counts, because its host may still be up.
+func (m *Machine) occupant(addr string, of func(*member) report) (first string) {
+	if !m.members.anyReport {
+		return ""
+	}
+	for id, p := range m.members.known {
+		if slices.Contains(of(p).addrs, addr) && (first == "" || id < first) {
+			first = id
+		}
+	}
+	return first
+}
