@@ -362,3 +362,13 @@ func TestBuildNamesOverlaps(t *testing.T) {
 		})
 	}
 }
+
+// A route with a hostname selects a pod's IPv6 address too, but only to drop its traffic.
+func TestAFamilyWithoutAVIPNeedsNoNodeAddress(t *testing.T) {
+	s := cluster()
+	s.Pods[0].Addrs = append(s.Pods[0].Addrs, addr("fd00::1"))
+	s.Routes[0].Destinations = append(s.Routes[0].Destinations, Destination{Host: "api.partner.example"})
+	if plan, problems := Build(s, nil); len(plan.Of(true).Pods) != 1 || len(problems) > 0 {
+		t.Errorf("the plan has the IPv6 pods %v, and the problems %v", plan.Of(true).Pods, problems)
+	}
+}

@@ -35,15 +35,15 @@ func TestAStandbyIsReadyOnceItFollowed(t *testing.T) {
 	if r.mirror, err = mirror.New(mirror.Config{Name: "a", Keys: [][]byte{make([]byte, 32)}, Ways: []tunnel.Way{{Remote: tunnel.Remote{VIP: one.Addr}}}}, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.followsHolders(machine.Status()); err == nil || !strings.Contains(err.Error(), "the connections of VIP "+name+" are still being replicated from gateway b") {
+	if err := r.followsHolders(machine.Status(), false); err == nil || !strings.Contains(err.Error(), "the connections of VIP "+name+" are still being replicated from gateway b") {
 		t.Errorf("without the connections: %v", err)
 	}
 	r.started = time.Now().Add(-followTimeout)
-	if err := r.followsHolders(machine.Status()); err != nil {
+	if err := r.followsHolders(machine.Status(), false); err != nil {
 		t.Errorf("long after the start: %v", err)
 	}
 	r.started, r.mirror = time.Now(), nil
-	if err := r.followsHolders(machine.Status()); err != nil {
+	if err := r.followsHolders(machine.Status(), false); err != nil {
 		t.Errorf("where connections are not replicated: %v", err)
 	}
 }
