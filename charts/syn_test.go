@@ -21,6 +21,7 @@ func TestBPFTakesWhatItNeedsAndOnlyThen(t *testing.T) {
 		{[]string{"--set", "agent.fastPath=false", "--set", "agent.requestRetry=30ms"}, "[NET_ADMIN NET_RAW BPF]", "[/sys/fs/cgroup]"},
 		{[]string{"--set", "agent.fastPath=false", "-f", chart + "/platforms/cilium.yaml"}, "[NET_ADMIN NET_RAW BPF]", "[/sys/fs/bpf]"},
 		{[]string{"--set", "agent.liftMemlock=true"}, "[NET_ADMIN NET_RAW BPF SYS_RESOURCE]", "[]"},
+		{[]string{"--set", "agent.cni.dacOverride=true"}, "[NET_ADMIN NET_RAW BPF DAC_OVERRIDE]", "[]"},
 		{[]string{"--set", "agent.fastPath=true"}, "[NET_ADMIN NET_RAW BPF]", "[]"},
 	} {
 		agent := find(t, render(t, c.options...), "DaemonSet", "egress-sallyport-agent")

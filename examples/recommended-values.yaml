@@ -1,5 +1,7 @@
 # The recommended Helm values.
 strict: true                   # block a pod instead of letting it use its node's IP
+agent:
+  cni: {dacOverride: true}     # install the CNI plugin in directories that root does not own
 gateway:
   vips:
     - 192.0.2.10-192.0.2.13    # free addresses in the gateway nodes' subnet, outside the DHCP range

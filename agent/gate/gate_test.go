@@ -2,6 +2,8 @@ package gate
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -291,7 +293,7 @@ func TestOffRemovesWhatWasInstalledAndNothingElse(t *testing.T) {
 			t.Error(g.Problems())
 		}
 	})
-	if got := names(t, c.ConfDir) + " " + names(t, c.BinDir); got != "10-cluster.conflist bridge" || read(t, filepath.Join(c.ConfDir, "10-cluster.conflist")) != theirs {
+	if got := names(t, c.ConfDir) + " " + names(t, c.BinDir); got != "10-cluster.conflist bridge "+Plugin || read(t, filepath.Join(c.ConfDir, "10-cluster.conflist")) != theirs {
 		t.Errorf("left: %s", got)
 	}
 	if err := Remove(c.ConfDir, c.BinDir, c.RunDir); err != nil {
@@ -416,5 +418,20 @@ func TestCopiesKeepThePermissionsOfTheirSource(t *testing.T) {
 	})
 	if err := Remove(c.ConfDir, c.BinDir, c.RunDir); err != nil || modeOf(source) != 0o640 {
 		t.Errorf("after the removal, the other software's list has the mode %v: %v", modeOf(source), err)
+	}
+}
+
+// Root may write anywhere, so a missing directory stands in for one of another owner.
+func TestADirectoryThatCannotBeWrittenIsLoggedOnceWithItsFix(t *testing.T) {
+	var log strings.Builder
+	g := New(Config{Node: "n4"}, slog.New(slog.NewTextHandler(&log, nil)))
+	for range 2 {
+		g.setProblem(errors.Join(fs.ErrPermission, writeAtomically("/nonexistent/"+File, 0o600, nil)))
+	}
+	if lines := strings.Count(log.String(), "\n"); lines != 1 {
+		t.Errorf("the log has %d lines:\n%s", lines, log.String())
+	}
+	if message := g.Problems()[0].Message; !strings.Contains(message, "Node n4") || !strings.Contains(message, "agent.cni.dacOverride") {
+		t.Error(message)
 	}
 }

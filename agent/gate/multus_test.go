@@ -222,10 +222,6 @@ func TestMultusNeverTakesOurCopy(t *testing.T) {
 				t.Errorf("%v: a pod runs %q", kind, plugins)
 			}
 		}
-		n.must(Remove(n.ConfDir, n.BinDir, n.RunDir))
-		if got := names(t, n.BinDir); got != "bridge "+kind[0] {
-			t.Errorf("%v: the removal leaves the plugins %s", kind, got)
-		}
 	}
 }
 

@@ -85,7 +85,7 @@ func boots(t *testing.T, cni *cluster.CNI) {
 
 	w.uninstall()
 	for _, j := range w.everyNode() {
-		left, err := w.Run(j, "find", "/etc/cni/net.d", "/opt/cni/bin", "/run", "-maxdepth", "1", "-name", "*sallyport*")
+		left, err := w.Run(j, "find", "/etc/cni/net.d", "/opt/cni/bin", "/run", "-maxdepth", "1", "-name", "*sallyport*", "!", "-path", pluginBinary)
 		w.must(err)
 		if left != "" {
 			t.Errorf("left on n%d:\n%s", j, left)
@@ -96,11 +96,14 @@ func boots(t *testing.T, cni *cluster.CNI) {
 	w.oneHolder()
 }
 
+// pluginBinary stays on a node after an uninstall.
+const pluginBinary = "/opt/cni/bin/sallyport-cni"
+
 // gated awaits that our configuration is in force on node j beside the CNI's own.
 func (w *world) gated(j int) {
 	w.t.Helper()
 	w.await(func() error {
-		files, err := w.Run(j, "ls", "/etc/cni/net.d", "/opt/cni/bin/sallyport-cni", "/run/sallyport/steering")
+		files, err := w.Run(j, "ls", "/etc/cni/net.d", pluginBinary, "/run/sallyport/steering")
 		if err == nil && !strings.Contains(files, "00-00-sallyport.conflist") {
 			err = fmt.Errorf("n%d has only\n%s", j, files)
 		}

@@ -200,7 +200,7 @@ func (w *world) leftNothing(before []lab.HostState, booted int) {
 			} else if d := before[j-1].Diff(after); d != "" {
 				return fmt.Errorf("n%d is not as it was:\n%s", j, d)
 			}
-			left, err := w.Run(j, "find", "/var/lib", "/run", "/etc/cni/net.d", "/opt/cni/bin", "-maxdepth", "1", "-name", "*sallyport*")
+			left, err := w.Run(j, "find", "/var/lib", "/run", "/etc/cni/net.d", "/opt/cni/bin", "-maxdepth", "1", "-name", "*sallyport*", "!", "-path", pluginBinary)
 			if err == nil && left != "" {
 				err = fmt.Errorf("left on n%d:\n%s", j, left)
 			}

@@ -140,7 +140,7 @@ func (w *world) clean(j int) error {
 			return err
 		}
 		for _, e := range entries {
-			if strings.Contains(e.Name(), "sallyport") {
+			if strings.Contains(e.Name(), "sallyport") && filepath.Join(dir, e.Name()) != "opt/cni/bin/sallyport-cni" { // that binary stays
 				left = append(left, filepath.Join("/", dir, e.Name()))
 			}
 		}
