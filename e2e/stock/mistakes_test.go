@@ -20,6 +20,8 @@ type mistake struct {
 	// named are the texts that status must show. atUpgrade replaces them at an upgrade.
 	named, atUpgrade []string
 	correct          func(u *user)
+	// contained is true if the other VIPs work, so that a first install succeeds. An upgrade stops at the second gateway.
+	contained bool
 }
 
 var (
@@ -83,6 +85,14 @@ var helmMistakes = []mistake{
 		make:    func(u *user) { u.edit("192.0.2.1", "192.0.3.1") },
 		named:   []string{"192.0.3.10", "gateway.vips"},
 		correct: func(u *user) { u.edit("192.0.3.1", "192.0.2.1") },
+	},
+	{
+		name:      "the control plane's address as a VIP",
+		make:      func(u *user) { u.edit("  vips:\n", "  vips:\n    - 192.0.2.1\n") },
+		named:     []string{"192.0.2.1 is an address of Node n1"},
+		atUpgrade: []string{"192.0.2.1 is an address of Node n1", "2 of 3 gateways ready", "a fault of another gateway can now cost the quorum"},
+		correct:   func(u *user) { u.edit("    - 192.0.2.1\n", "") },
+		contained: true,
 	},
 	{
 		name:    "a closed gossip port",
@@ -177,7 +187,16 @@ func eachMistake(t *testing.T, table []mistake, try func(*user, mistake)) {
 const impatiently = " --timeout 3s"
 
 func (u *user) atFirstInstall(m mistake) {
-	u.failsWith(m, impatiently)
+	if m.contained {
+		m.make(u)
+		u.run(u.helm + u.createRoute)
+		u.selected()
+		u.deploy(bank)
+		u.works = true
+		u.flows(bank, u.vip)
+	} else {
+		u.failsWith(m, impatiently)
+	}
 	u.statusNames(m.named...)
 	u.goBack(m)
 }
@@ -192,8 +211,12 @@ func (u *user) atUpgrade(m mistake) {
 	}
 	u.statusNames(m.named...)
 	u.flows(bank, u.vip)
-	if now := u.gatewayUIDs(); m.signal == nil && !strings.HasPrefix(now, strings.Join(strings.Fields(before)[:2], " ")) {
-		u.t.Errorf("the bad rollout has gone beyond the first gateway: the pods were %s, and are %s", before, now)
+	spared := strings.Fields(before)[:2]
+	if m.contained {
+		spared = spared[:1]
+	}
+	if now := u.gatewayUIDs(); m.signal == nil && !strings.HasPrefix(now, strings.Join(spared, " ")) {
+		u.t.Errorf("the bad rollout has gone too far: the pods were %s, and are %s", before, now)
 	}
 	u.goBack(m)
 }

@@ -46,6 +46,18 @@ func (r release) lastRevision() (last revision) {
 	return last
 }
 
+// lastWorkingRevision returns the number of the newest successful revision before the last one, or 0.
+func (r release) lastWorkingRevision() (working int) {
+	last := r.lastRevision()
+	for _, secret := range r.Revisions {
+		number, _ := strconv.Atoi(secret.Labels["version"])
+		if secret.Labels["name"] == last.release && number < last.number && slices.Contains([]string{"deployed", "superseded"}, secret.Labels["status"]) {
+			working = max(working, number)
+		}
+	}
+	return working
+}
+
 func (r release) rollback() string {
 	last := r.lastRevision()
 	return fmt.Sprintf("helm -n %s rollback %s %d", r.namespace, last.release, last.number)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -46,7 +47,7 @@ func (r release) findings() []doctor.Finding {
 }
 
 func (r release) causes() []doctor.Finding {
-	return slices.Concat(r.unfinishedUninstall(), r.missingPods("gateway"), r.missingPods("agent"), r.unfinishedUpgrade())
+	return slices.Concat(r.unfinishedUninstall(), r.missingPods("gateway"), r.missingPods("agent"), r.unfinishedUpgrade(), r.stoppedRollout(time.Now()))
 }
 
 func (r release) membersOf(program string) []Member {
@@ -120,6 +121,9 @@ func (r release) missingPods(program string) []doctor.Finding {
 		return nil
 	}
 	found := fmt.Sprintf("no pod exists for %d of %d %ss", missing, expected, program)
+	if scale := r.scaledDown(); program == "gateway" && scale != "" {
+		return finding(doctor.Error, found+", because their StatefulSet was scaled down", "run: "+scale)
+	}
 	if owner, _ := r.workload(program); owner != nil {
 		if why, cure := r.rejection(func(o corev1.ObjectReference) bool { return o.UID == owner.UID }); why != "" {
 			return finding(doctor.Error, found+", because "+why, cure+", and repeat the helm command")

@@ -34,6 +34,12 @@ func TestFindingsOfARelease(t *testing.T) {
 	reject := func(r *release, owner types.UID, second int64, message string) {
 		r.Warnings = append(r.Warnings, corev1.Event{Reason: "FailedCreate", InvolvedObject: corev1.ObjectReference{UID: owner}, LastTimestamp: metav1.Unix(second, 0), Message: message})
 	}
+	rollOut := func(r *release, age time.Duration) {
+		set := appsv1.StatefulSet{ObjectMeta: daemonSet("gateway", 0).ObjectMeta, Spec: appsv1.StatefulSetSpec{Replicas: new(int32(2))}}
+		set.Status.UpdateRevision = "new"
+		r.StatefulSets = []appsv1.StatefulSet{set}
+		r.members = append(r.members, Member{Program: "gateway", Pod: "gw-1", revision: "new", created: time.Now().Add(-age)})
+	}
 	for _, c := range []struct {
 		name   string
 		change func(r *release)
@@ -47,6 +53,21 @@ func TestFindingsOfARelease(t *testing.T) {
 		{"leftover cleanup pods", func(r *release) { r.DaemonSets = append(r.DaemonSets, daemonSet("cleanup", 1)) }, "kubectl -n ns delete daemonset egress-cleanup"},
 		{"an interruption", func(r *release) { record(r, "egress", "11", "pending-rollback") }, "helm -n ns rollback egress 11"},
 		{"voters without pods", func(r *release) { r.members[0].Status.VIPs[0].Replicas = 3 }, "no pod exists for 2 of 3 gateways"},
+		{"a rollout in progress", func(r *release) { rollOut(r, time.Second) }, "[]"},
+		{"a stopped rollout", func(r *release) { rollOut(r, time.Hour) }, "stopped at pod gw-1, so a fault of another gateway can now cost the quorum"},
+		{"a second failed upgrade", func(r *release) {
+			rollOut(r, time.Hour)
+			record(r, "egress", "11", "failed")
+			record(r, "egress", "12", "failed")
+		}, "helm -n ns rollback egress 10"},
+		{"an unready gateway without a rollout", func(r *release) {
+			rollOut(r, time.Hour)
+			r.members[0].revision = "new"
+		}, "[]"},
+		{"kubectl scale", func(r *release) {
+			rollOut(r, 0)
+			r.members[0].Status.VIPs[0].Replicas = 3
+		}, "kubectl -n ns scale statefulset egress-gateway --replicas 3"},
 		{"no agents", func(r *release) { *r = release{members: r.members[:1]} }, "there is no agent"},
 		{"a mount that has failed earlier", func(r *release) { r.Warnings = []corev1.Event{{Reason: "FailedMount", Message: "no secret"}} }, "[]"},
 		{"a missing Secret", func(r *release) {
