@@ -187,7 +187,7 @@ func TestACIDRThatBecomesAHostStaysSteeredWhileDNSIsDown(t *testing.T) {
 // In a rolling upgrade an agent and the holder differ in either way, and each reads the list that the other saved.
 func TestNamesResolveInEveryMixtureWithRelease020(t *testing.T) {
 	t.Parallel()
-	repeats(t, "TestUpgradesFromRelease050BreakNothing", "TestAPartnerByItsName")
+	repeats(t, "TestUpgradesFromRelease060BreakNothing", "TestAPartnerByItsName")
 	old := released.Program(t, "0.2.0")
 	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())
