@@ -12,7 +12,7 @@ import (
 func TestAVIPThatIsAGatewaysOwnAddressLeavesItsHostAlone(t *testing.T) {
 	t.Parallel()
 	own := []netip.Addr{families[0].node(2), families[1].node(2)}
-	w := prepareFor(t, lab.Options{Nodes: 3, GatewayNodes: []int{1, 2, 3}, VIPs: own}, families)
+	w := prepareFor(t, lab.Options{Nodes: 3, GatewayNodes: []int{1, 2, 3}, GatewayArgs: []string{"--vip", own[0].String(), "--vip", own[1].String()}}, families)
 	w.accepts(lab.NodeName(2))
 	for _, j := range w.Options.GatewayNodes {
 		_, errGateway := w.StartGateway(j)
