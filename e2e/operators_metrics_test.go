@@ -245,8 +245,15 @@ func (w *watched) metricsAreThoseOfTheGuide(t *testing.T) {
 			}
 			delete(given, r[1])
 		}
+		for _, name := range []string{"process_resident_memory_bytes", "process_open_fds", "go_goroutines"} {
+			if !given[name] {
+				t.Errorf("no live %s has %s", role, name)
+			}
+		}
 		for name := range given {
-			t.Errorf("a live %s has %s, which is not in %s", role, name, statusPage)
+			if !strings.HasPrefix(name, "process_") && !strings.HasPrefix(name, "go_") {
+				t.Errorf("a live %s has %s, which is not in %s", role, name, statusPage)
+			}
 		}
 	}
 }

@@ -32,7 +32,7 @@ only with --adopt.`,
   sallyport allowlist sync --nodes --kubeconfig nodes.kubeconfig --ipset cluster`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := logger(cmd)
+			log, err := daemonLogger(cmd)
 			if err != nil {
 				return err
 			}

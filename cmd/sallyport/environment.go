@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"unicode"
@@ -131,4 +132,13 @@ func logger(cmd *cobra.Command) (*slog.Logger, error) {
 		log = slog.New(slog.NewJSONHandler(out, options))
 	}
 	return log, nil
+}
+
+// daemonLogger is logger for a command that keeps running. Its first line has the version, for bug reports.
+func daemonLogger(cmd *cobra.Command) (*slog.Logger, error) {
+	log, err := logger(cmd)
+	if err == nil {
+		log.Info("starting", "command", cmd.CommandPath(), "version", version(), "go", runtime.Version(), "arch", runtime.GOARCH)
+	}
+	return log, err
 }

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/signal"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -34,7 +33,7 @@ runs in an unprivileged pod that the route selects, so its connections are SNATe
   curl --proxy http://legacy:PASSWORD@192.0.2.1:3128 https://api.partner.example/`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := logger(cmd)
+			log, err := daemonLogger(cmd)
 			if err != nil {
 				return err
 			}
@@ -60,8 +59,7 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	if err != nil {
 		return err
 	}
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(p.server)
+	registry := host.NewRegistry(p.server)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return p.view.Run(ctx) })
 	g.Go(func() error {
