@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/glance"
 	"github.com/sallyport/sallyport/inspect/survey"
 )
@@ -125,16 +126,24 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 	}
 	printTopPods(t, topPodsOf(o.Gateways))
 	printDropped(t, o.Dropped)
-	var leases strings.Builder
-	for _, g := range o.Gateways {
-		if g.Status != nil {
-			printLease(&leases, g.Pod, g.Status.Lease)
+	var answered []host.Status
+	for _, m := range slices.Concat(o.Gateways, o.Agents) {
+		if m.Status != nil {
+			answered = append(answered, *m.Status)
 		}
 	}
-	printLocks(&leases, o.Gateways)
-	if leases.Len() > 0 {
-		fmt.Fprint(t, "\n", leases.String())
+	if len(answered) == 0 {
+		return
 	}
+	fmt.Fprintln(t)
+	printLastFailover(t, answered, now)
+	printFastPath(t, answered)
+	for _, g := range o.Gateways {
+		if g.Status != nil {
+			printLease(t, g.Pod, g.Status.Lease)
+		}
+	}
+	printLocks(t, o.Gateways)
 }
 
 // printLocks has one line for the gateways whose program is locked, and one for each reason why it is not.

@@ -106,7 +106,7 @@ did not answer, or --preflight could not examine the host.`,
 
 func printDoctor(w io.Writer, r doctor.Report, preflight bool) {
 	for _, f := range glance.Diagnoses(r) {
-		say(w, "%-7s  %-11s  %-8s %s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), f.Object, f.Found)
+		say(w, "%-7s  %-11s  %-8s %s%s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), glance.Tag(string(f.Reason)), f.Object, f.Found)
 		if f.Also != "" {
 			say(w, "%32salso: %s\n", "", f.Also)
 		}

@@ -12,18 +12,18 @@ import (
 // withAgent adds to a gateway's status what is wrong with the agent of its host, which listens at addr. Only that agent
 // sees the leaks and drops of the host's pods.
 func withAgent(ctx context.Context, s host.Status, addr string) host.Status {
-	report := func(message string) {
-		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.Object{Name: "agent on " + s.Node}, Reason: cluster.NoAgent, Message: message})
+	report := func(reason cluster.Reason, message string) {
+		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.Object{Name: "agent on " + s.Node}, Reason: reason, Message: message})
 	}
 	_, agent, err := fetchStatus(ctx, addr)
 	if err != nil {
 		if slices.ContainsFunc(s.Pods, func(p host.Pod) bool { return p.Node == s.Node }) {
-			report("does not answer at " + addr + ", although this host has selected pods: restart it, or pass --http if it listens elsewhere")
+			report(cluster.NoAgent, "does not answer at "+addr+", although this host has selected pods: restart it, or pass --http if it listens elsewhere")
 		}
 		return s
 	}
 	for _, f := range glance.Findings(agent) {
-		report(f.Message)
+		report(cluster.Reason(f.Reason), f.Message)
 	}
 	s.Problems = appendNew(s.Problems, agent.Problems)
 	s.Notes = appendNew(s.Notes, agent.Notes)

@@ -19,11 +19,11 @@ func TestStatusHasTheFaultsOfTheHostsAgent(t *testing.T) {
 		want  string
 	}{
 		"all well":        {func(_, _ *host.Status) {}, wellAlone},
-		"a problem":       {func(_, a *host.Status) { a.Problems = problems }, "1 problem:\n  Node n1: leaks"},
+		"a problem":       {func(_, a *host.Status) { a.Problems = problems }, "1 problem:\n  [Misconfigured] Node n1: leaks"},
 		"one of both":     {func(g, a *host.Status) { g.Problems, a.Problems = problems, problems }, "1 problem:"},
 		"a note":          {func(_, a *host.Status) { a.Notes = problems }, "some pods may use the node's IP"},
-		"no rules":        {func(_, a *host.Status) { a.Apply.Error = "no" }, "agent on n1: the rules could not be applied"},
-		"no agent":        {func(g, a *host.Status) { g.Pods, a.Program = []host.Pod{{Node: "n1"}}, "" }, "agent on n1: does not answer"},
+		"no rules":        {func(_, a *host.Status) { a.Apply.Error = "no" }, "[applied] agent on n1: the rules could not be applied"},
+		"no agent":        {func(g, a *host.Status) { g.Pods, a.Program = []host.Pod{{Node: "n1"}}, "" }, "[NoAgent] agent on n1: does not answer"},
 		"no need for one": {func(g, a *host.Status) { g.Pods, a.Program = []host.Pod{{Node: "n2"}}, "" }, wellAlone},
 	} {
 		gateway := wellGateway()

@@ -159,6 +159,9 @@ func printTables(t io.Writer, s host.Status, now time.Time) {
 		printReplication(t, s.VIPs)
 		printCloud(t, s.VIPs)
 	}
+	fmt.Fprintln(t)
+	printLastFailover(t, []host.Status{s}, now)
+	printFastPath(t, []host.Status{s})
 	printHeader(t, "ROUTE\tVIP\tPODS\tPACKETS\tBYTES", len(s.Routes))
 	for _, r := range s.Routes {
 		if s.Program == "agent" { // only gateways count a route's traffic

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"net/netip"
 	"strings"
 	"testing"
@@ -67,7 +68,7 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 		{"all well", func(*host.Status) {}, wellAlone + "Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST\n"},
 		{"replication is off", func(s *host.Status) { s.VIPs[0].Replication = nil }, wellAlone},
 		{"a refused table", func(s *host.Status) { s.Apply = host.Apply{Error: "table: not supported"} },
-			"1 problem:\n  gateway: the rules could not be applied: table: not supported: fix the cause"},
+			"1 problem:\n  [applied] gateway: the rules could not be applied: table: not supported: fix the cause"},
 		{"the first view", func(s *host.Status) { s.Apply.Done = false }, "gateway: the first rules are still being applied"},
 		{"no view", func(s *host.Status) { s.Live = false }, "gateway: has no cluster state yet"},
 		{"a stale view", func(s *host.Status) { age := 90.0; s.Live, s.ViewAgeSeconds = false, &age }, "gateway: uses its saved cluster state"},
@@ -80,8 +81,8 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 		}, "VIP 192.0.2.10: 2 of 3 gateways are reachable"},
 		{"a partner that does not answer", func(s *host.Status) {
 			s.Notes = []cluster.Problem{{Reason: cluster.OneFamily}, {Object: cluster.KindRoute.Named("payments"), Reason: cluster.Unanswered, Message: "nothing comes back"}}
-		}, "No problems here, but some traffic gets no reply:\nnote: EgressRoute payments: nothing comes back"},
-		{"kube-proxy in its mode ipvs", func(s *host.Status) { s.Notes = doctor.Notes(true, nil, nil) }, "some pods may use the node's IP:\nnote: interface kube-ipvs0"},
+		}, "No problems here, but some traffic gets no reply:\nnote: [Unanswered] EgressRoute payments: nothing comes back"},
+		{"kube-proxy in its mode ipvs", func(s *host.Status) { s.Notes = doctor.Notes(true, nil, nil) }, "some pods may use the node's IP:\nnote: [Misconfigured] interface kube-ipvs0"},
 		{"no standby", func(s *host.Status) { s.VIPs[0].Replication.Standbys = nil }, "VIP 192.0.2.10: no standby has its connections"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -136,5 +137,28 @@ func TestNothingWrongInAClusterStandsBesideNoProblems(t *testing.T) {
 				t.Errorf("want %q:\n%s", c.want, text)
 			}
 		})
+	}
+}
+
+func TestStatusShowsTheFastPathAndTheLastFailover(t *testing.T) {
+	now := time.Now()
+	quiet, holder, late := wellGateway(), wellGateway(), wellGateway()
+	quiet.Started = now.Add(-time.Hour)
+	holder.VIPs[0].Failover = &inspect.Failover{At: now.Add(-time.Minute), From: "gw-1", To: "gw-0", Reason: "no heartbeat for a lease", Seconds: 0.104}
+	holder.FastPath = &host.FastPath{On: true, Share: 0.97, Aside: []host.Aside{{Where: "route audited", Why: "it is audited"}}}
+	late.VIPs[0].Held = false
+	late.VIPs[0].Failover = &inspect.Failover{At: now, From: "gw-1", To: "gw-0", Seconds: 60}
+	const failover = "\nLast failover: VIP 192.0.2.10 from gw-1 to gw-0, 1m0s ago, in 104 ms (no heartbeat for a lease)\n"
+	var out strings.Builder
+	err := errors.Join(printStatus(&out, quiet, now), printStatus(&out, holder, now),
+		printOverview(&out, survey.Overview{Gateways: []survey.Member{{Status: &late}, {Status: &holder}, {Status: &late}}}, false, now))
+	for _, want := range []string{
+		"\nLast failover: none seen in 1h0m0s of uptime\nFast path: off\n",
+		failover + "Fast path: on, for 97% of the packets\n  excludes route audited: it is audited\n",
+		failover + "Fast path: on in 1 of 3 gateways and agents, for 97 to 97% of their packets\n  excludes route audited on n1: it is audited\n",
+	} {
+		if err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("want %q: %v\n%s", want, err, &out)
+		}
 	}
 }

@@ -56,7 +56,9 @@ func (s summary) printAbove(w io.Writer, tables func(io.Writer)) error {
 	}
 	if !allNotes {
 		fmt.Fprintln(&rest, "\nAll notes:")
-		printNotes(&rest, s.notes)
+		for _, n := range glance.Problems(s.notes) {
+			say(&rest, "note: %s\n", n)
+		}
 	}
 	text := top.String() + rest.String()
 	if scrolls(w, text) {
@@ -150,7 +152,7 @@ func clusterProblems(o survey.Overview) (wrong []glance.Fault) {
 			if m.Outside {
 				subject = "outside gateway " + m.Node
 			}
-			wrong = append(wrong, glance.Fault{Subject: subject, Message: m.Problem, Reason: m.Program, Name: m.Pod})
+			wrong = append(wrong, glance.Fault{Subject: subject, Message: m.Problem, Reason: survey.InstallationCheck, Name: m.Pod})
 		}
 		if m.Status != nil {
 			s := *m.Status

@@ -66,7 +66,7 @@ func fwmarkReflect(h Host) []Finding {
 				"is 1, so selected pods do not receive ICMP fragmentation needed errors, and their oversized packets are lost", "set it to 0, the kernel's default, on this node")...)
 		}
 	}
-	return out
+	return because(cluster.Misconfigured, out)
 }
 
 // masquerade finds other programs' chains that translate sources before ours do.
@@ -76,7 +76,7 @@ func masquerade(h Host) []Finding {
 		out = append(out, finding(Warning, cluster.Object{Name: chain}, "applies SNAT before Sallyport does",
 			"give that chain priority 96 or higher: the traffic that it masquerades is not SNATed to the VIP")...)
 	}
-	return out
+	return because(cluster.Misconfigured, out)
 }
 
 var conntrackObject = cluster.Object{Name: "connection tracking"}

@@ -20,7 +20,16 @@ type Fault struct {
 	Name    string `json:"-"`      // stands for the fault in a list
 }
 
-func (f Fault) String() string { return f.Subject + ": " + f.Message }
+func (f Fault) String() string { return Tag(f.Reason) + f.Subject + ": " + f.Message }
+
+// Tag formats a reason for the start of a line, because the manual is indexed by reasons. The end of the line is often
+// a command to copy.
+func Tag(reason string) string {
+	if reason == "" {
+		return ""
+	}
+	return "[" + reason + "] "
+}
 
 // Faults returns everything that is wrong according to one program's status.
 func Faults(s host.Status) []Fault { return append(Findings(s), Problems(s.Problems)...) }

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"io"
+	"net/netip"
+	"time"
+
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect"
+)
+
+// printLastFailover prints the latest change of holder that the gateways among the programs have seen.
+func printLastFailover(w io.Writer, programs []host.Status, now time.Time) {
+	// The holder's record is best: a gateway that was cut off learns of a failover late.
+	records := map[netip.Addr]inspect.VIP{}
+	var watching time.Duration
+	gateways := false
+	for _, s := range programs {
+		if s.Program != "gateway" {
+			continue
+		}
+		gateways = true
+		watching = max(watching, now.Sub(s.Started))
+		for _, v := range s.VIPs {
+			if _, known := records[v.Addr]; v.Failover != nil && (v.Held || !known) {
+				records[v.Addr] = v
+			}
+		}
+	}
+	var last inspect.VIP
+	for _, v := range records {
+		if last.Failover == nil || v.Failover.At.After(last.Failover.At) {
+			last = v
+		}
+	}
+	if f := last.Failover; f != nil {
+		say(w, "Last failover: VIP %s from %s to %s, %v ago, in %.0f ms (%s)\n", last.Addr, f.From, f.To, now.Sub(f.At).Round(time.Second), f.Seconds*1000, f.Reason)
+	} else if gateways {
+		say(w, "Last failover: none seen in %v of uptime\n", watching.Round(time.Second))
+	}
+}

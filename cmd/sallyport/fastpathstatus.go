@@ -1,0 +1,41 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/sallyport/sallyport/host"
+)
+
+// printFastPath says whether the programs use the fast path, for how many of their packets, and what it excludes.
+func printFastPath(w io.Writer, programs []host.Status) {
+	var shares []float64
+	excluded := map[string][]string{} // by reason
+	for _, s := range programs {
+		if s.FastPath == nil {
+			continue
+		}
+		if s.FastPath.On {
+			shares = append(shares, 100*s.FastPath.Share)
+		}
+		for _, a := range s.FastPath.Aside {
+			if len(programs) > 1 {
+				a.Where += " on " + s.Node
+			}
+			excluded[a.Why] = append(excluded[a.Why], a.Where)
+		}
+	}
+	switch {
+	case len(shares) == 0:
+		fmt.Fprintln(w, "Fast path: off")
+	case len(programs) == 1:
+		say(w, "Fast path: on, for %.0f%% of the packets\n", shares[0])
+	default:
+		say(w, "Fast path: on in %d of %d gateways and agents, for %.0f to %.0f%% of their packets\n", len(shares), len(programs), slices.Min(shares), slices.Max(shares))
+	}
+	for _, why := range slices.Sorted(maps.Keys(excluded)) {
+		say(w, "  excludes %s: %s\n", abbreviate(slices.Compact(slices.Sorted(slices.Values(excluded[why])))), why)
+	}
+}
