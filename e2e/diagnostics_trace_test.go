@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -209,6 +210,8 @@ func TestTraceNamesTheFirstThingWrong(t *testing.T) {
 		}
 	})
 	t.Run("probes", func(t *testing.T) { w.probes("203.0.113.9:9873") })
+	t.Run("the partner is always called", func(t *testing.T) { w.probesWithEcho(pod, to, "203.0.113.9:9873") })
+	t.Run("a hostname as the pod resolves it", func(t *testing.T) { w.probesPinnedName(pod) })
 	t.Run("no holder", func(t *testing.T) {
 		w.must(w.CutOutside(holder)) // it is asked from its own node
 		w.names(selected(holder), to, "holder", "no gateway holds 192.0.2.10: n1 reports: ", nil)
@@ -247,21 +250,59 @@ func (w *tracer) probes(to string) {
 		_ = reflector.Wait()
 	}()
 	w.well(selected(sickNode), to)
-	for pod, found := range map[string]string{
-		selected(sickNode):   "the server saw 192.0.2.10, the VIP",
-		unselected(sickNode): "the server saw " + w.NodeIP(sickNode).String(),
-	} {
-		w.await(func() error {
-			r, err := w.trace(pod, to, "--probe", "--netns", w.FullName(pod))
-			if err != nil {
-				return err
-			}
-			if last := r.Steps[len(r.Steps)-1]; last.Name != "probe" || last.Found != found {
-				return errors.New(said(r))
-			}
-			return nil
-		})
-	}
+	w.probed(selected(sickNode), to, "", "probe@outside: the server saw 192.0.2.10, the VIP (")
+	w.probed(unselected(sickNode), to, "selection", "probe@outside: the server saw "+w.NodeIP(sickNode).String()+" (")
+}
+
+// probed waits until a trace with a probe has the text, and the step is the first that is wrong. "" means that none is.
+func (w *tracer) probed(pod, to, step, text string, args ...string) {
+	w.t.Helper()
+	w.await(func() error {
+		r, err := w.trace(pod, to, append([]string{"--probe", "--netns", w.FullName(pod)}, args...)...)
+		if err != nil {
+			return err
+		}
+		wrong := ""
+		if r.First > 0 {
+			wrong = r.Steps[r.First-1].Name
+		}
+		if wrong != step || !strings.Contains(said(r), text) {
+			return fmt.Errorf("want %q: %s", text, said(r))
+		}
+		return nil
+	})
+}
+
+func (w *tracer) probesWithEcho(pod, open, closed string) {
+	w.t.Helper()
+	echo := fmt.Sprintf("--echo-url=http://%s:%d/", lab.PublicAddr, lab.HTTPPort)
+	w.probed(pod, open, "", "saw "+w.NodeIP(sickNode).String()+", which does not count", echo)
+	w.must(w.Manifests.WriteRoute("payments", strings.Replace(traceable, "ports: [", fmt.Sprintf("ports: [{protocol: TCP, port: %d}, ", lab.HTTPPort), 1)))
+	w.probed(pod, open, "", "the echo service saw 192.0.2.10, the VIP", echo)
+	w.probed(pod, closed, "probe", "connection refused", echo)
+	w.must(w.Manifests.WriteRoute("payments", traceable))
+}
+
+// probesPinnedName gives a process of the pod an /etc/hosts of its own, as a container has.
+func (w *tracer) probesPinnedName(pod string) {
+	w.t.Helper()
+	hosts := filepath.Join(w.t.TempDir(), "hosts")
+	w.must(os.WriteFile(hosts, []byte("203.0.113.9 api.bank.example\n203.0.113.7 old.bank.example\n"), 0o644))
+	ns, err := w.Namespace(pod)
+	w.must(err)
+	container := ns.Command("unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && echo && exec cat`, hosts)
+	alive, err := container.StdinPipe()
+	w.must(err)
+	started, err := container.StdoutPipe()
+	w.must(err)
+	w.must(container.Start())
+	defer container.Wait()
+	defer alive.Close()
+	_, err = started.Read(make([]byte, 1))
+	w.must(err)
+	netns := fmt.Sprintf("--netns=/proc/%d/ns/net", container.Process.Pid)
+	w.probed(pod, "api.bank.example:8443", "", "the server saw 192.0.2.10, the VIP", netns)
+	w.probed(pod, "old.bank.example:8443", "destination", "203.0.113.7 is excluded", netns)
 }
 
 // wayIn stands for ssh: `ssh … -W ADDRESS:PORT ssh://HOST` connects to what only the host
@@ -275,7 +316,6 @@ exec ip netns exec "PREFIX-${3#ssh://}" bash --norc -c 'exec 3<>"/dev/tcp/${0%:*
 func TestTraceWalksAcrossHosts(t *testing.T) {
 	t.Parallel()
 	w := start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, GatewayArgs: unhurried})
-	w.seenEventually(selected(2), partner, theVIP)
 	ns, err := w.Namespace("n2")
 	w.must(err)
 	path := t.TempDir()
@@ -283,6 +323,7 @@ func TestTraceWalksAcrossHosts(t *testing.T) {
 	say := func(want string, args ...string) {
 		t.Helper()
 		w.await(func() error {
+			w.seenEventually(selected(2), partner, theVIP) // trace looks for a connection, and conntrack forgets closed ones
 			cmd := ns.Command(binary, args...)
 			cmd.Env = append(os.Environ(), "PATH="+path+":"+os.Getenv("PATH"))
 			out, _ := cmd.CombinedOutput() // what it says is looked at
@@ -300,6 +341,13 @@ func TestTraceWalksAcrossHosts(t *testing.T) {
 	trace("127.0.0.1:9872,ssh://n1", "\nNothing is wrong.\n")
 	trace("ssh://n1,ssh://n2", "\nNothing is wrong.\n")
 	say("gateway on n1", "status", "--http", "ssh://n1")
+	for _, p := range []*lab.Program{w.gateway(1), w.agent(2)} {
+		log, err := os.ReadFile(p.Log)
+		w.must(err)
+		if !regexp.MustCompile(`"msg":"starting","command":"sallyport ` + string(p.Role) + `","version":"\w`).Match(log) {
+			t.Errorf("the %s's log lacks its version:\n%.500s", p.Role, log)
+		}
+	}
 }
 
 // A standby that stops is not yet missed by the election, whose lease is that of wan.

@@ -2,6 +2,7 @@ package host
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 
 	"github.com/sallyport/sallyport/inspect/trace"
@@ -20,5 +21,12 @@ func TestConnectionsThatFareAsFewDoAreTold(t *testing.T) {
 	}
 	if some = sampleConnections(nil); len(some) != 0 {
 		t.Errorf("%+v", some)
+	}
+}
+
+func TestAddressesThatNeverAnsweredComeFirst(t *testing.T) {
+	works, blocked := netip.MustParseAddr("198.18.0.1"), netip.MustParseAddr("198.18.0.2")
+	if got := unansweredFirst(map[netip.Addr]bool{works: true, blocked: false}); !slices.Equal(got, []netip.Addr{blocked, works}) {
+		t.Error(got)
 	}
 }

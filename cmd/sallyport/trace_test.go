@@ -21,3 +21,13 @@ func TestATraceEndsInItsNotes(t *testing.T) {
 		}
 	}
 }
+
+func TestATraceSaysWhatItHasNotSeen(t *testing.T) {
+	for _, step := range []trace.Step{{Verdict: trace.OK}, {Verdict: trace.Note, Cure: "reconnect"}} {
+		var out strings.Builder
+		printTrace(&out, trace.Report{Destination: "203.0.113.9:443 tcp", Asked: true, Steps: []trace.Step{step}, Unseen: "add --probe"})
+		if text := out.String(); !strings.HasSuffix(text, "o working connection was seen: add --probe.\n") || strings.Contains(text, "Nothing is wrong") {
+			t.Error(text)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/host"
@@ -54,6 +55,22 @@ func AddressOf(all []names.Entry, name string) (netip.Addr, error) {
 	case known:
 		return netip.Addr{}, fmt.Errorf("the gateways have no address for %s: sallyport status shows why", name)
 	}
-	return netip.Addr{}, fmt.Errorf("%s is not a known hostname of any EgressRoute: give an IP address, or run sallyport status to list the hostnames; "+
+	return netip.Addr{}, fmt.Errorf("%s is not a known hostname of any EgressRoute: give an IP address, add --probe, or run sallyport status to list the hostnames; "+
 		"a name that matches a wildcard is known only after a selected pod has resolved it", name)
+}
+
+// FirstOf returns the first of the addresses that the name has.
+func FirstOf(all []names.Entry, name string, addrs []netip.Addr) (first netip.Addr, found bool) {
+	has := map[netip.Addr]bool{}
+	for _, e := range all {
+		if e.Host == name {
+			for _, a := range e.Addresses {
+				has[a.Addr] = true
+			}
+		}
+	}
+	if i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return has[a] }); i >= 0 {
+		return addrs[i], true
+	}
+	return first, false
 }

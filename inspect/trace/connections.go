@@ -54,6 +54,7 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 				c.From.Port(), c.As), vip.String(), "another SNAT rule on the gateway's host comes first: sallyport doctor shows the chain")
 		}
 	}
+	w.carried = back && slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && c.As.Addr() == vip })
 	switch n := len(h.Connections); {
 	case n > 0 && answered == 0:
 		w.add(Note, fmt.Sprintf("%d SNATed to %s, none was answered", n, vip), "answers", "check that the partner, and any firewall on the path, allows "+vip.String())

@@ -22,7 +22,9 @@ type Facts struct {
 	Gateways []Gateway
 	// Silent lists the programs that were asked and did not answer.
 	Silent []Silent
-	Probe  *Probe
+	// Probe called the destination, and Echo the service at --echo-url. Each is nil unless the user asked for it.
+	Probe *Probe
+	Echo  *Echo
 }
 
 // Pod as the API server has it.
@@ -65,6 +67,9 @@ type Common struct {
 	Errors []string `json:"errors,omitempty"`
 	// Connections is a sample of the pod's connections to the destination in this host's conntrack table.
 	Connections []Connection `json:"connections,omitempty"`
+	// Contacted lists the addresses to which the pod has connections on the packet's port, first those that have answered
+	// none. Releases up to 0.6.0 do not send it.
+	Contacted []netip.Addr `json:"contacted,omitempty"`
 }
 
 // Refuse adds to Refused the program's problems with its own Node, such as a Node that lacks the address that the
@@ -142,4 +147,13 @@ type Probe struct {
 	Connected bool       `json:"connected"`
 	Seen      netip.Addr `json:"seen,omitzero"` // the source address that the outside saw
 	Error     string     `json:"error,omitempty"`
+	// Address is where a hostname or a URL led. Releases up to 0.6.0 do not report it.
+	Address netip.AddrPort `json:"address,omitzero"`
+}
+
+// Echo is the result of a request to a service that answers with its client's address.
+type Echo struct {
+	Probe
+	// EgressIP is the source that the pod's routes give to connections to the service; zero: none is known.
+	EgressIP netip.Addr
 }

@@ -14,6 +14,8 @@ type Question struct {
 	Namespace string         `json:"namespace"`
 	Pod       string         `json:"pod"`
 	Packet    cluster.Packet `json:"-"`
+	// Host is the destination's name, if the user gave one. Packet then has one of its addresses.
+	Host string `json:"-"`
 	// From is the address that calls a VIP from outside. If it is set, Pod is empty.
 	From netip.Addr `json:"-"`
 }
@@ -39,7 +41,7 @@ func Destination(text string) (cluster.Packet, error) {
 	}
 	to, err := netip.ParseAddrPort(at)
 	if err != nil || !known || to.Port() == 0 || to.Addr().Zone() != "" {
-		return cluster.Packet{}, fmt.Errorf("destination %s: give ADDRESS:PORT, [IPV6ADDRESS]:PORT, the HOST:PORT of a route, or one of them with /udp", text)
+		return cluster.Packet{}, fmt.Errorf("destination %s: give ADDRESS:PORT, [IPV6ADDRESS]:PORT, HOSTNAME:PORT, or one of them with /udp", text)
 	}
 	return cluster.Packet{Dst: to.Addr().Unmap(), Protocol: protocol, Port: to.Port()}, nil
 }
@@ -112,17 +114,26 @@ type Report struct {
 	First int `json:"first"`
 	// Asked is false if any step's verdict is Unknown.
 	Asked bool `json:"asked"`
+	// Host is the hostname that was traced, and Address the one of its addresses that the steps are about.
+	Host    string     `json:"host,omitempty"`
+	Address netip.Addr `json:"address,omitzero"`
+	// Unseen says what is missing for proof that the path works. It is "" if a working connection was seen, or a step is wrong.
+	Unseen string `json:"unseen,omitempty"`
 }
 
 // Unasked returns the names of the steps that could not be checked: those whose verdict is Unknown and, if the walk
 // ended at such a step, all later ones.
 func (r Report) Unasked() (names []string) {
 	ended, all := -1, Steps[:len(Steps)-1]
+	var probe []string
 	if r.From != "" {
 		all = CallSteps
 	}
 	for _, s := range r.Steps {
 		if s.Name == probeStep {
+			if s.Verdict == Unknown {
+				probe = []string{probeStep}
+			}
 			continue
 		}
 		ended = -1
@@ -133,11 +144,15 @@ func (r Report) Unasked() (names []string) {
 	if ended >= 0 {
 		names = append(names, all[ended+1:]...)
 	}
-	return names
+	return append(names, probe...)
 }
 
 func reportOf(q Question, steps []Step) Report {
 	r := Report{Pod: q.name(), Destination: q.Packet.String(), Steps: steps, Asked: true}
+	if q.Host != "" {
+		r.Host = q.Host
+		r.Address = q.Packet.Dst
+	}
 	if q.From.IsValid() {
 		r.Pod, r.From = "", q.From.String()
 	}

@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,8 @@ type walk struct {
 	steps []Step
 	name  string // of the step at hand
 	where string
+	// carried is true if the holder has SNATed a connection of the pod to the destination, and replies have reached the pod's node.
+	carried bool
 }
 
 func (w *walk) add(v Verdict, found, expected, cure string) {
@@ -44,11 +47,9 @@ func Walk(f Facts) Report {
 		f.Question.Pod = f.Agent.View.Name
 	}
 	w := &walk{Facts: f}
-	if f.Question.From.IsValid() {
-		w.call()
-		return reportOf(f.Question, w.steps)
-	}
 	switch {
+	case f.Question.From.IsValid():
+		w.call()
 	case !w.pod():
 	case len(w.Agent.Callers) > 0:
 		w.hairpin()
@@ -59,7 +60,27 @@ func Walk(f Facts) Report {
 	if f.Dialled != (cluster.Packet{}) {
 		f.Question.Packet = f.Dialled
 	}
-	return reportOf(f.Question, w.steps)
+	r := reportOf(f.Question, w.steps)
+	if r.First == 0 {
+		r.Unseen = w.unseen()
+	}
+	return r
+}
+
+// unseen says why no connection proves that the path works, or returns "" if one does. Correct rules are no proof: a
+// firewall or the partner may still reject the VIP.
+func (w *walk) unseen() string {
+	switch {
+	case w.carried || (w.Probe != nil && w.Probe.Connected):
+		return ""
+	case w.Question.From.IsValid():
+		return "trace checks only the rules for a callback: connect from " + w.Question.From.String() + " to test it"
+	case w.Probe != nil:
+		return "the probe got no answer"
+	case w.Agent != nil && len(w.Agent.Callers) > 0:
+		return "trace checks only the rules for a pod's call to a VIP: add --probe to connect"
+	}
+	return "conntrack has no answered connection of the pod to this destination through the VIP: add --probe to open one"
 }
 
 // pod reports whether the pod exists, can be steered and is known to the agent.
@@ -152,6 +173,7 @@ func (w *walk) selection() bool {
 			vip += fmt.Sprintf(", the pod's VIP in a pool of %d", len(view.Pool))
 		}
 		w.at("destination", w.Agent.Node).ok("EgressRoute %s matches %s, with VIP %s", view.Route, to, vip)
+		w.overruled()
 		if p := w.Question.Packet; p.Protocol == cluster.TCP && p.Port == ftpPort {
 			w.add(Note, "port 21 is FTP, whose active mode does not work through a VIP: the server would have to connect to the pod", "passive mode",
 				"configure the client for passive mode (PASV, EPSV), and add the server's passive ports to the route")
@@ -202,8 +224,8 @@ func (w *walk) selection() bool {
 			why = append(why, fmt.Sprintf("EgressRoute %s: %s", c.Route, c.Refuses))
 		}
 		w.at("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", admitted[0].Route, admitted[0].By)
-		w.at("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes",
-			"add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or "+instead)
+		cure := "add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or " + instead
+		w.at("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes", cmp.Or(w.unknownAddress(admitted), cure))
 	case len(would) == 0:
 		w.at("selection", w.Agent.Node).add(Wrong, "no route selects the pod: no route with this destination allows namespace "+w.Question.Namespace,
 			"a route that selects the pod", instead)
@@ -222,30 +244,6 @@ func rank(c cluster.RouteVerdict) int {
 		return 1
 	}
 	return 2
-}
-
-func (w *walk) probe() {
-	p := w.Probe
-	if p == nil {
-		return
-	}
-	w.at("probe", "outside")
-	vip := ""
-	if w.Agent != nil && w.Agent.View.VIP.IsValid() {
-		vip = w.Agent.View.EgressIP().String()
-	}
-	switch {
-	case !p.Connected:
-		w.add(Wrong, "the pod's connection failed: "+p.Error, "a connection", "see the steps above; if they pass, check that the partner, and any firewall on the path, allows "+vip)
-	case !p.Seen.IsValid():
-		w.add(Note, "the pod connected, but the destination does not report the source address", vip, "probe a host that runs sallyport reflect, or give --echo-url")
-	case vip == "":
-		w.add(Note, "the server saw "+p.Seen.String(), "", "")
-	case p.Seen.String() != vip:
-		w.add(Wrong, "the server saw "+p.Seen.String(), vip, "see the steps above; if they pass, look for another NAT between the gateway and the destination")
-	default:
-		w.ok("the server saw %s, the VIP", p.Seen)
-	}
 }
 
 func list[T fmt.Stringer](all []T) string {

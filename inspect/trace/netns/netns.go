@@ -13,7 +13,7 @@ import (
 )
 
 // Output runs the command in a network namespace and returns its standard output. netns is a name of ip netns, or a
-// path.
+// path. The command gets the resolver files that belong to the namespace, if there are any: see resolverDir.
 func Output(cmd *exec.Cmd, netns string) ([]byte, error) {
 	path := netns
 	if !strings.Contains(netns, "/") {
@@ -35,7 +35,11 @@ func Output(cmd *exec.Cmd, netns string) ([]byte, error) {
 			done <- result{err: fmt.Errorf("enter network namespace %s: %w: this needs root", netns, err)}
 			return
 		}
-		out, err := cmd.Output() // the child inherits this thread's namespace
+		if err := useResolverOf(netns); err != nil {
+			done <- result{err: fmt.Errorf("use the resolver files of %s: %w", netns, err)}
+			return
+		}
+		out, err := cmd.Output() // the child inherits this thread's namespaces
 		done <- result{out, err}
 	}()
 	r := <-done

@@ -5,10 +5,12 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
 	"regexp"
 	"strconv"
@@ -35,44 +37,58 @@ const greetingTimeout = 2 * time.Second
 func Run(ctx context.Context, c Config) trace.Probe {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	seen, connected, err := c.run(ctx)
-	p := trace.Probe{Connected: connected, Seen: seen}
-	if err != nil {
+	var p trace.Probe
+	if err := c.run(ctx, &p); err != nil {
 		p.Error = err.Error()
+	}
+	if c.Host == "" && c.EchoURL == "" {
+		p.Address = netip.AddrPort{} // the caller has chosen it
 	}
 	return p
 }
 
-func (c Config) run(ctx context.Context) (seen netip.Addr, connected bool, err error) {
+func (c Config) run(ctx context.Context, p *trace.Probe) error {
 	if c.EchoURL != "" {
-		return echo(ctx, c.EchoURL)
+		return echo(ctx, c.EchoURL, p)
 	}
 	network := c.To.Protocol.String()
 	if network == "sctp" {
-		return seen, false, fmt.Errorf("probe port %d/sctp: give a TCP or UDP port", c.To.Port)
+		return fmt.Errorf("probe port %d/sctp: give a TCP or UDP port", c.To.Port)
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(cmp.Or(c.Host, c.To.Dst.String()), strconv.Itoa(int(c.To.Port))))
 	if err != nil {
-		return seen, false, err
+		if failed, is := errors.AsType[*net.OpError](err); is {
+			p.Address = addrPort(failed.Addr)
+		}
+		return err
 	}
 	defer conn.Close()
+	p.Address = addrPort(conn.RemoteAddr())
 	deadline, _ := ctx.Deadline()
 	if c.To.Protocol == cluster.UDP {
 		if _, err := conn.Write(reflect.Question()); err != nil {
-			return seen, false, err
+			return err
 		}
 	} else if soon := time.Now().Add(greetingTimeout); soon.Before(deadline) {
 		deadline = soon
 	}
 	if err := conn.SetReadDeadline(deadline); err != nil {
-		return seen, true, err
+		return err
 	}
 	line, err := bufio.NewReader(io.LimitReader(conn, 256)).ReadString('\n')
 	if err != nil && c.To.Protocol == cluster.UDP {
-		return seen, false, fmt.Errorf("no answer: %w", err)
+		return fmt.Errorf("no answer: %w", err)
 	}
 	at, _ := netip.ParseAddrPort(strings.TrimSpace(line))
-	return at.Addr().Unmap(), true, nil
+	p.Connected = true
+	p.Seen = at.Addr().Unmap()
+	return nil
+}
+
+// addrPort returns the zero AddrPort for nil, which is the address of a dial whose name did not resolve.
+func addrPort(addr net.Addr) netip.AddrPort {
+	at, _ := netip.ParseAddrPort(fmt.Sprint(addr))
+	return at
 }
 
 // addressLike matches what may be an IPv4 or an IPv6 address.
@@ -88,19 +104,23 @@ func firstAddress(text string) netip.Addr {
 	return netip.Addr{}
 }
 
-func echo(ctx context.Context, url string) (seen netip.Addr, connected bool, err error) {
+func echo(ctx context.Context, url string, p *trace.Probe) error {
+	// After a redirect, the last connection is the one whose source the answer has.
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { p.Address = addrPort(got.Conn.RemoteAddr()) }})
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
-		return seen, false, fmt.Errorf("--echo-url %s: %w", url, err)
+		return fmt.Errorf("--echo-url %s: %w", url, err)
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return seen, false, err
+		return err
 	}
 	defer resp.Body.Close()
+	p.Connected = true
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
 	if err != nil {
-		return seen, true, err
+		return err
 	}
-	return firstAddress(string(body)), true, nil
+	p.Seen = firstAddress(string(body))
+	return nil
 }

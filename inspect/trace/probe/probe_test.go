@@ -90,7 +90,7 @@ func TestAServerThatEchoesAddresses(t *testing.T) {
 	}))
 	defer server.Close()
 	defer http.DefaultClient.CloseIdleConnections()
-	if p := ask(Config{EchoURL: server.URL}); !p.Connected || p.Seen != local {
+	if p := ask(Config{EchoURL: server.URL}); !p.Connected || p.Seen != local || p.Address.String() != server.Listener.Addr().String() {
 		t.Errorf("%+v", p)
 	}
 }
@@ -105,6 +105,9 @@ func TestWhoDoesNotAnswerIsNotConnected(t *testing.T) {
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP} {
 		if p := ask(Config{To: cluster.Packet{Dst: local, Protocol: protocol, Port: port}}); p.Connected || p.Error == "" {
 			t.Errorf("%s: %+v", protocol, p)
+		}
+		if p := ask(Config{Host: "localhost", To: cluster.Packet{Protocol: protocol, Port: port}}); !p.Address.Addr().IsLoopback() {
+			t.Errorf("%s does not report the address that it tried: %+v", protocol, p)
 		}
 	}
 }

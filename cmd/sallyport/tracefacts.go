@@ -1,0 +1,149 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/inspect/trace"
+	"github.com/sallyport/sallyport/inspect/trace/netns"
+	"github.com/sallyport/sallyport/names"
+)
+
+// traceSources are where a trace gets its facts, in a cluster or on hosts.
+type traceSources struct {
+	ask   func(trace.Question) (trace.Facts, error) // the agents and gateways
+	names func() ([]names.Entry, error)
+	probe func(args ...string) (trace.Probe, error) // runs "sallyport probe" in the pod
+}
+
+// collect gathers the facts about the connection that the question names. The probe comes first: it decides which
+// address a hostname has for the pod, and the agents and gateways then see its connection.
+func (s traceSources) collect(q trace.Question, probe bool, echoURL string) (trace.Facts, error) {
+	if !probe {
+		return s.locate(q)
+	}
+	to := net.JoinHostPort(cmp.Or(q.Host, q.Packet.Dst.String()), strconv.Itoa(int(q.Packet.Port))) + "/" + q.Packet.Protocol.String()
+	made, err := s.probe(to)
+	if err != nil {
+		return trace.Facts{}, err
+	}
+	if made.Address.IsValid() {
+		q.Packet.Dst = made.Address.Addr()
+	}
+	facts, err := s.locate(q)
+	switch {
+	case err != nil && !q.Packet.Dst.IsValid() && made.Error != "":
+		return facts, fmt.Errorf("--probe: %s: check the name, or give an IP address", made.Error)
+	case err == nil && echoURL != "":
+		facts.Echo, err = s.echo(q, to, echoURL)
+	}
+	facts.Probe = &made
+	return facts, err
+}
+
+// locate asks about the packet. If that has only a hostname, it prefers an address to which the pod has connections.
+func (s traceSources) locate(q trace.Question) (trace.Facts, error) {
+	var known []names.Entry
+	var err error
+	if !q.Packet.Dst.IsValid() {
+		if known, err = s.names(); err != nil {
+			return trace.Facts{}, err
+		}
+		if q.Packet.Dst, err = survey.AddressOf(known, q.Host); err != nil {
+			return trace.Facts{}, err
+		}
+	}
+	if q.Source().IsValid() && q.Source().Is4() != q.Packet.Dst.Is4() {
+		return trace.Facts{}, fmt.Errorf("%s cannot send to %s: give two addresses of one family", q.Source(), q.Packet.Dst)
+	}
+	facts, err := s.ask(q)
+	if err != nil || facts.Agent == nil {
+		return facts, err
+	}
+	if used, found := survey.FirstOf(known, q.Host, facts.Agent.Contacted); found && used != q.Packet.Dst {
+		q.Packet.Dst = used
+		return s.ask(q)
+	}
+	return facts, nil
+}
+
+// echo calls the echo service, and asks which source the pod's routes give to that connection.
+func (s traceSources) echo(q trace.Question, to, url string) (*trace.Echo, error) {
+	made, err := s.probe(to, "--echo-url", url)
+	echo := &trace.Echo{Probe: made}
+	if err != nil || !made.Address.IsValid() {
+		return echo, err
+	}
+	q.Packet = cluster.Packet{Dst: made.Address.Addr(), Protocol: cluster.TCP, Port: made.Address.Port()}
+	facts, err := s.ask(q)
+	if facts.Agent != nil {
+		echo.EgressIP = facts.Agent.View.EgressIP()
+	}
+	return echo, err
+}
+
+// onHosts asks the programs at --http, and probes from a network namespace of this host.
+func (t *traceFlags) onHosts(ctx context.Context) traceSources {
+	timeout := t.cluster.survey.Timeout
+	return traceSources{
+		ask:   func(q trace.Question) (trace.Facts, error) { return survey.TraceAt(ctx, t.http, timeout, q), nil },
+		names: func() ([]names.Entry, error) { return survey.NamesAt(ctx, t.http, timeout), nil },
+		probe: func(args ...string) (trace.Probe, error) { return t.probeFromNetns(ctx, args) },
+	}
+}
+
+// inCluster asks through the API server, and probes from an ephemeral container of the question's pod.
+func (t *traceFlags) inCluster(ctx context.Context, client *kube.Client, forwarder *kube.Forwarder, of trace.Question) traceSources {
+	return traceSources{
+		ask: func(q trace.Question) (trace.Facts, error) {
+			return survey.Trace(ctx, t.cluster.survey, client, forwarder, q)
+		},
+		names: func() ([]names.Entry, error) {
+			o, err := survey.Take(ctx, t.cluster.survey, client, forwarder)
+			return o.Names, err
+		},
+		probe: func(args ...string) (trace.Probe, error) { return t.probeFromPod(ctx, client, of, args) },
+	}
+}
+
+func (t *traceFlags) probeFromNetns(ctx context.Context, args []string) (p trace.Probe, err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return p, fmt.Errorf("--probe: find this executable: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 6*probeTimeout) // the probe ends by itself well before
+	defer cancel()
+	cmd := exec.CommandContext(ctx, self, append([]string{"probe"}, args...)...)
+	cmd.Env = append(os.Environ(), "NO_PROXY=*") // an echo service would see the proxy of the user's shell
+	said, err := netns.Output(cmd, t.netns)
+	if err != nil && len(said) == 0 {
+		return p, fmt.Errorf("--netns: %w", err)
+	}
+	return p, json.Unmarshal(said, &p)
+}
+
+func (t *traceFlags) probeFromPod(ctx context.Context, client *kube.Client, q trace.Question, args []string) (p trace.Probe, err error) {
+	image := t.image
+	if image == "" {
+		if image, err = survey.Image(ctx, t.cluster.survey, client); err != nil {
+			return p, err
+		}
+	}
+	said, err := client.RunBeside(ctx, q.Namespace, q.Pod, image, append([]string{"probe", "--report", kube.ReportFile}, args...))
+	if err != nil {
+		return p, fmt.Errorf("--probe: %w", err)
+	}
+	if err := json.Unmarshal([]byte(said), &p); err != nil {
+		return p, fmt.Errorf("--probe: unexpected output from the container, %.200q: give this release's image with --probe-image", said)
+	}
+	return p, nil
+}

@@ -1,0 +1,31 @@
+package trace
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// overruled adds a step if a route of the pod lists the hostname, but another route wins its address with another VIP.
+// That happens without any edit when two partners share an address of a CDN.
+func (w *walk) overruled() {
+	view, name := w.Agent.View, w.Question.Host
+	listing := slices.DeleteFunc(slices.Clone(view.Chances), func(c cluster.RouteVerdict) bool { return name == "" || c.Refuses != "" || !c.Lists(name) })
+	if len(listing) == 0 || slices.ContainsFunc(listing, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, view.EgressIP()) }) {
+		return
+	}
+	meant := listing[0]
+	w.add(Wrong, fmt.Sprintf("EgressRoute %s lists %s, but EgressRoute %s wins its address %s, with VIP %s", meant.Route, name, view.Route, w.Question.Packet.Dst, view.EgressIP()),
+		list(meant.EgressIPs), "give both routes the same VIP, or let only one of them select the pod: routes match addresses, not names")
+}
+
+// unknownAddress returns the cure if one of the routes lists the hostname but lacks the address that the probe dialled, and otherwise "".
+func (w *walk) unknownAddress(routes []cluster.RouteVerdict) string {
+	name := w.Question.Host
+	if w.Probe == nil || !w.Probe.Address.IsValid() || !slices.ContainsFunc(routes, func(c cluster.RouteVerdict) bool { return c.Lists(name) && c.LacksAddress() }) {
+		return ""
+	}
+	return fmt.Sprintf("the pod resolves %s differently from the gateways: remove the name from its hostAliases or /etc/hosts, "+
+		"check its DNS server, or add %s to the route as a cidr", name, w.Question.Packet.Dst)
+}

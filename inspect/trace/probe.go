@@ -1,0 +1,111 @@
+package trace
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// probe judges the pod's real connections: that to the destination, and then that to the echo service.
+func (w *walk) probe() {
+	p := w.Probe
+	if p == nil {
+		return
+	}
+	w.at(probeStep, "outside")
+	var vip netip.Addr
+	if w.Agent != nil {
+		vip = w.Agent.View.EgressIP()
+	}
+	if p.Connected && w.Question.Host != "" && !p.Address.IsValid() {
+		w.add(Note, "the probe's image does not report which address the pod dialled", w.Question.Packet.Dst.String(), "give the current release with --probe-image, or trace an IP address")
+	}
+	switch {
+	case !p.Connected:
+		w.failed(*p, vip)
+	case p.Seen.IsValid():
+		w.source("the server", p.Seen, vip)
+	case w.Echo != nil:
+		w.ok("the pod connected to the destination")
+	default:
+		w.add(Note, "the pod connected, but the destination does not report the source address", sourceText(vip),
+			"probe a host that runs sallyport reflect, or give --echo-url with a service that the route matches too")
+	}
+	if w.Echo != nil {
+		w.echo(*w.Echo, vip)
+	}
+}
+
+func (w *walk) failed(p Probe, vip netip.Addr) {
+	found := "the pod's connection failed: " + p.Error
+	allowed := "check that the partner, and any firewall on the path, allows " + sourceText(vip)
+	switch protocol := w.Question.Packet.Protocol; {
+	case protocol == cluster.SCTP:
+		w.add(Unknown, "the probe cannot open SCTP associations", "a connection", "let the application connect, and trace without --probe")
+	case w.Question.Host != "" && !p.Address.IsValid():
+		w.add(Wrong, found, "a connection", "check that the pod can resolve "+w.Question.Host+w.onHosts("; with --netns /proc/PID/ns/net, the probe uses the resolver files of that process"))
+	case protocol == cluster.UDP && strings.HasSuffix(p.Error, "i/o timeout"): // most servers ignore the probe's datagram
+		w.add(Unknown, "the probe's datagram got no answer", "an answer, if the destination runs sallyport reflect",
+			"for another server, let the application send, and trace without --probe; otherwise "+allowed)
+	default:
+		w.add(Wrong, found, "a connection", "see the steps above; if they pass, "+allowed)
+	}
+}
+
+// echo judges the echo service. It is not the partner, so its own faults are only notes.
+func (w *walk) echo(e Echo, vip netip.Addr) {
+	const other = "give --echo-url a service that answers with its client's address"
+	saw := fmt.Sprintf("the echo service at %s saw %s, which does not count", e.Address.Addr(), e.Seen)
+	sameVIP := "add " + e.Address.Addr().String() + " to the route's destinations for this test, or probe a host of the route that runs sallyport reflect"
+	switch {
+	case !e.Connected:
+		w.add(Note, "the request to the echo service failed: "+e.Error, "an answer", other)
+	case !e.Seen.IsValid():
+		w.add(Note, "the echo service's answer has no address", "an address", other)
+	case !e.Address.IsValid():
+		w.add(Note, fmt.Sprintf("the echo service saw %s, but the probe's image does not report the service's address", e.Seen), sourceText(vip), "give the current release with --probe-image")
+	case !vip.IsValid():
+		w.add(Note, saw, "", "")
+	case !e.EgressIP.IsValid():
+		w.add(Note, saw+": no route of the pod matches that service", "a service with VIP "+vip.String(), sameVIP)
+	case e.EgressIP != vip:
+		w.add(Note, saw+": its route has VIP "+e.EgressIP.String(), "a service with VIP "+vip.String(), sameVIP)
+	default:
+		w.source("the echo service", e.Seen, vip)
+	}
+}
+
+// source judges the source address that a server saw.
+func (w *walk) source(server string, seen, vip netip.Addr) {
+	found := server + " saw " + seen.String()
+	const cure = "see the steps above; if they pass, look for another NAT between the gateway and the destination"
+	wrongBefore := slices.ContainsFunc(w.steps, func(s Step) bool { return s.Verdict == Wrong })
+	switch {
+	case !vip.IsValid():
+		w.add(Note, found, "", "")
+	case seen == vip:
+		w.ok("%s, the VIP", found)
+	case !private(vip):
+		w.add(Wrong, found, vip.String(), cure)
+	case !private(seen) && w.carried && !wrongBefore:
+		w.add(Note, fmt.Sprintf("%s, and the holder SNATs to the private VIP %s: a NAT at the site explains that", found, vip), "the public address that the site's NAT gives the VIP",
+			fmt.Sprintf("check that the NAT always maps %s, and no other host, to %s, and give the partner that address", vip, seen))
+	default:
+		w.add(Wrong, found, vip.String(), cure+": the VIP is private, so a NAT at the site would explain it, and is no fault if the partner expects "+seen.String())
+	}
+}
+
+// sharedSpace is the range of carrier-grade NAT (RFC 6598).
+var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
+
+func private(addr netip.Addr) bool { return addr.IsPrivate() || sharedSpace.Contains(addr) }
+
+func sourceText(vip netip.Addr) string {
+	if !vip.IsValid() {
+		return "the pod's source address"
+	}
+	return vip.String()
+}
