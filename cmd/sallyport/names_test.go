@@ -22,7 +22,8 @@ var others = map[string][]string{
 		--ignore-daemonsets --ignore-not-found --image
 		--mask --restore-mark --save-mark --match-set --no-hooks --now --permanent --profile --proxy --reload --reuse-values --service-node-port-range
 		--api-versions --register-with-taints --tag --take-ownership --type --all --zone --on-partner --restart
-		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume`),
+		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume
+		--prefix --previous --tail`),
 	"value": {"cloud.example", "cluster.local"}, // domain names
 	"field": strings.Fields(`spec.egressIPs spec.egressNodeSelector spec.nodeName spec.podCIDRs status.items[].node`),
 }
