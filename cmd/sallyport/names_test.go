@@ -21,7 +21,7 @@ var others = map[string][]string{
 	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --delete-emptydir-data --field-selector --for --force --force-conflicts --force-confold --from-file --from-literal --help
 		--ignore-daemonsets --ignore-not-found --image
 		--mask --restore-mark --save-mark --match-set --no-hooks --now --permanent --profile --proxy --reload --reuse-values --service-node-port-range
-		--api-versions --register-with-taints --tag --take-ownership --type --all --zone --on-partner --restart
+		--api-versions --kube-version --register-with-taints --tag --take-ownership --type --all --zone --on-partner --restart
 		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume
 		--prefix --previous --tail`),
 	"value": {"cloud.example", "cluster.local"}, // domain names
