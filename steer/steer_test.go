@@ -153,6 +153,26 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// The node whose address a route misuses may hold another VIP, and sends that VIP's replies from this address.
+func TestANodesTunnelPacketsAreNoCallsOfAVIP(t *testing.T) {
+	p := plan()
+	ways, err := tunnel.DefaultConfig().Ways([]tunnel.Remote{{VIP: p.VIPs[0], Inside: p.Peers[0]}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, ofNode := range []bool{false, true} {
+		ways[0].OfNode = ofNode
+		table := Table(tunnel.DefaultConfig(), false, p, node(), ways, Marked{})
+		if err := table.Validate(); err != nil {
+			t.Error(err)
+		}
+		isCaller := strings.Count(table.Listing(), "at-port-from-") > 1
+		if isPeer := slices.Contains(table.Sets[0].Addrs, p.Peers[0]); isPeer != ofNode || isCaller == ofNode {
+			t.Errorf("with OfNode %t, the address is a peer: %t, and a caller: %t", ofNode, isPeer, isCaller)
+		}
+	}
+}
+
 func TestTooManyWildcardsTakeOneRule(t *testing.T) {
 	var hosts []string
 	for i := range 128 {
