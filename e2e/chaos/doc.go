@@ -25,4 +25,17 @@
 //
 // To run several seeds at once, give each `bin/chaos --healthy` its own --prefix. `bin/chaos --outside 1,2,3` puts
 // those gateways of a healthy or lasting site outside the cluster.
+//
+// # Contained faults
+//
+// `make chaos CONTAINED=1` checks in about half a minute that a fault of one VIP, route or address family harms nothing
+// else. The seed draws a row of flaw.go, which concerns only tenant A or an unused VIP. It also draws the network, and the
+// address families of pods, Nodes, VIPs and destinations. While the flaw lasts, tenant B has a handover, a new pod, a
+// callback, a deleted pod, a route edit, a hostname's new address, a failover and a node's boot. A run fails in these cases:
+//
+//   - A step of B does not finish, or an open connection of B breaks.
+//   - A node cannot open a TCP connection to an address of a node or of the router.
+//   - The partner sees a wrong source, or status does not name the cause.
+//   - A gateway is unready. A flaw that is older than the gateways may keep one unready.
+//   - After the correction, a rollout stops or A does not work.
 package chaos

@@ -60,6 +60,11 @@ func (t *traffic) answered(nodes []int, turn int, since time.Time) error {
 	if err := errors.Join(t.fqdnsAnswered(), t.callbacksAnswered()); err != nil {
 		return err
 	}
+	return t.keptAnswered(since)
+}
+
+// keptAnswered returns an error for the first kept flow that has broken, or has no answer since the moment.
+func (t *traffic) keptAnswered(since time.Time) error {
 	for key, flow := range t.kept {
 		if s, is := flow.(*lab.Stream); is && s.Broken() != nil {
 			return violated("the %s broke: %w", key.name, s.Broken())

@@ -32,6 +32,8 @@ type Options struct {
 	Outages bool
 	// Healthy draws a site without faults, harmless oddities and routine work. Duration, First and Last do not apply.
 	Healthy bool
+	// Contained draws one lasting flaw of one tenant, and watches another tenant. Duration, First and Last do not apply.
+	Contained bool
 	// SecondRouter gives a site's first VIP its own router, and adds a VIP on a tenant's network. No seed draws that.
 	SecondRouter bool
 	// Oddities replace those that a healthy run draws. See DayOf.
@@ -53,6 +55,9 @@ type Options struct {
 func Run(ctx context.Context, o Options) (err error) {
 	if o.Healthy {
 		return runHealthy(ctx, o)
+	}
+	if o.Contained {
+		return runContained(ctx, o)
 	}
 	o.Timing = cmp.Or(o.Timing, "default")
 	o.Lab.GatewayArgs = append(o.Lab.GatewayArgs, "--timing", o.Timing)
@@ -193,7 +198,7 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	r.say("VIOLATED in %s: %v", s, err)
 	dir := filepath.Join(r.Reports, fmt.Sprintf("chaos-%d", r.Seed))
 	failed := errors.Join(r.world.WriteReport(dir), r.writeARP(filepath.Join(dir, "arp.txt")), os.WriteFile(filepath.Join(dir, "history.txt"), []byte(strings.Join(r.history, "\n")+"\n"), 0o644))
-	mode := map[bool]string{true: " ROUTED=1"}[r.Lab.Routed] + map[bool]string{true: " LASTING=1"}[r.Lasting]
+	mode := map[bool]string{true: " ROUTED=1"}[r.Lab.Routed] + map[bool]string{true: " LASTING=1"}[r.Lasting] + map[bool]string{true: " CONTAINED=1"}[r.Contained]
 	if r.Healthy {
 		mode = fmt.Sprintf(" HEALTHY=1 ODDITIES=%s FROM=%s", strings.Join(r.Oddities, ","), r.From)
 	}

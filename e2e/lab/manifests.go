@@ -25,17 +25,20 @@ type Manifests struct {
 	// IPv6First names the IPv6 address before the IPv4 one, as clusters do whose first
 	// family is IPv6.
 	IPv6First bool
-	ipv4Only  bool
-	ipv6Only  bool
-	zones     map[string]string // by node
+	// DualStackPods and DualStackNodes keep the second family of pods, or of Nodes, despite Options.IPv4Only or IPv6Only.
+	DualStackPods, DualStackNodes bool
+
+	ipv4Only bool
+	ipv6Only bool
+	zones    map[string]string // by node
 }
 
 // both gives an IPv4 address, or a range, and its twin in the order of the cluster.
-func (m *Manifests) both(four, six string) []string {
+func (m *Manifests) both(four, six string, dualStack bool) []string {
 	switch {
-	case m.ipv4Only:
+	case m.ipv4Only && !dualStack:
 		return []string{four}
-	case m.ipv6Only:
+	case m.ipv6Only && !dualStack:
 		return []string{six}
 	case m.IPv6First:
 		return []string{six, four}
@@ -48,13 +51,13 @@ type object = map[string]any
 // WriteNode writes a Node; its first address, which has a twin, is the tunnel end.
 func (m *Manifests) WriteNode(name string, cidr netip.Prefix, addrs []netip.Addr) error {
 	var addresses []object
-	for _, a := range m.both(addrs[0].String(), Twin(addrs[0]).String()) {
+	for _, a := range m.both(addrs[0].String(), Twin(addrs[0]).String(), m.DualStackNodes) {
 		addresses = append(addresses, object{"type": "InternalIP", "address": a})
 	}
 	for _, a := range addrs[1:] {
 		addresses = append(addresses, object{"type": "ExternalIP", "address": a.String()})
 	}
-	ranges := m.both(cidr.String(), TwinRange(cidr).String())
+	ranges := m.both(cidr.String(), TwinRange(cidr).String(), m.DualStackPods)
 	var labels map[string]string
 	if zone := m.zones[name]; zone != "" {
 		labels = map[string]string{"topology.kubernetes.io/zone": zone}
@@ -65,6 +68,11 @@ func (m *Manifests) WriteNode(name string, cidr netip.Prefix, addrs []netip.Addr
 		"spec":     object{"podCIDR": ranges[0], "podCIDRs": ranges},
 		"status":   object{"addresses": addresses},
 	})
+}
+
+// ListNode writes the Node of node j again, with its tunnel ends as its only addresses.
+func (l *Lab) ListNode(j int) error {
+	return l.Manifests.WriteNode(NodeName(j), PodCIDR(j), []netip.Addr{l.NodeIP(j)})
 }
 
 // WriteNamespace writes a Namespace.
@@ -94,7 +102,7 @@ func (m *Manifests) WritePod(p PodManifest) error {
 		spec["hostNetwork"] = true
 	}
 	if p.Addr.IsValid() {
-		ips := m.both(p.Addr.String(), Twin(p.Addr).String())
+		ips := m.both(p.Addr.String(), Twin(p.Addr).String(), m.DualStackPods)
 		var all []object
 		for _, ip := range ips {
 			all = append(all, object{"ip": ip})

@@ -37,7 +37,7 @@ func (l *Lab) ClusterNodes() []int { return slices.DeleteFunc(l.Others(0), l.IsO
 func (l *Lab) outsideEnv() []string {
 	var entries []string
 	for _, j := range l.Options.Outside {
-		for _, addr := range l.Manifests.both(l.NodeIP(j).String(), Twin(l.NodeIP(j)).String()) {
+		for _, addr := range l.Manifests.both(l.NodeIP(j).String(), Twin(l.NodeIP(j)).String(), l.Manifests.DualStackNodes) {
 			entries = append(entries, NodeName(j)+"="+addr)
 		}
 	}

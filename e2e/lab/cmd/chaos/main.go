@@ -56,6 +56,9 @@ With --healthy, the seed draws a configuration, harmless oddities and routine wo
 fault. No connection may end, no packet may have a wrong source, no VIP may move unasked,
 and status and doctor must be quiet. To run several seeds at once, give each a --prefix.
 
+With --contained, the seed draws one lasting fault of one tenant's VIP, route, network or
+address family. Another tenant and all hosts must be unharmed.
+
 Needs root; leaves nothing behind but its report of a violation.`,
 		SilenceUsage: true, SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -83,6 +86,10 @@ Needs root; leaves nothing behind but its report of a violation.`,
 					fmt.Println(day)
 				}
 				return err
+			}
+			if plan && o.Contained {
+				fmt.Println(chaos.MishapOf(o.Seed))
+				return nil
 			}
 			if plan && o.Lasting {
 				fmt.Println(chaos.SiteOf(o.Seed))
@@ -125,6 +132,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.BoolVar(&o.SecondRouter, "second-router", false, "with --healthy or --lasting, give the first VIP its own router, and add a VIP on a tenant's network; the site must use ARP")
 	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
 	f.BoolVar(&o.Lasting, "lasting", false, "faults that stay, on a site that the seed draws")
+	f.BoolVar(&o.Contained, "contained", false, "one lasting fault of one tenant, which must harm nothing else")
 	f.BoolVar(&o.Conditions, "conditions", false, "with --lasting, run an API server and judge the routes' conditions; run it in the checkout")
 	f.BoolVar(&o.Outages, "outages", false, "with --lasting, give each fault in turn to all gateways at once")
 	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
@@ -136,7 +144,8 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.StringVar(&o.Lab.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
 	for _, other := range []string{"lasting", "routed", "first", "last"} {
 		c.MarkFlagsMutuallyExclusive("healthy", other)
+		c.MarkFlagsMutuallyExclusive("contained", other)
 	}
-	c.MarkFlagsMutuallyExclusive("memory-pressure", "healthy", "lasting")
+	c.MarkFlagsMutuallyExclusive("memory-pressure", "healthy", "lasting", "contained")
 	return c
 }
