@@ -18,6 +18,7 @@ func TestAGatewayThatTheKernelRefusesIsNamed(t *testing.T) {
 		"192.0.2.10@eth0,gateway=198.51.100.1":     none,
 		"2001:db8:1::10@eth1,gateway=fe80::1":      none,
 		"192.0.2.10@eth0,gateway=192.0.2.1":        "own address",
+		"192.0.2.10@eth1,gateway=192.0.2.1":        "own address on eth0",
 		"192.0.2.10@eth0,gateway=192.0.2.255":      "broadcast",
 		"192.0.2.10@eth0,gateway=192.0.2.11":       "of a VIP",
 		"2001:db8:1::10@eth1,gateway=2001:db8::fe": "in the subnet of eth0",

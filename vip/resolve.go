@@ -105,17 +105,24 @@ func (v VIP) CheckGateway(seen []Interface, floating []netip.Addr) error {
 		return wrong("an address of a VIP")
 	}
 	var links []string // whose subnets contain the address
+	var ownOn string   // the interface that has the address
 	for _, i := range seen {
 		for _, p := range i.Prefixes {
 			if !p.Contains(v.Gateway) {
 				continue
 			}
 			links = append(links, i.Name)
+			if p.Addr() == v.Gateway && !v.Gateway.IsLinkLocalUnicast() {
+				ownOn = i.Name
+			}
 			// Another interface may be in a VRF, and some routers have the first address of a subnet.
 			if why := reserved(v.Gateway, p); why != "" && i.Name == v.Outside() && v.Gateway != p.Masked().Addr() {
 				return wrong(why)
 			}
 		}
+	}
+	if ownOn != "" && !slices.Contains(links, v.Outside()) {
+		return wrong("this host's own address on " + ownOn)
 	}
 	if v.Gateway.Is6() && v.Gateway.IsGlobalUnicast() && len(links) > 0 && !slices.Contains(links, v.Outside()) { // net/ipv6/route.c, ip6_route_check_nh_onlink
 		return wrong("in the subnet of " + links[0])
