@@ -18,7 +18,7 @@ var (
 	codeSpan  = regexp.MustCompile("`([^`\n]+)`")
 	// programName matches sallyport where it is the program, and not the name of a namespace or a Helm release.
 	programName = regexp.MustCompile(`(?:^\s*|[$|;&:] +|\$\(| -- |\b(?:kubectl|sudo|exec) |\bbin/)sallyport +`)
-	shellWord   = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\S)+`)
+	shellWord   = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|[^\s;])+|;`)
 )
 
 // A call is a use of the program in a page.
@@ -34,6 +34,7 @@ func callsIn(page string) (calls []call) {
 			if end := slices.IndexFunc(words, func(w string) bool { return strings.IndexAny(w, "#|>&;…") == 0 }); end >= 0 {
 				words = words[:end]
 			}
+			words = slices.DeleteFunc(words, func(w string) bool { return strings.HasPrefix(w, `"${@`) }) // a function's further flags
 			if len(words) > 0 && filepath.IsAbs(words[0]) { // the program is being copied there
 				continue
 			}

@@ -18,10 +18,10 @@ import (
 // others are names in the pages that are not ours: flags of kubectl, Helm and others, fields
 // of other kinds.
 var others = map[string][]string{
-	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --delete-emptydir-data --field-selector --for --force --force-conflicts --force-confold --from-file --from-literal --help
+	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --delete-emptydir-data --field-selector --force --force-conflicts --force-confold --from-file --from-literal --help
 		--ignore-daemonsets --ignore-not-found --image
 		--mask --restore-mark --save-mark --match-set --no-hooks --now --permanent --profile --proxy --reload --reuse-values --service-node-port-range
-		--api-versions --kube-version --register-with-taints --tag --take-ownership --type --all --zone --on-partner --restart
+		--api-versions --kube-version --register-with-taints --tag --take-ownership --type --all --zone --keep --on-partner --policies --restart
 		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume
 		--prefix --previous --tail`),
 	"value": {"cloud.example", "cluster.local"}, // domain names

@@ -26,7 +26,8 @@ func (w *Watch) Astray(ctx context.Context) []cluster.Problem {
 			if replied, _ := w.cfg.Host.Echoes(ctx, p.index, p.own, p.Hop); replied && w.cfg.Leased(p.From) {
 				problems[i] = cluster.Problem{
 					Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unanswered,
-					Message: fmt.Sprintf("the next hop %s on %s replies to a ping from %s, but not from %s: clear a static or frozen ARP entry for %[4]s there (EVPN duplicate detection), or check its filters",
+					Message: fmt.Sprintf("the next hop %s on %s replies to a ping from %s, but not from %s: allow %[4]s on this gateway's switch port and in the router's filters, "+
+						"or clear a static or frozen ARP entry for it on the router (EVPN duplicate detection)",
 						p.Hop, p.iface, p.own, p.From),
 				}
 			}

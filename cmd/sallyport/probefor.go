@@ -1,0 +1,116 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/inspect/watch"
+)
+
+// watchFlags are the flags of probe --for.
+type watchFlags struct {
+	watch.Config
+	output string
+}
+
+func (w *watchFlags) register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.DurationVar(&w.For, "for", 0, "keep one TCP connection and open new ones for this long, as during a failover")
+	f.DurationVar(&w.MaxGap, "max-gap", 10*time.Second, "with --for: longest time without a reply that passes")
+	f.Float64Var(&w.MaxLoss, "max-loss", 5, "with --for: percentage of new connections that may be lost outside the longest gap")
+	f.StringVarP(&w.output, "output", "o", "text", "with --for: output format, text or json")
+}
+
+// wanted reports whether the command line asks for a watch. A limit without --for must not pass unchecked.
+func (w *watchFlags) wanted(cmd *cobra.Command) bool {
+	return cmd.Flags().Changed("for") || onCommandLine(cmd.Flags(), "max-gap") || onCommandLine(cmd.Flags(), "max-loss")
+}
+
+func (w *watchFlags) validate(cmd *cobra.Command, to cluster.Packet) error {
+	switch {
+	case w.For <= 0:
+		return errors.New("--for: give a duration above zero, such as 30s")
+	case w.MaxGap <= 0:
+		return fmt.Errorf("--max-gap %v: give a duration above zero, such as 10s", w.MaxGap)
+	case !(w.MaxLoss >= 0 && w.MaxLoss <= 100): // also NaN
+		return fmt.Errorf("--max-loss %v: give a percentage from 0 to 100", w.MaxLoss)
+	case w.output != "text" && w.output != "json":
+		return fmt.Errorf("--output %s: choose text or json", w.output)
+	case to.Protocol != cluster.TCP:
+		return errors.New("--for watches TCP connections: give a TCP port")
+	case onCommandLine(cmd.Flags(), "echo-url"):
+		return errors.New(`--for cannot use --echo-url: run "sallyport reflect" at the destination to check the source`)
+	}
+	return nil
+}
+
+func (w *watchFlags) run(cmd *cobra.Command, host string, to cluster.Packet, expected []netip.Addr, report string) error {
+	if err := w.validate(cmd, to); err != nil {
+		return err
+	}
+	events := cmd.OutOrStdout()
+	if w.output == "json" {
+		events = cmd.ErrOrStderr()
+	}
+	w.To = net.JoinHostPort(cmp.Or(host, to.Dst.String()), strconv.Itoa(int(to.Port)))
+	w.Expect = expected
+	w.Tell = func(at time.Duration, event string) { say(events, "%5.1f s  %s\n", at.Seconds(), event) }
+	r, err := watch.Run(cmd.Context(), w.Config)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(r)
+	if err != nil {
+		return fmt.Errorf("encode the result: %w", err)
+	}
+	if w.output == "json" {
+		fmt.Fprintln(cmd.OutOrStdout(), string(text))
+	} else {
+		printWatch(cmd.OutOrStdout(), r)
+	}
+	if report != "" {
+		if err := os.WriteFile(report, text, 0o644); err != nil {
+			return fmt.Errorf("--report: %w", err)
+		}
+	}
+	if r.Verdict != watch.Pass {
+		return errSilent
+	}
+	return nil
+}
+
+// printWatch ends with the verdict, which stands alone in one line.
+func printWatch(w io.Writer, r watch.Result) {
+	for _, source := range slices.SortedFunc(maps.Keys(r.Sources), netip.Addr.Compare) {
+		say(w, "Source %s: %d connections\n", source, r.Sources[source])
+	}
+	if r.New != nil {
+		say(w, "New connections: longest gap %.1f s, %d of %d lost\n", r.New.LongestGapSeconds, r.New.Lost, r.New.Attempts)
+	}
+	if r.Kept != nil {
+		say(w, "Kept connection: longest gap %.1f s\n", r.Kept.LongestGapSeconds)
+	}
+	details := slices.Clone(r.Failures)
+	for _, what := range r.Unchecked {
+		details = append(details, "did not check "+what)
+	}
+	if len(details) == 0 {
+		say(w, "%s\n", r.Verdict)
+		return
+	}
+	say(w, "%s: %s\n", r.Verdict, strings.Join(details, "; "))
+}

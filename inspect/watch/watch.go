@@ -1,0 +1,120 @@
+// Package watch measures what a failover does to a pod's TCP connections, for "sallyport probe --for".
+//
+// It keeps one connection to a reflect server busy, and opens new connections beside it. Any other server is a partner:
+// it gets one connection a second, and no data.
+//
+// A gap is the time by which a reply is overdue. A new connection is lost if its first SYN gets no answer, because a
+// retransmission would hide the loss.
+package watch
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+const (
+	reflectInterval = 100 * time.Millisecond
+	partnerInterval = time.Second
+	// shownGap is the shortest gap that is reported while it happens.
+	shownGap = 500 * time.Millisecond
+)
+
+// Config of a watch.
+type Config struct {
+	To      string        // HOST:PORT
+	For     time.Duration // a gap that is open by then is followed to its end, or to MaxGap
+	Expect  []netip.Addr  // the sources that the server may see; none: any
+	MaxGap  time.Duration
+	MaxLoss float64 // percent of the new connections, apart from the longest series of losses
+	// Tell receives each event as it happens, with the time since the start.
+	Tell func(at time.Duration, event string)
+}
+
+// Run watches until the time is over or the context ends. An error means that the server cannot show what Config asks.
+func Run(ctx context.Context, c Config) (Result, error) {
+	t := newTally(c, time.Now())
+	first, err := connect(ctx, c.To, firstTimeout, true)
+	if err != nil {
+		return Result{Verdict: Fail, Failures: []string{"cannot connect: " + err.Error()}}, nil
+	}
+	if len(c.Expect) > 0 && !first.seen.IsValid() {
+		return Result{}, fmt.Errorf(`--expect: %s did not say which address it saw: run "sallyport reflect" there, or leave out --expect to check only that it accepts connections`, c.To)
+	}
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	events := make(chan func())
+	report := func(event func()) {
+		select {
+		case events <- event:
+		case <-ctx.Done():
+		}
+	}
+
+	kept, err := t.begin(ctx, first)
+	if err != nil {
+		return Result{Verdict: Fail, Failures: []string{"cannot open the connection to keep: " + err.Error()}}, nil
+	}
+	if kept != nil {
+		clients.Go(func() {
+			err := kept.run(ctx, func() { report(func() { t.reply(t.kept, time.Now()) }) })
+			if ctx.Err() == nil {
+				report(func() { t.broke(err, time.Now()) })
+			}
+		})
+	}
+	tick := time.NewTicker(t.fresh.interval)
+	defer tick.Stop()
+	for !t.over(time.Now()) {
+		select {
+		case <-ctx.Done():
+			return t.result(time.Now()), nil
+		case event := <-events:
+			event()
+		case <-tick.C:
+			t.showGaps(time.Now())
+			attempt := t.attempt()
+			clients.Go(func() { // a lost SYN must not delay the next attempt
+				a, err := connect(ctx, c.To, synTimeout, first.seen.IsValid())
+				if ctx.Err() == nil {
+					report(func() {
+						t.connected(attempt, a.seen, err == nil && a.seen.IsValid() == first.seen.IsValid(), time.Now())
+					})
+				}
+			})
+		}
+	}
+	return t.result(time.Now()), nil
+}
+
+// begin decides from the first connection what can be checked, and opens the connection to keep if the server can.
+func (t *tally) begin(ctx context.Context, first answer) (kept *keptConn, err error) {
+	interval := partnerInterval
+	if first.seen.IsValid() {
+		interval = reflectInterval
+		if kept, err = openKept(ctx, t.To); err != nil {
+			return nil, err
+		}
+	}
+	now := time.Now()
+	t.fresh = &stream{name: "new connections", interval: interval, last: now, longest: first.took}
+	switch {
+	case kept != nil:
+		t.kept = &stream{name: "the kept connection", interval: interval, last: now, longest: kept.took}
+		t.tell(now, "connected to %s, keeping one connection and opening 10 a second", t.To)
+		t.saw(kept.seen, now)
+	case first.seen.IsValid():
+		t.unchecked = []string{`whether established connections survive: the server closes them, so upgrade its "sallyport reflect"`}
+		t.tell(now, "connected to %s, opening 10 connections a second", t.To)
+	default:
+		t.unchecked = []string{`the source address, and whether established connections survive: the server does not run "sallyport reflect"`}
+		t.tell(now, "connected to %s, opening one connection a second and sending no data", t.To)
+	}
+	t.saw(first.seen, now)
+	t.end = now.Add(t.For)
+	return kept, nil
+}
