@@ -14,15 +14,17 @@ import (
 )
 
 // labSSH stands in for ssh and docker: a host is a namespace of the lab, and its container is its selected pod.
-const labSSH = `ssh() {
-	local host=$2
-	shift 2
-	if [[ $* == "docker run --rm --network egress sallyport-local /sallyport "* ]]; then
-		host=pod-${host#n}-1
-		set -- sallyport "${@:8}"
-	fi
-	ip netns exec "$LAB$host" "$@"
-}
+const labSSH = `#!/bin/bash
+if [[ $3 == -W ]]; then
+	exec ip netns exec "$LAB${5#ssh://}" bash -c 'exec 3<>/dev/tcp/${0/:/\/} || exit; cat <&3 & cat >&3' "$4"
+fi
+host=$2
+shift 2
+if [[ $* == "docker run --rm --network egress sallyport-local /sallyport "* ]]; then
+	host=pod-${host#n}-1
+	set -- sallyport "${@:8}"
+fi
+exec ip netns exec "$LAB$host" "$@"
 `
 
 // startAcceptance returns the site of docs/acceptance.md on plain hosts, with the VIP on n1, and the page's reader.
@@ -33,8 +35,9 @@ func startAcceptance(t *testing.T) (*world, guide.Acceptance) {
 	w.begin()
 	bin := t.TempDir()
 	w.must(os.Symlink(binary, filepath.Join(bin, "sallyport")))
+	w.must(os.WriteFile(filepath.Join(bin, "ssh"), []byte(labSSH), 0o755))
 	a := guide.Acceptance{T: t, Page: "../docs/acceptance.md", Platform: "hosts", Shell: func(script string) *exec.Cmd {
-		cmd := exec.CommandContext(t.Context(), "bash", "-c", labSSH+script)
+		cmd := exec.CommandContext(t.Context(), "bash", "-c", script)
 		cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "LAB="+w.FullName(""))
 		return cmd
 	}}
@@ -76,7 +79,7 @@ func TestTheAcceptanceTestTellsBrokenNetworksFromAHealthyOne(t *testing.T) {
 				w.must(w.Restore(j))
 				w.allFollow()
 				w.await(func() error {
-					_, err := a.Run(fmt.Sprintf("doctor n%d | grep '^0 findings'\n", j), nil)
+					_, err := a.Run("doctor | grep '^0 findings'\n", nil)
 					return err
 				})
 			}

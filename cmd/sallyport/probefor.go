@@ -31,7 +31,7 @@ func (w *watchFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.DurationVar(&w.For, "for", 0, "keep one TCP connection and open new ones for this long, as during a failover")
 	f.DurationVar(&w.MaxGap, "max-gap", 10*time.Second, "with --for: longest time without a reply that passes")
-	f.Float64Var(&w.MaxLoss, "max-loss", 5, "with --for: percentage of new connections that may be lost outside the longest gap")
+	f.Float64Var(&w.MaxLoss, "max-loss", 2, "with --for: percentage of new connections that may be lost outside the longest gap")
 	f.StringVarP(&w.output, "output", "o", "text", "with --for: output format, text or json")
 }
 

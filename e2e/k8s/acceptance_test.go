@@ -58,7 +58,7 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 	}
 	w.must(a.CutOff("n1", "n4", func() { w.must(w.Lab.CutOutsideSilently(1)) }))
 	w.must(w.Lab.Restore(1))
-	w.await(func() error { return run("doctor n1 | grep '^0 findings'\n") })
+	w.await(func() error { return run("doctor | grep '^0 findings'\n") })
 	w.must(run(a.Block("cleanup").Commands))
 	leftNothing()
 	w.oneHolder()

@@ -14,12 +14,10 @@ import (
 )
 
 const (
-	// firstTimeout leaves TCP time to send its SYN again.
+	// firstTimeout leaves TCP time to send each step of its handshake again, twice.
 	firstTimeout = 5 * time.Second
-	// synTimeout ends an attempt before TCP sends its SYN again, which it does after one second (RFC 6298).
-	synTimeout = 950 * time.Millisecond
-	// greetingTimeout is how long a server has to send the address that it sees.
-	greetingTimeout = 2 * time.Second
+	// stepTimeout ends an attempt before TCP repeats a step of its handshake, which it does after one second (RFC 6298).
+	stepTimeout = 950 * time.Millisecond
 	// keepTries allows for a request that was lost, and so came too late for the server.
 	keepTries = 3
 )
@@ -30,7 +28,7 @@ type answer struct {
 	took time.Duration // for the handshake
 }
 
-// connect opens a connection and closes it again, without sending data.
+// connect opens a connection and closes it again, without sending data. The handshake and the greeting each have the timeout.
 func connect(ctx context.Context, to string, timeout time.Duration, greeted bool) (answer, error) {
 	conn, took, err := dial(ctx, to, timeout)
 	if err != nil {
@@ -40,7 +38,7 @@ func connect(ctx context.Context, to string, timeout time.Duration, greeted bool
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	a := answer{took: took}
 	if greeted {
-		_ = conn.SetReadDeadline(time.Now().Add(greetingTimeout))
+		_ = conn.SetReadDeadline(time.Now().Add(timeout))
 		a.seen = greeting(bufio.NewReader(conn))
 	}
 	return a, nil

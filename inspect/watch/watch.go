@@ -3,8 +3,8 @@
 // It keeps one connection to a reflect server busy, and opens new connections beside it. Any other server is a partner:
 // it gets one connection a second, and no data.
 //
-// A gap is the time by which a reply is overdue. A new connection is lost if its first SYN gets no answer, because a
-// retransmission would hide the loss.
+// A gap is the time by which a reply is overdue. A new connection is lost if its handshake needs a retransmission,
+// which would otherwise hide the loss.
 package watch
 
 import (
@@ -79,7 +79,7 @@ func Run(ctx context.Context, c Config) (Result, error) {
 			t.showGaps(time.Now())
 			attempt := t.attempt()
 			clients.Go(func() { // a lost SYN must not delay the next attempt
-				a, err := connect(ctx, c.To, synTimeout, first.seen.IsValid())
+				a, err := connect(ctx, c.To, stepTimeout, first.seen.IsValid())
 				if ctx.Err() == nil {
 					report(func() {
 						t.connected(attempt, a.seen, err == nil && a.seen.IsValid() == first.seen.IsValid(), time.Now())
