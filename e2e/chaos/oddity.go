@@ -79,6 +79,16 @@ var Oddities = []*Oddity{
 		prepare: onNodes(filter("inet events", "prerouting", "ct zone 0 ct event set assured,destroy")),
 	},
 	{Name: "busy-neighbour", prepare: (*healthyRun).crowdConntrack},
+	{ // The router answers the pings of the hosts, but not those of the VIPs.
+		Name: "router-filters-vip-pings", on: Site.usesARP,
+		prepare: (*healthyRun).filterVIPPings,
+	},
+	{Name: "partner-down", prepare: addCaller("down", deadPartner), begin: keepCalling("down", deadPartner)},
+	{ // Its firewall drops the VIP's SYNs.
+		Name:    "partner-has-not-allowed-the-vip",
+		prepare: inOrder(addCaller("early", lab.PublicAddr), onHost(lab.PartnerHost, filter("inet allowlist", "input", fmt.Sprintf("tcp dport %d drop", closedPort)))),
+		begin:   keepCalling("early", lab.PublicAddr),
+	},
 }
 
 // virtualRouter moves the router's addresses and its MAC to a macvlan, as keepalived does with use_vmac. In this order, no

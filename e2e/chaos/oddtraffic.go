@@ -3,9 +3,11 @@ package chaos
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -124,4 +126,40 @@ func (r *healthyRun) keepResolving(ctx context.Context) error {
 		r.every(ctx, time.Second/5, func() { _ = lookUp() })
 	}
 	return nil
+}
+
+func (r *healthyRun) filterVIPPings(ctx context.Context) error {
+	var rules []string
+	for _, addr := range siteVIPs {
+		rules = append(rules, fmt.Sprintf("ip saddr %s icmp type echo-request drop; ip6 saddr %s icmpv6 type echo-request drop", addr, lab.Twin(addr)))
+	}
+	return onHost(lab.Router, filter("inet vip_pings", "input", strings.Join(rules, "; ")))(r, ctx)
+}
+
+// deadPartner is beyond the router, and no host has it.
+var deadPartner = netip.MustParseAddr("203.0.113.77")
+
+// closedPort is where the pods call the partners that never reply.
+const closedPort = 7443
+
+// addCaller adds a pod with a route to one partner. On an idle site, its SYNs are all the traffic of its VIP.
+func addCaller(name string, partner netip.Addr) action {
+	return func(r *healthyRun, _ context.Context) error {
+		var destinations []spec
+		for _, a := range r.site.inFamilies(partner) {
+			destinations = append(destinations, spec{"cidr": netip.PrefixFrom(a, a.BitLen()), "ports": []spec{{"port": closedPort}}})
+		}
+		route := r.site.route(siteVIPs[1:2])
+		route["destinations"] = destinations
+		return addRoutedPod(r.world.Lab, name, route)
+	}
+}
+
+func keepCalling(name string, partner netip.Addr) action {
+	return func(r *healthyRun, ctx context.Context) error {
+		for _, to := range r.site.inFamilies(partner) {
+			r.every(ctx, time.Second, func() { _, _ = r.world.Dial(name, netip.AddrPortFrom(to, closedPort), time.Second/2) })
+		}
+		return nil
+	}
 }

@@ -1,4 +1,5 @@
 // Package blocks checks that the other gateways have the same blocks of egress IPs, and that the routers deliver them.
+// The same test finds a VIP whose own IP packets a switch port drops.
 //
 // A block's addresses are on no interface, so there is nothing to claim or to remove. The rules of the fence and of the
 // relays match the block's prefix, and test the state of its VIP.

@@ -17,21 +17,28 @@ type traffic struct {
 	replies uint64
 }
 
-func counterNames(vip netip.Addr) (sent, replies string) {
-	return fmt.Sprintf("block_sent_%x", vip.AsSlice()), fmt.Sprintf("block_replies_%x", vip.AsSlice())
+// Counters are of a VIP's block, or of the VIP itself.
+const (
+	ofBlock = "block"
+	ofVIP   = "vip"
+)
+
+func counterNames(of string, vip netip.Addr) (sent, replies string) {
+	return fmt.Sprintf("%s_sent_%x", of, vip.AsSlice()), fmt.Sprintf("%s_replies_%x", of, vip.AsSlice())
 }
 
-// Counting returns the chains that count the traffic of one address family's blocks, for the gateway's table.
+// Counting returns the chains that count the traffic of one address family's blocks and VIPs in doubt, for the gateway's table.
 func (w *Watch) Counting(v6 bool) []nf.Chain {
 	out := nf.Chain{Name: "block-sent", Hook: nf.AfterQueue} // after SNAT
 	in := nf.Chain{Name: "block-replies", Hook: nf.PreroutingMangle}
+	out.Rules, in.Rules = w.countingVIPs(v6)
 	zone := w.env.SNAT.Zone
 	for _, vip := range w.env.Blocks.VIPs() {
 		if vip.Is6() != v6 {
 			continue
 		}
 		block := w.env.Blocks[vip]
-		sent, replies := counterNames(vip)
+		sent, replies := counterNames(ofBlock, vip)
 		out.Rules = append(out.Rules, nf.Rule{Match: nf.Match{SrcNet: block, Zone: zone, Direction: nf.Original, Protocol: nf.Protocols{"tcp"}, NotReset: true}, Count: sent})
 		in.Rules = append(in.Rules, nf.Rule{Match: nf.Match{DstNet: block, Zone: zone, Direction: nf.Reply}, Count: replies})
 	}
@@ -41,9 +48,9 @@ func (w *Watch) Counting(v6 bool) []nf.Chain {
 	return []nf.Chain{out, in}
 }
 
-func (w *Watch) traffic(ctx context.Context, vip netip.Addr) (traffic, error) {
+func (w *Watch) traffic(ctx context.Context, of string, vip netip.Addr) (traffic, error) {
 	counts, err := w.counters(ctx)
-	sent, replies := counterNames(vip)
+	sent, replies := counterNames(of, vip)
 	return traffic{counts[sent].Packets, counts[replies].Packets}, err
 }
 
@@ -70,5 +77,12 @@ func (p *progressWatch) stop() {
 
 // seen reports whether a connection has made progress since the last call.
 func (p *progressWatch) seen() bool {
-	return p.sample != nil && slices.ContainsFunc(p.sample.Read(), p.connections.Advances)
+	return slices.ContainsFunc(p.read(), p.connections.Advances)
+}
+
+func (p *progressWatch) read() []layer2.Acknowledgement {
+	if p.sample == nil {
+		return nil
+	}
+	return p.sample.Read()
 }

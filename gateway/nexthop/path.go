@@ -15,6 +15,7 @@ type path struct {
 	vip         netip.Addr
 	iface       string
 	own         netip.Addr // the source of this host's own ARP requests; the zero Addr if it has none, and for IPv6
+	own6        netip.Addr // a global IPv6 address of this host on the interface, if the next hop has IPv6
 	// A working next hop is certain to answer this host's own address, and the VIP.
 	answersOwn, answersVIP bool
 	// needed is true if no traffic passes unless the next hop answers one of the two.
@@ -72,6 +73,9 @@ func (f *finder) chooseSource(p *path) {
 		case own.Is6() != p.v6 || slices.Contains(f.floating, own):
 		case p.v6:
 			p.answersOwn = p.answersOwn || own.IsGlobalUnicast()
+			if own.IsGlobalUnicast() && !p.own6.IsValid() {
+				p.own6 = own
+			}
 		case subnet.Contains(p.Hop):
 			p.own = own
 			p.answersOwn = true

@@ -1,6 +1,7 @@
 package nexthop
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -100,6 +101,24 @@ func (w *Watch) Routers(addr netip.Addr) (routers []uplink.Hop) {
 	for _, p := range w.paths {
 		if p.vip == addr && p.needed && p.v6 == addr.Is6() && (p.From == addr || !p.From.IsValid()) {
 			routers = append(routers, uplink.Hop{Index: p.index, Router: p.Hop})
+		}
+	}
+	return routers
+}
+
+// Router is a next hop, with an address of this host on its link.
+type Router struct {
+	uplink.Hop
+	Own netip.Addr
+}
+
+// RoutersOfBoth returns the routers that both the VIP and the host itself can ask. A routed VIP has none.
+func (w *Watch) RoutersOfBoth(addr netip.Addr) (routers []Router) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.paths {
+		if own := cmp.Or(p.own, p.own6); p.vip == addr && p.needed && p.From == addr && own.IsValid() {
+			routers = append(routers, Router{p.hop(), own})
 		}
 	}
 	return routers

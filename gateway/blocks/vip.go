@@ -1,0 +1,224 @@
+package blocks
+
+// A switch port with IP Source Guard passes a VIP's ARP and drops its IP packets, so package nexthop sees no fault. The
+// holder therefore tests each VIP as it tests a block, with the host's own address in the VIP's place.
+//
+// A VIP is in doubt while its routers answer pings from the host, and none from the VIP. Only then do rules count the
+// VIP's traffic, so a healthy VIP's packets pass no further rule. Either of these shows that the router just filters pings:
+//
+//   - The router rejects a datagram from the VIP, as at the end of a traceroute.
+//   - A TCP connection makes progress.
+//
+// Any reply outranks the pings too, until the next unanswered segment. Only a partner's retransmission of data is no
+// reply, because those go on for half a minute after a port has begun to drop the acknowledgements.
+//
+// Routed and cloud VIPs are not tested. Their replies may come through another gateway, or not at all from a first hop.
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/reconcile"
+	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// betweenVIPs keeps the pings of many VIPs below a router's rate limit.
+const betweenVIPs = 50 * time.Millisecond
+
+// vipWatch is what the tests of one VIP remember.
+type vipWatch struct {
+	progress progressWatch
+	index    int  // of the router's interface
+	answered bool // a router has answered the VIP on this gateway
+	advanced bool // a connection has made progress since the last test
+	// latest has the last sampled segment of each connection, and fresh counts those that differed from the one before.
+	latest map[[2]netip.AddrPort]layer2.Acknowledgement
+	fresh  uint64
+}
+
+// mostSampled bounds the connections that a vipWatch remembers.
+const mostSampled = 10000
+
+// read takes in the segments that have arrived for the VIP. The agent on this host also talks to the VIP, so only the
+// router's interface counts.
+func (v *vipWatch) read() {
+	if v.latest == nil || len(v.latest) > mostSampled {
+		v.latest = map[[2]netip.AddrPort]layer2.Acknowledgement{}
+	}
+	for _, a := range v.progress.read() {
+		if a.Index != v.index {
+			continue
+		}
+		v.advanced = v.progress.connections.Advances(a) || v.advanced
+		connection := [2]netip.AddrPort{a.From, a.To}
+		if before, known := v.latest[connection]; known && a != before {
+			v.fresh++
+		}
+		v.latest[connection] = a
+	}
+}
+
+func (v *vipWatch) stop() {
+	v.progress.stop()
+	v.latest = nil
+	v.advanced = false
+}
+
+// counted reports whether a VIP's traffic must be counted after this test.
+func (t deliveryTest) counted() bool { return t.total && !t.filtered }
+
+// watchVIPs tests the held VIPs that routes use, until the context ends.
+func (w *Watch) watchVIPs(ctx context.Context) {
+	watches := make([]vipWatch, len(w.env.VIPs))
+	reconcile.Every(ctx, pingRoutersEvery, func(ctx context.Context) {
+		var tests sync.WaitGroup
+		defer tests.Wait()
+		var pause time.Duration
+		plan := w.env.Plan()
+		for i, v := range w.env.VIPs {
+			used := !v.Routed && slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return sendsAs(r, v.Addr) })
+			if used && w.env.Fence.Open(v.Addr) {
+				time.Sleep(pause)
+				pause = betweenVIPs
+				tests.Go(func() { w.testVIP(ctx, v.Addr, &watches[i]) })
+				continue
+			}
+			watches[i].stop()
+			if last := w.vips.last(v.Addr); !used || !last.harms || time.Since(last.at) > vip.RefusalLasts {
+				w.noteVIP(v.Addr, deliveryTest{})
+			}
+		}
+	})
+	for i := range watches {
+		watches[i].stop()
+	}
+}
+
+// sendsAs reports whether the route's packets have the VIP as their source, and not an address of its block.
+func sendsAs(r cluster.PlannedRoute, addr netip.Addr) bool {
+	return slices.Contains(r.VIPs, addr) && !r.Sources[addr].IsValid()
+}
+
+func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
+	t := w.pingFromVIP(ctx, addr, watch)
+	watch.answered = watch.answered || t.passed
+	t.answered = watch.answered
+	t.filtered = t.filtered || (t.total && watch.advanced)
+	if w.env.Fence.Open(addr) { // or a handover has cut the test short
+		w.noteVIP(addr, t)
+	}
+	if !w.vips.last(addr).counted() {
+		watch.stop()
+	} else if err := watch.progress.start(w.env.Host, netip.PrefixFrom(addr, addr.BitLen())); err != nil {
+		w.env.Log.Debug("cannot sample a VIP's traffic", "vip", addr, "error", err)
+	}
+}
+
+// pingFromVIP returns a total loss if a router answers the host and none answers the VIP.
+func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) (t deliveryTest) {
+	last := w.vips.last(addr)
+	before, err := w.vipTraffic(ctx, addr, watch)
+	if err != nil {
+		return deliveryTest{} // the status reports it
+	}
+	for _, router := range w.nextHops.RoutersOfBoth(addr) {
+		if lost, err := w.env.Host.Unanswered(router.Hop, []netip.Addr{addr}, routerTimeout); err == nil && len(lost) == 0 {
+			return deliveryTest{passed: true}
+		}
+		if !t.total && len(w.undelivered(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {
+			t = deliveryTest{at: time.Now(), router: router.Router, lost: addr, total: true, before: before}
+			t.filtered = last.filtered || w.env.Host.Rejects(router.Hop, addr, routerTimeout)
+			watch.index = router.Index
+		}
+	}
+	if t.after, err = w.vipTraffic(ctx, addr, watch); err != nil {
+		return deliveryTest{}
+	}
+	return t
+}
+
+// vipTraffic returns zeroes, from which new counters start, if the last test has asked for none.
+func (w *Watch) vipTraffic(ctx context.Context, addr netip.Addr, watch *vipWatch) (traffic, error) {
+	if !w.vips.last(addr).counted() {
+		watch.fresh = 0
+		return traffic{}, nil
+	}
+	t, err := w.traffic(ctx, ofVIP, addr)
+	watch.read()
+	t.replies += watch.fresh
+	return t, err
+}
+
+// noteVIP records a test, and has the counting rules and the election follow it.
+func (w *Watch) noteVIP(addr netip.Addr, t deliveryTest) {
+	last := w.vips.last(addr)
+	w.vips.note(addr, t)
+	t = w.vips.last(addr)
+	if t.counted() != last.counted() {
+		w.env.Reapply()
+	}
+	if t.harms != last.harms {
+		w.env.Reassess()
+	}
+}
+
+// countingVIPs returns the rules for the VIPs in doubt. A SYN always needs a reply. Other segments also go unanswered on a
+// healthy site, after a firewall has forgotten an idle connection. So keepalives never count, and data counts only if
+// the router has answered the VIP's pings before.
+func (w *Watch) countingVIPs(v6 bool) (out, in []nf.Rule) {
+	zone := w.env.SNAT.Zone
+	for _, v := range w.env.VIPs {
+		t := w.vips.last(v.Addr)
+		if v.Addr.Is6() != v6 || !t.counted() {
+			continue
+		}
+		sent, replies := counterNames(ofVIP, v.Addr)
+		segment := nf.Match{Src: v.Addr, Zone: zone, Direction: nf.Original, Protocol: nf.Protocols{"tcp"}, NotReset: true}
+		syn := segment
+		syn.SYN = true
+		out = append(out, nf.Rule{Match: syn, Count: sent})
+		if t.answered {
+			segment.Data = true
+			out = append(out, nf.Rule{Match: segment, Count: sent})
+		}
+		in = append(in,
+			nf.Rule{Match: nf.Match{Dst: v.Addr, Protocol: nf.Protocols{"tcp"}, Data: true}, Action: nf.Return{}}, // vipWatch.read judges these
+			nf.Rule{Match: nf.Match{Dst: v.Addr, Zone: zone, Direction: nf.Reply}, Count: replies})
+	}
+	return out, in
+}
+
+func (w *Watch) vipProblems() (problems []cluster.Problem) {
+	for _, v := range w.env.VIPs {
+		t := w.vips.last(v.Addr)
+		if !t.harms {
+			continue
+		}
+		message := fmt.Sprintf("the router %s answers a ping from this host, but not from %s, whose connections get no replies either: "+
+			"allow that address on this gateway's switch port (IP Source Guard, port ACL) and in the router's filters, or clear the router's frozen ARP entry", t.router, v.Addr)
+		if !w.env.Fence.Open(v.Addr) {
+			message += lastTested
+		}
+		problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Unheard, Message: message, Harm: cluster.SwitchPort.Of(v.Addr)})
+	}
+	return problems
+}
+
+// vipOutages returns the outages of the routes whose VIP gets no replies.
+func (w *Watch) vipOutages() (outages []cluster.Outage) {
+	for _, p := range w.vipProblems() {
+		for _, r := range w.env.Plan().Routes {
+			if sendsAs(r, p.Harm.To.Addr()) {
+				outages = append(outages, cluster.Outage{Harm: p.Harm, Route: r.Name, Cause: p.Message})
+			}
+		}
+	}
+	return outages
+}

@@ -1,0 +1,43 @@
+package layer2
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/uplink"
+)
+
+// traceroutePort is reserved for datagrams that a router is meant to reject.
+const traceroutePort = 33434
+
+// Rejects sends a router an empty datagram from an address of this host, and reports whether an ICMP error comes back.
+// That proves both directions, also with a router that filters pings. A failed ARP request is no such error, because
+// the kernel reports it only to a socket with IP_RECVERR.
+func (h *Host) Rejects(router uplink.Hop, source netip.Addr, timeout time.Duration) bool {
+	dialer := net.Dialer{
+		LocalAddr: &net.UDPAddr{IP: source.AsSlice()},
+		Control: func(_, _ string, c syscall.RawConn) (err error) {
+			controlErr := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_BINDTOIFINDEX, router.Index) })
+			return errors.Join(controlErr, err)
+		},
+	}
+	var conn net.Conn
+	if h.Inside(func() (err error) {
+		conn, err = dialer.Dial("udp", netip.AddrPortFrom(router.Router, traceroutePort).String())
+		return err
+	}) != nil {
+		return false
+	}
+	defer conn.Close()
+	if _, err := conn.Write(nil); err != nil {
+		return false
+	}
+	_ = conn.SetReadDeadline(time.Now().Add(timeout))
+	_, err := conn.Read(make([]byte, 1))
+	return errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, unix.EHOSTUNREACH) || errors.Is(err, unix.EACCES)
+}
