@@ -13,7 +13,7 @@ import (
 // values that a flag takes, by its type, other than any default.
 var values = map[string]string{
 	"string": "something", "stringArray": "something", "stringSlice": "something", "bool": "true", "duration": "1h2m3s",
-	"int": "4321", "uint16": "4321", "uint32": "4321",
+	"float64": "2.5", "int": "4321", "uint16": "4321", "uint32": "4321",
 }
 
 // TestEveryFlagComesFromTheEnvironment, as the root's help promises for all commands: each
