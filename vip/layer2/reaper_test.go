@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -82,4 +83,39 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 	segment.Eventually(t, "the address is removed with the fence gone", func() bool { return !a.Has(t, addr) })
 	cancel()
 	segment.Must(t, await.From(t, done))
+}
+
+// alwaysOpen is a fence that is always about to close. It counts how often it is read.
+type alwaysOpen struct {
+	addr  netip.Addr
+	reads atomic.Int32
+}
+
+func (f *alwaysOpen) Held() (map[netip.Addr]time.Duration, error) {
+	f.reads.Add(1)
+	return map[netip.Addr]time.Duration{f.addr: time.Millisecond}, nil
+}
+
+// With IPVS, a node has an address for each Service. The reaper asks for the VIPs whenever it has listed them all.
+func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
+	open := &alwaysOpen{addr: netip.MustParseAddr("192.0.2.10")}
+	h, err := layer2.OpenAt(segment.New(t, "a")["a"].Handle)
+	segment.Must(t, err)
+	defer h.Close()
+	ends, err := h.Ends(vip.VIP{Addr: open.addr, Interface: "eth0"})
+	segment.Must(t, err)
+	segment.Must(t, h.Add(ends[0]))
+	listings := 0
+	vips := func() []netip.Addr {
+		listings++
+		return []netip.Addr{open.addr}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- layer2.NewReaper(h, open, vips, slog.New(slog.DiscardHandler)).Run(ctx) }()
+	segment.Eventually(t, "the fence is read 30 times", func() bool { return open.reads.Load() >= 30 })
+	cancel()
+	if segment.Must(t, <-done); listings > 10 { // the new interfaces' IPv6 addresses cause a few
+		t.Errorf("the reaper has listed the addresses %d times", listings)
+	}
 }

@@ -60,7 +60,7 @@ func (w *world) idlers(suffix string) ([]*idler, error) {
 		{world: w, title: "standby" + suffix, role: lab.Gateway, node: at(standbyNode)},
 		{world: w, title: "agent" + suffix, role: lab.Agent, node: at(agentOnly)},
 		{world: w, title: "agent without a selected pod" + suffix, role: lab.Agent, node: at(standbyNode)},
-		// Each renewal of the fence is an nftables event, which wakes this agent.
+		// This agent reads the fence whenever it may have closed.
 		{world: w, title: "the same on the holder's node" + suffix, role: lab.Agent, node: at(holderNode)},
 	}, nil
 }
