@@ -1,6 +1,6 @@
 // Package fence makes the kernel silence a VIP on a host that does not hold it, whatever happens to the process.
 //
-// The fence is open for a VIP while the VIP is in the nftables set "held", whose elements expire. rules.go has the
+// The fence is open for a VIP while the VIP is in two nftables sets, whose elements expire. rules.go has the
 // rules, and renew.go sends the packets that renew an element. A rule's timeout is a constant, so there is one rule for
 // each duration: ladder.go calls them rungs. docs/design.md explains how the fence and the lease work together.
 //
