@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
@@ -18,7 +19,7 @@ const firstBypassScan, lastBypassScan = 5 * time.Second, time.Minute
 // pods with FQDN destinations open connections to external addresses while no DNS response has ever been queued.
 type dnsBypass struct {
 	firstPod chan struct{} // receives when the node gets its first such pod
-	markOf   markReader
+	markOf   ctmark.Reader
 
 	mu     sync.Mutex
 	inside func() func(netip.Addr) bool // see cluster.Snapshot.Inside

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/doctor"
@@ -17,7 +18,7 @@ import (
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := host.CollectFacts(ctx, a.clash, a.filter, a.Status)
 	out.Paths, out.Kernel.Unanswered = a.paths(ctx, a.replies.dump)
-	out.Kernel.Tunnelling = tunnellingPods(a.ctMarks.intact)
+	out.Kernel.Tunnelling = tunnellingPods(a.ctMarks.Intact)
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)
 	out.Kernel.BypassedWireGuard = bypassedWireGuard(a.cfg.NodeIP, out.Paths)
 	view, _ := a.view.Snapshot()
@@ -45,4 +46,15 @@ func (a *Agent) path(ctx context.Context, to netip.Addr) (p doctor.Path, ok bool
 	}
 	p.Reached = err == nil && p.Largest == 0 && a.holderListens(ctx, to)
 	return p, true
+}
+
+// holderListens reports whether the agents' port is open at a VIP's tunnel end. A firewall that drops pings must still
+// allow that port.
+func (a *Agent) holderListens(ctx context.Context, at netip.Addr) bool {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: time.Second}
+	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(at, a.cfg.Names.Port).String())
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
 }

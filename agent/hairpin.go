@@ -17,7 +17,7 @@ func (a *Agent) forgetHairpins(snap cluster.Snapshot, pods []cluster.Pod, plan c
 		return a.Protocol != cluster.UDP || slices.Equal(a.Pods, b.Pods)
 	}
 	if !cluster.SameConsent(before, now) || !slices.EqualFunc(before, now, sameEndpoints) {
-		if _, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool { return a.ctMarks.intact(e) == 0 && hairpinEnded(before, now, e) }); err != nil {
+		if _, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool { return a.ctMarks.Intact(e) == 0 && hairpinEnded(before, now, e) }); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/internal/listed"
@@ -21,7 +22,7 @@ import (
 var usualTunnelPorts = []uint16{4789, 4790, 6081, 8472}
 
 // tunnellingPods returns doctor.Kernel.Tunnelling.
-func tunnellingPods(markOf markReader) (pods []netip.Addr) {
+func tunnellingPods(markOf ctmark.Reader) (pods []netip.Addr) {
 	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		if o := e.Original; markOf(e) != 0 && o.Protocol == unix.IPPROTO_UDP && slices.Contains(usualTunnelPorts, o.DstPort) {
 			pods = append(pods, o.Src)

@@ -65,7 +65,7 @@ func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
 			return endpoint.NewClient(endpoint.Agent, a.end(at.Is6()), netip.AddrPortFrom(at, a.cfg.Names.Port))
 		},
 	}
-	s.bypass.markOf = a.ctMarks.of
+	s.bypass.markOf = a.ctMarks.Of
 	s.bypass.firstPod = make(chan struct{}, 1)
 	s.inspector = answer.New(s, a.loop.Kick)
 	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: a.cfg.Tunnel}.Queue(a.cfg.Names.Port), Inspect: s.inspector.Inspect}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport/sallyport/agent/sweep"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/vip"
@@ -30,7 +31,7 @@ func (a *Agent) watchSenders(ctx context.Context) {
 		return known && packets > was
 	}
 	// The segment's counter includes stray datagrams, so it matters only while a VIP there is out of reach.
-	unreachable := func(v vip.VIP) bool { return v.Cloud && !a.vipProbe.answers(ctx, v.Inside()) }
+	unreachable := func(v vip.VIP) bool { return v.Cloud && !sweep.AnswersPings(ctx, v.Inside()) }
 	reconcile.Every(ctx, 2*time.Second, func(ctx context.Context) {
 		dropped, err := a.filter.Counters(ctx) // Status reports the error
 		if err == nil && grew(steer.UnknownGateway, dropped[steer.UnknownGateway].Packets) {

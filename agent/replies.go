@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
@@ -14,7 +15,7 @@ import (
 // connections that it has last seen with and without a reply. It ignores errors, because other checks report an
 // unreadable table.
 type replyWatch struct {
-	markOf markReader
+	markOf ctmark.Reader
 
 	mu       sync.Mutex
 	latest   map[sighting][]conntrack.Tuple
@@ -32,7 +33,7 @@ type sighting struct {
 // latestKept is how many connections are kept for each sighting.
 const latestKept = 16
 
-func newReplyWatch(markOf markReader) *replyWatch {
+func newReplyWatch(markOf ctmark.Reader) *replyWatch {
 	return &replyWatch{markOf: markOf, latest: map[sighting][]conntrack.Tuple{}}
 }
 

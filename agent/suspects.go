@@ -2,11 +2,12 @@ package agent
 
 import (
 	"maps"
-	"net/netip"
 	"slices"
 	"sync"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/agent/sweep"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
@@ -25,7 +26,7 @@ const (
 
 // suspects keeps the suspects between searches. Only listenTo may be called while another method runs.
 type suspects struct {
-	markOf markReader
+	markOf ctmark.Reader
 	hidden func() bool // see host.Clashes.HidesLeaks
 	// observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	observers []func(*conntrack.Entry)
@@ -39,7 +40,7 @@ type suspects struct {
 	incomplete bool                       // the next search must dump the entries of all selected pods
 }
 
-func newSuspects(markOf markReader, hidden func() bool, observers ...func(*conntrack.Entry)) *suspects {
+func newSuspects(markOf ctmark.Reader, hidden func() bool, observers ...func(*conntrack.Entry)) *suspects {
 	return &suspects{markOf: markOf, hidden: hidden, observers: observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
 }
 
@@ -86,15 +87,9 @@ func (s *suspects) checkMarks() {
 	s.incomplete = s.incomplete || err != nil
 }
 
-// sweep has a search delete entries. They are judged first, because they may be the only evidence of a leak.
-type sweep struct {
-	everything bool
-	sources    []netip.Addr // whose entries may be stale, unless it is everything
-	stale      func(*conntrack.Entry) bool
-}
-
 // read returns the search's suspects: those in the table, and those that have come and gone since the last search.
-func (s *suspects) read(search *leaks.Search, also sweep) (present, gone []conntrack.Entry, err error) {
+// It deletes the stale entries of a sweep after it has seen them.
+func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone []conntrack.Entry, err error) {
 	s.drain(func() *leaks.Search { return search })
 	found := map[uint32]conntrack.Entry{}
 	take := func(e *conntrack.Entry) {
@@ -113,17 +108,17 @@ func (s *suspects) read(search *leaks.Search, also sweep) (present, gone []connt
 		sources = search.Selected()
 	}
 	var filter conntrack.Filter
-	if !also.everything {
-		filter.Sources = slices.Concat(sources, also.sources)
+	if !also.Everything {
+		filter.Sources = slices.Concat(sources, also.Sources)
 	}
-	if also.everything || len(filter.Sources) > 0 {
+	if also.Everything || len(filter.Sources) > 0 {
 		if _, err := filter.Forget(func(e *conntrack.Entry) bool {
 			if e.Zone != 0 {
 				return false
 			}
 			s.observe(e)
 			take(e)
-			return also.stale != nil && also.stale(e)
+			return also.Stale != nil && also.Stale(e)
 		}); err != nil {
 			return nil, nil, err
 		}

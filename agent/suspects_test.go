@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/agent/sweep"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/internal/netns"
@@ -22,7 +23,7 @@ var (
 	steeredMark = testedMarks.Value(1)
 )
 
-// anyMark is the markReader of a node without other software.
+// anyMark is the ctmark.Reader of a node without other software.
 func anyMark(e *conntrack.Entry) uint32 { return e.Mark & testedMarks.Mask }
 
 // watchedNode searches a real conntrack table for one selected pod.
@@ -91,7 +92,7 @@ func (n *watchedNode) open(to string, mark uint32, changes ...func(*conntrack.En
 func (n *watchedNode) finds(what string, total uint64, dumps int) {
 	n.t.Helper()
 	n.dumps = 0
-	n.must(n.run(sweep{}))
+	n.must(n.run(sweep.Scope{}))
 	if _, got := n.Reports(); got != total || n.dumps != dumps {
 		n.t.Errorf("%s: %d leaks and %d dumps, want %d and %d", what, got, n.dumps, total, dumps)
 	}
@@ -140,7 +141,7 @@ func TestAConnectionFromBeforeItsDestinationNeverBecomesALeak(t *testing.T) {
 	n.finds("outside the route", 0, 0)
 	n.route("203.0.113.0/24")
 	n.finds("a wider route", 0, 1)
-	if present, _, err := n.suspects.read(n.Begin(), sweep{}); err != nil || len(present) != 1 {
+	if present, _, err := n.suspects.read(n.Begin(), sweep.Scope{}); err != nil || len(present) != 1 {
 		t.Errorf("the next search gets %d suspects, so the verdict is forgotten: %v", len(present), err)
 	}
 	n.suspects.incomplete = true
@@ -220,26 +221,6 @@ func TestUnansweredConnectionsAmongAnsweredOnesCauseNoDump(t *testing.T) {
 	n.finds("steady operation", 0, 0)
 	if flows := n.replies.check(); flows.noteworthy() || flows.tried[steeredMark] == toADeadPartner {
 		t.Errorf("the check has read %d unanswered connections, want only a sample, and no note", flows.tried[steeredMark])
-	}
-}
-
-func TestAFormerVIPOutlastsItsWitness(t *testing.T) {
-	n := newWatchedNode(t)
-	vip := netip.MustParseAddr("192.0.2.11")
-	marks := testedMarks
-	marks.Given = map[netip.Addr]int{vip: 1}
-	n.open("203.0.113.5", steeredMark)
-	n.open("203.0.113.5", steeredMark)
-	var f formerVIPs
-	f.add(vip, "a")
-	for i, want := range []int{1, 1, 0} {
-		n.must(f.prune(marks, f.prunedAt.Add(pruneEvery)))
-		if len(f.had) != want {
-			t.Fatalf("with %d connections there are %d former VIPs", 2-i, len(f.had))
-		}
-		if want > 0 {
-			n.must(conntrack.Delete(f.witnesses[steeredMark]))
-		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/tunnel"
@@ -22,7 +23,7 @@ const mostTended = 32_768
 // The leak search's sample shows those whose timeout other repeated ACKs have cut.
 type tender struct {
 	mask   uint32 // of the VIPs' marks
-	markOf markReader
+	markOf ctmark.Reader
 	log    *slog.Logger
 	swept  chan struct{} // closed after the first sweep
 
@@ -32,7 +33,7 @@ type tender struct {
 	incomplete bool
 }
 
-func newTender(mask uint32, markOf markReader, log *slog.Logger) *tender {
+func newTender(mask uint32, markOf ctmark.Reader, log *slog.Logger) *tender {
 	return &tender{mask: mask, markOf: markOf, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
@@ -14,7 +15,7 @@ import (
 // unansweredFlows collects the flows that the node's pods send by VIPs and that get no reply. Only the node can see
 // traffic that never arrives at a gateway.
 type unansweredFlows struct {
-	markOf markReader
+	markOf ctmark.Reader
 	// portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up
 	// here: the gateway cannot tell the two pods' replies apart, and its kernel drops the flow.
 	portless []doctor.Portless
@@ -30,7 +31,7 @@ const (
 	answerCountsFor = 2 * time.Minute
 )
 
-func newUnansweredFlows(markOf markReader) *unansweredFlows {
+func newUnansweredFlows(markOf ctmark.Reader) *unansweredFlows {
 	return &unansweredFlows{markOf: markOf, tried: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
 }
 

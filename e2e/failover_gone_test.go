@@ -16,7 +16,7 @@ import (
 // reset, datagrams go on as new ones do.
 func TestAVIPThatNoGatewayHasEndsItsConnections(t *testing.T) {
 	t.Parallel()
-	repeats(t, "./agent TestFormerVIPs", "./agent TestVIPProbe")
+	repeats(t, "./agent/sweep TestFormerVIPs", "./agent/sweep TestVIPProbe")
 	w := newWorld(t, lab.Options{GatewayArgs: unhurried, VIPs: []netip.Addr{theVIP, otherVIP}})
 	route := func(vip netip.Addr) {
 		w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf("\nvip: %s\nnamespaceSelector: {}\ndestinations:\n- cidr: 203.0.113.5/32\n", vip)))

@@ -1,4 +1,4 @@
-package agent
+package sweep
 
 import (
 	"fmt"
@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/internal/netns"
 )
 
 // TestFormerVIPs goes through views, each given as ROUTE=VIP.
@@ -23,7 +25,7 @@ func TestFormerVIPs(t *testing.T) {
 		{"one of two is gone", "a=1 b=1 > a=2 b=2 > a=2", "1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var f formerVIPs
+			var f FormerVIPs
 			for _, view := range strings.Split(c.views, ">") {
 				var plan cluster.Plan
 				for _, r := range strings.Fields(view) {
@@ -41,5 +43,24 @@ func TestFormerVIPs(t *testing.T) {
 				t.Errorf("former VIPs %q, want %q", s, c.want)
 			}
 		})
+	}
+}
+
+func TestAFormerVIPOutlastsItsWitness(t *testing.T) {
+	netns.Test(t)
+	marks := testedMarks
+	marks.Given = map[netip.Addr]int{oldVIP: 1}
+	open(t, 1, marks.Value(1), established)
+	open(t, 2, marks.Value(1), established)
+	var f FormerVIPs
+	f.add(oldVIP, "a")
+	for i, want := range []int{1, 1, 0} {
+		must(t, f.prune(marks, f.prunedAt.Add(pruneEvery)))
+		if len(f.had) != want {
+			t.Fatalf("with %d connections there are %d former VIPs", 2-i, len(f.had))
+		}
+		if want > 0 {
+			must(t, conntrack.Delete(f.witnesses[marks.Value(1)]))
+		}
 	}
 }

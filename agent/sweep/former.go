@@ -1,4 +1,4 @@
-package agent
+package sweep
 
 import (
 	"maps"
@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// formerVIPs tracks the VIPs that routes had before they got others. A connection keeps its first way for life, so that
+// FormerVIPs tracks the VIPs that routes had before they got others. A connection keeps its first way for life, so that
 // way stays for as long as a connection uses it.
-type formerVIPs struct {
+type FormerVIPs struct {
 	current   map[string][]netip.Addr        // the VIPs of each route
 	had       map[netip.Addr]map[string]bool // for each former VIP, the routes that had it and still exist
 	prunedAt  time.Time                      // when their connections were last checked
@@ -24,7 +24,7 @@ type formerVIPs struct {
 const unknownRoute = ""
 
 // follow takes in the routes as they are now.
-func (f *formerVIPs) follow(plan cluster.Plan) {
+func (f *FormerVIPs) follow(plan cluster.Plan) {
 	now := make(map[string][]netip.Addr, len(plan.Routes))
 	for _, r := range plan.Routes {
 		now[r.Name] = r.VIPs
@@ -41,7 +41,7 @@ func (f *formerVIPs) follow(plan cluster.Plan) {
 	})
 }
 
-func (f *formerVIPs) add(vip netip.Addr, route string) {
+func (f *FormerVIPs) add(vip netip.Addr, route string) {
 	if f.had == nil {
 		f.had = map[netip.Addr]map[string]bool{}
 	}
@@ -55,7 +55,7 @@ func (f *formerVIPs) add(vip netip.Addr, route string) {
 const pruneEvery = 30 * time.Second
 
 // prune forgets the VIPs that have no connection left.
-func (f *formerVIPs) prune(marks tunnel.Marks, now time.Time) error {
+func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 	if len(f.had) == 0 || now.Sub(f.prunedAt) < pruneEvery {
 		return nil
 	}
@@ -88,39 +88,23 @@ func (f *formerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 	return nil
 }
 
-// neededVIPs returns the VIPs that need a way from this node: the current and the former VIPs of routes.
-func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
-	if a.former.current == nil {
-		if err := a.restoreFormerVIPs(); err != nil {
-			return nil, err
+// NewFormerVIPs recovers the previous agent's state from its plan, and from the VIPs to which the kernel has a way.
+func NewFormerVIPs(saved cluster.Plan, reserved []netip.Addr) *FormerVIPs {
+	f := &FormerVIPs{}
+	f.follow(saved)
+	for _, vip := range reserved {
+		if !slices.Contains(saved.VIPs, vip) {
+			f.add(vip, unknownRoute)
 		}
 	}
-	a.former.follow(plan)
-	if err := a.former.prune(a.marks, time.Now()); err != nil {
-		return nil, err
-	}
-	return cluster.SortedAddrs(slices.Concat(plan.VIPs, slices.Collect(maps.Keys(a.former.had)))), nil
+	return f
 }
 
-// restoreFormerVIPs recovers the previous agent's state: its routes from the saved view, and from the kernel the VIPs
-// that it had a way to.
-func (a *Agent) restoreFormerVIPs() error {
-	a.former.current = map[string][]netip.Addr{}
-	saved, _ := a.view.Saved()
-	plan, _ := cluster.Build(a.local(saved), nil)
-	a.sweep.deleted.follow(plan, time.Now())
-	for _, r := range plan.Routes {
-		a.former.current[r.Name] = r.VIPs
+// Needed returns the VIPs that need a way from this node: the current and the former VIPs of routes.
+func (f *FormerVIPs) Needed(plan cluster.Plan, marks tunnel.Marks) ([]netip.Addr, error) {
+	f.follow(plan)
+	if err := f.prune(marks, time.Now()); err != nil {
+		return nil, err
 	}
-	marks, reserved, err := a.tunnel.Reserved(a.marks, a.cfg.Tunnel.Up(a.cfg.NodeIP, nil))
-	if err != nil {
-		return err
-	}
-	a.marks = marks
-	for _, vip := range reserved {
-		if !slices.Contains(plan.VIPs, vip) {
-			a.former.add(vip, unknownRoute)
-		}
-	}
-	return nil
+	return cluster.SortedAddrs(slices.Concat(plan.VIPs, slices.Collect(maps.Keys(f.had)))), nil
 }

@@ -1,9 +1,8 @@
-package agent
+package sweep
 
 import (
 	"context"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -14,9 +13,9 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// vipProbe finds the former VIPs that no gateway holds any more: they answer neither a ping nor at the agents' TCP
+// VIPProbe finds the former VIPs that no gateway holds any more: they answer neither a ping nor at the agents' TCP
 // port, while a current VIP answers pings. Their connections would otherwise wait for ever.
-type vipProbe struct {
+type VIPProbe struct {
 	answers func(ctx context.Context, addr netip.Addr) bool
 	listens func(ctx context.Context, addr netip.Addr) bool
 	changed func()
@@ -33,27 +32,20 @@ const (
 	goneAfterMisses = 3
 )
 
-func newVIPProbe(changed func(), listens func(context.Context, netip.Addr) bool) *vipProbe {
-	return &vipProbe{changed: changed, listens: listens, misses: map[netip.Addr]int{}, answers: func(ctx context.Context, addr netip.Addr) bool {
-		const small = 84
-		size, err := ping.Largest(ctx, addr, small)
-		return err != nil || size > 0 // a ping that cannot be sent proves nothing
-	}}
+// NewVIPProbe returns a probe that calls changed when a VIP has gone or returned.
+func NewVIPProbe(changed func(), listens func(context.Context, netip.Addr) bool) *VIPProbe {
+	return &VIPProbe{changed: changed, listens: listens, misses: map[netip.Addr]int{}, answers: AnswersPings}
 }
 
-// holderListens reports whether the agents' port is open at a VIP's tunnel end. A firewall that drops pings must still
-// allow that port.
-func (a *Agent) holderListens(ctx context.Context, at netip.Addr) bool {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: time.Second}
-	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(at, a.cfg.Names.Port).String())
-	if err == nil {
-		conn.Close()
-	}
-	return err == nil
+// AnswersPings is false only if a ping was sent and got no reply.
+func AnswersPings(ctx context.Context, addr netip.Addr) bool {
+	const small = 84
+	size, err := ping.Largest(ctx, addr, small)
+	return err != nil || size > 0
 }
 
-// mark records the current ways, and sets Gone in those whose VIP is gone.
-func (p *vipProbe) mark(ways []tunnel.Way, vips []netip.Addr) {
+// Mark records the current ways, and sets Gone in those whose VIP is gone.
+func (p *VIPProbe) Mark(ways []tunnel.Way, vips []netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.former, p.current = nil, nil
@@ -68,12 +60,13 @@ func (p *vipProbe) mark(ways []tunnel.Way, vips []netip.Addr) {
 	maps.DeleteFunc(p.misses, func(a netip.Addr, _ int) bool { return !slices.Contains(p.former, a) })
 }
 
-func (p *vipProbe) Run(ctx context.Context) error {
+// Run probes until the context ends.
+func (p *VIPProbe) Run(ctx context.Context) error {
 	reconcile.Every(ctx, pingEvery, p.probe)
 	return nil
 }
 
-func (p *vipProbe) probe(ctx context.Context) {
+func (p *VIPProbe) probe(ctx context.Context) {
 	p.mu.Lock()
 	former, current := p.former, p.current
 	p.mu.Unlock()
@@ -81,9 +74,11 @@ func (p *vipProbe) probe(ctx context.Context) {
 		return
 	}
 	answered := make([]bool, len(former)+len(current))
-	forAll(slices.Concat(former, current), func(i int, addr netip.Addr) {
-		answered[i] = p.answers(ctx, addr) || (i < len(former) && p.listens(ctx, addr))
-	})
+	var probes sync.WaitGroup
+	for i, addr := range slices.Concat(former, current) {
+		probes.Go(func() { answered[i] = p.answers(ctx, addr) || (i < len(former) && p.listens(ctx, addr)) })
+	}
+	probes.Wait()
 	// If no current VIP answers, the network may be dropping pings.
 	if !slices.Contains(answered[len(former):], true) {
 		return

@@ -1,4 +1,4 @@
-package agent
+package sweep
 
 import (
 	"context"
@@ -33,7 +33,7 @@ func TestVIPProbe(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				looks, told := strings.Fields(c.looks), 0
 				begun := time.Now()
-				u := newVIPProbe(func() { told++ }, func(context.Context, netip.Addr) bool {
+				u := NewVIPProbe(func() { told++ }, func(context.Context, netip.Addr) bool {
 					return strings.Contains(looks[time.Since(begun)/pingEvery-1], "t")
 				})
 				u.answers = func(_ context.Context, a netip.Addr) bool {
@@ -43,14 +43,14 @@ func TestVIPProbe(t *testing.T) {
 				ways := func() []tunnel.Way {
 					return []tunnel.Way{{Remote: tunnel.Remote{VIP: former, Inside: former}}, {Remote: tunnel.Remote{VIP: current, Inside: current}}}
 				}
-				u.mark(ways(), []netip.Addr{current})
+				u.Mark(ways(), []netip.Addr{current})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(len(looks))*pingEvery+time.Second)
 				defer cancel()
 				if err := u.Run(ctx); err != nil {
 					t.Fatal(err)
 				}
 				now := ways()
-				u.mark(now, []netip.Addr{current})
+				u.Mark(now, []netip.Addr{current})
 				if now[0].Gone != c.gone || now[1].Gone || told != c.told {
 					t.Errorf("gone: %t and %t, told %d times; want %t, false and %d", now[0].Gone, now[1].Gone, told, c.gone, c.told)
 				}
@@ -62,7 +62,7 @@ func TestVIPProbe(t *testing.T) {
 func TestSilentVIPsDelayNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = time.Second
-		p := newVIPProbe(func() {}, func(context.Context, netip.Addr) bool { return false })
+		p := NewVIPProbe(func() {}, func(context.Context, netip.Addr) bool { return false })
 		for i := range byte(16) {
 			p.former = append(p.former, netip.AddrFrom4([4]byte{192, 0, 2, i}))
 			p.current = append(p.current, netip.AddrFrom4([4]byte{198, 51, 100, i}))

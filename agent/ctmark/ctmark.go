@@ -1,0 +1,143 @@
+// Package ctmark tells the ct marks that the agent has set from those of other software, which may use the same bits.
+package ctmark
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// Reader returns the agent's bits of an entry's ct mark, or 0 if the agent cannot have marked the connection.
+type Reader func(*conntrack.Entry) uint32
+
+// Marks keeps the steer.Marked of the node. A pod joins it before the rules can mark the pod's connections, and leaves it
+// after the sweep has deleted them. Only the apply changes it.
+type Marks struct {
+	Layout tunnel.Marks
+
+	marked atomic.Pointer[steer.Marked] // nil before the first apply
+	called bool
+}
+
+// Get returns the connections that the agent can have marked.
+func (c *Marks) Get() steer.Marked {
+	if m := c.marked.Load(); m != nil {
+		return *m
+	}
+	return steer.Marked{}
+}
+
+// Of is a Reader. The result can be an unknown value, because other software may overwrite the mark of a steered
+// connection. Such a connection still has the pod's address as its source.
+func (c *Marks) Of(e *conntrack.Entry) uint32 {
+	mark := e.Mark & c.Layout.Mask
+	if mark == 0 || e.Zone != 0 {
+		return 0
+	}
+	m := c.Get()
+	known := slices.Contains(m.Values, mark)
+	steered := m.IsSender(e.Original.Src) && (known || e.Reply.Dst == e.Original.Src)
+	called := known && e.Status&conntrack.DstNAT == 0 && m.IsCallee(e.Reply.Src)
+	if steered || called {
+		return mark
+	}
+	return 0
+}
+
+// Intact is like Of, and returns 0 for an unknown value too.
+func (c *Marks) Intact(e *conntrack.Entry) uint32 {
+	if mark := c.Of(e); slices.Contains(c.Get().Values, mark) {
+		return mark
+	}
+	return 0
+}
+
+// Forget removes the pods that have ended, unless the plan selects their addresses again.
+func (c *Marks) Forget(ended func(netip.Addr) bool, now cluster.Owners, plan cluster.Plan) {
+	m := c.Get()
+	m.Senders = slices.DeleteFunc(slices.Clone(m.Senders), ended)
+	m.Callees = slices.DeleteFunc(slices.Clone(m.Callees), func(addr netip.Addr) bool { return now.Ended(nil, addr) })
+	m = m.With(c.Layout, plan, nil)
+	c.marked.Store(&m)
+}
+
+// Called reports whether a route has had callbacks, so that a pod may have steered connections of which it is not the source.
+func (c *Marks) Called() bool { return c.called }
+
+// View is a node's part of the cluster state, with its plan.
+type View struct {
+	cluster.Snapshot
+	Plan cluster.Plan
+	// PodRanges returns the ranges that the node's pods send from.
+	PodRanges func() []netip.Prefix
+}
+
+// Follow adds the connections that the view's rules will mark.
+func (c *Marks) Follow(v View, ways []tunnel.Way) {
+	m := c.Get().With(c.Layout, v.Plan, ways)
+	c.called = c.called || hasCallbacks(v.Routes)
+	if c.called {
+		m.Callees = cluster.SortedAddrs(append(cluster.AddrsOf(v.Pods), m.Callees...))
+		m.CalleeRanges = v.PodRanges()
+	}
+	c.marked.Store(&m)
+}
+
+func hasCallbacks(routes []cluster.Route) bool {
+	return slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 })
+}
+
+// Begun reports whether the Marks have had a view.
+func (c *Marks) Begun() bool { return c.marked.Load() != nil }
+
+// Inherit takes the first view, and adds the connections that an earlier agent has marked with the inherited slots. No
+// view says which pods were once selected, so it looks for their connections. These have a VIP's mark, leave the cluster,
+// and are not masqueraded. After an error, the ct marks of all pods count.
+func (c *Marks) Inherit(saved, v View, ways []tunnel.Way, inherited tunnel.Marks) error {
+	var m steer.Marked
+	for _, slot := range inherited.Given {
+		m.Values = append(m.Values, inherited.Value(slot))
+	}
+	m = m.With(c.Layout, v.Plan, ways).With(c.Layout, saved.Plan, nil)
+	pods := cluster.SortedAddrs(cluster.AddrsOf(slices.Concat(saved.Pods, v.Pods)))
+	if c.called = hasCallbacks(saved.Routes); c.called {
+		m.Callees = pods
+	}
+	ranges := v.PodRanges()
+	internal := slices.Clone(v.Internal)
+	for _, n := range v.Nodes {
+		internal = append(internal, n.PodCIDRs...)
+	}
+	local, _ := host.LocalAddrs() // without them, more pods count
+	found := map[netip.Addr]bool{}
+	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		from := e.Original.Src
+		if e.Zone != 0 || !slices.Contains(m.Values, e.Mark&c.Layout.Mask) || m.IsSender(from) || found[from] {
+			return false
+		}
+		leaves := !local[e.Original.Dst] && !isAmong(e.Reply.Src, v.Plan.Peers, internal) && !isAmong(e.Reply.Src, pods, nil)
+		if leaves && e.Reply.Dst == from && !local[from] && isAmong(from, pods, ranges) {
+			found[from] = true
+		}
+		return false
+	})
+	earlier := slices.Collect(maps.Keys(found))
+	if err != nil {
+		earlier = pods
+	}
+	m.Senders = cluster.SortedAddrs(slices.Concat(m.Senders, earlier))
+	c.marked.Store(&m)
+	return err
+}
+
+func isAmong(addr netip.Addr, sorted []netip.Addr, ranges []netip.Prefix) bool {
+	_, is := slices.BinarySearchFunc(sorted, addr, netip.Addr.Compare)
+	return is || slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(addr) })
+}

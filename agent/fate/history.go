@@ -1,0 +1,123 @@
+package fate
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
+)
+
+const (
+	// DeletionGrace spares the connections of a route that returns at once, as when an editor or Git replaces its file.
+	DeletionGrace = 5 * time.Second
+	// versionsKept limits the history of one route.
+	versionsKept = 16
+)
+
+// History finds the connections of routes that have left the view. The gateways drop their packets, but send no reset,
+// because a gateway whose view lags cannot tell a deleted route from a new one. The agent has seen the route go.
+type History struct {
+	routes map[string]*routeHistory // of the routes that this node's pods have had
+	// had are the routes that each pod address has had. A connection outlasts its pod's selection.
+	had map[netip.Addr][]string
+	now time.Time // of the last plan
+}
+
+// routeHistory has the latest versions of a route, because a connection outlasts an edit.
+type routeHistory struct {
+	versions []version
+	missing  bool
+	deleted  time.Time // when it last left the view; zero once that is swept
+}
+
+// Follow takes in the next plan, and reports whether the grace of a route has begun.
+func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
+	if d.had == nil {
+		d.had = map[netip.Addr][]string{}
+		d.routes = map[string]*routeHistory{}
+	}
+	d.now = now
+	for _, pod := range plan.Pods {
+		for _, r := range pod.Routes {
+			if name := plan.Routes[r].Name; !slices.Contains(d.had[pod.Addr], name) {
+				d.had[pod.Addr] = append(d.had[pod.Addr], name)
+				d.routes[name] = cmp.Or(d.routes[name], &routeHistory{})
+			}
+		}
+	}
+	missing := maps.Clone(d.routes)
+	for _, r := range plan.Routes {
+		h := d.routes[r.Name]
+		if h == nil {
+			continue
+		}
+		delete(missing, r.Name)
+		h.missing = false
+		current := versionOf(r)
+		h.versions = append(slices.DeleteFunc(h.versions, current.equal), current)
+		h.versions = slices.Delete(h.versions, 0, max(0, len(h.versions)-versionsKept))
+	}
+	for _, h := range missing {
+		if !h.missing {
+			h.missing = true
+			h.deleted = now
+			begun = true
+		}
+	}
+	return begun
+}
+
+// Due reports whether the connections of a pod of this node have to be judged.
+func (d *History) Due() bool {
+	for _, names := range d.had {
+		if slices.ContainsFunc(names, d.graceIsOver) {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *History) graceIsOver(name string) bool {
+	at := d.routes[name].deleted
+	return !at.IsZero() && d.now.Sub(at) >= DeletionGrace
+}
+
+func (d *History) isGone(name string) bool {
+	return d.routes[name].missing && d.graceIsOver(name)
+}
+
+// deletions reports whether a deleted route can have admitted a steered connection. The connection is lost once that
+// route's grace is over, also if the route has returned.
+func (d *History) deletions(e *conntrack.Entry, vip netip.Addr) (lost, mayReturn bool) {
+	admitted := func(v version) bool {
+		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
+	}
+	for _, name := range d.had[e.Original.Src] {
+		if h := d.routes[name]; !h.deleted.IsZero() && slices.ContainsFunc(h.versions, admitted) {
+			lost = lost || d.graceIsOver(name)
+			mayReturn = mayReturn || (h.missing && !d.graceIsOver(name))
+		}
+	}
+	return lost, mayReturn
+}
+
+// ForgetPod forgets the routes of an address whose pod is gone.
+func (d *History) ForgetPod(addr netip.Addr) { delete(d.had, addr) }
+
+// Swept forgets the deletions whose grace is over.
+func (d *History) Swept() {
+	for addr, names := range d.had {
+		d.had[addr] = slices.DeleteFunc(names, d.isGone)
+	}
+	for name, h := range d.routes {
+		if d.isGone(name) {
+			delete(d.routes, name)
+		} else if d.graceIsOver(name) {
+			h.deleted = time.Time{}
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package agent
+
+import (
+	"net/netip"
+
+	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/agent/sweep"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// savedPlan returns this node's part of the previous agent's view, and its plan.
+func (a *Agent) savedPlan() (cluster.Snapshot, cluster.Plan) {
+	saved, _ := a.view.Saved()
+	local := a.local(saved)
+	plan, _ := cluster.Build(local, nil)
+	return local, plan
+}
+
+// neededVIPs returns the VIPs that need a way from this node. Its first call reads the ways that the kernel has.
+func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
+	if a.former == nil {
+		marks, reserved, err := a.tunnel.Reserved(a.marks, a.cfg.Tunnel.Up(a.cfg.NodeIP, nil))
+		if err != nil {
+			return nil, err
+		}
+		_, saved := a.savedPlan()
+		a.marks = marks
+		a.former = sweep.NewFormerVIPs(saved, reserved)
+	}
+	return a.former.Needed(plan, a.marks)
+}
+
+// followMarks adds the connections that the run's rules will mark. inherited has the slots from before the run.
+func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
+	view := ctmark.View{Snapshot: run.local, Plan: run.plan, PodRanges: func() (ranges []netip.Prefix) {
+		for _, v6 := range []bool{false, true} {
+			hold, _ := cluster.NewHold(run.snap, a.cfg.NodeName, v6, nil, a.cfg.PodRanges)
+			ranges = append(ranges, hold.Ranges...)
+		}
+		return ranges
+	}}
+	if !a.ctMarks.Begun() {
+		saved, plan := a.savedPlan()
+		if err := a.ctMarks.Inherit(ctmark.View{Snapshot: saved, Plan: plan}, view, run.ways, inherited); err != nil {
+			a.log.Warn("cannot find the connections of formerly selected pods, so the ct marks of all pods count", "error", err)
+		}
+	}
+	a.ctMarks.Follow(view, run.ways)
+}

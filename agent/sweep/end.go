@@ -1,0 +1,84 @@
+package sweep
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/flows/prompt"
+	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// End gives the TCP connections for which resets is true the ct mark at which the node's rules answer with a reset. It
+// deletes the other entries. The node sends the reset, because a partner's firewall may silently drop a packet of an
+// unknown connection.
+func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.Entry) bool, log *slog.Logger) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	var marked, replaced, deleted, open []conntrack.Entry
+	for _, e := range entries {
+		if e.Open() {
+			open = append(open, e)
+		}
+		switch ended := withResetMark(marks, &e); {
+		case !resets(&e):
+			deleted = append(deleted, e)
+		case e.Status&conntrack.DstNAT == 0:
+			marked = append(marked, ended)
+		default:
+			// On a bridge, a reset after DNAT would have the endpoint's address (nf_send_reset), and the pod would ignore
+			// it. So an entry without DNAT takes the place of this one. In its state, conntrack finds no packet invalid.
+			ended.Reply = e.Original.Inverse()
+			ended.Status = conntrack.SeenReply
+			ended.TCPState = conntrack.TCPEstablished
+			ended.Timeout = max(e.Timeout, time.Minute)
+			replaced = append(replaced, ended)
+		}
+	}
+	w, err := conntrack.NewWriter()
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	if err := errors.Join(w.Update(marked), w.Put(replaced), w.Delete(deleted)); err != nil || len(open) == 0 {
+		return err
+	}
+	if _, err := prompt.Send(context.Background(), open); err != nil { // a pod that only reads has no next packet
+		log.Warn("cannot reset idle connections that have bypassed the VIP", "error", err)
+	}
+	return nil
+}
+
+func withResetMark(marks tunnel.Marks, e *conntrack.Entry) conntrack.Entry {
+	return conntrack.Entry{Original: e.Original, Mark: e.Mark&^marks.Mask | steer.Ended(marks).Value}
+}
+
+// restart deletes the entries of TCP connects, so that the next SYN is classified again. A handshake that completed just
+// before the deletion would leave a connection without an entry. So restart first stops the pod's packets by the ct mark,
+// and reads the entries again. It returns those that were answered meanwhile, which need a reset.
+func restart(marks tunnel.Marks, connects []conntrack.Entry) (answered []conntrack.Entry, err error) {
+	var stopped, unanswered []conntrack.Entry
+	var tuples []conntrack.Tuple
+	for _, e := range connects {
+		stopped = append(stopped, withResetMark(marks, &e))
+		tuples = append(tuples, e.Original)
+	}
+	if err := conntrack.UpdateAll(stopped); err != nil {
+		return nil, err
+	}
+	err = conntrack.LookUp(tuples, func(e *conntrack.Entry) {
+		if isConnect(e) {
+			unanswered = append(unanswered, *e)
+		} else {
+			answered = append(answered, *e)
+		}
+	})
+	for _, e := range unanswered {
+		err = errors.Join(err, conntrack.Delete(e))
+	}
+	return answered, err
+}

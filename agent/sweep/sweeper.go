@@ -1,0 +1,203 @@
+// Package sweep makes a node's conntrack entries follow the plan. After each apply it reads the entries that the change
+// may concern, and does to each what package fate decides. It also keeps the ways to former VIPs while they have
+// connections.
+package sweep
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/agent/fate"
+	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/flows/prompt"
+	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+// Scope says which entries a dump is to show to Stale, and deletes those for which Stale is true.
+type Scope struct {
+	Everything bool
+	Sources    []netip.Addr // whose entries may be stale, unless it is Everything
+	Stale      func(*conntrack.Entry) bool
+}
+
+// Config of a Sweeper.
+type Config struct {
+	Marks *ctmark.Marks
+	// Dump reads a scope. The leak search does that, because a stale entry may be the only evidence of a leak.
+	Dump func(Scope) error
+	// Prompt prompts connections as after a failover.
+	Prompt func(context.Context, []conntrack.Entry) error
+	// Reapply asks for another apply, which ends with a sweep.
+	Reapply func()
+	Log     *slog.Logger
+}
+
+// View is what an apply has written to the kernel.
+type View struct {
+	Pods []cluster.Pod // of this node
+	Plan cluster.Plan
+	Ways []tunnel.Way
+	IPv6 bool // whether the node has IPv6 rules, which go with the last IPv6 route
+	// Damaged means that rules may have been missing. The dump then covers all selected pods, to find their leaks.
+	Damaged bool
+}
+
+// Sweeper remembers what has changed since the last sweep that succeeded. Only the apply may use it.
+type Sweeper struct {
+	cfg      Config
+	change   fate.Change
+	pods     []cluster.Pod         // that change.Owners was built from
+	ways     map[uint32]tunnel.Way // of the last sweep
+	connects []connects            // the oldest first
+}
+
+// connects are unanswered TCP connections that are to be judged again.
+type connects struct {
+	due    time.Time
+	tuples []conntrack.Tuple
+}
+
+// answerWithin is how long a TCP connect may still be answered after an edit has condemned it. Most such connects are
+// just waiting for their SYN-ACK. The time is shorter than that of the first retransmission.
+const answerWithin = 500 * time.Millisecond
+
+// New returns a Sweeper. saved is the plan of the previous agent, whose routes may have been deleted since.
+func New(cfg Config, saved cluster.Plan) *Sweeper {
+	s := &Sweeper{cfg: cfg, change: fate.Change{MarkOf: cfg.Marks.Intact, ResetMark: steer.Ended(cfg.Marks.Layout).Value, Routes: &fate.History{}}}
+	s.change.Routes.Follow(saved, time.Now())
+	return s
+}
+
+// Sweep ends the connections that the view has made stale. The view's rules must be in the kernel.
+func (s *Sweeper) Sweep(v View) error {
+	s.follow(v)
+	c := &s.change
+	over := c.Owners.Over(c.Former)
+	scope := Scope{
+		Everything: c.Former == nil || !maps.Equal(s.ways, c.Ways) || c.Routes.Due() || (len(over) > 0 && s.cfg.Marks.Called()),
+		Sources:    append(c.Edited(), over...),
+	}
+	if v.Damaged {
+		scope.Sources = append(scope.Sources, leaks.Selected(v.Plan)...)
+	}
+	judged := map[fate.Fate][]conntrack.Entry{}
+	var waiting []conntrack.Tuple
+	scope.Stale = func(e *conntrack.Entry) bool {
+		switch f := fate.Of(c, e); {
+		case f == fate.Keep:
+		case isConnect(e) && !c.PodGone(e):
+			waiting = append(waiting, e.Original)
+		case f == fate.Delete:
+			return true
+		default:
+			judged[f] = append(judged[f], *e)
+		}
+		return false
+	}
+	if scope.Everything || len(scope.Sources) > 0 {
+		if err := s.cfg.Dump(scope); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(s.reset(judged[fate.Reset], v), s.endConnects(v)); err != nil {
+		return err
+	}
+	if len(waiting) > 0 {
+		s.connects = append(s.connects, connects{due: time.Now().Add(answerWithin), tuples: waiting})
+		time.AfterFunc(answerWithin, s.cfg.Reapply)
+	}
+	if adopted := judged[fate.Prompt]; len(adopted) > 0 {
+		go s.restore(adopted) // prompts are paced, and new pods wait for this apply
+	}
+	c.Routes.Swept()
+	if c.Former == nil || len(over) > 0 {
+		s.cfg.Marks.Forget(func(addr netip.Addr) bool { return c.Owners.Ended(c.Former, addr) }, c.Owners, v.Plan)
+	}
+	c.Before = v.Plan
+	c.Former = cluster.Owners{}
+	s.ways = c.Ways
+	return nil
+}
+
+// follow adds the next view to the change.
+func (s *Sweeper) follow(v View) {
+	c := &s.change
+	if c.Owners == nil {
+		c.Owners = cluster.OwnersOf(v.Pods)
+	} else {
+		for addr, owner := range c.Owners.Follow(s.pods, v.Pods) {
+			c.Routes.ForgetPod(addr)
+			if _, known := c.Former[addr]; c.Former != nil && !known {
+				c.Former[addr] = owner
+			}
+		}
+	}
+	s.pods = v.Pods
+	c.After = v.Plan
+	c.Ways = make(map[uint32]tunnel.Way, len(v.Ways))
+	for _, w := range v.Ways {
+		c.Ways[w.Mark] = w
+	}
+	if c.Routes.Follow(v.Plan, time.Now()) {
+		time.AfterFunc(fate.DeletionGrace, s.cfg.Reapply)
+	}
+}
+
+func isConnect(e *conntrack.Entry) bool {
+	return e.Original.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0
+}
+
+// endConnects judges the connects whose time is up by the current plan.
+func (s *Sweeper) endConnects(v View) error {
+	c := s.change
+	c.Before = cluster.Plan{} // an earlier change has concerned them
+	for ; len(s.connects) > 0 && !time.Now().Before(s.connects[0].due); s.connects = s.connects[1:] {
+		judged := map[fate.Fate][]conntrack.Entry{}
+		if err := conntrack.LookUp(s.connects[0].tuples, func(e *conntrack.Entry) {
+			f := fate.Of(&c, e)
+			judged[f] = append(judged[f], *e)
+		}); err != nil {
+			return err
+		}
+		answered, err := restart(s.cfg.Marks.Layout, judged[fate.Delete])
+		if err := errors.Join(err, s.reset(append(judged[fate.Reset], answered...), v)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// promptAgainAfter outlasts the second for which the fast path may still take a pod's answer past the rule that resets.
+const promptAgainAfter = 2 * time.Second
+
+// reset leaves the reset to the partner if the node has no rules for a connection.
+func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	marks := s.cfg.Marks
+	time.AfterFunc(promptAgainAfter, func() {
+		open, dumpErr := conntrack.Dump(conntrack.Mark(steer.Ended(marks.Layout)), func(e *conntrack.Entry) bool { return marks.Of(e) != 0 && e.Open() })
+		_, err := prompt.Send(context.Background(), open)
+		if err = errors.Join(dumpErr, err); err != nil {
+			s.cfg.Log.Warn("cannot reset idle connections of a deleted route", "error", err)
+		}
+	})
+	return End(marks.Layout, entries, func(e *conntrack.Entry) bool { return e.Original.Src.Is4() || v.IPv6 }, s.cfg.Log)
+}
+
+func (s *Sweeper) restore(adopted []conntrack.Entry) {
+	if err := s.cfg.Prompt(context.Background(), adopted); err != nil {
+		s.cfg.Log.Warn("cannot recover idle connections of a replaced route", "error", err)
+	}
+}

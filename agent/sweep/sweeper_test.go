@@ -1,0 +1,137 @@
+package sweep
+
+import (
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
+)
+
+var (
+	testedMarks    = tunnel.DefaultConfig().Marks
+	pod, partner   = netip.MustParseAddr("10.244.1.10"), netip.MustParseAddr("203.0.113.5")
+	oldVIP, newVIP = netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11")
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func established(e *conntrack.Entry) {
+	e.Status = conntrack.SeenReply
+	e.TCPState = conntrack.TCPEstablished
+}
+
+func throughService(e *conntrack.Entry) { e.Original.Dst = netip.MustParseAddr("10.96.0.5") }
+
+// open creates the entry of a connect that has had no answer.
+func open(t *testing.T, port uint16, mark uint32, changes ...func(*conntrack.Entry)) conntrack.Entry {
+	const synSent = 1
+	o := conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: pod, SrcPort: port, Dst: partner, DstPort: 443}
+	e := conntrack.Entry{Original: o, Reply: o.Inverse(), Mark: mark, Timeout: time.Hour, TCPState: synSent}
+	for _, change := range changes {
+		change(&e)
+	}
+	must(t, conntrack.Insert(e))
+	return e
+}
+
+func answer(t *testing.T, e conntrack.Entry) {
+	established(&e)
+	must(t, conntrack.Update(e))
+}
+
+// stateOf says what the pod's next packet will meet.
+func stateOf(t *testing.T, e conntrack.Entry) string {
+	state := "no entry"
+	must(t, conntrack.LookUp([]conntrack.Tuple{e.Original}, func(now *conntrack.Entry) {
+		switch {
+		case now.Mark == e.Mark && now.Reply == e.Reply:
+			state = "its entry"
+		case now.Mark == steer.Ended(testedMarks).Value && now.Status&conntrack.DstNAT == 0:
+			state = "a reset"
+		default:
+			state = fmt.Sprintf("%+v", *now)
+		}
+	}))
+	return state
+}
+
+func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
+	oldMark := testedMarks.Value(1)
+	ways := []tunnel.Way{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: oldMark}, {Remote: tunnel.Remote{VIP: newVIP}, Mark: testedMarks.Value(2)}}
+	netns.Test(t)
+	marks := &ctmark.Marks{Layout: testedMarks}
+	s := New(Config{Marks: marks, Reapply: func() {}, Log: slog.New(slog.DiscardHandler), Dump: func(scope Scope) error {
+		_, err := conntrack.Filter{Sources: scope.Sources}.Forget(scope.Stale)
+		return err
+	}}, cluster.Plan{})
+	apply := func(vip netip.Addr, cidr string) {
+		snap := cluster.Snapshot{
+			Routes: []cluster.Route{{Name: "a", VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(cidr)}}}},
+			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: "a", Annotated: true}},
+		}
+		plan, _ := cluster.Build(snap, nil)
+		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
+		must(t, s.Sweep(View{Pods: snap.Pods, Plan: plan, Ways: ways}))
+	}
+	to := func(addr string) func(*conntrack.Entry) {
+		return func(e *conntrack.Entry) {
+			e.Original.Dst = netip.MustParseAddr(addr)
+			e.Reply = e.Original.Inverse()
+		}
+	}
+	apply(oldVIP, "203.0.113.0/25")
+	connects := []struct {
+		name     string
+		entry    conntrack.Entry
+		answered bool
+		want     string
+	}{
+		{"answered by the old VIP", open(t, 1, oldMark), true, "its entry"},
+		{"refused at the old VIP", open(t, 2, oldMark), false, "a reset"},
+		{"refused at the old VIP, through a Service", open(t, 3, oldMark, throughService), false, "a reset"},
+		{"answered at the node's IP", open(t, 4, 0, to("203.0.113.200")), true, "its entry"},
+		{"unanswered at the node's IP", open(t, 5, 0, to("203.0.113.200")), false, "no entry"},
+		{"outside the route", open(t, 6, 0, to("198.51.100.1")), false, "its entry"},
+	}
+	apply(newVIP, "203.0.113.0/24")
+	for _, c := range connects {
+		if got := stateOf(t, c.entry); got != "its entry" {
+			t.Fatalf("%s: the connect meets %s at once", c.name, got)
+		}
+		if c.answered {
+			answer(t, c.entry)
+		}
+	}
+	s.connects[0].due = time.Now()
+	apply(newVIP, "203.0.113.0/24")
+	for _, c := range connects {
+		if got := stateOf(t, c.entry); got != c.want {
+			t.Errorf("%s: the connect meets %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestAHandshakeThatCompletesBeforeItsDeletionKeepsItsEntry(t *testing.T) {
+	netns.Test(t)
+	read := open(t, 1, 0)
+	answer(t, read)
+	answered, err := restart(testedMarks, []conntrack.Entry{read})
+	if got := stateOf(t, read); err != nil || len(answered) != 1 || got != "a reset" {
+		t.Errorf("the connection meets %s, and %d are answered: %v", got, len(answered), err)
+	}
+}
