@@ -16,11 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/e2e/await"
-
 	"github.com/miekg/dns"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/names/endpoint"
 	"github.com/sallyport/sallyport/names/lookup"
@@ -309,5 +308,32 @@ func TestAFollowerAsksAStandInUntilTheHolderIsBack(t *testing.T) {
 		finds(holder, name)
 		finds(other, "only-at-the-stand-in-"+name)
 		await.True(t, "the names of the holder of "+holder.String(), func() bool { return follower.Steered(vip, name) != nil })
+	}
+}
+
+func TestARouteThatIsCreatedAgainHasItsAddresses(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "names.json")
+	pay := []cluster.Route{route(vip, host, "*.pay.example")}
+	s := open(t, file)
+	s.Want(pay)
+	found(s, vip, partner)
+	found(s, vip, partner.Next())
+	s.Change(vip, func(b *names.Book) bool {
+		return b.Add("eu.pay.example", "*.pay.example", names.Answer{Addrs: []netip.Addr{partner.Prev()}}, time.Now())
+	})
+	want := fmt.Sprint(s.Take())
+	for _, restarts := range []bool{false, true} {
+		s.Want(nil)
+		if got := s.Take(); len(got) > 0 {
+			t.Errorf("without the route, the names in effect are %v", got)
+		}
+		if s.Applied(); restarts {
+			s = open(t, file)
+		}
+		s.Want(pay)
+		if got := fmt.Sprint(s.Take()); got != want {
+			t.Errorf("the addresses are %s, want %s (restart: %t)", got, want, restarts)
+		}
+		s.Applied()
 	}
 }
