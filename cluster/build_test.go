@@ -340,7 +340,7 @@ func TestBuildNamesOverlaps(t *testing.T) {
 			s := cluster()
 			s.Routes = []Route{
 				{Name: "b", VIPs: []netip.Addr{addr("192.0.2.10")}, Destinations: []Destination{c.b}},
-				{Name: "a", VIPs: []netip.Addr{addr("192.0.2.10")}, Destinations: []Destination{c.a}},
+				{Name: "a", VIPs: []netip.Addr{addr("192.0.2.11")}, Destinations: []Destination{c.a}},
 			}
 			if c.bOlder {
 				s.Routes[0].Created = time.Unix(1, 0)
@@ -370,5 +370,41 @@ func TestAFamilyWithoutAVIPNeedsNoNodeAddress(t *testing.T) {
 	s.Routes[0].Destinations = append(s.Routes[0].Destinations, Destination{Host: "api.partner.example"})
 	if plan, problems := Build(s, nil); len(plan.Of(true).Pods) != 1 || len(problems) > 0 {
 		t.Errorf("the plan has the IPv6 pods %v, and the problems %v", plan.Of(true).Pods, problems)
+	}
+}
+
+func TestAnOverlapIsAProblemOnlyIfItMattersAndCanBeRemoved(t *testing.T) {
+	one, other := addr("192.0.2.10"), addr("192.0.2.11")
+	wide, narrow := Destination{CIDR: cidr("0.0.0.0/0")}, Destination{CIDR: cidr("198.18.0.1/32")}
+	bank, shop := Destination{Host: "bank.example"}, Destination{Host: "shop.example"}
+	same := func(*Route) {}
+	otherVIP := func(r *Route) { r.VIPs = []netip.Addr{other} }
+	for name, c := range map[string]struct {
+		winner, loser Destination
+		change        func(loser *Route)
+		problem       bool
+	}{
+		"two partners behind one CDN":      {bank, shop, same, false},
+		"with two VIPs":                    {bank, shop, otherVIP, true},
+		"with a pool":                      {bank, shop, func(r *Route) { r.VIPs = []netip.Addr{one, other} }, true},
+		"with two addresses of a block":    {bank, shop, func(r *Route) { r.Sources = Sources{one: addr("198.19.0.7")} }, true},
+		"with a VIP of the other family":   {bank, shop, func(r *Route) { r.VIPs = []netip.Addr{one, addr("2001:db8::10")} }, false},
+		"with an audit of one":             {bank, shop, func(r *Route) { r.Audit = true }, true},
+		"with a limit for one":             {bank, shop, func(r *Route) { r.Limits.ConnectionsPerPod = 5 }, true},
+		"two CIDRs":                        {narrow, wide, same, false},
+		"two CIDRs with two VIPs":          {narrow, wide, otherVIP, true},
+		"a hostname that wins over a CIDR": {bank, wide, otherVIP, false},
+	} {
+		s := cluster()
+		s.Routes = []Route{
+			{Name: "a", VIPs: []netip.Addr{one}, Destinations: []Destination{c.winner}},
+			{Name: "b", VIPs: []netip.Addr{one}, Destinations: []Destination{c.loser}},
+		}
+		c.change(&s.Routes[1])
+		s.Names = Names{one: {bank.Host: {narrow.CIDR.Addr()}, shop.Host: {narrow.CIDR.Addr()}}}
+		s.Pods[0].Annotation = "a,b"
+		if _, found := Build(s, nil); slices.ContainsFunc(found, func(p Problem) bool { return p.Reason == Overlap }) != c.problem {
+			t.Errorf("%s: the problems are %v", name, found)
+		}
 	}
 }

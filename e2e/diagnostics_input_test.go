@@ -90,7 +90,7 @@ var badInputs = []badInput{
 	{
 		name: "two routes that overlap",
 		do: func(w *world) {
-			w.must(w.Manifests.WriteRoute("wide", "{vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 203.0.113.0/29}]}"))
+			w.must(w.Manifests.WriteRoute("wide", "{vip: 192.0.2.10, namespaceSelector: {}, limits: {connectionsPerPod: 1000}, destinations: [{cidr: 203.0.113.0/29}]}"))
 			w.must(w.Annotate(selected(1), "payments,wide"))
 		},
 		mend: func(w *world) {

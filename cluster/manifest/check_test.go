@@ -38,7 +38,7 @@ func TestCheckFindsEveryProblem(t *testing.T) {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	write(t, file("cluster.yaml"), clusterYAML)
 	write(t, file("routes/payments.yaml"), routeYAML)
-	write(t, file("routes/kyc.yaml"), strings.NewReplacer("payments", "kyc", "203.0.113.0/24", "203.0.0.0/16").Replace(routeYAML))
+	write(t, file("routes/kyc.yaml"), strings.NewReplacer("payments", "kyc", "192.0.2.10", "192.0.2.11", "203.0.113.0/24", "203.0.0.0/16").Replace(routeYAML))
 	write(t, file("routes/bad.yaml"), strings.NewReplacer("payments", "bad", "  namespaceSelector: {}\n", "", "203.0.113.0/24", `"2001:db8::1/32"
     ports: [{port: 0}]`).Replace(routeYAML))
 	write(t, file("routes/empty.yaml"), strings.NewReplacer("payments", "empty", "  destinations:\n  - cidr: 203.0.113.0/24\n", "  destinations: []\n").Replace(routeYAML))
@@ -94,13 +94,13 @@ func TestCheckOfRoutesAlone(t *testing.T) {
 	if len(found.Problems) > 0 {
 		t.Errorf("a sound route: %v", found)
 	}
-	write(t, b, strings.Replace(routeYAML, "payments", "kyc", 1))
+	write(t, b, strings.NewReplacer("payments", "kyc", "192.0.2.10", "192.0.2.11").Replace(routeYAML))
 	if found, err = Check([]string{a, b}, nil, nil); err != nil || len(found.Problems) != 1 ||
 		!strings.HasPrefix(found.Problems[0].String(), a+":9: EgressRoute payments: spec.destinations[0].cidr: "+
 			"for pods with both routes, 203.0.113.0/24 overlaps 203.0.113.0/24 of EgressRoute kyc, where kyc wins (the first by name)") {
 		t.Errorf("two routes for the same, no pods: %v, %v", found, err)
 	}
-	write(t, b, strings.NewReplacer("payments", "kyc", "{}", "{matchLabels: {team: a}}").Replace(routeYAML))
+	write(t, b, strings.NewReplacer("payments", "kyc", "192.0.2.10", "192.0.2.11", "{}", "{matchLabels: {team: a}}").Replace(routeYAML))
 	write(t, a, strings.Replace(routeYAML, "{}", "{matchLabels: {team: b}}", 1))
 	if found, err = Check([]string{a, b}, nil, nil); err != nil || len(found.Problems) != 0 {
 		t.Errorf("no namespace is admitted by both: %v, %v", found, err)
