@@ -44,17 +44,17 @@ func (a *Agent) path(ctx context.Context, to netip.Addr) (p doctor.Path, ok bool
 	if p.Largest, err = ping.Largest(ctx, to, size, min(size, 1450), min(size, 1400), min(size, 1280), 576); err != nil {
 		p.Error = err.Error()
 	}
-	p.Reached = err == nil && p.Largest == 0 && a.holderListens(ctx, to)
+	p.Reached = err == nil && p.Largest == 0 && a.dialHolder(ctx, to) == nil
 	return p, true
 }
 
-// holderListens reports whether the agents' port is open at a VIP's tunnel end. A firewall that drops pings must still
-// allow that port.
-func (a *Agent) holderListens(ctx context.Context, at netip.Addr) bool {
+// dialHolder returns nil if the agents' port is open at a VIP's tunnel end. A firewall that drops pings must still allow
+// that port.
+func (a *Agent) dialHolder(ctx context.Context, at netip.Addr) error {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.end(at.Is6()).AsSlice()}, Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(at, a.cfg.Names.Port).String())
 	if err == nil {
 		conn.Close()
 	}
-	return err == nil
+	return err
 }

@@ -2,10 +2,12 @@ package sweep
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/sallyport/sallyport/host/reconcile"
@@ -13,11 +15,12 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// VIPProbe finds the former VIPs that no gateway holds any more: they answer neither a ping nor at the agents' TCP
-// port, while a current VIP answers pings. Their connections would otherwise wait for ever.
+// VIPProbe finds the former VIPs that no gateway holds any more. Their connections would otherwise wait for ever. Such
+// a VIP answers neither a ping nor at the agents' TCP port, while a current VIP answers pings. If another host has got
+// the address, it refuses that port, while a current VIP accepts it.
 type VIPProbe struct {
 	answers func(ctx context.Context, addr netip.Addr) bool
-	listens func(ctx context.Context, addr netip.Addr) bool
+	dial    func(ctx context.Context, addr netip.Addr) error // at the agents' port
 	changed func()
 
 	mu              sync.Mutex
@@ -33,8 +36,8 @@ const (
 )
 
 // NewVIPProbe returns a probe that calls changed when a VIP has gone or returned.
-func NewVIPProbe(changed func(), listens func(context.Context, netip.Addr) bool) *VIPProbe {
-	return &VIPProbe{changed: changed, listens: listens, misses: map[netip.Addr]int{}, answers: AnswersPings}
+func NewVIPProbe(changed func(), dial func(context.Context, netip.Addr) error) *VIPProbe {
+	return &VIPProbe{changed: changed, dial: dial, misses: map[netip.Addr]int{}, answers: AnswersPings}
 }
 
 // AnswersPings is false only if a ping was sent and got no reply.
@@ -66,6 +69,11 @@ func (p *VIPProbe) Run(ctx context.Context) error {
 	return nil
 }
 
+type finding struct {
+	pings bool
+	dial  error
+}
+
 func (p *VIPProbe) probe(ctx context.Context) {
 	p.mu.Lock()
 	former, current := p.former, p.current
@@ -73,22 +81,27 @@ func (p *VIPProbe) probe(ctx context.Context) {
 	if len(former) == 0 {
 		return
 	}
-	answered := make([]bool, len(former)+len(current))
+	found := make([]finding, len(former)+len(current))
 	var probes sync.WaitGroup
 	for i, addr := range slices.Concat(former, current) {
-		probes.Go(func() { answered[i] = p.answers(ctx, addr) || (i < len(former) && p.listens(ctx, addr)) })
+		probes.Go(func() { found[i].pings = p.answers(ctx, addr) })
+		probes.Go(func() { found[i].dial = p.dial(ctx, addr) })
 	}
 	probes.Wait()
-	// If no current VIP answers, the network may be dropping pings.
-	if !slices.Contains(answered[len(former):], true) {
-		return
-	}
+	// Without that contrast, a firewall may be dropping pings, or rejecting the port.
+	pingsPass := slices.ContainsFunc(found[len(former):], func(f finding) bool { return f.pings })
+	portPasses := slices.ContainsFunc(found[len(former):], func(f finding) bool { return f.dial == nil })
 	changed := false
 	for i, addr := range former {
 		p.mu.Lock()
 		before := p.misses[addr]
-		if p.misses[addr]++; answered[i] {
+		switch f := found[i]; {
+		case portPasses && errors.Is(f.dial, syscall.ECONNREFUSED):
+			p.misses[addr]++
+		case f.pings || f.dial == nil:
 			p.misses[addr] = 0
+		case pingsPass:
+			p.misses[addr]++
 		}
 		changed = changed || (before >= goneAfterMisses) != (p.misses[addr] >= goneAfterMisses)
 		p.mu.Unlock()

@@ -3,7 +3,9 @@ package sweep
 import (
 	"context"
 	"net/netip"
+	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +14,7 @@ import (
 )
 
 // TestVIPProbe asks a former VIP time after time: each letter is a look at which the former one (f)
-// or the one of a route (r) answers.
+// or the one of a route (r) answers a ping. They accept TCP (t and T), or else refuse it (x) or are silent.
 func TestVIPProbe(t *testing.T) {
 	former, current := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.11")
 	for _, c := range []struct {
@@ -28,13 +30,23 @@ func TestVIPProbe(t *testing.T) {
 		{". . . . .", false, 0}, // nobody is reached: the network may let no pings pass
 		{"rt rt rt", false, 0},  // the former VIP's holder filters pings, and answers over TCP
 		{"r . r . r", true, 1},
+		{"rfTx rfTx rfTx", true, 1},       // another host has the address
+		{"rfx rfx rfx", false, 0},         // a firewall rejects the port at all VIPs
+		{"rfT rfT rfT", false, 0},         // a firewall drops it at the former VIP
+		{"rfTx rfTx rfTt rfTx", false, 0}, // a gateway starts
 	} {
 		t.Run(c.looks, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				looks, told := strings.Fields(c.looks), 0
 				begun := time.Now()
-				u := NewVIPProbe(func() { told++ }, func(context.Context, netip.Addr) bool {
-					return strings.Contains(looks[time.Since(begun)/pingEvery-1], "t")
+				u := NewVIPProbe(func() { told++ }, func(_ context.Context, a netip.Addr) error {
+					switch now := looks[time.Since(begun)/pingEvery-1]; {
+					case (a == former && strings.Contains(now, "t")) || (a == current && strings.Contains(now, "T")):
+						return nil
+					case strings.Contains(now, "x"):
+						return syscall.ECONNREFUSED
+					}
+					return os.ErrDeadlineExceeded
 				})
 				u.answers = func(_ context.Context, a netip.Addr) bool {
 					now := looks[time.Since(begun)/pingEvery-1]
@@ -62,7 +74,7 @@ func TestVIPProbe(t *testing.T) {
 func TestSilentVIPsDelayNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = time.Second
-		p := NewVIPProbe(func() {}, func(context.Context, netip.Addr) bool { return false })
+		p := NewVIPProbe(func() {}, func(context.Context, netip.Addr) error { return os.ErrDeadlineExceeded })
 		for i := range byte(16) {
 			p.former = append(p.former, netip.AddrFrom4([4]byte{192, 0, 2, i}))
 			p.current = append(p.current, netip.AddrFrom4([4]byte{198, 51, 100, i}))
