@@ -24,9 +24,7 @@ func handWritten(p cluster.PlannedPod) bool { return p.UID == "" || p.Subnet.IsV
 
 // traceContainer returns what keeps the replies from the container with the address.
 func (a *Agent) traceContainer(addr netip.Addr) []cluster.Problem {
-	a.mu.Lock()
-	pods := a.plan.Pods
-	a.mu.Unlock()
+	pods := a.currentPlan().Pods
 	i := slices.IndexFunc(pods, func(p cluster.PlannedPod) bool { return p.Addr == addr && handWritten(p) })
 	if i < 0 {
 		return nil

@@ -36,16 +36,16 @@ func (a *Agent) listParts() []part {
 		{Tasks: []host.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},
 		a.hostPart(),
 		a.gatePart(),
-		{Tasks: []host.Task{{Name: "data plane", Run: a.runDataPlane}}, Problems: sources{a.plane.Problems}},
+		{Tasks: []host.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.plane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.plane.Problems}},
 		{Describe: a.describeContainers},
 		{Tasks: []host.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
 		{Tasks: []host.Task{{Name: "leaks", Run: host.Infallible(a.watchLeaks)}}, Describe: a.leaks.describe},
 		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.tender.run)}}},
 		{Tasks: []host.Task{{Name: "young connections", Run: a.rescueYoung}}},
-		{Tasks: []host.Task{{Name: "hello", Run: host.Infallible(a.greetHolders)}, {Name: "lost connections", Run: host.Infallible(a.reportLost)}}},
+		a.reportsPart(),
 		{Describe: a.retry.describe},
 		{Describe: a.fast.describe},
-		{Tasks: []host.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.run(ctx, a.loop.Mend) }}}, Describe: a.names.describe},
+		{Tasks: []host.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Mend) }}}, Describe: a.names.Describe},
 	}
 }
 

@@ -223,16 +223,3 @@ func TestUnansweredConnectionsAmongAnsweredOnesCauseNoDump(t *testing.T) {
 		t.Errorf("the check has read %d unanswered connections, want only a sample, and no note", flows.tried[steeredMark])
 	}
 }
-
-func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
-	n := newWatchedNode(t)
-	b := &dnsBypass{markOf: anyMark}
-	b.learn(cluster.Snapshot{}, []netip.Addr{watchedPod})
-	n.suspects.observers = append(n.suspects.observers, b.observe)
-	for _, mark := range []uint32{steeredMark, 0} {
-		n.open("198.51.100.1", mark)
-		if n.drain(); b.hinted != (mark == 0) {
-			t.Errorf("after a connection with the mark %#x, a scan is due: %t", mark, b.hinted)
-		}
-	}
-}

@@ -9,7 +9,7 @@ import (
 // tenants returns the node's pods, each with only the addresses that are still its own according to the node's network.
 func (a *Agent) tenants(pods []cluster.Pod) []cluster.Pod {
 	network := a.wiring.Follow(cluster.AddrsOf(pods), cluster.SubnetsOf(pods)...)
-	if a.plane.addHomes(network) {
+	if a.plane.AddHomes(network) {
 		a.loop.Kick()
 	}
 	network.Closed = a.gate.Closed()

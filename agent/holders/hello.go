@@ -1,4 +1,4 @@
-package agent
+package holders
 
 import (
 	"context"
@@ -16,18 +16,18 @@ import (
 // helloHeadStart is how long a hello may take before the next VIP is greeted too. Its answer may make that needless.
 const helloHeadStart = 100 * time.Millisecond
 
-// greetHolders tells the holders what this node's rules have, until the context ends. They would otherwise ask by pings,
+// Greet tells the holders what this node's rules have, until the context ends. They would otherwise ask by pings,
 // which the node's firewall may drop. A node that drops its pods' traffic says so too, because no holder could see that.
-func (a *Agent) greetHolders(ctx context.Context) {
+func (r *Reporter) Greet(ctx context.Context) {
 	var mu sync.Mutex
 	due := map[netip.Addr]time.Time{}
 	var stopped map[netip.Addr]cluster.Faults
 	var greetings sync.WaitGroup
 	defer greetings.Wait()
 	reconcile.Every(ctx, endpoint.HelloEvery, func(ctx context.Context) {
-		plan := a.appliedPlan()
+		plan := r.Plan()
 		now := time.Now()
-		hello := a.hello(plan)
+		hello := r.hello(plan)
 		vips := probingVIPs(plan)
 		if len(stopped)+len(hello.Stopped) > 0 {
 			vips = cluster.SortedAddrs(append(vips, usedVIPs(plan)...))
@@ -48,9 +48,9 @@ func (a *Agent) greetHolders(ctx context.Context) {
 			headStart, answered := context.WithTimeout(ctx, helloHeadStart)
 			greetings.Go(func() {
 				defer answered()
-				welcome, err := a.greet(ctx, vip, hello)
+				welcome, err := r.greet(ctx, vip, hello)
 				if err != nil {
-					a.log.Debug("the holder has not answered a hello", "vip", vip, "error", err)
+					r.Log.Debug("the holder has not answered a hello", "vip", vip, "error", err)
 					return
 				}
 				mu.Lock()
@@ -64,26 +64,26 @@ func (a *Agent) greetHolders(ctx context.Context) {
 	})
 }
 
-func (a *Agent) greet(ctx context.Context, vip netip.Addr, hello endpoint.Hello) (endpoint.Welcome, error) {
+func (r *Reporter) greet(ctx context.Context, vip netip.Addr, hello endpoint.Hello) (endpoint.Welcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, endpoint.HelloEvery)
 	defer cancel()
-	holder := a.names.client(vip)
+	holder := r.Client(vip)
 	defer holder.Close()
 	return holder.Greet(ctx, hello)
 }
 
-func (a *Agent) hello(plan cluster.Plan) endpoint.Hello {
-	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return a.applied.Harm(vip.Is6()) != nil })
-	return endpoint.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: a.stoppedVIPs(plan)}
+func (r *Reporter) hello(plan cluster.Plan) endpoint.Hello {
+	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return r.Harm(vip.Is6()) != nil })
+	return endpoint.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan)}
 }
 
-func (a *Agent) stoppedVIPs(plan cluster.Plan) map[netip.Addr]cluster.Faults {
+func (r *Reporter) stoppedVIPs(plan cluster.Plan) map[netip.Addr]cluster.Faults {
 	vips := usedVIPs(plan)
 	if len(vips) == 0 {
 		return nil
 	}
 	stopped := map[netip.Addr]cluster.Faults{}
-	for _, o := range append(cluster.OutagesOf(a.tunnel.Check()), a.filter.Outages(nil)...) {
+	for _, o := range r.Outages() {
 		for _, vip := range vips {
 			if o.Hits(vip) && !o.Stale {
 				stopped[vip] |= o.Fault
@@ -101,16 +101,6 @@ func usedVIPs(plan cluster.Plan) (vips []netip.Addr) {
 		}
 	}
 	return vips
-}
-
-// appliedPlan returns the plan, or an empty one while the rules are not in the kernel.
-func (a *Agent) appliedPlan() cluster.Plan {
-	if !a.applied.Finished() {
-		return cluster.Plan{}
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.plan
 }
 
 // probingVIPs returns the VIPs whose holders check the agents for a feature: those of blocks and callbacks.

@@ -1,4 +1,6 @@
-package agent
+// Package dataplane deals with the CNIs that take pods' packets past netfilter. It has the packets handed back where that
+// is possible, and otherwise says why the node's pods cannot be steered.
+package dataplane
 
 import (
 	"context"
@@ -14,8 +16,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/names/endpoint"
 	nf "github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/steer"
 	"github.com/sallyport/sallyport/steer/catch"
@@ -28,11 +28,19 @@ import (
 // ciliumMarks are the fwmark bits that Cilium may write to any packet.
 const ciliumMarks = 0xffff0000 | tunnel.CiliumMagic
 
-// dataPlane deals with the CNIs that take pods' packets past netfilter. It has the packets handed back where that is
-// possible, and otherwise says why the node's pods cannot be steered.
-type dataPlane struct {
+// Config has the agent's settings of the same names.
+type Config struct {
+	Node        string
+	PodRanges   []netip.Prefix
+	Tunnel      tunnel.Config
+	BPFDir      string
+	SegmentPort uint16
+}
+
+// Plane is the data plane of one node.
+type Plane struct {
 	cfg   Config
-	catch *catch.Catch // nil without --bpf-dir
+	Catch *catch.Catch // nil without --bpf-dir
 
 	// These belong to the apply that is running.
 	caught *steer.Caught
@@ -47,26 +55,28 @@ type dataPlane struct {
 	blocks    bool  // the packets that bypass netfilter are blocked
 }
 
-func newDataPlane(cfg Config, log *slog.Logger) *dataPlane {
-	d := &dataPlane{cfg: cfg}
+// New returns a Plane. It loads no program yet.
+func New(cfg Config, log *slog.Logger) *Plane {
+	d := &Plane{cfg: cfg}
 	if cfg.BPFDir != "" {
-		d.catch = catch.New(cfg.BPFDir, cfg.Tunnel, cfg.Segment.Port, log)
+		d.Catch = catch.New(cfg.BPFDir, cfg.Tunnel, cfg.SegmentPort, log)
 	}
 	return d
 }
 
-func hasDevice(name string) bool {
+// HasDevice reports whether the host has the interface.
+func HasDevice(name string) bool {
 	_, err := netlink.LinkByName(name)
 	return err == nil
 }
 
-// addHomes adds the interfaces that pods' packets have come from, because Cilium has no kernel route for each pod. It
+// AddHomes adds the interfaces that pods' packets have come from, because Cilium has no kernel route for each pod. It
 // reports whether one of them is gone. Such a home is added this last time, for a tenancy that has not seen it yet.
-func (d *dataPlane) addHomes(n cluster.Network) (gone bool) {
-	if d.catch == nil || n.Interfaces == nil || d.catch.Load() != nil {
+func (d *Plane) AddHomes(n cluster.Network) (gone bool) {
+	if d.Catch == nil || n.Interfaces == nil || d.Catch.Load() != nil {
 		return false
 	}
-	for addr, index := range d.catch.Homes() {
+	for addr, index := range d.Catch.Homes() {
 		if _, shown := n.Behind[addr]; !shown {
 			n.Behind[addr] = cluster.Home{Interface: index, Learned: true}
 		}
@@ -75,30 +85,30 @@ func (d *dataPlane) addHomes(n cluster.Network) (gone bool) {
 		}
 		if _, err := netlink.LinkByIndex(index); !errors.As(err, &netlink.LinkNotFoundError{}) { // newer than n
 			n.Interfaces[index] = true
-		} else if d.catch.ForgetHome(addr) == nil {
+		} else if d.Catch.ForgetHome(addr) == nil {
 			gone = true
 		}
 	}
 	return gone
 }
 
-// begin starts an apply. It returns the ways that the node can use: none while Cilium's fwmarks would select them.
-func (d *dataPlane) begin(snap cluster.Snapshot, plan cluster.Plan, ways []tunnel.Way) []tunnel.Way {
-	d.caught, d.loaded = steer.NewCaught(), d.catch != nil && d.catch.Load() == nil // apply reports the error
+// Begin starts an apply. It returns the ways that the node can use: none while Cilium's fwmarks would select them.
+func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, ways []tunnel.Way) []tunnel.Way {
+	d.caught, d.loaded = steer.NewCaught(), d.Catch != nil && d.Catch.Load() == nil // apply reports the error
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.routes, d.cilium = plan.Routes, hasDevice(tunnel.CiliumHost)
-	d.ovnShared = slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool { return n.Name == d.cfg.NodeName && n.OVNShared })
+	d.routes, d.cilium = plan.Routes, HasDevice(tunnel.CiliumHost)
+	d.ovnShared = slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool { return n.Name == d.cfg.Node && n.OVNShared })
 	if d.marksClash() {
 		return nil
 	}
 	return ways
 }
 
-func (d *dataPlane) marksClash() bool { return d.cilium && d.cfg.Tunnel.Marks.Field()&ciliumMarks != 0 }
+func (d *Plane) marksClash() bool { return d.cilium && d.cfg.Tunnel.Marks.Field()&ciliumMarks != 0 }
 
-// adapt takes one address family's complete table, and what it was made from.
-func (d *dataPlane) adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpin cluster.Hairpin, r steer.Responses, routeless cluster.Routeless) {
+// Adapt takes one address family's complete table, and what it was made from.
+func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpin cluster.Hairpin, r steer.Responses, routeless cluster.Routeless) {
 	if d.loaded {
 		d.caught.Add(t.IPv6, plan, h, hairpin, r)
 		d.caught.AddRouteless(routeless)
@@ -111,24 +121,24 @@ func (d *dataPlane) adapt(t *nf.Table, plan cluster.Plan, h cluster.Hold, hairpi
 	}
 }
 
-// needsIPv6 reports whether the node needs the IPv6 rules before it has an IPv6 route. Beside Cilium nothing else may be
+// NeedsIPv6 reports whether the node needs the IPv6 rules before it has an IPv6 route. Beside Cilium nothing else may be
 // tracking the pods' connections, and the first route would steer them midway.
-func (d *dataPlane) needsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
+func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	if !d.loaded {
 		return false
 	}
-	hold, _ := cluster.NewHold(snap, d.cfg.NodeName, true, pods, d.cfg.PodRanges) // want reports its problems
+	hold, _ := cluster.NewHold(snap, d.cfg.Node, true, pods, d.cfg.PodRanges) // want reports its problems
 	return len(hold.Ranges)+len(hold.Known) > 0
 }
 
-// apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It
+// Apply runs after the rules are in place. Without the programs, it blocks what Cilium would take past the rules. It
 // returns an error only if packets can get past them.
-func (d *dataPlane) apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families host.Families) error {
+func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families host.Families) error {
 	var failed error
-	if d.catch != nil {
-		failed = d.catch.Apply(d.caught, cluster.OwnersOf(pods))
+	if d.Catch != nil {
+		failed = d.Catch.Apply(d.caught, cluster.OwnersOf(pods))
 	}
-	blocks := d.cilium && (d.catch == nil || failed != nil)
+	blocks := d.cilium && (d.Catch == nil || failed != nil)
 	if !blocks {
 		families = host.Families{}
 	}
@@ -142,8 +152,8 @@ func (d *dataPlane) apply(ctx context.Context, routes *vxlan.Applier, pods []clu
 	return errors.Join(failed, err)
 }
 
-// failsOpen reports whether selected pods use the node's IP even after an apply without an error.
-func (d *dataPlane) failsOpen() bool {
+// FailsOpen reports whether selected pods use the node's IP even after an apply without an error.
+func (d *Plane) FailsOpen() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.ovnShared
@@ -151,14 +161,14 @@ func (d *dataPlane) failsOpen() bool {
 
 // followsLinks reports whether a change of the devices needs an apply: Cilium has come or gone, or a device that was
 // set down may have lost the routes of the block.
-func (d *dataPlane) followsLinks() bool {
-	cilium := hasDevice(tunnel.CiliumHost)
+func (d *Plane) followsLinks() bool {
+	cilium := HasDevice(tunnel.CiliumHost)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.blocks || cilium != d.cilium
 }
 
-func (d *dataPlane) block(ctx context.Context, routes *vxlan.Applier, families host.Families) error {
+func (d *Plane) block(ctx context.Context, routes *vxlan.Applier, families host.Families) error {
 	none := families == host.Families{}
 	if none && d.clear {
 		return nil
@@ -181,22 +191,22 @@ func (d *dataPlane) block(ctx context.Context, routes *vxlan.Applier, families h
 }
 
 // consequence says what happens to selected pods' packets that Cilium takes past netfilter. The caller holds mu.
-func (d *dataPlane) consequence() string {
+func (d *Plane) consequence() string {
 	if !d.blocks {
 		return "selected pods may use the node's IP"
 	}
 	return "selected pods' traffic that bypasses netfilter is blocked"
 }
 
-// refusal returns why the node's pods cannot be steered although the rules are in place.
-func (d *dataPlane) refusal() error {
+// Refusal returns why the node's pods cannot be steered although the rules are in place.
+func (d *Plane) Refusal() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var causes []string
 	if d.ovnShared {
 		causes = append(causes, "OVN-Kubernetes is in shared gateway mode and bypasses netfilter, so selected pods use the node's IP: set its routingViaHost to true")
 	}
-	if d.cilium && d.catch == nil {
+	if d.cilium && d.Catch == nil {
 		causes = append(causes, "Cilium (device "+tunnel.CiliumHost+") runs without the agent's BPF programs, so "+d.consequence()+": give the agent --bpf-dir (Helm: agent.bpfDir=/sys/fs/bpf)")
 	}
 	if d.failed != nil {
@@ -211,9 +221,9 @@ func (d *dataPlane) refusal() error {
 	return errors.New(strings.Join(causes, "; "))
 }
 
-// ofRoutes returns a problem for each route that is exclusive or has pods on this node, if pods cannot be steered.
-func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
-	why := d.refusal()
+// OfRoutes returns a problem for each route that is exclusive or has pods on this node, if pods cannot be steered.
+func (d *Plane) OfRoutes() (problems []cluster.Problem) {
+	why := d.Refusal()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	effect := cluster.Drop
@@ -224,7 +234,7 @@ func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 		if why == nil || r.Pods == 0 && !r.Exclusive {
 			continue
 		}
-		message := fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.NodeName, why)
+		message := fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.Node, why)
 		if (d.blocks || d.marksClash()) && len(r.Hosts) > 0 {
 			message += "; until then, connections to an FQDN destination's new addresses use the node's IP"
 		}
@@ -236,9 +246,9 @@ func (d *dataPlane) ofRoutes() (problems []cluster.Problem) {
 	return problems
 }
 
-// troubledVIPs returns the first VIPs of the routes that have a problem. Their holders write the routes' conditions.
-func (d *dataPlane) troubledVIPs() (vips []netip.Addr) {
-	problems := d.ofRoutes()
+// TroubledVIPs returns the first VIPs of the routes that have a problem. Their holders write the routes' conditions.
+func (d *Plane) TroubledVIPs() (vips []netip.Addr) {
+	problems := d.OfRoutes()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, r := range d.routes {
@@ -249,37 +259,20 @@ func (d *dataPlane) troubledVIPs() (vips []netip.Addr) {
 	return cluster.SortedAddrs(vips)
 }
 
-// tellEvery is how often the holders hear of the routes' problems, which they forget after endpoint.Silence.
-const tellEvery = endpoint.Silence / 10
-
-// runDataPlane keeps the programs attached, and tells the holders of the routes' problems, until the context ends.
-func (a *Agent) runDataPlane(ctx context.Context) error {
+// Run keeps the programs attached, until the context ends. It calls reapply when the devices need an apply.
+func (d *Plane) Run(ctx context.Context, h *layer2.Host, reapply func()) error {
 	var programs sync.WaitGroup
 	defer programs.Wait()
-	if c := a.plane.catch; c != nil {
+	if d.Catch != nil {
 		programs.Go(func() {
-			c.Run(ctx, a.host.Changes(ctx, layer2.Links|layer2.Addresses|layer2.Claims|layer2.Settings), a.loop.Kick)
+			d.Catch.Run(ctx, h.Changes(ctx, layer2.Links|layer2.Addresses|layer2.Claims|layer2.Settings), reapply)
 		})
 	}
-	programs.Go(func() {
-		for range a.host.Changes(ctx, layer2.Links) {
-			if a.plane.followsLinks() {
-				a.loop.Kick()
-			}
+	for range h.Changes(ctx, layer2.Links) {
+		if d.followsLinks() {
+			reapply()
 		}
-	})
-	reconcile.Every(ctx, tellEvery, a.tellHolders)
+	}
+	<-ctx.Done()
 	return nil
-}
-
-func (a *Agent) tellHolders(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, tellEvery)
-	defer cancel()
-	forAll(a.plane.troubledVIPs(), func(_ int, vip netip.Addr) {
-		holder := a.names.client(vip)
-		defer holder.Close()
-		if err := holder.Tell(ctx, a.names.ofRoutes(vip)); err != nil {
-			a.log.Debug("the holder has not taken the problems of its routes", "vip", vip, "error", err)
-		}
-	})
 }

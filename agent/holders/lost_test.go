@@ -1,4 +1,4 @@
-package agent
+package holders
 
 import (
 	"net/netip"

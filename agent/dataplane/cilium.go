@@ -1,4 +1,4 @@
-package agent
+package dataplane
 
 import (
 	"fmt"
@@ -13,7 +13,7 @@ import (
 const ciliumLocalRule = 100
 
 // Problems returns the settings that break a part of Sallyport beside Cilium.
-func (d *dataPlane) Problems() (problems []cluster.Problem) {
+func (d *Plane) Problems() (problems []cluster.Problem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	add := func(flag, format string, args ...any) {
@@ -26,7 +26,7 @@ func (d *dataPlane) Problems() (problems []cluster.Problem) {
 	if d.cilium && !strings.HasPrefix(t.Device, tunnel.HiddenPrefix) {
 		add("--tunnel-device", "it may attach its programs to %s, which cuts selected pods off: give all gateways and agents %s0", t.Device, tunnel.HiddenPrefix)
 	}
-	if d.catch == nil && hasDevice(steer.Inlet) {
+	if d.Catch == nil && HasDevice(steer.Inlet) {
 		add("--bpf-dir", "an earlier agent's BPF programs are still attached, and can cut pods off from the routes' destinations: give the flag again, or reboot the node")
 	}
 	return problems

@@ -1,4 +1,4 @@
-package agent
+package dataplane
 
 import (
 	"os/exec"
@@ -12,7 +12,7 @@ import (
 
 func TestProgramsThatNoAgentUpdatesAreReported(t *testing.T) {
 	netns.Test(t)
-	d := &dataPlane{}
+	d := &Plane{}
 	if problems := d.Problems(); len(problems) > 0 {
 		t.Errorf("without programs, the problems are %v", problems)
 	}
@@ -26,8 +26,8 @@ func TestProgramsThatNoAgentUpdatesAreReported(t *testing.T) {
 
 // An exclusive route concerns every node, also one without any of its pods.
 func TestAnExclusiveRouteHasTheProblemOfAnyNode(t *testing.T) {
-	d := &dataPlane{cilium: true, blocks: true, routes: []cluster.PlannedRoute{{Name: "shared"}, {Name: "ledger", Exclusive: true}}}
-	if problems := d.ofRoutes(); len(problems) != 1 || problems[0].Object.Name != "ledger" || !strings.Contains(problems[0].Message, "exclusive") {
+	d := &Plane{cilium: true, blocks: true, routes: []cluster.PlannedRoute{{Name: "shared"}, {Name: "ledger", Exclusive: true}}}
+	if problems := d.OfRoutes(); len(problems) != 1 || problems[0].Object.Name != "ledger" || !strings.Contains(problems[0].Message, "exclusive") {
 		t.Errorf("the problems are %v", problems)
 	}
 }

@@ -1,4 +1,4 @@
-package agent
+package fqdn
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/agent/dataplane"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
@@ -34,7 +35,7 @@ var ovsDevices = [][2]string{{"antrea-gw0", "Antrea"}, {"ovn-k8s-mp0", "OVN-Kube
 // knownBypass returns a bypass that follows from the node's CNI, with its fix, or "".
 func knownBypass() string {
 	for _, ovs := range ovsDevices {
-		if hasDevice(ovs[0]) {
+		if dataplane.HasDevice(ovs[0]) {
 			return ovs[1] + " delivers DNS responses inside Open vSwitch, where the agent cannot inspect them; use cidr destinations"
 		}
 	}

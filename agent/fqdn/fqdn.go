@@ -1,19 +1,20 @@
-package agent
+// Package fqdn copies the addresses of FQDN destinations from the VIPs' holders, and inspects pods' DNS responses.
+package fqdn
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/plain"
@@ -25,27 +26,32 @@ import (
 	"github.com/sallyport/sallyport/names/store"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
-// Names configures FQDN destinations.
-type Names struct {
+// Config of a Service.
+type Config struct {
+	Node     string
+	Tunnel   tunnel.Config
 	Port     uint16          // the VIPs' port for the list of names, and the number of the NFQUEUE
 	Resolver lookup.Resolver // the gateways' DNS servers
+	Store    store.Config
+	Tables   *nft.Keeper // of the queue
+	MarkOf   ctmark.Reader
+	// Client returns a new client for a VIP's holder.
+	Client func(vip netip.Addr) *endpoint.Client
+	// Unsteered returns the problems of the routes whose pods the node cannot steer at all.
+	Unsteered func() []cluster.Problem
 }
 
-// nameService copies the addresses of FQDN destinations from the VIPs' holders, and inspects pods' DNS responses.
-type nameService struct {
+// Service has the FQDN destinations of one node.
+type Service struct {
 	*store.Store
 	cfg       Config
 	inspector *answer.Inspector
 	listener  *queue.Listener
 	listening *reconcile.Loop
 	bypass    dnsBypass
-	plane     *dataPlane
-	tables    *nft.Keeper // of the queue
-	// client returns a new client for a VIP's holder.
-	client func(vip netip.Addr) *endpoint.Client
-	log    *slog.Logger
 
 	needed chan struct{} // closed when the first route has a host
 
@@ -56,20 +62,14 @@ type nameService struct {
 	tableErr error
 }
 
-func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
-	s := &nameService{
-		cfg: a.cfg, log: a.log, plane: a.plane, tables: a.tables, needed: make(chan struct{}), clients: map[netip.Addr]*endpoint.Client{}, queued: map[bool]bool{},
-		Store: store.New(store.Config{File: filepath.Join(a.cfg.StateDir, "agent-names.json"), Routes: saved.Routes, Changed: a.loop.Kick, Log: a.log}),
-		client: func(vip netip.Addr) *endpoint.Client {
-			at := a.inside(vip)
-			return endpoint.NewClient(endpoint.Agent, a.end(at.Is6()), netip.AddrPortFrom(at, a.cfg.Names.Port))
-		},
-	}
-	s.bypass.markOf = a.ctMarks.Of
+// New returns a Service with the names that an earlier agent has saved.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg, Store: store.New(cfg.Store), needed: make(chan struct{}), clients: map[netip.Addr]*endpoint.Client{}, queued: map[bool]bool{}}
+	s.bypass.markOf = cfg.MarkOf
 	s.bypass.firstPod = make(chan struct{}, 1)
-	s.inspector = answer.New(s, a.loop.Kick)
-	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: a.cfg.Tunnel}.Queue(a.cfg.Names.Port), Inspect: s.inspector.Inspect}
-	s.listening = reconcile.New("DNS queue", a.log, func(ctx context.Context) error { return s.listener.Run(ctx, s.listening.Recovered) })
+	s.inspector = answer.New(s, s.Changed)
+	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: cfg.Tunnel}.Queue(cfg.Port), Inspect: s.inspector.Inspect}
+	s.listening = reconcile.New("DNS queue", s.Log, func(ctx context.Context) error { return s.listener.Run(ctx, s.listening.Recovered) })
 	s.listening.Settle = 0
 	s.listening.Retry = 50 * time.Millisecond
 	s.listening.MaxRetry = 10 * time.Second
@@ -77,20 +77,20 @@ func (a *Agent) newNameService(saved cluster.Snapshot) *nameService {
 	return s
 }
 
-// responses returns the rules for the DNS responses of a node's pods.
-func (s *nameService) responses(local cluster.Snapshot, plan cluster.Plan) steer.Responses {
+// Responses returns the rules for the DNS responses of a node's pods.
+func (s *Service) Responses(local cluster.Snapshot, plan cluster.Plan) steer.Responses {
 	r := steer.Responses{Tunnel: s.cfg.Tunnel}
 	if len(plan.Hosts()) == 0 {
 		return r
 	}
-	servers, _ := s.cfg.Names.Resolver.Addrs() // without any, the labels of the DNS pods still count
+	servers, _ := s.cfg.Resolver.Addrs() // without any, the labels of the DNS pods still count
 	r.Pods, r.Aliases = cluster.Resolving(plan, local.Pods, servers), s.inspector.Aliases.List()
 	return r
 }
 
-// prepare sets up the queue, before the rules that need it are applied. A failure is a problem of the status, and keeps
+// Prepare sets up the queue, before the rules that need it are applied. A failure is a problem of the status, and keeps
 // nothing else from being applied: the rules then drop the responses for the routes' names.
-func (s *nameService) prepare(local cluster.Snapshot, plan cluster.Plan, families host.Families) {
+func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families host.Families) {
 	hosts := len(plan.Hosts()) > 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,36 +106,36 @@ func (s *nameService) prepare(local cluster.Snapshot, plan cluster.Plan, familie
 	s.tableErr = nil
 	for v6, family := range map[bool]*host.Wanted{false: families.Four, true: families.Six} {
 		if hosts && family != nil {
-			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.tables, v6, &s.listener.Queue)), true
+			s.tableErr, s.queued[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
 		} else if there, known := s.queued[v6]; there || !known {
-			s.queued[v6] = nft.KeepQueue(s.tables, v6, nil) != nil
+			s.queued[v6] = nft.KeepQueue(s.cfg.Tables, v6, nil) != nil
 		}
 	}
 }
 
-// applied records that a plan is in the kernel, with the names that were taken for it.
-func (s *nameService) applied(local cluster.Snapshot, plan cluster.Plan, inspected []netip.Addr) {
+// Learn records that a plan is in the kernel, with the names that were taken for it.
+func (s *Service) Learn(local cluster.Snapshot, plan cluster.Plan, inspected []netip.Addr) {
 	s.inspector.Learn(local.Routes, plan, cluster.AddrsOf(local.Pods))
 	s.Applied()
 	s.bypass.learn(local, inspected)
 }
 
-// run follows the holders and inspects responses until the context ends. It calls mend when other software changes the
+// Serve follows the holders and inspects responses until the context ends. It calls mend when other software changes the
 // queue's table.
-func (s *nameService) run(ctx context.Context, mend func(what string)) error {
+func (s *Service) Serve(ctx context.Context, mend func(what string)) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.Run(ctx, s.follow) })
 	select {
 	case <-ctx.Done():
 	case <-s.needed:
 		g.Go(func() error { return s.listening.RunNow(ctx) })
-		g.Go(func() error { return s.tables.Watch(ctx, s.log, mend) })
+		g.Go(func() error { return s.cfg.Tables.Watch(ctx, s.Log, mend) })
 		g.Go(func() error { return s.bypass.watch(ctx, s.listener.Seen) })
 	}
 	return g.Wait()
 }
 
-func (s *nameService) follow(ctx context.Context, vip netip.Addr) {
+func (s *Service) follow(ctx context.Context, vip netip.Addr) {
 	holder := s.holderOf(vip)
 	s.Follow(ctx, vip, holder)
 	holder.Close()
@@ -144,34 +144,34 @@ func (s *nameService) follow(ctx context.Context, vip netip.Addr) {
 	delete(s.clients, vip)
 }
 
-func (s *nameService) holderOf(vip netip.Addr) *endpoint.Client {
+func (s *Service) holderOf(vip netip.Addr) *endpoint.Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.clients[vip] == nil {
-		s.clients[vip] = s.client(vip)
+		s.clients[vip] = s.cfg.Client(vip)
 		s.clients[vip].StandIns = func() (clients []*endpoint.Client) {
 			for _, other := range s.StandIns(vip) {
-				clients = append(clients, s.client(other).For(vip))
+				clients = append(clients, s.cfg.Client(other).For(vip))
 			}
 			return clients
 		}
-		s.clients[vip].Problems = func() []cluster.Problem { return s.ofRoutes(vip) }
+		s.clients[vip].Problems = func() []cluster.Problem { return s.OfRoutes(vip) }
 	}
 	return s.clients[vip]
 }
 
 // Confirm implements answer.Names.
-func (s *nameService) Confirm(ctx context.Context, vip netip.Addr, claim names.Claim) error {
+func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim names.Claim) error {
 	return s.Store.Confirm(ctx, vip, claim, s.holderOf(vip))
 }
 
-// ofRoutes returns this node's problems with a VIP's routes, or with all routes for the zero Addr. Most are about FQDN
+// OfRoutes returns this node's problems with a VIP's routes, or with all routes for the zero Addr. Most are about FQDN
 // destinations.
-func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
+func (s *Service) OfRoutes(vip netip.Addr) []cluster.Problem {
 	s.mu.Lock()
 	routes, broken := s.routes, errors.Join(s.listening.Err(), s.tableErr)
 	s.mu.Unlock()
-	problems := s.inspector.Findings.Problems(s.cfg.NodeName, routes)
+	problems := s.inspector.Findings.Problems(s.cfg.Node, routes)
 	blind := sync.OnceValue(knownBypass)
 	for _, r := range routes {
 		add := func(effect cluster.Effect, format string, args ...any) {
@@ -183,18 +183,22 @@ func (s *nameService) ofRoutes(vip netip.Addr) []cluster.Problem {
 		case len(r.Hosts) == 0 || r.Pods == 0:
 		case broken != nil:
 			add(cluster.Drop, "pods on Node %s cannot resolve the route's hosts, because the agent cannot inspect DNS responses: %s; "+
-				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.NodeName, plain.Brief(broken.Error(), 300))
+				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.Node, plain.Brief(broken.Error(), 300))
 		case blind() != "":
-			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.NodeName, blind())
+			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.Node, blind())
 		}
 	}
-	return slices.DeleteFunc(append(s.plane.ofRoutes(), problems...), func(p cluster.Problem) bool {
+	return slices.DeleteFunc(append(s.cfg.Unsteered(), problems...), func(p cluster.Problem) bool {
 		return vip.IsValid() && !slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool { return r.Name == p.Object.Name && r.VIP() == vip })
 	})
 }
 
-func (s *nameService) describe(status *host.Status, plan cluster.Plan) {
-	status.Problems = slices.Concat(status.Problems, s.Problems(), s.ofRoutes(netip.Addr{}))
-	status.Notes = slices.Concat(status.Notes, s.inspector.Findings.Notes(s.cfg.NodeName, plan.Routes), s.bypass.notes(s.cfg.NodeName, s.listener.Seen()))
+// Observe takes a conntrack entry of a selected pod.
+func (s *Service) Observe(e *conntrack.Entry) { s.bypass.observe(e) }
+
+// Describe adds the names and their problems to a status.
+func (s *Service) Describe(status *host.Status, plan cluster.Plan) {
+	status.Problems = slices.Concat(status.Problems, s.Problems(), s.OfRoutes(netip.Addr{}))
+	status.Notes = slices.Concat(status.Notes, s.inspector.Findings.Notes(s.cfg.Node, plan.Routes), s.bypass.notes(s.cfg.Node, s.listener.Seen()))
 	status.Names = s.Entries()
 }

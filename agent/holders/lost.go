@@ -1,4 +1,4 @@
-package agent
+package holders
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/names/endpoint"
@@ -20,33 +21,23 @@ import (
 // reportLostWithin is how long after its start an agent tries to reach the holders.
 const reportLostWithin = 10 * time.Minute
 
-// reportLost has each holder forget the lost connections, once. It does nothing if the agent has found rules at its start,
-// because the node has not booted then.
-func (a *Agent) reportLost(ctx context.Context) {
-	if a.foundRules {
-		return
-	}
+// ReportLost has each holder forget the lost connections, once.
+func (r *Reporter) ReportLost(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reportLostWithin)
 	defer cancel()
 	reported := map[netip.Addr]bool{}
 	reconcile.Every(ctx, endpoint.HelloEvery, func(ctx context.Context) {
-		plan := a.appliedPlan()
-		used := map[netip.Addr]bool{}
-		for _, r := range plan.Routes {
-			for _, vip := range r.VIPs {
-				used[vip] = used[vip] || r.Pods > 0
-			}
-		}
-		for _, vip := range plan.VIPs {
-			if !used[vip] || reported[vip] {
+		plan := r.Plan()
+		for _, vip := range cluster.SortedAddrs(usedVIPs(plan)) {
+			if reported[vip] {
 				continue
 			}
-			welcome, err := a.greet(ctx, vip, a.hello(plan))
+			welcome, err := r.greet(ctx, vip, r.hello(plan))
 			if err == nil {
-				err = a.reportLostTo(ctx, vip)
+				err = r.reportLostTo(ctx, vip)
 			}
 			if err != nil {
-				a.log.Debug("cannot compare this node's connections with the holder's", "vip", vip, "error", err)
+				r.Log.Debug("cannot compare this node's connections with the holder's", "vip", vip, "error", err)
 				continue
 			}
 			for _, held := range welcome.Held {
@@ -57,8 +48,8 @@ func (a *Agent) reportLost(ctx context.Context) {
 }
 
 // reportLostTo reads the holder's connections before the node's, so one that opens meanwhile cannot seem lost.
-func (a *Agent) reportLostTo(ctx context.Context, vip netip.Addr) error {
-	holder := a.names.client(vip)
+func (r *Reporter) reportLostTo(ctx context.Context, vip netip.Addr) error {
+	holder := r.Client(vip)
 	defer holder.Close()
 	theirs, err := holder.Connections(ctx)
 	if err != nil || len(theirs) == 0 {
@@ -68,7 +59,7 @@ func (a *Agent) reportLostTo(ctx context.Context, vip netip.Addr) error {
 	if err != nil || len(lost) == 0 {
 		return err
 	}
-	a.log.Info("telling the holder of connections that this node has lost", "vip", vip, "connections", len(lost))
+	r.Log.Info("telling the holder of connections that this node has lost", "vip", vip, "connections", len(lost))
 	return holder.Forget(ctx, lost)
 }
 

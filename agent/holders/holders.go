@@ -1,0 +1,89 @@
+// Package holders sends an agent's reports to the holders of its VIPs: what its rules have, its new pods, the problems of
+// its routes, and the connections that its node has lost.
+package holders
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/names/endpoint"
+)
+
+// Reporter sends the reports of one node.
+type Reporter struct {
+	// Client returns a new client for a VIP's holder.
+	Client func(vip netip.Addr) *endpoint.Client
+	// Plan returns the plan, or an empty one while the rules are not in the kernel.
+	Plan func() cluster.Plan
+	// Harm returns why an address family's rules do not work, or nil.
+	Harm func(v6 bool) error
+	// Outages returns the node's faults that drop its pods' traffic.
+	Outages func() []cluster.Outage
+	Log     *slog.Logger
+}
+
+// reportEvery is how often a new pod is reported, so that the next holder hears of it after a failover.
+const reportEvery = time.Second
+
+// NewPod reports a pod to the holders of its VIPs for as long as unconfirmed is true. It calls ready once the holders have
+// had their first report.
+func (r *Reporter) NewPod(ctx context.Context, pod cluster.Arrival, plan func() cluster.Plan, unconfirmed func(cluster.Arrival) bool, ready func()) {
+	for ctx.Err() == nil && unconfirmed(pod) {
+		round, cancel := context.WithTimeout(ctx, reportEvery)
+		r.each(vipsOf(plan(), pod), func(vip netip.Addr, holder *endpoint.Client) {
+			if err := holder.Report(round, pod); err != nil {
+				r.Log.Debug("the holder has not confirmed a new pod", "vip", vip, "addresses", pod.Addrs, "error", err)
+			}
+		})
+		ready()
+		<-round.Done()
+		cancel()
+	}
+}
+
+// vipsOf returns the VIPs that a new pod may use.
+func vipsOf(plan cluster.Plan, pod cluster.Arrival) (vips []netip.Addr) {
+	for _, p := range plan.Pods {
+		if slices.Contains(pod.Addrs, p.Addr) {
+			for _, r := range p.Routes {
+				vips = append(vips, plan.Routes[r].VIPs...)
+			}
+		}
+	}
+	return cluster.SortedAddrs(vips)
+}
+
+// tellEvery is how often the holders hear of the routes' problems, which they forget after endpoint.Silence.
+const tellEvery = endpoint.Silence / 10
+
+// TellProblems sends the problems of the troubled VIPs' routes, until the context ends.
+func (r *Reporter) TellProblems(ctx context.Context, troubled func() []netip.Addr, problems func(vip netip.Addr) []cluster.Problem) {
+	reconcile.Every(ctx, tellEvery, func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, tellEvery)
+		defer cancel()
+		r.each(troubled(), func(vip netip.Addr, holder *endpoint.Client) {
+			if err := holder.Tell(ctx, problems(vip)); err != nil {
+				r.Log.Debug("the holder has not taken the problems of its routes", "vip", vip, "error", err)
+			}
+		})
+	})
+}
+
+// each calls all holders at once, so that a silent one delays no other. It returns when all calls have.
+func (r *Reporter) each(vips []netip.Addr, call func(vip netip.Addr, holder *endpoint.Client)) {
+	var calls sync.WaitGroup
+	for _, vip := range vips {
+		calls.Go(func() {
+			holder := r.Client(vip)
+			defer holder.Close()
+			call(vip, holder)
+		})
+	}
+	calls.Wait()
+}
