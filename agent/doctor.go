@@ -17,7 +17,7 @@ import (
 // Doctor implements host.Program. It also probes the path to each VIP.
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := host.CollectFacts(ctx, a.clash, a.filter, a.Status)
-	out.Paths, out.Kernel.Unanswered = a.paths(ctx, a.replies.dump)
+	out.Paths, out.Kernel.Unanswered = a.paths(ctx, a.replies.Dump)
 	out.Kernel.Tunnelling = tunnellingPods(a.ctMarks.Intact)
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)
 	out.Kernel.BypassedWireGuard = bypassedWireGuard(a.cfg.NodeIP, out.Paths)

@@ -39,9 +39,9 @@ func (a *Agent) listParts() []part {
 		{Tasks: []host.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.plane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.plane.Problems}},
 		{Describe: a.describeContainers},
 		{Tasks: []host.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
-		{Tasks: []host.Task{{Name: "leaks", Run: host.Infallible(a.watchLeaks)}}, Describe: a.leaks.describe},
-		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.tender.run)}}},
-		{Tasks: []host.Task{{Name: "young connections", Run: a.rescueYoung}}},
+		{Tasks: []host.Task{{Name: "leaks", Run: host.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
+		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.tender.Run)}}},
+		{Tasks: []host.Task{{Name: "young connections", Run: a.prompter.Run}}},
 		a.reportsPart(),
 		{Describe: a.retry.describe},
 		{Describe: a.fast.describe},
@@ -66,7 +66,12 @@ func (a *Agent) kernelPart() part {
 			{Name: "wiring", Run: a.wiring.Run},
 			{Name: "VIP probe", Run: a.vipProbe.Run},
 			{Name: "tunnel watch", Run: func(ctx context.Context) error { return a.tunnel.Watch(ctx, a.loop.Kick, a.loop.Mend) }},
-			{Name: "rule watch", Run: func(ctx context.Context) error { return a.filter.Watch(ctx, a.mendRules) }},
+			{Name: "rule watch", Run: func(ctx context.Context) error {
+				return a.filter.Watch(ctx, func(what string) {
+					a.leaks.Damaged.Store(true)
+					a.loop.Mend(what)
+				})
+			}},
 			{Name: "firewall", Run: a.filter.Run},
 		},
 		Problems: sources{

@@ -1,4 +1,4 @@
-package agent
+package rescue
 
 import (
 	"context"
@@ -18,10 +18,10 @@ import (
 // mostTended limits the memory and the look-ups. With more connections, each pass dumps.
 const mostTended = 32_768
 
-// tender keeps conntrack from expiring idle TCP connections early (see conntrack.Tending). That can happen to those that
+// Tender keeps conntrack from expiring idle TCP connections early (see conntrack.Tending). That can happen to those that
 // have used the fast path, or were prompted. The first sweep finds the ones that an earlier agent has left.
 // The leak search's sample shows those whose timeout other repeated ACKs have cut.
-type tender struct {
+type Tender struct {
 	mask   uint32 // of the VIPs' marks
 	markOf ctmark.Reader
 	log    *slog.Logger
@@ -33,12 +33,13 @@ type tender struct {
 	incomplete bool
 }
 
-func newTender(mask uint32, markOf ctmark.Reader, log *slog.Logger) *tender {
-	return &tender{mask: mask, markOf: markOf, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
+// NewTender returns a Tender for the connections with the marks in the mask.
+func NewTender(mask uint32, markOf ctmark.Reader, log *slog.Logger) *Tender {
+	return &Tender{mask: mask, markOf: markOf, log: log, swept: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
 }
 
-// follow takes in the ways after a sweep.
-func (t *tender) follow(ways []tunnel.Way) {
+// Follow takes in the ways after a sweep.
+func (t *Tender) Follow(ways []tunnel.Way) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.marks == nil {
@@ -50,8 +51,8 @@ func (t *tender) follow(ways []tunnel.Way) {
 	}
 }
 
-// add has a connection tended for as long as it is established. The tuple may be that of either direction.
-func (t *tender) add(tuple conntrack.Tuple) {
+// Add has a connection tended for as long as it is established. The tuple may be that of either direction.
+func (t *Tender) Add(tuple conntrack.Tuple) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.tuples) < mostTended {
@@ -61,24 +62,26 @@ func (t *tender) add(tuple conntrack.Tuple) {
 	}
 }
 
-func (t *tender) observe(e *conntrack.Entry) {
+// Observe tends an entry if it may expire early.
+func (t *Tender) Observe(e *conntrack.Entry) {
 	if t.markOf(e) != 0 && e.MayExpireEarly() {
-		t.add(e.Original)
+		t.Add(e.Original)
 	}
 }
 
-func (t *tender) run(ctx context.Context) {
+// Run tends the entries from the first sweep on, until the context ends.
+func (t *Tender) Run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-t.swept:
 	}
 	for ctx.Err() == nil {
-		reconcile.Pause(ctx, t.pass(false))
+		reconcile.Pause(ctx, t.Pass(false))
 	}
 }
 
-// pass tends the entries once, and returns the time until the next pass.
-func (t *tender) pass(last bool) time.Duration {
+// Pass tends the entries once, and returns the time until the next pass.
+func (t *Tender) Pass(last bool) time.Duration {
 	next := time.Minute
 	timeouts, err := conntrack.ReadTimeouts()
 	if err == nil {
@@ -94,7 +97,7 @@ func (t *tender) pass(last bool) time.Duration {
 	return next
 }
 
-func (t *tender) tend(timeouts conntrack.Timeouts, last bool) (err error) {
+func (t *Tender) tend(timeouts conntrack.Timeouts, last bool) (err error) {
 	t.mu.Lock()
 	tending := conntrack.Tending{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, Last: last}
 	tuples := t.tuples
@@ -106,7 +109,7 @@ func (t *tender) tend(timeouts conntrack.Timeouts, last bool) (err error) {
 		_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 			if t.markOf(e) != 0 {
 				tending.See(e)
-				t.observe(e)
+				t.Observe(e)
 			}
 			return false
 		})
@@ -114,7 +117,7 @@ func (t *tender) tend(timeouts conntrack.Timeouts, last bool) (err error) {
 		err = conntrack.LookUp(slices.Collect(maps.Keys(tuples)), func(e *conntrack.Entry) {
 			tending.See(e)
 			if e.TCPState == conntrack.TCPEstablished {
-				t.add(e.Original)
+				t.Add(e.Original)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package agent
+package rescue
 
 import (
 	"net/netip"
@@ -19,29 +19,29 @@ import (
 // aliveEvery is how often an agent renews that time, for the case that it crashes.
 const aliveEvery = 10 * time.Second
 
-func (a *Agent) aliveFile() string { return filepath.Join(a.cfg.StateDir, "agent-alive.json") }
+func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
 
 // markAlive records that an agent has handled all notices until now.
-func (a *Agent) markAlive() {
-	err := os.Chtimes(a.aliveFile(), time.Time{}, time.Now())
-	if err != nil || lastview.Unsaved(a.aliveFile()) {
-		err = lastview.ReplaceUnsynced(a.aliveFile(), []byte("{}\n"))
+func (p *Prompter) markAlive() {
+	err := os.Chtimes(p.aliveFile(), time.Time{}, time.Now())
+	if err != nil || lastview.Unsaved(p.aliveFile()) {
+		err = lastview.ReplaceUnsynced(p.aliveFile(), []byte("{}\n"))
 	}
 	if err != nil { // the status reports it
-		a.log.Debug("cannot record that the agent runs", "error", err)
+		p.Log.Debug("cannot record that the agent runs", "error", err)
 	}
 }
 
 // missedNotices returns the sources of the notices that may have come while no agent ran. The zero address stands for
 // all VIPs. Earlier releases leave no file, and an upgrade counts as a short gap.
-func (a *Agent) missedNotices() ([]netip.Addr, error) {
+func (p *Prompter) missedNotices() ([]netip.Addr, error) {
 	timeouts, err := conntrack.ReadTimeouts()
 	if err != nil {
 		return nil, err
 	}
 	remembered := timeouts.Normal(conntrack.Entry{Original: conntrack.Tuple{Protocol: unix.IPPROTO_ICMP}})
 	gap := remembered
-	if alive, err := os.Stat(a.aliveFile()); err == nil {
+	if alive, err := os.Stat(p.aliveFile()); err == nil {
 		// The last agent may have stopped in the pause before a round, and the kernel rounds timeouts down.
 		gap = time.Since(alive.ModTime()).Abs() + promptPause + time.Second
 	}

@@ -1,4 +1,4 @@
-package agent
+package replies
 
 import (
 	"testing"
@@ -38,7 +38,7 @@ func TestUnansweredConnectionsOfAVIP(t *testing.T) {
 		for _, e := range c.all {
 			u.add(&conntrack.Entry{Original: conntrack.Tuple{Protocol: e.protocol}, Mark: e.mark, Status: e.status}, e.ago)
 		}
-		if got := u.count(vip); got != c.want {
+		if got := u.Count(vip); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package agent
+package replies
 
 import (
 	"fmt"
@@ -12,13 +12,12 @@ import (
 	"github.com/sallyport/sallyport/inspect/doctor"
 )
 
-// unansweredFlows collects the flows that the node's pods send by VIPs and that get no reply. Only the node can see
-// traffic that never arrives at a gateway.
-type unansweredFlows struct {
+// Flows collects the unanswered flows.
+type Flows struct {
 	markOf ctmark.Reader
-	// portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up
+	// Portless are the unanswered flows of protocols without ports. A second pod's flow to the same partner ends up
 	// here: the gateway cannot tell the two pods' replies apart, and its kernel drops the flow.
-	portless []doctor.Portless
+	Portless []doctor.Portless
 	tried    map[uint32]int             // unanswered TCP connections by mark; datagrams may need no reply
 	answered map[uint32]conntrack.Tuple // by mark, a connection that was answered recently
 }
@@ -31,12 +30,12 @@ const (
 	answerCountsFor = 2 * time.Minute
 )
 
-func newUnansweredFlows(markOf ctmark.Reader) *unansweredFlows {
-	return &unansweredFlows{markOf: markOf, tried: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
+func newUnansweredFlows(markOf ctmark.Reader) *Flows {
+	return &Flows{markOf: markOf, tried: map[uint32]int{}, answered: map[uint32]conntrack.Tuple{}}
 }
 
 // add counts an entry that has been idle for the duration ago.
-func (u *unansweredFlows) add(e *conntrack.Entry, ago time.Duration) {
+func (u *Flows) add(e *conntrack.Entry, ago time.Duration) {
 	mark, answered := u.markOf(e), e.Status&conntrack.SeenReply != 0
 	switch o := e.Original; {
 	case e.Zone != 0 || mark == 0:
@@ -51,26 +50,32 @@ func (u *unansweredFlows) add(e *conntrack.Entry, ago time.Duration) {
 		if !known {
 			name = fmt.Sprintf("protocol %d", o.Protocol)
 		}
-		u.portless = append(u.portless, doctor.Portless{Pod: o.Src, To: o.Dst, Protocol: name})
+		u.Portless = append(u.Portless, doctor.Portless{Pod: o.Src, To: o.Dst, Protocol: name})
 	}
 }
 
-// count returns the number of unanswered connections through the mark's VIP, or 0 if any was answered recently.
-func (u *unansweredFlows) count(mark uint32) int {
-	if _, answered := u.answered[mark]; answered {
+// Count returns the number of unanswered connections through the mark's VIP, or 0 if any was answered recently.
+func (u *Flows) Count(mark uint32) int {
+	if u.Answered(mark) {
 		return 0
 	}
 	return u.tried[mark]
 }
 
+// Answered reports whether a connection through the mark's VIP was answered recently.
+func (u *Flows) Answered(mark uint32) bool {
+	_, answered := u.answered[mark]
+	return answered
+}
+
 // noteworthy reports whether the flows cause a note.
-func (u *unansweredFlows) noteworthy() bool {
+func (u *Flows) noteworthy() bool {
 	for mark := range u.tried {
-		if u.count(mark) > 0 {
+		if u.Count(mark) > 0 {
 			return true
 		}
 	}
-	return len(u.portless) > 0
+	return len(u.Portless) > 0
 }
 
 var (

@@ -1,4 +1,5 @@
-package agent
+// Package leaksearch shows a node's connections to the leak detector of package leaks, and ends those that it names.
+package leaksearch
 
 import (
 	"context"
@@ -11,12 +12,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/agent/leaks"
 	"github.com/sallyport/sallyport/agent/sweep"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/boottime"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer/catch"
 	"github.com/sallyport/sallyport/tunnel"
@@ -34,8 +35,20 @@ const (
 	unacknowledgedTimeout = 5 * time.Minute
 )
 
-// leakSearch shows the kernel's connections to the detector, and ends those that it names.
-type leakSearch struct {
+// Config of a Searcher.
+type Config struct {
+	leaks.Config
+	Marks  tunnel.Marks
+	MarkOf ctmark.Reader
+	Hidden func() bool // see host.Clashes.HidesLeaks
+	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
+	Observers []func(*conntrack.Entry)
+	Catch     *catch.Catch // may be nil
+	Log       *slog.Logger
+}
+
+// Searcher searches one node.
+type Searcher struct {
 	*leaks.Detector
 	marks tunnel.Marks
 	catch *catch.Catch // may be nil
@@ -43,35 +56,34 @@ type leakSearch struct {
 
 	running  sync.Mutex
 	suspects *suspects
-	// damaged means that the rules may have been missing, so that the next apply must search.
-	damaged atomic.Bool
+	// Damaged means that the rules may have been missing, so that the next apply must search.
+	Damaged atomic.Bool
 }
 
-func (a *Agent) newLeakSearch(ctx context.Context, saved cluster.Snapshot) *leakSearch {
-	suspects := newSuspects(a.ctMarks.Of, a.clash.HidesLeaks, a.tender.observe, a.replies.observe, a.names.Observe)
-	return &leakSearch{suspects: suspects, marks: a.cfg.Tunnel.Marks, catch: a.plane.Catch, log: a.log, Detector: leaks.New(leaks.Config{
-		Strict: a.cfg.Strict, Bare: a.filter.Absent(ctx), Booted: time.Now().Add(-boottime.Now()), Saved: a.local(saved),
-	})}
+// New returns a Searcher without a view.
+func New(cfg Config) *Searcher {
+	return &Searcher{Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg.MarkOf, cfg.Hidden, cfg.Observers...), marks: cfg.Marks, catch: cfg.Catch, log: cfg.Log}
 }
 
-// expect announces a plan before the kernel gets it.
-func (l *leakSearch) expect(plan cluster.Plan) {
-	l.Expect(plan)
+// Expect announces a plan before the kernel gets it.
+func (l *Searcher) Expect(plan cluster.Plan) {
+	l.Detector.Expect(plan)
 	if err := l.suspects.listenTo(plan); err != nil {
 		l.log.Warn("leak detection dumps the conntrack table, because it gets no events", "error", err)
 	}
 }
 
-func (l *leakSearch) close() { _ = l.suspects.listenTo(cluster.Plan{}) }
+// Close ends the subscription to events.
+func (l *Searcher) Close() { _ = l.suspects.listenTo(cluster.Plan{}) }
 
-func (l *leakSearch) drain() {
+func (l *Searcher) drain() {
 	l.running.Lock()
 	defer l.running.Unlock()
 	l.suspects.drain(sync.OnceValue(l.Begin))
 }
 
-// run searches once. The zero sweep deletes nothing.
-func (l *leakSearch) run(also sweep.Scope) error {
+// Search searches once. The zero Scope deletes nothing.
+func (l *Searcher) Search(also sweep.Scope) error {
 	l.running.Lock()
 	defer l.running.Unlock()
 	search := l.Begin()
@@ -116,7 +128,7 @@ func (l *leakSearch) run(also sweep.Scope) error {
 }
 
 // bypassing returns the suspects that conntrack may lack beside Cilium.
-func (l *leakSearch) bypassing(search *leaks.Search) ([]catch.Bypassing, error) {
+func (l *Searcher) bypassing(search *leaks.Search) ([]catch.Bypassing, error) {
 	if l.catch == nil || search.Idle() {
 		return nil, nil
 	}
@@ -158,7 +170,8 @@ func connectionsOf(entries []conntrack.Entry) (all []leaks.Connection) {
 	return all
 }
 
-func (l *leakSearch) describe(s *host.Status, _ cluster.Plan) {
+// Describe adds the leaks to a status.
+func (l *Searcher) Describe(s *host.Status, _ cluster.Plan) {
 	reports, total := l.Reports()
 	s.WrongSourceConnections = total
 	for _, r := range reports {
@@ -167,8 +180,8 @@ func (l *leakSearch) describe(s *host.Status, _ cluster.Plan) {
 	}
 }
 
-// problemsOf leaves out the reports about earlier pods with the same names.
-func (l *leakSearch) problemsOf(pods []cluster.Pod) (problems []cluster.Problem) {
+// ProblemsOf leaves out the reports about earlier pods with the same names.
+func (l *Searcher) ProblemsOf(pods []cluster.Pod) (problems []cluster.Problem) {
 	reports, _ := l.Reports()
 	for _, r := range reports {
 		if slices.ContainsFunc(pods, func(p cluster.Pod) bool { return p.UID == r.UID }) {
@@ -178,27 +191,22 @@ func (l *leakSearch) problemsOf(pods []cluster.Pod) (problems []cluster.Problem)
 	return problems
 }
 
-// watchLeaks searches on a timer, because a leak may have a cause that the agent never hears of.
-func (a *Agent) watchLeaks(ctx context.Context) {
+// Run searches on a timer, because a leak may have a cause that the agent never hears of. It calls changed when the
+// reports have changed.
+func (l *Searcher) Run(ctx context.Context, changed func()) {
 	ticks := 0
 	reconcile.Every(ctx, drainEvery, func(context.Context) {
 		if ticks++; ticks%int(searchEvery/drainEvery) != 0 {
-			a.leaks.drain()
+			l.drain()
 			return
 		}
-		before, _ := a.leaks.Reports()
-		if err := a.leaks.run(sweep.Scope{}); err != nil {
-			a.log.Warn("cannot search for connections that bypass the VIP", "error", err)
+		before, _ := l.Reports()
+		if err := l.Search(sweep.Scope{}); err != nil {
+			l.log.Warn("cannot search for connections that bypass the VIP", "error", err)
 		}
-		after, _ := a.leaks.Reports()
+		after, _ := l.Reports()
 		if !slices.EqualFunc(before, after, func(a, b leaks.Report) bool { return a.Problem() == b.Problem() }) {
-			a.loop.Kick() // an apply posts the pods' events
+			changed()
 		}
 	})
-}
-
-// mendRules restores the rules that other software has changed.
-func (a *Agent) mendRules(what string) {
-	a.leaks.damaged.Store(true)
-	a.loop.Mend(what)
 }

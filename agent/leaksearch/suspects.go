@@ -1,4 +1,4 @@
-package agent
+package leaksearch
 
 import (
 	"maps"
@@ -26,9 +26,8 @@ const (
 
 // suspects keeps the suspects between searches. Only listenTo may be called while another method runs.
 type suspects struct {
-	markOf ctmark.Reader
-	hidden func() bool // see host.Clashes.HidesLeaks
-	// observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
+	markOf    ctmark.Reader
+	hidden    func() bool // see host.Clashes.HidesLeaks
 	observers []func(*conntrack.Entry)
 
 	mu       sync.Mutex // guards openings

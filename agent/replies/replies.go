@@ -1,4 +1,6 @@
-package agent
+// Package replies finds the flows that a node's pods send by VIPs and that get no reply. Only the node can see traffic
+// that never arrives at a gateway.
+package replies
 
 import (
 	"maps"
@@ -11,10 +13,10 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
-// replyWatch finds the unanswered flows, and dumps only if there may be some. For each VIP it looks up some TCP
+// Watch finds the unanswered flows, and dumps only if there may be some. For each VIP it looks up some TCP
 // connections that it has last seen with and without a reply. It ignores errors, because other checks report an
 // unreadable table.
-type replyWatch struct {
+type Watch struct {
 	markOf ctmark.Reader
 
 	mu       sync.Mutex
@@ -33,11 +35,13 @@ type sighting struct {
 // latestKept is how many connections are kept for each sighting.
 const latestKept = 16
 
-func newReplyWatch(markOf ctmark.Reader) *replyWatch {
-	return &replyWatch{markOf: markOf, latest: map[sighting][]conntrack.Tuple{}}
+// New returns a Watch that has observed nothing.
+func New(markOf ctmark.Reader) *Watch {
+	return &Watch{markOf: markOf, latest: map[sighting][]conntrack.Tuple{}}
 }
 
-func (w *replyWatch) observe(e *conntrack.Entry) {
+// Observe takes a conntrack entry of a selected pod.
+func (w *Watch) Observe(e *conntrack.Entry) {
 	seen := sighting{mark: w.markOf(e), answered: e.Status&conntrack.SeenReply != 0}
 	if seen.mark == 0 {
 		return
@@ -53,8 +57,8 @@ func (w *replyWatch) observe(e *conntrack.Entry) {
 	w.doubtful = w.doubtful || !seen.answered && !slices.Contains(protocolsWithPorts, e.Original.Protocol)
 }
 
-// check returns flows that cause the same notes as those of a dump.
-func (w *replyWatch) check() *unansweredFlows {
+// Check returns flows that cause the same notes as those of a dump.
+func (w *Watch) Check() *Flows {
 	w.mu.Lock()
 	tuples := slices.Collect(maps.Values(w.answered))
 	for _, kept := range w.latest {
@@ -70,13 +74,13 @@ func (w *replyWatch) check() *unansweredFlows {
 		})
 	}
 	if err != nil || doubtful || sample.noteworthy() {
-		return w.dump()
+		return w.Dump()
 	}
 	return w.remember(sample)
 }
 
-// dump reads all flows.
-func (w *replyWatch) dump() *unansweredFlows {
+// Dump reads all flows.
+func (w *Watch) Dump() *Flows {
 	w.mu.Lock()
 	w.doubtful = false
 	w.mu.Unlock()
@@ -90,7 +94,7 @@ func (w *replyWatch) dump() *unansweredFlows {
 	return w.remember(all)
 }
 
-func (w *replyWatch) remember(flows *unansweredFlows) *unansweredFlows {
+func (w *Watch) remember(flows *Flows) *Flows {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.answered = flows.answered

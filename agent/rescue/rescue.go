@@ -1,27 +1,43 @@
-package agent
+// Package rescue keeps a node's idle TCP connections alive. After a failover it prompts them, so that the new holder learns
+// those that were not replicated. And it keeps conntrack from expiring them early.
+package rescue
 
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/flows/prompt"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer/ask"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 // promptPause is the least time between two rounds of prompts, however many notices arrive.
 const promptPause = 2 * time.Second
 
-// rescueYoung prompts the pods' young connections whenever a holder reports a failover, until ctx ends.
-func (a *Agent) rescueYoung(ctx context.Context) error {
+// Prompter prompts the connections of one node.
+type Prompter struct {
+	// Wanted returns the plan and the ways of the last apply.
+	Wanted func() (cluster.Plan, []tunnel.Way)
+	// Applied is closed after the first apply.
+	Applied  <-chan struct{}
+	Tender   *Tender
+	StateDir string
+	Log      *slog.Logger
+}
+
+// Run prompts the pods' young connections whenever a holder reports a failover, until ctx ends.
+func (p *Prompter) Run(ctx context.Context) error {
 	var failedOver sync.Map // the marks of VIPs
-	rounds := reconcile.New("young connections", a.log, func(ctx context.Context) error {
+	rounds := reconcile.New("young connections", p.Log, func(ctx context.Context) error {
 		marks := map[uint32]bool{}
 		for mark := range failedOver.Range {
 			failedOver.Delete(mark)
@@ -31,16 +47,12 @@ func (a *Agent) rescueYoung(ctx context.Context) error {
 			return nil
 		}
 		defer reconcile.Pause(ctx, promptPause)
-		return a.promptYoung(ctx, marks)
+		return p.promptYoung(ctx, marks)
 	})
 	rounds.Failure = "cannot recover young connections after a failover"
 	heard := func(inside netip.Addr) { // the zero address stands for all VIPs
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if a.wanted == nil {
-			return
-		}
-		for _, way := range a.wanted.ways {
+		_, ways := p.Wanted()
+		for _, way := range ways {
 			if way.Inside == inside || !inside.IsValid() {
 				failedOver.Store(way.Mark, true)
 				rounds.Kick()
@@ -50,7 +62,7 @@ func (a *Agent) rescueYoung(ctx context.Context) error {
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
 	for _, v6 := range []bool{false, true} {
-		listener := reconcile.New("failover notices", a.log, func(ctx context.Context) error { return ask.Notices(ctx, v6, heard) })
+		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return ask.Notices(ctx, v6, heard) })
 		listener.Failure = rounds.Failure
 		listeners.Go(func() { _ = listener.RunNow(ctx) })
 	}
@@ -58,17 +70,17 @@ func (a *Agent) rescueYoung(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.applied.First():
+		case <-p.Applied:
 		}
-		missed, err := a.missedNotices()
+		missed, err := p.missedNotices()
 		if err != nil {
-			a.log.Warn(rounds.Failure, "error", err)
+			p.Log.Warn(rounds.Failure, "error", err)
 		}
 		for _, inside := range missed {
 			heard(inside)
 		}
-		reconcile.Every(ctx, aliveEvery, func(context.Context) { a.markAlive() })
-		a.markAlive()
+		reconcile.Every(ctx, aliveEvery, func(context.Context) { p.markAlive() })
+		p.markAlive()
 	})
 	return rounds.Run(ctx)
 }
@@ -76,24 +88,23 @@ func (a *Agent) rescueYoung(ctx context.Context) error {
 // promptYoung prompts the connections of the marks' VIPs that the new holder may lack.
 // The kernel does not record a connection's age, and an outage of any length may lie between a failure and the next
 // holder. So it skips only the connections that have been idle since the prompts of an earlier failover.
-func (a *Agent) promptYoung(ctx context.Context, marks map[uint32]bool) error {
-	a.mu.Lock()
-	pods := leaks.Selected(a.plan)
-	a.mu.Unlock()
+func (p *Prompter) promptYoung(ctx context.Context, marks map[uint32]bool) error {
+	plan, _ := p.Wanted()
+	pods := leaks.Selected(plan)
 	if len(pods) == 0 {
 		return nil
 	}
 	young, err := conntrack.Filter{Sources: pods}.Dump(func(e *conntrack.Entry) bool {
-		return e.Promptable() && e.Zone == 0 && marks[e.Mark&a.cfg.Tunnel.Marks.Mask]
+		return e.Promptable() && e.Zone == 0 && marks[e.Mark&p.Tender.mask]
 	})
 	if err != nil {
 		return err
 	}
-	return a.sendPrompts(ctx, young)
+	return p.Prompt(ctx, young)
 }
 
-// sendPrompts prompts promptable connections, the most recently active first.
-func (a *Agent) sendPrompts(ctx context.Context, young []conntrack.Entry) error {
+// Prompt prompts promptable connections, the most recently active first.
+func (p *Prompter) Prompt(ctx context.Context, young []conntrack.Entry) error {
 	if len(young) == 0 {
 		return nil
 	}
@@ -102,9 +113,9 @@ func (a *Agent) sendPrompts(ctx context.Context, young []conntrack.Entry) error 
 		return err
 	}
 	for i := range young {
-		a.tender.add(young[i].Original)
+		p.Tender.Add(young[i].Original)
 	}
 	sent, err := prompt.Send(ctx, young)
-	a.log.Debug("prompted young connections after a failover", "connections", len(young), "prompted", sent)
+	p.Log.Debug("prompted young connections after a failover", "connections", len(young), "prompted", sent)
 	return err
 }

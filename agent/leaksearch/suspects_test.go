@@ -1,4 +1,4 @@
-package agent
+package leaksearch
 
 import (
 	"log/slog"
@@ -28,30 +28,25 @@ func anyMark(e *conntrack.Entry) uint32 { return e.Mark & testedMarks.Mask }
 
 // watchedNode searches a real conntrack table for one selected pod.
 type watchedNode struct {
-	*leakSearch
-	t       *testing.T
-	tender  *tender
-	replies *replyWatch
-	port    uint16
-	hidden  bool
-	dumps   int // of the last search
+	*Searcher
+	t      *testing.T
+	port   uint16
+	hidden bool
+	dumps  int // of the last search
 }
 
 func newWatchedNode(t *testing.T) *watchedNode {
 	netns.Test(t)
 	log := slog.New(slog.DiscardHandler)
-	n := &watchedNode{t: t, tender: newTender(testedMarks.Mask, anyMark, log), replies: newReplyWatch(anyMark)}
+	n := &watchedNode{t: t}
 	old := n.open("192.0.2.99", 0) // it has no event, so only a dump shows it
 	countDumps := func(e *conntrack.Entry) {
 		if e.Original == old.Original {
 			n.dumps++
 		}
 	}
-	n.leakSearch = &leakSearch{
-		Detector: leaks.New(leaks.Config{}), marks: testedMarks, log: log,
-		suspects: newSuspects(anyMark, func() bool { return n.hidden }, countDumps, n.tender.observe, n.replies.observe),
-	}
-	t.Cleanup(n.close)
+	n.Searcher = New(Config{Marks: testedMarks, MarkOf: anyMark, Hidden: func() bool { return n.hidden }, Observers: []func(*conntrack.Entry){countDumps}, Log: log})
+	t.Cleanup(n.Close)
 	n.route("203.0.113.0/25")
 	n.open("192.0.2.99", 0)
 	n.finds("the start", 0, 1)
@@ -71,18 +66,15 @@ func (n *watchedNode) route(cidr string) {
 		Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{watchedPod}, Annotation: "a", Annotated: true}},
 	}
 	plan, _ := cluster.Build(snap, nil)
-	n.expect(plan)
+	n.Expect(plan)
 	n.Follow(leaks.View{Snapshot: snap, Plan: plan, Live: true, Applied: true}, time.Now())
 }
 
 // open creates the entry of a connection that has been idle for days.
-func (n *watchedNode) open(to string, mark uint32, changes ...func(*conntrack.Entry)) conntrack.Entry {
+func (n *watchedNode) open(to string, mark uint32) conntrack.Entry {
 	n.port++
 	o := conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: watchedPod, SrcPort: n.port, Dst: netip.MustParseAddr(to), DstPort: 443}
 	e := conntrack.Entry{Original: o, Mark: mark, Timeout: time.Hour, Status: conntrack.SeenReply, TCPState: conntrack.TCPEstablished}
-	for _, change := range changes {
-		change(&e)
-	}
 	e.Reply = e.Original.Inverse()
 	n.must(conntrack.Insert(e))
 	return e
@@ -92,7 +84,7 @@ func (n *watchedNode) open(to string, mark uint32, changes ...func(*conntrack.En
 func (n *watchedNode) finds(what string, total uint64, dumps int) {
 	n.t.Helper()
 	n.dumps = 0
-	n.must(n.run(sweep.Scope{}))
+	n.must(n.Search(sweep.Scope{}))
 	if _, got := n.Reports(); got != total || n.dumps != dumps {
 		n.t.Errorf("%s: %d leaks and %d dumps, want %d and %d", what, got, n.dumps, total, dumps)
 	}
@@ -148,78 +140,16 @@ func TestAConnectionFromBeforeItsDestinationNeverBecomesALeak(t *testing.T) {
 	n.finds("a later dump", 0, 1)
 }
 
-func TestKnownConnectionsAreTendedAgainAndAgain(t *testing.T) {
+func TestObserversSeeNewConnectionsAndSeeThemAgainLater(t *testing.T) {
 	n := newWatchedNode(t)
+	var seen conntrack.Entry
+	n.suspects.observers = append(n.suspects.observers, func(e *conntrack.Entry) { seen = *e })
 	e := n.open("203.0.113.5", steeredMark)
-	n.tender.follow([]tunnel.Way{{Mark: steeredMark}})
-	n.tender.add(e.Reply)
-	for pass := range 4 {
-		if n.tender.incomplete = pass == 2; n.tender.incomplete {
-			clear(n.tender.tuples)
-		}
-		n.must(conntrack.Update(conntrack.Entry{Original: e.Original, Timeout: 200 * time.Second}))
-		n.tender.pass(false)
-		var left time.Duration
-		n.must(conntrack.LookUp([]conntrack.Tuple{e.Original}, func(e *conntrack.Entry) { left = e.Timeout }))
-		if left < time.Hour {
-			t.Errorf("after pass %d the connection lasts for %s", pass, left)
-		}
+	if n.drain(); seen.Original != e.Original {
+		t.Errorf("the event shows %s, want %s", seen.Original, e.Original)
 	}
-	n.must(conntrack.Delete(e))
-	if n.tender.pass(false); len(n.tender.tuples) > 0 {
-		t.Error("a connection that is gone is still tended")
-	}
-}
-
-func TestAConnectionWhoseTimeoutRepeatedACKsHaveCutIsTended(t *testing.T) {
-	n := newWatchedNode(t)
-	e := n.open("203.0.113.5", steeredMark)
-	n.drain()
-	clear(n.tender.tuples) // the inserted entry is liberal, unlike a pod's
 	n.must(conntrack.Update(conntrack.Entry{Original: e.Original, Timeout: 200 * time.Second}))
-	if n.finds("steady operation", 0, 0); !n.tender.tuples[e.Original] {
-		t.Error("the connection is not tended")
-	}
-}
-
-func TestEventsLeadToTheUnansweredFlows(t *testing.T) {
-	n := newWatchedNode(t)
-	unanswered := func(e *conntrack.Entry) { e.Status = 0 }
-	n.open("203.0.113.5", steeredMark, unanswered)
-	latest := n.open("203.0.113.5", steeredMark, unanswered)
-	n.drain()
-	if got := n.replies.check().count(steeredMark); got != 2 {
-		t.Errorf("%d connections are unanswered, want 2", got)
-	}
-	n.must(conntrack.Update(conntrack.Entry{Original: latest.Original, Status: conntrack.SeenReply, Timeout: 5 * 24 * time.Hour}))
-	if n.replies.check().noteworthy() {
-		t.Error("the note outlasts an answer")
-	}
-	n.open("203.0.113.5", steeredMark, unanswered) // until the next drain, only a dump shows it
-	if n.replies.check().tried[steeredMark] > 1 {
-		t.Error("the table is dumped although the latest connection was answered")
-	}
-	n.open("203.0.113.5", steeredMark, unanswered, func(e *conntrack.Entry) { e.Original.Protocol = unix.IPPROTO_ESP })
-	n.drain()
-	for range 2 {
-		if got := n.replies.check().portless; len(got) != 1 {
-			t.Errorf("the flows without ports are %v, want one", got)
-		}
-	}
-}
-
-func TestUnansweredConnectionsAmongAnsweredOnesCauseNoDump(t *testing.T) {
-	n := newWatchedNode(t)
-	unanswered := func(e *conntrack.Entry) { e.Status = 0 }
-	working := n.open("203.0.113.5", steeredMark, unanswered)
-	n.must(conntrack.Update(conntrack.Entry{Original: working.Original, Status: conntrack.SeenReply, Timeout: 5 * 24 * time.Hour}))
-	const toADeadPartner = 100
-	for range toADeadPartner {
-		n.open("203.0.113.6", steeredMark, unanswered)
-	}
-	n.drain()
-	n.finds("steady operation", 0, 0)
-	if flows := n.replies.check(); flows.noteworthy() || flows.tried[steeredMark] == toADeadPartner {
-		t.Errorf("the check has read %d unanswered connections, want only a sample, and no note", flows.tried[steeredMark])
+	if n.finds("steady operation", 0, 0); seen.Timeout > 200*time.Second {
+		t.Errorf("the sample shows a timeout of %s", seen.Timeout)
 	}
 }
