@@ -26,6 +26,8 @@ type Reporter struct {
 	// Outages returns the node's faults that drop its pods' traffic.
 	Outages func() []cluster.Outage
 	Log     *slog.Logger
+
+	failedOver sync.Map // the VIPs that ReportLost has yet to take up
 }
 
 // reportEvery is how often a new pod is reported, so that the next holder hears of it after a failover.

@@ -2,7 +2,9 @@ package holders
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"time"
@@ -15,66 +17,143 @@ import (
 	"github.com/sallyport/sallyport/names/endpoint"
 )
 
-// A node that loses power closes no connections. If its pods return with the same addresses, the holders would count
-// those connections for days. A connection is lost if a holder has it and this node's conntrack does not.
+// A connection is lost if a holder has it as open, and this node's conntrack has it as closed or not at all. The gateways
+// would count it for days, against its pod's limit. There are two causes:
+//
+//   - A node that loses power closes no connections, and its pods may return with the same addresses.
+//   - A connection ends just before its holder crashes, and the standbys never hear of that.
+//
+// A connection that merely closes during a comparison looks lost too. So two comparisons in a row must find it.
 
-// reportLostWithin is how long after its start an agent tries to reach the holders.
-const reportLostWithin = 10 * time.Minute
+const (
+	// compareWithin is how long an agent tries to reach a holder, which lists for one node at a time.
+	compareWithin = 10 * time.Minute
+	// roundsApart is the pause between two rounds, and the longest before another try.
+	roundsApart = 5 * time.Second
+)
 
-// ReportLost has each holder forget the lost connections, once.
-func (r *Reporter) ReportLost(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, reportLostWithin)
-	defer cancel()
-	reported := map[netip.Addr]bool{}
-	reconcile.Every(ctx, endpoint.HelloEvery, func(ctx context.Context) {
+// comparison is the state of the search for one VIP's lost connections.
+type comparison struct {
+	next, until time.Time
+	suspects    []endpoint.Connection // of the first round; nil before it
+}
+
+// FailedOver asks for a comparison with a VIP's new holder. It does not block.
+func (r *Reporter) FailedOver(vip netip.Addr) { r.failedOver.Store(vip, true) }
+
+// ReportLost has the holders forget the lost connections, until the context ends. If the node may have booted, it compares
+// with the holders of all VIPs. prompt must make the holder learn the connections again.
+func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(context.Context, []conntrack.Entry) error) {
+	due := map[netip.Addr]*comparison{}
+	began := time.Now()
+	compared := map[netip.Addr]bool{}
+	reconcile.Every(ctx, time.Second, func(ctx context.Context) {
+		until := time.Now().Add(compareWithin)
+		for vip := range r.failedOver.Range {
+			r.failedOver.Delete(vip)
+			due[vip.(netip.Addr)] = &comparison{until: until}
+		}
+		maps.DeleteFunc(due, func(_ netip.Addr, c *comparison) bool { return time.Now().After(c.until) })
+		booted = booted && time.Since(began) < compareWithin
+		if !booted && len(due) == 0 {
+			return
+		}
 		plan := r.Plan()
 		for _, vip := range cluster.SortedAddrs(usedVIPs(plan)) {
-			if reported[vip] {
+			if booted && !compared[vip] && due[vip] == nil {
+				due[vip] = &comparison{until: began.Add(compareWithin)}
+			}
+			c := due[vip]
+			if c == nil || time.Now().Before(c.next) {
 				continue
 			}
 			welcome, err := r.greet(ctx, vip, r.hello(plan))
 			if err == nil {
-				err = r.reportLostTo(ctx, vip)
+				err = r.compare(ctx, vip, c, prompt)
 			}
 			if err != nil {
 				r.Log.Debug("cannot compare this node's connections with the holder's", "vip", vip, "error", err)
+				c.next = time.Now().Add(rand.N(roundsApart)) // all nodes have heard of a failover at once
 				continue
 			}
-			for _, held := range welcome.Held {
-				reported[held] = true
+			c.next = time.Now().Add(roundsApart)
+			for _, held := range append(welcome.Held, vip) { // one listing covers all VIPs of a holder
+				switch other := due[held]; {
+				case other != nil && other.until.After(c.until): // a later failover needs its own rounds
+				case c.suspects == nil:
+					compared[held] = true
+					delete(due, held)
+				default:
+					due[held] = c
+				}
 			}
 		}
 	})
 }
 
-// reportLostTo reads the holder's connections before the node's, so one that opens meanwhile cannot seem lost.
-func (r *Reporter) reportLostTo(ctx context.Context, vip netip.Addr) error {
+// compare does one round, and leaves suspects if it needs another. It reads the holder's connections before the node's,
+// so one that opens meanwhile cannot seem lost.
+func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, prompt func(context.Context, []conntrack.Entry) error) error {
 	holder := r.Client(vip)
 	defer holder.Close()
 	theirs, err := holder.Connections(ctx)
-	if err != nil || len(theirs) == 0 {
+	if err != nil {
 		return err
 	}
-	lost, err := untracked(theirs)
-	if err != nil || len(lost) == 0 {
-		return err
-	}
-	r.Log.Info("telling the holder of connections that this node has lost", "vip", vip, "connections", len(lost))
-	return holder.Forget(ctx, lost)
+	return c.round(theirs, func(lost []endpoint.Connection) error {
+		r.Log.Info("telling the holder of connections that this node has lost", "vip", vip, "connections", len(lost))
+		if err := holder.Forget(ctx, lost); err != nil {
+			return err
+		}
+		_, reused, err := tracked(lost) // a pod may just have opened a connection with the same ports
+		return errors.Join(err, prompt(ctx, reused))
+	})
 }
 
-// untracked returns those of the connections that the node's conntrack lacks.
-func untracked(connections []endpoint.Connection) ([]endpoint.Connection, error) {
-	lacking := make(map[endpoint.Connection]bool, len(connections))
-	for _, c := range connections {
-		lacking[c] = true
+func (c *comparison) round(theirs []endpoint.Connection, forget func([]endpoint.Connection) error) error {
+	if c.suspects != nil {
+		listed := setOf(theirs)
+		theirs = slices.DeleteFunc(slices.Clone(c.suspects), func(s endpoint.Connection) bool { return !listed[s] })
 	}
-	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		// The reply tuple has the addresses after the node's NAT. In the entry of a gateway on this node, it has the VIP.
-		if r := e.Reply; r.Protocol == unix.IPPROTO_TCP {
-			delete(lacking, endpoint.Connection{Pod: netip.AddrPortFrom(r.Dst, r.DstPort), Partner: netip.AddrPortFrom(r.Src, r.SrcPort)})
+	lost, _, err := tracked(theirs)
+	switch {
+	case err != nil:
+		return err
+	case c.suspects == nil:
+		c.suspects = lost
+		return nil
+	case len(lost) > 0:
+		if err := forget(lost); err != nil {
+			return err
 		}
-		return false
+	}
+	c.suspects = nil
+	return nil
+}
+
+// tracked returns those of the connections that are over or unknown on this node, and the promptable entries of the others.
+func tracked(connections []endpoint.Connection) (lost []endpoint.Connection, open []conntrack.Entry, err error) {
+	if len(connections) == 0 {
+		return nil, nil, nil
+	}
+	lacking := setOf(connections)
+	open, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		// The reply tuple has the addresses after the node's NAT. In the entry of a gateway on this node, it has the VIP.
+		r := e.Reply
+		c := endpoint.Connection{Pod: netip.AddrPortFrom(r.Dst, r.DstPort), Partner: netip.AddrPortFrom(r.Src, r.SrcPort)}
+		if r.Protocol != unix.IPPROTO_TCP || e.Over() || !lacking[c] {
+			return false
+		}
+		delete(lacking, c)
+		return e.Promptable()
 	})
-	return slices.Collect(maps.Keys(lacking)), err
+	return slices.Collect(maps.Keys(lacking)), open, err
+}
+
+func setOf(connections []endpoint.Connection) map[endpoint.Connection]bool {
+	set := make(map[endpoint.Connection]bool, len(connections))
+	for _, c := range connections {
+		set[c] = true
+	}
+	return set
 }

@@ -27,6 +27,8 @@ const promptPause = 2 * time.Second
 type Prompter struct {
 	// Wanted returns the plan and the ways of the last apply.
 	Wanted func() (cluster.Plan, []tunnel.Way)
+	// FailedOver is told of each VIP whose holder has failed. It must not block.
+	FailedOver func(vip netip.Addr)
 	// Applied is closed after the first apply.
 	Applied  <-chan struct{}
 	Tender   *Tender
@@ -56,6 +58,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 			if way.Inside == inside || !inside.IsValid() {
 				failedOver.Store(way.Mark, true)
 				rounds.Kick()
+				p.FailedOver(way.VIP)
 			}
 		}
 	}
