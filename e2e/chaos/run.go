@@ -34,6 +34,8 @@ type Options struct {
 	Healthy bool
 	// Contained draws one lasting flaw of one tenant, and watches another tenant. Duration, First and Last do not apply.
 	Contained bool
+	// Edits draws edits of routes under traffic. Last is their number of chapters, and Duration and First do not apply.
+	Edits bool
 	// SecondRouter gives a site's first VIP its own router, and adds a VIP on a tenant's network. No seed draws that.
 	SecondRouter bool
 	// Oddities replace those that a healthy run draws. See DayOf.
@@ -58,6 +60,9 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	if o.Contained {
 		return runContained(ctx, o)
+	}
+	if o.Edits {
+		return runEdits(ctx, o)
 	}
 	o.Timing = cmp.Or(o.Timing, "default")
 	o.Lab.GatewayArgs = append(o.Lab.GatewayArgs, "--timing", o.Timing)
@@ -201,6 +206,9 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	mode := map[bool]string{true: " ROUTED=1"}[r.Lab.Routed] + map[bool]string{true: " LASTING=1"}[r.Lasting] + map[bool]string{true: " CONTAINED=1"}[r.Contained]
 	if r.Healthy {
 		mode = fmt.Sprintf(" HEALTHY=1 ODDITIES=%s FROM=%s", strings.Join(r.Oddities, ","), r.From)
+	}
+	if r.Edits {
+		mode = fmt.Sprintf(" EDITS=1 LAST=%d", r.Last)
 	}
 	if len(r.Lab.Outside) > 0 || r.MemoryPressure || r.SecondRouter || r.Conditions || r.Outages {
 		mode += ", with the same --outside, --memory-pressure, --second-router, --conditions or --outages added to the command that it prints"

@@ -59,6 +59,9 @@ and status and doctor must be quiet. To run several seeds at once, give each a -
 With --contained, the seed draws one lasting fault of one tenant's VIP, route, network or
 address family. Another tenant and all hosts must be unharmed.
 
+With --edits, the seed draws edits of routes that carry traffic, and each program gets them
+up to 2 s apart. No connection may hang, and none that keeps its VIP may be disturbed.
+
 Needs root; leaves nothing behind but its report of a violation.`,
 		SilenceUsage: true, SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -79,6 +82,12 @@ Needs root; leaves nothing behind but its report of a violation.`,
 			}
 			if len(o.Lab.Outside) > 0 && !o.Healthy && !o.Lasting {
 				return errors.New("--outside needs --healthy or --lasting")
+			}
+			if plan && o.Edits {
+				for _, c := range chaos.Chapters(o.Seed, cmp.Or(o.Last, chaos.UsualChapters)) {
+					fmt.Println(c)
+				}
+				return nil
 			}
 			if plan && o.Healthy {
 				day, err := chaos.DayOf(o.Seed, o.Oddities...)
@@ -128,6 +137,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.BoolVar(&plan, "plan", false, "print the first 50 steps of the seed and do nothing")
 	f.StringVar(&o.Timing, "timing", "", "of the gateways: fast, default, auto, cloud or wan; without it, --healthy draws one")
 	f.BoolVar(&o.Healthy, "healthy", false, "no faults, but oddities and routine work, on a site that the seed draws")
+	f.BoolVar(&o.Edits, "edits", false, "no faults, but edits of routes under traffic; --last is the number of chapters")
 	f.StringSliceVar(&o.Oddities, "oddities", nil, "with --healthy, instead of those that the seed draws: their names, all or none")
 	f.BoolVar(&o.SecondRouter, "second-router", false, "with --healthy or --lasting, give the first VIP its own router, and add a VIP on a tenant's network; the site must use ARP")
 	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
@@ -146,6 +156,8 @@ Needs root; leaves nothing behind but its report of a violation.`,
 		c.MarkFlagsMutuallyExclusive("healthy", other)
 		c.MarkFlagsMutuallyExclusive("contained", other)
 	}
-	c.MarkFlagsMutuallyExclusive("memory-pressure", "healthy", "lasting", "contained")
+	c.MarkFlagsMutuallyExclusive("memory-pressure", "healthy", "lasting", "contained", "edits")
+	c.MarkFlagsMutuallyExclusive("edits", "routed")
+	c.MarkFlagsMutuallyExclusive("edits", "first")
 	return c
 }
