@@ -118,7 +118,7 @@ func (l *Searcher) Search(also sweep.Scope) error {
 		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
 	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !end[uint64(e.ID())] })
-	err = sweep.End(l.marks, entries, func(e *conntrack.Entry) bool { return e.Open() && e.Reply.Src == e.Original.Dst }, l.log)
+	err = sweep.End(l.marks, entries, (*conntrack.Entry).Open, l.log)
 	for _, b := range bypassing {
 		if err == nil && end[b.Opened] {
 			err = l.catch.Divert(b)

@@ -19,12 +19,14 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 	if len(entries) == 0 {
 		return nil
 	}
-	var marked, replaced, deleted, open []conntrack.Entry
+	var marked, replaced, deleted, connects, open []conntrack.Entry
 	for _, e := range entries {
 		if e.Open() {
 			open = append(open, e)
 		}
 		switch ended := withResetMark(marks, &e); {
+		case !resets(&e) && isConnect(&e):
+			connects = append(connects, e)
 		case !resets(&e):
 			deleted = append(deleted, e)
 		case e.Status&conntrack.DstNAT == 0:
@@ -44,7 +46,9 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 		return err
 	}
 	defer w.Close()
-	if err := errors.Join(w.Update(marked), w.Put(replaced), w.Delete(deleted)); err != nil || len(open) == 0 {
+	answered, err := restart(marks, connects)
+	err = errors.Join(err, w.Update(marked), w.Put(replaced), w.Delete(deleted), End(marks, answered, always, log))
+	if err != nil || len(open) == 0 {
 		return err
 	}
 	if _, err := prompt.Send(context.Background(), open); err != nil { // a pod that only reads has no next packet
@@ -52,6 +56,10 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, resets func(*conntrack.E
 	}
 	return nil
 }
+
+func always(*conntrack.Entry) bool { return true }
+
+func never(*conntrack.Entry) bool { return false }
 
 func withResetMark(marks tunnel.Marks, e *conntrack.Entry) conntrack.Entry {
 	return conntrack.Entry{Original: e.Original, Mark: e.Mark&^marks.Mask | steer.Ended(marks).Value}

@@ -169,8 +169,7 @@ func (s *Sweeper) endConnects(v View) error {
 		}); err != nil {
 			return err
 		}
-		answered, err := restart(s.cfg.Marks.Layout, judged[fate.Delete])
-		if err := errors.Join(err, s.reset(append(judged[fate.Reset], answered...), v)); err != nil {
+		if err := errors.Join(End(s.cfg.Marks.Layout, judged[fate.Delete], never, s.cfg.Log), s.reset(judged[fate.Reset], v)); err != nil {
 			return err
 		}
 	}

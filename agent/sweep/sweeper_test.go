@@ -126,12 +126,16 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 	}
 }
 
-func TestAHandshakeThatCompletesBeforeItsDeletionKeepsItsEntry(t *testing.T) {
+func TestAHandshakeThatCompletesBeforeItsDeletionIsReset(t *testing.T) {
 	netns.Test(t)
-	read := open(t, 1, 0)
-	answer(t, read)
-	answered, err := restart(testedMarks, []conntrack.Entry{read})
-	if got := stateOf(t, read); err != nil || len(answered) != 1 || got != "a reset" {
-		t.Errorf("the connection meets %s, and %d are answered: %v", got, len(answered), err)
+	read := []conntrack.Entry{open(t, 1, 0), open(t, 2, 0, throughService)}
+	for _, e := range read {
+		answer(t, e)
+	}
+	must(t, End(testedMarks, read, never, slog.New(slog.DiscardHandler)))
+	for _, e := range read {
+		if got := stateOf(t, e); got != "a reset" {
+			t.Errorf("%s meets %s", e.Original, got)
+		}
 	}
 }
