@@ -68,6 +68,7 @@ func ownersOf(addrs ...netip.Addr) cluster.Owners {
 }
 
 // changeOf returns the last change of a sequence of views. They follow each other at once, and "wait" lets the grace pass.
+// So do two of "pause".
 func changeOf(views string) *Change {
 	c := &Change{
 		Owners: ownersOf(web, db), Former: cluster.Owners{}, Routes: &History{}, ResetMark: resetMark,
@@ -77,9 +78,12 @@ func changeOf(views string) *Change {
 	now := time.Unix(1, 0)
 	for view := range strings.SplitSeq(views, ">") {
 		c.Before = c.After
-		if strings.TrimSpace(view) == "wait" {
+		switch strings.TrimSpace(view) {
+		case "wait":
 			now = now.Add(DeletionGrace)
-		} else {
+		case "pause":
+			now = now.Add(DeletionGrace / 2)
+		default:
 			c.After = planOf(view)
 		}
 		c.Routes.Swept()
@@ -131,6 +135,8 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 		{"the route has just been deleted", oldMark, "pay:old > ", nil, untouched},
 		{"the route is renamed", oldMark, "pay:old > b:old > wait", nil, fates{Prompt, Keep, Keep, Keep}},
 		{"the route returns", oldMark, "pay:old > > pay:old > wait", nil, fates{Prompt, Keep, Keep, Keep}},
+		{"the route has returned late, and the holder may lack it", oldMark, "pay:old > > pause > pay:old > pause", nil, untouched},
+		{"the route has returned late", oldMark, "pay:old > > pause > pay:old > pause > pause", nil, fates{Prompt, Keep, Keep, Keep}},
 		{"the route returns with a pool", oldMark, "pay:old > > pay:new:old > wait", nil, fates{Prompt, Keep, Keep, Keep}},
 		{"another route has the destination and the VIP", oldMark, "pay:old b:old > b:old > wait", nil, fates{Prompt, Keep, Keep, Keep}},
 		{"the route returned long ago", oldMark, "pay:old > > pay:old > wait > wait", nil, untouched},

@@ -31,7 +31,7 @@ type History struct {
 type routeHistory struct {
 	versions []version
 	missing  bool
-	deleted  time.Time // when it last left the view; zero once that is swept
+	deleted  time.Time // when it last left the view, or returned; zero once that is swept
 }
 
 // Follow takes in the next plan, and reports whether the grace of a route has begun.
@@ -56,7 +56,11 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 			continue
 		}
 		delete(missing, r.Name)
-		h.missing = false
+		if h.missing { // a holder that lags would refuse the answers to earlier prompts
+			h.missing = false
+			h.deleted = now
+			begun = true
+		}
 		current := versionOf(r)
 		h.versions = append(slices.DeleteFunc(h.versions, current.equal), current)
 		h.versions = slices.Delete(h.versions, 0, max(0, len(h.versions)-versionsKept))
