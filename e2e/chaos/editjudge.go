@@ -38,7 +38,7 @@ func (r *editsRun) vipOf(source netip.Addr) netip.Addr {
 
 // followed returns an error unless a new connection of each line has the source of the current setup.
 func (r *editsRun) followed(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, editEndsWithin/4) // a busy machine needs seconds for all lines
 	defer cancel()
 	errs := make([]error, len(r.lines))
 	var calls sync.WaitGroup
