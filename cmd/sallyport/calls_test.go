@@ -35,7 +35,7 @@ func callsIn(page string) (calls []call) {
 				words = words[:end]
 			}
 			words = slices.DeleteFunc(words, func(w string) bool { return strings.HasPrefix(w, `"${@`) }) // a function's further flags
-			if len(words) > 0 && filepath.IsAbs(words[0]) { // the program is being copied there
+			if len(words) > 0 && filepath.IsAbs(words[0]) {                                               // the program is being copied there
 				continue
 			}
 			calls = append(calls, call{words, inText})

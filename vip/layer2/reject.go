@@ -22,7 +22,9 @@ func (h *Host) Rejects(router uplink.Hop, source netip.Addr, timeout time.Durati
 	dialer := net.Dialer{
 		LocalAddr: &net.UDPAddr{IP: source.AsSlice()},
 		Control: func(_, _ string, c syscall.RawConn) (err error) {
-			controlErr := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_BINDTOIFINDEX, router.Index) })
+			controlErr := c.Control(func(fd uintptr) {
+				err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_BINDTOIFINDEX, router.Index)
+			})
 			return errors.Join(controlErr, err)
 		},
 	}
