@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -95,7 +97,10 @@ func (c *call) note(change func(*callState)) {
 	change(&c.seen)
 }
 
-// talk returns when the call has ended. Port 0 lets the kernel choose.
+// udpFlows counts out source ports. The kernel may choose a recent flow's port, whose conntrack entry has an older VIP.
+var udpFlows atomic.Uint32
+
+// talk returns when the call has ended. Port 0 stands for any.
 func (c *call) talk(ctx context.Context, l *lab.Lab, port int) error {
 	ns, err := l.Namespace(editedPods[c.pod].Name)
 	if err != nil {
@@ -103,7 +108,7 @@ func (c *call) talk(ctx context.Context, l *lab.Lab, port int) error {
 	}
 	dialer := net.Dialer{KeepAlive: -1, LocalAddr: &net.TCPAddr{Port: port}}
 	if c.protocol == "UDP" {
-		dialer.LocalAddr = &net.UDPAddr{Port: port}
+		dialer.LocalAddr = &net.UDPAddr{Port: cmp.Or(port, 10000+int(udpFlows.Add(1)%10000))}
 	}
 	var conn net.Conn
 	if err := ns.Do(func() (err error) {
