@@ -39,6 +39,14 @@ func routeTo(addr, cidr string, except ...netip.Prefix) cluster.PlannedRoute {
 	return cluster.PlannedRoute{VIPs: []netip.Addr{netip.MustParseAddr(addr)}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(cidr), Except: except}}}
 }
 
+func TestAVIPWhoseInterfaceIsMissingNeedsItsOwnTable(t *testing.T) {
+	h := hostWith(t)
+	h.Awaited = map[netip.Addr]string{netip.MustParseAddr("198.51.100.10"): "tenant"}
+	if !NeedOwn(cluster.Plan{}, h, nil) {
+		t.Error("the VIP's first packets would take the host's default route")
+	}
+}
+
 func TestOnlyVIPsWithDifferentWaysNeedTheirOwnTables(t *testing.T) {
 	plain := cluster.Plan{Routes: []cluster.PlannedRoute{routeTo("192.0.2.10", "0.0.0.0/0", netip.MustParsePrefix("10.0.0.0/8"))}}
 	excepted := cluster.Plan{Routes: []cluster.PlannedRoute{plain.Routes[0], routeTo("192.0.2.10", "0.0.0.0/0")}}
