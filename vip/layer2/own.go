@@ -10,8 +10,8 @@ import (
 )
 
 // Own returns those of addrs at which this host itself is reached: another host that claimed one would take this host
-// off the network. An address that was added after the first of its subnet, or to lo, does not count, because VIPs that
-// another program left look like that.
+// off the network. A secondary IPv4 address, a further /32 or /128, and an address of lo do not count, because VIPs that
+// another program left look like that. IPv6 has no secondary addresses, so each one with a subnet counts.
 func (h *Host) Own(addrs []netip.Addr) ([]netip.Addr, error) {
 	all, err := h.addresses()
 	if err != nil {
