@@ -210,7 +210,7 @@ func TestCheckTellsByItsExitStatus(t *testing.T) {
 	}
 	const head = "apiVersion: sallyport.dev/v1alpha1\nkind: EgressRoute\nmetadata: {name: "
 	good := write("good/payments.yaml", head+"payments}\nspec:\n  vip: 192.0.2.10\n  namespaceSelector: {}\n  destinations:\n  - cidr: 203.0.113.5/32\n")
-	wide := write("wide.yaml", head+"wide}\nspec:\n  vip: 192.0.2.10\n  namespaceSelector: {}\n  destinations:\n  - cidr: 203.0.113.0/24\n")
+	wide := write("wide.yaml", head+"wide}\nspec:\n  vip: 192.0.2.11\n  namespaceSelector: {}\n  destinations:\n  - cidr: 203.0.113.0/24\n")
 	bad := write("bad/bad.yaml", head+"bad}\nspec:\n  vip: 192.0.2.10\n  namespaceSelector: {}\n  destinations:\n  - cidr: 203.0.113.0/33\n")
 	for _, k := range []struct {
 		args  []string
