@@ -129,6 +129,14 @@ func TestSourceGuardIsFoundWithoutNewConnections(t *testing.T) {
 	w.leavesFilteredPort(1, func() { w.switchDrops(sourceGuard("n1")...) })
 }
 
+func TestSourceGuardIsFoundBehindAPingFilter(t *testing.T) {
+	inAreaImpaired(t)
+	w := startOnN1(t, filtersPings)
+	w.keepCalling(lab.TCPPort)
+	w.awaitVIPPings(2 * pingsOfALostTest)
+	w.leavesFilteredPort(1, func() { w.switchDrops(sourceGuard("n1")...) })
+}
+
 func TestSourceGuardOnAllPortsMovesAVIPOnceToEachGateway(t *testing.T) {
 	inAreaImpaired(t)
 	w := startOnN1(t, filtersNothing)

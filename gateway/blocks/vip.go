@@ -3,11 +3,10 @@ package blocks
 // A switch port with IP Source Guard passes a VIP's ARP and drops its IP packets, so package nexthop sees no fault. The
 // holder therefore tests each VIP as it tests a block, with the host's own address in the VIP's place.
 //
-// A VIP is in doubt while its routers answer pings from the host, and none from the VIP. Only then do rules count the
-// VIP's traffic, so a healthy VIP's packets pass no further rule. Either of these shows that the router just filters pings:
-//
-//   - The router rejects a datagram from the VIP, as at the end of a traceroute.
-//   - A TCP connection makes progress.
+// A VIP is in doubt while its routers answer pings from the host, and nothing from the VIP. A router that filters pings may
+// still reject a datagram, as at the end of a traceroute, and that is an answer too. Rules count only the traffic of a VIP
+// in doubt, so a healthy VIP's packets pass no further rule. If a TCP connection makes progress meanwhile, the router
+// ignores the VIP, and its silence proves nothing from then on.
 //
 // Any reply outranks the pings too, until the next unanswered segment. Only a partner's retransmission of data is no
 // reply, because those go on for half a minute after a port has begun to drop the acknowledgements.
@@ -110,7 +109,7 @@ func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 	t := w.pingFromVIP(ctx, addr, watch)
 	watch.answered = watch.answered || t.passed
 	t.answered = watch.answered
-	t.filtered = t.filtered || (t.total && watch.advanced)
+	t.filtered = t.total && watch.advanced
 	if w.env.Fence.Open(addr) { // or a handover has cut the test short
 		w.noteVIP(addr, t)
 	}
@@ -123,7 +122,6 @@ func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 
 // pingFromVIP returns a total loss if a router answers the host and none answers the VIP.
 func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) (t deliveryTest) {
-	last := w.vips.last(addr)
 	before, err := w.vipTraffic(ctx, addr, watch)
 	if err != nil {
 		return deliveryTest{} // the status reports it
@@ -133,8 +131,10 @@ func (w *Watch) pingFromVIP(ctx context.Context, addr netip.Addr, watch *vipWatc
 			return deliveryTest{passed: true}
 		}
 		if !t.total && len(w.undelivered(ctx, router.Hop, addr, router.Own, []netip.Addr{addr})) > 0 {
+			if w.env.Host.Rejects(router.Hop, addr, routerTimeout) {
+				return deliveryTest{passed: true}
+			}
 			t = deliveryTest{at: time.Now(), router: router.Router, lost: addr, total: true, before: before}
-			t.filtered = last.filtered || w.env.Host.Rejects(router.Hop, addr, routerTimeout)
 			watch.index = router.Index
 		}
 	}
