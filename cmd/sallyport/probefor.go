@@ -42,6 +42,8 @@ func (w *watchFlags) wanted(cmd *cobra.Command) bool {
 
 func (w *watchFlags) validate(cmd *cobra.Command, to cluster.Packet) error {
 	switch {
+	case !cmd.Flags().Changed("for"):
+		return errors.New("--max-gap and --max-loss need --for: add a duration, such as --for 30s")
 	case w.For <= 0:
 		return errors.New("--for: give a duration above zero, such as 30s")
 	case w.MaxGap <= 0:

@@ -166,6 +166,9 @@ func (t *traceFlags) run(cmd *cobra.Command, q trace.Question) (trace.Report, er
 	case t.probe && !asksCluster && t.netns == "":
 		return trace.Report{}, errors.New("--probe: give the pod's network namespace on this host with --netns, or query a cluster with --kubeconfig")
 	}
+	if t.echoURL != "" && !t.probe {
+		say(cmd.ErrOrStderr(), "--echo-url is not called without --probe\n")
+	}
 	ctx := cmd.Context()
 	in := t.onHosts(ctx)
 	if asksCluster {

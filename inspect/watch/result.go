@@ -69,6 +69,9 @@ func (t *tally) result(now time.Time) Result {
 	if t.kept != nil {
 		r.Kept = &Kept{Broken: t.broken != nil, LongestGapSeconds: longestGap(t.kept)}
 	}
+	if now.Before(t.end) {
+		fail("interrupted after %.1f s of %v", now.Sub(t.start).Seconds(), t.For)
+	}
 	if t.broken != nil {
 		fail("%s ended: %v", t.kept.name, t.broken)
 	}

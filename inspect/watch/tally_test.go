@@ -53,7 +53,7 @@ func TestTheVerdict(t *testing.T) {
 		"rare losses":                  {down: func(tick int) bool { return tick%50 == 7 }},
 		"scattered losses":             {down: func(tick int) bool { return tick%10 == 7 }, fails: "59 of 599 new connections were lost"},
 		"repeated short gaps":          {down: func(tick int) bool { return tick%200 < 30 }, fails: "60 of 570 new connections were lost"},
-		"interrupted":                  {down: between(0, 0), during: interrupt},
+		"interrupted":                  {down: between(0, 0), during: interrupt, fails: "interrupted after"},
 		"interrupted during a gap":     {down: between(80, 9999), during: interrupt, fails: "no reply in the last 1.9 s"},
 		"a reset":                      {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.broke(errors.New("reset"), now) }), fails: "kept ended: reset"},
 		"one connection from the node": {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.saw(vip.Prev(), now) }), fails: "wrong source 192.0.2.9"},
