@@ -86,6 +86,9 @@ func (c *contest) abandon(now time.Duration, reason string) {
 
 func (c *contest) bar(now time.Duration, ok bool, reason string) {
 	if ok {
+		if delay := c.m.cfg.SpreadDelay; delay > 0 && c.barred != "" { // a link that flaps must not attract the VIP
+			c.recoveredAt = max(c.recoveredAt, now+delay)
+		}
 		c.barred = ""
 		return
 	}

@@ -35,7 +35,7 @@ const (
 // Health is what a member says of itself when it accepts an Offer.
 type Health struct {
 	Faults cluster.Faults
-	// Recovering is true for a while after the member's faults have ended. Spreading passes such a member over.
+	// Recovering is true for a while after the member's faults have ended, or it has become eligible. Spreading passes such a member over.
 	Recovering bool
 }
 

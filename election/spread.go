@@ -1,6 +1,7 @@
 package election
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -18,10 +19,16 @@ const (
 
 // unrest records the events that spreading waits after.
 type unrest struct {
-	changed  time.Duration   // when a VIP last changed its holder
-	arrived  time.Duration   // when a voter last started, or was heard again after a silence
-	losses   []time.Duration // when VIPs were lost without a handover, the oldest first
-	retreats retreats        // when this member gave VIPs away because of its faults; several VIPs at once count as one
+	changed  time.Duration            // when a VIP last changed its holder
+	arrived  map[string]time.Duration // when each voter last started, or was heard again after a silence
+	losses   []loss                   // the oldest first
+	retreats retreats                 // when this member gave VIPs away because of its faults; several VIPs at once count as one
+}
+
+// loss records that a member lost VIPs without a handover.
+type loss struct {
+	at     time.Duration
+	member string
 }
 
 // SpreadTurn returns the length of a member's turn to move a VIP. Call Spread four times in that time.
@@ -30,38 +37,49 @@ func (c Config) SpreadTurn() time.Duration { return c.SpreadDelay / turnsPerDela
 // Spread returns the moves that this member may begin now, the best first. The caller makes the first one whose heir
 // accepts an Offer. pools and zones are as in Layout, and the pools have been the same since poolsSince.
 //
-// There are no moves until the group is whole and has been calm for SpreadDelay. The members then take turns, counted
-// from the last change that all of them saw, so that one VIP moves at a time without a message to agree on it. If two
-// members move at once all the same, a later move corrects the result.
+// A VIP does not move until the members that may hold it are all up, and have been calm for SpreadDelay. A member that
+// is down does not delay the return to a preferred one. The members take turns, counted from the last change that all
+// of them saw, so that one VIP moves at a time without a message to agree on it. If two members move at once all the
+// same, a later move corrects the result.
 func (m *Machine) Spread(now time.Duration, pools [][]string, zones Zones, poolsSince time.Duration) []Move {
 	voters, turn := m.voters(), m.cfg.SpreadTurn()
-	if turn <= 0 || len(voters) < m.cfg.Replicas || now < m.calmFrom(now) {
+	if turn <= 0 || len(voters) < m.rules.quorum {
 		return nil
 	}
 	since := now - max(m.unrest.changed, poolsSince) - pauseTurns*turn
 	if since < 0 || voters[int(since/turn)%len(voters)] != m.cfg.ID || since%turn >= turn/2 {
 		return nil
 	}
-	layout := Layout{Holders: map[string]string{}, Pools: pools, Zones: zones}
+	layout := Layout{Holders: map[string]string{}, Pools: pools, Zones: zones, Selection: m.selection}
 	for _, c := range m.contests {
 		layout.Holders[c.vip] = c.holder.id
 	}
 	return slices.DeleteFunc(layout.Moves(m.cfg.ID, voters), func(move Move) bool {
-		return now-m.contest(move.VIP).since < m.cfg.SpreadDelay
+		returns := move.cost.zones < 0 && len(zones.Preferred[move.VIP]) > 0
+		return now-m.contest(move.VIP).since < m.cfg.SpreadDelay || now < m.calmFrom(now, move.VIP) || !returns && !m.whole(move.VIP, voters)
 	})
 }
 
 // SpreadFailed records a move that did not succeed. It delays further moves as the loss of a VIP does.
-func (m *Machine) SpreadFailed(now time.Duration) { m.noteLoss(now) }
+func (m *Machine) SpreadFailed(now time.Duration) { m.noteLoss(now, m.cfg.ID) }
 
-// calmFrom returns when the group has been calm for long enough. The wait doubles with each loss after the first, so a
-// host that keeps failing is soon given no more VIPs.
-func (m *Machine) calmFrom(now time.Duration) time.Duration {
-	last, wait := max(m.started, m.unrest.arrived), m.cfg.SpreadDelay
+// calmFrom returns when the members that may hold the VIP have been calm for long enough. The wait doubles with each loss
+// after the first, so a host that keeps failing is soon given no more VIPs. Losses in quick succession count as one.
+func (m *Machine) calmFrom(now time.Duration, vip string) time.Duration {
+	last, wait := m.started, m.cfg.SpreadDelay
+	for id, at := range m.unrest.arrived {
+		if m.selection.Admits(vip, id) {
+			last = max(last, at)
+		}
+	}
 	counted, memory := 0, lossMemory*m.cfg.SpreadDelay
-	for _, at := range m.unrest.losses {
-		if now-at < memory {
-			last, counted = max(last, at), counted+1
+	var previous time.Duration
+	for _, l := range m.unrest.losses {
+		if now-l.at < memory && m.selection.Admits(vip, l.member) {
+			if counted == 0 || l.at-previous >= pauseTurns*m.cfg.SpreadTurn() {
+				counted++
+			}
+			last, previous = max(last, l.at), l.at
 		}
 	}
 	for ; counted > 1 && wait < memory; counted-- {
@@ -70,15 +88,20 @@ func (m *Machine) calmFrom(now time.Duration) time.Duration {
 	return last + wait
 }
 
-// noteLoss records an unplanned loss. Losses in quick succession count as one, because a host loses all its VIPs at once.
-func (m *Machine) noteLoss(now time.Duration) {
+func (m *Machine) noteArrival(now time.Duration, member string) {
+	maps.DeleteFunc(m.unrest.arrived, func(_ string, at time.Duration) bool { return now-at >= lossMemory*m.cfg.SpreadDelay })
+	m.unrest.arrived[member] = now
+}
+
+// noteLoss records an unplanned loss. A host loses all its VIPs at once, which makes one record.
+func (m *Machine) noteLoss(now time.Duration, member string) {
 	if m.cfg.SpreadDelay == 0 {
 		return
 	}
 	u := &m.unrest
-	u.losses = slices.DeleteFunc(u.losses, func(at time.Duration) bool { return now-at >= lossMemory*m.cfg.SpreadDelay })
-	if n := len(u.losses); n > 0 && now-u.losses[n-1] < pauseTurns*m.cfg.SpreadTurn() {
+	u.losses = slices.DeleteFunc(u.losses, func(l loss) bool { return now-l.at >= lossMemory*m.cfg.SpreadDelay })
+	if n := len(u.losses); n > 0 && u.losses[n-1].member == member && now-u.losses[n-1].at < pauseTurns*m.cfg.SpreadTurn() {
 		u.losses = u.losses[:n-1]
 	}
-	u.losses = append(u.losses, now)
+	u.losses = append(u.losses, loss{now, member})
 }

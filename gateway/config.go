@@ -31,7 +31,7 @@ type Config struct {
 	PreviousMembers []string
 	// VoteOnly keeps this replica from holding any VIP. Its host then needs no interface in a VIP's subnet.
 	VoteOnly bool
-	// VoteOnlyNodes are all names in --vote-only. They are only compared with the view.
+	// VoteOnlyNodes are all names in --vote-only.
 	VoteOnlyNodes []string
 	Timing        string
 	// Priority is how the process is scheduled ahead of others.

@@ -32,6 +32,33 @@ func Resolve(v VIP, seen []Interface) (VIP, error) {
 	return v, nil
 }
 
+// LacksSubnet reports whether the VIP's named interface has subnets of its family, and none of them contains the VIP.
+func (v VIP) LacksSubnet(seen []Interface) (lacks bool) {
+	for _, i := range seen {
+		for _, p := range i.Prefixes {
+			switch {
+			case v.Routed || i.Name != v.Interface || p.IsSingleIP() || !p.Addr().IsGlobalUnicast() || p.Addr().Is6() != v.Addr.Is6():
+			case p.Contains(v.Addr):
+				return false
+			default:
+				lacks = true
+			}
+		}
+	}
+	return lacks
+}
+
+// MayBeElsewhere reports whether a VIP without node= seems to be on other gateways' network: this host lacks its subnet,
+// and that of a gateway. This proves nothing, because one segment may carry several subnets.
+func (v VIP) MayBeElsewhere(seen []Interface, gateways []netip.Addr) bool {
+	offLink := func(addr netip.Addr) bool {
+		return !slices.ContainsFunc(seen, func(i Interface) bool {
+			return slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Contains(addr) })
+		})
+	}
+	return v.Nodes == nil && v.LacksSubnet(seen) && slices.ContainsFunc(gateways, offLink)
+}
+
 // OnInterfaces reports whether the host has the interfaces that the VIP names.
 func (v VIP) OnInterfaces(seen []Interface) bool {
 	return !lacks(seen, v.Outside()) && !lacks(seen, v.ViaInterface)
@@ -89,7 +116,8 @@ func resolve(addr netip.Addr, name string, seen []Interface) (string, error) {
 	case name != "":
 		return name, nil
 	case len(found) == 0:
-		return "", fmt.Errorf("%s is not in the subnet of any interface of this host (%s): correct the address, or name the interface as %s@INTERFACE", addr, describeInterfaces(seen), addr)
+		return "", fmt.Errorf("%s is not in the subnet of any interface of this host (%s): correct the address, or name the interface as %s@INTERFACE, "+
+			"or add node= if only other gateways are on its network", addr, describeInterfaces(seen), addr)
 	case len(found) > 1:
 		return "", fmt.Errorf("%s is in the subnets of %s: name one, as in %s@%s", addr, strings.Join(found, " and "), addr, found[0])
 	}

@@ -108,7 +108,7 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 			since = now.Sub(v.Since).Round(time.Second).String()
 		}
 		say(t, "%s\t%s\t%s\t%s\t%d\t%d of %d: %s\t%s\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
-			len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), usedBy(v.Routes, v.Free), v.Note)
+			len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), usedBy(v.Routes, v.Free), strings.Trim(v.Nodes.String()+"; "+v.Note, "; "))
 	}
 	gatewayOn := map[string]string{} // a route's status has its holder's node
 	for _, g := range o.Gateways {

@@ -210,10 +210,13 @@ func usedBy(routes []string, free bool) string {
 	return cmp.Or(abbreviate(routes), "-")
 }
 
-// vipNote returns why the VIP is not held or does not work, as far as this replica can tell.
+// vipNote returns the VIP's nodes, and why the VIP is not held or does not work, as far as this replica can tell.
 func vipNote(v inspect.VIP) string {
 	var why []string
-	if v.Barred != "" {
+	if v.Nodes != nil {
+		why = append(why, v.Nodes.String())
+	}
+	if v.Barred != "" && !v.Excluded {
 		why = append(why, v.Barred)
 	}
 	if len(v.Impaired) > 0 {

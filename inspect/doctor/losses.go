@@ -22,7 +22,7 @@ func mergedUDP(h Host) (out []Finding) {
 func podTunnels(hosts []Host) (out []Finding) {
 	mayHold := map[string]bool{}
 	for _, h := range hosts {
-		if h.Program == "gateway" && slices.ContainsFunc(h.VIPs, func(v VIP) bool { return v.Barred != inspect.VoteOnly }) {
+		if h.Program == "gateway" && slices.ContainsFunc(h.VIPs, func(v VIP) bool { return v.Barred != inspect.VoteOnly && !v.Excluded }) {
 			mayHold[h.Node] = true
 		}
 	}

@@ -16,6 +16,8 @@ type VIP struct {
 	Voters     int        `json:"voters"`
 	Replicas   int        `json:"replicas"`
 	Barred     string     `json:"barred,omitempty"`
+	Nodes      string     `json:"nodes,omitempty"`
+	Excluded   bool       `json:"excluded,omitempty"`
 	Impaired   []string   `json:"impaired,omitempty"`
 	Replicated bool       `json:"replicated"`
 	Standbys   []Standby  `json:"standbys,omitempty"`
@@ -32,7 +34,7 @@ type Standby struct {
 func See(v inspect.VIP) VIP {
 	out := VIP{
 		Addr: v.Addr, Interface: v.Interface, Holder: v.Holder, Held: v.Held, Voters: len(v.Voters), Replicas: v.Replicas,
-		Barred: v.Barred, Impaired: v.Impaired, Replicated: v.Replication != nil,
+		Barred: v.Barred, Nodes: v.Nodes.String(), Excluded: v.Excluded, Impaired: v.Impaired, Replicated: v.Replication != nil,
 	}
 	if v.Replication != nil {
 		for _, s := range v.Replication.Standbys {

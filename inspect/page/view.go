@@ -58,6 +58,8 @@ type VIP struct {
 	Voters   []string     `json:"voters"`
 	Replicas int          `json:"replicas"`
 	Barred   string       `json:"barred,omitempty"`
+	Nodes    string       `json:"nodes,omitempty"`
+	Excluded bool         `json:"excluded,omitempty"`
 	Routes   List[string] `json:"routes"` // that use the VIP
 	Free     bool         `json:"free"`
 	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InStep says
@@ -136,7 +138,7 @@ func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []st
 			free = append(free, x.Addr)
 		}
 		out := VIP{
-			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.Barred,
+			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.Barred, Nodes: x.Nodes.String(), Excluded: x.Excluded,
 			Routes: first(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Spells: spells(x.Addr),
 		}
 		if len(x.Ports) > 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/inspect"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/names"
 )
@@ -46,6 +47,8 @@ type VIP struct {
 	Routes   []string   `json:"routes,omitempty"` // that use the VIP
 	Free     bool       `json:"free,omitempty"`
 	Note     string     `json:"note,omitempty"`
+
+	Nodes *inspect.Nodes `json:"nodes,omitempty"`
 
 	Block     netip.Prefix `json:"block,omitzero"`
 	BlockUsed int          `json:"blockUsed,omitempty"`
@@ -134,14 +137,18 @@ func vips(gateways []Member) []VIP {
 		}
 		for _, v := range m.Status.VIPs {
 			seen := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.Barred}
+			seen.Nodes = v.Nodes
 			seen.Block = v.Block
 			seen.BlockUsed = v.BlockUsed
+			if v.Excluded {
+				seen.Note = ""
+			}
 			if v.Held {
 				seen.Node, seen.Note = m.Node, ""
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)
 			}
 			before, told := best[v.Addr]
-			if !told || before.Node == "" && (v.Held || len(seen.Voters) > len(before.Voters)) {
+			if !told || before.Node == "" && (v.Held || len(seen.Voters) > len(before.Voters) || len(seen.Voters) == len(before.Voters) && before.Note == "" && v.Nodes != nil) {
 				best[v.Addr] = seen
 			}
 		}

@@ -126,6 +126,9 @@ type Gateway struct {
 	Quorum int           `json:"quorum"`
 	Barred string        `json:"barred,omitempty"`
 	Inside netip.Addr    `json:"inside,omitzero"`
+	// Nodes describes the VIP's node= and prefer=. Excluded is true if node= bars this gateway.
+	Nodes    string `json:"nodes,omitempty"`
+	Excluded bool   `json:"excluded,omitempty"`
 	// Has lists those of the VIP's addresses that the kernel has. Open is how much longer the fence lets each through.
 	Has  []netip.Addr                 `json:"has,omitempty"`
 	Open map[netip.Addr]time.Duration `json:"open,omitempty"`

@@ -81,7 +81,11 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 		return h, false
 	}
 	h = holders[0]
-	w.ok("%s holds %s; %d gateways reach each other, and the quorum is %d", h.Name, vip, len(h.Voters), h.Quorum)
+	what := vip.String()
+	if h.Nodes != "" {
+		what += ", " + h.Nodes
+	}
+	w.ok("%s holds %s; %d gateways reach each other, and the quorum is %d", h.Name, what, len(h.Voters), h.Quorum)
 	return h, true
 }
 
@@ -135,9 +139,14 @@ func (w *walk) whyNoHolder(known []Gateway) string {
 			return fmt.Sprintf("%s reports %s as the holder, but that gateway did not confirm it", g.Name, g.Holder)
 		}
 	}
+	if i := slices.IndexFunc(known, func(g Gateway) bool { return !g.Excluded && len(g.Voters) >= g.Quorum }); best.Excluded && i >= 0 {
+		best = known[i]
+	}
 	switch {
 	case len(best.Voters) < best.Quorum:
 		return fmt.Sprintf("%s reaches %d of the %d gateways needed for a quorum", best.Name, len(best.Voters), best.Quorum)
+	case best.Excluded:
+		return "it may be held " + best.Nodes + ", and no such gateway is in the quorum"
 	case best.Barred != "":
 		return fmt.Sprintf("%s reports: %s", best.Name, best.Barred)
 	}

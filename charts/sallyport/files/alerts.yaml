@@ -43,6 +43,17 @@ groups:
           summary: 'The holder of {{ $labels.vip }} reaches only {{ $value }} gateways'
           description: 'At least one gateway is down or unreachable. Another failure may cost the quorum and leave the VIP without a holder.'
           runbook_url: https://github.com/sallyport/sallyport/blob/main/docs/operations.md#sallyportgatewaymissing
+      - alert: SallyportNoStandby
+        expr: >-
+          count by (vip) (sallyport_vip_held unless sallyport_vip_eligible == 0) == 1
+          and max by (vip) (sallyport_vip_replicas) > 1
+          and count by (vip) (sallyport_vip_held) >= max by (vip) (sallyport_vip_voters)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Only one gateway can hold {{ $labels.vip }}'
+          description: 'The other gateways are down, not eligible, or on nodes that the VIP does not select. If the holder fails, all traffic of its routes is dropped.'
+          runbook_url: https://github.com/sallyport/sallyport/blob/main/docs/operations.md#sallyportnostandby
       - alert: SallyportHolderChanges
         expr: max by (vip) (sum by (instance, vip) (increase(sallyport_vip_transitions_total[10m]))) > 8
         labels: {severity: warning}

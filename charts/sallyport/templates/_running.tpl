@@ -59,6 +59,8 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- end }}
 {{- end }}
 
+{{- include "sallyport.validate.nodes.running" (list . $set $args) }}
+
 {{- $old := "" }}
 {{- range $pod.volumes }}
 {{- if eq .name "gossip" }}

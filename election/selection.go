@@ -1,0 +1,33 @@
+package election
+
+import "slices"
+
+// Selection has, for each VIP that only some members may hold, the names of those members. A member that has never been
+// heard is listed as "". Like impairment, a selection plays no part in votes and promises: it only tells a member for whom
+// it need not wait. A member stays out of an election by SetEligible.
+type Selection map[string][]string
+
+// Admits reports whether the member may hold the VIP.
+func (s Selection) Admits(vip, member string) bool {
+	members, restricted := s[vip]
+	return !restricted || slices.Contains(members, member)
+}
+
+// Select sets the selection. This member gets no connections of a VIP that it may not hold.
+func (m *Machine) Select(s Selection) {
+	m.selection = s
+	for _, c := range m.contests {
+		if c.stage != holding && !s.Admits(c.vip, m.cfg.ID) {
+			c.filled = false
+		}
+	}
+}
+
+// whole reports whether all members that may hold the VIP are among the live voters.
+func (m *Machine) whole(vip string, voters []string) bool {
+	members, restricted := m.selection[vip]
+	if !restricted {
+		return len(voters) >= m.cfg.Replicas
+	}
+	return !slices.ContainsFunc(members, func(id string) bool { return !slices.Contains(voters, id) })
+}

@@ -1,0 +1,40 @@
+package owner
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// Placement is the reason of a note about the nodes on which a VIP may be held.
+const Placement cluster.Reason = "Placement"
+
+// placementNotes reports a prefer= without effect, and a VIP that may lack node=.
+func (o *Owner) placementNotes() (notes []cluster.Problem) {
+	note := func(v vip.VIP, format string, args ...any) {
+		notes = append(notes, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: Placement, Message: fmt.Sprintf(format, args...)})
+	}
+	var gateways []netip.Addr
+	for _, m := range o.cfg.Gossip.Members() {
+		gateways = append(gateways, m.Addr.Addr())
+	}
+	all, seen := o.roster(), o.watch.interfaces()
+	for _, v := range o.cfg.VIPs {
+		switch {
+		case v.Prefer == nil || o.State(v.Addr).Role != election.Holder:
+		case len(all.preferred(v)) == 0:
+			note(v, "prefer= has no effect, because none of the VIP's gateways runs on a node that matches %s: correct prefer=, or label a gateway's node", v.Prefer)
+		case o.spreadTurn == 0 && !slices.Contains(all.preferred(v).names(), o.cfg.Name):
+			note(v, "it does not return to a node that matches %s, because spreading is off: run `sallyport handover`, or turn --spread and --replicate on", v.Prefer)
+		}
+		if v.MayBeElsewhere(seen, gateways) {
+			note(v, "it is in no subnet of %s on Node %s, and the gateways are in several subnets: if only some of them are on the VIP's network, name their nodes with node=",
+				v.Interface, o.cfg.NodeName)
+		}
+	}
+	return notes
+}
