@@ -47,6 +47,10 @@
 // has left, or the VIP would circle. A holder with another kind of fault still tries that member, which may have been
 // repaired.
 //
+// The evidence of a fault can have a harmless cause: a missing route to a destination that no pod uses, a view that
+// lags, a firewall rule against the only traffic, or a wrong clock beside a token's expiry. Such a mistake costs only a
+// handover, which keeps the connections.
+//
 // Released versions reject an unknown field. So faults, a holder's uptime and a digest of its VIPs travel in existing
 // fields that those versions ignore in these messages. A member of 0.3.0 or earlier counts as healthy. Key 12 of a
 // message is reserved for further facts that safety does not depend on.
@@ -57,6 +61,10 @@
 // VIPs, and moves one by an ordinary handover, so one ineligible member blocks no other move. A move must lower the sum
 // of the squares of how many VIPs each member holds of each pool. If that sum stays the same, the move must lower the
 // same sum over all used VIPs. A series of such moves always ends.
+//
+// Nothing is spread until all members have been up for the delay, and a VIP stays with a new holder for as long. Moves
+// are a sixth of the delay apart. A flapping host must soon get no more VIPs. So each further failover within 60 delays
+// doubles the wait, and each time that an impaired member has to give VIPs away quadruples its wait, up to 60 delays.
 //
 // The members take turns, counted from the last change of holder, which all of them have seen. If two still move at
 // once, a later move corrects the result.

@@ -28,6 +28,10 @@
 // A TCP packet is dropped if it neither opens a connection nor belongs to a known one. A pod would answer it with an
 // RST, although another gateway may know the connection.
 //
+// A new connection to a Service without an endpoint is dropped and not rejected, so that the caller's retransmission
+// succeeds as soon as a pod is ready. A UDP flow leaves a pod that is no longer ready, because its sender would not
+// notice that the datagrams are lost.
+//
 // For session affinity, each endpoint has a set of its clients, which the rules fill and which is deleted with the
 // endpoint. These sets are not replicated. Instead, a consistent hash chooses the endpoint for a client that is in no
 // set, so a new holder repeats the old holder's choice unless endpoints were added in between.

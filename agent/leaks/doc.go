@@ -13,4 +13,8 @@
 //
 // The agent ends a leaked TCP connection by a ct mark that makes the node reset it. Deleting the conntrack entry would
 // leave the reset to the partner, whose firewall may send none.
+//
+// A restarted agent knows less. It has forgotten the routes that pods have lost, and cannot tell who had a hostname's
+// address first. It does not know the nodes that were removed, so it spares connections that look like pod-to-pod
+// traffic. A route to 0.0.0.0/0 can still make it report a connection to a removed node's own address.
 package leaks

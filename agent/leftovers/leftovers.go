@@ -6,6 +6,11 @@
 // The removal has two stages. The SNAT rules and the routing tables go first. The relay of routed VIPs works without a
 // process, so it stays while it is in use. The fence goes with the relay, because it silences the anchors that a cloud may
 // still map to VIPs. Conntrack entries stay, so that a gateway that returns late still has its connections.
+//
+// A gateway counts as gone when the host has had no VIP and no gateway's process for 20 s. A slow restart looks the
+// same, and that gateway installs its rules again. A gateway that starts during the removal changes the nftables
+// generation with its fence, so the kernel rejects the removal of the tables. A relay counts as unused after 10 minutes
+// without a packet, which is also true of a backup route and of a VIP without traffic.
 package leftovers
 
 import (

@@ -1,5 +1,10 @@
 // Package rescue keeps a node's idle TCP connections alive. After a failover it prompts them, so that the new holder learns
 // those that were not replicated. And it keeps conntrack from expiring them early.
+//
+// An agent sends up to 10,000 prompts a second, to the most recently active connections first. It stays below half of
+// the node's tcp_challenge_ack_limit, which is 1,000 by default before Linux 6.0. An agent that starts prompts only if
+// it has missed a failover, or was down for so long that it cannot tell. That takes about 30 seconds
+// (nf_conntrack_icmp_timeout).
 package rescue
 
 import (

@@ -1,6 +1,19 @@
 // Package sweep makes a node's conntrack entries follow the plan. After each apply it reads the entries that the change
 // may concern, and does to each what package fate decides. It also keeps the ways to former VIPs while they have
 // connections.
+//
+// A connection is ended only on evidence, and each kind of evidence has another possible cause:
+//
+//   - The view has lost the connection's pod, or the pod's interface is gone. An unreadable source removes nothing from
+//     the view.
+//   - No route gives the connection its VIP. The route may be about to be replaced, so the agent waits 5 s, unless the
+//     VIP has no route left.
+//   - An edit has given a TCP connect another VIP or none, and the connect has no reply half a second later. The
+//     partner may only be slow. The client then gets an error, and can connect again.
+//   - The route or the VIP of an unanswered flow has changed. One-way UDP is unanswered too, and continues as a new
+//     flow.
+//   - A former VIP answers neither pings nor TCP for 30 s, or refuses the agents' TCP port, while a current VIP
+//     answers. Only a firewall that blocks just the former VIP looks the same.
 package sweep
 
 import (

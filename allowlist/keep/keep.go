@@ -1,5 +1,12 @@
 // Package keep keeps a firewall's sets equal to the last trusted list, across restarts and while the cluster is
 // unreachable.
+//
+// A wrong list would lock the cluster out, so the sets stay unchanged in these cases:
+//
+//   - The gateway says that its cluster state may be stale, and there is a list already.
+//   - The response is malformed, or contains a CIDR or an address such as 0.0.0.0.
+//   - The response has no address, and does not say that the cluster has no routes.
+//   - No address remains after --within and --route.
 package keep
 
 import (

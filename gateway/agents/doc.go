@@ -18,6 +18,10 @@
 // therefore fetches its pods' TCP connections from each holder, and names those that its own conntrack lacks. This
 // needs no clock and no boot ID, and spares the connections that were opened since.
 //
+// The node must lack a connection twice, 5 s apart. A flush of the node's conntrack looks the same, but the node then
+// drops the partner's packets anyway. So does a pod that NOTRACK exempts, whose next packet restores the entry if SNAT
+// had kept its port.
+//
 // A masqueraded pod has its node's address, and could pose as the agent. The holder therefore lists and deletes
 // connections only for a request with a TTL of 255, which no host has forwarded (RFC 5082).
 package agents

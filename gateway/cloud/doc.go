@@ -10,4 +10,8 @@
 // host's kernel: in SNAT, conntrack and the fast path. Replication carries the VIP, and each standby puts in its own
 // anchor. Rewriting the VIP to the anchor after SNAT would hide the packets from the fast path. Failing closed requires
 // that the cloud drops the packets of an anchor that has no public address.
+//
+// Packets from an anchor leave only by the anchor's own interface. The gateway drops them at the node's other uplinks,
+// which may lead to a NAT gateway. The host's own ICMP from an anchor, such as "fragmentation needed", is redirected to
+// the anchor's interface instead.
 package cloud

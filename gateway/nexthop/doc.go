@@ -11,4 +11,27 @@
 // into a note for two seconds. Other packets prove nothing, because retransmissions and UDP streams also arrive after a
 // cut in one direction. If one next hop answers, replies may have come through it, and prove nothing about a silent
 // one.
+//
+// A limit on a switch port's ARP rate looks like a silent next hop while TCP is idle. Repeats are broadcast, because
+// some routers ignore unicast ARP.
+//
+// # Which next hops are asked
+//
+// A gateway asks the next hops of the routes to each VIP's destinations, on the VIP's interface:
+//
+//   - Each router of a multipath route or a nexthop group, up to eight for a VIP.
+//   - For a VIP that no route uses, the router of gateway=, or of the interface's default route.
+//   - For a VIP with via=, also the routers to the nodes in other subnets, from the inside address.
+//   - A destination on the link that is a single address, up to four for a VIP.
+//   - For a routed VIP, or an IPv4 route with an IPv6 next hop, the router only from the host's own address.
+//
+// Some next hops need not answer, so their silence counts only after they have answered once:
+//
+//   - A destination on the link, or a next hop with a static neighbour entry.
+//   - An IPv4 router, for a source address outside its subnet. An onlink router must answer if the VIP is in the
+//     gateway's own subnet.
+//   - An IPv6 router, for a standby whose interface has only a link-local address.
+//
+// A holder whose router answers neither its own address nor the VIP is impaired, even if that router has never
+// answered.
 package nexthop
