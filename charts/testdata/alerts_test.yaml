@@ -194,6 +194,39 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="SallyportGatewayMissing",alertstate="firing",instance="a",severity="warning",vip="v"}'
             value: 1
+  - name: SallyportNoStandby
+    interval: 15s
+    input_series:
+      # Of three gateways, v has one. The standby of w has an earlier release, and that of x is not scraped. y has a single replica.
+      - {series: 'sallyport_vip_held{vip="v",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_held{vip="v",instance="b"}', values: 0x60}
+      - {series: 'sallyport_vip_held{vip="v",instance="c"}', values: 0x60}
+      - {series: 'sallyport_vip_eligible{vip="v",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_eligible{vip="v",instance="b"}', values: 0x60}
+      - {series: 'sallyport_vip_eligible{vip="v",instance="c"}', values: 0x60}
+      - {series: 'sallyport_vip_voters{vip="v",instance="a"}', values: 3x60}
+      - {series: 'sallyport_vip_replicas{vip="v",instance="a"}', values: 3x60}
+      - {series: 'sallyport_vip_held{vip="w",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_held{vip="w",instance="b"}', values: 0x60}
+      - {series: 'sallyport_vip_eligible{vip="w",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_voters{vip="w",instance="a"}', values: 2x60}
+      - {series: 'sallyport_vip_replicas{vip="w",instance="a"}', values: 2x60}
+      - {series: 'sallyport_vip_held{vip="x",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_eligible{vip="x",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_voters{vip="x",instance="a"}', values: 3x60}
+      - {series: 'sallyport_vip_replicas{vip="x",instance="a"}', values: 3x60}
+      - {series: 'sallyport_vip_held{vip="y",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_eligible{vip="y",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_voters{vip="y",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_replicas{vip="y",instance="a"}', values: 1x60}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 299s
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="SallyportNoStandby",alertstate="firing",severity="warning",vip="v"}'
+            value: 1
   - name: SallyportHolderChanges
     interval: 15s
     input_series:
