@@ -23,7 +23,7 @@ func TestInAnAPIServer(t *testing.T) {
 	for namespace, test := range map[string]func(release){
 		"rotation": rotationNeverParts, "electorate": theElectorateIsNotChangedUnderWay, "crd": theCRDIsUpgradedAndOutlivesTheRelease,
 		"gossip": gatewaysGoOnHearingEachOther, "plain": hooksAppliedAsPlainObjectsUninstallNothing, "tenant": whoMayGetNoNamespaceInstalls,
-		"image": anUpgradeKeepsTheUsersImage, "retry": anUpgradeChangesOnlyWorkloadsThatLackPods,
+		"image": anUpgradeKeepsTheUsersImage, "retry": anUpgradeChangesOnlyWorkloadsThatLackPods, "nodes": aVIPKeepsItsNodesThroughDrainsAndRollouts,
 	} {
 		t.Run(namespace, func(t *testing.T) {
 			r := release{t: t, APIServer: server, namespace: namespace}

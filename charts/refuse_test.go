@@ -28,6 +28,11 @@ func TestRefusals(t *testing.T) {
 		{"few Nodes without a label", []string{"--set", "agent.watchAllNodes=false,cluster.internalCIDRs={10.0.0.0/8}"}, []string{"set gateway.nodeSelector"}},
 		{"few Nodes without CIDRs", []string{"--set", "agent.watchAllNodes=false,gateway.nodeSelector.role=egress"}, []string{"cluster.internalCIDRs"}},
 		{"watchAllNodes that is no boolean", []string{"--set", "agent.watchAllNodes=few"}, []string{"/agent/watchAllNodes"}},
+		{"node= that drains could empty", []string{"--set", `gateway.vips={192.0.2.10\,node=n1\,node=n2}`}, []string{"set gateway.groupLabel"}},
+		{"node= that is no label", []string{"--set", `gateway.vips={192.0.2.10\,node=egress:pci},gateway.groupLabel=egress`}, []string{"/gateway/vips/0"}},
+		{"node= on a routed VIP", []string{"--set", `gateway.vips={198.51.100.10\,routed\,node=n1},gateway.groupLabel=egress`}, []string{"cannot have node="}},
+		{"a group of one", []string{"--set", `gateway.vips={192.0.2.10\,node=egress=a,192.0.2.11\,node=egress=b},gateway.groupLabel=egress`}, []string{"without a standby"}},
+		{"a group's label with a value", []string{"--set", "gateway.groupLabel=egress=a"}, []string{"/gateway/groupLabel"}},
 		{"no VIP", []string{"--set", "gateway.vips=null"}, []string{"gateway", "vips"}},
 		{"empty list of VIPs", []string{"--set-json", "gateway.vips=[]"}, []string{"/gateway/vips", "minItems"}},
 		{"VIP not in a list", []string{"--set", "gateway.vips=192.0.2.10"}, []string{"/gateway/vips", "want array"}},
@@ -312,6 +317,8 @@ func TestAnOldKubernetesIsRefused(t *testing.T) {
 // What looks like the mistakes above and is none.
 func TestAccepted(t *testing.T) {
 	for _, options := range [][]string{
+		{"--set", `gateway.vips={192.0.2.10\,node=gw-1\,node=gw-2\,via=10.0.0.10},gateway.nodeSelector.role=egress`},
+		{"--set", `gateway.vips={198.51.100.10\,routed\,prefer=n1\,prefer=uplink=fast}`},
 		{"--set", `gateway.vips={192.0.2.10@eth0\,via=10.0.0.10@eth1,192.0.2.255}`},
 		{"--set", `gateway.vips={192.0.2.10@eth0,2001:db8:2::10@eth0,2001:0DB8::11},cluster.internalCIDRs={10.96.0.0/12,fd00:96::/108}`},
 		{"--set", `gateway.vips={192.0.2.10@eth0\,gateway=192.0.2.1,192.0.2.11\,via=10.0.0.11\,gateway=192.0.2.1}`},

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -133,6 +134,51 @@ func TestOneVIPWithoutAHolderMakesAtMostOneGatewayUnready(t *testing.T) {
 		}
 		if got := fmt.Sprint(awaitedHolder(test.states, test.wasReady)); !strings.Contains(got, test.want) {
 			t.Errorf("%s: readiness is %s, want %s", name, got, test.want)
+		}
+	}
+}
+
+func TestAMistypedNodeStopsOnlyItsOwnRollout(t *testing.T) {
+	const shared, tenant = "192.0.2.10", "192.0.2.11"
+	mistyped := func(addr netip.Addr) error {
+		if addr.String() == tenant {
+			return errors.New("no match")
+		}
+		return nil
+	}
+	held := election.Status{VIP: shared, Holder: "b"}
+	for name, test := range map[string]struct {
+		states []election.Status
+		unlike []string
+		stops  bool
+	}{
+		"a changed VIP":         {[]election.Status{held, {VIP: tenant, Holder: "b"}}, []string{tenant}, true},
+		"an added VIP":          {[]election.Status{held, {VIP: tenant, Partial: true}}, nil, true},
+		"an install's only VIP": {[]election.Status{{VIP: tenant}}, nil, true},
+		"a label that was lost": {[]election.Status{held, {VIP: tenant}}, nil, false},
+		"another VIP's change":  {[]election.Status{held, {VIP: tenant}}, []string{shared}, false},
+	} {
+		if err := mistypedNodes(test.states, election.Comparison{Unlike: test.unlike}, mistyped); (err != nil) != test.stops {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestAnExcludedGatewayOwesAVIPOnlyItsVote(t *testing.T) {
+	const tenant = "192.0.2.11"
+	for name, test := range map[string]struct {
+		role   election.Role
+		recent []string
+		ready  bool
+	}{
+		"in a quorum":      {election.Ineligible, []string{"a", "b"}, true},
+		"without a quorum": {election.Ineligible, []string{"a"}, false},
+		"without a vote":   {election.Abstaining, []string{"a", "b"}, false},
+	} {
+		states := []election.Status{{VIP: tenant, Role: test.role, Recent: test.recent, Quorum: 2}}
+		states, seniors := withoutOthersVIPs(states, election.Comparison{Unlike: []string{tenant}}, func(netip.Addr) bool { return true })
+		if err := errors.Join(canTakeOver(states, seniors, nil, false), awaitedHolder(states, false)); (err == nil) != test.ready {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -822,6 +822,11 @@ tests:
     input_series: # causes until 14m, with what ends them after it
       - series: 'sallyport_vip_held{vip="none",instance="a"}'
         values: '0x56 1x50'
+      - {series: 'sallyport_vip_held{vip="alone",instance="a"}', values: 1x106}
+      - {series: 'sallyport_vip_held{vip="alone",instance="b"}', values: 0x106}
+      - {series: 'sallyport_vip_eligible{vip="alone",instance="b"}', values: 0x56 1x50}
+      - {series: 'sallyport_vip_voters{vip="alone",instance="a"}', values: 2x106}
+      - {series: 'sallyport_vip_replicas{vip="alone",instance="a"}', values: 2x106}
       - series: 'sallyport_vip_held{vip="two",instance="a"}'
         values: '1x106'
       - series: 'sallyport_vip_held{vip="two",instance="b"}'
@@ -871,6 +876,7 @@ tests:
           - {labels: '{alertname="SallyportNoHolder"}', value: 1}
           - {labels: '{alertname="SallyportTwoHolders"}', value: 1}
           - {labels: '{alertname="SallyportGatewayMissing"}', value: 1}
+          - {labels: '{alertname="SallyportNoStandby"}', value: 1}
           - {labels: '{alertname="SallyportHolderChanges"}', value: 1}
           - {labels: '{alertname="SallyportFailoverSlow"}', value: 1}
           - {labels: '{alertname="SallyportLeaseNearlyLost"}', value: 1}

@@ -1,0 +1,147 @@
+package election
+
+import (
+	"testing"
+	"time"
+)
+
+const sharedVIP, tenantVIP = "shared", "tenant"
+
+var twoGroups = Selection{sharedVIP: {"n1", "n2", "n3"}, tenantVIP: {"n4", "n5"}}
+
+// grouped is a world of five members in twoGroups, in which n1 and n4 hold the VIPs.
+type grouped struct {
+	*world
+	pools     [][]string
+	preferred map[string][]string
+	linkDown  map[string]bool
+	moves     int
+}
+
+func newGrouped(seed uint64, timing string) *grouped {
+	w := &grouped{world: newWorld(seed, 5, []string{sharedVIP, tenantVIP}, Profiles[timing]), pools: [][]string{{sharedVIP}, {tenantVIP}}}
+	w.linkDown = map[string]bool{"n2": true, "n3": true, "n5": true}
+	for _, n := range w.nodes {
+		n.cfg.SpreadDelay = time.Minute
+		w.restart(n)
+		w.after(w.upTo(time.Second), func() { w.poll(n) })
+	}
+	w.run(4 * w.timing.Lease)
+	clear(w.linkDown)
+	w.run(2 * time.Second)
+	return w
+}
+
+func (w *grouped) restart(n *node) {
+	n.start()
+	w.judge(n)
+}
+
+func (w *grouped) judge(n *node) {
+	n.m.Select(twoGroups)
+	for vip := range twoGroups {
+		n.do(func(m *Machine, now time.Duration) Ready {
+			return m.SetEligible(now, vip, twoGroups.Admits(vip, n.cfg.ID) && !w.linkDown[n.cfg.ID], "barred")
+		})
+	}
+}
+
+func (w *grouped) poll(n *node) {
+	w.after(500*time.Millisecond, func() { w.poll(n) })
+	if n.m == nil {
+		return
+	}
+	w.judge(n)
+	for _, move := range n.m.Spread(n.clock(), w.pools, Zones{Preferred: w.preferred}, 0) {
+		n.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, move.VIP) })
+		w.after(20*time.Millisecond, func() {
+			n.do(func(m *Machine, now time.Duration) Ready {
+				if !m.Welcomes(move, 0) {
+					return m.Tick(now)
+				}
+				w.moves++
+				r, _ := m.HandOver(now, move.VIP, move.To)
+				return r
+			})
+		})
+	}
+}
+
+func (w *grouped) holderOf(vip string) string {
+	if holders := w.holders(vip); len(holders) == 1 {
+		return holders[0].cfg.ID
+	}
+	return ""
+}
+
+func TestAStandbyDoesNotWaitForExcludedMembers(t *testing.T) {
+	for seed := range uint64(5) {
+		w := newGrouped(seed, "cloud")
+		for _, n := range []*node{w.nodes[4], w.nodes[3]} { // one of the two ranks behind an excluded member
+			n.m.Filled(n.clock(), tenantVIP)
+			if wait := n.m.contest(tenantVIP).stagger(); wait > w.timing.Spread/2 {
+				t.Fatalf("seed %d: %s waits %v, although it is the only standby", seed, n.cfg.ID, wait)
+			}
+			w.linkDown["n4"] = true
+			w.run(2 * time.Second)
+			clear(w.linkDown)
+			w.run(2 * time.Second)
+			if w.holderOf(tenantVIP) != "n5" {
+				t.Fatalf("seed %d: n5 has not taken over\n%s", seed, w.report())
+			}
+		}
+	}
+}
+
+func TestAVIPReturnsToItsPreferredMember(t *testing.T) {
+	for name, disturb := range map[string]func(w *grouped){
+		"a calm group":               func(*grouped) {},
+		"a dead member of its group": func(w *grouped) { w.nodes[2].kill(true) },
+		"a dead holder of another":   func(w *grouped) { w.nodes[3].kill(true) },
+		"another group that keeps failing": func(w *grouped) {
+			for i := range 8 {
+				n := w.nodes[3+i%2]
+				w.after(time.Duration(i)*20*time.Second, func() { n.kill(true); w.after(10*time.Second, func() { w.restart(n) }) })
+			}
+		},
+	} {
+		w := newGrouped(1, "wan")
+		w.preferred = map[string][]string{sharedVIP: {"n2"}}
+		disturb(w)
+		if w.run(30 * time.Second); w.moves > 0 {
+			t.Errorf("%s: the VIP has moved before n2 was healthy for a minute", name)
+		}
+		if w.run(130 * time.Second); w.holderOf(sharedVIP) != "n2" || w.moves != 1 || w.broken != "" {
+			t.Errorf("%s: %q holds the VIP after %d moves %s", name, w.holderOf(sharedVIP), w.moves, w.broken)
+		}
+	}
+}
+
+func TestAPreferredMemberWhoseLinkFlapsAttractsNoVIP(t *testing.T) {
+	w := newGrouped(1, "wan")
+	w.preferred = map[string][]string{sharedVIP: {"n2"}}
+	for i := range 40 {
+		w.linkDown["n2"] = i%4 == 0
+		w.run(10 * time.Second)
+	}
+	if w.moves > 0 {
+		t.Fatalf("%d moves while the link flaps", w.moves)
+	}
+	if w.run(90 * time.Second); w.holderOf(sharedVIP) != "n2" {
+		t.Errorf("%q holds the VIP after the link has settled", w.holderOf(sharedVIP))
+	}
+}
+
+func TestSpreadingCountsOnlyTheMembersOfTheVIP(t *testing.T) {
+	w := newGrouped(1, "wan")
+	w.nodes[3].kill(true)
+	w.run(time.Minute)
+	m := w.nodes[0].m
+	if voters := m.voters(); !m.whole(sharedVIP, voters) || m.whole(tenantVIP, voters) || m.whole("without node=", voters) {
+		t.Errorf("with the voters %v, only the shared VIP has all its members", voters)
+	}
+	layout := Layout{Holders: map[string]string{"a": "n4", "b": "n4"}, Pools: [][]string{{"a", "b"}}, Selection: Selection{"a": {"n4", "n5"}, "b": {"n4"}}}
+	if moves := layout.Moves("n4", []string{"n1", "n4", "n5"}); len(moves) != 1 || moves[0].VIP != "a" || moves[0].To != "n5" {
+		t.Errorf("moves %+v, want only that of a to n5", moves)
+	}
+}
