@@ -76,10 +76,14 @@ func (l *Lab) InsideOf(vip netip.Addr) netip.Addr {
 
 // VIPFlag is the value of --vip.
 func (l *Lab) VIPFlag(vip netip.Addr) string {
+	flag := l.zonelessFlag(vip)
 	if zone := l.Options.VIPZones[vip]; zone != "" {
-		return l.zonelessFlag(vip) + ",zone=" + zone
+		flag += ",zone=" + zone
 	}
-	return l.zonelessFlag(vip)
+	if more := l.Options.VIPOptions[vip]; more != "" {
+		flag += "," + more
+	}
+	return flag
 }
 
 func (l *Lab) zonelessFlag(vip netip.Addr) string {

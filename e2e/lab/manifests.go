@@ -5,10 +5,12 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"sigs.k8s.io/yaml"
@@ -31,6 +33,7 @@ type Manifests struct {
 	ipv4Only bool
 	ipv6Only bool
 	zones    map[string]string // by node
+	labels   sync.Map          // by node, a map[string]string
 }
 
 // both gives an IPv4 address, or a range, and its twin in the order of the cluster.
@@ -58,9 +61,12 @@ func (m *Manifests) WriteNode(name string, cidr netip.Prefix, addrs []netip.Addr
 		addresses = append(addresses, object{"type": "ExternalIP", "address": a.String()})
 	}
 	ranges := m.both(cidr.String(), TwinRange(cidr).String(), m.DualStackPods)
-	var labels map[string]string
+	labels := map[string]string{}
+	if given, has := m.labels.Load(name); has {
+		maps.Copy(labels, given.(map[string]string))
+	}
 	if zone := m.zones[name]; zone != "" {
-		labels = map[string]string{"topology.kubernetes.io/zone": zone}
+		labels["topology.kubernetes.io/zone"] = zone
 	}
 	return m.Write("Node", "", name, object{
 		"apiVersion": "v1", "kind": "Node",
@@ -73,6 +79,12 @@ func (m *Manifests) WriteNode(name string, cidr netip.Prefix, addrs []netip.Addr
 // ListNode writes the Node of node j again, with its tunnel ends as its only addresses.
 func (l *Lab) ListNode(j int) error {
 	return l.Manifests.WriteNode(NodeName(j), PodCIDR(j), []netip.Addr{l.NodeIP(j)})
+}
+
+// Label replaces the labels of node j's Node, except for its zone.
+func (l *Lab) Label(j int, labels map[string]string) error {
+	l.Manifests.labels.Store(NodeName(j), labels)
+	return l.Manifests.WriteNode(NodeName(j), PodCIDR(j), l.nodeAddrs(j))
 }
 
 // WriteNamespace writes a Namespace.

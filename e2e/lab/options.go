@@ -66,6 +66,8 @@ type Options struct {
 	// VIPZones are the options zone= of the VIPs, and NodeZones the nodes' labels topology.kubernetes.io/zone.
 	VIPZones  map[netip.Addr]string
 	NodeZones map[string]string
+	// VIPOptions are further options of the VIPs, such as "node=egress=pci,prefer=n4". See Lab.Label.
+	VIPOptions map[netip.Addr]string
 	// Blocks are the options block= of the VIPs. The router has a route for each to its VIP, or with BlocksOnLink to the link.
 	Blocks       map[netip.Addr]netip.Prefix
 	BlocksOnLink bool
