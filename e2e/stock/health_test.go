@@ -1,6 +1,7 @@
 package stock
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -38,13 +39,14 @@ func (w *world) healthy() {
 
 // quiet returns nil if doctor has no finding, and status shows no problem, all processes ready, and all voters.
 func (w *world) quiet() error {
+	gateways := cmp.Or(w.replicas, len(Nodes))
 	said, err := w.plugin("doctor", "-o", "json")
 	r, err := lab.Diagnosis([]byte(said), err)
 	if err != nil {
 		return err
 	}
 	r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return endedAtSelection(f.Object, f.Found) })
-	if len(r.Findings) > 0 || len(r.Silent) > 0 || r.Hosts != 2*len(Nodes) {
+	if len(r.Findings) > 0 || len(r.Silent) > 0 || r.Hosts != len(Nodes)+gateways {
 		return fmt.Errorf("doctor reports %+v", r)
 	}
 	if said, err = w.plugin("status", "-o", "json"); err != nil {
@@ -58,7 +60,7 @@ func (w *world) quiet() error {
 	if slices.ContainsFunc(slices.Concat(o.Gateways, o.Agents), func(m survey.Member) bool { return !m.Ready }) {
 		return fmt.Errorf("status reports the gateways %+v, and the agents %+v", o.Gateways, o.Agents)
 	}
-	unsettled := func(v survey.VIP) bool { return v.Holder == "" || len(v.Voters) != len(Nodes) }
+	unsettled := func(v survey.VIP) bool { return v.Holder == "" || len(v.Voters) != gateways }
 	if len(o.Problems) > 0 || len(o.VIPs) == 0 || slices.ContainsFunc(o.VIPs, unsettled) {
 		return fmt.Errorf("status reports %+v, and the VIPs %+v", o.Problems, o.VIPs)
 	}

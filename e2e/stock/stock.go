@@ -25,7 +25,7 @@ var files embed.FS
 // ControlPlane is the number of the node that runs the API server.
 const ControlPlane = 1
 
-// Nodes are the numbers of all nodes.
+// Nodes are the numbers of all nodes. A test that needs more sets it before Up.
 var Nodes = []int{1, 2, 3}
 
 // Options describe a cluster.

@@ -39,6 +39,8 @@ type world struct {
 	binary string // sallyport
 	image  string // the archive of the image under test
 	pods   map[pod]corev1.Pod
+	// replicas is the number of gateways; 0: one on each node.
+	replicas int
 	// checked is when the traffic was last judged.
 	checked time.Time
 }
