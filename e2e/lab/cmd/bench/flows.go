@@ -177,7 +177,7 @@ func (c *crowd) lagging() error {
 		return fmt.Errorf("n%d does not hold", c.holder)
 	}
 	standbys := s.VIPs[0].Replication.Standbys
-	if len(standbys) != len(c.w.Options.GatewayNodes)-1 {
+	if len(standbys) != len(c.w.candidates())-1 {
 		return fmt.Errorf("%d standbys follow", len(standbys))
 	}
 	for _, standby := range standbys {

@@ -58,6 +58,7 @@ var sections = []section{
 	{"cilium", "what steered and unselected pods pay behind the stand-in for Cilium", (*bench).cilium},
 	{"idle", "what the processes use without traffic", (*bench).idle},
 	{"vips", "what thirty idle VIPs cost beside one", (*bench).idleVIPs},
+	{"groups", "a crash and the idle cost with five and nine gateways in groups", (*bench).groups},
 	{"cost", "what the gateways use at 50 connections a second, beside keepalived with conntrackd", (*bench).cost},
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
 	{"entries", "what a large conntrack table costs", (*bench).largeTable},
@@ -69,7 +70,7 @@ var sections = []section{
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
-var printedOnly = []string{"routed", "quiet", "wires", "cilium", "entries", "crash"}
+var printedOnly = []string{"routed", "quiet", "wires", "cilium", "entries", "crash", "groups"}
 
 func newCommand() *cobra.Command {
 	b := &bench{}

@@ -251,7 +251,7 @@ func (r *suffered) strike(ctx context.Context, w *world, s side, f blow) error {
 	if err != nil {
 		return err
 	}
-	if err := w.replicated(others(w.Options.GatewayNodes, holder), c.asking, c.pushed); err != nil {
+	if err := w.replicated(others(w.candidates(), holder), c.asking, c.pushed); err != nil {
 		return err
 	}
 	arp, err := w.WatchARP(5 * time.Millisecond)
