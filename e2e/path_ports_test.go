@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -85,6 +86,26 @@ func TestNodePortsAreNeverSourcePorts(t *testing.T) {
 				t.Errorf("%s from port %d is seen as %s", network, port, seen)
 			}
 		}
+	}
+}
+
+// The kernel looks upwards from a random port for a free one, and only the tunnel's port and the next one are free.
+func TestAFlowWhosePortIsTakenDoesNotGetTheTunnelsPort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all AREA=labs")
+	}
+	t.Parallel()
+	args := []string{"--tunnel-port", "2020"}
+	w := start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, AgentArgs: args, GatewayArgs: slices.Concat(unhurried, args, []string{"--node-ports", "2048-32767"})})
+	w.seenEventually(selected(1), partner, theVIP)
+	w.seenEventually(selected(2), partner, theVIP)
+	for port := uint16(1024); port < 2048; port++ {
+		if port != 2020 && port != 2021 {
+			w.fromPort(selected(1), "udp4", port)
+		}
+	}
+	if seen := w.fromPort(selected(2), "udp4", 2040); seen != netip.AddrPortFrom(theVIP, 2021) {
+		t.Errorf("the flow is seen as %s, and the only free port is 2021", seen)
 	}
 }
 

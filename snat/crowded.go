@@ -92,8 +92,8 @@ func mayRelieve(vip netip.Addr, protocol cluster.Protocol, callbacks []cluster.P
 
 // reliefPorts returns the part of the lower range to which connections to the destination can be moved.
 func reliefPorts(lower nf.Ports, to Destination, tunnelPort uint16) nf.Ports {
-	if cluster.Protocol(to.Protocol) == cluster.UDP && lower.First <= tunnelPort && tunnelPort < lower.Last {
-		lower.First = tunnelPort + 1 // a reply to the tunnel's port would be taken for a forged tunnel packet
+	if cluster.Protocol(to.Protocol) == cluster.UDP {
+		_, lower = widestGap(lower, []uint16{tunnelPort}) // see poolsOf
 	}
 	return lower
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport/sallyport/cluster"
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
@@ -28,6 +29,30 @@ func (c Config) pools() []nf.Ports {
 		pools = append(pools, nf.Ports{First: max(1024, c.NodePorts.Last+1), Last: 65535})
 	}
 	return pools
+}
+
+// kernelPools are about the ranges that the kernel keeps apart by itself.
+var kernelPools = []nf.Ports{{First: 1, Last: 1023}, {First: 1024, Last: 65535}}
+
+// poolsOf is like pools, for one protocol. The tunnel's port divides a range of UDP, because a reply to that port would be
+// taken for a forged tunnel packet. Any other socket of the host gets only packets that belong to no translated flow.
+func (c Config) poolsOf(protocol cluster.Protocol) (parts []nf.Ports) {
+	pools, port := c.pools(), c.Tunnel.Port
+	if protocol != cluster.UDP {
+		return pools
+	}
+	if pools == nil {
+		pools = kernelPools
+	}
+	for _, p := range pools {
+		if p.First < port {
+			parts = append(parts, nf.Ports{First: p.First, Last: min(p.Last, port-1)})
+		}
+		if port < p.Last {
+			parts = append(parts, nf.Ports{First: max(p.First, port+1), Last: p.Last})
+		}
+	}
+	return parts
 }
 
 func size(p nf.Ports) int { return int(p.Last) - int(p.First) + 1 }

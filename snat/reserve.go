@@ -2,7 +2,6 @@ package snat
 
 import (
 	"net/netip"
-	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
 	nf "github.com/sallyport/sallyport/netfilter"
@@ -10,8 +9,7 @@ import (
 
 // reservePorts returns the SNAT rules that keep a Service's port of a VIP for the Service's own endpoints, and the set
 // of those endpoints. Any other pod that sends from that port number gets another one. Otherwise a partner that also
-// keeps its port, as in SIP, would have its calls taken for replies to that pod. No pod keeps the tunnel's port
-// either, at which a reply would be taken for a forged tunnel packet.
+// keeps its port, as in SIP, would have its calls taken for replies to that pod.
 func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallback) (rules []nf.Rule, sets []nf.SocketSet) {
 	own := nf.SocketSet{Name: "endpoints-" + vip.String()}
 	taken := map[cluster.Protocol][]uint16{} // sorted, as the callbacks are
@@ -31,12 +29,11 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 	} else {
 		own.Name = ""
 	}
-	taken[cluster.UDP] = slices.Compact(slices.Sorted(slices.Values(append(taken[cluster.UDP], cfg.Tunnel.Port))))
-	pools := cfg.pools()
-	if pools == nil {
-		pools = []nf.Ports{{First: 1, Last: 1023}, {First: 1024, Last: 65535}}
-	}
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP, cluster.SCTP} {
+		pools := cfg.poolsOf(protocol)
+		if pools == nil {
+			pools = kernelPools
+		}
 		for _, pool := range pools {
 			inside, gap := widestGap(pool, taken[protocol])
 			if len(inside) == 0 {
@@ -44,7 +41,7 @@ func reservePorts(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCallbac
 			}
 			rule := nf.Rule{
 				Match:  nf.Match{Protocol: nf.Protocols{protocol.String()}, SrcPortIn: inside, NotSrcSocket: own.Name},
-				Action: nf.SNAT{To: vip, Ports: gap}, Why: "the port belongs to a Service or the tunnel",
+				Action: nf.SNAT{To: vip, Ports: gap}, Why: "the port belongs to a Service",
 			}
 			if gap == (nf.Ports{}) { // Services have the whole pool
 				rule.Action = nf.SNAT{To: vip, Ports: pools[len(pools)-1]}

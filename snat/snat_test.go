@@ -101,6 +101,30 @@ func TestTable(t *testing.T) {
 	}
 }
 
+func TestNoUDPFlowGetsTheTunnelsPort(t *testing.T) {
+	vip := netip.MustParseAddr("192.0.2.10")
+	crowded := []Crowded{{VIP: vip, To: Destination{Addr: vip.Next(), Port: 53, Protocol: 17}, Percent: 50}}
+	for _, callbacks := range [][]cluster.PlannedCallback{nil, {{VIP: vip, Protocol: cluster.UDP, Port: 5060}}} {
+		for _, nodePorts := range []nf.Ports{{}, {First: 30000, Last: 32767}} {
+			for _, port := range []uint16{500, 1024, 4793, 29999, 31000, 51820, 65535} {
+				cfg := Config{Tunnel: tunnel.Config{Port: port}, NodePorts: nodePorts, Crowded: crowded}
+				reserve, _ := reservePorts(cfg, vip, callbacks)
+				for _, r := range sourceRules(cfg, cluster.Plan{Callbacks: callbacks}, tunnel.Way{Remote: tunnel.Remote{VIP: vip}}, reserve) {
+					if len(r.Match.Protocol) > 0 && r.Match.Protocol[0] != "udp" {
+						continue
+					}
+					if to := r.Action.(nf.SNAT).Ports; to.First == 0 || (to.First <= port && port <= to.Last) {
+						t.Errorf("with the NodePorts %s and the tunnel's port %d, UDP gets the ports %s", nodePorts, port, to)
+					}
+					if r.Match.SrcPorts == (nf.Ports{}) && r.Match.SrcPortIn == nil {
+						break // the rule matches all remaining flows
+					}
+				}
+			}
+		}
+	}
+}
+
 // TestTranslateUsesNoNodePort checks every source port against NodePort ranges at
 // either end of the ports.
 func TestTranslateUsesNoNodePort(t *testing.T) {
