@@ -160,7 +160,10 @@ func planRoutes(routes []*Route, own ownAddresses, pods []podAddr, apiServers []
 	planned := make([]PlannedRoute, 0, len(routes))
 	taken := make(map[uint16]bool, len(routes))
 	for _, r := range routes {
-		p := PlannedRoute{Name: r.Name, ID: routeID(r.Name, taken), Generation: r.Generation, VIPs: r.VIPs, Hosts: r.hosts, FailOpen: r.FailOpen, Exclusive: r.Exclusive, Audit: r.Audit}
+		p := PlannedRoute{
+			Name: r.Name, ID: routeID(r.Name, taken), Generation: r.Generation, Created: r.Created,
+			VIPs: r.VIPs, Hosts: r.hosts, FailOpen: r.FailOpen, Exclusive: r.Exclusive, Audit: r.Audit,
+		}
 		p.Limits = r.Limits
 		for i, d := range r.Destinations {
 			d.excluded = within(own.ranges, d.CIDR)

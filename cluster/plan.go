@@ -4,6 +4,7 @@ import (
 	"iter"
 	"net/netip"
 	"slices"
+	"time"
 )
 
 // Plan is what a Snapshot asks for, in terms of addresses only.
@@ -42,6 +43,7 @@ type PlannedRoute struct {
 	// ID is 1..65535, the same on every replica that sees the same routes.
 	ID           uint16
 	Generation   int64        // of the spec that is planned
+	Created      time.Time    // see Route
 	VIPs         []netip.Addr // see Route and Plan.Of
 	Zones        VIPZones     // see In
 	Sources      Sources      // nil unless the route uses a block

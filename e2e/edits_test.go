@@ -3,6 +3,9 @@ package e2e
 import (
 	"errors"
 	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -57,4 +60,63 @@ func TestAConnectDuringAChangeOfItsVIPDoesNotHang(t *testing.T) {
 		w.sees(selected(2), w.dialled(2, f.partner), next[i])
 	}
 	w.noLeak()
+}
+
+// hearsThePartner demands that connections on which the pod only reads still deliver.
+func (w *world) hearsThePartner(idle []waiting) {
+	w.t.Helper()
+	for _, c := range idle {
+		_, err := c.server.Write([]byte("!"))
+		w.must(errors.Join(err, c.client.SetReadDeadline(time.Now().Add(await.Limit))))
+		if _, err := c.client.Read(make([]byte, 1)); err != nil {
+			w.t.Fatalf("%s has ended: %v", c, err)
+		}
+	}
+}
+
+// establishedAtTheVIP lists the TCP connections of the gateway on n1.
+func (w *world) establishedAtTheVIP() string {
+	entries, err := w.Exec("n1", "sh", "-ec", "conntrack -L -p tcp --state ESTABLISHED --reply-dst "+theVIP.String()+" 2>/dev/null")
+	w.must(err)
+	return entries
+}
+
+func TestBystanderWaitsThroughTheRenamingOfItsRoute(t *testing.T) {
+	w := longLeakTest(t)
+	w.payAs(theVIP, theVIP6)
+	w.must(w.Annotate(selected(2), "payments,renamed"))
+	w.runAgent()
+	for _, f := range families {
+		w.seenEventually(selected(2), f.partner, f.vip)
+	}
+	idle := w.openWaiting([]string{selected(2)}, partner, partner6)
+	w.must(w.agent(2).Stop()) // its prompts would restore the connections
+	oldRoute := regexp.MustCompile(`mark=\d+`).FindString(w.establishedAtTheVIP())
+	w.shell("n1", "sed -i 's/name: payments/name: renamed/' "+w.Manifests.Dir+"/egressroute-payments.yaml")
+	await.True(t, "the gateway has swept the old route's connections", func() bool { return !strings.Contains(w.establishedAtTheVIP(), oldRoute) })
+	w.hearsThePartner(idle)
+}
+
+// As after kubectl replace --force, the agent gets the deletion and the creation as one view.
+func TestAWaitingConnectionOutlastsADeletionThatOnlyTheGatewaySees(t *testing.T) {
+	w := longLeakTest(t)
+	w.payAs(theVIP, theVIP6)
+	w.must(w.Annotate(selected(2), "payments"))
+	agents := filepath.Join(t.TempDir(), "manifests")
+	w.must(os.CopyFS(agents, os.DirFS(w.Manifests.Dir)))
+	w.runAgent("--source", "dir:"+agents)
+	for _, f := range families {
+		w.seenEventually(selected(2), f.partner, f.vip)
+	}
+	w.dropNotices() // their prompts would restore the connections too
+	idle := w.openWaiting([]string{selected(2)}, partner, partner6)
+	file := w.Manifests.Path("EgressRoute", "", "payments")
+	route, err := os.ReadFile(file)
+	w.must(errors.Join(err, os.Remove(file)))
+	await.True(t, "the gateway has swept the route's connections", func() bool { return w.establishedAtTheVIP() == "" })
+	younger := regexp.MustCompile(`(?m)^( *)name: payments$`).ReplaceAll(route, []byte("$0\n${1}creationTimestamp: \"2020-01-01T00:00:00Z\""))
+	for _, dir := range []string{w.Manifests.Dir, agents} {
+		w.must(errors.Join(os.WriteFile(agents+".next", younger, 0o644), os.Rename(agents+".next", filepath.Join(dir, filepath.Base(file)))))
+	}
+	w.hearsThePartner(idle)
 }

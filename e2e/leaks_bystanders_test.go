@@ -265,28 +265,3 @@ func TestBlockLeavesItsNeighboursReachable(t *testing.T) {
 	w.must(w.Manifests.WriteRoute("payments", routeToEverything(w.lastOfBlock(theVIP), w.lastOfBlock(theVIP6))))
 	w.says(lab.Agent, 1, "inside a block")
 }
-
-func TestBystanderWaitsThroughTheRenamingOfItsRoute(t *testing.T) {
-	w := longLeakTest(t)
-	w.payAs(theVIP, theVIP6)
-	w.must(w.Annotate(selected(2), "payments,renamed"))
-	w.runAgent()
-	w.dropNotices() // their prompts would restore the connections too
-	for _, f := range families {
-		w.seenEventually(selected(2), f.partner, f.vip)
-	}
-	idle := w.openWaiting([]string{selected(2)}, partner, partner6)
-	w.shell("n1", "sed -i 's/name: payments/name: renamed/' "+w.Manifests.Dir+"/egressroute-payments.yaml")
-	await.True(t, "the gateway has swept the old route's connections", func() bool {
-		entries, err := w.Exec("n1", "conntrack", "-L", "-p", "tcp", "--state", "ESTABLISHED", "--reply-dst", theVIP.String())
-		w.must(err)
-		return !strings.Contains(entries, "ESTABLISHED")
-	})
-	for _, c := range idle {
-		_, err := c.server.Write([]byte("!"))
-		w.must(errors.Join(err, c.client.SetReadDeadline(time.Now().Add(await.Limit))))
-		if _, err := c.client.Read(make([]byte, 1)); err != nil {
-			t.Errorf("%s has ended: %v", c, err)
-		}
-	}
-}

@@ -6,7 +6,8 @@
 // drops what it refuses and sends no reset:
 //
 //   - An unanswered connection may have reached the holder after the edit. Each retransmission has the same ct mark.
-//   - The gateways delete the entries of a deleted route. They create one again only if the current plan allows it.
+//   - The gateways delete the entries of a deleted route, unless another route admits them at that moment. They create
+//     one again only if the current plan allows it.
 //
 // A steered TCP connection is reset, and never deleted. Without its entry, its next packet would go to another VIP,
 // whose holder may still have an entry with the old VIP and would drop the packet.

@@ -43,6 +43,8 @@ func planOf(routes string) cluster.Plan {
 				to.CIDR = netip.PrefixFrom(partner, 32)
 			case "port22":
 				to.Ports = []cluster.Port{{Protocol: cluster.TCP, First: 22, Last: 22}}
+			case "younger":
+				r.Created = time.Unix(1, 0)
 			case "unselected":
 				r.Pods = 0
 			}
@@ -137,6 +139,7 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 		{"the route returns", oldMark, "pay:old > > pay:old > wait", nil, fates{Prompt, Keep, Keep, Keep}},
 		{"the route has returned late, and the holder may lack it", oldMark, "pay:old > > pause > pay:old > pause", nil, untouched},
 		{"the route has returned late", oldMark, "pay:old > > pause > pay:old > pause > pause", nil, fates{Prompt, Keep, Keep, Keep}},
+		{"the route is replaced between two views", oldMark, "pay:old > pay:old:younger > wait", nil, fates{Prompt, Keep, Keep, Keep}},
 		{"the route returns with a pool", oldMark, "pay:old > > pay:new:old > wait", nil, fates{Prompt, Keep, Keep, Keep}},
 		{"another route has the destination and the VIP", oldMark, "pay:old b:old > b:old > wait", nil, fates{Prompt, Keep, Keep, Keep}},
 		{"the route returned long ago", oldMark, "pay:old > > pay:old > wait > wait", nil, untouched},
@@ -147,6 +150,7 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 		{"the route is deleted after the pod has left it", oldMark, "pay:old > pay:old:unselected > > wait", nil, fates{Reset, Reset, Delete, Delete}},
 		{"the route returns without the destination", oldMark, "pay:old > > pay:old:elsewhere > wait", nil, fates{Reset, Reset, Delete, Delete}},
 		{"the route returns with another VIP", oldMark, "pay:old > > pay:new > wait", nil, fates{Reset, Reset, Delete, Delete}},
+		{"the route is replaced between two views, with another VIP", oldMark, "pay:old > pay:new:younger > wait", nil, fates{Reset, Reset, Delete, Delete}},
 		{"the route returns and loses to another VIP", oldMark, "pay:old > > pay:old b:new:narrow > wait", nil, fates{Reset, Reset, Delete, Delete}},
 
 		{"the former VIP has no holder, so the rules reset TCP", oldMark, "pay:old > pay:new", noHolder, fates{Keep, Reset, Delete, Delete}},

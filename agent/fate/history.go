@@ -30,6 +30,7 @@ type History struct {
 // routeHistory has the latest versions of a route, because a connection outlasts an edit.
 type routeHistory struct {
 	versions []version
+	created  time.Time // another time means that this agent has missed a deletion
 	missing  bool
 	deleted  time.Time // when it last left the view, or returned; zero once that is swept
 }
@@ -56,7 +57,9 @@ func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 			continue
 		}
 		delete(missing, r.Name)
-		if h.missing { // a holder that lags would refuse the answers to earlier prompts
+		replaced := len(h.versions) > 0 && !h.created.Equal(r.Created)
+		h.created = r.Created
+		if h.missing || replaced { // a holder that lags would refuse the answers to earlier prompts
 			h.missing = false
 			h.deleted = now
 			begun = true

@@ -3,7 +3,6 @@ package fate
 import (
 	"net/netip"
 	"slices"
-	"sort"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
@@ -18,27 +17,8 @@ type steering struct {
 
 // steeringOf treats the entry as a new connection.
 func steeringOf(plan cluster.Plan, e *conntrack.Entry) steering {
-	from := e.Original.Src
-	i := sort.Search(len(plan.Pods), func(i int) bool { return !plan.Pods[i].Addr.Less(from) })
-	if i == len(plan.Pods) || plan.Pods[i].Addr != from {
-		return steering{}
-	}
-	// RouteOf sorts all destinations of the pod, so it gets only those that match.
-	var narrowed cluster.Plan
-	var sender cluster.PlannedPod
-	for n, r := range plan.Pods[i].Routes {
-		route := plan.Routes[r].Pool(from.Is6())
-		route.Destinations = nil
-		for _, d := range plan.Routes[r].Destinations {
-			if matches(d, e) {
-				route.Destinations = append(route.Destinations, d)
-			}
-		}
-		narrowed.Routes = append(narrowed.Routes, route)
-		sender.Routes = append(sender.Routes, n)
-	}
-	route, matched := narrowed.RouteOf(sender, cluster.Packet{Dst: e.Reply.Src, Protocol: cluster.Protocol(e.Original.Protocol), Port: e.Reply.SrcPort})
-	return steering{matched: matched, chosen: route.VIPFor(plan.Pods[i]), pool: route.VIPs}
+	pod, route, matched := plan.RouteFrom(e.Original.Src, cluster.Packet{Dst: e.Reply.Src, Protocol: cluster.Protocol(e.Original.Protocol), Port: e.Reply.SrcPort})
+	return steering{matched: matched, chosen: route.VIPFor(pod), pool: route.VIPs}
 }
 
 // matches reads the reply tuple, which has the real destination behind a Service.

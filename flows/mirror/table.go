@@ -25,7 +25,7 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 	m := t.replicator.mirror
 	m.tombstones.mu.RLock()
 	defer m.tombstones.mu.RUnlock()
-	m.tombstones.renumber(changes)
+	m.tombstones.renumber(t.replicator.scope.VIP, changes)
 	for i := range changes {
 		if changes[i].Op != flows.Delete && m.tombstones.has(changes[i].Flow) {
 			changes[i].Op = flows.Delete
@@ -54,7 +54,7 @@ func (h holderTable) Adopt(changes []flows.Change) error {
 	m := h.replicator.mirror
 	m.tombstones.mu.RLock()
 	defer m.tombstones.mu.RUnlock()
-	m.tombstones.renumber(changes)
+	m.tombstones.renumber(h.replicator.scope.VIP, changes)
 	changes = slices.DeleteFunc(changes, func(c flows.Change) bool { return c.Op != flows.Delete && m.tombstones.has(c.Flow) })
 	m.reportUnplanned(changes)
 	w, err := conntrack.NewWriter()

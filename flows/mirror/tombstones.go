@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"sync"
@@ -32,11 +33,19 @@ func (t *tombstones) has(f flows.Flow) bool {
 	return t.addrs[f.Pod()] || !hasRoute || (f.Callback() && (t.refuses(f) || t.strands(f)))
 }
 
-// renumber gives the flows from a holder with an older view the present IDs of their routes.
-func (t *tombstones) renumber(changes []flows.Change) {
+// renumber gives a VIP's flows from a holder with an older view the present IDs of their routes, or of their successors.
+func (t *tombstones) renumber(vip netip.Addr, changes []flows.Change) {
 	for i := range changes {
 		f := &changes[i].Flow
-		if id, exists := t.routes.Follow(snat.RouteOf(f.Mark)); exists {
+		id, exists := t.routes.Follow(snat.RouteOf(f.Mark))
+		if !exists {
+			c := cluster.Connection{Protocol: cluster.Protocol(f.Protocol), From: f.Src, To: netip.AddrPortFrom(f.Dst, f.DstPort)}
+			if !f.Callback() {
+				c.Source = cmp.Or(f.As, vip)
+			}
+			id, exists = t.current.Successor(c)
+		}
+		if exists {
 			f.Mark = snat.WithRoute(f.Mark, id)
 		}
 	}

@@ -72,10 +72,38 @@ func TestAFlowWithItsRoutesFormerIDIsTakenOver(t *testing.T) {
 	var e tombstones
 	e.update(nil, cluster.Owners{}, before, cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "stays", ID: 7}}})
 	changes := []flows.Change{{Flow: flows.Flow{Mark: 8<<16 | 0x100}}, {Flow: flows.Flow{Mark: 7<<16 | 0x100}}}
-	e.renumber(changes)
+	e.renumber(netip.Addr{}, changes)
 	for _, c := range changes {
 		if e.has(c.Flow) || c.Flow.Mark != 7<<16|0x100 {
 			t.Errorf("the flow has the mark %#x, and is over: %t", c.Flow.Mark, e.has(c.Flow))
+		}
+	}
+}
+
+func TestAFlowOfARenamedRouteIsTakenOver(t *testing.T) {
+	vip, pod, partner := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("10.244.1.10"), netip.MustParsePrefix("203.0.113.5/32")
+	var e tombstones
+	e.update(nil, cluster.Owners{}, cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "old", ID: 7}}}, cluster.Plan{
+		Routes:    []cluster.PlannedRoute{{Name: "new", ID: 8, VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: partner}}}},
+		Pods:      []cluster.PlannedPod{{Addr: pod, Routes: []int{0}}},
+		Callbacks: []cluster.PlannedCallback{{VIP: vip, Protocol: cluster.TCP, Port: 443, Route: 8, From: []netip.Prefix{partner}, Service: "shop/hooks"}},
+	})
+	endpoint := netip.AddrPortFrom(pod, 8443)
+	for f, passes := range map[flows.Flow]bool{
+		{Key: flows.Key{Src: pod, Dst: partner.Addr()}}:                      true,
+		{Key: flows.Key{Src: pod, Dst: partner.Addr()}, As: vip.Next()}:      false,
+		{Key: flows.Key{Src: pod, Dst: partner.Addr().Next()}}:               false,
+		{Key: flows.Key{Src: pod.Next(), Dst: partner.Addr()}}:               false,
+		{Key: flows.Key{Src: partner.Addr(), Dst: vip}, To: endpoint}:        true,
+		{Key: flows.Key{Src: partner.Addr().Next(), Dst: vip}, To: endpoint}: false,
+	} {
+		f.Protocol = 6
+		f.DstPort = 443
+		f.Mark = 7 << 16
+		changes := []flows.Change{{Flow: f}}
+		e.renumber(vip, changes)
+		if got := changes[0].Flow; e.has(got) == passes || (passes && got.Mark != 8<<16) {
+			t.Errorf("%+v has the mark %#x, and is over: %t", f, got.Mark, e.has(got))
 		}
 	}
 }

@@ -1,0 +1,56 @@
+package cluster
+
+import (
+	"net/netip"
+	"slices"
+	"sort"
+)
+
+// A connection on a gateway has the ID of the route that admitted it. If that route is deleted, as the old name is in a
+// rename, the connection passes to its successor: the route that would admit it now, with the same source.
+
+// Connection is an open connection through a VIP.
+type Connection struct {
+	Protocol Protocol
+	From     netip.Addr
+	To       netip.AddrPort
+	Source   netip.Addr // the address that the partner sees; zero for a callback
+}
+
+// Successor returns the ID of the route that admits a connection now, if there is one.
+func (p Plan) Successor(c Connection) (id uint16, exists bool) {
+	if c.Source.IsValid() {
+		pod, route, _ := p.RouteFrom(c.From, Packet{Dst: c.To.Addr(), Protocol: c.Protocol, Port: c.To.Port()})
+		return route.ID, !pod.Disputed && slices.Contains(route.EgressIPs(), c.Source)
+	}
+	if callback := callbackAt(p.Callbacks, c.Protocol, c.To); callback != nil {
+		callers, allowed := rangeOf(c.From, callback.From)
+		return callback.By(callers), allowed
+	}
+	return 0, false
+}
+
+// RouteFrom is like RouteOf for the pod with an address, and is cheap enough for every conntrack entry. It ignores
+// Excluded. The route has only the VIPs of the address's family, and the destinations that match.
+func (p Plan) RouteFrom(from netip.Addr, packet Packet) (pod PlannedPod, route PlannedRoute, matched bool) {
+	i := sort.Search(len(p.Pods), func(i int) bool { return !p.Pods[i].Addr.Less(from) })
+	if i == len(p.Pods) || p.Pods[i].Addr != from {
+		return pod, route, false
+	}
+	// RouteOf sorts all destinations of the pod, so it gets only those that match.
+	var narrowed Plan
+	var sender PlannedPod
+	for n, r := range p.Pods[i].Routes {
+		pool := p.Routes[r].Pool(from.Is6())
+		pool.Destinations = nil
+		for _, d := range p.Routes[r].Destinations {
+			if d.Matches(packet.Dst, packet.Protocol, packet.Port) {
+				pool.Destinations = append(pool.Destinations, d)
+			}
+		}
+		narrowed.Routes = append(narrowed.Routes, pool)
+		sender.Routes = append(sender.Routes, n)
+	}
+	route, matched = narrowed.RouteOf(sender, packet)
+	return p.Pods[i], route, matched
+}
