@@ -41,13 +41,13 @@
 //
 // # Edits
 //
-// `make chaos EDITS=1` draws edits of routes that carry traffic: VIPs and pools, destinations, ports, selectors, annotations,
-// a destination that moves, a rename, and a deletion with a recreation. Each gateway and agent reads its own directory,
+// `make chaos EDITS=1` draws edits of routes that carry traffic: VIPs and pools, CIDRs, hostnames, ports, selectors, annotations,
+// a destination that moves, renames, and a deletion with a recreation. Each gateway and agent reads its own directory,
 // and gets each write up to two seconds late. Clients connect all the time by TCP and UDP, keep busy and waiting
 // connections, and resolve their names only once. A run fails in these cases:
 //
 //   - A connection has a source that no version of the routes gives it.
-//   - A connection whose source stays the same gets an error, or pauses although no route was deleted or renamed.
+//   - A connection whose source stays the same gets an error, or pauses.
 //   - A connection has neither an answer nor an error 20 seconds after an edit.
 //   - After the last edit, sources or status differ from those of a new installation with the same routes.
 package chaos

@@ -33,6 +33,8 @@ var targets = []target{
 	{"", netip.MustParsePrefix("203.0.113.8/29")},
 	{"api.bank.example", netip.PrefixFrom(bankAddr, 32)},
 	{"*.pay.example", netip.PrefixFrom(payAddr, 32)},
+	{"*.bank.example", netip.PrefixFrom(bankAddr, 32)},
+	{"eu.pay.example", netip.PrefixFrom(payAddr, 32)},
 }
 
 // editedPods are the clients, with their nodes: a worker, and a node with a gateway.
@@ -48,6 +50,8 @@ type Setup struct {
 
 type editedRoute struct {
 	renamed, deleted bool
+	doubled          bool   // it exists under both names, each in one of its two files
+	file             int    // 0 or 1
 	barred           bool   // its namespaceSelector matches nothing
 	team             string // in its podSelector; "": it has none
 	vips             []netip.Addr
@@ -91,7 +95,7 @@ func (s Setup) vipsOf(pod int, to netip.Addr, protocol string) (vips []netip.Add
 		if r.deleted || r.barred || !(s.pods[pod].routes[i] || r.team == s.pods[pod].team) {
 			continue
 		}
-		name := routeName(i, r.renamed)
+		name := routeName(i, r.renamed && !r.doubled) // the earlier name wins
 		for _, d := range r.destinations {
 			wins := cmp.Or(d.cidr.Bits()-best.cidr.Bits(), len(d.only)-len(best.only), cmp.Compare(bestName, name)) > 0
 			if wins && d.cidr.Contains(to) && (d.only == "" || d.only == protocol) {
@@ -111,14 +115,14 @@ type Edit struct {
 	// Pause comes before the write. Delays say when each gateway, and then each agent, gets it.
 	Pause  time.Duration
 	Delays []time.Duration
+	// Lingers means that a hostname replaces a destination, which then stays in effect for lingersFor.
+	Lingers bool
 }
 
 // A Chapter has the edits that follow each other before the traffic is judged.
 type Chapter struct {
 	Number int
 	Edits  []Edit
-	// MayPause means that a route's name leaves the view, for which the manual allows connections to pause.
-	MayPause bool
 }
 
 func (c Chapter) String() string {
@@ -128,6 +132,9 @@ func (c Chapter) String() string {
 	}
 	return fmt.Sprintf("chapter %d: %s", c.Number, strings.Join(all, ", then "))
 }
+
+// lingersFor is the 30 seconds that the manual states, and time to resolve the hostname.
+const lingersFor = 33 * time.Second
 
 // mostDelay is how far apart two programs may get an edit.
 const mostDelay = 2 * time.Second
@@ -170,7 +177,7 @@ func (d *editDraw) draw() {
 	r.destinations = slices.Clone(r.destinations) // earlier edits share them
 	k := d.IntN(len(r.destinations))
 	chosen := r.destinations[k]
-	switch d.IntN(12) {
+	switch d.IntN(14) {
 	case 0, 1:
 		d.drawVIPs(r)
 		d.write("route %d gets the VIPs %v", i, r.vips)
@@ -200,19 +207,31 @@ func (d *editDraw) draw() {
 			pod.routes[n] = d.IntN(3) > 0
 		}
 		d.write("pod %d gets the team %q and the routes %v", p, pod.team, pod.routes)
-	case 8:
-		d.chapter.MayPause = true
+	case 8: // a program that lags gets both writes of the next case like this
 		r.renamed = !r.renamed
-		d.write("route %d is renamed", i)
+		d.write("route %d is renamed in one write", i)
+	case 9:
+		r.doubled = true
+		d.write("route %d is copied to its other name", i)
+		r.doubled = false
+		r.renamed = !r.renamed
+		r.file = 1 - r.file
+		d.write("its old name is deleted")
+	case 10:
+		if next := targets[d.IntN(len(targets))]; !r.has(next) {
+			r.destinations[k].target = next
+			d.write("route %d has %v in place of %v", i, r.destinations[k], chosen)
+			d.chapter.Edits[0].Lingers = next.host != ""
+		}
 	default:
-		d.chapter.MayPause = true
 		r.deleted = true
 		d.write("route %d is deleted", i)
 		if d.IntN(4) == 0 {
 			d.drawVIPs(r)
 		}
 		r.deleted = false
-		d.write("it is created with the VIPs %v", r.vips)
+		r.renamed = d.IntN(2) == 0
+		d.write("it is created as %s with the VIPs %v", routeName(i, r.renamed), r.vips)
 	}
 }
 
@@ -223,9 +242,12 @@ func (d *editDraw) drawVIPs(r *editedRoute) {
 	}
 }
 
+func (r editedRoute) has(t target) bool {
+	return slices.ContainsFunc(r.destinations, func(d destination) bool { return d.target == t })
+}
+
 func (d *editDraw) add(i int, added destination) {
-	r := &d.setup.routes[i]
-	if !slices.ContainsFunc(r.destinations, func(has destination) bool { return has.target == added.target }) {
+	if r := &d.setup.routes[i]; !r.has(added.target) {
 		r.destinations = append(slices.Clone(r.destinations), added)
 		d.write("route %d gains %v", i, added)
 	}

@@ -162,17 +162,23 @@ func (r *editsRun) resolve() (err error) {
 	return err
 }
 
-func routeFile(i int) string { return fmt.Sprintf("edited-%d.yaml", i) }
+func routeFile(i, file int) string { return fmt.Sprintf("edited-%d-%d.yaml", i, file) }
 
 // write puts a setup into the lab's manifests, which no program reads.
 func (r *editsRun) write(s Setup) error {
 	m := r.world.Manifests
 	var errs []error
 	for i, route := range s.routes {
-		text, err := json.Marshal(route.manifest(i, r.site))
-		errs = append(errs, err, m.WriteText(routeFile(i), string(text)))
-		if route.deleted {
-			errs = append(errs, os.Remove(filepath.Join(m.Dir, routeFile(i))))
+		twin := route
+		twin.renamed = !route.renamed
+		twin.file = 1 - route.file
+		twin.deleted = !route.doubled
+		for _, route := range []editedRoute{route, twin} {
+			text, err := json.Marshal(route.manifest(i, r.site))
+			errs = append(errs, err, m.WriteText(routeFile(i, route.file), string(text)))
+			if route.deleted {
+				errs = append(errs, os.Remove(filepath.Join(m.Dir, routeFile(i, route.file))))
+			}
 		}
 	}
 	for i, edited := range s.pods {
@@ -193,7 +199,7 @@ func (r *editsRun) deliver(dir string) (err error) {
 	m := r.world.Manifests
 	var files []string
 	for i := range editedRoutes {
-		files = append(files, routeFile(i))
+		files = append(files, routeFile(i, 0), routeFile(i, 1))
 	}
 	for _, pod := range editedPods {
 		files = append(files, filepath.Base(m.Path("Pod", "default", pod.Name)))
@@ -212,7 +218,7 @@ func (r *editsRun) deliver(dir string) (err error) {
 	return err
 }
 
-// edit returns when all programs have the edit in their directories.
+// edit returns when all programs have the edit in their directories, and no replaced destination is left.
 func (r *editsRun) edit(ctx context.Context, e Edit) error {
 	reconcile.Pause(ctx, e.Pause)
 	if err := r.write(e.After); err != nil {
@@ -226,17 +232,22 @@ func (r *editsRun) edit(ctx context.Context, e Edit) error {
 			return r.deliver(dir)
 		})
 	}
-	return deliveries.Wait()
+	err := deliveries.Wait()
+	if e.Lingers {
+		reconcile.Pause(ctx, lingersFor)
+	}
+	return err
 }
 
-// dial begins a call. Kept ones have ports of their own, so that SNAT keeps them.
+// dial begins a call. Kept ones have ports of their own. Every second port is a NodePort, which SNAT must change, so that
+// call does not survive the loss of its entry on the holder.
 func (r *editsRun) dial(ctx context.Context, l line, h habit) *call {
 	c := &call{line: l, habit: h, began: time.Now()}
 	ctx, c.hangUp = context.WithCancel(ctx)
 	port := 0
 	if h != hangsUp {
 		r.port++
-		port = r.port
+		port = r.port + r.port%2*10000
 	}
 	r.clients.Go(func() {
 		defer c.hangUp()
@@ -250,7 +261,12 @@ func (r *editsRun) dial(ctx context.Context, l line, h habit) *call {
 func (r *editsRun) live(ctx context.Context, c Chapter) error {
 	began := time.Now()
 	setups := []Setup{r.setup}
-	var opened []*call
+	var opened, older []*call
+	for _, call := range slices.Concat(r.kept...) {
+		if s := call.state(); s.err == nil && slices.Equal(s.sources, []netip.Addr{call.wantedVIP(r.setup)}) {
+			older = append(older, call)
+		}
+	}
 	for _, l := range r.lines {
 		opened = append(opened, r.dial(ctx, l, keepsAsking))
 		if l.protocol == "TCP" {
@@ -288,8 +304,8 @@ func (r *editsRun) live(ctx context.Context, c Chapter) error {
 	})
 	errs := []error{err}
 	mayPause := noticeablePause + r.witness.Within(began, time.Now())
-	if c.MayPause {
-		mayPause = time.Since(began)
+	for _, call := range older { // their pauses may belong to earlier edits
+		errs = append(errs, r.judge(call, setups, time.Since(call.began)))
 	}
 	failed := 0
 	for _, call := range slices.Concat(opened, connects) {
