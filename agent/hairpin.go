@@ -4,45 +4,43 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
-// forgetHairpins removes the conntrack entries of pods' calls to a VIP that the view has ended, as a gateway does for
-// other callers.
-func (a *Agent) forgetHairpins(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
-	before := a.hairpins
-	now := cluster.WithFormerVIPs(before, a.hairpinsOf(snap, pods, plan))
+// hairpins are the calls of this node's pods to a VIP, which the node DNATs itself.
+type hairpins struct {
+	node      string
+	podRanges []netip.Prefix
+	markOf    ctmark.Reader
+	allowed   []cluster.PlannedCallback // by the last view
+}
+
+// follow removes the conntrack entries of the calls that the view has ended, as a gateway does for other callers.
+func (h *hairpins) follow(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) error {
+	before := h.allowed
+	now := cluster.WithFormerVIPs(before, h.of(snap, pods, plan))
 	sameEndpoints := func(a, b cluster.PlannedCallback) bool {
 		return a.Protocol != cluster.UDP || slices.Equal(a.Pods, b.Pods)
 	}
 	if !cluster.SameConsent(before, now) || !slices.EqualFunc(before, now, sameEndpoints) {
-		if _, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool { return a.ctMarks.Intact(e) == 0 && hairpinEnded(before, now, e) }); err != nil {
+		if _, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool { return h.markOf(e) == 0 && hairpinEnded(before, now, e) }); err != nil {
 			return err
 		}
 	}
-	a.hairpins = now
+	h.allowed = now
 	return nil
 }
 
-func (a *Agent) hairpinsOf(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) (all []cluster.PlannedCallback) {
+func (h *hairpins) of(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) (all []cluster.PlannedCallback) {
 	for _, v6 := range []bool{false, true} {
 		if family := plan.Of(v6); len(family.Callbacks) > 0 {
-			hold, _ := cluster.NewHold(snap, a.cfg.NodeName, v6, pods, a.cfg.PodRanges)
-			all = append(all, family.Hairpin(snap, a.cfg.NodeName, hold).Callbacks...)
+			hold, _ := cluster.NewHold(snap, h.node, v6, pods, h.podRanges)
+			all = append(all, family.Hairpin(snap, h.node, hold).Callbacks...)
 		}
 	}
 	return all
-}
-
-// savedHairpins returns the calls that an earlier run allowed. Their Services may have gone while the agent was down.
-func (a *Agent) savedHairpins(saved cluster.Snapshot) []cluster.PlannedCallback {
-	if len(saved.Services) == 0 {
-		return nil
-	}
-	local := a.local(saved)
-	plan, _ := cluster.Build(local, nil)
-	return a.hairpinsOf(saved, local.Pods, plan)
 }
 
 // hairpinEnded reports whether an entry is a pod's call to a VIP that is no longer allowed, or a UDP flow whose endpoint

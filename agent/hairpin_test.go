@@ -12,9 +12,10 @@ import (
 func TestHairpinFlowsEndWithTheirEndpointAndTheirService(t *testing.T) {
 	vip, caller, endpoint := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("10.244.1.10"), netip.MustParseAddrPort("10.244.1.11:8514")
 	pods := netip.MustParsePrefix("10.244.1.0/24")
-	a := &Agent{cfg: Config{NodeName: "n1"}}
+	cfg := Config{NodeName: "n1"}
+	h := hairpins{node: cfg.NodeName}
 	callbacks := func(protocol cluster.Protocol, endpoints ...netip.AddrPort) []cluster.PlannedCallback {
-		return a.savedHairpins(cluster.Snapshot{
+		snap := cluster.Snapshot{
 			Routes: []cluster.Route{{
 				Name: "logs", VIPs: []netip.Addr{vip},
 				Callbacks: []cluster.Callback{{From: []netip.Prefix{pods}, Ports: []cluster.Port{{Protocol: protocol, First: 514, Last: 514}}}},
@@ -22,7 +23,9 @@ func TestHairpinFlowsEndWithTheirEndpointAndTheirService(t *testing.T) {
 			Namespaces: []cluster.Namespace{{Name: "shop"}},
 			Nodes:      []cluster.Node{{Name: "n1", PodCIDRs: []netip.Prefix{pods}}},
 			Services:   []cluster.Service{{Namespace: "shop", Name: "syslog", Annotation: "logs", Ports: []cluster.ServicePort{{Protocol: protocol, Port: 514, Pods: endpoints}}}},
-		})
+		}
+		plan, _ := cluster.Build(cfg.local(snap), nil)
+		return h.of(snap, nil, plan)
 	}
 	for _, protocol := range []cluster.Protocol{cluster.TCP, cluster.UDP} {
 		saved := callbacks(protocol, endpoint)

@@ -9,14 +9,6 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
-// savedPlan returns this node's part of the previous agent's view, and its plan.
-func (a *Agent) savedPlan() (cluster.Snapshot, cluster.Plan) {
-	saved, _ := a.view.Saved()
-	local := a.local(saved)
-	plan, _ := cluster.Build(local, nil)
-	return local, plan
-}
-
 // neededVIPs returns the VIPs that need a way from this node. Its first call reads the ways that the kernel has.
 func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 	if a.former == nil {
@@ -24,9 +16,8 @@ func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 		if err != nil {
 			return nil, err
 		}
-		_, saved := a.savedPlan()
 		a.marks = marks
-		a.former = sweep.NewFormerVIPs(saved, reserved)
+		a.former = sweep.NewFormerVIPs(a.saved.Plan, reserved)
 	}
 	return a.former.Needed(plan, a.marks)
 }
@@ -41,10 +32,10 @@ func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
 		return ranges
 	}}
 	if !a.ctMarks.Begun() {
-		saved, plan := a.savedPlan()
-		if err := a.ctMarks.Inherit(ctmark.View{Snapshot: saved, Plan: plan}, view, run.ways, inherited); err != nil {
+		if err := a.ctMarks.Inherit(a.saved, view, run.ways, inherited); err != nil {
 			a.log.Warn("cannot find the connections of formerly selected pods, so the ct marks of all pods count", "error", err)
 		}
+		a.saved = ctmark.View{}
 	}
 	a.ctMarks.Follow(view, run.ways)
 }
