@@ -23,13 +23,12 @@ func (a *Agent) describeContainers(s *host.Status, plan cluster.Plan) {
 func handWritten(p cluster.PlannedPod) bool { return p.UID == "" || p.Subnet.IsValid() }
 
 // traceContainer returns what keeps the replies from the container with the address.
-func (a *Agent) traceContainer(addr netip.Addr) []cluster.Problem {
-	pods := a.currentPlan().Pods
+func traceContainer(pods []cluster.PlannedPod, addr netip.Addr, device string) []cluster.Problem {
 	i := slices.IndexFunc(pods, func(p cluster.PlannedPod) bool { return p.Addr == addr && handWritten(p) })
 	if i < 0 {
 		return nil
 	}
-	return shieldedContainers(pods[i:i+1], a.cfg.Tunnel.Device)
+	return shieldedContainers(pods[i:i+1], device)
 }
 
 // shieldedContainers reports Docker's rule against direct routing. It drops at prerouting, where nothing is counted.

@@ -15,10 +15,7 @@ func (a *Agent) removeLeftovers(ctx context.Context) {
 	remover := leftovers.Remover{Host: a.host, Fence: a.fence, Routes: a.tunnel, Tunnel: a.cfg.Tunnel, Log: a.log}
 	var logged string
 	reconcile.Every(ctx, leftoversEvery, func(ctx context.Context) {
-		a.mu.Lock()
-		want := a.wanted
-		a.mu.Unlock()
-		if want == nil {
+		if !a.wanted.Load().planned {
 			return // the gateway's rules may be the only ones that guard the tunnel
 		}
 		if err := remover.Check(ctx, time.Now()); err != nil && err.Error() != logged {

@@ -6,7 +6,6 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -27,11 +26,8 @@ func (a *Agent) listParts() []part {
 	return []part{
 		a.viewPart(),
 		a.kernelPart(),
-		{Tasks: []host.Task{{Name: "unknown sources", Run: host.Infallible(a.watchStrangers)}}, Problems: sources{
-			func() []cluster.Problem { return a.strangers.problems(a.cfg.NodeName) },
-		}},
-		a.outsidePart(),
-		a.pathPart(),
+		a.strangersPart(),
+		{Tasks: []host.Task{{Name: "path probe", Run: host.Infallible(a.paths.run)}}, Describe: a.paths.describe},
 		a.processPart(),
 		{Tasks: []host.Task{{Name: "startup taint", Run: a.cfg.Taint.Run}}, Problems: sources{a.cfg.Taint.Problems}},
 		a.hostPart(),
@@ -83,17 +79,6 @@ func (a *Agent) kernelPart() part {
 			a.replyProblems,
 		},
 		Describe: func(s *host.Status, _ cluster.Plan) { s.Notes = append(s.Notes, a.filter.Notes()...) },
-	}
-}
-
-func (a *Agent) pathPart() part {
-	return part{
-		Tasks: []host.Task{{Name: "path probe", Run: a.probePaths}},
-		Describe: func(s *host.Status, _ cluster.Plan) {
-			paths, portless := a.probed.get()
-			s.Problems = append(s.Problems, doctor.Narrows(paths)...)
-			s.Notes = append(s.Notes, doctor.Notes(usesIPVS(), paths, portless)...)
-		},
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/steer"
 )
@@ -63,15 +64,31 @@ func (s *strangers) problems(node string) []cluster.Problem {
 	}}
 }
 
-// watchStrangers polls, because the kernel announces no change of a counter.
-func (a *Agent) watchStrangers(ctx context.Context) {
-	reconcile.Every(ctx, countStrangersEvery, func(ctx context.Context) {
+// strangersPart polls, because the kernel announces no change of a counter. It also reports a holder that this agent's list
+// of outside gateways lacks. The holder cannot know that itself.
+func (a *Agent) strangersPart() part {
+	var pods, gateways strangers
+	count := func(ctx context.Context) {
 		dropped, err := a.filter.Counters(ctx)
-		a.mu.Lock()
-		want := a.wanted
-		a.mu.Unlock()
-		if err == nil && want != nil { // Status reports the error
-			a.strangers.count(dropped[steer.Unknown].Packets, cluster.SortedAddrs(cluster.AddrsOf(want.view.Pods)))
+		if want := a.wanted.Load(); err == nil && want.planned { // Status reports the error
+			pods.count(dropped[steer.Unknown].Packets, cluster.SortedAddrs(cluster.AddrsOf(want.view.Pods)))
 		}
-	})
+		if err == nil && len(a.cfg.Outside) > 0 {
+			gateways.count(dropped[steer.UnknownGateway].Packets, nil)
+		}
+	}
+	problems := func() []cluster.Problem {
+		found := pods.problems(a.cfg.NodeName)
+		if gateways.lasting() {
+			found = append(found, cluster.Problem{
+				Object: cluster.KindNode.Named(a.cfg.NodeName), Field: "--outside-gateways", Reason: cluster.Misconfigured, Effect: cluster.Drop,
+				Message: "the node keeps dropping tunnel packets from an unlisted address (" + steer.Stranger + "): list each gateway's address, and allow no NAT between gateways and nodes",
+			})
+		}
+		return found
+	}
+	return part{
+		Tasks:    []host.Task{{Name: "unknown sources", Run: host.Infallible(func(ctx context.Context) { reconcile.Every(ctx, countStrangersEvery, count) })}},
+		Problems: sources{problems},
+	}
 }
