@@ -71,11 +71,12 @@ type Sweeper struct {
 	change   fate.Change
 	pods     []cluster.Pod         // that change.Owners was built from
 	ways     map[uint32]tunnel.Way // of the last sweep
-	connects []connects            // the oldest first
+	connects []batch               // unanswered TCP connections that are to be judged again, the oldest first
+	adopted  []batch               // connections that are to be prompted, the oldest first
 }
 
-// connects are unanswered TCP connections that are to be judged again.
-type connects struct {
+// batch has the connections that a later sweep takes up.
+type batch struct {
 	due    time.Time
 	tuples []conntrack.Tuple
 }
@@ -103,8 +104,8 @@ func (s *Sweeper) Sweep(v View) error {
 	if v.Damaged {
 		scope.Sources = append(scope.Sources, leaks.Selected(v.Plan)...)
 	}
-	judged := map[fate.Fate][]conntrack.Entry{}
-	var waiting []conntrack.Tuple
+	var resets []conntrack.Entry
+	var waiting, adopted []conntrack.Tuple
 	scope.Stale = func(e *conntrack.Entry) bool {
 		switch f := fate.Of(c, e); {
 		case f == fate.Keep:
@@ -112,8 +113,10 @@ func (s *Sweeper) Sweep(v View) error {
 			waiting = append(waiting, e.Original)
 		case f == fate.Delete:
 			return true
+		case f == fate.Prompt:
+			adopted = append(adopted, e.Original)
 		default:
-			judged[f] = append(judged[f], *e)
+			resets = append(resets, *e)
 		}
 		return false
 	}
@@ -122,16 +125,11 @@ func (s *Sweeper) Sweep(v View) error {
 			return err
 		}
 	}
-	if err := errors.Join(s.reset(judged[fate.Reset], v), s.endConnects(v)); err != nil {
+	if err := errors.Join(s.reset(resets, v), s.endConnects(v), s.restore()); err != nil {
 		return err
 	}
-	if len(waiting) > 0 {
-		s.connects = append(s.connects, connects{due: time.Now().Add(answerWithin), tuples: waiting})
-		time.AfterFunc(answerWithin, s.cfg.Reapply)
-	}
-	if adopted := judged[fate.Prompt]; len(adopted) > 0 {
-		go s.restore(adopted) // prompts are paced, and new pods wait for this apply
-	}
+	s.postpone(&s.connects, waiting, answerWithin)
+	s.postpone(&s.adopted, adopted, holderLag)
 	c.Routes.Swept()
 	if c.Former == nil || len(over) > 0 {
 		s.cfg.Marks.Forget(func(addr netip.Addr) bool { return c.Owners.Ended(c.Former, addr) }, c.Owners, v.Plan)
@@ -140,6 +138,13 @@ func (s *Sweeper) Sweep(v View) error {
 	c.Former = cluster.Owners{}
 	s.ways = c.Ways
 	return nil
+}
+
+func (s *Sweeper) postpone(queue *[]batch, tuples []conntrack.Tuple, wait time.Duration) {
+	if len(tuples) > 0 {
+		*queue = append(*queue, batch{due: time.Now().Add(wait), tuples: tuples})
+		time.AfterFunc(wait, s.cfg.Reapply)
+	}
 }
 
 // follow adds the next view to the change.
@@ -208,8 +213,26 @@ func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 	return End(marks.Layout, entries, func(e *conntrack.Entry) bool { return e.Original.Src.Is4() || v.IPv6 }, s.cfg.Log)
 }
 
-func (s *Sweeper) restore(adopted []conntrack.Entry) {
-	if err := s.cfg.Prompt(context.Background(), adopted); err != nil {
-		s.cfg.Log.Warn("cannot recover idle connections of a replaced route", "error", err)
+// holderLag is how long after this node a holder may get a route. It would refuse the answer to an earlier prompt, and a
+// connection has too few prompts to spare one.
+const holderLag = 3 * time.Second
+
+// restore prompts the adopted connections whose time has come.
+func (s *Sweeper) restore() error {
+	for ; len(s.adopted) > 0 && !time.Now().Before(s.adopted[0].due); s.adopted = s.adopted[1:] {
+		var open []conntrack.Entry
+		if err := conntrack.LookUp(s.adopted[0].tuples, func(e *conntrack.Entry) {
+			if e.Promptable() {
+				open = append(open, *e)
+			}
+		}); err != nil {
+			return err
+		}
+		go func() { // prompts are paced, and new pods wait for this apply
+			if err := s.cfg.Prompt(context.Background(), open); err != nil {
+				s.cfg.Log.Warn("cannot recover idle connections of a replaced route", "error", err)
+			}
+		}()
 	}
+	return nil
 }
