@@ -117,7 +117,7 @@ linters:
     generated: lax
     presets: [std-error-handling]
     rules:
-      - path-except: (^|/)(allowlist|cluster|inspect|report|election|vip|snat|steer|netfilter|tunnel|flows|trace|doctor|audit|names|proxy)/[^/]+\.go$
+      - path-except: (^|/)(allowlist|cluster|inspect|report|election|vip|snat|steer|netfilter|tunnel|flows|trace|doctor|audit|names|proxy|fate)/[^/]+\.go$
         text: pure packages
         linters: [forbidigo]
       # The shared watchers, and the code that needs the content of each event.
