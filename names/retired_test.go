@@ -22,6 +22,10 @@ func TestRetiredNamesAreBoundedInTimeAndNumber(t *testing.T) {
 	if _, oldest := retired["0.example"]; oldest || len(retired) != fit {
 		t.Errorf("%d names are remembered, want the newest %d", len(retired), fit)
 	}
+	inUse := map[netip.Addr]*Book{{}: {Names: map[string]*Name{"1.example": {}}}}
+	if _, still := retired.Next(nil, inUse, began, true)["1.example"]; still {
+		t.Error("a name that a route has again counts against the limit")
+	}
 	for _, c := range []struct {
 		after  time.Duration
 		admits bool

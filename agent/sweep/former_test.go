@@ -13,6 +13,13 @@ import (
 	"github.com/sallyport/sallyport/internal/netns"
 )
 
+func TestAVIPOfThePreviousAgentKeepsItsWay(t *testing.T) {
+	f := NewFormerVIPs(cluster.Plan{}, []netip.Addr{oldVIP})
+	if f.follow(cluster.Plan{}); f.had[oldVIP] == nil {
+		t.Error("the VIP is forgotten before its connections are counted")
+	}
+}
+
 // TestFormerVIPs goes through views, each given as ROUTE=VIP.
 func TestFormerVIPs(t *testing.T) {
 	for _, c := range []struct{ name, views, want string }{

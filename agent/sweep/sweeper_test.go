@@ -1,16 +1,20 @@
 package sweep
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/agent/fate"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/steer"
@@ -36,6 +40,13 @@ func established(e *conntrack.Entry) {
 }
 
 func throughService(e *conntrack.Entry) { e.Original.Dst = netip.MustParseAddr("10.96.0.5") }
+
+func to(addr string) func(*conntrack.Entry) {
+	return func(e *conntrack.Entry) {
+		e.Original.Dst = netip.MustParseAddr(addr)
+		e.Reply = e.Original.Inverse()
+	}
+}
 
 // open creates the entry of a connect that has had no answer.
 func open(t *testing.T, port uint16, mark uint32, changes ...func(*conntrack.Entry)) conntrack.Entry {
@@ -88,12 +99,6 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
 		must(t, s.Sweep(View{Pods: snap.Pods, Plan: plan, Ways: ways}))
 	}
-	to := func(addr string) func(*conntrack.Entry) {
-		return func(e *conntrack.Entry) {
-			e.Original.Dst = netip.MustParseAddr(addr)
-			e.Reply = e.Original.Inverse()
-		}
-	}
 	apply(oldVIP, "203.0.113.0/25")
 	connects := []struct {
 		name     string
@@ -123,6 +128,58 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 		if got := stateOf(t, c.entry); got != c.want {
 			t.Errorf("%s: the connect meets %s, want %s", c.name, got, c.want)
 		}
+	}
+}
+
+func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
+	netns.Test(t)
+	mark := testedMarks.Value(1)
+	ways := []tunnel.Way{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
+	marks := &ctmark.Marks{Layout: testedMarks}
+	prompted := make(chan []conntrack.Entry, 1)
+	s := New(Config{
+		Marks: marks, Reapply: func() {}, Log: slog.New(slog.DiscardHandler),
+		Prompt: func(_ context.Context, open []conntrack.Entry) error {
+			prompted <- open
+			return nil
+		},
+		Dump: func(scope Scope) error {
+			_, err := conntrack.Filter{}.Forget(func(e *conntrack.Entry) bool {
+				return (scope.Everything || slices.Contains(scope.Sources, e.Original.Src)) && scope.Stale(e)
+			})
+			return err
+		},
+	}, cluster.Plan{})
+	view := func(route, cidr, uid string) View {
+		snap := cluster.Snapshot{
+			Routes: []cluster.Route{{Name: route, VIPs: []netip.Addr{oldVIP}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(cidr)}}}},
+			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: uid, Addrs: []netip.Addr{pod}, Annotation: route, Annotated: true}},
+		}
+		plan, _ := cluster.Build(snap, nil)
+		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
+		return View{Pods: snap.Pods, Plan: plan, Ways: ways}
+	}
+	before, after := view("a", "203.0.113.0/24", "1"), view("b", "203.0.113.0/25", "1")
+	must(t, s.Sweep(before))
+	adopted := open(t, 1, mark, established)
+	orphan := open(t, 2, mark, established, to("203.0.113.200"))
+	s.change.Routes.Follow(after.Plan, time.Now().Add(-fate.DeletionGrace))
+	s.change.Before = after.Plan // as after the sweep at the start of the grace
+	must(t, s.Sweep(after))
+	if got := stateOf(t, orphan); got != "a reset" {
+		t.Errorf("the connection without a route meets %s", got)
+	}
+	if len(s.adopted) != 1 {
+		t.Fatalf("%d rounds of prompts wait for the holder, want one", len(s.adopted))
+	}
+	s.adopted[0].due = time.Now()
+	must(t, s.Sweep(after))
+	if got := await.From(t, prompted); len(got) != 1 || got[0].Original != adopted.Original {
+		t.Errorf("the prompts go to %+v, want only %s", got, adopted.Original)
+	}
+	must(t, s.Sweep(view("b", "203.0.113.0/25", "2")))
+	if got := stateOf(t, adopted); got != "no entry" {
+		t.Errorf("the next pod with the address meets %s", got)
 	}
 }
 
