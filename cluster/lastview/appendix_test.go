@@ -2,6 +2,7 @@ package lastview
 
 import (
 	"bytes"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -41,5 +42,22 @@ func TestMisspeltKeysAreSavedWhereReleasesDoNotLook(t *testing.T) {
 	}
 	if with := body("sallyport.dev/route", "sallyport.dev/egress"); !bytes.HasPrefix(with, body("", "")) {
 		t.Errorf("misspelt keys change the part that releases read: %s", with)
+	}
+}
+
+func TestLabelsOfNodesAreSavedWhereReleasesDoNotLook(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "view")
+	body := func(labels map[string]string) []byte {
+		if err := Save(file, cluster.Snapshot{Nodes: []cluster.Node{{Name: "n1", Labels: labels}, {Name: "n2"}}}); err != nil {
+			t.Fatal(err)
+		}
+		if s, err := Restore(file); err != nil || !maps.Equal(s.Nodes[0].Labels, labels) || s.Nodes[1].Labels != nil {
+			t.Fatalf("the labels %v are restored as %+v: %v", labels, s.Nodes, err)
+		}
+		raw, _ := os.ReadFile(file)
+		return raw[bytes.IndexByte(raw, '\n'):]
+	}
+	if with := body(map[string]string{"egress": "pci"}); !bytes.HasPrefix(with, body(nil)) {
+		t.Errorf("labels change the part that releases read: %s", with)
 	}
 }

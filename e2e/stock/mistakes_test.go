@@ -87,6 +87,12 @@ var helmMistakes = []mistake{
 		correct: func(u *user) { u.edit("192.0.3.1", "192.0.2.1") },
 	},
 	{
+		name:    "a typo in node=",
+		make:    func(u *user) { u.edit("192.0.2.13", "192.0.2.13,node=egress-gateway=yes") },
+		named:   []string{"is not ready", "runs on a node that matches egress-gateway=yes: correct node="},
+		correct: func(u *user) { u.edit("egress-gateway=yes", "egress-gateway=true") },
+	},
+	{
 		name:      "the control plane's address as a VIP",
 		make:      func(u *user) { u.edit("  vips:\n", "  vips:\n    - 192.0.2.1\n") },
 		named:     []string{"192.0.2.1 is an address of Node n1"},

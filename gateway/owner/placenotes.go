@@ -10,13 +10,10 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
-// Placement is the reason of a note about the nodes on which a VIP may be held.
-const Placement cluster.Reason = "Placement"
-
 // placementNotes reports a prefer= without effect, and a VIP that may lack node=.
 func (o *Owner) placementNotes() (notes []cluster.Problem) {
 	note := func(v vip.VIP, format string, args ...any) {
-		notes = append(notes, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: Placement, Message: fmt.Sprintf(format, args...)})
+		notes = append(notes, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: cluster.Placement, Message: fmt.Sprintf(format, args...)})
 	}
 	var gateways []netip.Addr
 	for _, m := range o.cfg.Gossip.Members() {
