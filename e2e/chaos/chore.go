@@ -42,8 +42,8 @@ var Chores = []*Chore{
 	{Name: "handovers", do: (*healthyRun).handOverAll},
 	{Name: "a failover", do: (*healthyRun).failOver},
 	{Name: "a rolling upgrade", rollout: true, do: (*healthyRun).upgrade},
-	// The lab's cloud knows only the first gateways.
-	{Name: "a change of voters", rollout: true, on: func(s Site) bool { return !s.isCloud() }, do: (*healthyRun).replaceVoter},
+	// The lab's cloud knows only the first gateways, and the worker is in no group.
+	{Name: "a change of voters", rollout: true, on: func(s Site) bool { return !s.isCloud() && !s.Groups }, do: (*healthyRun).replaceVoter},
 	{Name: "edits of other routes", do: (*healthyRun).editOtherRoute},
 }
 

@@ -55,7 +55,7 @@ var containedSteps = []containedStep{
 // runContained lives through the seed's mishap, and returns the first violation.
 func runContained(ctx context.Context, o Options) (err error) {
 	o.Timing = cmp.Or(o.Timing, "cloud")
-	r := &containedRun{Mishap: MishapOf(o.Seed), addrs: map[string][]netip.Addr{}, mends: map[int]func() error{}}
+	r := &containedRun{Mishap: o.Mishap(), addrs: map[string][]netip.Addr{}, mends: map[int]func() error{}}
 	if err := r.build(o); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func runContained(ctx context.Context, o Options) (err error) {
 		if err == nil {
 			err = r.unharmed(ctx)
 		}
-		if err := errors.Join(err, r.refused()); err != nil {
+		if err := errors.Join(err, r.refused(), r.world.trespassed()); err != nil {
 			return r.report(s, err)
 		}
 	}
@@ -84,9 +84,12 @@ func (r *containedRun) build(o Options) error {
 	if r.Flaw.tenantNet {
 		r.vipOfA = r.Family.of(lab.TenantVIP)
 	}
-	site := Site{Network: r.Network}
+	site := Site{Network: r.Network, Groups: o.Groups}
 	options := site.labOptions(o.Lab)
 	options.VIPs = append(r.addrsOf(vipOfB, true), r.vipOfA) // the partner counts leaks only in the families of these VIPs
+	if o.Groups {
+		options.VIPOptions = groupOptions(options.VIPs, false)
+	}
 	options.IPv4Only = r.Base == 4
 	options.IPv6Only = r.Base == 6
 	options.IPv6First = r.Base == 6
@@ -111,7 +114,7 @@ func (r *containedRun) build(o Options) error {
 }
 
 func (r *containedRun) start(ctx context.Context) (err error) {
-	if err := r.populate(); err != nil {
+	if err := errors.Join(r.populate(), r.world.labelGateways()); err != nil {
 		return err
 	}
 	if r.Flaw.wrong != nil {
@@ -122,7 +125,7 @@ func (r *containedRun) start(ctx context.Context) (err error) {
 	if r.Early {
 		err = r.strike(ctx, r.Flaw.nodes...)
 	}
-	for _, j := range allNodes {
+	for _, j := range r.world.ClusterNodes() {
 		err = errors.Join(err, r.startNode(j))
 	}
 	if err != nil {
@@ -260,14 +263,14 @@ func (r *containedRun) correct(ctx context.Context) error {
 		return err
 	}
 	if r.Flaw.flag != nil {
-		for _, j := range allNodes {
+		for _, j := range w.ClusterNodes() {
 			err = errors.Join(err, w.end(lab.Agent, j), r.startProgram(lab.Agent, j))
 		}
-		for _, j := range slices.Backward(gatewayNodes) {
+		for _, j := range slices.Backward(w.Options.GatewayNodes) {
 			if err := errors.Join(err, w.end(lab.Gateway, j), r.startProgram(lab.Gateway, j), w.await(ctx, backWithin, r.ready(ctx, lab.Gateway, j))); err != nil {
 				return fmt.Errorf("the rollout stops at n%d: %w", j, err)
 			}
 		}
 	}
-	return w.await(ctx, backWithin, r.allReady(ctx))
+	return w.await(ctx, backWithin, r.allReady(ctx), w.placed(ctx), w.separate)
 }

@@ -17,11 +17,18 @@ type Day struct {
 	Chores   []*Chore
 }
 
+// firstGroupedDay is the first seed that may draw groups. The earlier ones also run with outside gateways and old releases.
+const firstGroupedDay = 20
+
 // DayOf draws a day. Names replace the oddities that the seed draws, and "all" names all that fit the site.
 func DayOf(seed uint64, names ...string) (Day, error) {
 	r := rand.New(rand.NewPCG(seed, 4))
 	d := Day{Site: SiteOf(seed), Timing: "cloud"}
 	d.Site.Retimed = false
+	if seed >= firstGroupedDay && d.Site.usesARP() {
+		d.Site.Groups, d.Site.EvenPair, d.Site.Prefers = r.IntN(3) > 0, r.IntN(2) == 0, r.IntN(3) > 0
+		d.Site.Prefers = d.Site.Prefers && d.Site.Groups
+	}
 	d.Site.OnLink = r.IntN(2) == 0 && d.Site.Blocks && d.Site.usesARP()
 	d.Site.FairShares = r.IntN(3) > 0
 	if r.IntN(2) == 0 && !d.Site.isCloud() {

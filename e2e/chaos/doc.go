@@ -8,6 +8,17 @@
 // seconds must not be Ready, and a route whose traffic flows must become Ready again. A story seldom leaves no healthy
 // gateway, so --outages gives each fault in turn to all gateways.
 //
+// # Groups
+//
+// `make chaos GROUPS=1`, also with LASTING=1 or CONTAINED=1, has five gateways. A label divides them into a trio and a pair,
+// and node= gives each VIP to one of these. Labels get lost, move and return, and both gateways of the pair fail.
+// A healthy site draws groups and prefer= from seed 20 on. A run also fails in these cases:
+//
+//   - A gateway takes a VIP that excludes it. Only the last holder may do that.
+//   - At rest, a gateway holds such a VIP, or has one of its conntrack entries.
+//   - The outage of one group harms the other.
+//   - On a healthy site, a VIP does not return to its preferred node.
+//
 // # Healthy sites
 //
 // `make chaos HEALTHY=1` checks in about a minute that Sallyport leaves a healthy system alone. The seed draws a

@@ -35,6 +35,16 @@ const (
 	ForgetfulNode Kind = "state directory lost"      //
 )
 
+// The faults of a run with groups.
+const (
+	LoseLabel  Kind = "label lost"
+	LoseLabels Kind = "label lost in the whole group"
+	SwapLabels Kind = "label swapped with a node of the other group" // for good
+	KillPair   Kind = "both gateways of the pair killed"
+)
+
+var groupKinds = []Kind{LoseLabel, LoseLabels, SwapLabels, KillPair}
+
 // Kinds of fault there are.
 var Kinds = []Kind{
 	PowerCut, SilentCut, CarrierCut, GossipCut, OneWay, Partition, Isolate, Loss, PauseGateway, KillGateway, EndGateway,
@@ -82,7 +92,7 @@ func (f Fault) String() string {
 
 // ofAll: it strikes no node in particular.
 func (f Fault) ofAll() bool {
-	return slices.Contains([]Kind{Isolate, KillGateways, KillAgents, Routes}, f.Kind)
+	return slices.Contains([]Kind{Isolate, KillGateways, KillAgents, Routes, LoseLabels, KillPair}, f.Kind)
 }
 
 // empties: a kernel loses its connections.
@@ -121,6 +131,8 @@ type Step struct {
 	Await bool
 	// Starved makes all nodes short of memory, from before the faults until they end. It excuses nothing.
 	Starved bool
+	// OfUDP makes the roles those of the second VIP, which is in the other group.
+	OfUDP bool
 }
 
 // Single fault, of which no established connection of a node that stays may know.
@@ -141,6 +153,9 @@ func (s Step) String() string {
 			text += " with"
 		}
 		text += " " + f.String()
+	}
+	if s.OfUDP {
+		text += ", of the VIP for UDP"
 	}
 	if s.Starved {
 		text += ", under memory pressure"

@@ -24,6 +24,8 @@ type Flaw struct {
 	ofFamily  bool // it concerns the whole family that is not the base
 	onlyIPv6  bool
 	tenantNet bool // A's VIP is on a network of its own
+	sparesA   bool // A works although status names the cause, unless the flaw is early
+	takesPair bool // the quorum cannot lose a further gateway
 
 	wrong func(*containedRun) (netip.Addr, error) // chooses the misused address
 	flag  []string                                // a wrong --vip, and the address that a route for it has
@@ -98,6 +100,16 @@ var Flaws = []*Flaw{
 		Name: "other software has a route in the VIP's table", on: func(m Mishap) bool { return !m.Early && m.Boots != workerNode },
 		cause: `belongs to other software`, nodes: []int{workerNode}, strike: replaceTunnelRoute,
 	},
+}
+
+// groupFlaws replace Flaws in a run with groups, where A's VIP belongs to the pair.
+var groupFlaws = []*Flaw{
+	{
+		Name: "both gateways of the group are down", on: func(m Mishap) bool { return usesARP(m) && !m.Early && m.Boots == workerNode },
+		takesPair: true, cause: `VIP.*no holder.*egress=pair`, nodes: pairNodes, strike: like(KillGateway),
+	},
+	{Name: "the group's label is lost on all nodes", on: usesARP, sparesA: true, cause: `matches egress=pair`, nodes: pairNodes, strike: like(LoseLabel)},
+	{Name: "a typo in node=", on: func(m Mishap) bool { return m.Network == ARP }, flag: []string{"VIP@eth0,node=egress=piar", "VIP"}, cause: `matches egress=piar`},
 }
 
 var (

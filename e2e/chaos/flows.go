@@ -3,8 +3,10 @@ package chaos
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -61,6 +63,18 @@ func (t *traffic) answered(nodes []int, turn int, since time.Time) error {
 		return err
 	}
 	return t.keptAnswered(since)
+}
+
+// pinnedAnswered is like answered, for the pinned pod of one VIP.
+func (t *traffic) pinnedAnswered(vip int, since time.Time) error {
+	for _, partner := range t.site.inFamilies(lab.PartnerAddr) {
+		if err := t.seenAs(pinned(vip), partner, t.site.egressIPs()[vip:vip+1]); err != nil {
+			return err
+		}
+	}
+	own := traffic{kept: maps.Clone(t.kept)}
+	maps.DeleteFunc(own.kept, func(key flowKey, _ keptFlow) bool { return !strings.Contains(key.name, pinned(vip)) })
+	return own.keptAnswered(since)
 }
 
 // keptAnswered returns an error for the first kept flow that has broken, or has no answer since the moment.

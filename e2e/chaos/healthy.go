@@ -50,6 +50,9 @@ func runHealthy(ctx context.Context, o Options) (err error) {
 	if r.day, err = DayOf(o.Seed, o.Oddities...); err != nil {
 		return err
 	}
+	if r.day.Site.Groups && (o.From != "" || len(o.Lab.Outside) > 0) {
+		return fmt.Errorf("the site of seed %d has groups: with --from or --outside, give a seed below %d", o.Seed, firstGroupedDay)
+	}
 	o.Timing = cmp.Or(o.Timing, r.day.Timing)
 	r.day.Timing = o.Timing
 	o.Lab.GatewayArgs = append(o.Lab.GatewayArgs, "--timing", o.Timing, fmt.Sprint("--fair-shares=", r.day.Site.FairShares))
@@ -77,7 +80,7 @@ func runHealthy(ctx context.Context, o Options) (err error) {
 		if err == nil {
 			err = r.settle(ctx)
 		}
-		if err := errors.Join(err, r.refused(), r.unmoved()); err != nil {
+		if err := errors.Join(err, r.refused(), r.unmoved(), r.world.trespassed()); err != nil {
 			return r.report(c, err)
 		}
 	}
@@ -98,10 +101,12 @@ var (
 
 func (r *healthyRun) start(ctx context.Context) error {
 	w := r.world
-	w.Options.Spread = 0 // so that only the operator asks for moves
-	r.setVoters(gatewayNodes, nil)
+	if !r.site.Prefers {
+		w.Options.Spread = 0 // so that only the operator asks for moves
+	}
+	r.setVoters(r.site.gateways(), nil)
 	r.addUsualPaths()
-	for j := 1; j <= workerNode; j++ {
+	for j := 1; j <= w.Options.Nodes; j++ {
 		// The programs recognise a reset by its much shorter timeout, so that shrinks too.
 		const set = "sysctl -w net.netfilter.nf_conntrack_tcp_timeout_max_retrans=%[1]d net.netfilter.nf_conntrack_tcp_timeout_unacknowledged=%[1]d net.netfilter.nf_conntrack_tcp_timeout_close=2"
 		if err := w.sh(lab.NodeName(j), fmt.Sprintf(set, shortTimeout/time.Second)); err != nil {
@@ -134,7 +139,7 @@ func (r *healthyRun) install(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return w.await(ctx, wholeWithin, r.allReady(ctx))
+	return w.await(ctx, wholeWithin, r.allReady(ctx), r.returned(ctx))
 }
 
 // flowing waits until the busy flows are answered.
@@ -147,6 +152,9 @@ func (r *healthyRun) flowing(ctx context.Context) error {
 func (r *healthyRun) settle(ctx context.Context) error {
 	if err := r.flowing(ctx); err != nil {
 		return errors.Join(err, r.quiet(ctx))
+	}
+	if err := r.world.await(ctx, wholeWithin, r.returned(ctx), r.world.separate); err != nil {
+		return err
 	}
 	for _, p := range r.paths {
 		if err := r.world.await(ctx, quietWithin, func() error { return r.leaveWaiting(p) }); err != nil {
@@ -163,7 +171,7 @@ func (r *healthyRun) settle(ctx context.Context) error {
 
 // rest leaves the site alone, and watches status. Then it asks doctor.
 func (r *healthyRun) rest(ctx context.Context, length time.Duration) error {
-	for j := 1; r.idle && j <= workerNode; j++ {
+	for j := 1; r.idle && j <= r.world.Options.Nodes; j++ {
 		r.traffic.hangUp(j)
 	}
 	tick := time.NewTicker(glanceEvery)

@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/inspect"
 )
 
 const (
@@ -35,7 +36,7 @@ type lastingRun struct {
 
 // runLasting tells the seed's story until the time is over, and returns the first violation.
 func runLasting(ctx context.Context, o Options) (err error) {
-	s, err := buildSite(o, SiteOf(o.Seed))
+	s, err := buildSite(o, o.Site())
 	if err != nil {
 		return err
 	}
@@ -93,6 +94,9 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 				return err
 			}
 		}
+		if r.present[j].relabels { // the turn may need this standby
+			r.awaitConnections(ctx, j)
+		}
 		delete(r.present, j)
 	}
 	if err := errors.Join(r.strike(ctx, t), r.operate(ctx, t)); err != nil {
@@ -125,16 +129,16 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 		}
 	}
 	if t.Operation == MendAll {
-		if err := r.world.await(ctx, wholeWithin, r.allReady(ctx), r.conditions.allReady, func() error { return r.world.content(ctx, r.site) }); err != nil {
+		if err := r.world.await(ctx, wholeWithin, r.allReady(ctx), r.world.placed(ctx), r.world.separate, r.conditions.allReady, func() error { return r.world.content(ctx, r.site) }); err != nil {
 			return fmt.Errorf("all is well, but: %w", err)
 		}
 	}
-	return errors.Join(r.conditions.err(), r.refused())
+	return errors.Join(r.conditions.err(), r.refused(), r.world.trespassed())
 }
 
 // judge waits until all flows are answered. Without a gateway that must carry them, the tools may admit an outage instead.
 func (r *lastingRun) judge(ctx context.Context, turn int, acted time.Time) error {
-	nodes := slices.DeleteFunc([]int{workerNode, 1, 2, 3}, func(j int) bool { return r.present[j] != nil && r.present[j].cutsPods })
+	nodes := slices.DeleteFunc(append([]int{workerNode}, r.site.gateways()...), func(j int) bool { return r.present[j] != nil && r.present[j].cutsPods })
 	mustFlow := r.present.mustFlow(r.site)
 	since := time.Now()
 	var outage error
@@ -158,7 +162,15 @@ func (r *lastingRun) judge(ctx context.Context, turn int, acted time.Time) error
 		return nil
 	}
 	r.say("  the tools report the outage %.1f s after it: %v", time.Since(acted).Seconds(), outage)
-	for j := 1; j <= workerNode; j++ { // TCP's backoff would outlast the next bound
+	for i, vip := range r.site.vips() {
+		if r.present.mustCarry(r.site, vip) {
+			since := time.Now()
+			if err := r.world.await(ctx, backWithin, func() error { return r.traffic.pinnedAnswered(i, since) }); err != nil {
+				return fmt.Errorf("the outage of one group harms the other: %w", err)
+			}
+		}
+	}
+	for j := 1; j <= r.world.Options.Nodes; j++ { // TCP's backoff would outlast the next bound
 		r.traffic.hangUp(j)
 	}
 	if r.Conditions {
@@ -244,9 +256,26 @@ func (r *lastingRun) awaitReturn(ctx context.Context, j int) error {
 	return err
 }
 
-// rollOut restarts the gateways one after the other, as their readiness allows.
+// awaitConnections gives node j's gateway the time to fetch its group's connections. Other troubles may keep it from that.
+func (r *lastingRun) awaitConnections(ctx context.Context, j int) {
+	w := r.world
+	for _, vip := range w.Options.VIPs {
+		if !slices.Contains(w.gatewaysOf(vip), j) {
+			continue
+		}
+		_ = w.await(ctx, unreadyFor, func() error {
+			holder, v, err := w.holder(ctx, vip)
+			if err == nil && holder != j && !slices.ContainsFunc(v.Replication.Standbys, func(s inspect.Standby) bool { return s.InStep && s.Name == lab.NodeName(j) }) {
+				err = errors.New("not in sync")
+			}
+			return err
+		})
+	}
+}
+
+// rollOut restarts the gateways from the last to the first, as their readiness allows.
 func (r *lastingRun) rollOut(ctx context.Context) error {
-	for j := rolloutStart; j >= 1; j-- {
+	for _, j := range slices.Backward(r.site.gateways()) {
 		if err := errors.Join(r.world.restartGateway(j), r.world.await(ctx, wholeWithin, r.ready(ctx, lab.Gateway, j))); err != nil {
 			return fmt.Errorf("the rollout stops at n%d: %w", j, err)
 		}

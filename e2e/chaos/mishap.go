@@ -43,12 +43,22 @@ type Mishap struct {
 }
 
 // MishapOf draws a mishap. Consecutive seeds have all flaws in turn, and then again in the other family. The rest is drawn until it fits the flaw.
-func MishapOf(seed uint64) Mishap {
+func MishapOf(seed uint64) Mishap { return mishapOf(seed, Flaws) }
+
+// Mishap returns the mishap of a contained run.
+func (p Plan) Mishap() Mishap {
+	if p.Groups {
+		return mishapOf(p.Seed, groupFlaws)
+	}
+	return MishapOf(p.Seed)
+}
+
+func mishapOf(seed uint64, flaws []*Flaw) Mishap {
 	r := rand.New(rand.NewPCG(seed, 103))
 	oneIn := func(n int) bool { return r.IntN(n) == 0 }
 	version := func(six bool) ipVersion { return map[bool]ipVersion{false: 4, true: 6}[six] }
-	round, row := seed/uint64(len(Flaws)), seed%uint64(len(Flaws))
-	f := Flaws[row]
+	round, row := seed/uint64(len(flaws)), seed%uint64(len(flaws))
+	f := flaws[row]
 	for {
 		m := Mishap{
 			Flaw: f, Network: []Network{ARP, TwoNetworks, Routed}[r.IntN(3)],

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/netip"
 	"os"
 	"slices"
@@ -20,6 +21,8 @@ type loss struct {
 	Time   time.Time
 	VIP    netip.Addr
 	From   string
+	To     string
+	Term   uint64
 	Reason string
 }
 
@@ -42,18 +45,30 @@ func (r *healthyRun) ask(j int, vips []netip.Addr, command func() error) error {
 	return err
 }
 
-// lossesIn returns a gateway's own losses from its log.
-func lossesIn(log []byte, name string) (losses []loss) {
+func isLossOf(l loss, name string) bool { return l.From == name }
+
+// changesIn returns the wanted changes of holder from the log of one gateway.
+func changesIn(log []byte, name string, wanted func(loss, string) bool) (losses []loss) {
 	for line := range bytes.Lines(log) {
 		var l loss
-		if bytes.Contains(line, []byte(`"holder changed"`)) && json.Unmarshal(line, &l) == nil && l.From == name {
+		if bytes.Contains(line, []byte(`"holder changed"`)) && json.Unmarshal(line, &l) == nil && wanted(l, name) {
 			losses = append(losses, l)
 		}
 	}
 	return losses
 }
 
-func (w *world) losses() (all []loss, _ error) {
+func (w *world) losses() ([]loss, error) { return w.changes(isLossOf) }
+
+// gains returns the starts of all tenures, the oldest first.
+func (w *world) gains() ([]loss, error) {
+	gains, err := w.changes(func(l loss, name string) bool { return l.To == name })
+	slices.SortFunc(gains, func(a, b loss) int { return a.Time.Compare(b.Time) })
+	return gains, err
+}
+
+// changes returns the wanted changes of holder from each gateway's log.
+func (w *world) changes(wanted func(l loss, gateway string) bool) (all []loss, _ error) {
 	for j := 1; j <= w.Options.Nodes; j++ {
 		p, err := w.Program(lab.Gateway, j)
 		if err != nil { // the node has never had a gateway
@@ -63,7 +78,7 @@ func (w *world) losses() (all []loss, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, lossesIn(log, lab.NodeName(j))...)
+		all = append(all, changesIn(log, lab.NodeName(j), wanted)...)
 	}
 	return all, nil
 }
@@ -71,9 +86,11 @@ func (w *world) losses() (all []loss, _ error) {
 // unmoved returns an error for each loss that nobody asked for. A witnessed stall excuses only a lease that ran out.
 func (r *healthyRun) unmoved() error {
 	losses, err := r.world.losses()
+	gains, unread := r.world.gains()
+	err = errors.Join(err, unread)
 	r.excused = 0
 	for _, l := range losses {
-		if slices.ContainsFunc(r.asked, func(q request) bool { return q.covers(l) }) {
+		if slices.ContainsFunc(r.asked, func(q request) bool { return q.covers(l) }) || r.isReturn(l, gains) {
 			continue
 		}
 		if stall, enough := r.stallBefore(l); enough {
@@ -83,6 +100,27 @@ func (r *healthyRun) unmoved() error {
 		}
 	}
 	return err
+}
+
+// isReturn reports whether the loss is a handover to the VIP's preferred node.
+func (r *healthyRun) isReturn(l loss, gains []loss) bool {
+	next := slices.IndexFunc(gains, func(g loss) bool { return g.VIP == l.VIP && g.Term > l.Term })
+	return r.site.Prefers && l.Reason == "handed over" && next >= 0 && gains[next].To == lab.NodeName(r.site.preferred(l.VIP))
+}
+
+// returned is the condition that each VIP is on its preferred node.
+func (r *healthyRun) returned(ctx context.Context) func() error {
+	return func() error {
+		if !r.site.Prefers {
+			return nil
+		}
+		for _, vip := range r.world.Options.VIPs {
+			if j, _, err := r.world.holder(ctx, vip); j != r.site.preferred(vip) {
+				return errors.Join(err, fmt.Errorf("%s is not on its preferred node", vip))
+			}
+		}
+		return nil
+	}
 }
 
 // stallBefore returns how long the machine stood still just before a loss, and whether that explains the loss.

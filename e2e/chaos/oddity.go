@@ -123,7 +123,7 @@ func onHost(host, script string) action {
 
 func onNodes(script string) action {
 	return func(r *healthyRun, ctx context.Context) (err error) {
-		for j := 1; j <= workerNode; j++ {
+		for j := 1; j <= r.world.Options.Nodes; j++ {
 			err = errors.Join(err, onHost(lab.NodeName(j), script)(r, ctx))
 		}
 		return err

@@ -18,7 +18,7 @@ func (d Day) expects(report string) bool {
 
 // quiet returns an error if status has a problem that no oddity names.
 func (r *healthyRun) quiet(ctx context.Context) error {
-	if running, want := len(r.world.running()), len(gatewayNodes)+len(r.world.ClusterNodes()); running != want {
+	if running, want := len(r.world.running()), len(r.site.gateways())+len(r.world.ClusterNodes()); running != want {
 		return fmt.Errorf("%d of %d programs run", running, want)
 	}
 	problems, err := r.world.problems(ctx)

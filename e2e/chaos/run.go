@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -72,7 +74,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	o.Lab.Starvable = o.MemoryPressure
 	o.Lab.LockMemory = o.MemoryPressure
 	began := time.Now()
-	w, err := build(ctx, o.Lab)
+	w, err := build(ctx, o.Lab, o.Plan)
 	if err != nil {
 		return err
 	}
@@ -137,6 +139,7 @@ func (r *run) say(format string, args ...any) {
 func (r *run) step(ctx context.Context, s Step) error {
 	w := r.world
 	r.now, r.booted = s, nil
+	w.focus = map[bool]netip.Addr{false: tcpVIP, true: udpVIP}[s.OfUDP]
 	relieve, err := w.starve(ctx, s)
 	if err != nil {
 		return err
@@ -161,13 +164,9 @@ func (r *run) step(ctx context.Context, s Step) error {
 	if err := w.avoid(s.Faults, at); err != nil {
 		return err
 	}
-	if reach := s.Reach(); s.Await && len(reach) > 0 {
-		var nodes []int
-		for _, role := range reach {
-			nodes = append(nodes, at[role])
-		}
-		if err := w.await(ctx, backWithin, w.flows(r.kept, nodes...)); err != nil {
-			return fmt.Errorf("a quorum is whole, but traffic is not back while the fault lasts: %w", err)
+	if s.Await && len(s.Reach()) > 0 {
+		if err := r.awaitTraffic(ctx, at); err != nil {
+			return err
 		}
 		r.say("  traffic back %.1f s after it", time.Since(struck).Seconds())
 	}
@@ -178,6 +177,11 @@ func (r *run) step(ctx context.Context, s Step) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(s.Hold): // how long it lasts is the fault
+	}
+	if s.Single() && slices.Contains(groupKinds, s.Faults[0].Kind) { // their harm would come late
+		if err := r.awaitTraffic(ctx, at); err != nil {
+			return err
+		}
 	}
 	for _, mend := range mends {
 		if err := mend(); err != nil {
@@ -195,6 +199,22 @@ func (r *run) step(ctx context.Context, s Step) error {
 	return errors.Join(w.avoid(nil, at), r.check())
 }
 
+// awaitTraffic waits for the traffic of the nodes that the step's only fault leaves in reach.
+func (r *run) awaitTraffic(ctx context.Context, at map[Role]int) error {
+	w := r.world
+	nodes := slices.DeleteFunc(slices.Clone(w.Options.GatewayNodes), func(j int) bool {
+		return slices.ContainsFunc(Roles, func(role Role) bool { return at[role] == j && !slices.Contains(r.now.Reach(), role) })
+	})
+	conditions := []func() error{w.flows(r.kept, nodes...)}
+	if r.now.Await && r.now.Faults[0].Kind == LoseLabel {
+		conditions = slices.Insert(conditions, 0, w.placed(ctx), w.separate)
+	}
+	if err := w.await(ctx, backWithin, conditions...); err != nil {
+		return fmt.Errorf("a quorum is whole, but traffic is not back while the fault lasts: %w", err)
+	}
+	return nil
+}
+
 // report writes what is to be seen of a violation.
 func (r *run) report(s fmt.Stringer, err error) error {
 	if errors.Is(err, context.Canceled) {
@@ -209,6 +229,9 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	}
 	if r.Edits {
 		mode = fmt.Sprintf(" EDITS=1 LAST=%d", r.Last)
+	}
+	if r.Groups {
+		mode += " GROUPS=1"
 	}
 	if len(r.Lab.Outside) > 0 || r.MemoryPressure || r.SecondRouter || r.Conditions || r.Outages {
 		mode += ", with the same --outside, --memory-pressure, --second-router, --conditions or --outages added to the command that it prints"

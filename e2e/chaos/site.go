@@ -37,8 +37,13 @@ type Site struct {
 	// Limits gives the first pinned route limits that it never reaches, and adds the pod capped.
 	Limits bool
 
+	// Groups adds the gateways of pairNodes, and gives them the odd VIPs, or with EvenPair the even ones. It needs ARP.
+	Groups, EvenPair bool
+
 	// Only a healthy run draws the following.
 
+	// Prefers gives each group a preferred node.
+	Prefers bool
 	// OnLink puts the block into the nodes' subnet, without a route.
 	OnLink bool
 	// FairShares adds the pod tenant in a second namespace, without which no share applies.
@@ -56,6 +61,7 @@ const (
 
 var (
 	gatewayNodes = []int{1, 2, 3}
+	pairNodes    = []int{5, 6}
 	siteVIPs     = pingPool[:3]
 	onLinkBlock  = netip.MustParsePrefix("192.0.2.128/27")
 )
@@ -78,11 +84,22 @@ func SiteOf(seed uint64) Site {
 	return s
 }
 
+// Site returns the site of a lasting run.
+func (p Plan) Site() Site {
+	s := SiteOf(p.Seed)
+	if p.Groups {
+		s.Network = networks[p.Seed%2]
+		s.Groups, s.EvenPair = true, p.evenPair()
+	}
+	return s
+}
+
 func (s Site) String() string {
 	text := string(s.Network)
-	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones, s.Strict, s.Retimed, s.Blocks, s.Limits, s.OnLink, s.FairShares} {
+	names := []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones", "strict", "changes of the timing", "blocks", "limits", "on-link", "fair shares", "groups", "preferred nodes"}
+	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones, s.Strict, s.Retimed, s.Blocks, s.Limits, s.OnLink, s.FairShares, s.Groups, s.Prefers} {
 		if has {
-			text += ", " + []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones", "strict", "changes of the timing", "blocks", "limits", "on-link", "fair shares"}[i]
+			text += ", " + names[i]
 		}
 	}
 	return text
@@ -101,9 +118,21 @@ func (s Site) vips() []netip.Addr {
 	return vips
 }
 
+func (s Site) gateways() []int {
+	if s.Groups {
+		return slices.Concat(gatewayNodes, pairNodes)
+	}
+	return slices.Clone(gatewayNodes)
+}
+
+// preferred returns the node that the VIP's prefer= names.
+func (s Site) preferred(vip netip.Addr) int {
+	return map[group]int{trio: 1, pair: pairNodes[1]}[groupOfVIP(vip, s.EvenPair)]
+}
+
 // holders returns the nodes that may hold a VIP.
 func (s Site) holders() []int {
-	return slices.DeleteFunc(slices.Clone(gatewayNodes), func(j int) bool { return s.Voter && j == voterNode })
+	return slices.DeleteFunc(s.gateways(), func(j int) bool { return s.Voter && j == voterNode })
 }
 
 // inFamilies returns the IPv4 addresses, followed by their IPv6 twins on a dual-stack site.
@@ -123,9 +152,17 @@ func (s Site) nameserver(o lab.Options) netip.AddrPort {
 }
 
 func (s Site) labOptions(o lab.Options) lab.Options {
-	o.Nodes = workerNode
-	o.GatewayNodes = gatewayNodes
+	o.GatewayNodes = s.gateways()
+	o.Nodes = max(workerNode, slices.Max(o.GatewayNodes))
 	o.VIPs = s.inFamilies(s.vips()...)
+	if s.Groups {
+		o.VIPOptions = groupOptions(o.VIPs, s.EvenPair)
+	}
+	for vip := range o.VIPOptions {
+		if s.Prefers {
+			o.VIPOptions[vip] += ",prefer=" + lab.NodeName(s.preferred(vip))
+		}
+	}
 	o.Spread = spreadDelay
 	o.TwoNetworks = s.Network == TwoNetworks
 	o.Routed = !s.usesARP()

@@ -34,7 +34,7 @@ func buildSite(o Options, site Site) (*siteRun, error) {
 		site:    site,
 		traffic: &traffic{Lab: l, site: site, pool: siteVIPs, zone: lab.NewZone(), kept: map[flowKey]keptFlow{}},
 	}
-	if err := errors.Join(site.populate(l), r.traffic.zone.Serve(l, lab.NodeName(workerNode), site.nameserver(l.Options))); err != nil {
+	if err := errors.Join(site.populate(l), r.world.labelGateways(), r.traffic.zone.Serve(l, lab.NodeName(workerNode), site.nameserver(l.Options))); err != nil {
 		return nil, errors.Join(err, r.close())
 	}
 	if site.Network == Routed {

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -22,7 +24,7 @@ func (r *run) spreadOut(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		uneven := w.await(ctx, wholeWithin, w.even(ctx), w.flows(r.kept, 1, 2, 3))
+		uneven := w.await(ctx, wholeWithin, w.even(ctx), w.flows(r.kept, w.Options.GatewayNodes...))
 		spread, others, err := w.moves()
 		switch {
 		case err != nil:
@@ -41,11 +43,14 @@ func (r *run) spreadOut(ctx context.Context) error {
 	}
 }
 
-// even is the condition that no gateway holds more than its share of the VIPs.
+// even is the condition that no gateway holds more than its share of its group's VIPs.
 func (w *world) even(ctx context.Context) func() error {
 	return func() error {
-		held, share := map[int]int{}, len(w.Options.VIPs)/w.Options.Nodes
+		held := map[int]int{}
 		for _, vip := range w.Options.VIPs {
+			own := w.gatewaysOf(vip)
+			rivals := slices.DeleteFunc(slices.Clone(w.Options.VIPs), func(v netip.Addr) bool { return !slices.Equal(w.gatewaysOf(v), own) })
+			share := (len(rivals) + len(own) - 1) / len(own)
 			j, _, err := w.holder(ctx, vip)
 			if err != nil {
 				return err

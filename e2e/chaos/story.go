@@ -26,9 +26,6 @@ const (
 // turnsPerEpisode is after how many turns all faults end.
 const turnsPerEpisode = 6
 
-// rolloutStart is the gateway that a rollout restarts first, as in a StatefulSet.
-const rolloutStart = 3
-
 // Turn is one step of a story. It ends some troubles, and then has either a new trouble or an operation.
 type Turn struct {
 	Number    int   // from 1
@@ -75,10 +72,22 @@ func (ts troubles) any(is func(*Trouble) bool) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(ts)), is)
 }
 
-// mustFlow reports whether a gateway without any fault could carry the traffic.
+// spareVotes returns how many more gateways the quorum can lose.
+func (ts troubles) spareVotes(s Site) int {
+	voters := slices.DeleteFunc(s.gateways(), func(j int) bool { return ts[j] != nil && ts[j].takesVote })
+	return len(voters) - len(s.gateways())/2 - 1
+}
+
+// mustCarry reports whether a gateway without any fault could carry the VIP's traffic.
+func (ts troubles) mustCarry(s Site, vip netip.Addr) bool {
+	return ts.spareVotes(s) >= 0 && !ts.any((*Trouble).stopsAll) && slices.ContainsFunc(s.holders(), func(j int) bool {
+		return ts[j] == nil && (!s.Groups || slices.Contains(pairNodes, j) == (groupOfVIP(vip, s.EvenPair) == pair))
+	})
+}
+
+// mustFlow reports whether mustCarry holds for all VIPs.
 func (ts troubles) mustFlow(s Site) bool {
-	voters := slices.DeleteFunc(slices.Clone(gatewayNodes), func(j int) bool { return ts[j] != nil && ts[j].takesVote })
-	return len(voters) > 1 && !ts.any((*Trouble).stopsAll) && slices.ContainsFunc(s.holders(), func(j int) bool { return ts[j] == nil })
+	return !slices.ContainsFunc(s.vips(), func(vip netip.Addr) bool { return !ts.mustCarry(s, vip) })
 }
 
 // typoStopsAt returns the first gateway of a rollout that a typo in --vip affects.
@@ -89,7 +98,7 @@ func (o Options) Turns() iter.Seq[Turn] {
 	if o.Outages {
 		return slices.Values(outages(SiteOf(o.Seed)))
 	}
-	return Story(o.Seed)
+	return Story(o.Seed, o.Site())
 }
 
 const turnsPerOutage = 2
@@ -111,9 +120,8 @@ func outages(site Site) (turns []Turn) {
 }
 
 // Story returns the turns of a seed, without end.
-func Story(seed uint64) iter.Seq[Turn] {
+func Story(seed uint64, site Site) iter.Seq[Turn] {
 	return func(yield func(Turn) bool) {
-		site := SiteOf(seed)
 		r := rand.New(rand.NewPCG(seed, 3))
 		present := troubles{}
 		for n := 1; ; n++ {
@@ -140,18 +148,28 @@ func Story(seed uint64) iter.Seq[Turn] {
 
 // draw tries one trouble or operation, and leaves the turn without one if it does not fit.
 func (t *Turn) draw(r *rand.Rand, site Site, present troubles) {
-	t.Node = gatewayNodes[r.IntN(len(gatewayNodes))]
+	gateways, all := site.gateways(), Troubles
+	if site.Groups {
+		all = slices.Concat(Troubles, groupTroubles, groupTroubles)
+	}
+	t.Node = gateways[r.IntN(len(gateways))]
 	t.VIPs = nil
 	for _, i := range r.Perm(len(siteVIPs))[:1+r.IntN(len(siteVIPs))] {
 		t.VIPs = append(t.VIPs, siteVIPs[i])
 	}
 	if r.IntN(3) > 0 {
-		trouble := Troubles[r.IntN(len(Troubles))]
+		trouble := all[r.IntN(len(all))]
 		t.Node = map[place]int{oneGateway: t.Node, theWorker: workerNode, theRouter: 0}[trouble.place]
-		endsQuorum := trouble.takesVote && present.any(func(other *Trouble) bool { return other.takesVote })
+		endsQuorum := trouble.takesVote && present.spareVotes(site) == 0
 		if (trouble.on == nil || trouble.on(site)) && present[t.Node] == nil && !endsQuorum {
 			t.Trouble = trouble
 			present[t.Node] = trouble
+			for _, j := range pairNodes { // half of the pair's troubles strike both nodes
+				if slices.Contains(pairNodes, t.Node) && present[j] == nil && (!trouble.takesVote || present.spareVotes(site) > 0) && r.IntN(2) == 0 {
+					t.Also = []int{j}
+					present[j] = trouble
+				}
+			}
 		}
 		return
 	}

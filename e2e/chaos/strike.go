@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
+	"slices"
 
 	"github.com/sallyport/sallyport/e2e/lab"
 )
@@ -13,7 +15,7 @@ import (
 // switch the lab's Heal ends, for all faults at once.
 func (w *world) strike(ctx context.Context, f Fault, at map[Role]int) (mend func() error, err error) {
 	nothing := func() error { return nil }
-	j := at[f.Role]
+	j, all := at[f.Role], w.Options.GatewayNodes
 	switch f.Kind {
 	case SilentCut:
 		return nothing, w.CutOutsideSilently(j)
@@ -45,9 +47,9 @@ func (w *world) strike(ctx context.Context, f Fault, at map[Role]int) (mend func
 	case HandOver:
 		return nothing, w.handOver(ctx, f.Role, at)
 	case KillGateways:
-		return nothing, errors.Join(w.kill(lab.Gateway, 1, 2, 3), w.starter(lab.Gateway, 1, 2, 3)())
+		return nothing, errors.Join(w.kill(lab.Gateway, all...), w.starter(lab.Gateway, all...)())
 	case KillAgents:
-		return w.starter(lab.Agent, 1, 2, 3), w.kill(lab.Agent, 1, 2, 3)
+		return w.starter(lab.Agent, all...), w.kill(lab.Agent, all...)
 	case Routes:
 		return w.changeRoutes()
 	case Pods:
@@ -70,19 +72,33 @@ func (w *world) strike(ctx context.Context, f Fault, at map[Role]int) (mend func
 	case ForgetfulNode:
 		return nothing, errors.Join(w.kill(lab.Gateway, j), w.kill(lab.Agent, j),
 			os.RemoveAll(w.StateDir(lab.Gateway, j)), os.RemoveAll(w.StateDir(lab.Agent, j)), w.start(j))
+	case LoseLabel:
+		return w.relabel("", j)
+	case LoseLabels:
+		return w.relabel("", w.members(w.groupOf(at[Holder]))...)
+	case SwapLabels:
+		own := w.groupOf(j)
+		others := w.members(own.other())
+		return nothing, errors.Join(w.label(own, others[j%len(others)]), w.label(own.other(), j))
+	case KillPair:
+		w.down = slices.DeleteFunc(slices.Clone(w.Options.VIPs), func(vip netip.Addr) bool { return !w.owns(pair, vip) })
+		return func() error { w.down = nil; return w.starter(lab.Gateway, w.members(pair)...)() }, w.kill(lab.Gateway, w.members(pair)...)
 	}
 	return nothing, fmt.Errorf("nothing is known of the fault %q", f.Kind)
 }
 
-// handOver gives the first VIP to the node of a role; the holder's stands for anybody.
+// handOver gives the VIP in focus to the node of a role; the holder's stands for anybody.
 // Who holds is asked again each time, for an election may come first on a busy machine.
 func (w *world) handOver(ctx context.Context, to Role, at map[Role]int) error {
-	args := []string{"handover", "--vip", tcpVIP.String()}
+	args := []string{"handover", "--vip", w.focus.String()}
+	if !slices.Contains(w.gatewaysOf(w.focus), at[to]) { // a pair has no second standby
+		to = Standby1
+	}
 	if to != Holder {
 		args = append(args, "--to", lab.NodeName(at[to]))
 	}
 	return w.await(ctx, backWithin, func() error {
-		j, _, err := w.holder(ctx, tcpVIP)
+		j, _, err := w.holder(ctx, w.focus)
 		if err == nil && (to == Holder || j != at[to]) {
 			_, err = w.Exec(lab.NodeName(j), w.Options.Binary, args...)
 		}

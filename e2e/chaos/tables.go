@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/flows/conntrack"
 )
@@ -18,15 +18,22 @@ const gatewayZone = 51
 // translations are the connections of the zone in node j's kernel, of the pods' sockets
 // given or of all, and what they are seen as.
 func (w *world) translations(j int) (map[conntrack.Tuple]netip.AddrPort, error) {
+	found := map[conntrack.Tuple]netip.AddrPort{}
+	return found, w.eachEntry(j, func(e *conntrack.Entry) {
+		found[e.Original] = netip.AddrPortFrom(e.Reply.Dst, cmp.Or(e.Reply.DstPort, e.Reply.ICMPID))
+	})
+}
+
+// eachEntry visits the answered connections of node j's gateway.
+func (w *world) eachEntry(j int, visit func(*conntrack.Entry)) error {
 	ns, err := w.Namespace(lab.NodeName(j))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	found := map[conntrack.Tuple]netip.AddrPort{}
-	return found, ns.Do(func() error {
+	return ns.Do(func() error {
 		_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 			if e.Zone == gatewayZone && e.Status&conntrack.SeenReply != 0 {
-				found[e.Original] = netip.AddrPortFrom(e.Reply.Dst, cmp.Or(e.Reply.DstPort, e.Reply.ICMPID))
+				visit(e)
 			}
 			return false
 		})
@@ -34,7 +41,7 @@ func (w *world) translations(j int) (map[conntrack.Tuple]netip.AddrPort, error) 
 	})
 }
 
-// everywhere says which of the traffic's connections is not in every gateway's kernel as
+// everywhere says which of the traffic's connections is not in the kernel of each of its VIP's gateways as
 // the partner sees it, or pings as another has them: what a gateway lacks, dies with the
 // others.
 func (w *world) everywhere() error {
@@ -48,13 +55,15 @@ func (w *world) everywhere() error {
 			if err := t.known(); err != nil {
 				return err
 			}
-			tuple, vip := t.pings(), cluster.PlannedRoute{VIPs: pingPool}.VIPOf("default", selected(t.node))
-			if got, ok := has[tuple]; !ok || got.Addr() != vip || pings[tuple].IsValid() && got != pings[tuple] {
-				return fmt.Errorf("n%d has %s as %s, want %s as everywhere (%s)", j, tuple, got, vip, pings[tuple])
+			if tuple, vip := t.pings(), t.vipOf(t.ping); slices.Contains(w.gatewaysOf(vip), j) {
+				if got, ok := has[tuple]; !ok || got.Addr() != vip || pings[tuple].IsValid() && got != pings[tuple] {
+					return fmt.Errorf("n%d has %s as %s, want %s as everywhere (%s)", j, tuple, got, vip, pings[tuple])
+				}
+				pings[tuple] = has[tuple]
 			}
-			pings[tuple] = has[tuple]
 			for tuple, seen := range t.tuples() {
-				if got := has[tuple]; got != seen {
+				vip := map[uint8]netip.Addr{unix.IPPROTO_TCP: tcpVIP, unix.IPPROTO_UDP: udpVIP}[tuple.Protocol]
+				if got := has[tuple]; got != seen && slices.Contains(w.gatewaysOf(vip), j) {
 					return fmt.Errorf("n%d has %s as %s, the partner sees it as %s", j, tuple, got, seen)
 				}
 			}

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
@@ -106,10 +108,16 @@ func (t *talker) hangUp() {
 	}
 }
 
-// back says what has had no answer to anything asked since the moment.
-func (t *talker) back(since time.Time) error {
+// vipOf returns the VIP that carries a client's traffic. The pod that is not selected has none.
+func (t *talker) vipOf(c reporter) netip.Addr {
+	ping := cluster.PlannedRoute{VIPs: pingPool}.VIPOf("default", selected(t.node))
+	return map[reporter]netip.Addr{t.ask: tcpVIP, t.listen: tcpVIP, t.connects: tcpVIP, t.echo: udpVIP, t.ping: ping}[c]
+}
+
+// back says what has had no answer to anything asked since the moment, except through the VIPs that are down.
+func (t *talker) back(since time.Time, down []netip.Addr) error {
 	for what, c := range t.clients() {
-		if _, ok := c.Since(since).NextReply(since); !ok {
+		if _, ok := c.Since(since).NextReply(since); !ok && !slices.Contains(down, t.vipOf(c)) {
 			return fmt.Errorf("no answer from the partner to %s of n%d", what, t.node)
 		}
 	}

@@ -22,6 +22,7 @@ type Trouble struct {
 	cutsPods  bool // no gateway can help the node's own pods
 	harmless  bool // every gateway can still carry the traffic
 	lingers   bool // the programs report it for minutes after its end, unless they restart
+	relabels  bool // the node's gateway forgets its group's connections
 
 	strike striker
 }
@@ -95,12 +96,24 @@ var Troubles = []*Trouble{
 	},
 }
 
+// groupTroubles are the further lasting faults of a site with groups.
+var groupTroubles = []*Trouble{
+	{Name: "its label is lost", cause: nodeOption, relabels: true, strike: like(LoseLabel)},
+	{
+		Name: "it has the other group's label", cause: nodeOption, relabels: true,
+		strike: func(_ context.Context, w *world, j int) (func() error, error) {
+			return w.relabel(w.groupOf(j).other(), j)
+		},
+	},
+}
+
 // typo is the trouble of the gateway at which a bad rollout has stopped.
 var typo = &Trouble{Name: "a typo in --vip", cause: regexp.MustCompile(`eth9`)}
 
 var (
 	forwardingOff = regexp.MustCompile(`ip_forward`)
 	silentNextHop = regexp.MustCompile(`(next hop|router).*(answer|respon|repl)`)
+	nodeOption    = regexp.MustCompile(`matches egress=|only on egress=`)
 	deadGateway   = regexp.MustCompile(`gossip address .* does not answer`)
 
 	turnForwardingOff = shell("sysctl -w net.ipv4.ip_forward=0", "sysctl -w net.ipv4.ip_forward=1")

@@ -196,6 +196,9 @@ func (r *containedRun) replicated(ctx context.Context) error {
 // failOver kills the holder of B's VIP, and starts it again when B works without it.
 func (r *containedRun) failOver(ctx context.Context) error {
 	w := r.world
+	if r.Flaw.takesPair {
+		return nil
+	}
 	var j int
 	held := func() (err error) {
 		j, _, err = w.holder(ctx, r.Base.of(vipOfB))

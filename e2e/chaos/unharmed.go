@@ -69,7 +69,7 @@ type tenantPath struct {
 }
 
 func (r *containedRun) tenantPaths() (paths []tenantPath) {
-	hitsA := r.flawed && !r.Spare && r.Flaw.cause != ""
+	hitsA := r.flawed && !r.Spare && r.Flaw.cause != "" && (r.Early || !r.Flaw.sparesA)
 	for _, j := range allNodes {
 		for _, v := range r.families(r.DualPods) {
 			to := v.of(lab.PartnerAddr)
@@ -130,8 +130,10 @@ func (r *containedRun) tenantsFailClosed() error {
 // which stops a rollout.
 func (r *containedRun) gatewaysReady(ctx context.Context) error {
 	var errs []error
-	for _, j := range gatewayNodes {
-		errs = append(errs, r.world.Ready(ctx, lab.Gateway, j))
+	for _, j := range r.site.gateways() {
+		if !r.flawed || !r.Flaw.takesPair || !slices.Contains(pairNodes, j) {
+			errs = append(errs, r.world.Ready(ctx, lab.Gateway, j))
+		}
 	}
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	if len(errs) == 1 && r.flawed && r.Early {

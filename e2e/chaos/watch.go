@@ -30,7 +30,7 @@ func (r *run) check() error {
 		r.say("  heard late, or spoken late: %s", late[len(late)-1])
 		r.late = len(late)
 	}
-	errs = append(errs, r.refused())
+	errs = append(errs, r.refused(), w.trespassed())
 	for _, t := range w.talkers {
 		if err := t.rightSources(since); err != nil {
 			errs = append(errs, violated("wrong source: %w", err))

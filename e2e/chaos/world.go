@@ -60,18 +60,25 @@ type world struct {
 	router     router
 
 	failingMovers map[int]bool // by node
+
+	labels map[int][]labelling // by node; nil without groups
+	focus  netip.Addr          // the VIP to which the roles refer
+	down   []netip.Addr        // the VIPs whose gateways are all down
 }
 
-func build(ctx context.Context, o lab.Options) (_ *world, err error) {
+func build(ctx context.Context, o lab.Options, p Plan) (_ *world, err error) {
 	o.VIPs, o.Nodes, o.Spread = append([]netip.Addr{tcpVIP, udpVIP}, pingPool...), len(Roles), spreadDelay
 	o.Blocks = lab.BlocksOf(udpVIP)
 	o.BlocksOnLink = !o.Routed
+	if p.Groups {
+		o.Nodes, o.VIPOptions = groupedGateways, groupOptions(o.VIPs, p.evenPair())
+	}
 	l, err := lab.Up(o)
 	if err != nil {
 		return nil, err
 	}
 	w := &world{Lab: l, talkers: map[int]*talker{}, generation: map[int]int{}}
-	errs := []error{w.writeRoutes("")}
+	errs := []error{w.writeRoutes(""), w.labelGateways()}
 	for j := 1; j <= w.Options.Nodes; j++ {
 		errs = append(errs, w.Annotate(selected(j), allRoutes))
 	}
@@ -97,7 +104,7 @@ func (w *world) whole(ctx context.Context, kept func(since time.Time) error) err
 			}
 		}
 		return nil
-	}, w.flows(kept, 1, 2, 3), w.inStep(ctx), w.everywhere)
+	}, w.placed(ctx), w.flows(kept, w.Options.GatewayNodes...), w.inStep(ctx), w.everywhere, w.separate)
 }
 
 // await conditions one after the other, each for at most the bound. A violation ends it.
@@ -156,7 +163,7 @@ func (w *world) flows(kept func(since time.Time) error, nodes ...int) func() err
 					return err
 				}
 			}
-			if err := w.talkers[j].back(since); err != nil {
+			if err := w.talkers[j].back(since, w.down); err != nil {
 				return err
 			}
 		}
@@ -178,7 +185,7 @@ func (w *world) inStep(ctx context.Context) func() error {
 					standbys++
 				}
 			}
-			if standbys != w.Options.Nodes-1 {
+			if standbys != len(w.gatewaysOf(vip))-1 {
 				return fmt.Errorf("of %s, %d standbys are in step: %+v", vip, standbys, v.Replication.Standbys)
 			}
 		}
@@ -205,16 +212,17 @@ func (w *world) holder(ctx context.Context, vip netip.Addr) (int, inspect.VIP, e
 	return 0, inspect.VIP{}, fmt.Errorf("nobody says that it holds %s", vip)
 }
 
-// places gives the node of each role.
+// places gives the node of each role. The second standby of a pair is a node of the trio.
 func (w *world) places(ctx context.Context) (at map[Role]int, err error) {
 	err = w.await(ctx, backWithin, func() error {
-		j, _, err := w.holder(ctx, tcpVIP)
+		j, _, err := w.holder(ctx, w.focus)
 		at = map[Role]int{Holder: j}
 		return err
 	})
 	if err == nil {
-		rest := w.Others(at[Holder])
-		slices.Sort(rest)
+		own := w.gatewaysOf(w.focus)
+		rest := slices.DeleteFunc(w.Others(at[Holder]), func(j int) bool { return !slices.Contains(own, j) })
+		rest = append(rest, w.members(trio)...)
 		at[Standby1], at[Standby2] = rest[0], rest[1]
 	}
 	return at, err

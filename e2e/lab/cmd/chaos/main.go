@@ -62,6 +62,10 @@ address family. Another tenant and all hosts must be unharmed.
 With --edits, the seed draws edits of routes that carry traffic, and each program gets them
 up to 2 s apart. No connection may hang, and none that keeps its VIP may be disturbed.
 
+With --groups, node= gives each VIP to three or two of five gateways, and labels get lost and
+move. No other gateway may take the VIP or keep its connections, and one group's outage must
+not harm the other. --healthy draws groups by itself, from seed 20 on.
+
 Needs root; leaves nothing behind but its report of a violation.`,
 		SilenceUsage: true, SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -97,11 +101,11 @@ Needs root; leaves nothing behind but its report of a violation.`,
 				return err
 			}
 			if plan && o.Contained {
-				fmt.Println(chaos.MishapOf(o.Seed))
+				fmt.Println(o.Mishap())
 				return nil
 			}
 			if plan && o.Lasting {
-				fmt.Println(chaos.SiteOf(o.Seed))
+				fmt.Println(o.Site())
 				for t := range o.Turns() {
 					if t.Number > 50 {
 						return nil
@@ -143,6 +147,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
 	f.BoolVar(&o.Lasting, "lasting", false, "faults that stay, on a site that the seed draws")
 	f.BoolVar(&o.Contained, "contained", false, "one lasting fault of one tenant, which must harm nothing else")
+	f.BoolVar(&o.Groups, "groups", false, "five gateways in two groups, and faults of labels and groups; also with --lasting or --contained")
 	f.BoolVar(&o.Conditions, "conditions", false, "with --lasting, run an API server and judge the routes' conditions; run it in the checkout")
 	f.BoolVar(&o.Outages, "outages", false, "with --lasting, give each fault in turn to all gateways at once")
 	f.BoolVar(&o.Lab.Routed, "routed", false, "routed VIPs, whose routes move among the gateways at random")
@@ -157,6 +162,9 @@ Needs root; leaves nothing behind but its report of a violation.`,
 		c.MarkFlagsMutuallyExclusive("contained", other)
 	}
 	c.MarkFlagsMutuallyExclusive("memory-pressure", "healthy", "lasting", "contained", "edits")
+	for _, other := range []string{"healthy", "edits", "routed", "outside", "conditions", "outages"} {
+		c.MarkFlagsMutuallyExclusive("groups", other)
+	}
 	c.MarkFlagsMutuallyExclusive("edits", "routed")
 	c.MarkFlagsMutuallyExclusive("edits", "first")
 	return c
