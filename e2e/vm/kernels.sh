@@ -6,8 +6,8 @@ vm() {
 	make --no-print-directory vm KERNEL="$1" VMTESTS="^($2)" WITHOUT="$3" || status=1
 }
 loads() {
-	echo "== Linux $1: the programs for Cilium load with the chart's capabilities"
-	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^TestTheProgramsLoad' ./steer/catch || status=1
+	echo "== Linux $1: the BPF programs load with the chart's capabilities"
+	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^TestTheProgramsLoad' ./steer/catch ${2:+"$2"} || status=1
 }
 splits() {
 	echo "== Linux $1: the relay passes what GRO has merged"
@@ -21,7 +21,7 @@ walks() {
 smoke='TestVMBoot|TestVMSmoke|TestAPartnerByItsName'
 retries=TestOnlySelectedPodsSYNsAreSentAgainSooner
 
-loads 6.12
+loads 6.12 ./fastpath/tcx
 walks 6.12
 splits 6.12
 vm 6.12 "$smoke|TestVMNetwork"
@@ -35,7 +35,7 @@ unset NICS
 export LAB_CILIUM=netkit
 vm 6.12 TestBesideCilium
 unset LAB_CILIUM
-loads 6.1
+loads 6.1 ./fastpath/tcx # it has no tcx, but its verifier is older than that of any kernel that has
 walks 6.1
 splits 6.1
 vm 6.1 "$smoke|TestBesideCilium"

@@ -22,6 +22,7 @@ const (
 	gatewayMapSallyOut         = "sally_out"
 	gatewayMapSallyPass        = "sally_pass"
 	gatewayMapSallyRoutes      = "sally_routes"
+	gatewayMapSallyScratch     = "sally_scratch"
 	gatewayMapSallySenders     = "sally_senders"
 	gatewayMapSallySlow        = "sally_slow"
 	gatewayMapSallyStale       = "sally_stale"
@@ -35,6 +36,7 @@ const (
 	gatewayProgSallyReplies    = "sally_replies"
 	gatewayProgSallyToTun      = "sally_to_tun"
 	gatewayVarHasOutwardTables = "has_outward_tables"
+	gatewayVarPreemptible      = "preemptible"
 	gatewayVarSeal             = "seal"
 	gatewayVarTunnel           = "tunnel"
 )
@@ -99,6 +101,7 @@ type gatewayMapSpecs struct {
 	SallyOut     *ebpf.MapSpec `ebpf:"sally_out"`
 	SallyPass    *ebpf.MapSpec `ebpf:"sally_pass"`
 	SallyRoutes  *ebpf.MapSpec `ebpf:"sally_routes"`
+	SallyScratch *ebpf.MapSpec `ebpf:"sally_scratch"`
 	SallySenders *ebpf.MapSpec `ebpf:"sally_senders"`
 	SallySlow    *ebpf.MapSpec `ebpf:"sally_slow"`
 	SallyStale   *ebpf.MapSpec `ebpf:"sally_stale"`
@@ -112,6 +115,7 @@ type gatewayMapSpecs struct {
 // It can be passed ebpf.CollectionSpec.Assign.
 type gatewayVariableSpecs struct {
 	HasOutwardTables *ebpf.VariableSpec `ebpf:"has_outward_tables"`
+	Preemptible      *ebpf.VariableSpec `ebpf:"preemptible"`
 	Seal             *ebpf.VariableSpec `ebpf:"seal"`
 	Tunnel           *ebpf.VariableSpec `ebpf:"tunnel"`
 }
@@ -142,6 +146,7 @@ type gatewayMaps struct {
 	SallyOut     *ebpf.Map `ebpf:"sally_out"`
 	SallyPass    *ebpf.Map `ebpf:"sally_pass"`
 	SallyRoutes  *ebpf.Map `ebpf:"sally_routes"`
+	SallyScratch *ebpf.Map `ebpf:"sally_scratch"`
 	SallySenders *ebpf.Map `ebpf:"sally_senders"`
 	SallySlow    *ebpf.Map `ebpf:"sally_slow"`
 	SallyStale   *ebpf.Map `ebpf:"sally_stale"`
@@ -158,6 +163,7 @@ func (m *gatewayMaps) Close() error {
 		m.SallyOut,
 		m.SallyPass,
 		m.SallyRoutes,
+		m.SallyScratch,
 		m.SallySenders,
 		m.SallySlow,
 		m.SallyStale,
@@ -172,6 +178,7 @@ func (m *gatewayMaps) Close() error {
 // It can be passed to loadGatewayObjects or ebpf.CollectionSpec.LoadAndAssign.
 type gatewayVariables struct {
 	HasOutwardTables *ebpf.Variable `ebpf:"has_outward_tables"`
+	Preemptible      *ebpf.Variable `ebpf:"preemptible"`
 	Seal             *ebpf.Variable `ebpf:"seal"`
 	Tunnel           *ebpf.Variable `ebpf:"tunnel"`
 }

@@ -21,6 +21,7 @@ const (
 	nodeMapSallyHomes     = "sally_homes"
 	nodeMapSallyLong      = "sally_long"
 	nodeMapSallyPeers     = "sally_peers"
+	nodeMapSallyScratch   = "sally_scratch"
 	nodeMapSallyStale     = "sally_stale"
 	nodeMapSallyWays      = "sally_ways"
 	nodeMapSallyWires     = "sally_wires"
@@ -30,6 +31,7 @@ const (
 	nodeProgSallyLearn    = "sally_learn"
 	nodeProgSallyToPod    = "sally_to_pod"
 	nodeProgSallyToWire   = "sally_to_wire"
+	nodeVarPreemptible    = "preemptible"
 	nodeVarSeal           = "seal"
 	nodeVarTunnel         = "tunnel"
 )
@@ -88,22 +90,24 @@ type nodeProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type nodeMapSpecs struct {
-	SallyFast  *ebpf.MapSpec `ebpf:"sally_fast"`
-	SallyFlows *ebpf.MapSpec `ebpf:"sally_flows"`
-	SallyHomes *ebpf.MapSpec `ebpf:"sally_homes"`
-	SallyLong  *ebpf.MapSpec `ebpf:"sally_long"`
-	SallyPeers *ebpf.MapSpec `ebpf:"sally_peers"`
-	SallyStale *ebpf.MapSpec `ebpf:"sally_stale"`
-	SallyWays  *ebpf.MapSpec `ebpf:"sally_ways"`
-	SallyWires *ebpf.MapSpec `ebpf:"sally_wires"`
+	SallyFast    *ebpf.MapSpec `ebpf:"sally_fast"`
+	SallyFlows   *ebpf.MapSpec `ebpf:"sally_flows"`
+	SallyHomes   *ebpf.MapSpec `ebpf:"sally_homes"`
+	SallyLong    *ebpf.MapSpec `ebpf:"sally_long"`
+	SallyPeers   *ebpf.MapSpec `ebpf:"sally_peers"`
+	SallyScratch *ebpf.MapSpec `ebpf:"sally_scratch"`
+	SallyStale   *ebpf.MapSpec `ebpf:"sally_stale"`
+	SallyWays    *ebpf.MapSpec `ebpf:"sally_ways"`
+	SallyWires   *ebpf.MapSpec `ebpf:"sally_wires"`
 }
 
 // nodeVariableSpecs contains global variables before they are loaded into the kernel.
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type nodeVariableSpecs struct {
-	Seal   *ebpf.VariableSpec `ebpf:"seal"`
-	Tunnel *ebpf.VariableSpec `ebpf:"tunnel"`
+	Preemptible *ebpf.VariableSpec `ebpf:"preemptible"`
+	Seal        *ebpf.VariableSpec `ebpf:"seal"`
+	Tunnel      *ebpf.VariableSpec `ebpf:"tunnel"`
 }
 
 // nodeObjects contains all objects after they have been loaded into the kernel.
@@ -126,14 +130,15 @@ func (o *nodeObjects) Close() error {
 //
 // It can be passed to loadNodeObjects or ebpf.CollectionSpec.LoadAndAssign.
 type nodeMaps struct {
-	SallyFast  *ebpf.Map `ebpf:"sally_fast"`
-	SallyFlows *ebpf.Map `ebpf:"sally_flows"`
-	SallyHomes *ebpf.Map `ebpf:"sally_homes"`
-	SallyLong  *ebpf.Map `ebpf:"sally_long"`
-	SallyPeers *ebpf.Map `ebpf:"sally_peers"`
-	SallyStale *ebpf.Map `ebpf:"sally_stale"`
-	SallyWays  *ebpf.Map `ebpf:"sally_ways"`
-	SallyWires *ebpf.Map `ebpf:"sally_wires"`
+	SallyFast    *ebpf.Map `ebpf:"sally_fast"`
+	SallyFlows   *ebpf.Map `ebpf:"sally_flows"`
+	SallyHomes   *ebpf.Map `ebpf:"sally_homes"`
+	SallyLong    *ebpf.Map `ebpf:"sally_long"`
+	SallyPeers   *ebpf.Map `ebpf:"sally_peers"`
+	SallyScratch *ebpf.Map `ebpf:"sally_scratch"`
+	SallyStale   *ebpf.Map `ebpf:"sally_stale"`
+	SallyWays    *ebpf.Map `ebpf:"sally_ways"`
+	SallyWires   *ebpf.Map `ebpf:"sally_wires"`
 }
 
 func (m *nodeMaps) Close() error {
@@ -143,6 +148,7 @@ func (m *nodeMaps) Close() error {
 		m.SallyHomes,
 		m.SallyLong,
 		m.SallyPeers,
+		m.SallyScratch,
 		m.SallyStale,
 		m.SallyWays,
 		m.SallyWires,
@@ -153,8 +159,9 @@ func (m *nodeMaps) Close() error {
 //
 // It can be passed to loadNodeObjects or ebpf.CollectionSpec.LoadAndAssign.
 type nodeVariables struct {
-	Seal   *ebpf.Variable `ebpf:"seal"`
-	Tunnel *ebpf.Variable `ebpf:"tunnel"`
+	Preemptible *ebpf.Variable `ebpf:"preemptible"`
+	Seal        *ebpf.Variable `ebpf:"seal"`
+	Tunnel      *ebpf.Variable `ebpf:"tunnel"`
 }
 
 // nodePrograms contains all programs after they have been loaded into the kernel.

@@ -15,21 +15,24 @@ struct {
 	__uint(max_entries, 1 << 19);
 } sally_stale SEC(".maps");
 
-static __always_inline bool report(const struct key *flow, bool reply, bool reset)
+static __always_inline bool report(const struct key *flow, struct packet *p, bool reply, bool reset)
 {
 	if (flow->protocol != IPPROTO_TCP)
 		return true;
-	struct stale s = {.flow = *flow, .reply = reply, .reset = reset};
-	return !bpf_ringbuf_output(&sally_stale, &s, sizeof(s), 0);
+	struct stale *s = ROOM(p, struct stale);
+	s->flow = *flow;
+	s->reply = reply;
+	s->reset = reset;
+	return !bpf_ringbuf_output(&sally_stale, s, sizeof(*s), 0);
 }
 
 /* Reports the flow each time that the ACKs of one direction have moved by STRIDE. acked is the ACK of the last report,
  * or 0 before the first packet. If the ring is full, the next packet tries again. */
-static __always_inline void follow_acks(const struct key *flow, bool reply, const struct packet *p, __u32 *acked)
+static __always_inline void follow_acks(const struct key *flow, bool reply, struct packet *p, __u32 *acked)
 {
 	__u32 last = ONCE(*acked);
 	if (flow->protocol != IPPROTO_TCP || (last && p->ack - last + STRIDE < 2 * STRIDE))
 		return;
-	if (!last || report(flow, reply, false))
+	if (!last || report(flow, p, reply, false))
 		ONCE(*acked) = p->ack | 1;
 }

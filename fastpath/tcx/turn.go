@@ -50,7 +50,7 @@ func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *
 		return nil, err
 	}
 	spec.Maps["sally_ends"].MaxEntries = uint32(len(vips) + mostHostAddrs)
-	err = errors.Join(spec.Variables["device"].Set(uint32(device)), spec.Variables["marks"].Set(mask))
+	err = errors.Join(spec.Variables["device"].Set(uint32(device)), spec.Variables["marks"].Set(mask), spec.Variables["preemptible"].Set(preemptible))
 	if err == nil {
 		err = spec.LoadAndAssign(&t.kernel, pass.loadOptions(spec))
 	}

@@ -16,11 +16,13 @@ import (
 //
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
-	turnMapSallyEnds  = "sally_ends"
-	turnMapSallyPass  = "sally_pass"
-	turnProgSallyTurn = "sally_turn"
-	turnVarDevice     = "device"
-	turnVarMarks      = "marks"
+	turnMapSallyEnds    = "sally_ends"
+	turnMapSallyPass    = "sally_pass"
+	turnMapSallyScratch = "sally_scratch"
+	turnProgSallyTurn   = "sally_turn"
+	turnVarDevice       = "device"
+	turnVarMarks        = "marks"
+	turnVarPreemptible  = "preemptible"
 )
 
 // loadTurn returns the embedded CollectionSpec for turn.
@@ -72,16 +74,18 @@ type turnProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type turnMapSpecs struct {
-	SallyEnds *ebpf.MapSpec `ebpf:"sally_ends"`
-	SallyPass *ebpf.MapSpec `ebpf:"sally_pass"`
+	SallyEnds    *ebpf.MapSpec `ebpf:"sally_ends"`
+	SallyPass    *ebpf.MapSpec `ebpf:"sally_pass"`
+	SallyScratch *ebpf.MapSpec `ebpf:"sally_scratch"`
 }
 
 // turnVariableSpecs contains global variables before they are loaded into the kernel.
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type turnVariableSpecs struct {
-	Device *ebpf.VariableSpec `ebpf:"device"`
-	Marks  *ebpf.VariableSpec `ebpf:"marks"`
+	Device      *ebpf.VariableSpec `ebpf:"device"`
+	Marks       *ebpf.VariableSpec `ebpf:"marks"`
+	Preemptible *ebpf.VariableSpec `ebpf:"preemptible"`
 }
 
 // turnObjects contains all objects after they have been loaded into the kernel.
@@ -104,14 +108,16 @@ func (o *turnObjects) Close() error {
 //
 // It can be passed to loadTurnObjects or ebpf.CollectionSpec.LoadAndAssign.
 type turnMaps struct {
-	SallyEnds *ebpf.Map `ebpf:"sally_ends"`
-	SallyPass *ebpf.Map `ebpf:"sally_pass"`
+	SallyEnds    *ebpf.Map `ebpf:"sally_ends"`
+	SallyPass    *ebpf.Map `ebpf:"sally_pass"`
+	SallyScratch *ebpf.Map `ebpf:"sally_scratch"`
 }
 
 func (m *turnMaps) Close() error {
 	return _TurnClose(
 		m.SallyEnds,
 		m.SallyPass,
+		m.SallyScratch,
 	)
 }
 
@@ -119,8 +125,9 @@ func (m *turnMaps) Close() error {
 //
 // It can be passed to loadTurnObjects or ebpf.CollectionSpec.LoadAndAssign.
 type turnVariables struct {
-	Device *ebpf.Variable `ebpf:"device"`
-	Marks  *ebpf.Variable `ebpf:"marks"`
+	Device      *ebpf.Variable `ebpf:"device"`
+	Marks       *ebpf.Variable `ebpf:"marks"`
+	Preemptible *ebpf.Variable `ebpf:"preemptible"`
 }
 
 // turnPrograms contains all programs after they have been loaded into the kernel.
