@@ -34,7 +34,7 @@ func TestWhatOthersDropIsCountedAndTheirChainsNamed(t *testing.T) {
 		{Name: "forward", Hook: netfilter.ForwardMangle, Rules: []netfilter.Rule{{Match: netfilter.Match{Out: "sally0"}, Action: netfilter.Goto{Chain: "out"}}}},
 		{Name: "out"}, {Name: "postrouting", Hook: netfilter.PostroutingBefore},
 	}}
-	CountTunnelled(&table, r.accepts.Tunnel, true)
+	CountTunnelled(&table, r.accepts.Tunnel, true, "")
 	if err := r.own.Do(func() error { return applier.Apply(t.Context(), table) }); err != nil {
 		t.Fatal(err)
 	}
