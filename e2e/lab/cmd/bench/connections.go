@@ -90,10 +90,7 @@ func (b *bench) costTables() []costTable {
 			{name: "https-6", title: "IPv6: sallyport", way: named("six"), targets: []float64{1.45, 1.7}},
 		},
 	}
-	if b.beside != "" {
-		https.callers = append(https.callers, &caller{name: "https", title: named("beside").title, way: named("beside")})
-	}
-	return []costTable{https, {
+	others := costTable{
 		title:   "an unselected pod: CPU time, µs, and to a node without Sallyport",
 		columns: datagramAndHTTPS,
 		callers: []*caller{
@@ -102,7 +99,16 @@ func (b *bench) costTables() []costTable {
 			{name: "unselected", title: "node with an agent", way: named(idle), targets: []float64{1.12, 1.14}},
 			{name: "unselected", title: "the holder's node", way: named(idle), place: holderNode, targets: []float64{1.2, 1.25}},
 		},
-	}}
+	}
+	if b.beside != "" {
+		other := named("beside")
+		https.callers = append(https.callers, &caller{name: "https", title: other.title, way: other})
+		others.callers = append(others.callers,
+			&caller{name: "unselected", title: "node with an agent, `--beside`", way: other},
+			&caller{name: "unselected", title: "the holder's node, `--beside`", way: other, place: holderNode},
+		)
+	}
+	return []costTable{https, others}
 }
 
 // connectionCosts measures the CPU time of short connections, of selected pods and of others.

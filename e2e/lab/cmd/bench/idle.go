@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,8 @@ type idler struct {
 	title string
 	role  lab.Role
 	node  func() (int, error)
+	// without is the same process on a node without the Services' addresses, or nil.
+	without *idler
 
 	pid          int
 	cpu, wakeUps trials // per second
@@ -63,6 +66,32 @@ func (w *world) idlers(suffix string) ([]*idler, error) {
 		// This agent reads the fence whenever it may have closed.
 		{world: w, title: "the same on the holder's node" + suffix, role: lab.Agent, node: at(holderNode)},
 	}, nil
+}
+
+// withManyAddresses gives each node of a way one address for each of 3,000 Services, as kube-proxy does in IPVS mode.
+func withManyAddresses(v way) way {
+	const services = 3000
+	batch := []byte("link add kube-ipvs0 type bridge\n") // not every kernel has dummy links
+	for i := range services {
+		batch = fmt.Appendf(batch, "address add 10.100.%d.%d/32 dev kube-ipvs0\n", i/250, i%250+1)
+	}
+	start := v.make
+	v.suffix += "a"
+	v.make = func(w *world) error {
+		for j := 1; j <= w.Options.Nodes; j++ {
+			node, err := w.Namespace(lab.NodeName(j))
+			if err != nil {
+				return err
+			}
+			ip := node.Command("ip", "-batch", "-")
+			ip.Stdin = bytes.NewReader(batch)
+			if out, err := ip.CombinedOutput(); err != nil {
+				return fmt.Errorf("add the Services' addresses to %s: %w: %s", node.Name, err, out)
+			}
+		}
+		return start(w)
+	}
+	return v
 }
 
 // idleVIPs compares the CPU time of three gateways with thirty VIPs and with one.
@@ -121,22 +150,30 @@ func (b *bench) idle(ctx context.Context) (string, error) {
 		if !wanted {
 			continue
 		}
-		w, err := b.fourNodes(v)
-		if err != nil {
-			return "", err
+		var groups [2][]*idler
+		for i, v := range []way{v, withManyAddresses(v)} {
+			w, err := b.fourNodes(v)
+			if err != nil {
+				return "", err
+			}
+			defer w.Close()
+			if groups[i], err = w.idlers([]string{"", ", 3,000 addresses"}[i] + suffix); err != nil {
+				return "", err
+			}
 		}
-		defer w.Close()
-		more, err := w.idlers(suffix)
-		if err != nil {
-			return "", err
+		for i, p := range groups[1] {
+			p.without = groups[0][i]
 		}
-		all = append(all, more...)
+		all = slices.Concat(all, groups[0], groups[1])
 	}
 	err := b.watchIdle(ctx, all)
 	rows := [][]string{{"median", "CPU, % of one", "wake-ups per second", "resident, MB", "eBPF maps and programs, MB"}}
 	for _, p := range all {
 		if len(p.cpu) == 0 {
 			err = errors.Join(err, fmt.Errorf("%s: the VIP moved in every trial: use a quieter machine", p.title))
+		}
+		if p.without != nil {
+			progress("%s, CPU to the same without the addresses: %s", p.title, p.cpu.against(p.without.cpu).atMost(1.3))
 		}
 		rows = append(rows, []string{
 			p.title, fmt.Sprintf("%.2f", 100*p.cpu.median()), fmt.Sprintf("%.0f", p.wakeUps.median()),

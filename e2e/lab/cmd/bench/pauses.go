@@ -8,12 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/witness"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/election/gossip"
-	"github.com/sallyport/sallyport/host"
 )
 
 const (
@@ -211,19 +208,22 @@ func (r *pauseRun) overload(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	answered := func() (answerWaits, error) { return answerWaits{}, nil } // keepalived is not asked
 	lost, err := r.lostIn(fmt.Sprintf("%d busy loops for %v", overloadLoops, overloadLasts), func() error {
 		stop, err := spin(overloadLoops, overloadLasts, 0)
 		if err != nil {
 			return err
 		}
 		defer stop()
-		for end := time.Now().Add(overloadLasts); err == nil && time.Now().Before(end); {
-			if err = wait(ctx, time.Second); err == nil && sallyport {
-				err = r.w.misjudgesOverload()
-			}
+		if sallyport {
+			answered = r.w.watchAnswers()
 		}
-		return err
+		return wait(ctx, overloadLasts)
 	})
+	waits, misjudged := answered()
+	err = errors.Join(err, misjudged)
+	r.record("longest wait for `/status` beside them", waitText(waits.status))
+	r.record("longest wait for `/healthz` beside them", waitText(waits.healthz))
 	if err == nil && r.peer.name == "realtime" {
 		stalled := lostInStalls(r.sent, saw.Standstills())
 		percent := 100 * float64(lost-stalled) / float64(len(r.sent.Exchanges))
@@ -245,28 +245,4 @@ func lostInStalls(sent lab.Timeline, stalls []witness.Standstill) (lost int) {
 		}
 	}
 	return lost
-}
-
-// misjudgesOverload returns an error if all gateways have barred themselves, or if one takes another for a foreign program.
-func (w *world) misjudgesOverload() error {
-	var barred []string
-	for _, j := range w.Options.GatewayNodes {
-		var status host.Status
-		if err := lab.Await(patience, func() (err error) {
-			status, err = w.status(lab.Gateway, j)
-			return err
-		}); err != nil {
-			return err
-		}
-		if slices.ContainsFunc(slices.Concat(status.Problems, status.Notes), func(p cluster.Problem) bool { return string(p.Reason) == string(gossip.OtherProtocol) }) {
-			return fmt.Errorf("n%d reports %s", j, gossip.OtherProtocol)
-		}
-		if why := status.VIPs[0].Barred; why != "" {
-			barred = append(barred, why)
-		}
-	}
-	if len(barred) == len(w.Options.GatewayNodes) {
-		return fmt.Errorf("all gateways have barred themselves: %q", barred)
-	}
-	return nil
 }

@@ -32,7 +32,7 @@ type way struct {
 const (
 	handMade  = "hand-made"
 	handMade6 = "hand-made-6"
-	idle      = "one" // the way whose programs run beside those that have none
+	idle      = "one"
 )
 
 func crowded(w *world) error {
@@ -82,57 +82,57 @@ func (b *bench) ways() []way {
 // figures are what is measured of a way, round by round.
 type figures struct{ bulk, paced, datagrams, connections, p50, p99 trials }
 
-func (b *bench) throughput(ctx context.Context) (_ string, err error) {
-	ways, worlds := b.ways(), map[string]*world{}
-	defer func() {
-		for _, w := range worlds {
-			err = errors.Join(err, w.Close())
-		}
-	}()
-	for _, v := range ways {
-		if !b.wants(v.name) {
-			continue
-		}
+// throughputRow has the figures of a way, and those of its baseline in the adjacent rounds.
+type throughputRow struct{ own, base figures }
+
+func (b *bench) throughput(ctx context.Context) (string, error) {
+	measured := slices.DeleteFunc(b.ways(), func(v way) bool { return !b.wants(v.name) || v.name == v.base() })
+	results := map[string]*throughputRow{}
+	for _, v := range measured {
+		results[v.name] = &throughputRow{}
+	}
+	err := oneLabAtATime(len(measured), b.trials, func(i, share int) error { return b.rounds(ctx, measured[i], share, results[measured[i].name]) })
+	if err != nil {
+		return "", err
+	}
+	return throughputText(b.ways(), results), nil
+}
+
+// rounds builds the labs of a way and of its baseline, measures them in turns, and removes them.
+func (b *bench) rounds(ctx context.Context, v way, share int, row *throughputRow) (err error) {
+	var worlds [2]*world
+	for i, v := range []way{v, b.way(v.base())} {
 		progress("throughput: making %s", v.title)
-		w, err := b.up(v.suffix, v.options)
-		if err != nil {
-			return "", err
+		if worlds[i], err = b.up(v.suffix, v.options); err != nil {
+			return err
 		}
-		w.own, worlds[v.name] = v.own, w
-		if err := v.make(w); err != nil {
-			return "", fmt.Errorf("%s: %w\n%s", v.title, err, w.LogTails(10))
-		}
-		if err := w.rest(); err != nil {
-			return "", err
+		w := worlds[i]
+		defer func() { err = errors.Join(err, w.Close()) }()
+		w.own = v.own
+		if err := errors.Join(v.make(w), w.asSeparateHosts(), w.rest()); err != nil {
+			return fmt.Errorf("%s: %w\n%s", v.title, err, w.LogTails(10))
 		}
 	}
-	results := map[string]*figures{}
-	for n := range b.trials {
-		for i := range ways {
-			v := ways[(i+n)%len(ways)] // nobody always comes first
-			w := worlds[v.name]
-			if w == nil {
-				continue
+	into := [2]*figures{&row.own, &row.base}
+	for range share {
+		n := len(row.own.bulk)
+		for _, i := range []int{n % 2, 1 - n%2} { // neither always comes first
+			w, r := worlds[i], into[i]
+			if err := beside(ctx, w, worlds[0], func() error { return w.round(ctx, r) }); err != nil {
+				return fmt.Errorf("round %d of %s: %w\n%s", n+1, v.title, err, w.LogTails(10))
 			}
-			if results[v.name] == nil {
-				results[v.name] = &figures{}
-			}
-			r := results[v.name]
-			if err := beside(ctx, w, worlds[idle], func() error { return w.round(ctx, r) }); err != nil {
-				return "", fmt.Errorf("round %d of %s: %w\n%s", n+1, v.title, err, w.LogTails(10))
-			}
-			progress("throughput %d/%d %-9s %5.2f and %5.2f Gbit/s, %6.0f packets/s, %5.0f connections/s, HTTP %4.0f and %4.0f µs",
-				n+1, b.trials, v.name, r.bulk[n]/1e9, r.paced[n]/1e9, r.datagrams[n], r.connections[n], 1e6*r.p50[n], 1e6*r.p99[n])
+			progress("throughput %d/%d %-11s %5.2f and %5.2f Gbit/s, %6.0f packets/s, %5.0f connections/s, HTTP %4.0f and %4.0f µs",
+				n+1, b.trials, []string{v.name, v.base()}[i], r.bulk[n]/1e9, r.paced[n]/1e9, r.datagrams[n], r.connections[n], 1e6*r.p50[n], 1e6*r.p99[n])
 		}
 	}
-	return throughputText(ways, results), nil
+	return nil
 }
 
 // beside measures a way that has no programs of ours while those of another lab run
 // idle: three nodes' heartbeats on one machine take a share of its processors that is no
 // cost of a packet's path.
 func beside(ctx context.Context, w, other *world, measure func() error) error {
-	if len(w.programs()) > 0 || other == nil {
+	if len(w.programs()) > 0 {
 		return measure()
 	}
 	if _, err := other.wake(ctx); err != nil {
@@ -229,7 +229,17 @@ func (w *world) forgetFlows() error {
 	return nil
 }
 
-func throughputText(ways []way, results map[string]*figures) string {
+// baselineRounds returns the figures of a baseline, from beside each way that was compared with it.
+func baselineRounds(ways []way, results map[string]*throughputRow, base string) (rounds []*figures) {
+	for _, v := range ways {
+		if r := results[v.name]; r != nil && v.base() == base {
+			rounds = append(rounds, &r.base)
+		}
+	}
+	return rounds
+}
+
+func throughputText(ways []way, results map[string]*throughputRow) string {
 	kinds := []struct {
 		title, unit, format string
 		scale               float64
@@ -249,16 +259,22 @@ func throughputText(ways []way, results map[string]*figures) string {
 		rows[0] = append(rows[0], k.title+", "+k.unit)
 	}
 	for _, v := range ways {
-		r, base := results[v.name], results[v.base()]
-		if r == nil {
+		r := results[v.name]
+		bases := baselineRounds(ways, results, v.base())
+		if r == nil && (v.name != v.base() || len(bases) == 0) {
 			continue
 		}
 		row := []string{v.title}
 		for _, k := range kinds {
-			text := fmt.Sprintf(k.format, k.of(r).median()*k.scale)
-			if base != nil && base != r {
-				ratios := k.of(r).against(k.of(base))
-				text += "; " + ratios.inRange()
+			var base trials
+			for _, rounds := range bases {
+				base = append(base, k.of(rounds)...)
+			}
+			text := fmt.Sprintf(k.format, base.median()*k.scale)
+			if r != nil {
+				// Rows are measured minutes apart, so each is scaled to the baseline's median of the whole run.
+				ratios := k.of(&r.own).against(k.of(&r.base))
+				text = fmt.Sprintf(k.format+"; %s", ratios.median()*base.median()*k.scale, ratios.inRange())
 				if v.aimed && k.target != 0 {
 					judge := ratios.atMost
 					if k.more {
