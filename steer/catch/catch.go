@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cilium/ebpf"
@@ -162,7 +163,10 @@ func (c *Catch) twin(p *ebpf.Program) (*ebpf.Program, error) {
 }
 
 // keep reads the devices, and brings the inlets, the maps and the attachments in line with them.
-func (c *Catch) keep() (err error) {
+func (c *Catch) keep() error { return c.keepAt(true) }
+
+// keepAt is keep, and uses the last list of the devices and their addresses unless relist is set.
+func (c *Catch) keepAt(relist bool) (err error) {
 	defer func() { c.settled = err == nil }()
 	in, err := keepInlets(c.dir)
 	if err != nil {
@@ -172,8 +176,10 @@ func (c *Catch) keep() (err error) {
 		return fmt.Errorf("write the inlets to their BPF map: %w", err)
 	}
 	before := c.host.watched
-	if c.host, err = readDevices(c.tunnel.Device, &c.kernel.catchPrograms, hasNames(c.caught)); err != nil {
-		return err
+	if relist {
+		if c.host, err = readDevices(c.tunnel.Device, &c.kernel.catchPrograms, hasNames(c.caught)); err != nil {
+			return err
+		}
 	}
 	if err := c.write(); err != nil {
 		return err
@@ -201,19 +207,28 @@ func (c *Catch) write() (err error) {
 }
 
 // Run keeps the programs first at every device until the context ends, and leaves them attached. The channel changed
-// reports changes of the devices. Run calls failed when it cannot, and Apply then returns the error.
+// reports changes of the devices, and is closed when the context ends. Run calls failed when it cannot, and Apply then returns the error.
 func (c *Catch) Run(ctx context.Context, changed <-chan struct{}, failed func()) {
+	var stale atomic.Bool // the devices have changed since Run listed them
 	loop := reconcile.New("BPF programs", c.log, func(context.Context) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if was := c.settled; c.caught != nil && c.keep() != nil && was {
+		if was := c.settled; c.caught != nil && c.keepAt(stale.Swap(false) || !was) != nil && was {
 			failed()
 		}
 		return nil
 	})
 	loop.Settle = 0
 	loop.Resync = checkEvery
-	_ = loop.RunOn(ctx, changed) // it never fails
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() {
+		for range changed {
+			stale.Store(true)
+			loop.Kick()
+		}
+	})
+	_ = loop.Run(ctx) // it never fails
 }
 
 // Pending returns how the attached programs differ from those of the last Apply.

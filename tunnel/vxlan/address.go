@@ -53,9 +53,9 @@ func recordEnd(addrs []address, dev link, local netip.Addr) []request {
 
 // recordedEnd returns the IPv4 tunnel end that a program of any release has applied, or the zero Addr.
 func (a *Applier) recordedEnd(dev link) (netip.Addr, error) {
-	addrs, err := a.conn.addresses(unix.AF_INET)
+	addrs, err := a.conn.addresses(unix.AF_INET, dev.index)
 	for _, ad := range addrs {
-		if ad.index == dev.index && ad.bits == 32 && ad.addr != deviceAddr {
+		if ad.bits == 32 && ad.addr != deviceAddr {
 			return ad.addr, err
 		}
 	}

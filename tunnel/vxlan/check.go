@@ -73,7 +73,7 @@ func (a *Applier) Check() []cluster.Problem {
 	}
 	var underlay link
 	if err == nil {
-		_, underlay, _, err = a.underlayOf(local)
+		underlay, err = a.recentUnderlay(local)
 	}
 	if err != nil {
 		found(cluster.KindInterface.Named(dev.name), "%v", err)
@@ -100,7 +100,11 @@ func (a *Applier) checkIPv6(found, stopped reporter) {
 	case forwards == 0:
 		stopped(forwarding, "is 0, so this host forwards no IPv6 for its pods: set it to 1, and accept_ra to 2 on the interface where a router advertises the default route")
 	}
-	_, underlay, outerMTU, err := a.underlayOf(a.localIPv6)
+	underlay, err := a.recentUnderlay(a.localIPv6)
+	outerMTU := underlay.familyMTU(true)
+	if underlay.loopback {
+		_, underlay, outerMTU, err = a.underlayOf(a.localIPv6)
+	}
 	switch left := outerMTU - tunnel.OverheadIPv6; {
 	case err != nil:
 		found(cluster.KindInterface.Named(a.cfg.Device), "%v", err)

@@ -129,14 +129,29 @@ func (a *Applier) verify(index int) error {
 // underlayOf returns this host's addresses of local's family, the interface that has local, and the MTU of outer
 // packets there.
 func (a *Applier) underlayOf(local netip.Addr) (addrs []address, underlay link, outerMTU int, err error) {
-	if addrs, err = a.conn.addresses(familyOf(local.Is6())); err != nil {
+	if addrs, err = a.conn.addresses(familyOf(local.Is6()), 0); err != nil {
 		return nil, link{}, 0, err
 	}
 	if underlay, err = a.underlay(addrs, local); err != nil {
 		return nil, link{}, 0, err
 	}
+	a.underlays[familyOf(local.Is6())] = underlay.index
 	outerMTU, err = a.outerMTU(addrs, underlay, local.Is6())
 	return addrs, underlay, outerMTU, err
+}
+
+// recentUnderlay returns the interface that has local. It lists all addresses only if local has left the interface
+// where underlayOf found it last, so a timer may call it.
+func (a *Applier) recentUnderlay(local netip.Addr) (link, error) {
+	family := familyOf(local.Is6())
+	if index := a.underlays[family]; index != 0 {
+		addrs, _ := a.conn.addresses(family, index) // after an error, the whole list decides
+		if slices.ContainsFunc(addrs, func(ad address) bool { return ad.addr == local }) {
+			return a.underlay(addrs, local)
+		}
+	}
+	_, underlay, _, err := a.underlayOf(local)
+	return underlay, err
 }
 
 // underlay returns the interface, other than ours, that has the address.

@@ -2,6 +2,7 @@ package vxlan
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 
@@ -193,9 +194,12 @@ type address struct {
 }
 
 // addresses lists this host's addresses of a family, without the link-local ones that every interface has in IPv6.
-func (c *conn) addresses(family uint8) ([]address, error) {
+// An index other than 0 makes the kernel list only that interface's. With IPVS, the host has an address for each Service.
+func (c *conn) addresses(family uint8, index int) ([]address, error) {
 	var list []address
-	err := c.dump(unix.RTM_GETADDR, body(nl.NewIfAddrmsg(int(family))), func() { list = nil }, func(b []byte) {
+	msg := nl.NewIfAddrmsg(int(family))
+	msg.Index = uint32(index)
+	err := c.dump(unix.RTM_GETADDR, body(msg), func() { list = nil }, func(b []byte) {
 		if len(b) < unix.SizeofIfAddrmsg || b[0] != family {
 			return
 		}
@@ -210,7 +214,7 @@ func (c *conn) addresses(family uint8) ([]address, error) {
 			list = append(list, a)
 		}
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, unix.ENODEV) { // an interface that has gone has no addresses
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
 	return list, nil

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
@@ -78,8 +77,8 @@ func (a *Applier) reverseFilter(iface string) (index int, strict Strictness, err
 	case filter == strictFilter:
 		return in.index, StrictBySysctl, nil
 	}
-	addrs, err := a.conn.addresses(unix.AF_INET)
-	if err != nil || slices.ContainsFunc(addrs, func(ad address) bool { return ad.index == in.index }) {
+	addrs, err := a.conn.addresses(unix.AF_INET, in.index)
+	if err != nil || len(addrs) > 0 {
 		return in.index, NotStrict, err
 	}
 	return in.index, StrictWithoutAddress, nil

@@ -19,6 +19,7 @@ import (
 type conn struct {
 	*netlink.Socket
 	writes int // messages sent that change something
+	reads  int // messages received in dumps
 }
 
 // request is one message that changes something.
@@ -106,6 +107,7 @@ func (c *conn) dump(typ uint16, body []byte, reset func(), each func(body []byte
 	_, err := listed.Whole(func() (struct{}, error) {
 		reset()
 		return struct{}{}, c.Ask(&r, func(body []byte) error {
+			c.reads++
 			each(body)
 			return nil
 		})

@@ -151,10 +151,14 @@ func (s *Segment) Apply(m Members) (Device, error) {
 	}
 	d := Device{Index: link.Attrs().Index, Underlays: underlays, Headerless: s.underlays.headerless}
 	due := d.Index != s.index || !reflect.DeepEqual(m, s.members) || time.Since(s.verified) >= verifyEvery+later
-	if stale := s.stale.Swap(false); !stale && !due {
+	stale := s.stale.Swap(false)
+	if !stale && !due {
 		return d, nil
 	}
-	err = errors.Join(s.keepAddresses(link), s.keepEntries(d.Index, m), s.keepRoutes(m.Sources))
+	if stale || d.Index != s.index { // this lists all of the host's addresses, and Watch reports each removal
+		err = s.keepAddresses(link)
+	}
+	err = errors.Join(err, s.keepEntries(d.Index, m), s.keepRoutes(m.Sources))
 	if err != nil {
 		s.stale.Store(true)
 	} else if due {
