@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -119,4 +120,37 @@ func TestAWaitingConnectionOutlastsADeletionThatOnlyTheGatewaySees(t *testing.T)
 		w.must(errors.Join(os.WriteFile(agents+".next", younger, 0o644), os.Rename(agents+".next", filepath.Join(dir, filepath.Base(file)))))
 	}
 	w.hearsThePartner(idle)
+}
+
+// The restarted agent cannot know which route has admitted which connection, and the node has forgotten the pod's MAC.
+func TestADeletionResetsOnlyItsOwnConnectionsAfterTheAgentHasForgottenThem(t *testing.T) {
+	w := longLeakTest(t)
+	w.payAs(theVIP, theVIP6)
+	w.createRoute(noTimestamp)
+	w.must(w.Annotate(selected(2), "public,payments"))
+	w.runAgent()
+	w.isSteered(selected(2))
+	w.dropNotices() // their prompts would end the connections too
+	var orphans []waiting
+	for _, f := range families {
+		w.seenEventually(selected(2), f.partner, f.vip)
+		orphans = append(orphans, w.openWaiting([]string{selected(2)}, f.public)...)
+	}
+	bystanders := w.openWaiting([]string{selected(2)}, partner, partner6)
+	w.must(w.agent(2).Stop())
+	w.must(os.Remove(filepath.Join(w.StateDir(lab.Agent, 2), "agent-view.json")))
+	elsewhere := fmt.Sprintf("vips: [%s, '%s']\nnamespaceSelector: {}\ndestinations: [{cidr: 198.18.0.0/24}, {cidr: '2001:db8:ffff::/64'}]", theVIP, theVIP6)
+	w.must(errors.Join(w.Manifests.WriteRoute("public", elsewhere), w.Manifests.WriteRoute("payments", elsewhere)))
+	w.runAgent()
+	w.deleteRoute()
+	for _, c := range orphans {
+		w.shell("n2", "ip neigh flush to "+netip.MustParseAddrPort(c.client.LocalAddr().String()).Addr().String())
+	}
+	for _, c := range orphans {
+		w.must(c.client.SetReadDeadline(time.Now().Add(await.Limit)))
+		if _, err := c.client.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("%s ends with %v, and not with a reset", c, err)
+		}
+	}
+	w.hearsThePartner(bystanders)
 }

@@ -33,6 +33,7 @@ const (
 	Delete Fate = "delete" // the next packet is classified again
 	Reset  Fate = "reset"  // the pod gets a TCP reset
 	Prompt Fate = "prompt" // the pod is made to send an ACK, from which the holder creates its entry again
+	Ask    Fate = "ask"    // the holder is asked for its entry, and IfLost decides if it has none
 )
 
 // Change is the difference between the last sweep and now.
@@ -56,7 +57,7 @@ func Of(c *Change, e *conntrack.Entry) Fate {
 	}
 	way, hasWay := c.Ways[mark]
 	_, outbound := c.Owners[e.Original.Src]
-	lost, mayReturn := c.Routes.deletions(e, way.VIP)
+	from := c.Routes.originOf(e, way.VIP)
 	switch {
 	case c.PodGone(e):
 		return Delete
@@ -66,18 +67,36 @@ func Of(c *Change, e *conntrack.Entry) Fate {
 		return end(e)
 	case !hasWay, way.Gone && e.Original.Protocol != unix.IPPROTO_TCP: // the rules of a VIP that is gone reset TCP
 		return Delete
-	case !outbound, mayReturn:
+	case !outbound, from.mayReturn:
 		return Keep
 	case !answered(e) && steeringOf(c.After, e).chosen != way.VIP:
 		return end(e)
-	case !lost:
+	case !from.deleted && (from.living || !from.podLostSome):
 		return Keep
-	case !slices.Contains(steeringOf(c.After, e).pool, way.VIP):
-		return end(e)
-	case e.Promptable():
+	}
+	certain := from.deleted && !from.living
+	switch admitted := slices.Contains(steeringOf(c.After, e).pool, way.VIP); {
+	case admitted && !e.Open():
+		return Keep
+	case admitted && e.Promptable():
+		return Prompt
+	case admitted, e.Open() && !certain:
+		return Ask
+	}
+	return end(e) // a holder lists only TCP, and any other flow can start again
+}
+
+// IfLost returns the fate of an open TCP connection for which the holder has no entry. It may be Prompt although the
+// connection has had its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
+func IfLost(c *Change, e *conntrack.Entry) Fate {
+	way, hasWay := c.Ways[c.MarkOf(e)]
+	switch {
+	case !hasWay, !e.Open(), c.Routes.originOf(e, way.VIP).mayReturn:
+		return Keep
+	case slices.Contains(steeringOf(c.After, e).pool, way.VIP):
 		return Prompt
 	}
-	return Keep
+	return Reset
 }
 
 func ofUnsteered(c *Change, e *conntrack.Entry) Fate {

@@ -70,7 +70,7 @@ func ownersOf(addrs ...netip.Addr) cluster.Owners {
 }
 
 // changeOf returns the last change of a sequence of views. They follow each other at once, and "wait" lets the grace pass.
-// So do two of "pause".
+// So do two of "pause". The agent loses its history at "restart".
 func changeOf(views string) *Change {
 	c := &Change{
 		Owners: ownersOf(web, db), Former: cluster.Owners{}, Routes: &History{}, ResetMark: resetMark,
@@ -83,6 +83,8 @@ func changeOf(views string) *Change {
 		switch strings.TrimSpace(view) {
 		case "wait":
 			now = now.Add(DeletionGrace)
+		case "restart":
+			c.Routes = &History{}
 		case "pause":
 			now = now.Add(DeletionGrace / 2)
 		default:
@@ -153,6 +155,10 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 		{"the route is replaced between two views, with another VIP", oldMark, "pay:old > pay:new:younger > wait", nil, fates{Reset, Reset, Delete, Delete}},
 		{"the route returns and loses to another VIP", oldMark, "pay:old > > pay:old b:new:narrow > wait", nil, fates{Reset, Reset, Delete, Delete}},
 
+		{"the route is deleted after an edit that the history lacks", oldMark, "pay:old > pay:old:elsewhere > restart > > wait", nil, fates{Ask, Reset, Delete, Delete}},
+		{"either of two routes has admitted it, and one is deleted", oldMark, "pay:old:narrow b:old > pay:new:narrow b:old > pay:new:narrow > wait", nil, fates{Ask, Reset, Delete, Delete}},
+		{"another route is deleted after an edit", oldMark, "pay:old b:old:elsewhere > pay:new b:old:elsewhere > pay:new > wait", nil, fates{Keep, Reset, Keep, Delete}},
+
 		{"the former VIP has no holder, so the rules reset TCP", oldMark, "pay:old > pay:new", noHolder, fates{Keep, Reset, Delete, Delete}},
 		{"the pod is deleted", oldMark, "pay:old > pay:old:unselected", podGone, fates{Delete, Delete, Delete, Delete}},
 		{"the pod is deleted, with a connection from before its route", unsteered, "pay:old > pay:old:unselected", podGone, fates{Delete, Delete, Delete, Delete}},
@@ -177,6 +183,14 @@ func TestWhatAnEditDoesToOpenConnections(t *testing.T) {
 		}
 		if row.want != untouched && row.also == nil && !c.Routes.Due() && !slices.Contains(c.Edited(), web) {
 			t.Errorf("%s: a sweep would not read the pod's entries", row.edit)
+		}
+	}
+}
+
+func TestAConnectionThatTheHolderLacks(t *testing.T) {
+	for views, want := range map[string]Fate{"pay:old": Prompt, "pay:old > pay:new": Reset, "pay:old > ": Keep} {
+		if got := IfLost(changeOf(views), entryOf(web, partner, unix.IPPROTO_TCP, conntrack.TCPEstablished, conntrack.SeenReply, oldMark)); got != want {
+			t.Errorf("after %q, its fate is %s, want %s", views, got, want)
 		}
 	}
 }

@@ -97,19 +97,36 @@ func (d *History) isGone(name string) bool {
 	return d.routes[name].missing && d.graceIsOver(name)
 }
 
-// deletions reports whether a deleted route can have admitted a steered connection. The connection is lost once that
-// route's grace is over, also if the route has returned.
-func (d *History) deletions(e *conntrack.Entry, vip netip.Addr) (lost, mayReturn bool) {
+// origin says which of a pod's routes can have admitted a steered connection. The history is bounded and begins with the
+// agent, so it may know of none.
+type origin struct {
+	deleted     bool // a route whose grace is over, also if it has returned
+	mayReturn   bool // a missing route whose grace is not over
+	living      bool // a route that was not deleted
+	podLostSome bool // the grace of any route of the pod is over
+}
+
+func (d *History) originOf(e *conntrack.Entry, vip netip.Addr) (o origin) {
+	names := d.had[e.Original.Src]
+	if !slices.ContainsFunc(names, func(name string) bool { return !d.routes[name].deleted.IsZero() }) {
+		return o
+	}
 	admitted := func(v version) bool {
 		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
 	}
-	for _, name := range d.had[e.Original.Src] {
-		if h := d.routes[name]; !h.deleted.IsZero() && slices.ContainsFunc(h.versions, admitted) {
-			lost = lost || d.graceIsOver(name)
-			mayReturn = mayReturn || (h.missing && !d.graceIsOver(name))
+	for _, name := range names {
+		o.podLostSome = o.podLostSome || d.graceIsOver(name)
+		switch h := d.routes[name]; {
+		case !slices.ContainsFunc(h.versions, admitted):
+		case d.graceIsOver(name):
+			o.deleted = true
+		case h.missing:
+			o.mayReturn = true
+		default:
+			o.living = true
 		}
 	}
-	return lost, mayReturn
+	return o
 }
 
 // ForgetPod forgets the routes of an address whose pod is gone.

@@ -138,16 +138,21 @@ func tracked(connections []endpoint.Connection) (lost []endpoint.Connection, ope
 	}
 	lacking := setOf(connections)
 	open, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		// The reply tuple has the addresses after the node's NAT. In the entry of a gateway on this node, it has the VIP.
-		r := e.Reply
-		c := endpoint.Connection{Pod: netip.AddrPortFrom(r.Dst, r.DstPort), Partner: netip.AddrPortFrom(r.Src, r.SrcPort)}
-		if r.Protocol != unix.IPPROTO_TCP || e.Over() || !lacking[c] {
+		c := connectionOf(e)
+		if e.Reply.Protocol != unix.IPPROTO_TCP || e.Over() || !lacking[c] {
 			return false
 		}
 		delete(lacking, c)
 		return e.Promptable()
 	})
 	return slices.Collect(maps.Keys(lacking)), open, err
+}
+
+// connectionOf reads the reply tuple, which has the addresses after the node's NAT. In the entry of a gateway on this
+// node, it has the VIP.
+func connectionOf(e *conntrack.Entry) endpoint.Connection {
+	r := e.Reply
+	return endpoint.Connection{Pod: netip.AddrPortFrom(r.Dst, r.DstPort), Partner: netip.AddrPortFrom(r.Src, r.SrcPort)}
 }
 
 func setOf(connections []endpoint.Connection) map[endpoint.Connection]bool {

@@ -8,6 +8,8 @@
 //     the view.
 //   - No route gives the connection its VIP. The route may be about to be replaced, so the agent waits 5 s, unless the
 //     VIP has no route left.
+//   - The pod has lost a route, no route gives the connection its VIP, and the holder does not list the connection. A
+//     holder lists nothing for a pod without routes, whose connection may be from a route that it has left earlier.
 //   - An edit has given a TCP connect another VIP or none, and the connect has no reply half a second later. The
 //     partner may only be slow. The client then gets an error, and can connect again.
 //   - The route or the VIP of an unanswered flow has changed. One-way UDP is unanswered too, and continues as a new
@@ -22,6 +24,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -50,6 +53,8 @@ type Config struct {
 	Dump func(Scope) error
 	// Prompt prompts connections as after a failover.
 	Prompt func(context.Context, []conntrack.Entry) error
+	// Lacking returns those of the open TCP connections that the VIP's holder does not list. It may take minutes.
+	Lacking func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
 	// Reapply asks for another apply, which ends with a sweep.
 	Reapply func()
 	Log     *slog.Logger
@@ -72,7 +77,8 @@ type Sweeper struct {
 	pods     []cluster.Pod         // that change.Owners was built from
 	ways     map[uint32]tunnel.Way // of the last sweep
 	connects []batch               // unanswered TCP connections that are to be judged again, the oldest first
-	adopted  []batch               // connections that are to be prompted, the oldest first
+	adopted  []batch               // connections that are to be prompted or asked about, the oldest first
+	lost     sync.Map              // the tuples of connections that a holder has not listed
 }
 
 // batch has the connections that a later sweep takes up.
@@ -113,7 +119,7 @@ func (s *Sweeper) Sweep(v View) error {
 			waiting = append(waiting, e.Original)
 		case f == fate.Delete:
 			return true
-		case f == fate.Prompt:
+		case f == fate.Prompt, f == fate.Ask:
 			adopted = append(adopted, e.Original)
 		default:
 			resets = append(resets, *e)
@@ -125,7 +131,7 @@ func (s *Sweeper) Sweep(v View) error {
 			return err
 		}
 	}
-	if err := errors.Join(s.reset(resets, v), s.endConnects(v), s.restore()); err != nil {
+	if err := errors.Join(s.reset(resets, v), s.endConnects(v), s.restore(), s.settleLost(v)); err != nil {
 		return err
 	}
 	s.postpone(&s.connects, waiting, answerWithin)
@@ -217,22 +223,68 @@ func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 // connection has too few prompts to spare one.
 const holderLag = 3 * time.Second
 
-// restore prompts the adopted connections whose time has come.
+// restore prompts the adopted connections whose time has come. It asks the holders about those that a prompt would harm
+// or cannot help.
 func (s *Sweeper) restore() error {
+	c := &s.change
 	for ; len(s.adopted) > 0 && !time.Now().Before(s.adopted[0].due); s.adopted = s.adopted[1:] {
 		var open []conntrack.Entry
+		doubted := map[netip.Addr][]conntrack.Entry{}
 		if err := conntrack.LookUp(s.adopted[0].tuples, func(e *conntrack.Entry) {
-			if e.Promptable() {
+			if f := fate.IfLost(c, e); f == fate.Prompt && e.Promptable() {
 				open = append(open, *e)
+			} else if f != fate.Keep {
+				vip := c.Ways[c.MarkOf(e)].VIP
+				doubted[vip] = append(doubted[vip], *e)
 			}
 		}); err != nil {
 			return err
 		}
-		go func() { // prompts are paced, and new pods wait for this apply
-			if err := s.cfg.Prompt(context.Background(), open); err != nil {
-				s.cfg.Log.Warn("cannot recover idle connections of a replaced route", "error", err)
-			}
-		}()
+		s.prompt(open)
+		for vip, entries := range doubted {
+			go func() {
+				for _, tuple := range s.cfg.Lacking(context.Background(), vip, entries) {
+					s.lost.Store(tuple, true)
+				}
+				s.cfg.Reapply()
+			}()
+		}
 	}
 	return nil
+}
+
+// settleLost judges the connections that the holders have not listed by the current plan.
+func (s *Sweeper) settleLost(v View) error {
+	var tuples []conntrack.Tuple
+	for tuple := range s.lost.Range {
+		tuples = append(tuples, tuple.(conntrack.Tuple))
+	}
+	if len(tuples) == 0 {
+		return nil
+	}
+	judged := map[fate.Fate][]conntrack.Entry{}
+	err := conntrack.LookUp(tuples, func(e *conntrack.Entry) {
+		f := fate.IfLost(&s.change, e)
+		judged[f] = append(judged[f], *e)
+	})
+	if err = errors.Join(err, s.reset(judged[fate.Reset], v)); err != nil {
+		return err
+	}
+	s.prompt(judged[fate.Prompt])
+	for _, tuple := range tuples {
+		s.lost.Delete(tuple)
+	}
+	return nil
+}
+
+// prompt does not wait, because prompts are paced, and new pods wait for this apply.
+func (s *Sweeper) prompt(open []conntrack.Entry) {
+	if len(open) == 0 {
+		return
+	}
+	go func() {
+		if err := s.cfg.Prompt(context.Background(), open); err != nil {
+			s.cfg.Log.Warn("cannot recover idle connections of a replaced route", "error", err)
+		}
+	}()
 }

@@ -183,6 +183,77 @@ func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 	}
 }
 
+func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
+	netns.Test(t)
+	mark := testedMarks.Value(1)
+	ways := []tunnel.Way{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
+	marks := &ctmark.Marks{Layout: testedMarks}
+	// No route that the agent has seen has the first two destinations.
+	listed, orphan := open(t, 1, mark, established, to("198.51.100.1")), open(t, 2, mark, established, to("198.51.100.2"))
+	spent, spentAndListed := open(t, 3, mark, established), open(t, 4, mark, established)
+	for range 2 {
+		must(t, conntrack.LookUp([]conntrack.Tuple{spent.Original, spentAndListed.Original}, func(e *conntrack.Entry) {
+			must(t, conntrack.CountPrompts([]conntrack.Entry{*e}))
+		}))
+	}
+	prompted, asked := make(chan []conntrack.Entry, 1), make(chan bool, 1)
+	s := New(Config{
+		Marks: marks, Reapply: func() {}, Log: slog.New(slog.DiscardHandler),
+		Prompt: func(_ context.Context, open []conntrack.Entry) error {
+			prompted <- open
+			return nil
+		},
+		Lacking: func(_ context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple {
+			asked <- vip == oldVIP && len(open) == 4
+			return []conntrack.Tuple{orphan.Original, spent.Original}
+		},
+		Dump: func(scope Scope) error {
+			_, err := conntrack.Filter{}.Forget(scope.Stale)
+			return err
+		},
+	}, cluster.Plan{})
+	view := func(route string) View {
+		snap := cluster.Snapshot{
+			Routes: []cluster.Route{{Name: route, VIPs: []netip.Addr{oldVIP}, Destinations: []cluster.Destination{{CIDR: netip.PrefixFrom(partner, 32)}}}},
+			Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: route, Annotated: true}},
+		}
+		plan, _ := cluster.Build(snap, nil)
+		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
+		return View{Pods: snap.Pods, Plan: plan, Ways: ways}
+	}
+	before, after := view("a"), view("b")
+	must(t, s.Sweep(before))
+	s.change.Routes.Follow(after.Plan, time.Now().Add(-fate.DeletionGrace))
+	must(t, s.Sweep(after))
+	if len(s.adopted) != 1 {
+		t.Fatalf("%d batches wait for the holder, want one", len(s.adopted))
+	}
+	s.adopted[0].due = time.Now()
+	must(t, s.Sweep(after))
+	if !await.From(t, asked) {
+		t.Error("the old VIP's holder is not asked about all four connections")
+	}
+	await.True(t, "the connection without a route meets a reset", func() bool {
+		must(t, s.Sweep(after))
+		return stateOf(t, orphan) == "a reset"
+	})
+	var got []conntrack.Entry
+	await.True(t, "a connection is prompted", func() bool {
+		must(t, s.Sweep(after))
+		select {
+		case got = <-prompted:
+		default:
+		}
+		return got != nil
+	})
+	if len(got) != 1 || got[0].Original != spent.Original {
+		t.Errorf("the prompts go to %+v, want only %s", got, spent.Original)
+	}
+	if got := stateOf(t, listed); got != "its entry" {
+		t.Errorf("the connection that the holder has meets %s", got)
+	}
+}
+
 func TestAHandshakeThatCompletesBeforeItsDeletionIsReset(t *testing.T) {
 	netns.Test(t)
 	read := []conntrack.Entry{open(t, 1, 0), open(t, 2, 0, throughService)}

@@ -7,5 +7,5 @@
 // The prompt is sent as a frame, past the node's rules and conntrack.
 //
 // Conntrack takes a third equal ACK for a retransmission, and shortens the entry's timeout. A connection therefore gets
-// only two prompts until its partner sends again.
+// only two prompts until its partner sends again, unless the holder says that it lacks the connection.
 package prompt
