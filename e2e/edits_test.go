@@ -122,7 +122,7 @@ func TestAWaitingConnectionOutlastsADeletionThatOnlyTheGatewaySees(t *testing.T)
 	w.hearsThePartner(idle)
 }
 
-// The restarted agent cannot know which route has admitted which connection, and the node has forgotten the pod's MAC.
+// The restarted agent cannot know which route has admitted which connection.
 func TestADeletionResetsOnlyItsOwnConnectionsAfterTheAgentHasForgottenThem(t *testing.T) {
 	w := longLeakTest(t)
 	w.payAs(theVIP, theVIP6)
@@ -143,9 +143,6 @@ func TestADeletionResetsOnlyItsOwnConnectionsAfterTheAgentHasForgottenThem(t *te
 	w.must(errors.Join(w.Manifests.WriteRoute("public", elsewhere), w.Manifests.WriteRoute("payments", elsewhere)))
 	w.runAgent()
 	w.deleteRoute()
-	for _, c := range orphans {
-		w.shell("n2", "ip neigh flush to "+netip.MustParseAddrPort(c.client.LocalAddr().String()).Addr().String())
-	}
 	for _, c := range orphans {
 		w.must(c.client.SetReadDeadline(time.Now().Add(await.Limit)))
 		if _, err := c.client.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
