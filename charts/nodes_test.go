@@ -26,6 +26,14 @@ func TestOnlyGatewaysGetTheNodesOfAVIP(t *testing.T) {
 	}
 }
 
+func TestZonesAsGroupsGiveOneConstraint(t *testing.T) {
+	gateways := find(t, render(t, "--set", "gateway.groupLabel=topology.kubernetes.io/zone"), "StatefulSet", "egress-sallyport-gateway")
+	spread, _, _ := unstructured.NestedSlice(gateways.Object, "spec", "template", "spec", "topologySpreadConstraints")
+	if len(spread) != 1 || !strings.Contains(fmt.Sprint(spread), "DoNotSchedule") {
+		t.Errorf("an upgrade would merge %v", spread)
+	}
+}
+
 func aVIPKeepsItsNodesThroughDrainsAndRollouts(r release) {
 	t := r.t
 	for j, group := range []string{"a", "a", "b", "b"} {
@@ -38,7 +46,8 @@ func aVIPKeepsItsNodesThroughDrainsAndRollouts(r release) {
 	const byLabel = "gateway.groupLabel=egress,gateway.replicas=3"
 	for _, step := range []struct{ nodes, values, refusal string }{
 		{"node=egress=a", "gateway.nodeSelector.role=gateway", "match exactly 3 nodes"},
-		{"node=egress=typo", byLabel, ""}, // the first gateway stops this rollout
+		{"node=egress=typo", byLabel, ""},                      // the first gateway stops this rollout
+		{"node=egress=typo", byLabel, "no Node matches node="}, // as after a label was lost
 		{"node=egress=a", byLabel, ""},
 		{"node=egress=typo", byLabel, "no Node matches node="},
 		{"node=egress=b", byLabel, "cannot go from g1, g2 to g3, g4 in one upgrade"},

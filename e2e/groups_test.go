@@ -173,6 +173,21 @@ func TestATenantHasGatewaysOfItsOwn(t *testing.T) {
 	}
 }
 
+func TestAGatewayThatLacksNodeIsReportedWhenItHolds(t *testing.T) {
+	t.Parallel()
+	repeats(t, "TestAVIPFollowsItsLabel")
+	w := newWorld(t, lab.Options{VIPOptions: optionsFor("node=n1,node=n2", theVIP)})
+	w.begin()
+	w.must(w.gateway(3).Stop())
+	clear(w.Options.VIPOptions)
+	w.restartGateway(3)
+	holder := w.holder()
+	w.must(w.gateway(3 - holder).Stop())
+	_, err := w.handOver(holder)
+	w.must(err)
+	w.says(lab.Gateway, holder, "its holder n3 runs on a node that does not match n1 or n2")
+}
+
 func TestOutsideGatewaysAreSelectedByName(t *testing.T) {
 	w := startOutside(t, lab.Options{Nodes: 4, VIPOptions: optionsFor("node=n1,node=n2", theVIP, theVIP6)}, 1, 2)
 	var streams []*lab.Stream

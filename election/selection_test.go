@@ -98,6 +98,11 @@ func TestAVIPReturnsToItsPreferredMember(t *testing.T) {
 		"a calm group":               func(*grouped) {},
 		"a dead member of its group": func(w *grouped) { w.nodes[2].kill(true) },
 		"a dead holder of another":   func(w *grouped) { w.nodes[3].kill(true) },
+		"a member that keeps restarting": func(w *grouped) {
+			for i := range 8 {
+				w.after(time.Duration(i)*20*time.Second, func() { w.nodes[2].kill(true); w.restart(w.nodes[2]) })
+			}
+		},
 		"another group that keeps failing": func(w *grouped) {
 			for i := range 8 {
 				n := w.nodes[3+i%2]

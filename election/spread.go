@@ -37,10 +37,10 @@ func (c Config) SpreadTurn() time.Duration { return c.SpreadDelay / turnsPerDela
 // Spread returns the moves that this member may begin now, the best first. The caller makes the first one whose heir
 // accepts an Offer. pools and zones are as in Layout, and the pools have been the same since poolsSince.
 //
-// A VIP does not move until the members that may hold it are all up, and have been calm for SpreadDelay. A member that
-// is down does not delay the return to a preferred one. The members take turns, counted from the last change that all
-// of them saw, so that one VIP moves at a time without a message to agree on it. If two members move at once all the
-// same, a later move corrects the result.
+// A VIP does not move until the members that may hold it are all up, and have been calm for SpreadDelay. The return to
+// a preferred member waits only for that member. The members take turns, counted from the last change that all of them
+// saw, so that one VIP moves at a time without a message to agree on it. If two members move at once all the same, a
+// later move corrects the result.
 func (m *Machine) Spread(now time.Duration, pools [][]string, zones Zones, poolsSince time.Duration) []Move {
 	voters, turn := m.voters(), m.cfg.SpreadTurn()
 	if turn <= 0 || len(voters) < m.rules.quorum {
@@ -55,27 +55,32 @@ func (m *Machine) Spread(now time.Duration, pools [][]string, zones Zones, pools
 		layout.Holders[c.vip] = c.holder.id
 	}
 	return slices.DeleteFunc(layout.Moves(m.cfg.ID, voters), func(move Move) bool {
-		returns := move.cost.zones < 0 && len(zones.Preferred[move.VIP]) > 0
-		return now-m.contest(move.VIP).since < m.cfg.SpreadDelay || now < m.calmFrom(now, move.VIP) || !returns && !m.whole(move.VIP, voters)
+		switch {
+		case now-m.contest(move.VIP).since < m.cfg.SpreadDelay:
+			return true
+		case move.cost.zones < 0 && len(zones.Preferred[move.VIP]) > 0:
+			return now < m.calmFrom(now, func(id string) bool { return id == move.To || id == m.cfg.ID })
+		}
+		return !m.whole(move.VIP, voters) || now < m.calmFrom(now, func(id string) bool { return m.selection.Admits(move.VIP, id) })
 	})
 }
 
 // SpreadFailed records a move that did not succeed. It delays further moves as the loss of a VIP does.
 func (m *Machine) SpreadFailed(now time.Duration) { m.noteLoss(now, m.cfg.ID) }
 
-// calmFrom returns when the members that may hold the VIP have been calm for long enough. The wait doubles with each loss
+// calmFrom returns when the members that count have been calm for long enough. The wait doubles with each loss
 // after the first, so a host that keeps failing is soon given no more VIPs. Losses in quick succession count as one.
-func (m *Machine) calmFrom(now time.Duration, vip string) time.Duration {
+func (m *Machine) calmFrom(now time.Duration, counts func(member string) bool) time.Duration {
 	last, wait := m.started, m.cfg.SpreadDelay
 	for id, at := range m.unrest.arrived {
-		if m.selection.Admits(vip, id) {
+		if counts(id) {
 			last = max(last, at)
 		}
 	}
 	counted, memory := 0, lossMemory*m.cfg.SpreadDelay
 	var previous time.Duration
 	for _, l := range m.unrest.losses {
-		if now-l.at < memory && m.selection.Admits(vip, l.member) {
+		if now-l.at < memory && counts(l.member) {
 			if counted == 0 || l.at-previous >= pauseTurns*m.cfg.SpreadTurn() {
 				counted++
 			}

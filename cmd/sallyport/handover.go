@@ -45,7 +45,8 @@ packets were queued. If the VIP does not move, it prints the cause and exits wit
 			}
 			say(cmd.OutOrStdout(), "%s: from %s to %s, packets waited %.1f ms\n", done.VIP, done.From, done.To, done.Milliseconds)
 			if done.Uneven {
-				say(cmd.OutOrStdout(), "%s now holds more than its share, so spreading will move a VIP away from it. To keep VIPs in place, run the gateways with --spread=false.\n", done.To)
+				say(cmd.OutOrStdout(), "%s now holds more than its share, or a VIP that prefers another node, so spreading will move a VIP away from it. "+
+					"To keep VIPs in place, run the gateways with --spread=false.\n", done.To)
 			}
 			return nil
 		},

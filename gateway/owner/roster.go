@@ -68,11 +68,14 @@ func (r roster) nodes() (names []string) {
 
 // mistyped implements Owner.Mistyped.
 func (r roster) mistyped(terms cluster.NodeTerms) error {
-	unmatched := slices.DeleteFunc(slices.Clone(terms), func(term string) bool { return len(r.matching(cluster.NodeTerms{term})) > 0 })
-	if len(unmatched) == 0 || len(r.matching(terms)) > 1 {
-		return nil
+	const cure = "correct node=, or run gateways on two nodes that match"
+	switch nodes := r.matching(terms).nodes(); {
+	case len(nodes) == 0:
+		return fmt.Errorf("no gateway that may hold VIPs runs on a node that matches %s: %s", terms, cure)
+	case len(nodes) == 1 && !slices.Equal(nodes, terms):
+		return fmt.Errorf("only the gateway on %s matches %s: %s", nodes[0], terms, cure)
 	}
-	return fmt.Errorf("no gateway that may hold VIPs runs on a node that matches %s: correct node=, or run gateways on two nodes that match", unmatched)
+	return nil
 }
 
 // describe returns nil for a VIP without node= and prefer=.

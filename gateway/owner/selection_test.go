@@ -74,7 +74,8 @@ func TestTheRosterKnowsWhereEachGatewayIs(t *testing.T) {
 		"egress=pic":            "matches egress=pic:",
 		"egress=old":            "matches egress=old:",
 		"n3":                    "matches n3:",
-		"n1 n22":                "matches n22:",
+		"n1 n22":                "only the gateway on n1 matches n1 or n22:",
+		"egress=shared":         "only the gateway on n1",
 	} {
 		if got := fmt.Sprint(all.mistyped(strings.Fields(terms))); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", terms, got, want)

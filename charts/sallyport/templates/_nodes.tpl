@@ -74,13 +74,13 @@ root, the StatefulSet and the arguments of its pods. */}}
   {{- $new := include "sallyport.nodes.terms" $vip }}
   {{- range $address := splitList "," $vip | first | splitList "@" | first | include "sallyport.address.expand" | splitList " " }}
     {{- $old := get $was (include "sallyport.address.split" $address) }}
-    {{- if and $old $new (ne $old $new) (not (hasKey $checked (print $old "," $new))) }}
+    {{- if and $old $new (not (hasKey $checked (print $old "," $new))) }}
       {{- $_ := set $checked (print $old "," $new) true }}
       {{- $before := include "sallyport.nodes.matching" (list $root $old) | splitList " " | compact }}
       {{- $after := include "sallyport.nodes.matching" (list $root $new) | splitList " " | compact }}
       {{- $both := sub (add (len $before) (len $after)) (concat $before $after | uniq | len) }}
-      {{- if and $before (not $after) }}
-        {{- fail (printf "gateway.vips: %s: no Node matches node=: correct it, or label the nodes first" $vip) }}
+      {{- if not $after }}
+        {{- fail (printf "gateway.vips: %s: no Node matches node=, so the VIP would have no holder after the rollout: correct it, or label the nodes first" $vip) }}
       {{- else if lt $both (min 2 (len $before) (len $after)) }}
         {{- include "sallyport.failUnlessStopped" (list (index $ 1) (printf "gateway.vips: %s cannot go from %s to %s in one upgrade, because no gateway could hold it for a part of the rollout: move a label instead, or first upgrade with both the old and the new node=" $address (join ", " $before) (join ", " $after))) }}
       {{- end }}
