@@ -4,13 +4,18 @@ import (
 	"context"
 	"math/rand/v2"
 	"net/netip"
+	"time"
 
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host/reconcile"
 )
 
-// fullListing is the length at which a holder cuts its listing off (mostListed in gateway/agents).
-const fullListing = 250_000
+const (
+	// fullListing is the length at which a holder cuts its listing off (mostListed in gateway/agents).
+	fullListing = 250_000
+	// firstRetry is short, because connections hang meanwhile.
+	firstRetry = 100 * time.Millisecond
+)
 
 // Lacking returns those of this node's open TCP connections that the VIP's holder does not list. It returns none if it
 // gets no complete listing.
@@ -20,7 +25,8 @@ func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack
 	holder := r.Client(vip)
 	defer holder.Close()
 	theirs, err := holder.Connections(ctx)
-	for err != nil && reconcile.Pause(ctx, rand.N(roundsApart)) { // all nodes have seen the edit at once
+	// All nodes have seen the edit at once, and a holder lists for one at a time.
+	for pause := firstRetry; err != nil && reconcile.Pause(ctx, rand.N(pause)); pause = min(2*pause, roundsApart) {
 		theirs, err = holder.Connections(ctx)
 	}
 	if err != nil || len(theirs) >= fullListing {

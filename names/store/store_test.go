@@ -337,3 +337,13 @@ func TestARouteThatIsCreatedAgainHasItsAddresses(t *testing.T) {
 		s.Applied()
 	}
 }
+
+func TestATransitionToARememberedHostEndsWithoutAnotherApply(t *testing.T) {
+	s := open(t, filepath.Join(t.TempDir(), "names.json"))
+	s.Want([]cluster.Route{route(vip, host)})
+	found(s, vip, partner)
+	s.Want([]cluster.Route{{Name: route(vip, host).Name, VIPs: []netip.Addr{vip}, Destinations: []cluster.Destination{{CIDR: netip.PrefixFrom(partner, 32)}}}})
+	if got := s.Want([]cluster.Route{route(vip, host)})[0].Destinations; len(got) != 2 || s.transitionEnds == nil {
+		t.Errorf("the destinations are %v, and the timer that ends the replaced one is %v", got, s.transitionEnds)
+	}
+}
