@@ -22,24 +22,36 @@ const (
 	unmarkedLasts = 5 * time.Minute
 )
 
+// lastingDrops tells a rule, which drops every retransmission too, from a packet that was on its way during an edit.
+type lastingDrops struct {
+	read    bool // the first reading may have the drops of an earlier process
+	packets uint64
+	grew    bool
+}
+
+// last takes in a reading, and reports whether the count has grown twice in a row.
+func (d *lastingDrops) last(packets uint64) bool {
+	before := *d
+	*d = lastingDrops{read: true, packets: packets, grew: before.read && packets > before.packets}
+	return before.grew && d.grew
+}
+
 // LostMarks returns the part that reports the connections that were dropped because the host had overwritten their ct mark.
 func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilter.Counts, error)) part.Part {
 	var lastDrop atomic.Pointer[time.Time]
-	var before *netfilter.Counts // the first reading may have the drops of an earlier process
+	var drops lastingDrops
 	count := func(ctx context.Context) {
-		if before != nil && len(env.Held()) == 0 {
+		if drops.read && len(env.Held()) == 0 {
 			return
 		}
 		counts, err := counters(ctx)
 		if err != nil {
 			return // the status reports it
 		}
-		dropped := counts[snat.RefusedUnmarked]
-		if now := time.Now(); before != nil && dropped.Packets > before.Packets {
+		if now := time.Now(); drops.last(counts[snat.RefusedUnmarked].Packets) {
 			lastDrop.Store(&now)
 			env.Reassess()
 		}
-		before = &dropped
 	}
 	problems := func() []cluster.Problem {
 		if at := lastDrop.Load(); at == nil || time.Since(*at) > unmarkedLasts {
