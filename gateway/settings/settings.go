@@ -3,6 +3,7 @@
 package settings
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -11,13 +12,18 @@ import (
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/trace"
+	"github.com/sallyport/sallyport/vip"
 )
 
 // New returns the gateway's part. outward returns the fwmark with which a VIP's packets to partners are routed.
 func New(env part.Env, outward func(vip netip.Addr) uint32) part.Part {
 	rpFilter := func() []cluster.Problem {
-		plan := env.Plan()
-		return append(rpFilterProblems(env, env.Owner.VIPs(), plan), podRouteProblems(env, env.Owner.Holdable(), plan, outward)...)
+		plan, vips := env.Plan(), env.Owner.VIPs()
+		maps.DeleteFunc(vips, func(_ string, v vip.VIP) bool {
+			excluded, _ := env.Owner.Excluded(v.Addr)
+			return excluded
+		})
+		return append(rpFilterProblems(env, vips, plan), podRouteProblems(env, env.Owner.Holdable(), plan, outward)...)
 	}
 	table := &fullTable{drops: conntrack.Drops}
 	obstacles := func() []cluster.Problem { return table.judge(host.Obstacles("gateway", nil)) }
