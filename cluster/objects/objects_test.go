@@ -95,7 +95,7 @@ func TestNamespace(t *testing.T) {
 func TestNode(t *testing.T) {
 	n, errs := Node(read[corev1.Node](t, `{metadata: {name: n1, labels: {topology.kubernetes.io/zone: a}}, spec: {podCIDR: 10.244.1.7/24}, status: {addresses: [
   {type: Hostname, address: n1}, {type: ExternalIP, address: 198.51.100.1}, {type: InternalIP, address: 192.0.2.1}, {type: InternalIP, address: "2001:db8::1"}]}}`))
-	check(t, "node", fmt.Sprintf("%+v %v", n, errs), "{Name:n1 Addrs:[192.0.2.1 2001:db8::1 198.51.100.1] PodCIDRs:[10.244.1.0/24] Zone:a OVNShared:false Outside:false} []")
+	check(t, "node", fmt.Sprintf("%+v %v", n, errs), "{Name:n1 Addrs:[192.0.2.1 2001:db8::1 198.51.100.1] PodCIDRs:[10.244.1.0/24] Zone:a Labels:map[] OVNShared:false Outside:false} []")
 	if _, errs = Node(&corev1.Node{}); len(errs) != 1 || errs[0].Field != "status.addresses" {
 		t.Errorf("no address: %v", errs)
 	}
