@@ -38,15 +38,21 @@ func (w *world) gatewaysHave(conns []net.Conn, want int, nodes ...int) {
 func TestConnectionsThatEndJustBeforeACrashDoNotLiveOn(t *testing.T) {
 	t.Parallel()
 	repeats(t, "./agent/holders TestOnlyAConnectionThatTwoRoundsFindIsForgotten")
-	w := newWorld(t, lab.Options{Everyday: true})
-	w.begin()
-	holder := w.holder()
+	t.Run("on the link", func(t *testing.T) { endJustBeforeACrash(t, lab.Options{Everyday: true}, families[0]) })
+	for _, f := range families {
+		t.Run("behind a router/"+f.name, func(t *testing.T) { endJustBeforeACrash(t, lab.Options{Everyday: true, Routed: true}, f) })
+	}
+}
+
+func endJustBeforeACrash(t *testing.T, o lab.Options, f side) {
+	w := startPlain(t, o, []side{f})
+	holder := w.holderOf(f.vip)
 	standbys := others(w.Options.GatewayNodes, holder)
 	var ended, living []net.Conn
 	for j := 1; j <= w.Options.Nodes; j++ {
-		w.seenEventually(selected(j), partner, theVIP)
+		w.seenEventually(selected(j), f.partner, f.vip)
 		for i := range 4 {
-			c, err := w.Dial(selected(j), tcpTo(w.dialled(j, partner)), 0)
+			c, err := w.Dial(selected(j), tcpTo(w.dialled(j, f.partner)), 0)
 			w.must(err)
 			t.Cleanup(func() { c.Close() })
 			w.must(c.SetKeepAlive(false))

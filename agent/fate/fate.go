@@ -99,12 +99,6 @@ func IfLost(c *Change, e *conntrack.Entry) Fate {
 	return Reset
 }
 
-// FromDeletedRoute reports whether a route that is gone can have admitted a steered connection. If the holder does not
-// answer, such a connection counts as lost.
-func (c *Change) FromDeletedRoute(e *conntrack.Entry) bool {
-	return c.Routes.originOf(e, c.Ways[c.MarkOf(e)].VIP).deleted
-}
-
 func ofUnsteered(c *Change, e *conntrack.Entry) Fate {
 	switch {
 	case !answered(e) && steeringOf(c.After, e).matched && !steeringOf(c.Before, e).matched:

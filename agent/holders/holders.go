@@ -28,6 +28,21 @@ type Reporter struct {
 	Log     *slog.Logger
 
 	failedOver sync.Map // the VIPs that ReportLost has yet to take up
+	tickets    sync.Map // by VIP
+}
+
+// Ticketed keeps the ticket that a VIP's holder has sent. A forged one costs only another try.
+func (r *Reporter) Ticketed(vip netip.Addr, ticket []byte) { r.tickets.Store(vip, ticket) }
+
+// clientWithTicket returns a new client that may list and delete this node's connections, from its second try at the latest.
+func (r *Reporter) clientWithTicket(vip netip.Addr) *endpoint.Client {
+	holder := r.Client(vip)
+	holder.Ticket = func() []byte {
+		stored, _ := r.tickets.Load(vip)
+		ticket, _ := stored.([]byte)
+		return ticket
+	}
+	return holder
 }
 
 // reportEvery is how often a new pod is reported, so that the next holder hears of it after a failover.

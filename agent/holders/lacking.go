@@ -15,25 +15,23 @@ const (
 	fullListing = 250_000
 	// firstRetry is short, because connections hang meanwhile.
 	firstRetry = 100 * time.Millisecond
-	// listedWithin ends the tries. The holder of a routed VIP never answers a node that is not on its link.
-	listedWithin = 5 * time.Second
 )
 
-// Lacking returns those of this node's open TCP connections that the VIP's holder does not list. known is false if
-// it gets no complete listing.
-func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple, known bool) {
-	ctx, cancel := context.WithTimeout(ctx, listedWithin)
+// Lacking returns those of this node's open TCP connections that the VIP's holder does not list. It returns none if it
+// gets no complete listing.
+func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
+	ctx, cancel := context.WithTimeout(ctx, compareWithin)
 	defer cancel()
-	holder := r.Client(vip)
+	holder := r.clientWithTicket(vip)
 	defer holder.Close()
 	theirs, err := holder.Connections(ctx)
 	// All nodes have seen the edit at once, and a holder lists for one at a time.
-	for pause := firstRetry; err != nil && reconcile.Pause(ctx, rand.N(pause)); pause = min(2*pause, listedWithin/4) {
+	for pause := firstRetry; err != nil && reconcile.Pause(ctx, rand.N(pause)); pause = min(2*pause, roundsApart) {
 		theirs, err = holder.Connections(ctx)
 	}
 	if err != nil || len(theirs) >= fullListing {
-		r.Log.Info("the holder has not listed which connections have outlasted a deleted route", "vip", vip, "error", err)
-		return nil, false
+		r.Log.Warn("connections of a deleted route may hang, because the holder has not listed them all", "vip", vip, "error", err)
+		return nil
 	}
 	listed := setOf(theirs)
 	for i := range open {
@@ -41,5 +39,5 @@ func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack
 			lacking = append(lacking, open[i].Original)
 		}
 	}
-	return lacking, true
+	return lacking
 }

@@ -94,7 +94,7 @@ func (r *Reporter) ReportLost(ctx context.Context, booted bool, prompt func(cont
 // compare does one round, and leaves suspects if it needs another. It reads the holder's connections before the node's,
 // so one that opens meanwhile cannot seem lost.
 func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, prompt func(context.Context, []conntrack.Entry) error) error {
-	holder := r.Client(vip)
+	holder := r.clientWithTicket(vip)
 	defer holder.Close()
 	theirs, err := holder.Connections(ctx)
 	if err != nil {

@@ -34,6 +34,8 @@ type Prompter struct {
 	Wanted func() (cluster.Plan, []tunnel.Way)
 	// FailedOver is told of each VIP whose holder has failed. It must not block.
 	FailedOver func(vip netip.Addr)
+	// Ticketed gets the holders' tickets, which arrive on the socket of the notices. It must not block.
+	Ticketed func(vip netip.Addr, ticket []byte)
 	// Applied is closed after the first apply.
 	Applied  <-chan struct{}
 	Tender   *Tender
@@ -67,10 +69,16 @@ func (p *Prompter) Run(ctx context.Context) error {
 			}
 		}
 	}
+	ticketed := func(inside netip.Addr, ticket []byte) {
+		_, ways := p.Wanted()
+		if i := slices.IndexFunc(ways, func(way tunnel.Way) bool { return way.Inside == inside }); i >= 0 {
+			p.Ticketed(ways[i].VIP, ticket)
+		}
+	}
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
 	for _, v6 := range []bool{false, true} {
-		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return ask.Notices(ctx, v6, heard) })
+		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return ask.Notices(ctx, v6, heard, ticketed) })
 		listener.Failure = rounds.Failure
 		listeners.Go(func() { _ = listener.RunNow(ctx) })
 	}

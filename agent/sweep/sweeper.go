@@ -10,7 +10,6 @@
 //     VIP has no route left.
 //   - The pod has lost a route, no route gives the connection its VIP, and the holder does not list the connection. A
 //     holder lists nothing for a pod without routes, whose connection may be from a route that it has left earlier.
-//     If the holder does not answer, only a connection that the deleted route can have admitted is ended.
 //   - An edit has given a TCP connect another VIP or none, and the connect has no reply half a second later. The
 //     partner may only be slow. The client then gets an error, and can connect again.
 //   - The route or the VIP of an unanswered flow has changed. One-way UDP is unanswered too, and continues as a new
@@ -54,8 +53,8 @@ type Config struct {
 	Dump func(Scope) error
 	// Prompt prompts connections as after a failover.
 	Prompt func(context.Context, []conntrack.Entry) error
-	// Lacking returns those of the open TCP connections that the VIP's holder does not list. It may take seconds.
-	Lacking func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple, known bool)
+	// Lacking returns those of the open TCP connections that the VIP's holder does not list. It may take minutes.
+	Lacking func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
 	// Reapply asks for another apply, which ends with a sweep.
 	Reapply func()
 	Log     *slog.Logger
@@ -86,8 +85,6 @@ type Sweeper struct {
 type batch struct {
 	due    time.Time
 	tuples []conntrack.Tuple
-	// presumedLost are the connections that count as lost if their holder does not answer.
-	presumedLost map[conntrack.Tuple]bool
 }
 
 // answerWithin is how long a TCP connect may still be answered after an edit has condemned it. Most such connects are
@@ -114,18 +111,16 @@ func (s *Sweeper) Sweep(v View) error {
 		scope.Sources = append(scope.Sources, leaks.Selected(v.Plan)...)
 	}
 	var resets []conntrack.Entry
-	var waiting batch
-	adopted := batch{presumedLost: map[conntrack.Tuple]bool{}}
+	var waiting, adopted []conntrack.Tuple
 	scope.Stale = func(e *conntrack.Entry) bool {
 		switch f := fate.Of(c, e); {
 		case f == fate.Keep:
 		case isConnect(e) && !c.PodGone(e):
-			waiting.tuples = append(waiting.tuples, e.Original)
+			waiting = append(waiting, e.Original)
 		case f == fate.Delete:
 			return true
 		case f == fate.Prompt, f == fate.Ask:
-			adopted.tuples = append(adopted.tuples, e.Original)
-			adopted.presumedLost[e.Original] = c.FromDeletedRoute(e)
+			adopted = append(adopted, e.Original)
 		default:
 			resets = append(resets, *e)
 		}
@@ -151,10 +146,9 @@ func (s *Sweeper) Sweep(v View) error {
 	return nil
 }
 
-func (s *Sweeper) postpone(queue *[]batch, b batch, wait time.Duration) {
-	if len(b.tuples) > 0 {
-		b.due = time.Now().Add(wait)
-		*queue = append(*queue, b)
+func (s *Sweeper) postpone(queue *[]batch, tuples []conntrack.Tuple, wait time.Duration) {
+	if len(tuples) > 0 {
+		*queue = append(*queue, batch{due: time.Now().Add(wait), tuples: tuples})
 		time.AfterFunc(wait, s.cfg.Reapply)
 	}
 }
@@ -248,24 +242,15 @@ func (s *Sweeper) restore() error {
 		}
 		s.prompt(open)
 		for vip, entries := range doubted {
-			go s.ask(vip, entries, s.adopted[0].presumedLost)
+			go func() {
+				for _, tuple := range s.cfg.Lacking(context.Background(), vip, entries) {
+					s.lost.Store(tuple, true)
+				}
+				s.cfg.Reapply()
+			}()
 		}
 	}
 	return nil
-}
-
-// ask leaves the connections that a holder has lost to the next sweep.
-func (s *Sweeper) ask(vip netip.Addr, open []conntrack.Entry, presumedLost map[conntrack.Tuple]bool) {
-	lacking, known := s.cfg.Lacking(context.Background(), vip, open)
-	for i := range open {
-		if !known && presumedLost[open[i].Original] {
-			lacking = append(lacking, open[i].Original)
-		}
-	}
-	for _, tuple := range lacking {
-		s.lost.Store(tuple, true)
-	}
-	s.cfg.Reapply()
 }
 
 // settleLost judges the connections that the holders have not listed by the current plan.

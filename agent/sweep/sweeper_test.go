@@ -203,9 +203,9 @@ func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 			prompted <- open
 			return nil
 		},
-		Lacking: func(_ context.Context, vip netip.Addr, open []conntrack.Entry) ([]conntrack.Tuple, bool) {
+		Lacking: func(_ context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple {
 			asked <- vip == oldVIP && len(open) == 4
-			return []conntrack.Tuple{orphan.Original, spent.Original}, true
+			return []conntrack.Tuple{orphan.Original, spent.Original}
 		},
 		Dump: func(scope Scope) error {
 			_, err := conntrack.Filter{}.Forget(scope.Stale)
@@ -251,18 +251,6 @@ func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 	}
 	if got := stateOf(t, listed); got != "its entry" {
 		t.Errorf("the connection that the holder has meets %s", got)
-	}
-}
-
-func TestASilentHolderEndsOnlyWhatADeletedRouteCanHaveAdmitted(t *testing.T) {
-	ofDeleted, unplaced := conntrack.Entry{Original: conntrack.Tuple{SrcPort: 1}}, conntrack.Entry{Original: conntrack.Tuple{SrcPort: 2}}
-	for _, answers := range []bool{false, true} {
-		s := &Sweeper{cfg: Config{Reapply: func() {}, Lacking: func(context.Context, netip.Addr, []conntrack.Entry) ([]conntrack.Tuple, bool) { return nil, answers }}}
-		s.ask(oldVIP, []conntrack.Entry{ofDeleted, unplaced}, map[conntrack.Tuple]bool{ofDeleted.Original: true})
-		_, first := s.lost.Load(ofDeleted.Original)
-		if _, second := s.lost.Load(unplaced.Original); first == answers || second {
-			t.Errorf("with a holder that answers %t, the connections are lost: %t and %t", answers, first, second)
-		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/names/endpoint"
+	"github.com/sallyport/sallyport/steer/ask"
 )
 
 // A node that has booted asks for its pods' connections, and names those that it has lost.
@@ -69,6 +70,15 @@ func (p *Probe) Forget(from netip.Addr, lost []endpoint.Connection) error {
 	}
 	defer table.Close()
 	return table.Delete(entries)
+}
+
+// SendTicket implements endpoint.Nodes.
+func (p *Probe) SendTicket(inside, node netip.Addr, ticket []byte) error {
+	_, snap := p.env.Planned()
+	if _, err := nodeAt(snap, node); err != nil {
+		return err
+	}
+	return ask.SendTicket(p.env.SNAT.Tunnel, inside, p.env.End(node.Is6()), node, ticket)
 }
 
 // podsAt returns the addresses of the selected pods on the node with the address.

@@ -3,6 +3,7 @@ package endpoint
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,6 +25,8 @@ type Nodes interface {
 	Connections(from netip.Addr) ([]Connection, error)
 	// Forget deletes connections of the node's pods.
 	Forget(from netip.Addr, lost []Connection) error
+	// SendTicket pings the node from a VIP's tunnel end.
+	SendTicket(inside, node netip.Addr, ticket []byte) error
 }
 
 func (c *Client) call(ctx context.Context, method, path string, question, result any) error {
@@ -38,6 +41,9 @@ func (c *Client) call(ctx context.Context, method, path string, question, result
 		return err
 	}
 	request.Header.Set("User-Agent", c.userAgent)
+	if c.Ticket != nil {
+		request.Header.Set(ticketHeader, hex.EncodeToString(c.Ticket()))
+	}
 	response, err := c.http.Do(request)
 	if err != nil {
 		return err

@@ -17,7 +17,15 @@ import (
 )
 
 // echoNodes holds the VIPs of each hello, and counts the connections that it is to forget.
-type echoNodes struct{ forgotten atomic.Int64 }
+type echoNodes struct {
+	forgotten atomic.Int64
+	ticket    atomic.Value // the last one that it was to send
+}
+
+func (n *echoNodes) SendTicket(_, _ netip.Addr, ticket []byte) error {
+	n.ticket.Store(ticket)
+	return nil
+}
 
 func (*echoNodes) Greeted(_ netip.Addr, h Hello) (Welcome, error) { return Welcome{Held: h.VIPs}, nil }
 func (*echoNodes) Connections(netip.Addr) ([]Connection, error)   { return nil, nil }
@@ -79,5 +87,25 @@ func TestOnlyTheNodeItselfMayListAndDeleteConnections(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), "TTL of 255") {
 			t.Errorf("a forwarded request gives %v", err)
 		}
+	}
+	if nodes.ticket.Load() != nil {
+		t.Error("a client that knows no tickets is sent one")
+	}
+}
+
+func TestANodeBehindARouterNeedsItsOwnTicket(t *testing.T) {
+	var nodes echoNodes
+	c := serveCalls(t, &nodes)
+	c.http.Transport = &http.Transport{} // with a lower TTL, as after a hop
+	var ticket []byte
+	c.Ticket = func() []byte { return ticket }
+	for _, ticket = range [][]byte{nil, ticketOf(netip.MustParseAddr("127.0.0.2"))} {
+		if err := c.Forget(t.Context(), make([]Connection, 1)); err == nil || nodes.ticket.Load() == nil {
+			t.Fatalf("the ticket %x gives the error %v, and the node is sent %x", ticket, err, nodes.ticket.Load())
+		}
+	}
+	ticket = nodes.ticket.Load().([]byte)
+	if err := c.Forget(t.Context(), make([]Connection, 1)); err != nil || nodes.forgotten.Load() != 1 {
+		t.Errorf("with the node's ticket, %d connections are forgotten: %v", nodes.forgotten.Load(), err)
 	}
 }

@@ -27,6 +27,8 @@ type Client struct {
 	Standby string
 	// StandIns returns new clients for the VIPs whose holders may resolve the names while this VIP has none. It may be nil.
 	StandIns func() []*Client
+	// Ticket returns the last ticket that the VIP's holder has sent to this node. It may be nil.
+	Ticket func() []byte
 
 	userAgent string
 	claims    chan struct{} // a place for each claim that is under way

@@ -89,8 +89,8 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 		s.serve(w, r, from, other)
 	}))
 	mux.HandleFunc("PUT "+helloPath, s.limited(s.takeHello))
-	mux.HandleFunc("GET "+connectionsPath, unforwarded(s.limited(s.listConnections)))
-	mux.HandleFunc("DELETE "+connectionsPath, unforwarded(s.limited(s.forgetConnections)))
+	mux.HandleFunc("GET "+connectionsPath, s.onlyNodes(at.Addr(), s.listConnections))
+	mux.HandleFunc("DELETE "+connectionsPath, s.onlyNodes(at.Addr(), s.forgetConnections))
 	mux.HandleFunc("PUT "+podsPath, s.limited(s.takeReport))
 	mux.HandleFunc("PUT "+problemsPath, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
 		if s.Heard != nil {

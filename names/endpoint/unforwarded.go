@@ -57,13 +57,5 @@ func withTTL(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, ttlKey{}, int(syn[ttlOffset]))
 }
 
-// unforwarded rejects the requests that a node or a router has forwarded.
-func unforwarded(serve http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if r.Context().Value(ttlKey{}) != highestTTL {
-			http.Error(w, "only a node on the VIP's link may ask this, with a TTL of 255", http.StatusForbidden)
-			return
-		}
-		serve(w, r)
-	}
-}
+// unforwarded reports whether no node or router has forwarded the request.
+func unforwarded(r *http.Request) bool { return r.Context().Value(ttlKey{}) == highestTTL }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
@@ -16,19 +17,30 @@ import (
 )
 
 // A notice tells a node's agent that a VIP has failed over. It is an empty ping from the VIP inside a tunnel packet, so
-// it needs no port of its own, and does nothing on a node of an earlier release.
+// it needs no port of its own, and does nothing on a node of an earlier release. A ticket of package endpoint travels in
+// the same way, as the data of a ping with another ID.
 const (
 	NoticeID   = 0x5a11
+	ticketID   = 0x5a12
 	noticeSize = 8
 )
 
 // Notify sends a notice, which may be lost. Inside is the VIP's tunnel end, and from is this host's.
 func Notify(cfg tunnel.Config, inside, from, node netip.Addr) error {
+	return send(cfg, inside, from, node, NoticeID, nil)
+}
+
+// SendTicket is like Notify, for a ticket of up to 64 bytes.
+func SendTicket(cfg tunnel.Config, inside, from, node netip.Addr, ticket []byte) error {
+	return send(cfg, inside, from, node, ticketID, ticket)
+}
+
+func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []byte) error {
 	var conn net.Conn
 	var err error
-	notice := packet(cfg.VNI, inside, node, NoticeID, 0)
+	notice := packet(cfg.VNI, inside, node, id, 0, data...)
 	if from == node { // a host takes its own tunnel packet for a forged one
-		notice = echo(inside, node, NoticeID, 0)
+		notice = echo(inside, node, id, 0, data...)
 		conn, err = net.DialIP(icmpNetwork(node.Is6()), &net.IPAddr{IP: inside.AsSlice()}, &net.IPAddr{IP: node.AsSlice()})
 	} else {
 		conn, err = net.DialUDP("udp", &net.UDPAddr{IP: from.AsSlice()}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
@@ -40,9 +52,9 @@ func Notify(cfg tunnel.Config, inside, from, node netip.Addr) error {
 	return errors.Join(err, conn.Close())
 }
 
-// Notices calls heard with the source of each notice of one address family, until ctx ends. Anybody who can ping the
-// host can forge a notice.
-func Notices(ctx context.Context, v6 bool, heard func(inside netip.Addr)) error {
+// Notices calls heard with the source of each notice of one address family, and ticketed with each ticket, until ctx ends.
+// Anybody who can ping the host can forge both.
+func Notices(ctx context.Context, v6 bool, heard func(inside netip.Addr), ticketed func(inside netip.Addr, ticket []byte)) error {
 	pings, err := net.ListenIP(icmpNetwork(v6), nil)
 	if errors.Is(err, unix.EAFNOSUPPORT) {
 		return nil
@@ -66,6 +78,9 @@ func Notices(ctx context.Context, v6 bool, heard func(inside netip.Addr)) error 
 		case n == noticeSize && binary.BigEndian.Uint16(buf[4:]) == NoticeID:
 			source, _ := netip.AddrFromSlice(from.IP)
 			heard(source.Unmap())
+		case n > noticeSize && binary.BigEndian.Uint16(buf[4:]) == ticketID:
+			source, _ := netip.AddrFromSlice(from.IP)
+			ticketed(source.Unmap(), slices.Clone(buf[noticeSize:n]))
 		}
 	}
 }
