@@ -13,9 +13,9 @@ import (
 )
 
 // describeContainers reports where the container networks of a plain host do not fit its hand-written Pods.
-func (a *Agent) describeContainers(s *host.Status, plan cluster.Plan) {
+func describeContainers(s *host.Status, plan cluster.Plan, device string) {
 	if slices.ContainsFunc(plan.Pods, handWritten) {
-		s.Problems = append(s.Problems, shieldedContainers(plan.Pods, a.cfg.Tunnel.Device)...)
+		s.Problems = append(s.Problems, shieldedContainers(plan.Pods, device)...)
 		s.Notes = append(s.Notes, absentSubnets(s.Pods)...)
 	}
 }

@@ -33,7 +33,7 @@ func (a *Agent) listParts() []part {
 		a.hostPart(),
 		a.gatePart(),
 		{Tasks: []host.Task{{Name: "data plane", Run: func(ctx context.Context) error { return a.plane.Run(ctx, a.host, a.loop.Kick) }}}, Problems: sources{a.plane.Problems}},
-		{Describe: a.describeContainers},
+		{Describe: func(s *host.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
 		{Tasks: []host.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
 		{Tasks: []host.Task{{Name: "leaks", Run: host.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
 		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.tender.Run)}}},
@@ -75,8 +75,10 @@ func (a *Agent) kernelPart() part {
 			a.filter.Problems,
 			func() []cluster.Problem { return host.Undone(a.loop.Undone()) },
 			a.tunnel.Check,
-			a.routingProblems,
-			a.replyProblems,
+			func() []cluster.Problem {
+				return routingProblems(a.tunnel, a.cfg.Tunnel.Device, a.wanted.Load(), a.loop.Err())
+			},
+			func() []cluster.Problem { return replyProblems(a.tunnel, a.cfg.NodeName, a.currentPlan()) },
 		},
 		Describe: func(s *host.Status, _ cluster.Plan) { s.Notes = append(s.Notes, a.filter.Notes()...) },
 	}

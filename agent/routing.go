@@ -1,0 +1,72 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/tunnel/vxlan"
+)
+
+// routingProblems reports the VIPs whose packets the kernel routes to another device than the tunnel, where they are
+// dropped.
+func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyErr error) (problems []cluster.Problem) {
+	if applyErr != nil { // the failed apply is the cause, and is reported
+		return nil
+	}
+	for _, w := range want.ways {
+		to := destination(want.plan.Routes, w)
+		if !to.IsValid() {
+			continue
+		}
+		way, err := kernel.Lookup(to, w.Mark)
+		if err != nil || way.Device == device { // other checks report a missing table or device
+			continue
+		}
+		problems = append(problems, cluster.Problem{
+			Object: cluster.KindInterface.Named(device), Reason: cluster.Misconfigured, Effect: cluster.Drop,
+			Message: fmt.Sprintf("does not receive the traffic of selected pods for VIP %s: routing table %d sends it to %s, "+
+				"where it is dropped; an ip rule of other software comes first: remove that rule, or lower --rule-priority", w.VIP, way.Table, way.Device),
+		})
+	}
+	return problems
+}
+
+// replyProblems reports the routes to whose destinations this node has no route of its own. The pods' packets need none,
+// but even a loose reverse-path filter drops the replies without one.
+func replyProblems(kernel *vxlan.Applier, node string, plan cluster.Plan) (problems []cluster.Problem) {
+	for _, r := range plan.Routes {
+		i := slices.IndexFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Addr().Is4() })
+		if r.Pods == 0 || i < 0 {
+			continue
+		}
+		if _, err := kernel.Lookup(cluster.SampleAddr(r.Destinations[i].CIDR), 0); errors.Is(err, unix.ENETUNREACH) {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured, Effect: cluster.Drop,
+				Message: fmt.Sprintf("has no route to %s, a destination of EgressRoute %s, so its reverse-path filter drops the replies: give the node a default route",
+					r.Destinations[i].CIDR, r.Name),
+			})
+		}
+	}
+	return problems
+}
+
+// destination returns a sample destination of a route that uses the way's VIP, or the zero Addr.
+func destination(routes []cluster.PlannedRoute, w tunnel.Way) netip.Addr {
+	for _, r := range routes {
+		if !slices.Contains(r.VIPs, w.VIP) {
+			continue
+		}
+		for _, d := range r.Destinations {
+			if d.CIDR.Addr().Is6() == w.VIP.Is6() {
+				return cluster.SampleAddr(d.CIDR)
+			}
+		}
+	}
+	return netip.Addr{}
+}
