@@ -22,7 +22,7 @@ const (
 	Links Change = 1 << iota
 	// Addresses are the host's own addresses, except the link-local ones of IPv6.
 	Addresses
-	// Claims are the addresses that a gateway adds for its VIPs.
+	// Claims are the addresses that a gateway adds for its VIPs. A renewed lifetime is no change.
 	Claims
 	// Removals are those changes of Addresses and Claims that remove an address.
 	Removals
@@ -73,9 +73,11 @@ func (w *watcher) start(h *Host) {
 	ctx, stop := context.WithCancel(context.Background())
 	w.stop = stop
 	w.subscribers = map[chan struct{}]Change{}
+	claims := knownClaims{}
 	follower := listed.Follower{
 		Open: func() (socket *nl.NetlinkSocket, err error) {
 			defer w.notify(anyChange) // the subscribers may have read the kernel before the subscription began
+			clear(claims)
 			err = h.Inside(func() error {
 				socket, err = listed.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR,
 					unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_NEXTHOP, unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE,
@@ -84,8 +86,15 @@ func (w *watcher) start(h *Host) {
 			})
 			return socket, err
 		},
-		Heard:  func(m syscall.NetlinkMessage) { w.notify(kindOf(m)) },
-		Lost:   func() { w.notify(anyChange) },
+		Heard: func(m syscall.NetlinkMessage) {
+			if !claims.repeats(m) {
+				w.notify(kindOf(m))
+			}
+		},
+		Lost: func() {
+			clear(claims)
+			w.notify(anyChange)
+		},
 		Failed: func(error) {},
 	}
 	w.running.Go(func() { _ = follower.Run(ctx) })
@@ -112,6 +121,24 @@ func (w *watcher) notify(kind Change) {
 		default:
 		}
 	}
+}
+
+// knownClaims are the claims that the kernel has announced since it last removed an address. It announces a routed VIP
+// again at each Prolong, and a subscriber would then list all addresses.
+type knownClaims map[address]bool
+
+// repeats takes in a message, and reports whether it only announces a known claim again.
+func (known knownClaims) repeats(m syscall.NetlinkMessage) bool {
+	if m.Header.Type == unix.RTM_DELADDR {
+		clear(known)
+	}
+	if m.Header.Type != unix.RTM_NEWADDR || kindOfAddress(m.Data) != Claims {
+		return false
+	}
+	claim, _ := parseAddress(m.Data) // kindOfAddress has parsed it
+	repeated := known[claim]
+	known[claim] = true
+	return repeated
 }
 
 // kindOf returns 0 for the routes, neighbours and link-local addresses that come with each pod.

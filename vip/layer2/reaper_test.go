@@ -102,8 +102,9 @@ func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
 	h, err := layer2.OpenAt(segment.New(t, "a")["a"].Handle)
 	segment.Must(t, err)
 	defer h.Close()
-	ends, err := h.Ends(vip.VIP{Addr: open.addr, Interface: "eth0"})
+	ends, err := h.Ends(vip.VIP{Addr: open.addr, Interface: "eth0", Routed: true})
 	segment.Must(t, err)
+	h.SetLease(time.Hour)
 	segment.Must(t, h.Add(ends[0]))
 	listings := 0
 	vips := func() []netip.Addr {
@@ -113,9 +114,30 @@ func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- layer2.NewReaper(h, open, vips, slog.New(slog.DiscardHandler)).Run(ctx) }()
-	segment.Eventually(t, "the fence is read 30 times", func() bool { return open.reads.Load() >= 30 })
+	for range 30 {
+		segment.Must(t, h.Prolong(ends[0]))
+		before := open.reads.Load()
+		segment.Eventually(t, "the fence is read again", func() bool { return open.reads.Load() > before })
+	}
 	cancel()
 	if segment.Must(t, <-done); listings > 10 { // the new interfaces' IPv6 addresses cause a few
 		t.Errorf("the reaper has listed the addresses %d times", listings)
 	}
+}
+
+// ip adds an address without a protocol, as kernels before Linux 5.18 list all. The agent has no route for the VIP yet.
+func TestReaperWatchesAHeldAddressThatItDoesNotKnowYet(t *testing.T) {
+	open := &alwaysOpen{addr: netip.MustParseAddr("192.0.2.10")}
+	a := segment.New(t, "a")["a"]
+	h, err := layer2.OpenAt(a.Handle)
+	segment.Must(t, err)
+	defer h.Close()
+	a.Sh(t, "ip address add dev eth0 192.0.2.10/32 scope host noprefixroute preferred_lft 0")
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error)
+	none := func() []netip.Addr { return nil }
+	go func() { done <- layer2.NewReaper(h, open, none, slog.New(slog.DiscardHandler)).Run(ctx) }()
+	segment.Eventually(t, "the fence is read 20 times", func() bool { return open.reads.Load() >= 20 })
+	cancel()
+	segment.Must(t, await.From(t, done))
 }

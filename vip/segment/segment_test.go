@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	vnetns "github.com/vishvananda/netns"
 
@@ -78,6 +79,30 @@ func TestEveryInterfaceWithADefaultRouteIsAnUnderlay(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTheLinksAreListedAgainOnlyAfterAChange(t *testing.T) {
+	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
+	later := func() []string {
+		h.segment.underlays.scanned = time.Time{}
+		return h.apply().Underlays
+	}
+	h.apply()
+	h.sh("ip route add default via 10.1.1.1 metric 200")
+	if slices.Contains(later(), "eth1") {
+		t.Error("the links were listed without an event")
+	}
+	kernel, err := layer2.OpenAt(vnetns.NsHandle(h.FD()))
+	stations.Must(t, err)
+	defer kernel.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- h.Do(func() error { return h.segment.Watch(ctx, kernel, slog.Default(), func() {}) }) }()
+	await.True(t, "the watch finds the earlier backup route", func() bool { return slices.Contains(later(), "eth1") })
+	h.sh("ip route add default via 10.2.1.1 metric 300")
+	await.True(t, "the watch finds a new backup route", func() bool { return slices.Contains(later(), "eth2") })
+	cancel()
+	stations.Must(t, await.From(t, ended))
 }
 
 func TestASmallUplinkLeavesIPv6OnTheSegment(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -22,6 +23,8 @@ type underlays struct {
 	links   *netlink.Handle
 	known   map[int]bool // by index
 	scanned time.Time    // when all interfaces were last checked for a default route
+	// unchanged is true from that check until a link or a default route changes.
+	unchanged atomic.Bool
 
 	headerless []string // of the last find
 }
@@ -42,7 +45,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 			u.known[link.Attrs().Index] = true
 		}
 	}
-	scan := time.Since(u.scanned) >= verifyEvery
+	scan := time.Since(u.scanned) >= verifyEvery && !u.unchanged.Swap(true)
 	for _, to := range slices.Compact(slices.SortedFunc(slices.Values(destinations), netip.Addr.Compare)) {
 		for _, hop := range uplink.Hops(to, 0) {
 			u.known[hop.Index] = true
@@ -50,6 +53,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 		if scan && to == uplink.Anywhere(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup
 			indexes, err := uplink.WithDefault(u.links, to.Is6())
 			if err != nil {
+				u.unchanged.Store(false)
 				return nil, 0, err
 			}
 			for _, index := range indexes {

@@ -24,6 +24,11 @@ func (s *Segment) Watch(ctx context.Context, h *layer2.Host, log *slog.Logger, c
 			changed()
 		}
 	})
+	watchers.Go(func() {
+		for range h.Changes(ctx, layer2.Links|layer2.DefaultRoutes) {
+			s.underlays.unchanged.Store(false)
+		}
+	})
 	return s.nft.Watch(ctx, log, func(string) {
 		s.unguarded.Store(true)
 		changed()
