@@ -203,7 +203,7 @@ func (w *Watch) vipProblems() (problems []cluster.Problem) {
 		}
 		message := fmt.Sprintf("the router %s answers a ping from this host, but not from %s, whose connections get no replies either: "+
 			"allow that address on this gateway's switch port (IP Source Guard, port ACL) and in the router's filters, or clear the router's frozen ARP entry", t.router, v.Addr)
-		if seen, err := w.env.Host.Interfaces(); err == nil && v.LacksSubnet(seen) {
+		if v.LacksSubnet(w.env.Owner.Interfaces()) {
 			message += "; the VIP is in no subnet of " + v.Interface + ", so add node= to it if only other gateways are on its network"
 		}
 		if !w.env.Fence.Open(v.Addr) {

@@ -11,7 +11,7 @@ import (
 
 // forwardingProblems reports the VIPs whose interface does not forward the partners' replies. The tunnel's check covers
 // ip_forward and the interface of the node's address. IPv6 has no such setting for an interface.
-func forwardingProblems(vips []vip.VIP, nodeIP netip.Addr, interfaces func() ([]vip.Interface, error)) (problems []cluster.Problem) {
+func forwardingProblems(vips []vip.VIP, nodeIP netip.Addr, seen []vip.Interface) (problems []cluster.Problem) {
 	isOff := func(iface string) bool {
 		value, err := sysctl.OfDevice(iface, "forwarding")
 		return err == nil && value == 0
@@ -20,7 +20,6 @@ func forwardingProblems(vips []vip.VIP, nodeIP netip.Addr, interfaces func() ([]
 		if !v.Addr.Is4() || !isOff(v.Outside()) || isOff("all") {
 			continue
 		}
-		seen, _ := interfaces() // an error costs only a second report
 		if slices.ContainsFunc(seen, func(i vip.Interface) bool {
 			return i.Name == v.Outside() && slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Addr() == nodeIP })
 		}) {

@@ -15,9 +15,7 @@ func TestAVIPsInterfaceMustForward(t *testing.T) {
 	addr := netip.MustParseAddr
 	node := netip.MustParsePrefix("192.0.2.1/24")
 	vips := []vip.VIP{{Addr: addr("198.18.1.10"), Interface: "red"}, {Addr: addr("2001:db8::10"), Interface: "red"}, {Addr: addr("192.0.2.10"), Interface: "eth0"}}
-	interfaces := func() ([]vip.Interface, error) {
-		return []vip.Interface{{Name: "eth0", Prefixes: []netip.Prefix{node}}, {Name: "red"}}, nil
-	}
+	interfaces := []vip.Interface{{Name: "eth0", Prefixes: []netip.Prefix{node}}, {Name: "red"}}
 	for _, step := range []struct {
 		command string
 		want    int

@@ -19,17 +19,14 @@ import (
 func New(env part.Env, outward func(vip netip.Addr) uint32) part.Part {
 	rpFilter := func() []cluster.Problem {
 		plan, vips := env.Plan(), env.Owner.VIPs()
-		maps.DeleteFunc(vips, func(_ string, v vip.VIP) bool {
-			excluded, _ := env.Owner.Excluded(v.Addr)
-			return excluded
-		})
+		maps.DeleteFunc(vips, func(_ string, v vip.VIP) bool { return env.Owner.Excluded(v.Addr) })
 		return append(rpFilterProblems(env, vips, plan), podRouteProblems(env, env.Owner.Holdable(), plan, outward)...)
 	}
 	table := &fullTable{drops: conntrack.Drops}
 	obstacles := func() []cluster.Problem { return table.judge(host.Obstacles("gateway", nil)) }
 	mute := func() []cluster.Problem { return muteProblems(env) }
 	forwarding := func() []cluster.Problem {
-		return forwardingProblems(env.Owner.Holdable(), env.NodeIP, env.Host.Interfaces)
+		return forwardingProblems(env.Owner.Holdable(), env.NodeIP, env.Owner.Interfaces())
 	}
 	return part.Part{
 		Watched: []host.ProblemSource{rpFilter, obstacles, mute, forwarding},
