@@ -101,45 +101,56 @@ func (b *bench) idleVIPs(ctx context.Context) (string, error) {
 		if !b.wants(timing) {
 			continue
 		}
-		one, thirty, err := b.idleGroups(ctx, timing)
+		builds, err := b.idleGroups(ctx, timing)
 		if err != nil {
 			return "", err
 		}
-		rows = append(rows, []string{
-			"`--timing " + timing + "`", fmt.Sprintf("%.1f", 100*one.median()), fmt.Sprintf("%.1f", 100*thirty.median()), thirty.against(one).inRange(),
-		})
+		for i, groups := range builds {
+			one, thirty := b.totalCPU(groups[0]), b.totalCPU(groups[1])
+			title := "`--timing " + timing + "`" + []string{"", ", `--beside`"}[i]
+			rows = append(rows, []string{title, fmt.Sprintf("%.1f", 100*one.median()), fmt.Sprintf("%.1f", 100*thirty.median()), thirty.against(one).inRange()})
+		}
 	}
 	return table(rows), nil
 }
 
-// idleGroups measures both groups of gateways at the same time.
-func (b *bench) idleGroups(ctx context.Context, timing string) (one, thirty trials, _ error) {
-	var groups [2][]*idler
-	for i, count := range []int{1, 30} {
-		o := lab.Options{}
-		for addr := theVIP; len(o.VIPs) < count; addr = addr.Next() {
-			o.VIPs = append(o.VIPs, addr)
-		}
-		w, err := b.fourNodes(way{name: "vips", suffix: fmt.Sprint("v", i), options: o, make: (*world).start}, "--timing", timing)
-		if err != nil {
-			return nil, nil, err
-		}
-		defer w.Close()
-		for _, j := range w.Options.GatewayNodes {
-			groups[i] = append(groups[i], &idler{world: w, role: lab.Gateway, node: func() (int, error) { return j, nil }})
-		}
+// idleGroups measures the gateways with one VIP and with thirty, of each build, at the same time.
+func (b *bench) idleGroups(ctx context.Context, timing string) (builds [][2][]*idler, _ error) {
+	binaries := []string{b.binary}
+	if b.beside != "" {
+		binaries = append(binaries, b.beside)
 	}
-	sum := func(group []*idler) trials {
-		cpu := make(trials, b.trials)
-		for _, p := range group {
-			for n, used := range p.cpu {
-				cpu[n] += used
+	var all []*idler
+	for _, binary := range binaries {
+		var groups [2][]*idler
+		for i, count := range []int{1, 30} {
+			o := lab.Options{Binary: binary}
+			for addr := theVIP; len(o.VIPs) < count; addr = addr.Next() {
+				o.VIPs = append(o.VIPs, addr)
 			}
+			w, err := b.fourNodes(way{name: "vips", suffix: fmt.Sprintf("v%d%d", len(builds), i), options: o, make: (*world).start}, "--timing", timing)
+			if err != nil {
+				return nil, err
+			}
+			defer w.Close()
+			for _, j := range w.Options.GatewayNodes {
+				groups[i] = append(groups[i], &idler{world: w, role: lab.Gateway, node: func() (int, error) { return j, nil }})
+			}
+			all = append(all, groups[i]...)
 		}
-		return cpu
+		builds = append(builds, groups)
 	}
-	err := b.watchIdle(ctx, slices.Concat(groups[:]...))
-	return sum(groups[0]), sum(groups[1]), err
+	return builds, b.watchIdle(ctx, all)
+}
+
+func (b *bench) totalCPU(group []*idler) trials {
+	cpu := make(trials, b.trials)
+	for _, p := range group {
+		for n, used := range p.cpu {
+			cpu[n] += used
+		}
+	}
+	return cpu
 }
 
 // idle measures the processes of all builds at the same time, without traffic and at the default timing.

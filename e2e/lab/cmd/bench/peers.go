@@ -21,6 +21,7 @@ type peer struct {
 	crashOnly   bool     // the other faults would make it choose a longer lease
 	locked      bool     // see lab.Options.LockMemory
 	starvable   bool     // see lab.Options.Starvable
+	beside      bool     // it runs the program of --beside
 }
 
 var peers = []peer{
@@ -28,6 +29,8 @@ var peers = []peer{
 	{name: "auto", title: "sallyport, `--timing auto`", side: func() side { return &ours{} }, args: []string{"--timing", "auto"}, crashOnly: true},
 	{name: "fast", title: "sallyport, `--timing fast`", side: func() side { return &ours{} }, args: []string{"--timing", "fast"}},
 	{name: "request-retry", title: "sallyport, `--request-retry 20ms`", side: func() side { return &ours{} }, retries: []string{"--request-retry", "20ms"}},
+	{name: "beside", title: "the program of `--beside`", side: func() side { return &ours{} }, beside: true},
+	{name: "beside-fast", title: "the program of `--beside`, `--timing fast`", side: func() side { return &ours{} }, args: []string{"--timing", "fast"}, beside: true},
 	{name: "keepalived-1s", title: "keepalived 1 s, conntrackd", side: func() side { return &vrrp{advert: "1", replicate: true} }},
 	{name: "keepalived-50ms", title: "keepalived 50 ms, conntrackd", side: func() side { return &vrrp{advert: "0.05", replicate: true} }},
 	{name: "keepalived-10ms", title: "keepalived 10 ms, real time, conntrackd", side: func() side { return &vrrp{advert: "0.01", realTime: true, replicate: true} }},
@@ -98,7 +101,7 @@ func (b *bench) peers(ctx context.Context) (string, error) {
 	for n := range b.trials {
 		for i := range peers {
 			p := peers[(i+n)%len(peers)] // nobody always comes first
-			if !b.wantsOf(p.name, peerNames()) || !p.here() {
+			if !b.wantsOf(p.name, peerNames()) || !p.here() || (p.beside && b.beside == "") {
 				continue
 			}
 			trial := func(w *world, s side) error { return b.strikeAll(ctx, w, s, n, p, results) }
@@ -131,7 +134,11 @@ func (p peer) here() bool {
 // inLabOf measures in a new lab, once the contender carries its traffic.
 func (b *bench) inLabOf(p peer, measure func(*world, side) error) (err error) {
 	// The clients' node is no gateway: what is measured is never the heir's own pod.
-	w, err := b.up("p", lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: p.args, Retries: p.retries, LockMemory: p.locked, Starvable: p.starvable})
+	o := lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: p.args, Retries: p.retries, LockMemory: p.locked, Starvable: p.starvable}
+	if p.beside {
+		o.Binary = b.beside
+	}
+	w, err := b.up("p", o)
 	if err != nil {
 		return err
 	}
