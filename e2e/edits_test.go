@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -120,6 +121,39 @@ func TestAWaitingConnectionOutlastsADeletionThatOnlyTheGatewaySees(t *testing.T)
 		w.must(errors.Join(os.WriteFile(agents+".next", younger, 0o644), os.Rename(agents+".next", filepath.Join(dir, filepath.Base(file)))))
 	}
 	w.hearsThePartner(idle)
+}
+
+// SNAT gives the second pod's connection another port. After the route's return, that connection sends first.
+func TestConnectionsWithOneSourcePortOutlastTheReturnOfTheirRoute(t *testing.T) {
+	t.Parallel()
+	repeats(t, "./gateway/sweep TestAHolderRestoresTheRemappedConnectionsOfARouteThatReturns")
+	w := prepareFor(t, lab.Options{}, families)
+	// Without another route, the VIP's connections would end at once.
+	w.must(w.Manifests.WriteRoute("other", fmt.Sprintf("{vips: [%s, '%s'], namespaceSelector: {}, destinations: [{cidr: 198.18.0.0/24}, {cidr: '2001:db8:ffff::/64'}]}", theVIP, theVIP6)))
+	w.begin()
+	var conns []net.Conn
+	for _, f := range families {
+		for j := 1; j <= 2; j++ {
+			w.seenEventually(selected(j), f.partner, f.vip)
+			w.in(selected(j), func() error {
+				c, err := net.DialTCP("tcp", &net.TCPAddr{Port: 12345}, net.TCPAddrFromAddrPort(tcpTo(f.partner)))
+				if err == nil {
+					t.Cleanup(func() { c.Close() })
+					conns = append(conns, c)
+				}
+				return err
+			})
+		}
+	}
+	w.gatewaysHave(conns, len(conns), w.Options.GatewayNodes...)
+	file, away := w.Manifests.Path("EgressRoute", "", "payments"), filepath.Join(w.Options.Dir, "away")
+	w.must(os.Rename(file, away))
+	w.gatewaysHave(conns, 0, w.Options.GatewayNodes...)
+	w.must(os.Rename(away, file))
+	for _, c := range slices.Backward(conns) {
+		w.transfer(c, c, 1000)
+	}
+	w.gatewaysHave(conns, len(conns), w.Options.GatewayNodes...)
 }
 
 // The restarted agent cannot know which route has admitted which connection.
