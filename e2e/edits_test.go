@@ -132,11 +132,11 @@ func TestConnectionsWithOneSourcePortOutlastTheReturnOfTheirRoute(t *testing.T) 
 	w.must(w.Manifests.WriteRoute("other", fmt.Sprintf("{vips: [%s, '%s'], namespaceSelector: {}, destinations: [{cidr: 198.18.0.0/24}, {cidr: '2001:db8:ffff::/64'}]}", theVIP, theVIP6)))
 	w.begin()
 	var conns []net.Conn
-	for _, f := range families {
+	for i, f := range families {
 		for j := 1; j <= 2; j++ {
 			w.seenEventually(selected(j), f.partner, f.vip)
 			w.in(selected(j), func() error {
-				c, err := net.DialTCP("tcp", &net.TCPAddr{Port: 12345}, net.TCPAddrFromAddrPort(tcpTo(f.partner)))
+				c, err := net.DialTCP("tcp", &net.TCPAddr{Port: 12345 + i}, net.TCPAddrFromAddrPort(tcpTo(f.partner)))
 				if err == nil {
 					t.Cleanup(func() { c.Close() })
 					conns = append(conns, c)
@@ -154,6 +154,37 @@ func TestConnectionsWithOneSourcePortOutlastTheReturnOfTheirRoute(t *testing.T) 
 		w.transfer(c, c, 1000)
 	}
 	w.gatewaysHave(conns, len(conns), w.Options.GatewayNodes...)
+}
+
+func TestAStandbyThatSeesARouteReturnLateGetsItsConnections(t *testing.T) {
+	t.Parallel()
+	repeats(t, "./flows/mirror TestAStandbyAsksAgainForWhatItRejectedBeforeARouteReturned")
+	w := newWorld(t, lab.Options{Everyday: true})
+	w.must(w.Manifests.WriteRoute("other", poolSpec([]netip.Addr{theVIP}, "")))
+	w.must(w.Annotate(unselected(1), "other"))
+	w.begin()
+	late := others(w.Options.GatewayNodes, w.holder())[0]
+	view := filepath.Join(t.TempDir(), "manifests")
+	w.must(errors.Join(os.CopyFS(view, os.DirFS(w.Manifests.Dir)), w.gateway(late).Stop()))
+	_, err := w.StartGateway(late, "--source", "dir:"+view)
+	w.must(err)
+	w.awaitReady()
+	open := func(pod string) []net.Conn {
+		w.seenEventually(pod, partner, theVIP)
+		c, err := w.Dial(pod, tcpTo(partner), 0)
+		w.must(err)
+		t.Cleanup(func() { c.Close() })
+		return []net.Conn{c}
+	}
+	earlier := open(selected(1))
+	w.gatewaysHave(earlier, 1, late)
+	file, away := filepath.Join(view, "egressroute-payments.yaml"), view+".away"
+	w.must(os.Rename(file, away))
+	w.gatewaysHave(earlier, 0, late)
+	missed := open(selected(1))
+	w.gatewaysHave(open(unselected(1)), 1, late) // the stream has passed the missed connection
+	w.must(os.Rename(away, file))
+	w.gatewaysHave(missed, 1, late)
 }
 
 // The restarted agent cannot know which route has admitted which connection.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows"
@@ -20,6 +21,8 @@ type tombstones struct {
 	former  map[callbackPort]cluster.PlannedCallback // the callbacks as they were before they last changed
 	earlier []cluster.PlannedCallback                // the callbacks before UDP endpoints last left
 	current cluster.Plan
+	// rejected is true once a flow has lacked its route or its callback. The holder's view may have been the newer one.
+	rejected atomic.Bool
 }
 
 // callbackPort is the address, port and protocol that callers connect to.
@@ -29,8 +32,11 @@ type callbackPort struct {
 }
 
 func (t *tombstones) has(f flows.Flow) bool {
-	_, hasRoute := t.routes.Follow(snat.RouteOf(f.Mark))
-	return t.addrs[f.Pod()] || !hasRoute || (f.Callback() && (t.refuses(f) || t.strands(f)))
+	if _, hasRoute := t.routes.Follow(snat.RouteOf(f.Mark)); !hasRoute || (f.Callback() && t.refuses(f)) {
+		t.rejected.Store(true)
+		return true
+	}
+	return t.addrs[f.Pod()] || (f.Callback() && t.strands(f))
 }
 
 // renumber gives a VIP's flows from a holder with an older view the present IDs of their routes, or of their successors.
@@ -67,8 +73,8 @@ func (t *tombstones) refuses(f flows.Flow) bool {
 }
 
 // update records what has gone since the previous view. When it returns, no write of such a connection to the kernel is
-// in progress, and none will follow.
-func (t *tombstones) update(over []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
+// in progress, and none will follow. It reports whether the plan may admit a flow that was rejected.
+func (t *tombstones) update(over []netip.Addr, now cluster.Owners, before, plan cluster.Plan) (missed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.addrs == nil {
@@ -85,10 +91,13 @@ func (t *tombstones) update(over []netip.Addr, now cluster.Owners, before, plan 
 		}
 	}
 	maps.Copy(t.routes, cluster.Renumber(before.Routes, plan.Routes))
+	gone := len(t.routes)
 	for _, r := range plan.Routes {
 		delete(t.routes, r.ID)
 	}
+	returned := len(t.routes) < gone
 	if !cluster.SameConsent(before.Callbacks, plan.Callbacks) {
+		returned = true
 		for _, c := range before.Callbacks {
 			t.former[callbackPort{netip.AddrPortFrom(c.VIP, c.Port), c.Protocol}] = c
 		}
@@ -97,4 +106,5 @@ func (t *tombstones) update(over []netip.Addr, now cluster.Owners, before, plan 
 		t.earlier = before.Callbacks
 	}
 	t.current = plan
+	return returned && t.rejected.Swap(false)
 }

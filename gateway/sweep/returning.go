@@ -35,7 +35,7 @@ func (s *Sweeper) remember(e *conntrack.Entry) {
 	}
 }
 
-// restore writes the remembered entries that the plan admits again. Replication takes them to the standbys.
+// restore writes the remembered entries that the plan admits again.
 func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 	var admitted []conntrack.Entry
 	s.remapped = slices.DeleteFunc(s.remapped, func(r remapped) bool {
@@ -62,5 +62,8 @@ func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 		return err
 	}
 	defer table.Close()
+	if s.mirror != nil {
+		defer s.mirror.Compare() // replication ignores the events of this process's own writes
+	}
 	return table.Put(admitted)
 }
