@@ -38,10 +38,13 @@ func (w *world) egressIP() netip.Addr {
 	return w.Options.VIPs[0]
 }
 
+// idleColumn has only ratios, because the section idle has the figure.
+const idleColumn = "idle holder's CPU"
+
 // blocks compares each lab of a group with the group's first, which has the same routes on one VIP.
 func (b *bench) blocks(ctx context.Context) (string, error) {
 	blocks := lab.BlocksOf(netip.MustParseAddr("192.0.2.10"))
-	rows := [][]string{{"median (ratio to one VIP)", "gap after `kill -9`, ms", "idle holder, % of a CPU", "datagram out, µs", "datagram back, µs", "connection, µs"}}
+	rows := [][]string{{"median (ratio to one VIP)", "gap after `kill -9`, ms", idleColumn, "datagram out, µs", "datagram back, µs", "connection, µs"}}
 	for _, group := range []struct {
 		name string
 		labs []*tenantLab
@@ -78,7 +81,11 @@ func (l *tenantLab) row(base *tenantLab, columns []string) []string {
 	row := []string{l.title}
 	for i, value := range l.figures() {
 		ratio := value / base.figures()[i]
-		row = append(row, fmt.Sprintf("%.1f (%.2f)", value, ratio))
+		cell := fmt.Sprintf("(%.2f)", ratio)
+		if columns[i] != idleColumn {
+			cell = fmt.Sprintf("%.1f %s", value, cell)
+		}
+		row = append(row, cell)
 		if l.options.Blocks != nil && !l.options.BlocksOnLink {
 			verdict(l.title+": "+columns[i]+", against one VIP", ratio, blockTarget, ratio <= blockTarget, "%.2f")
 		}

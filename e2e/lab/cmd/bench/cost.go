@@ -21,8 +21,8 @@ type spender struct {
 	pids   map[int][]int // of the gateways' processes, by node
 	side   side          // nil without processes
 
-	idleCPU, idleWakeUps trials // of the holder, per second
-	cpu, wakeUps, whole  trials // per connection
+	idleCPU             trials // of the holder, per second
+	cpu, wakeUps, whole trials // per connection
 }
 
 // spent is the CPU time and the wake-ups of processes.
@@ -63,7 +63,6 @@ func (s *spender) round() (err error) {
 		whole += e.used
 	}
 	s.idleCPU = append(s.idleCPU, idle.cpu/took)
-	s.idleWakeUps = append(s.idleWakeUps, idle.wakeUps/took)
 	s.cpu = append(s.cpu, extra.cpu/perSecond)
 	s.wakeUps = append(s.wakeUps, extra.wakeUps/perSecond)
 	s.whole = append(s.whole, whole/perSecond)
@@ -112,7 +111,7 @@ func (b *bench) cost(ctx context.Context) (string, error) {
 	}
 	rows := [][]string{{
 		"median", "gateways' CPU time per connection, µs", "to conntrackd", "wake-ups per connection", "whole connection to hand-made",
-		"idle holder: wake-ups per second", "CPU, % of one",
+		"idle holder's CPU to keepalived and conntrackd",
 	}}
 	builds := []*spender{{title: "sallyport", side: &ours{}}}
 	if b.beside != "" {
@@ -161,7 +160,7 @@ func (b *bench) costOf(ctx context.Context, build *spender) (rows [][]string, _ 
 	for _, s := range all[1:] {
 		rows = append(rows, []string{
 			s.title, fmt.Sprintf("%.0f", 1e6*s.cpu.median()), s.cpu.against(theirs.cpu).inRange(), fmt.Sprintf("%.0f", s.wakeUps.median()),
-			s.whole.against(tunnel.whole).inRange(), fmt.Sprintf("%.0f", s.idleWakeUps.median()), fmt.Sprintf("%.2f", 100*s.idleCPU.median()),
+			s.whole.against(tunnel.whole).inRange(), s.idleCPU.against(theirs.idleCPU).inRange(),
 		})
 	}
 	return rows, nil
