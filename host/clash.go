@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/netfilter"
@@ -36,7 +37,8 @@ type Clashes struct {
 	tunnel *vxlan.Applier
 	log    *slog.Logger
 
-	zoneScanned  bool // the host's conntrack table is too large to dump at every scan
+	scanning     sync.Mutex // guards the fields down to earlier: the doctor scans too
+	zoneScanned  bool       // the host's conntrack table is too large to dump at every scan
 	zoneProblems []cluster.Problem
 	// What each part of a scan has found.
 	tunnelProblems []cluster.Problem
@@ -52,6 +54,11 @@ type Clashes struct {
 // NewClashes returns a Clashes that has not scanned yet. zone is 0 for a program without a conntrack zone.
 func NewClashes(marks tunnel.Marks, zone uint16, tunnel *vxlan.Applier, log *slog.Logger) *Clashes {
 	return &Clashes{marks: marks, zone: zone, tunnel: tunnel, log: log}
+}
+
+// scanAtDefaultPriority is for an HTTP handler, which has the election's priority. A host may have many thousands of rules.
+func (c *Clashes) scanAtDefaultPriority(ctx context.Context) {
+	priority.Default(func() { c.scan(ctx) })
 }
 
 // Run scans immediately, and then periodically until the context ends.
@@ -84,6 +91,8 @@ func (c *Clashes) HidesLeaks() bool {
 }
 
 func (c *Clashes) scan(ctx context.Context) {
+	c.scanning.Lock()
+	defer c.scanning.Unlock()
 	errTunnel := rescan(&c.tunnelProblems, c.tunnel.Clashes)
 	errModern := rescan(&c.modern, nft.Others)
 	errLegacy := rescan(&c.legacy, func() ([]netfilter.Writes, error) { return hostfirewall.LegacyOthers(ctx) })

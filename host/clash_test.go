@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/priority"
 	"github.com/sallyport/sallyport/internal/netns"
 	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/tunnel/vxlan"
@@ -43,6 +45,28 @@ func sh(t *testing.T, script string) {
 	t.Helper()
 	if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", script, err, out)
+	}
+}
+
+func TestTheDoctorsScanLeavesTheCPUToTheElection(t *testing.T) {
+	if !inChild(t) {
+		return
+	}
+	c, _ := clashes(t)
+	sh(t, "ip route add blackhole 198.18.0.0/24 table "+strconv.Itoa(tunnel.DefaultConfig().TableBase+1))
+	if why, raised := priority.Raise(priority.Nice); !raised {
+		t.Skip(why)
+	}
+	var niceness []int32
+	c.log = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if attr, err := unix.SchedGetAttr(0, 0); err == nil {
+			niceness = append(niceness, attr.Nice)
+		}
+		return a
+	}}))
+	c.scanAtDefaultPriority(t.Context())
+	if len(niceness) == 0 || niceness[0] != 0 {
+		t.Errorf("the scan logs its clash at nice %v", niceness)
 	}
 }
 

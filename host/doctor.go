@@ -20,7 +20,7 @@ import (
 // CollectFacts collects the facts about this host for the doctor. It scans for clashes again, and probes the kernel again
 // for the features that the rules need.
 func CollectFacts(ctx context.Context, clash *Clashes, filter *Filter, status func(context.Context) Status) doctor.Host {
-	clash.scan(ctx)
+	clash.scanAtDefaultPriority(ctx)
 	s := status(ctx)
 	out := FactsOfStatus(s)
 	out.Problems, out.Kernel, out.Now = s.Problems, readKernel(), time.Now()
