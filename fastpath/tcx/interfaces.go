@@ -1,12 +1,15 @@
 package tcx
 
 import (
+	"bytes"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/internal/uplink"
@@ -29,23 +32,23 @@ func (is Interfaces) All() (indexes []int) {
 // findUnderlays returns the interface that has the node's address. If that is lo or a dummy, as on a host with two
 // uplinks, it returns the interfaces of the default route.
 func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, err error) {
-	addrs, err := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	owners, err := listed.Whole(func() ([]int, error) { return interfacesWith(local) })
 	if err != nil {
 		return found, "", fmt.Errorf("list addresses: %w", err)
 	}
 	var indexes []int
-	for _, a := range addrs {
-		if a.LinkIndex == tunnel || !a.IP.Equal(local.AsSlice()) {
+	for _, index := range owners {
+		if index == tunnel {
 			continue
 		}
-		l, err := netlink.LinkByIndex(a.LinkIndex)
+		l, err := netlink.LinkByIndex(index)
 		switch {
 		case err != nil:
-			return found, "", fmt.Errorf("read interface %d: %w", a.LinkIndex, err)
+			return found, "", fmt.Errorf("read interface %d: %w", index, err)
 		case l.Attrs().Flags&net.FlagLoopback != 0 || l.Type() == "dummy":
 			indexes = append(indexes, defaultInterfaces(local.Is6())...)
 		default:
-			indexes = append(indexes, a.LinkIndex)
+			indexes = append(indexes, index)
 		}
 	}
 	aside := map[string]string{}
@@ -58,6 +61,30 @@ func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, 
 		}
 	}
 	return found, fmt.Sprintf("%s is on no Ethernet interface", local), nil
+}
+
+// interfacesWith returns the interfaces that have the address. It parses no other address, because it runs at each apply,
+// and kube-proxy may have added thousands.
+func interfacesWith(addr netip.Addr) (indexes []int, _ error) {
+	wanted := addr.AsSlice()
+	request := nl.NewNetlinkRequest(unix.RTM_GETADDR, unix.NLM_F_DUMP)
+	request.AddData(nl.NewIfAddrmsg(nl.GetIPFamily(wanted)))
+	err := request.ExecuteIter(unix.NETLINK_ROUTE, unix.RTM_NEWADDR, func(message []byte) bool {
+		if !bytes.Contains(message, wanted) {
+			return true
+		}
+		header := nl.DeserializeIfAddrmsg(message)
+		attributes, _ := nl.ParseRouteAttrAsMap(message[header.Len():])
+		own, has := attributes[unix.IFA_LOCAL]
+		if !has { // with IFA_LOCAL, IFA_ADDRESS may be a peer's
+			own = attributes[unix.IFA_ADDRESS]
+		}
+		if bytes.Equal(own.Value, wanted) {
+			indexes = append(indexes, int(header.Index))
+		}
+		return true
+	})
+	return indexes, err
 }
 
 func defaultInterfaces(v6 bool) (indexes []int) {
