@@ -31,7 +31,7 @@ func DayOf(seed uint64, names ...string) (Day, error) {
 	}
 	d.Site.OnLink = r.IntN(2) == 0 && d.Site.Blocks && d.Site.usesARP()
 	d.Site.FairShares = r.IntN(3) > 0
-	if r.IntN(2) == 0 && !d.Site.isCloud() {
+	if r.IntN(2) == 0 && !d.Site.isCloud() && !d.Site.Groups { // five gateways on two CPUs wait for longer than auto's first lease
 		d.Timing = election.Auto
 	}
 	mayRollOut := r.IntN(3) > 0
