@@ -76,9 +76,10 @@ func (w *world) hearsThePartner(idle []waiting) {
 	}
 }
 
-// establishedAtTheVIP lists the TCP connections of the gateway on n1.
+// establishedAtTheVIP lists the pods' TCP connections at the gateway on n1. It leaves out the host's zone, which tracks the
+// agents' connections to the VIP once the last route is gone.
 func (w *world) establishedAtTheVIP() string {
-	entries, err := w.Exec("n1", "sh", "-ec", "conntrack -L -p tcp --state ESTABLISHED --reply-dst "+theVIP.String()+" 2>/dev/null")
+	entries, err := w.Exec("n1", "sh", "-ec", "conntrack -L --zone 51 -p tcp --state ESTABLISHED --reply-dst "+theVIP.String()+" 2>/dev/null")
 	w.must(err)
 	return entries
 }
@@ -115,7 +116,12 @@ func TestAWaitingConnectionOutlastsADeletionThatOnlyTheGatewaySees(t *testing.T)
 	file := w.Manifests.Path("EgressRoute", "", "payments")
 	route, err := os.ReadFile(file)
 	w.must(errors.Join(err, os.Remove(file)))
-	await.True(t, "the gateway has swept the route's connections", func() bool { return w.establishedAtTheVIP() == "" })
+	w.await(func() error {
+		if left := w.establishedAtTheVIP(); left != "" {
+			return fmt.Errorf("the gateway has not swept the route's connections:\n%s", left)
+		}
+		return nil
+	})
 	younger := regexp.MustCompile(`(?m)^( *)name: payments$`).ReplaceAll(route, []byte("$0\n${1}creationTimestamp: \"2020-01-01T00:00:00Z\""))
 	for _, dir := range []string{w.Manifests.Dir, agents} {
 		w.must(errors.Join(os.WriteFile(agents+".next", younger, 0o644), os.Rename(agents+".next", filepath.Join(dir, filepath.Base(file)))))
@@ -151,6 +157,7 @@ func TestConnectionsWithOneSourcePortOutlastTheReturnOfTheirRoute(t *testing.T) 
 	w.gatewaysHave(conns, 0, w.Options.GatewayNodes...)
 	w.must(os.Rename(away, file))
 	for _, c := range slices.Backward(conns) {
+		w.must(c.SetDeadline(time.Now().Add(await.Limit)))
 		w.transfer(c, c, 1000)
 	}
 	w.gatewaysHave(conns, len(conns), w.Options.GatewayNodes...)
