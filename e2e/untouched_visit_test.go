@@ -147,7 +147,8 @@ func (v *visit) noteStream(end net.Conn) error {
 	}
 	var mss int
 	errControl := raw.Control(func(fd uintptr) { mss, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_MAXSEG) })
-	v.detail("%s is connected to %s, MSS %d", end.LocalAddr(), end.RemoteAddr(), mss)
+	const aboveAnyClamp = 16 << 10 // on loopback, the MSS is half of the peer's largest window, which any further ACK can raise
+	v.detail("%s is connected to %s, MSS %d", end.LocalAddr(), end.RemoteAddr(), min(mss, aboveAnyClamp))
 	return errors.Join(errControl, err)
 }
 
