@@ -8,8 +8,22 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip/wayout"
 )
+
+func TestTheFastPathGetsAnFwmarkOnlyIfTheTablesDiffer(t *testing.T) {
+	vip := netip.MustParseAddr("192.0.2.10")
+	way := tunnel.Way{Mark: 0x100}
+	way.VIP = vip
+	routes := New(part.Env{Ways: []tunnel.Way{way}}, nil)
+	for differ, want := range map[bool]uint32{false: 0, true: 0x100} {
+		routes.families[false] = family{own: map[netip.Addr]wayout.Own{vip: {}}, differ: differ}
+		if got := routes.FastMark(vip); got != want || routes.Mark(vip) != 0x100 {
+			t.Errorf("the tables differ: %t; the fast path's fwmark is %#x, want %#x", differ, got, want)
+		}
+	}
+}
 
 func TestOnlyAMissingRouteImpairs(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.10")

@@ -60,7 +60,8 @@ func TestOnlyVIPsWithDifferentWaysNeedTheirOwnTables(t *testing.T) {
 	}{
 		{"192.0.2.10@eth0 192.0.2.11@eth0", called, false},
 		{"192.0.2.10@eth0,gateway=192.0.2.254 192.0.2.11@eth0", called, false},
-		{"192.0.2.10@eth0,gateway=192.0.2.200 192.0.2.11@eth0,gateway=192.0.2.200", plain, false},
+		{"192.0.2.10@eth0,gateway=192.0.2.200 192.0.2.11@eth0,gateway=192.0.2.200", plain, true},
+		{"198.51.100.10@eth1 198.51.100.11@eth1", plain, false},
 		{"192.0.2.10@eth0 198.18.0.1,routed", plain, false},
 		{"192.0.2.10@eth1 198.18.0.1,routed", plain, true},
 		{"192.0.2.10@eth0 192.0.2.11@eth0,gateway=192.0.2.200", plain, true},
@@ -72,6 +73,30 @@ func TestOnlyVIPsWithDifferentWaysNeedTheirOwnTables(t *testing.T) {
 		shared, _ := Plan(c.plan, h)
 		if got := NeedOwn(c.plan, h, shared); got != c.want {
 			t.Errorf("case %d, %s: own tables: %t, want %t", i, c.flags, got, c.want)
+		}
+	}
+}
+
+func TestOnlyAVIPBesideAnotherDefaultRouteMayStray(t *testing.T) {
+	for _, c := range []struct {
+		flag    string
+		routers int
+		want    bool
+	}{
+		{"192.0.2.10@eth0", 2, false},
+		{"198.18.0.1,routed", 2, false},
+		{"192.0.2.10@eth0,gateway=192.0.2.254", 1, false},
+		{"192.0.2.10@eth0,gateway=192.0.2.254", 2, true},
+		{"198.51.100.10@eth1", 1, false},
+		{"198.51.100.10@eth1", 2, true},
+		{"198.51.100.10@eth1,gateway=198.51.100.254", 1, true},
+	} {
+		h := hostWith(t, c.flag)
+		if c.routers == 1 {
+			delete(h.Routers, "eth1")
+		}
+		if got := MayStray(h); got != c.want {
+			t.Errorf("%s beside %d default routes: may stray: %t, want %t", c.flag, c.routers, got, c.want)
 		}
 	}
 }
