@@ -95,6 +95,12 @@ func isHeldDevice(link netlink.Link, vrf int) bool {
 	return is && device.FlowBased && device.Port == heldPort && device.VxlanId == vrf
 }
 
+// onHeldDevice reports whether the address is on HeldDevice, or on its counterpart in a VRF.
+func (h *Host) onHeldDevice(a address) bool {
+	link, err := h.links.LinkByIndex(a.index)
+	return err == nil && isHeldDevice(link, link.Attrs().MasterIndex)
+}
+
 // createHeldDevice creates the device, or gives a renamed one its name back.
 func (h *Host) createHeldDevice(name string, vrf int) error {
 	links, err := h.linkList()

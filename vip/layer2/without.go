@@ -34,13 +34,13 @@ func (h *Host) WatchGone(ctx context.Context, addrs []netip.Addr, log *slog.Logg
 }
 
 // Without returns an error once the host has been without the address for the duration patience. That time does not run
-// while the address's interface has no other address either, as during an outage of its link. It returns nil when ctx is
-// done.
+// while the address's interface has no other address either, as during an outage of its link. A VIP on HeldDevice is
+// not the host's address. Without returns nil when ctx is done.
 func (h *Host) Without(ctx context.Context, addr netip.Addr, patience time.Duration, log *slog.Logger) error {
 	index := 0 // of the interface that had the address last
 	lost := reconcile.Lasting(ctx, h.Changes(ctx, Addresses), log, func() (reconcile.Condition, error) {
 		all, err := h.addresses()
-		if i := slices.IndexFunc(all, func(a address) bool { return a.addr == addr }); i >= 0 {
+		if i := slices.IndexFunc(all, func(a address) bool { return a.addr == addr && !h.onHeldDevice(a) }); i >= 0 {
 			index = all[i].index
 			return reconcile.Condition{}, nil
 		}

@@ -38,6 +38,18 @@ func TestWithoutAnAddress(t *testing.T) {
 	}
 }
 
+// The kubelet publishes a VIP of 0.4.0 as the Node's address, so a pod of the next release can get it as its --node-ip.
+func TestAHeldVIPIsNotTheHostsAddress(t *testing.T) {
+	a := stations(t, "a")["a"]
+	held := netip.MustParseAddr("192.0.2.10")
+	segment.Must(t, a.Add(End{Addr: held, Interface: "eth0"}))
+	done := make(chan error, 1)
+	go func() { done <- a.Without(t.Context(), held, time.Millisecond, slog.New(slog.DiscardHandler)) }()
+	if err := await.From(t, done); err == nil || !strings.Contains(err.Error(), "without 192.0.2.10") {
+		t.Errorf("ended with %v", err)
+	}
+}
+
 // A network manager removes a leased address while the link is down. A program that ended then would be restarted with
 // a growing backoff, and come back later than the link.
 func TestAnOutageOfTheLinkIsNoNewAddress(t *testing.T) {
