@@ -56,7 +56,7 @@ func openGateway(t *testing.T) (*Gateway, Pair) {
 // lend gives both halves of a connection a lease for ever, or as changed, and opens the VIP.
 func (p *Gateway) lend(t *testing.T, c Pair, out func(*half), home func(*half)) {
 	t.Helper()
-	if err := errors.Join(p.Let(c), p.pass.Until(theVIP, 1<<62)); err != nil {
+	if err := errors.Join(p.Let(c), p.pass.Until(c.VIP.Addr(), 1<<62)); err != nil {
 		t.Fatal(err)
 	}
 	inside, outside := keyOf(c.Protocol, c.Pod, c.Partner), keyOf(c.Protocol, c.VIP, c.Partner)

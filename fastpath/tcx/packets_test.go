@@ -63,8 +63,27 @@ func (p tap) put(frame []byte, segment uint16) {
 	}
 }
 
+// putUnsummed puts in a packet whose UDP checksum, in the header at that offset, is still left to a network card.
+func (p tap) putUnsummed(frame []byte, at uint16) {
+	p.t.Helper()
+	header := make([]byte, virtual)
+	header[0] = unix.VIRTIO_NET_HDR_F_NEEDS_CSUM
+	binary.NativeEndian.PutUint16(header[6:], at)
+	binary.NativeEndian.PutUint16(header[8:], 6)
+	if _, err := unix.Write(p.fd, append(header, frame...)); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
 // next tunnel packet that comes out.
 func (p tap) next() []byte {
+	p.t.Helper()
+	return p.nextThat(func(f []byte) bool {
+		return len(f) > onWire && f[23] == unix.IPPROTO_UDP && binary.BigEndian.Uint16(f[36:]) == 4793
+	})
+}
+
+func (p tap) nextThat(matches func(frame []byte) bool) []byte {
 	p.t.Helper()
 	for {
 		b := make([]byte, virtual+1<<17)
@@ -72,7 +91,7 @@ func (p tap) next() []byte {
 		if err != nil {
 			p.t.Fatalf("wait for a packet: %v", err)
 		}
-		if f := b[virtual:n]; len(f) > onWire && f[23] == unix.IPPROTO_UDP && binary.BigEndian.Uint16(f[36:]) == 4793 {
+		if f := b[virtual:n]; matches(f) {
 			return f
 		}
 	}
