@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/tunnel"
@@ -133,6 +134,21 @@ func TestPacketsAreTakenOnceAnAddressIsAdded(t *testing.T) {
 		close(over)
 		await.From(t, busy)
 	})
+}
+
+func TestARoutedIPv6VIPLeavesNoRouteBehind(t *testing.T) {
+	a := stations(t, "a")["a"]
+	v := vip.VIP{Addr: netip.MustParseAddr("2001:db8:1::10"), Interface: "eth0", Routed: true}
+	routes := func() string { return strings.TrimSpace(a.Sh(t, "ip -6 route show "+v.Addr.String())) }
+	a.SetLease(time.Hour)
+	segment.Must(t, a.Add(a.end(t, v)))
+	if routes() == "" {
+		t.Fatal("the VIP has no prefix route")
+	}
+	segment.Must(t, a.TakeOff(v, func(netip.Addr) error { return nil }))
+	if left := routes(); left != "" {
+		t.Errorf("the VIP has left the route %s", left)
+	}
 }
 
 // Cilium may masquerade all pods as a public address of any other scope, on a device that is up.
