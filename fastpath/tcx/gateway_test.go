@@ -26,7 +26,7 @@ ip neigh add 192.0.2.200 lladdr 02:00:00:00:01:c8 dev eth0 nud permanent; ip rou
 ip link add sally0 type vxlan external gpe dstport 4793; ip link set sally0 mtu 1464 up; ip addr add 192.0.2.1/32 dev sally0 noprefixroute
 sysctl -qw net.ipv4.ip_forward=1`
 
-var podsNode = netip.MustParseAddr("192.0.2.2")
+var podsNode, nodeIP6 = netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("2001:db8::1")
 
 // passFor are VIPs that are closed.
 func passFor(t *testing.T, vips ...netip.Addr) *Pass {
@@ -51,6 +51,23 @@ func openGateway(t *testing.T) (*Gateway, Pair) {
 	return p, Pair{
 		Protocol: 17, Pod: f.Src, Partner: f.Dst, VIP: netip.AddrPortFrom(theVIP, 0x4321), Node: podsNode, Interface: g.VIPs[0].Outer.All()[0], Counter: 5,
 	}
+}
+
+func openGateway6(t *testing.T) (*Gateway, Pair) {
+	t.Helper()
+	become(t, gatewayHost+`; sysctl -qw net.ipv6.conf.all.forwarding=1; ip addr add 2001:db8::1/64 dev eth0 nodad
+		ip neigh add 2001:db8::c8 lladdr 02:00:00:00:01:c8 dev eth0 nud permanent; ip route add 2001:db8:5::/64 via 2001:db8::c8`)
+	at := netip.MustParseAddrPort
+	c := Pair{Protocol: 17, Pod: at("[2001:db8:244::2]:4660"), VIP: at("[2001:db8::10]:17185"), Partner: at("[2001:db8:5::5]:443"), Node: netip.MustParseAddr("2001:db8::2")}
+	g, err := FindFront(tunnel.DefaultConfig(), nodeIP, nodeIP6, []vip.VIP{{Addr: c.VIP.Addr(), Interface: "eth0"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Interface = g.VIPs[0].Outer.All()[0]
+	p, err := OpenGateway(g, passFor(t, c.VIP.Addr()))
+	opened(t, err)
+	t.Cleanup(func() { _ = p.Close() })
+	return p, c
 }
 
 // lend gives both halves of a connection a lease for ever, or as changed, and opens the VIP.
@@ -405,18 +422,10 @@ func TestWhatAGatewayIsToEndIsGoneAtOnce(t *testing.T) {
 // A reply over IPv6 gets its pod's address, with sums that are right. It leaves by the tunnel's device as it is where the way
 // to the node is not known yet, and else in the tunnel's headers.
 func TestWhatAGatewayMakesOfAnIPv6Reply(t *testing.T) {
-	become(t, gatewayHost+"; sysctl -qw net.ipv6.conf.all.forwarding=1; ip addr add 2001:db8::1/64 dev eth0 nodad")
-	addr := netip.MustParseAddr
-	vip6, pod, from, own, node := addr("2001:db8::10"), addr("2001:db8:244::2"), addr("2001:db8:5::5"), addr("2001:db8::1"), addr("2001:db8::2")
-	g, err := FindFront(tunnel.DefaultConfig(), nodeIP, own, []vip.VIP{{Addr: vip6, Interface: "eth0"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	p, err := OpenGateway(g, passFor(t, vip6))
-	opened(t, err)
-	t.Cleanup(func() { _ = p.Close() })
+	p, c := openGateway6(t)
+	vip6, from, own, node := c.VIP.Addr(), c.Partner.Addr(), nodeIP6, c.Node
 	for protocol, sumAt := range map[uint8]int{unix.IPPROTO_TCP: 16, unix.IPPROTO_UDP: 6} {
-		c := Pair{Protocol: protocol, Pod: netip.AddrPortFrom(pod, 0x1234), VIP: netip.AddrPortFrom(vip6, 0x4321), Partner: netip.AddrPortFrom(from, 443), Node: node, Interface: g.VIPs[0].Outer.All()[0]}
+		c.Protocol = protocol
 		if err := p.Let(c); err != nil {
 			t.Fatal(err)
 		}
