@@ -8,12 +8,12 @@
 // # Outward tables
 //
 // Routing comes before SNAT, so a packet's source address cannot select the VIP's router. A VIP's own table, its
-// outward table, is therefore selected by the VIP's fwmark. Even a lone VIP gets such a table if it does not use the
-// host's default route, because the shared table has only the current destinations.
+// outward table, is therefore selected by the VIP's fwmark. Even a lone VIP with gateway= gets such a table if the
+// host's routes lead elsewhere, because the shared table has only the current destinations.
 //
 //   - A packet has that fwmark only while it is routed, because the host's agent uses the same fwmarks for the tunnel.
 //     The fast path and the search for next hops pass the fwmark to their route lookups. The fast path needs Linux 6.10
-//     for that, so it passes none where the shared table can only err by the interface, which the fast path checks.
+//     for that, so it passes none while the host's routes differ only by the interface, which the fast path checks.
 //   - The gateway's ICMP errors to a partner need the same table, or path MTU discovery would fail. One further bit
 //     tells them from an agent's errors, which enter the tunnel.
 //   - An outward table that leads away from the host's default route covers all addresses, because a connection can

@@ -22,6 +22,7 @@ func hostWith(t *testing.T, flags ...string) Host {
 		Routers:  map[string]netip.Addr{"eth0": netip.MustParseAddr("192.0.2.254"), "eth1": netip.MustParseAddr("198.51.100.254")},
 		Segments: map[string][]netip.Prefix{"eth0": {netip.MustParsePrefix("192.0.2.1/24")}, "eth1": {netip.MustParsePrefix("198.51.100.1/24")}},
 	}
+	h.NextHops = func(netip.Addr) []netip.Addr { return []netip.Addr{h.Routers["eth0"]} }
 	for _, flag := range flags {
 		v, err := vip.Parse(flag)
 		if err != nil {
@@ -77,7 +78,7 @@ func TestOnlyVIPsWithDifferentWaysNeedTheirOwnTables(t *testing.T) {
 	}
 }
 
-func TestOnlyAVIPBesideAnotherDefaultRouteMayStray(t *testing.T) {
+func TestOnlyAVIPWithARouterBesideAnotherDefaultRouteMayStray(t *testing.T) {
 	for _, c := range []struct {
 		flag    string
 		routers int
@@ -87,16 +88,42 @@ func TestOnlyAVIPBesideAnotherDefaultRouteMayStray(t *testing.T) {
 		{"198.18.0.1,routed", 2, false},
 		{"192.0.2.10@eth0,gateway=192.0.2.254", 1, false},
 		{"192.0.2.10@eth0,gateway=192.0.2.254", 2, true},
-		{"198.51.100.10@eth1", 1, false},
-		{"198.51.100.10@eth1", 2, true},
+		{"198.51.100.10@eth1", 2, false},
 		{"198.51.100.10@eth1,gateway=198.51.100.254", 1, true},
 	} {
 		h := hostWith(t, c.flag)
 		if c.routers == 1 {
 			delete(h.Routers, "eth1")
 		}
-		if got := MayStray(h); got != c.want {
+		if got := MayStray(cluster.Plan{}, h); got != c.want {
 			t.Errorf("%s beside %d default routes: may stray: %t, want %t", c.flag, c.routers, got, c.want)
+		}
+	}
+}
+
+func TestTheHostsRouteToAPartnerCanGiveALoneVIPItsOwnTable(t *testing.T) {
+	const first, second = "192.0.2.10@eth0,gateway=192.0.2.254", "198.51.100.10@eth1,gateway=198.51.100.254"
+	for _, c := range []struct {
+		flag, partner, leaves, via string
+		differs, strays            bool
+	}{
+		{first, "203.0.113.9/32", "eth0", "192.0.2.254", false, false},
+		{first, "192.0.2.9/32", "eth0", "", false, false},
+		{first, "203.0.113.9/32", "eth0", "192.0.2.253", true, false},
+		{first, "203.0.113.9/32", "eth1", "198.51.100.254", false, true},
+		{second, "203.0.113.9/32", "eth0", "192.0.2.254", false, true},
+		{second, "203.0.113.9/32", "eth1", "198.51.100.253", true, true},
+		{"192.0.2.10@eth0", "203.0.113.9/32", "eth0", "192.0.2.253", false, false},
+	} {
+		h := hostWith(t, c.flag)
+		delete(h.Routers, "eth1")
+		via, _ := netip.ParseAddr(c.via)
+		h.Leaves = func(netip.Addr) string { return c.leaves }
+		h.NextHops = func(netip.Addr) []netip.Addr { return []netip.Addr{via} }
+		addr, _, _ := strings.Cut(c.flag, "@")
+		plan := cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(addr, c.partner)}}
+		if differs, strays := NeedOwn(plan, h, nil), MayStray(plan, h); differs != c.differs || strays != c.strays {
+			t.Errorf("%+v: the tables differ: %t, may stray: %t", c, differs, strays)
 		}
 	}
 }

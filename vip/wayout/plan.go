@@ -25,6 +25,8 @@ type Host struct {
 	Pods []netip.Addr
 	// Leaves returns the interface by which the host itself sends to an address, or "" if it has no route.
 	Leaves func(netip.Addr) string
+	// NextHops returns the routers by which the host itself sends to an address. The zero Addr means on the link.
+	NextHops func(netip.Addr) []netip.Addr
 	// RoutesPart reports whether the host has a route to a part of a CIDR.
 	RoutesPart func(netip.Prefix) bool
 }
