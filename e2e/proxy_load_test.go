@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -147,6 +148,9 @@ shutdown_lifetime 0 seconds
 // BenchmarkProxyBesideSquid has one proxy after the other do the same, again and again: other work on the machine
 // then falls on both. Squid is Debian's, and asks for no password.
 func BenchmarkProxyBesideSquid(b *testing.B) {
+	if _, err := exec.LookPath("squid"); err != nil {
+		b.Skip("squid is not installed: apt-get install squid")
+	}
 	l := crowd(b)
 	pod, err := l.Pod(selected(1))
 	if err != nil {
@@ -173,7 +177,7 @@ func BenchmarkProxyBesideSquid(b *testing.B) {
 	}
 	program := ns.Command("squid", "-N", "-f", conf)
 	if err := program.Start(); err != nil {
-		b.Skip("squid is not to be had: ", err)
+		b.Fatal(err)
 	}
 	defer func() { _ = program.Process.Kill(); _ = program.Wait() }()
 	proxies := []netip.AddrPort{ours.Addr, squid}
