@@ -1,12 +1,60 @@
 package owner
 
 import (
+	"log/slog"
+	"net/netip"
 	"testing"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/vip"
 )
+
+func TestAHolderRetreatsOnlyFromAFaultThatItFindsAgain(t *testing.T) {
+	names, _, elected := group(t, election.Profiles[election.ForTests])
+	log := slog.New(slog.DiscardHandler)
+	fault := map[netip.Addr]cluster.Faults{one.Addr: cluster.Forwarding}
+	o := &Owner{watch: &watch{configured: []vip.VIP{one}, log: log}, retreats: reconcile.New("retreat", log, nil)}
+	// lookAsHolder is one run of the loop that retreats. A stall may have changed the holder since the last one.
+	lookAsHolder := func() map[string][]string {
+		holder := elected[names[0]].State(one.Addr).Holder
+		for name, e := range elected {
+			faults := cluster.Faults(0)
+			if name == holder {
+				o.electorate, faults = e, cluster.Forwarding
+			}
+			e.ask(func(now time.Duration) election.Ready { return e.machine.SetFaults(now, one.Addr.String(), faults) })
+		}
+		return o.confirmedRetreats()
+	}
+	o.electorate = elected[names[0]]
+	o.SetFaults(fault)
+	o.confirmedRetreats()
+
+	asked := false
+	o.cfg.Reassess = func() { asked = true }
+	await.True(t, "the holder asks for another assessment", func() bool {
+		if due := lookAsHolder(); len(due) > 0 {
+			t.Fatalf("it retreats to %v from a fault that it found once", due)
+		}
+		return asked
+	})
+	o.SetFaults(nil)
+	if due := lookAsHolder(); len(due) > 0 {
+		t.Fatalf("it retreats to %v from a fault that has ended", due)
+	}
+
+	o.SetFaults(fault)
+	o.cfg.Reassess = func() { o.SetFaults(fault) }
+	await.True(t, "the holder retreats from a fault that lasts", func() bool { return len(lookAsHolder()) > 0 })
+
+	o.handovers.begin(one.Addr)
+	o.cfg.Reassess = func() { t.Error("it asks for an assessment during the handover") }
+	lookAsHolder()
+}
 
 func TestAnImpairedHeirIsTheLastResort(t *testing.T) {
 	type answers = map[string]election.Health
