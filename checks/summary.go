@@ -43,6 +43,21 @@ func (t *tally) print(out io.Writer) error {
 	return nil
 }
 
+// messageStart matches the first line of what a test passed to Log, Error or Fatal.
+var messageStart = regexp.MustCompile(`(?m)^ +(\S+\.go:\d+: .{0,400})`)
+
+// lastMessages returns the first line of a failed test's last messages, each after a line break. In the full output,
+// hundreds of lines of the programs' logs follow the cause, so the end of that output does not show it.
+func lastMessages(said string) string {
+	const most = 12
+	var lines strings.Builder
+	found := messageStart.FindAllStringSubmatch(said, -1)
+	for _, message := range found[max(0, len(found)-most):] {
+		lines.WriteString("\n    " + message[1])
+	}
+	return lines.String()
+}
+
 func printList(out io.Writer, title string, lines []string) {
 	if len(lines) > 0 {
 		fmt.Fprintf(out, "%s:\n  %s\n", title, strings.Join(lines, "\n  "))

@@ -96,7 +96,7 @@ func (t *tally) run(ctx context.Context, out io.Writer, args []string, stoodStil
 	for _, f := range r.failed {
 		still := stoodStill(f.from, f.to)
 		if !f.AllowRetry(still) {
-			t.red = append(t.red, f.pkg+" "+f.test)
+			t.red = append(t.red, f.pkg+" "+f.test+lastMessages(f.said))
 			continue
 		}
 		fmt.Fprintf(out, "%s %s: the machine stood still for %v while it ran; a second try\n", f.pkg, f.test, still.Round(time.Millisecond))
@@ -106,7 +106,7 @@ func (t *tally) run(ctx context.Context, out io.Writer, args []string, stoodStil
 		}
 		t.repeated = append(t.repeated, again.repeated...)
 		if again.passed == 0 || len(again.failed)+len(again.broken) > 0 {
-			t.red = append(t.red, f.pkg+" "+f.test+" (twice)")
+			t.red = append(t.red, f.pkg+" "+f.test+" (twice)"+lastMessages(f.said))
 			continue
 		}
 		t.passed++
