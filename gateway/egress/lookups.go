@@ -1,0 +1,58 @@
+package egress
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/internal/uplink"
+)
+
+// lookups remembers what the host's own routes have answered during one apply, to find out later whether they changed.
+type lookups struct {
+	lookUpDevice func(to netip.Addr) string // "" if there is no route
+
+	devices map[netip.Addr]string
+	routers map[netip.Addr][]netip.Addr
+}
+
+func newLookups(lookUpDevice func(netip.Addr) string) lookups {
+	return lookups{lookUpDevice: lookUpDevice, devices: map[netip.Addr]string{}, routers: map[netip.Addr][]netip.Addr{}}
+}
+
+// leaves is wayout.Host.Leaves.
+func (l lookups) leaves(to netip.Addr) string {
+	if _, known := l.devices[to]; !known {
+		l.devices[to] = l.lookUpDevice(to)
+	}
+	return l.devices[to]
+}
+
+// nextHops is wayout.Host.NextHops.
+func (l lookups) nextHops(to netip.Addr) []netip.Addr {
+	if _, known := l.routers[to]; !known {
+		l.routers[to] = lookUpRouters(to)
+	}
+	return l.routers[to]
+}
+
+// outdated reports whether the host would now answer one of the lookups differently.
+func (l lookups) outdated() bool {
+	for to, device := range l.devices {
+		if l.lookUpDevice(to) != device {
+			return true
+		}
+	}
+	for to, routers := range l.routers {
+		if !slices.Equal(lookUpRouters(to), routers) {
+			return true
+		}
+	}
+	return false
+}
+
+func lookUpRouters(to netip.Addr) (routers []netip.Addr) {
+	for _, hop := range uplink.Hops(to, 0) {
+		routers = append(routers, hop.Router)
+	}
+	return routers
+}
