@@ -2,7 +2,6 @@ package egress
 
 import (
 	"net/netip"
-	"os/exec"
 	"testing"
 
 	"github.com/sallyport/sallyport/internal/netns"
@@ -12,8 +11,8 @@ func TestAnotherInterfaceOrRouterOutdatesTheLookups(t *testing.T) {
 	netns.Test(t)
 	sh := func(script string) {
 		t.Helper()
-		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", script, err, out)
+		if _, err := netns.Own().Run("sh", "-ec", script); err != nil {
+			t.Fatal(err)
 		}
 	}
 	sh(`ip link add eth0 up type veth peer name far; ip link set far up
