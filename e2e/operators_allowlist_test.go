@@ -249,14 +249,13 @@ func TestRecordWhatAReleaseStores(t *testing.T) {
 	w.must(err)
 	files := map[string]string{
 		"audit-log":          w.recorded(holder),
-		"gateway-view":       filepath.Join(w.StateDir(lab.Gateway, holder), "gateway-view.json"),
 		"gateway-names":      filepath.Join(w.StateDir(lab.Gateway, holder), "gateway-names.json"),
 		"gateway-election":   filepath.Join(w.StateDir(lab.Gateway, holder), "gateway-election.json"),
 		"agent-names":        filepath.Join(w.StateDir(lab.Agent, 1), "agent-names.json"),
 		"allowlist-of-nft":   filepath.Join(partnerSide.state, "nft", "allowlist-nft-inet-firewall-partners"),
 		"allowlist-of-ipset": filepath.Join(partnerSide.state, "ipset", "allowlist-ipset-partners"),
 	}
-	w.await(func() error { // the view is saved some seconds after a change
+	w.await(func() error { // some files are saved seconds after a change
 		for _, file := range files {
 			if _, err := os.Stat(file); err != nil {
 				return err
@@ -267,18 +266,23 @@ func TestRecordWhatAReleaseStores(t *testing.T) {
 	p, err := w.Program(lab.Gateway, holder)
 	w.must(err)
 	w.must(p.Stop())
-	// One more view has all that the release's manifests say.
 	p, err = w.Program(lab.Agent, 1)
 	w.must(err)
 	w.must(p.Stop())
-	all := t.TempDir()
-	_, err = w.StartAgent(1, "--source", "dir:"+filepath.Join(dir, "manifests"), "--state-dir", all)
+	// The views have all that the release's manifests say.
+	views := t.TempDir()
+	fromManifests := []string{"--source", "dir:" + filepath.Join(dir, "manifests"), "--state-dir", views}
+	_, err = w.StartAgent(1, fromManifests...)
 	w.must(err)
-	files["agent-view"] = filepath.Join(all, "agent-view.json")
-	w.await(func() error {
-		_, err := os.Stat(files["agent-view"])
-		return err
-	})
+	_, err = w.StartGateway(holder, fromManifests...)
+	w.must(err)
+	for _, name := range []string{"agent-view", "gateway-view"} {
+		files[name] = filepath.Join(views, name+".json")
+		w.await(func() error {
+			_, err := os.Stat(files[name])
+			return err
+		})
+	}
 	w.must(os.MkdirAll(stored, 0o755))
 	for name, file := range files {
 		text, err := os.ReadFile(file)

@@ -1,32 +1,21 @@
 package lastview
 
 import (
-	"bytes"
-	"encoding/json"
-	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/sallyport/sallyport/released"
 )
 
-// A host that starts without its source after an upgrade goes on by it.
+// A host that starts without its source after an upgrade goes on by its saved view.
 func TestReleasedViewsOpenWhole(t *testing.T) {
-	for _, name := range []string{"stored/agent-view", "stored/gateway-view"} {
-		released.Each(t, name, func(t *testing.T, path string) {
+	for _, role := range []string{"agent", "gateway"} {
+		released.Each(t, "stored/"+role+"-view", func(t *testing.T, path string) {
 			view, err := Restore(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			now, err := json.Marshal(toSaved(view))
-			if err != nil {
-				t.Fatal(err)
-			}
-			text, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			_, before, _ := bytes.Cut(text, []byte("\n"))
-			released.Whole(t, before, now)
+			released.Means(t, filepath.Dir(path), role+"-snapshot", released.Values(view))
 		})
 	}
 }
