@@ -52,7 +52,7 @@ func BenchmarkView(b *testing.B) {
 	var a *Agent
 	if err := ns.Do(func() (err error) {
 		a, err = New(b.Context(), Config{
-			NodeName: "n1", NodeIP: netip.MustParseAddr("172.16.0.1"), Tunnel: tunnel.DefaultConfig(), Netfilter: host.NFTables, StateDir: b.TempDir(),
+			NodeName: "n1", NodeIP: netip.MustParseAddr("172.16.0.1"), Tunnel: tunnel.DefaultConfig(), StateDir: b.TempDir(),
 		}, views, slog.New(slog.DiscardHandler))
 		return err
 	}); err != nil {

@@ -10,103 +10,89 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/released"
 )
 
 // restartWithoutBlocks replaces a program by one whose --vip has no block.
-func (w *blockWorld) restartWithoutBlocks(program string, role lab.Role, j int) {
+func (w *blockWorld) restartWithoutBlocks(role lab.Role, j int) {
 	p, err := w.Program(role, j)
 	w.must(err)
 	w.must(p.Stop())
 	blocks := w.Options.Blocks
 	w.Options.Blocks = nil
-	_, err = w.StartOf(program, role, j)
+	_, err = w.StartOf(binary, role, j)
 	w.Options.Blocks = blocks
 	w.must(err)
 }
 
-func programsWithoutBlocks(t *testing.T) map[string]string {
-	inAreaBlocks(t)
-	return map[string]string{"0.3.0": released.Program(t, "0.3.0"), "current": binary}
-}
-
-// The old agents run before the tenants come, so no rule of a newer agent protects them.
+// The agents lose the block before the tenants come, so no rule of an earlier run protects them.
 func TestBlockFailsClosedOnAgentsWithoutIt(t *testing.T) {
-	for name, program := range programsWithoutBlocks(t) {
-		t.Run(name, func(t *testing.T) {
-			w := startBlocks(t, lab.Options{GatewayNodes: []int{1}}, 0)
-			for _, j := range []int{1, 3} {
-				w.restartWithoutBlocks(program, lab.Agent, j)
-				w.await(w.ready(lab.Agent, j))
-			}
-			w.addTenants(1000)
-			w.await(func() error { return w.steers(1) })
-			w.await(func() error { return w.steers(3) })
-			w.must(w.gateway(1).Stop()) // or it would trust the agents' last answers for a minute
-			w.restartGateway(1)
-			for _, f := range families {
-				w.says(lab.Gateway, 1, "the agent on Node n1, n3 does not know the block "+w.Options.Blocks[f.vip].String())
-				w.sees(selected(2), f.partner, w.lastOfBlock(f.vip))
-			}
-			for _, tenant := range w.tenants {
-				if _, seen, err := w.DialAs(tenant, 5*time.Millisecond); err == nil {
-					t.Fatalf("%s has connected as %s", tenant.Name, seen)
-				}
-			}
-			w.prints("trace app.tenant-0 203.0.113.5:8443", "which the agent does not know")
-			for _, j := range []int{1, 3} {
-				w.must(w.agent(j).Stop())
-				_, err := w.StartAgent(j)
-				w.must(err)
-			}
-			w.content(lab.Gateway, 1)
-			w.connectTenants()
-			w.noLeak()
-		})
+	inAreaBlocks(t)
+	w := startBlocks(t, lab.Options{GatewayNodes: []int{1}}, 0)
+	for _, j := range []int{1, 3} {
+		w.restartWithoutBlocks(lab.Agent, j)
+		w.await(w.ready(lab.Agent, j))
 	}
+	w.addTenants(1000)
+	w.await(func() error { return w.steers(1) })
+	w.await(func() error { return w.steers(3) })
+	w.must(w.gateway(1).Stop()) // or it would trust the agents' last answers for a minute
+	w.restartGateway(1)
+	for _, f := range families {
+		w.says(lab.Gateway, 1, "the agent on Node n1, n3 does not know the block "+w.Options.Blocks[f.vip].String())
+		w.sees(selected(2), f.partner, w.lastOfBlock(f.vip))
+	}
+	for _, tenant := range w.tenants {
+		if _, seen, err := w.DialAs(tenant, 5*time.Millisecond); err == nil {
+			t.Fatalf("%s has connected as %s", tenant.Name, seen)
+		}
+	}
+	w.prints("trace app.tenant-0 203.0.113.5:8443", "which the agent does not know")
+	for _, j := range []int{1, 3} {
+		w.must(w.agent(j).Stop())
+		_, err := w.StartAgent(j)
+		w.must(err)
+	}
+	w.content(lab.Gateway, 1)
+	w.connectTenants()
+	w.noLeak()
 }
 
 func TestBlockAvoidsAGatewayWithoutIt(t *testing.T) {
-	for name, program := range programsWithoutBlocks(t) {
-		t.Run(name, func(t *testing.T) {
-			w := startBlocks(t, lab.Options{GatewayArgs: []string{"--timing", "cloud"}}, 40)
-			w.must(w.Manifests.WriteRoute("payments", payments))
-			w.seenEventually(selected(1), partner, theVIP)
-			plain, err := w.StartListening(selected(1), partner)
-			w.must(err)
-			w.connectTenants()
-			for _, lacking := range []int{2, 3} { // one of the two ranks first
-				able := 5 - lacking
-				w.restartWithoutBlocks(program, lab.Gateway, lacking)
-				for _, j := range []int{1, able} {
-					w.says(lab.Gateway, j, "gateway "+lab.NodeName(lacking)+" has no block", "cannot serve some routes")
-				}
-				if program == binary {
-					w.awaitImpaired(lacking, "block")
-				}
-				w.allInStep()
-				w.inStep(1, lacking)
-				w.replicated(able)
-				if out, err := w.handOverOf(theVIP, 1, "--to", lab.NodeName(lacking)); !strings.Contains(out, "is impaired (block)") {
-					t.Fatalf("a handover to the gateway without the block: %s, %v", out, err)
-				}
-				w.must(w.gateway(1).Kill())
-				for _, f := range families {
-					if holder := w.holderOf(f.vip, 2, 3); holder != able {
-						t.Fatalf("n%d has taken %s over without its block", holder, f.vip)
-					}
-				}
-				w.tenantsSurvive()
-				w.survive([]*lab.Stream{plain})
-				w.restartGateway(1)
-				w.must(w.gateway(lacking).Stop())
-				w.restartGateway(lacking)
-				w.moveTo(1)
-				w.content(lab.Gateway, 1)
+	inAreaBlocks(t)
+	w := startBlocks(t, lab.Options{GatewayArgs: []string{"--timing", "cloud"}}, 40)
+	w.must(w.Manifests.WriteRoute("payments", payments))
+	w.seenEventually(selected(1), partner, theVIP)
+	plain, err := w.StartListening(selected(1), partner)
+	w.must(err)
+	w.connectTenants()
+	for _, lacking := range []int{2, 3} { // one of the two ranks first
+		able := 5 - lacking
+		w.restartWithoutBlocks(lab.Gateway, lacking)
+		for _, j := range []int{1, able} {
+			w.says(lab.Gateway, j, "gateway "+lab.NodeName(lacking)+" has no block", "cannot serve some routes")
+		}
+		w.awaitImpaired(lacking, "block")
+		w.allInStep()
+		w.inStep(1, lacking)
+		w.replicated(able)
+		if out, err := w.handOverOf(theVIP, 1, "--to", lab.NodeName(lacking)); !strings.Contains(out, "is impaired (block)") {
+			t.Fatalf("a handover to the gateway without the block: %s, %v", out, err)
+		}
+		w.must(w.gateway(1).Kill())
+		for _, f := range families {
+			if holder := w.holderOf(f.vip, 2, 3); holder != able {
+				t.Fatalf("n%d has taken %s over without its block", holder, f.vip)
 			}
-			w.noLeak()
-		})
+		}
+		w.tenantsSurvive()
+		w.survive([]*lab.Stream{plain})
+		w.restartGateway(1)
+		w.must(w.gateway(lacking).Stop())
+		w.restartGateway(lacking)
+		w.moveTo(1)
+		w.content(lab.Gateway, 1)
 	}
+	w.noLeak()
 }
 
 func TestBlockThatTheRouterDoesNotDeliverIsAProblem(t *testing.T) {
@@ -265,7 +251,7 @@ func TestBlockIsWidenedByARollout(t *testing.T) {
 	}
 	w.loseNothing(echoes)
 	// Of the agents with the narrower block, none is reported beside this one.
-	w.restartWithoutBlocks(binary, lab.Agent, 2)
+	w.restartWithoutBlocks(lab.Agent, 2)
 	w.await(w.ready(lab.Agent, 2))
 	w.moveTo(3)
 	w.says(lab.Gateway, 3, "the agent on Node n2 does not know")

@@ -2,14 +2,11 @@ package e2e
 
 import (
 	"net/netip"
-	"os/exec"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/sallyport/sallyport/audit"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/released"
 )
 
 // A connection that a partner begins is on record with its caller, also when another gateway
@@ -47,9 +44,4 @@ func TestACallbackIsOnRecord(t *testing.T) {
 	call.Stop()
 	w.expect(at, callbackPort, "tcp", unselected(rest[0]), by(finished), heir)
 	w.expect(at, callbackPort, "tcp", unselected(rest[0]), by(finished), w.Options.GatewayNodes...)
-
-	out, err := exec.Command(released.Program(t, "0.1.0"), "audit", "--at", at.UTC().Format(time.RFC3339Nano), "--port", "443", w.auditLog(heir)).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "default/"+unselected(rest[0])) || !strings.Contains(string(out), call.Local().String()) {
-		t.Errorf("the released program says of the log: %v\n%s", err, out)
-	}
 }

@@ -302,32 +302,28 @@ func (w *world) goesOn(s *lab.Stream) {
 // A replica that was cut off never hears of the holder that came and went meanwhile.
 func TestConnectionsSurviveAHolderThatTheNextOneMissed(t *testing.T) {
 	t.Parallel()
-	for _, replicate := range variants(1, []bool{true, false}) {
-		t.Run(fmt.Sprintf("replicate=%t", replicate), func(t *testing.T) {
-			w := start(t, lab.Options{GatewayArgs: []string{fmt.Sprintf("--replicate=%t", replicate)}})
-			w.watchARP()
-			first := w.holder()
-			rest := w.Others(first)
-			s, err := w.StartStream(selected(rest[0]), partner, time.Millisecond)
-			w.must(err)
-			w.goesOn(s)
-			w.must(w.CutGossip(first))
-			w.awaitHolder(rest...)
-			w.goesOn(s)
-			for _, j := range rest {
-				w.must(w.gateway(j).Kill())
-			}
-			w.must(w.Heal())
-			// It votes, and has nothing to hold by.
-			_, err = w.StartGateway(rest[0], "--source", "dir:"+w.Manifests.Dir+"-gone", "--state-dir", t.TempDir())
-			w.must(err)
-			w.awaitHolder(first)
-			w.goesOn(s)
-			s.Stop()
-			w.noLeak()
-			w.oneHolder()
-		})
+	w := start(t, lab.Options{})
+	w.watchARP()
+	first := w.holder()
+	rest := w.Others(first)
+	s, err := w.StartStream(selected(rest[0]), partner, time.Millisecond)
+	w.must(err)
+	w.goesOn(s)
+	w.must(w.CutGossip(first))
+	w.awaitHolder(rest...)
+	w.goesOn(s)
+	for _, j := range rest {
+		w.must(w.gateway(j).Kill())
 	}
+	w.must(w.Heal())
+	// It votes, and has nothing to hold by.
+	_, err = w.StartGateway(rest[0], "--source", "dir:"+w.Manifests.Dir+"-gone", "--state-dir", t.TempDir())
+	w.must(err)
+	w.awaitHolder(first)
+	w.goesOn(s)
+	s.Stop()
+	w.noLeak()
+	w.oneHolder()
 }
 
 // A gateway whose kernel has no translation yet, after a reboot say, must not hold: it

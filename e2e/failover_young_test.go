@@ -14,10 +14,10 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// Without replication, every connection is like one that a killed holder's kernel has made before its lease ended.
+// While replication is cut, every connection is like one that a killed holder's kernel has made before its lease ended.
 func TestRequestsOnUnreplicatedConnectionsAreAnsweredOrReset(t *testing.T) {
 	t.Parallel()
-	w := startFor(t, lab.Options{GatewayArgs: []string{"--replicate=false"}}, families)
+	w := startFor(t, lab.Options{}, families)
 	const port, nodePort = 7008, 30500 // SNAT never keeps a NodePort
 	in := func(host string, do func() error) {
 		t.Helper()
@@ -37,6 +37,7 @@ func TestRequestsOnUnreplicatedConnectionsAreAnsweredOrReset(t *testing.T) {
 			client, server net.Conn
 			want           error
 		}
+		w.must(w.CutReplication())
 		var requests []request
 		holder := 0
 		for j := 1; j <= w.Options.Nodes; j++ { // the nodes of the old holder, of the new one, and of neither
@@ -92,6 +93,7 @@ func TestRequestsOnUnreplicatedConnectionsAreAnsweredOrReset(t *testing.T) {
 				t.Errorf("the connection from %s ends with %v, want %v", r.client.LocalAddr(), got, r.want)
 			}
 		}
+		w.must(w.Heal())
 		w.roll(nil, holder)
 	}
 	w.noLeak()

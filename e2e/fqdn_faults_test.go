@@ -185,10 +185,10 @@ func TestACIDRThatBecomesAHostStaysSteeredWhileDNSIsDown(t *testing.T) {
 }
 
 // In a rolling upgrade an agent and the holder differ in either way, and each reads the list that the other saved.
-func TestNamesResolveInEveryMixtureWithRelease020(t *testing.T) {
+func TestNamesResolveInEveryMixtureWithTheLastRelease(t *testing.T) {
 	t.Parallel()
-	repeats(t, "TestUpgradesFromRelease060BreakNothing", "TestAPartnerByItsName")
-	old := released.Program(t, "0.2.0")
+	repeats(t, "TestAPartnerByItsName")
+	old := released.Program(t, "0.7.0")
 	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())
 	w.begin()

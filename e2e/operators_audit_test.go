@@ -206,11 +206,11 @@ func TestThePartnersViewIsOnRecord(t *testing.T) {
 // A route that wants a record where none can be kept is served, and the lack is told.
 func TestARouteThatNobodyRecordsIsNamed(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, lab.Options{Nodes: 1, PodsPerNode: 1, GatewayArgs: []string{"--replicate=false"}})
+	w := newWorld(t, lab.Options{Nodes: 1, PodsPerNode: 1})
 	w.must(w.Manifests.WriteRoute("payments", payments+"audit: true\n"))
 	w.must(w.StartAll())
 	w.awaitReady()
-	w.says(lab.Gateway, 1, "EgressRoute payments", "spec.audit", "gateway n1 keeps no audit log", "run it with --audit-log, which needs --replicate", "or remove audit: true")
+	w.says(lab.Gateway, 1, "EgressRoute payments", "spec.audit", "gateway n1 keeps no audit log", "run it with --audit-log", "or remove audit: true")
 	w.seenEventually(selected(1), partner, theVIP)
 	w.must(w.Manifests.WriteRoute("payments", payments))
 	w.content(lab.Gateway, 1)

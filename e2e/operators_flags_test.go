@@ -99,7 +99,7 @@ func TestABadFlagIsNamed(t *testing.T) {
 		{"agent", "--mark-mask", "0x1f00zz", []string{"0x1f00zz", "0x1f00"}},
 		{"agent", "--mark-mask", "0", []string{"0x1f00"}},
 		{"agent", "--mark-mask", "0x101", []string{"0x101", "contiguous", "0x1f00"}},
-		{"agent", "--netfilter", "pf", []string{"pf", "nftables"}},
+		{"gateway", "--replicate", "false", []string{"remove it", "TCP 7965"}},
 		{"agent", "--tunnel-device", "eth0", []string{"eth0", "begin with sally"}},
 		{"agent", "--tunnel-port", "0", []string{"UDP port"}},
 		{"agent", "--tunnel-port", "70000", []string{"70000"}},
@@ -157,7 +157,7 @@ func TestABadEnvironmentVariableIsNamed(t *testing.T) {
 	c := newCLI(t)
 	for variable, words := range map[string][]string{
 		"SALLYPORT_TUNNEL_PORT=many": {"SALLYPORT_TUNNEL_PORT", "many"},
-		"SALLYPORT_NETFILTER=pf":     {"--netfilter pf", "nftables"},
+		"SALLYPORT_MARK_MASK=green":  {"--mark-mask green", "0x1f00"},
 	} {
 		status, out := c.run(t, []string{variable}, c.args["agent"]...)
 		for _, word := range words {

@@ -215,10 +215,11 @@ func (w *world) transfers(pod string, to side, size int) {
 // belong to nothing, and a reset in answer would end it on both sides.
 func TestNoResetWhileTheVIPMoves(t *testing.T) {
 	t.Parallel()
-	w := start(t, lab.Options{GatewayArgs: []string{"--replicate=false"}})
+	w := start(t, lab.Options{})
 	holder := w.holder()
 	pod := selected(w.Others(holder)[0])
 	w.seenEventually(pod, partner, theVIP)
+	w.must(w.CutReplication())
 	s, err := w.StartListening(pod, partner)
 	w.must(err)
 	w.await(func() error {

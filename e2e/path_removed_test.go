@@ -13,7 +13,7 @@ import (
 func TestWhatOthersRemoveIsPutBack(t *testing.T) {
 	t.Parallel()
 	// The masquerade of iptables-legacy outlives a flush of nftables: a packet that is not steered leaves as its node.
-	w := start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, Masquerade: lab.MasqueradeIptablesLegacy, AgentArgs: []string{"--netfilter", "iptables"}})
+	w := start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, Masquerade: lab.MasqueradeIptablesLegacy})
 	nodes := []int{1, 2}
 	for _, j := range nodes {
 		w.seenEventually(selected(j), partner, theVIP)

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/released"
 )
 
 // The pod of n1 is on the holder's own node.
@@ -113,14 +112,4 @@ func TestTenantsKeepToTheirBandwidth(t *testing.T) {
 		to.Close()
 	}
 	w.noLeak()
-}
-
-// An agent of 0.3.0 rejects a file with limits, and must then find the route in the view that today's agent has saved.
-func TestTenantsLimitsSurviveAnAgentsDowngrade(t *testing.T) {
-	w := tenantsWorld(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}})
-	w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf("%s- cidr: %s/32\nlimits: {bandwidth: 30M}\n", payments, lab.PublicAddr)))
-	w.seenEventually(batch(2), lab.PublicAddr, theVIP)
-	w.exchange(lab.Agent, 2, released.Program(t, "0.3.0"))
-	w.says(lab.Agent, 2, "spec.limits")
-	w.sees(batch(2), lab.PublicAddr, theVIP)
 }

@@ -73,7 +73,6 @@ func dnsLab(t *testing.T) (*world, *quirkyServer) {
 			w.restartCilium(j)
 		}
 	}
-	// Release 0.2.0 rejects a route with **, so that has a route of its own, and the rest can be tried on it.
 	hosts := fmt.Sprintf(`{cidr: %s/32}, {host: "*.pay.example"}`, steeredDNS)
 	for i := range dnsWorkers {
 		hosts += fmt.Sprintf(", {host: api%d.partner.example}", i)

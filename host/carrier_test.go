@@ -30,7 +30,7 @@ func TestBothFamiliesHaveRulesBeforeTheTunnelDeviceExists(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer device.Close()
-	filter, err := OpenFilter(t.Context(), Auto, steer.TableName, cfg, 7966, log)
+	filter, err := OpenFilter(steer.TableName, cfg, 7966, log)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,41 +22,26 @@ import (
 	"github.com/sallyport/sallyport/tunnel/vxlan"
 )
 
-// The choices of --netfilter.
-const (
-	Auto     = "auto"
-	NFTables = "nftables"
-	IPTables = "iptables"
-)
+// NFTables is the name of the packet filter in the status and the metrics.
+const NFTables = "nftables"
 
 // Filter is the host's packet filter, for one table of ours.
 type Filter struct {
-	Name string // always nftables; status and metrics have this field in every release
-
-	table         string
-	applier       *nft.Applier
-	formerRemoved bool          // an earlier release's iptables rules are gone
-	noFallback    map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
-	wall          *firewall
+	table      string
+	applier    *nft.Applier
+	noFallback map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
+	wall       *firewall
 }
 
-// OpenFilter opens the packet filter. It accepts every value of --netfilter that a release has offered, and uses
-// nftables for all of them. names is the VIPs' port for the list of names.
-func OpenFilter(_ context.Context, choice, table string, tunnel tunnel.Config, names uint16, log *slog.Logger) (*Filter, error) {
-	switch choice {
-	case Auto, NFTables:
-	case IPTables:
-		log.Warn("iptables is no longer supported, using nftables", "flag", "--netfilter")
-	default:
-		return nil, fmt.Errorf("--netfilter %s: choose %s, %s or %s", choice, Auto, NFTables, IPTables)
-	}
+// OpenFilter opens the packet filter. names is the VIPs' port for the list of names.
+func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logger) (*Filter, error) {
 	applier, err := nft.New(log)
 	if err != nil {
 		return nil, err
 	}
 	applier.Own()
 	return &Filter{
-		Name: NFTables, table: table, applier: applier, noFallback: map[bool]bool{},
+		table: table, applier: applier, noFallback: map[bool]bool{},
 		wall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, Names: names}, applier, log),
 	}, nil
 }
@@ -67,18 +52,7 @@ func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilt
 		return f.failClosed(ctx, routes, table, err)
 	}
 	f.wall.want(table)
-	if err := f.removeFallback(ctx, routes, table.IPv6); err != nil {
-		return err
-	}
-	if f.formerRemoved {
-		return nil
-	}
-	// The nftables rules are in place by now, so no packet finds both the old and the new rules missing.
-	if err := hostfirewall.RemoveFormer(ctx, f.table); err != nil {
-		return err
-	}
-	f.formerRemoved = true
-	return nil
+	return f.removeFallback(ctx, routes, table.IPv6)
 }
 
 // rejection is the error of a table that the kernel has not taken.
@@ -192,10 +166,10 @@ func (f *Filter) Missing(ctx context.Context) []string {
 	return missing
 }
 
-// Absent reports whether the kernel is known to lack the table, also in the form that an earlier release gave it.
+// Absent reports whether the kernel is known to lack the table.
 func (f *Filter) Absent(ctx context.Context) bool {
 	counters, err := f.Counters(ctx)
-	return err == nil && len(counters) == 0 && !hostfirewall.HasFormer(f.table)
+	return err == nil && len(counters) == 0
 }
 
 // Counters returns the table's counters by name.

@@ -21,7 +21,6 @@ import (
 	"github.com/sallyport/sallyport/netfilter/hostfirewall"
 	"github.com/sallyport/sallyport/netfilter/nft"
 	"github.com/sallyport/sallyport/snat"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // firewallEvery is how often the host's own chains are checked. The kernel sends no events for iptables-legacy.
@@ -126,23 +125,9 @@ func (w *firewall) keep(ctx context.Context) error {
 	return failure
 }
 
-// counting returns the table that the host's agent and gateway share. Beside a program of an older release it has that
-// release's form, or each would keep changing it back.
-func (w *firewall) counting(ctx context.Context, ipv6 bool) (netfilter.Table, error) {
-	other := snat.TableName
-	if w.accepts.Table == other {
-		other = steer.TableName
-	}
-	counts, err := w.applier.CountersOf(ctx, other, ipv6)
-	return hostfirewall.Counting(w.accepts.Tunnel, ipv6, hostfirewall.IsOlder(counts)), err
-}
-
 func (w *firewall) keepCounting(ctx context.Context, ipv6 bool) error {
-	table, err := w.counting(ctx, ipv6)
-	if err == nil {
-		err = w.applier.Apply(ctx, table)
-	}
-	if errors.Is(err, nft.ErrNotPermitted) { // the other program owns the table, and changes its form at its next check
+	err := w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6))
+	if errors.Is(err, nft.ErrNotPermitted) { // the host's other program owns the table, and keeps it
 		return nil
 	}
 	return err
@@ -170,11 +155,8 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 	if w.spared.Load() {
 		return found
 	}
-	if table, err := w.counting(ctx, ipv6); err == nil { // keep reports a failure
-		counters, _ := w.applier.Pending(ctx, table, nil)
-		found = append(found, counters...)
-	}
-	return found
+	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // keep reports a failure
+	return append(found, counters...)
 }
 
 // forget stops checking a family that needs no accept rules.

@@ -135,7 +135,7 @@ func TestDropsAreForgottenWithTheirRule(t *testing.T) {
 			}
 			w := newFirewall(hostfirewall.Accepts{Table: "sally_node", Tunnel: tunnel.DefaultConfig()}, applier, log)
 			v6 := to == "::1"
-			if err := applier.Apply(t.Context(), hostfirewall.Counting(w.accepts.Tunnel, v6, false)); err != nil {
+			if err := applier.Apply(t.Context(), hostfirewall.Counting(w.accepts.Tunnel, v6)); err != nil {
 				t.Fatal(err)
 			}
 			after := func(script string, want int) {

@@ -27,7 +27,6 @@ var HelmValues = map[string]string{
 	"--pod-cidr":            "cluster.podCIDRs",
 	"--priority":            "gateway.priority",
 	"--replicas":            "gateway.replicas",
-	"--replicate":           "replication.enabled",
 	"--request-retry":       "agent.requestRetry",
 	"--rule-priority":       "kernel.rulePriority",
 	"--segment-port":        "gateway.segmentPort",

@@ -12,10 +12,6 @@ import (
 // Uninspected counts the DNS responses that were dropped because no agent was there to inspect them.
 const Uninspected = "dns_uninspected"
 
-// askedByTCP is a drop reason that no rule counts, because DNS over TCP works. Dashboards and scripts that were written
-// for 0.2.0 read its series and its JSON key.
-const askedByTCP = "asked_by_tcp"
-
 const (
 	dnsPort = 53
 	named   = "named" // set of the pods whose DNS responses are inspected
@@ -65,7 +61,7 @@ func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
 	}
 	t.Sets = append(t.Sets, nf.Set{Name: named, Addrs: slices.DeleteFunc(slices.Clone(r.Pods), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })})
-	t.Counters = append(t.Counters, Uninspected, askedByTCP)
+	t.Counters = append(t.Counters, Uninspected)
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: "dns-before-queue", Hook: nf.BeforeQueue, Rules: []nf.Rule{{Match: response, Action: nf.Goto{Chain: toPod.Name}}}},
 		nf.Chain{Name: "dns-after-queue", Hook: nf.AfterQueue, Rules: []nf.Rule{{Match: marked, Action: nf.Goto{Chain: "dns-uninspected"}}}},

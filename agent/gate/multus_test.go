@@ -13,14 +13,14 @@ import (
 	"testing"
 )
 
-// multusNode models what Multus, a container runtime and the agent of 0.3.0 do with a node's CNI files.
+// multusNode models what Multus and a container runtime do with a node's CNI files.
 type multusNode struct {
 	t *testing.T
 	Config
 	plugin string // Multus', or "" if Multus is not installed
 	file   string // the configuration that Multus writes
 	mtu    int    // of the cluster's network
-	agent  *Gate  // nil unless today's agent runs
+	agent  *Gate  // nil unless the agent runs
 }
 
 func (n *multusNode) conf(name string) string { return filepath.Join(n.ConfDir, name) }
@@ -63,25 +63,6 @@ func (n *multusNode) replaceMultus(plugin, file string) {
 	n.plugin = plugin
 	n.file = file
 	n.startMultus()
-}
-
-// runRelease does what the agent of 0.3.0 does. It knows only File, and does not look into Multus' configuration.
-func (n *multusNode) runRelease(on bool) {
-	n.agent = nil
-	source := n.first(func(name string) bool { return name == File })
-	n.must(remove(n.conf(File)))
-	if !on {
-		n.must(remove(filepath.Join(n.BinDir, Plugin)))
-		if text, err := os.ReadFile(n.conf(fileBesideMultus)); err == nil {
-			c, _ := parse(text)
-			write(n.t, n.conf(fileBesideMultus), string(c.withoutOurs().text()))
-		}
-	} else if filepath.Ext(source) == ".conflist" {
-		text, _, err := appendLink([]byte(read(n.t, n.conf(source))), Link{Source: source})
-		n.must(err)
-		write(n.t, filepath.Join(n.BinDir, Plugin), "0.3.0")
-		write(n.t, n.conf(File), string(text))
-	}
 }
 
 func (n *multusNode) startAgent() {
@@ -160,7 +141,7 @@ func TestPodsStartThroughAnyOrderOfMultusAndSallyport(t *testing.T) {
 		random := rand.New(rand.NewPCG(uint64(seed), 0))
 		n := &multusNode{t: t, Config: host(t), mtu: 1000}
 		n.changeNetwork()
-		var removed bool // today's code has just removed Sallyport
+		var removed bool // Sallyport has just been removed
 		events := []struct {
 			name string
 			do   func()
@@ -173,9 +154,6 @@ func TestPodsStartThroughAnyOrderOfMultusAndSallyport(t *testing.T) {
 			{"Multus starts", n.startMultus},
 			{"Multus starts", n.startMultus},
 			{"the network changes", n.changeNetwork},
-			{"0.3.0 runs", func() { n.runRelease(true) }},
-			{"0.3.0 runs", func() { n.runRelease(true) }},
-			{"0.3.0 is removed", func() { n.runRelease(false) }},
 			{"the agent starts", n.startAgent},
 			{"the agent starts", n.startAgent},
 			{"the agent stops", func() { n.agent = nil }},
@@ -229,7 +207,9 @@ func TestMultusNeverTakesOurCopy(t *testing.T) {
 func TestThePluginStaysForPodsThatMultusStartedWithIt(t *testing.T) {
 	n := &multusNode{t: t, Config: host(t), mtu: 1000}
 	n.changeNetwork()
-	n.runRelease(true)
+	n.startAgent()
+	_, err := n.agent.reconcile(true)
+	n.must(err)
 	n.replaceMultus("multus", "00-multus.conflist")
 	n.must(os.Chmod(n.conf(n.file), 0o600))
 	n.startAgent()

@@ -127,7 +127,6 @@ func (r *Remover) remove(ctx context.Context, now time.Time) error {
 		func() error { return segment.Remove(segment.Gateway) },
 		r.removeHandoverRelay,
 		split.Remove,
-		r.Host.RemovePlaceholders,
 		func() error { return r.Fence.RemoveAbandoned(fence.TableName) }, // last, so that a failed step is retried
 	); err != nil {
 		return err

@@ -27,7 +27,7 @@ const defaultAuditLog = "/var/lib/sallyport/audit/connections.jsonl"
 
 func (a *auditFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&a.log, "audit-log", "",
-		"file that records the connections of routes with audit: true, such as "+defaultAuditLog+", or - for the standard output. Needs --replicate")
+		"file that records the connections of routes with audit: true, such as "+defaultAuditLog+", or - for the standard output")
 	f.StringVar(&a.keep, "audit-keep", "1Gi", "total size limit of the audit log's files, such as 500Mi; the oldest are removed")
 	f.DurationVar(&a.keepFor, "audit-keep-for", 0, "remove a rotated file this long after its last record, such as 720h; 0: remove files only to stay within --audit-keep")
 	f.BoolVar(&a.starts, "audit-start", false, "also write a record when a connection starts, so that open connections can be found")
@@ -35,7 +35,7 @@ func (a *auditFlags) register(f *pflag.FlagSet) {
 }
 
 // config returns the recorder's configuration, or nil if the gateway keeps no audit log.
-func (a *auditFlags) config(name string, replicate bool) (*recorder.Config, error) {
+func (a *auditFlags) config(name string) (*recorder.Config, error) {
 	if a.log == "" {
 		return nil, nil
 	}
@@ -54,9 +54,6 @@ func (a *auditFlags) config(name string, replicate bool) (*recorder.Config, erro
 	}
 	if a.queue < 1 {
 		errs = append(errs, fmt.Errorf("--audit-queue %d: give 1 or more, normally 65536", a.queue))
-	}
-	if !replicate {
-		errs = append(errs, errors.New("--audit-log needs --replicate, because both use the same conntrack events; --replicate also works with a single gateway"))
 	}
 	return c, errors.Join(errs...)
 }

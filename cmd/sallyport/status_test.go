@@ -66,7 +66,6 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 		want  string
 	}{
 		{"all well", func(*host.Status) {}, wellAlone + "Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST\n"},
-		{"replication is off", func(s *host.Status) { s.VIPs[0].Replication = nil }, wellAlone},
 		{"a refused table", func(s *host.Status) { s.Apply = host.Apply{Error: "table: not supported"} },
 			"1 problem:\n  [applied] gateway: the rules could not be applied: table: not supported: fix the cause"},
 		{"the first view", func(s *host.Status) { s.Apply.Done = false }, "gateway: the first rules are still being applied"},

@@ -98,6 +98,11 @@ func (l *Lab) CutGossip(j int) error {
 // HealGossip ends every CutGossip, and no other fault.
 func (l *Lab) HealGossip() error { return l.onSwitch("flush set bridge lab mute\n") }
 
+// CutReplication drops the conntrack replication between all gateways, and nothing else.
+func (l *Lab) CutReplication() error {
+	return l.onSwitch("add rule bridge lab loss tcp sport 7965 drop\nadd rule bridge lab loss tcp dport 7965 drop\n")
+}
+
 // CutOneWay drops what node from sends to node to, but not what it hears from it.
 func (l *Lab) CutOneWay(from, to int) error {
 	return l.changeCuts(elements("cut", l.pairs(from, to)...))

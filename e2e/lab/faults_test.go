@@ -297,7 +297,7 @@ func TestProgramsAreStartedAndEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := Test(t, Options{Prefix: "spltk", Nodes: 2, PodsPerNode: -1, TwoNetworks: true, Binary: self, Netfilter: "nftables", Env: []string{"SPLT_ROLE=program"}})
+	l := Test(t, Options{Prefix: "spltk", Nodes: 2, PodsPerNode: -1, TwoNetworks: true, Binary: self, Env: []string{"SPLT_ROLE=program"}})
 	if err := l.StartAll(); err != nil {
 		t.Fatal(err)
 	}
@@ -309,7 +309,7 @@ func TestProgramsAreStartedAndEnded(t *testing.T) {
 	got := fmt.Sprint(status(Gateway, 2)["args"])
 	for _, want := range []string{
 		"gateway --node-name n2 --node-ip 10.0.0.2", "--vip 192.0.2.10@eth0,via=10.0.0.10@eth1", "--replicas 2",
-		"--join 10.0.0.1,10.0.0.2", "--netfilter nftables", "--source dir:" + l.Manifests.Dir, "--http 127.0.0.1:9871",
+		"--join 10.0.0.1,10.0.0.2", "--source dir:" + l.Manifests.Dir, "--http 127.0.0.1:9871",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the gateway's arguments %s lack %q", got, want)

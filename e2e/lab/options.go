@@ -73,8 +73,6 @@ type Options struct {
 	BlocksOnLink bool
 	// Binary is the sallyport program; needed to start gateways and agents only.
 	Binary string
-	// Netfilter is handed to the programs as --netfilter; "" leaves their default.
-	Netfilter string
 	// Masquerade of the CNI, default MasqueradeIptablesNft.
 	Masquerade Masquerade
 	// Cilium replaces the bridge CNI with a stand-in for Cilium, and gives the programs its settings; default: the

@@ -128,9 +128,6 @@ func (l *Lab) arguments(key programKey) []string {
 	o := l.Options
 	args := []string{string(key.role), "--node-name", NodeName(key.node), "--node-ip", l.endOf(key.node).String(),
 		"--source", "dir:" + l.Manifests.Dir, "--state-dir", l.StateDir(key.role, key.node)}
-	if o.Netfilter != "" {
-		args = append(args, "--netfilter", o.Netfilter)
-	}
 	if key.role == Gateway || o.TwoNetworks || o.hasTenantNet() || o.Cloud != nil || len(o.VIPZones) > 0 || len(o.Blocks) > 0 {
 		for _, v := range o.VIPs {
 			args = append(args, "--vip", l.VIPFlag(v)+l.blockOptions(v))

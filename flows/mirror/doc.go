@@ -8,8 +8,4 @@
 // A conntrack dump delays packets by milliseconds, so replication does not dump the table while a VIP moves.
 //
 // A connection from a block's address is replicated with that address, because its route may have another by now.
-// Standbys of releases without blocks are not sent such connections.
-//
-// With --replicate=false, a gateway's entries for a VIP are stale once another gateway has held that VIP, and the
-// gateway deletes them.
 package mirror

@@ -26,7 +26,7 @@ func (o *Owner) placementNotes() (notes []cluster.Problem) {
 		case len(all.preferred(v)) == 0:
 			note(v, "prefer= has no effect, because none of the VIP's gateways runs on a node that matches %s: correct prefer=, or label a gateway's node", v.Prefer)
 		case o.spreadTurn == 0 && !slices.Contains(all.preferred(v).names(), o.cfg.Name):
-			note(v, "it does not return to a node that matches %s, because spreading is off: run `sallyport handover`, or turn --spread and --replicate on", v.Prefer)
+			note(v, "it does not return to a node that matches %s, because spreading is off: run `sallyport handover`, or turn --spread on", v.Prefer)
 		}
 		if v.MayBeElsewhere(seen, gateways) {
 			note(v, "it is in no subnet of %s on Node %s, and the gateways are in several subnets: if only some of them are on the VIP's network, name their nodes with node=",

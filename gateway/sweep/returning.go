@@ -62,8 +62,6 @@ func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 		return err
 	}
 	defer table.Close()
-	if s.mirror != nil {
-		defer s.mirror.Compare() // replication ignores the events of this process's own writes
-	}
+	defer s.mirror.Compare() // replication ignores the events of this process's own writes
 	return table.Put(admitted)
 }

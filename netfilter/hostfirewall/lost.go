@@ -32,28 +32,15 @@ func counters(at nf.Hook) (before, behind string) {
 }
 
 // Counting returns a table that drops nothing. It counts the tunnel's packets before and behind the host's own firewall.
-// withForwarded gives the table of releases up to 0.5.0, which count the forwarded packets there too.
-func Counting(t tunnel.Config, ipv6, withForwarded bool) nf.Table {
-	none := nf.Masked{Mask: t.Marks.Mask}
+func Counting(t tunnel.Config, ipv6 bool) nf.Table {
 	table := nf.Table{Name: CountingName, IPv6: ipv6}
-	for _, at := range Hooks {
-		matches := []nf.Match{{Protocol: nf.Protocols{"udp"}, DstPort: t.Port}}
-		if at == nf.ForwardFilter {
-			if !withForwarded {
-				continue
-			}
-			matches = []nf.Match{{In: t.Device, NotConnMark: &none}, {Out: t.Device, NotConnMark: &none}}
-		}
-		counted := func(hook nf.Hook, counter string) {
-			c := nf.Chain{Name: string(hook), Hook: hook}
-			for _, m := range matches {
-				c.Rules = append(c.Rules, nf.Rule{Match: m, Count: counter})
-			}
-			table.Chains = append(table.Chains, c)
-		}
+	outer := nf.Match{Protocol: nf.Protocols{"udp"}, DstPort: t.Port}
+	counting := func(hook nf.Hook, counter string) nf.Chain {
+		return nf.Chain{Name: string(hook), Hook: hook, Rules: []nf.Rule{{Match: outer, Count: counter}}}
+	}
+	for _, at := range []nf.Hook{nf.InputFilter, nf.OutputFilter} {
 		before, behind := counters(at)
-		counted(places[at].before, before)
-		counted(places[at].behind, behind)
+		table.Chains = append(table.Chains, counting(places[at].before, before), counting(places[at].behind, behind))
 	}
 	return table
 }

@@ -41,7 +41,7 @@ func writesOf(program, save string) []netfilter.Writes {
 		if len(f) == 1 && strings.HasPrefix(f[0], "*") {
 			table = f[0][1:]
 		}
-		if len(f) < 4 || f[0] != "-A" || strings.HasPrefix(f[1], chainPrefix) {
+		if len(f) < 4 || f[0] != "-A" {
 			continue
 		}
 		mark, zone := writtenBy(f[2:])

@@ -17,7 +17,6 @@ func TestWhatOthersWriteByLegacyRules(t *testing.T) {
 -A VPN -j CONNMARK --set-xmark 0x1000/0x1000
 -A VPN -j MARK --set-xmark 0x40000/0xff0000
 -A VPN -j CONNMARK --save-mark --nfmask 0xff0000 --ctmask 0x10
--A SALLY-NODE-steer -j MARK --set-xmark 0x100/0x1f00
 COMMIT
 *raw
 -A PREROUTING -i eth1 -j CT --zone 51

@@ -57,7 +57,7 @@ func TestTheTunnelsPacketsLeaveAHostWhosePolicyIsDrop(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := r.own.Do(func() error { return applier.Apply(t.Context(), Counting(r.accepts.Tunnel, r.ipv6, false)) }); err != nil {
+			if err := r.own.Do(func() error { return applier.Apply(t.Context(), Counting(r.accepts.Tunnel, r.ipv6)) }); err != nil {
 				t.Fatal(err)
 			}
 			if !r.sends(port) || r.lost(applier, netfilter.OutputFilter) != 0 {

@@ -23,7 +23,7 @@ func Digest(at netfilter.Hook, v6 bool) (uint64, error) {
 			return 0, fmt.Errorf("list the tables of family %s: %w", f, err)
 		}
 		for _, table := range slices.Sorted(maps.Keys(tables)) {
-			if ours(table, "") {
+			if ours(table) {
 				continue
 			}
 			if err := digestTable(sum, wire.Table{Family: f, Name: table}, at); err != nil {

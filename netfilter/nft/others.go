@@ -46,7 +46,7 @@ func Others() ([]netfilter.Writes, error) {
 			return nil, err
 		}
 		for at, w := range found {
-			if !ours(at.table, at.chain) {
+			if !ours(at.table) {
 				list = append(list, *w)
 			}
 		}
@@ -98,10 +98,8 @@ func everyRuleIn(f family, names map[uint16]string, visit func(at place, express
 	return nil
 }
 
-// ours reports whether we made the chain: it is in a table of any release, or an earlier release made it with iptables.
-func ours(table, chain string) bool {
-	return strings.HasPrefix(table, "sally") || strings.HasPrefix(chain, "SALLY-")
-}
+// ours reports whether the table is one of Sallyport's.
+func ours(table string) bool { return strings.HasPrefix(table, "sally") }
 
 // effect is what a rule writes.
 type effect struct {
@@ -257,7 +255,7 @@ func chainsOfOthers(scope func(place) place, matches func(expressions string) bo
 				return nil, fmt.Errorf("list the chains of table %s %s: %w", f, table, err)
 			}
 			for chain, c := range chains {
-				if word := describe(c, has[scope(place{f, table, chain})]); word != "" && !ours(table, chain) {
+				if word := describe(c, has[scope(place{f, table, chain})]); word != "" && !ours(table) {
 					found = append(found, fmt.Sprintf("nftables table %s %s, chain %s, %s", f, table, chain, word))
 				}
 			}

@@ -45,7 +45,6 @@ func TestWhatOthersWrite(t *testing.T) {
 		{"-t mangle -A PREROUTING -p tcp -j TPROXY --on-port 1 --tproxy-mark 0x539/0xfff", netfilter.Writes{Mark: 0x539}},
 		{"-t raw -A PREROUTING -j CT --zone 7", netfilter.Writes{Zones: []uint16{7}}},
 		{"-t mangle -A PREROUTING -m mark --mark 0x1 -j ACCEPT", netfilter.Writes{}},
-		{"-t mangle -N SALLY-X; iptables-nft -t mangle -A SALLY-X -j MARK --or-mark 0x2000", netfilter.Writes{}},
 	} {
 		t.Run(c.rule, func(t *testing.T) {
 			netns.Test(t)

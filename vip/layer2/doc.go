@@ -8,9 +8,7 @@
 // stays down. helddevice.go says why each kind of software skips that device. An IPv6 VIP skips duplicate address
 // detection, which could disable the address permanently.
 //
-// A local route would hide the VIP as well. But releases up to 0.4.0 remove only addresses, so a killed holder's node
-// would stay cut off from the VIP beside them, or after a rollback. An IPv4 route also has no lifetime, which a cloud
-// VIP needs.
+// A local route would hide the VIP as well. But an IPv4 route has no lifetime, which a cloud VIP needs.
 //
 // The kernel answers ARP for an address of another device, unless strict ARP is on. It never answers NDP for it. The
 // gateway answers in just these cases, so that each request gets one reply. Like the kernel, it corrects its neighbour

@@ -1,6 +1,7 @@
 package layer2
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -8,7 +9,7 @@ import (
 )
 
 // The kernel removes an interface's routes with its last address.
-func TestRoutesOutliveThePlaceholder(t *testing.T) {
+func TestRoutesOutliveTheLastAddress(t *testing.T) {
 	a := stations(t, "a")["a"]
 	a.Sh(t, "ip addr flush dev eth0; ip route add 192.0.2.0/24 dev eth0; ip route add default via 192.0.2.254 dev eth0 metric 1000; "+
 		"ip route add 203.0.113.0/24 via 198.51.100.1 dev eth0 onlink table 77")
@@ -16,10 +17,13 @@ func TestRoutesOutliveThePlaceholder(t *testing.T) {
 		return a.Sh(t, "ip route show table main; ip route show table 77")
 	}
 	before := routes()
-	a.Sh(t, "ip addr add 127.83.0.4/32 dev eth0")
-	segment.Must(t, a.RemovePlaceholders())
-	if a.Has(t, placeholder) {
-		t.Error("the placeholder is still there")
+	last := netip.MustParseAddr("192.0.2.10")
+	a.Sh(t, "ip addr add 192.0.2.10/32 dev eth0")
+	eth0, err := a.links.LinkByName("eth0")
+	segment.Must(t, err)
+	segment.Must(t, a.deleteAddress(address{addr: last, bits: 32, index: eth0.Attrs().Index}))
+	if a.Has(t, last) {
+		t.Error("the address is still there")
 	}
 	if after := routes(); after != before || strings.Count(after, "\n") != 3 {
 		t.Errorf("the routes were\n%sand are\n%s", before, after)

@@ -21,14 +21,6 @@ func (s station) prepare(t *testing.T, vips ...vip.VIP) {
 	})
 }
 
-func TestAnInterfaceIsLeftWithoutAnAddress(t *testing.T) {
-	a := stations(t, "a")["a"]
-	a.Sh(t, "ip -4 addr flush dev eth0; ip addr add 127.83.0.4/32 dev eth0")
-	a.prepare(t, v)
-	segment.Must(t, a.Add(a.end(t, v)))
-	segment.Eventually(t, "the interface has no address", func() bool { return a.Sh(t, "ip -4 -o addr show dev eth0") == "" })
-}
-
 func TestTheHeldDeviceStaysDownAndKeepsItsName(t *testing.T) {
 	a := stations(t, "a")["a"]
 	a.prepare(t, v)

@@ -38,7 +38,7 @@ func TestWithoutAnAddress(t *testing.T) {
 	}
 }
 
-// The kubelet publishes a VIP of 0.4.0 as the Node's address, so a pod of the next release can get it as its --node-ip.
+// A gateway's pod gets a VIP as its --node-ip if other software has published that VIP as the Node's address.
 func TestAHeldVIPIsNotTheHostsAddress(t *testing.T) {
 	a := stations(t, "a")["a"]
 	held := netip.MustParseAddr("192.0.2.10")

@@ -156,7 +156,6 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.StringVar(&o.Reports, "reports", os.TempDir(), "folder for the report of a violation")
 	f.StringVar(&o.Lab.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Lab.Prefix, "prefix", "spc", "first part of the names of all its namespaces")
-	f.StringVar(&o.Lab.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
 	for _, other := range []string{"lasting", "routed", "first", "last"} {
 		c.MarkFlagsMutuallyExclusive("healthy", other)
 		c.MarkFlagsMutuallyExclusive("contained", other)

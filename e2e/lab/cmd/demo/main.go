@@ -61,7 +61,6 @@ Needs root; takes about half a minute; leaves nothing behind.`,
 	f.BoolVar(&cloud, "cloud", false, "a cloud with source checks and 1:1 NAT, whose API moves the VIP in seconds")
 	f.StringVar(&o.Binary, "binary", "", "the sallyport program (default the one beside this)")
 	f.StringVar(&o.Prefix, "prefix", "spd", "first part of the names of all its namespaces")
-	f.StringVar(&o.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
 	return c
 }
 

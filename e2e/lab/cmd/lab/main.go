@@ -136,7 +136,6 @@ func upCommand(prefix *string) *cobra.Command {
 	f.StringVar(&block, "block", "", "give the VIP the block "+lab.Block.String()+": routed or onlink")
 	f.DurationVar(&follow, "follow", 0, "in a routed lab, route the VIP to each new holder after this delay (default: only by the command route)")
 	f.StringVar(&o.Binary, "binary", "", "the sallyport program (default the one beside this)")
-	f.StringVar(&o.Netfilter, "netfilter", "", "handed to the programs: auto, nftables or iptables")
 	f.StringVar((*string)(&o.Masquerade), "masquerade", "", "the CNI's masquerade: nft, iptables-nft, iptables-legacy or none")
 	f.BoolVar(&byHand, "by-hand", false, "the packet path configured by hand on n1, without programs")
 	f.BoolVar(&bare, "bare", false, "the network only: no programs, no route")
