@@ -28,7 +28,7 @@ func TestNodesPullOnlyAnImageThatAValueNames(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("0", 64)
 	for values, want := range map[string]string{
 		"logLevel=info":                   unpublished + ":0.0.0-dev Never",
-		"image.repository=" + unpublished: unpublished + ":0.0.0-dev Never", // --reuse-values from 0.4.0
+		"image.repository=" + unpublished: unpublished + ":0.0.0-dev Never", // as --reuse-values can carry it
 		"image.tag=mine":                  unpublished + ":mine IfNotPresent",
 		"image.tag=0.0.0-dev":             unpublished + ":0.0.0-dev IfNotPresent",
 		"image.digest=" + digest:          unpublished + "@" + digest + " IfNotPresent",

@@ -16,7 +16,7 @@ func TestOnlyGatewaysGetTheNodesOfAVIP(t *testing.T) {
 	if _, args := arguments(t, containers(t, gateways)[0]); !slices.Contains(args, "--vip="+vip) {
 		t.Errorf("gateway: %v", args)
 	}
-	// An agent of an earlier release would reject the options, and a change of them need not restart the agents.
+	// A change of these options need not restart the agents.
 	if _, args := arguments(t, containers(t, find(t, objects, "DaemonSet", "egress-sallyport-agent"))[0]); !slices.Contains(args, "--vip=192.0.2.11,zone=a") {
 		t.Errorf("agent: %v", args)
 	}

@@ -62,7 +62,7 @@ func TestThePodsSayWhatTheProgramsUnderstand(t *testing.T) {
 	objects := render(t, append(slices.Clone(everything), "--set", "strict=true,gateway.previousReplicas=1,agent.watchAllNodes=false,gateway.nodeSelector.role=egress")...)
 	// Not the chart's to give: what it does in another way, what is for hosts, a file
 	// that only who keeps it on the hosts can name, and what a site with two machines gives by extraArgs.
-	elsewhere := []string{"--name", "--node-name", "--node-ip", "--kubeconfig", "--http-token-file", "--vote-only"}
+	elsewhere := []string{"--name", "--node-name", "--node-ip", "--kubeconfig", "--http-token-file", "--vote-only", "--replicate"}
 	elsewhere = append(elsewhere, "--mover", "--health-port", "--segment-port", "--join") // see TestACloudsSettings
 	elsewhere = append(elsewhere, "--outside-gateways", "--outside-http-port")            // see TestOutsideGatewaysReplaceThePods
 	for name, kind := range map[string]string{

@@ -21,9 +21,6 @@ func TestTheChartLeadsThroughAChangeOfTheVoters(t *testing.T) {
 			u.Object["status"] = map[string]any{"replicas": pods, "readyReplicas": pods, "updatedReplicas": updated}
 		}
 	}
-	released := func(u *unstructured.Unstructured) {
-		unstructured.RemoveNestedField(u.Object, "metadata", "annotations", "sallyport.dev/electorate-rolls")
-	}
 	for _, c := range []struct {
 		from     string
 		state    func(*unstructured.Unstructured)
@@ -32,7 +29,7 @@ func TestTheChartLeadsThroughAChangeOfTheVoters(t *testing.T) {
 		{three, rolled(3, 3), five, "upgrade with " + growing},
 		{three, rolled(3, 3), growing, passes},
 		{three, rolled(3, 3), back, "not changing from 5"},
-		{three, released, "gateway.timing=wan", "upgrade without this change first"},
+		{three, rolled(2, 3), "gateway.timing=wan", passes},
 		{growing, rolled(4, 5), five, "before the last rollout has finished"},
 		{growing, rolled(5, 5), five, passes},
 		{growing, rolled(4, 5), three, "reverse it with " + back},

@@ -3,8 +3,6 @@ package kube_test
 import (
 	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -135,9 +133,7 @@ func TestPlatformDetection(t *testing.T) {
 		"operator.openshift.io/v1/Network", "k3s.cattle.io/v1/Addon", "cilium.io/v2/CiliumNode")
 	t.Run("a new installation", func(t *testing.T) { detects(t, own) })
 	t.Run("upgrades keep what was detected", func(t *testing.T) { keepsWhatWasDetected(platform{own, t}) })
-	t.Run("upgrades of releases keep their settings", func(t *testing.T) {
-		eachRelease(t, func(t *testing.T, path string) { keepsTheSettingsOf(platform{own, t}, path) })
-	})
+	t.Run("an upgrade from the last release keeps its settings", func(t *testing.T) { keepsTheReleasesSettings(platform{own, t}) })
 }
 
 // A detected platform gives the same objects as its files in platforms/ with the cluster's CIDRs.
@@ -207,40 +203,24 @@ func keepsWhatWasDetected(p platform) {
 	}
 }
 
-// releasedChart returns the directory of a release's chart.
-func (p platform) releasedChart(commitFile string) string {
+// releasedChart returns the directory of the last release's chart.
+func (p platform) releasedChart() string {
 	p.t.Helper()
-	commit, err := os.ReadFile(commitFile)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	old := p.t.TempDir()
-	if out, err := exec.Command("bash", "-c", `set -o pipefail; git -C ../.. archive "$0" charts/sallyport | tar -x -C "$1"`, strings.TrimSpace(string(commit)), old).CombinedOutput(); err != nil {
-		p.t.Skipf("the release is not in this clone: run git fetch --unshallow: %s", out)
-	}
-	return filepath.Join(old, "charts/sallyport")
+	return filepath.Join(cluster.ReleasedCheckout(p.t), "charts/sallyport")
 }
 
-func keepsTheSettingsOf(p platform, commitFile string) {
-	old := p.releasedChart(commitFile)
+func keepsTheReleasesSettings(p platform) {
 	defer p.has(k3sNode + oldNode + ciliumNode + ciliumWith("ipam: kubernetes"))()
-	installed, said := p.must("install", old)
-	detected := strings.Contains(said, "Detected")
+	installed, _ := p.must("install", p.releasedChart())
+	defer p.uninstall()
 	kept := regexp.MustCompile(`--(mark-mask|rule-priority|tunnel-device|cni-bin-dir)=[^\s"]+`).FindAllString(installed, -1)
 	if len(kept) == 0 {
 		p.t.Fatalf("the release's objects have none of the flags:\n%s", installed)
 	}
-	if !detected {
-		kept = append(kept, "--mark-mask=0x1f00", "--rule-priority=95", "--tunnel-device=sally0", "--cni-bin-dir=/opt/cni/bin")
-	}
-	defer p.uninstall()
 	for _, how := range []string{"--reuse-values", "--reset-then-reuse-values", "--reset-values"} {
-		upgraded, notes, err := p.helm("upgrade", chartFolder, how)
-		if how == "--reuse-values" && err != nil && strings.Contains(err.Error(), "--reset-then-reuse-values") {
-			continue
-		}
-		if err != nil || strings.Contains(notes, "Detected") != detected || !contains(upgraded, kept...) || !contains(upgraded, "--bpf-dir=/host/bpf", "SYS_RESOURCE") {
-			p.t.Errorf("an upgrade with %s changed the settings: %v\n%s", how, err, notes)
+		upgraded, notes := p.must("upgrade", chartFolder, how)
+		if !strings.Contains(notes, "Detected") || !contains(upgraded, kept...) || !contains(upgraded, "--bpf-dir=/host/bpf", "SYS_RESOURCE") {
+			p.t.Errorf("an upgrade with %s changed the settings:\n%s", how, notes)
 		}
 	}
 }

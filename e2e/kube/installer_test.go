@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/cluster"
 )
 
-// installer has the least that installs 0.2.0: the release's namespace, and the chart's cluster-wide objects.
+// installer has the least permissions that install the chart: the release's namespace, and the chart's cluster-wide objects.
 const installer = `
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -43,32 +43,28 @@ func TestHelmNeedsNoPermissionsInKubeSystem(t *testing.T) {
 		})
 	}
 	awaitPermission("create", "secrets")
-	upgrade := func(t *testing.T, commitFile string) (objects string) {
+	upgrade := func(t *testing.T) (objects string) {
 		p := platform{own, t}
-		p.must("install", p.releasedChart(commitFile), asInstaller, "--set", withoutDetection(commitFile))
+		p.must("install", p.releasedChart(), asInstaller, "--set", "detectPlatform=false")
 		defer p.uninstall()
 		objects, _ = p.must("upgrade", chartFolder, asInstaller, "--reset-values")
 		return objects
 	}
 	t.Run("install", func(t *testing.T) { platform{own, t}.must("install", chartFolder, asInstaller, "--dry-run=server") })
-	t.Run("upgrade", func(t *testing.T) {
-		eachRelease(t, func(t *testing.T, path string) { upgrade(t, path) })
-	})
+	t.Run("upgrade", func(t *testing.T) { upgrade(t) })
 
 	p.serves("cilium.io/v2/CiliumNode")
 	p.kubectl("", "patch", "clusterrole", "installer", "--type=json",
 		"--patch", `[{"op": "add", "path": "/rules/-", "value": {"apiGroups": [""], "resources": ["nodes"], "verbs": ["list"]}}]`)
 	awaitPermission("list", "nodes")
 	t.Run("upgrade beside the CRDs that Cilium has left", func(t *testing.T) {
-		eachRelease(t, func(t *testing.T, path string) {
-			if strings.Contains(upgrade(t, path), "--bpf-dir=") {
-				t.Error("the agents get the BPF file system")
-			}
-		})
+		if strings.Contains(upgrade(t), "--bpf-dir=") {
+			t.Error("the agents get the BPF file system")
+		}
 	})
 	p.has(ciliumNode + ciliumWith("ipam: kubernetes"))
 	t.Run("upgrade beside Cilium", func(t *testing.T) {
-		if objects := upgrade(t, "../../released/0.2.0/commit"); !strings.Contains(objects, "--bpf-dir=") {
+		if !strings.Contains(upgrade(t), "--bpf-dir=") {
 			t.Error("the agents do not get the BPF file system")
 		}
 	})
@@ -81,27 +77,19 @@ func TestHelmNeedsNoPermissionsInKubeSystem(t *testing.T) {
 	})
 }
 
-// withoutDetection returns the value with which the installer can install a release. The first two detect nothing.
-func withoutDetection(commitFile string) string {
-	if strings.Contains(commitFile, "/0.1.0/") || strings.Contains(commitFile, "/0.2.0/") {
-		return ""
-	}
-	return "detectPlatform=false"
-}
-
-// With the plugin off, null directories mount nothing in 0.2.0. In 0.3.0 they mount the default ones, from which the
-// agents remove the plugin.
+// With the plugin off, null directories mount the default ones, from which the agents remove the plugin. Agents that mount
+// none stay as they are.
 func TestNullCNIDirectoriesKeepTheirMeaning(t *testing.T) {
 	skipRepeat(t)
 	p := platform{cluster.TestAPIServer(t), t}
 	const null = "--set=agent.cni.enabled=false,agent.cni.confDir=null,agent.cni.binDir=null"
-	for version, mounted := range map[string]bool{"0.2.0": false, "0.3.0": true} {
-		installed, _ := p.must("install", p.releasedChart("../../released/"+version+"/commit"), null)
+	for before, mounted := range map[string]bool{strings.ReplaceAll(null, "null", ""): false, null: true} {
+		installed, _ := p.must("install", p.releasedChart(), before)
 		first, _ := p.must("upgrade", chartFolder, null)
 		second, _ := p.must("upgrade", chartFolder, "--reset-then-reuse-values")
 		for step, objects := range []string{installed, first, second} {
 			if strings.Contains(objects, "/etc/cni/net.d") != mounted {
-				t.Errorf("%s after %d upgrades: want the CNI's directories mounted: %t", version, step, mounted)
+				t.Errorf("%s after %d upgrades: want the CNI's directories mounted: %t", before, step, mounted)
 			}
 		}
 		p.uninstall()

@@ -27,7 +27,7 @@
 //   - TestTheTwoPages follows Getting started and Daily tasks, with a power cut and a new node.
 //   - The three tests of mistakes_test.go make each mistake of a table, read status, and take the way back.
 //   - TestGatewayGroups gives a VIP two of six nodes, through a typo, upgrades, drains, a moved label and a power cut.
-//   - TestAnUpgradeGivesTheNodeItsAddressBack upgrades a cluster on which release 0.4.0 has replaced a Node's address.
+//   - TestUpgradeAndRollback upgrades from the last release, and rolls back.
 //
 // The first run downloads kubeadm and CoreDNS from conda-forge, installs Debian, and compiles the CNI.
 package stock

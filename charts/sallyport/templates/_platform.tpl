@@ -46,9 +46,9 @@ namespace. So the Nodes' conditions decide, unless the agents have their program
 {{- end }}
 {{- end }}
 
-{{/* With the plugin off, null CNI directories meant "mount none" up to 0.2.0, and mean "the default" since. Agents that
-mount none have no plugin to remove, so they stay as they are. Beside an empty directory, a null one has only the old
-meaning. Called with agent.cni and the agents' DaemonSet. */}}
+{{/* Null CNI directories mean "the default". With the plugin off, a release's stored values may also use them for "mount
+none". Agents that mount none have no plugin to remove, so they stay as they are. Beside an empty directory, a null one
+always means "mount none". Called with agent.cni and the agents' DaemonSet. */}}
 {{- define "sallyport.keepUnmounted" -}}
 {{- if and .cni (eq (toString .cni.enabled) "false") (not .cni.confDir) (not .cni.binDir) }}
   {{- $volumes := list }}

@@ -7,7 +7,7 @@
 {{- end }}
 {{- end }}
 
-{{/* Refuses a change of the voters or of the timing that the running gateways cannot roll to. Called with the root, the
+{{/* Refuses a change of the voters that the running gateways cannot roll to. Called with the root, the
 running StatefulSet, and the advice how to stop it. */}}
 {{- define "sallyport.validate.voters" -}}
 {{- $root := index . 0 }}
@@ -17,10 +17,6 @@ running StatefulSet, and the advice how to stop it. */}}
 {{- $before := get $annotations "sallyport.dev/electorate" }}
 {{- $now := include "sallyport.electorate" $root }}
 {{- if and $before (ne $before $now) }}
-{{- if not (get $annotations "sallyport.dev/electorate-rolls") }}
-{{- fail (printf "gateway: %s cannot become %s while gateways of an earlier release run: upgrade without this change first. Or stop all first: %s" $before $now $stop) }}
-{{- end }}
-
 {{- $had := regexFind "replicas=[0-9]+" $before | trimPrefix "replicas=" | atoi }}
 {{- $hadPrevious := regexFind "previous=[0-9]+" $before | trimPrefix "previous=" | atoi }}
 {{- $replicas := int $root.Values.gateway.replicas }}

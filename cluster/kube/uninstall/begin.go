@@ -25,7 +25,7 @@ func (u *Uninstall) checkIsHook(ctx context.Context) error {
 	case err == nil:
 		return fmt.Errorf("%w: this Job is a Helm hook, but was applied as an ordinary object: leave hooks out with `helm template --no-hooks` or uninstall.hooks=false. "+
 			"If you do want to uninstall, delete ConfigMap %s and start this Job again", errNotHook, u.cfg.Cleanup)
-	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err): // older charts have neither the ConfigMap nor the right to read it
+	case apierrors.IsNotFound(err):
 		return nil
 	}
 	return fmt.Errorf("read ConfigMap %s: %w", u.cfg.Cleanup, err)

@@ -31,7 +31,7 @@ func (u *Uninstall) unbindOutside(ctx context.Context) error {
 // those with an unknown VIP.
 func (u *Uninstall) markRoutes(ctx context.Context) error {
 	text, err := u.core.Get().AbsPath(routesPath).Do(ctx).Raw()
-	if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) { // older charts do not grant this permission
+	if apierrors.IsNotFound(err) { // the CRD is gone
 		return nil
 	}
 	var routes v1alpha1.EgressRouteList

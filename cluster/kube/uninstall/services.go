@@ -17,9 +17,6 @@ import (
 func (u *Uninstall) clearServiceStatus(ctx context.Context) error {
 	var services corev1.ServiceList
 	err := u.core.Get().Resource("services").Param("fieldSelector", "spec.type=LoadBalancer").Do(ctx).Into(&services)
-	if apierrors.IsForbidden(err) { // older charts do not grant this right
-		return nil
-	}
 	if err != nil {
 		return fmt.Errorf("list the Services: %w", err)
 	}
@@ -34,7 +31,7 @@ func (u *Uninstall) clearServiceStatus(ctx context.Context) error {
 		}
 		err = u.core.Patch(types.MergePatchType).Namespace(s.Namespace).Resource("services").Name(s.Name).SubResource("status").Body(patch).Do(ctx).Error()
 		switch {
-		case apierrors.IsNotFound(err) || apierrors.IsConflict(err) || apierrors.IsForbidden(err):
+		case apierrors.IsNotFound(err) || apierrors.IsConflict(err):
 			continue
 		case err != nil:
 			return fmt.Errorf("remove the VIP from the status of Service %s/%s: %w", s.Namespace, s.Name, err)
