@@ -32,10 +32,6 @@ type Service struct {
 	Requested string `json:"-"`
 	// DefaultNodePorts means that an API server would give the Service node ports.
 	DefaultNodePorts bool `json:"-"`
-	// Truncated means that some source ranges or endpoints are beyond a limit, and are missing here.
-	Truncated bool `json:"-"`
-	// Draining means that the Service has pods, and that all of them are terminating.
-	Draining bool `json:"-"`
 }
 
 // ServicePort is one port of a Service.

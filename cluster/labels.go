@@ -17,7 +17,7 @@ func reportForeignLabels(routes []*Route, pods []Pod, found *problems) {
 			if cure == "" || slices.ContainsFunc(pods, func(p Pod) bool { _, has := p.Labels[key]; return has }) {
 				continue
 			}
-			found.note(routeObject(r.Name), "spec.podSelector", Misconfigured, "no pod has the label %s, which is %s, so podSelector selects none: %s", key, field, cure)
+			found.add(routeObject(r.Name), "spec.podSelector", Misconfigured, "no pod has the label %s, which is %s, so podSelector selects none: %s", key, field, cure)
 		}
 	}
 }

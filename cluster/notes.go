@@ -53,8 +53,7 @@ func Notes(s Snapshot) []Problem {
 	s.noteUnmatchedSelectors(&found)
 	s.noteSharedPodCIDRs(&found)
 	s.noteStraySubnets(&found)
-	s.noteTooManyWildcards(&found)
-	return SortProblems(found)
+	return SortProblems(append(found, TooManyWildcards(s)...))
 }
 
 // noteUnmatchedSelectors adds a note for each selector that selects nothing. It is only a note because routes are often

@@ -13,7 +13,7 @@ func (ps *problems) add(object Object, field string, reason Reason, format strin
 	*ps = append(*ps, Problem{Object: object, Field: field, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
-// note adds a Problem for which `sallyport check` does not fail.
+// note adds a Problem that may be intended: see Problem.Note.
 func (ps *problems) note(object Object, field string, reason Reason, format string, args ...any) {
 	ps.add(object, field, reason, format, args...)
 	(*ps)[len(*ps)-1].Note = true

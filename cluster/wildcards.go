@@ -33,8 +33,9 @@ func WildcardRules(hosts []string) (rules int) {
 	return rules
 }
 
-// noteTooManyWildcards adds a note to the route whose wildcards need the most rules, if all routes need too many.
-func (s Snapshot) noteTooManyWildcards(found *problems) {
+// TooManyWildcards returns a Problem of the route whose wildcards need the most rules, if all routes need too many.
+func TooManyWildcards(s Snapshot) []Problem {
+	var found problems
 	var all []string
 	var largest string
 	most := 0
@@ -56,4 +57,5 @@ func (s Snapshot) noteTooManyWildcards(found *problems) {
 			"the wildcards of all routes need %d rules, and the limit is %d, so pods with FQDN destinations resolve no name at all while their node's agent is down: "+
 				"use fewer wildcards, or * in place of **", rules, MostWildcardRules)
 	}
+	return found
 }

@@ -1,47 +1,33 @@
 package manifest
 
 import (
-	"errors"
-	"fmt"
+	"cmp"
 	"io"
-	"io/fs"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/objects"
-	"github.com/sallyport/sallyport/internal/plainfile"
 )
-
-// Load reads files and folders once. What is wrong with single files and objects
-// is among the Snapshot's Problems; the error is for paths that cannot be read at all.
-func Load(paths ...string) (cluster.Snapshot, error) {
-	r, err := load(paths, nil)
-	if err != nil {
-		return cluster.Snapshot{}, err
-	}
-	return r.snapshot(), nil
-}
 
 // Stdin among the paths of Check is the standard input.
 const Stdin = "-"
 
 // Checked is the result of Check.
 type Checked struct {
-	Problems []cluster.Problem
-	Notes    []cluster.Problem // findings that may be intended, or are about input that a release accepted
+	Problems []cluster.Problem // those of single files and objects come first, because they cause others
+	Notes    []cluster.Problem // findings that may be intended, or rest on an assumption
 	Objects  int               // how many objects of our kinds were read
 }
 
 // Check reads files and folders once and finds everything that is wrong with the objects in them, alone and in
 // combination. Of other programs' objects it checks only the pod templates.
 //
-// Manifests are often kept apart from the cluster's state. So a missing Node, Namespace or ready pod is reported only
-// if the files have at least one of that sort. The same goes for a missing route, unless a plain pod names it. Each
-// folder may be for another cluster, so the same object in two folders is not a duplicate.
+// A folder with a Node in one of its own files is a source folder, and gets the verdict of the daemons. Other manifests
+// are often kept apart from the cluster's state. For them, a missing Node, Namespace or ready pod is reported only if
+// the files have at least one of that sort. The same goes for a missing route, unless a plain pod names it. Each of
+// their folders may be for another cluster, so the same object in two folders is not a duplicate.
 //
 // resolve returns the addresses of a route's host; if it is nil, no names are resolved.
 func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
@@ -56,6 +42,8 @@ type Gateways struct {
 	Fit func(vips []netip.Addr) error
 	// Assumed means that the user has not stated VIPs and Fit for these manifests. Findings that depend on them are notes.
 	Assumed bool
+	// TunnelPort and NamesPort are closed to callbacks. They are always assumed.
+	TunnelPort, NamesPort uint16
 }
 
 // Check is like the function Check, and also compares the routes with the gateways.
@@ -64,34 +52,73 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	if err != nil {
 		return Checked{}, err
 	}
-	r.perFolder = true
+	r.clusterOf = func(file string) string { return cmp.Or(r.sources[file], filepath.Dir(file)) }
 	snap := r.snapshot().WithBlocks(g.Blocks)
-	notes := cluster.Notes(snap)
+	overLimit := cluster.TooManyWildcards(snap)
+	notes := except(cluster.Notes(snap), overLimit)
 	if resolve != nil {
 		notes = append(notes, resolveAll(&snap, resolve)...)
 	}
-	found := g.build(snap)
-	found = append(found, asNotes(cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false }))...)
+	causes := snap.Problems
+	snap.Problems = nil
+	found := slices.Concat(g.build(snap), overLimit, r.misplacedVIPs(snap))
 	found = append(found, possibleOverlaps(snap, found)...)
-	answered := slices.ContainsFunc(snap.Services, hasPods)
-	ready := slices.ContainsFunc(snap.Services, func(s cluster.Service) bool { return hasPods(s) && !s.Draining })
-	apart := func(p cluster.Problem) bool {
-		return (p.Reason == cluster.NoReadyPod && !answered) ||
-			(p.Reason == cluster.UnknownNode && len(snap.Nodes) == 0) ||
-			(p.Reason == cluster.UnknownNamespace && len(snap.Namespaces) == 0)
+	// The same object in two folders is worth a note only if the files may be one source folder.
+	if len(snap.Nodes) == 0 || len(r.sources) > 0 {
+		causes = slices.DeleteFunc(causes, func(p cluster.Problem) bool { return p.Note && p.Reason == cluster.Duplicate })
 	}
-	found, notes = slices.DeleteFunc(found, apart), slices.DeleteFunc(notes, apart)
+	if len(r.sources) == 0 {
+		found = withoutAbsentKinds(found, snap)
+		notes = withoutAbsentKinds(notes, snap)
+	}
 	r.locate(found)
-	r.locate(notes)
+	found = r.attributeToWorkloads(found)
 	checked := Checked{Notes: notes, Objects: len(snap.Routes) + len(snap.Pods) + len(snap.Namespaces) + len(snap.Nodes) + len(snap.Services)}
-	for _, p := range cluster.SortProblems(r.attributeToWorkloads(found)) {
-		if p.Note || (p.Reason == cluster.NoReadyPod && !ready) || r.followsFromRefusal(p) {
+	r.locate(checked.Notes)
+	r.locate(causes)
+	for _, p := range slices.Concat(slicesLast(cluster.SortProblems(causes)), cluster.SortProblems(found)) {
+		if p.Note {
 			checked.Notes = append(checked.Notes, p)
 		} else {
 			checked.Problems = append(checked.Problems, p)
 		}
 	}
 	return checked, nil
+}
+
+// slicesLast puts the problems of EndpointSlices last, because a mistake in a Service's ports causes them too.
+func slicesLast(found []cluster.Problem) []cluster.Problem {
+	var first, last []cluster.Problem
+	for _, p := range found {
+		if p.Object.Kind == "EndpointSlice" {
+			last = append(last, p)
+		} else {
+			first = append(first, p)
+		}
+	}
+	return append(first, last...)
+}
+
+// withoutAbsentKinds drops the problems about a missing object if the manifests have none of its sort.
+func withoutAbsentKinds(found []cluster.Problem, snap cluster.Snapshot) []cluster.Problem {
+	answered := slices.ContainsFunc(snap.Services, hasPods)
+	return slices.DeleteFunc(found, func(p cluster.Problem) bool {
+		return (p.Reason == cluster.NoReadyPod && !answered) ||
+			(p.Reason == cluster.UnknownNode && len(snap.Nodes) == 0) ||
+			(p.Reason == cluster.UnknownNamespace && len(snap.Namespaces) == 0)
+	})
+}
+
+// misplacedVIPs returns the Problems of VIPs that belong to a Node. A cloud provider lists a held VIP among a Node's
+// addresses, so outside a source folder a VIP beside another address of its family is only a note.
+func (r loaded) misplacedVIPs(snap cluster.Snapshot) []cluster.Problem {
+	all := cluster.MisplacedVIPs(snap, func(netip.Addr, string) bool { return false })
+	certain := cluster.MisplacedVIPs(snap, func(vip netip.Addr, node string) bool {
+		return len(r.sources) == 0 && slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool {
+			return n.Name == node && slices.ContainsFunc(n.Addrs, func(a netip.Addr) bool { return a != vip && a.Is6() == vip.Is6() })
+		})
+	})
+	return append(certain, asNotes(except(all, certain))...)
 }
 
 // build returns the Problems of the Snapshot on these gateways.
@@ -103,6 +130,7 @@ func (g Gateways) build(snap cluster.Snapshot) []cluster.Problem {
 			found[i].Note = p.Note || !certain[p]
 		}
 	}
+	found = append(found, asNotes(plan.SparePorts(g.TunnelPort, g.NamesPort))...)
 	if g.Fit == nil {
 		return found
 	}
@@ -119,21 +147,12 @@ func possibleOverlaps(snap cluster.Snapshot, found []cluster.Problem) []cluster.
 	if slices.ContainsFunc(snap.Pods, func(p cluster.Pod) bool { return len(p.Addrs) > 0 }) {
 		return nil
 	}
-	known := setOf(found)
-	overlaps := slices.DeleteFunc(cluster.Overlaps(snap.Routes), func(p cluster.Problem) bool { return known[p] })
+	overlaps := except(cluster.Overlaps(snap.Routes), found)
 	isTemplate := func(p cluster.Pod) bool { return strings.Contains(p.Name, "/") }
 	if len(snap.Pods) > 0 && !slices.ContainsFunc(snap.Pods, isTemplate) {
 		return asNotes(overlaps)
 	}
 	return overlaps
-}
-
-// followsFromRefusal reports whether the Problem may be about a route or a Namespace that was refused with only a note.
-func (s *store) followsFromRefusal(p cluster.Problem) bool {
-	kind, missing := map[cluster.Reason]cluster.Kind{cluster.UnknownRoute: cluster.KindRoute, cluster.UnknownNamespace: cluster.KindNamespace}[p.Reason]
-	return missing && slices.ContainsFunc(s.sorted, func(f *file) bool {
-		return slices.ContainsFunc(f.problems, func(q cluster.Problem) bool { return q.Note && q.Object.Kind == kind })
-	})
 }
 
 func hasPods(s cluster.Service) bool {
@@ -147,128 +166,16 @@ func asNotes(found []cluster.Problem) []cluster.Problem {
 	return found
 }
 
+// except removes the others from found.
+func except(found, others []cluster.Problem) []cluster.Problem {
+	known := setOf(others)
+	return slices.DeleteFunc(found, func(p cluster.Problem) bool { return known[p] })
+}
+
 func setOf(found []cluster.Problem) map[cluster.Problem]bool {
 	set := make(map[cluster.Problem]bool, len(found))
 	for _, p := range found {
 		set[p] = true
 	}
 	return set
-}
-
-// loaded is the result of reading files once. It keeps their texts to find the lines of problems.
-type loaded struct {
-	*store
-	texts map[string][]byte
-}
-
-func load(paths []string, stdin io.Reader) (loaded, error) {
-	r, in := loaded{newStore(), map[string][]byte{}}, objects.NewIntern()
-	var errs []error
-	put := func(m origin, file string, text []byte) {
-		r.texts[file] = text
-		r.put(file, parseAs(m, file, text, in))
-	}
-	one := func(name string, text []byte, err error) {
-		if errs = append(errs, err); err == nil {
-			put(namedFile, name, text)
-		}
-	}
-	for _, path := range paths {
-		if path == Stdin && stdin != nil {
-			text, err := plainfile.All(stdin, "standard input", MostFile)
-			one("standard input", text, err)
-			continue
-		}
-		path = filepath.Clean(path)
-		info, err := os.Stat(path)
-		switch {
-		case err != nil:
-			errs = append(errs, err)
-		case !info.IsDir():
-			text, err := plainfile.Named(path, MostFile)
-			one(path, text, err)
-		default:
-			files, err := list(path)
-			if err == nil && len(files) == 0 {
-				err = fmt.Errorf("%s: no .yaml, .yml or .json file in it", path)
-			}
-			errs = append(errs, err)
-			isPatch := patches(files)
-			for _, file := range files {
-				if isPatch[file] {
-					continue
-				}
-				if text, err := plainfile.Read(file, MostFile); err != nil {
-					r.unreadable(file, err)
-				} else {
-					put(checkedFolder, file, text)
-				}
-			}
-		}
-	}
-	return r, errors.Join(errs...)
-}
-
-// list returns the manifests of a folder and its sub-folders.
-func list(dir string) ([]string, error) {
-	var files []string
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case path != dir && hidden(d.Name()) && d.IsDir():
-			return fs.SkipDir
-		case isManifest(d.Name()) && !isDir(path, d):
-			files = append(files, path)
-		}
-		return nil
-	})
-	return files, err
-}
-
-func isDir(path string, d fs.DirEntry) bool {
-	if d.Type()&fs.ModeSymlink == 0 {
-		return d.IsDir()
-	}
-	info, err := os.Stat(path)
-	return err == nil && info.IsDir()
-}
-
-// hidden reports whether the name is one that editors and tools use for themselves: "..data" of a mounted ConfigMap,
-// ".routes.yaml.swp" of an editor.
-func hidden(name string) bool { return strings.HasPrefix(name, ".") }
-
-func isManifest(name string) bool {
-	switch strings.ToLower(filepath.Ext(name)) {
-	case ".yaml", ".yml", ".json":
-		return !hidden(name)
-	}
-	return false
-}
-
-// locate fills in the file and line of the problems that have none.
-func (r loaded) locate(found []cluster.Problem) {
-	locations := map[cluster.Object]location{}
-	for k, o := range r.locations() {
-		locations[k.clusterObject()] = o
-	}
-	parsed := map[string][]*document{}
-	for i := range found {
-		p := &found[i]
-		o, ok := locations[p.Object]
-		if p.File != "" || !ok {
-			continue
-		}
-		p.File, p.Line = o.file, o.line
-		if o.line == 0 {
-			continue
-		}
-		if _, ok := parsed[o.file]; !ok {
-			parsed[o.file] = split(r.texts[o.file])
-		}
-		all := parsed[o.file]
-		if n, there := slices.BinarySearchFunc(all, o.line, func(d *document, line int) int { return d.line - line }); there {
-			p.Line = all[n].lineOf(o.path + p.Field)
-		}
-	}
 }

@@ -58,6 +58,7 @@ func TestCheckFindsEveryProblem(t *testing.T) {
 		file("routes/bad.yaml") + ":8: EgressRoute bad: spec.destinations[0].cidr: Invalid value: \"2001:db8::1/32\": has host bits set",
 		file("routes/bad.yaml") + ":9: EgressRoute bad: spec.destinations[0].ports[0].port: Invalid value: 0: must be between 1 and 65535",
 		file("routes/empty.yaml") + ":8: EgressRoute empty: spec.destinations: Required value: write at least one",
+		file("deployment.yaml") + ":2: Deployment web: kind: Deployment is not supported here", // the folder has a Node
 		file("broken.yaml") + ":2: not YAML",
 		file("old.yaml") + `:1: EgressRoute payments: apiVersion: "sallyport.dev/v1" is not the version of EgressRoute: write sallyport.dev/v1alpha1`,
 		file("bool.yaml") + ":7: EgressRoute bool: spec.namespaceSelector.matchLabels.team: is true or false where a string is expected: write it in quotes",

@@ -30,10 +30,30 @@ const (
 // mentionsOurs matches the signs that an unparsable text was meant for us.
 var mentionsOurs = regexp.MustCompile(`sallyport\.dev/|(?m)^[\s"-]*kind"?:\s*"?(EgressRoute|Pod|Namespace|Node)\b`)
 
-// ignorable reports whether an unparsable text may be skipped: it was found in a checked folder, and is either another
+// skip reports whether an unparsable document may be skipped: it was found in a checked folder, and is either another
 // program's or a template, which can be read only after rendering.
-func (p *parser) ignorable(text []byte) bool {
-	return p.origin == checkedFolder && (!mentionsOurs.Match(text) || unrendered(text))
+func (p *parser) skip(d *document) bool {
+	switch {
+	case p.origin != checkedFolder:
+		return false
+	case !mentionsOurs.Match(d.text):
+		return true
+	case unrendered(d.text):
+		p.noteTemplate(d)
+		return true
+	}
+	return false
+}
+
+// noteTemplate says that a document was not checked, once for each file.
+func (p *parser) noteTemplate(d *document) {
+	if !p.template {
+		p.template = true
+		p.problems = append(p.problems, cluster.Problem{
+			Object: cluster.Object{Name: p.path}, File: p.path, Line: d.line, Reason: cluster.Unreadable, Note: true,
+			Message: "not checked, because {{ or ${ makes it a template: render it, and check the result",
+		})
+	}
 }
 
 // unrendered reports whether the text has template actions, or variables for Flux to substitute.
@@ -54,7 +74,7 @@ func foreign(h header) bool {
 	case strings.HasPrefix(h.APIVersion, v1alpha1.Group+"/"), h.Kind == v1alpha1.Kind, h.Kind == "EndpointSlice" && h.APIVersion == versions[h.Kind]:
 		return false
 	case h.Kind == "":
-		return h.APIVersion == ""
+		return h.APIVersion == "" || h.APIVersion == "v2" // Helm's Chart.yaml
 	case h.APIVersion == "v1":
 		return core.Recognizes(corev1.SchemeGroupVersion.WithKind(h.Kind)) && !slices.Contains(kindsOfOurs, h.Kind)
 	}
@@ -127,10 +147,11 @@ func (p *parser) workload(d *document, path string, k key, raw []byte) {
 // attributeToWorkloads makes the problems of pod templates name their workload. It drops the problems that are due to a
 // namespace that is not in the manifests, or is chosen only when they are applied. If the manifests have no routes, it
 // keeps UnknownRoute only for plain pods.
-func (s *store) attributeToWorkloads(found []cluster.Problem) []cluster.Problem {
+func (r loaded) attributeToWorkloads(found []cluster.Problem) []cluster.Problem {
 	templates := map[cluster.Object]object{}
 	known, routes := map[string]bool{}, false
-	for _, f := range s.sorted {
+	apart := len(r.sources) == 0
+	for _, f := range r.sorted {
 		for _, o := range f.objects {
 			switch o.value.(type) {
 			case *cluster.Pod:
@@ -146,7 +167,7 @@ func (s *store) attributeToWorkloads(found []cluster.Problem) []cluster.Problem 
 	}
 	var out []cluster.Problem
 	for _, p := range found {
-		if p.Object.Kind == cluster.KindService && p.Reason == cluster.UnknownNamespace {
+		if apart && p.Object.Kind == cluster.KindService && p.Reason == cluster.UnknownNamespace {
 			continue
 		}
 		if o, is := templates[p.Object]; is {
@@ -156,7 +177,7 @@ func (s *store) attributeToWorkloads(found []cluster.Problem) []cluster.Problem 
 			}
 			p.Object, p.Field = key{name[0], o.namespace, name[1]}.clusterObject(), o.path+p.Field
 		}
-		if p.Reason == cluster.UnknownRoute && !routes && p.Object.Kind != cluster.KindPod {
+		if apart && p.Reason == cluster.UnknownRoute && !routes && p.Object.Kind != cluster.KindPod {
 			continue
 		}
 		out = append(out, p)

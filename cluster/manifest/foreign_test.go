@@ -2,8 +2,11 @@ package manifest
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 const web = `apiVersion: apps/v1
@@ -39,6 +42,7 @@ func TestCheckReadsARepository(t *testing.T) {
 	write("tsconfig.json", "{\n  // of another\n  \"a\": 1,\n}\n")
 	write("package.json", `["a"]`)
 	write("chart/templates/web.yaml", strings.Replace(web, "payments", "{{ .Values.route }}", 1)+"{{- if .Values.more }}\n  a: b\n{{- end }}\n")
+	write("chart/Chart.yaml", "apiVersion: v2\nname: web\n")
 	write("twice.yaml", "a: 1\na: 2\n")
 	write("latin.yaml", "a: caf\xe9\n")
 	write("chart/templates/route.yaml", strings.Replace(routeYAML, "192.0.2.10", `"{{ .Values.vip }}"`, 1))
@@ -108,6 +112,25 @@ func TestCheckMissesNothingOfOtherFolders(t *testing.T) {
 	write(t, filepath.Join(dir, "staging/web.yaml"), web)
 	write(t, filepath.Join(dir, "staging/twice.yaml"), routeYAML)
 	check("staging/twice.yaml:1: EgressRoute payments: is also in " + filepath.Join(dir, "staging/route.yaml"))
+}
+
+func TestCheckNotesWhatItSkipsInARepository(t *testing.T) {
+	dir := t.TempDir()
+	write(t, filepath.Join(dir, "nodes/a.yaml"), "{apiVersion: v1, kind: Node, metadata: {name: n1}, status: {addresses: [{type: InternalIP, address: 192.0.2.1}]}}")
+	write(t, filepath.Join(dir, "a/route.yaml"), routeYAML)
+	write(t, filepath.Join(dir, "b/route.yaml"), routeYAML)
+	write(t, filepath.Join(dir, "flux.yaml"), strings.Replace(routeYAML, "192.0.2.10", "${vip}", 1))
+	write(t, filepath.Join(dir, "helm.yaml"), strings.Repeat("---\n"+routeYAML+"{{- end }}\n", 2))
+	write(t, filepath.Join(dir, "other.yaml"), "{{- end }}\n")
+	found, err := Check([]string{dir}, nil, nil)
+	must(t, err)
+	want := []string{"flux.yaml:1: not checked", "helm.yaml:1: not checked", "b/route.yaml:1: EgressRoute payments: is also in"}
+	says := func(p cluster.Problem, want string) bool {
+		return strings.HasPrefix(p.String(), filepath.Join(dir, want))
+	}
+	if len(found.Problems) > 0 || !slices.EqualFunc(found.Notes, want, says) {
+		t.Errorf("%v, notes %v, want %q", found.Problems, found.Notes, want)
+	}
 }
 
 func TestCheckNotesOnlyWhatTheManifestsShow(t *testing.T) {

@@ -30,7 +30,7 @@ type parser struct {
 	objects.Intern
 	origin       origin
 	problemCount map[string]int // by kind of object
-	failed       bool           // a problem, listed or not, is more than a note
+	template     bool           // noteTemplate has been called
 	contents
 }
 
@@ -49,7 +49,7 @@ func parseAs(m origin, path string, text []byte, in objects.Intern) contents {
 
 func (p *parser) read(text []byte) {
 	if isUTF16(text) {
-		if !p.ignorable(bytes.ReplaceAll(text, []byte{0}, nil)) {
+		if !p.skip(&document{text: bytes.ReplaceAll(text, []byte{0}, nil), line: 1}) {
 			p.refuse(&document{line: 1}, "", key{}, "", cluster.Unreadable, "the text is UTF-16: save it as UTF-8")
 		}
 		return
@@ -63,14 +63,14 @@ func (p *parser) read(text []byte) {
 	}
 	for _, d := range split(text) {
 		if d.aliasBytes() > MostRepeated {
-			if !p.ignorable(d.text) {
+			if !p.skip(d) {
 				p.refuse(d, "", key{}, "", cluster.Invalid, fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostRepeated))
 			}
 			continue
 		}
 		raw, err := yaml.YAMLToJSONStrict(d.text)
 		if err != nil {
-			if !p.ignorable(d.text) {
+			if !p.skip(d) {
 				p.unreadable(d, err)
 			}
 			continue
@@ -80,17 +80,12 @@ func (p *parser) read(text []byte) {
 }
 
 func (p *parser) json(text []byte) {
+	whole := &document{text: text, line: 1}
 	if line := notUTF8(text); line > 0 { // the decoder would silently substitute U+FFFD
-		if p.ignorable(text) {
-			return
+		if !p.skip(whole) {
+			p.refuse(&document{line: line}, "", key{}, "", cluster.Unreadable, "this line has a character that is not UTF-8, so gateways and agents ignore the file: save it as UTF-8")
 		}
-		p.refused = append(p.refused, key{})
-		p.problem(&document{line: line}, "", key{}, cluster.Problem{
-			Reason: cluster.Unreadable, Message: "this line has a character that is not UTF-8, so gateways and agents ignore the file: save it as UTF-8", Note: true,
-		})
-		if p.origin == sourceFolder {
-			return
-		}
+		return
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	line, counted := 1, 0
@@ -104,7 +99,7 @@ func (p *parser) json(text []byte) {
 		start += int64(len(text[start:]) - len(bytes.TrimLeft(text[start:], " \t\r\n")))
 		line, counted = line+bytes.Count(text[counted:start], []byte("\n")), int(start)
 		d := &document{text: text[start:decoder.InputOffset()], line: line}
-		if err != nil && p.ignorable(text) {
+		if err != nil && p.skip(whole) {
 			return
 		}
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 
 func (p *parser) unreadable(d *document, err error) {
 	p.refused = append(p.refused, key{})
-	if p.countProblem("", false) {
+	if p.countProblem("") {
 		return
 	}
 	line, what := diagnoseText(d.text)
@@ -29,7 +29,7 @@ func (p *parser) refuse(d *document, path string, k key, field string, reason cl
 
 // problem adds the Problem with its object, file and line.
 func (p *parser) problem(d *document, path string, k key, found cluster.Problem) {
-	if p.countProblem(k.kind, found.Note) {
+	if p.countProblem(k.kind) {
 		return
 	}
 	field := found.Field
@@ -50,14 +50,13 @@ func (p *parser) problem(d *document, path string, k key, found cluster.Problem)
 		message = what + " (" + message + ")"
 	}
 	p.problems = append(p.problems, cluster.Problem{
-		Object: about, File: p.path, Line: line, Field: field, Reason: found.Reason, Message: message, Note: found.Note,
+		Object: about, File: p.path, Line: line, Field: field, Reason: found.Reason, Message: message,
 	})
 }
 
 // countProblem counts a problem of an object of the kind, and reports whether it is beyond MostNamed and must be
 // omitted.
-func (p *parser) countProblem(kind string, note bool) bool {
-	p.failed = p.failed || !note
+func (p *parser) countProblem(kind string) bool {
 	if _, known := versions[kind]; !known {
 		kind = "other object"
 	}
@@ -72,7 +71,6 @@ func (p *parser) reportOmitted() {
 			p.problems = append(p.problems, cluster.Problem{
 				Object: cluster.Object{Name: p.path}, File: p.path, Reason: cluster.Invalid,
 				Message: fmt.Sprintf("%d more problems of %ss are not shown: fix the listed ones first", left, kind),
-				Note:    !p.failed,
 			})
 		}
 	}

@@ -3,7 +3,6 @@ package manifest
 import (
 	"cmp"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -17,7 +16,8 @@ type store struct {
 	sorted     []*file     // by path
 	copies     map[key]int // how many objects have the key
 	duplicates int         // how many keys have more than one object
-	perFolder  bool        // the same object in two folders is not a duplicate
+	// clusterOf tells apart the files that may be for different clusters. If it is nil, all are for one.
+	clusterOf func(path string) string
 }
 
 // file is the contents of the file at path.
@@ -184,17 +184,15 @@ func (s *store) snapshot() cluster.Snapshot {
 		for _, o := range f.objects {
 			if s.duplicates > 0 && s.copies[o.key] > 1 {
 				first, taken := locations[o.key]
-				elsewhere := s.perFolder && filepath.Dir(first.file) != filepath.Dir(f.path)
+				elsewhere := taken && s.clusterOf != nil && s.clusterOf(first.file) != s.clusterOf(f.path)
 				if !taken || elsewhere {
 					locations[o.key] = location{f.path, o.line, o.path}
-				}
-				if taken && elsewhere {
-					continue
 				}
 				if taken {
 					snap.Problems = append(snap.Problems, cluster.Problem{
 						Object: o.clusterObject(), File: f.path, Line: o.line, Reason: cluster.Duplicate,
 						Message: fmt.Sprintf("is also in %s, which is used: remove one of the two, or give it a name of its own", describeLocation(first)),
+						Note:    elsewhere,
 					})
 					continue
 				}

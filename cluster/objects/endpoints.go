@@ -121,17 +121,16 @@ func slicesOf(called []Called, endpoints []Endpoints) [][]Endpoints {
 func Services(called []Called, endpoints []Endpoints) (services []cluster.Service, problems []cluster.Problem) {
 	for i, own := range slicesOf(called, endpoints) {
 		c := called[i]
-		report := func(field string, reason cluster.Reason, message string, note bool) {
+		report := func(field string, reason cluster.Reason, message string) {
 			problems = append(problems, cluster.Problem{
-				Object: cluster.KindService.Named(c.Namespace + "/" + c.Name), Field: field, Reason: reason, Message: message, Note: note,
+				Object: cluster.KindService.Named(c.Namespace + "/" + c.Name), Field: field, Reason: reason, Message: message,
 			})
 		}
 		truncated := func(field, format string, args ...any) {
-			report(field, cluster.Misconfigured, fmt.Sprintf(format, args...), true)
-			c.Truncated = true
+			report(field, cluster.Misconfigured, fmt.Sprintf(format, args...))
 		}
 		for _, err := range c.Ignored {
-			report(err.Field, cluster.Invalid, Detail(err), IsNote(err))
+			report(err.Field, cluster.Invalid, Detail(err))
 		}
 		if len(own) > MostSlices {
 			truncated("spec", "has %d EndpointSlices, and only the first %d by name are used: put more endpoints into each", len(own), MostSlices)
@@ -146,7 +145,6 @@ func Services(called []Called, endpoints []Endpoints) (services []cluster.Servic
 		if cut {
 			truncated("spec.ports", "ports times pods exceed %d, so each port uses only the %d lowest pod addresses: use fewer ports or pods, or several Services", limit, most)
 		}
-		s.Truncated = c.Truncated
 		services = append(services, s)
 	}
 	return services, problems
@@ -164,7 +162,6 @@ func (c Called) withPods(own []Endpoints, most int) (s cluster.Service, cut bool
 			targets[i][p.portName] = p.Port
 		}
 	}
-	var anyReady, anyDraining bool
 	for i := range s.Ports {
 		p := &s.Ports[i]
 		for _, v6 := range []bool{false, true} {
@@ -174,8 +171,6 @@ func (c Called) withPods(own []Endpoints, most int) (s cluster.Service, cut bool
 					ready, draining = appendFamily(ready, e.Addrs, v6, port, most+1), appendFamily(draining, e.Draining, v6, port, most+1)
 				}
 			}
-			anyReady = anyReady || len(ready) > 0
-			anyDraining = anyDraining || len(draining) > 0
 			if len(ready) == 0 {
 				ready = draining
 			}
@@ -184,7 +179,6 @@ func (c Called) withPods(own []Endpoints, most int) (s cluster.Service, cut bool
 			p.Pods, cut = append(p.Pods, ready[:min(most, len(ready))]...), cut || len(ready) > most
 		}
 	}
-	s.Draining = anyDraining && !anyReady
 	return s, cut
 }
 
@@ -206,7 +200,7 @@ func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16
 func SliceProblems(called []Called, endpoints []Endpoints) (problems []cluster.Problem) {
 	report := func(e Endpoints, field, message string) {
 		problems = append(problems, cluster.Problem{
-			Object: cluster.Object{Kind: "EndpointSlice", Name: e.Namespace + "/" + e.Name}, Field: field, Reason: cluster.Misconfigured, Message: message, Note: true,
+			Object: cluster.Object{Kind: "EndpointSlice", Name: e.Namespace + "/" + e.Name}, Field: field, Reason: cluster.Misconfigured, Message: message,
 		})
 	}
 	for _, e := range endpoints {

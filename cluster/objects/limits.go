@@ -24,21 +24,13 @@ const (
 // that it never refuses a route that is already stored.
 const MostPieces = 16 << 10
 
-// noteOrigin is the Origin of the errors that become notes: see cluster.Problem.Note.
-const noteOrigin = "note"
-
-func asNote(err *field.Error) *field.Error { return err.WithOrigin(noteOrigin) }
-
-// IsNote reports whether `sallyport check` prints the error as a note.
-func IsNote(err *field.Error) bool { return err.Origin == noteOrigin }
-
 // tooManyPieces returns an error if the destinations are cut into more than MostPieces.
 func tooManyPieces(all []cluster.Destination) field.ErrorList {
 	if pieces(all) <= MostPieces {
 		return nil
 	}
-	return field.ErrorList{asNote(field.Forbidden(field.NewPath("spec", "destinations"), fmt.Sprintf(
-		"exceptions and ports split the destinations into more than %d ranges (9 exceptions and 10 ports make 100): list fewer", MostPieces)))}
+	return field.ErrorList{field.Forbidden(field.NewPath("spec", "destinations"), fmt.Sprintf(
+		"exceptions and ports split the destinations into more than %d ranges (9 exceptions and 10 ports make 100): list fewer", MostPieces))}
 }
 
 // pieces counts, for each destination, the ranges that exceptions and other destinations cut it into, times its ports.
@@ -62,15 +54,15 @@ func pieces(all []cluster.Destination) (n int) {
 func tooLarge(labels *map[string]string, annotation *string) (errs field.ErrorList) {
 	if n := labelBytes(*labels); n > MostLabelBytes {
 		*labels = nil
-		errs = append(errs, asNote(field.Forbidden(field.NewPath("metadata", "labels"),
-			fmt.Sprintf("has %d bytes of labels, and the limit is %d: remove some", n, MostLabelBytes))))
+		errs = append(errs, field.Forbidden(field.NewPath("metadata", "labels"),
+			fmt.Sprintf("has %d bytes of labels, and the limit is %d: remove some", n, MostLabelBytes)))
 	}
 	path := field.NewPath("metadata", "annotations").Key(v1alpha1.RoutesAnnotation)
 	switch names := strings.Count(*annotation, ",") + 1; {
 	case len(*annotation) > MostAnnotationBytes:
-		errs = append(errs, asNote(field.Forbidden(path, fmt.Sprintf("has %d bytes, and the limit is %d: list fewer routes", len(*annotation), MostAnnotationBytes))))
+		errs = append(errs, field.Forbidden(path, fmt.Sprintf("has %d bytes, and the limit is %d: list fewer routes", len(*annotation), MostAnnotationBytes)))
 	case names > MostAnnotationNames:
-		errs = append(errs, asNote(field.Forbidden(path, fmt.Sprintf("lists %d routes, and the limit is %d", names, MostAnnotationNames))))
+		errs = append(errs, field.Forbidden(path, fmt.Sprintf("lists %d routes, and the limit is %d", names, MostAnnotationNames)))
 	default:
 		return errs
 	}

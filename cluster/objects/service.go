@@ -74,13 +74,10 @@ func (c *Called) ignore(err *field.Error) {
 	}
 }
 
-// note is like ignore, for a mistake that does not fail `sallyport check`.
-func (c *Called) note(err *field.Error) { c.ignore(asNote(err)) }
-
 // within returns the first entries of a list, and reports the others.
 func within[T any](c *Called, path *field.Path, all []T, most int) []T {
 	if len(all) > most {
-		c.note(field.Forbidden(path, fmt.Sprintf("has %d entries, and only the first %d are used: list fewer", len(all), most)))
+		c.ignore(field.Forbidden(path, fmt.Sprintf("has %d entries, and only the first %d are used: list fewer", len(all), most)))
 	}
 	return all[:min(len(all), most)]
 }
@@ -89,7 +86,6 @@ func (c *Called) readSources(path *field.Path, all []string) {
 	if len(all) > 0 {
 		c.Sources = []netip.Prefix{} // not nil, which would allow everybody if no entry is valid
 	}
-	c.Truncated = len(all) > MostSourceRanges
 	for i, text := range within(c, path, all, MostSourceRanges) {
 		p, err := netip.ParsePrefix(strings.TrimSpace(text)) // the API server allows the spaces
 		if err != nil {
@@ -103,7 +99,7 @@ func (c *Called) readSources(path *field.Path, all []string) {
 // readPorts also checks what an API server would have refused: a directory has no API server.
 func (c *Called) readPorts(path *field.Path, all []corev1.ServicePort) {
 	if len(all) == 0 {
-		c.note(field.Required(path, "the Service has no ports: write one such as {port: 443, targetPort: 8443}"))
+		c.ignore(field.Required(path, "the Service has no ports: write one such as {port: 443, targetPort: 8443}"))
 	}
 	for i, p := range within(c, path, all, MostServicePorts) {
 		protocol, err := checkPort(path.Index(i), p.Protocol, p.Port)
@@ -112,7 +108,7 @@ func (c *Called) readPorts(path *field.Path, all []corev1.ServicePort) {
 			err = field.Invalid(path.Index(i).Child("port"), p.Port, "an earlier entry has this port, so this one is ignored: remove one")
 		}
 		if err != nil {
-			c.note(err)
+			c.ignore(err)
 			continue
 		}
 		c.Ports, c.names = append(c.Ports, cluster.ServicePort{Protocol: protocol, Port: uint16(p.Port)}), append(c.names, p.Name)
@@ -144,7 +140,7 @@ func (c *Called) readAffinity(path *field.Path, spec *corev1.ServiceSpec) {
 		return
 	case corev1.ServiceAffinityClientIP:
 	default:
-		c.note(field.Invalid(path.Child("sessionAffinity"), string(spec.SessionAffinity), "not an affinity, so it is ignored: write ClientIP or None"))
+		c.ignore(field.Invalid(path.Child("sessionAffinity"), string(spec.SessionAffinity), "not an affinity, so it is ignored: write ClientIP or None"))
 		return
 	}
 	seconds := corev1.DefaultClientIPServiceAffinitySeconds
@@ -152,7 +148,7 @@ func (c *Called) readAffinity(path *field.Path, spec *corev1.ServiceSpec) {
 		if given := *config.ClientIP.TimeoutSeconds; 1 <= given && given <= longestAffinity {
 			seconds = given
 		} else {
-			c.note(field.Invalid(path.Child("sessionAffinityConfig", "clientIP", "timeoutSeconds"), given,
+			c.ignore(field.Invalid(path.Child("sessionAffinityConfig", "clientIP", "timeoutSeconds"), given,
 				fmt.Sprintf("out of range, so the default of %d is used: write a number from 1 to %d", seconds, longestAffinity)))
 		}
 	}

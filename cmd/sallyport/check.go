@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/cluster/manifest"
 	"github.com/sallyport/sallyport/names"
 	"github.com/sallyport/sallyport/names/lookup"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 func checkCommand() *cobra.Command {
@@ -22,12 +23,13 @@ func checkCommand() *cobra.Command {
 		Long: `Reads EgressRoutes, Services, Pods, Namespaces, Nodes and the pod templates of workloads from
 files, directories or standard input (-). Prints each problem with its file and field, including
 overlapping routes and annotations that name no route. Other kinds are skipped, so you can pass
-a whole repository. The exit status is 1 if there is a problem.
+a whole repository. A directory with a Node in one of its own files is read as gateways and agents
+read --source dir:, where other kinds are problems.
 
-Notes do not change the exit status. They point out settings that may be intentional, such as a
-selector that matches nothing in the manifests, and mistakes that an earlier release accepted,
-such as a Service port without a number. The routes' VIPs are compared with the gateways' only
-in notes, unless --vip or --mark-mask is on the command line.
+The exit status is 1 if gateways or agents would reject, ignore or truncate anything. Notes do not
+change the exit status. They point out settings that may be intentional, such as a selector that
+matches nothing in the manifests. The routes' VIPs are compared with the gateways' only in notes,
+unless --vip or --mark-mask is on the command line.
 
 check uses the network only to resolve the routes' hostnames. --resolve=false turns that off.`,
 		Example: `  sallyport check routes.yaml apps/
@@ -46,6 +48,8 @@ check uses the network only to resolve the routes' hostnames. --resolve=false tu
 				known = manifest.Gateways{}
 			}
 			known.Assumed = assumed
+			known.TunnelPort = tunnel.DefaultConfig().Port
+			known.NamesPort = defaultNamesPort
 			var ask func(string) ([]netip.Addr, error)
 			if resolve {
 				ctx, cancel := context.WithTimeout(cmd.Context(), resolveTimeout)

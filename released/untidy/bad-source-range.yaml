@@ -1,5 +1,5 @@
 # problem: spec.loadBalancerSourceRanges[0]
-# note: spec.ports[1].port
+# problem: spec.ports[1].port
 apiVersion: sallyport.dev/v1alpha1
 kind: EgressRoute
 metadata: {name: pay}

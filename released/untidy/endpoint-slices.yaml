@@ -1,8 +1,8 @@
-# note: shop/no-number: ports[0].port
-# note: shop/other-name: ports[0].name
-# note: shop/no-ports: ports
-# note: shop/hostname: endpoints[0].addresses[0]
-# note: belongs to no Service
+# problem: shop/no-number: ports[0].port
+# problem: shop/other-name: ports[0].name
+# problem: shop/no-ports: ports
+# problem: shop/hostname: endpoints[0].addresses[0]
+# problem: belongs to no Service
 apiVersion: sallyport.dev/v1alpha1
 kind: EgressRoute
 metadata: {name: pay}

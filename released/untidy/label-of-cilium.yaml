@@ -1,4 +1,4 @@
-# note: Cilium's name for the namespace
+# problem: Cilium's name for the namespace
 apiVersion: sallyport.dev/v1alpha1
 kind: EgressRoute
 metadata: {name: pay}

@@ -1,5 +1,5 @@
-# note: is an address of Node n1
-# note: is in the pod CIDR of Node n1
+# problem: is an address of Node n1
+# problem: is in the pod CIDR of Node n1
 apiVersion: sallyport.dev/v1alpha1
 kind: EgressRoute
 metadata: {name: pay}

@@ -1,9 +1,9 @@
-# note: spec.loadBalancerIP
-# note: spec.sessionAffinity:
-# note: spec.ports[1].protocol
-# note: spec.ports[2].port
-# note: spec.ports[3].port
-# note: an earlier entry has this port
+# problem: spec.loadBalancerIP
+# problem: spec.sessionAffinity:
+# problem: spec.ports[1].protocol
+# problem: spec.ports[2].port
+# problem: spec.ports[3].port
+# problem: an earlier entry has this port
 apiVersion: sallyport.dev/v1alpha1
 kind: EgressRoute
 metadata: {name: pay}

@@ -1,5 +1,5 @@
-# note: the Service has no ports
-# note: timeoutSeconds
+# problem: the Service has no ports
+# problem: timeoutSeconds
 apiVersion: sallyport.dev/v1alpha1
 kind: EgressRoute
 metadata: {name: pay}

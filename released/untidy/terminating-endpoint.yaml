@@ -1,4 +1,4 @@
-# note: it has no ready pod
+# problem: it has no ready pod
 apiVersion: sallyport.dev/v1alpha1
 kind: EgressRoute
 metadata: {name: pay}
