@@ -25,13 +25,12 @@ type Service struct {
 	Sources              []netip.Prefix // the callers that it admits; nil: all that the route admits
 	Ports                []ServicePort
 	NodePorts            bool // it has node ports, so anyone who reaches a node reaches it
-	// Affinity is the timeout of sessionAffinity: ClientIP, or 0. The saved view omits the field if it is 0, so that an
-	// older version can read the view.
-	Affinity time.Duration `json:",omitempty"`
-	// Requested is spec.loadBalancerIP. It is only compared with the VIPs, and is not saved.
-	Requested string `json:"-"`
+	// Affinity is the timeout of sessionAffinity: ClientIP, or 0.
+	Affinity time.Duration
+	// Requested is spec.loadBalancerIP. It is only compared with the VIPs.
+	Requested string
 	// DefaultNodePorts means that an API server would give the Service node ports.
-	DefaultNodePorts bool `json:"-"`
+	DefaultNodePorts bool
 }
 
 // ServicePort is one port of a Service.

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/released"
 )
 
-// A release rejects a view with an unknown field. After a rollback, its agent would steer nothing until it can read its
-// source. testdata/fields has the fields that release 0.5.0 reads. Do not add to that file.
+// The previous release rejects a view with an unknown field. After a rollback, its agent would steer nothing until it can read its
+// source. testdata/fields has the fields that it reads. Do not add to that file.
 func TestTheViewHasNoFieldThatThePreviousReleaseRejects(t *testing.T) {
 	text, err := os.ReadFile("testdata/fields")
 	if err != nil {
@@ -20,7 +20,7 @@ func TestTheViewHasNoFieldThatThePreviousReleaseRejects(t *testing.T) {
 	known := strings.Split(string(text), "\n")
 	for _, field := range released.Fields("view", reflect.TypeFor[saved]()) {
 		if !slices.Contains(known, field) {
-			t.Errorf("%s: the previous release rejects this field, so a rollback leaks: tag it `json:\"-\"`, and save it in appendix.go", field)
+			t.Errorf("%s: the previous release rejects this field, so a rollback leaks: save it in appendix.go", field)
 		}
 	}
 }

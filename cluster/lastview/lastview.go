@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
-// version is raised whenever the meaning of a field changes: a view must not be
-// half understood.
+// version is raised whenever the meaning of a field changes, or a view would be harmful without a new field. A reader
+// ignores unknown fields, because a host without a view steers nothing.
 const version = 1
 
 // Most is the largest size of a saved view, in bytes.
@@ -66,12 +66,11 @@ func decode(raw []byte) (cluster.Snapshot, error) {
 		return s, fmt.Errorf("damaged: checksum %08x, written as %08x", got, sum)
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
 	var read saved
 	if err := d.Decode(&read); err != nil {
 		return cluster.Snapshot{}, fmt.Errorf("damaged: %w", err)
 	}
-	s = read.snapshot()
+	s = read.restore()
 	if err := readAppendix(body[d.InputOffset():], &s); err != nil {
 		return cluster.Snapshot{}, fmt.Errorf("damaged: %w", err)
 	}

@@ -2,55 +2,121 @@ package lastview
 
 import (
 	"net/netip"
-	"slices"
-
-	"github.com/sallyport/sallyport/cluster"
+	"time"
 )
 
-// saved is a Snapshot in the form of the file.
+// These types are the first JSON value of the file. They are frozen, so that no change of package cluster changes
+// stored data. The previous release rejects a view with an unknown field here: put a new field into the appendix.
 type saved struct {
-	Routes []savedRoute
-	cluster.Snapshot
+	Routes     []route        `json:"Routes"`
+	Pods       []pod          `json:"Pods"`
+	Namespaces []namespace    `json:"Namespaces"`
+	Nodes      []node         `json:"Nodes"`
+	Internal   []netip.Prefix `json:"Internal"`
+	Services   []service      `json:"Services,omitempty"`
+	Problems   []problem      `json:"Problems"`
 }
 
-// savedRoute has the VIPs of a route without a pool in the two fields that every release reads. A pool stays in
-// Route.VIPs. A release without pools rejects that field, and so never uses a part of the pool for the whole.
-type savedRoute struct {
-	cluster.Route
-	VIP    netip.Addr `json:",omitzero"`
-	Second netip.Addr `json:",omitzero"` // the IPv6 VIP of a route with both families
+type route struct {
+	Name              string        `json:"Name"`
+	Generation        int64         `json:"Generation"`
+	Created           time.Time     `json:"Created"`
+	VIPs              []netip.Addr  `json:"VIPs,omitempty"`
+	NamespaceSelector selector      `json:"NamespaceSelector"`
+	PodSelector       *selector     `json:"PodSelector"`
+	Destinations      []destination `json:"Destinations"`
+	FailOpen          bool          `json:"FailOpen"`
+	Exclusive         bool          `json:"Exclusive"`
+	Audit             bool          `json:"Audit,omitempty"`
+	Callbacks         []callback    `json:"Callbacks,omitempty"`
+
+	// VIP and Second are only read. Stored views have them in place of VIPs for a route without a pool.
+	VIP    netip.Addr `json:"VIP,omitzero"`
+	Second netip.Addr `json:"Second,omitzero"`
 }
 
-func toSaved(s cluster.Snapshot) saved {
-	out := saved{Snapshot: s}
-	if !slices.ContainsFunc(s.Routes, func(r cluster.Route) bool { return r.Pooled() }) {
-		// Zones change no pod's VIP without a pool, and a release without zones would reject the field.
-		out.Nodes = slices.Clone(s.Nodes)
-		for i := range out.Nodes {
-			out.Nodes[i].Zone = ""
-		}
-	}
-	for _, r := range s.Routes {
-		route := savedRoute{Route: r}
-		if !r.Pooled() {
-			route.VIPs, route.VIP = nil, r.VIP()
-			if len(r.VIPs) > 1 {
-				route.Second = r.VIPs[1]
-			}
-		}
-		out.Routes = append(out.Routes, route)
-	}
-	return out
+type selector struct {
+	MatchLabels map[string]string `json:"MatchLabels"`
+	Expressions []requirement     `json:"Expressions"`
 }
 
-func (s saved) snapshot() cluster.Snapshot {
-	for _, r := range s.Routes {
-		for _, vip := range []netip.Addr{r.VIP, r.Second} {
-			if vip.IsValid() {
-				r.VIPs = append(r.VIPs, vip)
-			}
-		}
-		s.Snapshot.Routes = append(s.Snapshot.Routes, r.Route)
-	}
-	return s.Snapshot
+type requirement struct {
+	Key      string   `json:"Key"`
+	Operator string   `json:"Operator"`
+	Values   []string `json:"Values"`
+}
+
+type destination struct {
+	CIDR   netip.Prefix   `json:"CIDR"`
+	Except []netip.Prefix `json:"Except"`
+	Ports  []port         `json:"Ports"`
+	Host   string         `json:"Host,omitempty"`
+}
+
+type port struct {
+	Protocol uint8  `json:"Protocol"`
+	First    uint16 `json:"First"`
+	Last     uint16 `json:"Last"`
+}
+
+type callback struct {
+	From  []netip.Prefix `json:"From"`
+	Ports []port         `json:"Ports"`
+}
+
+type pod struct {
+	Namespace   string            `json:"Namespace"`
+	Name        string            `json:"Name"`
+	UID         string            `json:"UID"`
+	Labels      map[string]string `json:"Labels"`
+	Annotation  string            `json:"Annotation"`
+	Annotated   bool              `json:"Annotated"`
+	Node        string            `json:"Node"`
+	Addrs       []netip.Addr      `json:"Addrs"`
+	HostNetwork bool              `json:"HostNetwork"`
+	Ended       bool              `json:"Ended"`
+	Terminating bool              `json:"Terminating"`
+	Subnets     []netip.Prefix    `json:"Subnets,omitempty"`
+}
+
+type namespace struct {
+	Name       string            `json:"Name"`
+	Labels     map[string]string `json:"Labels"`
+	Annotation string            `json:"Annotation"`
+	Annotated  bool              `json:"Annotated"`
+}
+
+type node struct {
+	Name     string         `json:"Name"`
+	Addrs    []netip.Addr   `json:"Addrs"`
+	PodCIDRs []netip.Prefix `json:"PodCIDRs"`
+	Zone     string         `json:"Zone,omitempty"`
+}
+
+type service struct {
+	Namespace  string         `json:"Namespace"`
+	Name       string         `json:"Name"`
+	UID        string         `json:"UID"`
+	Created    time.Time      `json:"Created"`
+	Annotation string         `json:"Annotation"`
+	Sources    []netip.Prefix `json:"Sources"` // null allows every caller, and an empty list none
+	Ports      []servicePort  `json:"Ports"`
+	NodePorts  bool           `json:"NodePorts"`
+	Affinity   time.Duration  `json:"Affinity,omitempty"`
+}
+
+type servicePort struct {
+	Protocol uint8            `json:"Protocol"`
+	Port     uint16           `json:"Port"`
+	Pods     []netip.AddrPort `json:"Pods"`
+}
+
+type problem struct {
+	Object  string `json:"object"`
+	File    string `json:"file,omitempty"`
+	Line    int    `json:"line,omitempty"`
+	Field   string `json:"field,omitempty"`
+	Reason  string `json:"reason"`
+	Message string `json:"message"`
+	Effect  string `json:"effect,omitempty"`
 }
