@@ -6,15 +6,14 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/released"
 )
 
-// The fence of release 0.6.0 has one timer, and today's has two. An agent reads the fence to remove the VIP of a gateway
-// that hangs. It would remove a held VIP if it took an open fence for closed.
-func TestAgentsAndFencesOfRelease060AndOfTodayWorkTogether(t *testing.T) {
-	repeats(t, "TestUpgradesFromRelease060BreakNothing", "TestADeadHolderIsSilent")
+// An agent reads the fence to remove the VIP of a gateway that hangs.
+// It would remove a held VIP if it took an open fence for closed.
+func TestAgentsAndFencesOfTheLastReleaseAndOfTodayWorkTogether(t *testing.T) {
+	repeats(t, "TestAnUpgradeAndARollbackBreakNothing", "TestADeadHolderIsSilent")
 	t.Parallel()
-	old := released.Program(t, "0.6.0")
+	old := lastRelease(t)
 	for name, role := range map[string]lab.Role{"old agents": lab.Agent, "old gateways": lab.Gateway} {
 		t.Run(name, func(t *testing.T) {
 			const reaped = "removed a stale VIP"

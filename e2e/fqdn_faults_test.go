@@ -12,7 +12,6 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/released"
 	"github.com/sallyport/sallyport/steer"
 )
 
@@ -188,7 +187,7 @@ func TestACIDRThatBecomesAHostStaysSteeredWhileDNSIsDown(t *testing.T) {
 func TestNamesResolveInEveryMixtureWithTheLastRelease(t *testing.T) {
 	t.Parallel()
 	repeats(t, "TestAPartnerByItsName")
-	old := released.Program(t, "0.7.0")
+	old := lastRelease(t)
 	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}}, byHost)
 	z.Set(theHost, partner.String())
 	w.begin()

@@ -10,43 +10,36 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/released"
 )
 
 // The lists in released/ have the names of metrics and of JSON fields. Label values and the keys of maps appear only
-// in a running program, so this test asks each release's own.
+// in a running program, so this test asks the last release's own.
 func TestReleasedSeriesAndKeysAreThere(t *testing.T) {
 	t.Parallel()
 	w, z := hosts(t, lab.Options{IPv4Only: true, GatewayNodes: []int{1}, GatewayArgs: []string{"--timing", "wan"}}, byHost)
 	z.Set(theHost, partner.String())
 	w.begin()
-	versions := released.Versions(t)
-	slices.Reverse(versions)
-	for _, version := range variants(1, versions) {
-		if version == "0.1.0" { // it rejects the lab's route, and 0.2.0 kept its series
-			continue
+	roles := []lab.Role{lab.Gateway, lab.Agent}
+	for _, role := range roles {
+		w.exchange(role, 1, lastRelease(t))
+	}
+	w.holder()
+	before := map[lab.Role][]string{}
+	for _, role := range roles {
+		before[role] = w.seriesAndKeys(role)
+		if !strings.Contains(fmt.Sprint(before[role]), "sallyport_dropped_packets_total{reason=") {
+			t.Fatalf("the released %s lacks a series that it must have: %q", role, before[role])
 		}
-		before := map[lab.Role][]string{}
-		for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
-			w.exchange(role, 1, released.Program(t, version))
-		}
-		w.holder()
-		for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
-			before[role] = w.seriesAndKeys(role)
-			if !strings.Contains(fmt.Sprint(before[role]), "sallyport_dropped_packets_total{reason=") {
-				t.Fatalf("the %s of %s lacks a series that every release has: %q", role, version, before[role])
-			}
-		}
-		for _, role := range []lab.Role{lab.Gateway, lab.Agent} {
-			w.exchange(role, 1, binary)
-		}
-		w.holder()
-		for role, all := range before {
-			today := w.seriesAndKeys(role)
-			for _, name := range all {
-				if !slices.Contains(today, name) {
-					t.Errorf("the %s of %s has %s, and today's does not", role, version, name)
-				}
+	}
+	for _, role := range roles {
+		w.exchange(role, 1, binary)
+	}
+	w.holder()
+	for role, all := range before {
+		today := w.seriesAndKeys(role)
+		for _, name := range all {
+			if !slices.Contains(today, name) && !retiredSeries.MatchString(name) {
+				t.Errorf("the released %s has %s, and today's does not", role, name)
 			}
 		}
 	}
@@ -56,6 +49,8 @@ var (
 	labelled = regexp.MustCompile(`(?m)^(sallyport_\w+)\{(.*)\} `)
 	// passing matches the series whose labels tell the program's version or what has just happened.
 	passing = regexp.MustCompile(`^sallyport_(build_info|problems|.*failover.*)$`)
+	// retiredSeries matches what an upgrade step in the changelog has removed.
+	retiredSeries = regexp.MustCompile(`asked_by_tcp`)
 )
 
 // seriesAndKeys returns the series with labels of the program on the first node, and the keys of its status' maps of

@@ -1,7 +1,6 @@
-// Package released holds today's product to what users may have built on an earlier
-// release. Each release has a folder here, named by its version: lists of what there was,
-// one thing a line, and files that its programs have written. Tests beside the code give
-// both to today's product.
+// Package released holds today's product to its promises. Each release has a directory here, named by its version, with
+// the files that its programs have stored and what they mean. The last release also has its commit, and lists of the names
+// that users may have built on, one on a line. Tests beside the code give both to today's product.
 package released
 
 import (
@@ -26,17 +25,14 @@ func Recording(t testing.TB) string {
 	return ""
 }
 
-// Versions returns the versions of the recorded releases.
-func Versions(t testing.TB) (versions []string) {
+// Last returns the version of the last release, the only one that has its commit and its lists here.
+func Last(t testing.TB) string {
 	t.Helper()
 	commits, err := filepath.Glob(filepath.Join(folder(t), "*", "commit"))
-	if err != nil || len(commits) == 0 {
-		t.Fatalf("no release is recorded: %v", err)
+	if err != nil || len(commits) != 1 {
+		t.Fatalf("want the commit of one release, and delete the lists of earlier ones: %q, %v", commits, err)
 	}
-	for _, file := range commits {
-		versions = append(versions, filepath.Base(filepath.Dir(file)))
-	}
-	return versions
+	return filepath.Base(filepath.Dir(commits[0]))
 }
 
 // Each runs a test for every release, on the file or folder of that name that it has.
@@ -52,7 +48,7 @@ func Each(t *testing.T, name string, test func(t *testing.T, path string)) {
 	}
 }
 
-// Keeps demands that everything on a list of each release is still there.
+// Keeps demands that everything on a list of the last release is still there.
 func Keeps(t *testing.T, list string, today []string) {
 	t.Helper()
 	if version := os.Getenv(recording); version != "" {
@@ -61,7 +57,7 @@ func Keeps(t *testing.T, list string, today []string) {
 	}
 	Each(t, list, func(t *testing.T, path string) {
 		for _, line := range missing(lines(t, path), today) {
-			t.Errorf("there was %q, which is gone or another, and somebody may have built on it: keep it, or take it as before", line)
+			t.Errorf("there was %q, which is gone or another, and somebody may have built on it: keep it, or delete this line and add an upgrade step to the changelog", line)
 		}
 	})
 }

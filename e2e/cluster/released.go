@@ -10,10 +10,9 @@ import (
 // ReleasedCheckout returns a directory with the README, the chart and the examples of the last release.
 func ReleasedCheckout(t testing.TB) string {
 	t.Helper()
-	versions := released.Versions(t)
 	dir := t.TempDir()
 	const unpack = `set -o pipefail; cd "$(git rev-parse --show-toplevel)" && git archive "$(cat "released/$0/commit")" README.md charts examples | tar -xC "$1"`
-	if out, err := exec.Command("bash", "-c", unpack, versions[len(versions)-1], dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("bash", "-c", unpack, released.Last(t), dir).CombinedOutput(); err != nil {
 		t.Skipf("the release is not in this clone: run git fetch --unshallow: %s", out)
 	}
 	return dir

@@ -15,8 +15,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 	checkout := cluster.ReleasedCheckout(t)
 	commands, image := w.readme(checkout)
 	w.step("the last release", func() {
-		versions := released.Versions(w.t)
-		archive, err := cluster.SallyportImage(w.ctx, w.t.TempDir(), released.Program(w.t, versions[len(versions)-1]), w.t.Output())
+		archive, err := cluster.SallyportImage(w.ctx, w.t.TempDir(), released.Program(w.t, released.Last(w.t)), w.t.Output())
 		w.must(err)
 		w.publish(archive, image)
 		w.must(w.typeIn(checkout, commands))

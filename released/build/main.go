@@ -58,22 +58,9 @@ func run() error {
 				return err
 			}
 		}
-		if err := install(filepath.Join(filepath.Dir(file), "bin"), filepath.Dir(program)); err != nil {
-			return err
-		}
 		fmt.Println(version, program)
 	}
 	return nil
-}
-
-// install puts beside a release's program the scripts that it needs on kernels that are newer than it is.
-func install(from, to string) error {
-	scripts, _ := filepath.Glob(filepath.Join(from, "*"))
-	if len(scripts) == 0 {
-		return nil
-	}
-	_, err := output(exec.Command("install", append([]string{"--compare", "--target-directory", to}, scripts...)...))
-	return err
 }
 
 // named gives a file's path and a name for the program, which is another when the file is.
