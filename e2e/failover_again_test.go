@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"bytes"
 	"fmt"
-	"os"
 	"slices"
 	"testing"
 
@@ -227,19 +225,7 @@ func TestKeysRotateUnderWay(t *testing.T) {
 	w.together(holder, rest...)
 	term := w.status(lab.Gateway, holder).VIPs[0].Term
 	tr := w.startTraffic(rest...)
-	for i, keys := range [][]string{{old, fresh}, {fresh, old}, {fresh}} {
-		w.must(w.SetGossipKeys(keys...))
-		for _, j := range w.Options.GatewayNodes {
-			w.await(func() error {
-				log, err := os.ReadFile(w.gateway(j).Log)
-				if took := bytes.Count(log, []byte(`"gossip keys changed"`)); err == nil && took <= i {
-					err = fmt.Errorf("n%d has taken %d of %d key files", j, took, i+1)
-				}
-				return err
-			})
-			w.together(holder, rest...)
-		}
-	}
+	w.rotateKeys(func() { w.together(holder, rest...) }, []string{old, fresh}, []string{fresh, old}, []string{fresh})
 	// Nobody but who has the new key itself tells that the others use it.
 	w.must(w.gateway(rest[0]).Kill())
 	w.restartGateway(rest[0])

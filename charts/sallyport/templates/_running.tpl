@@ -101,10 +101,11 @@ only for an upgrade that would otherwise fail, so no upgrade needs a further per
 {{- if or (not $statuses) (contains `"state":{"running":` (toJson $statuses)) }}{{ fail (last .) }}{{ end }}
 {{- end }}
 
-{{/* The lines of a key file. Called with namespace, Secret and its key. */}}
+{{/* The lines of a key file, without # comments and byte order marks. Called with namespace, Secret and its key. */}}
 {{- define "sallyport.keys" -}}
 {{- $secret := lookup "v1" "Secret" (index . 0) (index . 1) }}
-{{- regexReplaceAll "\\s*\n\\s*" (dig "data" (index . 2) "" $secret | b64dec | trim) "\n" }}
+{{- $text := regexReplaceAll "(?m)^\\s*#+([ \\t].*|\\r)?$" (dig "data" (index . 2) "" $secret | b64dec | replace "\ufeff" "") "" }}
+{{- regexReplaceAll "\\s*\n\\s*" (trim $text) "\n" }}
 {{- end }}
 
 {{/* An annotation for a StatefulSet or DaemonSet that lacks pods. After the API server has rejected its pods, a controller
