@@ -8,7 +8,7 @@ import (
 )
 
 // Routeless describes the pods of one node and address family whose annotation names a route that they cannot use.
-// Nobody knows that route's destinations, so a strict agent drops all their traffic out of the cluster.
+// Nobody knows that route's destinations, so the agent drops all their traffic out of the cluster.
 type Routeless struct {
 	Pods []netip.Addr // sorted
 	// Ranges are the node's pod CIDRs while such a pod has no address yet. Any unknown sender there may be that pod.
@@ -30,7 +30,7 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, h Hold) Routeless {
 			out.APIServers = append(out.APIServers, server)
 		}
 	}
-	for _, p := range routelessPods(s.Pods, found) {
+	for _, p := range RoutelessPods(s.Pods, found) {
 		out.Pods = append(out.Pods, p.Addrs...)
 		if len(p.Addrs) == 0 && !p.Terminating {
 			out.Ranges = h.Ranges
@@ -43,7 +43,8 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, h Hold) Routeless {
 	return out
 }
 
-func routelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
+// RoutelessPods returns those of the pods that are routeless, by the Problems that Build has found.
+func RoutelessPods(pods []Pod, found []Problem) (routeless []*Pod) {
 	wrong := map[Object]bool{}
 	for _, p := range found {
 		if p.Reason == UnknownRoute || p.Reason == NotAllowed || p.Reason == UnknownNamespace || p.Reason == UnknownAnnotation {

@@ -217,12 +217,12 @@ func (s *selection) report(object Object, namespace string, w wrongName) {
 	switch w.reason {
 	case UnknownRoute:
 		s.unknown[w.name] = append(s.unknown[w.name], mention{len(*s.found), namespace})
-		s.found.bypass(object, annotationField, w.reason, "there is no EgressRoute %s: create it, or correct the annotation", w.name)
+		s.found.drop(object, annotationField, w.reason, "there is no EgressRoute %s: create it, or correct the annotation", w.name)
 	case UnknownNamespace:
-		s.found.bypass(object, annotationField, w.reason,
+		s.found.drop(object, annotationField, w.reason,
 			"Namespace %s is unknown, so EgressRoute %s cannot allow it: add the Namespace with its labels", namespace, w.name)
 	default:
-		s.found.bypass(object, annotationField, w.reason,
+		s.found.drop(object, annotationField, w.reason,
 			"EgressRoute %s does not allow namespace %s: remove the route from the annotation, or name one that allows the namespace", w.name, namespace)
 	}
 }

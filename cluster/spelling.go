@@ -35,7 +35,7 @@ func resemblesAnnotation(key string) bool {
 }
 
 func (s *selection) reportMisspeltKey(object Object, key string) {
-	s.found.add(object, "metadata.annotations["+key+"]", UnknownAnnotation, "this key is unknown, and selects no route: did you mean %s?", annotation)
+	s.found.drop(object, "metadata.annotations["+key+"]", UnknownAnnotation, "this key is unknown, and selects no route: did you mean %s?", annotation)
 }
 
 // reportLabel reports a label with the annotation's key, on an object without the annotation, unless a route selects by it.
@@ -45,7 +45,7 @@ func (s *selection) reportLabel(object Object) {
 			slices.ContainsFunc(m.expressions, func(r Requirement) bool { return r.Key == annotation })
 	}
 	if !slices.Contains(s.keys, annotation) && !slices.ContainsFunc(s.admits, selectsByIt) {
-		s.found.add(object, "metadata.labels["+annotation+"]", UnknownAnnotation, "this label selects no route: move it to metadata.annotations")
+		s.found.drop(object, "metadata.labels["+annotation+"]", UnknownAnnotation, "this label selects no route: move it to metadata.annotations")
 	}
 }
 

@@ -69,6 +69,7 @@ func TestTheFirstRouteEndsNoConnectionBesideCilium(t *testing.T) {
 	for _, mode := range ciliumModes(variants(0, []lab.CiliumMode{lab.CiliumTunnel, lab.CiliumLegacy})) {
 		w := prepareFor(t, lab.Options{Cilium: mode, Nodes: 2, GatewayNodes: []int{1}, AgentArgs: wideRanges}, families)
 		w.must(w.Manifests.Remove("EgressRoute", "", "payments"))
+		w.must(w.Annotate(selected(2), ""))
 		w.begin()
 		var older []net.Conn
 		for _, f := range families {
@@ -79,7 +80,7 @@ func TestTheFirstRouteEndsNoConnectionBesideCilium(t *testing.T) {
 			w.must(err)
 			older = append(older, conn)
 		}
-		w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf(`{vips: [%s, "%s"], namespaceSelector: {}, destinations: [{cidr: %s/32}, {cidr: "%s/128"}]}`,
+		w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf(`{vips: [%s, "%s"], namespaceSelector: {}, podSelector: {}, destinations: [{cidr: %s/32}, {cidr: "%s/128"}]}`,
 			theVIP, theVIP6, lab.PublicAddr, lab.Twin(lab.PublicAddr))))
 		for i, f := range families {
 			w.seenEventually(selected(2), f.public, f.vip)

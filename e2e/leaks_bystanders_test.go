@@ -145,7 +145,7 @@ func TestBystanderPublishesAPort(t *testing.T) {
 	w.must(w.Manifests.WritePod(handWritten))
 	w.must(w.Manifests.WriteRoute("public", routeToEverything(theVIP, theVIP6)))
 	w.connectsInBothFamilies(selected(2), w.NodeIP(2)) // for the agent's first search
-	w.runAgent("--strict")
+	w.runAgent()
 	w.isSteered(selected(2))
 	w.connectsInBothFamilies(selected(2), w.NodeIP(2))
 	if found := w.status(lab.Agent, 2).WrongSources; len(found) > 0 {

@@ -27,14 +27,9 @@ func TestVMNetworkIPVSLeaks(t *testing.T) {
 	early := w.leak(selected(2))
 	w.runAgent()
 	w.areEnded("a new node", early)
-	w.must(w.Annotate(unselected(2), "public"))
-	w.isSteered(unselected(2))
-	w.seenEventually(unselected(2), toPublic, w.NodeIP(2))
-	w.isReported(unselected(2), "IPVS Service")
-
 	w.must(w.agent(2).Stop())
 	w.must(w.Annotate(unselected(2), "missing"))
-	w.runAgent("--strict")
+	w.runAgent()
 	for pod, counter := range map[string]string{selected(2): steer.ByIPVS, unselected(2): steer.NoRoute} {
 		await.True(t, "a packet counts as "+counter, func() bool {
 			if as, err := w.SeenAs(pod, toPublic, time.Second); err == nil {

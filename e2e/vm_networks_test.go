@@ -216,7 +216,9 @@ func TestVMNetworkIPVS(t *testing.T) {
 		tr.must(tr.Manifests.WriteRoute("payments", strings.Replace(payments, partner.String()+"/32", "0.0.0.0/0", 1)))
 		tr.seenEventually(selected(1), lab.PublicAddr, theVIP)
 		tr.sees(selected(1), toPod, tr.addrOf(selected(1)))
-		tr.sees(selected(1), toPublic, lab.OutsideAddr(1)) // the exception that docs/fail-closed.md lists
+		if as, err := tr.SeenAs(selected(1), toPublic, time.Second); err == nil {
+			tr.t.Errorf("the pod has reached the partner through IPVS as %s", as)
+		}
 	})
 }
 

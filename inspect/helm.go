@@ -31,7 +31,6 @@ var HelmValues = map[string]string{
 	"--rule-priority":       "kernel.rulePriority",
 	"--segment-port":        "gateway.segmentPort",
 	"--skip-firewall-check": "cloud.skipFirewallCheck",
-	"--strict":              "strict",
 	"--syn-retry":           "agent.synRetry",
 	"--table-base":          "kernel.tableBase",
 	"--timing":              "gateway.timing",

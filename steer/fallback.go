@@ -22,7 +22,7 @@ func Fallback(t nf.Table, device string) nf.Table {
 		{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 	}}
 	for _, c := range t.Chains {
-		if slices.Contains([]string{"pods", Unknown, NotSelected, routeless, NoRoute}, c.Name) { // of holdBack and AddStrict
+		if slices.Contains([]string{"pods", Unknown, NotSelected, routeless, NoRoute}, c.Name) { // of holdBack and DropRouteless
 			out.Chains = append(out.Chains, c)
 		}
 		for _, r := range c.Rules {

@@ -65,23 +65,25 @@ func (l Link) agentOverdue() bool {
 
 // maybeSteered reports whether the pod may be one that must leave by a VIP or not at all.
 func maybeSteered(view cluster.Snapshot, pod Newcomer) bool {
-	at := slices.IndexFunc(view.Namespaces, func(n cluster.Namespace) bool { return n.Name == pod.Namespace })
-	if !slices.ContainsFunc(view.Routes, func(r cluster.Route) bool {
-		// The labels of a namespace that is newer than the view are unknown.
-		return !r.FailOpen && (at < 0 || r.NamespaceSelector.Matches(view.Namespaces[at].Labels))
-	}) {
-		return false
-	}
-	// The saved view can only decide about a pod that existed before the boot.
+	// The saved view can only decide about a pod that it has.
 	known := slices.IndexFunc(view.Pods, func(p cluster.Pod) bool {
-		return p.UID == pod.UID && p.Namespace == pod.Namespace && p.Name == pod.Name && len(p.Addrs) > 0
+		return p.UID == pod.UID && p.Namespace == pod.Namespace && p.Name == pod.Name
 	})
-	if known < 0 {
+	if known >= 0 {
+		view.Pods = view.Pods[known : known+1]
+	} else {
+		view.Pods = []cluster.Pod{{Namespace: pod.Namespace, Name: pod.Name}} // it may have its namespace's annotation
+	}
+	plan, problems := cluster.Build(view, nil)
+	if len(cluster.RoutelessPods(view.Pods, problems)) > 0 {
 		return true
 	}
-	view.Pods = view.Pods[known : known+1]
-	plan, _ := cluster.Build(view, nil)
-	return len(plan.Pods) > 0
+	at := slices.IndexFunc(view.Namespaces, func(n cluster.Namespace) bool { return n.Name == pod.Namespace })
+	permitted := slices.ContainsFunc(view.Routes, func(r cluster.Route) bool {
+		// The labels of a namespace that is newer than the view are unknown.
+		return !r.FailOpen && (at < 0 || r.NamespaceSelector.Matches(view.Namespaces[at].Labels))
+	})
+	return permitted && (len(view.Pods[0].Addrs) == 0 || len(plan.Pods) > 0)
 }
 
 // Cure returns advice for an operator whose pod keeps waiting.

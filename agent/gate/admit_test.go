@@ -33,6 +33,9 @@ func TestWhoHasToWaitForAnAgentThatDoesNotCome(t *testing.T) {
 	everybody, nobody := everything(), everything()
 	everybody.Routes[0].NamespaceSelector = cluster.Selector{}
 	nobody.Routes[0].FailOpen = true
+	forbidden, typo := everything(), everything()
+	forbidden.Routes[0].NamespaceSelector.MatchLabels = map[string]string{"team": "bank"}
+	typo.Namespaces[1] = cluster.Namespace{Name: "kube-system", Annotated: true, Annotation: "paymnets"}
 	for _, c := range []struct {
 		name string
 		view cluster.Snapshot
@@ -48,6 +51,9 @@ func TestWhoHasToWaitForAnAgentThatDoesNotCome(t *testing.T) {
 		{"a runtime that gives no UID", everything(), Newcomer{"shop", "browsing", ""}, true},
 		{"a route for every namespace", everybody, Newcomer{"kube-system", "dns", "u1"}, true},
 		{"a route that fails open", nobody, Newcomer{"shop", "paying", "u-paying"}, false},
+		{"a pod that was blocked", forbidden, Newcomer{"shop", "paying", "u-paying"}, true},
+		{"its neighbour", forbidden, Newcomer{"shop", "browsing", "u-browsing"}, false},
+		{"a new pod of a namespace with a wrong annotation", typo, Newcomer{"kube-system", "dns", "u1"}, true},
 		{"no route", cluster.Snapshot{}, Newcomer{"shop", "a", "u1"}, false},
 	} {
 		if got := maybeSteered(c.view, c.pod); got != c.want {

@@ -89,12 +89,9 @@ func run(t *testing.T, c Config, what func(g *Gate, pass func(time.Duration))) {
 	})
 }
 
-// closed and failOpen are views with one route each.
-var closed, failOpen = cluster.Snapshot{Routes: []cluster.Route{{}}}, cluster.Snapshot{Routes: []cluster.Route{{FailOpen: true}}}
-
 func open(t *testing.T, g *Gate) {
 	t.Helper()
-	if err := g.Open(closed); err != nil {
+	if err := g.Open(true); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Wait()
@@ -333,16 +330,20 @@ func TestConfigsThatAreRefused(t *testing.T) {
 }
 
 func TestItStandsOnlyWhileARouteFailsClosed(t *testing.T) {
+	const without, with = "10-cluster.conflist", File + " 10-cluster.conflist"
+	closed := cluster.Snapshot{Routes: []cluster.Route{{}}}
+	failOpen := cluster.Snapshot{Routes: []cluster.Route{{FailOpen: true}}}
+	blocked := cluster.Snapshot{Pods: everything().Pods}
 	c := host(t)
 	run(t, c, func(g *Gate, pass func(time.Duration)) {
 		for i, step := range []struct {
 			view cluster.Snapshot
 			want string
 		}{
-			{cluster.Snapshot{}, "10-cluster.conflist"}, {closed, File + " 10-cluster.conflist"},
-			{failOpen, "10-cluster.conflist"}, {closed, File + " 10-cluster.conflist"}, {cluster.Snapshot{}, "10-cluster.conflist"},
+			{cluster.Snapshot{}, without}, {closed, with}, {failOpen, without}, {closed, with}, {cluster.Snapshot{}, without}, {blocked, with},
 		} {
-			if err := g.Open(step.view); err != nil {
+			_, problems := cluster.Build(step.view, nil)
+			if err := g.Open(Needed(step.view, problems)); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
@@ -389,14 +390,14 @@ func TestAClosedGateFollowsTheCNIAndOpensWithItsNewestList(t *testing.T) {
 	})
 	// Before anybody is let in, so before Run looks again.
 	write(t, source, strings.Replace(theirs, "portmap", "firewall", 1))
-	if err := New(c, slog.New(slog.DiscardHandler)).Open(closed); err != nil || !strings.Contains(read(t, ours), "firewall") {
+	if err := New(c, slog.New(slog.DiscardHandler)).Open(true); err != nil || !strings.Contains(read(t, ours), "firewall") {
 		t.Errorf("%v, opened with\n%s", err, read(t, ours))
 	}
 	reboot()
 	if err := os.Remove(source); err != nil {
 		t.Fatal(err)
 	}
-	if err := New(c, slog.New(slog.DiscardHandler)).Open(closed); err != nil || names(t, c.ConfDir) != "" {
+	if err := New(c, slog.New(slog.DiscardHandler)).Open(true); err != nil || names(t, c.ConfDir) != "" {
 		t.Errorf("%v, opened with the network of before: %s", err, names(t, c.ConfDir))
 	}
 }

@@ -67,7 +67,7 @@ func (n *multusNode) replaceMultus(plugin, file string) {
 
 func (n *multusNode) startAgent() {
 	n.agent = New(n.Config, slog.New(slog.DiscardHandler))
-	n.must(n.agent.Open(closed))
+	n.must(n.agent.Open(true))
 }
 
 func (n *multusNode) must(err error) {

@@ -5,23 +5,21 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/sallyport/sallyport/cluster"
 )
 
 func TestADirectoryThatARebootEmptiesIsReported(t *testing.T) {
 	for name, c := range map[string]struct {
 		conf, bin, run, off bool // the first three are in memory
-		view                cluster.Snapshot
+		needed              bool
 		want                string
 	}{
-		"configuration":       {conf: true, view: closed, want: "pods will start before"},
-		"plugins":             {bin: true, view: closed, want: "no pod can start until"},
-		"both":                {conf: true, bin: true, view: closed, want: "pods will start before"},
-		"only the mark":       {run: true, view: closed},
-		"the plugin is off":   {conf: true, bin: true, off: true, view: closed},
+		"configuration":       {conf: true, needed: true, want: "pods will start before"},
+		"plugins":             {bin: true, needed: true, want: "no pod can start until"},
+		"both":                {conf: true, bin: true, needed: true, want: "pods will start before"},
+		"only the mark":       {run: true, needed: true},
+		"the plugin is off":   {conf: true, bin: true, off: true, needed: true},
 		"no route":            {conf: true, bin: true},
-		"no route is at risk": {conf: true, bin: true, view: failOpen},
+		"no route is at risk": {conf: true, bin: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := host(t)
@@ -40,7 +38,7 @@ func TestADirectoryThatARebootEmptiesIsReported(t *testing.T) {
 				cfg.RunDir = memory.RunDir
 			}
 			run(t, cfg, func(g *Gate, pass func(time.Duration)) {
-				if err := g.Open(c.view); err != nil {
+				if err := g.Open(c.needed); err != nil {
 					t.Fatal(err)
 				}
 				pass(checkEvery)

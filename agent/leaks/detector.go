@@ -12,8 +12,6 @@ import (
 
 // Config is what the agent knows when it starts.
 type Config struct {
-	// Strict also ends the connections that are older than their route.
-	Strict bool
 	// Bare means that the node had no rules: it is new, has rebooted, or has lost them while the agent was down.
 	Bare   bool
 	Booted time.Time
@@ -53,6 +51,7 @@ type Detector struct {
 	hadNetworks  []netip.Prefix                   // View.Networks at the last search
 	searchedPlan int                              // hostnames.plans at the last search
 	known        map[uint64]verdict               // by Connection.ID
+	graceEnds    time.Time                        // the first end of a Grace; zero if none is running
 	reports      map[podID]*Report
 	total        uint64
 }
@@ -69,6 +68,10 @@ type history struct {
 	// inherited means that the kernel may have connections of the address's previous pod.
 	inherited bool
 	searched  bool
+	// gained are the hosts that the pod has gained since the last search.
+	gained []string
+	// earlier has, for each host, the connections that the pod had when it gained that host.
+	earlier map[string]connections
 }
 
 // resolveWithin is how long a new agent may need to get the addresses of hostnames from the holders.
@@ -117,6 +120,8 @@ func (d *Detector) Follow(v View, now time.Time) {
 	for addr := range d.pods {
 		d.lastUsed[addr] = now
 	}
+	// A pod that is younger than its routes has had no DNS response that the agent has not seen.
+	young := map[netip.Addr]bool{}
 	d.pods = histories(v.Pods, d.pods, func(h *history, pod *cluster.Pod, addr netip.Addr) {
 		_, h.inherited = d.lastUsed[addr]
 		for _, r := range routesOf(v.Plan, addr) {
@@ -125,13 +130,34 @@ func (d *Detector) Follow(v View, now time.Time) {
 				h.overdue = append(h.overdue, route)
 			}
 		}
+		young[addr] = !startsBare && len(h.overdue) > 0
 	})
+	before := d.view.Plan
+	if startsBare {
+		before = cluster.Plan{}
+	}
+	inherited := d.hostnames.inheritedHosts()
 	d.hostnames = d.hostnames.follow(v.Plan, now)
-	for _, addr := range withNewClaims(d.view.Plan, v.Plan) {
+	for _, addr := range withNewClaims(before, v.Plan) {
 		d.unread[addr] = d.hostnames.plans
+		if h := d.pods[addr]; h != nil && !young[addr] {
+			h.gained = append(h.gained, slices.DeleteFunc(gainedHosts(before, v.Plan, addr), func(host string) bool { return inherited[host] })...)
+		}
 	}
 	d.view = v
 	d.next = v.Plan
+}
+
+// Due reports whether a search must not wait for its usual time: a Grace is over, or a pod has gained a host.
+func (d *Detector) Due(now time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for addr := range d.unread {
+		if h := d.pods[addr]; h != nil && len(h.gained) > 0 {
+			return true
+		}
+	}
+	return !d.graceEnds.IsZero() && !now.Before(d.graceEnds)
 }
 
 // precedesRules reports whether a route is known to be older than the time for which the node had no rules. That tells

@@ -63,6 +63,11 @@ func (n *node) search(conns ...Connection) bool {
 	plan, _ := cluster.Build(n.snapshot(), nil)
 	n.Follow(View{Snapshot: n.snapshot(), Plan: plan, Networks: n.networks, Live: true, Applied: !n.unapplied}, n.now)
 	s := n.Begin()
+	for _, c := range conns {
+		if slices.Contains(s.Unread(), c.Pod) {
+			s.Read(c)
+		}
+	}
 	conns = slices.DeleteFunc(conns, func(c Connection) bool { return !s.Suspects(c) })
 	return len(s.Judge(conns, n.isLocal, n.now)) > 0
 }
@@ -85,7 +90,7 @@ func while(change step) step {
 }
 
 func steered(n *node)    { n.search() }
-func strict(n *node)     { n.Strict = true }
+func connected(n *node)  { n.search(n.conn) }
 func withRules(n *node)  { n.Bare = false }
 func saved(n *node)      { n.Saved = n.snapshot() }
 func oldRoute(n *node)   { n.route.Created = booted.Add(-time.Hour) }
@@ -98,6 +103,7 @@ func elsewhere(n *node)  { n.route.Destinations = to("198.51.100.0/24") }
 func closed(n *node)     { n.conn.Open = false }
 func byService(n *node)  { n.conn.Dialled = service }
 func hostname(n *node)   { n.route.Destinations = []cluster.Destination{{Host: "api.example"}} }
+func wildcard(n *node)   { n.route.Destinations = []cluster.Destination{{Host: "*.example"}} }
 func resolved(n *node)   { n.others.Names = cluster.Names{vip: {"api.example": {partner.Addr()}}} }
 
 func moved(n *node) { n.others.Names = cluster.Names{vip: {"api.example": {partner.Addr().Next()}}} }
@@ -133,84 +139,91 @@ func published(n *node) {
 
 func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 	const ended, open, silent = "has ended it", "still open", ""
+	const never, atOnce, afterGrace = 0, 1, 2 // the search that ends the connection
 	for _, c := range []struct {
 		name string
 		past []step
-		ends bool
+		ends int
 		says string
 	}{
-		{"a node that booted after the route", []step{oldRoute}, true, ended},
-		{"a pod that is younger than the route", []step{youngPod}, true, ended},
-		{"a short connection on a new node", []step{oldRoute, closed}, true, ended},
-		{"a hostname on a new node", []step{oldRoute, hostname, steered, resolved}, true, ended},
-		{"a reboot", []step{saved}, true, ended},
-		{"flushed rules", []step{steered}, true, ended},
-		{"a route that returns", []step{steered, while(noRoute)}, true, ended},
-		{"an annotation that returns", []step{steered, while(unselected)}, true, ended},
-		{"a destination that returns", []step{steered, while(elsewhere)}, true, ended},
-		{"a hostname that returns", []step{hostname, while(resolved), while(noRoute), steered, resolved}, true, ended},
-		{"a new pod that was not held", []step{while(noPod), youngPod}, true, ended},
-		{"an address reused while the agent was down", []step{withRules, saved, nextPod}, true, ended},
-		{"the previous pod's connection", []step{while(unselected), nextPod, closed}, true, silent},
-		{"that of a pod that left a moment ago", []step{while(unselected), while(noPod), nextPod, youngPod, closed}, true, silent},
-		{"an unknown source", []step{steered, func(n *node) { n.conn.Source = netip.Addr{} }}, true, silent},
-		{"the first selection, strict", []step{strict, while(unselected)}, true, ended},
-		{"a hostname's first address, strict", []step{strict, hostname, steered, resolved}, true, ended},
-		{"a gap after a new address", []step{hostname, while(moved), resolved, steered}, true, ended},
-		{"a new address that a CIDR had before", []step{hostname, alsoByCIDR, while(moved), resolved}, true, ended},
-		{"a DNS query in a gap", []step{hostname, resolved, steered, lookup}, true, ended},
-		{"a DNS query that a CIDR has too", []step{oldRoute, hostname, alsoByCIDR, resolved, lookup}, true, ended},
-		{"a DNS query of a route for DNS", []step{oldRoute, hostname, forDNS, steered, resolved, lookup}, true, ended},
-		{"a local port that leads to the partner", []step{steered, published}, true, ended},
-		{"a partner without SNAT after a restart", []step{strict, everything, withRules, saved, withoutSNAT}, true, ended},
-		{"a private partner after a restart", []step{strict, everything, withRules, saved, toAPod}, true, ended},
+		{"a node that booted after the route", []step{oldRoute}, atOnce, ended},
+		{"a pod that is younger than the route", []step{youngPod}, atOnce, ended},
+		{"a short connection on a new node", []step{oldRoute, closed}, atOnce, ended},
+		{"a hostname on a new node", []step{oldRoute, hostname, steered, resolved}, atOnce, ended},
+		{"a reboot", []step{saved}, atOnce, ended},
+		{"flushed rules", []step{steered}, atOnce, ended},
+		{"a route that returns", []step{steered, while(noRoute)}, atOnce, ended},
+		{"an annotation that returns", []step{steered, while(unselected)}, atOnce, ended},
+		{"a destination that returns", []step{steered, while(elsewhere)}, atOnce, ended},
+		{"a hostname that returns", []step{hostname, while(resolved), while(noRoute), steered, resolved}, atOnce, ended},
+		{"a new pod that was not held", []step{while(noPod), youngPod}, atOnce, ended},
+		{"an address reused while the agent was down", []step{withRules, saved, nextPod}, atOnce, ended},
+		{"the previous pod's connection", []step{while(unselected), nextPod, closed}, atOnce, silent},
+		{"that of a pod that left a moment ago", []step{while(unselected), while(noPod), nextPod, youngPod, closed}, atOnce, silent},
+		{"an unknown source", []step{steered, func(n *node) { n.conn.Source = netip.Addr{} }}, atOnce, silent},
+		{"a gap after a new address", []step{hostname, while(moved), resolved, steered}, atOnce, ended},
+		{"a new address that a CIDR had before", []step{hostname, alsoByCIDR, while(moved), resolved}, atOnce, ended},
+		{"a DNS query in a gap", []step{hostname, resolved, steered, lookup}, atOnce, ended},
+		{"a DNS query that a CIDR has too", []step{oldRoute, hostname, alsoByCIDR, resolved, lookup}, atOnce, ended},
+		{"a DNS query of a route for DNS", []step{oldRoute, hostname, forDNS, steered, resolved, lookup}, atOnce, ended},
+		{"a local port that leads to the partner", []step{steered, published}, atOnce, ended},
 
-		{"a first installation", nil, false, open},
-		{"an upgrade", []step{oldRoute, youngPod, withRules, saved}, false, open},
-		{"an upgrade without a saved view", []step{oldRoute, youngPod, withRules}, false, open},
-		{"the first selection", []step{oldRoute, youngPod, while(unselected)}, false, open},
-		{"a late route", []step{while(noRoute)}, false, open},
-		{"a new destination", []step{youngPod, while(elsewhere)}, false, open},
-		{"a running container's first manifest", []step{oldRoute, while(noPod)}, false, open},
-		{"failClosed false", []step{strict, oldRoute, func(n *node) { n.route.FailOpen = true }}, false, open},
-		{"refused rules", []step{oldRoute, func(n *node) { n.unapplied = true }}, false, "cannot apply"},
-		{"IPVS", []step{steered, byService, func(n *node) { n.local = service.Addr() }}, false, "IPVS"},
-		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, false, "endpoints"},
-		{"a host inside a block", []step{strict, inABlock, steered}, false, "inside a block"},
+		{"a hostname's first address", []step{hostname, steered, resolved}, afterGrace, ended},
+		{"a partner without SNAT after a restart", []step{everything, withRules, saved, withoutSNAT}, afterGrace, ended},
+		{"a private partner after a restart", []step{everything, withRules, saved, toAPod}, afterGrace, ended},
+		{"a first installation", nil, afterGrace, ended},
+		{"an upgrade", []step{oldRoute, youngPod, withRules, saved}, afterGrace, ended},
+		{"an upgrade without a saved view", []step{oldRoute, youngPod, withRules}, afterGrace, ended},
+		{"the first selection", []step{oldRoute, youngPod, while(unselected)}, afterGrace, ended},
+		{"a late route", []step{while(noRoute)}, afterGrace, ended},
+		{"a new destination", []step{youngPod, while(elsewhere)}, afterGrace, ended},
+		{"a running container's first manifest", []step{oldRoute, while(noPod)}, afterGrace, ended},
+		{"a late name under a wildcard", []step{wildcard, connected, later, resolved}, afterGrace, ended},
+		{"a wildcard that an edit adds", []step{elsewhere, connected, wildcard, connected, later, resolved}, afterGrace, ended},
+		{"failClosed false", []step{oldRoute, func(n *node) { n.route.FailOpen = true }}, never, open},
+		{"refused rules", []step{oldRoute, func(n *node) { n.unapplied = true }}, never, "cannot apply"},
+		{"IPVS", []step{steered, byService, func(n *node) { n.local = service.Addr() }}, never, "IPVS"},
+		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, never, "endpoints"},
+		{"a host inside a block", []step{inABlock, steered}, never, "inside a block"},
 
-		{"another site at a new address", []step{strict, hostname, while(moved), resolved}, false, silent},
-		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, false, silent},
-		{"another site at a late first address", []step{strict, hostname, steered, later, resolved}, false, silent},
-		{"another site after a restart", []step{strict, hostname, withRules, saved, resolved}, false, silent},
-		{"a deleted node's pod after a restart", []step{strict, everything, withRules, saved, toAPod, withoutSNAT}, false, silent},
-		{"the lookup of the DNS server's name, strict", []step{strict, hostname, steered, resolved, lookup}, false, silent},
-		{"that lookup on a new node", []step{oldRoute, hostname, steered, resolved, lookup}, false, silent},
-		{"a published port", []step{onABridge, steered, published}, false, silent},
-		{"an unused address of a block", []step{inABlock, func(n *node) { n.conn.Answered = false }}, false, silent},
-		{"an internal host inside a block", []step{everything, inABlock, func(n *node) { n.others.Internal = []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")} }}, false, silent},
-		{"a broadcast", []step{everything, steered, func(n *node) { n.conn.To = netip.MustParseAddrPort("255.255.255.255:9") }}, false, silent},
-		{"closed before the first selection", []step{while(unselected), closed}, false, silent},
-		{"an unselected pod", []step{steered, unselected}, false, silent},
-		{"a Service in a wide CIDR", []step{byService, func(n *node) { n.route.Destinations = to("10.0.0.0/8") }}, false, silent},
-		{"a local address", []step{steered, func(n *node) { n.local = partner.Addr() }}, false, silent},
+		{"another site at a new address", []step{hostname, while(moved), resolved}, never, silent},
+		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, never, silent},
+		{"another site at a late first address", []step{hostname, steered, later, resolved}, never, silent},
+		{"another site since the wildcard", []step{wildcard, steered, connected, later, resolved}, never, silent},
+		{"another site of a new pod", []step{wildcard, while(noPod), youngPod, connected, later, resolved}, never, silent},
+		{"another site of the previous agent", []step{wildcard, withRules, saved, connected, later, resolved}, never, silent},
+		{"another site after a restart", []step{hostname, withRules, saved, resolved}, never, silent},
+		{"a deleted node's pod after a restart", []step{everything, withRules, saved, toAPod, withoutSNAT}, never, silent},
+		{"the lookup of the DNS server's name", []step{hostname, steered, resolved, lookup}, never, silent},
+		{"that lookup on a new node", []step{oldRoute, hostname, steered, resolved, lookup}, never, silent},
+		{"a published port", []step{onABridge, steered, published}, never, silent},
+		{"an unused address of a block", []step{inABlock, func(n *node) { n.conn.Answered = false }}, never, silent},
+		{"an internal host inside a block", []step{everything, inABlock, func(n *node) { n.others.Internal = []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")} }}, never, silent},
+		{"a broadcast", []step{everything, steered, func(n *node) { n.conn.To = netip.MustParseAddrPort("255.255.255.255:9") }}, never, silent},
+		{"closed before the first selection", []step{while(unselected), closed}, afterGrace, silent},
+		{"an unselected pod", []step{steered, unselected}, never, silent},
+		{"a Service in a wide CIDR", []step{byService, func(n *node) { n.route.Destinations = to("10.0.0.0/8") }}, never, silent},
+		{"a local address", []step{steered, func(n *node) { n.local = partner.Addr() }}, never, silent},
 		{"an exception", []step{oldRoute, func(n *node) {
 			n.route.Destinations[0].Except = []netip.Prefix{netip.MustParsePrefix("203.0.113.4/30")}
-		}}, false, silent},
+		}}, never, silent},
 		{"another port", []step{oldRoute, func(n *node) {
 			n.route.Destinations[0].Ports = []cluster.Port{{Protocol: cluster.TCP, First: 80, Last: 80}}
-		}}, false, silent},
-		{"a deleted node", []step{while(func(n *node) { n.others.Nodes = []cluster.Node{{Name: "n2", Addrs: []netip.Addr{partner.Addr()}}} })}, false, silent},
+		}}, never, silent},
+		{"a deleted node", []step{while(func(n *node) { n.others.Nodes = []cluster.Node{{Name: "n2", Addrs: []netip.Addr{partner.Addr()}}} })}, never, silent},
 	} {
 		n := newNode()
 		for _, step := range c.past {
 			step(n)
 		}
-		ends := n.search(n.conn)
-		if !ends {
-			ends = n.search(n.conn)
+		ends := never
+		if n.search(n.conn) {
+			ends = atOnce
+		} else if n.search(n.conn) {
+			ends = afterGrace
 		}
 		if ends != c.ends {
-			t.Errorf("%s: the connection is ended: %t", c.name, ends)
+			t.Errorf("%s: search %d ends the connection, want %d", c.name, ends, c.ends)
 		}
 		reports, total := n.Reports()
 		if (len(reports) == 0) != (c.says == silent) || int(total) != len(reports) || (len(reports) > 0 && !strings.Contains(reports[0].Message, c.says)) {
@@ -229,8 +242,21 @@ func TestARouteThatGoesDuringASearchCausesNoAlarm(t *testing.T) {
 	}
 }
 
+func TestASearchIsDueWhenAGraceEnds(t *testing.T) {
+	n := newNode()
+	n.search(n.conn)
+	if n.Due(n.now.Add(Grace-time.Second)) || !n.Due(n.now.Add(Grace)) {
+		t.Error("no search is due at the end of the grace, or one is due before it")
+	}
+	n.search(n.conn)
+	if n.Due(n.now.Add(time.Hour)) {
+		t.Error("a search is due after the connection has been ended")
+	}
+}
+
 func TestHowLongAReportLasts(t *testing.T) {
 	n := newNode()
+	n.route.FailOpen = true
 	expect := func(when string, reports, news int) {
 		t.Helper()
 		all, _ := n.Reports()
@@ -244,6 +270,7 @@ func TestHowLongAReportLasts(t *testing.T) {
 	expect("it stays open", 1, 1)
 	n.search()
 	expect("it has closed", 0, 0)
+	n.route.FailOpen = false
 	for i := range 10 {
 		n.conn.ID++
 		n.search(n.conn)

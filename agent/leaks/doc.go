@@ -3,13 +3,13 @@
 //
 // A connection began in a gap if a route should have steered it then. The kernel does not record when a connection
 // began. So the first search after a pod gains a destination takes its connections there as older than the route, and
-// any that a later search adds began in a gap.
+// any that a later search adds began in a gap. A connection of a gap ends at once, and an older one after a Grace.
 //
 // The detector thus needs no list of the causes of gaps. It reads conntrack because a rule cannot report that it is
 // missing, and because conntrack also has the connections from before the agent started.
 //
 // A pod learns a hostname's new address only after that address is steered. An earlier connection to the address
-// therefore went to another site, and is no leak.
+// therefore went to another site, and is no leak, unless it is also older than the pod's route for that hostname.
 //
 // The agent ends a leaked TCP connection by a ct mark that makes the node reset it. Deleting the conntrack entry would
 // leave the reset to the partner, whose firewall may send none.

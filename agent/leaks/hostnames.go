@@ -38,6 +38,18 @@ func inheritedHostnames(routes []cluster.Route) hostnames {
 	return h
 }
 
+// inheritedHosts returns the hosts of the previous agent, until the first plan.
+func (h hostnames) inheritedHosts() map[string]bool {
+	if h.plans > 0 {
+		return nil
+	}
+	hosts := map[string]bool{}
+	for key := range h.resolvedBy {
+		hosts[key.host] = true
+	}
+	return hosts
+}
+
 // follow returns the state after the next plan.
 func (h hostnames) follow(plan cluster.Plan, now time.Time) hostnames {
 	next := hostnames{resolvedBy: map[routeHost]time.Time{}, learned: make(map[hostAddr]int, len(h.learned)), plans: h.plans + 1}

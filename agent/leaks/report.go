@@ -37,11 +37,11 @@ func (r Report) Problem() cluster.Problem {
 	return cluster.Problem{Object: cluster.KindPod.Named(r.Namespace + "/" + r.Name), Reason: cluster.WrongSource, Effect: cluster.Bypass, Message: r.Message}
 }
 
-func (d *Detector) report(pod podID, route string, c Connection, v verdict, ends bool) {
+func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, v verdict, ends bool) {
 	if !v.counted {
 		d.total++
 	}
-	advice := adviceFor(v.cause, ends)
+	advice := adviceFor(v.cause, ends, route.FailOpen)
 	r := d.reports[pod]
 	if r == nil && len(d.reports) >= mostReports {
 		return
@@ -50,8 +50,8 @@ func (d *Detector) report(pod podID, route string, c Connection, v verdict, ends
 	// longer occurs gives way.
 	if r == nil || (r.connection == c.ID && r.advice != advice) || v.last.Sub(r.seen) > verdictLasts {
 		r = &Report{
-			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route, Destination: c.To, Source: c.Source, connection: c.ID, advice: advice,
-			Message: fmt.Sprintf("a connection to %s %s had the source %s instead of a VIP of EgressRoute %s: %s", c.To, c.Protocol, c.Source, route, advice),
+			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name, Destination: c.To, Source: c.Source, connection: c.ID, advice: advice,
+			Message: fmt.Sprintf("a connection to %s %s had the source %s instead of a VIP of EgressRoute %s: %s", c.To, c.Protocol, c.Source, route.Name, advice),
 		}
 		d.reports[pod] = r
 	}
@@ -67,11 +67,11 @@ func (d *Detector) report(pod podID, route string, c Connection, v verdict, ends
 	}
 }
 
-func adviceFor(c cause, ends bool) string {
+func adviceFor(c cause, ends, failOpen bool) string {
 	switch {
 	case ends:
 		return "it began while the pod was not steered, and the agent has ended it; check whether the partner rejected requests"
-	case c == gap:
+	case c == gap || (c == older && !failOpen):
 		return "the agent cannot apply its rules: see the node's other problems"
 	case c == ipvs:
 		return "connections through an IPVS Service are not steered: connect to the partner's own address"

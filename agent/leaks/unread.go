@@ -45,7 +45,7 @@ func withNewClaims(before, now cluster.Plan) (addrs []netip.Addr) {
 	unchanged := map[int]int{} // each route's index in before
 	for i := range now.Routes {
 		r := &now.Routes[i]
-		if was, had := earlier[r.Name]; had && r.Pods > 0 && slices.EqualFunc(r.Destinations, before.Routes[was].Destinations, sameDestination) {
+		if was, had := earlier[r.Name]; had && r.Pods > 0 && sameClaims(r, &before.Routes[was]) {
 			unchanged[i] = was
 		}
 	}
@@ -59,6 +59,10 @@ func withNewClaims(before, now cluster.Plan) (addrs []netip.Addr) {
 		}
 	}
 	return addrs
+}
+
+func sameClaims(a, b *cluster.PlannedRoute) bool {
+	return slices.Equal(a.Hosts, b.Hosts) && slices.EqualFunc(a.Destinations, b.Destinations, sameDestination)
 }
 
 func sameDestination(a, b cluster.Destination) bool {

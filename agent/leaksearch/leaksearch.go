@@ -31,6 +31,8 @@ const (
 	// abandonedAfter is how long a TCP connection may be idle and still count as open. Conntrack keeps the entry of a
 	// connection whose ends have vanished for five days.
 	abandonedAfter = time.Hour
+	// unansweredFor is how long another flow than TCP counts as open after its last packet, until conntrack assures it.
+	unansweredFor = 5 * time.Second
 	// unacknowledgedTimeout is the default timeout of an established entry while data is in flight.
 	unacknowledgedTimeout = 5 * time.Minute
 )
@@ -132,7 +134,11 @@ func (l *Searcher) bypassing(search *leaks.Search) ([]catch.Bypassing, error) {
 	if l.catch == nil || search.Idle() {
 		return nil, nil
 	}
-	return l.catch.Bypassing(func(b catch.Bypassing) bool { return search.Suspects(connectionPastNetfilter(b)) })
+	return l.catch.Bypassing(func(b catch.Bypassing) bool {
+		c := connectionPastNetfilter(b)
+		search.Read(c)
+		return search.Suspects(c)
+	})
 }
 
 // connectionPastNetfilter takes the time as the ID. Five seconds after the boot, it is above all IDs of conntrack.
@@ -163,7 +169,7 @@ func connectionsOf(entries []conntrack.Entry) (all []leaks.Connection) {
 		if e.Original.Protocol == unix.IPPROTO_TCP {
 			c.Open = e.TCPState == conntrack.TCPEstablished && (idle < abandonedAfter || e.Timeout <= unacknowledgedTimeout)
 		} else {
-			c.Open = e.Status&conntrack.Assured != 0 || idle < leaks.FinishWithin
+			c.Open = e.Status&conntrack.Assured != 0 || idle < unansweredFor
 		}
 		all = append(all, c)
 	}
@@ -196,7 +202,7 @@ func (l *Searcher) ProblemsOf(pods []cluster.Pod) (problems []cluster.Problem) {
 func (l *Searcher) Run(ctx context.Context, changed func()) {
 	ticks := 0
 	reconcile.Every(ctx, drainEvery, func(context.Context) {
-		if ticks++; ticks%int(searchEvery/drainEvery) != 0 {
+		if ticks++; ticks%int(searchEvery/drainEvery) != 0 && !l.Due(time.Now()) {
 			l.drain()
 			return
 		}

@@ -117,6 +117,9 @@ func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone [
 			}
 			s.observe(e)
 			take(e)
+			if s.markOf(e) == 0 && !e.Over() {
+				search.Read(connectionOf(e))
+			}
 			return also.Stale != nil && also.Stale(e)
 		}); err != nil {
 			return nil, nil, err

@@ -53,7 +53,7 @@ type editedRoute struct {
 	doubled          bool   // it exists under both names, each in one of its two files
 	file             int    // 0 or 1
 	barred           bool   // its namespaceSelector matches nothing
-	team             string // in its podSelector; "": it has none
+	team             string // that its podSelector also matches, if any
 	vips             []netip.Addr
 	destinations     []destination
 }
@@ -65,7 +65,7 @@ type destination struct {
 
 type editedPod struct {
 	team   string
-	routes [editedRoutes]bool // in its annotation, with both names of each
+	routes [editedRoutes]bool // that select it whatever its team
 }
 
 func routeName(i int, renamed bool) string {
@@ -286,18 +286,20 @@ func (r editedRoute) manifest(i int, site Site) spec {
 	if r.barred {
 		s["namespaceSelector"] = spec{"matchLabels": spec{"has": "nobody"}}
 	}
-	if r.team != "" {
-		s["podSelector"] = spec{"matchLabels": spec{"team": r.team}}
-	}
+	s["podSelector"] = spec{"matchExpressions": []spec{{"key": routeName(i, false), "operator": "In", "values": []string{anyTeam, cmp.Or(r.team, "none")}}}}
 	return spec{"apiVersion": "sallyport.dev/v1alpha1", "kind": "EgressRoute", "metadata": spec{"name": routeName(i, r.renamed)}, "spec": s}
 }
 
-func (p editedPod) annotation() string {
-	var names []string
+const anyTeam = "any-team"
+
+// labels has a label for each route. An annotation would block the pod whenever one of its routes has another name.
+func (p editedPod) labels() map[string]string {
+	labels := map[string]string{}
 	for i, has := range p.routes {
+		labels[routeName(i, false)] = p.team
 		if has {
-			names = append(names, routeName(i, false), routeName(i, true))
+			labels[routeName(i, false)] = anyTeam
 		}
 	}
-	return strings.Join(names, ",")
+	return labels
 }

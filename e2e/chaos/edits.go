@@ -187,8 +187,7 @@ func (r *editsRun) write(s Setup) error {
 			return err
 		}
 		manifest := pod.Manifest()
-		manifest.Labels = map[string]string{"team": edited.team}
-		manifest.Annotations = map[string]string{lab.RoutesAnnotation: edited.annotation()}
+		manifest.Labels = edited.labels()
 		errs = append(errs, m.WritePod(manifest))
 	}
 	return errors.Join(errs...)

@@ -19,16 +19,16 @@ func writeGappedRoute(l *lab.Lab) error {
 	return writeRoute(l, gapped, spec{"vip": siteVIPs[0], "namespaceSelector": spec{}, "destinations": []spec{{"cidr": netip.PrefixFrom(lab.PublicAddr, 32)}}})
 }
 
-// gap deletes a route, begins a flow, and creates the route again. The flow must move to the VIP. A strict agent must
-// let nothing out meanwhile, and any other must report the leak.
+// gap deletes a route, begins a flow, and creates the route again. The flow must move to the VIP, and the agent
+// must let nothing out meanwhile.
 func (r *lastingRun) gap(ctx context.Context) error {
 	w := r.world
 	if err := w.Manifests.Remove("EgressRoute", "", gapped); err != nil {
 		return err
 	}
 	if err := w.await(ctx, backWithin, w.workerReports(ctx, cluster.UnknownRoute), func() error {
-		if as, err := w.SeenAs(gapped, lab.PublicAddr, probeTimeout); as == siteVIPs[0] || (err != nil) != r.site.Strict {
-			return fmt.Errorf("without its route, the pod is seen as %s (%v)", as, err)
+		if as, err := w.SeenAs(gapped, lab.PublicAddr, probeTimeout); err == nil {
+			return fmt.Errorf("without its route, the pod is seen as %s", as)
 		}
 		return nil
 	}); err != nil {
@@ -47,18 +47,11 @@ func (r *lastingRun) gap(ctx context.Context) error {
 			return nil
 		}
 	}
-	leaks := hasHad(lab.OutsideAddr(workerNode))
-	if !r.site.Strict {
-		err = w.await(ctx, backWithin, leaks)
-	}
-	if err := errors.Join(err, writeGappedRoute(w.Lab), w.await(ctx, backWithin, hasHad(siteVIPs[0]))); err != nil {
+	if err := errors.Join(writeGappedRoute(w.Lab), w.await(ctx, backWithin, hasHad(siteVIPs[0]))); err != nil {
 		return err
 	}
-	if !r.site.Strict { // the restart clears the report
-		return errors.Join(w.await(ctx, backWithin, w.workerReports(ctx, cluster.WrongSource)), w.end(lab.Agent, workerNode), w.starter(lab.Agent, workerNode)())
-	}
-	if leaks() == nil {
-		return violated("a strict agent has let a pod out without its route")
+	if hasHad(lab.OutsideAddr(workerNode))() == nil {
+		return violated("the agent has let a pod out without its route")
 	}
 	return nil
 }
@@ -79,7 +72,7 @@ func (w *world) falseAlarm(ctx context.Context) error {
 	problems, _ := w.problems(ctx) // content reports a program that does not answer
 	for _, p := range problems {
 		if strings.Contains(p, string(cluster.WrongSource)) {
-			return violated("a leak is reported outside a gap: %s", p)
+			return violated("a leak is reported: %s", p)
 		}
 	}
 	return nil

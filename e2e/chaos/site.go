@@ -28,8 +28,8 @@ var networks = []Network{ARP, TwoNetworks, Routed, RoutedCloud, NATCloud}
 
 // Site is the configuration of a run with lasting faults, or of a healthy run. It has three gateways, a worker and three VIPs in each family.
 type Site struct {
-	Network                                           Network
-	DualStack, FQDNs, Callbacks, Voter, Zones, Strict bool
+	Network                                   Network
+	DualStack, FQDNs, Callbacks, Voter, Zones bool
 	// Retimed makes each good rollout change the timing.
 	Retimed bool
 	// Blocks gives the first VIP a block, with a static route. A cloud VIP cannot have one.
@@ -77,8 +77,10 @@ func SiteOf(seed uint64) Site {
 	oneIn := func(n int) bool { return r.IntN(n) == 0 }
 	s := Site{
 		Network:   networks[seed%uint64(len(networks))],
-		DualStack: oneIn(2), FQDNs: oneIn(2), Callbacks: oneIn(2), Voter: oneIn(4), Zones: oneIn(4), Strict: oneIn(2), Retimed: oneIn(2),
+		DualStack: oneIn(2), FQDNs: oneIn(2), Callbacks: oneIn(2), Voter: oneIn(4), Zones: oneIn(4),
 	}
+	oneIn(2) // unused: the seeds in CI keep their sites
+	s.Retimed = oneIn(2)
 	s.Blocks = !s.isCloud() && !oneIn(3)
 	s.Limits = oneIn(2)
 	return s
@@ -96,8 +98,8 @@ func (p Plan) Site() Site {
 
 func (s Site) String() string {
 	text := string(s.Network)
-	names := []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones", "strict", "changes of the timing", "blocks", "limits", "on-link", "fair shares", "groups", "preferred nodes"}
-	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones, s.Strict, s.Retimed, s.Blocks, s.Limits, s.OnLink, s.FairShares, s.Groups, s.Prefers} {
+	names := []string{"dual-stack", "FQDNs", "callbacks", "a voter", "zones", "changes of the timing", "blocks", "limits", "on-link", "fair shares", "groups", "preferred nodes"}
+	for i, has := range []bool{s.DualStack, s.FQDNs, s.Callbacks, s.Voter, s.Zones, s.Retimed, s.Blocks, s.Limits, s.OnLink, s.FairShares, s.Groups, s.Prefers} {
 		if has {
 			text += ", " + names[i]
 		}
@@ -181,9 +183,6 @@ func (s Site) labOptions(o lab.Options) lab.Options {
 	// doctor and trace run on the worker.
 	o.GatewayArgs = append(o.GatewayArgs, "--http", ":9871")
 	o.AgentArgs = append(o.AgentArgs, "--http", ":9872")
-	if s.Strict {
-		o.AgentArgs = append(o.AgentArgs, "--strict")
-	}
 	if s.Voter {
 		o.GatewayArgs = append(o.GatewayArgs, "--vote-only", lab.NodeName(voterNode))
 	}

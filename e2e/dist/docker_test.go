@@ -43,7 +43,7 @@ func lifeOfDockerHosts(t *testing.T, e engine) {
 	n1.awaitDrops("held_unknown")
 	n1.run("docker run --rm --network app_default sallyport-local /sallyport probe 203.0.113.9:8443 --expect 192.0.2.1")
 
-	t.Log("strict mode with the tutorial's pod CIDRs")
+	t.Log("a typo in the annotation, with the tutorial's pod CIDRs")
 	n1.run("docker network disconnect app_default once; sed -i 's/routes: payments/routes: typo/' /etc/sallyport/cluster/hosts.yaml")
 	n1.awaitDrops("held_no_route")
 	n1.run("sed -i 's/routes: typo/routes: payments/' /etc/sallyport/cluster/hosts.yaml")

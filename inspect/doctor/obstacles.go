@@ -42,7 +42,7 @@ func Notes(ipvs bool, paths []Path, portless []Portless) (notes []cluster.Proble
 		}
 	}
 	if ipvs {
-		note(cluster.Misconfigured, cluster.Bypass, byIPVS())
+		note(cluster.Misconfigured, cluster.NoEffect, byIPVS())
 	}
 	for _, p := range paths {
 		note(cluster.Unanswered, cluster.Drop, slices.Concat(noPing(p), unanswered(p)))

@@ -16,11 +16,11 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 	switch {
 	case old < 0:
 	case w.Agent.IPVS && w.Dialled != (cluster.Packet{}):
-		w.add(Wrong, fmt.Sprintf("the connection from port %d uses the node's IP: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[old].From.Port()),
+		w.add(Wrong, fmt.Sprintf("the connection from port %d is not steered: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[old].From.Port()),
 			vip.String(), doctor.PastIPVS)
 	default:
 		w.add(Note, fmt.Sprintf("the connection from port %d was opened before this route applied", w.Agent.Connections[old].From.Port()),
-			"new connections use "+vip.String(), "make the application reconnect: a connection keeps the path that it started on")
+			"new connections use "+vip.String(), "wait: the agent ends it after about 20 s; with failClosed: false, make the application reconnect")
 	}
 	var unanswered []netip.AddrPort // that went into the tunnel as they should
 	back := false

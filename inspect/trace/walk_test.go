@@ -205,7 +205,7 @@ var wrongs = []struct {
 	{"a Service by kube-proxy's mode ipvs", func(f *Facts) {
 		f.Dialled = cluster.Packet{Dst: netip.MustParseAddr("10.96.0.7"), Protocol: cluster.TCP, Port: 443}
 		f.Agent.IPVS, f.Agent.Connections = true, []Connection{{From: netip.AddrPortFrom(podAddr, 7), As: netip.AddrPortFrom(nodeEnd, 8)}}
-	}, "connections", "the connection from port 7 uses the node's IP"},
+	}, "connections", "the connection from port 7 is not steered"},
 	{"no connection", func(f *Facts) { f.Probe = &Probe{Error: "timeout"} }, "probe", "timeout"},
 	{"seen as the node", func(f *Facts) { f.Probe.Seen = nodeEnd }, "probe", "the server saw 192.0.2.2"},
 }
