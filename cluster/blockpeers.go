@@ -35,8 +35,8 @@ func AdvertisedBlocks(advert []byte) Blocks {
 	return blocks
 }
 
-// UsesOutside reports whether a route names an address that is in a block, but not in another. Either may be the zero Prefix.
-func (p Plan) UsesOutside(block, other netip.Prefix) bool {
+// usesOutside reports whether a route names an address that is in a block, but not in another. Either may be the zero Prefix.
+func (p Plan) usesOutside(block, other netip.Prefix) bool {
 	return block != other && slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.EgressIPs(), func(a netip.Addr) bool { return block.Contains(a) && !other.Contains(a) })
 	})
@@ -53,16 +53,16 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 	}
 	problem := Problem{Object: KindVIP.Named(vip.String()), Field: "--vip", Reason: Misconfigured}
 	effect := ""
-	fix := "give all gateways the same release and --vip"
+	fix := "give all gateways the same --vip"
 	switch {
-	case p.UsesOutside(theirs, own):
+	case p.usesOutside(theirs, own):
 		problem.Harm = Block.Of(vip)
 		effect = ", so " + self + " cannot serve some routes"
-	case p.UsesOutside(own, theirs) && other == holder:
+	case p.usesOutside(own, theirs) && other == holder:
 		problem.Effect = Drop
 		effect = ", so the holder " + other + " drops the traffic of some routes"
 		fix = "move the VIP with `sallyport handover`, and " + fix
-	case p.UsesOutside(own, theirs):
+	case p.usesOutside(own, theirs):
 		effect = ", so " + other + " cannot serve some routes"
 	}
 	problem.Message = fmt.Sprintf("gateway %s has %s and gateway %s has %s%s: %s", other, describe(theirs), self, describe(own), effect, fix)
@@ -84,6 +84,6 @@ func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
 // AgentsWithoutBlock returns the Problem of an object whose pods are on nodes whose agents do not know the VIP's block.
 func (p Plan) AgentsWithoutBlock(object Object, vip netip.Addr, nodes []string) Problem {
 	return Problem{Object: object, Reason: Outdated, Effect: Bypass, Message: fmt.Sprintf(
-		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip (releases up to 0.3.0 have no blocks)"+orFirewall,
+		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip"+orFirewall,
 		abbreviate(nodes), p.Blocks[vip])}
 }

@@ -38,8 +38,7 @@
 // # Problems
 //
 // A Problem states its Effect: traffic bypasses the VIP, traffic is dropped, or neither. The verdict of status and the
-// severity in doctor follow from the Effect, so that no reader has to interpret a message. Only older.go guesses an
-// effect, for the answers of older releases.
+// severity in doctor follow from the Effect, so that no reader has to interpret a message.
 //
 // If part of a Service is invalid, that part is ignored and the rest applies. Keeping the last valid version could
 // allow callers that have since been removed.

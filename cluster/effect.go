@@ -3,8 +3,7 @@ package cluster
 // Effect is what a Problem does to selected traffic, against the author's intention. The verdict of `status` follows
 // from it.
 //
-// The code that finds a problem sets Bypass or Drop. StateEffects fills in NoEffect before a program answers, so an
-// answer without an Effect comes from an older release: see older.go.
+// The code that finds a problem sets Bypass or Drop. StateEffects fills in NoEffect before a program answers.
 type Effect string
 
 // Effects of Problems.

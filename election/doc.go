@@ -32,8 +32,8 @@
 //
 // If the assumptions fail, two holders can meet (rival.go). The one with more replicas, or else with the newer term,
 // objects to the other's heartbeat, and announces the VIP again when the other has let go. A heartbeat alone could be a
-// replay. It deposes a holder only if it keeps coming for two leases from a member with other voters, such as an
-// earlier release that never yields.
+// replay. It deposes a holder only if it keeps coming for two leases from a member with other voters, such as one
+// that cannot hear the objection.
 //
 // # Who becomes a candidate first
 //
@@ -51,9 +51,8 @@
 // lags, a firewall rule against the only traffic, or a wrong clock beside a token's expiry. Such a mistake costs only a
 // handover, which keeps the connections.
 //
-// Released versions reject an unknown field. So faults, a holder's uptime and a digest of its VIPs travel in existing
-// fields that those versions ignore in these messages. A member of 0.3.0 or earlier counts as healthy. Key 12 of a
-// message is reserved for further facts that safety does not depend on.
+// A member rejects an unknown field. So faults, a holder's uptime and a digest of its VIPs travel in fields that have
+// another meaning in other messages. Key 12 of a message is reserved for further facts that safety does not depend on.
 //
 // # Spreading
 //

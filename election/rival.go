@@ -12,7 +12,7 @@ import (
 //   - Nobody stands for a VIP while a member with other voters holds it.
 //   - Of two holders, the one with precedence answers the other's heartbeat with an objection, and the other lets go.
 //     A heartbeat alone deposes nobody, because it may be a replay.
-//   - A holder lets go if a member with other voters goes on holding. That one runs an earlier release, or cannot hear it.
+//   - A holder lets go if a member with other voters goes on holding. That one cannot hear its objection.
 
 const reasonRival = "another gateway holds it"
 

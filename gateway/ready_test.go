@@ -22,7 +22,6 @@ func TestABadRolloutStopsAtTheFirstGateway(t *testing.T) {
 		faults        cluster.Faults // of a
 		shared        bool           // b has them too
 		together      bool           // b has started with a
-		released      bool           // b runs a release
 		unused        bool           // no route has the second VIP
 		voteOnly      bool
 		justRestarted bool
@@ -37,10 +36,8 @@ func TestABadRolloutStopsAtTheFirstGateway(t *testing.T) {
 		"a voter":                             {rollout{barred: []string{one, two}, changed: true, voteOnly: true}, "<nil>"},
 		"a typo in one VIP's interface":       {rollout{barred: []string{two}, changed: true}, "--vip " + two + " differs from that of gateway b"},
 		"a host that lacks one VIP's network": {rollout{barred: []string{two}}, "<nil>"},
-		"such a host in an upgrade":           {rollout{barred: []string{two}, released: true}, "<nil>"},
 		"a first installation":                {rollout{barred: []string{two}, changed: true, together: true}, "<nil>"},
 		"a typo in one VIP's address":         {rollout{vips: []string{one}}, "--vip lacks " + two},
-		"that typo in an upgrade":             {rollout{vips: []string{one}, released: true}, "--vip lacks " + two},
 		"a free VIP is removed":               {rollout{vips: []string{one}, unused: true}, "<nil>"},
 		"a VIP is being added":                {rollout{vips: []string{one}, together: true}, "<nil>"},
 		"new settings that impair":            {rollout{changed: true, faults: cluster.NextHop}, "is impaired"},
@@ -53,11 +50,6 @@ func TestABadRolloutStopsAtTheFirstGateway(t *testing.T) {
 		var deliver func(from string, r election.Ready)
 		deliver = func(from string, r election.Ready) {
 			for _, out := range r.Send {
-				for i, e := range out.Message.Entries {
-					if test.released && e.Kind == election.Heartbeat {
-						out.Message.Entries[i].Wait, out.Message.Entries[i].For = 0, 0
-					}
-				}
 				for _, id := range cfg.Voters {
 					if m := machines[id]; m != nil && id != from && (out.To == "" || out.To == id) {
 						deliver(id, m.Step(now, out.Message))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/flows/mirror"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect"
@@ -15,7 +16,7 @@ import (
 
 func TestAnAuditWithoutALogIsRemarkedInTheConditions(t *testing.T) {
 	vips := []netip.Addr{netip.MustParseAddr("192.0.2.10")}
-	r := &Replica{wanted: &wanted{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: vips, Audit: true}}}}
+	r := &Replica{wanted: &wanted{}, mirror: &mirror.Mirror{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: vips, Audit: true}}}}
 	r.parts = []part.Part{r.replicationPart()}
 	state := report.ReplicaState{Applied: true, Plan: r.plan, VIPs: []inspect.VIP{{Addr: vips[0], Holder: "a", Held: true}}, Problems: r.reportedProblems()}
 	changes := report.Changes(state, []report.Route{{Name: "payments", VIPs: vips}}, time.Unix(0, 0))

@@ -42,8 +42,4 @@ func TestAStandbyIsReadyOnceItFollowed(t *testing.T) {
 	if err := r.followsHolders(machine.Status(), false); err != nil {
 		t.Errorf("long after the start: %v", err)
 	}
-	r.started, r.mirror = time.Now(), nil
-	if err := r.followsHolders(machine.Status(), false); err != nil {
-		t.Errorf("where connections are not replicated: %v", err)
-	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport/sallyport/cluster/roster"
 )
 
-// The saved view has all pods, as releases up to 0.3.0 write it. Its route is in a file that has broken since.
+// The saved view has all pods, and not only the selected ones. Its route is in a file that has broken since.
 func TestANarrowViewAppliesAndSavesOnlySelectedPods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		payer := func(name string) cluster.Pod { return cluster.Pod{Name: name, Labels: map[string]string{"app": "pay"}} }

@@ -18,8 +18,7 @@ type APIError struct{ Err error }
 func (e APIError) Error() string { return e.Err.Error() }
 func (e APIError) Unwrap() error { return e.Err }
 
-// Warning is a mover's finding that does not change its answer. A newer mover must not bar gateways that a release has
-// let run.
+// Warning is a mover's finding that does not change its answer.
 type Warning struct{ error }
 
 // Warningf formats a Warning.
@@ -49,16 +48,11 @@ func CoversSourcePorts(first, last int) bool { return first <= 1024 && last >= 6
 // no partner of the VIP. Such a firewall has no state for the connections that a new holder takes over, so it drops the
 // partner's packets until the pod sends.
 func CheckSources(vip netip.Addr, firewall string, cidrs []string) error {
-	err := fmt.Errorf("%s would drop partners' packets after a failover: allow inbound TCP and UDP to ports 1024-65535 from the partners' CIDRs, "+
-		"or accept that with the mover's --skip-firewall-check", firewall)
 	for _, cidr := range cidrs {
-		switch p, bad := netip.ParsePrefix(cidr); {
-		case bad != nil || p.Addr().Is4() != vip.Is4():
-		case IsPublic(p.Addr()):
+		if p, err := netip.ParsePrefix(cidr); err == nil && p.Addr().Is4() == vip.Is4() && IsPublic(p.Addr()) {
 			return nil
-		case !p.Addr().IsPrivate(): // 0.3.0 accepts shared and link-local address space
-			err = Warning{err}
 		}
 	}
-	return err
+	return fmt.Errorf("%s would drop partners' packets after a failover: allow inbound TCP and UDP to ports 1024-65535 from the partners' CIDRs, "+
+		"or accept that with the mover's --skip-firewall-check", firewall)
 }

@@ -33,7 +33,7 @@ func (p *Prompter) markAlive() {
 }
 
 // missedNotices returns the sources of the notices that may have come while no agent ran. The zero address stands for
-// all VIPs. Earlier releases leave no file, and an upgrade counts as a short gap.
+// all VIPs. A missing file counts as a short gap.
 func (p *Prompter) missedNotices() ([]netip.Addr, error) {
 	timeouts, err := conntrack.ReadTimeouts()
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestStatusHasTheFaultsOfTheHostsAgent(t *testing.T) {
-	problems := []cluster.Problem{{Object: cluster.KindNode.Named("n1"), Reason: cluster.Misconfigured, Message: "leaks"}}
+	problems := []cluster.Problem{{Object: cluster.KindNode.Named("n1"), Reason: cluster.Misconfigured, Effect: cluster.Bypass, Message: "leaks"}}
 	for name, c := range map[string]struct {
 		spoil func(gateway, agent *host.Status)
 		want  string

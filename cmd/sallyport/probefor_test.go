@@ -77,7 +77,7 @@ func TestProbeForSaysWhatItCouldNotCheck(t *testing.T) {
 	for _, c := range []struct{ greeting, flags, want string }{
 		{"SSH-2.0-partner\r\n", "", "PASS: did not check the source address, and whether established connections survive"},
 		{"SSH-2.0-partner\r\n", "--expect=127.0.0.1", "did not say which address it saw"},
-		{"127.0.0.1:1\n", "--expect=127.0.0.1", "PASS: did not check whether established connections survive"}, // as release 0.6.0
+		{"127.0.0.1:1\n", "--expect=127.0.0.1", "PASS: did not check whether established connections survive"}, // a server that closes at once
 	} {
 		server, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

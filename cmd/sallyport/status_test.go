@@ -79,7 +79,7 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 			s.VIPs[0].Held, s.VIPs[0].Holder, s.VIPs[0].Replicas, s.VIPs[0].Replication = false, "gw-1", 3, nil
 		}, "VIP 192.0.2.10: 2 of 3 gateways are reachable"},
 		{"a partner that does not answer", func(s *host.Status) {
-			s.Notes = []cluster.Problem{{Reason: cluster.OneFamily}, {Object: cluster.KindRoute.Named("payments"), Reason: cluster.Unanswered, Message: "nothing comes back"}}
+			s.Notes = []cluster.Problem{{Reason: cluster.OneFamily}, {Object: cluster.KindRoute.Named("payments"), Reason: cluster.Unanswered, Effect: cluster.Drop, Message: "nothing comes back"}}
 		}, "No problems here, but some traffic gets no reply:\nnote: [Unanswered] EgressRoute payments: nothing comes back"},
 		{"kube-proxy in its mode ipvs", func(s *host.Status) { s.Notes = doctor.Notes(true, nil, nil) }, "some pods may use the node's IP:\nnote: [Misconfigured] interface kube-ipvs0"},
 		{"no standby", func(s *host.Status) { s.VIPs[0].Replication.Standbys = nil }, "VIP 192.0.2.10: no standby has its connections"},

@@ -34,7 +34,7 @@ There, a container's address can take the place of the pod's name.
 With --kubeconfig, --context or --namespace, and as kubectl sallyport trace, it queries a
 cluster through the API server. That needs RBAC permissions to get the pod, to list Sallyport's
 pods and to get and create pods/portforward. Name the pod as NAMESPACE/POD, POD.NAMESPACE or
--n NAMESPACE POD. POD alone is looked up in the namespace default, and then in the context's.
+-n NAMESPACE POD. POD alone is looked up in the context's namespace.
 
 Without a destination, it shows which routes of a cluster select the pod, and why the others
 do not. That needs only permissions to get the pod and its namespace, and to list egressroutes.

@@ -45,12 +45,15 @@ func Decode(data []byte) (election.Message, error) {
 	if len(data) > MaxSize {
 		return election.Message{}, fmt.Errorf("decode election message: %d bytes are more than %d", len(data), MaxSize)
 	}
-	var read received
+	var read struct {
+		election.Message
+		// Hints is reserved for facts that safety does not depend on, and is ignored.
+		Hints cbor.RawMessage `cbor:"12,keyasint"`
+	}
 	if err := decoding.Unmarshal(data, &read); err != nil {
 		return election.Message{}, fmt.Errorf("decode election message: %w", err)
 	}
 	msg := read.Message
-	msg.Entries, msg.VIPs = read.Entries, read.VIPs
 	if err := check(msg); err != nil {
 		return election.Message{}, fmt.Errorf("decode election message of %q: %w", msg.From, err)
 	}

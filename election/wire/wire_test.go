@@ -135,27 +135,6 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-func decodesAsTheLibrary(t *testing.T, data []byte) {
-	var want struct {
-		election.Message
-		Hints cbor.RawMessage `cbor:"12,keyasint"`
-	}
-	valid := len(data) <= MaxSize && decoding.Unmarshal(data, &want) == nil && check(want.Message) == nil
-	if got, err := Decode(data); valid != (err == nil) || (valid && !reflect.DeepEqual(got, want.Message)) {
-		t.Fatalf("%x became %+v, %v; the library says %+v, valid %t", data, got, err, want, valid)
-	}
-}
-
-func TestAnyChangedByteDecodesAsWithTheLibrary(t *testing.T) {
-	data := must(Encode(message()))
-	for i := range data {
-		for range 256 {
-			data[i]++
-			decodesAsTheLibrary(t, data)
-		}
-	}
-}
-
 // FuzzDecode: what is accepted can be said again, and means the same.
 func FuzzDecode(f *testing.F) {
 	data, err := Encode(message())
@@ -165,7 +144,6 @@ func FuzzDecode(f *testing.F) {
 	f.Add(data)
 	f.Add([]byte{0xa0})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		decodesAsTheLibrary(t, data)
 		msg, err := Decode(data)
 		if err != nil {
 			return

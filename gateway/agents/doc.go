@@ -8,9 +8,9 @@
 // VIPs, so that an agent greets each gateway only once. The answer also sets the interval, from 5 s to a minute, which
 // keeps a holder at about 100 hellos a second.
 //
-// Agents up to 0.4.0 send no hello, so the holder pings a node that has sent none, and waits one interval before it
-// reports silence. An agent's rules answer a tunnelled ping whose sequence number is the hash of a block that the agent
-// knows.
+// A node without an agent sends no hello, nor does one whose firewall closes the port. So the holder pings a node that
+// has sent none, and waits one interval before it reports silence. An agent's rules answer a tunnelled ping whose
+// sequence number is the hash of a block that the agent knows.
 //
 // # Lost connections
 //

@@ -13,11 +13,16 @@ import (
 	"github.com/sallyport/sallyport/vip"
 )
 
+// inSync is a Mirror whose standbys have all connections.
+type inSync struct{ Mirror }
+
+func (inSync) WhyNotReady(netip.Addr, string) string { return "" }
+
 func TestAHolderRetreatsOnlyFromAFaultThatItFindsAgain(t *testing.T) {
 	names, _, elected := group(t, election.Profiles[election.ForTests])
 	log := slog.New(slog.DiscardHandler)
 	fault := map[netip.Addr]cluster.Faults{one.Addr: cluster.Forwarding}
-	o := &Owner{watch: &watch{configured: []vip.VIP{one}, log: log}, retreats: reconcile.New("retreat", log, nil)}
+	o := &Owner{cfg: Config{Mirror: inSync{}}, watch: &watch{configured: []vip.VIP{one}, log: log}, retreats: reconcile.New("retreat", log, nil)}
 	// lookAsHolder is one run of the loop that retreats. A stall may have changed the holder since the last one.
 	lookAsHolder := func() map[string][]string {
 		holder := elected[names[0]].State(one.Addr).Holder

@@ -70,9 +70,9 @@ func Doubt(notes []cluster.Problem) string {
 	switch worst := slices.MinFunc(notes, compareNotes); {
 	case worst.Reason == cluster.ImpairedHolder:
 		return "Another gateway has a problem that harms traffic:"
-	case cluster.EffectOfNote(worst) == cluster.Drop:
+	case worst.Effect == cluster.Drop:
 		return "No problems here, but some traffic gets no reply:"
-	case cluster.EffectOfNote(worst) == cluster.Bypass:
+	case worst.Effect == cluster.Bypass:
 		return "No problems here, but some pods may use the node's IP:"
 	}
 	return ""
@@ -89,7 +89,7 @@ func compareNotes(a, b cluster.Problem) int {
 		if n.Reason == cluster.ImpairedHolder {
 			return cluster.Drop.Weight() + 1
 		}
-		return cluster.EffectOfNote(n).Weight()
+		return n.Effect.Weight()
 	}
 	return weight(b) - weight(a)
 }

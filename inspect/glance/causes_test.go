@@ -29,7 +29,6 @@ func TestTheVerdictFollowsTheEffect(t *testing.T) {
 		"an unknown zone":        {stated(cluster.UnknownZones(zone)), ""},
 		"a route of one family":  {stated(cluster.Notes(oneFamily)), "may use the node's IP"},
 		"a drop beside a bypass": {[]cluster.Problem{{Effect: cluster.Bypass}, {Effect: cluster.Drop}}, "gets no reply"},
-		"an older release":       {[]cluster.Problem{{Reason: cluster.Misconfigured}}, "may use the node's IP"},
 		"a later release":        {[]cluster.Problem{{Reason: cluster.Misconfigured, Effect: "delay"}}, ""},
 	} {
 		if got := Doubt(c.notes); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {

@@ -8,7 +8,7 @@ import (
 )
 
 // Keep asks the server to keep a TCP connection open. The server sends it back, and the client may then repeat it.
-// A client sends the first one as soon as it has connected. Release 0.6.0 and earlier close the connection instead.
+// A client sends the first one as soon as it has connected.
 const Keep = "keep\n"
 
 const (

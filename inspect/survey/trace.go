@@ -33,13 +33,7 @@ func (c *Config) Locate(ctx context.Context, cluster Workloads, name, current st
 	name = strings.TrimPrefix(name, "pod/") // as kubectl get -o name prints it
 	given := c.Namespace
 	if given == "" {
-		q, err := trace.PodName(name, current)
-		if q.Pod == name && q.Namespace == current {
-			if pod, _ := cluster.Pod(ctx, corev1.NamespaceDefault, name); pod != nil { // scripts for 0.4.0 mean this pod
-				q.Namespace = corev1.NamespaceDefault
-			}
-		}
-		return q, err
+		return trace.PodName(name, current)
 	}
 	if pod, _ := cluster.Pod(ctx, given, name); pod != nil { // the trace meets an error again
 		c.Namespace = ""

@@ -35,7 +35,7 @@ func TestTheNamespaceIsThePodsOrTheReleases(t *testing.T) {
 		{"", "pod/web", "current/web", ""},
 		{"", "web.v1.shop", "shop/web.v1", ""},
 		{"", "shop/web.v1", "shop/web.v1", ""},
-		{"", "old", "default/old", ""},
+		{"", "old", "current/old", ""},
 	} {
 		config := Config{Namespace: c.flag}
 		q, err := config.Locate(t.Context(), cluster, c.name, "current")

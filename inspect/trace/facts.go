@@ -68,7 +68,7 @@ type Common struct {
 	// Connections is a sample of the pod's connections to the destination in this host's conntrack table.
 	Connections []Connection `json:"connections,omitempty"`
 	// Contacted lists the addresses to which the pod has connections on the packet's port, first those that have answered
-	// none. Releases up to 0.6.0 do not send it.
+	// none.
 	Contacted []netip.Addr `json:"contacted,omitempty"`
 }
 
@@ -114,7 +114,7 @@ type Gateway struct {
 	Common
 	Name  string `json:"name"`
 	Known bool   `json:"known"` // it is configured to hold the VIP
-	// VIPs are all that it is configured to hold. Releases up to 0.3.0 do not send them.
+	// VIPs are all that it is configured to hold.
 	VIPs   []netip.Addr   `json:"vips,omitempty"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"`
 	// Call is what should happen to a call from outside according to the gateway's view; nil: the question was not
@@ -138,7 +138,7 @@ type Gateway struct {
 	NoOutward string        `json:"noOutward,omitempty"`
 	Conflict  string        `json:"conflict,omitempty"` // another host that claims the VIP
 	Back      netip.Addr    `json:"back,omitzero"`      // the tunnel end that replies to the pod should go to
-	// Impairments are the gateway's problems that harm the VIP's traffic. Releases up to 0.3.0 do not send them.
+	// Impairments are the gateway's problems that harm the VIP's traffic.
 	Impairments []string `json:"impairments,omitempty"`
 	// Rejections say why the gateway rejects such a new connection of the pod. Limits are those of its route.
 	Rejections []string       `json:"rejections,omitempty"`
@@ -150,7 +150,7 @@ type Probe struct {
 	Connected bool       `json:"connected"`
 	Seen      netip.Addr `json:"seen,omitzero"` // the source address that the outside saw
 	Error     string     `json:"error,omitempty"`
-	// Address is where a hostname or a URL led. Releases up to 0.6.0 do not report it.
+	// Address is where a hostname or a URL led.
 	Address netip.AddrPort `json:"address,omitzero"`
 }
 

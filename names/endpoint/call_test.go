@@ -88,9 +88,6 @@ func TestOnlyTheNodeItselfMayListAndDeleteConnections(t *testing.T) {
 			t.Errorf("a forwarded request gives %v", err)
 		}
 	}
-	if nodes.ticket.Load() != nil {
-		t.Error("a client that knows no tickets is sent one")
-	}
 }
 
 func TestANodeBehindARouterNeedsItsOwnTicket(t *testing.T) {

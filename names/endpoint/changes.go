@@ -12,7 +12,6 @@ import (
 )
 
 // changesHeader says that the client still has the book of its If-None-Match, and accepts the changes since then.
-// Releases up to 0.3.0 neither send nor read it.
 const changesHeader = "Sallyport-Changes"
 
 // editions encodes each name once for each of its changes, however many nodes follow the book.

@@ -16,7 +16,7 @@ type holder struct {
 	Server
 	book    names.Book
 	version uint64
-	release bool // the client is one of 0.3.0
+	whole   bool // the client does not ask for changes
 	sent    list
 }
 
@@ -30,7 +30,7 @@ func newHolder(version uint64, size int) *holder {
 }
 
 func (h *holder) RoundTrip(r *http.Request) (*http.Response, error) {
-	if h.release {
+	if h.whole {
 		r.Header.Del(changesHeader)
 	}
 	w := httptest.NewRecorder()
@@ -62,8 +62,8 @@ func TestAFollowerGetsOnlyTheNamesThatChanged(t *testing.T) {
 	delete(h.book.Names, "2.example")
 	follows("a change and a removal", prompt, 2)
 	follows("several versions", slow, 3)
-	h.release = true
-	follows("a release", slow, 100)
+	h.whole = true
+	follows("without the header", slow, 100)
 	h = newHolder(500, 7)
 	follows("an older holder", prompt, 7)
 	h = newHolder(2000, 2*mostRemoved)

@@ -108,8 +108,7 @@ func (c *Client) poll(ctx context.Context) (*names.Book, error) {
 // maxClaimed limits the addresses in one request. The holder's lookup finds the others too.
 const maxClaimed = 32
 
-// Confirm makes the holder look a name up for a claim, and returns the holder's record of the name. A holder of 0.2.0
-// looks up only names that it lacks, and sends no record: the result is then nil.
+// Confirm makes the holder look a name up for a claim, and returns the holder's record of the name.
 func (c *Client) Confirm(ctx context.Context, claim names.Claim) (*names.Name, error) {
 	if other := c.standIn.Load(); other != nil {
 		return other.Confirm(ctx, claim)
@@ -120,6 +119,7 @@ func (c *Client) Confirm(ctx context.Context, claim names.Claim) (*names.Name, e
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	// "via" is sent even if it is empty: a holder of 0.7.0 returns no record without it.
 	query := url.Values{"name": {claim.Name}, "target": claim.Targets, "via": {claim.Via}}
 	for _, addr := range claim.Addrs[:min(len(claim.Addrs), maxClaimed)] {
 		query.Add("address", addr.String())
@@ -129,17 +129,14 @@ func (c *Client) Confirm(ctx context.Context, claim names.Claim) (*names.Name, e
 		return nil, err
 	}
 	defer response.Body.Close()
-	switch response.StatusCode {
-	case http.StatusNoContent:
-		return nil, nil
-	case http.StatusOK:
-		var record names.Name
-		if err := json.NewDecoder(io.LimitReader(response.Body, mostBytes)).Decode(&record); err != nil {
-			return nil, fmt.Errorf("read the addresses of %s: %w", claim.Name, err)
-		}
-		return &record, nil
+	if response.StatusCode != http.StatusOK {
+		return nil, refusal(response)
 	}
-	return nil, refusal(response)
+	var record names.Name
+	if err := json.NewDecoder(io.LimitReader(response.Body, mostBytes)).Decode(&record); err != nil {
+		return nil, fmt.Errorf("read the addresses of %s: %w", claim.Name, err)
+	}
+	return &record, nil
 }
 
 func (c *Client) do(ctx context.Context, method, address string, header http.Header) (*http.Response, error) {

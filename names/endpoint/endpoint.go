@@ -185,7 +185,7 @@ func (s *Server) refuses(w http.ResponseWriter, vip netip.Addr) bool {
 	return true
 }
 
-// confirm answers a claim with the name's record. An agent of 0.2.0 sends the name alone, and expects no body.
+// confirm answers a claim with the name's record.
 func (s *Server) confirm(w http.ResponseWriter, r *http.Request, vip netip.Addr) {
 	query := r.URL.Query()
 	claim := names.Claim{Name: query.Get("name"), Targets: query["target"], Via: query.Get("via")}
@@ -195,15 +195,10 @@ func (s *Server) confirm(w http.ResponseWriter, r *http.Request, vip netip.Addr)
 		}
 	}
 	record, err := s.Confirm(r.Context(), vip, claim)
-	switch {
-	case err != nil:
+	if err != nil {
 		http.Error(w, err.Error(), http.StatusNotFound)
-	case query.Has("via"):
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(record) // fails only if the client went away
-	case len(record.Addresses) == 0:
-		http.Error(w, record.Trouble, http.StatusNotFound)
-	default:
-		w.WriteHeader(http.StatusNoContent)
+		return
 	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(record) // fails only if the client went away
 }

@@ -20,7 +20,7 @@ const (
 type Hello struct {
 	VIPs   []netip.Addr   `json:"vips"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"`
-	// Stopped has the VIPs that none of the node's pods can use, each with the node's faults. Releases up to 0.5.0 ignore it.
+	// Stopped has the VIPs that none of the node's pods can use, each with the node's faults.
 	Stopped map[netip.Addr]cluster.Faults `json:"stopped,omitempty"`
 }
 
@@ -37,7 +37,7 @@ func (w Welcome) Again() time.Duration {
 	return min(max(time.Duration(w.AgainSeconds)*time.Second, HelloEvery), helloAtLeastEvery)
 }
 
-// Greet sends a hello. A holder of 0.4.0 or earlier answers with an error.
+// Greet sends a hello.
 func (c *Client) Greet(ctx context.Context, hello Hello) (welcome Welcome, err error) {
 	err = c.call(ctx, http.MethodPut, helloPath, hello, &welcome)
 	return welcome, err

@@ -11,7 +11,7 @@ import (
 // holder refuses. A standby acknowledges a version by asking for the next one.
 
 const (
-	// standbyHeader has a standby's name in the election. Releases up to 0.5.0 neither send nor read it.
+	// standbyHeader has a standby's name in the election.
 	standbyHeader = "Sallyport-Standby"
 	// standbyTimeout limits the agents' wait. It is well below the time for which an agent holds a DNS response.
 	standbyTimeout = time.Second

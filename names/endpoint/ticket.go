@@ -14,7 +14,7 @@ import (
 // to the node's address in a ping. Masquerading passes no echo request to a pod. The holder rejects the first request
 // and sends the ticket, which the agent's next try presents.
 
-// ticketHeader has the ticket in hex. An agent without a ticket sends it empty, and one of 0.6.0 does not send it.
+// ticketHeader has the ticket in hex. An agent without a ticket sends it empty, or a holder of 0.7.0 would send it none.
 const ticketHeader = "Sallyport-Ticket"
 
 // ticketKey is this process's own, so a ticket ends with its holder.
@@ -34,11 +34,9 @@ func (s *Server) onlyNodes(inside netip.Addr, serve func(w http.ResponseWriter, 
 			serve(w, r, from)
 			return
 		}
-		if r.Header.Values(ticketHeader) != nil {
-			if err := s.Nodes.SendTicket(inside, from, ticket); err != nil {
-				answer(w, nil, err)
-				return
-			}
+		if err := s.Nodes.SendTicket(inside, from, ticket); err != nil {
+			answer(w, nil, err)
+			return
 		}
 		http.Error(w, "only a node itself may ask this, with a TTL of 255 or with the ticket in the holder's ping: allow pings from the tunnel", http.StatusForbidden)
 	})

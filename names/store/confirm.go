@@ -128,11 +128,7 @@ func (s *Store) longSilent(vip netip.Addr) error {
 }
 
 // caughtUp reports whether n has the current addresses of the holder's record, and as much of the claim as that has.
-// Without a record, any address will do.
 func caughtUp(n, record *names.Name, claim names.Claim) bool {
-	if record == nil {
-		return n != nil && len(n.Addresses) > 0
-	}
 	now := time.Now()
 	return len(record.Addresses) == 0 || n.Confirms(names.Claim{
 		Addrs:   slices.DeleteFunc(slices.Concat(record.Current(names.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !record.Offers(a, now) }),

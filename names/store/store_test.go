@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -166,7 +165,7 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	}
 	holder.Want(routes)
 	follower.Want([]cluster.Route{route(vip, "*.pay.example")})
-	resolved := func(n *names.Name) bool { return caughtUp(n, nil, names.Claim{}) }
+	resolved := func(n *names.Name) bool { return n != nil && len(n.Addresses) > 0 }
 	if err := holder.await(ctx, vip, host, resolved); err != nil {
 		t.Error(err)
 	}
@@ -222,15 +221,6 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	for name, reported := range map[string]bool{"none.pay.example": true, "empty.pay.example": true, "failing.pay.example": false} {
 		if err := follower.Confirm(ctx, vip, names.Claim{Name: name}, client); err == nil || errors.As(err, new(names.LookupError)) != reported {
 			t.Errorf("%s: %T %v; want a LookupError: %t", name, err, err, reported)
-		}
-	}
-	for name, want := range map[string]int{"eu2.pay.example": http.StatusNoContent, "none.pay.example": http.StatusNotFound, "a.b.pay.example": http.StatusNotFound} {
-		response, err := http.Get("http://" + at.String() + "/names?name=" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if response.Body.Close(); response.StatusCode != want {
-			t.Errorf("an agent of 0.2.0 asks for %s: status %d, want %d", name, response.StatusCode, want)
 		}
 	}
 	cancel()

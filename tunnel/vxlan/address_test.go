@@ -9,19 +9,16 @@ import (
 )
 
 // Calico would take a copy of the node's address for the node's own, with the wrong prefix length.
-func TestTheCopyOfAnEarlierReleaseIsReplacedOnceInEachRun(t *testing.T) {
+func TestTheDeviceHasOnlyItsOwnAddress(t *testing.T) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	plan := cfg.Downward(local, maps.All(pods(5)))
-	first := applier(t, cfg)
-	apply(t, first, plan)
-	shell(t, "ip addr add 192.0.2.1/32 dev sally0 noprefixroute; ip addr del 127.83.0.3/32 dev sally0") // as an earlier release does
-	if n := writes(first, func() { apply(t, first, plan) }); n != 0 {
-		t.Errorf("a program fights with an earlier release, by %d messages", n)
-	}
-	apply(t, applier(t, cfg), plan)
+	a := applier(t, cfg)
+	apply(t, a, plan)
+	shell(t, "ip addr add 192.0.2.1/32 dev sally0 noprefixroute; ip addr del 127.83.0.3/32 dev sally0")
+	apply(t, a, plan)
 	if got := shell(t, "ip -o -4 addr show dev sally0"); strings.Contains(got, "192.0.2.1") || !strings.Contains(got, "127.83.0.3") {
-		t.Errorf("after a start, the device has:\n%s", got)
+		t.Errorf("the device has:\n%s", got)
 	}
 	if routes := shell(t, "ip route show table 5331"); strings.Count(routes, "dev sally0") != 5 {
 		t.Errorf("the routes are:\n%s", routes)

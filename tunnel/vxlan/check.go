@@ -67,14 +67,11 @@ func (a *Applier) Check() []cluster.Problem {
 	if forwards && dev.forwarding == 0 {
 		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}
-	local, err := a.recordedEnd(dev)
-	if err == nil && !local.IsValid() {
+	local := recordedEnd(dev)
+	if !local.IsValid() {
 		return problems
 	}
-	var underlay link
-	if err == nil {
-		underlay, err = a.recentUnderlay(local)
-	}
+	underlay, err := a.recentUnderlay(local)
 	if err != nil {
 		found(cluster.KindInterface.Named(dev.name), "%v", err)
 		return problems

@@ -60,7 +60,7 @@ func (a *Applier) mtuSource(local netip.Addr) netip.Addr {
 		return local
 	}
 	if dev, err := a.conn.link(a.cfg.Device, 0); err == nil {
-		if four, err := a.recordedEnd(dev); err == nil && four.IsValid() {
+		if four := recordedEnd(dev); four.IsValid() {
 			if _, _, _, err := a.underlayOf(four); err == nil {
 				return four
 			}

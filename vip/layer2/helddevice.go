@@ -19,7 +19,7 @@ import (
 // Other software takes none of its addresses for the node's. The kubelet and k3s read only the default route's interface
 // and lo. Talos and Cilium skip a device that is down, and Calico skips a name that begins with "cni".
 //
-// It is a VXLAN device, because not every kernel has dummy devices, and because the cleanup of every release removes it.
+// It is a VXLAN device, because not every kernel has dummy devices, and because the cleanup of the tunnel removes it.
 // GPE makes it a point-to-point device, which network managers leave alone.
 const HeldDevice = tunnel.HeldPrefix + "held"
 
