@@ -121,7 +121,7 @@ func flowsOf(k kernel) (all []flows.Flow) {
 func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 	for seed := uint64(1); seed <= 2000; seed++ {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			i := &interim{sim: &sim{t: t, r: rand.New(rand.NewPCG(seed, 11)), old: -1}, real: kernel{}}
+			i := &interim{sim: &sim{t: t, r: rand.New(rand.NewPCG(seed, 11))}, real: kernel{}}
 			for m := range simMembers {
 				i.seats[0][m] = &seat{kernel: kernel{}}
 			}

@@ -67,7 +67,6 @@ type sim struct {
 	stale   int     // messages of those that were refused
 	cuts    int     // standbys cut to a snapshot
 	resumed int     // standbys that needed none
-	old     int     // a member whose release does not know callbacks; -1: none
 	trace   []string
 }
 
@@ -99,9 +98,6 @@ func (s *sim) event(vip int) {
 	}
 	seat := s.seats[vip][s.holder[vip]]
 	key := simKey(s.r.IntN(simKeys))
-	if s.holder[vip] == s.old && simCallback(key) {
-		return // it leads nobody to a pod
-	}
 	f, there := seat.kernel[key]
 	tell := func(op flows.Op) {
 		seat.unheard = append(seat.unheard, flows.Change{Op: op, Flow: f, Opened: op == flows.Put && f.State == 3})
@@ -181,7 +177,7 @@ func (s *sim) send(p *pipe) {
 		p.snapshot = []flows.Message{p.cursor.Rewind()}
 		var part []flows.Change
 		for _, n := range s.r.Perm(simKeys) {
-			if f, there := own[simKey(n)]; there && !(p.to == s.old && f.Callback()) {
+			if f, there := own[simKey(n)]; there {
 				part = append(part, flows.Change{Op: flows.Put, Flow: f})
 			}
 			if len(part) == 3 {
@@ -198,9 +194,6 @@ func (s *sim) send(p *pipe) {
 		return
 	}
 	if b, ok := p.cursor.Next(); ok {
-		if p.to == s.old {
-			b = b.For(0)
-		}
 		p.down = append(p.down, b.Frame)
 	}
 }
@@ -228,9 +221,6 @@ func (s *sim) deliver(p *pipe) error {
 		return err
 	}
 	for _, c := range changes {
-		if p.to == s.old && c.Flow.Callback() {
-			s.t.Fatalf("m%d is told of %v, which its release refuses", p.to, c.Flow)
-		}
 		old, there := own[c.Flow.Key]
 		switch {
 		case c.Op == flows.Delete:
@@ -354,15 +344,6 @@ func (s *sim) termOf(frame []byte) uint64 {
 	return m.Term
 }
 
-// compared is what of a kernel must be in all: of a group that is mixed, what went out.
-func (s *sim) compared(k kernel) kernel {
-	if s.old >= 0 {
-		k = maps.Clone(k)
-		maps.DeleteFunc(k, func(_ flows.Key, f flows.Flow) bool { return f.Callback() })
-	}
-	return k
-}
-
 // settle lets everything arrive.
 func (s *sim) settle() {
 	for vip := range simVIPs {
@@ -393,8 +374,7 @@ func (s *sim) catchUp(vip int) {
 }
 
 // TestStandbysEndEqual: whatever was lost, restarted or taken over, once everything
-// has arrived every standby has what the holder has, and nothing that ended. In every third group a member's
-// release does not know callbacks: all else is as in the others.
+// has arrived every standby has what the holder has, and nothing that ended.
 func TestStandbysEndEqual(t *testing.T) {
 	first, last := uint64(1), *seedCount
 	if *seedFlag != 0 {
@@ -402,10 +382,7 @@ func TestStandbysEndEqual(t *testing.T) {
 	}
 	var stale, cuts, resumed int
 	for seed := first; seed <= last; seed++ {
-		s := &sim{t: t, r: rand.New(rand.NewPCG(seed, 7)), old: -1}
-		if seed%3 == 0 {
-			s.old = int(seed/3) % simMembers
-		}
+		s := &sim{t: t, r: rand.New(rand.NewPCG(seed, 7))}
 		for vip := range simVIPs {
 			for m := range simMembers {
 				s.seats[vip][m] = &seat{kernel: kernel{}}
@@ -427,9 +404,9 @@ func TestStandbysEndEqual(t *testing.T) {
 			}
 			s.settle()
 			for vip := range simVIPs {
-				want := s.compared(s.seats[vip][s.holder[vip]].kernel)
+				want := s.seats[vip][s.holder[vip]].kernel
 				for m, seat := range s.seats[vip] {
-					if has := s.compared(seat.kernel); !maps.Equal(has, want) {
+					if has := seat.kernel; !maps.Equal(has, want) {
 						t.Errorf("vip %d: m%d has %v, its holder m%d %v", vip, m, has, s.holder[vip], want)
 					}
 				}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/flows"
@@ -30,15 +31,14 @@ func (st *stream) adopt(ctx context.Context, have flows.Position, log *slog.Logg
 	if err := f.kernel.Flush(ctx); err != nil {
 		return err
 	}
-	if err := st.conn.send(flows.Message{Kind: flows.Ask, Term: term, Seq: flows.KnowsCallbacks | flows.KnowsBlocks}); err != nil {
+	if err := st.conn.send(flows.Message{Kind: flows.Ask, Term: term, Seq: flows.Features}); err != nil {
 		return err
 	}
-	kept := st.features
-	if !st.sameBlock {
-		kept &^= flows.KnowsBlocks
+	if !st.sameBlock { // the standby lacks these flows although they have not ended
+		own = slices.DeleteFunc(own, func(f flows.Flow) bool { return f.OfBlock() })
 	}
 	f.mu.Lock()
-	adoption := f.log.Adopt(have, flows.Known(own, kept)) // the standby lacks the others although they have not ended
+	adoption := f.log.Adopt(have, own)
 	f.mu.Unlock()
 	changed, err := st.receiveTable(adoption)
 	log.Info("a standby's table was newer", "vip", f.vip, "standby", st.name, "changed", changed, "took_ms", time.Since(began).Milliseconds())
@@ -109,7 +109,7 @@ func (w *Following) upload(c *conn, ask flows.Message) error {
 	if err != nil {
 		return err
 	}
-	if err := c.sendFlows(ask.Term, flows.Known(all, ask.Seq)); err != nil {
+	if err := c.sendFlows(ask.Term, all); err != nil {
 		return err
 	}
 	end := flows.Message{Kind: flows.Merge, Term: ask.Term}
