@@ -41,24 +41,22 @@ func parse(path string, text []byte, in objects.Intern) contents {
 
 func parseAs(m origin, path string, text []byte, in objects.Intern) contents {
 	p := parser{path: path, Intern: in, origin: m, problemCount: map[string]int{}}
-	p.blank = len(bytes.TrimSpace(text)) == 0
 	p.read(text)
 	p.reportOmitted()
 	return p.contents
 }
 
 func (p *parser) read(text []byte) {
-	if isUTF16(text) {
+	text = decode(text)
+	p.blank = len(bytes.TrimSpace(text)) == 0
+	if bytes.IndexByte(text, 0) >= 0 {
 		if !p.skip(&document{text: bytes.ReplaceAll(text, []byte{0}, nil), line: 1}) {
-			p.refuse(&document{line: 1}, "", key{}, "", cluster.Unreadable, "the text is UTF-16: save it as UTF-8")
+			p.refuse(&document{line: 1}, "", key{}, "", cluster.Unreadable, "the text has NUL bytes, as in UTF-16 without a byte order mark: save it as UTF-8")
 		}
 		return
 	}
-	if bytes.IndexByte(text, '\n') < 0 {
-		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // CR alone is a line break too (YAML 1.2.2, section 5.4)
-	}
 	if strings.EqualFold(filepath.Ext(p.path), ".json") {
-		p.json(bytes.TrimPrefix(text, byteOrderMark))
+		p.json(text)
 		return
 	}
 	for _, d := range split(text) {
@@ -98,22 +96,21 @@ func (p *parser) json(text []byte) {
 		}
 		start += int64(len(text[start:]) - len(bytes.TrimLeft(text[start:], " \t\r\n")))
 		line, counted = line+bytes.Count(text[counted:start], []byte("\n")), int(start)
-		d := &document{text: text[start:decoder.InputOffset()], line: line}
 		if err != nil && p.skip(whole) {
 			return
 		}
 		if err != nil {
 			var syntax *json.SyntaxError
 			if errors.As(err, &syntax) {
-				d.line = 1 + bytes.Count(text[:min(int(syntax.Offset), len(text))], []byte("\n"))
+				line = 1 + bytes.Count(text[:min(int(syntax.Offset), len(text))], []byte("\n"))
 			}
 			p.refused = append(p.refused, key{})
 			p.problems = append(p.problems, cluster.Problem{
-				Object: cluster.Object{Name: p.path}, File: p.path, Line: d.line, Reason: cluster.Unreadable,
+				Object: cluster.Object{Name: p.path}, File: p.path, Line: line, Reason: cluster.Unreadable,
 				Message: fmt.Sprintf("not JSON (%v): correct it; its last valid content stays in effect", err),
 			})
 			return
 		}
-		p.document(d, raw)
+		p.document(&document{text: text[start:decoder.InputOffset()], line: line}, raw)
 	}
 }

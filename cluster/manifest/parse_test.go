@@ -1,11 +1,30 @@
 package manifest
 
 import (
+	"encoding/binary"
 	"strings"
 	"testing"
+	"unicode/utf16"
 
 	"github.com/sallyport/sallyport/cluster/objects"
 )
+
+// powerShell returns the text as Windows PowerShell's > saves it.
+func powerShell(text string) string {
+	saved := []byte{0xff, 0xfe}
+	for _, unit := range utf16.Encode([]rune(strings.ReplaceAll(text, "\n", "\r\n"))) {
+		saved = binary.LittleEndian.AppendUint16(saved, unit)
+	}
+	return string(saved)
+}
+
+func TestCheckFindsTheLineInUTF16(t *testing.T) {
+	found, err := Check([]string{Stdin}, strings.NewReader(powerShell(routeYAML+"---\n"+strings.Replace(web, "payments", "paymnts", 1))), nil)
+	must(t, err)
+	if len(found.Problems) != 1 || !strings.HasPrefix(found.Problems[0].String(), "standard input:20: Deployment shop/web: ") {
+		t.Errorf("%v", found.Problems)
+	}
+}
 
 // What editors put before a text must not hide any of it.
 func TestWhatEditorsWrite(t *testing.T) {
@@ -22,7 +41,13 @@ func TestWhatEditorsWrite(t *testing.T) {
 		{"JSON with a byte order mark", "a.json", bom + `{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"a"}}`, 1, ""},
 		{"files put together", "a.yaml", bom + "---\n" + ns("a") + bom + "---\n" + ns("b"), 2, ""},
 		{"Windows line ends", "a.yaml", bom + strings.ReplaceAll(ns("a")+"---\n"+ns("b"), "\n", "\r\n"), 2, ""},
-		{"UTF-16", "a.yaml", "\xff\xfek\x00", 0, "a.yaml:1: the text is UTF-16: save it as UTF-8"},
+		{"Windows PowerShell's YAML", "a.yaml", powerShell(ns("a") + "---\n" + ns("b")), 2, ""},
+		{"Windows PowerShell's JSON", "a.json", powerShell(`{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"a"}}`), 1, ""},
+		{"a mistake in UTF-16", "a.yaml", powerShell(ns("a") + "---\n" + ns("\u00e9")), 1, "a.yaml:7: Namespace \u00e9: metadata.name"},
+		{"Windows-1252 after a byte order mark", "a.yaml", bom + ns("a") + "# caf\xe9\n", 0, "a.yaml:4: this line has a character that is not UTF-8"},
+		{"a port with a decimal point", "a.json", `{"kind":"EgressRoute","apiVersion":"sallyport.dev/v1alpha1","metadata":{"name":"a"},"spec":{"destinations":[{"ports":[{"port":443.0}]}]}}`, 0,
+			"spec.destinations[0].ports[0].port: is not a whole number"},
+		{"broken JSON after white space", "a.json", "\n{bad", 0, "a.json:2: not JSON"},
 		{"a list of nothing", "a.yaml", "kind: List\napiVersion: v1\nitem: []\n", 0, "a List without items"},
 		{"a list that speaks of items", "a.yaml", "kind: List\napiVersion: v1\nmetadata: {annotations: {items: none}}\n", 0, "a List without items"},
 		{"a list of null", "a.yaml", "kind: List\napiVersion: v1\nitems: null\n", 0, ""},
@@ -44,7 +69,7 @@ func TestWhatEditorsWrite(t *testing.T) {
 		{"Windows-1252", "a.yaml", ns("a") + "---\n" + ns("b") + "# ok\n# caf\xe9\n", 1, "a.yaml:9: this line has a character that is not UTF-8: save it as UTF-8"},
 		{"Windows-1252 in JSON", "a.json", "{\"kind\":\"Namespace\",\"apiVersion\":\"v1\",\n\"metadata\":{\"name\":\"a\",\"labels\":{\"a\":\"\xe9\"}}}", 0,
 			"a.json:2: this line has a character that is not UTF-8"},
-		{"UTF-16 without a mark", "a.yaml", "k\x00i\x00n\x00d\x00", 0, "a.yaml:1: the text is UTF-16: save it as UTF-8"},
+		{"UTF-16 without a mark", "a.yaml", "k\x00i\x00n\x00d\x00", 0, "a.yaml:1: the text has NUL bytes, as in UTF-16 without a byte order mark"},
 		{"a tab", "a.yaml", "kind: Namespace\napiVersion: v1\nmetadata:\n\tname: a\n", 0, "a.yaml:4: a tab indents this line: write spaces"},
 		{"a tab in a later document", "a.yaml", ns("a") + "---\nkind: Namespace\napiVersion: v1\nmetadata:\n  labels:\n\t  a: b\n", 1, "a.yaml:9: a tab indents this line"},
 		{"a no-break space that indents", "a.yaml", "kind: Namespace\napiVersion: v1\nmetadata:\n\u00a0 name: a\n", 0, "a.yaml:4: metadata.name: a no-break space is in this line"},

@@ -23,7 +23,7 @@ func patches(files []string) map[string]bool {
 			if err != nil {
 				continue
 			}
-			for _, d := range split(text) {
+			for _, d := range split(decode(text)) {
 				for _, path := range d.patches() {
 					named[filepath.Join(dir, path)] = true
 				}

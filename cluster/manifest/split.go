@@ -31,7 +31,7 @@ func split(text []byte) []*document {
 	return all
 }
 
-// byteOrderMark may begin a file and, in concatenated files, any document (YAML 1.2.2, section 5.2).
+// byteOrderMark may begin any document of concatenated files (YAML 1.2.2, section 5.2).
 var byteOrderMark = []byte("\xef\xbb\xbf")
 
 func isMarker(line []byte, marker string) bool {

@@ -10,11 +10,19 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	textunicode "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	"sigs.k8s.io/yaml"
 )
 
-func isUTF16(text []byte) bool {
-	return bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) || bytes.IndexByte(text, 0) >= 0
+// decode returns a file's text without its byte order mark, and as UTF-8 if the mark says UTF-16. Other bytes stay as
+// they are.
+func decode(text []byte) []byte {
+	text, _, _ = transform.Bytes(textunicode.BOMOverride(transform.Nop), text) // these decoders substitute, and never fail
+	if bytes.IndexByte(text, '\n') < 0 {
+		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // CR alone is a line break too (YAML 1.2.2, section 5.4)
+	}
+	return text
 }
 
 // notUTF8 returns the number of the first line that is not valid UTF-8, or 0.

@@ -87,6 +87,9 @@ func findMismatch(t reflect.Type, v any, path string) (at, what string) {
 		}
 		wants = "true or false is"
 	default:
+		if _, hasPoint := v.(float64); hasPoint && reflect.Zero(t).CanInt() {
+			return path, "is not a whole number: write digits only, without a decimal point"
+		}
 		if _, ok := v.(string); !ok && kindOf(v) == "a number" {
 			return "", ""
 		}

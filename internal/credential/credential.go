@@ -1,11 +1,18 @@
 // Package credential removes from credentials what editors, shells and `kubectl create secret --from-file` add to them.
 package credential
 
-import "strings"
+import (
+	"strings"
 
-// Password returns the text without a byte order mark and line endings. Spaces may be part of a password.
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// Password returns the text without a byte order mark and line endings, and as UTF-8 if the mark says UTF-16.
+// Spaces may be part of a password.
 func Password(text string) string {
-	return strings.TrimRight(strings.TrimPrefix(text, "\ufeff"), "\r\n")
+	text, _, _ = transform.String(unicode.BOMOverride(transform.Nop), text) // these decoders substitute, and never fail
+	return strings.TrimRight(text, "\r\n")
 }
 
 // Token is like Password for a secret that cannot begin or end with a space.
