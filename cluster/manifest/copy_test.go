@@ -22,7 +22,7 @@ func TestSourceTakesWhatIsCopiedIntoTheFolder(t *testing.T) {
 		},
 		// As OpenSSH's scp -O: over the old text, which is cut off at the end.
 		"scp": func(t *testing.T, from, to string) {
-			files, err := list(from)
+			files, _, err := list(from)
 			must(t, err)
 			for _, file := range files {
 				text, err := os.ReadFile(file)

@@ -22,6 +22,8 @@ spec:
     spec: {containers: [{name: web, image: registry.example.com/web:1}]}
 `
 
+const nodeYAML = "{apiVersion: v1, kind: Node, metadata: {name: n1}, status: {addresses: [{type: InternalIP, address: 192.0.2.1}]}}"
+
 const shop = "---\napiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {team: checkout}}\n"
 
 // A repository has much besides what routes have to do with, and a workload's pods are in its
@@ -116,7 +118,7 @@ func TestCheckMissesNothingOfOtherFolders(t *testing.T) {
 
 func TestCheckNotesWhatItSkipsInARepository(t *testing.T) {
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, "nodes/a.yaml"), "{apiVersion: v1, kind: Node, metadata: {name: n1}, status: {addresses: [{type: InternalIP, address: 192.0.2.1}]}}")
+	write(t, filepath.Join(dir, "nodes/a.yaml"), nodeYAML)
 	write(t, filepath.Join(dir, "a/route.yaml"), routeYAML)
 	write(t, filepath.Join(dir, "b/route.yaml"), routeYAML)
 	write(t, filepath.Join(dir, "flux.yaml"), strings.Replace(routeYAML, "192.0.2.10", "${vip}", 1))

@@ -1,35 +1,121 @@
 package manifest
 
 import (
+	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
-// list returns the manifests of a folder and its sub-folders.
-func list(dir string) ([]string, error) {
-	var files []string
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case path != dir && hidden(d.Name()) && d.IsDir():
-			return fs.SkipDir
-		case isManifest(d.Name()) && !isDir(path, d):
-			files = append(files, path)
-		}
-		return nil
-	})
-	return files, err
+// subfolder is a folder in another, or a symbolic link that leads to a folder or to nothing.
+type subfolder struct {
+	path   string
+	linked bool
 }
 
-func isDir(path string, d fs.DirEntry) bool {
-	if d.Type()&fs.ModeSymlink == 0 {
-		return d.IsDir()
+// classify returns the manifests and the sub-folders among a folder's entries, in their order.
+func classify(dir string, entries []fs.DirEntry) (files []string, folders []subfolder) {
+	for _, e := range entries {
+		if hidden(e.Name()) {
+			continue
+		}
+		path := filepath.Join(dir, e.Name())
+		linked := e.Type()&fs.ModeSymlink != 0
+		isFolder := e.IsDir()
+		if linked {
+			info, err := os.Stat(path)
+			isFolder = (err == nil && info.IsDir()) || (err != nil && !isManifest(e.Name()))
+		}
+		switch {
+		case isFolder:
+			folders = append(folders, subfolder{path, linked})
+		case isManifest(e.Name()):
+			files = append(files, path)
+		}
 	}
-	info, err := os.Stat(path)
-	return err == nil && info.IsDir()
+	return files, folders
+}
+
+// walk is one pass through a folder and its sub-folders. Links can lead to a folder twice, or in a circle, so a walk
+// knows each folder by its real path: the absolute one without links.
+type walk struct {
+	root    string
+	entered map[string]bool
+}
+
+func newWalk(dir string) (walk, error) {
+	root, err := realPath(dir)
+	return walk{root, map[string]bool{root: true}}, err
+}
+
+func realPath(path string) (string, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(path)
+}
+
+// enter returns the real path of a sub-folder, given that of its parent. It returns "" for a folder that the walk has
+// entered already, and for a link that leads upwards, where the files are not meant for us.
+func (w walk) enter(parent string, sub subfolder) (string, error) {
+	target := filepath.Join(parent, filepath.Base(sub.path))
+	if sub.linked {
+		var err error
+		if target, err = filepath.EvalSymlinks(target); err != nil {
+			return "", err
+		}
+		if isWithin(parent, target) || isWithin(w.root, target) {
+			return "", nil
+		}
+	}
+	if w.entered[target] {
+		return "", nil
+	}
+	w.entered[target] = true
+	return target, nil
+}
+
+func isWithin(path, dir string) bool {
+	relative, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(relative)
+}
+
+// deadLink returns the Problem of a link that may have led to a folder of manifests.
+func deadLink(path string, err error) cluster.Problem {
+	return cluster.Problem{
+		Object: cluster.Object{Name: path}, File: path, Reason: cluster.Unreadable,
+		Message: fmt.Sprintf("the link cannot be followed (%v): restore its target, or delete it; its last valid content stays in effect", err),
+	}
+}
+
+// list returns the manifests of a folder and its sub-folders, and the Problems of its dead links.
+func list(dir string) (files []string, dead []cluster.Problem, err error) {
+	w, err := newWalk(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	var visit func(dir, realDir string) error
+	visit = func(dir, realDir string) error {
+		entries, err := os.ReadDir(dir)
+		own, folders := classify(dir, entries)
+		files = append(files, own...)
+		for _, sub := range folders {
+			switch target, linkErr := w.enter(realDir, sub); {
+			case linkErr != nil:
+				dead = append(dead, deadLink(sub.path, linkErr))
+			case target != "":
+				err = errors.Join(err, visit(sub.path, target))
+			}
+		}
+		return err
+	}
+	err = visit(dir, w.root)
+	return files, dead, err
 }
 
 // hidden reports whether the name is one that editors and tools use for themselves: "..data" of a mounted ConfigMap,

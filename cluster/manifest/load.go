@@ -63,7 +63,7 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 // readFolder reads a folder as the daemons do if one of its own files has a Node, and otherwise as a repository.
 // Nobody applies Nodes to Kubernetes, and no source folder works without them.
 func (r loaded) readFolder(dir string) error {
-	files, err := list(dir)
+	files, dead, err := list(dir)
 	if err == nil && len(files) == 0 {
 		return fmt.Errorf("%s: no .yaml, .yml or .json file in it", dir)
 	}
@@ -72,6 +72,11 @@ func (r loaded) readFolder(dir string) error {
 		if filepath.Dir(file) == dir {
 			r.read(sourceFolder, file)
 			isSource = isSource || slices.ContainsFunc(r.files[file].objects, func(o object) bool { return o.kind == "Node" })
+		}
+	}
+	if isSource {
+		for _, p := range dead {
+			r.put(p.File, contents{problems: []cluster.Problem{p}})
 		}
 	}
 	isPatch := patches(files)

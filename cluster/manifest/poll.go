@@ -5,8 +5,8 @@ import (
 	"hash/maphash"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -16,7 +16,7 @@ import (
 type folder struct {
 	listed  stamp    // the folder's stamp when it was last listed
 	files   []string // paths, sorted
-	folders []string
+	folders []subfolder
 	problem cluster.Problem
 }
 
@@ -28,12 +28,17 @@ func (s *Source) poll(now time.Time) {
 	if s.began.IsZero() {
 		s.began = now
 	}
-	if !s.present() {
+	w, err := newWalk(s.dir)
+	if err != nil {
+		s.markUnreadable(err)
+		return
+	}
+	if !s.present(w.root) {
 		return
 	}
 	s.polls++
 	s.missing.more = false
-	if err := s.scan(s.dir, s.polls%fullScanEvery == 0, now); err != nil {
+	if err := s.scan(w, s.dir, w.root, s.polls%fullScanEvery == 0, now); err != nil {
 		s.markUnreadable(err)
 		return
 	}
@@ -44,16 +49,22 @@ func (s *Source) poll(now time.Time) {
 }
 
 // present reports whether the folder can be scanned. A folder that has come back is scanned only once its files have
-// stopped changing.
-func (s *Source) present() bool {
+// stopped changing. realDir is its path without links.
+func (s *Source) present(realDir string) bool {
 	info, err := os.Stat(s.dir)
 	switch {
 	case err != nil:
 	case !info.IsDir():
 		err = fmt.Errorf("%s is not a directory", s.dir)
 	case s.root != nil && !os.SameFile(info, s.root):
-		err = fmt.Errorf("%s was replaced", s.dir)
+		// A link is switched to a revision that is complete, so there is nothing to wait for.
+		if realDir != s.realDir && hasManifests(s.dir) {
+			s.root = info
+		} else {
+			err = fmt.Errorf("%s was replaced", s.dir)
+		}
 	}
+	s.realDir = realDir
 	if err != nil {
 		s.markUnreadable(err)
 		return false
@@ -73,14 +84,15 @@ func (s *Source) present() bool {
 	return true
 }
 
+func hasManifests(dir string) bool {
+	files, _, err := list(dir)
+	return err == nil && len(files) > 0
+}
+
 // markUnreadable records that the folder cannot be read. All its objects stay in force.
 func (s *Source) markUnreadable(err error) {
 	s.root, s.refillHash = nil, 0
-	top := s.folders[s.dir]
-	if top == nil {
-		top = &folder{}
-		s.folders[s.dir] = top
-	}
+	top := s.folder(s.dir)
 	if top.problem != (cluster.Problem{}) {
 		return
 	}
@@ -101,7 +113,7 @@ func (s *Source) markUnreadable(err error) {
 // refilled reports whether two polls in a row found the same files in the folder. An empty folder does not count if it
 // had files before.
 func (s *Source) refilled() bool {
-	files, err := list(s.dir)
+	files, _, err := list(s.dir)
 	if err != nil || len(files) == 0 && len(s.files) > 0 {
 		s.refillHash = 0
 		return false
@@ -118,12 +130,8 @@ func (s *Source) refilled() bool {
 }
 
 // scan checks a folder and everything below it. It returns an error only if dir itself cannot be read.
-func (s *Source) scan(dir string, full bool, now time.Time) error {
-	f := s.folders[dir]
-	if f == nil {
-		f = &folder{}
-		s.folders[dir] = f
-	}
+func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) error {
+	f := s.folder(dir)
 	// Take the stamp before the listing: a change in between is then seen twice rather than missed.
 	at := stampOf(os.Stat(dir))
 	changed := full || at != f.listed
@@ -141,8 +149,17 @@ func (s *Source) scan(dir string, full bool, now time.Time) error {
 		f.listed = at
 		s.updateEntries(dir, f, entries)
 	}
-	for _, path := range f.folders {
-		_ = s.scan(path, full, now) // the sub-folder's Problem reports the error
+	for _, sub := range f.folders {
+		switch target, err := w.enter(realDir, sub); {
+		case err != nil:
+			dead := s.folder(sub.path)
+			dead.listed = stamp{}
+			s.setProblem(dead, deadLink(sub.path, err))
+		case target == "":
+			s.dropFolder(sub.path)
+		default:
+			_ = s.scan(w, sub.path, target, full, now) // the sub-folder's Problem reports the error
+		}
 	}
 	for _, path := range f.files {
 		if changed || s.waiting[path] {
@@ -150,6 +167,14 @@ func (s *Source) scan(dir string, full bool, now time.Time) error {
 		}
 	}
 	return nil
+}
+
+// folder returns the state of a folder, which is empty at first.
+func (s *Source) folder(dir string) *folder {
+	if s.folders[dir] == nil {
+		s.folders[dir] = &folder{}
+	}
+	return s.folders[dir]
 }
 
 // setFolderError sets the folder's Problem, or clears it if err is nil.
@@ -161,6 +186,10 @@ func (s *Source) setFolderError(dir string, f *folder, err error) {
 			Message: fmt.Sprintf("%v: make the directory readable; its last valid content stays in effect", err),
 		}
 	}
+	s.setProblem(f, p)
+}
+
+func (s *Source) setProblem(f *folder, p cluster.Problem) {
 	if p != f.problem {
 		f.problem, s.changed = p, true
 	}
@@ -169,25 +198,15 @@ func (s *Source) setFolderError(dir string, f *folder, err error) {
 // updateEntries stores a folder's new listing, and marks the files that are gone as missing.
 func (s *Source) updateEntries(dir string, f *folder, entries []fs.DirEntry) {
 	before := *f
-	f.files, f.folders = nil, nil
-	for _, e := range entries {
-		path := filepath.Join(dir, e.Name())
-		switch {
-		case hidden(e.Name()):
-		case e.IsDir():
-			f.folders = append(f.folders, path)
-		case isManifest(e.Name()) && !isDir(path, e):
-			f.files = append(f.files, path)
-		}
-	}
+	f.files, f.folders = classify(dir, entries)
 	for _, path := range before.files {
 		if _, is := slices.BinarySearch(f.files, path); !is {
 			s.missing.add(path, s.polls)
 		}
 	}
-	for _, path := range before.folders {
-		if _, is := slices.BinarySearch(f.folders, path); !is {
-			s.dropFolder(path)
+	for _, sub := range before.folders {
+		if _, is := slices.BinarySearchFunc(f.folders, sub, func(a, b subfolder) int { return strings.Compare(a.path, b.path) }); !is {
+			s.dropFolder(sub.path)
 		}
 	}
 }
@@ -195,11 +214,14 @@ func (s *Source) updateEntries(dir string, f *folder, entries []fs.DirEntry) {
 // dropFolder forgets a folder that is gone, and marks its files as missing.
 func (s *Source) dropFolder(dir string) {
 	f := s.folders[dir]
+	if f == nil {
+		return
+	}
 	for _, path := range f.files {
 		s.missing.add(path, s.polls)
 	}
-	for _, path := range f.folders {
-		s.dropFolder(path)
+	for _, sub := range f.folders {
+		s.dropFolder(sub.path)
 	}
 	s.changed = s.changed || f.problem != (cluster.Problem{})
 	delete(s.folders, dir)

@@ -30,6 +30,7 @@ type Source struct {
 	*store
 	intern     objects.Intern
 	root       fs.FileInfo // the followed folder; nil while it cannot be read
+	realDir    string      // its path without links, at the last poll
 	refillHash uint64      // of the files' names and stamps at the last poll, while the folder is being refilled
 	folders    map[string]*folder
 	states     map[string]*fileState
