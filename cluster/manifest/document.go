@@ -11,9 +11,10 @@ import (
 
 // document is one YAML or JSON document of a file. line is where it begins.
 type document struct {
-	text  []byte
-	line  int
-	cache *parsedDocument
+	text   []byte
+	line   int
+	isJSON bool
+	cache  *parsedDocument
 }
 
 // parsedDocument caches what is needed to locate a problem in a document, which may have thousands of problems.
@@ -25,8 +26,13 @@ type parsedDocument struct {
 	fakeSpaceHint string
 }
 
+func (d *document) tooLarge() bool { return len(d.text) > MostDocument }
+
 func (d *document) parsed() *parsedDocument {
 	if d.cache == nil {
+		if d.tooLarge() {
+			return &parsedDocument{}
+		}
 		d.cache = &parsedDocument{lines: slices.Collect(bytes.Lines(d.text))}
 		d.cache.fakeSpaceLine, d.cache.fakeSpaceHint = findFakeSpace(d.text)
 		var root yamlv3.Node

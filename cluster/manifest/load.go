@@ -128,7 +128,7 @@ func (r loaded) locate(found []cluster.Problem) {
 			continue
 		}
 		if _, ok := parsed[o.file]; !ok {
-			parsed[o.file] = split(decode(r.texts[o.file]))
+			parsed[o.file] = documents(decode(r.texts[o.file]))
 		}
 		all := parsed[o.file]
 		if n, there := slices.BinarySearchFunc(all, o.line, func(d *document, line int) int { return d.line - line }); there {

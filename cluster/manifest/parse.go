@@ -60,21 +60,32 @@ func (p *parser) read(text []byte) {
 		return
 	}
 	for _, d := range split(text) {
-		if d.aliasBytes() > MostRepeated {
-			if !p.skip(d) {
-				p.refuse(d, "", key{}, "", cluster.Invalid, fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostRepeated))
-			}
-			continue
-		}
-		raw, err := yaml.YAMLToJSONStrict(d.text)
-		if err != nil {
-			if !p.skip(d) {
-				p.unreadable(d, err)
-			}
-			continue
-		}
-		p.document(d, raw)
+		p.document(d)
 	}
+}
+
+// toJSON converts a document, or refuses it and returns false.
+func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
+	var beyondLimit string
+	switch {
+	case d.tooLarge():
+		beyondLimit = fmt.Sprintf("the document has more than %d MiB, which is the limit of one object: move it out of this directory, or write its objects as a List, as kubectl get -o yaml does",
+			MostDocument>>20)
+	case d.isJSON:
+		return d.text, true
+	case d.aliasBytes() > MostRepeated:
+		beyondLimit = fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostRepeated)
+	default:
+		raw, err := yaml.YAMLToJSONStrict(d.text)
+		if err != nil && !p.skip(d) {
+			p.unreadable(d, err)
+		}
+		return raw, err == nil
+	}
+	if !p.skip(d) {
+		p.refuse(d, "", key{}, "", cluster.Invalid, beyondLimit)
+	}
+	return nil, false
 }
 
 func (p *parser) json(text []byte) {
@@ -89,8 +100,7 @@ func (p *parser) json(text []byte) {
 	line, counted := 1, 0
 	for {
 		start := decoder.InputOffset()
-		var raw json.RawMessage
-		err := decoder.Decode(&raw)
+		err := decoder.Decode(new(skipped))
 		if errors.Is(err, io.EOF) {
 			return
 		}
@@ -111,6 +121,6 @@ func (p *parser) json(text []byte) {
 			})
 			return
 		}
-		p.document(&document{text: text[start:decoder.InputOffset()], line: line}, raw)
+		p.document(&document{text: text[start:decoder.InputOffset()], line: line, isJSON: true})
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 func (p *parser) unreadable(d *document, err error) {
-	p.refused = append(p.refused, key{})
+	p.addRefused(key{})
 	if p.countProblem("") {
 		return
 	}
@@ -23,8 +23,15 @@ func (p *parser) unreadable(d *document, err error) {
 }
 
 func (p *parser) refuse(d *document, path string, k key, field string, reason cluster.Reason, message string) {
-	p.refused = append(p.refused, k)
+	p.addRefused(k)
 	p.problem(d, path, k, cluster.Problem{Field: field, Reason: reason, Message: message})
+}
+
+// addRefused leaves out repetitions, because a list may have millions of items that are no objects.
+func (p *parser) addRefused(k key) {
+	if n := len(p.refused); n == 0 || p.refused[n-1] != k {
+		p.refused = append(p.refused, k)
+	}
 }
 
 // problem adds the Problem with its object, file and line.

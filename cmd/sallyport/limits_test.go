@@ -29,6 +29,7 @@ var limitConstants = []string{
 	"cluster/objects.MostEndpoints",
 	"cluster/objects.MostAffinityEndpoints",
 	"cluster/manifest.MostFile",
+	"cluster/manifest.MostDocument",
 	"inspect/page.mostReaders",
 	"allowlist/endpoint.maxWaiting",
 	"proxy/wire.mostRequestBytes",
