@@ -68,7 +68,7 @@ func Cases() []Case {
 		{Name: "one port range", destinations: "[{cidr: 203.0.113.0/24, ports: [{port: 443, endPort: 443}]}]"},
 		{Name: "last port", destinations: "[{cidr: 203.0.113.0/24, ports: [{port: 65535}]}]"},
 		{Name: "same cidr, other ports", destinations: "[{cidr: 203.0.113.0/24, ports: [{port: 443}]}, {cidr: 203.0.113.0/24, ports: [{port: 80}]}]"},
-		{Name: "most destinations", destinations: many(128, "{cidr: 10.%d.%d.0/24}")},
+		{Name: "most destinations", destinations: many(512, "{cidr: 10.%d.%d.0/24}")},
 
 		{Name: "largest route", destinations: largest(), callbacks: callbacks(), namespaces: "{matchExpressions: [{key: team, operator: In, values: " + many(256, "v%d.%d") + "}]}"},
 
@@ -140,7 +140,7 @@ func Cases() []Case {
 
 		{Name: "no destinations", destinations: "-", Wrong: "at least one"},
 		{Name: "empty destinations", destinations: "[]", Wrong: "at least one"},
-		{Name: "too many destinations", destinations: many(129, "{cidr: 10.%d.%d.0/24}"), Wrong: "at most 128"},
+		{Name: "too many destinations", destinations: many(513, "{cidr: 10.%d.%d.0/24}"), Wrong: "at most 512"},
 		{Name: "no cidr", destinations: "[{ports: [{port: 443}]}]", Wrong: "destinations[0].cidr: Required"},
 		{Name: "malformed cidr", destinations: "[{cidr: 203.0.113/24}]", Wrong: "not a CIDR"},
 		{Name: "address for cidr", destinations: "[{cidr: 203.0.113.9}]", Wrong: "write 203.0.113.9/32"},
@@ -153,7 +153,7 @@ func Cases() []Case {
 		{Name: "IPv6 host bits", destinations: `[{cidr: "2001:db8::7/32"}]`, Wrong: "write 2001:db8::/32"},
 		{Name: "IPv4 in IPv6 cidr", destinations: `[{cidr: "::ffff:203.0.113.0/120"}]`, Wrong: "IPv4 CIDR in IPv6 notation"},
 		{Name: "host", destinations: `[{host: api.partner.example}, {host: "*.pay.example", ports: [{port: 443}]}, {host: my_api.partner.example}, {cidr: 203.0.113.0/24}]`},
-		{Name: "most hosts", destinations: many(128, "{host: h%d-%d."+strings.Repeat("partner.", 29)+"example}")},
+		{Name: "most hosts", destinations: many(512, "{host: h%d-%d."+strings.Repeat("partner.", 29)+"example}")},
 		{Name: "host and cidr", destinations: "[{host: api.partner.example, cidr: 203.0.113.0/24}]", Wrong: "host is also set"},
 		{Name: "host with except", destinations: "[{host: api.partner.example, except: [203.0.113.9/32]}]", Wrong: "except: Forbidden"},
 		{Name: "host with a dot at its end", destinations: "[{host: api.partner.example.}]", Wrong: "has a trailing dot: write api.partner.example"},
@@ -211,9 +211,10 @@ func callbacks() string {
 // API server allows at run time, too.
 func largest() string {
 	var all []string
-	for i := range 128 { // destinations, of 64 exceptions and 32 ports each
-		all = append(all, fmt.Sprintf("{cidr: %d.0.0.0/8, except: %s, ports: %s}", i+1,
-			many(64, fmt.Sprintf("%d.%%d.%%d.0/24", i+1)), many(32, "{protocol: TCP, port: 1%d%02d, endPort: 65535}")))
+	for i := range 512 { // destinations, of 64 exceptions and 32 ports each
+		network := fmt.Sprintf("%d.%d", 10+i/256, i%256)
+		all = append(all, fmt.Sprintf("{cidr: %s.0.0/16, except: %s, ports: %s}", network,
+			many(64, network+".%d.%d/32"), many(32, "{protocol: TCP, port: 1%d%02d, endPort: 65535}")))
 	}
 	return "[" + strings.Join(all, ", ") + "]"
 }
