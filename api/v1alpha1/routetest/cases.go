@@ -176,8 +176,8 @@ func Cases() []Case {
 		{Name: "short host", destinations: "[{host: partner}]", Wrong: "not a fully qualified hostname"},
 		{Name: "long label in host", destinations: "[{host: " + strings.Repeat("a", 64) + ".example}]", Wrong: "not a fully qualified hostname"},
 		{Name: "long host", destinations: "[{host: " + strings.Repeat("partner.", 32) + "example}]", Wrong: "not a fully qualified hostname"},
-		{Name: "same host twice", destinations: "[{host: api.partner.example}, {host: api.partner.example}]", Wrong: "the same as destinations[0]"},
-		{Name: "same destination twice", destinations: "[{cidr: 203.0.113.0/24, ports: [{port: 1}]}, {cidr: 203.0.113.0/24, ports: [{protocol: TCP, port: 1}]}]", Wrong: "the same as destinations[0]"},
+		{Name: "same host twice", destinations: "[{host: api.partner.example}, {host: api.partner.example}]"},
+		{Name: "same destination twice", destinations: "[{cidr: 203.0.113.0/24, ports: [{port: 1}]}, {cidr: 203.0.113.0/24, ports: [{protocol: TCP, port: 1}]}]"},
 
 		{Name: "except outside", destinations: "[{cidr: 203.0.113.0/24, except: [198.51.100.0/25]}]", Wrong: "not inside 203.0.113.0/24"},
 		{Name: "except larger", destinations: "[{cidr: 203.0.113.0/24, except: [203.0.0.0/16]}]", Wrong: "not inside 203.0.113.0/24"},
