@@ -45,6 +45,7 @@ linters:
             - "**/proxy/*.go"
             - "**/spelling/*.go"
             - "**/plain/*.go"
+            - "**/cidrs/*.go"
             - "!**/e2e/**"
             - "!$test"
           allow:
@@ -60,6 +61,7 @@ linters:
             - github.com/sallyport/sallyport/inspect$
             - github.com/sallyport/sallyport/names$
             - github.com/sallyport/sallyport/inspect/doctor$
+            - github.com/sallyport/sallyport/internal/cidrs$
             - github.com/sallyport/sallyport/internal/plain$
             - github.com/sallyport/sallyport/internal/spelling$
           deny:

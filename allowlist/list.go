@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
 // Kind says whose addresses a list has.
@@ -96,7 +98,7 @@ func (l List) Within(ranges []netip.Prefix) (List, error) {
 	for _, e := range all {
 		inside := Entry{Name: e.Name}
 		for _, a := range e.Addresses {
-			if slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(a) }) {
+			if cidrs.Contain(ranges, a) {
 				inside.Addresses = append(inside.Addresses, a)
 			} else {
 				outside = append(outside, fmt.Sprintf("%s of %s", a, e.Name))

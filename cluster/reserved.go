@@ -44,7 +44,7 @@ func reservedRanges(nodes map[string]*Node, vips, known []netip.Addr, internal [
 		all = append(all, reservedRange{p.Masked(), "a cluster-internal CIDR"})
 	}
 	slices.SortFunc(all, func(a, b reservedRange) int {
-		if c := comparePrefix(a.Prefix, b.Prefix); c != 0 {
+		if c := a.Prefix.Compare(b.Prefix); c != 0 {
 			return c
 		}
 		return strings.Compare(a.what, b.what)
@@ -97,7 +97,7 @@ func normalize(ps []netip.Prefix) []netip.Prefix {
 	if done {
 		return ps
 	}
-	return outermost(slices.SortedFunc(slices.Values(ps), comparePrefix), func(p netip.Prefix) netip.Prefix { return p })
+	return outermost(slices.SortedFunc(slices.Values(ps), netip.Prefix.Compare), func(p netip.Prefix) netip.Prefix { return p })
 }
 
 // outermost drops, in place, the sorted ranges that lie inside others.

@@ -68,7 +68,7 @@ func (s Snapshot) noteSharedPodCIDRs(found *problems) {
 			all = append(all, podCIDR{cidr, n.Name})
 		}
 	}
-	slices.SortFunc(all, func(a, b podCIDR) int { return cmp.Or(comparePrefix(a.Prefix, b.Prefix), cmp.Compare(a.node, b.node)) })
+	slices.SortFunc(all, func(a, b podCIDR) int { return cmp.Or(a.Prefix.Compare(b.Prefix), cmp.Compare(a.node, b.node)) })
 	var outer podCIDR
 	for _, c := range all {
 		switch {

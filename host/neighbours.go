@@ -6,11 +6,11 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/internal/cidrs"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -50,7 +50,7 @@ func onLink(addrs []netip.Addr) map[bool]int {
 	}
 	count := map[bool]int{}
 	for _, a := range addrs {
-		if slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(a) }) {
+		if cidrs.Contain(subnets, a) {
 			count[a.Is6()]++
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
 // ResolveAnchors returns the VIPs with this host's anchor, its uplink and its next hop, or with NoAnchor. The node's
@@ -35,7 +37,7 @@ func (v VIP) sharesAnchors(other VIP) bool {
 
 func resolveAnchor(v VIP, nodeIP netip.Addr, seen []Interface) (VIP, error) {
 	within := func(a netip.Addr) bool {
-		return slices.ContainsFunc(v.AnchorRanges, func(p netip.Prefix) bool { return p.Contains(a) })
+		return cidrs.Contain(v.AnchorRanges, a)
 	}
 	var found []netip.Addr
 	var uplink Interface

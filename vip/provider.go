@@ -3,7 +3,8 @@ package vip
 import (
 	"fmt"
 	"net/netip"
-	"slices"
+
+	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
 // UnsafeError is a mover's reason for the answer Unsafe.
@@ -38,7 +39,7 @@ func IsPublic(addr netip.Addr) bool {
 	if addr.Is6() {
 		return !addr.IsPrivate() && !addr.IsLinkLocalUnicast()
 	}
-	return !slices.ContainsFunc(NotPublic, func(p netip.Prefix) bool { return p.Contains(addr) })
+	return !cidrs.Contain(NotPublic, addr)
 }
 
 // CoversSourcePorts reports whether a firewall's range has all unprivileged ports that SNAT may choose.

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
 // Interface is one interface of a host with its own addresses and their subnets.
@@ -53,7 +55,7 @@ func (v VIP) LacksSubnet(seen []Interface) (lacks bool) {
 func (v VIP) MayBeElsewhere(seen []Interface, gateways []netip.Addr) bool {
 	offLink := func(addr netip.Addr) bool {
 		return !slices.ContainsFunc(seen, func(i Interface) bool {
-			return slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Contains(addr) })
+			return cidrs.Contain(i.Prefixes, addr)
 		})
 	}
 	return v.Nodes == nil && v.LacksSubnet(seen) && slices.ContainsFunc(gateways, offLink)

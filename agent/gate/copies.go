@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -60,7 +61,7 @@ func unchainCopies(dir string) error {
 	var errs []error
 	for path, c := range listsIn(dir) {
 		if c.hasOurs() {
-			errs = append(errs, writeAtomically(path, modeOf(path), c.withoutOurs().text()))
+			errs = append(errs, atomicfile.Write(path, modeOf(path), c.withoutOurs().text()))
 		}
 	}
 	return errors.Join(errs...)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 )
 
 // host has the folders of a gate, with one configuration of a CNI's. They are on a disk, which /tmp often is not.
@@ -427,7 +428,7 @@ func TestADirectoryThatCannotBeWrittenIsLoggedOnceWithItsFix(t *testing.T) {
 	var log strings.Builder
 	g := New(Config{Node: "n4"}, slog.New(slog.NewTextHandler(&log, nil)))
 	for range 2 {
-		g.setProblem(errors.Join(fs.ErrPermission, writeAtomically("/nonexistent/"+File, 0o600, nil)))
+		g.setProblem(errors.Join(fs.ErrPermission, atomicfile.Write("/nonexistent/"+File, 0o600, nil)))
 	}
 	if lines := strings.Count(log.String(), "\n"); lines != 1 {
 		t.Errorf("the log has %d lines:\n%s", lines, log.String())

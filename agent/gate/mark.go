@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
@@ -29,7 +30,7 @@ func (m Mark) Set() error {
 		err = os.MkdirAll(filepath.Dir(string(m)), 0o755)
 	}
 	if err == nil {
-		err = writeAtomically(string(m), 0o644, boot)
+		err = atomicfile.Write(string(m), 0o644, boot)
 	}
 	if err != nil {
 		return fmt.Errorf("tell the CNI plugin that the node's rules are in place: %w", err)

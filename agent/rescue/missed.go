@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/steer/ask"
 )
 
@@ -24,8 +24,8 @@ func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-
 // markAlive records that an agent has handled all notices until now.
 func (p *Prompter) markAlive() {
 	err := os.Chtimes(p.aliveFile(), time.Time{}, time.Now())
-	if err != nil || lastview.Unsaved(p.aliveFile()) {
-		err = lastview.ReplaceUnsynced(p.aliveFile(), []byte("{}\n"))
+	if err != nil || atomicfile.Failed(p.aliveFile()) {
+		err = atomicfile.WriteUnsynced(p.aliveFile(), 0o600, []byte("{}\n"))
 	}
 	if err != nil { // the status reports it
 		p.Log.Debug("cannot record that the agent runs", "error", err)

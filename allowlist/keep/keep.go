@@ -26,6 +26,7 @@ import (
 	"github.com/sallyport/sallyport/allowlist"
 	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -153,7 +154,7 @@ func (k *Keeper) apply(ctx context.Context) error {
 	}
 	var errs []error
 	if unsaved {
-		if err := lastview.Replace(k.cfg.File, allowlist.Seal(*list)); err != nil {
+		if err := atomicfile.Write(k.cfg.File, 0o600, allowlist.Seal(*list)); err != nil {
 			errs = append(errs, err)
 			k.mu.Lock()
 			k.unsaved = true

@@ -20,6 +20,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -92,7 +93,7 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 	})
 	for {
 		var retry <-chan time.Time
-		if lastview.Unsaved(p.file) {
+		if atomicfile.Failed(p.file) {
 			retry = time.After(saveAgainAfter)
 		}
 		select {
@@ -168,5 +169,5 @@ func (p *Peers) save(addrs []netip.Addr) error {
 	if err != nil {
 		return fmt.Errorf("encode the gateways' addresses: %w", err)
 	}
-	return lastview.Replace(p.file, text, []byte("\n"))
+	return atomicfile.Write(p.file, 0o600, text, []byte("\n"))
 }

@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -34,7 +35,7 @@ func Save(file string, s cluster.Snapshot) error {
 	if err != nil {
 		return fmt.Errorf("encode the cluster state: %w", err)
 	}
-	return Replace(file, fmt.Appendf(nil, header, version, crc32.Checksum(body, castagnoli)), body)
+	return atomicfile.Write(file, 0o600, fmt.Appendf(nil, header, version, crc32.Checksum(body, castagnoli)), body)
 }
 
 // Restore reads a view that Save wrote. The error says why it cannot be used; it

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/released"
 )
 
@@ -127,7 +128,7 @@ func TestFieldsOfALaterReleaseAreIgnored(t *testing.T) {
 	for _, field := range []string{`"Routes":`, `"Name":`, `"CIDR":`, `"Limits":`, `"megabits":`} {
 		body = bytes.ReplaceAll(body, []byte(field), []byte(`"Later":{"a":[1]},`+field))
 	}
-	if err := Replace(file, fmt.Appendf(nil, header, version, crc32.Checksum(body, castagnoli)), body); err != nil {
+	if err := atomicfile.Write(file, 0o600, fmt.Appendf(nil, header, version, crc32.Checksum(body, castagnoli)), body); err != nil {
 		t.Fatal(err)
 	}
 	wantView(t, file, s)

@@ -75,7 +75,7 @@ func TestHetznerSaysWhatToChange(t *testing.T) {
 		"private server":    {func(h *cloudapi.Hetzner) { h.Servers[0].PublicNet.IPv4.IP = "" }, "", "check", 1, "no Primary IP of the type ipv4", 3},
 		"only SSH":          {firewall("22", "0.0.0.0/0"), "", "check", 1, strands, 5},
 		"only nodes":        {firewall("any", "10.0.0.0/8"), "", "check", 1, strands, 5},
-		"only pods":         {firewall("any", "100.64.0.0/10"), "", "check", 3, "warning: the firewalls of the server n1 " + strands, 5},
+		"only pods":         {firewall("any", "100.64.0.0/10"), "", "check", 1, strands, 5},
 		"only IPv6":         {firewall("any", "::/0"), "", "check", 1, strands, 5},
 		"partners":          {firewall("1024-65535", "203.0.113.0/24"), "", "check", 3, "", 5},
 		"firewall accepted": {firewall("22", "0.0.0.0/0"), "", "--skip-firewall-check check", 3, "", 4},

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/plainfile"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -88,5 +88,5 @@ func save(file string, saved []byte, ids map[string]any) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
-	return lastview.Replace(file, text)
+	return atomicfile.Write(file, 0o600, text)
 }

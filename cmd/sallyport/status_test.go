@@ -10,7 +10,6 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/doctor"
 	"github.com/sallyport/sallyport/inspect/survey"
 )
 
@@ -81,7 +80,9 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 		{"a partner that does not answer", func(s *host.Status) {
 			s.Notes = []cluster.Problem{{Reason: cluster.OneFamily}, {Object: cluster.KindRoute.Named("payments"), Reason: cluster.Unanswered, Effect: cluster.Drop, Message: "nothing comes back"}}
 		}, "No problems here, but some traffic gets no reply:\nnote: [Unanswered] EgressRoute payments: nothing comes back"},
-		{"kube-proxy in its mode ipvs", func(s *host.Status) { s.Notes = doctor.Notes(true, nil, nil) }, "some pods may use the node's IP:\nnote: [Misconfigured] interface kube-ipvs0"},
+		{"a setting that lets pods bypass the VIP", func(s *host.Status) {
+			s.Notes = []cluster.Problem{{Object: cluster.KindInterface.Named("eth0"), Reason: cluster.Misconfigured, Effect: cluster.Bypass}}
+		}, "some pods may use the node's IP:\nnote: [Misconfigured] interface eth0"},
 		{"no standby", func(s *host.Status) { s.VIPs[0].Replication.Standbys = nil }, "VIP 192.0.2.10: no standby has its connections"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

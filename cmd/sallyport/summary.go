@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/inspect/glance"
 	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/internal/plain"
 )
 
 // These limits keep a summary on one screen.
@@ -177,10 +178,4 @@ func unreadyRoutes(routes []survey.Route) (names []string) {
 }
 
 // abbreviate joins the first few names for one line, and counts the rest.
-func abbreviate(names []string) string {
-	const most = 5
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
-}
+func abbreviate(names []string) string { return plain.Few(names, ", ", 5) }

@@ -3,7 +3,8 @@ package census
 import (
 	"fmt"
 	"net/netip"
-	"slices"
+
+	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
 // hostSubnets returns this host's subnets, or none if they cannot be read.
@@ -18,7 +19,7 @@ func (c *Census) hostSubnets() (subnets []netip.Prefix) {
 // adviceForNodes ends the note about a silent partner that may be a floating address of a node. A gateway's node cannot
 // pass a VIP's packets on to a published port: a standby's fence drops them, and a holder can miss the replies.
 func adviceForNodes(partner netip.Addr, subnets []netip.Prefix) string {
-	if !slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(partner) }) {
+	if !cidrs.Contain(subnets, partner) {
 		return ""
 	}
 	return fmt.Sprintf("; if a node has that address, add %s to the destination's except", netip.PrefixFrom(partner, partner.BitLen()))

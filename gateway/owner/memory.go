@@ -12,9 +12,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/plainfile"
 )
 
@@ -63,7 +63,7 @@ func (c Config) store(m election.Memory) error {
 	if err = errors.Join(err, os.MkdirAll(c.StateDir, 0o700)); err != nil {
 		return err
 	}
-	return lastview.Replace(c.memoryFile(), text)
+	return atomicfile.Write(c.memoryFile(), 0o600, text)
 }
 
 // remember keeps the election's memory in its file until ctx ends.

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/cidrs"
 )
 
 // CallSteps are the names of the steps of a call from outside, in their order.
@@ -26,7 +28,7 @@ func (w *walk) hairpin() {
 	if !known {
 		return
 	}
-	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return contains(said.Call.Admitted, caller) })
+	allowed := slices.IndexFunc(a.Callers, func(caller netip.Addr) bool { return cidrs.Contain(said.Call.Admitted, caller) })
 	if !w.serviceAnswers(said, a.Callers[max(0, allowed)]) {
 		return
 	}
@@ -50,10 +52,6 @@ func (w *walk) knowsCallbacks() (said Gateway, known bool) {
 	}
 	w.applied(said.Common)
 	return said, true
-}
-
-func contains(cidrs []netip.Prefix, addr netip.Addr) bool {
-	return slices.ContainsFunc(cidrs, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
 // call walks from the caller to the pod that answers.
@@ -103,10 +101,10 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	}
 	w.name = "caller"
 	switch {
-	case !contains(call.From, from):
+	case !cidrs.Contain(call.From, from):
 		w.add(Wrong, fmt.Sprintf("%s is not among the allowed callers: %s", from, list(call.From)), "a CIDR that contains the caller", "add it to from in spec.callbacks of EgressRoute "+routes)
 		return false
-	case !contains(call.Admitted, from):
+	case !cidrs.Contain(call.Admitted, from):
 		w.add(Wrong, fmt.Sprintf("Service %s allows fewer callers than the route, and %s is not among them: %s", call.Service, from, list(call.Admitted)),
 			"a CIDR that contains the caller", "add it to spec.loadBalancerSourceRanges of the Service, or name the route that lists it in the Service's annotation")
 		return false

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/plain"
 )
 
 const mendCure = "Sallyport restores it within 30 s; if it disappears again, find the software that removes it"
@@ -81,13 +83,7 @@ func (w *walk) device(name string, c Common) {
 }
 
 // firstFew joins the first few texts into one line, and says how many more there are.
-func firstFew(all []string) string {
-	const most = 3
-	if len(all) > most {
-		return fmt.Sprintf("%s; and %d more", strings.Join(all[:most], "; "), len(all)-most)
-	}
-	return strings.Join(all, "; ")
-}
+func firstFew(all []string) string { return plain.Few(all, "; ", 3) }
 
 // refused adds a wrong step if the other end of the tunnel refuses what the program sends.
 func (w *walk) refused(c Common) {

@@ -29,6 +29,14 @@ func Text(s string) string {
 
 func unprintable(r rune) bool { return !strconv.IsPrint(r) }
 
+// Few joins the first items, at most the given number, and counts the rest: "a, b, and 3 more".
+func Few(items []string, separator string, most int) string {
+	if more := len(items) - most; more > 0 {
+		items = append(items[:most:most], "and "+strconv.Itoa(more)+" more")
+	}
+	return strings.Join(items, separator)
+}
+
 // Brief is like Text, but truncates the result to the given number of bytes.
 func Brief(s string, most int) string {
 	const more = "..."

@@ -13,12 +13,13 @@ import (
 	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/echo"
 	"github.com/sallyport/sallyport/tunnel"
 )
 
 // A notice tells a node's agent that a VIP has failed over. It is an empty ping from the VIP inside a tunnel packet, so
-// it needs no port of its own, and does nothing on a node of an earlier release. A ticket of package endpoint travels in
-// the same way, as the data of a ping with another ID.
+// it needs no port of its own. A ticket of package endpoint travels in the same way,
+// as the data of a ping with another ID.
 const (
 	NoticeID   = 0x5a11
 	ticketID   = 0x5a12
@@ -40,7 +41,7 @@ func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []by
 	var err error
 	notice := packet(cfg.VNI, inside, node, id, 0, data...)
 	if from == node { // a host takes its own tunnel packet for a forged one
-		notice = echo(inside, node, id, 0, data...)
+		notice = echo.Request{From: inside, To: node, ID: id, Data: data}.Marshal()
 		conn, err = net.DialIP(icmpNetwork(node.Is6()), &net.IPAddr{IP: inside.AsSlice()}, &net.IPAddr{IP: node.AsSlice()})
 	} else {
 		conn, err = net.DialUDP("udp", &net.UDPAddr{IP: from.AsSlice()}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))

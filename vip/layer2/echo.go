@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/checksum"
+	"github.com/sallyport/sallyport/internal/echo"
 )
 
 const (
@@ -37,8 +37,7 @@ func (h *Host) Echoes(ctx context.Context, index int, from, neighbour netip.Addr
 	if err != nil {
 		return false, err
 	}
-	request := []byte{8, 0, 0, 0, 0, 0, 0, 0}
-	binary.BigEndian.PutUint16(request[2:], checksum.Of(request))
+	request := echo.Request{To: neighbour}.Marshal()
 	source := unix.PktInfo4(&unix.Inet4Pktinfo{Ifindex: int32(index), Spec_dst: from.As4()})
 	err = h.Inside(func() error {
 		replies, err := packet.Listen(&net.Interface{Index: index}, packet.Datagram, unix.ETH_P_IP, &packet.Config{Filter: filter})

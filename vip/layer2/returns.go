@@ -3,7 +3,6 @@ package layer2
 import (
 	"bytes"
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -14,7 +13,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/checksum"
+	"github.com/sallyport/sallyport/internal/echo"
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
@@ -60,7 +59,7 @@ func (h *Host) Unanswered(router uplink.Hop, sources []netip.Addr, timeout time.
 }
 
 func pingFrom(source netip.Addr, router uplink.Hop, payload []byte) error {
-	request := append(make([]byte, 8), payload...)
+	request := echo.Request{To: router.Router, Data: payload}.Marshal()
 	send := func(protocol, level, transparent int, from []byte, to unix.Sockaddr) error {
 		socket, err := unix.Socket(int(FamilyOf(source).Number), unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
 		if err != nil {
@@ -71,12 +70,9 @@ func pingFrom(source netip.Addr, router uplink.Hop, payload []byte) error {
 		return errors.Join(unix.SetsockoptInt(socket, level, transparent, 1), unix.Sendmsg(socket, request, from, to, unix.MSG_DONTWAIT))
 	}
 	if source.Is6() {
-		request[0] = 128 // the kernel adds the checksum
 		from := unix.PktInfo6(&unix.Inet6Pktinfo{Addr: source.As16(), Ifindex: uint32(router.Index)})
 		return send(unix.IPPROTO_ICMPV6, unix.IPPROTO_IPV6, unix.IPV6_TRANSPARENT, from, &unix.SockaddrInet6{Addr: router.Router.As16(), ZoneId: uint32(router.Index)})
 	}
-	request[0] = 8
-	binary.BigEndian.PutUint16(request[2:], checksum.Of(request))
 	from := unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: source.As4(), Ifindex: int32(router.Index)})
 	return send(unix.IPPROTO_ICMP, unix.IPPROTO_IP, unix.IP_TRANSPARENT, from, &unix.SockaddrInet4{Addr: router.Router.As4()})
 }

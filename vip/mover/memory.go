@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/plainfile"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -47,5 +47,5 @@ func (m memory) set(passed bool) error {
 	if err := os.MkdirAll(filepath.Dir(m.file), 0o700); err != nil {
 		return err
 	}
-	return lastview.Replace(m.file, m.text)
+	return atomicfile.Write(m.file, 0o600, m.text)
 }

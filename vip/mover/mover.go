@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -177,7 +177,7 @@ func (m *Mover) runVerb(ctx context.Context, verb vip.Verb) {
 	} else if fresh {
 		m.log.Warn("the mover failed, will retry", "verb", verb, "error", text)
 	}
-	if passes != passed || lastview.Unsaved(m.memory.file) {
+	if passes != passed || atomicfile.Failed(m.memory.file) {
 		if err := m.memory.set(passes); err != nil {
 			m.log.Warn("cannot save the result of the mover's check", "error", err)
 		}

@@ -17,10 +17,11 @@ import (
 	netipv4 "golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/checksum"
+	"github.com/sallyport/sallyport/internal/echo"
 )
 
 const (
+	echoHeader   = 8 // bytes
 	tries        = 3
 	replyTimeout = 400 * time.Millisecond
 	// copies is how many pings of the largest size each try sends before a path counts as too narrow for it.
@@ -34,7 +35,7 @@ type family struct {
 	network, any string
 	header       int    // of an IP packet
 	sourceEnd    uint32 // where the source address ends in that header
-	echo, reply  byte
+	reply        byte
 	// level and options are the socket options that send a packet unfragmented, up to the interface's MTU, or not at
 	// all.
 	level   int
@@ -42,9 +43,9 @@ type family struct {
 }
 
 var (
-	ipv4 = family{network: "ip4:icmp", any: "0.0.0.0", header: 20, sourceEnd: 16, echo: 8, reply: 0,
+	ipv4 = family{network: "ip4:icmp", any: "0.0.0.0", header: 20, sourceEnd: 16, reply: 0,
 		level: unix.IPPROTO_IP, options: map[int]int{unix.IP_MTU_DISCOVER: unix.IP_PMTUDISC_PROBE}}
-	ipv6 = family{network: "ip6:ipv6-icmp", any: "::", header: 40, sourceEnd: 24, echo: 128, reply: 129,
+	ipv6 = family{network: "ip6:ipv6-icmp", any: "::", header: 40, sourceEnd: 24, reply: 129,
 		level: unix.IPPROTO_IPV6, options: map[int]int{unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_PROBE, unix.IPV6_DONTFRAG: 1}}
 )
 
@@ -123,10 +124,7 @@ func (f family) receiveOnlyFrom(conn net.PacketConn, from netip.Addr) error {
 func (f family) ping(conn net.PacketConn, to netip.Addr, id uint16, sizes []int) (int, error) {
 	largest := 0
 	for _, size := range sizes {
-		msg := make([]byte, size-f.header)
-		msg[0] = f.echo
-		binary.BigEndian.PutUint16(msg[4:], id)
-		binary.BigEndian.PutUint16(msg[2:], checksum.Of(msg)) // in IPv6 the kernel computes it
+		msg := echo.Request{To: to, ID: id, Data: make([]byte, size-f.header-echoHeader)}.Marshal()
 		_, err := conn.WriteTo(msg, &net.IPAddr{IP: to.AsSlice()})
 		switch {
 		case errors.Is(err, unix.EMSGSIZE): // larger than the interface's MTU
@@ -149,7 +147,7 @@ func (f family) ping(conn net.PacketConn, to netip.Addr, id uint16, sizes []int)
 		if err != nil {
 			return 0, fmt.Errorf("receive the reply from %s: %w", to, err)
 		}
-		if n >= 8 && buf[0] == f.reply && binary.BigEndian.Uint16(buf[4:]) == id && from.String() == to.String() {
+		if n >= echoHeader && buf[0] == f.reply && binary.BigEndian.Uint16(buf[4:]) == id && from.String() == to.String() {
 			back = max(back, n+f.header)
 		}
 	}

@@ -101,6 +101,25 @@ func note(data string, kind userdata.Type) string {
 	return ""
 }
 
+// ChainNames returns the names of a table's chains.
+func (c *Conn) ChainNames(t Table) (names []string, err error) {
+	var table, name string
+	err = c.Ask(Query{Message: unix.NFT_MSG_GETCHAIN, Family: t.Family}, func(kind uint16, value string) error {
+		switch kind {
+		case unix.NFTA_CHAIN_TABLE:
+			table = Text(value)
+		case unix.NFTA_CHAIN_NAME:
+			name = Text(value)
+		}
+		return nil
+	}, func() {
+		if table == t.Name { // the kernel dumps the chains of all tables
+			names = append(names, name)
+		}
+	})
+	return names, err
+}
+
 // Tables returns the flags of a family's tables, by name.
 func (c *Conn) Tables(f Family) (map[string]uint32, error) {
 	tables := map[string]uint32{}
