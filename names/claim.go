@@ -46,7 +46,7 @@ type LookupError string
 
 func (e LookupError) Error() string { return string(e) }
 
-// hasNoAddress marks a LookupError in a record's Trouble. The holders of earlier releases send the same words.
+// hasNoAddress marks a LookupError in a record's Trouble. Stored lists of names have these words.
 const hasNoAddress = " has no address for "
 
 // NoAddress returns the error for a server's NXDOMAIN or empty answer.
