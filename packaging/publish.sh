@@ -1,5 +1,6 @@
 #!/bin/bash
 # Publishes dist/: pushes and signs the image, pushes the chart, and creates the GitHub release. The workflow runs it on a tag.
+# It refuses programs with a known vulnerability.
 # It needs skopeo, gh, and GH_TOKEN with write access to the repository's releases and packages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -9,8 +10,10 @@ git rev-parse --quiet --verify "refs/tags/v$version" > /dev/null || { echo "publ
 [ -f "dist/sallyport_${version}_image.tar" ] || { echo "publish: dist/ does not have $version: run make dist" >&2; exit 1; }
 (cd dist && sha256sum --check --quiet checksums.txt)
 image=$(grep -m 1 -o 'image: .*' dist/install.yaml | cut -d ' ' -f 2) # the name that the chart will pull
-PATH=$(packaging/tools.sh helm cosign)
 scratch=$(mktemp -d); trap 'rm -rf "$scratch"' EXIT
+tar -xzf "dist/sallyport_${version}_linux_amd64.tar.gz" -C "$scratch" sallyport
+packaging/vuln.sh "$scratch/sallyport"
+PATH=$(packaging/tools.sh helm cosign)
 export DOCKER_CONFIG=$scratch HELM_REGISTRY_CONFIG=$scratch/config.json REGISTRY_AUTH_FILE=$scratch/config.json
 
 skopeo login --username "$GITHUB_ACTOR" --password-stdin "${image%%/*}" <<< "$GH_TOKEN"
