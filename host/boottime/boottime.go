@@ -21,3 +21,12 @@ func Now() time.Duration {
 	}
 	return time.Duration(ts.Nano())
 }
+
+// Tick returns the period of the kernel's timer, 1/HZ. The kernel counts the timeouts of nftables in ticks.
+func Tick() time.Duration {
+	var resolution unix.Timespec
+	if err := unix.ClockGetres(unix.CLOCK_MONOTONIC_COARSE, &resolution); err != nil {
+		panic("read the resolution of CLOCK_MONOTONIC_COARSE: " + err.Error()) // it is in every kernel since 2.6.32
+	}
+	return time.Duration(resolution.Nano())
+}

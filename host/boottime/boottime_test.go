@@ -49,3 +49,9 @@ func BenchmarkNow(b *testing.B) {
 		boottime.Now()
 	}
 }
+
+func TestTickIsOneOfTheKernelsChoices(t *testing.T) {
+	if hz := time.Second / boottime.Tick(); hz < 100 || hz > 1200 {
+		t.Errorf("a tick of %v", boottime.Tick())
+	}
+}

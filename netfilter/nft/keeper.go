@@ -39,8 +39,7 @@ func NewKeeper() (*Keeper, error) {
 	return &Keeper{Conn: c, wanted: map[wire.Table]*wire.Whole{}}, nil
 }
 
-// Own makes this process the owner of the tables that it keeps from now on, if the kernel supports that. The nft program
-// cannot add a table that was ever owned, so do not own a table that a release replaces with nft.
+// Own makes this process the owner of the tables that it keeps from now on, if the kernel supports that.
 func (k *Keeper) Own() {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -8,9 +8,10 @@
 // egress hook of the VIP's interface. That hook needs Linux 5.16, and also stops the late announcements of a paused
 // process. Without the arp family, the fence uses the egress hook of every interface except the links to pods.
 //
-// The tables do not have nftables' owner flag, because releases 0.1 and 0.2 could not replace an owned table after a
-// downgrade. Instead every gateway, also a standby, restores them as soon as other software changes them. A restored
-// table is closed. The gateway then renews the leases that still last, and no others.
+// The gateway owns the tables, so a firewall's `nft flush ruleset` cannot unfence a gateway that hangs. Before Linux 6.9,
+// a table that outlives its process cannot have an owner. There every gateway, also a standby, restores the tables as soon
+// as other software changes them. A restored table is closed. The gateway then renews the leases that still last, and no
+// others. If the gateway cannot restore them, the lifetime of the VIP's address limits the harm (package layer2).
 //
 // The tables outlive the gateway, so the node's agent removes them (package leftovers). It does so only if no process has
 // the socket that renews the fence, so that a hung gateway stays fenced.

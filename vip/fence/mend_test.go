@@ -83,12 +83,25 @@ func TestAFlushedSetIsOpenedAgain(t *testing.T) {
 	await.True(t, "the holder answers", func() bool { return s["b"].asks(t) == a.MAC })
 }
 
-// Releases 0.1 and 0.2 replace the fence with these commands, which fail on a table that ever had an owner.
-func TestAnEarlierReleaseCanReplaceTheFenceOfAKilledGateway(t *testing.T) {
-	a := stations(t, addr, "a")["a"]
+// A gateway that hangs restores nothing, so its fence must survive a firewall's reload. Its successor must be able to replace it.
+func TestAnOwnedFenceSurvivesAFlush(t *testing.T) {
+	s := stations(t, addr, "a", "b")
+	a, b := s["a"], s["b"]
+	a.Put(t, addr)
+	a.fence.Own()
 	a.install(t)
-	segment.Must(t, a.fence.Stop())
-	for _, family := range []string{"arp", "ip", "netdev"} {
-		a.Sh(t, strings.ReplaceAll("nft 'add table F sally_fence; delete table F sally_fence; add table F sally_fence'", "F", family))
+	if !strings.Contains(a.Sh(t, "nft list table ip sally_fence"), "owner") {
+		t.Skip("tables that outlive their owner need Linux 6.9")
 	}
+	a.Sh(t, "nft flush ruleset")
+	if got := b.asks(t); got != "" {
+		t.Errorf("after the flush, %s answers without a lease", got)
+	}
+	segment.Must(t, a.fence.Stop())
+	next, err := New(a.Host)
+	segment.Must(t, err)
+	defer next.Stop()
+	segment.Must(t, next.Install(t.Context(), only, time.Minute))
+	segment.Must(t, next.Renew(only, time.Minute))
+	await.True(t, "the successor's fence opens", func() bool { return b.asks(t) == a.MAC })
 }

@@ -11,8 +11,8 @@ import (
 // Held returns the addresses for which the kernel's fence is open, each with its remaining time. Without a fence the
 // map is empty.
 //
-// It reads only the set that the fences of releases up to 0.6.0 have too. That set is renewed last, so it overstates the
-// time only while a gateway is paused in a renewal, and by less than a lease.
+// It reads only the set that is renewed last. That overstates the time only while a gateway is paused in a renewal, and
+// by less than a lease.
 func (f *Fence) Held() (map[netip.Addr]time.Duration, error) {
 	held := map[netip.Addr]time.Duration{}
 	return held, f.readSet(heldSet, func(a netip.Addr, left time.Duration) { held[a] = left })
