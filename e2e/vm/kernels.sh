@@ -41,6 +41,8 @@ splits 6.1
 vm 6.1 "$smoke|TestBesideCilium"
 vm 6.1 $retries
 vm 6.1 'TestVMRelays|TestVMBlocks'
+# Only before Linux 6.9 can nft change the fence.
+vm 6.1 'TestAFenceThatIsRemoved|TestAStandbyRestoresItsFence|TestAHostThatWakesUp'
 bin/vm 5.10
 if [ $? = 124 ]; then
 	echo "== Linux 5.10 was not tested: Debian no longer serves it"

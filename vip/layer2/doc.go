@@ -8,7 +8,7 @@
 // stays down. helddevice.go says why each kind of software skips that device. An IPv6 VIP skips duplicate address
 // detection, which could disable the address permanently.
 //
-// A local route would hide the VIP as well. But an IPv4 route has no lifetime, which a cloud VIP needs.
+// A local route would hide the VIP as well. But an IPv4 route has no lifetime, which a VIP needs.
 //
 // The kernel answers ARP for an address of another device, unless strict ARP is on. It never answers NDP for it. The
 // gateway answers in just these cases, so that each request gets one reply. Like the kernel, it corrects its neighbour
