@@ -48,10 +48,16 @@ type sliceID struct {
 	size  int
 }
 
+// blockingTier lets any route win over one that only blocks.
+const blockingTier = 1
+
 func targetsOf(r PlannedRoute, value uint32) []netfilter.Target {
 	targets := make([]netfilter.Target, 0, len(r.Destinations))
 	for _, d := range r.Destinations {
 		t := netfilter.Target{CIDR: d.CIDR, Except: d.Except, Value: value}
+		if r.Blocks {
+			t.Tier = blockingTier
+		}
 		for _, p := range d.Ports {
 			t.Ports = append(t.Ports, netfilter.ProtocolPorts{
 				Protocol: uint8(p.Protocol), Ports: netfilter.Ports{First: p.First, Last: p.Last},

@@ -7,7 +7,8 @@ import (
 	nf "github.com/sallyport/sallyport/netfilter"
 )
 
-// NoRoute counts the packets to addresses outside the cluster from a pod that names a route which it cannot use.
+// NoRoute counts the packets to addresses outside the cluster from a pod that names a route which it cannot use, and the
+// packets to the destinations of a route that only blocks.
 const NoRoute = "held_no_route"
 
 const (

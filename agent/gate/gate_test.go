@@ -343,8 +343,8 @@ func TestItStandsOnlyWhileARouteFailsClosed(t *testing.T) {
 		}{
 			{cluster.Snapshot{}, without}, {closed, with}, {failOpen, without}, {closed, with}, {cluster.Snapshot{}, without}, {blocked, with},
 		} {
-			_, problems := cluster.Build(step.view, nil)
-			if err := g.Open(Needed(step.view, problems)); err != nil {
+			plan, problems := cluster.Build(step.view, nil)
+			if err := g.Open(Needed(plan, step.view.Pods, problems)); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()

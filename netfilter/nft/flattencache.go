@@ -72,5 +72,5 @@ func (f *flattenCache) hash(targets []netfilter.Target) uint64 {
 }
 
 func sameTarget(a, b netfilter.Target) bool {
-	return a.CIDR == b.CIDR && a.Value == b.Value && slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
+	return a.CIDR == b.CIDR && a.Value == b.Value && a.Tier == b.Tier && slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
 }

@@ -1,0 +1,65 @@
+package agent
+
+import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"reflect"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/lastview"
+)
+
+// vanishedRoutes keeps a cluster.Vanished from one apply to the next, and across restarts. Only the apply may use it.
+type vanishedRoutes struct {
+	cluster.Vanished
+	file    string
+	log     *slog.Logger
+	reapply func()
+
+	before  cluster.Snapshot // the node's last view
+	saved   cluster.Vanished
+	builder cluster.Builder
+	timer   *time.Timer
+}
+
+// restore takes over from the previous agent, whose last view may have routes that were deleted since.
+func (v *vanishedRoutes) restore(view cluster.Snapshot) {
+	saved, err := lastview.Restore(v.file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		v.log.Warn("cannot read the routes that were deleted before the restart", "error", err)
+	}
+	for i, r := range saved.Routes {
+		if now := time.Now(); r.Created.After(now) { // the clock was set back
+			saved.Routes[i].Created = now
+		}
+	}
+	v.before = view
+	v.Vanished = cluster.Vanished(saved)
+	v.saved = v.Vanished
+}
+
+// follow takes the node's next view and its plan, and returns the plan for the node's rules.
+func (v *vanishedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluster.Plan {
+	v.Vanished = v.Follow(v.before, view, time.Now())
+	v.before = view
+	if v.timer != nil {
+		v.timer.Stop()
+	}
+	if end := v.Ends(); !end.IsZero() {
+		v.timer = time.AfterFunc(time.Until(end), v.reapply)
+	}
+	if !reflect.DeepEqual(v.Vanished, v.saved) {
+		v.save()
+	}
+	return v.Guard(&v.builder, view, plan)
+}
+
+func (v *vanishedRoutes) save() {
+	if err := lastview.Save(v.file, cluster.Snapshot(v.Vanished)); err != nil {
+		v.log.Error("cannot save the deleted routes: a restart would stop blocking their destinations", "error", err)
+		return
+	}
+	v.saved = v.Vanished
+}

@@ -1,0 +1,159 @@
+package cluster
+
+import (
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Helm, Argo CD and editors replace a route by deleting it and creating it again, perhaps with another name. In between,
+// its pods would use the node's IP. A node therefore drops their new connections to the route's destinations for a while.
+// A route that stays deleted looks the same, and frees its pods that much later.
+
+// VanishedFor is how long a node blocks the destinations of a deleted route.
+const VanishedFor = 30 * time.Second
+
+// Vanished has one node's fail-closed routes that have left the view. It has the form of a Snapshot, so that it can be
+// saved like one:
+//
+//   - Routes have no VIPs, and addresses in place of hosts. Created is when the route vanished. FailOpen means that
+//     VanishedFor is over, and that the route still blocks the terminating pods in Pods.
+//   - Pods also has the hand-written Pods of that time, and Namespaces has their Namespaces. They may have been in the
+//     route's file.
+type Vanished Snapshot
+
+// Follow returns the state after the node's view has changed from before to now.
+func (v Vanished) Follow(before, now Snapshot, at time.Time) Vanished {
+	gone := withMissing(now.Routes, before.Routes, func(r Route) string { return r.Name })[len(now.Routes):]
+	if len(v.Routes)+len(gone) == 0 {
+		return Vanished{}
+	}
+	v = Vanished(Snapshot(vanishedOf(gone, before, at)).WithMissing(Snapshot(v)))
+	v.Pods = filter(v.Pods, func(p *Pod) bool {
+		return !p.Terminating || slices.ContainsFunc(now.Pods, func(q Pod) bool { return comparePods(p, &q) == 0 && !q.Ended })
+	})
+	successors := now.resolved()
+	var kept []Route
+	for _, r := range v.Routes {
+		if slices.ContainsFunc(successors, r.isReplacedBy) {
+			continue
+		}
+		if !r.FailOpen && at.Sub(r.Created) >= VanishedFor {
+			r.FailOpen = true
+			v.Pods = withMissing(r.terminating(now.Pods, now.Namespaces), v.Pods, func(p Pod) string { return p.Namespace + "/" + p.Name })
+		}
+		if !r.FailOpen || len(r.terminating(v.Pods, now.Namespaces)) > 0 {
+			kept = append(kept, r)
+		}
+	}
+	if v.Routes = kept; kept == nil {
+		return Vanished{}
+	}
+	return v
+}
+
+// vanishedOf returns what has to be kept of a view for its routes that are gone.
+func vanishedOf(gone []Route, view Snapshot, at time.Time) (v Vanished) {
+	view.Routes = filter(gone, func(r *Route) bool { return !r.FailOpen })
+	for _, r := range view.resolved() {
+		v.Routes = append(v.Routes, Route{Name: r.Name, Created: at, NamespaceSelector: r.NamespaceSelector, PodSelector: r.PodSelector, Destinations: addressesOf(r.Destinations)})
+	}
+	if len(v.Routes) > 0 {
+		v.Pods = filter(view.Pods, func(p *Pod) bool { return p.UID == "" })
+		v.Namespaces = filter(view.Namespaces, func(n *Namespace) bool {
+			return slices.ContainsFunc(v.Pods, func(p Pod) bool { return p.Namespace == n.Name })
+		})
+	}
+	return v
+}
+
+// addressesOf returns resolved destinations without their origins.
+func addressesOf(resolved []Destination) []Destination {
+	all := make([]Destination, len(resolved))
+	for i, d := range resolved {
+		all[i] = Destination{CIDR: d.CIDR, Except: d.Except, Ports: d.Ports}
+	}
+	return all
+}
+
+// isReplacedBy reports whether a resolved route is the vanished one again, with its name or with another.
+func (r *Route) isReplacedBy(next Route) bool {
+	return next.Name == r.Name || (!next.FailOpen && reflect.DeepEqual(next.NamespaceSelector, r.NamespaceSelector) &&
+		reflect.DeepEqual(next.PodSelector, r.PodSelector) && reflect.DeepEqual(addressesOf(next.Destinations), r.Destinations))
+}
+
+// terminating returns the route's pods that are being deleted. An uninstall deletes a route together with its pods, which
+// may then run for minutes.
+func (r *Route) terminating(pods []Pod, namespaces []Namespace) []Pod {
+	sel := newSelection([]*Route{r}, namespaces, new(problems))
+	return filter(pods, func(p *Pod) bool { return p.Terminating && !p.Ended && len(sel.class(p).all) > 0 })
+}
+
+// Ends returns when VanishedFor is over for the next route, or the zero Time.
+func (v Vanished) Ends() (first time.Time) {
+	for _, r := range v.Routes {
+		if end := r.Created.Add(VanishedFor); !r.FailOpen && (first.IsZero() || end.Before(first)) {
+			first = end
+		}
+	}
+	return first
+}
+
+// blocking returns the routes that can select a pod. A route without a podSelector needs an annotation for that, and a
+// new pod with that annotation is routeless until the node knows it.
+func (v Vanished) blocking(now Snapshot) []Route {
+	return filter(v.Routes, func(r *Route) bool {
+		byPod := func(p Pod) bool { return strings.Contains(p.Annotation, r.Name) }
+		byNamespace := func(n Namespace) bool { return strings.Contains(n.Annotation, r.Name) }
+		return r.PodSelector != nil || slices.ContainsFunc(now.Pods, byPod) || slices.ContainsFunc(v.Pods, byPod) ||
+			slices.ContainsFunc(now.Namespaces, byNamespace) || slices.ContainsFunc(v.Namespaces, byNamespace)
+	})
+}
+
+// Guard returns the plan of the node's view with the vanished routes added, which PlannedRoute.Blocks marks. Only the
+// node's rules are made from it.
+func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
+	routes := v.blocking(now)
+	if len(routes) == 0 {
+		return unguarded
+	}
+	addrs := SortedAddrs(AddrsOf(now.Pods))
+	free := func(p *Pod) bool {
+		return !slices.ContainsFunc(p.Addrs, func(a netip.Addr) bool {
+			_, taken := slices.BinarySearchFunc(addrs, a, netip.Addr.Compare)
+			return taken
+		})
+	}
+	more := Snapshot{Routes: routes, Pods: filter(v.Pods, free), Namespaces: v.Namespaces}
+	for i := range more.Routes {
+		more.Routes[i].blocks = true
+	}
+	plan, _ := b.Build(now.WithMissing(more), nil)
+	plan.Callbacks = unguarded.Callbacks
+	plan.Pods = filter(plan.Pods, func(pod *PlannedPod) bool {
+		isKept := func(p Pod) bool { return p.Terminating && p.Namespace == pod.Namespace && p.Name == pod.Name }
+		if !slices.ContainsFunc(v.Pods, isKept) {
+			pod.Routes = filter(pod.Routes, func(r *int) bool { return !plan.Routes[*r].Blocks || !plan.Routes[*r].FailOpen })
+		}
+		return len(pod.Routes) > 0
+	})
+	return plan
+}
+
+// Notes returns a note for each vanished route that blocks a pod of a plan that Guard has returned.
+func (v Vanished) Notes(plan Plan) []Problem {
+	var found problems
+	for _, r := range plan.Routes {
+		switch {
+		case r.Pods == 0 || !slices.ContainsFunc(v.Routes, func(gone Route) bool { return gone.Name == r.Name }):
+		case r.FailOpen:
+			found.drop(routeObject(r.Name), "", UnknownRoute, "the route was deleted, and its terminating pods cannot open connections to its destinations: wait until they have ended")
+		default:
+			found.drop(routeObject(r.Name), "", UnknownRoute,
+				"the route was deleted, and its pods cannot open connections to its destinations for %s: create it again, or wait", VanishedFor)
+		}
+	}
+	return found
+}
