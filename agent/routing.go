@@ -42,7 +42,7 @@ func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyEr
 func replyProblems(kernel *vxlan.Applier, node string, plan cluster.Plan) (problems []cluster.Problem) {
 	for _, r := range plan.Routes {
 		i := slices.IndexFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Addr().Is4() })
-		if r.Pods == 0 || i < 0 {
+		if r.Pods == 0 || i < 0 || !r.VIP().Is4() {
 			continue
 		}
 		if _, err := kernel.Lookup(cluster.SampleAddr(r.Destinations[i].CIDR), 0); errors.Is(err, unix.ENETUNREACH) {

@@ -295,7 +295,7 @@ func TestBuildKeepsClearOfTheCluster(t *testing.T) {
 			}
 			plan, found := Build(s, []netip.Addr{addr("192.0.2.10"), addr("192.0.2.11"), addr("192.0.2.99")})
 			got := "-"
-			if d := plan.Routes[1].Destinations; len(d) == 1 {
+			if d := slices.DeleteFunc(plan.Routes[1].Destinations, Destination.Implied); len(d) == 1 {
 				var parts []string
 				for _, e := range normalize(slices.Concat(d[0].Except, plan.Excluded)) {
 					parts = append(parts, e.String())

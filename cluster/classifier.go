@@ -48,15 +48,22 @@ type sliceID struct {
 	size  int
 }
 
-// blockingTier lets any route win over one that only blocks.
-const blockingTier = 1
+// The tiers of targets. An implied destination loses against every listed one, and a route that only blocks against all.
+const (
+	_ = iota // listed destinations
+	impliedTier
+	blockingTier
+)
 
 func targetsOf(r PlannedRoute, value uint32) []netfilter.Target {
 	targets := make([]netfilter.Target, 0, len(r.Destinations))
 	for _, d := range r.Destinations {
 		t := netfilter.Target{CIDR: d.CIDR, Except: d.Except, Value: value}
-		if r.Blocks {
+		switch {
+		case r.Blocks:
 			t.Tier = blockingTier
+		case d.implied:
+			t.Tier = impliedTier
 		}
 		for _, p := range d.Ports {
 			t.Ports = append(t.Ports, netfilter.ProtocolPorts{

@@ -61,7 +61,7 @@ func NewConcern(s Snapshot, node string) *Concern {
 				return cure == "" || slices.Contains(c.foreign, key)
 			})...)
 		}
-		for _, d := range r.Destinations {
+		for _, d := range slices.Concat(r.Destinations, r.implied(nil)) {
 			if d.Host != "" {
 				continue
 			}

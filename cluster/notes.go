@@ -21,13 +21,14 @@ func Notes(s Snapshot) []Problem {
 		r := &s.Routes[i]
 		var shut []string
 		takes := map[bool]bool{}
-		hosts := false
+		hosts, everything := false, false
 		for _, d := range r.Destinations {
 			if hosts = hosts || d.Host != ""; d.Host != "" {
 				continue
 			}
 			v6 := d.CIDR.Addr().Is6()
 			takes[v6] = true
+			everything = everything || d.isEverything()
 			if len(addrsOfFamily(v6, r.VIPs)) == 0 {
 				shut = append(shut, d.CIDR.String())
 			}
@@ -45,9 +46,16 @@ func Notes(s Snapshot) []Problem {
 			if takes[true] {
 				has, lacks = lacks, has
 			}
-			found.bypass(routeObject(r.Name), "spec.destinations", OneFamily,
-				"only %s CIDRs, but the cluster's pods also have %s: connections to a partner's %[2]s address use the node's IP; add the partner's %[2]s CIDR, which is blocked if the route has no %[2]s VIP",
-				has, lacks)
+			switch {
+			case !everything:
+				found.bypass(routeObject(r.Name), "spec.destinations", OneFamily,
+					"only %s CIDRs, but the cluster's pods also have %s: connections to a partner's %[2]s address use the node's IP; add the partner's %[2]s CIDR, which is blocked if the route has no %[2]s VIP",
+					has, lacks)
+			case len(addrsOfFamily(!takes[true], r.VIPs)) == 0:
+				found.add(routeObject(r.Name), "spec.destinations", OneFamily,
+					"all %s addresses imply all public %s addresses, which are blocked for the route's pods, because the route has no %[2]s VIP; dual-stack clients fall back to %[1]s at once",
+					has, lacks)
+			}
 		}
 	}
 	s.noteUnmatchedSelectors(&found)

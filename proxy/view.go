@@ -49,7 +49,7 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	}
 	for _, r := range plan.Routes {
 		if r.Name == route {
-			allowed.Ranges = r.Destinations
+			allowed.Ranges = slices.DeleteFunc(r.Destinations, cluster.Destination.Implied)
 		}
 	}
 	return allowed, nil

@@ -18,6 +18,7 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 			t.Fatal(err)
 		}
 		plan, _ := cluster.Build(snap, nil)
+		plan = withoutImplied(plan)
 		lines := []string{fmt.Sprint("VIPs ", plan.VIPs), fmt.Sprint("nodes ", plan.Peers)}
 		for _, r := range plan.Routes {
 			lines = append(lines, fmt.Sprintf("route %s has number %d and VIP %s, fail open %t, exclusive %t, audit %t", r.Name, r.ID, r.VIP(), r.FailOpen, r.Exclusive, r.Audit))
@@ -53,6 +54,20 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 		}
 		released.Means(t, path, "plan", lines)
 	})
+}
+
+// withoutImplied returns the plan of the listed destinations, which is what the records have.
+func withoutImplied(plan cluster.Plan) cluster.Plan {
+	for i, r := range plan.Routes {
+		plan.Routes[i].Destinations = slices.DeleteFunc(r.Destinations, cluster.Destination.Implied)
+	}
+	for i, p := range plan.Pods {
+		plan.Pods[i].Routes = slices.DeleteFunc(slices.Clone(p.Routes), func(i int) bool {
+			r := plan.Of(p.Addr.Is6()).Routes[i]
+			return len(r.VIPs)+len(r.Hosts)+len(r.Destinations) == 0
+		})
+	}
+	return plan
 }
 
 // exceptions returns all that a destination leaves out, as the records have it: sorted, and none inside another.

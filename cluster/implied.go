@@ -1,0 +1,77 @@
+package cluster
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+)
+
+// A route to 0.0.0.0/0 means every partner, but a dual-stack client prefers a partner's IPv6 address. So a route that has
+// all of one address family, and no CIDR of the other, also gets the other family's public addresses. These implied
+// destinations rank below all listed ones.
+
+var (
+	globalUnicast = netip.MustParsePrefix("2000::/3")     // RFC 4291
+	nat64         = netip.MustParsePrefix("64:ff9b::/96") // RFC 6052
+	privateIPv4   = []netip.Prefix{                       // RFC 1918 and RFC 6598
+		netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("100.64.0.0/10"),
+		netip.MustParsePrefix("172.16.0.0/12"), netip.MustParsePrefix("192.168.0.0/16"),
+	}
+)
+
+// Implied reports whether a destination of a Plan follows from one of the other address family.
+func (d Destination) Implied() bool { return d.implied }
+
+// isEverything reports whether the destination is 0.0.0.0/0 or ::/0.
+func (d Destination) isEverything() bool { return d.CIDR.Bits() == 0 }
+
+// implied returns the route's implied destinations. They leave out the API servers.
+func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
+	for i, d := range r.Destinations {
+		v6 := d.CIDR.Addr().Is6()
+		if !d.isEverything() || slices.ContainsFunc(r.Destinations, func(o Destination) bool { return o.Host == "" && o.CIDR.Addr().Is6() != v6 }) {
+			continue
+		}
+		add := func(cidr netip.Prefix, except []netip.Prefix) {
+			for _, server := range apiServers {
+				if addr := server.Addr(); cidr.Contains(addr) {
+					except = append(slices.Clip(except), netip.PrefixFrom(addr, addr.BitLen()))
+				}
+			}
+			all = append(all, Destination{CIDR: cidr, Except: normalize(except), Ports: d.Ports, position: cmp.Or(d.position, i+1), implied: true})
+		}
+		if v6 {
+			add(netip.PrefixFrom(netip.IPv4Unspecified(), 0), privateIPv4)
+			continue
+		}
+		add(globalUnicast, nil)
+		add(nat64, throughNAT64(d.Except))
+	}
+	return all
+}
+
+func throughNAT64(ipv4 []netip.Prefix) (ipv6 []netip.Prefix) {
+	for _, p := range ipv4 {
+		addr := nat64.Addr().As16()
+		copy(addr[12:], p.Addr().AsSlice())
+		ipv6 = append(ipv6, netip.PrefixFrom(netip.AddrFrom16(addr), nat64.Bits()+p.Bits()))
+	}
+	return ipv6
+}
+
+// planImplied is reserved.check for implied destinations, which no message may ask the user to remove.
+func planImplied(r *Route, own ownAddresses, pods []podAddr, apiServers []netip.AddrPort, found *problems) (planned []Destination) {
+	for _, d := range r.implied(apiServers) {
+		d.excluded = within(own.ranges, d.CIDR)
+		if _, usable := own.reserved.check(r, 0, d, nil, new(problems)); !usable {
+			continue
+		}
+		if pod := firstInside(d, pods); pod != nil {
+			found.add(routeObject(r.Name), d.field(0), Misconfigured,
+				"implies %s, which contains %s of Pod %s/%s, which is in no node's pod CIDR, so pod-to-pod traffic would match this route: list %[1]s, with the pod network in except",
+				d.CIDR, pod.addr, pod.pod.Namespace, pod.pod.Name)
+		}
+		planned = append(planned, d)
+	}
+	return planned
+}
