@@ -29,7 +29,8 @@ func TestPlatformsRender(t *testing.T) {
 func TestPodRangesAreNobodysDestination(t *testing.T) {
 	objects := render(t, "--set", "cluster.internalCIDRs={10.96.0.0/12,10.1.0.0/16},cluster.podCIDRs={10.244.0.0/16,10.1.0.0/16}")
 	for name, kind := range map[string]string{"gateway": "StatefulSet", "agent": "DaemonSet"} {
-		if _, args := arguments(t, containers(t, find(t, objects, kind, "egress-sallyport-"+name))[0]); !slices.Contains(args, "--internal-cidr=10.96.0.0/12,10.1.0.0/16,10.244.0.0/16") {
+		if _, args := arguments(t, containers(t, find(t, objects, kind, "egress-sallyport-"+name))[0]); !slices.Contains(args, "--internal-cidr=10.96.0.0/12,10.1.0.0/16") ||
+			!slices.Contains(args, "--pod-pool=10.244.0.0/16,10.1.0.0/16") {
 			t.Errorf("%s: %v", name, args)
 		}
 	}

@@ -47,12 +47,12 @@ const (
 // Named reports whether a Problem names the pod, which must then be the one with the lowest address.
 func (f Fact) Named() bool { return f.kind == inDestination }
 
-// NewConcern returns the Concern of the gateway on a node. It depends only on the view's Routes, Namespaces, Nodes and Internal.
+// NewConcern returns the Concern of the gateway on a node. It depends only on the view's Routes, Namespaces, Nodes and InternalRanges.
 func NewConcern(s Snapshot, node string) *Concern {
 	var ignored problems // Build reports these
 	routes := byPrecedence(s.Routes, &ignored)
 	c := &Concern{node: node, namespaces: s.Namespaces, sel: newSelection(routes, s.Namespaces, &ignored), covered: map[int]bool{}}
-	c.own = reservedRanges(nodesOf(s.Nodes, &ignored), vipsOf(routes), nil, s.Internal)
+	c.own = reservedRanges(nodesOf(s.Nodes, &ignored), vipsOf(routes), nil, s.InternalRanges())
 	for _, r := range routes {
 		c.callbacks = c.callbacks || len(r.Callbacks) > 0
 		if r.PodSelector != nil {

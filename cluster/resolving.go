@@ -35,7 +35,7 @@ func isClusterDNS(p *Pod) bool {
 
 // Inside returns a test for the addresses that no route matches: those of nodes, pods and Services, and link-local ones.
 func (s Snapshot) Inside() func(netip.Addr) bool {
-	own := reservedRanges(nodesOf(s.Nodes, new(problems)), nil, nil, slices.Concat(s.Internal, s.ServiceRanges))
+	own := reservedRanges(nodesOf(s.Nodes, new(problems)), nil, nil, slices.Concat(s.InternalRanges(), s.ServiceRanges))
 	return func(addr netip.Addr) bool {
 		_, is := own.containing(addr)
 		return is

@@ -72,7 +72,8 @@ func outside(s Snapshot, v6 bool, h Hold) netfilter.Target {
 	if v6 {
 		t.CIDR = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	}
-	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, h.Known, slices.Concat(s.Internal, h.Ranges)) {
+	own := filter(h.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(s.PodPool, *p) }) // the pool may have partners
+	for _, r := range reservedRanges(nodesOf(s.Nodes, new(problems)), nil, h.Known, slices.Concat(s.InternalRanges(), own)) {
 		if r.Addr().Is6() == v6 {
 			t.Except = append(t.Except, r.Prefix)
 		}

@@ -24,6 +24,7 @@ var HelmValues = map[string]string{
 	"--names-server":        "names.servers",
 	"--node-ports":          "cluster.nodePorts",
 	"--outside-gateways":    "gateway.outside",
+	"--pod-pool":            "cluster.podCIDRs",
 	"--pod-cidr":            "cluster.podCIDRs",
 	"--priority":            "gateway.priority",
 	"--replicas":            "gateway.replicas",

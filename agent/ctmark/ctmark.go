@@ -111,7 +111,7 @@ func (c *Marks) Inherit(saved, v View, ways []tunnel.Way, inherited tunnel.Marks
 		m.Callees = pods
 	}
 	ranges := v.PodRanges()
-	internal := slices.Clone(v.Internal)
+	internal := slices.Clone(v.InternalRanges())
 	for _, n := range v.Nodes {
 		internal = append(internal, n.PodCIDRs...)
 	}

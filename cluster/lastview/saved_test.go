@@ -23,6 +23,7 @@ var notSaved = map[string]string{
 	"Snapshot.APIServers":      "only a Problem depends on it",
 	"Snapshot.OneNode":         "the agent sets it",
 	"Snapshot.Names":           "package names saves them",
+	"Snapshot.PodPool":         "from the flags",
 	"Snapshot.VIPZones":        "from the flags",
 	"Snapshot.Blocks":          "from the flags",
 	"Snapshot.NotInBlocks":     "from the flags",

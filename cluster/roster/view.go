@@ -23,7 +23,7 @@ func (r *Roster) View(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 			r.connected.Delete(key)
 		}
 	}
-	by := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.Internal}
+	by := cluster.Snapshot{Routes: s.Routes, Namespaces: s.Namespaces, Nodes: s.Nodes, Internal: s.InternalRanges()}
 	if r.concern == nil || !reflect.DeepEqual(by, r.judgedBy) {
 		r.concern = cluster.NewConcern(by, r.node)
 		r.witnesses = map[cluster.Fact]witness{}

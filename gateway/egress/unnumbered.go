@@ -27,7 +27,7 @@ func (o *Routes) unnumbered(h wayout.Host) (names []string) {
 
 // podRanges returns the ranges in which this node can have a pod that the plan lacks.
 func (o *Routes) podRanges(view cluster.Snapshot) []netip.Prefix {
-	ranges := slices.Clone(view.Internal)
+	ranges := slices.Clone(view.InternalRanges())
 	for _, n := range view.Nodes {
 		if n.Name == o.env.Node {
 			ranges = append(ranges, n.PodCIDRs...)

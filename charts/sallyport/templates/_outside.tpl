@@ -45,7 +45,7 @@
 {{- $parts := append (regexSplit "=" (trimPrefix "--" .) 2) "true" }}
 {{- $flag := first $parts }}
 {{- $value := index $parts 1 }}
-{{- if and (hasKey $flags $flag) (has $flag (list "vip" "join" "vote-only" "internal-cidr" "names-server")) }}
+{{- if and (hasKey $flags $flag) (has $flag (list "vip" "join" "vote-only" "internal-cidr" "pod-pool" "names-server")) }}
 {{- $value = print (get $flags $flag) "," $value }}
 {{- end }}
 {{- $_ := set $flags $flag $value }}

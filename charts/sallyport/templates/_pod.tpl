@@ -66,8 +66,11 @@ use the IPv4 one, whichever family the cluster has first. */}}
 {{- with .Values.names.servers }}
 - --names-server={{ join "," . }}
 {{- end }}
-{{- with concat (.Values.cluster.internalCIDRs | default list) (.Values.cluster.podCIDRs | default list) | uniq }}
+{{- with .Values.cluster.internalCIDRs }}
 - --internal-cidr={{ join "," . }}
+{{- end }}
+{{- with .Values.cluster.podCIDRs }}
+- --pod-pool={{ join "," . }}
 {{- end }}
 {{- end }}
 

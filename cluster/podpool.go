@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/netfilter"
+)
+
+// A CNI's pool can be far wider than its pods, as Cilium's 10.0.0.0/8 is, and so contain partners. A route that lists a
+// small part of the pool means such a partner. A wider CIDR, such as 0.0.0.0/0, does not mean the pods in it.
+
+// mostPartnerHostBits makes a /24 in IPv4, and a /120 in IPv6.
+const mostPartnerHostBits = 8
+
+// InternalRanges returns Internal, and the pod pool without the partners in it.
+func (s Snapshot) InternalRanges() []netip.Prefix {
+	if len(s.PodPool) == 0 {
+		return s.Internal
+	}
+	var partners []netfilter.Target
+	for _, r := range s.resolved() {
+		for _, d := range r.Destinations {
+			inside := func(pool netip.Prefix) bool { return pool.Bits() < d.CIDR.Bits() && pool.Contains(d.CIDR.Addr()) }
+			if d.CIDR.Addr().BitLen()-d.CIDR.Bits() <= mostPartnerHostBits && slices.ContainsFunc(s.PodPool, inside) {
+				partners = append(partners, netfilter.Target{CIDR: d.CIDR, Except: d.Except})
+			}
+		}
+	}
+	if partners == nil {
+		return slices.Concat(s.Internal, s.PodPool)
+	}
+	except := netfilter.Cover(partners)
+	pool := make([]netfilter.Target, len(s.PodPool))
+	for i, p := range s.PodPool {
+		pool[i] = netfilter.Target{CIDR: p, Except: except}
+	}
+	return slices.Concat(s.Internal, netfilter.Cover(pool))
+}
