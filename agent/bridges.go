@@ -13,11 +13,17 @@ import (
 )
 
 // coveredNetworks returns the container networks of a plain host that lie inside a wider destination, such as docker0's
-// in 0.0.0.0/0. A container network is the subnet of a bridge that has only veths, and so leads to no partner.
-func coveredNetworks(plan cluster.Plan) (networks []netip.Prefix, err error) {
+// in 0.0.0.0/0.
+func coveredNetworks(plan cluster.Plan) ([]netip.Prefix, error) {
 	if !slices.ContainsFunc(plan.Pods, handWritten) {
 		return nil, nil
 	}
+	networks, err := containerNetworks()
+	return slices.DeleteFunc(networks, func(p netip.Prefix) bool { return !inWiderDestination(plan, p) }), err
+}
+
+// containerNetworks returns the subnets of the bridges that have only veths, and so lead to no partner.
+func containerNetworks() (networks []netip.Prefix, err error) {
 	links, linksErr := listed.Whole(netlink.LinkList)
 	addrs, addrsErr := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err := errors.Join(linksErr, addrsErr); err != nil {
@@ -33,7 +39,7 @@ func coveredNetworks(plan cluster.Plan) (networks []netip.Prefix, err error) {
 		}
 	}
 	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.IPNet.String()); err == nil && bridges[a.LinkIndex] && inWiderDestination(plan, p.Masked()) {
+		if p, err := netip.ParsePrefix(a.IPNet.String()); err == nil && bridges[a.LinkIndex] {
 			networks = append(networks, p.Masked())
 		}
 	}

@@ -24,13 +24,7 @@ func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 
 // followMarks adds the connections that the run's rules will mark. inherited has the slots from before the run.
 func (a *Agent) followMarks(run *applyRun, inherited tunnel.Marks) {
-	view := ctmark.View{Snapshot: run.local, Plan: run.plan, PodRanges: func() (ranges []netip.Prefix) {
-		for _, v6 := range []bool{false, true} {
-			hold, _ := cluster.NewHold(run.snap, a.cfg.NodeName, v6, nil, a.cfg.PodRanges)
-			ranges = append(ranges, hold.Ranges...)
-		}
-		return ranges
-	}}
+	view := ctmark.View{Snapshot: run.local, Plan: run.plan, PodRanges: func() []netip.Prefix { return a.podCIDRs(run.snap) }}
 	if !a.ctMarks.Begun() {
 		if err := a.ctMarks.Inherit(a.saved, view, run.ways, inherited); err != nil {
 			a.log.Warn("cannot find the connections of formerly selected pods, so the ct marks of all pods count", "error", err)

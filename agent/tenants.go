@@ -1,14 +1,17 @@
 package agent
 
 import (
+	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
 )
 
 // tenants returns the node's pods, each with only the addresses that are still its own according to the node's network.
-func (a *Agent) tenants(pods []cluster.Pod) []cluster.Pod {
-	network := a.wiring.Follow(cluster.AddrsOf(pods), cluster.SubnetsOf(pods)...)
+// It also returns what the network shows of pods outside the pod CIDRs.
+func (a *Agent) tenants(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Pod, cluster.Found) {
+	network := a.wiring.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
 	if a.plane.AddHomes(network) {
 		a.loop.Kick()
 	}
@@ -23,5 +26,22 @@ func (a *Agent) tenants(pods []cluster.Pod) []cluster.Pod {
 	if s.Again > 0 {
 		time.AfterFunc(s.Again, a.loop.Kick)
 	}
-	return s.Pods
+	return s.Pods, a.outliers.Follow(s.Pods, a.podCIDRs(snap), network, a.podBridges, time.Now())
+}
+
+// podCIDRs returns the node's pod CIDRs of both address families.
+func (a *Agent) podCIDRs(snap cluster.Snapshot) (cidrs []netip.Prefix) {
+	for _, v6 := range []bool{false, true} {
+		cidrs = append(cidrs, cluster.NewHold(snap, a.cfg.NodeName, v6, nil, a.cfg.PodRanges).Ranges...)
+	}
+	return cidrs
+}
+
+// podBridges returns the subnets of the bridges that can have pods, and are not the node's uplink.
+func (a *Agent) podBridges() []netip.Prefix {
+	subnets, err := containerNetworks()
+	if err != nil {
+		a.log.Warn("cannot find the subnet of a pod outside the pod CIDRs", "error", err)
+	}
+	return slices.DeleteFunc(subnets, func(p netip.Prefix) bool { return p.Contains(a.end(p.Addr().Is6())) })
 }

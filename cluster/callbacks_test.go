@@ -186,7 +186,7 @@ func TestHairpin(t *testing.T) {
 		}
 		plan, found := Build(s, nil)
 		wantProblems(t, found)
-		hold, _ := NewHold(s, "n1", false, s.Pods, nil)
+		hold := NewHold(s, "n1", false, s.Pods, nil)
 		got := ""
 		for _, c := range plan.Hairpin(s, "n1", hold).Callbacks {
 			if got = fmt.Sprint(c.From); !slices.Equal(c.Pods, []netip.AddrPort{elsewhere}) {

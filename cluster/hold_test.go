@@ -46,7 +46,8 @@ func TestNewHold(t *testing.T) {
 		{name: "every route fails open", view: open, pods: pods, ranges: "[]"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h, found := NewHold(c.view, "n1", false, c.pods, c.given)
+			h := NewHold(c.view, "n1", false, c.pods, c.given)
+			found := h.Problems(c.view.Routes, "n1", false)
 			if got := fmt.Sprint(h.Ranges); got != c.ranges {
 				t.Errorf("ranges %s, want %s", got, c.ranges)
 			}
@@ -87,7 +88,7 @@ func TestTheNamespacesToldOfAreCapped(t *testing.T) {
 	}
 	add("many", 2)
 	pods = append(pods, Pod{Namespace: "kube-system", HostNetwork: true, Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}})
-	h, _ := NewHold(Snapshot{}, "n1", false, pods, nil)
+	h := NewHold(Snapshot{}, "n1", false, pods, nil)
 	if len(h.Told) != ToldMost || h.Told[0].Namespace != "few-00" {
 		t.Fatalf("%d namespaces are told of, from %v on; want %d from few-00 on", len(h.Told), h.Told, ToldMost)
 	}

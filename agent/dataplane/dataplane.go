@@ -127,7 +127,7 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	if !d.loaded {
 		return false
 	}
-	hold, _ := cluster.NewHold(snap, d.cfg.Node, true, pods, d.cfg.PodRanges) // want reports its problems
+	hold := cluster.NewHold(snap, d.cfg.Node, true, pods, d.cfg.PodRanges)
 	return len(hold.Ranges)+len(hold.Known) > 0
 }
 

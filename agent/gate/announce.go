@@ -25,9 +25,8 @@ const (
 // socket returns the path at which the agent listens for the plugin.
 func (m Mark) socket() string { return filepath.Join(filepath.Dir(string(m)), "agent.sock") }
 
-// Announce tells the agent a new pod's addresses, and waits until the pod's traffic is steered. It has no error: without
-// an answer the pod starts all the same, and its packets to the routes' destinations are dropped until the API reports
-// its addresses.
+// Announce tells the agent a new pod's addresses, and waits until the pod's traffic is steered. It has no error:
+// CheckAddrs decides whether the pod may start without an answer.
 func (l Link) Announce(a cluster.Arrival) {
 	deadline := time.Now().Add(announceTimeout)
 	c, err := (&net.Dialer{Deadline: deadline}).Dial("unix", Mark(l.Mark).socket())

@@ -68,6 +68,7 @@ func (m Mark) clear() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
+	err = errors.Join(err, remove(m.rulesFile()))
 	_ = os.Remove(m.socket())              // a killed agent leaves it
 	_ = os.Remove(filepath.Dir(string(m))) // the folder stays if it is a mount point or not empty
 	return err

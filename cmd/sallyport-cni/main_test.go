@@ -128,6 +128,17 @@ func TestAPodThatNothingSteersIsLetInLater(t *testing.T) {
 	}
 }
 
+func TestAPodWithAnotherPodsAddressIsPutOff(t *testing.T) {
+	mark := marked(t)
+	g := gate.New(gate.Config{ConfDir: t.TempDir(), BinDir: t.TempDir(), RunDir: filepath.Dir(mark)}, slog.Default())
+	for uid, want := range map[string]bool{"u1": true, "earlier": false} {
+		g.Publish(gate.Rules{IPv4: true, Pods: []gate.KnownPod{{UID: uid, Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.7")}}}})
+		if got, ok := ask(t, "ADD", conf("1.0.0", mark, "0s", `, "prevResult": `+made("1.0.0"))); ok != want || !ok && got["code"] != 11.0 {
+			t.Errorf("the rules have the address of %s: let in is %t, %v", uid, ok, got)
+		}
+	}
+}
+
 // A node that waits for its agent is Ready, and pods can always end.
 func TestEverythingElsePasses(t *testing.T) {
 	for _, command := range []string{"DEL", "CHECK", "GC", "STATUS"} {
