@@ -44,6 +44,9 @@ func (c chain) name() string {
 // ever reach either. So the result is then what Cilium would make of the original.
 func readSource(dir, source string) ([]byte, error) {
 	text, err := plainfile.Read(filepath.Join(dir, source), mostList)
+	if list, is := listOfThickMultus(text); is {
+		return list, err
+	}
 	c, _ := parse(text) // appendLink reports a parse error
 	if at := slices.IndexFunc(c.plugins, isCilium); at >= 0 && c.hasOurs() {
 		for _, original := range listsIn(dir) {

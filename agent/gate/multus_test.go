@@ -47,10 +47,11 @@ func (n *multusNode) startMultus() {
 		return
 	}
 	write(n.t, filepath.Join(n.BinDir, n.plugin), "")
-	network := n.first(func(name string) bool { return strings.HasPrefix(name, "00-multus.conf") })
+	skipped := map[string]string{"multus": "00-multus.conf", "multus-shim": "00-multus"}[n.plugin]
+	network := n.first(func(name string) bool { return strings.HasPrefix(name, skipped) })
 	text := fmt.Sprintf(`{"type": "multus", "kubeconfig": "kept", "delegates": [%s]}`, read(n.t, n.conf(network)))
 	if n.plugin == "multus-shim" {
-		text = fmt.Sprintf(`{"type": "multus-shim", "kubeconfig": "kept", "clusterNetwork": "/host/net.d/%s"}`, network)
+		text = fmt.Sprintf(`{"cniVersion": "0.3.1", "name": "multus", "type": "multus-shim", "kubeconfig": "kept", "clusterNetwork": "/host/net.d/%s"}`, network)
 	}
 	if n.file == "00-multus.conflist" {
 		text = `{"cniVersion": "1.0.0", "name": "multus", "plugins": [` + text + `]}`
@@ -122,7 +123,7 @@ func (n *multusNode) check(gated bool) error {
 	want := fmt.Sprint("bridge ", n.mtu)
 	if n.plugin != "" && exists(n.ConfDir, n.file) {
 		want = n.plugin + ", >" + want
-		gated = gated && n.file == "00-multus.conflist"
+		gated = gated && (n.file == "00-multus.conflist" || n.plugin == "multus-shim")
 		if n.plugin == "multus" { // its copy of the network is as old as its last start
 			got = regexp.MustCompile(`bridge \d+`).ReplaceAllString(got, fmt.Sprint("bridge ", n.mtu))
 		}
@@ -222,7 +223,7 @@ func TestThePluginStaysForPodsThatMultusStartedWithIt(t *testing.T) {
 // A container runtime uses 00-multus.conf before our copy, so pods may have started without the agent.
 func TestAGateAfterMultusIsNotClosed(t *testing.T) {
 	n := &multusNode{t: t, Config: host(t), mtu: 1000}
-	n.replaceMultus("multus-shim", "00-multus.conf")
+	n.replaceMultus("multus", "00-multus.conf")
 	n.stopMultus()
 	n.startAgent()
 	_, err := n.agent.reconcile(true)
@@ -235,9 +236,9 @@ func TestAGateAfterMultusIsNotClosed(t *testing.T) {
 	}
 }
 
-func TestTheAdviceBesideThickMultusIsPossible(t *testing.T) {
+func TestTheAdviceBesideOldThinMultusIsPossible(t *testing.T) {
 	c := host(t)
-	write(t, filepath.Join(c.ConfDir, "00-multus.conf"), `{"type": "multus-shim"}`)
+	write(t, filepath.Join(c.ConfDir, "00-multus.conf"), `{"cniVersion": "0.3.1", "type": "multus"}`)
 	if _, err := firstList(c.ConfDir); err == nil || !strings.Contains(err.Error(), "which Multus writes") {
 		t.Errorf("the error is %v", err)
 	}
