@@ -112,10 +112,16 @@ func (v Vanished) blocking(now Snapshot) []Route {
 	})
 }
 
-// Guard returns the plan of the node's view with the vanished routes added, which PlannedRoute.Blocks marks. Only the
+// Guard returns the plan of the node's view with the vanished and the invalid routes added, which PlannedRoute.Blocks marks. Only the
 // node's rules are made from it.
 func (v Vanished) Guard(b *Builder, now Snapshot, unguarded Plan) Plan {
 	routes := v.blocking(now)
+	for _, r := range now.Invalid {
+		if !slices.ContainsFunc(now.Routes, func(valid Route) bool { return valid.Name == r.Name }) {
+			name := r.Name + " (invalid)" // it may have vanished too
+			routes = append(routes, Route{Name: name, NamespaceSelector: r.NamespaceSelector, PodSelector: &r.PodSelector, Destinations: r.Destinations})
+		}
+	}
 	if len(routes) == 0 {
 		return unguarded
 	}

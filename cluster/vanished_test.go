@@ -63,6 +63,21 @@ func (s *shop) fate(addr string) string {
 	return "free"
 }
 
+func TestAnInvalidRouteBlocksItsPodsUnlessItHasAValidVersion(t *testing.T) {
+	s := newShop()
+	s.addPod("db", "10.244.1.11")
+	r := s.view.Routes[0]
+	s.view.Invalid = []InvalidRoute{{Name: r.Name, NamespaceSelector: r.NamespaceSelector, PodSelector: *r.PodSelector, Destinations: r.Destinations}}
+	s.view.Routes[0].Destinations = nil
+	if got := s.fate("10.244.1.10"); got != "free" {
+		t.Errorf("with a valid version, the connection is %s", got)
+	}
+	s.view.Routes = nil
+	if selected, other := s.fate("10.244.1.10"), s.fate("10.244.1.11"); selected != "blocked" || other != "free" {
+		t.Errorf("a selected pod is %s, and another is %s", selected, other)
+	}
+}
+
 func TestAVanishedRouteBlocksItsPodsForAWhile(t *testing.T) {
 	const first, second = "10.244.1.10", "10.244.1.11"
 	for _, c := range []struct {

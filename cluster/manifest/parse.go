@@ -21,7 +21,8 @@ type contents struct {
 	problems []cluster.Problem
 	// refused are the objects that are in the file but cannot be used. A key without a name could be any object.
 	refused []key
-	blank   bool // nothing but white space
+	invalid []cluster.InvalidRoute // what can be read of the refused routes
+	blank   bool                   // nothing but white space
 }
 
 // parser reads one file's text.

@@ -58,6 +58,9 @@ func (s *store) put(path string, c contents) {
 		earlier := kept(before.objects, c)
 		c.objects, c.problems = append(c.objects, earlier...), warnOfCallers(c.problems, earlier)
 	}
+	if c.invalid == nil && slices.Contains(c.refused, key{}) {
+		c.invalid = before.invalid
+	}
 	s.count(before.objects, -1)
 	s.count(c.objects, 1)
 	f.contents = c
@@ -181,6 +184,7 @@ func (s *store) snapshot() cluster.Snapshot {
 	var endpoints []objects.Endpoints
 	for _, f := range s.sorted {
 		snap.Problems = append(snap.Problems, f.problems...)
+		snap.Invalid = append(snap.Invalid, f.invalid...)
 		for _, o := range f.objects {
 			if s.duplicates > 0 && s.copies[o.key] > 1 {
 				first, taken := locations[o.key]

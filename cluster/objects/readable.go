@@ -1,0 +1,70 @@
+package objects
+
+import (
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+
+	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// mostReadable limits the destinations and exceptions of an invalid route, because counting its pieces takes quadratic time.
+const mostReadable = 1 << 10
+
+func entries(all []v1alpha1.Destination) (n int) {
+	for _, d := range all {
+		n += 1 + len(d.Except)
+	}
+	return n
+}
+
+// Readable returns the selectors and the CIDRs of an invalid route, for cluster.Snapshot.Invalid. It returns false if
+// the route would block nothing, or if its pods are uncertain. A route without a podSelector blocks nothing: pods that
+// name it are blocked anyway.
+func Readable(name string, spec v1alpha1.EgressRouteSpec) (cluster.InvalidRoute, bool) {
+	invalid := func(s *metav1.LabelSelector) bool {
+		_, err := metav1.LabelSelectorAsSelector(s)
+		return s == nil || err != nil
+	}
+	if invalid(spec.NamespaceSelector) || invalid(spec.PodSelector) || !ptr.Deref(spec.FailClosed, true) || entries(spec.Destinations) > mostReadable {
+		return cluster.InvalidRoute{}, false
+	}
+	r := cluster.InvalidRoute{Name: name, NamespaceSelector: selector(spec.NamespaceSelector), PodSelector: selector(spec.PodSelector)}
+	for _, d := range spec.Destinations {
+		dest := cluster.Destination{CIDR: readablePrefix(d.CIDR)}
+		for _, e := range d.Except {
+			if p := readablePrefix(string(e)); p.IsValid() && dest.CIDR.Overlaps(p) {
+				dest.Except = append(dest.Except, p)
+			}
+		}
+		if !slices.ContainsFunc(d.Ports, unreadablePort) {
+			for _, p := range d.Ports {
+				dest.Ports = append(dest.Ports, port(p))
+			}
+		}
+		if dest.CIDR.IsValid() {
+			r.Destinations = append(r.Destinations, dest)
+		}
+	}
+	return r, len(r.Destinations) > 0 && pieces(r.Destinations) <= MostPieces
+}
+
+// readablePrefix also takes a CIDR with host bits, and a single address. It returns the zero Prefix for anything else.
+func readablePrefix(text string) netip.Prefix {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen())
+	}
+	if p, err := netip.ParsePrefix(text); err == nil && !p.Addr().Is4In6() {
+		return p.Masked()
+	}
+	return netip.Prefix{}
+}
+
+func unreadablePort(p v1alpha1.Port) bool {
+	first := ptr.Deref(p.Port, 1)
+	last := ptr.Deref(p.EndPort, first)
+	return first < 1 || last < first || last > 65535 || !slices.Contains([]string{"", "TCP", "UDP", "SCTP"}, string(p.Protocol))
+}
