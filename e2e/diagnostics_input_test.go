@@ -22,6 +22,8 @@ type badInput struct {
 	words []string
 	// by is who says so; none: both.
 	by []lab.Role
+	// blocks means that the mistake is in the annotation of n1's unselected pod, which is then blocked.
+	blocks bool
 }
 
 func writeRoute(name, spec string) func(w *world) {
@@ -42,7 +44,7 @@ func badRoute(name, spec string, words ...string) badInput {
 
 var badInputs = []badInput{
 	{
-		name: "an annotation names a route that does not exist",
+		name: "an annotation names a route that does not exist", blocks: true,
 		do:   func(w *world) { w.must(w.Annotate(unselected(1), "paymnets")) },
 		mend: func(w *world) { w.must(w.Annotate(unselected(1), "")) },
 		words: []string{"Pod default/pod-1-2", "sallyport.dev/egress-routes", "there is no EgressRoute paymnets",
@@ -56,7 +58,7 @@ var badInputs = []badInput{
 			"create it, or correct the annotation"},
 	},
 	{
-		name: "a namespace that the route does not admit",
+		name: "a namespace that the route does not admit", blocks: true,
 		do: func(w *world) {
 			w.must(w.Manifests.WriteRoute("bad", "{vip: 192.0.2.10, namespaceSelector: {matchLabels: {team: x}}, destinations: [{cidr: 198.51.100.0/24}]}"))
 			w.must(w.Annotate(unselected(1), "bad"))
@@ -208,7 +210,9 @@ func TestBadInputIsNamedAndHarmsNothingElse(t *testing.T) {
 			}
 			for j := 1; j <= w.Options.Nodes; j++ {
 				w.sees(selected(j), partner, theVIP)
-				w.sees(unselected(j), lab.PublicAddr, w.NodeIP(j))
+				if !b.blocks || j > 1 {
+					w.sees(unselected(j), lab.PublicAddr, w.NodeIP(j))
+				}
 			}
 			b.mend(w)
 			for _, role := range by {
