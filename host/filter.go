@@ -29,6 +29,8 @@ const NFTables = "nftables"
 type Filter struct {
 	table      string
 	applier    *nft.Applier
+	guard      *nft.Applier // keeps steer.Guard; nil if the table needs none
+	log        *slog.Logger
 	noFallback map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
 	wall       *firewall
 }
@@ -40,8 +42,12 @@ func OpenFilter(table string, tunnel tunnel.Config, names uint16, log *slog.Logg
 		return nil, err
 	}
 	applier.Own()
+	var guard *nft.Applier
+	if table == steer.TableName {
+		guard = applier.Transient()
+	}
 	return &Filter{
-		table: table, applier: applier, noFallback: map[bool]bool{},
+		table: table, applier: applier, guard: guard, log: log, noFallback: map[bool]bool{},
 		wall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, Names: names}, applier, log),
 	}, nil
 }
@@ -52,7 +58,26 @@ func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilt
 		return f.failClosed(ctx, routes, table, err)
 	}
 	f.wall.want(table)
-	return f.removeFallback(ctx, routes, table.IPv6)
+	return errors.Join(f.applyGuard(ctx, table), f.removeFallback(ctx, routes, table.IPv6))
+}
+
+// applyGuard makes the guard follow the table. The node steers without a guard too, but an outdated one drops too much.
+func (f *Filter) applyGuard(ctx context.Context, table netfilter.Table) error {
+	if f.guard == nil {
+		return nil
+	}
+	if err := f.guard.Apply(ctx, steer.Guard(table, f.wall.accepts.Tunnel)); err != nil {
+		f.log.Warn("selected pods will use the node's IP for a moment if other software flushes nftables", "error", err)
+		return f.removeGuard(ctx, table.IPv6)
+	}
+	return nil
+}
+
+func (f *Filter) removeGuard(ctx context.Context, v6 bool) error {
+	if f.guard == nil {
+		return nil
+	}
+	return f.guard.Remove(ctx, steer.GuardName, v6)
 }
 
 // rejection is the error of a table that the kernel has not taken.
@@ -112,7 +137,7 @@ func (f *Filter) removeFallback(ctx context.Context, routes *vxlan.Applier, v6 b
 // Remove takes one address family's table out of the kernel.
 func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
 	f.wall.want(netfilter.Table{IPv6: v6})
-	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeFallback(ctx, routes, v6))
+	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeGuard(ctx, v6), f.removeFallback(ctx, routes, v6))
 }
 
 // Run keeps the host's own firewall from dropping what the table lets through, until the

@@ -150,6 +150,13 @@ func TestTable(t *testing.T) {
 			t.Errorf("%s: %v", c.file, err)
 		}
 		golden(t, c.file, table.Listing())
+		guard := Guard(table, tunnel.DefaultConfig())
+		if err := guard.Validate(); err != nil {
+			t.Errorf("the guard of %s: %v", c.file, err)
+		}
+		if c.file == "testdata/exclusive.txt" {
+			golden(t, "testdata/guard.txt", guard.Listing())
+		}
 	}
 }
 

@@ -23,7 +23,8 @@ type Applier struct {
 
 	mirrors map[wire.Table]*mirror
 	cache   *flattenCache
-	owning  bool // tables get this process as their owner
+	owning  bool   // tables get this process as their owner
+	flags   uint32 // of new tables, unless owning
 	commit  func(*wire.Conn, *wire.Transaction) error
 }
 
@@ -75,6 +76,9 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 func (a *Applier) write(m *mirror, want *wanted, have *kernelTable) (err error) {
 	want.number(have)
 	flags, fits := have.flags, want.fits(have)
+	if have.flags&a.flags != a.flags { // as in a rule set that other software has saved and restored
+		fits = false
+	}
 	if !have.exists || !fits || a.owning && flags&wire.Persist == 0 {
 		flags = a.flagsOfNewTables(m.conn)
 	}

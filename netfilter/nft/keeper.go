@@ -43,7 +43,7 @@ func NewKeeper() (*Keeper, error) {
 func (k *Keeper) Own() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if canOwn(k.Conn) {
+	if accepts(k.Conn, wire.Persist) {
 		k.flags = wire.Owner | wire.Persist
 	}
 }

@@ -129,7 +129,7 @@ func TestAKeeperReportsChangesByOthers(t *testing.T) {
 func TestAnOwnedTableSurvivesAFlushAndItsOwner(t *testing.T) {
 	netns.Test(t)
 	first := keeper(t)
-	if !canOwn(first.Conn) {
+	if !accepts(first.Conn, wire.Persist) {
 		t.Skip("needs Linux 6.9")
 	}
 	first.Own()

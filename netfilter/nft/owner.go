@@ -13,12 +13,26 @@ import (
 // programs can then neither change nor flush the table.
 func (a *Applier) Own() { a.owning = true }
 
+// Transient returns an Applier whose tables no other program can remove, and which end with this process. It returns nil
+// if the kernel has no use for one: Own does more since Linux 6.9, and tables have no owner before Linux 5.12.
+func (a *Applier) Transient() *Applier {
+	useful, _ := connected(func(c *wire.Conn) (bool, error) { return !accepts(c, wire.Persist) && accepts(c, wire.Owner), nil })
+	if !useful {
+		return nil
+	}
+	return a.transient()
+}
+
+func (a *Applier) transient() *Applier {
+	return &Applier{log: a.log, mirrors: map[wire.Table]*mirror{}, cache: newFlattenCache(), commit: a.commit, flags: wire.Owner}
+}
+
 // flagsOfNewTables returns the flags to create a table with.
 func (a *Applier) flagsOfNewTables(c *wire.Conn) uint32 {
 	if !a.owning {
-		return 0
+		return a.flags
 	}
-	if !canOwn(c) {
+	if !accepts(c, wire.Persist) {
 		a.log.Info("before Linux 6.9, other software can remove Sallyport's nftables tables: Sallyport then restores them")
 		a.owning = false
 		return 0
@@ -26,10 +40,10 @@ func (a *Applier) flagsOfNewTables(c *wire.Conn) uint32 {
 	return wire.Owner | wire.Persist
 }
 
-// canOwn reports whether the kernel has tables that outlive their owner.
-func canOwn(c *wire.Conn) bool {
+// accepts reports whether the kernel knows a flag of tables.
+func accepts(c *wire.Conn, flag uint32) bool {
 	var probe wire.Transaction
-	probe.AddTable(trialTable(ipv4), wire.Persist)
+	probe.AddTable(trialTable(ipv4), flag)
 	err := c.Check(&probe)
 	return !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EINVAL)
 }

@@ -166,3 +166,26 @@ func TestALeftOverStandInDoesNotLockTheOwnerOut(t *testing.T) {
 		t.Errorf("the stand-in is still there:\n%s", tables)
 	}
 }
+
+func TestATransientTableResistsAFlushAndEndsWithItsApplier(t *testing.T) {
+	netns.Test(t)
+	ctx, plain := context.Background(), applier(t)
+	a, table := plain.transient(), realTables(t)[0]
+	for _, by := range []*Applier{plain, a} { // the first leaves a table of that name without an owner
+		if err := by.Apply(ctx, table); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nft(t, "flush ruleset")
+	if tables := nft(t, "list tables"); !strings.Contains(tables, table.Name) {
+		t.Fatalf("flush ruleset leaves %q", tables)
+	}
+	for _, m := range a.mirrors {
+		if err := m.conn.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if tables := nft(t, "list tables"); strings.Contains(tables, table.Name) {
+		t.Errorf("the applier leaves %q", tables)
+	}
+}
