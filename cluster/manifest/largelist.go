@@ -60,8 +60,7 @@ func (d *document) jsonItems() iter.Seq[*document] {
 	decoder := json.NewDecoder(bytes.NewReader(d.text))
 	_, err := decoder.Token() // {
 	for err == nil {
-		var name json.Token
-		if name, err = decoder.Token(); name == "items" {
+		if name, _ := decoder.Token(); name == "items" { // Decode repeats an error
 			break
 		}
 		err = decoder.Decode(new(skipped))
