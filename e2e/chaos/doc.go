@@ -61,4 +61,19 @@
 //   - A connection whose source stays the same gets an error, or pauses.
 //   - A connection has neither an answer nor an error 20 seconds after an edit.
 //   - After the last edit, sources or status differ from those of a new installation with the same routes.
+//
+// # Leaks
+//
+// `make chaos LEAKS=1` draws events of a cluster's life, for programs with default settings: a node joins or reboots, a
+// route is replaced, an annotation is wrong, an address is reused, the ruleset is flushed, or a hostname is new. The
+// agent may be down during an event, except for a flush. The seed also draws the address families, and whether Nodes have
+// a podCIDR. Pods start through the node's CNI configuration, and call by TCP and UDP from their first moment. A new
+// node gets pods once its agent is ready, which in a cluster the chart's admission policy enforces. A run fails in these cases:
+//
+//   - The partner's capture has a selected pod's packet with another source than its VIP. A hostname that is added to a
+//     route has a grace.
+//   - An unselected pod that the agent knows loses a datagram or a connection.
+//   - After an event, a pod does not get its answers.
+//
+// To run several seeds at once, give each `bin/chaos --leaks` its own --prefix. --binary tests another release.
 package chaos

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport/sallyport/host/reconcile"
 )
 
-// The clients of a run of edits, and their server. The server begins a TCP connection with a line that has the client's
+// The clients of a run of edits or of leaks, and their server. The server begins a TCP connection with a line that has the client's
 // address, and answers each datagram with such a line. It also sends a line for each byte that it gets, and for each wake.
 
 const (
@@ -26,16 +26,20 @@ const (
 	clientPace = 300 * time.Millisecond
 )
 
+var bothProtocols = []string{"TCP", "UDP"}
+
 // line is the traffic of one pod to one address, in one protocol.
 type line struct {
-	pod      int
+	pod      int // in editedPods
+	from     string
+	port     uint16
 	to       netip.Addr // IPv4, after DNAT
 	dialled  netip.Addr
 	protocol string
 }
 
 func (l line) String() string {
-	return fmt.Sprintf("%s from %s to %s", l.protocol, editedPods[l.pod].Name, l.dialled)
+	return fmt.Sprintf("%s from %s to %s", l.protocol, l.from, l.dialled)
 }
 
 func linesOf(site Site) (all []line) {
@@ -46,7 +50,9 @@ func linesOf(site Site) (all []line) {
 				to = lab.PartnerAddr
 			}
 			for _, inFamily := range site.inFamilies(dialled) {
-				all = append(all, line{pod, to, inFamily, "TCP"}, line{pod, to, inFamily, "UDP"})
+				for _, protocol := range bothProtocols {
+					all = append(all, line{pod, editedPods[pod].Name, clientsPort, to, inFamily, protocol})
+				}
 			}
 		}
 	}
@@ -58,6 +64,7 @@ type habit string
 
 const (
 	hangsUp     habit = "a new connection"
+	asksOnce    habit = "a new connection without retries" // like hangsUp, but UDP sends one datagram
 	keepsAsking habit = "a busy connection"
 	onlyReads   habit = "a waiting connection"
 )
@@ -102,7 +109,7 @@ var udpFlows atomic.Uint32
 
 // talk returns when the call has ended. Port 0 stands for any.
 func (c *call) talk(ctx context.Context, l *lab.Lab, port int) error {
-	ns, err := l.Namespace(editedPods[c.pod].Name)
+	ns, err := l.Namespace(c.from)
 	if err != nil {
 		return err
 	}
@@ -112,7 +119,7 @@ func (c *call) talk(ctx context.Context, l *lab.Lab, port int) error {
 	}
 	var conn net.Conn
 	if err := ns.Do(func() (err error) {
-		conn, err = dialer.DialContext(ctx, strings.ToLower(c.protocol), netip.AddrPortFrom(c.dialled, clientsPort).String())
+		conn, err = dialer.DialContext(ctx, strings.ToLower(c.protocol), netip.AddrPortFrom(c.dialled, c.port).String())
 		return err
 	}); err != nil {
 		return err
@@ -124,7 +131,7 @@ func (c *call) talk(ctx context.Context, l *lab.Lab, port int) error {
 	failed := make(chan error, 1) // a write may take the socket's error, and leave EOF to the read
 	if c.protocol == "UDP" || c.habit == keepsAsking {
 		go func() {
-			for again := true; again; again = reconcile.Pause(ctx, clientPace) {
+			for again := true; again; again = c.habit != asksOnce && reconcile.Pause(ctx, clientPace) {
 				if _, err := conn.Write([]byte{'?'}); err != nil {
 					failed <- err
 					cancel()
@@ -155,7 +162,7 @@ func (c *call) talk(ctx context.Context, l *lab.Lab, port int) error {
 				s.sources = append(s.sources, source.Addr())
 			}
 		})
-		if c.habit == hangsUp {
+		if c.habit == hangsUp || c.habit == asksOnce {
 			return nil
 		}
 	}

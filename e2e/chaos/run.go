@@ -38,6 +38,8 @@ type Options struct {
 	Contained bool
 	// Edits draws edits of routes under traffic. Last is their number of chapters, and Duration and First do not apply.
 	Edits bool
+	// Leaks draws events of a cluster's life, and captures at the partner. Last is their number, and Duration and First do not apply.
+	Leaks bool
 	// SecondRouter gives a site's first VIP its own router, and adds a VIP on a tenant's network. No seed draws that.
 	SecondRouter bool
 	// Oddities replace those that a healthy run draws. See DayOf.
@@ -62,6 +64,9 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	if o.Contained {
 		return runContained(ctx, o)
+	}
+	if o.Leaks {
+		return runLeaks(ctx, o)
 	}
 	if o.Edits {
 		return runEdits(ctx, o)
@@ -229,6 +234,9 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	}
 	if r.Edits {
 		mode = fmt.Sprintf(" EDITS=1 LAST=%d", r.Last)
+	}
+	if r.Leaks {
+		mode = fmt.Sprintf(" LEAKS=1 LAST=%d", r.Last)
 	}
 	if r.Groups {
 		mode += " GROUPS=1"

@@ -29,6 +29,8 @@ type Manifests struct {
 	IPv6First bool
 	// DualStackPods and DualStackNodes keep the second family of pods, or of Nodes, despite Options.IPv4Only or IPv6Only.
 	DualStackPods, DualStackNodes bool
+	// NoPodCIDRs leaves the pod CIDRs out of the Nodes, as a CNI with its own IPAM does.
+	NoPodCIDRs bool
 
 	ipv4Only bool
 	ipv6Only bool
@@ -61,6 +63,10 @@ func (m *Manifests) WriteNode(name string, cidr netip.Prefix, addrs []netip.Addr
 		addresses = append(addresses, object{"type": "ExternalIP", "address": a.String()})
 	}
 	ranges := m.both(cidr.String(), TwinRange(cidr).String(), m.DualStackPods)
+	spec := object{"podCIDR": ranges[0], "podCIDRs": ranges}
+	if m.NoPodCIDRs {
+		clear(spec)
+	}
 	labels := map[string]string{}
 	if given, has := m.labels.Load(name); has {
 		maps.Copy(labels, given.(map[string]string))
@@ -71,7 +77,7 @@ func (m *Manifests) WriteNode(name string, cidr netip.Prefix, addrs []netip.Addr
 	return m.Write("Node", "", name, object{
 		"apiVersion": "v1", "kind": "Node",
 		"metadata": metadata("", name, "", labels, nil),
-		"spec":     object{"podCIDR": ranges[0], "podCIDRs": ranges},
+		"spec":     spec,
 		"status":   object{"addresses": addresses},
 	})
 }

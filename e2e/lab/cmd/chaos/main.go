@@ -62,6 +62,10 @@ address family. Another tenant and all hosts must be unharmed.
 With --edits, the seed draws edits of routes that carry traffic, and each program gets them
 up to 2 s apart. No connection may hang, and none that keeps its VIP may be disturbed.
 
+With --leaks, the seed draws events of a cluster's life, such as a reboot or a replaced route.
+The programs have their default settings. No packet of a selected pod may reach the partner
+from another source than its VIP, and other pods may lose nothing.
+
 With --groups, node= gives each VIP to three or two of five gateways, and labels get lost and
 move. No other gateway may take the VIP or keep its connections, and one group's outage must
 not harm the other. --healthy draws groups by itself, from seed 20 on.
@@ -86,6 +90,14 @@ Needs root; leaves nothing behind but its report of a violation.`,
 			}
 			if len(o.Lab.Outside) > 0 && !o.Healthy && !o.Lasting {
 				return errors.New("--outside needs --healthy or --lasting")
+			}
+			if plan && o.Leaks {
+				life := chaos.LifeOf(o.Seed, cmp.Or(o.Last, chaos.UsualEvents))
+				fmt.Println(life)
+				for _, e := range life.Events {
+					fmt.Println(e)
+				}
+				return nil
 			}
 			if plan && o.Edits {
 				for _, c := range chaos.Chapters(o.Seed, cmp.Or(o.Last, chaos.UsualChapters)) {
@@ -142,6 +154,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.StringVar(&o.Timing, "timing", "", "of the gateways: fast, default, auto, cloud or wan; without it, --healthy draws one")
 	f.BoolVar(&o.Healthy, "healthy", false, "no faults, but oddities and routine work, on a site that the seed draws")
 	f.BoolVar(&o.Edits, "edits", false, "no faults, but edits of routes under traffic; --last is the number of chapters")
+	f.BoolVar(&o.Leaks, "leaks", false, "events of a cluster's life, with default settings and a capture at the partner; --last is their number")
 	f.StringSliceVar(&o.Oddities, "oddities", nil, "with --healthy, instead of those that the seed draws: their names, all or none")
 	f.BoolVar(&o.SecondRouter, "second-router", false, "with --healthy or --lasting, give the first VIP its own router, and add a VIP on a tenant's network; the site must use ARP")
 	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
@@ -163,6 +176,9 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	c.MarkFlagsMutuallyExclusive("memory-pressure", "healthy", "lasting", "contained", "edits")
 	for _, other := range []string{"healthy", "edits", "routed", "outside", "conditions", "outages"} {
 		c.MarkFlagsMutuallyExclusive("groups", other)
+	}
+	for _, other := range []string{"healthy", "lasting", "contained", "edits", "groups", "routed", "memory-pressure", "timing", "first"} {
+		c.MarkFlagsMutuallyExclusive("leaks", other)
 	}
 	c.MarkFlagsMutuallyExclusive("edits", "routed")
 	c.MarkFlagsMutuallyExclusive("edits", "first")
