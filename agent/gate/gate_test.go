@@ -437,3 +437,14 @@ func TestADirectoryThatCannotBeWrittenIsLoggedOnceWithItsFix(t *testing.T) {
 		t.Error(message)
 	}
 }
+
+// A new node gets pods as soon as Open has returned.
+func TestOpenInstallsTheGateBeforeItReturns(t *testing.T) {
+	c := host(t)
+	if err := New(c, slog.New(slog.DiscardHandler)).Open(true); err != nil {
+		t.Fatal(err)
+	}
+	if got := names(t, c.ConfDir); got != File+" 10-cluster.conflist" {
+		t.Errorf("the directory has %s", got)
+	}
+}
