@@ -54,7 +54,7 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 				found = append(found, cluster.Problem{
 					Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + host + "]", Reason: cluster.NotResolved, Effect: cluster.Bypass,
 					Message: fmt.Sprintf("%s has reached the limit of %d names, so the least recently used are dropped; a pod that has cached such a name's address "+
-						"cannot connect, or uses the node's IP, until it resolves the name again: use narrower wildcards, or write the partner's cidr", host, MostOfWildcard),
+						"cannot connect until it resolves the name again: use narrower wildcards, or write the partner's cidr", host, MostOfWildcard),
 				})
 			}
 		}
@@ -68,7 +68,7 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 			says = fmt.Sprintf("%s, since %s; the route's pods get no address for it: correct the name, give the gateways a --names-server that knows it, or write the partner's cidr",
 				e.Trouble, e.Since.UTC().Format(time.RFC3339))
 		case len(e.Addresses) >= MostAddresses:
-			says = fmt.Sprintf("%s had %d or more addresses within a day, and only that many are kept: write the partner's cidr", e.Host, MostAddresses)
+			says = fmt.Sprintf("%s had %d or more addresses within a day, and only that many are kept, so a pod that has cached an older one cannot connect: write the partner's cidr", e.Host, MostAddresses)
 		default:
 			continue
 		}

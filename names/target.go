@@ -51,6 +51,13 @@ func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
 	return changed
 }
 
+// LeadsTo records the CNAME targets of a lookup that gave no address. A pod's own DNS server may have an address for such a
+// target, and its response must then fail like one for the name.
+func (b *Book) LeadsTo(name string, targets []string, now time.Time) (changed bool) {
+	n := b.Names[name]
+	return n != nil && !n.HasTargets(targets) && n.setTargets(targets, now)
+}
+
 func sameTargets(a, b []Target) bool {
 	return slices.EqualFunc(a, b, func(a, b Target) bool { return a.Name == b.Name && a.Current() == b.Current() })
 }

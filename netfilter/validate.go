@@ -47,8 +47,8 @@ func (t Table) Validate() error {
 			if slices.ContainsFunc(targets, func(t Target) bool { return t.Value == 0 || !t.CIDR.IsValid() }) {
 				bad("classifier %s: a target has no destination or the value 0", c.Name)
 			}
-			if c.Inbound && slices.ContainsFunc(targets, func(t Target) bool { return len(t.Ports) > 0 }) {
-				bad("classifier %s: a target of an inbound classifier has ports", c.Name)
+			if (c.Inbound || c.BeforeDNAT) && slices.ContainsFunc(targets, func(t Target) bool { return len(t.Ports) > 0 }) {
+				bad("classifier %s: a target has ports, which this kind cannot match", c.Name)
 			}
 		}
 	}

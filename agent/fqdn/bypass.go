@@ -63,8 +63,8 @@ func (b *dnsBypass) observe(e *conntrack.Entry) {
 	}
 }
 
-// notes reports a pod that shows the sign. That is no proof, because the pod may need no lookup.
-func (b *dnsBypass) notes(node string, responseSeen bool) []cluster.Problem {
+// problems reports a pod that shows the sign. A pod that needs no lookup shows it too, until its first one.
+func (b *dnsBypass) problems(node string, responseSeen bool) []cluster.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if responseSeen || len(b.pods) == 0 || !b.sender.IsValid() {
@@ -75,7 +75,7 @@ func (b *dnsBypass) notes(node string, responseSeen bool) []cluster.Problem {
 		Message: "connections to FQDN destinations may use the node's IP: " +
 			"pod " + b.sender.String() + " connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; " +
 			"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, run Docker containers with --dns, " +
-			"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS; no action is needed if the pod uses literal or cached addresses",
+			"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS; if the pod only uses literal or cached addresses, one DNS lookup from it ends this problem",
 	}}
 }
 

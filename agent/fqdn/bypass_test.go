@@ -1,13 +1,17 @@
 package fqdn
 
 import (
+	"log/slog"
 	"net/netip"
+	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/names/store"
 )
 
 func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
@@ -18,5 +22,18 @@ func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {
 		if b.observe(&conntrack.Entry{Original: o, Reply: o.Inverse(), Mark: mark}); b.hinted != (mark == 0) {
 			t.Errorf("after a connection with the mark %#x, a scan is due: %t", mark, b.hinted)
 		}
+	}
+}
+
+func TestADNSBypassIsAProblemUntilAResponseIsSeen(t *testing.T) {
+	s := New(Config{Node: "n1", Unsteered: func() []cluster.Problem { return nil }, Store: store.Config{File: filepath.Join(t.TempDir(), "names"), Log: slog.New(slog.DiscardHandler)}})
+	s.bypass.sender = netip.MustParseAddr("10.244.1.10")
+	s.bypass.learn(cluster.Snapshot{}, []netip.Addr{s.bypass.sender})
+	var status host.Status
+	if s.Describe(&status, cluster.Plan{}); len(status.Problems) != 1 || status.Problems[0].Effect != cluster.Bypass {
+		t.Errorf("the problems are %v", status.Problems)
+	}
+	if found := s.bypass.problems("n1", true); len(found) > 0 {
+		t.Errorf("after a response: %v", found)
 	}
 }

@@ -53,7 +53,8 @@ type Service struct {
 	listening *reconcile.Loop
 	bypass    dnsBypass
 
-	needed chan struct{} // closed when the first route has a host
+	needed  chan struct{} // closed when the first route has a host
+	hadLive bool          // Into has had a live view
 
 	mu       sync.Mutex
 	routes   []cluster.PlannedRoute
@@ -75,6 +76,18 @@ func New(cfg Config) *Service {
 	s.listening.MaxRetry = 10 * time.Second
 	s.listening.Failure = "DNS responses cannot be inspected"
 	return s
+}
+
+// Into gives a node's view its hosts' addresses, and the destinations that new hosts are about to replace. Only the apply
+// may call it.
+func (s *Service) Into(local *cluster.Snapshot, live bool) cluster.MissingAddrs {
+	if !s.hadLive {
+		s.Await(local.Routes)
+		s.hadLive = live
+	}
+	local.Routes = s.Want(local.Routes)
+	local.Names = s.Take()
+	return s.Missing()
 }
 
 // Responses returns the rules for the DNS responses of a node's pods.
@@ -198,7 +211,7 @@ func (s *Service) Observe(e *conntrack.Entry) { s.bypass.observe(e) }
 
 // Describe adds the names and their problems to a status.
 func (s *Service) Describe(status *host.Status, plan cluster.Plan) {
-	status.Problems = slices.Concat(status.Problems, s.Problems(), s.OfRoutes(netip.Addr{}))
-	status.Notes = slices.Concat(status.Notes, s.inspector.Findings.Notes(s.cfg.Node, plan.Routes), s.bypass.notes(s.cfg.Node, s.listener.Seen()))
+	status.Problems = slices.Concat(status.Problems, s.Problems(), s.Missing().Problems(plan, s.cfg.Node), s.OfRoutes(netip.Addr{}), s.bypass.problems(s.cfg.Node, s.listener.Seen()))
+	status.Notes = slices.Concat(status.Notes, s.inspector.Findings.Notes(s.cfg.Node, plan.Routes))
 	status.Names = s.Entries()
 }

@@ -183,7 +183,7 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"failClosed false", []step{oldRoute, func(n *node) { n.route.FailOpen = true }}, never, open},
 		{"refused rules", []step{oldRoute, func(n *node) { n.unapplied = true }}, never, "cannot apply"},
 		{"IPVS", []step{steered, byService, func(n *node) { n.local = service.Addr() }}, never, "IPVS"},
-		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, never, "endpoints"},
+		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, afterGrace, ended},
 		{"a host inside a block", []step{inABlock, steered}, never, "inside a block"},
 
 		{"another site at a new address", []step{hostname, while(moved), resolved}, never, silent},

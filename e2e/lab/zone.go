@@ -51,6 +51,7 @@ func (z *Zone) Questions(name string) int {
 // ServeDNS implements dns.Handler. Every name is another's alias, as with a CDN.
 func (z *Zone) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	answer := new(dns.Msg).SetReply(q)
+	answer.Compress = true
 	asked := q.Question[0]
 	name := strings.ToLower(strings.TrimSuffix(asked.Name, "."))
 	z.mu.Lock()

@@ -38,7 +38,7 @@ const (
 // Resolver asks Servers or, if there are none, the servers that System lists at the time of the query.
 type Resolver struct{ Servers []netip.AddrPort }
 
-// Resolve looks up a name's addresses. It returns an error if there are none.
+// Resolve looks up a name's addresses. If there are none, it returns an error and the name's CNAME targets.
 func (r Resolver) Resolve(ctx context.Context, name string, family names.Family) (names.Answer, error) {
 	kinds := map[names.Family][]uint16{names.BothFamilies: {dns.TypeA, dns.TypeAAAA}, names.IPv4: {dns.TypeA}, names.IPv6: {dns.TypeAAAA}}[family]
 	results := make([]result, len(kinds))
@@ -57,7 +57,7 @@ func (r Resolver) Resolve(ctx context.Context, name string, family names.Family)
 		}
 	}
 	if len(answer.Addrs) == 0 {
-		return names.Answer{}, results[0].err
+		return names.Answer{Targets: slices.Compact(slices.Sorted(slices.Values(results[0].Targets)))}, results[0].err
 	}
 	slices.Sort(answer.Targets)
 	answer.Addrs, answer.Targets = cluster.SortedAddrs(answer.Addrs), slices.Compact(answer.Targets)
@@ -74,12 +74,8 @@ func (r Resolver) records(ctx context.Context, name string, kind uint16) (out re
 	query := new(dns.Msg).SetQuestion(dns.Fqdn(name), kind)
 	query.SetEdns0(udpSize, false)
 	answer, server, err := r.first(ctx, query)
-	switch {
-	case err != nil:
+	if err != nil {
 		out.err, out.unanswered = err, true
-		return out
-	case answer.Rcode != dns.RcodeSuccess:
-		out.err = fmt.Errorf("%w (%s)", names.NoAddress(server, name), dns.RcodeToString[answer.Rcode])
 		return out
 	}
 	out.TTL = math.MaxUint32
@@ -91,7 +87,9 @@ func (r Resolver) records(ctx context.Context, name string, kind uint16) (out re
 			out.Targets = append(out.Targets, Canonical(alias.Target))
 		}
 	}
-	if len(out.Addrs) == 0 {
+	if answer.Rcode != dns.RcodeSuccess {
+		out.Addrs, out.err = nil, fmt.Errorf("%w (%s)", names.NoAddress(server, name), dns.RcodeToString[answer.Rcode])
+	} else if len(out.Addrs) == 0 {
 		out.err = names.NoAddress(server, name)
 	}
 	return out

@@ -76,6 +76,7 @@ func (s *Store) resolve(ctx context.Context, vip netip.Addr, claim names.Claim, 
 	s.Change(vip, func(b *names.Book) (changed bool) {
 		switch {
 		case err != nil:
+			changed = name == claim.Name && b.LeadsTo(name, answer.Targets, time.Now())
 		case name == claim.Name:
 			changed = b.Add(name, host, answer, time.Now())
 		default:
@@ -130,10 +131,9 @@ func (s *Store) longSilent(vip netip.Addr) error {
 // caughtUp reports whether n has the current addresses of the holder's record, and as much of the claim as that has.
 func caughtUp(n, record *names.Name, claim names.Claim) bool {
 	now := time.Now()
-	return len(record.Addresses) == 0 || n.Confirms(names.Claim{
-		Addrs:   slices.DeleteFunc(slices.Concat(record.Current(names.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !record.Offers(a, now) }),
-		Targets: slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !record.HasTargets([]string{target}) }),
-	}, now)
+	targets := slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !record.HasTargets([]string{target}) })
+	addrs := slices.DeleteFunc(slices.Concat(record.Current(names.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !record.Offers(a, now) })
+	return n.HasTargets(targets) && (len(record.Addresses) == 0 || n.Confirms(names.Claim{Addrs: addrs}, now))
 }
 
 // await waits until the name's record, as Steered returns it, is as wanted.

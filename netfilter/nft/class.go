@@ -130,7 +130,7 @@ func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, er
 			if err != nil {
 				return nil, nil, err
 			}
-			if hasPorts(b) && !c.Inbound {
+			if hasPorts(b) && !c.Inbound && !c.BeforeDNAT {
 				out.ports = append(out.ports, entry{rawPorts(b.First, b.FirstProtocol, b.Ports.First), rawPorts(b.Last, b.LastProtocol, b.Ports.Last), d})
 			}
 			// Only TCP, UDP and SCTP have targets with ports. So the box with protocol 255, which IANA reserves, stands

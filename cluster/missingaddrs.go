@@ -1,0 +1,83 @@
+package cluster
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// MissingAddrs says which addresses of the routes' hosts a node does not steer, although pods may have them.
+type MissingAddrs struct {
+	// Awaited are the hosts whose addresses no holder has sent to the node yet, sorted.
+	Awaited []string
+	// Evicted has the addresses of each name that are beyond the limits of package names.
+	Evicted map[string][]netip.Addr
+}
+
+// Guard returns a plan of the node's view for the node's rules. It marks the routes with an awaited host, and adds routes that
+// reject the connections to evicted addresses.
+func (m MissingAddrs) Guard(plan Plan, view Snapshot) Plan {
+	if len(m.Awaited)+len(m.Evicted) == 0 {
+		return plan
+	}
+	plan.Routes = slices.Clone(plan.Routes)
+	view.Names = Names{{}: m.Evicted}
+	inside := view.Inside()
+	evicted := map[string][]Destination{}
+	for _, r := range view.resolved() {
+		evicted[r.Name] = filter(r.Destinations, func(d *Destination) bool { return d.Host != "" && !inside(d.CIDR.Addr()) })
+	}
+	rejecting := map[int]int{} // by the index of the route that it is for
+	for i, r := range plan.Routes {
+		plan.Routes[i].Awaits = len(m.awaitedBy(r)) > 0
+		if len(evicted[r.Name]) > 0 {
+			rejecting[i] = len(plan.Routes)
+			plan.Routes = append(plan.Routes, PlannedRoute{
+				Name: r.Name + "/evicted", Destinations: evicted[r.Name], FailOpen: r.FailOpen, Exclusive: r.Exclusive, Blocks: true, Rejects: true,
+			})
+		}
+	}
+	plan.Pods = slices.Clone(plan.Pods)
+	for i, pod := range plan.Pods {
+		for _, r := range pod.Routes {
+			if more, has := rejecting[r]; has {
+				plan.Pods[i].Routes = append(slices.Clip(plan.Pods[i].Routes), more)
+			}
+		}
+	}
+	return plan
+}
+
+func (m MissingAddrs) awaitedBy(r PlannedRoute) []string {
+	return filter(r.Hosts, func(host *string) bool {
+		_, is := slices.BinarySearch(m.Awaited, *host)
+		return is && !r.FailOpen
+	})
+}
+
+// Problems returns one for each route whose pods on the node wait for a host's addresses.
+func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
+	var found problems
+	for _, r := range plan.Routes {
+		if hosts := m.awaitedBy(r); len(hosts) > 0 && r.Pods > 0 {
+			found.drop(routeObject(r.Name), "spec.destinations", NotResolved,
+				"Node %s has no addresses for %s from the holder of %s yet, so it blocks the route's pods outside their known destinations: "+
+					"check that the VIP has a holder, and that the node reaches its --names-port", node, hosts[0], r.VIP())
+		}
+	}
+	return found
+}
+
+// AddAwaiting adds the pods of one address family's plan whose routes wait for a host's addresses. Any unknown pod may be one.
+func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, h Hold) {
+	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits }) {
+		return
+	}
+	for _, pod := range plan.Pods {
+		if slices.ContainsFunc(pod.Routes, func(i int) bool { return plan.Routes[i].Awaits }) {
+			r.Pods = append(r.Pods, pod.Addr)
+		}
+	}
+	r.Pods = SortedAddrs(r.Pods)
+	r.Ranges = h.Ranges
+	r.Outside = outside(s, v6, h)
+}
