@@ -27,13 +27,14 @@ func workloads(objects []unstructured.Unstructured) []unstructured.Unstructured 
 func TestNodesPullOnlyAnImageThatAValueNames(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("0", 64)
 	for values, want := range map[string]string{
-		"logLevel=info":                   unpublished + ":0.0.0-dev Never",
-		"image.repository=" + unpublished: unpublished + ":0.0.0-dev Never", // as --reuse-values can carry it
-		"image.tag=mine":                  unpublished + ":mine IfNotPresent",
-		"image.tag=0.0.0-dev":             unpublished + ":0.0.0-dev IfNotPresent",
-		"image.digest=" + digest:          unpublished + "@" + digest + " IfNotPresent",
-		"image.pullPolicy=Always":         unpublished + ":0.0.0-dev Always",
-		"image.repository=example.com/s":  "example.com/s:0.0.0-dev IfNotPresent",
+		"logLevel=info":                                      unpublished + ":0.0.0-dev Never",
+		"image.repository=" + unpublished:                    unpublished + ":0.0.0-dev Never", // as --reuse-values can carry it
+		"image.tag=mine":                                     unpublished + ":mine Never",
+		"image.tag=0.0.0-dev":                                unpublished + ":0.0.0-dev Never",
+		"image.digest=" + digest:                             unpublished + "@" + digest + " Never",
+		"image.pullPolicy=Always":                            unpublished + ":0.0.0-dev Never",
+		"image.tag=mirrored,image.repository=" + unpublished: unpublished + ":mirrored IfNotPresent",
+		"image.repository=example.com/s":                     "example.com/s:0.0.0-dev IfNotPresent",
 	} {
 		seen := 0
 		for _, u := range workloads(render(t, append([]string{"--set", values}, withEveryContainer...)...)) {

@@ -77,8 +77,8 @@ func TestRolesGiveWhatIsUsedAndNothingElse(t *testing.T) {
 
 func TestPodsHaveTheCapabilitiesTheyNeedAndNothingElse(t *testing.T) {
 	capabilities := map[string]string{
-		"gateway": "[NET_ADMIN NET_RAW SYS_NICE BPF]", "agent": "[NET_ADMIN NET_RAW BPF]",
-		"cleanup": "[NET_ADMIN NET_RAW]", "clean": "[NET_ADMIN NET_RAW]", "uninstall": "[]",
+		"gateway": "[NET_ADMIN NET_RAW SYS_NICE BPF IPC_LOCK]", "agent": "[NET_ADMIN NET_RAW DAC_OVERRIDE BPF]",
+		"cleanup": "[NET_ADMIN NET_RAW DAC_OVERRIDE]", "clean": "[NET_ADMIN NET_RAW]", "uninstall": "[]",
 	}
 	for _, u := range render(t) {
 		if !slices.Contains([]string{"StatefulSet", "DaemonSet", "Job"}, u.GetKind()) {

@@ -334,7 +334,7 @@ func TestAccepted(t *testing.T) {
 		{"--set", "crds.install=false,gossip.existingSecret=theirs"},
 		{"--set", "agent.maxUnavailable=3"},
 		{"--set", "gateway.audit.output=stdout,gateway.audit.keep=500Mi,gateway.audit.keepFor=720h,gateway.audit.starts=true"},
-		{"--set", "replication.enabled=true"},
+		{"--set", "replication.enabled=true,strict=true,gateway.lockMemory=true,gateway.timing=auto,agent.cni.dacOverride=true"},
 		{"--set", "allowlist.expose=true,allowlist.port=80,allowlist.serviceType=LoadBalancer,allowlist.serviceAnnotations.a=b"},
 	} {
 		t.Run(options[1], func(t *testing.T) {

@@ -15,14 +15,13 @@ func TestBPFTakesWhatItNeedsAndOnlyThen(t *testing.T) {
 		options             []string
 		capabilities, paths string
 	}{
-		{nil, "[NET_ADMIN NET_RAW BPF]", "[]"},
-		{[]string{"--set", "agent.fastPath=false"}, "[NET_ADMIN NET_RAW]", "[]"},
-		{[]string{"--set", "agent.fastPath=false", "--set", "agent.synRetry=100ms"}, "[NET_ADMIN NET_RAW BPF]", "[/sys/fs/cgroup]"},
-		{[]string{"--set", "agent.fastPath=false", "--set", "agent.requestRetry=30ms"}, "[NET_ADMIN NET_RAW BPF]", "[/sys/fs/cgroup]"},
-		{[]string{"--set", "agent.fastPath=false", "-f", chart + "/platforms/cilium.yaml"}, "[NET_ADMIN NET_RAW BPF]", "[/sys/fs/bpf]"},
-		{[]string{"--set", "agent.liftMemlock=true"}, "[NET_ADMIN NET_RAW BPF SYS_RESOURCE]", "[]"},
-		{[]string{"--set", "agent.cni.dacOverride=true"}, "[NET_ADMIN NET_RAW BPF DAC_OVERRIDE]", "[]"},
-		{[]string{"--set", "agent.fastPath=true"}, "[NET_ADMIN NET_RAW BPF]", "[]"},
+		{nil, "[NET_ADMIN NET_RAW DAC_OVERRIDE BPF]", "[]"},
+		{[]string{"--set", "agent.fastPath=false"}, "[NET_ADMIN NET_RAW DAC_OVERRIDE]", "[]"},
+		{[]string{"--set", "agent.fastPath=false", "--set", "agent.synRetry=100ms"}, "[NET_ADMIN NET_RAW DAC_OVERRIDE BPF]", "[/sys/fs/cgroup]"},
+		{[]string{"--set", "agent.fastPath=false", "--set", "agent.requestRetry=30ms"}, "[NET_ADMIN NET_RAW DAC_OVERRIDE BPF]", "[/sys/fs/cgroup]"},
+		{[]string{"--set", "agent.fastPath=false", "-f", chart + "/platforms/cilium.yaml"}, "[NET_ADMIN NET_RAW DAC_OVERRIDE BPF]", "[/sys/fs/bpf]"},
+		{[]string{"--set", "agent.liftMemlock=true"}, "[NET_ADMIN NET_RAW DAC_OVERRIDE BPF SYS_RESOURCE]", "[]"},
+		{[]string{"--set", "agent.fastPath=true"}, "[NET_ADMIN NET_RAW DAC_OVERRIDE BPF]", "[]"},
 	} {
 		agent := find(t, render(t, c.options...), "DaemonSet", "egress-sallyport-agent")
 		container := containers(t, agent)[0]

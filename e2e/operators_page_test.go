@@ -29,7 +29,7 @@ func TestThePageShowsAFailoverLive(t *testing.T) {
 	timing := election.ForTests // one failover happens, whatever else the machine does
 	if *update {
 		// The pictures show the timing, and the version: set SALLYPORT_BIN to a binary from make build.
-		timing = election.Auto
+		timing = election.Default
 	}
 	w := newWorld(t, lab.Options{IPv4Only: true, GatewayArgs: []string{"--timing", timing}})
 	w.must(w.Manifests.WriteRoute("kyc", "vip: 192.0.2.99\nnamespaceSelector: {}\ndestinations:\n- cidr: 203.0.113.7/32\n"))

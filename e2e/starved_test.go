@@ -21,7 +21,7 @@ func starvableWorld(t *testing.T, o lab.Options) *world {
 }
 
 func TestAFailoverUnderMemoryPressureReadsNoCodeFromDisk(t *testing.T) {
-	w := starvableWorld(t, lab.Options{LockMemory: true})
+	w := starvableWorld(t, lab.Options{})
 	holder := w.holder()
 	if s := w.status(lab.Gateway, holder); s.LockedBytes < 20<<20 || s.NotLocked != "" {
 		t.Errorf("%d bytes are locked: %s", s.LockedBytes, s.NotLocked)
@@ -46,12 +46,16 @@ func TestAFailoverUnderMemoryPressureReadsNoCodeFromDisk(t *testing.T) {
 
 func TestAGatewayThatMemoryPressurePausesNamesTheCause(t *testing.T) {
 	w := starvableWorld(t, lab.Options{GatewayArgs: hurried})
+	w.must(w.gateway(1).Kill())
+	_, err := w.StartWithout("ipc_lock", lab.Gateway, 1)
+	w.must(err)
+	w.awaitReady()
 	if s := w.status(lab.Gateway, 1); s.LockedBytes > 0 {
 		t.Skip("RLIMIT_MEMLOCK lets any process lock the program")
 	} else if s.NotLocked != "CAP_IPC_LOCK missing" {
 		t.Errorf("notLocked is %q", s.NotLocked)
 	}
-	_, err := w.Starve()
+	_, err = w.Starve()
 	w.must(err)
 	w.await(func() error {
 		if log, err := os.ReadFile(w.gateway(1).Log); !strings.Contains(string(log), `"cause":"page faults`) {

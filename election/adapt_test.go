@@ -101,3 +101,11 @@ func TestARollbackForgetsNoLongPromise(t *testing.T) {
 		return w.staysWithOne()
 	})
 }
+
+func TestTheDefaultTimingAdaptsLikeAuto(t *testing.T) {
+	for profile := range Profiles {
+		if adapts := Longest(profile) > 0; adapts != (profile == "default" || profile == "auto") {
+			t.Errorf("the longest lease of %s is %v", profile, Longest(profile))
+		}
+	}
+}

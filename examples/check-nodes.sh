@@ -65,7 +65,7 @@ route() {
 	apply <<YAML
 apiVersion: sallyport.dev/v1alpha1
 kind: EgressRoute
-metadata: {name: $name, annotations: {sallyport.dev/allow-deletion: "true"}} # strict mode protects other routes
+metadata: {name: $name, annotations: {sallyport.dev/allow-deletion: "true"}} # for deletion-policy.yml
 spec:
   vip: $vip
   exclusive: ${2:-false}

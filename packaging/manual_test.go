@@ -48,7 +48,7 @@ func TestNoCommandOfTheManualPullsAnUnpublishedImage(t *testing.T) {
 		commands := regexp.MustCompile(rule.commands)
 		seen := 0
 		for path, text := range manual(t) {
-			if strings.Contains(text, `echo "image: {repository: $IMAGE, tag: `) {
+			if strings.Contains(text, "values.yaml <<EOF\nimage: {repository: $IMAGE, tag: ") {
 				text = strings.ReplaceAll(text, " values.yaml", " values-with-image.yaml")
 			}
 			for _, command := range commands.FindAllString(text, -1) {

@@ -433,7 +433,7 @@ func TestADirectoryThatCannotBeWrittenIsLoggedOnceWithItsFix(t *testing.T) {
 	if lines := strings.Count(log.String(), "\n"); lines != 1 {
 		t.Errorf("the log has %d lines:\n%s", lines, log.String())
 	}
-	if message := g.Problems()[0].Message; !strings.Contains(message, "Node n4") || !strings.Contains(message, "agent.cni.dacOverride") {
+	if message := g.Problems()[0].Message; !strings.Contains(message, "Node n4") || !strings.Contains(message, "CAP_DAC_OVERRIDE") {
 		t.Error(message)
 	}
 }

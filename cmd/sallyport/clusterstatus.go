@@ -150,12 +150,12 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 func printLocks(w io.Writer, gateways []survey.Member) {
 	byState := map[string][]string{}
 	for _, g := range gateways {
-		if g.Status == nil || g.Status.LockedBytes == 0 && g.Status.NotLocked == "" { // older releases say neither
+		if g.Status == nil || g.Status.LockedBytes == 0 && g.Status.NotLocked == "" {
 			continue
 		}
 		state := "locked in memory"
 		if g.Status.NotLocked != "" {
-			state = "not locked in memory (" + g.Status.NotLocked + "; see the Helm value gateway.lockMemory)"
+			state = "not locked in memory (" + g.Status.NotLocked + ")"
 		}
 		byState[state] = append(byState[state], g.Pod)
 	}

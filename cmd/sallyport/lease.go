@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/host"
 )
 
-// printLease says what --timing auto has chosen. It prints nothing for other timings.
+// printLease says which lease the default timing has chosen. It prints nothing for a fixed lease.
 func printLease(w io.Writer, gateway string, l host.Lease) {
 	why, adapts := map[string]string{
 		election.LeaseQuiet:   "no gateway has paused",

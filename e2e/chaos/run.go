@@ -77,7 +77,6 @@ func Run(ctx context.Context, o Options) (err error) {
 		return runLasting(ctx, o)
 	}
 	o.Lab.Starvable = o.MemoryPressure
-	o.Lab.LockMemory = o.MemoryPressure
 	began := time.Now()
 	w, err := build(ctx, o.Lab, o.Plan)
 	if err != nil {

@@ -30,7 +30,7 @@ func (p packageTool) installs(r release) string {
 // configure does what docs/install.md says. It takes the examples in the package's file, which are the lab's addresses.
 const configure = `
 	sed -i -E -e 's/^#(SALLYPORT_(VIP|JOIN)=)/\1/' -e 's/^#(SALLYPORT_NODE_NAME=).*/\1%s/' -e 's/^#(SALLYPORT_NODE_IP=).*/\1%s/' \
-		-e 's/^(SALLYPORT_TIMING=).*/\1%s/' /etc/sallyport/env
+		-e 's/^#?(SALLYPORT_TIMING=).*/\1%s/' /etc/sallyport/env
 	cp /mnt/manifests/*.yaml /etc/sallyport/cluster/
 	(umask 077; echo '%s' > /etc/sallyport/key)
 	sallyport doctor --preflight --vip 192.0.2.10`

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// The commands of docs/acceptance.md pass with the recommended values, and neither they nor the script leave anything
+// The commands of docs/acceptance.md pass with the default values, and neither they nor the script leave anything
 // behind. Package e2e has the broken networks.
 func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 	if testing.Short() {
@@ -39,7 +39,8 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 
 	w.kubectl("label", "node", "n1", "n2", "n3", "egress-gateway=true")
 	_, err = w.API.Helm(w.ctx, "install", "sallyport", "../../charts/sallyport", "--namespace", namespace, "--create-namespace", "--wait", "--timeout", "1h",
-		"-f", "../../examples/recommended-values.yaml", "--set", "image.repository="+cluster.Repository+",image.tag="+cluster.Tag, "--set", slow)
+		"--set", "gateway.vips={192.0.2.10-192.0.2.13}", "--set-string", "gateway.nodeSelector.egress-gateway=true",
+		"--set", "image.repository="+cluster.Repository+",image.tag="+cluster.Tag, "--set", slow)
 	w.must(err)
 	w.kubectl("-n", namespace, "rollout", "status", "daemonset", "sallyport-agent")
 	leftNothing := func() {

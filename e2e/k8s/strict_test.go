@@ -86,10 +86,6 @@ func TestStrictClosesTheEverydayGaps(t *testing.T) {
 
 	w.step("kubectl replace --force", func() {
 		w.kubectl("wait", "egressroute/payments", "--for=jsonpath={.status.pods}=1", "--timeout=1h")
-		if _, err := w.API.Kubectl(w.ctx, payments, "replace", "--force", "-f-"); err == nil || !strings.Contains(err.Error(), "allow-deletion") {
-			w.t.Fatalf("a route in use is not protected: %v", err)
-		}
-		w.kubectl("annotate", "egressroute/payments", "sallyport.dev/allow-deletion=true")
 		_, err := w.API.Kubectl(w.ctx, payments, "replace", "--force", "-f-")
 		w.must(err)
 		w.seen(shop, asVIP)
@@ -97,7 +93,6 @@ func TestStrictClosesTheEverydayGaps(t *testing.T) {
 	})
 
 	w.step("a route that is away for a while", func() {
-		w.kubectl("annotate", "egressroute/payments", "sallyport.dev/allow-deletion=true")
 		w.kubectl("delete", "egressroute/payments")
 		w.refused(shop)
 		w.newestEvent(w.pods(shop)[0].name, "UnknownRoute: ")

@@ -67,7 +67,7 @@ func TestStrict(t *testing.T) {
 	s.do(t, "", "wait", "--for=condition=Established", "--timeout=1h", "crd/egressroutes.sallyport.dev")
 	t.Run("only nodes that get an agent are tainted", s.taintsNewNodes)
 	t.Run("an agent removes its own taint and nothing else", s.removesTheTaint)
-	t.Run("objects in use are not deleted", s.refusesDeletions)
+	t.Run("the example policy protects objects in use", s.refusesDeletions)
 	t.Run("readers only read", func(t *testing.T) {
 		s.do(t, "", "get", "egressroutes", "--as=developer")
 		s.refusal(t, "cannot delete", "delete", "egressroute", "any", "--as=developer")
@@ -153,18 +153,17 @@ func (s strictAPI) removesTheTaint(t *testing.T) {
 }
 
 func (s strictAPI) refusesDeletions(t *testing.T) {
+	s.do(t, "", "apply", "-f", "../../examples/deletion-policy.yml")
 	const route = "---\n{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: %s}, spec: {vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 203.0.113.0/24}]}}\n"
 	s.do(t, fmt.Sprintf(route+route, "used", "unused")+"---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop}}", "create", "-f-")
 	s.do(t, "", "patch", "egressroute", "used", "--subresource=status", "--type=merge", "-p", `{"status":{"pods":2}}`)
 	const advice = "first run: kubectl "
-	for _, object := range []string{"egressroute/used", "crd/egressroutes.sallyport.dev"} {
+	for _, object := range []string{"egressroute/used", "crd/egressroutes.sallyport.dev", "namespace/" + namespace} {
 		_, override, _ := strings.Cut(s.refusal(t, advice, "delete", object), advice)
 		s.do(t, "", strings.Fields(override)...)
 		s.do(t, "", "delete", object, "--dry-run=server")
 	}
-	s.refusal(t, "first run: helm uninstall sallyport --namespace "+namespace, "delete", "namespace", namespace)
-	s.do(t, "", "annotate", "namespace", namespace, "sallyport.dev/allow-deletion=true")
-	s.do(t, "", "delete", "egressroute/unused", "namespace/shop", "namespace/"+namespace, "--dry-run=server")
+	s.do(t, "", "delete", "egressroute/unused", "namespace/shop", "--dry-run=server")
 }
 
 func TestStrictSaysWhatToDoWithoutMutatingPolicies(t *testing.T) {

@@ -101,8 +101,6 @@ type Options struct {
 	// Retries are the agents' --syn-retry and --request-retry; the lab's process is then in a
 	// control group of the lab's.
 	Retries []string
-	// LockMemory lets the gateways lock their program, as the systemd unit and the chart's gateway.lockMemory do.
-	LockMemory bool
 	// Starvable starts the gateways so that Lab.Starve affects them. Do not combine it with Retries, which uses the same cgroup.
 	Starvable bool
 	// Spread is the gateways' --spread-delay. By default they do not spread, so that a VIP stays where a test has put it.

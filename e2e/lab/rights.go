@@ -9,9 +9,9 @@ import (
 // Capabilities are those that the chart gives to each command of sallyport. A test of the chart compares them with
 // the rendered containers. More would hide faults: with CAP_PERFMON, for example, the BPF verifier is more lenient.
 var Capabilities = map[string][]string{
-	"gateway": {"NET_ADMIN", "NET_RAW", "SYS_NICE", "BPF"},
-	"agent":   {"NET_ADMIN", "NET_RAW", "BPF"},
-	"cleanup": {"NET_ADMIN", "NET_RAW"},
+	"gateway": {"NET_ADMIN", "NET_RAW", "SYS_NICE", "BPF", "IPC_LOCK"},
+	"agent":   {"NET_ADMIN", "NET_RAW", "DAC_OVERRIDE", "BPF"},
+	"cleanup": {"NET_ADMIN", "NET_RAW", "DAC_OVERRIDE"},
 	"proxy":   {},
 	"bird":    {"NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW"},
 }
@@ -24,9 +24,6 @@ func (l *Lab) confine(command string, without ...string) []string {
 	if command == string(Agent) && l.Options.Cilium != "" && countsMemlock() {
 		capabilities = append(slices.Clone(capabilities), "SYS_RESOURCE") // as with agent.liftMemlock
 		limits = []string{"prlimit", "--memlock=65536"}                   // the stand-in has lifted the lab's own limit
-	}
-	if command == string(Gateway) && l.Options.LockMemory {
-		capabilities = append(slices.Clone(capabilities), "IPC_LOCK")
 	}
 	for _, c := range capabilities {
 		if c = strings.ToLower(c); !slices.Contains(without, c) {

@@ -19,12 +19,13 @@ func TestProgramsHaveOnlyTheChartsCapabilities(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := Test(t, Options{Prefix: "spltr", Nodes: 1, PodsPerNode: -1, Binary: self, Env: []string{"SPLT_ROLE=program"}})
-	const agent = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW | 1<<unix.CAP_BPF
+	const both = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW | 1<<unix.CAP_BPF
+	const agent = both | 1<<unix.CAP_DAC_OVERRIDE
 	for name, c := range map[string]struct {
 		start func() (*Program, error)
 		want  uint64
 	}{
-		"gateway":         {func() (*Program, error) { return l.StartGateway(1) }, agent | 1<<unix.CAP_SYS_NICE},
+		"gateway":         {func() (*Program, error) { return l.StartGateway(1) }, both | 1<<unix.CAP_SYS_NICE | 1<<unix.CAP_IPC_LOCK},
 		"agent":           {func() (*Program, error) { return l.StartAgent(1) }, agent},
 		"another release": {func() (*Program, error) { return l.StartOf(self, Agent, 1) }, agent},
 		"full disk":       {func() (*Program, error) { return l.StartOnFullDisk(Agent, 1) }, agent},
@@ -46,14 +47,14 @@ func TestProgramsHaveOnlyTheChartsCapabilities(t *testing.T) {
 }
 
 func TestTheSystemdUnitsHaveTheChartsCapabilities(t *testing.T) {
-	for role, optional := range map[string][]string{"gateway": {"IPC_LOCK"}, "agent": nil} {
+	for _, role := range []string{"gateway", "agent"} {
 		unit, err := os.ReadFile("../../packaging/linux/sallyport-" + role + ".service")
 		if err != nil {
 			t.Fatal(err)
 		}
 		line := regexp.MustCompile(`(?m)^CapabilityBoundingSet=.*`).FindString(string(unit))
 		got := strings.Fields(strings.NewReplacer("CapabilityBoundingSet=", "", "CAP_", "").Replace(line))
-		if want := slices.Sorted(slices.Values(slices.Concat(Capabilities[role], optional))); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
+		if want := slices.Sorted(slices.Values(Capabilities[role])); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 			t.Errorf("the %s's unit has %v, want %v", role, got, want)
 		}
 	}

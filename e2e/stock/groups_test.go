@@ -25,9 +25,9 @@ func TestGatewayGroups(t *testing.T) {
 		return w.kubectl("-n", u.namespace, "get", "pods", "-l", "app.kubernetes.io/component=gateway", "--field-selector=spec.nodeName="+lab.NodeName(j), "-o=name")
 	}
 	w.step("install", func() {
-		u.run("kubectl label node --all --overwrite egress-gateway=true egress=shared && kubectl label node --overwrite n5 n6 egress=pci")
+		u.run("kubectl label node --all egress=shared && kubectl label node --overwrite n5 n6 egress=pci")
 		u.edit("  vips:\n    - 192.0.2.10-192.0.2.13", "  replicas: 5\n  groupLabel: egress\n  vips:\n    - 192.0.2.10\n    - 192.0.2.11-192.0.2.13,node=egress=shared")
-		u.edit("timing: auto", "timing: cloud") // six nodes share two CPUs
+		u.edit("gateway:\n", "gateway:\n  timing: cloud\n") // six nodes share two CPUs
 		u.install()
 	})
 	w.step("a typo stops the rollout at its first gateway", func() {

@@ -68,7 +68,7 @@ func (w *world) quiet() error {
 }
 
 // endedAtSelection matches the one report that a correct run can have. If a connection of shop is open at the moment when
-// the route first selects its pod, strict mode ends it and says so for ten minutes. seenOnlyAs checks shop's later connections.
+// the route first selects its pod, the agent ends it and says so for ten minutes. seenOnlyAs checks shop's later connections.
 func endedAtSelection(object cluster.Object, message string) bool {
 	return strings.HasPrefix(object.String(), "Pod "+shop.namespace+"/"+shop.name+"-") && strings.Contains(message, "the agent has ended it")
 }

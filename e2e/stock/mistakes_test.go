@@ -132,11 +132,8 @@ var laterMistakes = []mistake{
 		named: []string{"problems: [Misconfigured] Sallyport: no gateway runs", "Unknown no gateway is known to update its status"},
 	},
 	{
-		name: "the namespace deleted",
-		make: func(u *user) {
-			u.fails("kubectl delete namespace sallyport", "first run: helm uninstall sallyport --namespace sallyport")
-			u.run("kubectl annotate namespace sallyport sallyport.dev/allow-deletion=true && kubectl delete namespace sallyport")
-		},
+		name:    "the namespace deleted",
+		make:    func(u *user) { u.run("kubectl delete namespace sallyport") },
 		named:   []string{"deleted without helm uninstall", "install again"},
 		correct: func(u *user) { u.run(u.createNamespace) },
 	},
@@ -182,6 +179,7 @@ func eachMistake(t *testing.T, table []mistake, try func(*user, mistake)) {
 	for _, m := range table {
 		w.step(m.name, func() {
 			u := w.newUser(t)
+			u.labelGateways()
 			try(u, m)
 			u.uninstall()
 			u.run("kubectl delete crd/egressroutes.sallyport.dev namespace/" + u.namespace)
@@ -209,7 +207,7 @@ func (u *user) atFirstInstall(m mistake) {
 
 // atUpgrade also checks that the bad rollout keeps the quorum, and that bank's connections survive.
 func (u *user) atUpgrade(m mistake) {
-	u.edit("strict: true", "logLevel: warn\nstrict: true") // restarts all pods
+	u.edit("image:", "logLevel: warn\nimage:") // restarts all pods
 	before := u.gatewayUIDs()
 	u.failsWith(m, " --timeout 20s") // a rollout goes on within 10 s of a gateway's start
 	if m.atUpgrade != nil {

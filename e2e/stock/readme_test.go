@@ -36,7 +36,7 @@ func (w *world) readme(checkout string) (commands, image string) {
 	if name == nil || tag == nil {
 		w.t.Fatalf("the README does not set IMAGE, or does not build and push it:\n%s", commands)
 	}
-	return buildAndPush.ReplaceAllString(commands, ""), name[1] + tag[1]
+	return w.localize(buildAndPush.ReplaceAllString(commands, "")), name[1] + tag[1]
 }
 
 // publish stands in for a push to a registry.
@@ -45,23 +45,26 @@ func (w *world) publish(archive, image string) {
 	w.must(onEach(Nodes, func(j int) error { return w.Import(w.ctx, j, archive, cluster.Repository+":"+cluster.Tag, image) }))
 }
 
-// copyCheckout copies the checkout's chart and examples. With IPv6, a reader replaces the addresses.
+// localize replaces the addresses in a text, as a reader with an IPv6 cluster does.
+func (w *world) localize(text string) string {
+	if !w.Options.IPv6 {
+		return text
+	}
+	cidr, err := lab.PartnerAddr.Prefix(24)
+	w.must(err)
+	return strings.NewReplacer(readmeVIP.String(), w.Options.VIP.String(), cidr.String(), lab.TwinRange(cidr).String(),
+		// An address from DHCPv6 is a /128, so no subnet shows the VIPs' interface. docs/ipv6.md says to name it.
+		lastVIP.String(), lab.Twin(lastVIP).String()+"@eth0").Replace(text)
+}
+
+// copyCheckout copies the checkout's chart and examples.
 func (w *world) copyCheckout(dir, checkout string) {
 	w.t.Helper()
 	w.must(guide.Checkout(dir, checkout, w.binary))
-	if w.Options.IPv6 {
-		cidr, err := lab.PartnerAddr.Prefix(24)
-		w.must(err)
-		addresses := strings.NewReplacer(readmeVIP.String(), w.Options.VIP.String(), cidr.String(), lab.TwinRange(cidr).String(),
-			// An address from DHCPv6 is a /128, so no subnet shows the VIPs' interface. docs/ipv6.md says to name it.
-			lastVIP.String(), lab.Twin(lastVIP).String()+"@eth0")
-		for _, name := range []string{"basic.yaml", "recommended-values.yaml"} {
-			example := filepath.Join(dir, "examples", name)
-			text, err := os.ReadFile(example)
-			w.must(err)
-			w.must(os.WriteFile(example, []byte(addresses.Replace(string(text))), 0o644))
-		}
-	}
+	example := filepath.Join(dir, "examples", "basic.yaml")
+	text, err := os.ReadFile(example)
+	w.must(err)
+	w.must(os.WriteFile(example, []byte(w.localize(string(text))), 0o644))
 }
 
 // typeIn runs commands in a copy of the checkout.

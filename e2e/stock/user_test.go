@@ -64,6 +64,12 @@ func (u *user) edit(from, to string) {
 	u.replaceIn(filepath.Join(u.dir, "values.yaml"), from, to)
 }
 
+// labelGateways limits the gateways to labelled nodes, as the tutorial does, and labels all nodes.
+func (u *user) labelGateways() {
+	u.run("kubectl label node --all egress-gateway=true")
+	u.edit("gateway:\n", "gateway:\n  nodeSelector: {egress-gateway: 'true'}\n")
+}
+
 func (w *world) replaceIn(file, from, to string) {
 	w.t.Helper()
 	text, err := os.ReadFile(file)

@@ -21,7 +21,7 @@ import (
 
 const repository = "../.."
 
-// The recommended values have a range of VIPs. The README's route uses the first.
+// The README has a range of VIPs. Its route uses the first.
 var (
 	readmeVIP = netip.MustParseAddr("192.0.2.10")
 	lastVIP   = netip.MustParseAddr("192.0.2.13")

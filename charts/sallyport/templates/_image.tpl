@@ -1,6 +1,6 @@
 {{/* The image of all containers. `make dist` writes image.repository into a release's chart. A checkout's chart has none,
-and uses this name. Nobody has published it, so whoever registers it would run as root on the nodes. It remains for users
-who have preloaded or mirrored an image under it. */}}
+and uses this name. Nobody has published it, so whoever registers it would run as root on the nodes. Nodes therefore never pull it,
+unless the user names it. It remains for users who have preloaded an image under it. */}}
 {{- define "sallyport.image.unpublished" -}}
 ghcr.io/sallyport/sallyport
 {{- end }}
@@ -10,14 +10,12 @@ ghcr.io/sallyport/sallyport
 {{- with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
-{{/* Returns a text that is not empty if no value names an image, so that nodes must not pull one. After --reuse-values,
-image.repository can be the unpublished name although the user has not given it. */}}
+{{/* Returns a text that is not empty if the user has not given the image's name, so that nodes must not pull it. After
+--reuse-values, image.repository can be the unpublished name although the user has named no image at all. */}}
 {{- define "sallyport.image.unnamed" -}}
 {{- $image := .Values.image }}
 {{- $checkouts := printf "%s:0.0.0-dev" (include "sallyport.image.unpublished" .) }}
-{{- if not (or $image.tag $image.digest (eq $image.pullPolicy "Always")) }}
-{{- if or (not $image.repository) (eq (include "sallyport.image" .) $checkouts) }}yes{{ end }}
-{{- end }}
+{{- if or (not $image.repository) (and (not $image.tag) (eq (include "sallyport.image" .) $checkouts)) }}yes{{ end }}
 {{- end }}
 
 {{- define "sallyport.image.fields" -}}

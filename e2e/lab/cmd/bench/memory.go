@@ -30,7 +30,7 @@ func (r *pauseRun) starved(ctx context.Context) error {
 		}
 		return errors.Join(wait(ctx, overloadLasts), relieve())
 	})
-	if err == nil && r.peer.locked {
+	if err == nil && r.peer.isOurs() {
 		verdict(r.peer.name+", datagrams lost under memory pressure", float64(lost), 0, lost == 0, "%.0f")
 	}
 	return err
@@ -54,7 +54,7 @@ func (r *pauseRun) crashes(ctx context.Context, b *bench) error {
 	}
 	r.record("gap after a crash", cell(idle))
 	r.record("the same under memory pressure", cell(starved))
-	if ratio := starved.median() / idle.median(); r.peer.locked {
+	if ratio := starved.median() / idle.median(); r.peer.isOurs() {
 		verdict(r.peer.name+", crash under memory pressure, to idle", ratio, 2, ratio <= 2, "%.2f")
 	}
 	return nil

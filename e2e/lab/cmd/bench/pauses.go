@@ -26,8 +26,7 @@ const (
 // pausedPeers are the columns of the section pauses.
 var pausedPeers = []peer{
 	{name: "default", title: "sallyport", side: func() side { return &ours{} }},
-	{name: election.Auto, title: "`auto`, locked", side: func() side { return &ours{} }, args: []string{"--timing", "auto"}, locked: true},
-	{name: "realtime", title: "`auto`, locked, real time", side: func() side { return &ours{} }, args: []string{"--timing", "auto", "--priority", "realtime"}, locked: true},
+	{name: "realtime", title: "sallyport, real time", side: func() side { return &ours{} }, args: []string{"--priority", "realtime"}},
 	{name: "keepalived-1s", title: "keepalived 1 s, conntrackd", side: func() side { return &vrrp{advert: "1", replicate: true} }},
 }
 
@@ -41,7 +40,7 @@ type pauseRun struct {
 	side   side
 	titles []string
 	cells  []string
-	// lostAgain counts the datagrams that auto promises to deliver.
+	// lostAgain counts the datagrams that the adaptive lease promises to deliver.
 	lostAgain int
 	// sent has the datagrams of the latest row.
 	sent lab.Timeline
@@ -72,7 +71,7 @@ func (b *bench) pauses(ctx context.Context) (string, error) {
 			}
 			rows[i+1] = append(rows[i+1], r.cells[i])
 		}
-		if slices.Contains(p.args, election.Auto) && b.wantsOf("pause", pauseParts) {
+		if p.isOurs() && b.wantsOf("pause", pauseParts) {
 			verdict(p.name+", datagrams lost after the first pause of a length", float64(r.lostAgain), 0, r.lostAgain == 0, "%.0f")
 		}
 	}
@@ -97,7 +96,7 @@ func (r *pauseRun) measure(ctx context.Context, b *bench) error {
 	return r.crashes(ctx, b)
 }
 
-// inLab runs a part in a new lab, so that auto has learnt nothing from the part before.
+// inLab runs a part in a new lab, so that the lease has learnt nothing from the part before.
 func (r *pauseRun) inLab(ctx context.Context, b *bench, starvable bool, part func(context.Context) error) error {
 	r.peer.starvable = starvable
 	return b.inLabOf(r.peer, func(w *world, s side) error {
@@ -112,7 +111,7 @@ func (r *pauseRun) inLab(ctx context.Context, b *bench, starvable bool, part fun
 
 // hasItsSettings returns an error if the machine denies a gateway what its column's title says.
 func (r *pauseRun) hasItsSettings() error {
-	if !r.peer.locked {
+	if !r.peer.isOurs() {
 		return nil
 	}
 	s, err := r.w.status(lab.Gateway, 1)
@@ -235,7 +234,7 @@ func (r *pauseRun) overload(ctx context.Context) error {
 // lostInStalls counts the lost datagrams that were sent during a stall of a whole CPU, or in the election after it. No
 // priority helps against the hypervisor. A stall must be long enough to cost the lease.
 func lostInStalls(sent lab.Timeline, stalls []witness.Standstill) (lost int) {
-	lease := election.Profiles[election.Auto].Lease
+	lease := election.Profiles[election.Default].Lease
 	for _, e := range sent.Exchanges {
 		covers := func(s witness.Standstill) bool {
 			return s.Took() > lease/2 && e.Sent.After(s.From) && e.Sent.Before(s.To.Add(lease/2))

@@ -18,15 +18,17 @@ type peer struct {
 	side        func() side
 	args        []string // of the gateways
 	retries     []string // of the agents
-	crashOnly   bool     // the other faults would make it choose a longer lease
-	locked      bool     // see lab.Options.LockMemory
 	starvable   bool     // see lab.Options.Starvable
 	beside      bool     // it runs the program of --beside
 }
 
+func (p peer) isOurs() bool {
+	_, is := p.side().(*ours)
+	return is
+}
+
 var peers = []peer{
 	{name: "default", title: "sallyport", side: func() side { return &ours{} }},
-	{name: "auto", title: "sallyport, `--timing auto`", side: func() side { return &ours{} }, args: []string{"--timing", "auto"}, crashOnly: true},
 	{name: "fast", title: "sallyport, `--timing fast`", side: func() side { return &ours{} }, args: []string{"--timing", "fast"}},
 	{name: "request-retry", title: "sallyport, `--request-retry 20ms`", side: func() side { return &ours{} }, retries: []string{"--request-retry", "20ms"}},
 	{name: "beside", title: "the program of `--beside`", side: func() side { return &ours{} }, beside: true},
@@ -134,7 +136,7 @@ func (p peer) here() bool {
 // inLabOf measures in a new lab, once the contender carries its traffic.
 func (b *bench) inLabOf(p peer, measure func(*world, side) error) (err error) {
 	// The clients' node is no gateway: what is measured is never the heir's own pod.
-	o := lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: p.args, Retries: p.retries, LockMemory: p.locked, Starvable: p.starvable}
+	o := lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}, GatewayArgs: p.args, Retries: p.retries, Starvable: p.starvable}
 	if p.beside {
 		o.Binary = b.beside
 	}
@@ -158,7 +160,7 @@ func (b *bench) inLabOf(p peer, measure func(*world, side) error) (err error) {
 // strikeAll is one trial of a contender: every fault that it has not had yet.
 func (b *bench) strikeAll(ctx context.Context, w *world, s side, n int, p peer, results map[cell]*suffered) error {
 	for _, f := range blows {
-		if !b.wantsOf(f.name, blowNames()) || (p.crashOnly && f.name != "crash") {
+		if !b.wantsOf(f.name, blowNames()) {
 			continue
 		}
 		if err := ctx.Err(); err != nil {

@@ -105,9 +105,6 @@ func peersVerdicts(results map[cell]*suffered) {
 	atMost := func(what string, value, target float64) {
 		verdict(what, math.Round(value), target, math.Round(value) <= target, "%.0f")
 	}
-	if auto, fixed := results[cell{"auto", "crash"}], results[cell{"default", "crash"}]; auto != nil && fixed != nil {
-		progress("auto, crash, echo, to default's median: %s", auto.echo.times(1/fixed.echo.median()).atMost(1.1))
-	}
 	for _, goal := range []struct {
 		name        string
 		median, p95 float64

@@ -34,7 +34,7 @@ func main() {
 
 // longest that a fault lasts, for each timing: a few leases are in it, and not so much
 // that a TCP connection waits for minutes to try again.
-var longest = map[string]time.Duration{"default": 3 * time.Second, "auto": 5 * time.Second, "fast": 2 * time.Second, "cloud": 5 * time.Second, "wan": 12 * time.Second}
+var longest = map[string]time.Duration{"default": 5 * time.Second, "auto": 5 * time.Second, "fast": 2 * time.Second, "cloud": 5 * time.Second, "wan": 12 * time.Second}
 
 func newCommand() *cobra.Command {
 	o := chaos.Options{Out: os.Stdout}

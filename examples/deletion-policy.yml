@@ -1,20 +1,15 @@
-{{- if .Values.strict }}
-{{- $name := printf "%s-in-use" (include "sallyport.fullname" .) }}
+# Refuses to delete an EgressRoute that has pods, the EgressRoute CRD, and the namespace sallyport.
+# To delete one of them anyway, annotate it with sallyport.dev/allow-deletion=true. Delete this policy before you uninstall.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: {{ $name }}
-  labels:
-    {{- include "sallyport.labels" . | nindent 4 }}
+  name: sallyport-deletions
 spec:
   matchConstraints:
     resourceRules:
       - {apiGroups: [sallyport.dev], apiVersions: ["*"], operations: [DELETE], resources: [egressroutes]}
-      - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [namespaces], resourceNames: [{{ quote .Release.Namespace }}]}
-      {{- /* Otherwise an uninstall deletes the CRD, and no hook turns this policy off first. */}}
-      {{- if or .Values.crds.keep (not .Values.crds.install) (ne (toString .Values.uninstall.hooks) "false") }}
       - {apiGroups: [apiextensions.k8s.io], apiVersions: ["*"], operations: [DELETE], resources: [customresourcedefinitions]}
-      {{- end }}
+      - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [namespaces], resourceNames: [sallyport]}
   matchConditions:
     # resourceNames would miss the deletion of a collection.
     - name: own-crd
@@ -25,19 +20,13 @@ spec:
     - expression: oldObject.metadata.?annotations[?'sallyport.dev/allow-deletion'].orValue('') == 'true'
       reason: Forbidden
       messageExpression: >-
-        request.resource.resource == 'namespaces' ?
-        'deleting it would leave the rules and the CNI plugin of Sallyport on every node. Without Helm, see Uninstall in docs/operations.md. ' +
-        'Otherwise first run: helm uninstall {{ .Release.Name }} --namespace {{ .Release.Namespace }}' :
         'pods depend on it for their egress IP. To delete it anyway, first run: kubectl annotate --overwrite ' +
         request.resource.resource + ' ' + string(oldObject.metadata.name) + ' sallyport.dev/allow-deletion=true'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: {{ $name }}
-  labels:
-    {{- include "sallyport.labels" . | nindent 4 }}
+  name: sallyport-deletions
 spec:
-  policyName: {{ $name }}
+  policyName: sallyport-deletions
   validationActions: [Deny]
-{{- end }}
