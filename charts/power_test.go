@@ -47,9 +47,13 @@ func TestRolesGiveWhatIsUsedAndNothingElse(t *testing.T) {
 			"[list watch] [] [services]",
 			"[list watch] [discovery.k8s.io] [endpointslices]",
 			"[list watch] [sallyport.dev] [egressroutes]",
+			"[patch] [] [nodes]",
+			"[release] [sallyport.dev] [nodes]",
 		},
 		"ClusterRole egress-sallyport-uninstall": {
-			"[get] [] [nodes]", "[list] [] [services]", "[list] [sallyport.dev] [egressroutes]", "[patch] [] [services/status]", "[patch] [sallyport.dev] [egressroutes/status]",
+			"[delete] [admissionregistration.k8s.io] [validatingadmissionpolicybindings] [egress-sallyport-new-nodes]",
+			"[get] [] [nodes]", "[list patch] [] [nodes]",
+			"[list] [] [services]", "[list] [sallyport.dev] [egressroutes]", "[patch] [] [services/status]", "[patch] [sallyport.dev] [egressroutes/status]",
 		},
 		"Role egress-sallyport-uninstall": {
 			"[delete] [apps] [daemonsets] [egress-sallyport-agent]",
@@ -72,6 +76,17 @@ func TestRolesGiveWhatIsUsedAndNothingElse(t *testing.T) {
 	}
 	if found != len(want) {
 		t.Errorf("%d roles, not %d", found, len(want))
+	}
+}
+
+func TestOneValueRemovesAllPoliciesAndTheRightToPatchNodes(t *testing.T) {
+	for _, u := range render(t, "--set", "admissionPolicies=false") {
+		text := fmt.Sprint(u.Object)
+		for _, part := range []string{"admissionregistration", "patch] [] [nodes]", "--release-node", "--startup-taint", "new-nodes"} {
+			if strings.Contains(text, part) || (u.GetKind() == "ClusterRole" && strings.Contains(fmt.Sprint(powers(t, u)), part)) {
+				t.Errorf("%s %s has %q", u.GetKind(), u.GetName(), part)
+			}
+		}
 	}
 }
 

@@ -59,7 +59,7 @@ func arguments(t *testing.T, container map[string]any) (command string, args []s
 }
 
 func TestThePodsSayWhatTheProgramsUnderstand(t *testing.T) {
-	objects := render(t, append(slices.Clone(everything), "--set", "strict=true,gateway.previousReplicas=1,agent.watchAllNodes=false,gateway.nodeSelector.role=egress")...)
+	objects := render(t, append(slices.Clone(everything), "--set", "gateway.previousReplicas=1,agent.watchAllNodes=false,gateway.nodeSelector.role=egress")...)
 	// Not the chart's to give: what it does in another way, what is for hosts, a file
 	// that only who keeps it on the hosts can name, and what a site with two machines gives by extraArgs.
 	elsewhere := []string{"--name", "--node-name", "--node-ip", "--kubeconfig", "--http-token-file", "--vote-only"}
@@ -99,7 +99,7 @@ func TestThePodsSayWhatTheProgramsUnderstand(t *testing.T) {
 
 func TestTheValuesDefaultsAreThePrograms(t *testing.T) {
 	// They differ: the source, who joins whom, and what has no default.
-	chosen := []string{"--source", "--join", "--members", "--gossip-key-file", "--vip", "--cni-conf-dir", "--cni-bin-dir", "--audit-log", "--strict"}
+	chosen := []string{"--source", "--join", "--members", "--gossip-key-file", "--vip", "--cni-conf-dir", "--cni-bin-dir", "--audit-log", "--release-node", "--startup-taint"}
 	objects := render(t, "--set", "gateway.audit.output=file") // what is given with a log only
 	for name, kind := range map[string]string{"egress-sallyport-gateway": "StatefulSet", "egress-sallyport-agent": "DaemonSet"} {
 		command, args := arguments(t, containers(t, find(t, objects, kind, name))[0])

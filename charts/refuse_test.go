@@ -184,7 +184,7 @@ func TestRefusals(t *testing.T) {
 			[]string{"/proxies/0/forwards/1", "'db'"}},
 		{"a proxy's port beyond", []string{"--set-json", `proxies=[{"name":"a","route":"a","users":"a","expose":{"port":65536}}]`}, []string{"/proxies/0/expose/port", "maximum"}},
 		{"a taint with an effect", []string{"--set", "agent.startupTaint=new:NoSchedule"}, []string{"/agent/startupTaint", "pattern"}},
-		{"a taint of Kubernetes", []string{"--set", "strict=true,agent.startupTaint=node.kubernetes.io/unschedulable"}, []string{"belongs to Kubernetes"}},
+		{"a taint of Kubernetes", []string{"--set", "agent.startupTaint=node.kubernetes.io/unschedulable"}, []string{"belongs to Kubernetes"}},
 		{"too many previous replicas", []string{"--set", "gateway.previousReplicas=11"}, []string{"/gateway/previousReplicas", "maximum"}},
 		{"negative previous replicas", []string{"--set", "gateway.previousReplicas=-1"}, []string{"/gateway/previousReplicas", "minimum"}},
 		{"a reader with other fields", []string{"--set-json", `readers=[{"x":1}]`}, []string{"/readers/0", "'kind', 'name'", "'x' not allowed"}},

@@ -12,10 +12,11 @@ import (
 
 // addedValues has the values that each release has added, the newest first.
 var addedValues = [][]string{
+	{"admissionPolicies"},
 	{"gateway.groupLabel"},
 	{"gateway.outsideAPI"},
 	{"gateway.outside"},
-	{"agent.startupTaint", "agent.watchAllNodes", "gateway.fairShares", "gateway.previousReplicas", "readers", "strict"},
+	{"agent.startupTaint", "agent.watchAllNodes", "gateway.fairShares", "gateway.previousReplicas", "readers"},
 	{"agent.bpfDir", "agent.liftMemlock", "cloud", "detectPlatform", "gateway.bgp", "gateway.segmentPort", "gateway.spread", "gateway.spreadDelaySeconds"},
 	{"agent.requestRetry", "names", "priorityClassQuota", "proxies", "securityContextConstraints", "uninstall.hooks"},
 }

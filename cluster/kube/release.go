@@ -21,6 +21,8 @@ type Release struct {
 	Revisions []metav1.PartialObjectMetadata
 	// ClusterRoles outlive a deleted namespace.
 	ClusterRoles []metav1.PartialObjectMetadata
+	// Waiting are the nodes that get no pods until their agent has rules. They do not count for Complete.
+	Waiting []corev1.Node
 	// Complete is false if a list could not be read, usually for lack of RBAC permissions.
 	Complete bool
 }
@@ -43,6 +45,7 @@ func (c *Client) Release(ctx context.Context, namespace, labels string) (r Relea
 		listItems(ctx, labelled("/apis/rbac.authorization.k8s.io/v1/clusterroles"), onlyMetadata, &r.ClusterRoles),
 	)
 	r.Complete = err == nil
+	r.Waiting = c.waitingNodes(ctx)
 	return r
 }
 

@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster/kube"
 )
 
 // others are names in the pages that are not ours: flags of kubectl, Helm and others, fields
@@ -21,7 +22,7 @@ var others = map[string][]string{
 	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --delete-emptydir-data --field-selector --force --force-conflicts --from-file --from-literal --help
 		--ignore-daemonsets --ignore-not-found --image
 		--mask --restore-mark --save-mark --match-set --no-hooks --now --permanent --profile --proxy --reload --reuse-values --service-node-port-range
-		--api-versions --kube-version --register-with-taints --tag --take-ownership --type --all --zone --keep --on-partner --policies --restart
+		--kube-version --overwrite --tag --take-ownership --type --all --zone --keep --on-partner --policies --restart
 		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume
 		--prefix --previous --tail`),
 	"value": {"cloud.example", "cluster.local"}, // domain names
@@ -223,7 +224,7 @@ func TestPagesNameOnlyFieldsThatThereAre(t *testing.T) {
 		t.Errorf("only %d EgressRoutes found", routes)
 	}
 	for name, file := range named(all, `(?:^|[^.\w])sallyport\.dev/([\w-]+)`) {
-		if name != "v1alpha1" && !slices.Contains([]string{v1alpha1.RoutesAnnotation, v1alpha1.LoadBalancerClass, "sallyport.dev/allow-deletion"}, "sallyport.dev/"+name) {
+		if name != "v1alpha1" && !slices.Contains([]string{v1alpha1.RoutesAnnotation, v1alpha1.LoadBalancerClass, kube.BootIDKey, "sallyport.dev/allow-deletion"}, "sallyport.dev/"+name) {
 			t.Errorf("%s: there is no annotation or class sallyport.dev/%s", file, name)
 		}
 	}

@@ -10,13 +10,13 @@ import (
 	"github.com/sallyport/sallyport/cluster/kube"
 )
 
-// startupTaint returns nil without a key.
-func (c *nodeFlags) startupTaint(key string, log *slog.Logger) (agent.StartupTaint, error) {
+// startupTaint returns nil if the agent is not to change its Node.
+func (c *nodeFlags) startupTaint(key string, release bool, log *slog.Logger) (agent.StartupTaint, error) {
 	switch {
-	case key == "":
+	case key == "" && !release:
 		return nil, nil
 	case c.source != "kube":
-		return nil, errors.New("--startup-taint: only Kubernetes nodes have taints: give --source kube, or remove the flag")
+		return nil, errors.New("--startup-taint, --release-node: only Kubernetes nodes have taints: give --source kube, or remove the flag")
 	}
-	return kube.NewStartupTaint(c.cluster, c.nodeName, key, log)
+	return kube.NewStartupTaint(c.cluster, c.nodeName, key, release, log)
 }

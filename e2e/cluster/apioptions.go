@@ -8,9 +8,6 @@ const (
 	serviceIP   = "10.96.0.1"
 )
 
-// MutatingPolicies are the API server's flags that turn on MutatingAdmissionPolicy while it is in beta.
-var MutatingPolicies = []string{"--feature-gates=MutatingAdmissionPolicy=true", "--runtime-config=admissionregistration.k8s.io/v1beta1=true"}
-
 // auditPolicy keeps what our own programs ask, and nothing of Kubernetes' own.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy

@@ -15,7 +15,7 @@ kind: ClusterRole
 metadata: {name: installer}
 rules:
 - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles, clusterrolebindings], verbs: ["*"]}
-- {apiGroups: [scheduling.k8s.io], resources: [priorityclasses], verbs: ["*"]}
+- {apiGroups: [admissionregistration.k8s.io], resources: [validatingadmissionpolicies, validatingadmissionpolicybindings], verbs: ["*"]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -3,6 +3,7 @@ package kube_test
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -24,7 +25,7 @@ func TestTheOldestKubernetesTakesTheChart(t *testing.T) {
 	}
 	programs, err := cluster.WithAPIServerOf(t.Context(), oldest[1], t.Output())
 	must(t, err)
-	s := strictAPI{cluster.TestAPIServerFrom(t, programs)}
+	s := policyAPI{cluster.TestAPIServerFrom(t, programs)}
 	if version := s.do(t, "", "get", "--raw", "/version"); !strings.Contains(version, `"v`+oldest[1]+".") {
 		t.Fatalf("the API server is not %s: %s", oldest[1], version)
 	}
@@ -42,10 +43,14 @@ func TestTheOldestKubernetesTakesTheChart(t *testing.T) {
 
 	// Helm creates no hook here, and only warns of a field that the API server does not know.
 	everything := helm("template", "--dry-run=server", "-f", "../../examples/proxy-values.yaml", "-f", "../../examples/routed-values.yaml",
-		"--set", "strict=true,fullnameOverride=other,gossip.existingSecret=theirs,allowlist.expose=true,priorityClassQuota=true,cluster.internalCIDRs={10.96.0.0/12}")
+		"--set", "fullnameOverride=other,gossip.existingSecret=theirs,allowlist.expose=true,priorityClassQuota=true,cluster.internalCIDRs={10.96.0.0/12}")
 	s.do(t, everything, "apply", "--server-side", "--force-conflicts", "--dry-run=server", "--validate=strict", "-f-")
 
-	helm("upgrade", "--reset-then-reuse-values", "--set", "strict=true")
-	t.Run("an agent removes its own taint and nothing else", s.removesTheTaint)
+	values := filepath.Join(t.TempDir(), "values.yaml")
+	must(t, os.WriteFile(values, []byte(policyValues), 0o644))
+	helm("upgrade", "-f", values)
+	t.Run("only nodes that get an agent are held", s.holdsNewNodes)
+	t.Run("an agent releases its own node and changes nothing else", s.releasesItsNode)
 	t.Run("objects in use are not deleted", s.refusesDeletions)
+	t.Run("a policy without its agents holds no node", s.letsGoWithoutAgents)
 }

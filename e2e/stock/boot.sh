@@ -4,7 +4,7 @@
 #   boot.sh power CGROUP DISK DEBIAN PROGRAMS
 #
 # The node shares the machine's kernel. This hides the following from the tests:
-# - The boot ID and the uptime survive a reboot. The CNI plugin therefore acts as it does five minutes after a boot,
+# - The kernel's boot ID and the uptime survive a reboot. The CNI plugin therefore acts as it does five minutes after a boot,
 #   and lets the pods that no route selects start before the agent.
 # - udev does not run, because /sys is read-only. A restart of networkd then removes no foreign rules or routes, so the
 #   tests also run `networkctl reconfigure`, which does.
@@ -37,6 +37,7 @@ cd "$disk/root"
 mount --bind "$disk/var" var
 mount --bind -o ro "$programs" usr/local/bin
 mount -t tmpfs -o mode=755 tmpfs run
+cat /proc/sys/kernel/random/uuid > run/boot-id # see kubelet.service
 
 mount -t proc proc proc
 mount --bind proc/sys proc/sys

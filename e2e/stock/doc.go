@@ -27,7 +27,8 @@
 //   - TestTheTwoPages follows Getting started and Daily tasks, with a power cut and a new node.
 //   - The three tests of mistakes_test.go make each mistake of a table, read status, and take the way back.
 //   - TestGatewayGroups gives a VIP two of six nodes, through a typo, upgrades, drains, a moved label and a power cut.
-//   - TestUpgradeAndRollback upgrades from the last release, and rolls back.
+//   - TestUpgradeAndRollback upgrades from the last release, and rolls back with Helm and with kubectl apply.
+//   - TestNewNodes has nodes wait for their agent after a join, a reboot and a new disk, and takes each way out.
 //
 // The first run downloads kubeadm and CoreDNS from conda-forge, installs Debian, and compiles the CNI.
 package stock

@@ -126,6 +126,9 @@ func (c *Cluster) CutPower(j int) error {
 	return errors.Join(lab.RemoveCgroups(c.cgroup(j)), c.Lab.Reboot(j), c.unconfigure(j))
 }
 
+// PowerOn boots node j after CutPower, with the disk that it had.
+func (c *Cluster) PowerOn(ctx context.Context, j int) error { return c.boot(ctx, j) }
+
 // Path returns the path under which the machine sees a file of node j, until the node shuts down.
 func (c *Cluster) Path(j int, file string) (string, error) {
 	pid, err := c.nodes[j].pid()

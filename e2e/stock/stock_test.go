@@ -42,6 +42,7 @@ func installToUninstall(w *world) {
 			w.sallyport("handover", w.Options.VIP.String())
 		}
 		w.reboot(w.holder(w.Lab.Others(ControlPlane)...))
+		w.await(w.released)
 		w.healthy()
 	})
 	w.longStep("reboot of the control plane", func() {

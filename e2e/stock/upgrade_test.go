@@ -1,36 +1,75 @@
 package stock
 
 import (
-	"strings"
+	"fmt"
 	"testing"
 
+	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/released"
 )
 
-// TestUpgradeAndRollback installs the last release by its own README.
+// TestUpgradeAndRollback installs the last release by its own README, which sets strict.
 func TestUpgradeAndRollback(t *testing.T) {
 	w := start(t, Options{CNI: Flannel})
 	w.deploy(bystander, shop)
+	u := &user{world: w, dir: t.TempDir(), namespace: "sallyport"}
+	w.copyCheckout(u.dir, repository)
 	checkout := cluster.ReleasedCheckout(t)
-	commands, image := w.readme(checkout)
+	upgrade := func(reuse string) {
+		notes := u.run("helm upgrade sallyport charts/sallyport -n sallyport --wait --set image.tag=next " + reuse)
+		w.t.Log(notes)
+		w.healthy()
+		w.await(w.released)
+	}
 	w.step("the last release", func() {
 		archive, err := cluster.SallyportImage(w.ctx, w.t.TempDir(), released.Program(w.t, released.Last(w.t)), w.t.Output())
 		w.must(err)
+		commands, image := w.readme(checkout)
 		w.publish(archive, image)
+		w.publish(w.image, readersImage+":next")
 		w.must(w.typeIn(checkout, commands))
 		w.selected()
 		w.deploy(bank)
 		w.healthy()
 	})
-	w.step("upgrade", func() {
-		name, _, _ := strings.Cut(image, ":")
-		w.publish(w.image, name+":next")
-		w.must(w.typeIn(repository, "helm upgrade sallyport charts/sallyport --namespace sallyport --reset-then-reuse-values --wait --set image.tag=next\n"))
+	w.step("an upgrade with strict", func() { upgrade("--reset-then-reuse-values") })
+	w.step("helm rollback while a node waits", func() {
+		u.breakAgents()
+		w.taintAsAfterABoot(3)
+		u.waits(3, "cannot pull the image")
+		u.run("helm rollback sallyport -n sallyport")
+		u.runPrinted(`kubectl annotate --overwrite node n3 \S+`)
+		w.getsPods(3)
+		u.run(rolledOut)
 		w.healthy()
 	})
-	w.step("rollback", func() {
-		w.administer("helm", "rollback", "sallyport", "--namespace", "sallyport", "--wait")
+	var manifest string
+	w.step("an upgrade without strict", func() {
+		u.run("helm upgrade sallyport " + checkout + "/charts/sallyport -n sallyport --wait --reuse-values --set strict=false")
+		manifest = u.run("helm get manifest sallyport -n sallyport")
+		upgrade("--reuse-values")
+	})
+	w.step("a rollback by kubectl apply leaves a policy that holds no node", func() {
+		_, err := w.Kubectl(w.ctx, manifest, "apply", "-f-")
+		w.must(err)
+		u.run(rolledOut)
+		w.kubectl("get", "validatingadmissionpolicybinding/sallyport-new-nodes")
+		w.taintAsAfterABoot(3)
+		w.getsPods(3)
 		w.healthy()
 	})
+}
+
+const rolledOut = "kubectl -n sallyport rollout status daemonset/sallyport-agent && kubectl -n sallyport rollout status statefulset/sallyport-gateway"
+
+// released returns nil if each agent has annotated its Node.
+func (w *world) released() error {
+	nodes, err := w.nodeObjects()
+	for _, n := range nodes {
+		if got := n.Annotations[kube.BootIDKey]; got == "" || got != n.Status.NodeInfo.BootID {
+			return fmt.Errorf("%s has the boot ID %q, and the annotation %q", n.Name, n.Status.NodeInfo.BootID, got)
+		}
+	}
+	return err
 }

@@ -185,7 +185,7 @@ func (u *user) uninstall() {
 	}
 	const kinds = "all,configmaps,secrets,serviceaccounts,pdb,roles,rolebindings,clusterroles,clusterrolebindings,validatingadmissionpolicies,validatingadmissionpolicybindings"
 	u.await(func() error {
-		objects := u.kubectl("get", kinds, "--all-namespaces", "-o=name") + u.kubectl("get", "nodes", "-o=jsonpath={..taints}")
+		objects := u.kubectl("get", kinds, "--all-namespaces", "-o=name") + u.kubectl("get", "nodes", "-o=jsonpath={..taints}{..annotations}")
 		if left := ofSallyport.FindAllString(objects, -1); len(left) > 0 {
 			return fmt.Errorf("the cluster still has %q", left)
 		}

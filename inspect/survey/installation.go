@@ -67,13 +67,13 @@ func (c Config) adviceWithoutPods(ctx context.Context, cluster Installation, nam
 	home, _ := cluster.ReleaseNamespace(ctx) // the CRD outlives its release
 	if namespace != "" && namespace != home {
 		if r := c.release(ctx, cluster, namespace, nil); len(r.causes()) > 0 { // this release does not own the CRD
-			return r.whyAbsent(namespace)
+			return r.withoutPods(namespace)
 		}
 	}
 	if home == "" {
 		return "is Sallyport installed there? Check with helm list -A, or give --namespace and --selector"
 	}
-	return c.release(ctx, cluster, home, nil).whyAbsent(namespace)
+	return c.release(ctx, cluster, home, nil).withoutPods(namespace)
 }
 
 // controlled reports whether the pod belongs to a StatefulSet or DaemonSet that is named as the chart names it.

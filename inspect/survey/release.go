@@ -43,7 +43,7 @@ func finding(severity doctor.Severity, found, cure string) []doctor.Finding {
 
 // findings requires that the gateways have been asked for their status.
 func (r release) findings() []doctor.Finding {
-	return slices.Concat(r.noGateway(), r.causes(), r.failedMount(), r.noAgent())
+	return slices.Concat(r.noGateway(), r.causes(), r.failedMount(), r.noAgent(), r.waitingNodes())
 }
 
 func (r release) causes() []doctor.Finding {
@@ -169,6 +169,8 @@ func (r release) rejection(isOwner func(corev1.ObjectReference) bool) (why, cure
 		return "Pod Security rejects them", "run kubectl label --overwrite namespace " + r.namespace + " pod-security.kubernetes.io/enforce=privileged"
 	case strings.Contains(message, "quota: "):
 		return "a ResourceQuota rejects them (" + message + ")", "change the quota, or the Helm values gateway.resources and agent.resources"
+	case strings.Contains(message, "failed calling webhook"):
+		return "an admission webhook does not answer (" + message + ")", "exempt namespace " + r.namespace + " from the webhook, whose own pods may be waiting for an agent"
 	}
 	return "the API server rejects them (" + message + ")", "remove that cause"
 }

@@ -40,6 +40,7 @@ func TestFindingsOfARelease(t *testing.T) {
 		r.StatefulSets = []appsv1.StatefulSet{set}
 		r.members = append(r.members, Member{Program: "gateway", Pod: "gw-1", revision: "new", created: time.Now().Add(-age)})
 	}
+	waiting := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n3"}, Status: corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{BootID: "b"}}}
 	for _, c := range []struct {
 		name   string
 		change func(r *release)
@@ -74,6 +75,15 @@ func TestFindingsOfARelease(t *testing.T) {
 			r.Warnings = []corev1.Event{{Reason: "FailedMount", Message: "no secret"}}
 			r.members[1] = member(&corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending}})
 		}, "waits for a volume (no secret)"},
+		{"a node that waits for its agent", func(r *release) {
+			r.Waiting = []corev1.Node{waiting}
+			r.members[1] = Member{Program: "agent", Node: "n3", Pod: "agent-x", Problem: "no image"}
+		}, "node n3 gets no new pods until its agent has rules (pod agent-x: no image)"},
+		{"a waiting node without an agent", func(r *release) { r.Waiting = []corev1.Node{waiting} }, "kubectl annotate --overwrite node n3 sallyport.dev/boot-id=b"},
+		{"a webhook that is down", func(r *release) {
+			r.DaemonSets[0] = daemonSet("agent", 3)
+			reject(r, "agent", 1, `Internal error occurred: failed calling webhook "a.example.com"`)
+		}, "exempt namespace ns from the webhook"},
 		{"the newest rejection", func(r *release) {
 			r.DaemonSets[0] = daemonSet("agent", 3)
 			reject(r, "agent", 2, `pods "a" is forbidden: exceeded quota: team`)

@@ -34,6 +34,8 @@ type Config struct {
 	OutsideBinding string
 	// StartupTaint is the key of a taint to remove from all nodes; "": none.
 	StartupTaint string
+	// ReleaseNodes removes the annotation kube.BootIDKey, and frees the nodes that wait for it.
+	ReleaseNodes bool
 	// Timeout is how long the nodes may take to become clean.
 	Timeout time.Duration
 	// AbsentAfter is how long a node that is not ready is waited for.
@@ -91,7 +93,7 @@ func (u *Uninstall) Run(ctx context.Context) error {
 	for {
 		done, err := u.step(ctx, &now, time.Since(begin) >= u.cfg.AbsentAfter)
 		if done { // no gateway is left to write a status again
-			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.untaintNodes(ctx))
+			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.freeNodes(ctx))
 			done = err == nil
 		} else if now.clean != nil { // the gateways are deleted, and a node may never become clean
 			err = errors.Join(err, u.markRoutes(ctx))

@@ -14,9 +14,9 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-const startupTaint = "startup-taint.cluster-autoscaler.kubernetes.io/sallyport"
+const notReady = "node.kubernetes.io/not-ready"
 
-// waiting has two selected pods for the node n2. One tolerates the startup taint, and so calls its server before the agent runs.
+// waiting has two selected pods for the node n2. One tolerates the taint of a new node, and so calls its server before the agent runs.
 const waiting = `apiVersion: v1
 kind: Pod
 metadata: {name: pending, annotations: {sallyport.dev/egress-routes: payments}}
@@ -48,14 +48,14 @@ func (w *world) newestEvent(pod, words string) {
 	})
 }
 
-func TestStrictClosesTheEverydayGaps(t *testing.T) {
-	w := start(t, cluster.Options{Nodes: 2, Spare: 1, APIServer: cluster.MutatingPolicies})
+func TestTheDefaultsCloseTheEverydayGaps(t *testing.T) {
+	w := start(t, cluster.Options{Nodes: 2, Spare: 1})
 	deliverImage := func(j int) {
 		_, err := w.Run(j, "ctr", "-n", "k8s.io", "images", "tag", cluster.Repository+":"+cluster.Tag, cluster.Repository+":late")
 		w.must(err)
 	}
 	deliverImage(1)
-	w.install(slow, "strict=true", "gateway.replicas=1", "image.tag=late", "image.pullPolicy=Never", "crds.keep=false", "uninstall.absentAfterSeconds=5")
+	w.install(slow, "gateway.replicas=1", "image.tag=late", "image.pullPolicy=Never", "crds.keep=false", "uninstall.absentAfterSeconds=5")
 	shop := app{name: "shop", replicas: 1, to: partner, routes: "payments", connects: 200 * time.Millisecond, echo: 20 * time.Millisecond}
 
 	w.step("a Deployment before its route", func() {
@@ -103,7 +103,7 @@ func TestStrictClosesTheEverydayGaps(t *testing.T) {
 	})
 
 	w.step("a late agent on a new node", func() {
-		w.apply(fmt.Sprintf(waiting, cluster.PodImage, partner, startupTaint, public))
+		w.apply(fmt.Sprintf(waiting, cluster.PodImage, partner, notReady, public))
 		w.must(w.Join(w.ctx, 2))
 		w.kubectl("wait", "pod/tolerant", "--for=condition=Ready", "--timeout=1h")
 		if w.podNamed("pending").node != 0 {
@@ -133,14 +133,9 @@ func TestStrictClosesTheEverydayGaps(t *testing.T) {
 	})
 
 	w.step("helm uninstall", func() {
-		taints := func() string { return w.kubectl("get", "nodes", "-o=jsonpath={.items[*].spec.taints[*].key}") }
-		w.apply("{apiVersion: v1, kind: Node, metadata: {name: never-ready, labels: {kubernetes.io/os: linux}}}")
-		if !strings.Contains(taints(), startupTaint) {
-			w.t.Fatal("a new node has no taint")
-		}
 		w.uninstall()
-		left := w.kubectl("get", "-o=name",
-			"crds,validatingadmissionpolicies,validatingadmissionpolicybindings,mutatingadmissionpolicies,mutatingadmissionpolicybindings") + taints()
+		left := w.kubectl("get", "-o=name", "crds,validatingadmissionpolicies,validatingadmissionpolicybindings") +
+			w.kubectl("get", "nodes", "-o=jsonpath={.items[*].metadata.annotations}")
 		if strings.Contains(left, "sallyport") {
 			w.t.Errorf("left behind: %s", left)
 		}

@@ -1,30 +1,34 @@
-{{/* The key of the startup taint, or nothing if it is off. */}}
+{{/* Returns a text that is not empty if the release has admission policies. --reuse-values can omit the value. */}}
+{{- define "sallyport.policies" -}}
+{{- if ne (toString .Values.admissionPolicies) "false" }}yes{{ end }}
+{{- end }}
+
+{{/* The key of the taint that agents remove, or nothing. Without a policy that narrows it, they get no right to patch nodes. */}}
 {{- define "sallyport.startupTaint" -}}
-{{- if .Values.strict }}
-  {{- if kindIs "invalid" .Values.agent.startupTaint }}
-    {{- fail "strict: agent.startupTaint is missing: upgrade with --reset-then-reuse-values, or set it to \"\" for no taint" }}
+{{- if include "sallyport.policies" . }}
+  {{- with .Values.agent.startupTaint }}
+    {{- if regexMatch `^node(-role|\.cloudprovider)?\.kubernetes\.io/` . }}
+      {{- fail "agent.startupTaint: this key belongs to Kubernetes, and the agents would keep removing its taint: choose another key" }}
+    {{- end }}
+    {{- . }}
   {{- end }}
-  {{- if regexMatch `^node(-role|\.cloudprovider)?\.kubernetes\.io/` .Values.agent.startupTaint }}
-    {{- fail "agent.startupTaint: this key belongs to Kubernetes, and the agents would keep removing its taint: choose another key" }}
-  {{- end }}
-  {{- .Values.agent.startupTaint }}
 {{- end }}
 {{- end }}
 
-{{/* The cluster's API version of MutatingAdmissionPolicy, or nothing if it has none. */}}
-{{- define "sallyport.mutatingAPI" -}}
-{{- $found := "" }}
-{{- range list "admissionregistration.k8s.io/v1beta1" "admissionregistration.k8s.io/v1" }}
-  {{- if $.Capabilities.APIVersions.Has (print . "/MutatingAdmissionPolicy") }}{{ $found = . }}{{ end }}
-{{- end }}
-{{- $found }}
-{{- end }}
+{{/* Called with root and tolerations. Returns them, and those for a node that waits for its agent.
 
-{{/* Called with root and tolerations. Returns them, and one for the startup taint. */}}
+Kubernetes lets each pod tolerate the NoExecute taints of a dead node for five minutes, unless the pod has a toleration
+with their key and effect. With liveOnly, the pod gets such tolerations that match nothing, and stays off dead nodes. */}}
 {{- define "sallyport.tolerateStartup" -}}
-{{- $all := .tolerations }}
+{{- $all := .tolerations | default list }}
+{{- if include "sallyport.policies" .root }}
+  {{- range list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
+    {{- $all = append $all (dict "key" . "operator" "Exists" "effect" "NoSchedule") }}
+    {{- if $.liveOnly }}{{ $all = append $all (dict "key" . "value" "never" "effect" "NoExecute") }}{{ end }}
+  {{- end }}
+{{- end }}
 {{- with include "sallyport.startupTaint" .root }}
-  {{- $all = append ($all | default list) (dict "key" . "operator" "Exists") }}
+  {{- $all = append $all (dict "key" . "operator" "Exists") }}
 {{- end }}
 {{- toYaml $all }}
 {{- end }}
@@ -59,10 +63,11 @@
 {{/* A CEL expression: the agents tolerate the Node's taints, except for those that Kubernetes, an autoscaler or Cilium removes again. */}}
 {{- define "sallyport.cel.tolerated" -}}
 {{- $any := list "t.effect == 'PreferNoSchedule'" "t.key.endsWith('/agent-not-ready')" }}
-{{- range list "node.kubernetes.io" "node.cloudprovider.kubernetes.io" "karpenter.sh" "startup-taint.cluster-autoscaler.kubernetes.io" "ignore-taint.cluster-autoscaler.kubernetes.io" }}
+{{- $any = append $any "t.key.matches('^node[.]kubernetes[.]io/(not-ready|unreachable|unschedulable|network-unavailable|[a-z]+-pressure)$')" }}
+{{- range list "node.cloudprovider.kubernetes.io" "karpenter.sh" "startup-taint.cluster-autoscaler.kubernetes.io" "ignore-taint.cluster-autoscaler.kubernetes.io" }}
   {{- $any = append $any (printf "t.key.startsWith('%s/')" .) }}
 {{- end }}
-{{- range .Values.agent.tolerations }}
+{{- range include "sallyport.tolerateStartup" (dict "root" . "tolerations" .Values.agent.tolerations) | fromYamlArray }}
   {{- $all := list }}
   {{- with .key }}{{ $all = append $all (print "t.key == " (toJson .)) }}{{ end }}
   {{- with .effect }}{{ $all = append $all (print "t.effect == " (toJson .)) }}{{ end }}
@@ -70,4 +75,17 @@
   {{- $any = append $any (join " && " $all | default "true") }}
 {{- end -}}
 object.spec.?taints.orValue([]).all(t, {{ join " || " $any }})
+{{- end }}
+
+{{/* The binding of an admission policy. Called with the root and the policy's name. */}}
+{{- define "sallyport.policyBinding" -}}
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ last . }}
+  labels:
+    {{- include "sallyport.labels" (first .) | nindent 4 }}
+spec:
+  policyName: {{ last . }}
+  validationActions: [Deny]
 {{- end }}

@@ -1,0 +1,49 @@
+package kube
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
+)
+
+// BootIDKey is the annotation that releases a node.
+//
+// A pod that starts before its node's agent uses the node's IP. Kubernetes taints each node that is new or not ready,
+// and the chart's admission policy keeps that taint until this annotation equals the Node's boot ID. The ID is copied
+// from the Node, because in a system container the kubelet and a pod can read different IDs from the kernel.
+const BootIDKey = "sallyport.dev/boot-id"
+
+// Waits reports whether a node is ready, and still has the taint of one that is not, because nobody has released it.
+func Waits(n *corev1.Node) bool {
+	ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	})
+	tainted := slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool {
+		return t.Effect == corev1.TaintEffectNoSchedule && (t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable)
+	})
+	return ready && tainted && n.Annotations[BootIDKey] != n.Status.NodeInfo.BootID
+}
+
+// AnnotateBootID sets the annotation BootIDKey of a node. A nil ID removes it.
+func AnnotateBootID(ctx context.Context, core rest.Interface, node string, id *string) error {
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]*string{BootIDKey: id}}})
+	if err != nil {
+		return err
+	}
+	if err := core.Patch(types.MergePatchType).Resource("nodes").Name(node).Body(patch).Timeout(nodePatchTimeout).Do(ctx).Error(); err != nil {
+		return fmt.Errorf("write the annotation %s of node %s: %w", BootIDKey, node, err)
+	}
+	return nil
+}
+
+// waitingNodes returns none if this account may not list nodes.
+func (c *Client) waitingNodes(ctx context.Context) []corev1.Node {
+	var nodes corev1.NodeList
+	_ = get(c.core, "nodes", "").Param("resourceVersion", "0").Do(ctx).Into(&nodes)
+	return slices.DeleteFunc(nodes.Items, func(n corev1.Node) bool { return !Waits(&n) })
+}

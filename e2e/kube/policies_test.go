@@ -1,0 +1,211 @@
+package kube_test
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/e2e/cluster"
+)
+
+const startupTaint = "startup-taint.cluster-autoscaler.kubernetes.io/sallyport"
+
+const policyValues = `
+readers: [{kind: User, name: developer}]
+gateway: {vips: [192.0.2.10]}
+agent:
+  tolerations: [{key: team, value: shop, effect: NoSchedule}]
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms:
+          - matchExpressions: [{key: pool, operator: NotIn, values: [gpu]}, {key: edge, operator: DoesNotExist}]
+          - matchExpressions: [{key: cores, operator: Gt, values: ["8"]}]
+          - matchFields: [{key: metadata.name, operator: In, values: [chosen]}]
+`
+
+// policyAPI is an API server of its own, because these tests change the release and its policies.
+type policyAPI struct{ *cluster.APIServer }
+
+func (s policyAPI) do(t *testing.T, input string, args ...string) string {
+	t.Helper()
+	out, err := s.Kubectl(t.Context(), input, args...)
+	must(t, err)
+	return out
+}
+
+// refusal waits until a policy refuses the command with the words, and returns the message.
+func (s policyAPI) refusal(t *testing.T, words string, args ...string) (message string) {
+	t.Helper()
+	await.Until(t, func() error {
+		_, err := s.Kubectl(t.Context(), "", append(args, "--dry-run=server")...)
+		if message = fmt.Sprint(err); !strings.Contains(message, words) {
+			return fmt.Errorf("%v is not refused with %q: %v", args, words, err)
+		}
+		return nil
+	})
+	return message
+}
+
+func TestAdmissionPolicies(t *testing.T) {
+	s := policyAPI{cluster.TestAPIServer(t)}
+	values := filepath.Join(t.TempDir(), "values.yaml")
+	must(t, os.WriteFile(values, []byte(policyValues), 0o644))
+	_, err := s.Helm(t.Context(), "install", "sallyport", chartFolder, "-n", namespace, "--create-namespace", "-f", values)
+	must(t, err)
+	s.do(t, "", "wait", "--for=condition=Established", "--timeout=1h", "crd/egressroutes.sallyport.dev")
+	t.Run("only nodes that get an agent are held", s.holdsNewNodes)
+	t.Run("an agent releases its own node and changes nothing else", s.releasesItsNode)
+	t.Run("the example policy protects objects in use", s.refusesDeletions)
+	t.Run("readers only read", func(t *testing.T) {
+		s.do(t, "", "get", "egressroutes", "--as=developer")
+		s.refusal(t, "cannot delete", "delete", "egressroute", "any", "--as=developer")
+	})
+	t.Run("a policy without its agents holds no node", s.letsGoWithoutAgents)
+}
+
+const (
+	notReady = "node.kubernetes.io/not-ready"
+	booted   = "nodeInfo: {bootID: b2}"
+)
+
+// holds waits until the policy refuses, or allows, the removal of a node's taint.
+func (s policyAPI) holds(t *testing.T, want bool, node, taint string) {
+	t.Helper()
+	await.Until(t, func() error {
+		_, err := s.Kubectl(t.Context(), "", "taint", "node", node, taint+"-", "--dry-run=server")
+		if (err != nil) != want || (want && !strings.Contains(err.Error(), "until its Sallyport agent has rules")) {
+			return fmt.Errorf("node %s: want %s held: %t, got %v", node, taint, want, err)
+		}
+		return nil
+	})
+}
+
+func (s policyAPI) holdsNewNodes(t *testing.T) {
+	const linux = "labels: {kubernetes.io/os: linux"
+	nodes := []struct {
+		name, metadata, taint, status string
+		held                          bool
+	}{
+		{"plain", linux + "}", "", booted, true},
+		{"released", linux + "}, annotations: {sallyport.dev/boot-id: b2}", "", booted, false},
+		{"rebooted", linux + "}, annotations: {sallyport.dev/boot-id: b1}", "{key: " + notReady + ", effect: NoExecute}", booted, true},
+		{"unreported", linux + "}", "", "", true},
+		{"without-a-kernel", linux + "}", "", "conditions: [{type: Ready, status: 'True'}]", false},
+		{"windows", "labels: {kubernetes.io/os: windows}", "", booted, false},
+		{"virtual", linux + ", type: virtual-kubelet}", "", booted, false},
+		{"gpu", linux + ", pool: gpu}", "", booted, false},
+		{"small", linux + ", edge: a, cores: '8'}", "", booted, false},
+		{"large", linux + ", edge: a, cores: '16'}", "", booted, true},
+		{"chosen", linux + ", pool: gpu}", "", booted, true},
+		{"tolerated", linux + "}", "{key: team, value: shop, effect: NoSchedule}", booted, true},
+		{"not-tolerated", linux + "}", "{key: team, value: bank, effect: NoSchedule}", booted, false},
+		{"not-from-kubernetes", linux + "}", "{key: node.kubernetes.io/role, effect: NoSchedule}", booted, false},
+		{"from-karpenter", linux + "}", "{key: karpenter.sh/unregistered, effect: NoExecute}", booted, true},
+		{"from-a-template", linux + "}", "{key: " + startupTaint + ", effect: NoSchedule}", booted, true},
+	}
+	var manifests strings.Builder
+	for _, n := range nodes { // the API server adds the taint notReady
+		fmt.Fprintf(&manifests, "---\n{apiVersion: v1, kind: Node, metadata: {name: %s, %s}, spec: {taints: [%s]}, status: {%s}}\n", n.name, n.metadata, n.taint, n.status)
+	}
+	// An error in an expression would otherwise look like a node that gets no agent.
+	s.do(t, "", "patch", "validatingadmissionpolicy", "sallyport-new-nodes", "--type=merge", "-p", `{"spec":{"failurePolicy":"Fail"}}`)
+	s.do(t, manifests.String(), "create", "-f-")
+	for _, n := range nodes {
+		s.holds(t, n.held, n.name, notReady+":NoSchedule")
+	}
+	s.holds(t, false, "rebooted", notReady+":NoExecute")
+	s.do(t, "", "taint", "node", "rebooted", "node.kubernetes.io/unreachable:NoSchedule", notReady+"-")
+	s.holds(t, true, "rebooted", "node.kubernetes.io/unreachable")
+
+	const tolerations = `-o=jsonpath={range .spec.template.spec.tolerations[*]}{.key}:{.effect} {end}`
+	if got := s.do(t, "", "get", "daemonset", "sallyport-agent", "-n", namespace, tolerations); !contains(got, "team:", notReady+":NoSchedule", "unreachable:NoSchedule", startupTaint) {
+		t.Errorf("the agents tolerate only %s", got)
+	}
+}
+
+// kubectl apply of the last release deletes no policy, and the agents of that release annotate nothing.
+func (s policyAPI) letsGoWithoutAgents(t *testing.T) {
+	apply := func(chart string) {
+		objects, err := s.Helm(t.Context(), "template", "sallyport", chart, "-n", namespace, "--no-hooks", "--kube-version=1.31",
+			"--set", "strict=true,gateway.vips={192.0.2.10},gossip.existingSecret=theirs,crds.install=false")
+		must(t, err)
+		s.do(t, objects, "apply", "-f-")
+	}
+	apply(filepath.Join(cluster.ReleasedCheckout(t), "charts/sallyport"))
+	s.holds(t, false, "plain", notReady)
+	apply(chartFolder)
+	s.holds(t, true, "plain", notReady)
+	s.do(t, "", "delete", "rolebindings", "--all", "-n", namespace) // as the deletion of the namespace does
+	s.holds(t, false, "plain", notReady)
+}
+
+func (s policyAPI) releasesItsNode(t *testing.T) {
+	const node = "---\n{apiVersion: v1, kind: Node, metadata: {name: %s, labels: {kubernetes.io/os: linux}}, spec: {taints: [{key: " + startupTaint + ", effect: NoSchedule}]}, status: {" + booted + "}}\n"
+	s.do(t, fmt.Sprintf(node+node, "own", "other"), "create", "-f-")
+	s.do(t, "", "run", "agent", "-n", namespace, "--image=none", `--overrides={"spec":{"nodeName":"own","serviceAccountName":"sallyport-agent"}}`)
+	config, err := clientcmd.LoadFromFile(s.Kubeconfig)
+	must(t, err)
+	config.AuthInfos["user"].Token = strings.TrimSpace(s.do(t, "", "create", "token", "sallyport-agent", "-n", namespace, "--bound-object-kind=Pod", "--bound-object-name=agent"))
+	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	must(t, clientcmd.WriteToFile(*config, kubeconfig))
+
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
+	client, err := kube.Connect(kubeconfig, "test", slog.New(slog.DiscardHandler))
+	must(t, err)
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	follow := func(node string) *kube.StartupTaint {
+		taint, err := kube.NewStartupTaint(client, node, startupTaint, true, log)
+		must(t, err)
+		running.Go(func() { taint.Run(t.Context()) })
+		return taint
+	}
+	own := follow("own")
+	s.refusal(t, "only its own node", "label", "nodes", "--all", "a=b", "--kubeconfig", kubeconfig)
+	other := follow("other")
+	other.Lift()
+	await.True(t, "a problem about the refused patch", func() bool { return strings.Contains(fmt.Sprint(other.Problems()), "only its own node") })
+
+	taints := func() string { return s.do(t, "", "get", "node", "own", "-o=jsonpath={.spec.taints[*].key}") }
+	if !strings.Contains(taints(), startupTaint) {
+		t.Fatal("the taint is gone before the rules are in place")
+	}
+	s.holds(t, true, "own", notReady)
+	removed := func() bool { return taints() == notReady }
+	own.Lift()
+	await.True(t, "the removal of the taint", removed)
+	s.do(t, "", "taint", "node", "own", startupTaint+"=true:NoSchedule", startupTaint+":NoExecute")
+	await.True(t, "the removal of the taint that has returned", removed)
+	s.holds(t, false, "own", notReady)
+	s.do(t, "", "patch", "node", "own", "--subresource=status", "--type=merge", "-p", `{"status":{"nodeInfo":{"bootID":"b3"}}}`)
+	s.holds(t, false, "own", notReady)
+	s.do(t, "", "annotate", "node", "own", "theirs=a")
+
+	s.do(t, "", "label", "node", "own", "own=true") // the agent may list nodes, but not get one
+	for _, change := range [][]string{{"label", "nodes", "a=b"}, {"annotate", "nodes", "a=b"}, {"annotate", "nodes", "theirs-"}, {"taint", "nodes", notReady + "-"}} {
+		s.refusal(t, "only remove its startup taint", append(change, "-l", "own", "--kubeconfig", kubeconfig)...)
+	}
+}
+
+func (s policyAPI) refusesDeletions(t *testing.T) {
+	s.do(t, "", "apply", "-f", "../../examples/deletion-policy.yml")
+	const route = "---\n{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: %s}, spec: {vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 203.0.113.0/24}]}}\n"
+	s.do(t, fmt.Sprintf(route+route, "used", "unused")+"---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop}}", "create", "-f-")
+	s.do(t, "", "patch", "egressroute", "used", "--subresource=status", "--type=merge", "-p", `{"status":{"pods":2}}`)
+	const advice = "first run: kubectl "
+	for _, object := range []string{"egressroute/used", "crd/egressroutes.sallyport.dev", "namespace/" + namespace} {
+		_, override, _ := strings.Cut(s.refusal(t, advice, "delete", object), advice)
+		s.do(t, "", strings.Fields(override)...)
+		s.do(t, "", "delete", object, "--dry-run=server")
+	}
+	s.do(t, "", "delete", "egressroute/unused", "namespace/shop", "--dry-run=server")
+}
