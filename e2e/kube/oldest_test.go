@@ -52,5 +52,6 @@ func TestTheOldestKubernetesTakesTheChart(t *testing.T) {
 	t.Run("only nodes that get an agent are held", s.holdsNewNodes)
 	t.Run("an agent releases its own node and changes nothing else", s.releasesItsNode)
 	t.Run("objects in use are not deleted", s.refusesDeletions)
+	t.Run("a pod with hostNetwork cannot name a route", s.refusesHostNetwork)
 	t.Run("a policy without its agents holds no node", s.letsGoWithoutAgents)
 }

@@ -65,6 +65,7 @@ func TestAdmissionPolicies(t *testing.T) {
 	t.Run("only nodes that get an agent are held", s.holdsNewNodes)
 	t.Run("an agent releases its own node and changes nothing else", s.releasesItsNode)
 	t.Run("the example policy protects objects in use", s.refusesDeletions)
+	t.Run("a pod with hostNetwork cannot name a route", s.refusesHostNetwork)
 	t.Run("readers only read", func(t *testing.T) {
 		s.do(t, "", "get", "egressroutes", "--as=developer")
 		s.refusal(t, "cannot delete", "delete", "egressroute", "any", "--as=developer")
@@ -208,4 +209,28 @@ func (s policyAPI) refusesDeletions(t *testing.T) {
 		s.do(t, "", "delete", object, "--dry-run=server")
 	}
 	s.do(t, "", "delete", "egressroute/unused", "namespace/shop", "--dry-run=server")
+}
+
+func (s policyAPI) refusesHostNetwork(t *testing.T) {
+	const (
+		routes  = "sallyport.dev/egress-routes="
+		onHost  = `--overrides={"spec":{"hostNetwork":true}}`
+		refused = "would use its node's IP"
+	)
+	s.do(t, "", "annotate", "namespace", "default", routes+"payments")
+	s.do(t, "", "run", "exporter", "--image=none", onHost)
+	s.do(t, "", "run", "opted-out", "--image=none", onHost, "--annotations", routes)
+	s.do(t, "", "run", "ordinary", "--image=none", "--annotations", routes+"payments")
+	s.refusal(t, refused, "run", "new", "--image=none", onHost, "--annotations", routes+"payments")
+	s.refusal(t, refused, "annotate", "pod", "exporter", routes+"payments")
+
+	binding := s.do(t, "", "get", "validatingadmissionpolicybinding", "sallyport-host-network", "-o=json")
+	s.do(t, binding, "delete", "-f-")
+	await.Until(t, func() error {
+		_, err := s.Kubectl(t.Context(), "", "run", "older", "--image=none", onHost, "--annotations", routes+"payments")
+		return err
+	})
+	s.do(t, binding, "create", "-f-")
+	s.refusal(t, refused, "annotate", "--overwrite", "pod", "older", routes+"other")
+	s.do(t, "", "label", "pod", "older", "still=editable")
 }
