@@ -50,7 +50,7 @@ func TestRolesGiveWhatIsUsedAndNothingElse(t *testing.T) {
 			"[patch] [] [nodes]",
 			"[release] [sallyport.dev] [nodes]",
 		},
-		"ClusterRole egress-sallyport-uninstall": {
+		"ClusterRole egress-sallyport-uninstaller": {
 			"[delete] [admissionregistration.k8s.io] [validatingadmissionpolicybindings] [egress-sallyport-new-nodes]",
 			"[get] [] [nodes]", "[list patch] [] [nodes]",
 			"[list] [] [services]", "[list] [sallyport.dev] [egressroutes]", "[patch] [] [services/status]", "[patch] [sallyport.dev] [egressroutes/status]",
@@ -152,6 +152,9 @@ func TestTheHooksGoInOrderAndGo(t *testing.T) {
 			continue
 		}
 		hooks++
+		if u.GetNamespace() == "" {
+			t.Errorf("Argo CD 3.3 would never find the hook %s %s, which has no namespace", u.GetKind(), u.GetName())
+		}
 		if u.GetKind() == "ConfigMap" { // see TestHooksAppliedAsPlainObjects
 			if a["helm.sh/hook"] != "post-delete" {
 				t.Errorf("ConfigMap %s: %v", u.GetName(), a)
@@ -166,7 +169,7 @@ func TestTheHooksGoInOrderAndGo(t *testing.T) {
 			t.Errorf("%s %s: %v", u.GetKind(), u.GetName(), a)
 		}
 	}
-	if hooks != 9 {
+	if hooks != 7 {
 		t.Errorf("%d hooks", hooks)
 	}
 	for _, u := range render(t, "--set", "uninstall.hooks=false") {

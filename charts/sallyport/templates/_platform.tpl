@@ -8,6 +8,7 @@ A lookup that Helm's user may not make ends the command, and a template cannot a
 reads only the release's namespace and, beside Cilium, the Nodes. Every user may read the list of APIs. */}}
 {{- define "sallyport.platform" -}}
 {{- if not (hasKey .Values "_platform") }}
+  {{- include "sallyport.validate.vips" . }}
   {{- $p := dict "names" list "values" dict "warnings" list "applied" list "overridden" list }}
   {{- $full := include "sallyport.fullname" . }}
   {{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-agent" $full) }}

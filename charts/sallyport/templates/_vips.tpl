@@ -1,3 +1,44 @@
+{{/* Refuses an entry of gateway.vips that the other templates could not take apart. A pattern in the schema would
+answer a typo with its whole regular expression. */}}
+{{- define "sallyport.validate.vips" -}}
+{{- $ipv4 := `[0-9]{1,3}(\.[0-9]{1,3}){3}` }}
+{{- $ipv6 := `[0-9a-fA-F:]*:[0-9a-fA-F:]*` }}
+{{- $address := printf "(%s|%s)" $ipv4 $ipv6 }}
+{{- $interface := `(@[^\s/:,@]{1,15})?` }}
+{{- $cidr4 := print $ipv4 `/(3[0-2]|[12]?[0-9])` }}
+{{- $node := `=[A-Za-z0-9]([\w.-]{0,252}|[\w./-]{0,316}=[\w.-]{0,63})` }}
+{{- /* Each option has the pattern of what follows its name, and the form for a message. */}}
+{{- $options := dict
+  "gateway" (list (print "=" $address) "gateway=ROUTER, with the router's address")
+  "via" (list (print "=" $address $interface) "via=ADDR or via=ADDR@INTERFACE")
+  "routed" (list "" "routed")
+  "cloud" (list "" "cloud")
+  "onlink" (list "" "onlink")
+  "block" (list (printf `=(%s|%s/(12[0-8]|1[01][0-9]|[1-9]?[0-9]))` $cidr4 $ipv6) "block=CIDR, as in block=198.19.0.0/22")
+  "anchor" (list (print "=" $cidr4) "anchor=CIDR, with an IPv4 CIDR")
+  "node" (list $node "node=NAME or node=LABEL=VALUE")
+  "prefer" (list $node "prefer=NAME or prefer=LABEL=VALUE")
+  "pace" (list `=([1-9][0-9]{0,4}|100000)` "pace=RATE, from 1 to 100000")
+  "zone" (list `=[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?` "zone=NAME, with the value of the nodes' zone label") }}
+{{- range $vip := .Values.gateway.vips }}
+  {{- $parts := splitList "," $vip }}
+  {{- if regexMatch (printf "^%s/[0-9]+" $address) $vip }}
+    {{- fail (printf "gateway.vips: %q: a VIP has no prefix length: remove %s" $vip (regexFind "/[0-9]+" $vip)) }}
+  {{- else if not (regexMatch (printf "^%s(-%[1]s)?%s$" $address $interface) (first $parts)) }}
+    {{- fail (printf "gateway.vips: %q does not begin with an IP address or a range: write it like 192.0.2.10, 192.0.2.10@eth0 or 192.0.2.10-192.0.2.13" $vip) }}
+  {{- end }}
+  {{- range $part := rest $parts }}
+    {{- $name := splitList "=" $part | first }}
+    {{- $option := get $options $name }}
+    {{- if not $option }}
+      {{- fail (printf "gateway.vips: %q has the unknown option %q: use one of %s, without spaces" $vip $name (keys $options | sortAlpha | join ", ")) }}
+    {{- else if not (regexMatch (printf "^%s%s$" $name (first $option)) $part) }}
+      {{- fail (printf "gateway.vips: %q has a wrong option %s: write %s" $vip $name (last $option)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{/* An address as "PREFIX NUMBER", where NUMBER is its last 32 bits. PREFIX is "-" for IPv4, and the first six groups for IPv6. */}}
 {{- define "sallyport.address.split" -}}
 {{- include "sallyport.address.parse" (list "gateway.vips" .) }}
