@@ -26,6 +26,9 @@ func gatewaysGoOnHearingEachOther(r release) {
 	secret("other", other)
 	secret("both", other, first)
 	secret("copied", first, other)
+	const comment = "# Ansible managed: do not edit"
+	secret("commented", "\ufeff"+comment+"\r", "  #", first+"\r", comment)
+	secret("commented-other", "\ufeff"+comment, other, comment)
 	refused("gossip.port=7974", "gossip.port: 7964 cannot become 7974 while gateways run")
 	refused(`gateway.vips={192.0.2.9-192.0.2.11\,routed}`, "gateway.vips: 192.0.2.10 cannot change between ARP and routed while gateways run")
 	if err := r.helm("upgrade", "--set", `gateway.vips={192.0.2.10,198.51.100.10\,routed}`); err != nil {
@@ -35,6 +38,10 @@ func gatewaysGoOnHearingEachOther(r release) {
 	refused(secretly("none"), "gossip.existingSecret: key of Secret gossip-gossip cannot become lines of Secret none")
 	refused(secretly("other"), "cannot become lines of Secret other")
 	refused(secretly("both"), "cannot become lines of Secret both") // it begins with one that the first has not
+	if err := r.helm("upgrade", "--set", secretly("commented")); err != nil {
+		t.Errorf("to the same key after a comment: %v", err)
+	}
+	refused(secretly("commented-other"), "cannot become lines of Secret commented-other") // a shared comment is no shared key
 	for _, next := range []string{"copied", "both", "other"} {
 		if err := r.helm("upgrade", "--set", secretly(next)); err != nil {
 			t.Errorf("to %s: %v", next, err)
