@@ -74,4 +74,7 @@ func TestASurvivorKeepsAVIPThatTheReturningMemberLacks(t *testing.T) {
 			t.Errorf("the survivor has %+v", s)
 		}
 	}
+	if !back.m.OthersHave(second) || survivor.m.OthersHave(second) {
+		t.Error("the members do not know which of them has the second VIP")
+	}
 }
