@@ -11,6 +11,7 @@ var twoGroups = Selection{sharedVIP: {"n1", "n2", "n3"}, tenantVIP: {"n4", "n5"}
 
 // grouped is a world of five members in twoGroups, in which n1 and n4 hold the VIPs.
 type grouped struct {
+	dissenter *node // it alone prefers n2
 	*world
 	pools     [][]string
 	preferred map[string][]string
@@ -52,7 +53,11 @@ func (w *grouped) poll(n *node) {
 		return
 	}
 	w.judge(n)
-	for _, move := range n.m.Spread(n.clock(), w.pools, Zones{Preferred: w.preferred}, 0) {
+	preferred := w.preferred
+	if n == w.dissenter {
+		preferred = map[string][]string{sharedVIP: {"n2"}}
+	}
+	for _, move := range n.m.Spread(n.clock(), w.pools, Zones{Preferred: preferred}, 0) {
 		n.do(func(m *Machine, now time.Duration) Ready { return m.Offer(now, move.VIP) })
 		w.after(20*time.Millisecond, func() {
 			n.do(func(m *Machine, now time.Duration) Ready {
@@ -119,6 +124,28 @@ func TestAVIPReturnsToItsPreferredMember(t *testing.T) {
 		if w.run(130 * time.Second); w.holderOf(sharedVIP) != "n2" || w.moves != 1 || w.broken != "" {
 			t.Errorf("%s: %q holds the VIP after %d moves %s", name, w.holderOf(sharedVIP), w.moves, w.broken)
 		}
+	}
+}
+
+func TestOpposingPreferencesLetTheVIPRest(t *testing.T) {
+	w := newGrouped(1, "wan")
+	w.preferred, w.dissenter = map[string][]string{sharedVIP: {"n1"}}, w.nodes[0]
+	restartWith := func(n *node, digest uint64) {
+		n.cfg.Digests = map[string]uint64{sharedVIP: digest}
+		n.kill(true)
+		w.restart(n)
+		w.run(30 * time.Second)
+	}
+	restartWith(w.dissenter, 2)
+	restartWith(w.nodes[1], 1)
+	restartWith(w.nodes[2], 1)
+	if w.run(30 * time.Minute); w.moves > 2 {
+		t.Errorf("the VIP has moved %d times", w.moves)
+	}
+	w.dissenter = nil
+	restartWith(w.nodes[0], 1)
+	if w.run(10 * time.Minute); w.holderOf(sharedVIP) != "n1" {
+		t.Errorf("%q holds the VIP once all agree on n1", w.holderOf(sharedVIP))
 	}
 }
 
