@@ -31,28 +31,28 @@ func TestWhoSeesWhat(t *testing.T) {
 		from   string
 		host   string
 		header [2]string
-		// page, its events, and the status
-		want [3]int
+		// the page, and its events or the status
+		want [2]int
 	}{
-		{"this host", "", "127.0.0.1:5", "127.0.0.1:9871", [2]string{}, [3]int{200, 200, 200}},
-		{"this host by name", with, "127.0.0.1:5", "localhost:40000", [2]string{}, [3]int{200, 200, 200}},
-		{"this host by its own address", with, "192.0.2.1:5", "192.0.2.1:9871", [2]string{}, [3]int{200, 200, 200}},
-		{"a name of somebody else's that leads here", "", "127.0.0.1:5", "evil.example:9871", [2]string{}, [3]int{200, 403, 403}},
-		{"a name, with the token", with, "127.0.0.1:5", "gw.example", [2]string{"Authorization", "Bearer " + secret}, [3]int{200, 200, 200}},
-		{"a script of another site", "", "127.0.0.1:5", "127.0.0.1:9871", [2]string{"Sec-Fetch-Site", "cross-site"}, [3]int{200, 403, 403}},
-		{"elsewhere, no token is set", "", "198.51.100.7:5", "192.0.2.1:9871", [2]string{}, [3]int{403, 403, 200}},
-		{"elsewhere, none is given", with, "198.51.100.7:5", "192.0.2.1:9871", [2]string{}, [3]int{200, 401, 401}},
-		{"elsewhere, another", with, "198.51.100.7:5", "192.0.2.1:9871", [2]string{"Authorization", "Bearer " + secret + "x"}, [3]int{200, 401, 401}},
-		{"elsewhere, without its kind", with, "198.51.100.7:5", "192.0.2.1:9871", [2]string{"Authorization", secret}, [3]int{200, 401, 401}},
-		{"elsewhere, with it", with, "198.51.100.7:5", "192.0.2.1:9871", [2]string{"Authorization", "Bearer " + secret}, [3]int{200, 200, 200}},
-		{"by a proxy on this host", with, "127.0.0.1:5", "127.0.0.1:9871", [2]string{"X-Forwarded-For", "198.51.100.7"}, [3]int{200, 401, 401}},
-		{"by a proxy that names itself only", with, "127.0.0.1:5", "127.0.0.1:9871", [2]string{"Via", "1.1 proxy"}, [3]int{200, 401, 401}},
-		{"by a proxy, no token is set", "", "127.0.0.1:5", "127.0.0.1:9871", [2]string{"Forwarded", "for=198.51.100.7"}, [3]int{403, 403, 200}},
-		{"the token's file went", "/nowhere/token", "198.51.100.7:5", "192.0.2.1:9871", [2]string{"Authorization", "Bearer "}, [3]int{200, 403, 403}},
+		{"this host", "", "127.0.0.1:5", "127.0.0.1:9871", [2]string{}, [2]int{200, 200}},
+		{"this host by name", with, "127.0.0.1:5", "localhost:40000", [2]string{}, [2]int{200, 200}},
+		{"this host by its own address", with, "192.0.2.1:5", "192.0.2.1:9871", [2]string{}, [2]int{200, 200}},
+		{"a name of somebody else's that leads here", "", "127.0.0.1:5", "evil.example:9871", [2]string{}, [2]int{200, 403}},
+		{"a name, with the token", with, "127.0.0.1:5", "gw.example", [2]string{"Authorization", "Bearer " + secret}, [2]int{200, 200}},
+		{"a script of another site", "", "127.0.0.1:5", "127.0.0.1:9871", [2]string{"Sec-Fetch-Site", "cross-site"}, [2]int{200, 403}},
+		{"elsewhere, no token is set", "", "198.51.100.7:5", "192.0.2.1:9871", [2]string{}, [2]int{403, 403}},
+		{"elsewhere, none is given", with, "198.51.100.7:5", "192.0.2.1:9871", [2]string{}, [2]int{200, 401}},
+		{"elsewhere, another", with, "198.51.100.7:5", "192.0.2.1:9871", [2]string{"Authorization", "Bearer " + secret + "x"}, [2]int{200, 401}},
+		{"elsewhere, without its kind", with, "198.51.100.7:5", "192.0.2.1:9871", [2]string{"Authorization", secret}, [2]int{200, 401}},
+		{"elsewhere, with it", with, "198.51.100.7:5", "192.0.2.1:9871", [2]string{"Authorization", "Bearer " + secret}, [2]int{200, 200}},
+		{"by a proxy on this host", with, "127.0.0.1:5", "127.0.0.1:9871", [2]string{"X-Forwarded-For", "198.51.100.7"}, [2]int{200, 401}},
+		{"by a proxy that names itself only", with, "127.0.0.1:5", "127.0.0.1:9871", [2]string{"Via", "1.1 proxy"}, [2]int{200, 401}},
+		{"by a proxy, no token is set", "", "127.0.0.1:5", "127.0.0.1:9871", [2]string{"Forwarded", "for=198.51.100.7"}, [2]int{403, 403}},
+		{"the token's file went", "/nowhere/token", "198.51.100.7:5", "192.0.2.1:9871", [2]string{"Authorization", "Bearer "}, [2]int{200, 403}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			g := guard(test.file)
-			for i, h := range []http.Handler{g.document(ok), g.data(false, ok), g.data(true, ok)} {
+			for i, h := range []http.Handler{g.document(ok), g.data(ok)} {
 				r := httptest.NewRequest(http.MethodGet, "/", nil)
 				r.RemoteAddr, r.Host = test.from, test.host
 				r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, net.Addr(&net.TCPAddr{IP: net.ParseIP("192.0.2.1"), Port: 9871})))
