@@ -39,11 +39,23 @@ func fromEnvironment(cmd *cobra.Command) error {
 		_ = cmd.Flags().SetAnnotation(f.Name, setByVariable, []string{name}) // the flag exists
 		for _, v := range valuesOf(f, value) {
 			if err := cmd.Flags().Set(f.Name, v); err != nil {
-				errs = append(errs, fmt.Errorf("%s=%q: %w", name, value, err))
+				errs = append(errs, fmt.Errorf("%s=%q: %w", name, value, explainValue(cmd, err)))
 			}
 		}
 	})
 	return errors.Join(errs...)
+}
+
+// wanted says what a flag of each type accepts, where the parser's own error does not.
+var wanted = map[string]string{"bool": "true or false", "duration": "a number with a unit, such as 500ms or 30s"}
+
+// explainValue rewords the error of a flag's value.
+func explainValue(_ *cobra.Command, err error) error {
+	bad, is := errors.AsType[*pflag.InvalidValueError](err)
+	if !is || wanted[bad.GetFlag().Value.Type()] == "" {
+		return err
+	}
+	return fmt.Errorf("--%s %q: give %s", bad.GetFlag().Name, bad.GetValue(), wanted[bad.GetFlag().Value.Type()])
 }
 
 // valuesOf returns the values with which a variable sets its flag. Commas and white space both separate the entries of

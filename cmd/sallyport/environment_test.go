@@ -116,3 +116,17 @@ func TestMisspeltVariablesAreNamed(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func TestABadValueSaysWhatToGive(t *testing.T) {
+	says := func(want string, args ...string) {
+		t.Helper()
+		root := rootCommand()
+		root.SetArgs(args)
+		if err := root.Execute(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q fails with %v, want %s", args, err, want)
+		}
+	}
+	says(`--handover-timeout "5": give a number with a unit`, "gateway", "--handover-timeout=5")
+	t.Setenv("SALLYPORT_FAIR_SHARES", "yes")
+	says(`SALLYPORT_FAIR_SHARES="yes": --fair-shares "yes": give true or false`, "gateway")
+}

@@ -41,6 +41,7 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 		SilenceUsage: true, SilenceErrors: true,
 		Version: versionLine(),
 	}
+	root.SetFlagErrorFunc(explainValue)
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.PersistentFlags().String("log-level", "info", "minimum log level: debug, info, warn or error")
 	root.AddCommand(
