@@ -55,7 +55,8 @@ func TestShares(t *testing.T) {
 		{name: "closed, on a new kernel", usage: Usage{closed: 55000}, table: Conntrack{ReusesPorts: true}},
 		{name: "the table", usage: Usage{closed: 4000, c: 10}, table: Conntrack{Count: 5000, Max: 6000, ReusesPorts: true}, want: "a 6000 0"},
 		{name: "a table that the host has filled", usage: Usage{a: 50}, table: Conntrack{Count: 6000, Max: 6000}},
-		{name: "alone", usage: Usage{a: 61000}, table: Conntrack{Count: 61000, Max: 62000}, edit: func(p *cluster.Plan) { p.Pods = p.Pods[:2] }},
+		{name: "alone in the host's table", usage: Usage{a: 61000}, table: Conntrack{Count: 61000, Max: 62000}, want: "a 62000 0", edit: func(p *cluster.Plan) { p.Pods = p.Pods[:2] }},
+		{name: "alone", usage: Usage{a: 61000}, table: Conntrack{Count: 61000, Max: 262144}, edit: func(p *cluster.Plan) { p.Pods = p.Pods[:2] }},
 		{name: "alone on its VIP", usage: Usage{a: 61000}, edit: func(p *cluster.Plan) { p.Routes[1].VIPs[0] = sharedVIP.Next() }},
 		{name: "alone at its partner", usage: Usage{a: 61000}, edit: func(p *cluster.Plan) { p.Routes[1].Destinations[0].CIDR = netip.MustParsePrefix("198.51.100.0/24") }},
 		{name: "the other route excepts the partner", usage: Usage{a: 61000}, edit: func(p *cluster.Plan) {
