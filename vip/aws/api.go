@@ -16,6 +16,7 @@ import (
 	sdk "github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"github.com/sallyport/sallyport/internal/plainfile"
 	"github.com/sallyport/sallyport/vip"
@@ -43,15 +44,29 @@ func openAPI(ctx context.Context) (*api, error) {
 	if err != nil {
 		return nil, fmt.Errorf("no AWS credentials: give the gateways an IAM role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", err)
 	}
-	regional := "https://ec2." + cfg.Region + ".amazonaws.com"
-	if strings.HasPrefix(cfg.Region, "cn-") {
-		regional += ".cn"
+	endpoint, err := endpointOf(ctx, cfg)
+	if err != nil {
+		return nil, fmt.Errorf("find EC2's endpoint in %s: %w", cfg.Region, err)
 	}
-	a := &api{endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_EC2"), sdk.ToString(cfg.BaseEndpoint), regional), region: cfg.Region, keys: keys, client: cfg.HTTPClient}
+	a := &api{endpoint: endpoint, region: cfg.Region, keys: keys, client: cfg.HTTPClient}
 	if a.client == nil {
 		a.client = http.DefaultClient
 	}
 	return a, nil
+}
+
+// endpointOf returns EC2's URL. The SDK's rules for STS stand in for those of EC2, whose client is too large. Both name
+// their endpoints alike in every partition, also for FIPS and dual-stack.
+func endpointOf(ctx context.Context, cfg sdk.Config) (string, error) {
+	if given := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_EC2"), sdk.ToString(cfg.BaseEndpoint)); given != "" {
+		return given, nil
+	}
+	wants := sts.NewFromConfig(cfg).Options().EndpointOptions
+	found, err := sts.NewDefaultEndpointResolverV2().ResolveEndpoint(ctx, sts.EndpointParameters{
+		Region: &cfg.Region, UseFIPS: new(wants.UseFIPSEndpoint == sdk.FIPSEndpointStateEnabled),
+		UseDualStack: new(wants.UseDualStackEndpoint == sdk.DualStackEndpointStateEnabled),
+	})
+	return strings.Replace(found.URI.String(), "https://sts", "https://ec2", 1), err
 }
 
 // refusal is an error response of EC2.

@@ -61,7 +61,9 @@ func (m *Mover) findInterface(ctx context.Context) error {
 	var found struct {
 		Items []networkInterface `xml:"networkInterfaceSet>item"`
 	}
-	if err := m.api.call(ctx, "DescribeNetworkInterfaces", &found, "Filter.1.Name", "addresses.private-ip-address", "Filter.1.Value.1", m.vip.Anchor.String()); err != nil {
+	// In a large account, the call fails unless it has one of a few filters, such as mac-address.
+	if err := m.api.call(ctx, "DescribeNetworkInterfaces", &found, "Filter.1.Name", "addresses.private-ip-address", "Filter.1.Value.1", m.vip.Anchor.String(),
+		"Filter.2.Name", "mac-address", "Filter.2.Value.1", m.mac.String()); err != nil {
 		return err
 	}
 	for _, eni := range found.Items {
