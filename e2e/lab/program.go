@@ -147,7 +147,7 @@ func (l *Lab) arguments(key programKey) []string {
 		args = append(args, "--mover", cmp.Or(o.Cloud.Mover, l.moverPath()))
 	}
 	return slices.Concat(args, []string{"--http", GatewayHTTP, "--replicas", strconv.Itoa(len(peers)),
-		"--join", strings.Join(peers, ","), "--gossip-key-file", l.gossipKeyFile()}, o.GatewayArgs)
+		"--join", strings.Join(peers, ","), "--gossip-key-file", l.gossipKeyFile(), "--node-ports", "30000-32767"}, o.GatewayArgs)
 }
 
 // spreadEnv returns Options.Spread as variables, because releases without spreading would reject the flags.
