@@ -35,6 +35,8 @@ const (
 	BlockDelivery
 	// Credentials means that the gateway's token has expired or is rejected, so that it learns of no new pod.
 	Credentials
+	// StaleView means that the gateway cannot follow the API server, so that it learns of no new pod.
+	StaleView
 )
 
 // Remembered are the faults that only a holder can test. A standby reports them for a while, even after their repair.
@@ -52,7 +54,7 @@ func (f Faults) About(subject string) Faults {
 
 var faultNames = [...]string{
 	"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port", "block", "block delivery",
-	"credentials",
+	"credentials", "stale view",
 }
 
 // Names returns the names of the faults. Those that only a later release knows are called "other".

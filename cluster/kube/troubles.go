@@ -1,7 +1,6 @@
 package kube
 
 import (
-	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -27,25 +26,27 @@ type troubles struct {
 	server string // the API server's name in messages
 	log    *slog.Logger
 
-	mu       sync.Mutex
-	current  map[string]cluster.Problem // by watch
-	rejected map[string]rejections      // by watch
+	mu      sync.Mutex
+	current map[string]cluster.Problem // by watch
+	failing map[string]failures        // by watch
 }
 
-// rejections is an unbroken series of answers with status 401.
-type rejections struct{ first, last time.Time }
+// failures is an unbroken series of a watch's errors that are the same fault.
+type failures struct {
+	fault       cluster.Faults
+	first, last time.Time
+}
 
-// rejectedFor is how long such a series must be to impair a gateway. An API server that starts may reject a valid token.
-// Other failures impair no gateway: the gateways notice an outage and its end at different times, which would move VIPs.
-const rejectedFor = 10 * time.Second
+// impairsAfter is how long such a series must be to impair a gateway. An API server that starts may reject a valid token.
+const impairsAfter = 10 * time.Second
 
 func newTroubles(server string, log *slog.Logger) *troubles {
-	return &troubles{server: server, log: log, current: map[string]cluster.Problem{}, rejected: map[string]rejections{}}
+	return &troubles{server: server, log: log, current: map[string]cluster.Problem{}, failing: map[string]failures{}}
 }
 
 // addError records that the watch named followed failed with err.
 func (t *troubles) addError(followed, resource string, err error) {
-	t.noteRejection(followed, err)
+	t.noteFailure(followed, faultOf(err))
 	object, message := t.explain(resource, err)
 	t.add(followed, cluster.Problem{
 		Object: cluster.Object{Name: object}, Reason: cluster.Unreadable,
@@ -53,15 +54,26 @@ func (t *troubles) addError(followed, resource string, err error) {
 	})
 }
 
-func (t *troubles) noteRejection(followed string, err error) {
+// faultOf returns the fault of this gateway that a watch's error shows. A missing CRD or permission is the same for all gateways.
+func faultOf(err error) cluster.Faults {
+	switch {
+	case apierrors.IsUnauthorized(err):
+		return cluster.Credentials
+	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
+		return 0
+	}
+	return cluster.StaleView
+}
+
+func (t *troubles) noteFailure(followed string, fault cluster.Faults) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !apierrors.IsUnauthorized(err) {
-		delete(t.rejected, followed)
-		return
+	series := t.failing[followed]
+	if series.fault != fault {
+		series = failures{fault: fault, first: time.Now()}
 	}
-	now := time.Now()
-	t.rejected[followed] = rejections{first: cmp.Or(t.rejected[followed].first, now), last: now}
+	series.last = time.Now()
+	t.failing[followed] = series
 }
 
 func (t *troubles) add(followed string, p cluster.Problem) {
@@ -83,7 +95,7 @@ func (t *troubles) clear(followed string) {
 	defer t.mu.Unlock()
 	p, was := t.current[followed]
 	delete(t.current, followed)
-	delete(t.rejected, followed)
+	delete(t.failing, followed)
 	if !was {
 		return
 	}
@@ -98,17 +110,15 @@ func (t *troubles) clear(followed string) {
 func (t *troubles) problems() []cluster.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var harm cluster.Harm // the same for all rejected watches, so that they make one problem
-	for _, r := range t.rejected {
-		if r.last.Sub(r.first) >= rejectedFor {
-			harm = cluster.Credentials.OfAll()
+	var lasting cluster.Faults // the same for all watches with a fault, so that they make one problem
+	for _, series := range t.failing {
+		if series.last.Sub(series.first) >= impairsAfter {
+			lasting |= series.fault
 		}
 	}
 	problems := make([]cluster.Problem, 0, len(t.current))
 	for followed, p := range t.current {
-		if _, rejected := t.rejected[followed]; rejected {
-			p.Harm = harm
-		}
+		p.Harm = (t.failing[followed].fault & lasting).OfAll()
 		problems = append(problems, p)
 	}
 	return cluster.SortProblems(problems)

@@ -94,15 +94,19 @@ func TestATroubleIsSaidOnce(t *testing.T) {
 	}
 }
 
-func TestOnlyLastingRejectionImpairsAGateway(t *testing.T) {
+func TestOnlyALastingFaultOfItsOwnImpairsAGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		troubles := newTroubles("S", slog.New(slog.DiscardHandler))
 		rejected := apierrors.NewUnauthorized("")
 		down := dial(1, syscall.ECONNREFUSED)
+		forbidden := apierrors.NewForbidden(schema.GroupResource{Resource: "pods"}, "", errors.New("no role"))
 		for i, attempt := range []struct {
 			err  error
 			want cluster.Faults
-		}{{down, 0}, {down, 0}, {rejected, 0}, {down, 0}, {rejected, 0}, {rejected, cluster.Credentials}, {nil, 0}, {rejected, 0}} {
+		}{
+			{down, 0}, {down, cluster.StaleView}, {rejected, 0}, {down, 0}, {rejected, 0}, {rejected, cluster.Credentials}, {nil, 0}, {rejected, 0},
+			{forbidden, 0}, {forbidden, 0},
+		} {
 			if attempt.err == nil {
 				troubles.clear("pods")
 			} else {
