@@ -206,3 +206,33 @@ func TestASpareVIPStaysWithANeighbourThatAnswersOnlyProbes(t *testing.T) {
 	await.True(t, "a round of three ordinary requests is over", func() bool { return requests() > 3 })
 	w.says(lab.Gateway, w.holderOf(w.spares[0]), w.spares[0].String(), "remove it from the list")
 }
+
+func TestARouteLeavesANeighbourItsAddress(t *testing.T) {
+	w := newSpareWorld(t)
+	w.occupy()
+	claims := w.countFrames("arp saddr ip %s; ip6 saddr %s;", w.spares[0], w.spares[1])
+	w.payAs(w.spares...)
+	w.startPrograms()
+	for range 2 {
+		for _, vip := range w.spares {
+			w.says(lab.Gateway, w.holderOf(vip), vip.String(), "give its routes another VIP")
+		}
+		w.connectsInBothFamilies(lab.Router, w.spares[0])
+		w.handOverSpares()
+	}
+	if claims() > 0 {
+		t.Fatal("a gateway has announced the neighbour's address")
+	}
+	w.sh(occupant, "ip address del %s/24 dev eth0; ip address del %s/120 dev eth0", w.spares[0], w.spares[1])
+	for i, f := range families {
+		w.seenEventually(selected(1), f.partner, w.spares[i])
+	}
+}
+
+func TestARoutersProxyDoesNotStopARoute(t *testing.T) {
+	w := newSpareWorld(t)
+	w.sh(lab.Router, "sysctl -qw net.ipv6.conf.eth0.proxy_ndp=1 net.ipv6.neigh.eth0.proxy_delay=0; ip -6 neigh add proxy %s dev eth0", w.spares[1])
+	w.payAs(w.spares...)
+	w.startPrograms()
+	w.areAnnounced()
+}

@@ -88,13 +88,6 @@ var scenarios = map[string]scenario{
 		x.pass(s, 0)
 		x.call(s, 2, input{command: handToN2})
 	}},
-	"surplus": {flags: []Config{{Replicas: 3, Timing: coarse}}, nodes: [][]int8{{0}, {0}, {0}, {0}}, ticks: 7, prepare: func(x *explorer, s *state) {
-		elected(x, s)
-		s.sever(0, 1, 2)
-		s.sever(3, 1, 2)
-		s.process[3] = nil
-		x.start(s, 3, 0)
-	}},
 	"after running alone": {flags: []Config{named(three...)}, nodes: alike, ticks: 7, prepare: func(x *explorer, s *state) {
 		s.paused = [5]bool{1: true, 2: true}
 		s.flights = nil
@@ -155,7 +148,6 @@ func TestEachSafeguardHasACounterexample(t *testing.T) {
 		{"the voter's own lease", "to a longer timing", func(m *Machine) { m.rules.span = func(Timing) time.Duration { return m.cfg.Timing.Span() } }},
 		{"the previous voters", "1 to 3", func(m *Machine) { m.cfg.Previous = nil }},
 		{"the long wait after a start", "auto, as the lease shrinks", func(m *Machine) { m.voteFrom = m.started + coarse.Lease }},
-		{"the stored seats", "surplus", func(m *Machine) { m.cfg.Earlier.Seats = nil }},
 	} {
 		t.Run(without.safeguard, func(t *testing.T) {
 			sc := scenarios[without.scenario]

@@ -7,23 +7,21 @@ import (
 
 // Memory is what a member stores for its next run.
 type Memory struct {
-	// Seats are the voters, if Config.Voters does not name them. Without them, a member that restarts in a partition would
-	// give a seat to any surplus member beside it.
-	Seats []string `json:"seats,omitempty"`
 	// Promise is how long a promise of this member may last; 0 if that is not known. Danger: before a run with a longer
 	// lease votes, the caller must have replaced or deleted what it has stored.
 	Promise time.Duration `json:"promise,omitempty"`
 	// Changed is the change of the voters whose first rollout is over. The voters that have left cannot say so again.
 	Changed Change `json:"changed,omitzero"`
+	// Announced are the VIPs that the group has announced. See SetAnnounced.
+	Announced []string `json:"announced,omitempty"`
 }
 
 // Memory returns what the caller should pass to the next run, as Config.Earlier.
 func (m *Machine) Memory() (memory Memory) {
-	switch ms := &m.members; {
-	case !ms.settled:
-		memory.Seats = m.cfg.Earlier.Seats
-	case !ms.named:
-		memory.Seats = slices.Clone(ms.seats)
+	for _, c := range m.contests {
+		if c.announced {
+			memory.Announced = append(memory.Announced, c.vip)
+		}
 	}
 	if len(m.Unchanged()) == 0 {
 		memory.Changed = m.change()
@@ -54,15 +52,5 @@ func (m *Machine) outwait(promise time.Duration) {
 	if promise > m.earlierPromise && (m.last < m.voteFrom || m.unsure()) {
 		m.earlierPromise = min(promise, maxLease)
 		m.abstainUntil(m.started + m.earlierPromise)
-	}
-}
-
-// recallSeats restores the seats of the previous run, unless a running member has told this one the current seats.
-func (m *Machine) recallSeats(now time.Duration) {
-	if len(m.members.seats) > 0 || len(m.cfg.Earlier.Seats) > m.cfg.Replicas {
-		return
-	}
-	for _, id := range m.cfg.Earlier.Seats {
-		m.seat(now, id)
 	}
 }

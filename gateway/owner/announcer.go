@@ -88,15 +88,22 @@ type announcers struct {
 	all     []Announcer
 	byVIP   map[netip.Addr]Announcer
 	current func(vip.VIP) vip.VIP
+	// claimed is told whether a claim has announced the VIP.
+	claimed func(vip netip.Addr, announced bool)
 }
 
 var errUnannounced = errors.New("this gateway has no way to announce it")
 
 func (a *announcers) Claim(v vip.VIP) error {
-	if by := a.byVIP[v.Addr]; by != nil {
-		return by.Claim(a.current(v))
+	by := a.byVIP[v.Addr]
+	if by == nil {
+		return errUnannounced
 	}
-	return errUnannounced
+	err := by.Claim(a.current(v))
+	if err == nil || errors.Is(err, ErrWithheld) {
+		a.claimed(v.Addr, err == nil)
+	}
+	return err
 }
 
 func (a *announcers) Release(v vip.VIP) error {

@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -8,28 +9,24 @@ import (
 	"github.com/sallyport/sallyport/election/gossip"
 )
 
-// electors are the members whose votes count, by name or by address, if they are known beforehand. Other votes are
-// ignored: more voters than --replicas could elect two holders. The zero value accepts every sender, so the first
-// members to meet become the voters.
+// electors are the members whose votes count, by name or by address. Other votes are ignored: more voters than
+// --replicas could elect two holders.
 type electors struct {
 	names    []string
 	previous []string // while the names change
 	addrs    map[netip.Addr]bool
 }
 
+var errUnnamedVoters = errors.New("the voters are not named, so a surplus gateway could form a second quorum (split brain): " +
+	"list the names of all gateways in --members, or the IP addresses of all gateways in --join")
+
 // has reports whether the sender of a message is an elector.
 func (e electors) has(m gossip.Message) bool {
-	switch {
-	case e.names != nil:
-		return slices.Contains(e.names, m.From) || slices.Contains(e.previous, m.From)
-	case e.addrs != nil:
+	if e.names == nil {
 		return e.addrs[m.Addr.Addr()]
 	}
-	return true
+	return slices.Contains(e.names, m.From) || slices.Contains(e.previous, m.From)
 }
-
-// fixed reports whether the flags say who the electors are.
-func (e electors) fixed() bool { return e.names != nil || e.addrs != nil }
 
 // flag returns the command-line flag that the electors come from.
 func (e electors) flag() string {
@@ -39,8 +36,8 @@ func (e electors) flag() string {
 	return "--join"
 }
 
-// electors returns the electors by name from --members. Without that flag it returns them by address, if --join and
-// this member's own address list all of them. A pod keeps its name when it moves; a host keeps its address.
+// electors returns the electors by name from --members. Without that flag it returns them by address, and --join and
+// this member's own address must list all of them. A pod keeps its name when it moves; a host keeps its address.
 func (c Config) electors() (electors, error) {
 	if len(c.Members) > 0 {
 		names := slices.Compact(slices.Sorted(slices.Values(c.Members)))
@@ -68,14 +65,14 @@ func (c Config) electors() (electors, error) {
 		if err != nil {
 			withPort, err := netip.ParseAddrPort(j)
 			if err != nil {
-				return electors{}, nil // a host name, whose address may change
+				return electors{}, errUnnamedVoters // a host name, whose address may change
 			}
 			addr = withPort.Addr()
 		}
 		addrs[addr] = true
 	}
 	if len(addrs) < c.Replicas {
-		return electors{}, nil
+		return electors{}, errUnnamedVoters
 	}
 	if len(addrs) > c.Replicas {
 		return electors{}, fmt.Errorf("--join and --node-ip %s are %d gateways where --replicas says %d, so two quorums of %d could form (split brain): make them agree",

@@ -21,8 +21,8 @@ func TestElectors(t *testing.T) {
 	}{
 		{"all addresses", nil, list("192.0.2.1 192.0.2.2:7964 192.0.2.3"), 3, "b@192.0.2.2 c@192.0.2.3 x@192.0.2.3", "b@192.0.2.4", ""},
 		{"the others' addresses", nil, list("192.0.2.2 192.0.2.3"), 3, "b@192.0.2.2", "b@192.0.2.4", ""},
-		{"one address to ask", nil, list("192.0.2.2"), 3, "b@192.0.2.2 c@192.0.2.9", "", ""},
-		{"a host name", nil, list("192.0.2.1 gateway-2.example 192.0.2.3"), 3, "b@192.0.2.9", "", ""},
+		{"one address to ask", nil, list("192.0.2.2"), 3, "", "", "the voters are not named"},
+		{"a host name", nil, list("192.0.2.1 gateway-2.example 192.0.2.3"), 3, "", "", "the voters are not named"},
 		{"alone", nil, nil, 1, "", "b@192.0.2.2", ""},
 		{"more addresses than replicas", nil, list("192.0.2.1 192.0.2.2 192.0.2.3"), 2, "", "", "192.0.2.1 are 3 gateways where --replicas says 2"},
 		{"as many, but not this one", nil, list("192.0.2.2 192.0.2.3 192.0.2.4"), 3, "", "", "are 4 gateways"},

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/election"
@@ -24,18 +23,16 @@ const (
 	mostMemory    = 64 << 10 // bytes
 )
 
-// memory is the election's memory, with the flags that it is valid for.
+// memory is the election's memory, with the name of its gateway.
 type memory struct {
-	Name     string   `json:"name"`
-	Replicas int      `json:"replicas"`
-	Join     []string `json:"join,omitempty"`
+	Name string `json:"name"`
 	election.Memory
 }
 
 func (c Config) memoryFile() string { return filepath.Join(c.StateDir, "gateway-election.json") }
 
-// recall returns what the previous run of this gateway has stored. With other flags, the operator means other voters.
-func (c Config) recall(e electors, log *slog.Logger) election.Memory {
+// recall returns what the previous run of this gateway has stored.
+func (c Config) recall(log *slog.Logger) election.Memory {
 	var stored memory
 	text, err := plainfile.Read(c.memoryFile(), mostMemory)
 	if err == nil {
@@ -52,14 +49,11 @@ func (c Config) recall(e electors, log *slog.Logger) election.Memory {
 			log.Warn("cannot remove the outdated election state: delete it before you shorten --timing", "error", err)
 		}
 	}
-	if e.fixed() || stored.Replicas != c.Replicas || !slices.Equal(stored.Join, c.Join) {
-		stored.Seats = nil
-	}
 	return stored.Memory
 }
 
 func (c Config) store(m election.Memory) error {
-	text, err := json.Marshal(memory{Name: c.Name, Replicas: c.Replicas, Join: c.Join, Memory: m})
+	text, err := json.Marshal(memory{Name: c.Name, Memory: m})
 	if err = errors.Join(err, os.MkdirAll(c.StateDir, 0o700)); err != nil {
 		return err
 	}

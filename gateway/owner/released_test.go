@@ -15,19 +15,25 @@ func TestReleasedElectionStatesOpenWhole(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var flags memory
-		if err := json.Unmarshal(before, &flags); err != nil {
+		var fields map[string]any
+		if err := json.Unmarshal(before, &fields); err != nil {
 			t.Fatal(err)
 		}
-		cfg := Config{Name: flags.Name, Replicas: flags.Replicas, Join: flags.Join, StateDir: t.TempDir()}
+		cfg := Config{Name: fields["name"].(string), StateDir: t.TempDir()}
 		if err := os.WriteFile(cfg.memoryFile(), before, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := cfg.store(cfg.recall(electors{}, slog.New(slog.DiscardHandler))); err != nil {
+		if err := cfg.store(cfg.recall(slog.New(slog.DiscardHandler))); err != nil {
 			t.Fatal(err)
 		}
 		now, err := os.ReadFile(cfg.memoryFile())
 		if err != nil {
+			t.Fatal(err)
+		}
+		for _, copyOfFlags := range []string{"replicas", "join", "seats"} { // the flags must name the voters
+			delete(fields, copyOfFlags)
+		}
+		if before, err = json.Marshal(fields); err != nil {
 			t.Fatal(err)
 		}
 		records.Whole(t, before, now)
