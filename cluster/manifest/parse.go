@@ -67,24 +67,27 @@ func (p *parser) read(text []byte) {
 
 // toJSON converts a document, or refuses it and returns false.
 func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
-	var beyondLimit string
+	var invalid string
 	switch {
 	case d.tooLarge():
-		beyondLimit = fmt.Sprintf("the document has more than %d MiB, which is the limit of one object: move it out of this directory, or write its objects as a List, as kubectl get -o yaml does",
+		invalid = fmt.Sprintf("the document has more than %d MiB, which is the limit of one object: move it out of this directory, or write its objects as a List, as kubectl get -o yaml does",
 			MostDocument>>20)
 	case d.isJSON:
 		return d.text, true
 	case d.aliasBytes() > MostRepeated:
-		beyondLimit = fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostRepeated)
+		invalid = fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostRepeated)
 	default:
 		raw, err := yaml.YAMLToJSONStrict(d.text)
 		if err != nil && !p.skip(d) {
 			p.unreadable(d, err)
 		}
-		return raw, err == nil
+		if err != nil || !d.hidesAnother() {
+			return raw, err == nil
+		}
+		invalid = "more text follows this object: put a line with --- between two objects"
 	}
 	if !p.skip(d) {
-		p.refuse(d, "", key{}, "", cluster.Invalid, beyondLimit)
+		p.refuse(d, "", key{}, "", cluster.Invalid, invalid)
 	}
 	return nil, false
 }

@@ -40,6 +40,10 @@ func TestWhatEditorsWrite(t *testing.T) {
 	}{
 		{"JSON with a byte order mark", "a.json", bom + `{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"a"}}`, 1, ""},
 		{"files put together", "a.yaml", bom + "---\n" + ns("a") + bom + "---\n" + ns("b"), 2, ""},
+		{"files with marks put together", "a.yaml", bom + ns("a") + "---\n" + bom + "# b\n" + ns("b"), 2, ""},
+		{"two flow mappings without a marker", "a.yaml", strings.Repeat("{kind: Namespace, apiVersion: v1, metadata: {name: a}}\n", 2), 0, "more text follows this object"},
+		{"an indented object before another", "a.yaml", "  kind: Namespace\n  apiVersion: v1\n  metadata: {name: a}\n" + ns("b"), 0, "more text follows this object"},
+		{"an indented object before a comment", "a.yaml", "---\n  kind: Namespace\n  apiVersion: v1\n  metadata: {name: a}\n# end\n", 1, ""},
 		{"Windows line ends", "a.yaml", bom + strings.ReplaceAll(ns("a")+"---\n"+ns("b"), "\n", "\r\n"), 2, ""},
 		{"Windows PowerShell's YAML", "a.yaml", powerShell(ns("a") + "---\n" + ns("b")), 2, ""},
 		{"Windows PowerShell's JSON", "a.json", powerShell(`{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"a"}}`), 1, ""},

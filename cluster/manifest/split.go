@@ -1,6 +1,13 @@
 package manifest
 
-import "bytes"
+import (
+	"bytes"
+	"errors"
+	"io"
+	"regexp"
+
+	yamlv3 "go.yaml.in/yaml/v3"
+)
 
 // split cuts the text at the document markers of YAML 1.2.2, section 9.1. A document ended by "..." must not hide the
 // ones after it.
@@ -31,11 +38,8 @@ func split(text []byte) []*document {
 	return all
 }
 
-// byteOrderMark may begin any document of concatenated files (YAML 1.2.2, section 5.2).
-var byteOrderMark = []byte("\xef\xbb\xbf")
-
 func isMarker(line []byte, marker string) bool {
-	rest, ok := bytes.CutPrefix(bytes.TrimPrefix(line, byteOrderMark), []byte(marker))
+	rest, ok := bytes.CutPrefix(line, []byte(marker))
 	return ok && (len(rest) == 0 || bytes.IndexByte([]byte(" \t\r\n"), rest[0]) >= 0)
 }
 
@@ -48,4 +52,16 @@ func hasContent(d []byte) bool {
 		}
 	}
 	return false
+}
+
+// unindented matches a document whose first key is at the margin. Nothing but a marker can end such a mapping.
+var unindented = regexp.MustCompile(`\A(?:(?:---)?[ \t]*(?:#.*)?\r?\n)*[a-z]`)
+
+// hidesAnother reports whether text follows the document's first object. The parser would drop it without an error.
+func (d *document) hidesAnother() bool {
+	if unindented.Match(d.text) {
+		return false
+	}
+	decoder := yamlv3.NewDecoder(bytes.NewReader(d.text))
+	return decoder.Decode(new(yamlv3.Node)) == nil && !errors.Is(decoder.Decode(new(yamlv3.Node)), io.EOF)
 }

@@ -15,14 +15,14 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// decode returns a file's text without its byte order mark, and as UTF-8 if the mark says UTF-16. Other bytes stay as
+// decode returns a file's text without its byte order marks, and as UTF-8 if the mark says UTF-16. Other bytes stay as
 // they are.
 func decode(text []byte) []byte {
 	text, _, _ = transform.Bytes(textunicode.BOMOverride(transform.Nop), text) // these decoders substitute, and never fail
 	if bytes.IndexByte(text, '\n') < 0 {
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // CR alone is a line break too (YAML 1.2.2, section 5.4)
 	}
-	return text
+	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")) // cat leaves the mark of each further file
 }
 
 // notUTF8 returns the number of the first line that is not valid UTF-8, or 0.
@@ -117,7 +117,7 @@ func beforeValue(line []byte) []byte {
 // describeInvisible returns a message if the line has a character that looks like a space, or like nothing, but is not
 // white space to YAML. Web pages and word processors insert such characters.
 func describeInvisible(line []byte) string {
-	code, _, _ := bytes.Cut(bytes.TrimPrefix(line, byteOrderMark), []byte(" #"))
+	code, _, _ := bytes.Cut(line, []byte(" #"))
 	if bytes.HasPrefix(bytes.TrimSpace(code), []byte("#")) {
 		return ""
 	}
