@@ -449,7 +449,7 @@ func (w *tracer) admitsProblems() error {
 	}
 	var said []byte
 	for _, at := range []string{w.NodeIP(wellNode).String() + ":9871", w.NodeIP(sickNode).String() + ":9872"} {
-		if said, err = ns.Command(binary, "status", "--http", at).Output(); err != nil || !bytes.Contains(said, []byte("\nNo problems of ")) {
+		if said, err = ns.Command(binary, "status", "--http-token-file", w.TokenFile(), "--http", at).Output(); err != nil || !bytes.Contains(said, []byte("\nNo problems of ")) {
 			return err
 		}
 	}

@@ -46,7 +46,7 @@ func tracerFor(t *testing.T, o lab.Options, sides []side) *tracer {
 	// The programs answer on every address, for one command to ask all; and with one
 	// gateway no load of the machine moves the VIP while it is looked at.
 	o.Nodes, o.GatewayNodes = 2, []int{1}
-	o.GatewayArgs, o.AgentArgs = append(o.GatewayArgs, "--http", ":9871", "--timing", election.ForTests), []string{"--http", ":9872"}
+	o.GatewayArgs, o.ExposeHTTP = append(o.GatewayArgs, "--timing", election.ForTests), true
 	// No everyday lab: beside its policy of DROP, doctor tells of a lost packet for five minutes.
 	w := &tracer{world: startPlain(t, o, sides)}
 	var all []string
@@ -70,7 +70,7 @@ func (w *tracer) traced(args ...string) (trace.Report, error) {
 	if err != nil {
 		return trace.Report{}, err
 	}
-	out, err := ns.Command(binary, append([]string{"trace", "-o", "json", "--timeout", "1m", "--http", w.http}, args...)...).Output()
+	out, err := ns.Command(binary, append([]string{"trace", "-o", "json", "--timeout", "1m", "--http-token-file", w.TokenFile(), "--http", w.http}, args...)...).Output()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		return trace.Report{}, err
@@ -144,7 +144,7 @@ func (w *tracer) doctor() (doctor.Report, error) {
 	if err != nil {
 		return doctor.Report{}, err
 	}
-	return lab.Diagnosis(ns.Command(binary, "doctor", "-o", "json", "--http", w.http).Output())
+	return lab.Diagnosis(ns.Command(binary, "doctor", "-o", "json", "--http-token-file", w.TokenFile(), "--http", w.http).Output())
 }
 
 // until asks the doctor, after the fault, until the condition holds.
@@ -335,7 +335,7 @@ func TestTraceWalksAcrossHosts(t *testing.T) {
 	}
 	trace := func(http, want string) {
 		t.Helper()
-		say(want, "trace", selected(2), partner.String()+":8443", "--timeout", "1m", "--http", http)
+		say(want, "trace", selected(2), partner.String()+":8443", "--timeout", "1m", "--http-token-file", w.TokenFile(), "--http", http)
 	}
 	trace("127.0.0.1:9872", "14 steps could not be checked")
 	trace("127.0.0.1:9872,ssh://n1", "\nNothing is wrong.\n")

@@ -45,7 +45,7 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.PersistentFlags().String("log-level", "info", "minimum log level: debug, info, warn or error")
 	root.AddCommand(
-		statusCommand(), dashboardCommand(), handoverCommand(), aloneCommand(), traceCommand(), doctorCommand(),
+		withToken(statusCommand()), dashboardCommand(), handoverCommand(), aloneCommand(), withToken(traceCommand()), withToken(doctorCommand()),
 		probeCommand(), reflectCommand(), checkCommand(), versionCommand(),
 	)
 	root.AddCommand(linuxCommands()...)

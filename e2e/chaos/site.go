@@ -180,9 +180,7 @@ func (s Site) labOptions(o lab.Options) lab.Options {
 			o.Blocks[lab.Twin(siteVIPs[0])] = lab.TwinRange(onLinkBlock)
 		}
 	}
-	// doctor and trace run on the worker.
-	o.GatewayArgs = append(o.GatewayArgs, "--http", ":9871")
-	o.AgentArgs = append(o.AgentArgs, "--http", ":9872")
+	o.ExposeHTTP = true // doctor and trace run on the worker
 	if s.Voter {
 		o.GatewayArgs = append(o.GatewayArgs, "--vote-only", lab.NodeName(voterNode))
 	}

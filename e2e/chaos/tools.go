@@ -98,7 +98,7 @@ func (w *world) tool(args ...string) (said string, failed bool, _ error) {
 		port := map[lab.Role]uint16{lab.Gateway: 9871, lab.Agent: 9872}[p.Role]
 		addrs = append(addrs, netip.AddrPortFrom(w.NodeIP(p.Node), port).String())
 	}
-	said, err := w.Exec(lab.NodeName(workerNode), w.Options.Binary, append(args, "--timeout", "30s", "--http", strings.Join(addrs, ","))...)
+	said, err := w.Exec(lab.NodeName(workerNode), w.Options.Binary, append(args, "--timeout", "30s", "--http-token-file", w.TokenFile(), "--http", strings.Join(addrs, ","))...)
 	if exit := new(exec.ExitError); errors.As(err, &exit) {
 		return said, true, nil
 	}

@@ -107,6 +107,8 @@ type Options struct {
 	Spread time.Duration
 	// GatewayArgs and AgentArgs are further flags for the programs.
 	GatewayArgs, AgentArgs []string
+	// ExposeHTTP makes the programs answer on every address, to whoever has the token of Lab.TokenFile.
+	ExposeHTTP bool
 	// Env is added to the programs' environment, as "NAME=value".
 	Env []string
 	// Dir for manifests, logs and state; default a folder of the prefix's name

@@ -133,6 +133,10 @@ func (l *Lab) arguments(key programKey) []string {
 			args = append(args, "--vip", l.VIPFlag(v)+l.blockOptions(v))
 		}
 	}
+	http := map[Role]string{Agent: AgentHTTP, Gateway: GatewayHTTP}[key.role]
+	if o.ExposeHTTP {
+		http, args = strings.TrimPrefix(http, "127.0.0.1"), append(args, "--http-token-file", l.TokenFile())
+	}
 	var peers []string
 	for _, j := range o.GatewayNodes {
 		peers = append(peers, l.endOf(j).String())
@@ -141,12 +145,12 @@ func (l *Lab) arguments(key programKey) []string {
 		if o.Cloud != nil {
 			args = append(args, "--join", strings.Join(peers, ","))
 		}
-		return slices.Concat(args, []string{"--http", AgentHTTP}, o.AgentArgs)
+		return slices.Concat(args, []string{"--http", http}, o.AgentArgs)
 	}
 	if o.Cloud != nil {
 		args = append(args, "--mover", cmp.Or(o.Cloud.Mover, l.moverPath()))
 	}
-	return slices.Concat(args, []string{"--http", GatewayHTTP, "--replicas", strconv.Itoa(len(peers)),
+	return slices.Concat(args, []string{"--http", http, "--replicas", strconv.Itoa(len(peers)),
 		"--join", strings.Join(peers, ","), "--gossip-key-file", l.gossipKeyFile(), "--node-ports", "30000-32767"}, o.GatewayArgs)
 }
 

@@ -29,8 +29,11 @@ func (l *Lab) makeFolders() error {
 			return fmt.Errorf("make the lab's folders: %w", err)
 		}
 	}
-	return l.SetGossipKeys(NewKey())
+	return errors.Join(os.WriteFile(l.TokenFile(), []byte(NewKey()), 0o600), l.SetGossipKeys(NewKey()))
 }
+
+// TokenFile returns the file with the token of Options.ExposeHTTP.
+func (l *Lab) TokenFile() string { return filepath.Join(l.Options.Dir, "http.token") }
 
 // SetGossipKeys changes the key file of all gateways, at once, as a kubelet does.
 func (l *Lab) SetGossipKeys(keys ...string) error {

@@ -145,10 +145,20 @@ func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace
 	return facts
 }
 
+type tokenKey struct{}
+
+// WithToken returns a context whose requests present the token.
+func WithToken(ctx context.Context, token string) context.Context {
+	return context.WithValue(ctx, tokenKey{}, token)
+}
+
 func get(ctx context.Context, client *http.Client, addr, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil)
 	if err != nil {
 		return nil, fmt.Errorf("--http %s: %w", addr, err)
+	}
+	if token, given := ctx.Value(tokenKey{}).(string); given {
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := client.Do(req)
 	if err != nil {
