@@ -7,8 +7,8 @@ import (
 )
 
 // A route to 0.0.0.0/0 means every partner, but a dual-stack client prefers a partner's IPv6 address. So a route that has
-// all of one address family, and no CIDR of the other, also gets the other family's public addresses. These implied
-// destinations rank below all listed ones.
+// all of one address family, and no public CIDR of the other, also gets the other family's public addresses. These
+// implied destinations rank below all listed ones.
 
 var (
 	globalUnicast = netip.MustParsePrefix("2000::/3")     // RFC 4291
@@ -29,7 +29,8 @@ func (d Destination) isEverything() bool { return d.CIDR.Bits() == 0 }
 func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 	for i, d := range r.Destinations {
 		v6 := d.CIDR.Addr().Is6()
-		if !d.isEverything() || slices.ContainsFunc(r.Destinations, func(o Destination) bool { return o.Host == "" && o.CIDR.Addr().Is6() != v6 }) {
+		decides := func(o Destination) bool { return o.Host == "" && o.CIDR.Addr().Is6() != v6 && !o.CIDR.Addr().IsPrivate() }
+		if !d.isEverything() || slices.ContainsFunc(r.Destinations, decides) {
 			continue
 		}
 		add := func(cidr netip.Prefix, except []netip.Prefix) {

@@ -29,6 +29,7 @@ func TestARouteToEverythingImpliesTheOtherFamily(t *testing.T) {
 		{"a hostname", []Route{route("a", four, Destination{Host: "pay.example"}, to("0.0.0.0/0"))}, map[string]string{"2001:db8:5::9": "a"}},
 		{"a narrow route", []Route{route("a", four, to("203.0.113.0/24"))}, map[string]string{"2001:db8:5::9": ""}},
 		{"a listed CIDR", []Route{route("a", four, to("0.0.0.0/0"), to("2001:db8:7::/48"))}, map[string]string{"2001:db8:5::9": ""}},
+		{"a private CIDR", []Route{route("a", four, to("0.0.0.0/0"), to("fd00:1::/64"))}, map[string]string{"2001:db8:5::9": "a"}},
 		{"a route for each family", []Route{route("a", four, to("0.0.0.0/0")), route("b", six, to("::/0"))},
 			map[string]string{"2001:db8:5::9": "b", "64:ff9b::203.0.113.9": "b", "203.0.113.9": "a"}},
 		{"the same in the other order", []Route{route("b", four, to("0.0.0.0/0")), route("a", six, to("::/0"))},

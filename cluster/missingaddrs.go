@@ -67,9 +67,10 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 	return found
 }
 
-// AddAwaiting adds the pods of one address family's plan whose routes wait for a host's addresses. Any unknown pod may be one.
+// AddAwaiting adds the pods of one address family's plan whose routes wait for a host's addresses. If there are
+// any, each unknown pod may be one too.
 func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, h Hold) {
-	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits }) {
+	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.Awaits && r.Pods > 0 }) {
 		return
 	}
 	for _, pod := range plan.Pods {
@@ -79,5 +80,5 @@ func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, h Hold) {
 	}
 	r.Pods = SortedAddrs(r.Pods)
 	r.Ranges = h.Ranges
-	r.Outside = outside(s, v6, h)
+	r.bound(s, v6, h)
 }

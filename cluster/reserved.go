@@ -15,6 +15,8 @@ type reservedRange struct {
 	what string
 }
 
+const internalCIDR = "a cluster-internal CIDR"
+
 var alwaysReserved = []reservedRange{
 	{netip.MustParsePrefix("127.0.0.0/8"), "the loopback range"},      // RFC 1122, 3.2.1.3
 	{netip.MustParsePrefix("169.254.0.0/16"), "the link-local range"}, // RFC 3927
@@ -41,7 +43,7 @@ func reservedRanges(nodes map[string]*Node, vips, known []netip.Addr, internal [
 		single(a, "a VIP")
 	}
 	for _, p := range internal {
-		all = append(all, reservedRange{p.Masked(), "a cluster-internal CIDR"})
+		all = append(all, reservedRange{p.Masked(), internalCIDR})
 	}
 	slices.SortFunc(all, func(a, b reservedRange) int {
 		if c := a.Prefix.Compare(b.Prefix); c != 0 {
@@ -73,7 +75,11 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 		found.add(routeObject(route.Name), d.field(i), reason, format, args...)
 	}
 	if in, ok := r.containing(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
-		problem(Misconfigured, "%s is in %s (%s), which is excluded from all routes: remove it", d.text(), in.what, in.Prefix)
+		cure := "remove it"
+		if in.what == internalCIDR && d.CIDR.Addr().BitLen()-d.CIDR.Bits() > mostPartnerHostBits {
+			cure += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool"
+		}
+		problem(Misconfigured, "%s is in %s (%s), which is excluded from all routes: %s", d.text(), in.what, in.Prefix, cure)
 		return d, false
 	}
 	d.Except = normalize(d.Except)

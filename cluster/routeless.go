@@ -15,6 +15,8 @@ type Routeless struct {
 	Ranges []netip.Prefix
 	// Outside matches the addresses outside the cluster, with the value 1. It is set only if Any is true.
 	Outside netfilter.Target
+	// InPool are the parts of the pod pool that may have partners. Only masquerading tells those from other nodes' pods.
+	InPool []netfilter.Target
 	// APIServers stay reachable wherever they are.
 	APIServers []netip.AddrPort
 }
@@ -38,9 +40,22 @@ func NewRouteless(s Snapshot, found []Problem, v6 bool, h Hold) Routeless {
 	}
 	out.Pods = addrsOfFamily(v6, SortedAddrs(out.Pods))
 	if out.Any() {
-		out.Outside = outside(s, v6, h)
+		out.bound(s, v6, h)
 	}
 	return out
+}
+
+// bound sets the addresses that the pods must not reach.
+func (r *Routeless) bound(s Snapshot, v6 bool, h Hold) {
+	r.Outside, r.InPool = outside(s, v6, h), nil
+	pools := s.PodPool
+	h.Ranges = filter(h.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(pools, *p) })
+	s.PodPool = nil
+	for _, pool := range pools {
+		if pool.Addr().Is6() == v6 {
+			r.InPool = append(r.InPool, netfilter.Target{CIDR: pool, Value: 1, Except: outside(s, v6, h).Except})
+		}
+	}
 }
 
 // RoutelessPods returns those of the pods that are routeless, by the Problems that Build has found.

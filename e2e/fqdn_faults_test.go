@@ -149,7 +149,7 @@ func TestDNSThatBypassesNetfilterIsReported(t *testing.T) {
 			if err == nil {
 				_, err = w.connect(selected(2), addr, lostAfter)
 			}
-			if said := fmt.Sprint(w.status(lab.Agent, 2).Notes); err == nil && strings.Contains(said, "bridge-nf-call-iptables=1") != want {
+			if said := fmt.Sprint(w.status(lab.Agent, 2).Problems); err == nil && strings.Contains(said, "bridge-nf-call-iptables=1") != want {
 				err = errors.New(said)
 			}
 			return err

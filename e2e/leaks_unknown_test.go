@@ -82,3 +82,20 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 		return w.status(lab.Agent, 2).Dropped[steer.Unknown].Packets > 0
 	})
 }
+
+func TestLeaksOfABlockedPodIntoThePodPoolAreHeld(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{IPv4Only: true, AgentArgs: []string{"--pod-pool", "203.0.113.0/24,10.244.0.0/16"}})
+	w.must(w.Manifests.Remove("EgressRoute", "", "payments"))
+	w.must(w.Annotate(selected(2), "typo"))
+	_, err := w.StartAgent(2)
+	w.must(err)
+	w.await(w.ready(lab.Agent, 2))
+	w.seenEventually(unselected(2), lab.PublicAddr, w.NodeIP(2))
+	await.True(t, "the pod is held", func() bool {
+		if as, err := w.SeenAs(selected(2), lab.PublicAddr, 300*time.Millisecond); err == nil {
+			t.Fatalf("the pod has reached the partner as %s", as)
+		}
+		return w.status(lab.Agent, 2).Dropped[steer.NoRoute].Packets > 0
+	})
+}

@@ -38,7 +38,7 @@ func newCLI(t *testing.T) *cli {
 		"agent":     append([]string{"agent"}, common...),
 		"dashboard": {"dashboard", "--http", lab.GatewayHTTP},
 		"allowlist": {"allowlist"},
-		"gateway":   append([]string{"gateway", "--vip", "192.0.2.10", "--join", "192.0.2.1", "--gossip-key-file", key}, common...),
+		"gateway":   append([]string{"gateway", "--vip", "192.0.2.10", "--join", "192.0.2.1", "--members", "n1,n2,n3", "--gossip-key-file", key}, common...),
 	}}
 }
 

@@ -7,7 +7,7 @@ import (
 
 func TestAllMembersKnowWhetherTheVIPWasAnnounced(t *testing.T) {
 	w := newWorld(1, 3, []string{vip}, Profiles["default"])
-	holder := w.elect("n1")
+	holder := w.elect(three...)
 	for _, announced := range []bool{false, true, false, true} {
 		holder.m.SetAnnounced(vip, announced)
 		w.run(w.timing.Lease)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	nf "github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/tunnel"
 )
 
 // NoRoute counts the packets to addresses outside the cluster from a pod that names a route which it cannot use, and the
@@ -14,6 +15,7 @@ const NoRoute = "held_no_route"
 const (
 	routeless = "routeless" // the set of those pods, and the chain for their packets
 	outside   = "outside"
+	inPool    = "masqueraded"
 )
 
 // exempt returns the rules that keep DNS and the API server reachable.
@@ -29,7 +31,7 @@ func exempt(s cluster.Routeless) []nf.Rule {
 
 // DropRouteless adds the rules that block routeless pods. They come after those of Table and DropFromIPVS, so that a
 // pod's usable routes and the exclusive routes still apply.
-func DropRouteless(t *nf.Table, s cluster.Routeless) {
+func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
 	if !s.Any() {
 		return
 	}
@@ -50,6 +52,19 @@ func DropRouteless(t *nf.Table, s cluster.Routeless) {
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: routeless, Rules: append(exempt(s), drop)},
 		nf.Chain{Name: NoRoute, Rules: []nf.Rule{{Count: NoRoute, Action: nf.Drop{}}}},
+	)
+	if len(s.InPool) == 0 {
+		return
+	}
+	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: inPool, Others: s.InPool})
+	t.Chains = append(t.Chains,
+		nf.Chain{Name: "routeless-out", Hook: nf.BeforeQueue, Rules: []nf.Rule{
+			{Match: nf.Match{State: nf.New, SNATed: true, NotOut: cfg.Device, OriginalSrcSet: routeless}, Action: nf.Goto{Chain: inPool}},
+		}},
+		nf.Chain{Name: inPool, Rules: slices.Concat(exempt(s), []nf.Rule{
+			{Match: nf.Match{DNATed: true}, Action: nf.Return{}, Why: "kube-proxy masquerades some connections to Services"},
+			{Action: nf.Classify{By: inPool, To: map[uint32]string{s.Outside.Value: NoRoute}}, Why: "a masqueraded connection into the pod pool goes to no pod"},
+		})},
 	)
 }
 

@@ -81,22 +81,25 @@ func TestWhichAddressesAreOccupied(t *testing.T) {
 		here, nodeIP netip.Addr       // that other software has added to this host
 		there        election.Message // of gateway b
 		used, cloud  bool
+		announced    bool
 		want         string
 	}{
 		"a floating address":                 {here: addr, want: "other software on this host"},
-		"a remnant of keepalived":            {here: addr, used: true},
+		"a remnant of keepalived":            {here: addr, used: true, want: "other software on this host"},
+		"an intruder on a VIP in service":    {here: addr, used: true, announced: true},
 		"a cloud's guest agent":              {here: addr, cloud: true},
 		"a node IP that is a second address": {here: addr, nodeIP: addr, used: true, want: "this host's own address"},
 		"via= of this host":                  {here: via, used: true, want: "192.0.2.98 is this host's own address"},
 		"via= of another host":               {there: election.Message{Own: []string{via.String()}}, used: true, want: "192.0.2.98 is the host address of gateway b"},
 		"another host's floating address":    {there: election.Message{Floating: []string{addr.String()}}, want: "on the host of gateway b"},
-		"a standby that knows of no route":   {there: election.Message{Floating: []string{addr.String()}}, used: true},
+		"a standby that knows of no route":   {there: election.Message{Floating: []string{addr.String()}}, used: true, announced: true},
 	} {
 		machine, err := election.New(election.Config{ID: "a", Incarnation: 1, Replicas: 3, Timing: timing, VIPs: []string{addr.String()}}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		machine.Step(1, election.Message{From: "b", Incarnation: 1, Replicas: 3, Timing: timing, Own: c.there.Own, Floating: c.there.Floating})
+		machine.SetAnnounced(addr.String(), c.announced)
 		v := vip.VIP{Addr: addr, Via: via, Cloud: c.cloud}
 		o := &Owner{cfg: Config{NodeName: "n1", NodeIP: c.nodeIP, VIPs: []vip.VIP{v}}, electorate: &electorate{machine: machine}, listings: &nodeListings{}, watch: &watch{}}
 		if c.here.IsValid() {

@@ -11,6 +11,6 @@ tunnel:
   # Cilium attaches its programs to every device with an address, unless the name begins with "cni".
   device: cnisally0
 cluster:
-  # Cilium's clusterPoolIPv4PodCIDRList. No route matches traffic to these CIDRs: if partners have addresses in
-  # 10.0.0.0/8, give Cilium and Sallyport a smaller pool.
+  # Cilium's clusterPoolIPv4PodCIDRList. A route matches a partner in these CIDRs only by a hostname,
+  # or by a CIDR of at most 256 addresses.
   podCIDRs: [10.0.0.0/8]

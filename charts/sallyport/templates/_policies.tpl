@@ -60,11 +60,11 @@ with their key and effect. With liveOnly, the pod gets such tolerations that mat
 {{- end }}
 {{- end }}
 
-{{/* A CEL expression: the agents tolerate the Node's taints, except for those that Kubernetes, an autoscaler or Cilium removes again. */}}
+{{/* A CEL expression: the agents tolerate the Node's taints, except for those that Kubernetes, Cluster API, an autoscaler or Cilium removes again. */}}
 {{- define "sallyport.cel.tolerated" -}}
 {{- $any := list "t.effect == 'PreferNoSchedule'" "t.key.endsWith('/agent-not-ready')" }}
 {{- $any = append $any "t.key.matches('^node[.]kubernetes[.]io/(not-ready|unreachable|unschedulable|network-unavailable|[a-z]+-pressure)$')" }}
-{{- range list "node.cloudprovider.kubernetes.io" "karpenter.sh" "startup-taint.cluster-autoscaler.kubernetes.io" "ignore-taint.cluster-autoscaler.kubernetes.io" }}
+{{- range list "node.cloudprovider.kubernetes.io" "node.cluster.x-k8s.io" "karpenter.sh" "startup-taint.cluster-autoscaler.kubernetes.io" "ignore-taint.cluster-autoscaler.kubernetes.io" }}
   {{- $any = append $any (printf "t.key.startsWith('%s/')" .) }}
 {{- end }}
 {{- range include "sallyport.tolerateStartup" (dict "root" . "tolerations" .Values.agent.tolerations) | fromYamlArray }}
