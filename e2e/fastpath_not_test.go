@@ -228,8 +228,8 @@ func TestErrorsOfWhatGoesBesideNetfilterReachThePod(t *testing.T) {
 		mtu   int
 		links [][2]string
 	}{
-		{1300, [][2]string{{lab.NodeName(1), "eth0"}, {lab.Router, "eth0"}}},
-		{1200, [][2]string{{lab.Router, "eth1"}, {lab.PartnerHost, "eth0"}}},
+		{1400, [][2]string{{lab.NodeName(1), "eth0"}, {lab.Router, "eth0"}}},
+		{1300, [][2]string{{lab.Router, "eth1"}, {lab.PartnerHost, "eth0"}}}, // some kernels learn no MTU below 1280
 	} {
 		w.carried(s)
 		stream.goesOn()
