@@ -12,13 +12,14 @@ import (
 const RefusedNode = "refused_node"
 
 const (
-	podSet  = "pods"    // the selected pods, and those that answer callbacks
-	senders = "senders" // each of them with each address of its node
-	relays  = "relays"
+	innerPods = "inner-pods" // the same as podSet
+	podSet    = "pods"       // the selected pods, and those that answer callbacks
+	senders   = "pod-nodes"  // each of them with each address of its node
+	relays    = "relays"
 )
 
 // refuseOtherNodes leaves other inner sources to the later rules, which count them by their own reasons.
-var refuseOtherNodes = nf.Rule{Match: nf.Match{NotSenders: senders, InnerSrcSet: podSet, NotSrcSet: relays}, Count: RefusedNode, Action: nf.Drop{}}
+var refuseOtherNodes = nf.Rule{Match: nf.Match{NotSenders: senders, InnerSrcSet: innerPods, NotSrcSet: relays}, Count: RefusedNode, Action: nf.Drop{}}
 
 // sendersOf returns the sets of refuseOtherNodes. A node may send from any of its addresses, as --node-ip chooses.
 func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
@@ -60,5 +61,5 @@ func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
 		}
 		slices.SortFunc(pairs.Senders[first:], func(a, b nf.Sender) int { return a.Outer.Compare(b.Outer) })
 	}
-	return []nf.Set{{Name: podSet, Addrs: pods}, {Name: relays, Addrs: cfg.Relays}}, pairs
+	return []nf.Set{{Name: podSet, Addrs: pods}, {Name: innerPods, Addrs: pods, Inner: true}, {Name: relays, Addrs: cfg.Relays}}, pairs
 }

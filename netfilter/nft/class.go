@@ -19,8 +19,21 @@ type entry struct {
 
 // class holds the map entries that the sources of one class share. Classes with equal entries are merged.
 type class struct {
-	ports, hosts []entry // sorted
-	size         int     // how many sources it has
+	entries [targetMaps][]entry // sorted, for each map
+	size    int                 // how many sources it has
+}
+
+// A classifier has a map of targets for each protocol with ports, and a last one for the targets without ports. The
+// protocol is no part of a key, because nft 1.0.6 to 1.0.9 cannot load the listing of such a look-up.
+const targetMaps, byHost = len(withPorts) + 1, len(withPorts)
+
+var withPorts = [...]string{"tcp", "udp", "sctp"}
+
+func targetMap(classifier string, i int) string {
+	if i == byHost {
+		return hostsMap(classifier)
+	}
+	return classifier + "-" + withPorts[i]
 }
 
 // source is a raw address and the index of its class.
@@ -81,12 +94,15 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (com
 	return out, nil
 }
 
-// number builds the three maps of each classifier. A class keeps the number that it has in the kernel, if it has one.
+// number builds the maps of each classifier. A class keeps the number that it has in the kernel, if it has one.
 func (w *wanted) number(have *kernelTable) {
 	for _, c := range w.classifiers {
-		names := [...]string{sourcesMap(c.name), portsMap(c.name), hostsMap(c.name)}
-		sources, ports, hosts := w.cache.buffers[names[0]][:0], w.cache.buffers[names[1]][:0], w.cache.buffers[names[2]][:0]
-		ids := numbers(c, have.elements[names[0]], have.elements[names[1]], have.elements[names[2]])
+		var before, targets [targetMaps]elements
+		for i := range targets {
+			before[i], targets[i] = have.elements[targetMap(c.name, i)], w.cache.buffers[targetMap(c.name, i)][:0]
+		}
+		sources := w.cache.buffers[sourcesMap(c.name)][:0]
+		ids := numbers(c, have.elements[sourcesMap(c.name)], before)
 		data, inOrder := make([]string, len(ids)), make([]int, 0, len(ids))
 		for i, id := range ids {
 			if data[i] = wire.Native(id); id != 0 {
@@ -99,19 +115,23 @@ func (w *wanted) number(have *kernelTable) {
 		}
 		add := func(c class, id uint32) {
 			prefix := rawClass(id)
-			for _, e := range c.ports {
-				ports = append(ports, element{key{prefix + e.first, prefix + e.last}, e.data})
-			}
-			for _, e := range c.hosts {
-				hosts = append(hosts, element{key{prefix + e.first, prefix + e.last}, e.data})
+			for i, entries := range c.entries {
+				for _, e := range entries {
+					targets[i] = append(targets[i], element{key{prefix + e.first, prefix + e.last}, e.data})
+				}
 			}
 		}
 		for _, i := range inOrder {
 			add(c.classes[i], ids[i])
 		}
 		add(c.others, othersClass) // last, because its number is the highest
-		for i, made := range []wantedSet{{c.bySource, sources}, {c.byPort, ports}, {c.byHost, hosts}} {
-			w.sets[names[i]], w.cache.buffers[names[i]] = made, made.elements
+		keep := func(name string, k kind, list elements) {
+			w.sets[name], w.cache.buffers[name] = wantedSet{k, list}, list
+		}
+		keep(sourcesMap(c.name), c.bySource, sources)
+		keep(hostsMap(c.name), c.byHost, targets[byHost])
+		for i := range withPorts {
+			keep(targetMap(c.name, i), c.byPort, targets[i])
 		}
 	}
 }
@@ -130,13 +150,12 @@ func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, er
 			if err != nil {
 				return nil, nil, err
 			}
-			if hasPorts(b) && !c.Inbound && !c.BeforeDNAT {
-				out.ports = append(out.ports, entry{rawPorts(b.First, b.FirstProtocol, b.Ports.First), rawPorts(b.Last, b.LastProtocol, b.Ports.Last), d})
-			}
-			// Only TCP, UDP and SCTP have targets with ports. So the box with protocol 255, which IANA reserves, stands
-			// for all other protocols.
+			// A box with several protocols has the value of the box with protocol 255, which IANA reserves.
+			i := slices.IndexFunc(withPorts[:], func(p string) bool { return netfilter.ProtocolNumbers[p] == b.FirstProtocol })
 			if b.LastProtocol == 255 {
-				out.hosts = append(out.hosts, entry{string(b.First.AsSlice()), string(b.Last.AsSlice()), d})
+				out.entries[byHost] = append(out.entries[byHost], entry{wire.Addr(b.First), wire.Addr(b.Last), d})
+			} else if i >= 0 && b.LastProtocol == b.FirstProtocol && !c.Inbound && !c.BeforeDNAT {
+				out.entries[i] = append(out.entries[i], entry{rawPort(b.First, b.Ports.First), rawPort(b.Last, b.Ports.Last), d})
 			}
 		}
 		fp := fingerprint(out)
@@ -151,18 +170,13 @@ func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, er
 	return classes, at, nil
 }
 
-// hasPorts reports whether the box includes a protocol that is looked up by port.
-func hasPorts(b netfilter.Box) bool {
-	return slices.ContainsFunc([]uint8{6, 17, 132}, func(p uint8) bool { return b.FirstProtocol <= p && p <= b.LastProtocol })
-}
-
 // fingerprint returns a string that is equal for classes with equal entries. It sorts the entries in place.
 func fingerprint(c class) string {
 	compare := func(a, b entry) int {
 		return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last), cmp.Compare(a.data, b.data))
 	}
 	var out []byte
-	for _, list := range [][]entry{c.ports, c.hosts} {
+	for _, list := range c.entries {
 		slices.SortFunc(list, compare)
 		for _, e := range list {
 			out = append(out, e.first...)
@@ -177,7 +191,7 @@ func fingerprint(c class) string {
 // numbers returns a number for each class, so that a change of one source or target does not renumber the rest. A class
 // gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal
 // entries, else a free one. A class without sources gets 0.
-func numbers(c compiledClassifier, sources, ports, hosts elements) []uint32 {
+func numbers(c compiledClassifier, sources elements, targets [targetMaps]elements) []uint32 {
 	ids, taken, open := make([]uint32, len(c.classes)), map[uint32]bool{0: true, othersClass: true, exceptedClass: true}, 0
 	for _, class := range c.classes {
 		open += min(1, class.size)
@@ -194,7 +208,7 @@ func numbers(c compiledClassifier, sources, ports, hosts elements) []uint32 {
 	if open == 0 {
 		return ids
 	}
-	same := numbersByFingerprint(ports, hosts)
+	same := numbersByFingerprint(targets)
 	for i, class := range c.classes {
 		settle(i, same[fingerprint(class)])
 	}
@@ -209,20 +223,17 @@ func numbers(c compiledClassifier, sources, ports, hosts elements) []uint32 {
 }
 
 // numbersByFingerprint returns the numbers of the classes that the kernel has, by their fingerprints.
-func numbersByFingerprint(ports, hosts elements) map[string]uint32 {
+func numbersByFingerprint(targets [targetMaps]elements) map[string]uint32 {
 	there := map[uint32]*class{}
-	collect := func(have elements, into func(*class) *[]entry) {
+	for i, have := range targets {
 		for _, e := range have {
 			id := wire.Uint32(e.first[:4])
 			if there[id] == nil {
 				there[id] = &class{}
 			}
-			list := into(there[id])
-			*list = append(*list, entry{e.first[4:], e.last[4:], e.data})
+			there[id].entries[i] = append(there[id].entries[i], entry{e.first[4:], e.last[4:], e.data})
 		}
 	}
-	collect(ports, func(c *class) *[]entry { return &c.ports })
-	collect(hosts, func(c *class) *[]entry { return &c.hosts })
 	same := map[string]uint32{}
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(there))) {
 		same[fingerprint(*there[id])] = id

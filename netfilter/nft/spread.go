@@ -34,8 +34,13 @@ func (w *wanted) answers(s netfilter.Spread) elements {
 
 // spreadRule returns the rule that draws a random share for a connection and translates it to that share's endpoint.
 func (w *wanted) spreadRule(answers string) wire.Statement {
-	endpoint := w.set(answers, portAnswer).At(wire.RandomBelow(shares), w.family.Dst(), wire.Protocol, wire.DstPort)
+	endpoint := w.set(answers, portAnswer).At(w.answerKey()...)
 	return wire.All(wire.Protocol.OneOf(portProtocols...), w.family.DNATBy(endpoint))
 }
 
-func answersMap(spread string) string { return spread + "-answers" }
+// answerKey has the connection's protocol, because nft 1.0.6 to 1.0.9 cannot load a listing with the packet's.
+func (w *wanted) answerKey() []wire.Field {
+	return []wire.Field{wire.RandomBelow(shares), w.family.Dst(), wire.ConnProtocol, wire.DstPort}
+}
+
+func answersMap(spread string) string { return spread + "-endpoints" }

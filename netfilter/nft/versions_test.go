@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
@@ -39,7 +40,7 @@ func everything(v6 bool) nf.Table {
 	endpoints := []netip.AddrPort{netip.AddrPortFrom(addr(70), 8443), netip.AddrPortFrom(addr(71), 8443)}
 	return nf.Table{
 		Name: "sally_all", IPv6: v6,
-		Sets:       []nf.Set{{Name: "peers", Addrs: []netip.Addr{addr(1)}}},
+		Sets:       []nf.Set{{Name: "peers", Addrs: []netip.Addr{addr(1)}}, {Name: "inner", Addrs: []netip.Addr{addr(70)}, Inner: true}},
 		SocketSets: []nf.SocketSet{{Name: "taken", Sockets: []nf.Socket{{Addr: addr(70), Protocol: 17, Port: 5060}}}},
 		SenderSets: []nf.SenderSet{{Name: "senders", Senders: []nf.Sender{{Inner: addr(70), Outer: addr(1)}}}},
 		Classifiers: []nf.Classifier{
@@ -54,7 +55,7 @@ func everything(v6 bool) nf.Table {
 			{Name: "raw", Hook: nf.PreroutingRaw, Early: true, Rules: []nf.Rule{
 				{Match: nf.Match{Mark: mark, In: "eth0", DstLocal: true}, Action: nf.Zone{ID: 51}},
 				{Match: nf.Match{NotMark: mark, NotIn: "eth0", Ping: nf.Original}, Action: nf.NoTrack{}, Why: "a reason"},
-				{Match: nf.Match{NotSenders: "senders", InnerSrcSet: "peers"}, Action: nf.Drop{}},
+				{Match: nf.Match{NotSenders: "senders", InnerSrcSet: "inner", InnerDstSet: "inner"}, Action: nf.Drop{}},
 				{Action: nf.GotoBySource{addr(1): "one"}},
 				{Action: nf.GotoByDestination{addr(1): "one", addr(2): "two"}},
 			}},
@@ -135,6 +136,9 @@ func TestEveryVersionOfNFTListsOurRules(t *testing.T) {
 			s.Sh(t, program+" 'table inet host { set blocked { type ipv4_addr; }; }'")
 			installAll(t, s)
 			s.Sh(t, program+" delete table inet host")
+			saved := filepath.Join(t.TempDir(), "nftables.conf")
+			s.Sh(t, program+" list ruleset > "+saved)
+			s.Sh(t, "unshare --net sh -c 'ip link add eth0 type bridge && "+program+" -f "+saved+"'")
 			got := ofTheHost.ReplaceAllString(digests.ReplaceAllString(s.Sh(t, program+" -s list ruleset"), "$1"), "$1$2…")
 			file := "testdata/nft-" + version + ".txt"
 			if *update {
@@ -144,5 +148,29 @@ func TestEveryVersionOfNFTListsOurRules(t *testing.T) {
 				t.Errorf("the listing is not %s (%v): run the test with -update, and review the difference\n%s", file, err, got)
 			}
 		})
+	}
+}
+
+// Another nft may encode a rule differently, although it has the same comment.
+func TestRulesFromASavedListingAreReplaced(t *testing.T) {
+	s := segment.New(t, "a")["a"]
+	saved := filepath.Join(t.TempDir(), "nftables.conf")
+	a, err := nft.New(slog.New(slog.DiscardHandler))
+	segment.Must(t, err)
+	apply := func() error { return a.Apply(t.Context(), everything(false)) }
+	pending := func() (all []nf.Pending) {
+		segment.Must(t, s.NS.Do(func() (err error) {
+			all, err = a.Pending(t.Context(), everything(false), nil)
+			return err
+		}))
+		return all
+	}
+	segment.Must(t, s.NS.Do(apply))
+	s.Sh(t, "nft list ruleset > "+saved+" && nft flush ruleset && nft -f "+saved)
+	if len(pending()) == 0 {
+		t.Error("the loaded rules count as Sallyport's own")
+	}
+	if segment.Must(t, s.NS.Do(apply)); len(pending()) > 0 {
+		t.Errorf("after an apply: %v", pending())
 	}
 }

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"math"
 	"net/netip"
 
 	"github.com/google/nftables/expr"
@@ -15,6 +16,8 @@ type Field struct {
 	typ   Type
 	load  func(register uint32) Statement
 	store func(register uint32) Statement // nil if the field cannot be set
+	// expression describes the field for TypesOf. Few fields have one.
+	expression string
 }
 
 // firstRegister is where a statement loads its first field. Further fields follow it, four bytes to a register.
@@ -48,9 +51,10 @@ var (
 	ConnStatus    = conntrack(expr.CtKeySTATUS, numberType)
 	ConnDirection = conntrack(expr.CtKeyDIRECTION, bytesType(1))
 	ConnZone      = conntrack(expr.CtKeyZONE, bytesType(2))
+	ConnProtocol  = conntrack(expr.CtKeyPROTOCOL, ProtocolType).as(describe(ctExpression, unix.NFT_CT_PROTOCOL, math.MaxUint32))
 
 	SrcPort  = payload(expr.PayloadBaseTransportHeader, 0, PortType)
-	DstPort  = payload(expr.PayloadBaseTransportHeader, 2, PortType)
+	DstPort  = payload(expr.PayloadBaseTransportHeader, 2, PortType).as(describe(payloadExpression, transportHeader, 2))
 	TCPFlags = Transport(13, 1)
 )
 
@@ -64,16 +68,16 @@ var (
 )
 
 func meta(key expr.MetaKey, t Type) Field {
-	return Field{t,
-		func(r uint32) Statement { return of(&expr.Meta{Key: key, Register: r}) },
-		func(r uint32) Statement { return of(&expr.Meta{Key: key, Register: r, SourceRegister: true}) },
+	return Field{typ: t,
+		load:  func(r uint32) Statement { return of(&expr.Meta{Key: key, Register: r}) },
+		store: func(r uint32) Statement { return of(&expr.Meta{Key: key, Register: r, SourceRegister: true}) },
 	}
 }
 
 func conntrack(key expr.CtKey, t Type) Field {
-	return Field{t,
-		func(r uint32) Statement { return of(&expr.Ct{Key: key, Register: r}) },
-		func(r uint32) Statement { return of(&expr.Ct{Key: key, Register: r, SourceRegister: true}) },
+	return Field{typ: t,
+		load:  func(r uint32) Statement { return of(&expr.Ct{Key: key, Register: r}) },
+		store: func(r uint32) Statement { return of(&expr.Ct{Key: key, Register: r, SourceRegister: true}) },
 	}
 }
 
@@ -90,17 +94,23 @@ func Network(offset, size int) Field {
 
 // Transport returns bytes at an offset from the start of the transport header.
 func Transport(offset, size int) Field {
-	return payload(expr.PayloadBaseTransportHeader, offset, bytesType(size))
+	const base = 3 // PROTO_BASE_TRANSPORT_HDR
+	return payload(expr.PayloadBaseTransportHeader, offset, bytesType(size)).as(describe(payloadExpression, rawHeader, 0, base, uint32(8*offset), uint32(8*size)))
 }
+
+var (
+	srcExpression = map[Family]string{IPv4: describe(payloadExpression, ipHeader, 11), IPv6: describe(payloadExpression, ip6Header, 8)}
+	dstExpression = map[Family]string{IPv4: describe(payloadExpression, ipHeader, 12), IPv6: describe(payloadExpression, ip6Header, 9)}
+)
 
 // Src returns the source address of a packet of IPv4 or IPv6, or the sender's IP address in ARP.
 func (f Family) Src() Field {
-	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 12, IPv6: 8, ARP: 14}[f], f.AddrType())
+	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 12, IPv6: 8, ARP: 14}[f], f.AddrType()).as(srcExpression[f])
 }
 
 // Dst returns the destination address of a packet of IPv4 or IPv6.
 func (f Family) Dst() Field {
-	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 16, IPv6: 24}[f], f.AddrType())
+	return payload(expr.PayloadBaseNetworkHeader, map[Family]int{IPv4: 16, IPv6: 24}[f], f.AddrType()).as(dstExpression[f])
 }
 
 // OriginalDst returns the connection's destination address before DNAT.
@@ -130,7 +140,7 @@ func Value(raw string) Field {
 
 // RandomBelow returns a number from 0 to n-1, drawn at random for each packet.
 func RandomBelow(n uint32) Field {
-	return Field{typ: numberType, load: func(r uint32) Statement {
+	return Field{typ: numberType, expression: describe(numgenExpression, unix.NFT_NG_RANDOM, n, 0), load: func(r uint32) Statement {
 		return of(&expr.Numgen{Register: r, Modulus: n, Type: unix.NFT_NG_RANDOM})
 	}}
 }

@@ -86,8 +86,16 @@ func uint64Of(value string) uint64 {
 // Text decodes a name.
 func Text(value string) string { return strings.TrimRight(value, "\x00") }
 
-// RuleComment returns the comment in a rule's user data.
-func RuleComment(data string) string { return note(data, userdata.TypeComment) }
+// original is user data that nft does not list. A rule from a saved listing lacks it, and may be encoded differently.
+const original userdata.Type = 83
+
+// RuleComment returns the comment in a rule's user data, or "" if other software has written the rule.
+func RuleComment(data string) string {
+	if note(data, original) == "" {
+		return ""
+	}
+	return note(data, userdata.TypeComment)
+}
 
 // note returns a text from user data, which is a list of type, length and value (libnftnl's udata.h).
 func note(data string, kind userdata.Type) string {

@@ -11,18 +11,19 @@ import (
 
 // Type is the type of a key or a value. The kernel needs only its size. The rest tells nft how to list it.
 type Type struct {
-	nft       nftables.SetDatatype
-	hostOrder bool // a number in the host's byte order
+	nft        nftables.SetDatatype
+	hostOrder  bool   // a number in the host's byte order
+	expression string // see TypesOf
 }
 
 // The types.
 var (
 	ProtocolType = Type{nft: nftables.TypeInetProto}
 	PortType     = Type{nft: nftables.TypeInetService}
-	MarkType     = Type{nftables.TypeMark, true}
-	ClassType    = Type{nftables.TypeClassID, true}
-	IndexType    = Type{nftables.TypeIFIndex, true}
-	numberType   = Type{nftables.TypeInteger, true}
+	MarkType     = Type{nft: nftables.TypeMark, hostOrder: true}
+	ClassType    = Type{nft: nftables.TypeClassID, hostOrder: true}
+	IndexType    = Type{nft: nftables.TypeIFIndex, hostOrder: true}
+	numberType   = Type{nft: nftables.TypeInteger, hostOrder: true}
 )
 
 // AddrType returns the type of the addresses of IPv4 or IPv6.
@@ -106,7 +107,7 @@ func (s Set) flags() (flags uint32) {
 }
 
 // AddSet creates a set. Its user data holds only what every version of nft understands: nft before 1.1.2 crashes on
-// the description of a key that later versions store.
+// the description of a verdict that later versions store.
 func (tx *Transaction) AddSet(t Table, s Set) {
 	if w := tx.wholes[t]; w != nil {
 		w.Sets[s.Name] = s
@@ -136,6 +137,8 @@ func (e *encoder) set(s Set) uint32 {
 			e.Put32(unix.NFTA_SET_DATA_LEN, value.Bytes)
 			notes = userdata.AppendUint32(notes, userdata.NFTNL_UDATA_SET_DATABYTEORDER, byteOrder(s.Value))
 		}
+		notes = appendTypeOf(notes, userdata.NFTNL_UDATA_SET_KEY_TYPEOF, s.Key)
+		notes = appendTypeOf(notes, userdata.NFTNL_UDATA_SET_DATA_TYPEOF, s.Value)
 		if s.Comment != "" {
 			notes = userdata.AppendString(notes, userdata.NFTNL_UDATA_SET_COMMENT, s.Comment)
 		}

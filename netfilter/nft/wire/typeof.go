@@ -1,0 +1,66 @@
+package wire
+
+import (
+	"slices"
+
+	"github.com/google/nftables/userdata"
+)
+
+// nft has no name for the type of raw bytes or of a random number. It can load the listing of a set with such a key only
+// if the set's user data describes the key's expression, as its own keyword typeof does.
+
+// Kinds of expressions (enum expr_types), and headers (enum proto_desc_id), as nft stores them.
+const (
+	payloadExpression = 7
+	ctExpression      = 12
+	concatExpression  = 13
+	numgenExpression  = 23
+
+	rawHeader       = 0
+	transportHeader = 11
+	ipHeader        = 12
+	ip6Header       = 13
+)
+
+// describe returns the user data of an expression. Its attributes are numbered from 0.
+func describe(kind uint32, attributes ...uint32) string {
+	var data []byte
+	for i, value := range attributes {
+		data = userdata.AppendUint32(data, userdata.Type(i), value)
+	}
+	return described(kind, data)
+}
+
+func described(kind uint32, data []byte) string {
+	return string(userdata.Append(userdata.AppendUint32(nil, 0, kind), 1, data))
+}
+
+func (f Field) as(expression string) Field {
+	f.expression = expression
+	return f
+}
+
+// TypesOf returns the types of a key or a value that nft lists by its expressions. A map needs that for both, or for neither.
+func TypesOf(fields ...Field) []Type {
+	types := make([]Type, len(fields))
+	for i, f := range fields {
+		types[i] = f.typ
+		types[i].expression = f.expression
+	}
+	return types
+}
+
+// appendTypeOf adds nothing unless the types are from TypesOf.
+func appendTypeOf(notes []byte, kind userdata.Type, types []Type) []byte {
+	if len(types) == 0 || slices.ContainsFunc(types, func(t Type) bool { return t.expression == "" }) {
+		return notes
+	}
+	if len(types) == 1 {
+		return userdata.Append(notes, kind, []byte(types[0].expression))
+	}
+	var parts []byte
+	for i, t := range types {
+		parts = userdata.Append(parts, userdata.Type(i), []byte(t.expression))
+	}
+	return userdata.Append(notes, kind, []byte(described(concatExpression, parts)))
+}
