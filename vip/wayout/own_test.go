@@ -78,42 +78,19 @@ func TestOnlyVIPsWithDifferentWaysNeedTheirOwnTables(t *testing.T) {
 	}
 }
 
-func TestOnlyAVIPWithARouterBesideAnotherDefaultRouteMayStray(t *testing.T) {
-	for _, c := range []struct {
-		flag    string
-		routers int
-		want    bool
-	}{
-		{"192.0.2.10@eth0", 2, false},
-		{"198.18.0.1,routed", 2, false},
-		{"192.0.2.10@eth0,gateway=192.0.2.254", 1, false},
-		{"192.0.2.10@eth0,gateway=192.0.2.254", 2, true},
-		{"198.51.100.10@eth1", 2, false},
-		{"198.51.100.10@eth1,gateway=198.51.100.254", 1, true},
-	} {
-		h := hostWith(t, c.flag)
-		if c.routers == 1 {
-			delete(h.Routers, "eth1")
-		}
-		if got := MayStray(cluster.Plan{}, h); got != c.want {
-			t.Errorf("%s beside %d default routes: may stray: %t, want %t", c.flag, c.routers, got, c.want)
-		}
-	}
-}
-
 func TestTheHostsRouteToAPartnerCanGiveALoneVIPItsOwnTable(t *testing.T) {
 	const first, second = "192.0.2.10@eth0,gateway=192.0.2.254", "198.51.100.10@eth1,gateway=198.51.100.254"
 	for _, c := range []struct {
 		flag, partner, leaves, via string
-		differs, strays            bool
+		differs                    bool
 	}{
-		{first, "203.0.113.9/32", "eth0", "192.0.2.254", false, false},
-		{first, "192.0.2.9/32", "eth0", "", false, false},
-		{first, "203.0.113.9/32", "eth0", "192.0.2.253", true, false},
-		{first, "203.0.113.9/32", "eth1", "198.51.100.254", false, true},
-		{second, "203.0.113.9/32", "eth0", "192.0.2.254", false, true},
-		{second, "203.0.113.9/32", "eth1", "198.51.100.253", true, true},
-		{"192.0.2.10@eth0", "203.0.113.9/32", "eth0", "192.0.2.253", false, false},
+		{first, "203.0.113.9/32", "eth0", "192.0.2.254", false},
+		{first, "192.0.2.9/32", "eth0", "", false},
+		{first, "203.0.113.9/32", "eth0", "192.0.2.253", true},
+		{first, "203.0.113.9/32", "eth1", "198.51.100.254", false},
+		{second, "203.0.113.9/32", "eth0", "192.0.2.254", false},
+		{second, "203.0.113.9/32", "eth1", "198.51.100.253", true},
+		{"192.0.2.10@eth0", "203.0.113.9/32", "eth0", "192.0.2.253", false},
 	} {
 		h := hostWith(t, c.flag)
 		delete(h.Routers, "eth1")
@@ -122,8 +99,8 @@ func TestTheHostsRouteToAPartnerCanGiveALoneVIPItsOwnTable(t *testing.T) {
 		h.NextHops = func(netip.Addr) []netip.Addr { return []netip.Addr{via} }
 		addr, _, _ := strings.Cut(c.flag, "@")
 		plan := cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(addr, c.partner)}}
-		if differs, strays := NeedOwn(plan, h, nil), MayStray(plan, h); differs != c.differs || strays != c.strays {
-			t.Errorf("%+v: the tables differ: %t, may stray: %t", c, differs, strays)
+		if differs := NeedOwn(plan, h, nil); differs != c.differs {
+			t.Errorf("%+v: the tables differ: %t", c, differs)
 		}
 	}
 }
