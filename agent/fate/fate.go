@@ -47,6 +47,8 @@ type Change struct {
 	MarkOf    func(*conntrack.Entry) uint32
 	ResetMark uint32
 	Routes    *History
+	// Permissions are those of After.
+	Permissions cluster.Permissions
 }
 
 // Of returns the fate of an entry of zone 0.
@@ -67,6 +69,8 @@ func Of(c *Change, e *conntrack.Entry) Fate {
 		return end(e)
 	case !hasWay, way.Gone && e.Original.Protocol != unix.IPPROTO_TCP: // the rules of a VIP that is gone reset TCP
 		return Delete
+	case outbound && c.revoked(e, way.VIP):
+		return end(e)
 	case !outbound, from.mayReturn:
 		return Keep
 	case !answered(e) && steeringOf(c.After, e).chosen != way.VIP:
@@ -97,6 +101,18 @@ func IfLost(c *Change, e *conntrack.Entry) Fate {
 		return Prompt
 	}
 	return Reset
+}
+
+// revoked reports whether each route that can have admitted the connection now excludes its namespace.
+func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (is bool) {
+	for _, name := range c.Routes.had[e.Original.Src] {
+		if c.Routes.routes[name].admitted(e, vip) {
+			if is = c.Permissions.Excludes(name, c.Owners[e.Original.Src]); !is {
+				return false
+			}
+		}
+	}
+	return is
 }
 
 func ofUnsteered(c *Change, e *conntrack.Entry) Fate {

@@ -35,6 +35,13 @@ type routeHistory struct {
 	deleted  time.Time // when it last left the view, or returned; zero once that is swept
 }
 
+// admitted reports whether a version of the route has had the connection's VIP and destination.
+func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
+	return slices.ContainsFunc(h.versions, func(v version) bool {
+		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
+	})
+}
+
 // Follow takes in the next plan, and reports whether the grace of a route has begun.
 func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
 	if d.had == nil {
@@ -111,13 +118,10 @@ func (d *History) originOf(e *conntrack.Entry, vip netip.Addr) (o origin) {
 	if !slices.ContainsFunc(names, func(name string) bool { return !d.routes[name].deleted.IsZero() }) {
 		return o
 	}
-	admitted := func(v version) bool {
-		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
-	}
 	for _, name := range names {
 		o.podLostSome = o.podLostSome || d.graceIsOver(name)
 		switch h := d.routes[name]; {
-		case !slices.ContainsFunc(h.versions, admitted):
+		case !h.admitted(e, vip):
 		case d.graceIsOver(name):
 			o.deleted = true
 		case h.missing:

@@ -10,6 +10,7 @@
 //     VIP has no route left.
 //   - The pod has lost a route, no route gives the connection its VIP, and the holder does not list the connection. A
 //     holder lists nothing for a pod without routes, whose connection may be from a route that it has left earlier.
+//   - The route's namespaceSelector no longer matches the labels of the pod's namespace.
 //   - An edit has given a TCP connect another VIP or none, and the connect has no reply half a second later. The
 //     partner may only be slow. The client then gets an error, and can connect again.
 //   - The route or the VIP of an unanswered flow has changed. One-way UDP is unanswered too, and continues as a new
@@ -62,10 +63,10 @@ type Config struct {
 
 // View is what an apply has written to the kernel.
 type View struct {
-	Pods []cluster.Pod // of this node
-	Plan cluster.Plan
-	Ways []tunnel.Way
-	IPv6 bool // whether the node has IPv6 rules, which go with the last IPv6 route
+	cluster.Snapshot // this node's part
+	Plan             cluster.Plan
+	Ways             []tunnel.Way
+	IPv6             bool // whether the node has IPv6 rules, which go with the last IPv6 route
 	// Damaged means that rules may have been missing. The dump then covers all selected pods, to find their leaks.
 	Damaged bool
 }
@@ -78,6 +79,7 @@ type Sweeper struct {
 	ways     map[uint32]tunnel.Way // of the last sweep
 	connects []batch               // unanswered TCP connections that are to be judged again, the oldest first
 	adopted  []batch               // connections that are to be prompted or asked about, the oldest first
+	revokes  bool                  // a namespace may have lost a permission since the last sweep
 	lost     sync.Map              // the tuples of connections that a holder has not listed
 }
 
@@ -104,7 +106,7 @@ func (s *Sweeper) Sweep(v View) error {
 	c := &s.change
 	over := c.Owners.Over(c.Former)
 	scope := Scope{
-		Everything: c.Former == nil || !maps.Equal(s.ways, c.Ways) || c.Routes.Due() || (len(over) > 0 && s.cfg.Marks.Called()),
+		Everything: c.Former == nil || s.revokes || !maps.Equal(s.ways, c.Ways) || c.Routes.Due() || (len(over) > 0 && s.cfg.Marks.Called()),
 		Sources:    append(c.Edited(), over...),
 	}
 	if v.Damaged {
@@ -142,7 +144,7 @@ func (s *Sweeper) Sweep(v View) error {
 	}
 	c.Before = v.Plan
 	c.Former = cluster.Owners{}
-	s.ways = c.Ways
+	s.ways, s.revokes = c.Ways, false
 	return nil
 }
 
@@ -168,6 +170,8 @@ func (s *Sweeper) follow(v View) {
 	}
 	s.pods = v.Pods
 	c.After = v.Plan
+	permissions, revokes := c.Permissions.Next(v.Snapshot)
+	c.Permissions, s.revokes = permissions, s.revokes || revokes
 	c.Ways = make(map[uint32]tunnel.Way, len(v.Ways))
 	for _, w := range v.Ways {
 		c.Ways[w.Mark] = w

@@ -97,7 +97,7 @@ func TestAConnectHasTimeForItsAnswerAfterAnEdit(t *testing.T) {
 		}
 		plan, _ := cluster.Build(snap, nil)
 		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
-		must(t, s.Sweep(View{Pods: snap.Pods, Plan: plan, Ways: ways}))
+		must(t, s.Sweep(View{Snapshot: snap, Plan: plan, Ways: ways}))
 	}
 	apply(oldVIP, "203.0.113.0/25")
 	connects := []struct {
@@ -157,7 +157,7 @@ func TestASweepFollowsDeletedRoutesAndPods(t *testing.T) {
 		}
 		plan, _ := cluster.Build(snap, nil)
 		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
-		return View{Pods: snap.Pods, Plan: plan, Ways: ways}
+		return View{Snapshot: snap, Plan: plan, Ways: ways}
 	}
 	before, after := view("a", "203.0.113.0/24", "1"), view("b", "203.0.113.0/25", "1")
 	must(t, s.Sweep(before))
@@ -219,7 +219,7 @@ func TestTheHolderDecidesWhatTheHistoryCannot(t *testing.T) {
 		}
 		plan, _ := cluster.Build(snap, nil)
 		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
-		return View{Pods: snap.Pods, Plan: plan, Ways: ways}
+		return View{Snapshot: snap, Plan: plan, Ways: ways}
 	}
 	before, after := view("a"), view("b")
 	must(t, s.Sweep(before))
@@ -265,5 +265,39 @@ func TestAHandshakeThatCompletesBeforeItsDeletionIsReset(t *testing.T) {
 		if got := stateOf(t, e); got != "a reset" {
 			t.Errorf("%s meets %s", e.Original, got)
 		}
+	}
+}
+
+func TestAConnectionEndsWithItsNamespacesPermission(t *testing.T) {
+	mark := testedMarks.Value(1)
+	ways := []tunnel.Way{{Remote: tunnel.Remote{VIP: oldVIP}, Mark: mark}}
+	netns.Test(t)
+	marks := &ctmark.Marks{Layout: testedMarks}
+	s := New(Config{Marks: marks, Reapply: func() {}, Log: slog.New(slog.DiscardHandler), Dump: func(scope Scope) error {
+		_, err := conntrack.Filter{}.Forget(func(e *conntrack.Entry) bool { return (scope.Everything || len(scope.Sources) > 0) && scope.Stale(e) })
+		return err
+	}}, cluster.Plan{})
+	paying := map[string]string{"paying": "yes"}
+	apply := func(annotation string, labels map[string]string) {
+		snap := cluster.Snapshot{
+			Routes: []cluster.Route{{
+				Name: "a", VIPs: []netip.Addr{oldVIP}, NamespaceSelector: cluster.Selector{MatchLabels: paying},
+				Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}},
+			}},
+			Namespaces: []cluster.Namespace{{Name: "shop", Labels: labels}},
+			Pods:       []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{pod}, Annotation: annotation, Annotated: true}},
+		}
+		plan, _ := cluster.Build(snap, nil)
+		marks.Follow(ctmark.View{Snapshot: snap, Plan: plan}, ways)
+		must(t, s.Sweep(View{Snapshot: snap, Plan: plan, Ways: ways}))
+	}
+	apply("a", paying)
+	connection := open(t, 1, mark)
+	answer(t, connection)
+	if apply("", paying); stateOf(t, connection) != "its entry" {
+		t.Errorf("without its selection, the connection meets %s", stateOf(t, connection))
+	}
+	if apply("", nil); stateOf(t, connection) != "a reset" {
+		t.Errorf("without its permission, the connection meets %s", stateOf(t, connection))
 	}
 }

@@ -42,7 +42,7 @@ func TestAHolderRestoresTheRemappedConnectionsOfARouteThatReturns(t *testing.T) 
 			held: func() map[netip.Addr]bool { return map[netip.Addr]bool{vip: !c.standby} },
 		}
 		follow := func(uid string, plan cluster.Plan) []conntrack.Entry {
-			if err := s.Follow([]cluster.Pod{{Namespace: "shop", Name: "web", UID: uid, Addrs: []netip.Addr{pod}}}, plan); err != nil {
+			if err := s.Follow(cluster.Snapshot{Pods: []cluster.Pod{{Namespace: "shop", Name: "web", UID: uid, Addrs: []netip.Addr{pod}}}}, plan); err != nil {
 				t.Fatal(err)
 			}
 			left, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { return e.Zone == s.zone })

@@ -1,0 +1,41 @@
+package cluster
+
+import (
+	"maps"
+	"reflect"
+)
+
+// Permissions says which namespaces the routes of a view exclude. A connection outlasts its pod's selection, but not its
+// namespace's permission.
+type Permissions struct {
+	routes     []Route
+	namespaces []Namespace
+	selectors  map[string]Selector          // by route
+	labels     map[string]map[string]string // by namespace
+}
+
+// Next returns the permissions of a later view, and whether any may have ended.
+func (p Permissions) Next(view Snapshot) (next Permissions, mayRevoke bool) {
+	if reflect.DeepEqual(p.routes, view.Routes) && reflect.DeepEqual(p.namespaces, view.Namespaces) { // quick for shared slices
+		return p, false
+	}
+	next = Permissions{view.Routes, view.Namespaces, map[string]Selector{}, map[string]map[string]string{}}
+	for _, r := range view.Routes {
+		next.selectors[r.Name] = r.NamespaceSelector
+		before, known := p.selectors[r.Name]
+		mayRevoke = mayRevoke || known && !reflect.DeepEqual(before, r.NamespaceSelector)
+	}
+	for _, n := range view.Namespaces {
+		next.labels[n.Name] = n.Labels
+		before, known := p.labels[n.Name]
+		mayRevoke = mayRevoke || known && !maps.Equal(before, n.Labels)
+	}
+	return next, mayRevoke
+}
+
+// Excludes reports whether the route does not permit the owner's namespace. It is false if the view lacks either.
+func (p Permissions) Excludes(route string, o Owner) bool {
+	selector, hasRoute := p.selectors[route]
+	labels, hasNamespace := p.labels[o.namespace]
+	return hasRoute && hasNamespace && !compile(selector).matches(labels)
+}
