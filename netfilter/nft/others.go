@@ -27,6 +27,9 @@ func Others() ([]netfilter.Writes, error) {
 			clear(found)
 			return everyRule(f, func(at place, expressions string) error {
 				rule := writes(expressions)
+				if rule.mark != rule.markSet && isPreroutingNAT(at) {
+					rule.mark = rule.markSet
+				}
 				if rule.mark|rule.connMark == 0 && len(rule.zones) == 0 && !rule.mutesNew {
 					return nil
 				}
@@ -53,6 +56,16 @@ func Others() ([]netfilter.Writes, error) {
 	}
 	slices.SortFunc(list, func(a, b netfilter.Writes) int { return cmp.Compare(a.Where, b.Where) })
 	return list, nil
+}
+
+// isPreroutingNAT reports whether the chain is such a base chain. It may clear Sallyport's bits, because a packet that has
+// them at that point has ended its NAT in one of Sallyport's chains.
+func isPreroutingNAT(at place) bool {
+	chains, _ := connected(func(c *wire.Conn) (map[string]chainShape, error) { // without them, the chain counts
+		return readChains(c, wire.Table{Family: at.family, Name: at.table}, at.chain)
+	})
+	shape, ours := chains[at.chain], hooks[netfilter.PreroutingNAT]
+	return shape.kind == ours.kind && shape.hook == ours.hook && shape.priority > ours.priority
 }
 
 // place identifies a chain.
@@ -104,6 +117,7 @@ func ours(table string) bool { return strings.HasPrefix(table, "sally") }
 // effect is what a rule writes.
 type effect struct {
 	mark     uint32
+	markSet  uint32 // those bits of mark that may become 1
 	connMark uint32
 	zones    []uint16
 	mutesNew bool
@@ -117,6 +131,7 @@ const eventNew = 1
 type register struct {
 	of      string // "meta" or "ct": the mark that was loaded; "" for anything else
 	changed uint32
+	zero    uint32 // the bits that are certainly 0
 	value   string // of an immediate
 }
 
@@ -157,7 +172,8 @@ func (e *effect) expression(name string, attrs attributes, regs map[uint32]regis
 		case !set:
 			load(unix.NFTA_META_DREG)
 		case mark:
-			e.mark |= regs[num(unix.NFTA_META_SREG)].into(name)
+			r := regs[num(unix.NFTA_META_SREG)]
+			e.mark, e.markSet = e.mark|r.into(name), e.markSet|r.into(name)&^r.zero
 		}
 	case "ct":
 		switch _, set := attrs[unix.NFTA_CT_SREG]; {
@@ -180,12 +196,14 @@ func (e *effect) expression(name string, attrs attributes, regs map[uint32]regis
 		mask, xor := dataValue(attrs[unix.NFTA_BITWISE_MASK]), dataValue(attrs[unix.NFTA_BITWISE_XOR])
 		if len(mask) == 4 && len(xor) == 4 {
 			r.changed = r.changed&native32(mask) | ^native32(mask) | native32(xor)
+			r.zero = (r.zero | ^native32(mask)) &^ native32(xor)
 		} else { // a shift, or two registers
 			r = register{}
 		}
 		regs[num(unix.NFTA_BITWISE_DREG)] = r
 	case "target":
 		e.target(wire.Text(attrs[unix.NFTA_TARGET_NAME]), num(unix.NFTA_TARGET_REV), attrs[unix.NFTA_TARGET_INFO])
+		e.markSet = e.mark
 	default:
 		clear(regs)
 	}

@@ -116,3 +116,21 @@ func TestOthersWhileRulesChange(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The Amazon VPC CNI assigns the whole fwmark in such a chain.
+func TestAPreroutingNATChainMayClearBits(t *testing.T) {
+	netns.Test(t)
+	const rules = `table ip theirs {
+		chain a { type nat hook prerouting priority -90; meta mark set ct mark & 0x80; }
+		chain b { type nat hook prerouting priority -110; meta mark set ct mark & 0x80; }
+		chain c { type filter hook prerouting priority -90; meta mark set ct mark & 0x80; }
+		chain d { type nat hook prerouting priority -90; meta mark set ct mark; }
+	}`
+	if out, err := exec.Command("nft", rules).CombinedOutput(); err != nil {
+		t.Fatalf("%v %s", err, out)
+	}
+	found, err := Others()
+	if err != nil || len(found) != 4 || found[0].Mark != 0x80 || found[1].Mark&found[2].Mark&found[3].Mark != allBits {
+		t.Errorf("the chains write %+v: %v", found, err)
+	}
+}

@@ -20,7 +20,7 @@ func TestPendingNamesWhatIsMissing(t *testing.T) {
 	for line, want := range map[string]string{
 		"flush chain ip sally_node marked-out":                                 "chain ip sally_node marked-out: rule",
 		fmt.Sprintf("delete element ip sally_node routes-sources { %s }", pod): pod.String() + " is missing",
-		"flush map ip sally_node routes-hosts":                                 classText(othersClass),
+		"flush map ip sally_node routes-tcp":                                   classText(othersClass),
 		"flush ruleset":                                                        "table ip sally_node: is missing",
 	} {
 		if err := a.Apply(ctx, table); err != nil {

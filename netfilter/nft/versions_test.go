@@ -78,7 +78,7 @@ func everything(v6 bool) nf.Table {
 				{Match: nf.Match{Protocol: tcps, NotOut: "eth0"}, Action: nf.Reset{}},
 				{Match: nf.Match{Protocol: append(nf.ICMP(v6), "sctp")}, Action: nf.Reject{}},
 			}},
-			{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{{Action: nf.DNAT{By: "called"}}}},
+			{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{{Action: nf.DNAT{By: "called"}}, {Action: nf.KeepDestination{}}}},
 			{Name: "source", Hook: nf.PostroutingNAT, Rules: []nf.Rule{
 				{Match: nf.Match{Protocol: tcps, SrcPorts: nf.Ports{First: 1, Last: 1023}, DstPort: 443, Percent: 25}, Action: nf.SNAT{To: addr(10), Ports: nf.Ports{First: 1024, Last: 29999}}},
 				{Match: nf.Match{State: nf.New}, Action: nf.SNAT{To: addr(10)}},
