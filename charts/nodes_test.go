@@ -62,3 +62,16 @@ func aVIPKeepsItsNodesThroughDrainsAndRollouts(r release) {
 		}
 	}
 }
+
+func TestAGroupsPodsDoNotDependOnTheOtherGroups(t *testing.T) {
+	for vips, want := range map[string]string{
+		`"192.0.2.10,node=egress=shared","192.0.2.11,node=egress=pci,node=egress=new"`: "maxSkew:4 minDomains:1000",
+		`"192.0.2.10","192.0.2.11,node=egress=pci"`:                                    "maxSkew:1 nodeTaintsPolicy:Honor",
+	} {
+		objects := render(t, "--set-json", "gateway.vips=["+vips+"]", "--set", "gateway.groupLabel=egress,gateway.replicas=7")
+		spread, _, _ := unstructured.NestedSlice(find(t, objects, "StatefulSet", "egress-sallyport-gateway").Object, "spec", "template", "spec", "topologySpreadConstraints")
+		if !strings.Contains(fmt.Sprint(spread), want) {
+			t.Errorf("%s: the scheduler gets %v, want %s", vips, spread, want)
+		}
+	}
+}

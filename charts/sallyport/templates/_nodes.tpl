@@ -88,3 +88,12 @@ root, the StatefulSet and the arguments of its pods. */}}
   {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* The least number of groups: the different values of gateway.groupLabel that come first in a VIP's node=. */}}
+{{- define "sallyport.nodes.groups" -}}
+{{- $groups := list }}
+{{- range .Values.gateway.vips }}
+  {{- $groups = append $groups (regexFind (printf ",node=%s=[^,]*" (regexQuoteMeta $.Values.gateway.groupLabel)) .) }}
+{{- end }}
+{{- $groups | compact | uniq | len }}
+{{- end }}
