@@ -29,7 +29,9 @@ func (d Destination) isEverything() bool { return d.CIDR.Bits() == 0 }
 func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 	for i, d := range r.Destinations {
 		v6 := d.CIDR.Addr().Is6()
-		decides := func(o Destination) bool { return o.Host == "" && o.CIDR.Addr().Is6() != v6 && !o.CIDR.Addr().IsPrivate() }
+		decides := func(o Destination) bool {
+			return o.Host == "" && o.CIDR.Addr().Is6() != v6 && !o.CIDR.Addr().IsPrivate()
+		}
 		if !d.isEverything() || slices.ContainsFunc(r.Destinations, decides) {
 			continue
 		}

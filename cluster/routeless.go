@@ -22,7 +22,7 @@ type Routeless struct {
 }
 
 // Any reports whether there is traffic to drop.
-func (s Routeless) Any() bool { return len(s.Pods)+len(s.Ranges) > 0 }
+func (r Routeless) Any() bool { return len(r.Pods)+len(r.Ranges) > 0 }
 
 // NewRouteless takes one node's view, the Problems that Build has found in it, and the Hold of the address family.
 func NewRouteless(s Snapshot, found []Problem, v6 bool, h Hold) Routeless {

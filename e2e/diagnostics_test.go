@@ -259,11 +259,12 @@ var ailments = []ailment{
 		finding: doctor.Finding{Check: "kube-proxy", Severity: doctor.Error, Object: cluster.ObjectOf("interface kube-ipvs0"), Found: "kube-proxy has 192.0.2.10 as an address of a Service"},
 	},
 	{
-		name:    "kube-proxy in its mode ipvs",
-		fault:   sh("n2", "ip link add kube-ipvs0 type bridge; ip addr add 10.96.0.1/32 dev kube-ipvs0"),
-		mend:    sh("n2", "ip link del kube-ipvs0"),
-		notes:   []string{"interface kube-ipvs0", "connections to a partner through a Service cannot be steered, and are dropped", "nftables or iptables"},
-		finding: doctor.Finding{Check: "kube-proxy", Severity: doctor.Warning, Object: cluster.ObjectOf("interface kube-ipvs0"), Found: "connections to a partner through a Service cannot be steered, and are dropped"},
+		name:  "kube-proxy in its mode ipvs",
+		fault: sh("n2", "ip link add kube-ipvs0 type bridge; ip addr add 10.96.0.1/32 dev kube-ipvs0"),
+		mend:  sh("n2", "ip link del kube-ipvs0"),
+		notes: []string{"interface kube-ipvs0", "connections to a partner through a Service cannot be steered, and are dropped", "nftables or iptables"},
+		finding: doctor.Finding{Check: "kube-proxy", Severity: doctor.Warning, Object: cluster.ObjectOf("interface kube-ipvs0"),
+			Found: "connections to a partner through a Service cannot be steered, and are dropped"},
 	},
 	{
 		name: "a protocol without ports that nobody answers", // as the second pod's that speaks it with a partner

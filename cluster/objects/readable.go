@@ -66,5 +66,5 @@ func readablePrefix(text string) netip.Prefix {
 func unreadablePort(p v1alpha1.Port) bool {
 	first := ptr.Deref(p.Port, 1)
 	last := ptr.Deref(p.EndPort, first)
-	return first < 1 || last < first || last > 65535 || !slices.Contains([]string{"", "TCP", "UDP", "SCTP"}, string(p.Protocol))
+	return first < 1 || last < first || last > 65535 || !slices.Contains([]string{"", "TCP", "UDP", "SCTP"}, p.Protocol)
 }

@@ -46,7 +46,8 @@ func TestCheckPrintsTheCauseFirst(t *testing.T) {
 	for name, c := range map[string]struct{ file, old, now, cause, consequence string }{
 		"an unreadable route": {"callbacks.yaml", "spec:\n  vip", "spec:\n\tvip", "a tab indents", "there is no EgressRoute pay"},
 		"an unreadable Pod":   {"callbacks.yaml", "status: {phase", "\tstatus: {phase", "a tab indents", "no ready pod"},
-		"an invalid port":     {"callbacks.yaml", "{name: https, protocol: TCP, port: 443,", "{name: https}, {name: web, port: 443,", "Service shop/hooks: spec.ports[0].port", "has no TCP port of this name"},
+		"an invalid port": {"callbacks.yaml", "{name: https, protocol: TCP, port: 443,", "{name: https}, {name: web, port: 443,",
+			"Service shop/hooks: spec.ports[0].port", "has no TCP port of this name"},
 	} {
 		out, _ := check(checkInput{name: "z.yaml", text: strings.Replace(untidyText(t, c.file), c.old, c.now, 1)}.prepare(t))
 		if first, rest, _ := strings.Cut(out, "\n"); !strings.Contains(first, c.cause) || !strings.Contains(rest, c.consequence) {

@@ -150,7 +150,8 @@ func (s policyAPI) letsGoWithoutAgents(t *testing.T) {
 }
 
 func (s policyAPI) releasesItsNode(t *testing.T) {
-	const node = "---\n{apiVersion: v1, kind: Node, metadata: {name: %s, labels: {kubernetes.io/os: linux}}, spec: {taints: [{key: " + startupTaint + ", effect: NoSchedule}]}, status: {" + booted + "}}\n"
+	const node = "---\n{apiVersion: v1, kind: Node, metadata: {name: %s, labels: {kubernetes.io/os: linux}}, spec: {taints: [{key: " + startupTaint +
+		", effect: NoSchedule}]}, status: {" + booted + "}}\n"
 	s.do(t, fmt.Sprintf(node+node, "own", "other"), "create", "-f-")
 	s.do(t, "", "run", "agent", "-n", namespace, "--image=none", `--overrides={"spec":{"nodeName":"own","serviceAccountName":"sallyport-agent"}}`)
 	config, err := clientcmd.LoadFromFile(s.Kubeconfig)
