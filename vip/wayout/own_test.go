@@ -78,6 +78,30 @@ func TestOnlyVIPsWithDifferentWaysNeedTheirOwnTables(t *testing.T) {
 	}
 }
 
+func TestOnlyAVIPOnTheHostsOnlyWayOutCannotStray(t *testing.T) {
+	for _, c := range []struct {
+		flag    string
+		routers int
+		want    bool
+	}{
+		{"192.0.2.10@eth0", 1, false},
+		{"192.0.2.10@eth0", 2, true},
+		{"198.18.0.1,routed", 2, false},
+		{"192.0.2.10@eth0,gateway=192.0.2.254", 1, true},
+		{"192.0.2.10@eth0,gateway=192.0.2.254", 2, true},
+		{"198.51.100.10@eth1", 1, true},
+		{"198.51.100.10@eth1,gateway=198.51.100.254", 1, true},
+	} {
+		h := hostWith(t, c.flag)
+		if c.routers == 1 {
+			delete(h.Routers, "eth1")
+		}
+		if got := MayStray(nil, h); got != c.want {
+			t.Errorf("%s beside %d default routes: may stray: %t, want %t", c.flag, c.routers, got, c.want)
+		}
+	}
+}
+
 func TestTheHostsRouteToAPartnerCanGiveALoneVIPItsOwnTable(t *testing.T) {
 	const first, second = "192.0.2.10@eth0,gateway=192.0.2.254", "198.51.100.10@eth1,gateway=198.51.100.254"
 	for _, c := range []struct {
