@@ -38,7 +38,7 @@ type failures struct {
 }
 
 // impairsAfter is how long such a series must be to impair a gateway. An API server that starts may reject a valid token.
-const impairsAfter = 10 * time.Second
+var impairsAfter = map[cluster.Faults]time.Duration{cluster.Credentials: 10 * time.Second, cluster.StaleView: 3 * time.Second}
 
 func newTroubles(server string, log *slog.Logger) *troubles {
 	return &troubles{server: server, log: log, current: map[string]cluster.Problem{}, failing: map[string]failures{}}
@@ -112,7 +112,7 @@ func (t *troubles) problems() []cluster.Problem {
 	defer t.mu.Unlock()
 	var lasting cluster.Faults // the same for all watches with a fault, so that they make one problem
 	for _, series := range t.failing {
-		if series.last.Sub(series.first) >= impairsAfter {
+		if series.last.Sub(series.first) >= impairsAfter[series.fault] {
 			lasting |= series.fault
 		}
 	}
