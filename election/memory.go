@@ -12,15 +12,21 @@ type Memory struct {
 	Promise time.Duration `json:"promise,omitempty"`
 	// Changed is the change of the voters whose first rollout is over. The voters that have left cannot say so again.
 	Changed Change `json:"changed,omitzero"`
-	// Announced are the VIPs that the group has announced. See SetAnnounced.
-	Announced []string `json:"announced,omitempty"`
+	// Reach has the VIPs that are not Withheld.
+	Reach map[string]Reach `json:"reach,omitempty"`
+	// Distrusted are the VIPs that this member has harmed as their holder. See Status.
+	Distrusted []string `json:"distrusted,omitempty"`
 }
 
 // Memory returns what the caller should pass to the next run, as Config.Earlier.
 func (m *Machine) Memory() (memory Memory) {
+	memory.Reach = map[string]Reach{}
 	for _, c := range m.contests {
-		if c.announced {
-			memory.Announced = append(memory.Announced, c.vip)
+		if c.reach != Withheld {
+			memory.Reach[c.vip] = c.reach
+		}
+		if c.distrusted {
+			memory.Distrusted = append(memory.Distrusted, c.vip)
 		}
 	}
 	if len(m.Unchanged()) == 0 {

@@ -3,6 +3,8 @@ package election
 import (
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 const sharedVIP, tenantVIP = "shared", "tenant"
@@ -175,5 +177,24 @@ func TestSpreadingCountsOnlyTheMembersOfTheVIP(t *testing.T) {
 	layout := Layout{Holders: map[string]string{"a": "n4", "b": "n4"}, Pools: [][]string{{"a", "b"}}, Selection: Selection{"a": {"n4", "n5"}, "b": {"n4"}}}
 	if moves := layout.Moves("n4", []string{"n1", "n4", "n5"}); len(moves) != 1 || moves[0].VIP != "a" || moves[0].To != "n5" {
 		t.Errorf("moves %+v, want only that of a to n5", moves)
+	}
+}
+
+func TestAVIPDoesNotReturnIntoAFaultThatWasOnlyForgotten(t *testing.T) {
+	for fault, returns := range map[time.Duration]bool{time.Minute: true, 5 * time.Minute: false} {
+		w := newGrouped(1, "wan")
+		w.preferred = map[string][]string{sharedVIP: {"n1"}}
+		preferred := w.nodes[0]
+		setFaults := func(faults cluster.Faults) {
+			preferred.do(func(m *Machine, now time.Duration) Ready { return m.SetFaults(now, sharedVIP, faults) })
+		}
+		setFaults(cluster.SwitchPort)
+		w.run(2 * time.Second)
+		preferred.do(func(m *Machine, now time.Duration) Ready { return m.Resign(now, sharedVIP, "impaired") })
+		w.run(fault)
+		setFaults(0)
+		if w.run(30 * time.Minute); (w.holderOf(sharedVIP) == "n1") != returns || (len(preferred.m.Memory().Distrusted) == 0) != returns {
+			t.Errorf("after a fault that was reported for %v, %s holds the VIP", fault, w.holderOf(sharedVIP))
+		}
 	}
 }

@@ -59,12 +59,15 @@ type losses struct {
 const (
 	forwarded = iota
 	inZone    // those of forwarded that a gateway carries for a VIP
+	fromPods  // those of inZone that come out of the tunnel
 	received  // this and sent are the tunnel's outer packets
 	sent
 )
 
 // lossHooks has, for each kind of packet, the hook at which other programs' rules may drop it.
-var lossHooks = [...]netfilter.Hook{forwarded: netfilter.ForwardFilter, inZone: netfilter.ForwardFilter, received: netfilter.InputFilter, sent: netfilter.OutputFilter}
+var lossHooks = [...]netfilter.Hook{
+	forwarded: netfilter.ForwardFilter, inZone: netfilter.ForwardFilter, fromPods: netfilter.ForwardFilter, received: netfilter.InputFilter, sent: netfilter.OutputFilter,
+}
 
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	w := &firewall{
@@ -179,7 +182,7 @@ func (w *firewall) problems() []cluster.Problem {
 		problems = append(problems, w.reversePathProblems()...)
 	}
 	for _, d := range w.blame(func(l *losses, of int) bool {
-		return of != forwarded && l.of[of].whole() && (of != received || w.fromNodes(l))
+		return of != forwarded && l.of[of].whole() && (of != fromPods || !l.of[inZone].whole()) && (of != received || w.fromNodes(l))
 	}) {
 		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.harm()})
 	}
@@ -195,7 +198,7 @@ func (w *firewall) fromNodes(l *losses) bool {
 func (w *firewall) harm() cluster.Harm {
 	for ipv6, l := range w.losses {
 		passes := l.of[received].passed > 0 && time.Since(l.of[received].lastPassed) < lossGrace
-		if passes && !l.of[inZone].blocked() && !l.of[received].blocked() && !l.of[sent].blocked() {
+		if passes && !l.of[inZone].blocked() && !l.of[fromPods].blocked() && !l.of[received].blocked() && !l.of[sent].blocked() {
 			return cluster.Firewall.OfFamily(!ipv6)
 		}
 	}
@@ -272,6 +275,9 @@ func (w *firewall) count(ctx context.Context) {
 			if of == forwarded || (of == inZone && w.accepts.Table == snat.TableName) {
 				lost, passed = hostfirewall.Lost(l.counts, hook)
 			}
+			if of == fromPods {
+				lost, passed = hostfirewall.LostFromPods(l.counts)
+			}
 			one := &l.of[of]
 			one.record(lost, passed, now)
 			// A NetworkPolicy can drop forwarded packets for ever, which must not cost a listing of all rules each time.
@@ -290,6 +296,16 @@ func (w *firewall) count(ctx context.Context) {
 	}
 }
 
+// forwardKind returns the kind of forwarded packets that describes their drops best.
+func (l *losses) forwardKind() int {
+	for _, of := range []int{inZone, fromPods} {
+		if l.of[of].whole() {
+			return of
+		}
+	}
+	return forwarded
+}
+
 // dropped returns the recent losses, with the chains that may have caused them.
 func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Dropped) {
 	w.count(ctx)
@@ -297,8 +313,8 @@ func (w *firewall) dropped(ctx context.Context, whole bool) (found []doctor.Drop
 	defer w.mu.Unlock()
 	return w.blame(func(all *losses, of int) bool {
 		l := &all.of[of]
-		if impairs := all.of[inZone].whole(); (of == forwarded && impairs) || (of == inZone && !impairs) {
-			return false // both count the same drops
+		if of <= fromPods && of != all.forwardKind() {
+			return false // all three count the same drops
 		}
 		return l.total != l.baseline && (!whole || l.whole())
 	})

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host/reconcile"
 	nf "github.com/sallyport/sallyport/netfilter"
 	"github.com/sallyport/sallyport/vip"
@@ -35,7 +36,6 @@ const betweenVIPs = 50 * time.Millisecond
 type vipWatch struct {
 	progress progressWatch
 	index    int  // of the router's interface
-	answered bool // a router has answered the VIP on this gateway
 	advanced bool // a connection has made progress since the last test
 	// latest has the last sampled segment of each connection, and fresh counts those that differed from the one before.
 	latest map[[2]netip.AddrPort]layer2.Acknowledgement
@@ -107,9 +107,14 @@ func sendsAs(r cluster.PlannedRoute, addr netip.Addr) bool {
 
 func (w *Watch) testVIP(ctx context.Context, addr netip.Addr, watch *vipWatch) {
 	t := w.pingFromVIP(ctx, addr, watch)
-	watch.answered = watch.answered || t.passed
-	t.answered = watch.answered
 	t.filtered = t.total && watch.advanced
+	switch reach := w.env.State(addr).Reach; {
+	case reach == election.Announced && t.passed:
+		w.env.Owner.SetReach(addr, election.Answered)
+	case reach == election.Answered && t.filtered:
+		w.env.Owner.SetReach(addr, election.Announced)
+	}
+	t.answered = w.env.State(addr).Reach == election.Answered
 	if w.env.Fence.Open(addr) { // or a handover has cut the test short
 		w.noteVIP(addr, t)
 	}
@@ -170,8 +175,8 @@ func (w *Watch) noteVIP(addr netip.Addr, t deliveryTest) {
 }
 
 // countingVIPs returns the rules for the VIPs in doubt. A SYN always needs a reply. Other segments also go unanswered on a
-// healthy site, after a firewall has forgotten an idle connection. So keepalives never count, and data counts only if
-// the router has answered the VIP's pings before.
+// healthy site, after a firewall has forgotten an idle connection. So keepalives never count. Data, and the datagrams of
+// flows that have had a reply, count only if a router has answered the VIP's pings before, on any gateway.
 func (w *Watch) countingVIPs(v6 bool) (out, in []nf.Rule) {
 	zone := w.env.SNAT.Zone
 	for _, v := range w.env.VIPs {
@@ -186,7 +191,8 @@ func (w *Watch) countingVIPs(v6 bool) (out, in []nf.Rule) {
 		out = append(out, nf.Rule{Match: syn, Count: sent})
 		if t.answered {
 			segment.Data = true
-			out = append(out, nf.Rule{Match: segment, Count: sent})
+			datagram := nf.Match{Src: v.Addr, Zone: zone, Direction: nf.Original, Protocol: nf.Protocols{"udp"}, State: nf.Established}
+			out = append(out, nf.Rule{Match: segment, Count: sent}, nf.Rule{Match: datagram, Count: sent})
 		}
 		in = append(in,
 			nf.Rule{Match: nf.Match{Dst: v.Addr, Protocol: nf.Protocols{"tcp"}, Data: true}, Action: nf.Return{}}, // vipWatch.read judges these

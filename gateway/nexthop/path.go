@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -39,7 +40,8 @@ type link struct {
 // paths returns the paths from one address of a VIP to those of the next hops that can be asked.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
 	sources := []netip.Prefix{netip.PrefixFrom(v.Addr, v.Addr.BitLen())}
-	if v.Block.IsValid() {
+	sendsItself := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }
+	if v.Block.IsValid() && !slices.ContainsFunc(f.plan.Routes, sendsItself) { // a port may pass the block, and drop the VIP
 		sources = append(sources, v.Block)
 	}
 	for _, hop := range hops {

@@ -99,7 +99,9 @@ func TestWhichAddressesAreOccupied(t *testing.T) {
 			t.Fatal(err)
 		}
 		machine.Step(1, election.Message{From: "b", Incarnation: 1, Replicas: 3, Timing: timing, Own: c.there.Own, Floating: c.there.Floating})
-		machine.SetAnnounced(addr.String(), c.announced)
+		if c.announced {
+			machine.SetReach(addr.String(), election.Announced)
+		}
 		v := vip.VIP{Addr: addr, Via: via, Cloud: c.cloud}
 		o := &Owner{cfg: Config{NodeName: "n1", NodeIP: c.nodeIP, VIPs: []vip.VIP{v}}, electorate: &electorate{machine: machine}, listings: &nodeListings{}, watch: &watch{}}
 		if c.here.IsValid() {

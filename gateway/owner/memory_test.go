@@ -11,18 +11,18 @@ import (
 
 func TestOnlyItsOwnWholeStateIsRecalled(t *testing.T) {
 	const same = "the same name"
-	announced := []string{"192.0.2.10"}
+	vips := []string{"192.0.2.10"}
 	for name, change := range map[string]func(*Config){
 		same:             func(*Config) {},
 		"another --name": func(c *Config) { c.Name = "d" },
 		"a damaged file": func(c *Config) { _ = os.Truncate(c.memoryFile(), 30) },
 	} {
 		cfg := Config{Name: "a", StateDir: t.TempDir()}
-		if err := cfg.store(election.Memory{Announced: announced}); err != nil {
+		if err := cfg.store(election.Memory{Distrusted: vips}); err != nil {
 			t.Fatal(err)
 		}
 		change(&cfg)
-		if got := cfg.recall(slog.New(slog.DiscardHandler)).Announced; slices.Equal(got, announced) != (name == same) {
+		if got := cfg.recall(slog.New(slog.DiscardHandler)).Distrusted; slices.Equal(got, vips) != (name == same) {
 			t.Errorf("with %s, it recalls %q", name, got)
 		}
 	}

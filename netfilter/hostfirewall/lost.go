@@ -53,6 +53,15 @@ func Lost(counts map[string]nf.Counts, at nf.Hook) (lost, passed uint64) {
 		before = ForwardedBefore
 		behind = ForwardedBehind
 	}
+	return lostBetween(counts, before, behind)
+}
+
+// LostFromPods is Lost for the forwarded packets that a gateway has received from the tunnel.
+func LostFromPods(counts map[string]nf.Counts) (lost, passed uint64) {
+	return lostBetween(counts, FromPodsBefore, FromPodsBehind)
+}
+
+func lostBetween(counts map[string]nf.Counts, before, behind string) (lost, passed uint64) {
 	passed = counts[behind].Packets
 	return max(counts[before].Packets, passed) - passed, passed
 }
