@@ -17,6 +17,8 @@ type Config struct {
 	Booted time.Time
 	// Saved is this node's part of the previous agent's view. It is empty if there was none.
 	Saved cluster.Snapshot
+	// Interrupted means that the previous agent has ended while Unsettled was true.
+	Interrupted bool
 }
 
 // View is a node's part of the cluster state, with its plan.
@@ -44,6 +46,7 @@ type Detector struct {
 	// resolvedBy is when a node that started bare has the addresses of the routes' hostnames.
 	resolvedBy time.Time
 	hostnames  hostnames
+	gainedAt   time.Time          // when a pod last gained a host
 	unread     map[netip.Addr]int // with the number of the plan that made each address unread
 
 	destinations map[string][]cluster.Destination // that each route has had during a search
@@ -87,7 +90,7 @@ func New(cfg Config) *Detector {
 	if !cfg.Saved.Empty() {
 		d.pods = histories(cfg.Saved.Pods, nil, nil)
 	}
-	if !cfg.Bare {
+	if !cfg.Bare && !cfg.Interrupted {
 		d.hostnames = inheritedHostnames(cfg.Saved.Routes)
 	}
 	return d
@@ -142,6 +145,9 @@ func (d *Detector) Follow(v View, now time.Time) {
 		d.unread[addr] = d.hostnames.plans
 		if h := d.pods[addr]; h != nil && !young[addr] {
 			h.gained = append(h.gained, slices.DeleteFunc(gainedHosts(before, v.Plan, addr), func(host string) bool { return inherited[host] })...)
+			if len(h.gained) > 0 {
+				d.gainedAt = now
+			}
 		}
 	}
 	d.view = v

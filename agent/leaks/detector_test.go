@@ -171,6 +171,7 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"a hostname's first address", []step{hostname, steered, resolved}, afterGrace, ended},
 		{"a partner without SNAT after a restart", []step{everything, withRules, saved, withoutSNAT}, afterGrace, ended},
 		{"a private partner after a restart", []step{everything, withRules, saved, toAPod}, afterGrace, ended},
+		{"a hostname that the previous agent had just got", []step{hostname, withRules, saved, func(n *node) { n.Interrupted = true }, resolved}, afterGrace, ended},
 		{"a first installation", nil, afterGrace, ended},
 		{"an upgrade", []step{oldRoute, youngPod, withRules, saved}, afterGrace, ended},
 		{"an upgrade without a saved view", []step{oldRoute, youngPod, withRules}, afterGrace, ended},

@@ -3,6 +3,7 @@ package leaks
 import (
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/sallyport/sallyport/cluster"
 )
@@ -67,4 +68,12 @@ func (s *Search) recordGains() {
 		}
 		h.gained = h.gained[len(g.hosts):] // Follow may have added others
 	}
+}
+
+// Unsettled reports whether a pod has gained a host so lately that its older connections may still be open. The next agent
+// must then not take the host's addresses for ones that were new to this agent.
+func (d *Detector) Unsettled(now time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return now.Sub(d.gainedAt) < resolveWithin+Grace
 }

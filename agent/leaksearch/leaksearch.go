@@ -40,9 +40,11 @@ const (
 // Config of a Searcher.
 type Config struct {
 	leaks.Config
-	Marks  tunnel.Marks
-	MarkOf ctmark.Reader
-	Hidden func() bool // see host.Clashes.HidesLeaks
+	// UnsettledFile exists while leaks.Detector.Unsettled is true. It may be "".
+	UnsettledFile string
+	Marks         tunnel.Marks
+	MarkOf        ctmark.Reader
+	Hidden        func() bool // see host.Clashes.HidesLeaks
 	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
 	Observers []func(*conntrack.Entry)
 	Catch     *catch.Catch // may be nil
@@ -56,15 +58,21 @@ type Searcher struct {
 	catch *catch.Catch // may be nil
 	log   *slog.Logger
 
-	running  sync.Mutex
-	suspects *suspects
+	running   sync.Mutex
+	unsettled marker
+	suspects  *suspects
 	// Damaged means that the rules may have been missing, so that the next apply must search.
 	Damaged atomic.Bool
 }
 
 // New returns a Searcher without a view.
 func New(cfg Config) *Searcher {
-	return &Searcher{Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg.MarkOf, cfg.Hidden, cfg.Observers...), marks: cfg.Marks, catch: cfg.Catch, log: cfg.Log}
+	unsettled := newMarker(cfg.UnsettledFile)
+	cfg.Interrupted = unsettled.exists
+	return &Searcher{
+		Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg.MarkOf, cfg.Hidden, cfg.Observers...), unsettled: unsettled,
+		marks: cfg.Marks, catch: cfg.Catch, log: cfg.Log,
+	}
 }
 
 // Expect announces a plan before the kernel gets it.
@@ -88,6 +96,9 @@ func (l *Searcher) drain() {
 func (l *Searcher) Search(also sweep.Scope) error {
 	l.running.Lock()
 	defer l.running.Unlock()
+	if err := l.unsettled.set(l.Unsettled(time.Now())); err != nil {
+		l.log.Warn("a restart now would spare the connections that are older than a hostname", "error", err)
+	}
 	search := l.Begin()
 	if also.Stale == nil && !search.Idle() { // new pods wait for a sweep
 		l.suspects.drain(func() *leaks.Search { return search })

@@ -8,8 +8,8 @@ package blocks
 // in doubt, so a healthy VIP's packets pass no further rule. If a TCP connection makes progress meanwhile, the router
 // ignores the VIP, and its silence proves nothing from then on.
 //
-// Any reply outranks the pings too, until the next unanswered segment. Only a partner's retransmission of data is no
-// reply, because those go on for half a minute after a port has begun to drop the acknowledgements.
+// Any reply outranks the pings too, until the next unanswered segment. A TCP segment counts only if it differs from
+// the connection's last one, because a partner's retransmissions and keepalives go on while the port drops the answers.
 //
 // Routed and cloud VIPs are not tested. Their replies may come through another gateway, or not at all from a first hop.
 
@@ -195,7 +195,8 @@ func (w *Watch) countingVIPs(v6 bool) (out, in []nf.Rule) {
 			out = append(out, nf.Rule{Match: segment, Count: sent}, nf.Rule{Match: datagram, Count: sent})
 		}
 		in = append(in,
-			nf.Rule{Match: nf.Match{Dst: v.Addr, Protocol: nf.Protocols{"tcp"}, Data: true}, Action: nf.Return{}}, // vipWatch.read judges these
+			nf.Rule{Match: nf.Match{Dst: v.Addr, Zone: zone, Direction: nf.Reply, Protocol: nf.Protocols{"tcp"}, SYN: true}, Count: replies},
+			nf.Rule{Match: nf.Match{Dst: v.Addr, Protocol: nf.Protocols{"tcp"}, NotReset: true}, Action: nf.Return{}}, // vipWatch.read judges these
 			nf.Rule{Match: nf.Match{Dst: v.Addr, Zone: zone, Direction: nf.Reply}, Count: replies})
 	}
 	return out, in

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/internal/segment"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -46,6 +47,8 @@ func (b *bench) converse(client, server net.Conn) (problems int) {
 func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 	withBlock := vip4
 	withBlock.Block = netip.MustParsePrefix("192.0.2.64/27")
+	besideItsOwnRoute := withBlock
+	besideItsOwnRoute.Block = netip.MustParsePrefix("192.0.2.64/26")
 	for _, c := range []struct {
 		name                             string
 		vip                              vip.VIP
@@ -56,6 +59,7 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 		{"the VIP's ARP", vip4, "192.0.2.10", "192.0.2.2", "203.0.113.9", "arp saddr ip 192.0.2.10", true},
 		{"all NDP", vip6, "2001:db8:2::10", "2001:db8:2::2", "2001:db8:5::9", "icmpv6 type nd-neighbor-solicit", true},
 		{"a block's connection", withBlock, "192.0.2.95", "192.0.2.2", "203.0.113.9", "ether type arp", true},
+		{"a block's connection, if a route sends as the VIP", besideItsOwnRoute, "192.0.2.95", "192.0.2.2", "203.0.113.9", "ether type arp", false},
 		{"the host's own connection", withBlock, "192.0.2.96", "192.0.2.2", "203.0.113.9", "ether type arp", false},
 		{"a connection on the link", vip4, "192.0.2.10", "192.0.2.2", "192.0.2.99", "ether type arp", false},
 	} {
@@ -63,6 +67,10 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 			b := newBench(t, c.vip, map[bool]string{false: "0.0.0.0/0", true: "::/0"}[c.vip.Addr.Is6()], "ip route add default via "+c.router)
 			b.router.Sh(t, fmt.Sprintf("ip addr add %s dev eth0 nodad", c.partner))
 			b.gateway.Sh(t, fmt.Sprintf("ip addr add %s dev eth0 nodad", c.source))
+			if c.vip.Block == withBlock.Block {
+				b.cfg.Plan().Routes[0].Sources = cluster.Sources{c.vip.Addr: netip.MustParseAddr("192.0.2.95")}
+				segment.Must(t, b.search.Do(t.Context()))
+			}
 			b.Claim(c.vip)
 			client, server := b.connect(netip.MustParseAddr(c.source), c.partner)
 			b.drop(c.dropped)
