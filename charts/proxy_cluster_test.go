@@ -61,7 +61,7 @@ func TestAProxysAccountSuffices(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	source := kube.NewProxySource(client, r.namespace)
+	source := kube.NewProxySource(client, r.namespace, false)
 	views, done := make(chan cluster.Snapshot, 100), make(chan error)
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { done <- source.Run(ctx, func(s cluster.Snapshot) { views <- s }) }()

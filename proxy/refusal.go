@@ -24,6 +24,7 @@ const (
 	Unsupported Reason = "unsupported" // a request that it does not serve
 	Unknown     Reason = "password"    // a wrong name or password
 	NotAllowed  Reason = "destination" // the route does not have the target
+	Excluded    Reason = "namespace"   // the route does not permit the client's namespace
 	NotReady    Reason = "route"       // the route is missing or cannot be used
 	Full        Reason = "full"        // too many tunnels are open
 	Unresolved  Reason = "name"        // the target's name does not resolve
@@ -32,7 +33,7 @@ const (
 )
 
 // Reasons lists every Reason.
-var Reasons = []Reason{Malformed, Unsupported, Unknown, NotAllowed, NotReady, Full, Unresolved, Unanswered, Declined}
+var Reasons = []Reason{Malformed, Unsupported, Unknown, NotAllowed, Excluded, NotReady, Full, Unresolved, Unanswered, Declined}
 
 // HTTP returns the status code for the reason (RFC 9110, 15).
 func (r Reason) HTTP() int {

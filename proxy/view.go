@@ -41,7 +41,7 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	plan, _ := cluster.Build(cluster.Snapshot{
 		Routes: append(slices.Clone(view.Routes), everything), Nodes: view.Nodes, Internal: slices.Concat(view.Internal, alwaysRefused),
 	}, nil)
-	allowed := &Allowed{Route: route, Never: plan.Excluded}
+	allowed := &Allowed{Route: route, Never: plan.Excluded, Excluded: excludedPods(view, view.Routes[i].NamespaceSelector)}
 	for _, d := range view.Routes[i].Destinations {
 		if d.Host != "" {
 			allowed.Hosts = append(allowed.Hosts, Host{Name: d.Host, Ports: d.Ports})
@@ -53,6 +53,29 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 		}
 	}
 	return allowed, nil
+}
+
+// excludedPods lets a live pod decide over an address that an ended or terminating pod has too.
+func excludedPods(view cluster.Snapshot, selector cluster.Selector) map[netip.Addr]string {
+	permitted := map[string]bool{}
+	for _, n := range view.Namespaces {
+		permitted[n.Name] = selector.Matches(n.Labels)
+	}
+	excluded := map[netip.Addr]string{}
+	for _, terminating := range []bool{true, false} {
+		for i := range view.Pods {
+			p := &view.Pods[i]
+			if p.HostNetwork || p.Ended || p.Terminating != terminating {
+				continue
+			}
+			for _, addr := range p.Addrs {
+				if excluded[addr] = p.Namespace; selector.Empty() || permitted[p.Namespace] {
+					delete(excluded, addr)
+				}
+			}
+		}
+	}
+	return excluded
 }
 
 // ErrPodsUnknown means that the proxy cannot tell the cluster's pods from partners, and so connects nobody.

@@ -51,7 +51,7 @@ func (p *proxyFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&p.users, "users", "", "directory with one file per user, named after the user and containing the password, such as a mounted Secret; reloaded on change")
 	f.BoolVar(&p.anyone, "anyone", false, "allow every client that reaches the port, without a password")
 	f.StringVar(&p.certificate, "certificate", "", "directory with tls.crt and tls.key, for clients that connect to the proxy over TLS; reloaded on change")
-	f.StringSliceVar(&p.forwards, "forward", nil, "forward a port to one fixed destination, without a password: PORT=HOST:PORT")
+	f.StringSliceVar(&p.forwards, "forward", nil, "forward a port to one fixed destination, without a password, except for the pods of namespaces that the route does not permit: PORT=HOST:PORT")
 	f.IntVar(&p.tunnels, "tunnels", 2000, "maximum number of open tunnels")
 	f.DurationVar(&p.idle, "idle", time.Hour, "close a tunnel that has been idle for this long")
 	f.DurationVar(&p.linger, "linger", 0, "how long to accept new clients after SIGTERM, while the Service's endpoints are updated")
@@ -101,7 +101,8 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	now := &proxyView{route: p.route, namespace: p.namespace, internal: internal, pod: pod, log: log}
 	now.view = host.NewView(source, p.stateDir, "proxy", now.changed, log)
 	cfg.Allowed = now.get
-	return &resolvedProxy{server: server.New(cfg), view: now.view, allowed: now.get, http: p.http, doors: doors, log: log}, nil
+	now.server = server.New(cfg)
+	return &resolvedProxy{server: now.server, view: now.view, allowed: now.get, http: p.http, doors: doors, log: log}, nil
 }
 
 // readSecrets loads the users and the TLS certificate into cfg.
@@ -180,5 +181,5 @@ func (p *proxyFlags) cluster(internal []netip.Prefix, log *slog.Logger) (host.So
 	if err != nil {
 		return nil, err
 	}
-	return kube.NewProxySource(client, p.namespace), nil
+	return kube.NewProxySource(client, p.namespace, len(p.forwards) > 0), nil
 }

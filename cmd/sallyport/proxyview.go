@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/proxy"
+	"github.com/sallyport/sallyport/proxy/server"
 )
 
 // proxyView keeps what the proxy's route allows up to date with the view of the cluster.
@@ -19,6 +20,7 @@ type proxyView struct {
 	internal         []netip.Prefix
 	pod              []netip.Addr // the addresses of this proxy's pod
 	view             *host.View
+	server           *server.Server
 	log              *slog.Logger
 
 	mu      sync.Mutex
@@ -48,6 +50,7 @@ func (a *proxyView) changed() {
 	before, first := a.err, a.allowed == nil
 	a.allowed, a.err = allowed, err
 	a.mu.Unlock()
+	a.server.Recheck()
 	switch {
 	case err != nil && (before == nil || before.Error() != err.Error()):
 		a.log.Error("the proxy rejects all clients", "error", err)

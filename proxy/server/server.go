@@ -73,6 +73,7 @@ type Server struct {
 	greeted  *places.Places
 	guesses  *places.Places
 	clients  sync.WaitGroup
+	forwards sync.Map // the open tunnels of forwards
 	stopping atomic.Bool
 	open     atomic.Int64 // tunnels, with those that are being opened
 	// Bytes to and from partners.
@@ -147,6 +148,9 @@ func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
 	var err error
 	if to != nil {
 		c.Target = *to
+		if refusal := s.excludes(c.from.Addr()); refusal != nil {
+			err = refusal
+		}
 	} else {
 		err = s.greet(c)
 	}
@@ -154,7 +158,11 @@ func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
 		var t *tunnel
 		if t, err = s.connect(c); err == nil {
 			// A new goroutine needs only a quarter of the stack that this one has grown to.
-			s.clients.Go(t.carry)
+			if to != nil {
+				s.clients.Go(t.carryForward)
+			} else {
+				s.clients.Go(t.carry)
+			}
 			return
 		}
 	}

@@ -373,7 +373,7 @@ func TestManyAtOnce(t *testing.T) {
 	b.await("all have ended", func() bool { return b.open.Load() == 0 })
 }
 
-// A forward asks for nothing: whoever comes is connected.
+// A forward asks for no password.
 func TestForwards(t *testing.T) {
 	partner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

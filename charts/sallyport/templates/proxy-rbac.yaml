@@ -29,6 +29,14 @@ rules:
     resources: [namespaces]
     resourceNames: [{{ .Release.Namespace | quote }}]
     verbs: [list, watch]
+  {{- $forwards := false }}
+  {{- range .Values.proxies }}{{ if .forwards }}{{ $forwards = true }}{{ end }}{{ end }}
+  {{- if $forwards }}
+  # A forward refuses the pods of namespaces that the route does not permit.
+  - apiGroups: [""]
+    resources: [pods, namespaces]
+    verbs: [list, watch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

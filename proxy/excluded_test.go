@@ -1,0 +1,24 @@
+package proxy
+
+import (
+	"maps"
+	"net/netip"
+	"testing"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+func TestOnlyPodsOfOtherNamespacesAreExcluded(t *testing.T) {
+	at := func(last byte) []netip.Addr { return []netip.Addr{netip.AddrFrom4([4]byte{10, 244, 1, last})} }
+	paying := map[string]string{"paying": "yes"}
+	view := cluster.Snapshot{
+		Namespaces: []cluster.Namespace{{Name: "shop", Labels: paying}, {Name: "lab"}},
+		Pods: []cluster.Pod{
+			{Namespace: "shop", Addrs: at(1)}, {Namespace: "lab", Addrs: at(1), Terminating: true}, {Namespace: "lab", Addrs: at(2)},
+			{Namespace: "lab", Addrs: at(3), HostNetwork: true}, {Namespace: "lab", Addrs: at(4), Ended: true},
+		},
+	}
+	if got := excludedPods(view, cluster.Selector{MatchLabels: paying}); !maps.Equal(got, map[netip.Addr]string{at(2)[0]: "lab"}) {
+		t.Errorf("%v are excluded", got)
+	}
+}

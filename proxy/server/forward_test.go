@@ -1,0 +1,66 @@
+package server
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/proxy"
+)
+
+func TestAForwardResetsThePodsOfOtherNamespaces(t *testing.T) {
+	partner, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer partner.Close()
+	to, err := proxy.ParseTarget(partner.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var known atomic.Bool
+	b := start(t, func(c *Config) {
+		c.Allowed = func() (*proxy.Allowed, error) {
+			allowed := &proxy.Allowed{Route: "payments", Ranges: []cluster.Destination{{CIDR: netip.PrefixFrom(to.Addr, 32)}}}
+			if known.Load() {
+				allowed.Excluded = map[netip.Addr]string{to.Addr: "lab"}
+			}
+			return allowed, nil
+		}
+	}, to)
+	early, err := net.Dial("tcp", b.forward)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer early.Close()
+	served, err := partner.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer served.Close()
+	isReset := func(c net.Conn) error {
+		_ = c.SetDeadline(time.Now().Add(await.Limit))
+		_, err := c.Read(make([]byte, 1))
+		return err
+	}
+	known.Store(true)
+	b.Recheck()
+	if err := isReset(early); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("a client from before the view had its pod: %v", err)
+	}
+	late, err := net.Dial("tcp", b.forward)
+	if err == nil {
+		defer late.Close()
+		err = isReset(late)
+	}
+	if !errors.Is(err, syscall.ECONNRESET) || !strings.Contains(b.log.String(), "does not permit namespace lab") {
+		t.Errorf("a later client: %v\n%s", err, b.log.String())
+	}
+}
