@@ -42,6 +42,11 @@ func (r *leaksRun) arrived(a lab.Arrival) {
 		return
 	}
 	if r.isGraced(to) && (r.added.IsZero() || a.At.Sub(r.added) < addedGrace+r.witness.Within(r.added, a.At)) {
+		r.older[a.From] = true
+		return
+	}
+	if a.Reset && r.older[a.From] { // the node itself answers the partner's retransmission on an ended connection
+		r.olderResets++
 		return
 	}
 	key := stray{p, a.Protocol, from, to}

@@ -59,20 +59,22 @@ type leaksRun struct {
 	clients  sync.WaitGroup
 	asked    sync.Map // the calls that must get an answer, and wait for it
 
-	mu      sync.Mutex
-	byPort  map[uint16]*lifePod
-	looksUp string    // the name that pods resolve besides addedHost
-	added   time.Time // since when the grace of addedHost runs; zero while the routes lack it
-	strays  map[stray]*strayPackets
-	losses  []error
-	packets int
+	mu          sync.Mutex
+	byPort      map[uint16]*lifePod
+	looksUp     string    // the name that pods resolve besides addedHost
+	added       time.Time // since when the grace of addedHost runs; zero while the routes lack it
+	strays      map[stray]*strayPackets
+	older       map[netip.AddrPort]bool // the sources of the connections that are older than addedHost
+	olderResets int
+	losses      []error
+	packets     int
 }
 
 // runLeaks lives through the seed's events, and returns the first violation.
 func runLeaks(ctx context.Context, o Options) (err error) {
 	r := &leaksRun{
 		Life: LifeOf(o.Seed, cmp.Or(o.Last, UsualEvents)), zone: lab.NewZone(), labelled: byLabel, looksUp: movingHost,
-		byPort: map[uint16]*lifePod{}, strays: map[stray]*strayPackets{},
+		byPort: map[uint16]*lifePod{}, strays: map[stray]*strayPackets{}, older: map[netip.AddrPort]bool{},
 	}
 	if r.witness, err = witness.Start(); err != nil {
 		return err
@@ -112,7 +114,7 @@ func runLeaks(ctx context.Context, o Options) (err error) {
 	if err := cmp.Or(err, r.judge()); err != nil {
 		return r.report(&Chore{Name: "the end"}, err)
 	}
-	r.say("none of %d packets of %d pods has leaked (seed %d)", r.packets, r.made, o.Seed)
+	r.say("none of %d packets of %d pods has leaked; nodes have reset %d ended connections (seed %d)", r.packets, r.made, r.olderResets, o.Seed)
 	return nil
 }
 

@@ -14,6 +14,7 @@ type Arrival struct {
 	At       time.Time
 	Protocol string
 	From, To netip.AddrPort
+	Reset    bool // a TCP segment with RST
 }
 
 // WatchPartner calls arrived, from one goroutine, for each packet before the partner's firewall sees it. stop returns after
@@ -59,6 +60,7 @@ func arrivalOf(frame []byte) (a Arrival, is bool) {
 	if a.Protocol = map[byte]string{unix.IPPROTO_TCP: "TCP", unix.IPPROTO_UDP: "UDP"}[protocol]; a.Protocol == "" || len(transport) < 4 {
 		return a, false
 	}
+	a.Reset = protocol == unix.IPPROTO_TCP && len(transport) > 13 && transport[13]&4 != 0
 	from, _ := netip.AddrFromSlice(addrs[:len(addrs)/2])
 	to, _ := netip.AddrFromSlice(addrs[len(addrs)/2:])
 	a.From = netip.AddrPortFrom(from, binary.BigEndian.Uint16(transport))
