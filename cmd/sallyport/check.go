@@ -14,6 +14,8 @@ import (
 	"github.com/sallyport/sallyport/tunnel"
 )
 
+const defaultNamesPort = 7966
+
 func checkCommand() *cobra.Command {
 	resolve := true
 	var gateways gatewayVIPs
