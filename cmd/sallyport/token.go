@@ -10,13 +10,16 @@ import (
 // withToken gives a command that queries agents and gateways the flag for their token.
 func withToken(cmd *cobra.Command) *cobra.Command {
 	file := cmd.Flags().String("http-token-file", "", "file with the token for an --http address on another host")
-	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		if *file == "" {
-			return nil
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *file != "" {
+			token, err := host.ReadToken(*file)
+			if err != nil {
+				return err
+			}
+			cmd.SetContext(survey.WithToken(cmd.Context(), token))
 		}
-		token, err := host.ReadToken(*file)
-		cmd.SetContext(survey.WithToken(cmd.Context(), token))
-		return err
+		return run(cmd, args)
 	}
 	return cmd
 }
