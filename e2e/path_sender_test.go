@@ -37,7 +37,7 @@ func TestAGatewayAcceptsAPodOnlyFromItsNode(t *testing.T) {
 		Namespace: "default", Name: moved.Name, Node: "n1", Addr: moved.Addr, Annotations: map[string]string{lab.RoutesAnnotation: "payments"},
 	}))
 	w.await(func() error { // IPv6 is applied last
-		_, err := w.Exec("n1", "nft", fmt.Sprintf("get element ip6 %s pod-nodes { %s . %s }", snat.TableName, lab.Twin(moved.Addr), lab.Twin(w.NodeIP(1))))
+		_, err := w.Exec("n1", "nft", fmt.Sprintf("get element ip6 %s pod-nodes { %#x . %s }", snat.TableName, lab.Twin(moved.Addr).AsSlice(), lab.Twin(w.NodeIP(1))))
 		return err
 	})
 	w.nft(lab.Router, fmt.Sprintf("table inet watch { chain passed { type filter hook prerouting priority 0; ip daddr %s counter; ip6 daddr %s counter; }; }", lab.PublicAddr, public6))

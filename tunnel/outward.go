@@ -40,16 +40,14 @@ func (c Config) Outward(v6 bool, ways []Way) Plan {
 	lookUp := c.outwardPriority()
 	past := c.Unmarked() + 1
 	bit := c.Marks.ErrorBit()
-	p.Rules = []Rule{
-		{IPv6: v6, Table: p.FirstTable, Priority: past, Nop: true},
-		{IPv6: v6, Table: p.FirstTable, Priority: lookUp + 1, From: "lo", Value: bit, Mask: bit, Past: past},
-	}
+	p.Rules = []Rule{{IPv6: v6, Table: p.FirstTable, Priority: past, Nop: true}}
 	for _, w := range ways {
 		table := c.OutwardTable(w)
 		p.Rules = append(p.Rules,
 			Rule{IPv6: v6, Table: table, Priority: lookUp, From: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
 			Rule{IPv6: v6, Table: table, Priority: lookUp, From: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
 			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, From: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Past: past},
+			Rule{IPv6: v6, Table: table, Priority: lookUp + 1, From: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Past: past},
 		)
 	}
 	return p
