@@ -19,6 +19,13 @@ import (
 // aliveEvery is how often an agent renews that time, for the case that it crashes.
 const aliveEvery = 10 * time.Second
 
+// reapedWithin is how long a new agent takes to remove a stale VIP. Until then that address swallows the pods' answers.
+const reapedWithin = 500 * time.Millisecond
+
+// FoundStale records that this host had a dead gateway's VIP. At the agent's start that counts as a missed notice, because
+// the kernel drops a packet whose source is one of its own addresses.
+func (p *Prompter) FoundStale(inside netip.Addr) { p.stale.Store(inside, true) }
+
 func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
 
 // markAlive records that an agent has handled all notices until now.

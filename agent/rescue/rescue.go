@@ -41,6 +41,8 @@ type Prompter struct {
 	Tender   *Tender
 	StateDir string
 	Log      *slog.Logger
+
+	stale sync.Map // see FoundStale
 }
 
 // Run prompts the pods' young connections whenever a holder reports a failover, until ctx ends.
@@ -91,6 +93,12 @@ func (p *Prompter) Run(ctx context.Context) error {
 		missed, err := p.missedNotices()
 		if err != nil {
 			p.Log.Warn(rounds.Failure, "error", err)
+		}
+		if !reconcile.Pause(ctx, reapedWithin) {
+			return
+		}
+		for inside := range p.stale.Range {
+			missed = append(missed, inside.(netip.Addr))
 		}
 		for _, inside := range missed {
 			heard(inside)
