@@ -91,7 +91,7 @@ func TestAProxyIsAnOrdinarySelectedPod(t *testing.T) {
 	}
 	if rules := text(find(t, objects, "ClusterRole", "egress-sallyport-proxy"), "rules"); rules !=
 		"[map[apiGroups:[sallyport.dev] resources:[egressroutes] verbs:[list watch]] map[apiGroups:[] resources:[nodes] verbs:[list watch]] "+
-			"map[apiGroups:[] resourceNames:[sally] resources:[namespaces] verbs:[list watch]]]" {
+			"map[apiGroups:[] resourceNames:[sally] resources:[namespaces] verbs:[list watch]] map[apiGroups:[] resources:[pods namespaces] verbs:[list watch]]]" {
 		t.Errorf("its account may %s", rules)
 	}
 	find(t, objects, "PodDisruptionBudget", name)

@@ -46,7 +46,6 @@ type Detector struct {
 	// resolvedBy is when a node that started bare has the addresses of the routes' hostnames.
 	resolvedBy time.Time
 	hostnames  hostnames
-	gainedAt   time.Time          // when a pod last gained a host
 	unread     map[netip.Addr]int // with the number of the plan that made each address unread
 
 	destinations map[string][]cluster.Destination // that each route has had during a search
@@ -145,9 +144,6 @@ func (d *Detector) Follow(v View, now time.Time) {
 		d.unread[addr] = d.hostnames.plans
 		if h := d.pods[addr]; h != nil && !young[addr] {
 			h.gained = append(h.gained, slices.DeleteFunc(gainedHosts(before, v.Plan, addr), func(host string) bool { return inherited[host] })...)
-			if len(h.gained) > 0 {
-				d.gainedAt = now
-			}
 		}
 	}
 	d.view = v

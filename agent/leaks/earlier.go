@@ -1,6 +1,7 @@
 package leaks
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -70,10 +71,10 @@ func (s *Search) recordGains() {
 	}
 }
 
-// Unsettled reports whether a pod has gained a host so lately that its older connections may still be open. The next agent
-// must then not take the host's addresses for ones that were new to this agent.
+// Unsettled reports whether a connection that is older than a hostname may still be open: a Grace is running, or a hostname
+// lacks its first addresses. The next agent must then not take the hosts' addresses for ones that were new to this agent.
 func (d *Detector) Unsettled(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return now.Sub(d.gainedAt) < resolveWithin+Grace
+	return !d.graceEnds.IsZero() || slices.ContainsFunc(slices.Collect(maps.Values(d.hostnames.resolvedBy)), now.Before)
 }

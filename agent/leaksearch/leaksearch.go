@@ -96,9 +96,11 @@ func (l *Searcher) drain() {
 func (l *Searcher) Search(also sweep.Scope) error {
 	l.running.Lock()
 	defer l.running.Unlock()
-	if err := l.unsettled.set(l.Unsettled(time.Now())); err != nil {
-		l.log.Warn("a restart now would spare the connections that are older than a hostname", "error", err)
-	}
+	defer func() {
+		if err := l.unsettled.set(l.Unsettled(time.Now())); err != nil {
+			l.log.Warn("a restart now would spare the connections that are older than a hostname", "error", err)
+		}
+	}()
 	search := l.Begin()
 	if also.Stale == nil && !search.Idle() { // new pods wait for a sweep
 		l.suspects.drain(func() *leaks.Search { return search })
