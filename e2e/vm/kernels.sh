@@ -40,7 +40,7 @@ walks 6.1
 splits 6.1
 vm 6.1 "$smoke|TestBesideCilium"
 vm 6.1 $retries
-vm 6.1 'TestVMRelays|TestVMBlocks|TestVMFlush'
+vm 6.1 'TestVMRelays|TestVMBlocks|TestVMFlush|TestVMASoleTenant'
 # Only before Linux 6.9 can nft change the fence.
 vm 6.1 'TestAFenceThatIsRemoved|TestAStandbyRestoresItsFence|TestAHostThatWakesUp'
 bin/vm 5.10

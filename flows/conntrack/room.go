@@ -1,0 +1,34 @@
+package conntrack
+
+import (
+	"errors"
+
+	"github.com/sallyport/sallyport/internal/sysctl"
+)
+
+// A standby's table may be smaller or fuller than the holder's. Its copies must leave room for the host's own connections.
+
+var errNoRoom = errors.New("the conntrack table is 90% full, and the rest is left to this host: raise net.netfilter.nf_conntrack_max")
+
+// recountAfter is how many entries are written before the table's size is read again.
+const recountAfter = 256
+
+// Size returns the number of entries in all zones, and their limit, which is 0 if there is none.
+func Size() (count, most int, err error) {
+	count, countErr := sysctl.Int("net/netfilter/nf_conntrack_count")
+	most, maxErr := sysctl.Int("net/netfilter/nf_conntrack_max")
+	return count, most, errors.Join(countErr, maxErr)
+}
+
+// roomFor returns how many of n copies may be written.
+func (w *Writer) roomFor(n int) int {
+	if n > w.room {
+		w.room = n + recountAfter
+		if count, most, err := Size(); err == nil && most > 0 {
+			w.room = min(w.room, max(0, most*9/10-count))
+		}
+	}
+	n = min(n, w.room)
+	w.room -= n
+	return n
+}
