@@ -4,10 +4,12 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/signal"
 
@@ -64,7 +66,7 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	g.Go(func() error { return p.view.Run(ctx) })
 	g.Go(func() error {
 		return host.ServeOnly(ctx, "--http", p.http, map[string]http.Handler{
-			"GET /healthz": healthEndpoint(p.server.Stuck), "GET /readyz": healthEndpoint(p.ready),
+			"GET /healthz": healthEndpoint(p.server.Stuck), "GET /readyz": healthEndpoint(p.ready), "GET /status": http.HandlerFunc(p.serveStatus),
 			"GET /metrics": promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}),
 		}, p.log)
 	})
@@ -90,6 +92,16 @@ func (p *resolvedProxy) ready() error {
 		return err
 	}
 	return nil
+}
+
+// serveStatus answers only on the loopback, where a port-forward arrives. Every pod may reach the port for the metrics.
+func (p *resolvedProxy) serveStatus(w http.ResponseWriter, r *http.Request) {
+	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().IsLoopback() {
+		http.Error(w, "/status is served only on the loopback", http.StatusForbidden)
+		return
+	}
+	node, _ := os.Hostname()
+	_ = json.NewEncoder(w).Encode(host.Status{Program: "proxy", Node: node, Version: version(), Live: p.view.Live(), Problems: p.server.Problems()})
 }
 
 func healthEndpoint(check func() error) http.HandlerFunc {

@@ -47,7 +47,7 @@ func (p *proxyFlags) register(f *pflag.FlagSet) {
 	f.StringSliceVar(&p.internal, "internal-cidr", nil, "CIDRs that clients must not reach in addition to nodes, pods and VIPs, such as the Service CIDR")
 	f.StringSliceVar(&p.pod, "pod-ip", nil, "addresses of this proxy's pod; the proxy rejects all clients unless they are in a known cluster CIDR; default: none")
 	f.StringVar(&p.listen, "listen", ":3128", "address and port for HTTP CONNECT and SOCKS5")
-	f.StringVar(&p.http, "http", "127.0.0.1:9874", "listen address for /healthz, /readyz and /metrics")
+	f.StringVar(&p.http, "http", "127.0.0.1:9874", "listen address for /healthz, /readyz, /metrics and /status")
 	f.StringVar(&p.users, "users", "", "directory with one file per user, named after the user and containing the password, such as a mounted Secret; reloaded on change")
 	f.BoolVar(&p.anyone, "anyone", false, "allow every client that reaches the port, without a password")
 	f.StringVar(&p.certificate, "certificate", "", "directory with tls.crt and tls.key, for clients that connect to the proxy over TLS; reloaded on change")

@@ -116,7 +116,10 @@ func fetchStatus(ctx context.Context, addr string) ([]byte, host.Status, error) 
 }
 
 func printStatus(w io.Writer, s host.Status, now time.Time) error {
-	say(w, "%s on %s, version %s, netfilter %s", s.Program, s.Node, s.Version, s.Netfilter)
+	say(w, "%s on %s, version %s", s.Program, s.Node, s.Version)
+	if s.Netfilter != "" {
+		say(w, ", netfilter %s", s.Netfilter)
+	}
 	if s.Priority != "" {
 		say(w, ", timing %s, priority %s", s.Timing, s.Priority)
 	}

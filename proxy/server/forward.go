@@ -8,10 +8,15 @@ import (
 
 // excludes returns why the client may not use a forward, or nil.
 func (s *Server) excludes(client netip.Addr) *proxy.Refusal {
-	if allowed, err := s.cfg.Allowed(); err == nil { // reach reports the error
-		return allowed.Forward(client)
+	allowed, err := s.cfg.Allowed()
+	if err != nil { // reach reports it
+		return nil
 	}
-	return nil
+	refusal := allowed.Forward(client)
+	if refusal != nil {
+		s.excluded.note(allowed.Excluded[client])
+	}
+	return refusal
 }
 
 // Recheck resets the forwards of the clients that Config.Allowed now excludes. A new pod can connect before the view has it.

@@ -63,4 +63,11 @@ func TestAForwardResetsThePodsOfOtherNamespaces(t *testing.T) {
 	if !errors.Is(err, syscall.ECONNRESET) || !strings.Contains(b.log.String(), "does not permit namespace lab") {
 		t.Errorf("a later client: %v\n%s", err, b.log.String())
 	}
+	if problems := b.Problems(); len(problems) != 1 || !strings.Contains(problems[0].String(), "namespace lab") {
+		t.Errorf("the problems are %v", problems)
+	}
+	known.Store(false)
+	if problems := b.Problems(); len(problems) > 0 {
+		t.Errorf("after the namespace is permitted: %v", problems)
+	}
 }

@@ -74,6 +74,7 @@ type Server struct {
 	guesses  *places.Places
 	clients  sync.WaitGroup
 	forwards sync.Map // the open tunnels of forwards
+	excluded exclusions
 	stopping atomic.Bool
 	open     atomic.Int64 // tunnels, with those that are being opened
 	// Bytes to and from partners.

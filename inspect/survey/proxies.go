@@ -1,0 +1,25 @@
+package survey
+
+import (
+	"context"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// proxyProblems returns the problems of the proxies that answer. A proxy's readiness is its Deployment's business.
+func (c Config) proxyProblems(ctx context.Context, api Installation, namespace string, forwarder Forwarder) (problems []cluster.Problem) {
+	pods, _ := api.Pods(ctx, namespace, c.Selector+","+componentLabel+"=proxy") // the same request for the gateways has succeeded
+	var proxies []Member
+	for i := range pods {
+		if m := member(&pods[i]); m.Program == "proxy" && m.Ready {
+			proxies = append(proxies, m)
+		}
+	}
+	c.askAll(ctx, proxies, forwarder)
+	for _, m := range proxies {
+		if m.Status != nil {
+			problems = append(problems, m.Status.Problems...)
+		}
+	}
+	return problems
+}

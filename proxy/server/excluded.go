@@ -1,0 +1,47 @@
+package server
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// excludedFor is how long a refused namespace stays a problem after its last attempt.
+const excludedFor = 10 * time.Minute
+
+// exclusions has the time of the last refusal of each namespace.
+type exclusions struct {
+	mu   sync.Mutex
+	last map[string]time.Time
+}
+
+func (e *exclusions) note(namespace string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.last == nil {
+		e.last = map[string]time.Time{}
+	}
+	e.last[namespace] = time.Now()
+}
+
+// Problems names the namespaces whose pods a forward has lately refused, and would still refuse.
+func (s *Server) Problems() (problems []cluster.Problem) {
+	allowed, err := s.cfg.Allowed()
+	if err != nil {
+		return nil
+	}
+	s.excluded.mu.Lock()
+	defer s.excluded.mu.Unlock()
+	maps.DeleteFunc(s.excluded.last, func(_ string, at time.Time) bool { return time.Since(at) > excludedFor })
+	for _, namespace := range allowed.Excluded {
+		if _, tried := s.excluded.last[namespace]; tried {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindRoute.Named(allowed.Route), Field: "spec.namespaceSelector", Reason: cluster.NotAllowed, Effect: cluster.Drop,
+				Message: "a proxy's forward refuses the pods of namespace " + namespace + ": permit that namespace, or stop its calls",
+			})
+		}
+	}
+	return cluster.SortProblems(problems)
+}
