@@ -47,8 +47,8 @@ var Flaws = []*Flaw{
 	{Name: "a worker's address as via=", on: usesARP, wrong: workersAddr, flag: asVia, cause: `WRONG.*\bn4\b`},
 	{Name: "the router's address as a VIP", on: usesARP, wrong: routersAddr, flag: asVIP, cause: `WRONG.*(router|next hop)`},
 	{
-		Name: "other software's floating address as a VIP", on: func(m Mishap) bool { return m.Spare && usesARP(m) },
-		wrong: addFloatingAddr, flag: asVIP, cause: `WRONG.*(other software|another host)`,
+		Name: "other software's floating address as a VIP", on: usesARP,
+		wrong: addFloatingAddr, flag: asVIP, cause: `WRONG.*(other software|another host|has the address)`,
 	},
 	{Name: "a typo in a VIP's interface", on: usesARP, flag: []string{"VIP@eth9", "VIP"}, cause: `no interface eth9`},
 	{Name: "a gateway's address as gateway=", on: usesARP, wrong: gatewaysAddr, flag: []string{"VIP@eth0,gateway=WRONG", "VIP"}, cause: `gateway=WRONG|next hop WRONG`},
@@ -100,6 +100,7 @@ var Flaws = []*Flaw{
 		Name: "other software has a route in the VIP's table", on: func(m Mishap) bool { return !m.Early && m.Boots != workerNode },
 		cause: `belongs to other software`, nodes: []int{workerNode}, strike: replaceTunnelRoute,
 	},
+	{Name: "a file server's address as a VIP", on: usesARP, wrong: addFileServer, flag: asVIP, cause: `WRONG.*has the address`},
 }
 
 // groupFlaws replace Flaws in a run with groups, where A's VIP belongs to the pair.
@@ -151,6 +152,14 @@ func addFloatingAddr(r *containedRun) (netip.Addr, error) {
 	}
 	r.addrs[node] = append(r.addrs[node], addr)
 	return addr, errors.Join(r.world.sh(node, fmt.Sprintf("ip address add %s dev eth0 nodad preferred_lft 0", addr)), r.world.ServeOn(node, addr))
+}
+
+// addFileServer puts a host that is no node on the nodes' network.
+func addFileServer(r *containedRun) (netip.Addr, error) {
+	const server = "files"
+	addr := r.Family.of(freeAddr)
+	r.addrs[server] = []netip.Addr{addr}
+	return addr, errors.Join(r.world.AddHost(server, freeAddr), r.world.ServeOn(server, addr))
 }
 
 func unlistFamily(_ context.Context, w *world, j int) (func() error, error) {

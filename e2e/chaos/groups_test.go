@@ -13,7 +13,7 @@ func TestTheSeedsOfTheAreaHaveGroups(t *testing.T) {
 		}
 	}
 	drawn := map[*Trouble]bool{}
-	for seed := range uint64(4) {
+	for seed := range uint64(6) {
 		for turn := range Story(seed, Plan{Seed: seed, Groups: true}.Site()) {
 			if drawn[turn.Trouble] = true; turn.Number == turnsPerEpisode {
 				break

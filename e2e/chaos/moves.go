@@ -102,10 +102,15 @@ func (r *healthyRun) unmoved() error {
 	return err
 }
 
-// isReturn reports whether the loss is a handover to the VIP's preferred node.
+// isReturn reports whether the loss is a handover on the way to the VIP's preferred node. Spreading may first even the
+// VIPs out, while that node's gateway is not yet back for long enough.
 func (r *healthyRun) isReturn(l loss, gains []loss) bool {
-	next := slices.IndexFunc(gains, func(g loss) bool { return g.VIP == l.VIP && g.Term > l.Term })
-	return r.site.Prefers && l.Reason == "handed over" && next >= 0 && gains[next].To == lab.NodeName(r.site.preferred(l.VIP))
+	if !r.site.Prefers || l.Reason != "handed over" {
+		return false
+	}
+	preferred := lab.NodeName(r.site.preferred(l.VIP))
+	later := slices.DeleteFunc(slices.Clone(gains), func(g loss) bool { return g.VIP != l.VIP || g.Term <= l.Term })
+	return l.From != preferred && slices.ContainsFunc(later[:min(len(later), 2)], func(g loss) bool { return g.To == preferred })
 }
 
 // returned is the condition that each VIP is on its preferred node.

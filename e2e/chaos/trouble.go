@@ -58,6 +58,10 @@ var Troubles = []*Trouble{
 		strike: shell("nft 'table inet theirs { chain input { type filter hook input priority 0; udp dport 4793 drop; }; }'", "nft delete table inet theirs"),
 	},
 	{
+		Name: "a firewall drops what the pods send", cause: regexp.MustCompile(`firewall`), cutsPods: true, lingers: true,
+		strike: shell(`nft 'table inet theirs { chain forward { type filter hook forward priority -10; iifname { sally0, cnisally0 } ct direction original drop; }; }'`, "nft delete table inet theirs"),
+	},
+	{
 		Name: "cut off from the router", on: Site.usesARP, cause: silentNextHop, lingers: true,
 		strike: atSwitch("iifname NODE oifname router drop; iifname router oifname NODE drop"),
 	},

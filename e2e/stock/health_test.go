@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -94,6 +95,8 @@ func (w *world) holder(among ...int) (holder int) {
 // maxPodDelay is how long pods may wait for Sallyport after a boot, once kube-proxy has its rules.
 const maxPodDelay = 5 * time.Second
 
+var agentsCgroupFailed = regexp.MustCompile(`cgroups exist and are correctly applied.*sallyport-agent`)
+
 // reboot reboots node j without a drain, and measures how long its pods wait for Sallyport.
 func (w *world) reboot(j int) {
 	w.t.Helper()
@@ -119,7 +122,10 @@ func (w *world) reboot(j int) {
 	delay := opened.Sub(rules)
 	w.t.Logf("%s shut down in %.1f s, kube-proxy had its rules after %.1f s, and pods could start %.1f s later",
 		lab.NodeName(j), booted.Sub(began).Seconds(), rules.Sub(booted).Seconds(), delay.Seconds())
-	if delay > maxPodDelay+stalls.Within(rules, opened) {
+	// With cgroup v1, systemd can remove a pod's cgroup while the kubelet creates it. The kubelet tries again 10 s later.
+	if journal, _ := w.Run(w.ctx, j, "journalctl", "--since", began.UTC().Format(time.DateTime)+" UTC"); agentsCgroupFailed.MatchString(journal) {
+		w.t.Log("the kubelet has failed to create the agent's cgroup, so the delay is not judged")
+	} else if delay > maxPodDelay+stalls.Within(rules, opened) {
 		w.t.Errorf("Sallyport delayed the pods of %s by %v after kube-proxy had its rules, want at most %v", lab.NodeName(j), delay, maxPodDelay)
 	}
 }

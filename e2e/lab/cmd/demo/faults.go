@@ -145,6 +145,7 @@ func (d *demo) strike(ctx context.Context, f fault) error {
 	}); err != nil {
 		return fmt.Errorf("%s of %s: %w", f.name, lab.NodeName(holder), err)
 	}
+	d.struck = append(d.struck, s.zero)
 	d.report(f, &s)
 	return d.mend(ctx, f, holder)
 }

@@ -27,6 +27,7 @@ type demo struct {
 	nodes   []int         // where the clients are; the attempts come from the first
 
 	strokes  []outcome
+	struck   []time.Time // when each fault began
 	failures []string
 }
 

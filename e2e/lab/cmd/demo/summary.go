@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
 )
@@ -42,8 +44,12 @@ func (d *demo) summary() error {
 
 func (d *demo) row(what, how string) { d.screen.printf("  %-24s %s\n", what, how) }
 
+func (d *demo) isAtAFault(t time.Time) bool {
+	return slices.ContainsFunc(d.struck, func(at time.Time) bool { return at.Sub(t).Abs() < 250*time.Millisecond })
+}
+
 // newConnections says what became of them. One that is made in the moment of a fault
-// can expire: it waits for the partner's first word, and the holder that knew it is
+// can expire or be reset: it waits for the partner's first word, and the holder that knew it is
 // gone. Any other failure is not as promised.
 func (d *demo) newConnections(timelines []lab.Timeline) string {
 	var asked, again, expired, unfinished int
@@ -57,7 +63,7 @@ func (d *demo) newConnections(timelines []lab.Timeline) string {
 			switch {
 			case errors.Is(e.Err, os.ErrDeadlineExceeded) && t.End.Sub(e.Sent) < lab.ConnectTimeout:
 				unfinished++ // the stop ended it
-			case errors.Is(e.Err, os.ErrDeadlineExceeded):
+			case errors.Is(e.Err, os.ErrDeadlineExceeded), errors.Is(e.Err, syscall.ECONNRESET) && d.isAtAFault(e.Sent):
 				expired++
 			case e.Err != nil:
 				reset = e.Err
@@ -71,7 +77,7 @@ func (d *demo) newConnections(timelines []lab.Timeline) string {
 	}
 	text := fmt.Sprintf("%d begun, none refused; %d of them late (TCP asked again)", asked, again)
 	if expired+unfinished > 0 {
-		text += fmt.Sprintf(",\n%27s%d expired and %d were waiting at the end: the holder died between\n%27stheir first packet and the partner's first word", "", expired, unfinished, "")
+		text += fmt.Sprintf(",\n%27s%d expired or were reset, and %d were waiting at the end: the holder died between\n%27stheir first packet and the partner's first word", "", expired, unfinished, "")
 	}
 	return text
 }
