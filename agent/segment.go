@@ -138,7 +138,7 @@ func (e *segmentEnd) describe(s *host.Status, _ cluster.Plan) {
 	}
 	if err := e.loop.Err(); err != nil {
 		s.Problems = append(s.Problems, cluster.Problem{
-			Object: cluster.KindInterface.Named(vip.SegmentDevice), Reason: cluster.Misconfigured, Effect: cluster.Drop,
+			Object: cluster.KindInterface.Named(vip.SegmentOf(e.cfg.VIPs)), Reason: cluster.Misconfigured, Effect: cluster.Drop,
 			Message: "cannot set up the gateways' segment: " + strings.ReplaceAll(err.Error(), "\n", "; "),
 		})
 	}

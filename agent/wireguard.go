@@ -30,7 +30,7 @@ func bypassedWireGuard(nodeIP netip.Addr, paths []doctor.Path) string {
 
 func isUnencrypted(nodeIP, to netip.Addr) bool {
 	link := linkTo(to)
-	if link != nil && link.Attrs().Name == vip.SegmentDevice {
+	if link != nil && (link.Attrs().Name == vip.SegmentDevice || link.Attrs().Name == vip.HiddenSegmentDevice) {
 		link = linkTo(nodeIP)
 	}
 	return link != nil && !tunnel.IsDeviceName(link.Attrs().Name) && link.Type() != "wireguard" && link.Type() != "tuntap" // WireGuard in user space

@@ -7,8 +7,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
+	"github.com/sallyport/sallyport/vip/segment"
 )
 
 // relayUse is what the relay of routed VIPs was last seen to do.
@@ -42,13 +42,13 @@ func (r *Remover) relayNeeded(now time.Time) (bool, error) {
 
 // segmentNeighbours returns the addresses that the kernel has resolved on the gateways' segment.
 func (r *Remover) segmentNeighbours() (addrs []netip.Addr, err error) {
-	index := r.Host.Link(vip.SegmentDevice).Index
-	if index == 0 {
-		return nil, nil
+	link, missing := segment.Find()
+	if missing != nil {
+		return nil, nil //nolint:nilerr // without the device, there are none
 	}
-	entries, err := netlink.NeighList(index, netlink.FAMILY_ALL)
+	entries, err := netlink.NeighList(link.Attrs().Index, netlink.FAMILY_ALL)
 	if err != nil {
-		return nil, fmt.Errorf("list the neighbours on %s: %w", vip.SegmentDevice, err)
+		return nil, fmt.Errorf("list the neighbours on %s: %w", link.Attrs().Name, err)
 	}
 	for _, e := range entries {
 		if addr, ok := netip.AddrFromSlice(e.IP); ok && len(e.HardwareAddr) > 0 {

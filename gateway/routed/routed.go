@@ -195,7 +195,7 @@ func (a *Announcer) tend() error {
 
 func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.Layout {
 	l := relay.Layout{
-		Device: vip.SegmentDevice, Segment: d.Index, Underlays: d.Underlays, Headerless: d.Headerless, HealthPort: a.cfg.HealthPort,
+		Device: vip.SegmentOf(a.cfg.VIPs), Segment: d.Index, Underlays: d.Underlays, Headerless: d.Headerless, HealthPort: a.cfg.HealthPort,
 		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways, Nodes: nodes, Alone: alone, TunnelPort: a.cfg.Tunnel.Port,
 	}
 	for _, v := range a.cfg.VIPs {

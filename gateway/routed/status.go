@@ -72,7 +72,7 @@ func (a *Announcer) Describe(s *host.Status) {
 	problem := func(of cluster.Object, reason cluster.Reason, effect cluster.Effect, format string, args ...any) {
 		s.Problems = append(s.Problems, cluster.Problem{Object: of, Reason: reason, Effect: effect, Message: fmt.Sprintf(format, args...)})
 	}
-	device := cluster.KindInterface.Named(vip.SegmentDevice)
+	device := cluster.KindInterface.Named(vip.SegmentOf(a.cfg.VIPs))
 	if a.failure != "" {
 		problem(device, cluster.Misconfigured, cluster.Drop, "cannot set up the gateways' segment: %s", a.failure)
 	}

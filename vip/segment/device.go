@@ -25,40 +25,43 @@ const netlinkRoute = unix.NETLINK_ROUTE
 // keepDevice returns the device, which it creates or corrects if necessary.
 func (s *Segment) keepDevice(mtu int) (netlink.Link, error) {
 	want := &netlink.Vxlan{
-		LinkAttrs: netlink.LinkAttrs{Name: vip.SegmentDevice, MTU: mtu, HardwareAddr: MACOf(s.cfg.Local), TxQLen: -1},
+		LinkAttrs: netlink.LinkAttrs{Name: s.name(), MTU: mtu, HardwareAddr: MACOf(s.cfg.Local), TxQLen: -1},
 		VxlanId:   int(s.cfg.VNI), Port: int(s.cfg.Port), SrcAddr: s.cfg.Local.AsSlice(), Learning: true, UDPCSum: true,
 	}
-	link, err := s.links.LinkByName(vip.SegmentDevice)
+	link, err := s.links.LinkByName(s.name())
 	if err == nil {
 		have, is := link.(*netlink.Vxlan)
 		if !is {
-			return nil, fmt.Errorf("device %s exists and is not Sallyport's (kind %s): rename it", vip.SegmentDevice, link.Type())
+			return nil, fmt.Errorf("device %s exists and is not Sallyport's (kind %s): rename it", s.name(), link.Type())
 		}
 		if have.VxlanId != want.VxlanId || have.Port != want.Port || !have.SrcAddr.Equal(want.SrcAddr) {
 			if err := s.links.LinkDel(link); err != nil {
-				return nil, fmt.Errorf("remove %s, which has other parameters: %w", vip.SegmentDevice, err)
+				return nil, fmt.Errorf("remove %s, which has other parameters: %w", s.name(), err)
 			}
 			err = netlink.LinkNotFoundError{}
 		}
 	}
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
+		if Replaced(s.cfg.VIPs) {
+			return nil, fmt.Errorf("the host's other Sallyport program has replaced %s: restart this one", s.name())
+		}
 		s.removeRenamed(want)
 		if err := s.links.LinkAdd(want); err != nil && !errors.Is(err, unix.EEXIST) { // the host's other program may be faster
-			return nil, fmt.Errorf("create %s: %w", vip.SegmentDevice, err)
+			return nil, fmt.Errorf("create %s: %w", s.name(), err)
 		}
-		if link, err = s.links.LinkByName(vip.SegmentDevice); errors.As(err, &netlink.LinkNotFoundError{}) {
+		if link, err = s.links.LinkByName(s.name()); errors.As(err, &netlink.LinkNotFoundError{}) {
 			return nil, s.portTaken()
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read device %s: %w", vip.SegmentDevice, err)
+		return nil, fmt.Errorf("read device %s: %w", s.name(), err)
 	}
 	if mtu != s.mtu { // the device's MTU may be this program's own former choice
 		s.mtu = mtu
 		s.tolerated = 0
 		if err := s.links.LinkSetMTU(link, mtu); err != nil {
 			s.mtu = 0
-			return nil, fmt.Errorf("set MTU %d on %s: %w", mtu, vip.SegmentDevice, err)
+			return nil, fmt.Errorf("set MTU %d on %s: %w", mtu, s.name(), err)
 		}
 		link.Attrs().MTU = mtu
 	}
@@ -82,7 +85,7 @@ func (s *Segment) configure(link netlink.Link) error {
 		if err := f.correct(); errors.Is(err, unix.EADDRINUSE) {
 			return s.portTaken()
 		} else if err != nil {
-			errs = append(errs, fmt.Errorf("device %s %s, which cannot be corrected: %w", vip.SegmentDevice, f.text, err))
+			errs = append(errs, fmt.Errorf("device %s %s, which cannot be corrected: %w", s.name(), f.text, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -157,7 +160,7 @@ func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
 	}
 	have, err := listed.Whole(func() ([]netlink.Addr, error) { return s.links.AddrList(link, netlink.FAMILY_ALL) })
 	if err != nil {
-		return nil, fmt.Errorf("list the addresses of %s: %w", vip.SegmentDevice, err)
+		return nil, fmt.Errorf("list the addresses of %s: %w", s.name(), err)
 	}
 	return slices.DeleteFunc(want, func(p netip.Prefix) bool {
 		return slices.ContainsFunc(have, func(a netlink.Addr) bool { return a.IP.Equal(p.Addr().AsSlice()) })
@@ -174,7 +177,7 @@ func (s *Segment) keepAddresses(link netlink.Link) error {
 			a.Flags, a.Broadcast = unix.IFA_F_NODAD, nil
 		}
 		if err := s.links.AddrReplace(link, a); err != nil {
-			errs = append(errs, fmt.Errorf("add %s on %s: %w", p, vip.SegmentDevice, err))
+			errs = append(errs, fmt.Errorf("add %s on %s: %w", p, s.name(), err))
 		}
 	}
 	return errors.Join(errs...)
@@ -189,7 +192,7 @@ func ipNet(p netip.Prefix) *net.IPNet {
 func (s *Segment) keepRoutes(sources []netip.Addr) (err error) {
 	for _, v6 := range []bool{false, true} {
 		plan := tunnel.OneTable(v6, unix.RT_TABLE_MAIN)
-		plan.Shares = vip.SegmentDevice
+		plan.Shares = s.name()
 		plan.AddOnly = s.pruned[v6]
 		source := slices.IndexFunc(sources, func(a netip.Addr) bool { return a.IsValid() && a.Is6() == v6 })
 		for _, v := range s.cfg.VIPs {
@@ -199,7 +202,7 @@ func (s *Segment) keepRoutes(sources []netip.Addr) (err error) {
 				plan.AddOnly = true // an earlier run's route stays until the source is known
 			default:
 				plan.Routes = append(plan.Routes, tunnel.Route{
-					Table: unix.RT_TABLE_MAIN, Dst: netip.PrefixFrom(v.Addr, v.Addr.BitLen()), Type: tunnel.Unicast, Device: vip.SegmentDevice, Src: sources[source],
+					Table: unix.RT_TABLE_MAIN, Dst: netip.PrefixFrom(v.Addr, v.Addr.BitLen()), Type: tunnel.Unicast, Device: s.name(), Src: sources[source],
 				})
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/listed"
-	"github.com/sallyport/sallyport/vip"
 )
 
 // MACOf returns the MAC of the host whose end is addr. Every host can thus address every other without asking.
@@ -68,7 +67,7 @@ func (s *Segment) keepEntries(index int, m Members) error {
 		formerGateway := s.cfg.Program == Gateway && e.mac == string(AllGateways) && !wanted[e]
 		if !members[e.to] || formerGateway {
 			if err := s.links.NeighDel(e.on(index)); err != nil && !errors.Is(err, unix.ENOENT) {
-				errs = append(errs, fmt.Errorf("remove %s from the hosts of %s: %w", e.to, vip.SegmentDevice, err))
+				errs = append(errs, fmt.Errorf("remove %s from the hosts of %s: %w", e.to, s.name(), err))
 			}
 		}
 		delete(wanted, e)
@@ -79,7 +78,7 @@ func (s *Segment) keepEntries(index int, m Members) error {
 			add = s.links.NeighSet // replaces a learnt entry
 		}
 		if err := add(e.on(index)); err != nil {
-			errs = append(errs, fmt.Errorf("add %s to the hosts of %s: %w", e.to, vip.SegmentDevice, err))
+			errs = append(errs, fmt.Errorf("add %s to the hosts of %s: %w", e.to, s.name(), err))
 		}
 	}
 	return errors.Join(errs...)
@@ -95,7 +94,7 @@ func (e entry) on(index int) *netlink.Neigh {
 func (s *Segment) entries(index int) (static []entry, err error) {
 	all, err := listed.Whole(func() ([]netlink.Neigh, error) { return s.links.NeighList(index, unix.AF_BRIDGE) })
 	if err != nil {
-		return nil, fmt.Errorf("list the hosts of %s: %w", vip.SegmentDevice, err)
+		return nil, fmt.Errorf("list the hosts of %s: %w", s.name(), err)
 	}
 	for _, n := range all {
 		if n.State&netlink.NUD_PERMANENT != 0 && n.IP != nil {
@@ -107,7 +106,7 @@ func (s *Segment) entries(index int) (static []entry, err error) {
 
 // Former returns the members that an earlier gateway process left in the kernel. Packets of theirs may be passing.
 func (s *Segment) Former() (m Members) {
-	link, err := s.links.LinkByName(vip.SegmentDevice)
+	link, err := s.links.LinkByName(s.name())
 	if err != nil {
 		return m
 	}
@@ -128,7 +127,7 @@ func (s *Segment) Former() (m Members) {
 // handover would lose them, because a host is not its own neighbour.
 func (s *Segment) Resolve(d Device, addr netip.Addr) error {
 	if err := s.links.NeighSet(&netlink.Neigh{LinkIndex: d.Index, IP: addr.AsSlice(), Flags: netlink.NTF_USE}); err != nil {
-		return fmt.Errorf("look for the holder of %s on %s: %w", addr, vip.SegmentDevice, err)
+		return fmt.Errorf("look for the holder of %s on %s: %w", addr, s.name(), err)
 	}
 	return nil
 }

@@ -6,8 +6,6 @@ import (
 	"net"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/sallyport/sallyport/vip"
 )
 
 // helloType is an EtherType for local use (IEEE 802), in network byte order.
@@ -34,7 +32,7 @@ func (h *Hello) Exchange(d Device) (heard []net.HardwareAddr, err error) {
 	to := &unix.SockaddrLinklayer{Protocol: helloType, Ifindex: d.Index, Halen: uint8(len(AllGateways))}
 	copy(to.Addr[:], AllGateways)
 	if err = unix.Sendto(h.socket, frame, 0, to); err != nil {
-		err = fmt.Errorf("greet the gateways on %s: %w", vip.SegmentDevice, err)
+		err = fmt.Errorf("greet the gateways on the segment: %w", err)
 	}
 	const mostAtOnce = 256 // a host on another segment must not keep the caller here
 	for range mostAtOnce {

@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -42,9 +41,9 @@ func (s *Segment) Pending() (tables []netfilter.Pending, device []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	note := func(format string, args ...any) {
-		device = append(device, "device "+vip.SegmentDevice+" "+fmt.Sprintf(format, args...))
+		device = append(device, "device "+s.name()+" "+fmt.Sprintf(format, args...))
 	}
-	link, err := s.links.LinkByName(vip.SegmentDevice)
+	link, err := s.links.LinkByName(s.name())
 	if err != nil || link.Attrs().Flags&net.FlagUp == 0 {
 		note("is missing or down")
 		return tables, device

@@ -1,0 +1,52 @@
+package segment
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// Cilium gives all pods of a node the smallest MTU of the devices that it attaches to, so the device hides as the tunnel's
+// does. The gateway and the agent share the device and restart at different times. A device therefore keeps its name.
+
+// ChooseName sets the Interface of the routed VIPs.
+func ChooseName(vips []vip.VIP, tunnelDevice string) {
+	name := vip.SegmentDevice
+	switch link, err := Find(); {
+	case needsSpeaker(vips):
+	case err == nil:
+		name = link.Attrs().Name
+	case strings.HasPrefix(tunnelDevice, tunnel.HiddenPrefix):
+		name = vip.HiddenSegmentDevice
+	}
+	for i := range vips {
+		if vips[i].Routed {
+			vips[i].Interface = name
+		}
+	}
+}
+
+// needsSpeaker reports whether a BGP speaker announces one of the VIPs. Its configuration names vip.SegmentDevice.
+func needsSpeaker(vips []vip.VIP) bool {
+	return slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Routed && !v.Cloud })
+}
+
+// Find returns the host's device, by either of its names.
+func Find() (netlink.Link, error) {
+	if link, err := netlink.LinkByName(vip.HiddenSegmentDevice); err == nil {
+		return link, nil
+	}
+	return netlink.LinkByName(vip.SegmentDevice)
+}
+
+// Replaced reports whether the host's other program has given the device its other name, which this one must then take.
+func Replaced(vips []vip.VIP) bool {
+	link, err := Find()
+	return err == nil && link.Attrs().Name != vip.SegmentOf(vips) && !needsSpeaker(vips)
+}
+
+func (s *Segment) name() string { return vip.SegmentOf(s.cfg.VIPs) }
