@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -25,6 +26,7 @@ func TestVMASoleTenantLeavesRoomInEachTable(t *testing.T) {
 		w.must(os.WriteFile("/proc/sys/net/netfilter/nf_conntrack_max", []byte(strconv.Itoa(n)), 0))
 	}
 	limit(size)
+	w.must(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 1 << 16, Max: 1 << 16})) // the partner's sockets are in this process
 	defer limit(before)
 	for j := 1; j <= 3; j++ {
 		w.sh(lab.NodeName(j), "sysctl -qw net.netfilter.nf_conntrack_udp_timeout=900 net.netfilter.nf_conntrack_udp_timeout_stream=900")

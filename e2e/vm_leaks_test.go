@@ -69,7 +69,7 @@ func TestVMFlushLeaksNothing(t *testing.T) {
 		flows = append(flows, udp)
 	}
 	hasDropped := func(family, counter string) bool {
-		return !strings.Contains(w.run("n2", "nft list counter %s %s %s", family, steer.GuardName, counter), "packets 0 ")
+		return !strings.Contains(w.run("n2", "nft list counter %s %s _%s", family, steer.GuardName, counter), "packets 0 ")
 	}
 	if hasDropped("ip", steer.Strayed) || hasDropped("ip6", steer.Strayed) {
 		t.Error("the guard drops packets beside the steering rules")
