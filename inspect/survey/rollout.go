@@ -2,7 +2,9 @@ package survey
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -39,10 +41,24 @@ func (r release) stoppedRollout(now time.Time) []doctor.Finding {
 		return nil
 	}
 	cure := "correct the cause that this pod reports, and repeat the helm command"
-	if last := r.lastRevision(); r.lastWorkingRevision() > 0 {
-		cure += fmt.Sprintf(", or go back with: helm -n %s rollback %s %d", r.namespace, last.release, r.lastWorkingRevision())
+	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure+r.wayBack(set))
+}
+
+var changingVoters = regexp.MustCompile(`replicas=(\d+),.*previous=(\d+)`)
+
+// wayBack returns how to undo a stopped rollout. It never names a rollback across a change of the voters.
+func (r release) wayBack(set *appsv1.StatefulSet) string {
+	votersSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/voters-since"])
+	change := changingVoters.FindStringSubmatch(set.Annotations["sallyport.dev/electorate"])
+	switch working := r.lastWorkingRevision(); {
+	case change != nil && (votersSince == 0 || working < votersSince):
+		return fmt.Sprintf(", or reverse the change of the voters with the Helm values gateway.replicas=%s,gateway.previousReplicas=%s", change[2], change[1])
+	case working > 0 && working < votersSince:
+		return ". Do not roll back: earlier revisions have other voters, so a VIP could get two holders"
+	case working > 0:
+		return fmt.Sprintf(", or go back with: helm -n %s rollback %s %d", r.namespace, r.lastRevision().release, working)
 	}
-	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure)
+	return ""
 }
 
 // scaledDown returns the command that restores a StatefulSet with fewer replicas than its gateways have voters, or "".

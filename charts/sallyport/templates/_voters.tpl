@@ -7,6 +7,18 @@
 {{- end }}
 {{- end }}
 
+{{/* The Helm revision that last changed the voters, or 0. A rollback to an earlier one could give a VIP two holders. */}}
+{{- define "sallyport.voters.since" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-gateway" (include "sallyport.fullname" .)) }}
+{{- $had := dig "metadata" "annotations" dict $set }}
+{{- $before := regexReplaceAll ",timing=[^,]*" (get $had "sallyport.dev/electorate") "" }}
+{{- if and $before (ne $before (regexReplaceAll ",timing=[^,]*" (include "sallyport.electorate" .) "")) }}
+{{- .Release.Revision }}
+{{- else }}
+{{- get $had "sallyport.dev/voters-since" | default "0" }}
+{{- end }}
+{{- end }}
+
 {{/* Refuses a change of the voters that the running gateways cannot roll to. Called with the root, the
 running StatefulSet, and the advice how to stop it. */}}
 {{- define "sallyport.validate.voters" -}}
