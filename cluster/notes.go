@@ -12,6 +12,12 @@ const OneFamily Reason = "OneFamily"
 // Unanswered is the reason of a note about traffic that gets no answer, where the fault may be another's.
 const Unanswered Reason = "Unanswered"
 
+// PartnerFails is the reason of the problem that a route's destination has stopped answering.
+const PartnerFails Reason = "PartnerFails"
+
+// KeysDiffer is the reason of a note or a problem about a key rotation whose step is not complete.
+const KeysDiffer Reason = "KeysDiffer"
+
 // Notes returns what may surprise the author of a route, about its address families, selectors and wildcards. Notes
 // are not errors: each case may be intended. The Snapshot must have the pods of all nodes.
 func Notes(s Snapshot) []Problem {

@@ -86,6 +86,7 @@ type Route struct {
 	// most of the VIP's source ports, or nil. A gateway counts both every few seconds.
 	Connections int            `json:"connections"`
 	Fullest     *inspect.Ports `json:"fullest,omitempty"`
+	RouteHealth
 }
 
 // Addresses formats the route's VIPs for display. Those of a pool come with the number of their pods.

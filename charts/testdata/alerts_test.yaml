@@ -27,6 +27,8 @@ tests:
         values: '0.12x60'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="v",instance="a"}'
         values: '850x60'
+      - series: 'sallyport_vip_holder{vip="v",instance="a",holder="h"}'
+        values: '1x60'
       - series: 'sallyport_vip_lease_margin_ratio_bucket{vip="v",instance="a",le="0.1"}'
         values: '1x60'
       - series: 'sallyport_vip_lease_margin_ratio_bucket{vip="v",instance="a",le="0.8"}'
@@ -227,6 +229,54 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="SallyportNoStandby",alertstate="firing",severity="warning",vip="v"}'
             value: 1
+  - name: planned handovers, a spare VIP and a standby that was unplugged
+    interval: 15s
+    input_series:
+      - {series: 'sallyport_vip_held{vip="v",instance="a"}', values: 0x60}
+      - {series: 'sallyport_vip_spare{vip="v",instance="a"}', values: 1x60}
+      - {series: 'sallyport_vip_lease_margin_ratio_bucket{vip="v",instance="a",le="0.1"}', values: 0+1x60}
+      - {series: 'sallyport_vip_transitions_total{vip="w",instance="a",reason="handed over"}', values: 0+1x60}
+      - {series: 'sallyport_vip_transitions_total{vip="w",instance="a",reason="it says so"}', values: 0+1x60}
+      - {series: 'sallyport_vip_last_failover_seconds{vip="w",instance="a",reason="x"}', values: 13x60}
+      - {series: 'sallyport_vip_last_failover_seconds{vip="w",instance="b",reason="y"}', values: 0.1x60}
+      - {series: 'sallyport_vip_last_failover_timestamp_seconds{vip="w",instance="a"}', values: 830x60}
+      - {series: 'sallyport_vip_last_failover_timestamp_seconds{vip="w",instance="b"}', values: 830x60}
+      - {series: 'sallyport_vip_holder{vip="w",instance="a",holder="b"}', values: 1x60}
+      - {series: 'sallyport_vip_holder{vip="w",instance="b",holder="b"}', values: 1x60}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 14m
+  - name: SallyportRouteDown and SallyportPartnerFails
+    interval: 15s
+    input_series:
+      - {series: 'sallyport_vip_held{vip="v",instance="a"}', values: 1x60}
+      - {series: 'sallyport_route_pods{route="down",namespace="shop",instance="a"}', values: 2x60}
+      - {series: 'sallyport_route_ready{route="down",reason="NoHolder",instance="a"}', values: 0x40 stale}
+      - {series: 'sallyport_route_failing{route="down",vip="v",destination="d",instance="a"}', values: 1x30 stale}
+      - {series: 'sallyport_route_ready{route="unused",reason="NoHolder",instance="a"}', values: 0x60}
+      - {series: 'sallyport_route_pods{route="refused",namespace="crm",instance="a"}', values: 1x60}
+      - {series: 'sallyport_route_ready{route="refused",reason="Programmed",instance="a"}', values: 1x60}
+      - {series: 'sallyport_route_ready{route="refused",reason="NoHolder",instance="b"}', values: 0x60}
+      - {series: 'sallyport_route_failing{route="refused",vip="v",destination="d",instance="a"}', values: 1x3 stale 1x35 stale}
+      - {series: 'sallyport_problems{reason="PartnerFails",instance="a"}', values: 1x60}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 59s
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 119s
+        exp_samples:
+          - {labels: '{alertname="SallyportRouteDown"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="SallyportRouteDown",alertstate="firing",severity="critical",route="down",namespace="shop"}', value: 1}
+          - {labels: 'ALERTS{alertname="SallyportPartnerFails",alertstate="firing",severity="critical",route="refused",namespace="crm"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 630s
+        exp_samples:
+          - {labels: '{alertname="SallyportPartnerFails"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 12m
   - name: SallyportHolderChanges
     interval: 15s
     input_series:
@@ -249,11 +299,13 @@ tests:
         values: '12x60'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="v",instance="a"}'
         values: '850x60'
+      - series: 'sallyport_vip_holder{vip="v",instance="a",holder="h"}'
+        values: '1x60'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 14m
         exp_samples:
-          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",reason="x",severity="warning",vip="v"}'
+          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",severity="warning",vip="v"}'
             value: 1
   - name: SallyportLeaseNearlyLost
     interval: 15s
@@ -634,14 +686,14 @@ tests:
     input_series:
       - series: 'sallyport_vip_held{vip="v",instance="a"}'
         values: '1x60'
-      - series: 'sallyport_vip_transitions_total{vip="v",instance="a",reason="x"}' # some versions of Prometheus extrapolate: 7.95
-        values: '0x30 7.75x30'
+      - series: 'sallyport_vip_transitions_total{vip="v",instance="a",reason="x"}' # some versions of Prometheus extrapolate: 3.95
+        values: '0x30 3.85x30'
       - series: 'sallyport_vip_transitions_total{vip="w",instance="a",reason="x"}'
         values: '0x15 90x44'
       - series: 'sallyport_vip_transitions_total{vip="u",instance="a",reason="x"}'
-        values: '0x17 5x42'
+        values: '0x17 2.5x42'
       - series: 'sallyport_vip_transitions_total{vip="u",instance="b",reason="x"}'
-        values: '0x17 5x42'
+        values: '0x17 2.5x42'
       - series: 'sallyport_snat_ports_used{vip="v",destination="f",instance="a"}'
         values: '100x60'
       - series: 'sallyport_snat_ports_usable{vip="v",destination="f",instance="a"}'
@@ -652,18 +704,26 @@ tests:
         values: '10x60'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="v",instance="b"}'
         values: '830x60'
+      - series: 'sallyport_vip_holder{vip="v",instance="b",holder="h"}'
+        values: '1x60'
       - series: 'sallyport_vip_last_failover_seconds{vip="w",instance="b",reason="x"}'
         values: '0.1x60'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="w",instance="b"}'
         values: '830x60'
+      - series: 'sallyport_vip_holder{vip="w",instance="b",holder="h"}'
+        values: '1x60'
       - series: 'sallyport_vip_last_failover_seconds{vip="v",instance="a",reason="x"}'
         values: '10x60'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="v",instance="a"}'
         values: '830x60'
+      - series: 'sallyport_vip_holder{vip="v",instance="a",holder="h"}'
+        values: '1x60'
       - series: 'sallyport_vip_last_failover_seconds{vip="w",instance="a",reason="x"}'
         values: '60x60'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="w",instance="a"}'
         values: '240x60'
+      - series: 'sallyport_vip_holder{vip="w",instance="a",holder="h"}'
+        values: '1x60'
       - series: 'sallyport_vip_lease_margin_ratio_bucket{vip="v",instance="a",le="0.1"}'
         values: '0x15 1x44'
       - series: 'sallyport_vip_duplicate_owners_total{vip="v",instance="a"}'
@@ -704,14 +764,14 @@ tests:
     input_series:
       - series: 'sallyport_vip_held{vip="v",instance="a"}'
         values: '1x60'
-      - series: 'sallyport_vip_transitions_total{vip="v",instance="a",reason="x"}' # 8.4
-        values: '0x17 8.2x42'
+      - series: 'sallyport_vip_transitions_total{vip="v",instance="a",reason="x"}' # 4.2
+        values: '0x17 4.1x42'
       - series: 'sallyport_vip_transitions_total{vip="w",instance="a",reason="x"}'
         values: '0x15 90x44'
       - series: 'sallyport_vip_transitions_total{vip="u",instance="a",reason="x"}'
-        values: '0x17 5x42'
+        values: '0x17 2.5x42'
       - series: 'sallyport_vip_transitions_total{vip="u",instance="a",reason="y"}'
-        values: '0x17 5x42'
+        values: '0x17 2.5x42'
       - series: 'sallyport_vip_transitions_total{vip="u",instance="b",reason="x"}'
         values: '0x60'
       - series: 'sallyport_vip_duplicate_owners_total{vip="v",instance="b"}'
@@ -719,17 +779,23 @@ tests:
       - series: 'sallyport_exclusive_dropped_packets_total{instance="b",namespace="n"}'
         values: '0x60'
       - series: 'sallyport_vip_last_failover_seconds{vip="v",instance="b",reason="x"}'
-        values: '0.1x60'
+        values: '1x17 60x42'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="v",instance="b"}'
         values: '830x60'
+      - series: 'sallyport_vip_holder{vip="v",instance="b",holder="h"}'
+        values: '1x60'
       - series: 'sallyport_vip_last_failover_seconds{vip="v",instance="a",reason="x"}'
         values: '1x17 10.01x42'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="v",instance="a"}'
         values: '830x60'
+      - series: 'sallyport_vip_holder{vip="v",instance="a",holder="h"}'
+        values: '1x60'
       - series: 'sallyport_vip_last_failover_seconds{vip="w",instance="a",reason="x"}'
         values: '1x17 60x42'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="w",instance="a"}'
         values: '241x60'
+      - series: 'sallyport_vip_holder{vip="w",instance="a",holder="h"}'
+        values: '1x60'
       - series: 'sallyport_vip_lease_margin_ratio_bucket{vip="v",instance="a",le="0.1"}'
         values: '0x17 1x42'
       - series: 'sallyport_vip_duplicate_owners_total{vip="v",instance="a"}'
@@ -778,9 +844,9 @@ tests:
             value: 1
           - labels: 'ALERTS{alertname="SallyportHolderChanges",alertstate="firing",severity="warning",vip="w"}'
             value: 1
-          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",reason="x",severity="warning",vip="v"}'
+          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",severity="warning",vip="v"}'
             value: 1
-          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",reason="x",severity="warning",vip="w"}'
+          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",severity="warning",vip="w"}'
             value: 1
       - expr: ALERTS{alertstate="firing"}
         eval_time: 14m
@@ -795,9 +861,9 @@ tests:
             value: 1
           - labels: 'ALERTS{alertname="SallyportPacketsRefused",alertstate="firing",instance="a",reason="strayed",severity="warning"}'
             value: 1
-          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",reason="x",severity="warning",vip="v"}'
+          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",severity="warning",vip="v"}'
             value: 1
-          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",reason="x",severity="warning",vip="w"}'
+          - labels: 'ALERTS{alertname="SallyportFailoverSlow",alertstate="firing",severity="warning",vip="w"}'
             value: 1
           - labels: 'ALERTS{alertname="SallyportHolderChanges",alertstate="firing",severity="warning",vip="u"}'
             value: 1
@@ -843,6 +909,8 @@ tests:
         values: '60x106'
       - series: 'sallyport_vip_last_failover_timestamp_seconds{vip="v",instance="a"}'
         values: '830x106'
+      - series: 'sallyport_vip_holder{vip="v",instance="a",holder="h"}'
+        values: '1x106'
       - series: 'sallyport_vip_lease_margin_ratio_bucket{vip="v",instance="a",le="0.1"}'
         values: '0+1x56 56x50'
       - series: 'sallyport_priority_raised{instance="a"}'

@@ -33,6 +33,8 @@ const (
 	changesPerSecond = 50
 	// statusTimeout limits one write.
 	statusTimeout = 10 * time.Second
+	// lastRoundTimeout is how long the last writes may delay the gateway's exit.
+	lastRoundTimeout = 2 * time.Second
 	// statusBackoff is the wait after a failure. It doubles up to maxStatusBackoff.
 	statusBackoff, maxStatusBackoff = time.Second, 30 * time.Second
 	// refusedRetryAfter is how long a route is skipped after the API server refused its status.
@@ -84,6 +86,13 @@ func (s *Status) Run(ctx context.Context, observe func() report.ReplicaState) {
 	others.Go(func() { s.services.run(ctx) })
 	others.Go(func() { s.repeat(ctx, func() error { return s.services.round(ctx, observe) }) })
 	s.repeat(ctx, func() error { return s.round(ctx, observe) })
+	if len(observe().Abandoned) > 0 { // no other gateway may be left to say so
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastRoundTimeout)
+		defer cancel()
+		if err := s.round(last, observe); err != nil {
+			s.log.Warn("cannot record that the routes have no holder", "error", err)
+		}
+	}
 }
 
 // repeat calls round every statusEvery until the context ends, and backs off after a failure.

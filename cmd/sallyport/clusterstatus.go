@@ -101,25 +101,30 @@ func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) err
 }
 
 func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time) {
-	printHeader(t, "VIP\tHOLDER\tNODE\tSINCE\tTERM\tVOTERS\tROUTES\tNOTE", len(o.VIPs))
+	printHeader(t, "VIP\tHOLDER\tNODE\tSINCE\tTERM\tVOTERS\tROUTES", len(o.VIPs))
+	var vipNotes, routeNotes footnotes
 	for _, v := range o.VIPs {
 		since := "-"
 		if !v.Since.IsZero() {
 			since = now.Sub(v.Since).Round(time.Second).String()
 		}
-		say(t, "%s\t%s\t%s\t%s\t%d\t%d of %d: %s\t%s\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
-			len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), usedBy(v.Routes, v.Free), strings.Trim(v.Nodes.String()+"; "+v.Note, "; "))
+		say(t, "%s\t%s\t%s\t%s\t%d\t%d of %d\t%s\n", v.VIP, cmp.Or(v.Holder, "nobody"), cmp.Or(v.Node, "-"), since, v.Term,
+			len(v.Voters), v.Replicas, usedBy(v.Routes, v.Free))
+		vipNotes.add(v.VIP.String(), votersNote(v.Voters, v.Replicas), v.Nodes.String(), v.Note)
 	}
+	vipNotes.print(t)
 	gatewayOn := map[string]string{} // a route's status has its holder's node
 	for _, g := range o.Gateways {
 		if g.Node != "" {
 			gatewayOn[g.Node] = g.Pod
 		}
 	}
-	printHeader(t, "ROUTE\tVIP\tHOLDER\tPODS\tREADY\tNOTE", len(o.Routes))
+	printHeader(t, "ROUTE\tVIP\tHOLDER\tPODS\tREADY\tPARTNER", len(o.Routes))
 	for _, r := range o.Routes {
-		say(t, "%s\t%s\t%s\t%d\t%s\t%s\n", r.Name, r.VIP, cmp.Or(gatewayOn[r.Holder], "-"), r.Pods, r.Ready, r.Message)
+		say(t, "%s\t%s\t%s\t%d\t%s\t%s\n", r.Name, r.VIP, cmp.Or(gatewayOn[r.Holder], "-"), r.Pods, r.Ready, cmp.Or(r.Partner, "-"))
+		routeNotes.add(r.Name, r.Message)
 	}
+	routeNotes.print(t)
 	printNames(t, o.Names, now)
 	if pods {
 		printPods(t, o.Pods)

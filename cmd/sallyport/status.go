@@ -147,7 +147,8 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 
 func printTables(t io.Writer, s host.Status, now time.Time) {
 	if s.Program == "gateway" {
-		fmt.Fprintln(t, "\nVIP\tHOLDER\tSINCE\tTERM\tVOTERS\tLEASE\tROUTES\tNOTE")
+		fmt.Fprintln(t, "\nVIP\tHOLDER\tSINCE\tTERM\tVOTERS\tLEASE\tROUTES")
+		var notes footnotes
 		for _, v := range s.VIPs {
 			since, lease := "-", "-"
 			if !v.Since.IsZero() {
@@ -156,21 +157,22 @@ func printTables(t io.Writer, s host.Status, now time.Time) {
 			if v.Held {
 				lease = fmt.Sprintf("%.0f ms left", v.LeaseSeconds*1000)
 			}
-			say(t, "%s\t%s\t%s\t%d\t%d of %d: %s\t%s\t%s\t%s\n", v.Addr, cmp.Or(v.Holder, "nobody"), since, v.Term,
-				len(v.Voters), v.Replicas, strings.Join(v.Voters, " "), lease, usedBy(v.Routes, v.Free), vipNote(v))
+			say(t, "%s\t%s\t%s\t%d\t%d of %d\t%s\t%s\n", v.Addr, cmp.Or(v.Holder, "nobody"), since, v.Term, len(v.Voters), v.Replicas, lease, usedBy(v.Routes, v.Free))
+			notes.add(v.Addr.String(), votersNote(v.Voters, v.Replicas), vipNote(v))
 		}
+		notes.print(t)
 		printReplication(t, s.VIPs)
 		printCloud(t, s.VIPs)
 	}
 	fmt.Fprintln(t)
 	printLastFailover(t, []host.Status{s}, now)
 	printFastPath(t, []host.Status{s})
-	printHeader(t, "ROUTE\tVIP\tPODS\tPACKETS\tBYTES", len(s.Routes))
+	printHeader(t, "ROUTE\tVIP\tPODS\tPACKETS\tBYTES\tPARTNER", len(s.Routes))
 	for _, r := range s.Routes {
 		if s.Program == "agent" { // only gateways count a route's traffic
-			say(t, "%s\t%s\t%d\t-\t-\n", r.Name, r.Addresses(), r.Pods)
+			say(t, "%s\t%s\t%d\t-\t-\t-\n", r.Name, r.Addresses(), r.Pods)
 		} else {
-			say(t, "%s\t%s\t%d\t%d\t%d\n", r.Name, r.Addresses(), r.Pods, r.Sent.Packets, r.Sent.Bytes)
+			say(t, "%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Addresses(), r.Pods, r.Sent.Packets, r.Sent.Bytes, cmp.Or(r.Partner, "-"))
 		}
 	}
 	printNames(t, s.Names, now)
@@ -205,12 +207,23 @@ func printDropped(t io.Writer, packets map[string]uint64) {
 	}
 }
 
-// usedBy formats the routes that use a VIP. A gateway of an earlier release reports neither routes nor free.
+// usedBy formats the routes that use a VIP: their names if those are short, and otherwise their number.
 func usedBy(routes []string, free bool) string {
 	if free {
 		return "(free)"
 	}
-	return cmp.Or(abbreviate(routes), "-")
+	if names := strings.Join(routes, ", "); len(names) <= 24 {
+		return cmp.Or(names, "-")
+	}
+	return counted(len(routes), "route")
+}
+
+// votersNote names the voters that are heard, unless those are all.
+func votersNote(heard []string, replicas int) string {
+	if len(heard) >= replicas || len(heard) == 0 {
+		return ""
+	}
+	return "the only voters heard are " + strings.Join(heard, ", ")
 }
 
 // vipNote returns the VIP's nodes, and why the VIP is not held or does not work, as far as this replica can tell.

@@ -30,6 +30,9 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 		if changes[i].Op != flows.Delete && m.tombstones.has(changes[i].Flow) {
 			changes[i].Op = flows.Delete
 		}
+		if changes[i].Op != flows.Delete {
+			m.Replicated(t.replicator.scope.VIP, changes[i].Flow)
+		}
 	}
 	m.reportUnplanned(changes)
 	err := t.replicator.scope.Apply(t.writer, changes, m.timeouts.Load().Standby)

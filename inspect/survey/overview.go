@@ -63,6 +63,7 @@ type Route struct {
 	Accepted string `json:"accepted"`
 	Ready    string `json:"ready"`
 	Message  string `json:"message,omitempty"` // why it is not ready
+	Partner  string `json:"partner,omitempty"` // see host.RouteHealth
 }
 
 func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...cluster.Problem) Overview {
@@ -100,8 +101,10 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 	})
 	o.VIPs, o.Names = vips(o.Gateways), entries(o.Gateways)
 	current := slices.ContainsFunc(o.Gateways, func(m Member) bool { return m.Status != nil && m.Status.Live })
+	partners := partnersOf(o.Gateways)
 	for i := range routes {
 		r := route(&routes[i])
+		r.Partner = partners[r.Name]
 		if !current {
 			r = Route{Name: r.Name, VIP: r.VIP, Pods: r.Pods, Accepted: "Unknown", Ready: "Unknown", Message: "no gateway is known to update its status"}
 		}
@@ -109,6 +112,22 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...clus
 	}
 	slices.SortFunc(o.Routes, func(a, b Route) int { return strings.Compare(a.Name, b.Name) })
 	return o
+}
+
+// partnersOf returns the worst that any gateway says of each route's partners.
+func partnersOf(gateways []Member) map[string]string {
+	worst := map[string]string{}
+	for _, m := range gateways {
+		if m.Status == nil {
+			continue
+		}
+		for _, r := range m.Status.Routes {
+			if r.Partner != "" && worst[r.Name] != host.PartnerFailing {
+				worst[r.Name] = r.Partner
+			}
+		}
+	}
+	return worst
 }
 
 // compareWith adds the counts and the findings of the release.

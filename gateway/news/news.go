@@ -1,0 +1,73 @@
+// Package news carries what a gateway tells the others besides its votes. It travels behind the blocks in the answers to
+// memberlist's probes, so it needs no packet of its own, and arrives within a few seconds.
+package news
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election/gossip"
+)
+
+// News of one gateway. It is zero until that gateway has answered a probe.
+type News struct {
+	// Keys are the fingerprints of the keys in the key file, and Encrypts is that of the key in use.
+	Keys     []string `cbor:"1,keyasint,omitempty"`
+	Encrypts string   `cbor:"2,keyasint,omitempty"`
+	// Failing are the failing partners of the VIPs that the gateway holds.
+	Failing []Failing `cbor:"3,keyasint,omitempty"`
+}
+
+// Failing is a partner that has stopped answering a route.
+type Failing struct {
+	_      struct{} `cbor:",toarray"`
+	Route  uint16
+	Source netip.Addr
+	To     netip.AddrPort
+	// Answered is the Unix time of the last answer.
+	Answered int64
+}
+
+// mostBytes leaves room in a datagram for memberlist's headers.
+const mostBytes = 1100
+
+// Board publishes this gateway's news.
+type Board struct {
+	blocks  []byte
+	publish func(advert []byte)
+
+	mu  sync.Mutex
+	own News
+}
+
+// NewBoard publishes nothing yet.
+func NewBoard(blocks cluster.Blocks, publish func(advert []byte)) *Board {
+	return &Board{blocks: blocks.Advert(), publish: publish}
+}
+
+// Edit changes the news and publishes it, with as many of Failing as fit.
+func (b *Board) Edit(change func(*News)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	change(&b.own)
+	for told := b.own; ; told.Failing = told.Failing[:len(told.Failing)*3/4] {
+		encoded, _ := cbor.Marshal(told) // all its types can be encoded
+		if advert := slices.Concat(b.blocks, []byte{0}, encoded); len(advert) <= mostBytes || len(told.Failing) == 0 {
+			b.publish(advert)
+			return
+		}
+	}
+}
+
+// Of returns the news of another gateway.
+func Of(m gossip.Member) (n News) {
+	advert := []byte(m.Advert)
+	if rest := advert[len(cluster.AdvertisedBlocks(advert).Advert()):]; len(rest) > 1 && cbor.Unmarshal(rest[1:], &n) != nil {
+		return News{}
+	}
+	return n
+}

@@ -1,0 +1,31 @@
+package news
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election/gossip"
+)
+
+func TestNewsFollowsTheBlocksAndFitsADatagram(t *testing.T) {
+	vip := netip.MustParseAddr("192.0.2.10")
+	blocks := cluster.Blocks{vip: netip.MustParsePrefix("198.19.0.0/24")}
+	if n := Of(gossip.Member{Advert: string(blocks.Advert())}); n.Encrypts != "" {
+		t.Errorf("blocks alone have the news %v", n)
+	}
+	var advert []byte
+	board := NewBoard(blocks, func(a []byte) { advert = a })
+	failing := Failing{Route: 7, Source: vip, To: netip.MustParseAddrPort("203.0.113.9:443"), Answered: 1_800_000_000}
+	board.Edit(func(n *News) { n.Encrypts = "0badcafe" })
+	board.Edit(func(n *News) { n.Failing = slices.Repeat([]Failing{failing}, 1000) })
+	n := Of(gossip.Member{Advert: string(advert)})
+	if len(advert) > mostBytes || n.Encrypts != "0badcafe" || len(n.Failing) < 30 || n.Failing[0] != failing {
+		t.Errorf("%d bytes have %v", len(advert), n)
+	}
+	if got := cluster.AdvertisedBlocks(advert); !maps.Equal(got, blocks) {
+		t.Errorf("the blocks are %v", got)
+	}
+}

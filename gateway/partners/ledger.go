@@ -1,0 +1,200 @@
+package partners
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/news"
+)
+
+const (
+	// A destination fails after leastAttempts without an answer, if the first and the last are failsAfter apart.
+	leastAttempts = 3
+	failsAfter    = 30 * time.Second
+	// idleAfter is how long a verdict lasts without a connection.
+	idleAfter = 10 * time.Minute
+	// A destination remembers the mostTargets that answered last, each for knownFor.
+	mostTargets = 16
+	knownFor    = 24 * time.Hour
+)
+
+// target is what a route's connection goes to, and the egress IP that it comes from.
+type target struct {
+	route  uint16
+	source netip.Addr
+	to     netip.AddrPort
+}
+
+// destination is an entry of a route's spec.destinations, seen from one egress IP.
+type destination struct {
+	route  uint16
+	source netip.Addr
+	name   string // the entry's cidr or host
+	ports  string
+}
+
+// history is what is known of a destination.
+type history struct {
+	known    map[netip.AddrPort]time.Time // the last answer of each target
+	answered time.Time                    // the last answer that this gateway saw as the holder
+	// The attempts are those since the last answer. tried is the target of the last one.
+	attempts    int
+	first, last time.Time
+	tried       netip.AddrPort
+	failing     bool
+}
+
+func (h *history) know(to netip.AddrPort, at time.Time) {
+	if h.known[to] = at; len(h.known) > mostTargets {
+		delete(h.known, slices.MinFunc(slices.Collect(maps.Keys(h.known)), func(a, b netip.AddrPort) int { return h.known[a].Compare(h.known[b]) }))
+	}
+}
+
+func (h *history) clear() { h.attempts, h.failing = 0, false }
+
+// ledger judges the destinations. It reads no clock.
+type ledger struct {
+	routes    map[uint16]*cluster.PlannedRoute
+	histories map[destination]*history
+}
+
+// follow takes the current routes.
+func (l *ledger) follow(routes []cluster.PlannedRoute) {
+	l.routes = make(map[uint16]*cluster.PlannedRoute, len(routes))
+	for i := range routes {
+		l.routes[routes[i].ID] = &routes[i]
+	}
+}
+
+// destinationOf returns the route's narrowest entry that has the target.
+func (l *ledger) destinationOf(t target) (_ destination, found bool) {
+	route := l.routes[t.route]
+	if route == nil || !slices.Contains(route.EgressIPs(), t.source) {
+		return destination{}, false
+	}
+	var best *cluster.Destination
+	for i := range route.Destinations {
+		if d := &route.Destinations[i]; d.CIDR.Contains(t.to.Addr()) && d.Matches(t.to.Addr(), cluster.TCP, t.to.Port()) && (best == nil || d.CIDR.Bits() > best.CIDR.Bits()) {
+			best = d
+		}
+	}
+	if best == nil {
+		return destination{}, false
+	}
+	return destination{route: t.route, source: t.source, name: cmp.Or(best.Host, best.CIDR.String()), ports: fmt.Sprint(best.Ports)}, true
+}
+
+// know records that the target has answered some gateway. The history is nil if no route has the target.
+func (l *ledger) know(t target, at time.Time) *history {
+	d, found := l.destinationOf(t)
+	if !found {
+		return nil
+	}
+	if l.histories[d] == nil {
+		l.histories[d] = &history{known: map[netip.AddrPort]time.Time{}}
+	}
+	l.histories[d].know(t.to, at)
+	return l.histories[d]
+}
+
+// answer records that the target has answered a new connection of this holder.
+func (l *ledger) answer(t target, now time.Time) {
+	if h := l.know(t, now); h != nil {
+		h.answered = now
+		h.clear()
+	}
+}
+
+// try records new connections to the target. Call it after answer for the same period.
+func (l *ledger) try(t target, n int, now time.Time) {
+	d, _ := l.destinationOf(t)
+	h := l.histories[d]
+	if h == nil || h.known[t.to].IsZero() || h.answered.Equal(now) {
+		return
+	}
+	if h.attempts == 0 {
+		h.first = now
+	}
+	h.attempts += n
+	h.last, h.tried = now, t.to
+}
+
+// judge gives the verdicts, and forgets what is old. Call it before try, so that each attempt has had time for its answer.
+func (l *ledger) judge(now time.Time) {
+	for d, h := range l.histories {
+		maps.DeleteFunc(h.known, func(to netip.AddrPort, at time.Time) bool {
+			return now.Sub(at) > knownFor && (!h.failing || to != h.tried)
+		})
+		if len(h.known) == 0 || l.routes[d.route] == nil {
+			delete(l.histories, d)
+		}
+		if h.attempts == 0 {
+			continue
+		}
+		h.failing = h.failing || (h.attempts >= leastAttempts && h.last.Sub(h.first) >= failsAfter)
+		if current, _ := l.destinationOf(target{d.route, d.source, h.tried}); current != d || now.Sub(h.last) > idleAfter {
+			h.clear()
+		}
+	}
+}
+
+// adopt replaces the verdicts of the egress IPs that another gateway holds with that gateway's.
+func (l *ledger) adopt(holds func(source netip.Addr) bool, told []news.Failing, now time.Time) {
+	for d, h := range l.histories {
+		if holds(d.source) {
+			h.answered = time.Time{}
+			h.clear()
+		}
+	}
+	for _, f := range told {
+		if !holds(f.Source) {
+			continue
+		}
+		if h := l.know(target{f.Route, f.Source, f.To}, time.Unix(f.Answered, 0)); h != nil {
+			h.attempts, h.first, h.last, h.tried, h.failing = 1, now, now, f.To, true
+		}
+	}
+}
+
+// failure is the verdict on a failing destination.
+type failure struct {
+	news.Failing
+	route, destination string
+}
+
+func (f failure) problem() cluster.Problem {
+	return cluster.Problem{
+		Object: cluster.KindRoute.Named(f.route), Reason: cluster.PartnerFails, Effect: cluster.Drop,
+		Message: fmt.Sprintf("%s has answered no new connection since %s: the partner is down, or no longer allows %s",
+			f.To, time.Unix(f.Answered, 0).UTC().Format(time.RFC3339), f.Source),
+	}
+}
+
+// verdicts returns the failures, sorted, and the routes that have lately had an answer.
+func (l *ledger) verdicts(now time.Time) (failures []failure, answered map[uint16]bool) {
+	answered = map[uint16]bool{}
+	for d, h := range l.histories {
+		if now.Sub(h.answered) <= idleAfter {
+			answered[d.route] = true
+		}
+		if !h.failing {
+			continue
+		}
+		f := news.Failing{Route: d.route, Source: d.source}
+		for to, at := range h.known { // the last target to answer, which stays the same while the clients try others
+			if at.Unix() > f.Answered || (at.Unix() == f.Answered && to.Compare(f.To) < 0) {
+				f.To, f.Answered = to, at.Unix()
+			}
+		}
+		failures = append(failures, failure{Failing: f, route: l.routes[d.route].Name, destination: d.name})
+	}
+	slices.SortFunc(failures, func(a, b failure) int {
+		return cmp.Or(cmp.Compare(a.route, b.route), a.Source.Compare(b.Source), a.To.Compare(b.To))
+	})
+	return failures, answered
+}

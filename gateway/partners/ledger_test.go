@@ -1,0 +1,102 @@
+package partners
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/news"
+)
+
+var (
+	theVIP = netip.MustParseAddr("192.0.2.10")
+	bank   = target{1, theVIP, netip.MustParseAddrPort("203.0.113.9:443")}
+	closed = target{1, theVIP, netip.MustParseAddrPort("203.0.113.9:23")}
+	other  = target{1, theVIP, netip.MustParseAddrPort("198.51.100.1:443")}
+)
+
+type holder struct {
+	ledger
+	now time.Time
+}
+
+func newHolder() *holder {
+	h := &holder{ledger: ledger{histories: map[destination]*history{}}, now: time.Unix(1_800_000_000, 0)}
+	h.route("0.0.0.0/0", "203.0.113.9/32")
+	return h
+}
+
+func (h *holder) route(cidrs ...string) {
+	r := cluster.PlannedRoute{Name: "payments", ID: 1, VIPs: []netip.Addr{theVIP}}
+	for _, cidr := range cidrs {
+		r.Destinations = append(r.Destinations, cluster.Destination{CIDR: netip.MustParsePrefix(cidr)})
+	}
+	h.follow([]cluster.PlannedRoute{r})
+}
+
+// run lives through the periods of a span. In each, the targets are answered, or only tried.
+func (h *holder) run(span time.Duration, answered []target, unanswered ...target) {
+	for range max(1, span/judgeEvery) {
+		h.now = h.now.Add(judgeEvery)
+		for _, t := range answered {
+			h.answer(t, h.now)
+		}
+		h.judge(h.now)
+		for _, t := range append(unanswered, answered...) {
+			h.try(t, 1, h.now)
+		}
+	}
+}
+
+func (h *holder) failures() []failure {
+	failures, _ := h.verdicts(h.now)
+	return failures
+}
+
+func TestWhichSilenceIsAFailure(t *testing.T) {
+	for name, c := range map[string]struct {
+		then  func(*holder)
+		fails bool
+	}{
+		"refusals":                        {func(h *holder) { h.run(34*time.Second, nil, bank) }, true},
+		"refusals beside another partner": {func(h *holder) { h.run(time.Minute, []target{other}, bank) }, true},
+		"a short outage":                  {func(h *holder) { h.run(28*time.Second, nil, bank); h.run(time.Minute, nil) }, false},
+		"two attempts":                    {func(h *holder) { h.run(0, nil, bank); h.run(time.Minute, nil); h.run(0, nil, bank); h.run(0, nil) }, false},
+		"no attempt":                      {func(h *holder) { h.run(time.Hour, nil) }, false},
+		"a port scan":                     {func(h *holder) { h.run(time.Hour, nil, closed) }, false},
+		"one answer":                      {func(h *holder) { h.run(time.Minute, nil, bank); h.run(0, []target{bank}) }, false},
+		"the clients have given up":       {func(h *holder) { h.run(time.Minute, nil, bank); h.run(idleAfter+judgeEvery, nil) }, false},
+		"the entry is removed":            {func(h *holder) { h.run(time.Minute, nil, bank); h.route("198.51.100.0/24"); h.run(0, nil) }, false},
+		"the route is deleted":            {func(h *holder) { h.run(time.Minute, nil, bank); h.follow(nil); h.run(0, nil) }, false},
+		"an answer of two days ago":       {func(h *holder) { h.run(2*knownFor, nil); h.run(time.Minute, nil, bank) }, false},
+		"refusals for two days":           {func(h *holder) { h.run(2*knownFor, nil, bank) }, true},
+	} {
+		h := newHolder()
+		h.run(0, []target{bank})
+		c.then(h)
+		if got := h.failures(); (len(got) > 0) != c.fails {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+func TestANewHolderGoesOnWithTheVerdict(t *testing.T) {
+	first, next := newHolder(), newHolder()
+	first.run(0, []target{bank})
+	first.run(time.Minute, nil, bank)
+	want := first.failures()[0]
+	if text := want.problem().String(); !strings.Contains(text, "203.0.113.9:443 has answered no new connection since 2027-01-15T08:00:02Z") {
+		t.Error(text)
+	}
+	next.adopt(func(netip.Addr) bool { return true }, []news.Failing{want.Failing}, next.now)
+	next.run(2*idleAfter, nil, bank)
+	if got := next.failures(); len(got) != 1 || got[0] != want {
+		t.Errorf("the new holder has %v, want %v", got, want)
+	}
+	next.adopt(func(netip.Addr) bool { return true }, nil, next.now)
+	if got := next.failures(); len(got) > 0 {
+		t.Errorf("after the holder has taken it back: %v", got)
+	}
+}

@@ -1,0 +1,207 @@
+package partners
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/flows"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/gateway/news"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/snat"
+)
+
+const (
+	// judgeEvery is also how long the events of new connections wait in the kernel.
+	judgeEvery = 2 * time.Second
+	// mostPending limits the targets of one period, which a crawler or a scan could make countless.
+	mostPending = 8192
+)
+
+// tally counts connections by target.
+type tally map[target]int
+
+func (t tally) add(to target) {
+	if _, has := t[to]; has || len(t) < mostPending {
+		t[to]++
+	}
+}
+
+// Watch follows the partners of all routes. The zero value takes Answered and Replicated.
+type Watch struct {
+	mu                  sync.Mutex
+	answers, replicated tally // since the last period
+	failures            []failure
+	answered            map[uint16]bool
+	totals              map[uint16]host.Connects
+}
+
+// Answered takes a connection that a partner has just accepted from this holder.
+func (w *Watch) Answered(vip netip.Addr, f flows.Flow) { w.note(&w.answers, vip, f) }
+
+// Replicated takes a connection that a partner has accepted from another holder.
+func (w *Watch) Replicated(vip netip.Addr, f flows.Flow) { w.note(&w.replicated, vip, f) }
+
+func (w *Watch) note(in *tally, vip netip.Addr, f flows.Flow) {
+	if f.Protocol != unix.IPPROTO_TCP || f.Callback() {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if *in == nil {
+		*in = tally{}
+	}
+	in.add(target{snat.RouteOf(f.Mark), cmp.Or(f.As, vip), netip.AddrPortFrom(f.Dst, f.DstPort)})
+}
+
+// Part returns what the watch adds to the gateway.
+func (w *Watch) Part(env part.Env, board *news.Board, members func() []gossip.Member) part.Part {
+	j := &judge{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.Ways), ledger: ledger{histories: map[destination]*history{}}}
+	return part.Part{
+		Tasks: []host.Task{{Name: "partners", Priority: priority.Ordinary, Run: host.Infallible(func(ctx context.Context) {
+			defer j.attempts.Close()
+			reconcile.Every(ctx, judgeEvery, func(context.Context) { j.period(time.Now()) })
+		})}},
+		Problems: []host.ProblemSource{w.problems},
+		Describe: w.describe,
+	}
+}
+
+func (w *Watch) problems() (problems []cluster.Problem) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, f := range w.failures {
+		problems = append(problems, f.problem())
+	}
+	return problems
+}
+
+func (w *Watch) describe(s *host.Status, plan cluster.Plan) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	failing := map[uint16][]host.FailingPartner{}
+	for _, f := range w.failures {
+		if p := (host.FailingPartner{Destination: f.destination, Source: f.Source}); !slices.Contains(failing[f.Route], p) {
+			failing[f.Route] = append(failing[f.Route], p)
+		}
+	}
+	for i, planned := range plan.Routes {
+		r := &s.Routes[i]
+		r.Connects, r.Failing = w.totals[planned.ID], failing[planned.ID]
+		if len(r.Failing) > 0 {
+			r.Partner = host.PartnerFailing
+		} else if w.answered[planned.ID] {
+			r.Partner = host.PartnerOK
+		}
+	}
+}
+
+// judge has the state that only the task uses.
+type judge struct {
+	*Watch
+	env      part.Env
+	board    *news.Board
+	members  func() []gossip.Member
+	anchors  conntrack.Anchors
+	ledger   ledger
+	attempts conntrack.Attempts
+	told     []news.Failing
+}
+
+func (j *judge) period(now time.Time) {
+	held := j.env.Held()
+	holds := func(source netip.Addr) bool { return held[j.env.Blocks.VIP(source)] }
+	tried := j.drain(len(held) > 0)
+	j.mu.Lock()
+	answers, replicated := j.answers, j.replicated
+	j.answers, j.replicated = nil, nil
+	j.mu.Unlock()
+
+	l := &j.ledger
+	l.follow(j.env.Plan().Routes)
+	for t := range replicated {
+		l.know(t, now)
+	}
+	for t := range answers {
+		l.answer(t, now)
+	}
+	j.adopt(now)
+	l.judge(now)
+	for t, n := range tried {
+		if holds(t.source) {
+			l.try(t, n, now)
+		}
+	}
+	failures, answered := l.verdicts(now)
+	j.tell(failures, holds)
+
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.failures, j.answered = failures, answered
+	totals := make(map[uint16]host.Connects, len(j.totals))
+	for id, total := range j.totals {
+		if l.routes[id] != nil {
+			totals[id] = total
+		}
+	}
+	for t, n := range tried {
+		totals[t.route] = totals[t.route].Plus(n, 0)
+	}
+	for t, n := range answers {
+		totals[t.route] = totals[t.route].Plus(0, n)
+	}
+	j.totals = totals
+}
+
+// drain returns the new connections of the last period. Only a holder has the kernel build their events.
+func (j *judge) drain(holder bool) tally {
+	tried := tally{}
+	if !holder {
+		j.attempts.Close()
+	} else if err := j.attempts.Drain(j.env.SNAT.Zone, func(e *conntrack.Entry) {
+		tried.add(target{snat.RouteOf(e.Mark), j.anchors.VIP(e.VIP()), netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort)})
+	}); err != nil {
+		j.env.Log.Warn("cannot follow the partners' health", "error", err)
+	}
+	return tried
+}
+
+// adopt takes the verdicts of the other holders.
+func (j *judge) adopt(now time.Time) {
+	holders := map[netip.Addr]string{}
+	for _, s := range j.env.States() {
+		if s.Role != election.Holder {
+			holders[netip.MustParseAddr(s.VIP)] = s.Holder
+		}
+	}
+	for _, m := range j.members() {
+		if !m.Self && m.Name != "" {
+			j.ledger.adopt(func(source netip.Addr) bool { return holders[j.env.Blocks.VIP(source)] == m.Name }, news.Of(m).Failing, now)
+		}
+	}
+}
+
+func (j *judge) tell(failures []failure, holds func(netip.Addr) bool) {
+	var own []news.Failing
+	for _, f := range failures {
+		if holds(f.Source) {
+			own = append(own, f.Failing)
+		}
+	}
+	if !slices.Equal(own, j.told) {
+		j.told = own
+		j.board.Edit(func(n *news.News) { n.Failing = own })
+	}
+}

@@ -1,0 +1,81 @@
+package gateway
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/gateway/news"
+	"github.com/sallyport/sallyport/host"
+)
+
+// The steps of a key rotation reach the gateways at different times. A gateway therefore puts off a step that would cut
+// another off. A file without any of the current keys is meant to do that, because a key has leaked.
+
+// othersKeys returns the news of the live gateways that have told their keys, by name.
+func (r *Replica) othersKeys() map[string]news.News {
+	all := map[string]news.News{}
+	for _, m := range r.gossip.Members() {
+		if n := news.Of(m); m.Alive && len(n.Keys) > 0 {
+			all[m.Name] = n
+		}
+	}
+	return all
+}
+
+func fingerprints(keys [][]byte) (all []string) {
+	for _, key := range keys {
+		all = append(all, gossip.Fingerprint(key))
+	}
+	return all
+}
+
+// safeKeys returns the keys to use in place of the file's, and the gateways that need the difference, sorted.
+func safeKeys(file, current [][]byte, others map[string]news.News) (keys [][]byte, waitsFor []string) {
+	inFile := fingerprints(file)
+	if !slices.ContainsFunc(fingerprints(current), func(f string) bool { return slices.Contains(inFile, f) }) {
+		return file, nil
+	}
+	keys = slices.Clone(file)
+	for name, other := range others {
+		if !slices.Contains(other.Keys, inFile[0]) && other.Encrypts != inFile[0] && inFile[0] != gossip.Fingerprint(current[0]) {
+			keys = slices.Insert(slices.DeleteFunc(keys, func(key []byte) bool { return slices.Equal(key, current[0]) }), 0, current[0])
+			waitsFor = append(waitsFor, name)
+		}
+		if i := slices.Index(fingerprints(current), other.Encrypts); i >= 0 && !slices.Contains(inFile, other.Encrypts) {
+			if !slices.Contains(fingerprints(keys), other.Encrypts) {
+				keys = append(keys, current[i])
+			}
+			waitsFor = append(waitsFor, name)
+		}
+	}
+	slices.Sort(waitsFor)
+	return keys, slices.Compact(waitsFor)
+}
+
+// describeRotation names the gateways whose key files differ from this one's. That is a problem if a step is put off.
+func (r *Replica) describeRotation(s *host.Status, _ cluster.Plan) {
+	state := r.keys.Load()
+	if state == nil {
+		return
+	}
+	var differing []string
+	for name, other := range r.othersKeys() {
+		if !slices.Equal(other.Keys, state.inFile) {
+			differing = append(differing, fmt.Sprintf("%s has %s", name, strings.Join(other.Keys, ",")))
+		}
+	}
+	slices.Sort(differing)
+	p := cluster.Problem{Object: cluster.KindGateway.Named(r.cfg.NodeName), Field: "--gossip-key-file", Reason: cluster.KeysDiffer}
+	switch have := fmt.Sprintf("this gateway has the keys %s, and %s", strings.Join(state.inFile, ","), strings.Join(differing, ", ")); {
+	case len(differing) == 0:
+	case len(state.waitsFor) > 0:
+		p.Message = have + ": this gateway keeps using a former key, or " + strings.Join(state.waitsFor, " and ") + " would be cut off: give all gateways the same key file"
+		s.Problems = append(s.Problems, p)
+	default:
+		p.Message = "a step of a key rotation is not complete: " + have + ": begin the next step only when this note is gone"
+		s.Notes = append(s.Notes, p)
+	}
+}
