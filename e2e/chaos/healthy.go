@@ -9,12 +9,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/alerts"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/witness"
 )
 
 // A healthy run has no fault, so Sallyport must keep still: no connection ends, no packet has a wrong source, no VIP moves
-// unasked, status has no problem, and doctor exits with 0. The site rests, the operator does the chores, and the site
+// unasked, status has no problem, no alert fires, and doctor exits with 0. The site rests, the operator does the chores, and the site
 // rests again.
 
 const (
@@ -74,6 +75,7 @@ func runHealthy(ctx context.Context, o Options) (err error) {
 		err = errors.Join(err, r.close())
 	}()
 	r.say("seed %d: %s", o.Seed, r.day)
+	r.alerts = alerts.Record(ctx, r.world.Lab)
 	for _, c := range slices.Concat([]*Chore{theStart, firstRest}, r.day.Chores, []*Chore{lastRest}) {
 		r.say("%s", c)
 		err := c.do(r, ctx)
@@ -95,7 +97,7 @@ var (
 		if err := r.rest(ctx, shortTimeout+glanceEvery); err != nil {
 			return err
 		}
-		return r.stillWaiting()
+		return errors.Join(r.stillWaiting(), r.unalerted(ctx))
 	}}
 )
 

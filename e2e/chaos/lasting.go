@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/alerts"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host/reconcile"
@@ -66,6 +67,9 @@ func runLasting(ctx context.Context, o Options) (err error) {
 	episode := turnsPerEpisode
 	if o.Outages {
 		episode = turnsPerOutage
+		recording, stop := context.WithCancel(ctx)
+		defer stop()
+		r.alerts = alerts.Record(recording, r.world.Lab)
 	}
 	for t := range o.Turns() {
 		if r.endsBefore(t.Number) || ctx.Err() != nil {
@@ -99,6 +103,9 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 		}
 		delete(r.present, j)
 	}
+	if r.alerts != nil {
+		r.alerts.Forget()
+	}
 	if err := errors.Join(r.strike(ctx, t), r.operate(ctx, t)); err != nil {
 		return err
 	}
@@ -113,6 +120,11 @@ func (r *lastingRun) turn(ctx context.Context, t Turn) error {
 	}
 	if err := r.judge(ctx, t.Number, acted); err != nil {
 		return errors.Join(err, r.refused())
+	}
+	if r.alerts != nil && t.Trouble != nil {
+		if err := r.alerted(ctx); err != nil {
+			return err
+		}
 	}
 	if err := r.world.falseAlarm(ctx); err != nil {
 		return errors.Join(err, r.refused())

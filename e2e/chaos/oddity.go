@@ -15,6 +15,7 @@ type Oddity struct {
 	on   func(Site) bool // nil: on every site
 	// report matches the one problem that status must have for it. Without one, the tools must be quiet.
 	report *regexp.Regexp
+	alert  *regexp.Regexp // matches the alerts that it may fire
 
 	prepare action // before the programs start; may be nil
 	begin   action // once traffic flows; may be nil
@@ -56,6 +57,7 @@ var Oddities = []*Oddity{
 	},
 	{ // On a holder, and for callbacks, these rules are a true fault.
 		Name: "whole-connmark", on: func(s Site) bool { return !s.Callbacks }, report: regexp.MustCompile(`its rules write fwmark bits`),
+		alert:   regexp.MustCompile(`SallyportProblem.*Misconfigured`),
 		prepare: inOrder(onHost(lab.NodeName(workerNode), connmark("")), (*healthyRun).workerOnlyVotes),
 	},
 	{Name: "nat-in-pods", prepare: (*healthyRun).addGuests},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sallyport/sallyport/e2e/alerts"
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
@@ -16,6 +17,7 @@ type siteRun struct {
 	*run
 	site    Site
 	traffic *traffic
+	alerts  *alerts.Recorder // in healthy runs, and in those with outages
 }
 
 // buildSite builds the site's lab, pods and routes. It starts no program.

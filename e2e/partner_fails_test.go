@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/alerts"
+	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/host"
+)
+
+func TestAPartnerThatRefusesTheVIPIsReported(t *testing.T) {
+	t.Parallel()
+	w := startFor(t, lab.Options{}, families)
+	recorded := alerts.Record(t.Context(), w.Lab)
+	partners := func(j int, want string, failing int) func() error {
+		return func() error {
+			for _, s := range families {
+				_, _ = w.SeenAs(selected(1), s.partner, 100*time.Millisecond) // an attempt
+			}
+			if r := w.status(lab.Gateway, j).Routes[0]; r.Partner != want || len(r.Failing) != failing {
+				return fmt.Errorf("n%d has %+v", j, r.RouteHealth)
+			}
+			time.Sleep(pace)
+			return nil
+		}
+	}
+	first := w.holder()
+	w.await(partners(first, host.PartnerOK, 0))
+	w.nft(lab.PartnerHost, "table inet refuse { chain in { type filter hook input priority -5; ip protocol tcp drop; meta nfproto ipv6 meta l4proto tcp reject with tcp reset; }; }")
+	for began := time.Now(); time.Since(began) < 25*time.Second; time.Sleep(time.Second) { // the rule's own patience
+		w.must(partners(first, host.PartnerOK, 0)())
+	}
+	for _, j := range w.Options.GatewayNodes {
+		w.await(partners(j, host.PartnerFailing, len(families)))
+	}
+	w.says(lab.Gateway, first, "EgressRoute payments", "no longer allows "+theVIP.String())
+
+	w.must(w.gateway(first).Stop())
+	heir := w.awaitHolder(others(w.Options.GatewayNodes, first)...)
+	for range 5 {
+		if r := w.status(lab.Gateway, heir).Routes[0]; r.Partner != host.PartnerFailing {
+			t.Fatalf("the new holder has %+v", r.RouteHealth)
+		}
+		time.Sleep(time.Second)
+	}
+	fired, err := recorded.Fired(t.Context(), alertsFile)
+	if w.must(err); !strings.Contains(fmt.Sprint(fired), `alertname="SallyportPartnerFails", alertstate="firing", namespace="default", route="payments"`) {
+		t.Errorf("the alerts are %v", fired)
+	}
+	w.nft(lab.PartnerHost, "delete table inet refuse")
+	w.await(partners(heir, host.PartnerOK, 0))
+	w.await(func() error {
+		if c := w.status(lab.Gateway, heir).Routes[0].Connects; c.Answered == 0 || c.Tried == 0 {
+			return errors.New("no connection is counted")
+		}
+		return nil
+	})
+}
