@@ -16,7 +16,7 @@ func TestTheFastPathGetsAnFwmarkOnlyIfTheTablesDiffer(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.10")
 	way := tunnel.Way{Mark: 0x100}
 	way.VIP = vip
-	routes := New(part.Env{Ways: []tunnel.Way{way}}, nil)
+	routes := New(part.Env{Ways: []tunnel.Way{way}}, "", nil)
 	for differ, want := range map[bool]uint32{false: 0, true: 0x100} {
 		routes.families[false] = family{own: map[netip.Addr]wayout.Own{vip: {}}, differ: differ}
 		if got := routes.FastMark(vip); got != want || routes.Mark(vip) != 0x100 {
@@ -40,7 +40,7 @@ func TestOnlyAMissingRouteImpairs(t *testing.T) {
 		c.stray.VIP = vip
 		c.stray.Dst = dst
 		c.stray.Route = "payments"
-		routes := New(part.Env{}, nil)
+		routes := New(part.Env{}, "", nil)
 		routes.families[false] = family{strays: []wayout.Stray{c.stray}}
 		var s host.Status
 		routes.Part().Describe(&s, cluster.Plan{})

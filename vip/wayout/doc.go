@@ -9,7 +9,8 @@
 //
 // Routing comes before SNAT, so a packet's source address cannot select the VIP's router. A VIP's own table, its
 // outward table, is therefore selected by the VIP's fwmark. Even a lone VIP with gateway= gets such a table if the
-// host's routes lead elsewhere, because the shared table has only the current destinations.
+// host's routes lead elsewhere, because the shared table has only the current destinations and the partners that still
+// have connections.
 //
 //   - A packet has that fwmark only while it is routed, because the host's agent uses the same fwmarks for the tunnel.
 //     The fast path and the search for next hops pass the fwmark to their route lookups. The fast path needs Linux 6.10

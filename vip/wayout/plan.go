@@ -175,3 +175,12 @@ func To(ways []Way, dst netip.Addr) string {
 	}
 	return iface
 }
+
+// Lost returns the earlier ways with an interface whose destination has no way now.
+func Lost(earlier, now []Way) []Way {
+	has := make(map[netip.Prefix]bool, len(now))
+	for _, w := range now {
+		has[w.Dst] = true
+	}
+	return slices.DeleteFunc(slices.Clone(earlier), func(w Way) bool { return w.Interface == "" || has[w.Dst] })
+}
