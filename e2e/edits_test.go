@@ -129,6 +129,32 @@ func TestAWaitingConnectionOutlastsADeletionThatOnlyTheGatewaySees(t *testing.T)
 	w.hearsThePartner(idle)
 }
 
+// The manifest is missing for a moment on the gateway's host, and the agent notices nothing.
+func TestAWaitingConnectionOutlastsAnAbsenceThatOnlyTheGatewaySees(t *testing.T) {
+	t.Parallel()
+	w := prepareFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families)
+	agents := filepath.Join(t.TempDir(), "manifests")
+	w.must(os.CopyFS(agents, os.DirFS(w.Manifests.Dir)))
+	_, err := w.StartGateway(1)
+	w.must(err)
+	w.await(w.ready(lab.Gateway, 1))
+	_, err = w.StartAgent(2, "--source", "dir:"+agents)
+	w.must(err)
+	for _, f := range families {
+		w.seenEventually(selected(2), f.partner, f.vip)
+	}
+	idle := w.openWaiting([]string{selected(2)}, partner, partner6)
+	conns := []net.Conn{idle[0].client, idle[len(idle)-1].client}
+	file, away := w.Manifests.Path("EgressRoute", "", "payments"), filepath.Join(w.Options.Dir, "away")
+	for range 2 { // the prompts that follow the gateway's start can restore the connections once
+		w.must(os.Rename(file, away))
+		w.gatewaysHave(conns, 0, 1)
+		w.must(os.Rename(away, file))
+		w.gatewaysHave(conns, len(conns), 1)
+		w.hearsThePartner(idle)
+	}
+}
+
 // SNAT gives the second pod's connection another port. After the route's return, that connection sends first.
 func TestConnectionsWithOneSourcePortOutlastTheReturnOfTheirRoute(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -64,4 +65,41 @@ func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 	defer table.Close()
 	defer s.mirror.Compare() // replication ignores the events of this process's own writes
 	return table.Put(admitted)
+}
+
+// A connection on which the pod only reads sends no next packet. An agent prompts it if it has seen the route go, or if the
+// route has another creationTimestamp. But a manifest may have been missing only on the holder's host. The holder
+// therefore tells the agents when the same route returns.
+
+// goneFor is how long a deleted route is remembered.
+const goneFor = 24 * time.Hour
+
+// goneRoute is a route whose open connections were deleted.
+type goneRoute struct{ created, deleted time.Time }
+
+// noteGone takes in the IDs of such routes.
+func (s *Sweeper) noteGone(orphaned map[uint16]bool) {
+	maps.DeleteFunc(s.gone, func(_ string, g goneRoute) bool { return time.Since(g.deleted) > goneFor })
+	for _, r := range s.routes {
+		if !orphaned[r.ID] {
+			continue
+		}
+		if s.gone == nil {
+			s.gone = map[string]goneRoute{}
+		}
+		s.gone[r.Name] = goneRoute{r.Created, time.Now()}
+	}
+}
+
+// reportReturns has the connections of the routes that are back prompted.
+func (s *Sweeper) reportReturns(plan cluster.Plan) {
+	for _, r := range plan.Routes {
+		g, was := s.gone[r.Name]
+		delete(s.gone, r.Name)
+		if was && g.created.Equal(r.Created) {
+			for _, vip := range r.VIPs {
+				s.notify(vip)
+			}
+		}
+	}
 }

@@ -38,7 +38,7 @@ func TestAHolderRestoresTheRemappedConnectionsOfARouteThatReturns(t *testing.T) 
 		{name: "on a standby", vip: vip, uid: "first", standby: true},
 	} {
 		s := &Sweeper{
-			zone: uint16(i + 1), vips: []netip.Addr{vip}, mirror: noStandbys{}, end: noFastPath, again: func() {}, log: slog.Default(),
+			zone: uint16(i + 1), vips: []netip.Addr{vip}, mirror: noStandbys{}, end: noFastPath, again: func() {}, notify: func(netip.Addr) {}, log: slog.Default(),
 			held: func() map[netip.Addr]bool { return map[netip.Addr]bool{vip: !c.standby} },
 		}
 		follow := func(uid string, plan cluster.Plan) []conntrack.Entry {
