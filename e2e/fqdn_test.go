@@ -21,6 +21,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/steer"
 )
 
 // The cluster's DNS of these tests is on the last node, behind a Service as everywhere.
@@ -303,6 +304,42 @@ func TestAPartnerOfBothFamiliesByItsName(t *testing.T) {
 			if as, err := w.connect(selected(3), to, await.Limit); err != nil || as != vip.String() {
 				t.Errorf("%s at %s sees the pod as %s, %v", name, to, as, err)
 			}
+		}
+	}
+}
+
+// The holder of the IPv4 VIP resolves the names, and n2 cannot reach it.
+func TestANodeWithoutIPv4GetsTheAddressesOfADualStackRoute(t *testing.T) {
+	t.Parallel()
+	spec := strings.Replace(byHost, "vip: 192.0.2.10", fmt.Sprintf("vips: [%q, %q]", theVIP, theVIP6), 1)
+	w, z := hosts(t, lab.Options{GatewayNodes: []int{1}, VIPs: []netip.Addr{theVIP, theVIP6}}, spec)
+	own := lab.Twin(w.NodeIP(2))
+	w.must(w.Manifests.Write("Node", "", "n2", map[string]any{
+		"apiVersion": "v1", "kind": "Node", "metadata": map[string]any{"name": "n2"},
+		"spec":   map[string]any{"podCIDRs": []netip.Prefix{lab.PodCIDR(2), lab.TwinRange(lab.PodCIDR(2))}},
+		"status": map[string]any{"addresses": []map[string]any{{"type": "InternalIP", "address": own}}},
+	}))
+	z.Set(theHost, partner6.String())
+	z.Set("eu1.pay.example", lab.Twin(lab.PublicAddr).String())
+	_, err := w.StartGateway(1)
+	w.must(err)
+	_, err = w.StartAgent(2, "--node-ip", own.String())
+	w.must(err)
+	w.moving()
+	w.await(func() error {
+		_, err := w.Exec("n2", "nft", "list", "table", "ip6", steer.TableName)
+		return err
+	})
+	for name, addr := range map[string]netip.Addr{theHost: partner6, "eu1.pay.example": lab.Twin(lab.PublicAddr)} {
+		w.await(func() error {
+			got, err := w.resolver(selected(2), "udp").lossy().both(name)
+			if want := fmt.Sprint([]netip.Addr{addr}); err == nil && got != want {
+				err = fmt.Errorf("%s is %s, want %s", name, got, want)
+			}
+			return err
+		})
+		if as, err := w.connect(selected(2), addr, await.Limit); err != nil || as != theVIP6.String() {
+			t.Errorf("%s sees the pod as %s, %v", name, as, err)
 		}
 	}
 }

@@ -58,6 +58,11 @@ type Server struct {
 	Heard func(vip, agent netip.Addr, report Report)
 	// HasNames reports whether this endpoint serves a VIP's book now. It may be nil, which means always.
 	HasNames func(vip netip.Addr) bool
+	// Relay returns a new client for the holder that has a VIP's book, if the node cannot reach that holder itself.
+	// Otherwise it returns nil. It may be nil.
+	Relay func(vip, node netip.Addr) *Client
+	// Unreached reports whether a node lacks this endpoint's address family. It may be nil.
+	Unreached func(node netip.Addr) bool
 	// Standbys returns the names of the gateways that may succeed this one. It may be nil.
 	Standbys func() []string
 	// Arrived returns once the traffic of a new pod is admitted. from is the address of the node that reports it.
@@ -84,10 +89,7 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	s.waiting = places.New(mostWaiting, mostOfOneHost)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
-	mux.HandleFunc("GET "+path+"/{vip}", s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
-		other, _ := netip.ParseAddr(r.PathValue("vip")) // HasNames refuses the zero Addr
-		s.serve(w, r, from, other)
-	}))
+	mux.HandleFunc("GET "+path+"/{vip}", s.relayed(s.limited(s.serveOrRelay)))
 	mux.HandleFunc("PUT "+helloPath, s.limited(s.takeHello))
 	mux.HandleFunc("GET "+connectionsPath, s.onlyNodes(at.Addr(), s.listConnections))
 	mux.HandleFunc("DELETE "+connectionsPath, s.onlyNodes(at.Addr(), s.forgetConnections))
