@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net"
@@ -248,4 +249,73 @@ func TestADeletionResetsOnlyItsOwnConnectionsAfterTheAgentHasForgottenThem(t *te
 		}
 	}
 	w.hearsThePartner(bystanders)
+}
+
+// The route loses a destination, and one pod also loses its route. The holder then loses all entries except those of kept.
+func TestAConnectionThatOutlivesAnEditEndsOnlyWithTheHoldersEntry(t *testing.T) {
+	t.Parallel()
+	w := prepareFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}}, families)
+	routeTo := func(to netip.Addr) {
+		w.must(w.Manifests.WriteRoute("payments", fmt.Sprintf("{vips: [%s, '%s'], namespaceSelector: {}, destinations: [{cidr: %s/32}, {cidr: '%s/128'}]}", theVIP, theVIP6, to, lab.Twin(to))))
+	}
+	routeTo(lab.PublicAddr)
+	w.begin()
+	seenAs := func(flow net.Conn, source netip.Addr) {
+		t.Helper()
+		w.await(func() error {
+			echo := make([]byte, 100)
+			_, err := flow.Write([]byte("?"))
+			w.must(errors.Join(err, flow.SetReadDeadline(time.Now().Add(time.Second))))
+			if _, err = flow.Read(echo); err == nil && !bytes.HasPrefix(echo[1:], source.AsSlice()) {
+				err = fmt.Errorf("the partner sees % x, want %s", echo[1:17], source)
+			}
+			return err
+		})
+	}
+	var lost, kept []waiting
+	lostFlows, keptFlows := map[net.Conn]netip.Addr{}, map[net.Conn]netip.Addr{} // with their sources in the end
+	for j := 1; j <= 2; j++ {
+		for _, f := range families {
+			w.seenEventually(selected(j), f.public, f.vip)
+			both := w.openWaiting([]string{selected(j), selected(j)}, f.public)
+			lost, kept = append(lost, both[0]), append(kept, both[1])
+			open := func() (flow net.Conn) {
+				w.in(selected(j), func() (err error) {
+					flow, err = net.Dial("udp", netip.AddrPortFrom(f.public, lab.UDPPort).String())
+					return err
+				})
+				t.Cleanup(func() { flow.Close() })
+				seenAs(flow, f.vip)
+				return flow
+			}
+			lostFlows[open()], keptFlows[open()] = f.node(j), f.vip
+		}
+	}
+	w.must(w.Annotate(selected(2), ""))
+	routeTo(partner)
+	w.seenEventually(selected(1), partner, theVIP)
+	w.seenEventually(selected(2), lab.PublicAddr, lab.OutsideAddr(2))
+	forget := func(c net.Conn) {
+		from := netip.MustParseAddrPort(c.LocalAddr().String())
+		w.sh("n1", "conntrack -D --zone %d -p %s -s %s --sport %d", gatewayZone, c.LocalAddr().Network(), from.Addr(), from.Port())
+	}
+	for flow := range lostFlows {
+		forget(flow)
+	}
+	for _, c := range lost {
+		forget(c.client)
+	}
+	for flow, source := range lostFlows {
+		seenAs(flow, source)
+	}
+	for _, c := range lost {
+		w.must(c.client.SetReadDeadline(time.Now().Add(await.Limit)))
+		if _, err := c.client.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("%s ends with %v, and not with a reset", c, err)
+		}
+	}
+	w.hearsThePartner(kept)
+	for flow, source := range keptFlows {
+		seenAs(flow, source)
+	}
 }

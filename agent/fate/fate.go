@@ -2,12 +2,13 @@
 // The table "What an edit does to open connections" in docs/egressroute.md has the same rules for users.
 //
 // A connection's first packet chooses its VIP, and the ct mark pins that choice. The holder checks only the first packet
-// that it sees, so an answered connection outlasts most edits. Two kinds of connection would hang, because a holder
+// that it sees, so an answered connection outlasts most edits. Three kinds of connection would hang, because a holder
 // drops what it refuses and sends no reset:
 //
 //   - An unanswered connection may have reached the holder after the edit. Each retransmission has the same ct mark.
 //   - The gateways delete the entries of a deleted route, unless another route admits them at that moment. They create
 //     one again only if the current plan allows it.
+//   - The holder can lose the entry of a connection that has outlasted an edit, as by a reboot or a shorter timeout.
 //
 // A steered TCP connection is reset, and never deleted. Without its entry, its next packet would go to another VIP,
 // whose holder may still have an entry with the old VIP and would drop the packet.
@@ -87,15 +88,30 @@ func Of(c *Change, e *conntrack.Entry) Fate {
 	case admitted, e.Open() && !certain:
 		return Ask
 	}
-	return end(e) // a holder lists only TCP, and any other flow can start again
+	return end(e) // any other flow than TCP can start again
 }
 
-// IfLost returns the fate of an open TCP connection for which the holder has no entry. It may be Prompt although the
+// Outlives reports whether an open TCP connection or an answered UDP flow depends on the holder's entry, because the plan
+// would not admit it at its VIP again.
+func Outlives(c *Change, e *conntrack.Entry) bool {
+	way, hasWay := c.Ways[c.MarkOf(e)]
+	_, outbound := c.Owners[e.Original.Src]
+	return hasWay && !way.Gone && outbound && (e.Open() || isUDP(e) && answered(e)) &&
+		!slices.Contains(steeringOf(c.After, e).pool, way.VIP)
+}
+
+func isUDP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_UDP }
+
+// IfLost returns the fate of a connection for which the holder has no entry. It may be Prompt although the
 // connection has had its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
 func IfLost(c *Change, e *conntrack.Entry) Fate {
 	way, hasWay := c.Ways[c.MarkOf(e)]
 	switch {
-	case !hasWay, !e.Open(), c.Routes.originOf(e, way.VIP).mayReturn:
+	case !hasWay, c.Routes.originOf(e, way.VIP).mayReturn:
+		return Keep
+	case isUDP(e) && Outlives(c, e):
+		return Delete
+	case !e.Open():
 		return Keep
 	case slices.Contains(steeringOf(c.After, e).pool, way.VIP):
 		return Prompt

@@ -2,40 +2,38 @@ package holders
 
 import (
 	"context"
-	"math/rand/v2"
 	"net/netip"
 	"time"
 
 	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/names/endpoint"
 )
 
-const (
-	// fullListing is the length at which a holder cuts its listing off (mostListed in gateway/agents).
-	fullListing = 250_000
-	// firstRetry is short, because connections hang meanwhile.
-	firstRetry = 100 * time.Millisecond
-)
+// firstRetry is short, because connections hang meanwhile.
+const firstRetry = 100 * time.Millisecond
 
-// Lacking returns those of this node's open TCP connections that the VIP's holder does not list. It returns none if it
-// gets no complete listing.
+// Lacking returns those of this node's TCP connections and UDP flows for which the VIP's holder has no entry. It returns
+// none if it gets no answer.
 func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
-	ctx, cancel := context.WithTimeout(ctx, compareWithin)
+	trying, cancel := context.WithTimeout(ctx, compareWithin)
 	defer cancel()
 	holder := r.clientWithTicket(vip)
 	defer holder.Close()
-	theirs, err := holder.Connections(ctx)
-	// All nodes have seen the edit at once, and a holder lists for one at a time.
-	for pause := firstRetry; err != nil && reconcile.Pause(ctx, rand.N(pause)); pause = min(2*pause, roundsApart) {
-		theirs, err = holder.Connections(ctx)
-	}
-	if err != nil || len(theirs) >= fullListing {
-		r.Log.Warn("connections of a deleted route may hang, because the holder has not listed them all", "vip", vip, "error", err)
-		return nil
-	}
-	listed := setOf(theirs)
+	asked := make([]endpoint.Connection, len(open))
 	for i := range open {
-		if !listed[connectionOf(&open[i])] {
+		asked[i] = connectionOf(&open[i])
+	}
+	told, err := holder.Lacking(trying, asked)
+	for pause := firstRetry; err != nil && reconcile.Pause(trying, pause); pause = min(2*pause, roundsApart) {
+		told, err = holder.Lacking(trying, asked)
+	}
+	if err != nil && ctx.Err() == nil {
+		r.Log.Warn("connections of a deleted route may hang, because the holder does not tell whether it has them", "vip", vip, "error", err)
+	}
+	lacks := setOf(told)
+	for i := range open {
+		if lacks[asked[i]] {
 			lacking = append(lacking, open[i].Original)
 		}
 	}

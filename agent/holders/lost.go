@@ -152,7 +152,7 @@ func tracked(connections []endpoint.Connection) (lost []endpoint.Connection, ope
 // node, it has the VIP.
 func connectionOf(e *conntrack.Entry) endpoint.Connection {
 	r := e.Reply
-	return endpoint.Connection{Pod: netip.AddrPortFrom(r.Dst, r.DstPort), Partner: netip.AddrPortFrom(r.Src, r.SrcPort)}
+	return endpoint.Connection{Pod: netip.AddrPortFrom(r.Dst, r.DstPort), Partner: netip.AddrPortFrom(r.Src, r.SrcPort), UDP: r.Protocol == unix.IPPROTO_UDP}
 }
 
 func setOf(connections []endpoint.Connection) map[endpoint.Connection]bool {

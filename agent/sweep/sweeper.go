@@ -8,8 +8,8 @@
 //     the view.
 //   - No route gives the connection its VIP. The route may be about to be replaced, so the agent waits 5 s, unless the
 //     VIP has no route left.
-//   - The pod has lost a route, no route gives the connection its VIP, and the holder does not list the connection. A
-//     holder lists nothing for a pod without routes, whose connection may be from a route that it has left earlier.
+//   - No route gives the connection its VIP, and the holder has no entry for it. A new holder may still be fetching its
+//     entries, so it is asked twice unless the pod has just lost a route.
 //   - The route's namespaceSelector no longer matches the labels of the pod's namespace.
 //   - An edit has given a TCP connect another VIP or none, and the connect has no reply half a second later. The
 //     partner may only be slow. The client then gets an error, and can connect again.
@@ -54,7 +54,7 @@ type Config struct {
 	Dump func(Scope) error
 	// Prompt prompts connections as after a failover.
 	Prompt func(context.Context, []conntrack.Entry) error
-	// Lacking returns those of the open TCP connections that the VIP's holder does not list. It may take minutes.
+	// Lacking returns those of the connections for which the VIP's holder has no entry. Without a holder, it takes minutes.
 	Lacking func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
 	// Reapply asks for another apply, which ends with a sweep.
 	Reapply func()
@@ -79,8 +79,9 @@ type Sweeper struct {
 	ways     map[uint32]tunnel.Way // of the last sweep
 	connects []batch               // unanswered TCP connections that are to be judged again, the oldest first
 	adopted  []batch               // connections that are to be prompted or asked about, the oldest first
-	revokes  bool                  // a namespace may have lost a permission since the last sweep
-	lost     sync.Map              // the tuples of connections that a holder has not listed
+	watched  watched
+	revokes  bool     // a namespace may have lost a permission since the last sweep
+	lost     sync.Map // the tuples of connections that a holder lacks
 }
 
 // batch has the connections that a later sweep takes up.
@@ -115,6 +116,9 @@ func (s *Sweeper) Sweep(v View) error {
 	var resets []conntrack.Entry
 	var waiting, adopted []conntrack.Tuple
 	scope.Stale = func(e *conntrack.Entry) bool {
+		if fate.Outlives(c, e) {
+			s.watched.add(e.Original)
+		}
 		switch f := fate.Of(c, e); {
 		case f == fate.Keep:
 		case isConnect(e) && !c.PodGone(e):
@@ -133,7 +137,7 @@ func (s *Sweeper) Sweep(v View) error {
 			return err
 		}
 	}
-	if err := errors.Join(s.reset(resets, v), s.endConnects(v), s.restore(), s.settleLost(v)); err != nil {
+	if err := errors.Join(s.reset(resets, v), s.endConnects(v), s.restore(), s.watch(), s.settleLost(v)); err != nil {
 		return err
 	}
 	s.postpone(&s.connects, waiting, answerWithin)
@@ -257,7 +261,7 @@ func (s *Sweeper) restore() error {
 	return nil
 }
 
-// settleLost judges the connections that the holders have not listed by the current plan.
+// settleLost judges the connections that the holders lack by the current plan.
 func (s *Sweeper) settleLost(v View) error {
 	var tuples []conntrack.Tuple
 	for tuple := range s.lost.Range {
@@ -271,7 +275,7 @@ func (s *Sweeper) settleLost(v View) error {
 		f := fate.IfLost(&s.change, e)
 		judged[f] = append(judged[f], *e)
 	})
-	if err = errors.Join(err, s.reset(judged[fate.Reset], v)); err != nil {
+	if err = errors.Join(err, s.reset(judged[fate.Reset], v), End(s.cfg.Marks.Layout, judged[fate.Delete], never, s.cfg.Log)); err != nil {
 		return err
 	}
 	s.prompt(judged[fate.Prompt])

@@ -3,6 +3,7 @@ package agents
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/netip"
 	"time"
 
@@ -60,9 +61,7 @@ func (p *Probe) Forget(from netip.Addr, lost []endpoint.Connection) error {
 		if !pods[c.Pod.Addr()] || c.Partner.Addr().BitLen() != c.Pod.Addr().BitLen() {
 			return fmt.Errorf("%s to %s is no connection of a pod on the Node at %s", c.Pod, c.Partner, from)
 		}
-		entries[i] = conntrack.Entry{Zone: p.env.SNAT.Zone, Original: conntrack.Tuple{
-			Protocol: unix.IPPROTO_TCP, Src: c.Pod.Addr(), SrcPort: c.Pod.Port(), Dst: c.Partner.Addr(), DstPort: c.Partner.Port(),
-		}}
+		entries[i] = conntrack.Entry{Zone: p.env.SNAT.Zone, Original: tupleOf(c)}
 	}
 	table, err := conntrack.NewWriter()
 	if err != nil {
@@ -70,6 +69,51 @@ func (p *Probe) Forget(from netip.Addr, lost []endpoint.Connection) error {
 	}
 	defer table.Close()
 	return table.Delete(entries)
+}
+
+// Lacking implements endpoint.Nodes. It tells nothing about the pods of other nodes. A pod that the view lacks has no entry.
+func (p *Probe) Lacking(from netip.Addr, open []endpoint.Connection) (lacking []endpoint.Connection, err error) {
+	_, snap := p.env.Planned()
+	node, err := nodeAt(snap, from)
+	if err != nil {
+		return nil, err
+	}
+	own := make(map[netip.Addr]bool, len(open))
+	for _, c := range open {
+		if !c.Pod.IsValid() || c.Partner.Addr().BitLen() != c.Pod.Addr().BitLen() {
+			return nil, fmt.Errorf("%s to %s is no connection", c.Pod, c.Partner)
+		}
+		own[c.Pod.Addr()] = true
+	}
+	for i := range snap.Pods {
+		for _, addr := range snap.Pods[i].Addrs {
+			if snap.Pods[i].Node != node {
+				delete(own, addr)
+			}
+		}
+	}
+	table, err := conntrack.NewWriter()
+	if err != nil {
+		return nil, err
+	}
+	defer table.Close()
+	for _, c := range open {
+		switch e, err := table.Find(tupleOf(c), p.env.SNAT.Zone); {
+		case err != nil && !errors.Is(err, fs.ErrNotExist):
+			return nil, err
+		case own[c.Pod.Addr()] && (err != nil || !c.UDP && !e.Open()):
+			lacking = append(lacking, c)
+		}
+	}
+	return lacking, nil
+}
+
+func tupleOf(c endpoint.Connection) conntrack.Tuple {
+	t := conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: c.Pod.Addr(), SrcPort: c.Pod.Port(), Dst: c.Partner.Addr(), DstPort: c.Partner.Port()}
+	if c.UDP {
+		t.Protocol = unix.IPPROTO_UDP
+	}
+	return t
 }
 
 // SendTicket implements endpoint.Nodes.

@@ -23,6 +23,8 @@ type Nodes interface {
 	Greeted(from netip.Addr, hello Hello) (Welcome, error)
 	// Connections returns the open connections of the node's pods through the VIPs that are held here.
 	Connections(from netip.Addr) ([]Connection, error)
+	// Lacking returns those of the connections of the node's pods that have no entry here.
+	Lacking(from netip.Addr, open []Connection) ([]Connection, error)
 	// Forget deletes connections of the node's pods.
 	Forget(from netip.Addr, lost []Connection) error
 	// SendTicket pings the node from a VIP's tunnel end.

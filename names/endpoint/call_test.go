@@ -30,6 +30,8 @@ func (n *echoNodes) SendTicket(_, _ netip.Addr, ticket []byte) error {
 func (*echoNodes) Greeted(_ netip.Addr, h Hello) (Welcome, error) { return Welcome{Held: h.VIPs}, nil }
 func (*echoNodes) Connections(netip.Addr) ([]Connection, error)   { return nil, nil }
 
+func (*echoNodes) Lacking(_ netip.Addr, open []Connection) ([]Connection, error) { return open, nil }
+
 func (n *echoNodes) Forget(_ netip.Addr, lost []Connection) error {
 	n.forgotten.Add(int64(len(lost)))
 	return nil
@@ -76,14 +78,18 @@ func TestOnlyTheNodeItselfMayListAndDeleteConnections(t *testing.T) {
 	var nodes echoNodes
 	c := serveCalls(t, &nodes)
 	longest := netip.MustParseAddrPort("[fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535")
-	lost := slices.Repeat([]Connection{{longest, longest}}, 1001)
+	lost := slices.Repeat([]Connection{{longest, longest, true}}, 1001)
+	if lacking, err := c.Lacking(t.Context(), lost); err != nil || len(lacking) != 1001 {
+		t.Errorf("%d connections are lacking: %v", len(lacking), err)
+	}
 	if err := c.Forget(t.Context(), lost); err != nil || nodes.forgotten.Load() != 1001 {
 		t.Errorf("%d connections are forgotten: %v", nodes.forgotten.Load(), err)
 	}
 	c.Close()
 	c.http.Transport = &http.Transport{} // with a lower TTL, as after a hop
 	_, listing := c.Connections(t.Context())
-	for _, err := range []error{listing, c.Forget(t.Context(), lost)} {
+	_, asking := c.Lacking(t.Context(), lost)
+	for _, err := range []error{listing, asking, c.Forget(t.Context(), lost)} {
 		if !strings.Contains(fmt.Sprint(err), "TTL of 255") {
 			t.Errorf("a forwarded request gives %v", err)
 		}

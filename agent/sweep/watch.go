@@ -1,0 +1,82 @@
+package sweep
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/agent/fate"
+	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/reconcile"
+)
+
+const (
+	// watchEvery is how often the holders are asked about the connections that have outlived an edit.
+	watchEvery = 10 * time.Second
+	// askAgainAfter lets a new holder fetch the entries that only another standby has.
+	askAgainAfter = 3 * time.Second
+)
+
+// watched has the connections for which fate.Outlives was true. Nothing tells a node when a holder loses their entries,
+// and the pod's own packets keep the node's entries alive.
+type watched struct {
+	tuples map[conntrack.Tuple]bool
+	due    time.Time // zero without tuples
+}
+
+func (w *watched) add(tuple conntrack.Tuple) {
+	if w.tuples == nil {
+		w.tuples = map[conntrack.Tuple]bool{}
+	}
+	w.tuples[tuple] = true
+}
+
+// watch asks the holders about the watched connections if that is due, and forgets the connections that need it no longer.
+func (s *Sweeper) watch() error {
+	c, w := &s.change, &s.watched
+	if len(w.tuples) == 0 || time.Now().Before(w.due) {
+		return nil
+	}
+	if !w.due.IsZero() {
+		var left watched
+		byVIP := map[netip.Addr][]conntrack.Entry{}
+		if err := conntrack.LookUp(slices.Collect(maps.Keys(w.tuples)), func(e *conntrack.Entry) {
+			if fate.Outlives(c, e) {
+				left.add(e.Original)
+				vip := c.Ways[c.MarkOf(e)].VIP
+				byVIP[vip] = append(byVIP[vip], *e)
+			}
+		}); err != nil {
+			return err
+		}
+		for vip, entries := range byVIP {
+			go s.askTwice(vip, entries)
+		}
+		if *w = left; len(w.tuples) == 0 {
+			return nil
+		}
+	}
+	w.due = time.Now().Add(watchEvery)
+	time.AfterFunc(watchEvery, s.cfg.Reapply)
+	return nil
+}
+
+// askTwice passes the connections that the holder lacks both times to settleLost.
+func (s *Sweeper) askTwice(vip netip.Addr, entries []conntrack.Entry) {
+	ctx, cancel := context.WithTimeout(context.Background(), watchEvery)
+	defer cancel()
+	var first watched
+	for _, tuple := range s.cfg.Lacking(ctx, vip, entries) {
+		first.add(tuple)
+	}
+	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !first.tuples[e.Original] })
+	if len(entries) == 0 || !reconcile.Pause(ctx, askAgainAfter) {
+		return
+	}
+	for _, tuple := range s.cfg.Lacking(ctx, vip, entries) {
+		s.lost.Store(tuple, true)
+	}
+	s.cfg.Reapply()
+}
