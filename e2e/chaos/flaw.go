@@ -86,10 +86,7 @@ var Flaws = []*Flaw{
 		},
 	},
 	{Name: "all Nodes lack the VIP's family", ofFamily: true, cause: lacksFamily, nodes: allNodes, strike: unlistFamily},
-	{ // With an IPv4 VIP, B would be concerned too: the agent asks that VIP for B's hostnames (docs/names.md).
-		Name: "the worker's Node lacks the VIP's family", on: func(m Mishap) bool { return m.Family == 6 || !m.DualVIPs },
-		ofFamily: true, cause: lacksFamily, nodes: []int{workerNode}, strike: unlistFamily,
-	},
+	{Name: "the worker's Node lacks the VIP's family", ofFamily: true, cause: lacksFamily, nodes: []int{workerNode}, strike: unlistFamily},
 	{Name: "the gateways' kernels reject a family's rules", on: isEarly, ofFamily: true, cause: `sally_gw`, nodes: gatewayNodes, strike: fillHook},
 	{Name: "the worker's kernel rejects a family's rules", on: isEarly, ofFamily: true, cause: `sally_node`, nodes: []int{workerNode}, strike: fillHook},
 	{

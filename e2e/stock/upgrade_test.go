@@ -15,6 +15,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 	w.deploy(bystander, shop)
 	u := &user{world: w, dir: t.TempDir(), namespace: "sallyport"}
 	w.copyCheckout(u.dir, repository)
+	u.run("mkdir -p bin && ln -s '" + w.binary + "' bin/kubectl-sallyport")
 	checkout := cluster.ReleasedCheckout(t)
 	upgrade := func(reuse string) {
 		notes := u.run("helm upgrade sallyport charts/sallyport -n sallyport --wait --set image.tag=next " + reuse)
