@@ -197,6 +197,7 @@ func (w *watched) told(killed time.Time, heir int) {
 var elsewhere = map[string]string{
 	"sallyport_problems":                  "a program without problems has none",
 	"sallyport_wrong_source":              "only after a leak",
+	"sallyport_route_failing":             "only while a partner fails",
 	"sallyport_namespace_over_share":      "only while a namespace holds its whole share",
 	"sallyport_vip_relayed_packets_total": "only for routed VIPs",
 	"sallyport_vip_relayed_seconds":       "only for routed VIPs",
