@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/sallyport/sallyport/netfilter"
 )
@@ -12,33 +11,62 @@ import (
 // Classifier turns the plan's pods and routes into the look-up that agents and gateways share. value returns the result
 // of a match on a route. Pods with the same routes share a class.
 func Classifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
-	c := netfilter.Classifier{Name: name, Except: plan.Excluded, Sources: make([]netfilter.Source, len(plan.Pods))}
+	c, selections := classified(name, plan)
+	for _, routes := range selections {
+		c.Classes = append(c.Classes, plainTargets(rankedTargets(plan, routes, value)))
+	}
+	return c
+}
+
+// classified returns a classifier that lacks its classes, and the routes of each class.
+func classified(name string, plan Plan) (c netfilter.Classifier, selections [][]int) {
+	c = netfilter.Classifier{Name: name, Except: plan.Excluded, Sources: make([]netfilter.Source, len(plan.Pods))}
 	classOf, shared := map[string]int{}, map[sliceID]int{}
 	for i := range plan.Pods {
 		pod := &plan.Pods[i]
 		id := sliceID{&pod.Routes[0], len(pod.Routes)}
-		if class, known := shared[id]; known {
-			c.Sources[i] = netfilter.Source{Addr: pod.Addr, Class: class}
-			continue
-		}
-		var key strings.Builder
-		for _, r := range pod.Routes {
-			key.WriteString(strconv.Itoa(r))
-			key.WriteByte(',')
-		}
-		class, known := classOf[key.String()]
+		class, known := shared[id]
 		if !known {
-			class = len(c.Classes)
-			classOf[key.String()] = class
-			var targets []netfilter.Target
-			for _, r := range pod.Routes {
-				targets = append(targets, targetsOf(plan.Routes[r], value(plan.Routes[r]))...)
+			key := keyOfRoutes(pod.Routes)
+			if class, known = classOf[key]; !known {
+				class = len(selections)
+				classOf[key], selections = class, append(selections, pod.Routes)
 			}
-			c.Classes = append(c.Classes, targets)
+			shared[id] = class
 		}
-		c.Sources[i], shared[id] = netfilter.Source{Addr: pod.Addr, Class: class}, class
+		c.Sources[i] = netfilter.Source{Addr: pod.Addr, Class: class}
 	}
-	return c
+	return c, selections
+}
+
+func keyOfRoutes(routes []int) string {
+	var key []byte
+	for _, r := range routes {
+		key = append(strconv.AppendInt(key, int64(r), 10), ',')
+	}
+	return string(key)
+}
+
+// rankedTarget is a target, and its place in its route.
+type rankedTarget struct {
+	netfilter.Target
+	route, position int
+}
+
+func rankedTargets(plan Plan, routes []int, value func(PlannedRoute) uint32) (all []rankedTarget) {
+	for _, r := range routes {
+		for i, t := range targetsOf(plan.Routes[r], value(plan.Routes[r])) {
+			all = append(all, rankedTarget{t, r, i})
+		}
+	}
+	return all
+}
+
+func plainTargets(ranked []rankedTarget) (targets []netfilter.Target) {
+	for _, t := range ranked {
+		targets = append(targets, t.Target)
+	}
+	return targets
 }
 
 // sliceID identifies a slice by its memory. Pods that share one slice of routes are classified without comparing its

@@ -39,6 +39,9 @@ func (t Table) Validate() error {
 			if s.Class < 0 || s.Class >= len(c.Classes) {
 				bad("classifier %s: source %s has class %d of %d", c.Name, s.Addr, s.Class, len(c.Classes))
 			}
+			if s.Then < 0 || s.Then > len(c.Classes) || (s.Then > 0 && (c.Inbound || c.BeforeDNAT)) {
+				bad("classifier %s: source %s cannot have the second class %d", c.Name, s.Addr, s.Then-1)
+			}
 			if i > 0 && c.Sources[i-1].compare(s) >= 0 {
 				bad("classifier %s: source %s comes twice, or out of order", c.Name, s.Addr)
 			}

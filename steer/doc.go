@@ -7,7 +7,8 @@
 // A rule for each pod or route would make every packet slower as the cluster grows. So pods with the same routes share
 // a class. One nftables map translates the source address to the class. A second map translates class, destination,
 // protocol and port to the VIP. Overlaps, except lists and precedence are resolved before the maps are written. For
-// these maps, a route with a pool is one route for each VIP.
+// these maps, a route with a pool is one route for each VIP. Routes that many classes have in common get a class of
+// their own: see cluster.LayeredClassifier.
 //
 // No route may match the cluster's own addresses. Subtracting them from each destination would cost routes times nodes,
 // so they are in separate hash sets, one for each prefix length, which are checked between the two maps.

@@ -18,7 +18,7 @@ const fromIPVS = "from-ipvs"
 // hook too, so only a node with IPVS gets these rules.
 func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Routeless, marked Marked) {
 	const found = 1
-	t.Classifiers = append(t.Classifiers, cluster.Classifier(fromIPVS, plan, func(cluster.PlannedRoute) uint32 { return found }))
+	t.Classifiers = append(t.Classifiers, cluster.LayeredClassifier(fromIPVS, plan, func(cluster.PlannedRoute) uint32 { return found }))
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: "ipvs-output", Hook: nf.OutputFilter, Rules: []nf.Rule{
 			{Match: nf.Match{SrcSet: known, NotOut: cfg.Device}, Action: nf.Goto{Chain: fromIPVS}},

@@ -48,6 +48,7 @@ type compiledClassifier struct {
 	bySource, byPort, byHost kind
 	classes                  []class
 	sources                  []source // sorted
+	seconds                  []source // sorted: the sources that have a second class, with that class
 	others                   class    // for addresses that are not in sources
 }
 
@@ -90,6 +91,10 @@ func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (com
 		}
 		out.sources = append(out.sources, source{a, at[s.Class]})
 		classes[at[s.Class]].size++
+		if s.Then > 0 {
+			out.seconds = append(out.seconds, source{a, at[s.Then-1]})
+			classes[at[s.Then-1]].size++
+		}
 	}
 	return out, nil
 }
@@ -101,8 +106,7 @@ func (w *wanted) number(have *kernelTable) {
 		for i := range targets {
 			before[i], targets[i] = have.elements[targetMap(c.name, i)], w.cache.buffers[targetMap(c.name, i)][:0]
 		}
-		sources := w.cache.buffers[sourcesMap(c.name)][:0]
-		ids := numbers(c, have.elements[sourcesMap(c.name)], before)
+		ids := numbers(c, have.elements[sourcesMap(c.name)], have.elements[secondsMap(c.name)], before)
 		data, inOrder := make([]string, len(ids)), make([]int, 0, len(ids))
 		for i, id := range ids {
 			if data[i] = wire.Native(id); id != 0 {
@@ -110,9 +114,6 @@ func (w *wanted) number(have *kernelTable) {
 			}
 		}
 		slices.SortFunc(inOrder, func(a, b int) int { return cmp.Compare(ids[a], ids[b]) })
-		for _, s := range c.sources {
-			sources = append(sources, element{key{s.raw, s.raw}, data[s.class]})
-		}
 		add := func(c class, id uint32) {
 			prefix := rawClass(id)
 			for i, entries := range c.entries {
@@ -128,7 +129,17 @@ func (w *wanted) number(have *kernelTable) {
 		keep := func(name string, k kind, list elements) {
 			w.sets[name], w.cache.buffers[name] = wantedSet{k, list}, list
 		}
-		keep(sourcesMap(c.name), c.bySource, sources)
+		keepSources := func(name string, sources []source) {
+			list := w.cache.buffers[name][:0]
+			for _, s := range sources {
+				list = append(list, element{key{s.raw, s.raw}, data[s.class]})
+			}
+			keep(name, c.bySource, list)
+		}
+		keepSources(sourcesMap(c.name), c.sources)
+		if len(c.seconds) > 0 {
+			keepSources(secondsMap(c.name), c.seconds)
+		}
 		keep(hostsMap(c.name), c.byHost, targets[byHost])
 		for i := range withPorts {
 			keep(targetMap(c.name, i), c.byPort, targets[i])
@@ -191,7 +202,7 @@ func fingerprint(c class) string {
 // numbers returns a number for each class, so that a change of one source or target does not renumber the rest. A class
 // gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal
 // entries, else a free one. A class without sources gets 0.
-func numbers(c compiledClassifier, sources elements, targets [targetMaps]elements) []uint32 {
+func numbers(c compiledClassifier, sources, seconds elements, targets [targetMaps]elements) []uint32 {
 	ids, taken, open := make([]uint32, len(c.classes)), map[uint32]bool{0: true, othersClass: true, exceptedClass: true}, 0
 	for _, class := range c.classes {
 		open += min(1, class.size)
@@ -202,7 +213,10 @@ func numbers(c compiledClassifier, sources elements, targets [targetMaps]element
 			open--
 		}
 	}
-	for i, id := range commonestNumbers(c, sources) {
+	for i, id := range commonestNumbers(len(c.classes), c.sources, sources) {
+		settle(i, id)
+	}
+	for i, id := range commonestNumbers(len(c.classes), c.seconds, seconds) {
 		settle(i, id)
 	}
 	if open == 0 {
@@ -243,13 +257,13 @@ func numbersByFingerprint(targets [targetMaps]elements) map[string]uint32 {
 
 // commonestNumbers returns, for each class, the number that most of its sources have in the kernel, or 0 if the kernel
 // has none of them.
-func commonestNumbers(c compiledClassifier, have elements) []uint32 {
+func commonestNumbers(classes int, sources []source, have elements) []uint32 {
 	type vote struct {
 		class int
 		id    uint32
 	}
 	votes := map[vote]int{}
-	for _, s := range c.sources {
+	for _, s := range sources {
 		for len(have) > 0 && have[0].first < s.raw {
 			have = have[1:]
 		}
@@ -257,7 +271,7 @@ func commonestNumbers(c compiledClassifier, have elements) []uint32 {
 			votes[vote{s.class, nativeValue(have[0].data)}]++
 		}
 	}
-	best, most := make([]uint32, len(c.classes)), make([]int, len(c.classes))
+	best, most := make([]uint32, classes), make([]int, classes)
 	for v, n := range votes {
 		if v.id != 0 && (n > most[v.class] || n == most[v.class] && v.id < best[v.class]) {
 			best[v.class], most[v.class] = v.id, n

@@ -64,7 +64,7 @@ func another(t *nf.Table, random *rand.Rand) {
 	for i := range 20 {
 		a := netip.AddrFrom4([4]byte{10, 244, 0, byte(i)})
 		if random.IntN(2) == 0 {
-			c.Sources = append(c.Sources, nf.Source{Addr: a, Class: random.IntN(len(c.Classes))})
+			c.Sources = append(c.Sources, nf.Source{Addr: a, Class: random.IntN(len(c.Classes)), Then: random.IntN(2) * random.IntN(1+len(c.Classes))})
 		}
 		if random.IntN(2) == 0 {
 			t.Sets[0].Addrs = append(t.Sets[0].Addrs, a)

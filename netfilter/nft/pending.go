@@ -86,7 +86,7 @@ func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kin
 		addrs[string(a.AsSlice())] = true
 	}
 	for _, c := range w.classifiers {
-		for _, sources := range []elements{w.sets[sourcesMap(c.name)].elements, have[sourcesMap(c.name)]} {
+		for _, sources := range []elements{w.sets[sourcesMap(c.name)].elements, have[sourcesMap(c.name)], w.sets[secondsMap(c.name)].elements, have[secondsMap(c.name)]} {
 			for _, e := range sources {
 				if addrs[c.bySource.addressOf(e.key)] {
 					classes[nativeValue(e.data)] = true

@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/netfilter"
+)
+
+// If each tenant has a route of its own beside some that all use, each has a class with a copy of all those destinations.
+// A source therefore gets two classes: one for its common routes, and one for the rest. The second class is asked if the
+// first has no match. That gives the same result if the first also has each target of the second that could beat its own.
+
+// commonFrom is the number of classes from which a route's destinations are stored once. Smaller sites keep one look-up.
+const commonFrom = 16
+
+// LayeredClassifier is like Classifier, but its size is the sum of the routes' destinations and not a product.
+func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) netfilter.Classifier {
+	c, selections := classified(name, plan)
+	uses := make([]int, len(plan.Routes))
+	for _, routes := range selections {
+		for _, r := range routes {
+			uses[r]++
+		}
+	}
+	add := func(targets []rankedTarget) int {
+		c.Classes = append(c.Classes, plainTargets(targets))
+		return len(c.Classes) - 1
+	}
+	commons := map[string]*layer{}
+	sources := make([]netfilter.Source, len(selections))
+	for i, routes := range selections {
+		isCommon := func(r int) bool { return uses[r] >= commonFrom }
+		if !slices.ContainsFunc(routes, isCommon) {
+			sources[i].Class = add(rankedTargets(plan, routes, value))
+			continue
+		}
+		commonRoutes := slices.DeleteFunc(slices.Clone(routes), func(r int) bool { return !isCommon(r) })
+		key := keyOfRoutes(commonRoutes)
+		common := commons[key]
+		if common == nil {
+			targets := rankedTargets(plan, commonRoutes, value)
+			common = newLayer(targets, add(targets))
+			commons[key] = common
+		}
+		own := rankedTargets(plan, slices.DeleteFunc(slices.Clone(routes), isCommon), value)
+		switch found := common.compare(own); {
+		case len(own) == 0:
+			sources[i].Class = common.class
+		case found.mayLead && len(found.inside) > 0:
+			sources[i] = netfilter.Source{Class: common.class, Then: 1 + add(own)}
+		case found.mayFollow:
+			own = append(own, found.inside...)
+			slices.SortFunc(own, func(a, b rankedTarget) int {
+				return cmp.Or(cmp.Compare(slices.Index(routes, a.route), slices.Index(routes, b.route)), cmp.Compare(a.position, b.position))
+			})
+			own = slices.CompactFunc(own, func(a, b rankedTarget) bool { return a.route == b.route && a.position == b.position })
+			sources[i] = netfilter.Source{Class: add(own), Then: 1 + common.class}
+		default:
+			sources[i].Class = add(rankedTargets(plan, routes, value))
+		}
+	}
+	for i := range c.Sources {
+		s := &c.Sources[i]
+		s.Class, s.Then = sources[s.Class].Class, sources[s.Class].Then
+	}
+	return c
+}
+
+// layer has the targets of a set of common routes.
+type layer struct {
+	class  int
+	sorted []rankedTarget           // by address, and then the widest first
+	tiers  map[netip.Prefix][]uint8 // of the targets with each CIDR
+	bits   []int                    // the prefix lengths, sorted
+}
+
+func byCIDR(t rankedTarget, p netip.Prefix) int {
+	return cmp.Or(t.CIDR.Masked().Addr().Compare(p.Masked().Addr()), cmp.Compare(t.CIDR.Bits(), p.Bits()))
+}
+
+func newLayer(targets []rankedTarget, class int) *layer {
+	l := &layer{class: class, sorted: targets, tiers: map[netip.Prefix][]uint8{}}
+	slices.SortFunc(l.sorted, func(a, b rankedTarget) int { return byCIDR(a, b.CIDR) })
+	for _, t := range targets {
+		l.tiers[t.CIDR.Masked()] = append(l.tiers[t.CIDR.Masked()], t.Tier)
+		l.bits = append(l.bits, t.CIDR.Bits())
+	}
+	slices.Sort(l.bits)
+	l.bits = slices.Compact(l.bits)
+	return l
+}
+
+// overlap says how a layer relates to a class's own targets.
+type overlap struct {
+	// inside are the layer's targets that lie in an own one, or have its CIDR.
+	inside []rankedTarget
+	// mayLead means that no own target can beat one of the layer's.
+	mayLead bool
+	// mayFollow means that no wider target of the layer can beat an own one, or one of inside.
+	mayFollow bool
+}
+
+func (l *layer) compare(own []rankedTarget) overlap {
+	found := overlap{mayLead: true, mayFollow: true}
+	for _, t := range own {
+		highest := t.Tier
+		first, _ := slices.BinarySearchFunc(l.sorted, t.CIDR, byCIDR)
+		for _, other := range l.sorted[first:] {
+			if !t.CIDR.Contains(other.CIDR.Addr()) {
+				break
+			}
+			found.inside = append(found.inside, other)
+			found.mayLead = found.mayLead && other.CIDR.Bits() > t.CIDR.Bits() && other.Tier <= t.Tier
+			highest = max(highest, other.Tier)
+		}
+		for _, bits := range l.bits {
+			if bits >= t.CIDR.Bits() {
+				break
+			}
+			for _, tier := range l.tiers[netip.PrefixFrom(t.CIDR.Addr(), bits).Masked()] {
+				found.mayLead = found.mayLead && tier < t.Tier
+				found.mayFollow = found.mayFollow && tier >= highest
+			}
+		}
+	}
+	return found
+}
