@@ -1,4 +1,4 @@
-// Package audit answers which pod had which port of a VIP at a given time. It tracks the connections of audited routes,
+// Package audit answers which pod connected where and when, and from which port of a VIP. It tracks the connections of audited routes,
 // makes a Record of each, and searches the records. It is pure: the caller supplies the kernel's events, the view and
 // the time.
 package audit
@@ -112,9 +112,12 @@ func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
 	return d
 }
 
+// Audits reports whether any route is audited, or once was.
+func (d *Directory) Audits() bool { return d != nil && len(d.routes) > 0 }
+
 // Concerns reports whether the route is audited, or once was.
 func (d *Directory) Concerns(route uint16) bool {
-	if d == nil || len(d.routes) == 0 {
+	if !d.Audits() {
 		return false
 	}
 	_, ok := d.routes[route]

@@ -1,7 +1,9 @@
 package audit
 
 import (
+	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -30,7 +32,9 @@ type Book struct {
 
 // vipState is this gateway's relation to one VIP.
 type vipState struct {
-	held bool
+	held   bool
+	holder string // the last one known
+	unsure bool   // this gateway knows no holder now
 	// adrift says that this gateway held the VIP and does not know who holds it now. It records the connections that
 	// end meanwhile only if it turns out that no other gateway had the VIP.
 	adrift  bool
@@ -68,10 +72,14 @@ func (b *Book) Len() int { return len(b.open) }
 func (b *Book) Found() int64 { return b.found }
 
 // Holder records who holds the VIP. It appends the records of the connections that ended while the VIP was adrift, and
-// a HolderEvent unless this gateway merely got the VIP back.
+// a HolderEvent unless the same gateway merely got the VIP back.
 func (b *Book) Holder(out []Record, vip netip.Addr, holder string, at time.Time, d *Directory) []Record {
 	p := b.stateOf(vip)
 	held, again := holder == b.Gateway, p.adrift && holder == b.Gateway
+	if !held && holder == p.holder {
+		p.unsure = false
+		return out
+	}
 	if (p.held || p.adrift) && !held {
 		for k, e := range b.open {
 			if e.state == p && e.whole {
@@ -80,12 +88,26 @@ func (b *Book) Holder(out []Record, vip netip.Addr, holder string, at time.Time,
 			}
 		}
 	}
-	*p = vipState{held: held, ends: p.ends}
+	*p = vipState{held: held, holder: holder, ends: p.ends}
 	out = b.replayEnds(out, p, d)
 	if again { // no other gateway had the VIP meanwhile
 		return out
 	}
-	return append(out, Record{Time: at, Event: HolderEvent, Gateway: b.Gateway, VIP: vip, Block: b.Blocks[vip], Holder: holder})
+	return append(out, b.holderRecord(vip, holder, at))
+}
+
+func (b *Book) holderRecord(vip netip.Addr, holder string, at time.Time) Record {
+	return Record{Time: at, Event: HolderEvent, Gateway: b.Gateway, VIP: vip, Block: b.Blocks[vip], Holder: holder}
+}
+
+// Holders returns a HolderEvent for each VIP whose holder is known.
+func (b *Book) Holders(at time.Time) (out []Record) {
+	for _, vip := range slices.SortedFunc(maps.Keys(b.vips), netip.Addr.Compare) {
+		if p := b.vips[vip]; p.holder != "" && !p.unsure {
+			out = append(out, b.holderRecord(vip, p.holder, at))
+		}
+	}
+	return out
 }
 
 // replayEnds processes the ends that were deferred while the VIP was adrift.
@@ -100,10 +122,10 @@ func (b *Book) replayEnds(out []Record, p *vipState, d *Directory) []Record {
 	return out
 }
 
-// Adrift records that this gateway no longer holds the VIP, and knows no other holder.
+// Adrift records that this gateway knows no holder of the VIP.
 func (b *Book) Adrift(vip netip.Addr) {
 	p := b.stateOf(vip)
-	p.adrift, p.held = p.adrift || p.held, false
+	p.adrift, p.held, p.unsure = p.adrift || p.held, false, true
 }
 
 // Settled records whether this gateway knows all connections that the VIP's holder has. If so, a connection that

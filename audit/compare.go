@@ -72,6 +72,17 @@ func (b *Book) appendUnobserved(out []Record, k Key, e entry, at time.Time, d *D
 	return b.appendEnd(out, &Sighting{Key: k}, &e, at, d, Unobserved)
 }
 
+// Resign appends a HolderEvent without a holder for each VIP that this gateway still has. Call it after Stop. The log then
+// does not vouch for the time until the next start, in which another gateway may hold the VIP.
+func (b *Book) Resign(out []Record, at time.Time) []Record {
+	for vip, p := range b.vips {
+		if p.held {
+			out = append(out, b.holderRecord(vip, "", at))
+		}
+	}
+	return out
+}
+
 // Stop appends the records that would be lost with the book: those of closed connections, and of open ones whose VIP no
 // other gateway has taken over.
 func (b *Book) Stop(out []Record, at time.Time, d *Directory) []Record {

@@ -36,6 +36,9 @@ const (
 	Unobserved Reason = "unobserved" // it ended before the record's time; events were lost
 )
 
+// HolderFailed is the Cause of the lost record that a gateway writes for its predecessor.
+const HolderFailed = "the holder failed without a handover"
+
 // Record is one line of the audit log.
 type Record struct {
 	Time    time.Time // when the event happened
@@ -62,7 +65,7 @@ type Record struct {
 	Sent, Received Traffic
 	Reason         Reason
 
-	Holder string       // of a HolderEvent
+	Holder string       // of a HolderEvent; "": the writer has stopped as the holder, and knows no successor
 	Block  netip.Prefix // of a HolderEvent's VIP, if it has one
 	// In a LostEvent, Lost is how many lines are missing and Cause says why. A nil Lost means an unknown number, few if
 	// any.
@@ -82,7 +85,7 @@ func ProtocolName(number uint8) string {
 // connection, at ten thousand connections a second.
 func (r *Record) Append(b []byte) []byte {
 	b = append(b, `{"time":"`...)
-	b = appendTime(b, r.Time)
+	b = AppendTime(b, r.Time)
 	b = append(b, `","event":"`...)
 	b = append(b, r.Event...)
 	b = append(b, '"')
@@ -126,7 +129,7 @@ func (r *Record) Append(b []byte) []byte {
 		b = append(b, `,"start":null`...)
 	} else {
 		b = append(b, `,"start":"`...)
-		b = append(appendTime(b, r.Start), '"')
+		b = append(AppendTime(b, r.Start), '"')
 	}
 	if r.Event == StartEvent {
 		return append(b, "}\n"...)
@@ -144,7 +147,7 @@ func (r *Record) Append(b []byte) []byte {
 		b = appendNumber(b, "packetsSent", r.Sent.Packets)
 		b = appendNumber(b, "packetsReceived", r.Received.Packets)
 	} else {
-		b = append(b, `,"bytesSent":null,"bytesReceived":null,"packetsSent":null,"packetsReceived":null`...)
+		b = append(b, uncounted...)
 	}
 	if r.TakenOver {
 		b = append(b, `,"takenOver":true`...)
@@ -155,8 +158,19 @@ func (r *Record) Append(b []byte) []byte {
 	return b
 }
 
-// appendTime appends t in UTC, to the millisecond.
-func appendTime(b []byte, t time.Time) []byte {
+const uncounted = `,"bytesSent":null,"bytesReceived":null,"packetsSent":null,"packetsReceived":null`
+
+// MarshalJSON implements json.Marshaler.
+func (r Record) MarshalJSON() ([]byte, error) { return r.Append(nil), nil }
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (r *Record) UnmarshalJSON(text []byte) (err error) {
+	*r, err = Parse(text)
+	return err
+}
+
+// AppendTime appends t in UTC, to the millisecond.
+func AppendTime(b []byte, t time.Time) []byte {
 	// The time package formats RFC3339 faster than any custom layout.
 	b = t.UTC().AppendFormat(b, time.RFC3339)
 	b = appendThousandths(b[:len(b)-len("Z")], int64(t.Nanosecond()/1e6))
@@ -219,6 +233,14 @@ type line struct {
 	Cause           string     `json:"cause"`
 
 	Block netip.Prefix `json:"block"`
+}
+
+// Parse replaces the record by that of a line, as the function Parse does. It is fast for the lines that Append wrote.
+func (r *Record) Parse(line string) (err error) {
+	if *r = (Record{}); !parseConnection(line, r) {
+		*r, err = Parse([]byte(line))
+	}
+	return err
 }
 
 // Parse decodes a line. It ignores unknown fields, which a later version may have written.

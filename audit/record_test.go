@@ -75,6 +75,24 @@ func TestARecordReadsAsItWasWritten(t *testing.T) {
 	})
 }
 
+func TestTheFastParserAgreesWithJSON(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		r := records().Draw(t, "record")
+		r.Gateway, r.Route, r.Pod = "a", "r", Pod{"shop", "web", "u", "n1"}
+		text := r.Append(nil)
+		if r.Source.IsValid() && !parseConnection(string(text), new(Record)) {
+			t.Fatalf("%s takes the slow way", text)
+		}
+		if rapid.Bool().Draw(t, "damaged") {
+			text[rapid.IntRange(0, len(text)-1).Draw(t, "at")] = rapid.SampledFrom([]byte("\x00\"\\,09.x\xff")).Draw(t, "byte")
+		}
+		want, wantErr := Parse(text)
+		if err := r.Parse(string(text)); (err == nil) != (wantErr == nil) || !reflect.DeepEqual(r, want) {
+			t.Fatalf("%s reads as %+v, %v; want %+v, %v", text, r, err, want, wantErr)
+		}
+	})
+}
+
 // Bytes that nobody counted are null; none at all are 0.
 func TestUnknownIsNotZero(t *testing.T) {
 	r := Record{Time: began, Event: EndEvent, Protocol: "tcp", Reason: Timeout}

@@ -1,128 +1,119 @@
 package audit
 
 import (
-	"bytes"
-	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 )
 
-// Question asks who had a port of a VIP at a given time.
+// Question asks for the connections that overlap a range of time. A zero field matches any value.
 type Question struct {
-	At       time.Time
-	Port     uint16
-	VIP      netip.Addr // zero: any
-	Protocol string     // "": any
-	// Partner is the other end; zero: any. Port 0 matches any port.
+	From, To       time.Time
+	Route          string
+	Namespace, Pod string
+	VIP            netip.Addr
+	Port           uint16 // of the VIP
+	Protocol       string
+	// Partner is the other end. Port 0 matches any port.
 	Partner netip.AddrPort
-	// Within is how far the asker's clock may differ from the gateways'.
-	Within time.Duration
 }
 
-// Answer is the result of a Search.
-type Answer struct {
-	// Found has the connections that had the port at that time: their end records, or their start records if no end is
-	// on record. A connection whose start is unknown is included, although it may have begun later.
-	Found []Record
-	// Holders has, for each gateway and VIP, the last holder record up to that time.
-	Holders []Record
-	// Lost has the loss records from that time on. The answer may be among the lines that they stand for.
-	Lost []Record
+// matches reports whether a connection is one of those asked for, whatever its time.
+func (q *Question) matches(r *Record) bool {
+	return (q.Port == 0 || r.Port == q.Port) && (q.Route == "" || r.Route == q.Route) &&
+		(q.Namespace == "" || r.Pod.Namespace == q.Namespace) && (q.Pod == "" || r.Pod.Name == q.Pod) &&
+		(!q.VIP.IsValid() || r.VIP == q.VIP) && (q.Protocol == "" || r.Protocol == q.Protocol) &&
+		(!q.Partner.IsValid() || r.Destination == q.Partner.Addr() && (q.Partner.Port() == 0 || q.Partner.Port() == r.DestinationPort))
 }
 
-// Search collects an Answer from records in any order, of any number of gateways.
+// Search finds the connections of a Question in the records of any number of gateways. It passes an end record on at
+// once, so its memory grows only with the connections that are open or have outlived a holder. A connection whose start
+// is unknown is found, although it may have begun after the range.
 type Search struct {
-	q       Question
-	hint    []byte
-	starts  []Record
-	ends    []Record
-	holders map[[2]string]Record // by gateway and VIP
-	lost    []Record
+	Question
+	// Found gets each record with its line. It must not keep the pointer.
+	Found func(r *Record, line string)
+	// Partial says that another Search combines the results with those of other logs. Found then also gets the earlier
+	// ends of connections that may have begun in such a log.
+	Partial bool
+
+	open  map[connection][]opened
+	ended map[connection]int64 // the last end, in Unix milliseconds
 }
 
-// NewSearch returns a Search for the answer to q.
-func NewSearch(q Question) *Search {
-	return &Search{q: q, hint: appendNumber(nil, "port", uint64(q.Port))[1:], holders: map[[2]string]Record{}}
+// connection identifies the records that can belong to one connection.
+type connection struct {
+	vip, source, destination          [16]byte
+	port, sourcePort, destinationPort uint16
+	protocol                          [6]byte
 }
 
-var (
-	holderHint = []byte(`"event":"holder"`)
-	lostHint   = []byte(`"event":"lost"`)
-)
-
-// Concerns reports, without parsing, whether a line that Append wrote can matter to the search.
-func (s *Search) Concerns(text []byte) bool {
-	return bytes.Contains(text, s.hint) || bytes.Contains(text, holderHint) || bytes.Contains(text, lostHint)
+func connectionOf(r *Record) connection {
+	c := connection{
+		vip: r.VIP.As16(), source: r.Source.As16(), destination: r.Destination.As16(),
+		port: r.Port, sourcePort: r.SourcePort, destinationPort: r.DestinationPort,
+	}
+	copy(c.protocol[:], r.Protocol)
+	return c
 }
 
-// Add keeps the record if it bears on the question.
-func (s *Search) Add(r Record) {
-	if s.q.VIP.IsValid() && r.VIP.IsValid() && r.VIP != s.q.VIP && !r.Block.Contains(s.q.VIP) {
+// opened is a record of a connection that may have gone on. An end at or after until supersedes it.
+type opened struct {
+	until int64
+	line  string
+}
+
+// endsInAnyOrder is for how many connections a Search remembers every end. Beyond that, a start must come before its
+// end if both are in one log, as a gateway writes them.
+const endsInAnyOrder = 10_000
+
+// Add takes a start or end record, and its line.
+func (s *Search) Add(r *Record, line string) {
+	if !s.matches(r) || r.Start.After(s.To) || r.Event == StartEvent && r.Time.After(s.To) {
 		return
 	}
-	at, within := s.q.At, s.q.Within
-	switch r.Event {
-	case HolderEvent:
-		name := [2]string{r.Gateway, r.VIP.String()}
-		if last, ok := s.holders[name]; !r.Time.After(at) && (!ok || !r.Time.Before(last.Time)) {
-			s.holders[name] = r
-		}
-		return
-	case LostEvent:
-		if !r.Time.Before(at.Add(-within)) {
-			s.lost = append(s.lost, r)
-		}
+	if s.open == nil {
+		s.open, s.ended = map[connection][]opened{}, map[connection]int64{}
+	}
+	c, at := connectionOf(r), r.Time.UnixMilli()
+	if r.Event == StartEvent {
+		s.keep(c, opened{at, line})
 		return
 	}
-	if r.Port != s.q.Port || s.q.Protocol != "" && r.Protocol != s.q.Protocol || !s.q.matchesPartner(&r) {
-		return
+	if open, is := s.open[c]; is {
+		if s.open[c] = slices.DeleteFunc(open, func(o opened) bool { return o.until <= at }); len(s.open[c]) == 0 {
+			delete(s.open, c)
+		}
+	}
+	inherited := r.TakenOver || r.Start.IsZero()
+	if inherited || len(s.ended) < endsInAnyOrder {
+		s.ended[c] = max(s.ended[c], at)
 	}
 	switch {
-	case r.Event == StartEvent && !r.Time.After(at.Add(within)):
-		s.starts = append(s.starts, r)
-	case r.Event == EndEvent && !r.Start.After(at.Add(within)):
-		s.ends = append(s.ends, r)
+	case !r.Time.Before(s.From) || s.Partial && inherited:
+		s.Found(r, line)
+	case r.Reason == Stopped:
+		s.keep(c, opened{at + 1, line})
 	}
 }
 
-// matchesPartner reports whether the record's partner is the one that is asked about.
-func (q *Question) matchesPartner(r *Record) bool {
-	return !q.Partner.IsValid() || r.Destination == q.Partner.Addr() && (q.Partner.Port() == 0 || q.Partner.Port() == r.DestinationPort)
+func (s *Search) keep(c connection, o opened) {
+	if s.ended[c] < o.until {
+		s.open[c] = append(s.open[c], o)
+	}
 }
 
-// Answer returns what was found so far.
-func (s *Search) Answer() Answer {
-	a := Answer{Lost: slices.Clone(s.lost)}
-	since := s.q.At.Add(-s.q.Within)
-	for _, end := range s.ends {
-		goesOn := end.Reason == Stopped && !slices.ContainsFunc(s.ends, func(later Record) bool {
-			return sameConnection(end, later) && later.Time.After(end.Time)
-		})
-		if goesOn || !end.Time.Before(since) {
-			a.Found = append(a.Found, end)
+// Finish finds the connections that have no end on record. Call it after the last Add.
+func (s *Search) Finish() {
+	all := slices.Concat(slices.Collect(maps.Values(s.open))...)
+	slices.SortFunc(all, func(a, b opened) int { return strings.Compare(a.line, b.line) })
+	for _, o := range all {
+		var r Record
+		if r.Parse(o.line) == nil {
+			s.Found(&r, o.line)
 		}
 	}
-	for _, start := range s.starts {
-		if !slices.ContainsFunc(s.ends, func(end Record) bool { return sameConnection(start, end) && !end.Time.Before(start.Time) }) {
-			a.Found = append(a.Found, start)
-		}
-	}
-	for _, h := range s.holders {
-		a.Holders = append(a.Holders, h)
-	}
-	byTime := func(x, y Record) int {
-		return cmp.Or(x.Time.Compare(y.Time), cmp.Compare(x.Gateway, y.Gateway), x.VIP.Compare(y.VIP), x.Source.Compare(y.Source),
-			cmp.Compare(x.SourcePort, y.SourcePort), x.Destination.Compare(y.Destination), cmp.Compare(x.Protocol, y.Protocol))
-	}
-	slices.SortStableFunc(a.Found, byTime)
-	slices.SortFunc(a.Holders, byTime)
-	slices.SortStableFunc(a.Lost, byTime)
-	return a
-}
-
-// sameConnection reports whether two records can belong to one connection.
-func sameConnection(x, y Record) bool {
-	return x.VIP == y.VIP && x.Protocol == y.Protocol && x.Source == y.Source && x.SourcePort == y.SourcePort &&
-		x.Destination == y.Destination && x.DestinationPort == y.DestinationPort
+	s.open = nil
 }

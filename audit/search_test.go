@@ -3,6 +3,7 @@ package audit
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -31,6 +32,15 @@ func (s spell) record() Record {
 	return r
 }
 
+func search(q Question, records []Record) (found []Record) {
+	s := Search{Question: q, Found: func(r *Record, _ string) { found = append(found, *r) }}
+	for _, r := range records {
+		s.Add(&r, string(r.Append(nil)))
+	}
+	s.Finish()
+	return found
+}
+
 func TestWhoHadThePort(t *testing.T) {
 	end := func(pod string, from, to int) spell { return spell{pod, 9, from, to, EndEvent, Finished, true} }
 	open := func(pod string, from int) spell { return spell{pod, 9, from, 0, StartEvent, "", true} }
@@ -49,12 +59,13 @@ func TestWhoHadThePort(t *testing.T) {
 		{15, 0, 8, "[other]"}, {35, 0, 9, "[second]"}, {45, 0, 9, "[]"}, {99, 0, 9, "[third]"}, {49, 0, 9, "[]"},
 		{3, 0, 7, "[early]"}, {21, 0, 7, "[]"}, {15, 0, 6, "[left]"}, {4, 0, 6, "[]"}, {15, 0, 5, "[back]"}, {25, 0, 5, "[]"}, {15, 0, 4, "[]"},
 	} {
-		s := NewSearch(Question{At: began.Add(time.Duration(c.at) * time.Second), Within: time.Duration(c.within) * time.Second, Port: c.port})
+		var records []Record
 		for _, spell := range all {
-			s.Add(spell.record())
+			records = append(records, spell.record())
 		}
+		q := Question{From: began.Add(time.Duration(c.at-c.within) * time.Second), To: began.Add(time.Duration(c.at+c.within) * time.Second), Port: c.port}
 		names := []string{}
-		for _, r := range s.Answer().Found {
+		for _, r := range search(q, records) {
 			names = append(names, r.Pod.Name)
 		}
 		if fmt.Sprint(names) != c.want {
@@ -70,74 +81,47 @@ func TestAPartnerIsToldOfItsOwn(t *testing.T) {
 		partner netip.AddrPort
 		want    int
 	}{{netip.AddrPort{}, 3}, {netip.AddrPortFrom(partner, 0), 2}, {netip.AddrPortFrom(partner, 50002), 1}, {netip.AddrPortFrom(other, 50002), 0}} {
-		s := NewSearch(Question{At: began, Port: 443, Partner: c.partner})
+		var records []Record
 		for _, from := range []netip.AddrPort{netip.AddrPortFrom(partner, 50001), netip.AddrPortFrom(partner, 50002), netip.AddrPortFrom(other, 50001)} {
-			s.Add(Record{Time: began, Event: EndEvent, VIP: theVIP, Port: 443, Source: podAddr, SourcePort: 8443,
+			records = append(records, Record{Time: began, Event: EndEvent, VIP: theVIP, Port: 443, Source: podAddr, SourcePort: 8443,
 				Destination: from.Addr(), DestinationPort: from.Port(), Protocol: "tcp", Callback: true, Reason: Finished})
 		}
-		if found := s.Answer().Found; len(found) != c.want {
+		if found := search(Question{From: began, To: began, Port: 443, Partner: c.partner}, records); len(found) != c.want {
 			t.Errorf("of %s found %+v, want %d", c.partner, found, c.want)
 		}
 	}
 }
 
-func TestTheAnswerSaysWhereElseToLook(t *testing.T) {
-	at := func(s int) time.Time { return began.Add(time.Duration(s) * time.Second) }
-	three := uint64(3)
-	s := NewSearch(Question{At: at(20), Port: 9, VIP: theVIP, Protocol: "udp"})
-	for _, r := range []Record{
-		{Time: at(10), Event: HolderEvent, Gateway: "a", VIP: theVIP, Holder: "b"},
-		{Time: at(5), Event: HolderEvent, Gateway: "a", VIP: theVIP, Holder: "a"},
-		{Time: at(30), Event: HolderEvent, Gateway: "a", VIP: theVIP, Holder: "a"},
-		{Time: at(5), Event: HolderEvent, Gateway: "a", VIP: partner, Holder: "a"},
-		{Time: at(10), Event: LostEvent, Gateway: "a", Lost: &three}, {Time: at(25), Event: LostEvent, Gateway: "a"},
-		spell{"tcp", 9, 10, 30, EndEvent, Finished, true}.record(),
-	} {
-		if text := r.Append(nil); !s.Concerns(text) {
-			t.Errorf("%s is passed over", text)
-		}
-		s.Add(r)
-	}
-	a := s.Answer()
-	if len(a.Found) != 0 || len(a.Holders) != 1 || a.Holders[0].Holder != "b" || len(a.Lost) != 1 || a.Lost[0].Lost != nil {
-		t.Errorf("answer %+v", a)
-	}
-}
-
-// An answer is the same in whatever order the records come, and no line that matters is
-// passed over at a glance.
 func TestTheOrderOfRecordsIsOfNoConsequence(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		all := rapid.SliceOfN(records(), 0, 20).Draw(t, "records")
+		all := slices.DeleteFunc(rapid.SliceOfN(records(), 0, 20).Draw(t, "records"), func(r Record) bool { return !r.Source.IsValid() })
 		for i := range all { // few enough for some to be of one connection
-			all[i].Port, all[i].SourcePort, all[i].DestinationPort = all[i].Port%3, 1, 1
+			all[i].Port, all[i].SourcePort, all[i].DestinationPort, all[i].Protocol = all[i].Port%3, 1, 1, "tcp"
 			all[i].Source, all[i].Destination, all[i].VIP = podAddr, partner, netip.AddrFrom4([4]byte{192, 0, 2, byte(i % 2)})
-			all[i].Gateway = string(rune('a' + i%2))
-			all[i].Time = all[i].Time.Add(time.Duration(i) * time.Microsecond) // no two at once
 		}
-		q := Question{At: moments().Draw(t, "at"), Port: 1, Within: time.Second}
-		one, two := NewSearch(q), NewSearch(q)
-		for _, r := range all {
-			if s := NewSearch(q); !s.Concerns(r.Append(nil)) {
-				if s.Add(r); len(s.Answer().Found)+len(s.Answer().Holders)+len(s.Answer().Lost) > 0 {
-					t.Fatalf("%+v matters and was passed over", r)
-				}
+		at := moments().Draw(t, "at")
+		answer := func(records []Record) (lines []string) {
+			for _, r := range search(Question{From: at, To: at.Add(time.Second), Port: 1}, records) {
+				lines = append(lines, string(r.Append(nil)))
 			}
-			one.Add(r)
+			return slices.Sorted(slices.Values(lines))
 		}
-		for _, i := range rapid.Permutation(indexes(len(all))).Draw(t, "order") {
-			two.Add(all[i])
-		}
-		if a, b := fmt.Sprintf("%+v", one.Answer()), fmt.Sprintf("%+v", two.Answer()); a != b {
+		if a, b := answer(all), answer(rapid.Permutation(all).Draw(t, "order")); !slices.Equal(a, b) {
 			t.Fatalf("%s\nand in another order\n%s", a, b)
 		}
 	})
 }
 
-func indexes(n int) []int {
-	all := make([]int, n)
-	for i := range all {
-		all[i] = i
+func TestASearchForgetsEndedConnections(t *testing.T) {
+	found := 0
+	s := Search{Question: Question{From: began, To: began.Add(time.Hour)}, Found: func(*Record, string) { found++ }}
+	const all = 2 * endsInAnyOrder
+	for port := range uint16(all) {
+		for _, event := range []Event{StartEvent, EndEvent} {
+			s.Add(new(spell{"a", port, 1, 2, event, Finished, true}.record()), "")
+		}
 	}
-	return all
+	if found != all || len(s.open) > 0 || len(s.ended) > endsInAnyOrder {
+		t.Errorf("found %d of %d, and remembers %d starts and %d ends", found, all, len(s.open), len(s.ended))
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -203,14 +204,45 @@ func TestThePartnersViewIsOnRecord(t *testing.T) {
 	}
 }
 
+// A gateway without flags records an audited route, and keeps no file before it has one. Its heir says when it has failed.
+func TestAnAuditedRouteIsRecordedByDefault(t *testing.T) {
+	t.Parallel()
+	w := &auditor{newWorld(t, lab.Options{GatewayArgs: alone.GatewayArgs}), "connections.jsonl"}
+	w.must(w.Manifests.WriteRoute("payments", payments))
+	w.must(w.StartAll())
+	w.awaitReady()
+	holder := w.holder()
+	rest := w.Others(holder)
+	w.seenEventually(selected(rest[0]), partner, theVIP)
+	if logs := w.logs(w.Options.GatewayNodes...); len(logs) > 0 {
+		t.Errorf("without an audited route there are the logs %v", logs)
+	}
+	w.must(w.Manifests.WriteRoute("payments", audited))
+	has := func(j int, wanted func(audit.Record) bool) {
+		t.Helper()
+		w.await(func() error {
+			if all := w.records(j); !slices.ContainsFunc(all, wanted) {
+				return fmt.Errorf("the log of n%d lacks a record: %+v", j, all)
+			}
+			return nil
+		})
+	}
+	has(holder, func(r audit.Record) bool { return r.Holder == lab.NodeName(holder) })
+	w.seenEventually(selected(rest[0]), partner, theVIP)
+	has(holder, finished)
+	_, err := w.PowerCut(holder)
+	w.must(err)
+	has(w.awaitHolder(rest...), func(r audit.Record) bool { return r.Cause == audit.HolderFailed })
+}
+
 // A route that wants a record where none can be kept is served, and the lack is told.
 func TestARouteThatNobodyRecordsIsNamed(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, lab.Options{Nodes: 1, PodsPerNode: 1})
+	w := newWorld(t, lab.Options{Nodes: 1, PodsPerNode: 1, GatewayArgs: []string{"--audit-log=none"}})
 	w.must(w.Manifests.WriteRoute("payments", payments+"audit: true\n"))
 	w.must(w.StartAll())
 	w.awaitReady()
-	w.says(lab.Gateway, 1, "EgressRoute payments", "spec.audit", "gateway n1 keeps no audit log", "run it with --audit-log", "or remove audit: true")
+	w.says(lab.Gateway, 1, "EgressRoute payments", "spec.audit", "gateway n1 keeps no audit log", "choose an output with --audit-log", "or remove audit: true")
 	w.seenEventually(selected(1), partner, theVIP)
 	w.must(w.Manifests.WriteRoute("payments", payments))
 	w.content(lab.Gateway, 1)

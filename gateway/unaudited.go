@@ -8,7 +8,7 @@ func unaudited(cfg Config, plan cluster.Plan) (problems []cluster.Problem) {
 		if r.Audit && cfg.Audit == nil {
 			problems = append(problems, cluster.Problem{
 				Object: cluster.KindRoute.Named(r.Name), Field: "spec.audit", Reason: cluster.Misconfigured,
-				Message: "gateway " + cfg.Gossip.Name + " keeps no audit log: run it with --audit-log, or remove audit: true",
+				Message: "gateway " + cfg.Gossip.Name + " keeps no audit log: choose an output with --audit-log, or remove audit: true",
 			})
 		}
 	}

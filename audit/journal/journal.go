@@ -28,6 +28,8 @@ type Config struct {
 	For time.Duration
 	// Gateway is the name of the gateway that writes.
 	Gateway string
+	// Dir has the checkpoint if Path is Stdout. That of a file lies beside it.
+	Dir string
 }
 
 // LeastKeep is the smallest valid Config.Keep.
@@ -61,7 +63,14 @@ const (
 // is left to the kernel's writeback, which takes half a minute or so. Syncing it would stall all others that share the
 // disk, such as the etcd of a control plane.
 type Journal struct {
+	// Preface returns the records that begin each run, each file and each day, so that these can be read alone. It may
+	// be nil.
+	Preface func(now time.Time) []audit.Record
+
 	cfg        Config
+	checkpoint checkpoint
+	crashed    bool // the last run has lost records, which no LostEvent reports yet
+	prefaceDue bool
 	file       *os.File
 	size       int64
 	day        string // the day of the file's records
@@ -83,7 +92,15 @@ type State struct {
 }
 
 // New returns a Journal. It opens no file yet.
-func New(cfg Config) *Journal { return &Journal{cfg: cfg} }
+func New(cfg Config) *Journal {
+	if cfg.Path == Stdout {
+		return &Journal{cfg: cfg, checkpoint: checkpointOf(filepath.Join(cfg.Dir, "stdout"))}
+	}
+	return &Journal{cfg: cfg, checkpoint: checkpointOf(cfg.Path)}
+}
+
+// Path returns Config.Path.
+func (j *Journal) Path() string { return j.cfg.Path }
 
 // State returns the current state.
 func (j *Journal) State() State {
@@ -106,30 +123,27 @@ func (j *Journal) Add(r *audit.Record, now time.Time) {
 func (j *Journal) Flush(now time.Time) {
 	j.setBusySince(now)
 	defer j.setBusySince(time.Time{})
-	if len(j.buf) == 0 && j.unreported == 0 && (j.day == day(now) || !j.exists()) {
+	if j.complete() && !j.prefaceDue && (j.day == day(now) || j.day == "" && !j.exists()) {
 		return
 	}
-	out, lines := j.buf, j.n
-	if j.unreported > 0 {
-		lost := j.unreported
-		r := audit.Record{Time: now, Event: audit.LostEvent, Gateway: j.cfg.Gateway, Lost: &lost, Cause: "they could not be written"}
-		out, lines = append(r.Append(nil), j.buf...), j.n+1
+	var own, kept int
+	err := j.prepare(int64(len(j.buf)), now)
+	if err == nil {
+		own, err = j.writeOwn(now)
 	}
-	written, err := j.write(out, now)
-	kept := bytes.Count(out[:written], []byte("\n"))
-	lost := uint64(lines - kept)
-	if j.unreported > 0 {
-		if kept > 0 {
-			j.unreported = 0
-		} else {
-			lost-- // the LostEvent line itself does not count
-		}
+	if err == nil {
+		kept, err = j.write(j.buf)
 	}
+	if err != nil {
+		j.Close()
+		j.prefaceDue = true // a holder record may be among the lost lines
+	}
+	lost := uint64(j.n - kept)
 	j.unreported += lost
 	j.buf, j.n = j.buf[:0], 0
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.state.Lines, j.state.Lost, j.state.Error = j.state.Lines+uint64(kept), j.state.Lost+lost, ""
+	j.state.Lines, j.state.Lost, j.state.Error = j.state.Lines+uint64(own+kept), j.state.Lost+lost, ""
 	if err != nil {
 		j.state.Error = err.Error()
 	}
@@ -141,29 +155,54 @@ func (j *Journal) setBusySince(since time.Time) {
 	j.state.Since = since
 }
 
-// write returns how many bytes of complete lines it wrote.
-func (j *Journal) write(b []byte, now time.Time) (int, error) {
+// writeOwn writes the losses that are not on record yet, and then the preface if it is due. A search takes the line before
+// a LostEvent for the beginning of the gap, so the losses come first.
+func (j *Journal) writeOwn(now time.Time) (lines int, err error) {
+	if j.crashed || j.unreported > 0 {
+		r := audit.Record{Time: now, Event: audit.LostEvent, Gateway: j.cfg.Gateway, Lost: &j.unreported, Cause: "they could not be written"}
+		if j.crashed {
+			r.Lost, r.Cause = nil, "the gateway ended before it had written them"
+		}
+		if lines, err = j.write(r.Append(nil)); err != nil {
+			return 0, err
+		}
+		j.crashed, j.unreported = false, 0
+	}
+	var preface []byte
+	if j.prefaceDue && j.Preface != nil {
+		for _, r := range j.Preface(now) {
+			preface = r.Append(preface)
+		}
+	}
+	j.prefaceDue = false
+	n, err := j.write(preface)
+	return lines + n, err
+}
+
+// write returns how many complete lines it wrote.
+func (j *Journal) write(b []byte) (lines int, err error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
 	if j.cfg.Path == Stdout {
 		n, err := os.Stdout.Write(b)
-		return bytes.LastIndexByte(b[:n], '\n') + 1, err
-	}
-	if err := j.prepare(int64(len(b)), now); err != nil {
-		j.Close()
-		return 0, err
+		return bytes.Count(b[:n], []byte("\n")), err
 	}
 	n, err := j.file.Write(b)
 	whole := bytes.LastIndexByte(b[:n], '\n') + 1
-	if err != nil {
+	if j.size += int64(whole); err != nil {
 		// Half a line would spoil the next one.
-		err = errors.Join(fmt.Errorf("write audit records: %w", err), j.file.Truncate(j.size+int64(whole)))
-		j.Close()
+		err = errors.Join(fmt.Errorf("write audit records: %w", err), j.file.Truncate(j.size))
 	}
-	j.size += int64(whole)
-	return whole, err
+	return bytes.Count(b[:whole], []byte("\n")), err
 }
 
 // prepare makes sure that the open file is the one at the path, is today's, and has room for more bytes.
 func (j *Journal) prepare(more int64, now time.Time) error {
+	if j.cfg.Path == Stdout {
+		j.prefaceDue, j.day = j.prefaceDue || j.day != day(now), day(now)
+		return nil
+	}
 	if j.file != nil && !j.stillAtPath() { // moved or removed by somebody
 		j.Close()
 	}
@@ -182,7 +221,7 @@ func (j *Journal) prepare(more int64, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	j.day = today
+	j.prefaceDue, j.day = j.prefaceDue || j.size == 0, today
 	return nil
 }
 
@@ -264,13 +303,4 @@ func (j *Journal) Close() {
 		_ = j.file.Close()
 		j.file = nil
 	}
-}
-
-// End flushes the buffer, syncs the file and closes it.
-func (j *Journal) End(now time.Time) {
-	j.Flush(now)
-	if j.file != nil {
-		_ = j.file.Sync()
-	}
-	j.Close()
 }

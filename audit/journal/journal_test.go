@@ -37,15 +37,21 @@ func touched(t *testing.T, path string, at time.Time) {
 	}
 }
 
+type answer struct{ Found, Lost []audit.Record }
+
 // asked is who is found of a port, and what was looked at.
-func asked(t *testing.T, path string, port int, at time.Time) (audit.Answer, []Looked) {
+func asked(t *testing.T, path string, port int, at time.Time) (a answer, _ []Looked) {
 	t.Helper()
-	s := audit.NewSearch(audit.Question{At: at, Port: uint16(port)})
-	looked, err := Look(s, path)
-	if err != nil {
+	s := audit.Search{Question: audit.Question{From: at, To: at, Port: uint16(port)}, Found: func(r *audit.Record, _ string) { a.Found = append(a.Found, *r) }}
+	var reading Reading
+	if err := reading.Look(path, s.Add); err != nil {
 		t.Fatal(err)
 	}
-	return s.Answer(), looked
+	s.Finish()
+	for _, l := range reading.History.Losses {
+		a.Lost = append(a.Lost, l.Record)
+	}
+	return a, reading.Looked
 }
 
 func TestRecordsAreFoundOverRotatedFiles(t *testing.T) {
@@ -243,8 +249,8 @@ func TestDamageIsSaidAndPassedOver(t *testing.T) {
 			t.Errorf("port %d: %v", port, a.Found)
 		}
 	}
-	if _, looked := asked(t, path, 3, noon); looked[0].Damaged != 2 {
-		t.Errorf("looked at %+v, want 2 damaged lines", looked)
+	if a, looked := asked(t, path, 3, noon); looked[0].Damaged != 2 || len(a.Lost) != 1 {
+		t.Errorf("looked at %+v, want 2 damaged lines and one loss: %v", looked, a.Lost)
 	}
 	if err := os.Truncate(path, size(t, path)-1); err != nil { // the last line is being written
 		t.Fatal(err)
@@ -255,8 +261,7 @@ func TestDamageIsSaidAndPassedOver(t *testing.T) {
 }
 
 func TestALogThatIsNoneIsAnError(t *testing.T) {
-	s := audit.NewSearch(audit.Question{At: noon, Port: 1})
-	if _, err := Look(s, filepath.Join(t.TempDir(), "none")); err == nil {
+	if err := new(Reading).Look(filepath.Join(t.TempDir(), "none"), nil); err == nil {
 		t.Error("a log that is not there is no error")
 	}
 	dir := t.TempDir()

@@ -2,11 +2,13 @@ package journal
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/audit"
@@ -15,6 +17,7 @@ import (
 
 // Looked summarizes one file that was read.
 type Looked struct {
+	Host    string    `json:"host,omitempty"` // "": the host that asks
 	File    string    `json:"file"`
 	Gateway string    `json:"gateway"` // the writer, according to the first record
 	From    time.Time `json:"from,omitzero"`
@@ -24,29 +27,36 @@ type Looked struct {
 	Damaged int `json:"damaged"`
 }
 
-// Look feeds a journal to the search: the file at path, and the rotated files beside it. It reads all that it can, and
-// the error names the rest.
-func Look(s *audit.Search, path string) ([]Looked, error) {
+// Reading is what journals have besides their connections.
+type Reading struct {
+	History audit.History `json:"history"`
+	Looked  []Looked      `json:"looked"`
+}
+
+// Look reads a journal: the file at path, and the rotated files beside it. It passes each start and end record to each,
+// with its line. It reads all that it can, and the error names the rest.
+func (g *Reading) Look(path string, each func(*audit.Record, string)) error {
+	complete, _ := checkpointOf(path).read() // first, because the files only grow
 	// Open the current file first: if it is rotated meanwhile, it is also listed among the others, and is not missed.
 	// It may be a pipe, such as a shell makes for <(COMMAND).
 	current, err := os.Open(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read the audit log: %w", err)
+		return fmt.Errorf("read the audit log: %w", err)
 	}
 	names, listErr := rotatedFiles(path)
 	if current == nil && len(names) == 0 {
-		return nil, errors.Join(fmt.Errorf("read the audit log: %w", err), listErr)
+		return errors.Join(fmt.Errorf("read the audit log: %w", err), listErr)
 	}
-	var all []Looked
+	s := scanner{history: &g.History, each: each}
 	errs := []error{listErr}
 	read := func(f *os.File, name string) {
 		defer f.Close()
-		looked, err := scan(s, f)
+		looked, err := s.scan(f)
 		looked.File = name
 		if err != nil {
 			errs = append(errs, fmt.Errorf("read %s: %w", name, err))
 		}
-		all = append(all, looked)
+		g.Looked = append(g.Looked, looked)
 	}
 	for _, name := range names {
 		f, err := plainfile.Open(name)
@@ -63,7 +73,8 @@ func Look(s *audit.Search, path string) ([]Looked, error) {
 	if current != nil {
 		read(current, path)
 	}
-	return all, errors.Join(errs...)
+	g.History.EndLog(s.gateway, complete)
+	return errors.Join(errs...)
 }
 
 func sameFile(a, b *os.File) bool {
@@ -75,53 +86,61 @@ func sameFile(a, b *os.File) bool {
 // maxLineBytes is the length above which a line counts as damaged.
 const maxLineBytes = 64 << 10
 
-func scan(s *audit.Search, f io.Reader) (Looked, error) {
-	var l Looked
-	r := bufio.NewReaderSize(f, maxLineBytes)
-	var last []byte
+// scanner reads the files of one journal, the oldest first.
+type scanner struct {
+	history *audit.History
+	each    func(*audit.Record, string)
+	gateway string // of the last record
+	damaged bool   // a record after the last one is damaged
+}
+
+func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
+	lines := bufio.NewReaderSize(f, maxLineBytes)
+	var r audit.Record
 	for {
-		line, err := r.ReadSlice('\n')
-		if errors.Is(err, io.EOF) && len(line) > 0 { // the line is being written, or a crash cut it short
+		text, err := lines.ReadSlice('\n')
+		if err != nil && len(text) > 0 { // the line is too long, or is being written, or a crash has cut it short
 			l.Damaged++
+			s.damaged = s.damaged || wasRecord(text)
 		}
-		if errors.Is(err, io.EOF) {
-			break
+		for errors.Is(err, bufio.ErrBufferFull) {
+			text = nil
+			_, err = lines.ReadSlice('\n')
 		}
-		if errors.Is(err, bufio.ErrBufferFull) {
-			l.Damaged++
-			for errors.Is(err, bufio.ErrBufferFull) {
-				_, err = r.ReadSlice('\n')
-			}
-			if err == nil {
-				continue
-			}
-		}
-		if err != nil {
-			if errors.Is(err, io.EOF) {
-				break
-			}
+		switch {
+		case errors.Is(err, io.EOF):
+			return l, nil
+		case err != nil:
 			return l, err
-		}
-		if len(line) == 1 {
+		case len(text) <= 1:
 			continue
 		}
 		l.Lines++
-		last = append(last[:0], line...)
-		if !l.From.IsZero() && !s.Concerns(line) {
-			continue
-		}
-		record, err := audit.Parse(line)
-		if err != nil {
+		line := string(text)
+		if r.Parse(line) != nil {
 			l.Damaged++
+			s.damaged = s.damaged || wasRecord(text)
 			continue
 		}
-		if l.From.IsZero() {
-			l.From, l.To, l.Gateway = record.Time, record.Time, record.Gateway
+		if l.To = r.Time; l.From.IsZero() {
+			l.From, l.Gateway = r.Time, strings.Clone(r.Gateway)
 		}
-		s.Add(record)
+		s.add(&r, line)
 	}
-	if record, err := audit.Parse(last); err == nil {
-		l.To = record.Time
+}
+
+// wasRecord tells a damaged record from a line of the gateway's own log, which a collector may have mixed in.
+func wasRecord(text []byte) bool {
+	return bytes.Contains(text, []byte(`Z","event":`)) || bytes.IndexByte(text, 0) >= 0
+}
+
+func (s *scanner) add(r *audit.Record, line string) {
+	if s.damaged && r.Event != audit.LostEvent {
+		s.history.Add(&audit.Record{Time: r.Time, Event: audit.LostEvent, Gateway: r.Gateway, Cause: "a line of the log is damaged"})
 	}
-	return l, nil
+	s.gateway, s.damaged = r.Gateway, false
+	s.history.Add(r)
+	if r.Event == audit.StartEvent || r.Event == audit.EndEvent {
+		s.each(r, line)
+	}
 }

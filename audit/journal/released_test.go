@@ -34,12 +34,11 @@ func TestReleasedJournalsOpenWhole(t *testing.T) {
 		if end == nil || events[audit.StartEvent] == nil || events[audit.HolderEvent] == nil {
 			t.Fatalf("the journal has too little to tell: %v", events)
 		}
-		search := audit.NewSearch(audit.Question{At: end.Time, Port: end.Port, VIP: end.VIP, Protocol: end.Protocol})
-		looked, err := Look(search, path)
-		if err != nil || len(looked) != 1 || looked[0].Lines != lines || looked[0].Damaged > 0 || looked[0].Gateway != end.Gateway {
-			t.Errorf("looked at %+v, %v; want all of %d lines", looked, err, lines)
+		a, looked := asked(t, path, int(end.Port), end.Time)
+		if len(looked) != 1 || looked[0].Lines != lines || looked[0].Damaged > 0 || looked[0].Gateway != end.Gateway {
+			t.Errorf("looked at %+v; want all of %d lines", looked, lines)
 		}
-		if found := search.Answer().Found; len(found) != 1 || found[0].Pod != end.Pod {
+		if found := a.Found; len(found) != 1 || found[0].Pod != end.Pod {
 			t.Errorf("port %d was %v's, found %v", end.Port, end.Pod, found)
 		}
 	})

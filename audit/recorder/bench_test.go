@@ -37,7 +37,7 @@ func benchmarkAudit(b *testing.B, starts bool) {
 	}
 	a := New(Config{
 		Config: journal.Config{Path: filepath.Join(b.TempDir(), "c.jsonl"), Keep: 1 << 28, Gateway: "gateway-0"}, Starts: starts, Queue: 1 << 16,
-	}, 51, nil, slog.New(slog.DiscardHandler))
+	}, 51, func() *conntrack.Listener { return nil }, slog.New(slog.DiscardHandler))
 	a.Learn(plan)
 	a.Holds(vip, "gateway-0")
 	events := make([]conntrack.Event, 0, 2*batch)
@@ -62,7 +62,7 @@ func benchmarkAudit(b *testing.B, starts bool) {
 		records = a.drain(records[:0], &spare)
 		a.write(records)
 		if n%open == 0 { // a second is over
-			a.journal.Flush(time.Now())
+			a.journals[0].Flush(time.Now())
 		}
 	}
 	n := 0
@@ -76,5 +76,5 @@ func benchmarkAudit(b *testing.B, starts bool) {
 		pass(n)
 	}
 	b.ReportMetric(float64(processor.Used(b)-before)/float64(b.N), "cpu-ns/op")
-	a.journal.End(time.Now())
+	a.journals[0].End(time.Now())
 }

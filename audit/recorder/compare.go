@@ -9,6 +9,9 @@ import (
 	"github.com/sallyport/sallyport/snat"
 )
 
+// tooMany is the cause of a loss to a full queue.
+const tooMany = "more connections than were written down in time"
+
 // compare reconciles the book with a dump of the kernel's table. A connection that began and vanished while events were
 // dropped has no record; compare counts those in a LostEvent.
 func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]item) []audit.Record {
@@ -45,12 +48,12 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]ite
 	switch {
 	case gap.overrun:
 	case gap.newRoutes:
-		r.Cause = "more connections than were written down in time"
+		r.Cause = tooMany
 	default:
 		// found may include connections that were dropped after this comparison began. They count the next time.
 		n := uint64(max(0, int64(gap.began)-found))
 		a.found += int64(gap.began - n)
-		r.Lost, r.Cause = &n, "more connections than were written down in time"
+		r.Lost, r.Cause = &n, tooMany
 		if n == 0 {
 			return out
 		}

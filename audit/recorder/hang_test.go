@@ -36,11 +36,11 @@ func TestADiskThatHangsIsNamedAndHoldsUpNothing(t *testing.T) {
 	defer letGo()
 	a := New(Config{Config: journal.Config{Path: path, Keep: journal.LeastKeep, Gateway: "n1"}}, 51, nil, slog.New(slog.DiscardHandler))
 	begun := time.Now().Add(-time.Minute)
-	a.journal.Add(&audit.Record{Time: begun, Event: audit.HolderEvent, Gateway: "n1"}, begun)
+	a.journals[0].Add(&audit.Record{Time: begun, Event: audit.HolderEvent, Gateway: "n1"}, begun)
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		a.journal.Flush(begun)
+		a.journals[0].Flush(begun)
 	}()
 	for len(a.Problems()) == 0 {
 		select {
@@ -64,11 +64,11 @@ func TestAGatewayStopsBesideADiskThatHangs(t *testing.T) {
 	path, letGo := hung(t)
 	defer letGo()
 	a := New(Config{Config: journal.Config{Path: path, Keep: journal.LeastKeep, Gateway: "n1"}}, 51, nil, slog.New(slog.DiscardHandler))
-	a.journal.Add(&audit.Record{Time: time.Now(), Event: audit.HolderEvent, Gateway: "n1"}, time.Now())
+	a.journals[0].Add(&audit.Record{Time: time.Now(), Event: audit.HolderEvent, Gateway: "n1"}, time.Now())
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	a.Run(ctx)
-	if a.journal.State().Since.IsZero() {
+	if a.journals[0].State().Since.IsZero() {
 		t.Error("the disk does not hang")
 	}
 }

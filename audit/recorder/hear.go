@@ -82,7 +82,15 @@ func (a *Recorder) Holds(vip netip.Addr, holder string) {
 	}
 }
 
-// Adrift records that this gateway no longer holds the VIP, and knows no other holder.
+// Inherited records that this gateway has taken a VIP from a holder that failed, whose last records may be lost.
+func (a *Recorder) Inherited() {
+	if a != nil {
+		a.queue.add(item{at: time.Now(), kind: inherited})
+		a.wakeUp()
+	}
+}
+
+// Adrift records that this gateway knows no holder of the VIP.
 func (a *Recorder) Adrift(vip netip.Addr) {
 	if a != nil {
 		a.queue.add(item{at: time.Now(), kind: drifting, vip: vip})

@@ -23,7 +23,8 @@ type itemKind uint8
 const (
 	sighted   itemKind = iota
 	holding            // the VIP has a holder
-	drifting           // this gateway lost the VIP, and knows no other holder
+	inherited          // this gateway has taken a VIP from a holder that failed
+	drifting           // this gateway knows no holder
 	inStep             // this gateway knows all of the holder's connections
 	outOfStep          // it may lack some again
 )

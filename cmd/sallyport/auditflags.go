@@ -5,6 +5,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -16,18 +19,32 @@ import (
 
 // auditFlags are the gateway's flags for the audit log.
 type auditFlags struct {
-	log, keep string
-	keepFor   time.Duration
-	starts    bool
-	queue     int
+	logs    auditLogs
+	keep    string
+	keepFor time.Duration
+	starts  bool
+	queue   int
 }
 
-// defaultAuditLog is the path that the chart uses.
-const defaultAuditLog = "/var/lib/sallyport/audit/connections.jsonl"
+// auditLogs are the values of --audit-log. They are no list for pflag, because a path may have commas and spaces.
+type auditLogs []string
+
+func (l *auditLogs) String() string { return strings.Join(*l, " ") }
+func (l *auditLogs) Type() string   { return "string" }
+
+func (l *auditLogs) Set(value string) error {
+	if value != "" {
+		*l = append(*l, value)
+	}
+	return nil
+}
+
+// noAuditLog as the last --audit-log turns the log off.
+const noAuditLog = "none"
 
 func (a *auditFlags) register(f *pflag.FlagSet) {
-	f.StringVar(&a.log, "audit-log", "",
-		"file that records the connections of routes with audit: true, such as "+defaultAuditLog+", or - for the standard output")
+	f.Var(&a.logs, "audit-log",
+		"file that records the connections of routes with audit: true, - for the standard output, or none; repeat it for a file and -; default: "+auditLogIn("STATE-DIR"))
 	f.StringVar(&a.keep, "audit-keep", "1Gi", "total size limit of the audit log's files, such as 500Mi; the oldest are removed")
 	f.DurationVar(&a.keepFor, "audit-keep-for", 0, "remove a rotated file this long after its last record, such as 720h; 0: remove files only to stay within --audit-keep")
 	f.BoolVar(&a.starts, "audit-start", false, "also write a record when a connection starts, so that open connections can be found")
@@ -35,17 +52,24 @@ func (a *auditFlags) register(f *pflag.FlagSet) {
 }
 
 // config returns the recorder's configuration, or nil if the gateway keeps no audit log.
-func (a *auditFlags) config(name string) (*recorder.Config, error) {
-	if a.log == "" {
+func (a *auditFlags) config(name, stateDir string) (*recorder.Config, error) {
+	standard, err := filepath.Abs(auditLogIn(stateDir))
+	errs, path := []error{err}, standard
+	for i, log := range a.logs {
+		if i == 0 || log != journal.Stdout || path == noAuditLog { // the last file wins
+			path = log
+		}
+	}
+	if path == noAuditLog {
 		return nil, nil
 	}
-	var errs []error
 	keep, err := resource.ParseQuantity(a.keep)
 	if err != nil {
 		errs = append(errs, fmt.Errorf("--audit-keep %s: give a size such as 1Gi or 500M", a.keep))
 	}
 	c := &recorder.Config{
-		Config: journal.Config{Path: a.log, Keep: keep.Value(), For: a.keepFor, Gateway: name}, Starts: a.starts, Queue: a.queue,
+		Config:     journal.Config{Path: path, Keep: keep.Value(), For: a.keepFor, Gateway: name, Dir: filepath.Dir(standard)},
+		AlsoStdout: path != journal.Stdout && slices.Contains(a.logs, journal.Stdout), Starts: a.starts, Queue: a.queue,
 	}
 	if err == nil {
 		if err := c.Validate(); err != nil {

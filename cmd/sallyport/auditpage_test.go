@@ -70,7 +70,7 @@ func TestAuditPageShowsWhatIsPrinted(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := page(t, auditPage)
-	_, asked, _ := strings.Cut(before, "-- sallyport audit ")
+	_, asked, _ := strings.Cut(before, "$ kubectl sallyport audit ")
 	asked, _, _ = strings.Cut(asked, "\n")
 	var out strings.Builder
 	cmd := auditCommand()
@@ -79,17 +79,7 @@ func TestAuditPageShowsWhatIsPrinted(t *testing.T) {
 	if err := cmd.Execute(); err != nil {
 		t.Fatalf("sallyport audit %s: %v\n%s", asked, err, out.String())
 	}
-	// The columns are as wide as the test's path asks for.
-	answer := strings.ReplaceAll(out.String(), log, defaultAuditLog)
-	var lines []string
-	for line := range strings.Lines(answer) {
-		if strings.HasPrefix(line, "LOOKED AT") || strings.HasPrefix(line, defaultAuditLog) {
-			head, tail, _ := strings.Cut(line, "  ")
-			line = head + strings.Repeat(" ", len(defaultAuditLog)-len(head)+2) + strings.TrimLeft(tail, " ")
-		}
-		lines = append(lines, line)
-	}
-	answer = strings.Join(lines, "")
+	answer, _, _ := strings.Cut(out.String(), "\nRead ") // the rest depends on the path and on the clock
 	after := before
 	for _, part := range []struct{ begin, end, want string }{
 		{"sallyport audit " + asked + "\n", "```", answer},

@@ -2,7 +2,7 @@ package main
 
 import "errors"
 
-// Exit statuses of trace and doctor.
+// Exit statuses of trace, doctor and audit.
 const (
 	exitWrong   = 1 // something is wrong
 	exitUnasked = 2 // at least one gateway or agent could not be asked

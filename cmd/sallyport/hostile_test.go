@@ -66,9 +66,16 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 		return nil
 	},
 	"audit": func(t *testing.T, w *bytes.Buffer, s string) error {
-		r := audit.Record{Pod: audit.Pod{Namespace: s, Name: s, Node: s}, Route: s, Gateway: s, Holder: s, Cause: s}
-		all := []audit.Record{r}
-		return printAudit(w, audit.Question{}, auditAnswer{audit.Answer{Found: all, Holders: all, Lost: all}, []journal.Looked{{File: s, Gateway: s}}})
+		var text bytes.Buffer
+		for _, summary := range []bool{false, true} {
+			out := newAuditOutput(&text, &text, "text", summary)
+			out.add(&audit.Record{Pod: audit.Pod{Namespace: s, Name: s, Node: s}, Route: s, Gateway: s, Protocol: s, Reason: audit.Reason(s), Destination: netip.IPv6Loopback().WithZone(s)}, "")
+			if err := out.end(auditAnswer{Looked: []journal.Looked{{Host: s, File: s, Gateway: s, From: time.Now()}}, Gaps: []audit.Gap{{Gateway: s, Cause: s}}}); err != nil {
+				return err
+			}
+		}
+		w.WriteString(strings.ReplaceAll(text.String(), "\n    ", " ")) // a wrapped line is one line
+		return nil
 	},
 	"check": func(t *testing.T, w *bytes.Buffer, s string) error {
 		annotation, _ := json.Marshal(s)

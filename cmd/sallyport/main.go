@@ -46,7 +46,7 @@ Every flag can also be set from the environment: --node-name is SALLYPORT_NODE_N
 	root.PersistentFlags().String("log-level", "info", "minimum log level: debug, info, warn or error")
 	root.AddCommand(
 		withToken(statusCommand()), dashboardCommand(), handoverCommand(), aloneCommand(), withToken(traceCommand()), withToken(doctorCommand()),
-		probeCommand(), reflectCommand(), checkCommand(), versionCommand(),
+		probeCommand(), reflectCommand(), checkCommand(), auditCommand(), versionCommand(),
 	)
 	root.AddCommand(linuxCommands()...)
 	groupCommands(root)

@@ -1,0 +1,232 @@
+package audit
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+)
+
+// History is what logs say about their own completeness.
+type History struct {
+	Spans   []Span   `json:"spans"`
+	Holders []Record `json:"holders"`
+	Losses  []Loss   `json:"losses"`
+
+	reading map[string]int // the index into Spans of each gateway in the log that is being read
+}
+
+// Span is the time that one log covers of one gateway.
+type Span struct {
+	Gateway  string
+	From, To time.Time
+}
+
+// Loss is a lost record, with the time of its gateway's previous line. That time is zero if there is no such line.
+type Loss struct {
+	Record   Record
+	Previous time.Time
+}
+
+// Add takes the next record of a log.
+func (h *History) Add(r *Record) {
+	var previous time.Time
+	if i, known := h.reading[r.Gateway]; known {
+		s := &h.Spans[i]
+		previous = earlierOf(s.To, r.Time)
+		s.From, s.To = earlierOf(s.From, r.Time), laterOf(s.To, r.Time)
+	} else {
+		if h.reading == nil {
+			h.reading = map[string]int{}
+		}
+		h.reading[r.Gateway] = len(h.Spans)
+		h.Spans = append(h.Spans, Span{r.Gateway, r.Time, r.Time})
+	}
+	switch r.Event {
+	case HolderEvent:
+		h.Holders = append(h.Holders, *r)
+	case LostEvent:
+		h.Losses = append(h.Losses, Loss{*r, previous})
+	}
+}
+
+// EndLog ends a log. Its writer has noted that it is complete up to a time, which may be zero.
+func (h *History) EndLog(writer string, complete time.Time) {
+	if i, known := h.reading[writer]; known {
+		h.Spans[i].To = laterOf(h.Spans[i].To, complete)
+	}
+	h.reading = nil
+}
+
+// Merge adds the History of other logs.
+func (h *History) Merge(o History) {
+	h.Spans, h.Holders, h.Losses = append(h.Spans, o.Spans...), append(h.Holders, o.Holders...), append(h.Losses, o.Losses...)
+}
+
+// Gap is a time for which the logs cannot vouch.
+type Gap struct {
+	From    time.Time  `json:"from"`
+	To      time.Time  `json:"to"`
+	VIP     netip.Addr `json:"vip,omitzero"`      // zero if no log names a holder
+	Gateway string     `json:"gateway,omitempty"` // the VIP's holder
+	// Cause is that of a lost record. Without one, the holder's log was not read, or does not cover the time.
+	Cause string `json:"cause,omitempty"`
+}
+
+const (
+	// agreeWithin is how far apart two gateways may record one change of the holder.
+	agreeWithin = 5 * time.Second
+	// writtenWithin is how long after its time a record may be written. With accounting, it waits two minutes for the
+	// entry to expire, and up to one more for the kernel to collect it.
+	writtenWithin = 3 * time.Minute
+)
+
+// term is a time in which one gateway held a VIP.
+type term struct {
+	vip      netip.Addr
+	holder   string
+	from, to time.Time
+}
+
+// holdersOf returns the holder records of a source address, or of all if it is zero, sorted by VIP and time.
+func (h *History) holdersOf(source netip.Addr) []Record {
+	all := slices.DeleteFunc(slices.Clone(h.Holders), func(r Record) bool {
+		return source.IsValid() && r.VIP != source && !r.Block.Contains(source)
+	})
+	slices.SortStableFunc(all, func(a, b Record) int { return cmp.Or(a.VIP.Compare(b.VIP), a.Time.Compare(b.Time)) })
+	return all
+}
+
+// HoldersAt returns, for each gateway and VIP, the last holder record up to a time. source is as in Gaps.
+func (h *History) HoldersAt(source netip.Addr, at time.Time) []Record {
+	all := slices.DeleteFunc(h.holdersOf(source), func(r Record) bool { return r.Time.After(at) })
+	slices.Reverse(all)
+	slices.SortStableFunc(all, func(a, b Record) int { return cmp.Or(a.VIP.Compare(b.VIP), strings.Compare(a.Gateway, b.Gateway)) })
+	return slices.CompactFunc(all, func(a, b Record) bool { return a.VIP == b.VIP && a.Gateway == b.Gateway })
+}
+
+// termsOf returns the terms that sorted holder records show. The last term of each VIP lasts until end.
+func termsOf(holders []Record, end time.Time) (terms []term) {
+	var current *term
+	for _, r := range holders {
+		if current != nil && current.vip == r.VIP {
+			if r.Holder == current.holder || r.Holder == "" && r.Gateway != current.holder {
+				continue
+			}
+			current.to = r.Time
+		}
+		if current = nil; r.Holder != "" {
+			terms = append(terms, term{r.VIP, r.Holder, r.Time, end})
+			current = &terms[len(terms)-1]
+		}
+	}
+	return terms
+}
+
+// Gaps returns the parts of a range in which connections may have ended without a record in these logs, sorted. source
+// is a VIP or an address of a block, or zero for all VIPs.
+func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
+	var gaps []Gap
+	add := func(g Gap) {
+		if !g.From.After(to) && g.To.After(from) && !g.To.Before(g.From) {
+			g.From, g.To = laterOf(g.From, from), earlierOf(g.To, to)
+			gaps = append(gaps, g)
+		}
+	}
+	holders := h.holdersOf(source)
+	var held []Span
+	for _, t := range termsOf(holders, to) {
+		held = append(held, Span{From: t.from, To: t.to})
+		if t.to.Before(from) {
+			continue
+		}
+		for _, s := range uncovered(t.from, t.to, h.vouching(t, holders)) {
+			add(Gap{From: s.From, To: s.To, VIP: t.vip, Gateway: t.holder})
+		}
+		for _, l := range h.Losses {
+			switch r := &l.Record; {
+			case r.Cause == HolderFailed:
+				if r.Time.Sub(t.to).Abs() <= agreeWithin && t.to != to {
+					add(Gap{laterOf(t.from, t.to.Add(-writtenWithin)), t.to, t.vip, t.holder, r.Cause})
+				}
+			case r.Gateway == t.holder:
+				add(Gap{laterOf(t.from, l.Previous.Add(-writtenWithin)), earlierOf(t.to, r.Time), t.vip, t.holder, cmp.Or(r.Cause, "unknown")})
+			}
+		}
+	}
+	for _, s := range uncovered(time.Time{}, to, held) {
+		add(Gap{From: s.From, To: s.To})
+	}
+	return joined(gaps)
+}
+
+// vouching returns the spans of the holder's logs, from its first claim of the VIP in the term. A gateway that has moved
+// has a log on each of its nodes, and only the one with the claim has the records.
+func (h *History) vouching(t term, holders []Record) (spans []Span) {
+	i, _ := slices.BinarySearchFunc(holders, t.from.Add(-agreeWithin), func(r Record, at time.Time) int {
+		return cmp.Or(r.VIP.Compare(t.vip), r.Time.Compare(at))
+	})
+	for _, r := range holders[i:] {
+		if r.VIP != t.vip || r.Time.After(t.to.Add(agreeWithin)) {
+			break
+		}
+		if r.Gateway != t.holder || r.Holder != t.holder {
+			continue
+		}
+		for _, s := range h.Spans {
+			if s.Gateway == t.holder && !r.Time.Before(s.From) && !r.Time.After(s.To) {
+				spans = append(spans, Span{From: r.Time, To: s.To})
+			}
+		}
+	}
+	return spans
+}
+
+// uncovered returns the parts of a range that no span covers, if they are longer than agreeWithin or no span touches the
+// range. It sorts the spans.
+func uncovered(from, to time.Time, spans []Span) (parts []Span) {
+	if len(spans) == 0 {
+		return []Span{{From: from, To: to}}
+	}
+	slices.SortFunc(spans, func(a, b Span) int { return a.From.Compare(b.From) })
+	for _, s := range append(spans, Span{From: to, To: to}) {
+		if end := earlierOf(s.From, to); end.Sub(from) > agreeWithin {
+			parts = append(parts, Span{From: from, To: end})
+		}
+		from = laterOf(from, s.To)
+	}
+	return parts
+}
+
+// joined sorts the gaps by time, and joins those that overlap and differ only in their times.
+func joined(gaps []Gap) []Gap {
+	slices.SortFunc(gaps, func(a, b Gap) int {
+		return cmp.Or(a.From.Compare(b.From), a.VIP.Compare(b.VIP), strings.Compare(a.Gateway, b.Gateway), strings.Compare(a.Cause, b.Cause))
+	})
+	out, last := []Gap{}, map[Gap]int{}
+	for _, g := range gaps {
+		kind := Gap{VIP: g.VIP, Gateway: g.Gateway, Cause: g.Cause}
+		if i, seen := last[kind]; seen && !g.From.After(out[i].To) {
+			out[i].To = laterOf(out[i].To, g.To)
+			continue
+		}
+		last[kind] = len(out)
+		out = append(out, g)
+	}
+	return out
+}
+
+func earlierOf(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func laterOf(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/audit"
+)
+
+// sortedUpTo is the number of connections up to which an answer is sorted by time. A longer one is printed as it is read.
+const sortedUpTo = 10_000
+
+// auditOutput prints an answer while it is found.
+type auditOutput struct {
+	w       *bufio.Writer // keeps its first error for Flush
+	stderr  io.Writer
+	format  string
+	summary audit.Summary // nil: the connections are listed
+	count   int
+	printed int
+	waiting []auditHit
+	text    []byte // scratch
+}
+
+type auditHit struct {
+	audit.Record
+	line string
+}
+
+func newAuditOutput(stdout, stderr io.Writer, format string, summary bool) *auditOutput {
+	o := &auditOutput{w: bufio.NewWriterSize(stdout, 64<<10), stderr: stderr, format: format}
+	if summary {
+		o.summary = audit.Summary{}
+	}
+	return o
+}
+
+func (o *auditOutput) add(r *audit.Record, line string) {
+	switch o.count++; {
+	case o.summary != nil:
+		o.summary.Add(r)
+	case o.count <= sortedUpTo:
+		o.waiting = append(o.waiting, auditHit{*r, line})
+	default:
+		o.printWaiting()
+		o.print(r, line)
+	}
+}
+
+func (o *auditOutput) printWaiting() {
+	for i := range o.waiting {
+		o.print(&o.waiting[i].Record, o.waiting[i].line)
+	}
+	o.waiting = nil
+}
+
+func (o *auditOutput) print(r *audit.Record, line string) {
+	if o.format == "text" {
+		o.text = appendConnection(o.text[:0], r)
+		_, _ = o.w.Write(o.text)
+		return
+	}
+	o.printJSON(line)
+}
+
+// printJSON prints an object of one line, alone or as an element of the answer's first list.
+func (o *auditOutput) printJSON(line string) {
+	if o.format == "json" {
+		o.beginElement()
+		line = strings.TrimSpace(line)
+	}
+	_, _ = o.w.WriteString(line)
+	o.printed++
+}
+
+func (o *auditOutput) beginElement() {
+	switch {
+	case o.printed > 0:
+		_, _ = o.w.WriteString(",\n    ")
+	case o.summary != nil:
+		_, _ = o.w.WriteString("{\n  \"summary\": [\n    ")
+	default:
+		_, _ = o.w.WriteString("{\n  \"found\": [\n    ")
+	}
+}
+
+// end prints the rest of the answer.
+func (o *auditOutput) end(a auditAnswer) error {
+	slices.SortFunc(o.waiting, func(x, y auditHit) int { return cmp.Or(x.Time.Compare(y.Time), strings.Compare(x.line, y.line)) })
+	o.printWaiting()
+	if o.format == "text" {
+		printSummary(o.w, o.summary.Rows())
+		printCoverage(o.w, a, o.count)
+		return o.w.Flush()
+	}
+	for _, row := range o.summary.Rows() {
+		line, err := json.Marshal(row)
+		if err != nil {
+			return err
+		}
+		o.printJSON(string(line) + "\n")
+	}
+	if o.format == "jsonl" {
+		defer printGaps(o.stderr, a)
+		return o.w.Flush()
+	}
+	rest, err := json.MarshalIndent(a, "", "  ")
+	if err != nil {
+		return err
+	}
+	if o.printed == 0 {
+		o.beginElement()
+	}
+	_, _ = o.w.WriteString("\n  ]," + string(rest[len("{"):]) + "\n")
+	return o.w.Flush()
+}

@@ -1,0 +1,197 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sallyport/sallyport/audit"
+	"github.com/sallyport/sallyport/audit/journal"
+	"github.com/sallyport/sallyport/inspect/survey"
+)
+
+// auditSearch combines the audit logs of several files or hosts.
+type auditSearch struct {
+	now    time.Time
+	config survey.Config
+
+	mu      sync.Mutex
+	search  audit.Search
+	reading journal.Reading
+	read    []string // the hosts that have sent connections or a whole answer
+}
+
+// auditAnswer is what follows the connections.
+type auditAnswer struct {
+	Holders []audit.Record   `json:"holders"` // at the end of the range
+	Lost    []audit.Record   `json:"lost"`    // from the start of the range on
+	Looked  []journal.Looked `json:"looked"`
+	Gaps    []audit.Gap      `json:"gaps"`
+	// LaterGaps lie after the range. A connection that was open in the range is missing if it has ended in one.
+	LaterGaps []audit.Gap `json:"laterGaps"`
+
+	unread bool // a log could not be read
+}
+
+// incomplete reports whether the logs cannot vouch for the range, or cannot prove that it had no connection.
+func (a *auditAnswer) incomplete(found int) bool {
+	return a.unread || len(a.Gaps) > 0 || found == 0 && len(a.LaterGaps) > 0
+}
+
+func (s *auditSearch) answer() auditAnswer {
+	s.search.Finish()
+	q, h := s.search.Question, &s.reading.History
+	if q.From.Before(s.now) && q.To.After(s.now) { // the rest of today is no gap
+		q.To = s.now
+	}
+	a := auditAnswer{
+		Holders: append([]audit.Record{}, h.HoldersAt(q.VIP, q.To)...), Lost: []audit.Record{}, Looked: append([]journal.Looked{}, s.reading.Looked...),
+		Gaps: h.Gaps(q.VIP, q.From, q.To), LaterGaps: []audit.Gap{},
+	}
+	if s.now.After(q.To) {
+		a.LaterGaps = h.Gaps(q.VIP, q.To, s.now)
+	}
+	for _, l := range h.Losses {
+		if !l.Record.Time.Before(q.From) {
+			a.Lost = append(a.Lost, l.Record)
+		}
+	}
+	slices.SortStableFunc(a.Lost, func(x, y audit.Record) int { return x.Time.Compare(y.Time) })
+	slices.SortStableFunc(a.Looked, func(x, y journal.Looked) int { return strings.Compare(x.Host, y.Host) })
+	return a
+}
+
+func (s *auditSearch) askHosts(ctx context.Context, hosts, logs []string) error {
+	var shells []survey.Shell
+	for _, host := range slices.Compact(slices.Sorted(slices.Values(hosts))) {
+		shells = append(shells, survey.SSHShell(host))
+	}
+	return s.askAll(ctx, shells, logs)
+}
+
+// askCluster asks the gateways. If a holder's log is still missing then, it asks the agents of the other nodes: a gateway
+// that has moved has left its files behind.
+func (s *auditSearch) askCluster(ctx context.Context, access *clusterAccess, logs []string) error {
+	client, executor, err := access.connect("audit")
+	if err != nil {
+		return err
+	}
+	shells, err := survey.Shells(ctx, s.config, client, executor)
+	if err != nil {
+		return err
+	}
+	return s.askPods(ctx, shells, logs)
+}
+
+func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs []string) error {
+	if len(logs) == 0 {
+		logs = auditLogsOf(shells)
+	}
+	var errs []error
+	for _, program := range []string{"gateway", "agent"} {
+		errs = append(errs, s.askAll(ctx, slices.DeleteFunc(slices.Clone(shells), func(h survey.Shell) bool {
+			return h.Program != program || slices.Contains(s.read, h.Host)
+		}), logs))
+		if !slices.ContainsFunc(s.reading.History.Gaps(s.search.VIP, s.search.From, s.now), func(g audit.Gap) bool { return g.Cause == "" }) {
+			return nil // the hosts that have not answered have held no VIP
+		}
+	}
+	if err := errors.Join(errs...); err != nil || len(s.reading.Looked) > 0 {
+		return err
+	}
+	return errors.New("no node has an audit log: set audit: true on a route, and gateway.audit.output to file or both")
+}
+
+// auditLogsOf returns the files that the pods' arguments name.
+func auditLogsOf(shells []survey.Shell) (logs []string) {
+	for _, h := range shells {
+		for _, arg := range h.Args {
+			switch flag, value, _ := strings.Cut(arg, "="); {
+			case flag == "--state-dir":
+				logs = append(logs, auditLogIn(value))
+			case flag == "--audit-log" && strings.HasPrefix(value, "/"):
+				logs = append(logs, strings.ReplaceAll(value, "//", "/"))
+			}
+		}
+	}
+	slices.Sort(logs)
+	return slices.Compact(logs)
+}
+
+func (s *auditSearch) askAll(ctx context.Context, shells []survey.Shell, logs []string) error {
+	args := slices.Concat([]string{"audit", "--output=" + excerptOutput}, auditArgs(s.search.Question), []string{"--"}, logs)
+	errs := make([]error, len(shells))
+	var asked errgroup.Group
+	asked.SetLimit(max(1, s.config.AtOnce))
+	for i, shell := range shells {
+		asked.Go(func() error {
+			if err := s.ask(ctx, shell, args); err != nil {
+				errs[i] = fmt.Errorf("read the audit log of %s: %w", shell.Host, err)
+			}
+			return nil
+		})
+	}
+	_ = asked.Wait() // each host has its own error
+	return errors.Join(errs...)
+}
+
+// ask adds one host's excerpt to the search. The History of a host that has failed is left out, so its terms are gaps.
+func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	excerpt, w := io.Pipe()
+	ended := make(chan error, 1)
+	go func() {
+		ended <- shell.Run(ctx, args, w)
+		_ = w.Close()
+	}()
+	silence := time.AfterFunc(s.config.Timeout, func() { cancel(fmt.Errorf("no answer within %v: give a longer --timeout", s.config.Timeout)) })
+	defer silence.Stop()
+	sent := false
+	reading, err := journal.ReadExcerpt(watchedReader{excerpt, silence, s.config.Timeout}, func(r *audit.Record, line string) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		sent = true
+		s.search.Add(r, line)
+	})
+	_, _ = io.Copy(io.Discard, watchedReader{excerpt, silence, s.config.Timeout})
+	if runErr := <-ended; runErr != nil {
+		if err = runErr; ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if sent || err == nil {
+		s.read = append(s.read, shell.Host)
+	}
+	if err != nil {
+		return err
+	}
+	s.reading.History.Merge(reading.History)
+	for _, l := range reading.Looked {
+		l.Host = shell.Host
+		s.reading.Looked = append(s.reading.Looked, l)
+	}
+	return nil
+}
+
+// watchedReader runs a timer only while it waits for data, so that a slow reader of the output ends no host's answer.
+type watchedReader struct {
+	io.Reader
+	timer *time.Timer
+	limit time.Duration
+}
+
+func (r watchedReader) Read(b []byte) (int, error) {
+	r.timer.Reset(r.limit)
+	defer r.timer.Stop()
+	return r.Reader.Read(b)
+}
