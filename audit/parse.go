@@ -2,7 +2,6 @@ package audit
 
 import (
 	"net/netip"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -89,9 +88,12 @@ func (c *cursor) digits(before string) string {
 }
 
 func (c *cursor) number(before string, bits int) uint64 {
-	digits := c.digits(before)
-	n, err := strconv.ParseUint(digits, 10, bits)
-	c.need(err == nil && (len(digits) == 1 || digits[0] != '0'))
+	const fitsAlways = 19 // digits in 64 bits
+	digits, n := c.digits(before), uint64(0)
+	for i := range len(digits) {
+		n = n*10 + uint64(digits[i]-'0')
+	}
+	c.need(len(digits) == 1 || len(digits) > 1 && len(digits) <= fitsAlways && digits[0] != '0' && n>>bits == 0)
 	return n
 }
 

@@ -80,7 +80,7 @@ func TestTheFastParserAgreesWithJSON(t *testing.T) {
 		r := records().Draw(t, "record")
 		r.Gateway, r.Route, r.Pod = "a", "r", Pod{"shop", "web", "u", "n1"}
 		text := r.Append(nil)
-		if r.Source.IsValid() && !parseConnection(string(text), new(Record)) {
+		if r.Source.IsValid() && max(r.Sent.Bytes, r.Sent.Packets, r.Received.Bytes, r.Received.Packets) < 1e19 && !parseConnection(string(text), new(Record)) {
 			t.Fatalf("%s takes the slow way", text)
 		}
 		if rapid.Bool().Draw(t, "damaged") {

@@ -33,7 +33,7 @@ func (q *Question) matches(r *Record) bool {
 // is unknown is found, although it may have begun after the range.
 type Search struct {
 	Question
-	// Found gets each record with its line. It must not keep the pointer.
+	// Found gets each record with its line. It must copy what it keeps, also the texts.
 	Found func(r *Record, line string)
 	// Partial says that another Search combines the results with those of other logs. Found then also gets the earlier
 	// ends of connections that may have begun in such a log.
@@ -101,7 +101,7 @@ func (s *Search) Add(r *Record, line string) {
 
 func (s *Search) keep(c connection, o opened) {
 	if s.ended[c] < o.until {
-		s.open[c] = append(s.open[c], o)
+		s.open[c] = append(s.open[c], opened{o.until, strings.Clone(o.line)})
 	}
 }
 

@@ -47,7 +47,7 @@ func (s Summary) Add(r *Record) {
 	}
 	first := cmp.Or(r.Start, r.Time)
 	if row == nil {
-		g.Route, g.Namespace, g.Protocol = strings.Clone(g.Route), strings.Clone(g.Namespace), strings.Clone(g.Protocol) // or they keep their line
+		g.Route, g.Namespace, g.Protocol = strings.Clone(g.Route), strings.Clone(g.Namespace), strings.Clone(g.Protocol)
 		row = &Row{Group: g, First: first}
 		s[g] = row
 	}

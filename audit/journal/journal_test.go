@@ -42,7 +42,10 @@ type answer struct{ Found, Lost []audit.Record }
 // asked is who is found of a port, and what was looked at.
 func asked(t *testing.T, path string, port int, at time.Time) (a answer, _ []Looked) {
 	t.Helper()
-	s := audit.Search{Question: audit.Question{From: at, To: at, Port: uint16(port)}, Found: func(r *audit.Record, _ string) { a.Found = append(a.Found, *r) }}
+	s := audit.Search{Question: audit.Question{From: at, To: at, Port: uint16(port)}, Found: func(_ *audit.Record, line string) {
+		r, _ := audit.Parse([]byte(line))
+		a.Found = append(a.Found, r)
+	}}
 	var reading Reading
 	if err := reading.Look(path, s.Add); err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"time"
+	"unsafe"
 
 	"github.com/sallyport/sallyport/audit"
 	"github.com/sallyport/sallyport/internal/plainfile"
@@ -34,7 +35,7 @@ type Reading struct {
 }
 
 // Look reads a journal: the file at path, and the rotated files beside it. It passes each start and end record to each,
-// with its line. It reads all that it can, and the error names the rest.
+// with its line. Their texts are valid only during that call. Look reads all that it can, and the error names the rest.
 func (g *Reading) Look(path string, each func(*audit.Record, string)) error {
 	complete, _ := checkpointOf(path).read() // first, because the files only grow
 	// Open the current file first: if it is rotated meanwhile, it is also listed among the others, and is not missed.
@@ -116,7 +117,7 @@ func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
 			continue
 		}
 		l.Lines++
-		line := string(text)
+		line := unsafe.String(&text[0], len(text)) // a copy of each line would cost a third of the CPU time
 		if r.Parse(line) != nil {
 			l.Damaged++
 			s.damaged = s.damaged || wasRecord(text)
@@ -135,10 +136,14 @@ func wasRecord(text []byte) bool {
 }
 
 func (s *scanner) add(r *audit.Record, line string) {
+	if s.gateway != r.Gateway {
+		s.gateway = strings.Clone(r.Gateway)
+	}
+	r.Gateway = s.gateway // the History keeps it
 	if s.damaged && r.Event != audit.LostEvent {
 		s.history.Add(&audit.Record{Time: r.Time, Event: audit.LostEvent, Gateway: r.Gateway, Cause: "a line of the log is damaged"})
 	}
-	s.gateway, s.damaged = r.Gateway, false
+	s.damaged = false
 	s.history.Add(r)
 	if r.Event == audit.StartEvent || r.Event == audit.EndEvent {
 		s.each(r, line)

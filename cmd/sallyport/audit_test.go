@@ -122,6 +122,28 @@ func TestAuditAnswersForARange(t *testing.T) {
 	}
 }
 
+// The reader reuses its buffer, and a long answer is printed in two ways.
+func TestAuditPrintsALongAnswerWhole(t *testing.T) {
+	log, vip := filepath.Join(t.TempDir(), "c.jsonl"), netip.MustParseAddr("192.0.2.10")
+	var text []byte
+	for i := range sortedUpTo + 1000 {
+		r := audit.Record{Time: auditHour(1), Event: audit.EndEvent, Route: fmt.Sprint("r", i%7), Source: vip, VIP: vip, Destination: vip, Port: uint16(i)}
+		if i%100 == 0 {
+			r.Event = audit.StartEvent
+		}
+		text = r.Append(text)
+	}
+	if err := os.WriteFile(log, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, _, _ := runAudit("--from", "2025-11-21", "-o", "jsonl", log); !slices.Equal(slices.Sorted(strings.Lines(out)), slices.Sorted(strings.Lines(string(text)))) {
+		t.Error("the printed lines differ from the stored ones")
+	}
+	if out, _, _ := runAudit("--from", "2025-11-21", "-o", "jsonl", "--summary", log); strings.Count(out, "\n") != 7 || !strings.Contains(out, `{"route":"r6"`) {
+		t.Errorf("the summary is\n%s", out)
+	}
+}
+
 // nodeLogs runs the command for the log of each node, where an agent and a gateway see the same file.
 type nodeLogs struct {
 	logs  map[string]string

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sallyport/sallyport/audit"
 )
@@ -27,7 +28,7 @@ type auditOutput struct {
 }
 
 type auditHit struct {
-	audit.Record
+	time time.Time
 	line string
 }
 
@@ -44,7 +45,7 @@ func (o *auditOutput) add(r *audit.Record, line string) {
 	case o.summary != nil:
 		o.summary.Add(r)
 	case o.count <= sortedUpTo:
-		o.waiting = append(o.waiting, auditHit{*r, line})
+		o.waiting = append(o.waiting, auditHit{r.Time, strings.Clone(line)})
 	default:
 		o.printWaiting()
 		o.print(r, line)
@@ -52,8 +53,10 @@ func (o *auditOutput) add(r *audit.Record, line string) {
 }
 
 func (o *auditOutput) printWaiting() {
-	for i := range o.waiting {
-		o.print(&o.waiting[i].Record, o.waiting[i].line)
+	for _, hit := range o.waiting {
+		var r audit.Record
+		_ = r.Parse(hit.line) // it has been parsed before
+		o.print(&r, hit.line)
 	}
 	o.waiting = nil
 }
@@ -90,7 +93,7 @@ func (o *auditOutput) beginElement() {
 
 // end prints the rest of the answer.
 func (o *auditOutput) end(a auditAnswer) error {
-	slices.SortFunc(o.waiting, func(x, y auditHit) int { return cmp.Or(x.Time.Compare(y.Time), strings.Compare(x.line, y.line)) })
+	slices.SortFunc(o.waiting, func(x, y auditHit) int { return cmp.Or(x.time.Compare(y.time), strings.Compare(x.line, y.line)) })
 	o.printWaiting()
 	if o.format == "text" {
 		printSummary(o.w, o.summary.Rows())

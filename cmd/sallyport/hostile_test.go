@@ -69,7 +69,8 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 		var text bytes.Buffer
 		for _, summary := range []bool{false, true} {
 			out := newAuditOutput(&text, &text, "text", summary)
-			out.add(&audit.Record{Pod: audit.Pod{Namespace: s, Name: s, Node: s}, Route: s, Gateway: s, Protocol: s, Reason: audit.Reason(s), Destination: netip.IPv6Loopback().WithZone(s)}, "")
+			r := audit.Record{Time: time.Now(), Event: audit.EndEvent, Pod: audit.Pod{Namespace: s, Name: s, Node: s}, Route: s, Gateway: s, Protocol: s, Destination: netip.IPv6Loopback()}
+			out.add(&r, string(r.Append(nil)))
 			if err := out.end(auditAnswer{Looked: []journal.Looked{{Host: s, File: s, Gateway: s, From: time.Now()}}, Gaps: []audit.Gap{{Gateway: s, Cause: s}}}); err != nil {
 				return err
 			}
