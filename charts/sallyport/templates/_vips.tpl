@@ -74,21 +74,28 @@ answer a typo with its whole regular expression. */}}
 
 {{/* The addresses of ADDR or FIRST-LAST, separated by spaces. A single address stays as it is written. */}}
 {{- define "sallyport.address.expand" -}}
-{{- $ends := splitList "-" . }}
-{{- $first := include "sallyport.address.split" (first $ends) | splitList " " }}
-{{- $last := include "sallyport.address.split" (last $ends) | splitList " " }}
+{{- include "sallyport.address.range" (list "gateway.vips" .) }}
+{{- end }}
+
+{{/* The same for a range of any value. Called with the value's name and the range. */}}
+{{- define "sallyport.address.range" -}}
+{{- $value := first . }}
+{{- $text := last . }}
+{{- $ends := splitList "-" $text }}
+{{- $first := include "sallyport.address.parse" (list $value (first $ends)) | splitList " " }}
+{{- $last := include "sallyport.address.parse" (list $value (last $ends)) | splitList " " }}
 {{- $from := last $first | int64 }}
 {{- $count := add1 (sub (last $last | int64) $from) }}
 {{- if eq (len $ends) 1 }}
-{{- . }}
+{{- $text }}
 {{- else if ne (eq (first $first) "-") (eq (first $last) "-") }}
-{{- fail (printf "gateway.vips: %s: the range's ends are of two address families: give one range for each" .) }}
+{{- fail (printf "%s: %s: the range's ends are of two address families: give one range for each" $value $text) }}
 {{- else if ne (first $first) (first $last) }}
-{{- fail (printf "gateway.vips: %s: the range has more than 256 addresses, or its ends differ before the last two groups: give a smaller one, or two" .) }}
+{{- fail (printf "%s: %s: the range has more than 256 addresses, or its ends differ before the last two groups: give a smaller one, or two" $value $text) }}
 {{- else if gt $count 256 }}
-{{- fail (printf "gateway.vips: %s: the range has more than 256 addresses: give a smaller one" .) }}
+{{- fail (printf "%s: %s: the range has more than 256 addresses: give a smaller one" $value $text) }}
 {{- else if lt $count 1 }}
-{{- fail (printf "gateway.vips: %s: the range is reversed: write %s-%s" . (last $ends) (first $ends)) }}
+{{- fail (printf "%s: %s: the range is reversed: write %s-%s" $value $text (last $ends) (first $ends)) }}
 {{- else }}
 {{- range $i := until (int $count) }}
 {{- $n := add $from $i }}
