@@ -39,6 +39,7 @@ func (a *Agent) listParts() []part {
 		{Tasks: []host.Task{{Name: "conntrack timeouts", Run: host.Infallible(a.tender.Run)}}},
 		{Tasks: []host.Task{{Name: "young connections", Run: a.prompter.Run}}},
 		a.reportsPart(),
+		a.hintsPart(),
 		{Describe: describeClusterIPs},
 		{Describe: a.retry.describe},
 		{Describe: a.fast.describe},

@@ -32,7 +32,11 @@ type Loss struct {
 // Add takes the next record of a log.
 func (h *History) Add(r *Record) {
 	var previous time.Time
-	if i, known := h.reading[r.Gateway]; known {
+	i, known := len(h.Spans)-1, len(h.reading) == 1 && h.Spans[len(h.Spans)-1].Gateway == r.Gateway // saves the look-up
+	if !known {
+		i, known = h.reading[r.Gateway]
+	}
+	if known {
 		s := &h.Spans[i]
 		previous = earlierOf(s.To, r.Time)
 		s.From, s.To = earlierOf(s.From, r.Time), laterOf(s.To, r.Time)

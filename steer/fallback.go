@@ -23,7 +23,7 @@ func Fallback(t nf.Table, device string) nf.Table {
 	}}
 	for _, c := range t.Chains {
 		if slices.Contains([]string{"pods", Unknown, NotSelected, routeless, NoRoute}, c.Name) { // of holdBack and DropRouteless
-			out.Chains = append(out.Chains, c)
+			out.Chains = append(out.Chains, withoutNotes(c))
 		}
 		for _, r := range c.Rules {
 			if sending, is := r.Action.(nf.Classify); is && c.Hook != "" && sending.By == classifier {

@@ -54,11 +54,12 @@ func appendConnection(b []byte, r *audit.Record) []byte {
 
 // appendPlain appends a text of ours, and then an untrusted one as say does.
 func appendPlain(b []byte, ours, theirs string) []byte {
-	for i := range len(theirs) {
-		if c := theirs[i]; c < ' ' || c > '~' || i == longestPrinted {
-			theirs = plain.Brief(theirs, longestPrinted)
-			break
-		}
+	n := 0
+	for n < len(theirs) && theirs[n]-' ' <= '~'-' ' {
+		n++
+	}
+	if n < len(theirs) || n > longestPrinted {
+		theirs = plain.Brief(theirs, longestPrinted)
 	}
 	return append(append(b, ours...), theirs...)
 }

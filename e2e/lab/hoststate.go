@@ -43,6 +43,7 @@ var legacy = map[string]string{
 var restless = []*regexp.Regexp{
 	regexp.MustCompile(`(?m)^# (Generated|Completed|Warning).*\n`),
 	regexp.MustCompile(`\[\d+:\d+\]`),
+	regexp.MustCompile(`(?s)\tset callers-of-\d+ \{.*?\n\t\}\n`),                   // traffic fills it
 	regexp.MustCompile(`(?m)^(References|Size in memory): .*\n`),                   // ipset
 	regexp.MustCompile(` (timeout|packets|bytes|expires) \d+\w*`),                  // elements that age or count
 	regexp.MustCompile(` \w+_timer +[\d.]+`),                                       // bridges

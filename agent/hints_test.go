@@ -1,0 +1,57 @@
+package agent
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/steer"
+)
+
+func TestWhichCallersGetAHint(t *testing.T) {
+	now := time.Now()
+	route := func(name, cidr string) cluster.Route {
+		return cluster.Route{
+			Name: name, VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(cidr)}},
+			NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"team": "shop"}},
+		}
+	}
+	view := cluster.Snapshot{
+		Routes:     []cluster.Route{route("payments", "203.0.113.0/24"), route("all", "0.0.0.0/0")},
+		Namespaces: []cluster.Namespace{{Name: "shop", Labels: map[string]string{"team": "shop"}}, {Name: "crm"}},
+		Nodes:      []cluster.Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}},
+		Pods: []cluster.Pod{
+			{Namespace: "shop", Name: "forgot"},
+			{Namespace: "shop", Name: "other-route", Annotated: true, Annotation: "all"},
+			{Namespace: "shop", Name: "selected", Annotated: true, Annotation: "payments"},
+			{Namespace: "shop", Name: "opted-out", Annotated: true},
+			{Namespace: "shop", Name: "heir-of-a-caller", Created: now.Add(2 * time.Hour)},
+			{Namespace: "crm", Name: "stranger"},
+		},
+	}
+	called := map[netip.Addr]time.Duration{}
+	for i := range view.Pods {
+		addr := netip.AddrFrom4([4]byte{10, 244, 1, byte(10 + i)})
+		view.Pods[i].Node, view.Pods[i].Addrs, called[addr] = "n1", []netip.Addr{addr}, steer.CallersFor
+	}
+	view.Pods = append(view.Pods, cluster.Pod{Namespace: "shop", Name: "quiet", Node: "n1", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.99")}})
+	plan, _ := cluster.Build(view, nil)
+	unselected := map[bool]cluster.Plan{false: cluster.Unselected(view, plan.Of(false), false)}
+	var h hints
+	const both = "forgot: payments, other-route: all,payments"
+	for _, c := range []struct {
+		after time.Duration
+		want  string
+	}{{0, both}, {time.Minute, ""}, {hintEvery, both}} {
+		var got []string
+		for _, e := range h.update(view, unselected, now.Add(c.after), func(string, bool) map[netip.Addr]time.Duration { return called }) {
+			_, advice, _ := strings.Cut(e.Note, "To use the VIP 192.0.2.10, add the annotation sallyport.dev/egress-routes")
+			got = append(got, e.Object.Name+advice)
+		}
+		if strings.Join(got, ", ") != c.want || len(h.notes()) != 2 {
+			t.Errorf("after %v the hints are %q, want %q; the notes are %v", c.after, got, c.want, h.notes())
+		}
+	}
+}
