@@ -123,7 +123,7 @@ linters:
         text: pure packages
         linters: [forbidigo]
       # The shared watchers, and the code that needs the content of each event.
-      - path: ^(internal/listed/follow|vip/layer2/changes|netfilter/nft/watch|tunnel/vxlan/(watch|mirror)|agent/wiring/netlink|allowlist/keep/watch|fastpath/tcx/qdiscs)\.go$
+      - path: ^(internal/listed/follow|vip/layer2/changes|netfilter/nft/watch|tunnel/vxlan/(watch|mirror)|agent/wiring/netlink|flows/conntrack/listen|allowlist/keep/watch|fastpath/tcx/qdiscs)\.go$
         text: no second netlink subscription
         linters: [forbidigo]
       - path: ^e2e/

@@ -22,7 +22,7 @@ func TestEachFieldOfTheSpecIsFrozenOrEditable(t *testing.T) {
 	policies := fmt.Sprint(render(t, append(tenants(crmTenant), "-s", "templates/tenants.yaml")...))
 	for field := range reflect.TypeFor[v1alpha1.EgressRouteSpec]().Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		frozen := strings.Contains(policies, fmt.Sprintf("oldObject == null || object.spec.?%s == oldObject.spec.?%[1]s ||", name))
+		frozen := strings.Contains(policies, fmt.Sprintf("oldObject == null || object.spec.?%s == oldObject.spec.?%[1]s || !variables.editor message", name))
 		if frozen == slices.Contains(editable, name) {
 			t.Errorf("spec.%s is frozen: %t, and editable: %[2]t", name, frozen)
 		}
@@ -40,15 +40,16 @@ func TestOwnersChangeNoOtherObject(t *testing.T) {
 
 func TestWrongTenantsAreRefused(t *testing.T) {
 	for shop, want := range map[string]string{
-		`"vips":["192.0.2.9-192.0.2.11"],"namespaces":["shop"]`:        "tenants.shop.vips: 192.0.2.11 belongs to tenant crm too",
-		`"vips":["2001:DB8:0::11"],"namespaces":["shop"]`:              "belongs to tenant crm too",
-		`"vips":["198.19.0.20"],"namespaces":["shop"]`:                 "198.19.0.16/28 has an address of tenant shop",
-		`"vips":["198.19.0.1/28"],"namespaces":["shop"]`:               "is no valid CIDR",
-		`"vips":["192.0.2.010"],"namespaces":["shop"]`:                 "is no address, range or CIDR",
-		`"vips":["192.0.2.9-192.0.2.1"],"namespaces":["shop"]`:         "tenants.shop.vips: 192.0.2.9-192.0.2.1: the range is reversed",
-		`"vips":["192.0.2.10"],"namespaces":["crm"]`:                   "an editor could select the other's pods",
-		`"vips":["192.0.2.10"],"namespaces":["shop"],"routes":["crm"]`: "give each route one owner",
-		`"vips":["192.0.2.10"]`:                                        "namespaces",
+		`"vips":["192.0.2.9-192.0.2.11"],"namespaces":["shop"]`:                                    "tenants.shop.vips: 192.0.2.11 belongs to tenant crm too",
+		`"vips":["2001:DB8:0::11"],"namespaces":["shop"]`:                                          "belongs to tenant crm too",
+		`"vips":["198.19.0.20"],"namespaces":["shop"]`:                                             "198.19.0.16/28 has an address of tenant shop",
+		`"vips":["198.19.0.1/28"],"namespaces":["shop"]`:                                           "is no valid CIDR",
+		`"vips":["192.0.2.010"],"namespaces":["shop"]`:                                             "is no address, range or CIDR",
+		`"vips":["192.0.2.9-192.0.2.1"],"namespaces":["shop"]`:                                     "tenants.shop.vips: 192.0.2.9-192.0.2.1: the range is reversed",
+		`"vips":["192.0.2.10"],"namespaces":["crm"]`:                                               "an editor could select the other's pods",
+		`"vips":["192.0.2.10"],"namespaces":["shop"],"routes":["crm"]`:                             "give each route one owner",
+		`"vips":["192.0.2.10"],"namespaces":["a"]},"A b":{"vips":["192.0.2.9"],"namespaces":["b"]`: "use lower-case letters",
+		`"vips":["192.0.2.10"]`:                                                                    "namespaces",
 	} {
 		if _, err := rendering(t, tenants(crmTenant+`,"shop":{`+shop+"}")...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", shop, err, want)

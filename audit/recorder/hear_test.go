@@ -19,7 +19,8 @@ func TestACallbackIsThePodsThatAnswers(t *testing.T) {
 		return conntrack.Tuple{Src: from, Dst: to, SrcPort: sport, DstPort: dport, Protocol: 6}
 	}
 	anchor := netip.MustParseAddr("10.0.255.7")
-	a := New(Config{Config: journal.Config{Path: t.TempDir() + "/c.jsonl", Gateway: "n1"}, Queue: 9, Anchors: conntrack.Anchors{anchor: vip}}, 51, func() *conntrack.Listener { return nil }, slog.New(slog.DiscardHandler))
+	cfg := Config{Config: journal.Config{Path: t.TempDir() + "/c.jsonl", Gateway: "n1"}, Queue: 9, Anchors: conntrack.Anchors{anchor: vip}}
+	a := New(cfg, 51, func() *conntrack.Listener { return nil }, slog.New(slog.DiscardHandler))
 	a.Learn(cluster.Plan{Routes: []cluster.PlannedRoute{{ID: 7, Audit: true}}})
 	out := conntrack.Entry{Mark: 7 << 16, Original: to(pod, partner, 40000, 443), Reply: to(partner, vip, 443, 40001)}
 	in := conntrack.Entry{Mark: 7 << 16, Original: to(partner, anchor, caller, service), Reply: to(pod, partner, target, seen)}

@@ -26,6 +26,9 @@
 {{- $wide := dict }}
 {{- $named := dict }}
 {{- range $name, $t := .Values.tenants }}
+  {{- if not (regexMatch "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$" $name) }}
+    {{- fail (printf "tenants: %q cannot be part of a role's name: use lower-case letters, digits and hyphens" $name) }}
+  {{- end }}
   {{- $value := printf "tenants.%s.vips" $name }}
   {{- range $cidr := include "sallyport.tenant.cidrs" (list $value $t) | fromJsonArray }}
     {{- $bits := include "sallyport.address.bits" (list $value (dir $cidr)) }}
