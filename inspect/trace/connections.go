@@ -58,6 +58,13 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 	switch n := len(h.Connections); {
 	case n > 0 && answered == 0:
 		w.add(Note, fmt.Sprintf("%d SNATed to %s, none was answered", n, vip), "answers", "check that the partner, and any firewall on the path, allows "+vip.String())
+	case answered < n:
+		w.add(Note, fmt.Sprintf("%d SNATed to %s, %d got no answer", n, vip, n-answered), "an answer to each",
+			"older connections can outlast a block: check that the partner, and any firewall on the path, still allows "+vip.String()+"; --probe opens a new connection")
+	case back && len(unanswered) > 0:
+		w.where = w.Agent.Node
+		w.add(Note, fmt.Sprintf("%d went into the tunnel and got no answer, although others did", len(unanswered)), "an answer to each",
+			"older connections can outlast a block: check the holder's dropped packets in sallyport status; --probe opens a new connection")
 	case n > 0:
 		w.ok("%d SNATed to %s, %d were answered", n, vip, answered)
 	}
