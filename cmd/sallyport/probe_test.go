@@ -18,7 +18,7 @@ func TestProbeFailsUnlessItSeesAnExpectedAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	go reflector.Run(t.Context())
-	mute := httptest.NewServer(http.NotFoundHandler())
+	mute := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.URL.RawQuery) }))
 	defer mute.Close()
 	for flags, want := range map[string]string{
 		"":                              "<nil>",
@@ -28,6 +28,9 @@ func TestProbeFailsUnlessItSeesAnExpectedAddress(t *testing.T) {
 		"--expect=":                     "--expect is empty",
 
 		"--expect=127.0.0.1 --echo-url=" + mute.URL: "did not say which address",
+
+		"--expect=192.0.2.10 --echo-url=" + mute.URL + "?10.0.0.1,192.0.2.10": "<nil>",
+		"--expect=192.0.2.10 --echo-url=" + mute.URL + "?10.0.0.1,192.0.2.11": "has the addresses [10.0.0.1 192.0.2.11], but not 192.0.2.10",
 	} {
 		cmd := probeCommand()
 		cmd.SetOut(io.Discard)

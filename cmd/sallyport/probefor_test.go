@@ -75,8 +75,10 @@ func TestProbeForFailsWhenTheKeptConnectionEnds(t *testing.T) {
 
 func TestProbeForSaysWhatItCouldNotCheck(t *testing.T) {
 	for _, c := range []struct{ greeting, flags, want string }{
-		{"SSH-2.0-partner\r\n", "", "PASS: did not check the source address, and whether established connections survive"},
+		{"SSH-2.0-partner\r\n", "", "PASS: did not check the source address, gaps, and whether established connections survive"},
 		{"SSH-2.0-partner\r\n", "--expect=127.0.0.1", "did not say which address it saw"},
+		{"host is blocked", "", `FAIL: cannot connect: the server closed the connection at once, after it sent "host is blocked"`},
+		{"421 not you\r\n", "", "FAIL: cannot connect: the server closed the connection at once"},
 		{"127.0.0.1:1\n", "--expect=127.0.0.1", "PASS: did not check whether established connections survive"}, // a server that closes at once
 	} {
 		server, err := net.Listen("tcp", "127.0.0.1:0")
@@ -84,10 +86,11 @@ func TestProbeForSaysWhatItCouldNotCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 		isPartner := strings.HasPrefix(c.greeting, "SSH")
-		var received atomic.Int64
+		var received, connections atomic.Int64
 		var serving sync.WaitGroup
 		serving.Go(func() {
 			for conn, err := server.Accept(); err == nil; conn, err = server.Accept() {
+				connections.Add(1)
 				io.WriteString(conn, c.greeting)
 				if isPartner {
 					n, _ := io.Copy(io.Discard, conn)
@@ -99,6 +102,9 @@ func TestProbeForSaysWhatItCouldNotCheck(t *testing.T) {
 		got := probeFor(io.Discard, server.Addr().String(), c.flags)
 		server.Close()
 		serving.Wait()
+		if n := connections.Load(); n != 1 && !reflect.Source(c.greeting).IsValid() {
+			t.Errorf("a server that says %q got %d connections, want one", c.greeting, n)
+		}
 		if !strings.Contains(got, c.want) || received.Load() > 0 {
 			t.Errorf("a server that says %q got %d bytes, and the probe says %q, want %q", c.greeting, received.Load(), got, c.want)
 		}

@@ -2,6 +2,7 @@ package trace
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -149,9 +150,17 @@ type Gateway struct {
 type Probe struct {
 	Connected bool       `json:"connected"`
 	Seen      netip.Addr `json:"seen,omitzero"` // the source address that the outside saw
-	Error     string     `json:"error,omitempty"`
+	// Listed has the addresses of an echo page that has several. Seen is then zero, because any of them may be the source.
+	Listed []netip.Addr `json:"listed,omitempty"`
+	// Error says why there was no connection, or how the server refused to serve it.
+	Error string `json:"error,omitempty"`
 	// Address is where a hostname or a URL led.
 	Address netip.AddrPort `json:"address,omitzero"`
+}
+
+// Shows reports whether the server has named the address as the source, or as one of several addresses.
+func (p Probe) Shows(addr netip.Addr) bool {
+	return addr.IsValid() && (p.Seen == addr || slices.Contains(p.Listed, addr))
 }
 
 // Echo is the result of a request to a service that answers with its client's address.

@@ -26,6 +26,8 @@ func (w *walk) probe() {
 	switch {
 	case !p.Connected:
 		w.failed(*p, vip)
+	case p.Error != "":
+		w.add(Note, "the pod connected, but "+p.Error, "a server that waits for a request", "check that the partner's server allows "+sourceText(vip))
 	case p.Seen.IsValid():
 		w.source("the server", p.Seen, vip)
 	case w.Echo != nil:
@@ -58,11 +60,19 @@ func (w *walk) failed(p Probe, vip netip.Addr) {
 // echo judges the echo service. It is not the partner, so its own faults are only notes.
 func (w *walk) echo(e Echo, vip netip.Addr) {
 	const other = "give --echo-url a service that answers with its client's address"
+	if e.Shows(e.EgressIP) {
+		e.Seen = e.EgressIP
+	}
 	saw := fmt.Sprintf("the echo service at %s saw %s, which does not count", e.Address.Addr(), e.Seen)
 	sameVIP := "add " + e.Address.Addr().String() + " to the route's destinations for this test, or probe a host of the route that runs sallyport reflect"
 	switch {
-	case !e.Connected:
+	case !e.Connected || e.Error != "":
 		w.add(Note, "the request to the echo service failed: "+e.Error, "an answer", other)
+	case !e.Seen.IsValid() && len(e.Listed) > 0 && vip.IsValid() && e.EgressIP == vip:
+		w.add(Note, fmt.Sprintf("the echo service's answer has the addresses %v, but not the VIP", e.Listed), vip.String(),
+			"look for another NAT between the gateway and the service, or give --echo-url a service that answers with only its client's address")
+	case !e.Seen.IsValid() && len(e.Listed) > 0:
+		w.add(Note, fmt.Sprintf("the echo service at %s does not count: the pod's routes do not give it the same VIP", e.Address.Addr()), sourceText(vip), sameVIP)
 	case !e.Seen.IsValid():
 		w.add(Note, "the echo service's answer has no address", "an address", other)
 	case !e.Address.IsValid():

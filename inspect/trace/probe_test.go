@@ -56,6 +56,24 @@ func TestTheVerdictOnRealConnections(t *testing.T) {
 		"it is outside the route":           {func(f *Facts) { echoes(f, nodeEnd, netip.Addr{}) }, Note, "does not count: no route of the pod matches"},
 		"it has another VIP":                {func(f *Facts) { echoes(f, vip.Next(), vip.Next()) }, Note, "does not count: its route has VIP 192.0.2.11"},
 		"it is down":                        {func(f *Facts) { f.Echo = &Echo{Probe: Probe{Error: "refused"}} }, Note, "echo service failed: refused"},
+		"its page has the VIP among other addresses": {func(f *Facts) {
+			echoes(f, netip.Addr{}, vip)
+			f.Echo.Listed = []netip.Addr{publicAddr, vip}
+		}, OK, "the echo service saw 192.0.2.10, the VIP"},
+		"its page has only other addresses": {func(f *Facts) {
+			echoes(f, netip.Addr{}, vip)
+			f.Echo.Listed = []netip.Addr{publicAddr, nodeEnd}
+		}, Note, "but not the VIP"},
+		"its page is an error":                      {func(f *Facts) { f.Echo = &Echo{Probe: Probe{Connected: true, Error: "HTTP status 503"}} }, Note, "failed: HTTP status 503"},
+		"the partner closes the connection at once": {func(f *Facts) { f.Probe = &Probe{Connected: true, Error: "the server closed it"} }, Note, "connected, but the server closed it"},
+		"an old connection works, and a new one gets no answer": {func(f *Facts) {
+			answered(f)
+			f.Gateways[0].Connections = append(f.Gateways[0].Connections, Connection{As: netip.AddrPortFrom(vip, 8)})
+		}, Note, "2 SNATed to 192.0.2.10, 1 got no answer"},
+		"an old connection works, and a new one does not pass the holder": {func(f *Facts) {
+			answered(f)
+			f.Agent.Connections = append(f.Agent.Connections, Connection{As: netip.AddrPortFrom(podAddr, 8), Mark: f.Agent.Mark})
+		}, Note, "1 went into the tunnel and got no answer"},
 		"it works, and the partner does not": {func(f *Facts) {
 			echoes(f, vip, vip)
 			f.Probe = &Probe{Error: "i/o timeout"}

@@ -71,10 +71,12 @@ func Walk(f Facts) Report {
 // firewall or the partner may still reject the VIP.
 func (w *walk) unseen() string {
 	switch {
-	case w.carried || (w.Probe != nil && w.Probe.Connected):
+	case w.carried || (w.Probe != nil && w.Probe.Connected && w.Probe.Error == ""):
 		return ""
 	case w.Question.From.IsValid():
 		return "trace checks only the rules for a callback: connect from " + w.Question.From.String() + " to test it"
+	case w.Probe != nil && w.Probe.Connected:
+		return "the server closed the probe's connection"
 	case w.Probe != nil:
 		return "the probe got no answer"
 	case w.Agent != nil && len(w.Agent.Callers) > 0:

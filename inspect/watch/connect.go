@@ -2,12 +2,12 @@ package watch
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"net/netip"
-	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/inspect/reflect"
@@ -29,31 +29,21 @@ type answer struct {
 }
 
 // connect opens a connection and closes it again, without sending data. The handshake and the greeting each have the timeout.
-func connect(ctx context.Context, to string, timeout time.Duration, greeted bool) (answer, error) {
+func connect(ctx context.Context, to string, timeout time.Duration) (answer, error) {
 	conn, took, err := dial(ctx, to, timeout)
 	if err != nil {
 		return answer{}, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	a := answer{took: took}
-	if greeted {
-		_ = conn.SetReadDeadline(time.Now().Add(timeout))
-		a.seen = greeting(bufio.NewReader(conn))
-	}
-	return a, nil
+	seen, err := reflect.Greeting(conn, timeout)
+	return answer{seen: seen, took: took}, cmp.Or(ctx.Err(), err)
 }
 
 func dial(ctx context.Context, to string, timeout time.Duration) (net.Conn, time.Duration, error) {
 	start := time.Now()
 	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", to)
 	return conn, time.Since(start), err
-}
-
-func greeting(from *bufio.Reader) netip.Addr {
-	line, _ := from.ReadSlice('\n')
-	at, _ := netip.ParseAddrPort(strings.TrimSpace(string(line)))
-	return at.Addr().Unmap()
 }
 
 // keptConn is a connection that a reflect server keeps open.
@@ -73,7 +63,8 @@ func openKept(ctx context.Context, to string) (*keptConn, error) {
 		k := &keptConn{answer: answer{took: took}, conn: conn, replies: bufio.NewReader(conn)}
 		_ = conn.SetDeadline(time.Now().Add(firstTimeout))
 		_, _ = io.WriteString(conn, reflect.Keep) // the read fails too
-		k.seen = greeting(k.replies)
+		line, _ := k.replies.ReadSlice('\n')
+		k.seen = reflect.Source(string(line)).Addr()
 		if _, err = k.replies.ReadSlice('\n'); err == nil {
 			_ = conn.SetDeadline(time.Time{})
 			return k, nil
@@ -102,7 +93,7 @@ func (k *keptConn) run(ctx context.Context, replied func()) error {
 		replied()
 		select {
 		case <-ctx.Done():
-		case <-time.After(reflectInterval):
+		case <-time.After(interval):
 		}
 	}
 }

@@ -16,10 +16,10 @@ func play(down func(tick int) bool, during func(t *tally, tick int, now time.Tim
 	now := time.Unix(0, 0)
 	t := newTally(Config{Expect: []netip.Addr{vip}, MaxGap: 10 * time.Second, MaxLoss: 5, Tell: func(_ time.Duration, e string) { events.WriteString(e + "\n") }}, now)
 	t.end = now.Add(time.Minute)
-	t.fresh = &stream{name: "new", interval: reflectInterval, last: now}
-	t.kept = &stream{name: "kept", interval: reflectInterval, last: now}
+	t.fresh = &stream{name: "new", interval: interval, last: now}
+	t.kept = &stream{name: "kept", interval: interval, last: now}
 	for tick := 0; !t.over(now) && (during == nil || !during(t, tick, now)); tick++ {
-		now = now.Add(reflectInterval)
+		now = now.Add(interval)
 		t.showGaps(now)
 		t.connected(t.attempt(), vip, !down(tick), now)
 		if !down(tick) && !t.kept.ended {

@@ -1,7 +1,7 @@
 // Package watch measures what a failover does to a pod's TCP connections, for "sallyport probe --for".
 //
 // It keeps one connection to a reflect server busy, and opens new connections beside it. Any other server is a partner:
-// it gets one connection a second, and no data.
+// it gets one connection and no data, because servers ban a source whose connections end before a login.
 //
 // A gap is the time by which a reply is overdue. A new connection is lost if its handshake needs a retransmission,
 // which would otherwise hide the loss.
@@ -16,8 +16,7 @@ import (
 )
 
 const (
-	reflectInterval = 100 * time.Millisecond
-	partnerInterval = time.Second
+	interval = 100 * time.Millisecond
 	// shownGap is the shortest gap that is reported while it happens.
 	shownGap = 500 * time.Millisecond
 )
@@ -36,12 +35,16 @@ type Config struct {
 // Run watches until the time is over or the context ends. An error means that the server cannot show what Config asks.
 func Run(ctx context.Context, c Config) (Result, error) {
 	t := newTally(c, time.Now())
-	first, err := connect(ctx, c.To, firstTimeout, true)
+	first, err := connect(ctx, c.To, firstTimeout)
 	if err != nil {
 		return Result{Verdict: Fail, Failures: []string{"cannot connect: " + err.Error()}}, nil
 	}
 	if len(c.Expect) > 0 && !first.seen.IsValid() {
 		return Result{}, fmt.Errorf(`--expect: %s did not say which address it saw: run "sallyport reflect" there, or leave out --expect to check only that it accepts connections`, c.To)
+	}
+	if !first.seen.IsValid() {
+		t.tell(time.Now(), "connected to %s once, and sent no data", c.To)
+		return Result{Verdict: Pass, Unchecked: []string{`the source address, gaps, and whether established connections survive: the server does not run "sallyport reflect"`}}, nil
 	}
 	var clients sync.WaitGroup
 	defer clients.Wait()
@@ -79,11 +82,9 @@ func Run(ctx context.Context, c Config) (Result, error) {
 			t.showGaps(time.Now())
 			attempt := t.attempt()
 			clients.Go(func() { // a lost SYN must not delay the next attempt
-				a, err := connect(ctx, c.To, stepTimeout, first.seen.IsValid())
+				a, err := connect(ctx, c.To, stepTimeout)
 				if ctx.Err() == nil {
-					report(func() {
-						t.connected(attempt, a.seen, err == nil && a.seen.IsValid() == first.seen.IsValid(), time.Now())
-					})
+					report(func() { t.connected(attempt, a.seen, err == nil && a.seen.IsValid(), time.Now()) })
 				}
 			})
 		}
@@ -93,26 +94,18 @@ func Run(ctx context.Context, c Config) (Result, error) {
 
 // begin decides from the first connection what can be checked, and opens the connection to keep if the server can.
 func (t *tally) begin(ctx context.Context, first answer) (kept *keptConn, err error) {
-	interval := partnerInterval
-	if first.seen.IsValid() {
-		interval = reflectInterval
-		if kept, err = openKept(ctx, t.To); err != nil {
-			return nil, err
-		}
+	if kept, err = openKept(ctx, t.To); err != nil {
+		return nil, err
 	}
 	now := time.Now()
 	t.fresh = &stream{name: "new connections", interval: interval, last: now, longest: first.took}
-	switch {
-	case kept != nil:
+	if kept != nil {
 		t.kept = &stream{name: "the kept connection", interval: interval, last: now, longest: kept.took}
 		t.tell(now, "connected to %s, keeping one connection and opening 10 a second", t.To)
 		t.saw(kept.seen, now)
-	case first.seen.IsValid():
+	} else {
 		t.unchecked = []string{`whether established connections survive: the server closes them, so upgrade its "sallyport reflect"`}
 		t.tell(now, "connected to %s, opening 10 connections a second", t.To)
-	default:
-		t.unchecked = []string{`the source address, and whether established connections survive: the server does not run "sallyport reflect"`}
-		t.tell(now, "connected to %s, opening one connection a second and sending no data", t.To)
 	}
 	t.saw(first.seen, now)
 	t.end = now.Add(t.For)

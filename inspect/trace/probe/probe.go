@@ -9,12 +9,8 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
-	"net/http/httptrace"
 	"net/netip"
-	"regexp"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -65,23 +61,23 @@ func (c Config) run(ctx context.Context, p *trace.Probe) error {
 	defer conn.Close()
 	p.Address = addrPort(conn.RemoteAddr())
 	deadline, _ := ctx.Deadline()
-	if c.To.Protocol == cluster.UDP {
-		if _, err := conn.Write(reflect.Question()); err != nil {
-			return err
-		}
-	} else if soon := time.Now().Add(greetingTimeout); soon.Before(deadline) {
-		deadline = soon
+	if c.To.Protocol == cluster.TCP {
+		p.Connected = true
+		p.Seen, err = reflect.Greeting(conn, min(greetingTimeout, time.Until(deadline)))
+		return err
 	}
-	if err := conn.SetReadDeadline(deadline); err != nil {
+	if err := conn.SetDeadline(deadline); err != nil {
+		return err
+	}
+	if _, err := conn.Write(reflect.Question()); err != nil {
 		return err
 	}
 	line, err := bufio.NewReader(io.LimitReader(conn, 256)).ReadString('\n')
-	if err != nil && c.To.Protocol == cluster.UDP {
+	if err != nil {
 		return fmt.Errorf("no answer: %w", err)
 	}
-	at, _ := netip.ParseAddrPort(strings.TrimSpace(line))
 	p.Connected = true
-	p.Seen = at.Addr().Unmap()
+	p.Seen = reflect.Source(line).Addr()
 	return nil
 }
 
@@ -89,38 +85,4 @@ func (c Config) run(ctx context.Context, p *trace.Probe) error {
 func addrPort(addr net.Addr) netip.AddrPort {
 	at, _ := netip.ParseAddrPort(fmt.Sprint(addr))
 	return at
-}
-
-// addressLike matches what may be an IPv4 or an IPv6 address.
-var addressLike = regexp.MustCompile(`\b\d{1,3}(\.\d{1,3}){3}\b|\b[[:xdigit:]]{1,4}(:[[:xdigit:]]{0,4}){2,7}`)
-
-// firstAddress finds an address in whatever a server wraps it in.
-func firstAddress(text string) netip.Addr {
-	for _, word := range addressLike.FindAllString(text, -1) {
-		if addr, err := netip.ParseAddr(word); err == nil {
-			return addr
-		}
-	}
-	return netip.Addr{}
-}
-
-func echo(ctx context.Context, url string, p *trace.Probe) error {
-	// After a redirect, the last connection is the one whose source the answer has.
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { p.Address = addrPort(got.Conn.RemoteAddr()) }})
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return fmt.Errorf("--echo-url %s: %w", url, err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	p.Connected = true
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
-	if err != nil {
-		return err
-	}
-	p.Seen = firstAddress(string(body))
-	return nil
 }

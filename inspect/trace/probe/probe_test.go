@@ -114,14 +114,56 @@ func TestWhoDoesNotAnswerIsNotConnected(t *testing.T) {
 
 func TestAddressesOfBothFamiliesAreFound(t *testing.T) {
 	for text, want := range map[string]string{
-		"192.0.2.10\n":                  "192.0.2.10",
-		"you are ::ffff:192.0.2.10":     "192.0.2.10",
-		`{"origin": "2001:db8:2::10"}`:  "2001:db8:2::10",
-		"14:03:07 [2001:db8:2::10]:443": "2001:db8:2::10",
-		"<p>no address</p>":             "invalid IP",
+		"192.0.2.10\n":                  "[192.0.2.10]",
+		"you are ::ffff:192.0.2.10.":    "[192.0.2.10]",
+		"ip:192.0.2.10:443":             "[192.0.2.10]",
+		`{"origin": "2001:db8:2::10"}`:  "[2001:db8:2::10]",
+		"14:03:07 [2001:db8:2::10]:443": "[2001:db8:2::10]",
+		"<p>no address</p>":             "[]",
+		"a::after v1.2.3.4 1.2.3.4.5":   "[]",
+		"10.0.0.1, 10.0.0.2, 10.0.0.1":  "[10.0.0.1 10.0.0.2]",
 	} {
-		if got := firstAddress(text).String(); got != want {
+		if got := fmt.Sprint(addresses(text)); got != want {
 			t.Errorf("%q has %s, want %s", text, got, want)
 		}
+	}
+}
+
+func TestAnEchoPageHasOtherAddressesToo(t *testing.T) {
+	defer http.DefaultClient.CloseIdleConnections()
+	for _, c := range []struct {
+		status     int
+		page, want string
+	}{
+		{200, "<style>a::after {}</style> IP: ::1 IP: fe80::1 <b>192.0.2.10</b>", "192.0.2.10 [] "},
+		{200, "<script src='/app.js?v=2.4.1.7'></script>192.0.2.10", "invalid IP [2.4.1.7 192.0.2.10] "},
+		{503, "no answer from upstream 10.0.3.7", "invalid IP [] the server answered with HTTP status 503"},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(c.status)
+			fmt.Fprint(w, c.page)
+		}))
+		p := ask(Config{EchoURL: server.URL})
+		server.Close()
+		if got := fmt.Sprintf("%v %v %s", p.Seen, p.Listed, p.Error); got != c.want {
+			t.Errorf("%q gives %q, want %q", c.page, got, c.want)
+		}
+	}
+}
+
+func TestAServerThatTurnsTheConnectionAway(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	go func() {
+		if conn, err := ln.Accept(); err == nil {
+			conn.Close()
+		}
+	}()
+	to := cluster.Packet{Dst: local, Protocol: cluster.TCP, Port: addrPort(ln.Addr()).Port()}
+	if p := ask(Config{To: to}); !p.Connected || p.Error != "the server closed the connection at once" {
+		t.Errorf("%+v", p)
 	}
 }
