@@ -32,18 +32,19 @@ func (w *watchFlags) register(cmd *cobra.Command) {
 	f.DurationVar(&w.For, "for", 0, "keep one TCP connection and open new ones for this long, as during a failover")
 	f.DurationVar(&w.MaxGap, "max-gap", 10*time.Second, "with --for: longest time without a reply that passes")
 	f.Float64Var(&w.MaxLoss, "max-loss", 2, "with --for: percentage of new connections that may be lost outside the longest gap")
+	f.BoolVar(&w.UDP, "udp", false, "with --for: also keep a UDP flow to the same port")
 	f.StringVarP(&w.output, "output", "o", "text", "with --for: output format, text or json")
 }
 
 // wanted reports whether the command line asks for a watch. A limit without --for must not pass unchecked.
 func (w *watchFlags) wanted(cmd *cobra.Command) bool {
-	return cmd.Flags().Changed("for") || onCommandLine(cmd.Flags(), "max-gap") || onCommandLine(cmd.Flags(), "max-loss")
+	return cmd.Flags().Changed("for") || onCommandLine(cmd.Flags(), "max-gap") || onCommandLine(cmd.Flags(), "max-loss") || onCommandLine(cmd.Flags(), "udp")
 }
 
 func (w *watchFlags) validate(cmd *cobra.Command, to cluster.Packet) error {
 	switch {
 	case !cmd.Flags().Changed("for"):
-		return errors.New("--max-gap and --max-loss need --for: add a duration, such as --for 30s")
+		return errors.New("--max-gap, --max-loss and --udp need --for: add a duration, such as --for 30s")
 	case w.For <= 0:
 		return errors.New("--for: give a duration above zero, such as 30s")
 	case w.MaxGap <= 0:
@@ -53,7 +54,7 @@ func (w *watchFlags) validate(cmd *cobra.Command, to cluster.Packet) error {
 	case w.output != "text" && w.output != "json":
 		return fmt.Errorf("--output %s: choose text or json", w.output)
 	case to.Protocol != cluster.TCP:
-		return errors.New("--for watches TCP connections: give a TCP port")
+		return errors.New("--for watches TCP connections: give a TCP port, and add --udp for a UDP flow")
 	case onCommandLine(cmd.Flags(), "echo-url"):
 		return errors.New(`--for cannot use --echo-url: run "sallyport reflect" at the destination to check the source`)
 	}
@@ -105,6 +106,9 @@ func printWatch(w io.Writer, r watch.Result) {
 	}
 	if r.Kept != nil {
 		say(w, "Kept connection: longest gap %.1f s\n", r.Kept.LongestGapSeconds)
+	}
+	if r.UDP != nil {
+		say(w, "UDP flow: longest gap %.1f s\n", r.UDP.LongestGapSeconds)
 	}
 	details := slices.Clone(r.Failures)
 	for _, what := range r.Unchecked {

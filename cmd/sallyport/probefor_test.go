@@ -42,6 +42,7 @@ func TestProbeForEndsWithAVerdict(t *testing.T) {
 		"--expect=127.0.0.1":  "\nPASS\n<nil>",
 		"--expect=192.0.2.10": "\nFAIL: the server saw the wrong source 127.0.0.1\n" + errSilent.Error(),
 		"-o json":             `"kept":{"broken":false,"longestGapSeconds":`,
+		"--udp":               "\nUDP flow: longest gap",
 		"--for=0s":            "--for: give a duration",
 		"--max-gap=-1s":       "--max-gap -1s: give",
 		"--max-loss=NaN":      "--max-loss NaN: give",
@@ -54,6 +55,45 @@ func TestProbeForEndsWithAVerdict(t *testing.T) {
 	}
 	if got := probeFor(io.Discard, to+"/udp", ""); !strings.Contains(got, "give a TCP port") {
 		t.Errorf("a UDP port gives %q", got)
+	}
+}
+
+func TestProbeForFailsIfOnlyTheUDPFlowDoes(t *testing.T) {
+	for want, answer := range map[string]func(n int) string{
+		"the UDP flow got no reply":        func(int) string { return "" },
+		"the server saw its source change": func(n int) string { return fmt.Sprintf("127.0.0.1:%d\n", 1+n) },
+		"the wrong source 192.0.2.4":       func(int) string { return "192.0.2.4:1\n" },
+	} {
+		tcp, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer tcp.Close()
+		udp, err := net.ListenPacket("udp", tcp.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer udp.Close()
+		go func() {
+			for conn, err := tcp.Accept(); err == nil; conn, err = tcp.Accept() {
+				io.WriteString(conn, "127.0.0.1:1\n")
+				conn.Close()
+			}
+		}()
+		go func() {
+			for n := 0; ; n++ {
+				_, from, err := udp.ReadFrom(make([]byte, 100))
+				if err != nil {
+					return
+				}
+				if text := answer(n); text != "" {
+					udp.WriteTo([]byte(text), from)
+				}
+			}
+		}()
+		if got := probeFor(io.Discard, tcp.Addr().String(), "--udp --expect=127.0.0.1 --for=500ms --max-gap=2s"); !strings.Contains(got, "FAIL") || !strings.Contains(got, want) {
+			t.Errorf("the probe says %q, want %q", got, want)
+		}
 	}
 }
 

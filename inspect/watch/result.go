@@ -22,6 +22,7 @@ type Result struct {
 	Sources   map[netip.Addr]int `json:"sources,omitempty"` // connections, by the source that the server saw
 	New       *New               `json:"new,omitempty"`     // nil if the first connection failed
 	Kept      *Kept              `json:"kept,omitempty"`    // nil if no connection was kept
+	UDP       *Kept              `json:"udp,omitempty"`     // nil if no UDP flow was kept
 }
 
 // New describes the new connections.
@@ -31,7 +32,7 @@ type New struct {
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
 }
 
-// Kept describes the kept connection.
+// Kept describes the kept connection, or the UDP flow.
 type Kept struct {
 	Broken            bool    `json:"broken"`
 	LongestGapSeconds float64 `json:"longestGapSeconds"`
@@ -45,7 +46,7 @@ func (t *tally) result(now time.Time) Result {
 	}
 	longestGap := func(s *stream) float64 {
 		var open time.Duration
-		if !s.ended {
+		if s.broken == nil {
 			open = s.gap(now)
 		}
 		switch {
@@ -66,14 +67,18 @@ func (t *tally) result(now time.Time) Result {
 	if scattered := lost - series; 100*float64(scattered) > t.MaxLoss*float64(all-series) {
 		fail("%d of %d new connections were lost outside the longest gap, above --max-loss %v%%", scattered, all-series, t.MaxLoss)
 	}
-	if t.kept != nil {
-		r.Kept = &Kept{Broken: t.broken != nil, LongestGapSeconds: longestGap(t.kept)}
+	kept := func(s *stream) *Kept {
+		if s == nil {
+			return nil
+		}
+		if s.broken != nil {
+			fail("%s ended: %v", s.name, s.broken)
+		}
+		return &Kept{Broken: s.broken != nil, LongestGapSeconds: longestGap(s)}
 	}
+	r.Kept, r.UDP = kept(t.kept), kept(t.flow)
 	if now.Before(t.end) {
 		fail("interrupted after %.1f s of %v", now.Sub(t.start).Seconds(), t.For)
-	}
-	if t.broken != nil {
-		fail("%s ended: %v", t.kept.name, t.broken)
 	}
 	return r
 }

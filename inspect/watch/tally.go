@@ -14,7 +14,7 @@ type stream struct {
 	last     time.Time
 	longest  time.Duration // of the gaps that have ended
 	shown    bool          // the open gap has been reported
-	ended    bool
+	broken   error         // why it has ended
 }
 
 // gap returns how long the next reply is overdue.
@@ -36,7 +36,8 @@ type tally struct {
 	start, end time.Time
 	fresh      *stream
 	kept       *stream // nil if the server keeps no connection
-	broken     error   // why the kept connection ended
+	flow       *stream // nil without Config.UDP
+	flowSeen   bool
 	attempts   []outcome
 	sources    map[netip.Addr]int
 	unchecked  []string
@@ -52,7 +53,7 @@ func (t *tally) tell(now time.Time, format string, args ...any) {
 
 // streams returns the streams that can still get a reply.
 func (t *tally) streams() []*stream {
-	return slices.DeleteFunc([]*stream{t.fresh, t.kept}, func(s *stream) bool { return s == nil || s.ended })
+	return slices.DeleteFunc([]*stream{t.fresh, t.kept, t.flow}, func(s *stream) bool { return s == nil || s.broken != nil })
 }
 
 // attempt returns the number of a new connection.
@@ -89,11 +90,19 @@ func (t *tally) reply(s *stream, now time.Time) {
 	s.shown = false
 }
 
-func (t *tally) broke(err error, now time.Time) {
-	t.broken = err
-	t.kept.longest = max(t.kept.longest, t.kept.gap(now))
-	t.kept.ended = true
-	t.tell(now, "%s ended: %v", t.kept.name, err)
+// flowed counts the UDP flow as one connection.
+func (t *tally) flowed(seen netip.Addr, now time.Time) {
+	t.reply(t.flow, now)
+	if !t.flowSeen {
+		t.flowSeen = true
+		t.saw(seen, now)
+	}
+}
+
+func (t *tally) broke(s *stream, err error, now time.Time) {
+	s.broken = err
+	s.longest = max(s.longest, s.gap(now))
+	t.tell(now, "%s ended: %v", s.name, err)
 }
 
 func (t *tally) showGaps(now time.Time) {

@@ -22,7 +22,7 @@ func play(down func(tick int) bool, during func(t *tally, tick int, now time.Tim
 		now = now.Add(interval)
 		t.showGaps(now)
 		t.connected(t.attempt(), vip, !down(tick), now)
-		if !down(tick) && !t.kept.ended {
+		if !down(tick) && t.kept.broken == nil {
 			t.reply(t.kept, now)
 		}
 	}
@@ -55,7 +55,7 @@ func TestTheVerdict(t *testing.T) {
 		"repeated short gaps":          {down: func(tick int) bool { return tick%200 < 30 }, fails: "60 of 570 new connections were lost"},
 		"interrupted":                  {down: between(0, 0), during: interrupt, fails: "interrupted after"},
 		"interrupted during a gap":     {down: between(80, 9999), during: interrupt, fails: "no reply in the last 1.9 s"},
-		"a reset":                      {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.broke(errors.New("reset"), now) }), fails: "kept ended: reset"},
+		"a reset":                      {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.broke(t.kept, errors.New("reset"), now) }), fails: "kept ended: reset"},
 		"one connection from the node": {down: between(0, 0), during: at100(func(t *tally, now time.Time) { t.saw(vip.Prev(), now) }), fails: "wrong source 192.0.2.9"},
 	} {
 		r, events := play(c.down, c.during)

@@ -1,7 +1,8 @@
 // Package watch measures what a failover does to a pod's TCP connections, for "sallyport probe --for".
 //
-// It keeps one connection to a reflect server busy, and opens new connections beside it. Any other server is a partner:
-// it gets one connection and no data, because servers ban a source whose connections end before a login.
+// It keeps one connection to a reflect server busy, and opens new connections beside it. It can also keep a UDP flow.
+// Any other server is a partner, and gets one connection without data: servers ban a source whose connections end
+// before a login.
 //
 // A gap is the time by which a reply is overdue. A new connection is lost if its handshake needs a retransmission,
 // which would otherwise hide the loss.
@@ -28,6 +29,7 @@ type Config struct {
 	Expect  []netip.Addr  // the sources that the server may see; none: any
 	MaxGap  time.Duration
 	MaxLoss float64 // percent of the new connections, apart from the longest series of losses
+	UDP     bool    // also keep a UDP flow to the same port
 	// Tell receives each event as it happens, with the time since the start.
 	Tell func(at time.Duration, event string)
 }
@@ -38,6 +40,9 @@ func Run(ctx context.Context, c Config) (Result, error) {
 	first, err := connect(ctx, c.To, firstTimeout)
 	if err != nil {
 		return Result{Verdict: Fail, Failures: []string{"cannot connect: " + err.Error()}}, nil
+	}
+	if c.UDP && !first.seen.IsValid() {
+		return Result{}, fmt.Errorf(`--udp: %s did not say which address it saw: run "sallyport reflect" there`, c.To)
 	}
 	if len(c.Expect) > 0 && !first.seen.IsValid() {
 		return Result{}, fmt.Errorf(`--expect: %s did not say which address it saw: run "sallyport reflect" there, or leave out --expect to check only that it accepts connections`, c.To)
@@ -66,7 +71,16 @@ func Run(ctx context.Context, c Config) (Result, error) {
 		clients.Go(func() {
 			err := kept.run(ctx, func() { report(func() { t.reply(t.kept, time.Now()) }) })
 			if ctx.Err() == nil {
-				report(func() { t.broke(err, time.Now()) })
+				report(func() { t.broke(t.kept, err, time.Now()) })
+			}
+		})
+	}
+	if c.UDP {
+		t.flow = &stream{name: "the UDP flow", interval: interval, last: time.Now()}
+		clients.Go(func() {
+			err := keepFlow(ctx, c.To, func(seen netip.Addr) { report(func() { t.flowed(seen, time.Now()) }) })
+			if ctx.Err() == nil {
+				report(func() { t.broke(t.flow, err, time.Now()) })
 			}
 		})
 	}
