@@ -27,7 +27,7 @@ fi
 exec ip netns exec "$LAB$host" "$@"
 `
 
-// startAcceptance returns the site of docs/acceptance.md on plain hosts, with the VIP on n1, and the page's reader.
+// startAcceptance returns the site of docs/acceptance.md on plain hosts, and the page's reader.
 func startAcceptance(t *testing.T) (*world, guide.Acceptance) {
 	t.Helper()
 	w := newWorld(t, lab.Options{Nodes: 4, GatewayNodes: []int{1, 2, 3}})
@@ -38,6 +38,7 @@ func startAcceptance(t *testing.T) (*world, guide.Acceptance) {
 	w.must(os.WriteFile(filepath.Join(bin, "ssh"), []byte(labSSH), 0o755))
 	a := guide.Acceptance{T: t, Page: "../docs/acceptance.md", Platform: "hosts", Shell: func(script string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), "bash", "-c", script)
+		cmd.Dir = ".."
 		cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "LAB="+w.FullName(""))
 		return cmd
 	}}
@@ -46,7 +47,7 @@ func startAcceptance(t *testing.T) (*world, guide.Acceptance) {
 	t.Cleanup(func() { _ = server.Wait() })
 	w.allFollow()
 	w.await(func() error {
-		_, err := a.Run("move n1 | grep 'holds it already' && for NODE in $NODES; do probe $NODE || exit; done\n", nil)
+		_, err := a.Run("for NODE in $NODES; do ssh -n $NODE $PROBE probe $PARTNER:9873 --expect $VIP || exit; done\n", nil)
 		return err
 	})
 	return w, a
@@ -59,7 +60,7 @@ func TestTheAcceptanceTestTellsBrokenNetworksFromAHealthyOne(t *testing.T) {
 	failsOnly := func(t *testing.T, a guide.Acceptance, want ...string) guide.Paths {
 		t.Helper()
 		p := a.EveryGateway()
-		if slices.Sort(p.Failed); !slices.Equal(p.Failed, want) || len(p.Passed) != 12-len(want) || p.Taken != 3 {
+		if slices.Sort(p.Failed); !slices.Equal(p.Failed, want) || len(p.Passed) != 12-len(want) || p.Pass != (len(want) == 0) {
 			t.Fatalf("step 2 shows %+v, want only these failures: %q", p, want)
 		}
 		return p
@@ -79,7 +80,7 @@ func TestTheAcceptanceTestTellsBrokenNetworksFromAHealthyOne(t *testing.T) {
 				w.must(w.Restore(j))
 				w.allFollow()
 				w.await(func() error {
-					_, err := a.Run("doctor | grep '^0 findings'\n", nil)
+					_, err := a.Run("sallyport doctor --http ssh://n1,ssh://n2,ssh://n3,ssh://n4 | grep '^0 findings.* 0 did not'\n", nil)
 					return err
 				})
 			}
@@ -88,7 +89,27 @@ func TestTheAcceptanceTestTellsBrokenNetworksFromAHealthyOne(t *testing.T) {
 	t.Run("Source Guard on one port", func(t *testing.T) {
 		w, a := startAcceptance(t)
 		w.switchDrops("iifname n2 ip saddr " + theVIP.String())
-		failsOnly(t, a, "n1 through n2", "n2 through n2", "n3 through n2", "n4 through n2")
+		// The gateway may notice the fault, and give the VIP away.
+		p := a.EveryGateway()
+		if p.Pass || len(p.Passed) != 8 || slices.ContainsFunc(p.Passed, func(path string) bool { return strings.HasSuffix(path, "through n2") }) {
+			t.Errorf("step 2 shows %+v, want all paths through n2 to fail", p)
+		}
+	})
+	t.Run("a standby is cut off", func(t *testing.T) {
+		w, a := startAcceptance(t)
+		if err := a.CutOff("n1", "n4", func() { w.must(w.CutOutside(2)) }); !strings.Contains(fmt.Sprint(err), "nothing has failed over") {
+			t.Errorf("step 3 ends with %v", err)
+		}
+	})
+	t.Run("a gateway does not take the VIP", func(t *testing.T) {
+		w, a := startAcceptance(t)
+		w.must(w.gateway(2).Stop())
+		_, err := w.StartGateway(2, "--vote-only", "n2")
+		w.must(err)
+		w.awaitReady()
+		if p := a.EveryGateway(); p.Pass || !slices.Equal(p.Failed, []string{"through n2"}) || len(p.Passed) != 8 {
+			t.Errorf("step 2 shows %+v", p)
+		}
 	})
 	t.Run("a node cannot reach a gateway", func(t *testing.T) {
 		w, a := startAcceptance(t)

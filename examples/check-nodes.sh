@@ -77,11 +77,30 @@ YAML
 	kubectl wait egressroute/$name --for=condition=Programmed --timeout=2m >/dev/null || exit 2
 }
 
-read -r home agents image < <(kubectl get daemonsets -A -l app.kubernetes.io/name=sallyport,app.kubernetes.io/component=agent \
-	-o jsonpath='{range .items[*]}{.metadata.namespace} {.metadata.name} {.spec.template.spec.containers[0].image}{"\n"}{end}')
+read -r home agents image secrets < <(kubectl get daemonsets -A -l app.kubernetes.io/name=sallyport,app.kubernetes.io/component=agent \
+	-o jsonpath='{range .items[*]}{.metadata.namespace} {.metadata.name} {.spec.template.spec.containers[0].image} {.spec.template.spec.imagePullSecrets[*].name}{"\n"}{end}')
 [[ ${image:-} ]] || { echo "Sallyport is not installed in this cluster" >&2 && exit 2; }
-kubectl create namespace $name >/dev/null || { echo "To remove an earlier run's objects: kubectl delete egressroute,namespace $name" >&2 && exit 2; }
+own=app.kubernetes.io/managed-by
+if [[ $(kubectl get namespaces -l "$own=$name,kubernetes.io/metadata.name=$name" -o name) ]]; then # an earlier run's
+	kubectl delete egressroute/$name namespace/$name --ignore-not-found --timeout=2m >/dev/null || exit 2
+fi
+kubectl create -f - >/dev/null <<<"{apiVersion: v1, kind: Namespace, metadata: {name: $name, labels: {$own: $name, pod-security.kubernetes.io/enforce: restricted}}}" ||
+	{ echo "To remove an earlier run's objects: kubectl delete egressroute,namespace $name" >&2 && exit 2; }
 trap 'kubectl delete egressroute/$name namespace/$name --ignore-not-found --timeout=2m >/dev/null' EXIT
+
+pull=''
+for secret in $secrets; do
+	kubectl -n "$home" get secret "$secret" -o jsonpath='{"{"}"apiVersion": "v1", "kind": "Secret", "metadata": {"{"}"name": "{.metadata.name}"}, "type": "{.type}", "data": {.data}}' | k create -f - >/dev/null || exit 2
+	pull+="{name: $secret}, "
+done
+
+# pod_spec ARGUMENTS prints the fields of a pod that runs sallyport and meets the Pod Security Standard "restricted".
+pod_spec() {
+	echo "nodeSelector: {kubernetes.io/os: linux}, terminationGracePeriodSeconds: 1, imagePullSecrets: [$pull], automountServiceAccountToken: false," \
+		"securityContext: {runAsNonRoot: true, runAsUser: 65534, seccompProfile: {type: RuntimeDefault}}," \
+		"containers: [{name: sallyport, image: '$image', args: [$1]," \
+		"securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}}]"
+}
 
 # The first route has only a wildcard, so that the partner is steered only if an agent has seen a DNS response.
 route "host: '*.$name.svc.${CLUSTER_DOMAIN:-cluster.local}'"
@@ -94,11 +113,7 @@ spec:
   selector: {matchLabels: {app: $app}}
   template:
     metadata: {labels: {app: $app, route: $([[ $app == selected ]] && echo $name || echo none)}}
-    spec:
-      nodeSelector: {kubernetes.io/os: linux}
-      tolerations: [{operator: Exists}]
-      terminationGracePeriodSeconds: 1
-      containers: [{name: reflect, image: "$image", args: [reflect]}]
+    spec: {tolerations: [{operator: Exists}], $(pod_spec reflect)}
 YAML
 done
 apply <<YAML
@@ -128,7 +143,12 @@ check_sources() {
 }
 check_sources
 
-k run first --image="$image" --restart=OnFailure --labels=route=$name -- probe "$partner:$port" >/dev/null
+apply <<YAML
+apiVersion: v1
+kind: Pod
+metadata: {name: first, labels: {route: $name}}
+spec: {restartPolicy: OnFailure, $(pod_spec "probe, '$partner:$port'")}
+YAML
 k wait pod/first --for=jsonpath='{.status.phase}'=Succeeded --timeout=2m >/dev/null
 report "a new pod's first connection uses the VIP" is_vip "$(k logs first | source_in)"
 

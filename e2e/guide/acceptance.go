@@ -10,13 +10,15 @@ import (
 	"testing"
 )
 
-// Acceptance follows docs/acceptance.md. That page's blocks have names in place of hosts, and share shell functions.
+// Acceptance follows docs/acceptance.md. That page's blocks have names in place of hosts, and share shell variables.
 type Acceptance struct {
 	T        *testing.T
 	Page     string // the file
-	Platform string // the block that defines the functions: kubernetes or hosts
+	Platform string // the block with further variables, if any
 	// Shell makes the command that runs a script in the reader's bash.
 	Shell func(script string) *exec.Cmd
+	// Lost, if not nil, is called when step 3 says that the API server does not answer.
+	Lost func()
 }
 
 // Block returns the page's block of that name.
@@ -39,7 +41,11 @@ func (a Acceptance) Block(name string) Block {
 // Run runs commands after the page's definitions, and returns their output. It gives each line to read, if that is not nil.
 func (a Acceptance) Run(commands string, read func(line string)) (string, error) {
 	a.T.Helper()
-	cmd := a.Shell(a.Block("variables").Commands + a.Block(a.Platform).Commands + commands)
+	variables := a.Block("variables").Commands
+	if a.Platform != "" {
+		variables += a.Block(a.Platform).Commands
+	}
+	cmd := a.Shell(variables + commands)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return "", err
@@ -61,21 +67,24 @@ func (a Acceptance) Run(commands string, read func(line string)) (string, error)
 }
 
 var (
-	verdict = regexp.MustCompile(`(?m)^(\S+ through \S+): (.*)$`)
-	taken   = regexp.MustCompile(`(?m)packets waited|holds it already`)
+	verdict = regexp.MustCompile(`(?m)^((?:\S+ )?through \S+): (.*)$`)
 	healthy = regexp.MustCompile(`(?m)^0 findings`)
 )
 
 // Paths is what step 2 has shown.
 type Paths struct {
-	Passed, Failed []string // as "n4 through n1"
-	Taken, Healthy int      // the gateways that took the VIP, and with which doctor had no findings
+	Passed, Failed []string // as "n4 through n1", or "through n1" for a gateway that did not hold the VIP
+	Healthy        int      // the gateways with which doctor had no findings
+	Pass           bool     // the step's verdict
 }
 
 // EveryGateway does step 2.
 func (a Acceptance) EveryGateway() (p Paths) {
 	a.T.Helper()
-	said, _ := a.Run(a.Block("gateways").Commands, nil) // the reader judges by the output
+	said, err := a.Run(a.Block("gateways").Commands, nil)
+	if p.Pass = err == nil; p.Pass != strings.HasSuffix(said, "\nPASS\n") {
+		a.T.Errorf("the last line does not match the exit status: %v", err)
+	}
 	for _, m := range verdict.FindAllStringSubmatch(said, -1) {
 		if m[2] == "PASS" {
 			p.Passed = append(p.Passed, m[1])
@@ -83,7 +92,6 @@ func (a Acceptance) EveryGateway() (p Paths) {
 			p.Failed = append(p.Failed, m[1])
 		}
 	}
-	p.Taken = len(taken.FindAllString(said, -1))
 	p.Healthy = len(healthy.FindAllString(said, -1))
 	return p
 }
@@ -92,15 +100,15 @@ func (a Acceptance) EveryGateway() (p Paths) {
 func (a Acceptance) CutOff(gateway, node string, cut func()) error {
 	a.T.Helper()
 	b := a.Block("cut")
-	_, commands, _ := strings.Cut(b.Commands, "\n")
-	said, err := a.Run(fmt.Sprintf("GATEWAY=%s NODE=%s\n%s", gateway, node, commands), func(line string) {
-		if strings.Contains(line, "connected to") {
+	said, err := a.Run(strings.Replace(b.Commands, "n1 n4", gateway+" "+node, 1), func(line string) {
+		if line == "Now cut "+gateway+" off." {
 			cut()
+		} else if a.Lost != nil && strings.HasPrefix(line, "The API server does not answer") {
+			a.Lost()
 		}
 	})
-	moved, probed, _ := strings.Cut(said, "\n")
-	b.Shows = strings.ReplaceAll(b.Shows, "0.0 s", "… s")
-	if err != nil || !taken.MatchString(moved) || !b.Shown(probed) {
+	b.Shows = strings.ReplaceAll(b.Shows, "n1", gateway)
+	if err != nil || !b.Shown(said) {
 		return fmt.Errorf("without %s (%v):\n%s", gateway, err, said)
 	}
 	return nil

@@ -25,7 +25,7 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 	for _, name := range []string{"sallyport", "kubectl-sallyport"} {
 		w.must(os.Symlink(filepath.Join(repository, "bin", "sallyport"), filepath.Join(bin, name)))
 	}
-	a := guide.Acceptance{T: t, Page: filepath.Join(repository, "docs", "acceptance.md"), Platform: "kubernetes", Shell: func(script string) *exec.Cmd {
+	a := guide.Acceptance{T: t, Page: filepath.Join(repository, "docs", "acceptance.md"), Shell: func(script string) *exec.Cmd {
 		cmd := w.API.Shell("bash", "-c", "PATH="+bin+":$PATH\n"+script)
 		cmd.Dir = repository
 		return cmd
@@ -38,9 +38,11 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 	defer func() { _ = server.Process.Kill(); _ = server.Wait() }()
 
 	w.kubectl("label", "node", "n1", "n2", "n3", "egress-gateway=true")
+	w.kubectl("create", "namespace", namespace)
+	w.kubectl("-n", namespace, "create", "secret", "docker-registry", "registry", "--docker-server=registry.example", "--docker-username=u", "--docker-password=p")
 	_, err = w.API.Helm(w.ctx, "install", "sallyport", "../../charts/sallyport", "--namespace", namespace, "--create-namespace", "--wait", "--timeout", "1h",
 		"--set", "gateway.vips={192.0.2.10-192.0.2.13}", "--set-string", "gateway.nodeSelector.egress-gateway=true",
-		"--set", "image.repository="+cluster.Repository+",image.tag="+cluster.Tag, "--set", slow)
+		"--set", "image.repository="+cluster.Repository+",image.tag="+cluster.Tag, "--set", slow, "--set", "image.pullSecrets={registry}")
 	w.must(err)
 	w.kubectl("-n", namespace, "rollout", "status", "daemonset", "sallyport-agent")
 	leftNothing := func() {
@@ -54,12 +56,21 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 	leftNothing()
 
 	w.must(run(check))
-	if p := a.EveryGateway(); len(p.Passed) != 12 || p.Taken != 3 || p.Healthy != 3 {
+	w.must(run(check)) // as for the next VIP
+	if got := w.kubectl("-n", "sallyport-check", "get", "secret/registry", "pod/first", "-o", "jsonpath={..imagePullSecrets[*].name} {.items[0].type}"); got != "registry kubernetes.io/dockerconfigjson" {
+		t.Errorf("the pods' pull secret is %q", got)
+	}
+	if p := a.EveryGateway(); len(p.Passed) != 12 || !p.Pass || p.Healthy != 3 {
 		t.Errorf("step 2 shows %+v", p)
 	}
-	w.must(a.CutOff("n1", "n4", func() { w.must(w.Lab.CutOutsideSilently(1)) }))
+	// The API server goes with the node, and returns when the script has missed it.
+	a.Lost = func() { w.must(w.API.Start(cluster.KubeAPIServer)) }
+	w.must(a.CutOff("n1", "n4", func() {
+		w.must(w.API.Kill(cluster.KubeAPIServer))
+		w.must(w.Lab.CutOutsideSilently(1))
+	}))
 	w.must(w.Lab.Restore(1))
-	w.await(func() error { return run("doctor | grep '^0 findings'\n") })
+	w.await(func() error { return run("kubectl sallyport doctor | grep '^0 findings'\n") })
 	w.must(run(a.Block("cleanup").Commands))
 	leftNothing()
 	w.oneHolder()
