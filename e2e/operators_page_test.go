@@ -182,13 +182,9 @@ func TestThePageTakesATokenFromElsewhere(t *testing.T) {
 		t.Errorf("on its own host: %d %v", code, err)
 	}
 	p := w.page("n2", url+"/")
-	enter := func(text string) {
-		w.must(p.Await(`!document.getElementById("door").hidden`))
-		w.must(p.Eval(fmt.Sprintf(`(() => { document.getElementById("token").value = %q; document.querySelector("#door button").click() })()`, text), nil))
-	}
-	enter("wrong-horse-battery-staple")
+	w.must(p.GiveToken("wrong-horse-battery-staple"))
 	w.must(p.Await(`document.getElementById("refused").textContent !== ""`))
-	enter(token)
+	w.must(p.GiveToken(token))
 	w.must(p.Await(`document.getElementById("link").textContent === "live" && document.querySelectorAll("[data-vip]").length === 1`))
 
 	// The file goes while the gateway runs: nobody has a token then.

@@ -2,7 +2,9 @@ package gateway
 
 import (
 	"context"
+	"net"
 	"net/http"
+	"strconv"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/priority"
@@ -30,9 +32,19 @@ func (r *Replica) pageView(ctx context.Context) (v page.View) {
 			s.Problems = forHelm(s.Problems)
 			s.Notes = forHelm(s.Notes)
 		}
-		v = page.See(s, r.owner.Spells, nodes)
+		v = page.See(s, page.Site{Spells: r.owner.Spells, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(), Port: r.cfg.pagePort()})
 	})
 	return v
+}
+
+// pagePort returns the port at which other hosts can open the page, or 0 if they cannot.
+func (c Config) pagePort() uint16 {
+	host, port, _ := net.SplitHostPort(c.HTTP)
+	number, _ := strconv.ParseUint(port, 10, 16)
+	if c.TokenFile == "" || host == "localhost" || net.ParseIP(host).IsLoopback() {
+		return 0
+	}
+	return uint16(number)
 }
 
 func forHelm(problems []cluster.Problem) (reworded []cluster.Problem) {

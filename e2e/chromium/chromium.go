@@ -53,6 +53,7 @@ func Open(t testing.TB, command Command, url string) *Page {
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(need(t)),
 		chromedp.Flag("disable-dev-shm-usage", true), chromedp.Flag("hide-scrollbars", true),
 		chromedp.Flag("force-color-profile", "srgb"), chromedp.Flag("font-render-hinting", "none"),
+		chromedp.IgnoreCertErrors, // of a test's own server
 		chromedp.ModifyCmdFunc(func(cmd *exec.Cmd) { // it is spoken to by a pipe, so it may be in another namespace
 			there := command(cmd.Path, cmd.Args[1:]...)
 			cmd.Path, cmd.Args = there.Path, there.Args

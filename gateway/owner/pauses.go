@@ -2,11 +2,13 @@ package owner
 
 import (
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/inspect"
 )
 
 // pauseLog logs each pause of the election that is nearly long enough for a failover, with its cause. The kernel's
@@ -45,4 +47,33 @@ func (p *pauseLog) noteTurn(now, lease time.Duration) {
 				"major_faults", d.MajorFaults, "cpu_wait", d.CPUWait.Round(time.Millisecond).String(), "throttled", d.Throttled.Round(time.Millisecond).String())
 		}
 	})
+}
+
+// mostPauses limits the pauses that a gateway remembers.
+const mostPauses = 64
+
+// notePause records the time since the last turn, if the VIPs may have moved unseen in it. The pause counts for one more
+// lease, in which the gateway catches up. The caller holds e.mu.
+func (e *electorate) notePause(now time.Duration) {
+	gap := now - e.lastTurn
+	if e.lastTurn == 0 || gap < time.Second {
+		return
+	}
+	lease := e.machine.Lease().Length
+	if gap < lease {
+		return
+	}
+	pause := inspect.Pause{From: time.Now().Add(-gap), To: time.Now().Add(lease)}
+	if last := len(e.paused) - 1; last >= 0 && !e.paused[last].To.Before(pause.From) {
+		e.paused[last].To = pause.To
+		return
+	}
+	e.paused = append(e.paused[max(0, len(e.paused)+1-mostPauses):], pause)
+}
+
+// Pauses returns the last periods for which this gateway cannot tell who held the VIPs.
+func (o *Owner) Pauses() []inspect.Pause {
+	o.electorate.mu.Lock()
+	defer o.electorate.mu.Unlock()
+	return slices.Clone(o.electorate.paused)
 }

@@ -29,7 +29,6 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 	tick := time.NewTicker(refreshEvery)
 	defer tick.Stop()
 	var sent []byte
-	var last time.Time
 	for {
 		news := p.nextChange()
 		view, err := p.currentView(r.Context())
@@ -37,25 +36,20 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		var message []byte
-		switch now := time.Now(); {
-		case !bytes.Equal(view, sent):
+		message := []byte(": still so\n\n")
+		if !bytes.Equal(view, sent) {
 			// Send the gateway's time, because the reader's clock may differ. It is outside the view, so that the
 			// passing of time does not count as a change.
-			message = fmt.Appendf(nil, "data: {\"now\":%d,\"view\":%s}\n\n", now.UnixMilli(), view)
-			sent, last = view, now
-		case now.Sub(last) >= keepAliveEvery:
-			message, last = []byte(": still so\n\n"), now
+			message = fmt.Appendf(nil, "data: {\"now\":%d,\"view\":%s}\n\n", time.Now().UnixMilli(), view)
+			sent = view
 		}
-		if message != nil {
-			// The deadline disconnects a reader that does not read.
-			_ = out.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only without deadlines, as in tests
-			if _, err := w.Write(message); err != nil {
-				return
-			}
-			if err := out.Flush(); err != nil {
-				return
-			}
+		// The deadline disconnects a reader that does not read.
+		_ = out.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only without deadlines, as in tests
+		if _, err := w.Write(message); err != nil {
+			return
+		}
+		if err := out.Flush(); err != nil {
+			return
 		}
 		select {
 		case <-r.Context().Done():

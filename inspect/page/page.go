@@ -49,10 +49,9 @@ type Page struct {
 const (
 	// mostReaders limits the concurrent readers.
 	mostReaders = 32
-	// refreshEvery is how often the view is rebuilt while Changed is not called.
+	// refreshEvery is how often the view is rebuilt while Changed is not called. A reader hears of it even if the view has
+	// not changed, and takes a longer silence for the gateway's loss.
 	refreshEvery = time.Second
-	// keepAliveEvery is how often a reader is told that an unchanged view is still current.
-	keepAliveEvery = 10 * time.Second
 	// writeTimeout is how long a reader may take to read an event.
 	writeTimeout = 10 * time.Second
 )

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -54,7 +55,7 @@ func TestAViewNamesNoPodsAndIsSmall(t *testing.T) {
 	}
 	s.VIPs = []inspect.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: "gw-0", Held: true, Replication: &inspect.Replication{
 		Standbys: []inspect.Standby{{Name: "gw-1", LagSeconds: .00149}}}}}
-	v := See(s, func(netip.Addr) []election.Spell { return nil }, []string{"n1", "n2", "n3"})
+	v := See(s, Site{Spells: func(netip.Addr) []election.Spell { return nil }, Nodes: []string{"n1", "n2", "n3"}})
 	text, err := json.Marshal(v)
 	if err != nil || len(text) > 10_000 || strings.Contains(string(text), "secret-name") {
 		t.Errorf("%d bytes: %v", len(text), err)
@@ -139,7 +140,7 @@ func TestAViewIsSentWhenItChangesAndBeatsBetween(t *testing.T) {
 		synctest.Wait()
 		for _, w := range all {
 			text := w.text.String()
-			if n := strings.Count(text, "data: "); n != 2 || strings.Count(text, ": still so\n\n") != 2 || !strings.Contains(text, `"holder":"gw-1"`) {
+			if n := strings.Count(text, "data: "); n != 2 || strings.Count(text, ": still so\n\n") != 25 || !strings.Contains(text, `"holder":"gw-1"`) {
 				t.Errorf("%d views in %q", n, text)
 			}
 		}
@@ -240,4 +241,18 @@ func TestASlowReaderIsLetGoAndHoldsUpNobody(t *testing.T) {
 			t.Errorf("the slow one was let go after %v", took)
 		}
 	})
+}
+
+func TestARouteWithAFaultIsAlwaysListed(t *testing.T) {
+	s := host.Status{
+		VIPs:     []inspect.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Routes: []string{"y"}}},
+		Problems: []cluster.Problem{{Object: cluster.KindRoute.Named("z"), Reason: cluster.UnknownVIP}},
+	}
+	for i := range 2 * mostRoutes {
+		s.Routes = append(s.Routes, host.Route{Name: fmt.Sprint("route-", i)})
+	}
+	last := routes(s).First[mostRoutes-2:]
+	if got := fmt.Sprint(last[0].Name, last[0].Faults, last[1].Name, last[1].Faults); got != "y[NoHolder]z[UnknownVIP]" {
+		t.Error(got)
+	}
 }

@@ -26,6 +26,8 @@ type View struct {
 	Started  time.Time             `json:"started"`
 	Live     bool                  `json:"live"`            // false: the view is an earlier run's
 	Error    string                `json:"error,omitempty"` // why the view is not in the kernel
+	Gateways []Gateway             `json:"gateways"`
+	Outage   *Outage               `json:"outage,omitempty"`
 	VIPs     []VIP                 `json:"vips"`
 	Routes   List[Route]           `json:"routes"`
 	Hosts    List[Host]            `json:"hosts"`
@@ -64,12 +66,12 @@ type VIP struct {
 	Free     bool         `json:"free"`
 	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InStep says
 	// whether this gateway, as a standby, has caught up.
-	Replicated  bool             `json:"replicated"`
-	InStep      bool             `json:"inStep"`
-	Standbys    []Standby        `json:"standbys"`
-	Connections int              `json:"connections"`
-	Worst       *inspect.Ports   `json:"worst,omitempty"` // nil: none is in use
-	Spells      []election.Spell `json:"spells"`
+	Replicated  bool           `json:"replicated"`
+	InStep      bool           `json:"inStep"`
+	Standbys    []Standby      `json:"standbys"`
+	Connections int            `json:"connections"`
+	Worst       *inspect.Ports `json:"worst,omitempty"` // nil: none is in use
+	Spells      []Spell        `json:"spells"`
 }
 
 // Standby is a standby that follows this gateway.
@@ -79,16 +81,11 @@ type Standby struct {
 	LagMilliseconds float64 `json:"lagMilliseconds"` // rounded, so that an idle gateway's view does not change
 }
 
-// Route is a route that is in effect.
-type Route struct {
-	Name    string `json:"name"`
-	VIP     string `json:"vip"` // all of the route's VIPs
-	Pods    int    `json:"pods"`
-	Packets uint64 `json:"packets"`
-	Bytes   uint64 `json:"bytes"`
+// Gateway is a voting gateway.
+type Gateway struct {
+	inspect.Gateway
 
-	Connections int            `json:"connections"`
-	Fullest     *inspect.Ports `json:"fullest,omitempty"`
+	Page string `json:"page,omitempty"` // its URL; "": other hosts cannot open it
 }
 
 // Host is a partner's host name that a route uses.
@@ -118,13 +115,23 @@ const (
 	mostRoutes    = 500
 	mostNodes     = 200
 	mostHosts     = 500
-	mostAddresses = 8 // addresses of a host
-	mostOfVIP     = 5 // routes of a VIP
+	mostAddresses = 8  // addresses of a host
+	mostOfVIP     = 5  // routes of a VIP
+	mostOfOutage  = 10 // routes
 	mostProblems  = 50
 )
 
-// See builds the view from a status, the spells of each VIP and the names of all nodes.
-func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []string) View {
+// Site is what a gateway knows beyond its status.
+type Site struct {
+	Spells   func(vip netip.Addr) []election.Spell
+	Pauses   []inspect.Pause
+	Nodes    []string // all of the cluster
+	Gateways []inspect.Gateway
+	Port     uint16 // at which gateways serve their pages to other hosts; 0: they do not
+}
+
+// See builds the view.
+func See(s host.Status, site Site) View {
 	faults := glance.Faults(s)
 	v := View{
 		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
@@ -139,7 +146,7 @@ func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []st
 		}
 		out := VIP{
 			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.Barred, Nodes: x.Nodes.String(), Excluded: x.Excluded,
-			Routes: first(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Spells: spells(x.Addr),
+			Routes: first(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Spells: history(site.Spells(x.Addr), site.Pauses),
 		}
 		if len(x.Ports) > 0 {
 			out.Worst = &x.Ports[0].Ports
@@ -153,12 +160,15 @@ func See(s host.Status, spells func(vip netip.Addr) []election.Spell, nodes []st
 		v.VIPs = append(v.VIPs, out)
 	}
 	v.Free = glance.Ranges(free)
-	routes := make([]Route, 0, len(s.Routes))
-	for _, r := range s.Routes {
-		routes = append(routes, Route{Name: r.Name, VIP: r.Addresses(), Pods: r.Pods, Packets: r.Sent.Packets, Bytes: r.Sent.Bytes, Connections: r.Connections, Fullest: r.Fullest})
+	v.Routes, v.Nodes = routes(s), first(steered(host.Distinct(s.Pods), site.Nodes), mostNodes)
+	v.Outage, v.Gateways = outage(s.VIPs, site.Gateways), []Gateway{}
+	for _, g := range site.Gateways {
+		out := Gateway{Gateway: g}
+		if site.Port != 0 && g.Addr.IsValid() {
+			out.Page = "http://" + netip.AddrPortFrom(g.Addr, site.Port).String() + "/"
+		}
+		v.Gateways = append(v.Gateways, out)
 	}
-	slices.SortFunc(routes, func(a, b Route) int { return strings.Compare(a.Name, b.Name) })
-	v.Routes, v.Nodes = first(routes, mostRoutes), first(steered(host.Distinct(s.Pods), nodes), mostNodes)
 	hosts := make([]Host, 0, len(s.Names))
 	for _, e := range s.Names {
 		now, before := e.Split()
