@@ -174,9 +174,12 @@ func TestThePageTakesATokenFromElsewhere(t *testing.T) {
 	w.awaitReady()
 	url := "http://" + netip.AddrPortFrom(w.NodeIP(1), 9871).String()
 	for path, want := range map[string]int{"/": 200, "/events": 401, "/status": 401, "/doctor": 401, "/trace": 401, "/metrics": 200, "/readyz": 200, "/allowlist": 200} {
-		if code, body, err := w.Fetch(t.Context(), "n2", url+path); err != nil || code != want {
-			t.Errorf("%s from n2: %d %.80s, want %d: %v", path, code, body, want, err)
-		}
+		w.await(func() error { // the allowlist follows the election
+			if code, body, err := w.Fetch(t.Context(), "n2", url+path); err != nil || code != want {
+				return errors.Join(err, fmt.Errorf("%s from n2: %d %.80s, want %d", path, code, body, want))
+			}
+			return nil
+		})
 	}
 	if code, _, err := w.Get(t.Context(), lab.Gateway, 1, "/status"); err != nil || code != http.StatusOK {
 		t.Errorf("on its own host: %d %v", code, err)
