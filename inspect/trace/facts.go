@@ -141,6 +141,8 @@ type Gateway struct {
 	Back      netip.Addr    `json:"back,omitzero"`      // the tunnel end that replies to the pod should go to
 	// Impairments are the gateway's problems that harm the VIP's traffic.
 	Impairments []string `json:"impairments,omitempty"`
+	// RouteProblems are the holder's problems with the packet's route.
+	RouteProblems []string `json:"routeProblems,omitempty"`
 	// Rejections say why the gateway rejects such a new connection of the pod. Limits are those of its route.
 	Rejections []string       `json:"rejections,omitempty"`
 	Limits     cluster.Limits `json:"limits,omitzero"`

@@ -74,6 +74,10 @@ func TestTheVerdictOnRealConnections(t *testing.T) {
 			answered(f)
 			f.Agent.Connections = append(f.Agent.Connections, Connection{As: netip.AddrPortFrom(podAddr, 8), Mark: f.Agent.Mark})
 		}, Note, "1 went into the tunnel and got no answer"},
+		"an old connection works, and the holder has a problem with the route": {func(f *Facts) {
+			answered(f)
+			f.Gateways[0].RouteProblems = []string{"the partner resets new connections"}
+		}, Note, "the partner resets new connections"},
 		"it works, and the partner does not": {func(f *Facts) {
 			echoes(f, vip, vip)
 			f.Probe = &Probe{Error: "i/o timeout"}
