@@ -81,6 +81,7 @@ func TestThePageHelpsInAnIncident(t *testing.T) {
 		t.Helper()
 		if !t.Run(name, func(sub *testing.T) {
 			w.t = sub
+			p.ReportTo(sub)
 			defer func() { w.t = t }()
 			do()
 		}) {

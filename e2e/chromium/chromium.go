@@ -79,6 +79,9 @@ func Open(t testing.TB, command Command, url string) *Page {
 	return p
 }
 
+// ReportTo makes a later wait that gives up fail this test, as a subtest needs.
+func (p *Page) ReportTo(t testing.TB) { p.t = t }
+
 // Eval gives what a JavaScript expression is.
 func (p *Page) Eval(expression string, value any) error {
 	text, err := chromedp.Run(p.ctx, chromedp.Evaluate[[]byte](expression, chromedp.EvalAwaitPromise))

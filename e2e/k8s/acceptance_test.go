@@ -57,7 +57,8 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 
 	w.must(run(check))
 	w.must(run(check)) // as for the next VIP
-	if got := w.kubectl("-n", "sallyport-check", "get", "secret/registry", "pod/first", "-o", "jsonpath={..imagePullSecrets[*].name} {.items[0].type}"); got != "registry kubernetes.io/dockerconfigjson" {
+	got := w.kubectl("-n", "sallyport-check", "get", "secret/registry", "pod/first", "-o", "jsonpath={..imagePullSecrets[*].name} {.items[0].type}")
+	if got != "registry kubernetes.io/dockerconfigjson" {
 		t.Errorf("the pods' pull secret is %q", got)
 	}
 	if p := a.EveryGateway(); len(p.Passed) != 12 || !p.Pass || p.Healthy != 3 {
