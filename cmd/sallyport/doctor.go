@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,7 +44,8 @@ clashes with other software. With --vip, it also checks the VIP's interface, and
 ARP or NDP whether the address is free. It needs root, and changes no setting.
 
 The exit status is 0 if no finding is an error, 1 if one is, and 2 if an agent or gateway
-did not answer, or --preflight could not examine the host.`,
+did not answer, or --preflight could not examine the host. A host of --http may lack a gateway
+if all gateways answer on other hosts. To check only this host's agent, give --http 127.0.0.1:9872.`,
 		Example: `  kubectl sallyport doctor
   sallyport doctor --preflight --vip 192.0.2.10`,
 		Args: cobra.NoArgs,
@@ -72,6 +74,7 @@ did not answer, or --preflight could not examine the host.`,
 				}
 			default:
 				r = survey.DoctorAt(cmd.Context(), addrs, access.survey)
+				r.Silent = silentWithoutWorkers(r)
 			}
 			if output == "json" {
 				enc := json.NewEncoder(cmd.OutOrStdout())
@@ -102,6 +105,27 @@ did not answer, or --preflight could not examine the host.`,
 	access.survey.Timeout = 30 * time.Second
 	timeout.DefValue, timeout.Usage = "30s", "timeout for each agent's or gateway's answer"
 	return cmd
+}
+
+// silentWithoutWorkers leaves out the gateway of each ssh://HOST that runs only an agent. A stopped gateway looks the
+// same, so all gateways must have answered elsewhere.
+func silentWithoutWorkers(r doctor.Report) []doctor.Silent {
+	answered, replicas := map[string]bool{}, 0
+	for _, h := range r.Facts {
+		if h.Program == "gateway" {
+			answered[h.Name] = true
+			for _, v := range h.VIPs {
+				replicas = max(replicas, v.Replicas)
+			}
+		}
+	}
+	if replicas == 0 || len(answered) < replicas {
+		return r.Silent
+	}
+	return slices.DeleteFunc(slices.Clone(r.Silent), func(s doctor.Silent) bool {
+		host, isGateway := strings.CutSuffix(s.Where, " 127.0.0.1:9871")
+		return isGateway && !slices.ContainsFunc(r.Silent, func(other doctor.Silent) bool { return other.Where == host+" 127.0.0.1:9872" })
+	})
 }
 
 func printDoctor(w io.Writer, r doctor.Report, preflight bool) {
