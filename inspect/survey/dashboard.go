@@ -2,6 +2,7 @@ package survey
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ type Dialer interface {
 // Dashboard proxies requests to one gateway's status page, and switches to another gateway when that one does not
 // answer.
 type Dashboard struct {
-	Config    Config // its Timeout limits how long connecting to a gateway may take
+	Config    Config // its Timeout limits how long a gateway may take to answer
 	Cluster   Installation
 	Dialer    Dialer
 	Forwarder Forwarder // asks which gateways are holders
@@ -163,54 +164,41 @@ type roundTrip func(*http.Request) (*http.Response, error)
 
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// ask sends the request to a gateway over a new connection, which is closed with the response's body.
+// ask sends the request to a gateway over a new connection, which is closed with the response's body. The timeout
+// bounds the wait for the response's head, because the kernel accepts connections for a gateway that hangs.
 func (d *Dashboard) ask(r *http.Request, m Member) (*http.Response, error) {
-	pod, err := d.dial(r.Context(), m)
-	if err != nil {
-		return nil, err
-	}
-	r.Close = true
-	err = r.Write(pod)
-	var answer *http.Response
-	if err == nil {
-		answer, err = http.ReadResponse(bufio.NewReader(pod), r)
-	}
-	if err != nil {
-		pod.Close()
+	ctx, cancel := context.WithCancelCause(r.Context())
+	timer := time.AfterFunc(d.Config.Timeout, func() { cancel(fmt.Errorf("no answer within %v", d.Config.Timeout)) })
+	defer timer.Stop()
+	fail := func(err error) (*http.Response, error) {
+		err = cmp.Or(context.Cause(ctx), err)
+		cancel(nil)
 		return nil, fmt.Errorf("gateway %s/%s on %s does not answer: %w", m.Namespace, m.Pod, m.Node, err)
 	}
-	answer.Body = struct {
-		io.Reader
-		io.Closer
-	}{answer.Body, pod}
+	pod, err := d.Dialer.Dial(ctx, m.Namespace, m.Pod, m.port)
+	if err != nil {
+		return fail(err)
+	}
+	context.AfterFunc(ctx, func() { pod.Close() })
+	r.Close = true
+	if err := r.Write(pod); err != nil {
+		return fail(err)
+	}
+	answer, err := http.ReadResponse(bufio.NewReader(pod), r)
+	if err != nil {
+		return fail(err)
+	}
+	answer.Body = cancelBody{answer.Body, cancel}
 	return answer, nil
 }
 
-// dial bounds how long connecting takes, and not how long the connection lasts.
-func (d *Dashboard) dial(ctx context.Context, m Member) (io.ReadWriteCloser, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(d.Config.Timeout, func() {
-		cancel(fmt.Errorf("gateway %s/%s on %s accepted no connection within %v", m.Namespace, m.Pod, m.Node, d.Config.Timeout))
-	})
-	conn, err := d.Dialer.Dial(ctx, m.Namespace, m.Pod, m.port)
-	timer.Stop()
-	if err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			err = cause
-		}
-		cancel(nil)
-		return nil, err
-	}
-	return &cancelConn{conn, cancel}, nil
-}
-
-// cancelConn cancels the context that it was dialled with when it is closed.
-type cancelConn struct {
-	io.ReadWriteCloser
+// cancelBody is a body that is closed by cancelling its connection's context.
+type cancelBody struct {
+	io.Reader
 	cancel context.CancelCauseFunc
 }
 
-func (c *cancelConn) Close() error {
-	defer c.cancel(nil)
-	return c.ReadWriteCloser.Close()
+func (b cancelBody) Close() error {
+	b.cancel(nil)
+	return nil
 }

@@ -120,7 +120,7 @@ func serves(t *testing.T, d *Dashboard, i *installation) string {
 // page is what answers within a few tries, as a browser makes them.
 func page(t *testing.T, url string) string {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 5 * time.Second}
 	var last error
 	for range 10 {
 		resp, err := client.Get(url)
@@ -159,6 +159,20 @@ func TestDashboardMovesToAnotherGateway(t *testing.T) {
 	}
 	if want := []string{"gw-1", "gw-2", "gw-1"}; !slices.Equal(moved[:3], want) {
 		t.Errorf("moved %v, want %v first", moved, want)
+	}
+}
+
+func TestDashboardLeavesAGatewayThatHangs(t *testing.T) {
+	i := &installation{pods: []corev1.Pod{gatewayPod("gw-0", "n1", "True"), gatewayPod("gw-1", "n2", "True")}}
+	url := serves(t, &Dashboard{}, i)
+	hung, err := net.Listen("tcp", "127.0.0.1:0") // only the kernel accepts
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hung.Close()
+	i.set("gw-0", hung.Addr().String(), true)
+	if got := page(t, url); got != "gw-1" {
+		t.Errorf("page of %s", got)
 	}
 }
 
