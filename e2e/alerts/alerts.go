@@ -24,9 +24,9 @@ import (
 
 const (
 	step = 5 * time.Second
-	// afterwards is longer than any rule waits. Meanwhile gauges keep their values, and counters their rates of the last trend steps.
+	// afterwards is longer than any rule waits. Meanwhile gauges keep their values, and counters their lowest rates of the last trend steps.
 	afterwards = 12 * time.Minute
-	trend      = 2
+	trend      = 3
 )
 
 // Recorder scrapes every program that a lab has ever started.
@@ -103,8 +103,11 @@ func values(scrapes []map[string]float64, series string) string {
 		return strings.Join(all, " ")
 	}
 	rate := 0.0
-	if before, had := scrapes[max(0, len(scrapes)-1-trend)][series]; had && isCounter.MatchString(series) {
-		rate = max(0, last-before) / trend
+	if n := len(scrapes); n > trend && isCounter.MatchString(series) {
+		rate = last
+		for i := n - trend; i < n; i++ { // one event is no rate
+			rate = max(0, min(rate, scrapes[i][series]-scrapes[i-1][series]))
+		}
 	}
 	return fmt.Sprintf("%s %f+%fx%d", strings.Join(all, " "), last, rate, afterwards/step)
 }
