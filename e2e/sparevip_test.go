@@ -229,6 +229,22 @@ func TestARouteLeavesANeighbourItsAddress(t *testing.T) {
 	}
 }
 
+func TestADeafHolderLeavesANeighbourItsAddress(t *testing.T) {
+	w := newSpareWorld(t)
+	w.occupy()
+	w.payAs(w.spares...)
+	w.startPrograms()
+	holder := w.holderOf(w.spares[0])
+	w.says(lab.Gateway, holder, w.spares[0].String(), "give its routes another VIP")
+	claims := w.countFrames("arp saddr ip %s;", w.spares[0])
+	w.nft(lab.Switch, fmt.Sprintf("table bridge deaf { chain forward { type filter hook forward priority 0; oifname %s arp saddr ip { %s, 192.0.2.254 } drop; }; }", lab.NodeName(holder), w.spares[0]))
+	for end := time.Now().Add(vip.RecheckEvery + 3*time.Second); time.Now().Before(end); time.Sleep(pace) {
+		if claims() > 0 {
+			t.Fatal("a gateway has announced the neighbour's address")
+		}
+	}
+}
+
 func TestARoutersProxyDoesNotStopARoute(t *testing.T) {
 	w := newSpareWorld(t)
 	w.sh(lab.Router, "sysctl -qw net.ipv6.conf.eth0.proxy_ndp=1 net.ipv6.neigh.eth0.proxy_delay=0; ip -6 neigh add proxy %s dev eth0", w.spares[1])
