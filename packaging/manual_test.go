@@ -40,7 +40,7 @@ func TestNoCommandOfTheManualPullsAnUnpublishedImage(t *testing.T) {
 		{`(?m)^ *(sudo )?make dist\b.*`, ` IMAGE=registry\.example\.com/`, "give IMAGE", 1},
 		{
 			`(--image=|\bimage: (\{repository: )?|\bIMAGE=|image\.repository=|\brepository: )[^\s\x60]+`,
-			`(=|: )"?(IMAGE$|\$IMAGE|\$image|(\$\{IMAGE:-)?registry\.example\.com/|\{\{)`,
+			`(=|: )["']?(IMAGE$|\$IMAGE|\$image|(\$\{IMAGE:-)?registry\.example\.com/|\{\{)`,
 			"name the reader's own image", 12,
 		},
 	} {

@@ -35,7 +35,10 @@ func newGatewayHost(t *testing.T, setup string) *gatewayHost {
 			ip link add eth$i up type veth peer name port$i; ip link set port$i up
 			ip addr add 10.$i.1.2/24 dev eth$i; ip addr add fd00:$i::2/64 dev eth$i nodad
 		done; ` + setup)
-	vips := []vip.VIP{{Addr: netip.MustParseAddr("198.51.100.10"), Routed: true, Interface: vip.SegmentDevice}, {Addr: netip.MustParseAddr("2001:db8:100::10"), Routed: true, Interface: vip.SegmentDevice}}
+	vips := []vip.VIP{
+		{Addr: netip.MustParseAddr("198.51.100.10"), Routed: true, Interface: vip.SegmentDevice},
+		{Addr: netip.MustParseAddr("2001:db8:100::10"), Routed: true, Interface: vip.SegmentDevice},
+	}
 	stations.Must(t, h.Do(func() (err error) {
 		routes, err := vxlan.New(tunnel.DefaultConfig(), slog.New(slog.DiscardHandler))
 		if err != nil {
