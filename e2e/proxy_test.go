@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -223,4 +224,45 @@ callbacks: [{from: [203.0.113.5/32], ports: [{port: 443}]}]
 	w.awaitHolder(others(w.Options.GatewayNodes, holder)...)
 	w.must(t1.echoes("after the holder's death"))
 	w.noLeak()
+}
+
+// The kubelet reports a pod's address after the pod has started. A node's clients can have an address of its pod CIDR.
+func TestAForwardWaitsForTheAddressOfAStartingPod(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{IPv4Only: true, Nodes: 2, GatewayNodes: []int{1}})
+	w.must(w.Manifests.WriteNamespace("default", map[string]string{"paying": "yes"}, nil))
+	w.must(w.Manifests.WriteNamespace("lab", nil, nil))
+	w.must(w.Manifests.WriteRoute("payments", "{vip: 192.0.2.10, namespaceSelector: {matchLabels: {paying: 'yes'}}, destinations: [{cidr: 203.0.113.5/32}]}"))
+	pod, err := w.AddPod(lab.PodSpec{Name: "starting", Namespace: "lab", Node: 2, Unlisted: true})
+	w.must(err)
+	starting := pod.Manifest()
+	starting.Addr, starting.Phase = netip.Addr{}, "Pending"
+	w.must(w.Manifests.WritePod(starting))
+	_, err = w.AddPod(lab.PodSpec{Name: "no-pod", Node: 2, Unlisted: true})
+	w.must(err)
+	w.begin()
+	p := w.startProxy(1, "payments", "--forward", "15432="+netip.AddrPortFrom(partner, lab.TCPPort).String())
+	w.seenEventually(selected(1), partner, theVIP)
+	dial := func(from string) tunnelled {
+		conn, err := w.Dial(from, netip.AddrPortFrom(p.Addr.Addr(), 15432), await.Limit)
+		w.must(err)
+		t.Cleanup(func() { conn.Close() })
+		w.must(conn.SetDeadline(time.Now().Add(await.Limit)))
+		return tunnelled{conn, bufio.NewReader(conn)}
+	}
+	served := func(from string) {
+		if seen, err := dial(from).greeted(); err != nil || seen.Addr() != theVIP {
+			t.Errorf("the partner sees %s as %s: %v", from, seen, err)
+		}
+	}
+	early := dial(pod.Name)
+	served(unselected(2))
+	served(lab.NodeName(2))
+	stuck := starting
+	stuck.Name, stuck.UID = "stuck", "stuck"
+	w.must(errors.Join(w.Manifests.WritePod(stuck), w.Manifests.WritePod(pod.Manifest())))
+	if seen, err := early.greeted(); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the partner greets the pod of another namespace as %s: %v", seen, err)
+	}
+	served("no-pod")
 }

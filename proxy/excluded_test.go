@@ -16,9 +16,10 @@ func TestOnlyPodsOfOtherNamespacesAreExcluded(t *testing.T) {
 		Pods: []cluster.Pod{
 			{Namespace: "shop", Addrs: at(1)}, {Namespace: "lab", Addrs: at(1), Terminating: true}, {Namespace: "lab", Addrs: at(2)},
 			{Namespace: "lab", Addrs: at(3), HostNetwork: true}, {Namespace: "lab", Addrs: at(4), Ended: true},
+			{Namespace: "shop", Node: "n1"}, {Namespace: "lab"}, {Namespace: "lab", Node: "n1", Ended: true},
 		},
 	}
-	if got := excludedPods(view, cluster.Selector{MatchLabels: paying}); !maps.Equal(got, map[netip.Addr]string{at(2)[0]: "lab"}) {
-		t.Errorf("%v are excluded", got)
+	if got, starting := excludedPods(view, cluster.Selector{MatchLabels: paying}); starting || !maps.Equal(got, map[netip.Addr]string{at(2)[0]: "lab"}) {
+		t.Errorf("%v are excluded, and one is starting: %t", got, starting)
 	}
 }

@@ -41,7 +41,8 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	plan, _ := cluster.Build(cluster.Snapshot{
 		Routes: append(slices.Clone(view.Routes), everything), Nodes: view.Nodes, Internal: slices.Concat(view.Internal, alwaysRefused),
 	}, nil)
-	allowed := &Allowed{Route: route, Never: plan.Excluded, Excluded: excludedPods(view, view.Routes[i].NamespaceSelector)}
+	allowed := &Allowed{Route: route, Never: plan.Excluded, Known: knownAddrs(view)}
+	allowed.Excluded, allowed.Starting = excludedPods(view, view.Routes[i].NamespaceSelector)
 	for _, d := range view.Routes[i].Destinations {
 		if d.Host != "" {
 			allowed.Hosts = append(allowed.Hosts, Host{Name: d.Host, Ports: d.Ports})
@@ -55,27 +56,45 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	return allowed, nil
 }
 
-// excludedPods lets a live pod decide over an address that an ended or terminating pod has too.
-func excludedPods(view cluster.Snapshot, selector cluster.Selector) map[netip.Addr]string {
+// excludedPods lets a live pod decide over an address that an ended or terminating pod has too. It also reports
+// whether an excluded pod is on a node and has no address yet.
+func excludedPods(view cluster.Snapshot, selector cluster.Selector) (excluded map[netip.Addr]string, starting bool) {
 	permitted := map[string]bool{}
 	for _, n := range view.Namespaces {
 		permitted[n.Name] = selector.Matches(n.Labels)
 	}
-	excluded := map[netip.Addr]string{}
+	excluded = map[netip.Addr]string{}
 	for _, terminating := range []bool{true, false} {
 		for i := range view.Pods {
 			p := &view.Pods[i]
 			if p.HostNetwork || p.Ended || p.Terminating != terminating {
 				continue
 			}
+			may := selector.Empty() || permitted[p.Namespace]
+			starting = starting || !may && p.Node != "" && len(p.Addrs) == 0
 			for _, addr := range p.Addrs {
-				if excluded[addr] = p.Namespace; selector.Empty() || permitted[p.Namespace] {
+				if excluded[addr] = p.Namespace; may {
 					delete(excluded, addr)
 				}
 			}
 		}
 	}
-	return excluded
+	return excluded, starting
+}
+
+func knownAddrs(view cluster.Snapshot) map[netip.Addr]bool {
+	known := map[netip.Addr]bool{}
+	for i := range view.Nodes {
+		for _, addr := range view.Nodes[i].Addrs {
+			known[addr] = true
+		}
+	}
+	for i := range view.Pods {
+		for _, addr := range view.Pods[i].Addrs {
+			known[addr] = known[addr] || !view.Pods[i].Ended
+		}
+	}
+	return known
 }
 
 // ErrPodsUnknown means that the proxy cannot tell the cluster's pods from partners, and so connects nobody.

@@ -21,6 +21,9 @@ func (s *Server) excludes(client netip.Addr) *proxy.Refusal {
 
 // Recheck resets the forwards of the clients that Config.Allowed now excludes. A new pod can connect before the view has it.
 func (s *Server) Recheck() {
+	if allowed, err := s.cfg.Allowed(); err == nil {
+		s.doubted.forget(allowed)
+	}
 	for t := range s.forwards.Range {
 		t.(*tunnel).recheck()
 	}

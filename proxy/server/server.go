@@ -75,6 +75,7 @@ type Server struct {
 	clients  sync.WaitGroup
 	forwards sync.Map // the open tunnels of forwards
 	excluded exclusions
+	doubted  doubted
 	stopping atomic.Bool
 	open     atomic.Int64 // tunnels, with those that are being opened
 	// Bytes to and from partners.
@@ -149,6 +150,7 @@ func (s *Server) serve(conn *net.TCPConn, to *proxy.Target) {
 	var err error
 	if to != nil {
 		c.Target = *to
+		s.awaitView(c.from.Addr())
 		if refusal := s.excludes(c.from.Addr()); refusal != nil {
 			err = refusal
 		}

@@ -1,0 +1,65 @@
+package server
+
+import (
+	"maps"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/proxy"
+)
+
+// The kubelet reports a pod's address after the pod has started. A node's own clients can have an unlisted address of the
+// pods' range too, such as that of flannel's device. So a forward cannot refuse an unknown address, but it can wait.
+
+const (
+	// doubtFor is how long after an address's first connection its clients may wait.
+	doubtFor   = 5 * time.Second
+	doubtEvery = 50 * time.Millisecond
+	// doubtedKeptFor is how long an address is remembered after its last connection, so that a node waits only once.
+	doubtedKeptFor = time.Hour
+)
+
+// doubted has the addresses that a forward has waited for.
+type doubted struct {
+	mu   sync.Mutex
+	seen map[netip.Addr]doubt
+}
+
+type doubt struct{ first, last time.Time }
+
+// until returns the end of the address's wait.
+func (d *doubted) until(client netip.Addr) time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.seen == nil {
+		d.seen = map[netip.Addr]doubt{}
+	}
+	now := time.Now()
+	seen, is := d.seen[client]
+	if !is {
+		seen.first = now
+	}
+	d.seen[client] = doubt{seen.first, now}
+	return seen.first.Add(doubtFor)
+}
+
+// forget drops the unused addresses and those of pods. The next pod with such an address must wait again.
+func (d *doubted) forget(allowed *proxy.Allowed) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.seen, func(addr netip.Addr, seen doubt) bool {
+		return allowed.Known[addr] || time.Since(seen.last) > doubtedKeptFor
+	})
+}
+
+// awaitView delays a client that may be a starting pod of a namespace without permission.
+func (s *Server) awaitView(client netip.Addr) {
+	for {
+		allowed, err := s.cfg.Allowed()
+		if err != nil || !allowed.Doubts(client) || time.Now().After(s.doubted.until(client)) || !reconcile.Pause(s.ended, doubtEvery) {
+			return
+		}
+	}
+}
