@@ -100,6 +100,10 @@ func TestUninspectedDNSResponsesFailClosed(t *testing.T) {
 	stop()
 	other.Close()
 	w.resolves(selected(2), "a.b.c.deep.example", partner)
+
+	// No pod has asked this agent for the alias.
+	w.must(w.agent(2).Kill())
+	w.withheld(2, alias)
 }
 
 // A pod can choose its DNS server, but not the addresses that the route admits.

@@ -36,8 +36,10 @@ type Config struct {
 	Port     uint16          // the VIPs' port for the list of names, and the number of the NFQUEUE
 	Resolver lookup.Resolver // the gateways' DNS servers
 	Store    store.Config
-	Tables   *nft.Keeper // of the queue
-	MarkOf   ctmark.Reader
+	// AliasFile keeps the aliases over a restart.
+	AliasFile string
+	Tables    *nft.Keeper // of the queue
+	MarkOf    ctmark.Reader
 	// Client returns a new client for a VIP's holder.
 	Client func(vip netip.Addr) *endpoint.Client
 	// Unsteered returns the problems of the routes whose pods the node cannot steer at all.
@@ -53,8 +55,9 @@ type Service struct {
 	listening *reconcile.Loop
 	bypass    dnsBypass
 
-	needed  chan struct{} // closed when the first route has a host
-	hadLive bool          // Into has had a live view
+	needed       chan struct{} // closed when the first route has a host
+	hadLive      bool          // Into has had a live view
+	savedAliases []string
 
 	mu       sync.Mutex
 	routes   []cluster.PlannedRoute
@@ -69,6 +72,7 @@ func New(cfg Config) *Service {
 	s.bypass.markOf = cfg.MarkOf
 	s.bypass.firstPod = make(chan struct{}, 1)
 	s.inspector = answer.New(s, s.Changed)
+	s.restoreAliases()
 	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: cfg.Tunnel}.Queue(cfg.Port), Inspect: s.inspector.Inspect}
 	s.listening = reconcile.New("DNS queue", s.Log, func(ctx context.Context) error { return s.listener.Run(ctx, s.listening.Recovered) })
 	s.listening.Settle = 0
@@ -130,6 +134,7 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ho
 func (s *Service) Learn(local cluster.Snapshot, plan cluster.Plan, inspected []netip.Addr) {
 	s.inspector.Learn(local.Routes, plan, cluster.AddrsOf(local.Pods))
 	s.Applied()
+	s.saveAliases()
 	s.bypass.learn(local, inspected)
 }
 

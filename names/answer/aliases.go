@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miekg/dns"
+
 	"github.com/sallyport/sallyport/cluster"
 )
 
@@ -70,6 +72,15 @@ func (a *Aliases) List() []string {
 	defer a.mu.Unlock()
 	a.forget(aliasKeptFor)
 	return slices.Sorted(maps.Keys(a.used))
+}
+
+// Restore takes in the aliases of an earlier agent, as if they had just been used.
+func (a *Aliases) Restore(names []string) {
+	for _, name := range names {
+		if _, is := dns.IsDomainName(name); is {
+			a.add(name, nil)
+		}
+	}
 }
 
 func (a *Aliases) forget(unusedFor time.Duration) {

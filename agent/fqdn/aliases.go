@@ -1,0 +1,34 @@
+package fqdn
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/plainfile"
+)
+
+// restoreAliases reads the previous agent's aliases. Without them, the first apply would remove their rules.
+func (s *Service) restoreAliases() {
+	text, err := plainfile.Read(s.cfg.AliasFile, lastview.Most)
+	if err == nil {
+		err = json.Unmarshal(text, &s.savedAliases)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.Log.Warn("cannot read the saved aliases of FQDN destinations, learning them again", "error", err)
+	}
+	s.inspector.Aliases.Restore(s.savedAliases)
+}
+
+func (s *Service) saveAliases() {
+	aliases := s.inspector.Aliases.List()
+	if slices.Equal(aliases, s.savedAliases) && !atomicfile.Failed(s.cfg.AliasFile) {
+		return
+	}
+	text, _ := json.Marshal(aliases)
+	_ = atomicfile.WriteUnsynced(s.cfg.AliasFile, 0o600, text) // the status reports a failure
+	s.savedAliases = aliases
+}
