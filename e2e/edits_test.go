@@ -273,6 +273,12 @@ func TestAConnectionThatOutlivesAnEditEndsOnlyWithTheHoldersEntry(t *testing.T) 
 		})
 	}
 	var lost, kept []waiting
+	var pings []*lab.Ping
+	answered := func(p *lab.Ping) {
+		t.Helper()
+		since := time.Now()
+		await.True(t, "a reply to the ping from "+p.Local().String(), func() bool { _, is := p.Report().NextReply(since); return is })
+	}
 	lostFlows, keptFlows := map[net.Conn]netip.Addr{}, map[net.Conn]netip.Addr{} // with their sources in the end
 	for j := 1; j <= 2; j++ {
 		for _, f := range families {
@@ -290,6 +296,11 @@ func TestAConnectionThatOutlivesAnEditEndsOnlyWithTheHoldersEntry(t *testing.T) 
 			}
 			lostFlows[open()], keptFlows[open()] = f.node(j), f.vip
 		}
+		ping, err := w.StartPing(selected(j), 7, lab.PublicAddr, 100*time.Millisecond)
+		w.must(err)
+		t.Cleanup(func() { ping.Stop() })
+		answered(ping)
+		pings = append(pings, ping)
 	}
 	w.must(w.Annotate(selected(2), ""))
 	routeTo(partner)
@@ -305,8 +316,12 @@ func TestAConnectionThatOutlivesAnEditEndsOnlyWithTheHoldersEntry(t *testing.T) 
 	for _, c := range lost {
 		forget(c.client)
 	}
+	w.sh("n1", "conntrack -D --zone %d -p icmp", gatewayZone)
 	for flow, source := range lostFlows {
 		seenAs(flow, source)
+	}
+	for _, ping := range pings {
+		answered(ping)
 	}
 	for _, c := range lost {
 		w.must(c.client.SetReadDeadline(time.Now().Add(await.Limit)))

@@ -68,7 +68,7 @@ func Of(c *Change, e *conntrack.Entry) Fate {
 		return Keep
 	case !hasWay && outbound:
 		return end(e)
-	case !hasWay, way.Gone && e.Original.Protocol != unix.IPPROTO_TCP: // the rules of a VIP that is gone reset TCP
+	case !hasWay, way.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
 		return Delete
 	case outbound && c.revoked(e, way.VIP):
 		return end(e)
@@ -91,16 +91,16 @@ func Of(c *Change, e *conntrack.Entry) Fate {
 	return end(e) // any other flow than TCP can start again
 }
 
-// Outlives reports whether an open TCP connection or an answered UDP flow depends on the holder's entry, because the plan
+// Outlives reports whether an open TCP connection or another answered flow depends on the holder's entry, because the plan
 // would not admit it at its VIP again.
 func Outlives(c *Change, e *conntrack.Entry) bool {
 	way, hasWay := c.Ways[c.MarkOf(e)]
 	_, outbound := c.Owners[e.Original.Src]
-	return hasWay && !way.Gone && outbound && (e.Open() || isUDP(e) && answered(e)) &&
+	return hasWay && !way.Gone && outbound && (e.Open() || !isTCP(e) && answered(e)) &&
 		!slices.Contains(steeringOf(c.After, e).pool, way.VIP)
 }
 
-func isUDP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_UDP }
+func isTCP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_TCP }
 
 // IfLost returns the fate of a connection for which the holder has no entry. It may be Prompt although the
 // connection has had its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
@@ -109,7 +109,7 @@ func IfLost(c *Change, e *conntrack.Entry) Fate {
 	switch {
 	case !hasWay, c.Routes.originOf(e, way.VIP).mayReturn:
 		return Keep
-	case isUDP(e) && Outlives(c, e):
+	case !isTCP(e) && Outlives(c, e):
 		return Delete
 	case !e.Open():
 		return Keep
@@ -144,7 +144,7 @@ func ofUnsteered(c *Change, e *conntrack.Entry) Fate {
 
 // end resets a TCP connection, and lets any other flow start again.
 func end(e *conntrack.Entry) Fate {
-	if e.Original.Protocol == unix.IPPROTO_TCP && !e.Over() {
+	if isTCP(e) && !e.Over() {
 		return Reset
 	}
 	return Delete

@@ -13,7 +13,7 @@ import (
 // firstRetry is short, because connections hang meanwhile.
 const firstRetry = 100 * time.Millisecond
 
-// Lacking returns those of this node's TCP connections and UDP flows for which the VIP's holder has no entry. It returns
+// Lacking returns those of this node's connections and flows for which the VIP's holder has no entry. It returns
 // none if it gets no answer.
 func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack.Entry) (lacking []conntrack.Tuple) {
 	trying, cancel := context.WithTimeout(ctx, compareWithin)

@@ -151,8 +151,13 @@ func tracked(connections []endpoint.Connection) (lost []endpoint.Connection, ope
 // connectionOf reads the reply tuple, which has the addresses after the node's NAT. In the entry of a gateway on this
 // node, it has the VIP.
 func connectionOf(e *conntrack.Entry) endpoint.Connection {
-	r := e.Reply
-	return endpoint.Connection{Pod: netip.AddrPortFrom(r.Dst, r.DstPort), Partner: netip.AddrPortFrom(r.Src, r.SrcPort), UDP: r.Protocol == unix.IPPROTO_UDP}
+	t := e.Reply.Inverse()
+	src, dst := t.Ports()
+	c := endpoint.Connection{Pod: netip.AddrPortFrom(t.Src, src), Partner: netip.AddrPortFrom(t.Dst, dst)}
+	if t.Protocol != unix.IPPROTO_TCP {
+		c.Protocol = t.Protocol
+	}
+	return c
 }
 
 func setOf(connections []endpoint.Connection) map[endpoint.Connection]bool {

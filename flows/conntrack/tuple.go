@@ -38,6 +38,24 @@ func (t Tuple) Inverse() Tuple {
 	return t
 }
 
+// Ports returns the source and the destination port. For ICMP they are the identifier, and the type with the code.
+func (t Tuple) Ports() (src, dst uint16) {
+	if t.icmp() {
+		return t.ICMPID, uint16(t.ICMPType)<<8 | uint16(t.ICMPCode)
+	}
+	return t.SrcPort, t.DstPort
+}
+
+// WithPorts is the inverse of Ports.
+func (t Tuple) WithPorts(src, dst uint16) Tuple {
+	if t.icmp() {
+		t.ICMPID, t.ICMPType, t.ICMPCode = src, uint8(dst>>8), uint8(dst)
+	} else {
+		t.SrcPort, t.DstPort = src, dst
+	}
+	return t
+}
+
 func (t Tuple) String() string {
 	if t.icmp() {
 		return fmt.Sprintf("%s > %s icmp id %d", t.Src, t.Dst, t.ICMPID)

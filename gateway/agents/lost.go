@@ -1,6 +1,7 @@
 package agents
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -101,7 +102,7 @@ func (p *Probe) Lacking(from netip.Addr, open []endpoint.Connection) (lacking []
 		switch e, err := table.Find(tupleOf(c), p.env.SNAT.Zone); {
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return nil, err
-		case own[c.Pod.Addr()] && (err != nil || !c.UDP && !e.Open()):
+		case own[c.Pod.Addr()] && (err != nil || c.Protocol == 0 && !e.Open()):
 			lacking = append(lacking, c)
 		}
 	}
@@ -109,11 +110,8 @@ func (p *Probe) Lacking(from netip.Addr, open []endpoint.Connection) (lacking []
 }
 
 func tupleOf(c endpoint.Connection) conntrack.Tuple {
-	t := conntrack.Tuple{Protocol: unix.IPPROTO_TCP, Src: c.Pod.Addr(), SrcPort: c.Pod.Port(), Dst: c.Partner.Addr(), DstPort: c.Partner.Port()}
-	if c.UDP {
-		t.Protocol = unix.IPPROTO_UDP
-	}
-	return t
+	t := conntrack.Tuple{Protocol: cmp.Or(c.Protocol, unix.IPPROTO_TCP), Src: c.Pod.Addr(), Dst: c.Partner.Addr()}
+	return t.WithPorts(c.Pod.Port(), c.Partner.Port())
 }
 
 // SendTicket implements endpoint.Nodes.

@@ -78,7 +78,7 @@ func TestOnlyTheNodeItselfMayListAndDeleteConnections(t *testing.T) {
 	var nodes echoNodes
 	c := serveCalls(t, &nodes)
 	longest := netip.MustParseAddrPort("[fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535")
-	lost := slices.Repeat([]Connection{{longest, longest, true}}, 1001)
+	lost := slices.Repeat([]Connection{{longest, longest, 255}}, 1001)
 	if lacking, err := c.Lacking(t.Context(), lost); err != nil || len(lacking) != 1001 {
 		t.Errorf("%d connections are lacking: %v", len(lacking), err)
 	}

@@ -11,14 +11,15 @@ const (
 	connectionsPath = "/agent/connections"
 	lackingPath     = connectionsPath + "/lacking"
 	// atOnce IPv6 connections fit into maxBodyBytes.
-	atOnce = 250
+	atOnce = 200
 )
 
-// Connection is a TCP connection or a UDP flow that a pod has opened, with the addresses that it has inside the tunnel.
+// Connection is a connection or a flow that a pod has opened, with the addresses that it has inside the tunnel.
 type Connection struct {
 	Pod     netip.AddrPort `json:"pod"`
 	Partner netip.AddrPort `json:"partner"`
-	UDP     bool           `json:"udp,omitempty"`
+	// Protocol is zero for TCP. For ICMP, the pod's port is the identifier, and the partner's has the type and the code.
+	Protocol uint8 `json:"protocol,omitempty"`
 }
 
 type connectionList struct {
