@@ -1,16 +1,19 @@
 package egress
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io/fs"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/atomicfile"
 	"github.com/sallyport/sallyport/internal/plainfile"
 	"github.com/sallyport/sallyport/vip/wayout"
@@ -21,6 +24,8 @@ const (
 	mostFormer = 4096
 	// pruneEvery also gives a standby the time to get its connections after a boot.
 	pruneEvery = time.Minute
+	// heldEvery is how often inheritAll looks for a VIP that the gateway has begun to hold.
+	heldEvery = 250 * time.Millisecond
 )
 
 // former is a partner to which a VIP's connections have outlived their destination.
@@ -29,12 +34,21 @@ type former struct {
 	Partner netip.Addr `json:"partner"`
 }
 
+// in reports whether one of the routes has the partner.
+func (f former) in(routes []cluster.PlannedRoute) bool {
+	return slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool {
+		return slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.Contains(f.Partner) })
+	})
+}
+
 // formerPartners keeps the ways of such connections. The host's own routes would lead them into another network, or its
 // reverse-path filter would drop their replies. It has single addresses, because a removed CIDR can contain the cluster's.
 type formerPartners struct {
 	file string
 	// connected returns the partners of the outbound connections.
 	connected func() (map[former]bool, error)
+
+	inherited sync.Map // the VIP's interface for each former that inherit has found since the last follow
 
 	kept   []former
 	pruned time.Time
@@ -58,6 +72,12 @@ func (p *formerPartners) restore() error {
 func (p *formerPartners) follow(v6 bool, ways []wayout.Way, now time.Time) error {
 	lost := wayout.Lost(p.ways[v6], ways)
 	prune := len(p.kept) > 0 && now.Sub(p.pruned) >= pruneEvery
+	for f, iface := range p.inherited.Range {
+		if addr := f.(former).Partner; addr.Is6() == v6 {
+			p.inherited.Delete(f)
+			lost = append(lost, wayout.Way{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
+		}
+	}
 	if len(lost) == 0 && !prune {
 		p.ways[v6] = ways
 		return nil
@@ -88,10 +108,7 @@ func (p *formerPartners) into(v6 bool, plan cluster.Plan) cluster.Plan {
 	current := plan.Routes
 	plan.Routes = slices.Clip(current)
 	for _, f := range p.kept {
-		has := func(r cluster.PlannedRoute) bool {
-			return slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.Contains(f.Partner) })
-		}
-		if f.Partner.IsValid() && f.Partner.Is6() == v6 && !slices.ContainsFunc(current, has) {
+		if f.Partner.IsValid() && f.Partner.Is6() == v6 && !f.in(current) {
 			to := cluster.Destination{CIDR: netip.PrefixFrom(f.Partner, f.Partner.BitLen())}
 			plan.Routes = append(plan.Routes, cluster.PlannedRoute{VIPs: []netip.Addr{f.VIP}, Destinations: []cluster.Destination{to}})
 		}
@@ -109,4 +126,42 @@ func (o *Routes) connected() (map[former]bool, error) {
 		return false
 	})
 	return found, err
+}
+
+// inheritAll finds the partners whose destinations were removed before this gateway started. It looks when the gateway
+// first holds a VIP, because it then has the VIP's connections.
+func (o *Routes) inheritAll(ctx context.Context) {
+	done := map[netip.Addr]bool{}
+	reconcile.Every(ctx, heldEvery, func(context.Context) {
+		interfaces, held := map[netip.Addr]string{}, o.env.Held()
+		for _, v := range o.env.Owner.Holdable() {
+			if held[v.Addr] && !done[v.Addr] && v.Outside() != "" {
+				interfaces[v.Addr], done[v.Addr] = v.Outside(), true
+			}
+		}
+		if len(interfaces) > 0 {
+			o.inherit(interfaces)
+		}
+	})
+}
+
+// inherit takes the VIPs with their interfaces. Only a partner that the host's routes lead elsewhere needs a way.
+func (o *Routes) inherit(interfaces map[netip.Addr]string) {
+	connected, err := o.connected()
+	if err != nil {
+		o.env.Log.Warn("cannot keep the ways to removed destinations", "error", err)
+	}
+	plan, _ := o.env.Planned()
+	found := 0
+	for f := range connected {
+		if iface := interfaces[f.VIP]; iface != "" && found < mostFormer && !f.in(plan.Routes) {
+			if way, err := o.env.Tunnel.Lookup(f.Partner, 0); err == nil && way.Device != iface {
+				o.former.inherited.Store(f, iface)
+				found++
+			}
+		}
+	}
+	if found > 0 {
+		o.Moved()
+	}
 }
