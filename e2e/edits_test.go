@@ -156,6 +156,53 @@ func TestAWaitingConnectionOutlastsAnAbsenceThatOnlyTheGatewaySees(t *testing.T)
 	}
 }
 
+// The manifest is missing on the holder's host. Meanwhile that gateway hands the VIP over, and restarts.
+func TestAWaitingConnectionOutlastsAnAbsenceAndAMove(t *testing.T) {
+	t.Parallel()
+	w := prepareFor(t, lab.Options{IPv4Only: true}, families[:1])
+	own := filepath.Join(t.TempDir(), "manifests")
+	w.must(os.CopyFS(own, os.DirFS(w.Manifests.Dir)))
+	startFirst := func() {
+		_, err := w.StartGateway(1, "--source", "dir:"+own)
+		w.must(err)
+	}
+	startFirst()
+	for j := 2; j <= 3; j++ {
+		_, err := w.StartGateway(j)
+		w.must(err)
+	}
+	_, err := w.StartAgent(2)
+	w.must(err)
+	moveTo := func(j int) {
+		w.await(func() (err error) {
+			if holder := w.holder(); holder != j {
+				_, err = w.handOver(holder, "--to", lab.NodeName(j))
+			}
+			return err
+		})
+	}
+	moveTo(1)
+	w.seenEventually(selected(2), partner, theVIP)
+	idle := w.openWaiting([]string{selected(2)}, partner)
+	conns := []net.Conn{idle[0].client}
+	file, away := filepath.Join(own, filepath.Base(w.Manifests.Path("EgressRoute", "", "payments"))), filepath.Join(w.Options.Dir, "away")
+	for _, restart := range []bool{false, true} {
+		moveTo(1)
+		w.gatewaysHave(conns, 1, 1, 2, 3)
+		w.must(os.Rename(file, away))
+		w.gatewaysHave(conns, 0, 1, 2, 3)
+		moveTo(3)
+		if restart {
+			w.must(w.gateway(1).Stop())
+			startFirst()
+			w.await(w.ready(lab.Gateway, 1))
+		}
+		w.must(os.Rename(away, file))
+		w.gatewaysHave(conns, 1, 3)
+		w.hearsThePartner(idle)
+	}
+}
+
 // SNAT gives the second pod's connection another port. After the route's return, that connection sends first.
 func TestConnectionsWithOneSourcePortOutlastTheReturnOfTheirRoute(t *testing.T) {
 	t.Parallel()

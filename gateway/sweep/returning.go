@@ -1,13 +1,20 @@
 package sweep
 
 import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io/fs"
 	"maps"
 	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/lastview"
 	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/plainfile"
 	"github.com/sallyport/sallyport/snat"
 )
 
@@ -68,18 +75,45 @@ func (s *Sweeper) restore(plan cluster.Plan, held map[netip.Addr]bool) error {
 }
 
 // A connection on which the pod only reads sends no next packet. An agent prompts it if it has seen the route go, or if the
-// route has another creationTimestamp. But a manifest may have been missing only on the holder's host. The holder
-// therefore tells the agents when the same route returns.
+// route has another creationTimestamp. But a manifest may have been missing only on the holder's host. That gateway
+// therefore tells the agents when the same route returns, even if it has restarted or handed the VIP over since.
 
 // goneFor is how long a deleted route is remembered.
 const goneFor = 24 * time.Hour
 
 // goneRoute is a route whose open connections were deleted.
-type goneRoute struct{ created, deleted time.Time }
+type goneRoute struct {
+	Created time.Time `json:"created"`
+	Deleted time.Time `json:"deleted"`
+	// Held are the route's VIPs that this gateway held then. Their standbys have deleted the connections too.
+	Held []netip.Addr `json:"held,omitempty"`
+}
+
+// restoreGone takes over from the previous gateway.
+func (s *Sweeper) restoreGone() {
+	text, err := plainfile.Read(s.goneFile, lastview.Most)
+	if err == nil {
+		err = json.Unmarshal(text, &s.gone)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.log.Warn("cannot read the routes that were deleted before the restart", "error", err)
+	}
+	s.savedGone = text
+}
+
+func (s *Sweeper) saveGone() {
+	if s.goneFile == "" || s.gone == nil {
+		return
+	}
+	if text, _ := json.Marshal(s.gone); !bytes.Equal(text, s.savedGone) || atomicfile.Failed(s.goneFile) {
+		_ = atomicfile.WriteUnsynced(s.goneFile, 0o600, text) // the status reports a failure
+		s.savedGone = text
+	}
+}
 
 // noteGone takes in the IDs of such routes.
 func (s *Sweeper) noteGone(orphaned map[uint16]bool) {
-	maps.DeleteFunc(s.gone, func(_ string, g goneRoute) bool { return time.Since(g.deleted) > goneFor })
+	maps.DeleteFunc(s.gone, func(_ string, g goneRoute) bool { return time.Since(g.Deleted) > goneFor })
 	for _, r := range s.routes {
 		if !orphaned[r.ID] {
 			continue
@@ -87,7 +121,8 @@ func (s *Sweeper) noteGone(orphaned map[uint16]bool) {
 		if s.gone == nil {
 			s.gone = map[string]goneRoute{}
 		}
-		s.gone[r.Name] = goneRoute{r.Created, time.Now()}
+		held := s.held()
+		s.gone[r.Name] = goneRoute{r.Created, time.Now(), slices.DeleteFunc(slices.Clone(r.VIPs), func(vip netip.Addr) bool { return !held[vip] })}
 	}
 }
 
@@ -96,10 +131,13 @@ func (s *Sweeper) reportReturns(plan cluster.Plan) {
 	for _, r := range plan.Routes {
 		g, was := s.gone[r.Name]
 		delete(s.gone, r.Name)
-		if was && g.created.Equal(r.Created) {
+		if was && g.Created.Equal(r.Created) {
 			for _, vip := range r.VIPs {
-				s.notify(vip)
+				if slices.Contains(s.vips, vip) && (s.held()[vip] || slices.Contains(g.Held, vip)) {
+					s.notify(vip)
+				}
 			}
 		}
 	}
+	s.saveGone()
 }
