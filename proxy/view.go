@@ -43,6 +43,13 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	}, nil)
 	allowed := &Allowed{Route: route, Never: plan.Excluded, Known: knownAddrs(view)}
 	allowed.Excluded, allowed.Starting = excludedPods(view, view.Routes[i].NamespaceSelector)
+	allowed.Unseen = map[string]bool{}
+	for _, name := range allowed.Excluded {
+		allowed.Unseen[name] = true
+	}
+	for _, n := range view.Namespaces {
+		delete(allowed.Unseen, n.Name)
+	}
 	for _, d := range view.Routes[i].Destinations {
 		if d.Host != "" {
 			allowed.Hosts = append(allowed.Hosts, Host{Name: d.Host, Ports: d.Ports})

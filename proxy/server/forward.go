@@ -30,6 +30,9 @@ func (s *Server) Recheck() {
 }
 
 func (t *tunnel) recheck() {
+	if allowed, err := t.server.cfg.Allowed(); err == nil && allowed.Unseen[allowed.Excluded[t.from.Addr()]] {
+		return
+	}
 	if refusal := t.server.excludes(t.from.Addr()); refusal != nil && t.why.Load() == nil {
 		t.server.refused(t.from, "", t.target, refusal)
 		t.end(&broken)

@@ -25,12 +25,13 @@ func TestAForwardResetsThePodsOfOtherNamespaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var known atomic.Bool
+	var known, unseen atomic.Bool
 	b := start(t, func(c *Config) {
 		c.Allowed = func() (*proxy.Allowed, error) {
 			allowed := &proxy.Allowed{Route: "payments", Ranges: []cluster.Destination{{CIDR: netip.PrefixFrom(to.Addr, 32)}}}
 			if known.Load() {
 				allowed.Excluded = map[netip.Addr]string{to.Addr: "lab"}
+				allowed.Unseen = map[string]bool{"lab": unseen.Load()}
 			}
 			return allowed, nil
 		}
@@ -50,7 +51,13 @@ func TestAForwardResetsThePodsOfOtherNamespaces(t *testing.T) {
 		_, err := c.Read(make([]byte, 1))
 		return err
 	}
+	unseen.Store(true)
 	known.Store(true)
+	b.Recheck()
+	if log := b.log.String(); strings.Contains(log, "does not permit") {
+		t.Errorf("a forward ended while the view lacked its namespace: %s", log)
+	}
+	unseen.Store(false)
 	b.Recheck()
 	if err := isReset(early); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("a client from before the view had its pod: %v", err)
