@@ -32,7 +32,9 @@ func TestAPartnerThatRefusesTheVIPIsReported(t *testing.T) {
 	w.await(partners(first, host.PartnerOK, 0))
 	w.nft(lab.PartnerHost, "table inet refuse { chain in { type filter hook input priority -5; ip protocol tcp drop; meta nfproto ipv6 meta l4proto tcp reject with tcp reset; }; }")
 	for began := time.Now(); time.Since(began) < 25*time.Second; time.Sleep(time.Second) { // the rule's own patience
-		w.must(partners(first, host.PartnerOK, 0)())
+		if err := partners(first, host.PartnerOK, 0)(); err != nil {
+			w.must(partners(first, "", 0)())
+		}
 	}
 	for _, j := range w.Options.GatewayNodes {
 		w.await(partners(j, host.PartnerFailing, len(families)))
@@ -56,6 +58,22 @@ func TestAPartnerThatRefusesTheVIPIsReported(t *testing.T) {
 	w.await(func() error {
 		if c := w.status(lab.Gateway, heir).Routes[0].Connects; c.Answered == 0 || c.Tried == 0 {
 			return errors.New("no connection is counted")
+		}
+		return nil
+	})
+}
+
+// HAProxy's health check resets the handshake in place of its last ACK.
+func TestAHandshakeThatTheClientResetsIsAnAnswer(t *testing.T) {
+	t.Parallel()
+	w := startFor(t, lab.Options{}, families[:1])
+	w.nft(selected(1), "table inet check { chain in { type filter hook input priority -5; tcp flags & (syn|ack) == syn|ack reject with tcp reset; }; }")
+	w.await(func() error {
+		if _, err := w.SeenAs(selected(1), families[0].partner, 100*time.Millisecond); err == nil {
+			t.Fatal("the handshake was completed")
+		}
+		if r := w.status(lab.Gateway, w.holder()).Routes[0]; r.Partner != host.PartnerOK {
+			return fmt.Errorf("the holder has %+v", r.RouteHealth)
 		}
 		return nil
 	})

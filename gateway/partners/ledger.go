@@ -16,6 +16,8 @@ const (
 	// A destination fails after leastAttempts without an answer, if the first and the last are failsAfter apart.
 	leastAttempts = 3
 	failsAfter    = 30 * time.Second
+	// doubtAfter is how long an attempt may lack its answer before the route no longer counts as answered.
+	doubtAfter = 10 * time.Second
 	// idleAfter is how long a verdict lasts without a connection.
 	idleAfter = 10 * time.Minute
 	// A destination remembers the mostTargets that answered last, each for knownFor.
@@ -42,7 +44,7 @@ type destination struct {
 type history struct {
 	known    map[netip.AddrPort]time.Time // the last answer of each target
 	answered time.Time                    // the last answer that this gateway saw as the holder
-	// The attempts are those since the last answer. tried is the target of the last one.
+	// The attempts are those since the last answer. tried is the target of the last one before the verdict.
 	attempts    int
 	first, last time.Time
 	tried       netip.AddrPort
@@ -61,6 +63,8 @@ func (h *history) clear() { h.attempts, h.failing = 0, false }
 type ledger struct {
 	routes    map[uint16]*cluster.PlannedRoute
 	histories map[destination]*history
+	// known has the last answer of each target, by any entry and egress IP of its route. Its keys have no source.
+	known map[target]time.Time
 }
 
 // follow takes the current routes.
@@ -112,8 +116,15 @@ func (l *ledger) answer(t target, now time.Time) {
 
 // try records new connections to the target. Call it after answer for the same period.
 func (l *ledger) try(t target, n int, now time.Time) {
+	at, known := l.known[target{route: t.route, to: t.to}]
+	if !known {
+		return
+	}
 	d, _ := l.destinationOf(t)
 	h := l.histories[d]
+	if h == nil || h.known[t.to].IsZero() { // the route has another VIP or entry for it now
+		h = l.know(t, at)
+	}
 	if h == nil || h.known[t.to].IsZero() || h.answered.Equal(now) {
 		return
 	}
@@ -121,11 +132,14 @@ func (l *ledger) try(t target, n int, now time.Time) {
 		h.first = now
 	}
 	h.attempts += n
-	h.last, h.tried = now, t.to
+	if h.last = now; !h.failing {
+		h.tried = t.to
+	}
 }
 
 // judge gives the verdicts, and forgets what is old. Call it before try, so that each attempt has had time for its answer.
 func (l *ledger) judge(now time.Time) {
+	l.known = make(map[target]time.Time, len(l.known))
 	for d, h := range l.histories {
 		maps.DeleteFunc(h.known, func(to netip.AddrPort, at time.Time) bool {
 			return now.Sub(at) > knownFor && (!h.failing || to != h.tried)
@@ -133,11 +147,16 @@ func (l *ledger) judge(now time.Time) {
 		if len(h.known) == 0 || l.routes[d.route] == nil {
 			delete(l.histories, d)
 		}
+		for to, at := range h.known {
+			if t := (target{route: d.route, to: to}); at.After(l.known[t]) {
+				l.known[t] = at
+			}
+		}
 		if h.attempts == 0 {
 			continue
 		}
 		h.failing = h.failing || (h.attempts >= leastAttempts && h.last.Sub(h.first) >= failsAfter)
-		if current, _ := l.destinationOf(target{d.route, d.source, h.tried}); current != d || now.Sub(h.last) > idleAfter {
+		if current, _ := l.destinationOf(target{d.route, d.source, h.tried}); current != d || h.known[h.tried].IsZero() || now.Sub(h.last) > idleAfter {
 			h.clear()
 		}
 	}
@@ -175,24 +194,24 @@ func (f failure) problem() cluster.Problem {
 	}
 }
 
-// verdicts returns the failures, sorted, and the routes that have lately had an answer.
+// verdicts returns the failures, sorted, and the routes that have lately had an answer and await none.
 func (l *ledger) verdicts(now time.Time) (failures []failure, answered map[uint16]bool) {
 	answered = map[uint16]bool{}
+	doubted := map[uint16]bool{}
 	for d, h := range l.histories {
 		if now.Sub(h.answered) <= idleAfter {
 			answered[d.route] = true
 		}
+		if h.attempts > 0 && now.Sub(h.first) >= doubtAfter {
+			doubted[d.route] = true
+		}
 		if !h.failing {
 			continue
 		}
-		f := news.Failing{Route: d.route, Source: d.source}
-		for to, at := range h.known { // the last target to answer, which stays the same while the clients try others
-			if at.Unix() > f.Answered || (at.Unix() == f.Answered && to.Compare(f.To) < 0) {
-				f.To, f.Answered = to, at.Unix()
-			}
-		}
+		f := news.Failing{Route: d.route, Source: d.source, To: h.tried, Answered: h.known[h.tried].Unix()}
 		failures = append(failures, failure{Failing: f, route: l.routes[d.route].Name, destination: d.name})
 	}
+	maps.DeleteFunc(answered, func(route uint16, _ bool) bool { return doubted[route] })
 	slices.SortFunc(failures, func(a, b failure) int {
 		return cmp.Or(cmp.Compare(a.route, b.route), a.Source.Compare(b.Source), a.To.Compare(b.To))
 	})

@@ -12,6 +12,7 @@ import (
 
 var (
 	theVIP = netip.MustParseAddr("192.0.2.10")
+	newVIP = netip.MustParseAddr("192.0.2.11")
 	bank   = target{1, theVIP, netip.MustParseAddrPort("203.0.113.9:443")}
 	closed = target{1, theVIP, netip.MustParseAddrPort("203.0.113.9:23")}
 	other  = target{1, theVIP, netip.MustParseAddrPort("198.51.100.1:443")}
@@ -29,7 +30,7 @@ func newHolder() *holder {
 }
 
 func (h *holder) route(cidrs ...string) {
-	r := cluster.PlannedRoute{Name: "payments", ID: 1, VIPs: []netip.Addr{theVIP}}
+	r := cluster.PlannedRoute{Name: "payments", ID: 1, VIPs: []netip.Addr{theVIP, newVIP}}
 	for _, cidr := range cidrs {
 		r.Destinations = append(r.Destinations, cluster.Destination{CIDR: netip.MustParsePrefix(cidr)})
 	}
@@ -62,6 +63,8 @@ func TestWhichSilenceIsAFailure(t *testing.T) {
 	}{
 		"refusals":                        {func(h *holder) { h.run(34*time.Second, nil, bank) }, true},
 		"refusals beside another partner": {func(h *holder) { h.run(time.Minute, []target{other}, bank) }, true},
+		"refusals of another VIP":         {func(h *holder) { h.run(time.Minute, nil, target{1, newVIP, bank.to}) }, true},
+		"refusals under another entry":    {func(h *holder) { h.route("203.0.113.0/24"); h.run(time.Minute, nil, bank) }, true},
 		"a short outage":                  {func(h *holder) { h.run(28*time.Second, nil, bank); h.run(time.Minute, nil) }, false},
 		"two attempts":                    {func(h *holder) { h.run(0, nil, bank); h.run(time.Minute, nil); h.run(0, nil, bank); h.run(0, nil) }, false},
 		"no attempt":                      {func(h *holder) { h.run(time.Hour, nil) }, false},
@@ -98,5 +101,28 @@ func TestANewHolderGoesOnWithTheVerdict(t *testing.T) {
 	next.adopt(func(netip.Addr) bool { return true }, nil, next.now)
 	if got := next.failures(); len(got) > 0 {
 		t.Errorf("after the holder has taken it back: %v", got)
+	}
+}
+
+func TestTheVerdictNamesTheSilentTarget(t *testing.T) {
+	h := newHolder()
+	h.route("0.0.0.0/0")
+	h.run(0, []target{bank})
+	h.run(0, []target{other})
+	h.run(time.Minute, nil, bank)
+	h.run(time.Minute, nil, bank, other)
+	if got := h.failures(); len(got) != 1 || got[0].To != bank.to {
+		t.Errorf("got %v, want %v", got, bank.to)
+	}
+}
+
+func TestARouteIsNotOKWhileAnAttemptLacksItsAnswer(t *testing.T) {
+	h := newHolder()
+	h.run(0, []target{bank})
+	h.run(0, nil, bank)
+	_, early := h.verdicts(h.now)
+	h.run(doubtAfter, []target{other})
+	if _, late := h.verdicts(h.now); !early[1] || late[1] {
+		t.Errorf("answered at first: %t, and later: %t", early[1], late[1])
 	}
 }
