@@ -26,7 +26,7 @@ if [[ ${PROBE:-} ]]; then
 	read -ra in_container <<<"$PROBE"
 	probe() { ssh -n "$1" "${in_container[@]}" "${target[@]}" "${@:2}"; }
 	lasting_probe() { probe "$@"; }
-	move() { for g in "${gateways[@]}"; do ssh -n "$g" sallyport handover "$VIP" --to "$1" 2>&1; done | grep -v 'run the command there' | sed -n 1p; }
+	move() { for g in "${gateways[@]}"; do ssh -n "$g" sallyport handover "$VIP" --to "$1" 2>&1; done | awk '!/run the command there/ { print; exit } { last = $0 } END { if ($0 == last) print last }'; }
 	doctor() { sallyport doctor --http "$(printf 'ssh://%s\n' "${gateways[@]}" "${nodes[@]}" | sort -u | paste -sd, -)"; }
 	statuses() { for g; do sallyport status --http "ssh://$g" -o json; done; }
 else
