@@ -12,7 +12,11 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 )
 
-func tenants(text string) []string { return []string{"--set-json", "tenants={" + text + "}"} }
+var tenantVIPs = []string{"--set-json", `gateway.vips=["192.0.2.10,block=198.19.0.0/24","192.0.2.11","2001:db8::10-2001:db8::12"]`}
+
+func tenants(text string) []string {
+	return append([]string{"--set-json", "tenants={" + text + "}"}, tenantVIPs...)
+}
 
 const crmTenant = `"crm":{"vips":["192.0.2.11","2001:db8::10-2001:db8::12","198.19.0.16/28"],"namespaces":["crm"],"routes":["crm"],"editors":[{"kind":"Group","name":"crm"}]}`
 
@@ -31,7 +35,7 @@ func TestEachFieldOfTheSpecIsFrozenOrEditable(t *testing.T) {
 
 func TestOwnersChangeNoOtherObject(t *testing.T) {
 	with := render(t, tenants(crmTenant)...)
-	for _, o := range render(t) {
+	for _, o := range render(t, tenantVIPs...) {
 		if !slices.ContainsFunc(with, func(w unstructured.Unstructured) bool { return reflect.DeepEqual(w, o) }) {
 			t.Errorf("%s %s changes", o.GetKind(), o.GetName())
 		}
@@ -44,6 +48,7 @@ func TestWrongTenantsAreRefused(t *testing.T) {
 		`"vips":["2001:DB8:0::11"],"namespaces":["shop"]`:                                          "belongs to tenant crm too",
 		`"vips":["198.19.0.20"],"namespaces":["shop"]`:                                             "198.19.0.16/28 has an address of tenant shop",
 		`"vips":["198.19.0.1/28"],"namespaces":["shop"]`:                                           "is no valid CIDR",
+		`"vips":["192.0.2.110"],"namespaces":["shop"]`:                                             "192.0.2.110 is not in gateway.vips",
 		`"vips":["192.0.2.010"],"namespaces":["shop"]`:                                             "is no address, range or CIDR",
 		`"vips":["192.0.2.9-192.0.2.1"],"namespaces":["shop"]`:                                     "tenants.shop.vips: 192.0.2.9-192.0.2.1: the range is reversed",
 		`"vips":["192.0.2.10"],"namespaces":["crm"]`:                                               "an editor could select the other's pods",

@@ -56,11 +56,14 @@ func Service(s *corev1.Service) (Called, bool) {
 }
 
 // StillAllowed returns what to add to the Problem of a refused update, given a pointer to the version that stays in
-// effect. The update may have been meant to remove callers. It returns "" for a version that allows none.
+// effect. The update may have been meant to withdraw a permission. It returns "" for an object that gives none.
 func StillAllowed(kept any) string {
 	route, isRoute := kept.(*cluster.Route)
 	if _, isService := kept.(*Called); isService || isRoute && len(route.Callbacks) > 0 {
 		return "; until then the last valid version stays in effect, and its callers are still allowed"
+	}
+	if isRoute {
+		return "; until then the last valid version stays in effect, with its VIPs and namespaces"
 	}
 	return ""
 }

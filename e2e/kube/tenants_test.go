@@ -12,7 +12,7 @@ import (
 )
 
 const tenantValues = `
-gateway: {vips: [192.0.2.10-192.0.2.13]}
+gateway: {vips: [192.0.2.10-192.0.2.13, "192.0.2.14,block=198.19.0.0/24", "2001:db8::10-2001:db8::11"]}
 tenants:
   shop: {vips: [192.0.2.10, "2001:db8::10-2001:db8::11", 198.19.0.0/28], namespaces: [shop, shop-batch], contact: 'the "shop" team''s channel'}
   crm: {vips: [192.0.2.11], namespaces: [crm], routes: [crm, crm-only], editors: [{kind: User, name: dev}]}
@@ -87,6 +87,10 @@ func TestTenants(t *testing.T) {
 		{"crm", `{"spec":{"podSelector":{}},"metadata":{"annotations":{"a":"b"}}}`, ""},
 		{"crm", `{"spec":{"podSelector":{"matchExpressions":[` + strings.Repeat(`{"key":"a","operator":"Exists"},`, 16) + `{"key":"a","operator":"Exists"}]}}}`, "at most 16 terms"},
 		{"crm", `{"spec":{"podSelector":{"matchLabels":{"a":"b"},"matchExpressions":[{"key":"c","operator":"Exists"}]}}}`, ""},
+		{"crm", `{"spec":{"podSelector":{"matchLabels":{"app":"my app"}}}}`, "no valid label"},
+		{"crm", `{"spec":{"podSelector":{"matchExpressions":[{"key":"a b","operator":"Exists"}]}}}`, "no valid label"},
+		{"crm", `{"spec":{"podSelector":{"matchLabels":{"app.kubernetes.io/name":""}}}}`, ""},
+		{"crm", add(`{"cidr":"198.51.100.0/24","except":["198.51.100.0/25"]}`), ""},
 		{"crm", `{"spec":{"vip":"192.0.2.10"}}`, shops},
 		{"crm", `{"spec":{"vip":"192.0.2.12"}}`, "can use only that tenant's VIPs"},
 		{"crm", `{"spec":{"namespaceSelector":{"matchLabels":null}}}`, "belongs to tenant crm"},
@@ -108,6 +112,7 @@ func TestTenants(t *testing.T) {
 		{"crm", "", "externalIPs: [192.0.2.10]", "192.0.2.10" + shops},
 		{"crm", "", "type: LoadBalancer, loadBalancerIP: '2001:db8:0::10'", shops},
 		{"crm", "", "type: LoadBalancer, loadBalancerIP: '::ffff:c000:20a'", "cannot be checked"},
+		{"crm", `projectcalico.org/loadBalancerIPs: '["192.0.2.99","192.0.2.10"]'`, "type: LoadBalancer", "192.0.2.10" + shops},
 		{"crm", "metallb.io/loadBalancerIPs: '192.0.2.99, 198.19.0.1'", "type: LoadBalancer", "198.19.0.1" + shops},
 		{"crm", "", "type: LoadBalancer, loadBalancerIP: 192.0.2.99", ""},
 		{"crm", "", "type: ClusterIP", ""},

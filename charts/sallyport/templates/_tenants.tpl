@@ -25,6 +25,16 @@
 {{- $owners := dict }}
 {{- $wide := dict }}
 {{- $named := dict }}
+{{- $served := list }}
+{{- range include "sallyport.vips" . | splitList " " | compact }}
+  {{- $served = append $served (include "sallyport.address.bits" (list "gateway.vips" .)) }}
+{{- end }}
+{{- range .Values.gateway.vips }}
+  {{- with include "sallyport.block" . }}
+    {{- $served = append $served (include "sallyport.address.bits" (list "gateway.vips" (dir .)) | trunc (base . | atoi | add1 | int)) }}
+  {{- end }}
+{{- end }}
+{{- $unserved := "" }}
 {{- range $name, $t := .Values.tenants }}
   {{- if not (regexMatch "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$" $name) }}
     {{- fail (printf "tenants: %q cannot be part of a role's name: use lower-case letters, digits and hyphens" $name) }}
@@ -40,6 +50,11 @@
     {{- $other := get $owners $prefix }}
     {{- if and $other (ne $other $name) }}
       {{- fail (printf "%s: %s belongs to tenant %s too: give each address one owner" $value (regexReplaceAll "/(32|128)$" $cidr "") $other) }}
+    {{- end }}
+    {{- $found := false }}
+    {{- range $served }}{{ if or (hasPrefix . $prefix) (hasPrefix $prefix .) }}{{ $found = true }}{{ break }}{{ end }}{{ end }}
+    {{- if not $found }}
+      {{- $unserved = printf "%s: %s is not in gateway.vips: correct the address, or add it there" $value (regexReplaceAll "/(32|128)$" $cidr "") }}
     {{- end }}
     {{- $_ := set $owners $prefix $name }}
     {{- if ne $prefix $bits }}{{ $_ := set $wide $prefix $cidr }}{{ end }}
@@ -68,6 +83,7 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- with $unserved }}{{ fail . }}{{ end }}
 {{- end }}
 
 {{/* A CEL expression: the address v is one of a tenant's. Called with the tenant. */}}
@@ -97,5 +113,6 @@ string({{ first . }}.filter(v, {{ include "sallyport.cel.owns" $t }})[0]) +
 ({{ . }}.spec.?externalIPs.orValue([]) + [{{ . }}.spec.?loadBalancerIP.orValue('')]
 {{- range list "metallb.io/loadBalancerIPs" "metallb.universe.tf/loadBalancerIPs" "kube-vip.io/loadbalancerIPs" "lbipam.cilium.io/ips" "io.cilium/lb-ipam-ips" }} +
 {{ $ }}.metadata.?annotations[?'{{ . }}'].orValue('').split(',')
-{{- end }}).map(a, a.split('/')[0].trim()).filter(a, a != '')
+{{- end }} +
+{{ . }}.metadata.?annotations[?'projectcalico.org/loadBalancerIPs'].orValue('').findAll('[0-9a-fA-F:./]+')).map(a, a.split('/')[0].trim()).filter(a, a != '')
 {{- end }}
