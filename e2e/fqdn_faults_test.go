@@ -62,6 +62,8 @@ func TestUninspectedDNSResponsesFailClosed(t *testing.T) {
 		z.Set(name, partner.String())
 	}
 	z.Alias(alias, theHost)
+	z.Set("db.crm.example", lab.PublicAddr.String())
+	w.must(w.Manifests.WriteRoute("crm", "vip: 192.0.2.10\nnamespaceSelector: {matchLabels: {team: crm}}\ndestinations: [{host: db.crm.example}]\n"))
 	w.begin()
 	w.moving()
 	w.resolves(selected(2), alias, partner)
@@ -82,6 +84,7 @@ func TestUninspectedDNSResponsesFailClosed(t *testing.T) {
 	for _, name := range []string{theHost, "EU1.pay.example", "a.b.c.deep.example", theHost + ".shop.svc.cluster.local", alias} {
 		w.withheld(2, name)
 	}
+	w.resolves(selected(2), "db.crm.example", lab.PublicAddr) // the host of another team's route
 
 	// Another process has the queue's number when the agent comes back. It gives no verdicts, as a hung agent would not.
 	node, err := w.Namespace(lab.NodeName(2))

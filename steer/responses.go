@@ -1,8 +1,11 @@
 package steer
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
 	nf "github.com/sallyport/sallyport/netfilter"
@@ -60,7 +63,9 @@ func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 	for _, pods := range h.Ranges {
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
 	}
-	t.Sets = append(t.Sets, nf.Set{Name: named, Addrs: slices.DeleteFunc(slices.Clone(r.Pods), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })})
+	pods := slices.DeleteFunc(slices.Clone(r.Pods), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })
+	wildcards := slices.DeleteFunc(slices.Clone(hosts), isExact)
+	t.Sets = append(t.Sets, nf.Set{Name: named, Addrs: pods})
 	t.Counters = append(t.Counters, Uninspected)
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: "dns-before-queue", Hook: nf.BeforeQueue, Rules: []nf.Rule{{Match: response, Action: nf.Goto{Chain: toPod.Name}}}},
@@ -73,8 +78,48 @@ func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
 		}},
 		// The aliases have their own chain, because they change more often than the hosts.
 		nf.Chain{Name: "dns-aliases", Rules: append(dropResponses(r.Aliases), nf.Rule{Action: nf.Goto{Chain: "dns-hosts"}})},
-		nf.Chain{Name: "dns-hosts", Rules: dropResponses(hosts)},
+		nf.Chain{Name: "dns-hosts", Rules: append(dropResponses(wildcards), nf.Rule{Action: nf.Goto{Chain: "dns-by-pod"}})},
+		nf.Chain{Name: "dns-exact", Rules: dropResponses(exactHosts(hosts))},
 	)
+	t.Chains = append(t.Chains, ownHosts(plan, pods)...)
+}
+
+// mostOwnRules limits the rules of ownHosts. The remaining pods lose the responses about all routes' hosts.
+const mostOwnRules = 4096
+
+// ownHosts returns the chains in which a pod loses only the responses about the exact hosts of its own routes. Another
+// team's editor can add such hosts, but no wildcards.
+func ownHosts(plan cluster.Plan, pods []netip.Addr) (chains []nf.Chain) {
+	byPod, made, rules := nf.GotoByDestination{}, map[string]bool{}, 0
+	for _, p := range plan.Pods {
+		if !slices.Contains(pods, p.Addr) {
+			continue
+		}
+		var own cluster.Plan
+		for _, r := range p.Routes {
+			own.Routes = append(own.Routes, plan.Routes[r])
+		}
+		hosts := exactHosts(own.Hosts())
+		name := fmt.Sprintf("dns-of-%.8x", sha256.Sum256([]byte(strings.Join(hosts, " "))))
+		if !made[name] && rules+len(hosts) <= mostOwnRules {
+			made[name], rules = true, rules+len(hosts)
+			chains = append(chains, nf.Chain{Name: name, Rules: dropResponses(hosts)})
+		}
+		if made[name] {
+			byPod[p.Addr] = name
+		}
+	}
+	dispatch := []nf.Rule{{Action: nf.Goto{Chain: "dns-exact"}}}
+	if len(byPod) > 0 {
+		dispatch = slices.Insert(dispatch, 0, nf.Rule{Action: byPod})
+	}
+	return append(chains, nf.Chain{Name: "dns-by-pod", Rules: dispatch})
+}
+
+func isExact(host string) bool { return !strings.HasPrefix(host, "*") }
+
+func exactHosts(hosts []string) []string {
+	return slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return !isExact(host) })
 }
 
 // dropResponses returns rules that drop the responses whose question has one of the hosts, with or without a search
