@@ -84,7 +84,9 @@ func TestUninspectedDNSResponsesFailClosed(t *testing.T) {
 	for _, name := range []string{theHost, "EU1.pay.example", "a.b.c.deep.example", theHost + ".shop.svc.cluster.local", alias} {
 		w.withheld(2, name)
 	}
-	w.resolves(selected(2), "db.crm.example", lab.PublicAddr) // the host of another team's route
+	if got := w.resolverAt(selected(2), "udp", clusterDNS).addresses("db.crm.example"); got != lab.PublicAddr.String() {
+		t.Errorf("the host of another team's route is %q", got)
+	}
 
 	// Another process has the queue's number when the agent comes back. It gives no verdicts, as a hung agent would not.
 	node, err := w.Namespace(lab.NodeName(2))

@@ -72,7 +72,7 @@ func TestAHandshakeThatTheClientResetsIsAnAnswer(t *testing.T) {
 		if _, err := w.SeenAs(selected(1), families[0].partner, 100*time.Millisecond); err == nil {
 			t.Fatal("the handshake was completed")
 		}
-		if r := w.status(lab.Gateway, w.holder()).Routes[0]; r.Partner != host.PartnerOK {
+		if r := w.status(lab.Gateway, w.holder()).Routes[0]; r.Connects.Answered < 30 { // more than the lab's start has made
 			return fmt.Errorf("the holder has %+v", r.RouteHealth)
 		}
 		return nil
