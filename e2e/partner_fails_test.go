@@ -69,8 +69,10 @@ func TestAHandshakeThatTheClientResetsIsAnAnswer(t *testing.T) {
 	w := startFor(t, lab.Options{}, families[:1])
 	w.nft(selected(1), "table inet check { chain in { type filter hook input priority -5; tcp flags & (syn|ack) == syn|ack reject with tcp reset; }; }")
 	w.await(func() error {
-		if _, err := w.SeenAs(selected(1), families[0].partner, 100*time.Millisecond); err == nil {
-			t.Fatal("the handshake was completed")
+		for range 10 {
+			if _, err := w.SeenAs(selected(1), families[0].partner, 20*time.Millisecond); err == nil {
+				t.Fatal("the handshake was completed")
+			}
 		}
 		if r := w.status(lab.Gateway, w.holder()).Routes[0]; r.Connects.Answered < 30 { // more than the lab's start has made
 			return fmt.Errorf("the holder has %+v", r.RouteHealth)
