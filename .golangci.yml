@@ -27,25 +27,25 @@ linters:
         pure:
           list-mode: strict
           files:
-            - "**/allowlist/*.go"
             - "**/cluster/*.go"
-            - "**/inspect/*.go"
-            - "**/inspect/report/*.go"
+            - "**/cluster/allowlist/*.go"
+            - "**/datapath/flows/*.go"
+            - "**/datapath/steer/*.go"
+            - "**/datapath/tunnel/*.go"
             - "**/election/*.go"
-            - "**/vip/*.go"
-            - "**/snat/*.go"
-            - "**/steer/*.go"
-            - "**/netfilter/*.go"
-            - "**/tunnel/*.go"
-            - "**/flows/*.go"
-            - "**/trace/*.go"
-            - "**/doctor/*.go"
-            - "**/audit/*.go"
-            - "**/names/*.go"
+            - "**/gateway/audit/*.go"
+            - "**/host/dnscache/*.go"
+            - "**/host/doctor/*.go"
+            - "**/host/status/*.go"
+            - "**/host/status/conditions/*.go"
+            - "**/host/trace/*.go"
+            - "**/internal/cidrs/*.go"
+            - "**/internal/escape/*.go"
+            - "**/internal/netfilter/*.go"
+            - "**/internal/spelling/*.go"
             - "**/proxy/*.go"
-            - "**/spelling/*.go"
-            - "**/plain/*.go"
-            - "**/cidrs/*.go"
+            - "**/snat/*.go"
+            - "**/vip/*.go"
             - "!**/e2e/**"
             - "!$test"
           allow:
@@ -55,14 +55,14 @@ linters:
             - github.com/sallyport/sallyport/election$
             - github.com/sallyport/sallyport/vip$
             - github.com/sallyport/sallyport/snat$
-            - github.com/sallyport/sallyport/steer$
-            - github.com/sallyport/sallyport/netfilter$
-            - github.com/sallyport/sallyport/tunnel$
-            - github.com/sallyport/sallyport/inspect$
-            - github.com/sallyport/sallyport/names$
-            - github.com/sallyport/sallyport/inspect/doctor$
+            - github.com/sallyport/sallyport/datapath/steer$
+            - github.com/sallyport/sallyport/internal/netfilter$
+            - github.com/sallyport/sallyport/datapath/tunnel$
+            - github.com/sallyport/sallyport/host/status$
+            - github.com/sallyport/sallyport/host/dnscache$
+            - github.com/sallyport/sallyport/host/doctor$
             - github.com/sallyport/sallyport/internal/cidrs$
-            - github.com/sallyport/sallyport/internal/plain$
+            - github.com/sallyport/sallyport/internal/escape$
             - github.com/sallyport/sallyport/internal/spelling$
           deny:
             - {pkg: net, desc: "pure packages touch nothing; net/netip is for addresses"}
@@ -84,7 +84,7 @@ linters:
           msg: pure packages take randomness from a seed, not the runtime's
         - pattern: ^fmt\.(Print.*|Scan|Scanf|Scanln)$
           msg: pure packages return what they have to say
-        - pattern: ^(nl\.Subscribe(At)?|netlink\.\w+Subscribe\w*|listed\.Subscribe|unix\.(RTNLGRP_\w+|RTMGRP_\w+|NETLINK_ADD_MEMBERSHIP))$
+        - pattern: ^(nl\.Subscribe(At)?|netlink\.\w+Subscribe\w*|listwatch\.Subscribe|unix\.(RTNLGRP_\w+|RTMGRP_\w+|NETLINK_ADD_MEMBERSHIP))$
           msg: no second netlink subscription, use layer2.Host.Changes
     errcheck:
       exclude-functions:
@@ -119,11 +119,11 @@ linters:
     generated: lax
     presets: [std-error-handling]
     rules:
-      - path-except: (^|/)(allowlist|cluster|inspect|report|election|vip|snat|steer|netfilter|tunnel|flows|trace|doctor|audit|names|proxy|fate)/[^/]+\.go$
+      - path-except: ^(agent/sweep/verdict|cluster|cluster/allowlist|datapath/flows|datapath/steer|datapath/tunnel|election|gateway/audit|host/dnscache|host/doctor|host/status|host/status/conditions|host/trace|internal/netfilter|proxy|snat|vip)/[^/]+\.go$
         text: pure packages
         linters: [forbidigo]
       # The shared watchers, and the code that needs the content of each event.
-      - path: ^(internal/listed/follow|vip/layer2/changes|netfilter/nft/watch|tunnel/vxlan/(watch|mirror)|agent/wiring/netlink|flows/conntrack/listen|allowlist/keep/watch|fastpath/tcx/qdiscs)\.go$
+      - path: ^(internal/netlink/listwatch/follow|vip/layer2/changes|internal/netfilter/nft/watch|datapath/tunnel/vxlan/(watch|mirror)|agent/podlinks/netlink|datapath/conntrack/listen|cluster/allowlist/syncer/watch|host/fastpath/tcx/qdiscs)\.go$
         text: no second netlink subscription
         linters: [forbidigo]
       - path: ^e2e/

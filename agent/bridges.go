@@ -9,7 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
 // coveredNetworks returns the container networks of a plain host that lie inside a wider destination, such as docker0's
@@ -24,8 +24,8 @@ func coveredNetworks(plan cluster.Plan) ([]netip.Prefix, error) {
 
 // containerNetworks returns the subnets of the bridges that have only veths, and so lead to no partner.
 func containerNetworks() (networks []netip.Prefix, err error) {
-	links, linksErr := listed.Whole(netlink.LinkList)
-	addrs, addrsErr := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	links, linksErr := listwatch.Whole(netlink.LinkList)
+	addrs, addrsErr := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err := errors.Join(linksErr, addrsErr); err != nil {
 		return nil, fmt.Errorf("list the host's bridges: %w", err)
 	}

@@ -2,8 +2,8 @@ package agent
 
 import (
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // describeClusterIPs explains the counter, which stays after the route is corrected. So this is only a note.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/doctor"
-	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
 )
 
 // describeContainers reports where the container networks of a plain host do not fit its hand-written Pods.

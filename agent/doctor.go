@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
 )
 
 // Doctor implements host.Program. It also probes the path to each VIP.

@@ -15,10 +15,10 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 
-	"github.com/sallyport/sallyport/fastpath"
-	"github.com/sallyport/sallyport/fastpath/tcx"
-	"github.com/sallyport/sallyport/internal/netns"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/host/fastpath"
+	"github.com/sallyport/sallyport/host/fastpath/tcx"
 )
 
 // The interfaces are looked at when something of the node's changed, and now and then, but

@@ -6,7 +6,7 @@ import (
 
 	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
 // hairpins are the calls of this node's pods to a VIP, which the node DNATs itself.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/datapath/steer"
 )
 
 func TestWhichCallersGetAHint(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"net"
 	"os"
 
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
 )
 
 // hasIPVS reports whether the kernel has loaded IPVS. That comes before the first Service, whose address causes an apply.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
@@ -41,6 +41,6 @@ func refragments(tunnelDevice string) bool {
 	if filters != 1 || !hasFragmented.Match(counters) {
 		return false
 	}
-	links, _ := listed.Whole(netlink.LinkList)
+	links, _ := listwatch.Whole(netlink.LinkList)
 	return slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Type() == "veth" && l.Attrs().MasterIndex != 0 })
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/agent/sweep"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
 // neededVIPs returns the VIPs that need a way from this node. Its first call reads the ways that the kernel has.

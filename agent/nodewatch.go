@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/agent/sweep"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/segment"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/cluster/savedview"
 	"github.com/sallyport/sallyport/host"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -93,7 +93,7 @@ func (a *Agent) processPart() part {
 		}}},
 		Problems: sources{
 			func() []cluster.Problem { return host.TokenProblems(a.cfg.TokenFile) },
-			func() []cluster.Problem { return lastview.Problems(a.cfg.StateDir) },
+			func() []cluster.Problem { return savedview.Problems(a.cfg.StateDir) },
 			func() []cluster.Problem { return host.Exposed(a.cfg.TokenFile) },
 		},
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
 // Without a destination the kernel is not asked, and another program's ip rule that goes first is not named.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/fastpath/sockops"
+	"github.com/sallyport/sallyport/datapath/bpf/sockops"
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // Retry makes connections retransmit sooner what was lost while a VIP moved. It ends with the agent: connections opened

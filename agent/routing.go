@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 )
 
 // routingProblems reports the VIPs whose packets the kernel routes to another device than the tunnel, where they are

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 	"github.com/sallyport/sallyport/vip/segment"

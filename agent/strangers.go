@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 const (

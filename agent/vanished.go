@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/cluster/savedview"
 )
 
 // vanishedRoutes keeps a cluster.Vanished from one apply to the next, and across restarts. Only the apply may use it.
@@ -26,7 +26,7 @@ type vanishedRoutes struct {
 
 // restore takes over from the previous agent, whose last view may have routes that were deleted since.
 func (v *vanishedRoutes) restore(view cluster.Snapshot) {
-	saved, err := lastview.Restore(v.file)
+	saved, err := savedview.Restore(v.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		v.log.Warn("cannot read the routes that were deleted before the restart", "error", err)
 	}
@@ -57,7 +57,7 @@ func (v *vanishedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluste
 }
 
 func (v *vanishedRoutes) save() {
-	if err := lastview.Save(v.file, cluster.Snapshot(v.Vanished)); err != nil {
+	if err := savedview.Save(v.file, cluster.Snapshot(v.Vanished)); err != nil {
 		v.log.Error("cannot save the deleted routes: a restart would stop blocking their destinations", "error", err)
 		return
 	}

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/e2e/hosttest"
 	"github.com/sallyport/sallyport/e2e/processor"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/hosttest"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 // large is a view of one node with 5,000 pods, each with one of 1,000 routes.

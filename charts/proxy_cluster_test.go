@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/await"
 	clusters "github.com/sallyport/sallyport/e2e/cluster"
+	"github.com/sallyport/sallyport/host/source/kube"
 	"github.com/sallyport/sallyport/proxy"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/sallyport/sallyport/cluster/kube/uninstall"
+	"github.com/sallyport/sallyport/cmd/sallyport/uninstall"
 )
 
 // Of gateways that are restarted one by one, the first has to hear those that are left.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/cluster/savedview"
 )
 
 // A gateway that starts while the API server is away answers callbacks as before, by the view that it saved.
@@ -33,10 +33,10 @@ func TestCallbacksOutliveARestartWithoutTheSource(t *testing.T) {
 		before.Services = append(before.Services, s)
 	}
 	file := filepath.Join(t.TempDir(), "gateway-view.json")
-	if err := lastview.Save(file, before); err != nil {
+	if err := savedview.Save(file, before); err != nil {
 		t.Fatal(err)
 	}
-	after, err := lastview.Restore(file)
+	after, err := savedview.Restore(file)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@ package cluster
 import (
 	"net/netip"
 
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // listID identifies a list of callers by its memory, so that ports which share one are found without comparing it.

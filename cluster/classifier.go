@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // Classifier turns the plan's pods and routes into the look-up that agents and gateways share. value returns the result

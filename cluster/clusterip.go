@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // Routes match after Service DNAT, so a destination that is a ClusterIP matches nothing. If the Service's endpoint is outside

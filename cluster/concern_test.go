@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/roster"
+	"github.com/sallyport/sallyport/cluster/podstore"
 )
 
 // conclusions returns all that a gateway derives from a view, except the routes to unselected pods.
@@ -53,7 +53,7 @@ func drawOddSnapshot(t *rapid.T) cluster.Snapshot {
 // The view is taken again only when the roster asks for that, as a gateway does.
 func TestAGatewayConcludesTheSameWithoutTheOtherPods(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		pods := roster.New("n0")
+		pods := podstore.New("n0")
 		var whole, narrow cluster.Snapshot
 		for step := range 6 {
 			next := drawOddSnapshot(t)

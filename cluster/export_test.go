@@ -1,4 +1,4 @@
 package cluster
 
-// DrawSnapshot is for the tests that import package roster.
+// DrawSnapshot is for the tests that import package podstore.
 var DrawSnapshot = drawSnapshot

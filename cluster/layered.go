@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // If each tenant has a route of its own beside some that all use, each has a class with a copy of all those destinations.

@@ -9,7 +9,7 @@ import (
 type MissingAddrs struct {
 	// Awaited are the hosts whose addresses no holder has sent to the node yet, sorted.
 	Awaited []string
-	// Evicted has the addresses of each name that are beyond the limits of package names.
+	// Evicted has the addresses of each name that are beyond the limits of package dnscache.
 	Evicted map[string][]netip.Addr
 }
 

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // A CNI's pool can be far wider than its pods, as Cilium's 10.0.0.0/8 is, and so contain partners. A route that lists a

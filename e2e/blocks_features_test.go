@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // prints waits until a command on n1 prints all the texts, whatever its exit status.
@@ -42,7 +42,7 @@ func TestBlockShowsInTheTools(t *testing.T) {
 	if list := w.prints("allowlist", "198.19.0.6", "198.19.3.231", "2001:db8::c613:3e7"); strings.Contains(list, theVIP.String()) {
 		t.Errorf("the allowlist has %s, which no route uses", theVIP)
 	}
-	w.awaitVIP(1, theVIP, "the ports of each address", func(v inspect.VIP) bool {
+	w.awaitVIP(1, theVIP, "the ports of each address", func(v status.VIP) bool {
 		return v.Connections == 1000 && len(v.Ports) == 10 && v.Ports[0].Used == 1 && v.Ports[0].Source == lab.Block.Addr()
 	})
 	_, metrics, err := w.Get(t.Context(), lab.Gateway, 1, "/metrics")

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/audit"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/gateway/audit"
 )
 
 // A connection that a partner begins is on record with its caller, also when another gateway

@@ -13,10 +13,10 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // The guarantees also hold with Cilium's installNoConntrackIptablesRules, a deleted inlet and new uplinks.
@@ -109,7 +109,7 @@ func TestAReusedAddressIsSteeredBesideCilium(t *testing.T) {
 		pending := heir.Manifest()
 		pending.Addr = netip.Addr{}
 		w.must(w.Manifests.WritePod(pending))
-		gate.Link{Mark: mark}.Announce(cluster.Arrival{UID: heir.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
+		cni.Link{Mark: mark}.Announce(cluster.Arrival{UID: heir.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
 		w.awaitSelected(2, "heir", true) // the plugin does not wait for a stalled machine
 		w.seenEventually("heir", partner, theVIP)
 		w.noLeak()
@@ -123,7 +123,7 @@ func (w *world) restartWithCNIPlugin(j int) (mark string) {
 	dir := w.t.TempDir()
 	_, err := w.StartAgent(j, "--cni-conf-dir", dir, "--cni-bin-dir", dir, "--run-dir", dir)
 	w.must(err)
-	w.await(gate.Mark(dir + "/steering").Check)
+	w.await(cni.Mark(dir + "/steering").Check)
 	return dir + "/steering"
 }
 

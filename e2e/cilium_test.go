@@ -15,10 +15,10 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/lab/cilium"
-	nf "github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/steer"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // ciliumServices has node j's stand-in translate Services, which Cilium does in BPF even beside kube-proxy.

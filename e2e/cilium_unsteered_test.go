@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/lab/cilium"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // An agent without its programs, as on a kernel that rejects them, blocks what Cilium would take past netfilter.

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // A port that another process has is named with the process, and when that ends all

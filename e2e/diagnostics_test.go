@@ -19,7 +19,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
 )
 
 // ailment is something wrong, and what the commands say of it, each with object and cure.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 // TestWhatBeganInAnInterimIsKept: a holder is away for a while, and is elected again. What
@@ -15,7 +15,7 @@ import (
 // that the first one heard of it or that it did not, and the one between is dead.
 func TestWhatBeganInAnInterimIsKept(t *testing.T) {
 	t.Parallel()
-	repeats(t, "./flows TestWhatBeganInAnInterimIsKept", "TestConnectionsSurviveAHolderThatTheNextOneMissed")
+	repeats(t, "./datapath/flows TestWhatBeganInAnInterimIsKept", "TestConnectionsSurviveAHolderThatTheNextOneMissed")
 	for _, way := range variants(2, []struct {
 		name     string
 		away     func(w *world, first int) error
@@ -214,7 +214,7 @@ func TestGatewaysMayChangePlaces(t *testing.T) {
 // opens nothing, and whoever has only the new one is followed by and follows the others.
 func TestKeysRotateUnderWay(t *testing.T) {
 	t.Parallel()
-	repeats(t, "./election/gossip TestKeysRotateWithoutLosingAMessage", "./flows/stream TestKeysChangeWithoutALoss")
+	repeats(t, "./election/gossip TestKeysRotateWithoutLosingAMessage", "./gateway/replication/stream TestKeysChangeWithoutALoss")
 	old, fresh := lab.NewKey(), lab.NewKey()
 	w := newWorld(t, lab.Options{GatewayArgs: unhurried})
 	w.must(w.SetGossipKeys(old))

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 // gatewaysHave waits until each of the nodes' gateways has so many of the connections.

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 const gatewayZone = 51
@@ -320,7 +320,7 @@ func TestAJoinerCatchesUp(t *testing.T) {
 // notice it; and it catches up when it goes on.
 func TestAStoppedStandbyHurtsNobody(t *testing.T) {
 	t.Parallel()
-	repeats(t, "./flows/stream TestAStoppedStandbyHurtsNobody")
+	repeats(t, "./gateway/replication/stream TestAStoppedStandbyHurtsNobody")
 	// A busy machine is to take no vote from the two that are left.
 	w := start(t, lab.Options{GatewayArgs: []string{"--timing", election.ForTests}})
 	holder := w.holder()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 func TestAStandbyFetchesFlushedConnectionsAgain(t *testing.T) {
@@ -22,7 +22,7 @@ func TestAStandbyFetchesFlushedConnectionsAgain(t *testing.T) {
 		_, err := w.Exec(lab.NodeName(standby), name, args...)
 		w.must(err)
 	}
-	replication := func() *inspect.Replication { return w.status(lab.Gateway, holder).VIPs[0].Replication }
+	replication := func() *status.Replication { return w.status(lab.Gateway, holder).VIPs[0].Replication }
 	reports := func(words string) bool {
 		return strings.Contains(fmt.Sprint(w.status(lab.Gateway, standby).Problems), words)
 	}
@@ -42,7 +42,7 @@ func TestAStandbyFetchesFlushedConnectionsAgain(t *testing.T) {
 	await.True(t, "both gateways know that the standby keeps losing its entries", func() bool {
 		run("conntrack", "-F")
 		r := replication()
-		inSync := slices.ContainsFunc(r.Standbys, func(s inspect.Standby) bool { return s.Name == lab.NodeName(standby) && s.InStep })
+		inSync := slices.ContainsFunc(r.Standbys, func(s status.Standby) bool { return s.Name == lab.NodeName(standby) && s.InStep })
 		return r.Snapshots >= before+2 && !inSync && reports("keeps deleting")
 	})
 	if took := time.Since(began); took < 3*time.Second {

@@ -298,7 +298,7 @@ func TestAnotherListOfVIPsIsRolledOut(t *testing.T) {
 // holder keeps what it had for as long as a standby does.
 func TestStandbysGoOnWithoutASnapshot(t *testing.T) {
 	t.Parallel()
-	repeats(t, "./flows/stream TestWhoHasTheSameNeedsNoSnapshot")
+	repeats(t, "./gateway/replication/stream TestWhoHasTheSameNeedsNoSnapshot")
 	// A lab of its own: a connection of an earlier test that ends within the hand-over rightly costs a snapshot.
 	w := newWorld(t, lab.Options{Everyday: true})
 	w.begin()

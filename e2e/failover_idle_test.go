@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/steer/nodeprobe"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows/conntrack"
-	notice "github.com/sallyport/sallyport/steer/ask"
 )
 
 // waiting is a connection without keepalives that waits for the partner.
@@ -155,7 +155,7 @@ func (w *world) dropNotices() (pass func()) {
 			w.must(err)
 		}
 	}
-	onEachNode(fmt.Sprintf("table inet notices { chain input { type filter hook input priority -10; icmp id %[1]d drop; icmpv6 id %[1]d drop; }; }", notice.NoticeID))
+	onEachNode(fmt.Sprintf("table inet notices { chain input { type filter hook input priority -10; icmp id %[1]d drop; icmpv6 id %[1]d drop; }; }", nodeprobe.NoticeID))
 	return func() { onEachNode("flush table inet notices") }
 }
 

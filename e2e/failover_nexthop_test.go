@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // switchDrops makes the switch drop the frames that match any of the rules, and no others.
@@ -46,7 +46,7 @@ func TestAHolderThatTheRouterDoesNotHearIsReplaced(t *testing.T) {
 	holds := func(j int, want bool) {
 		t.Helper()
 		for _, s := range families {
-			w.awaitVIP(j, s.vip, fmt.Sprint("held: ", want), func(v inspect.VIP) bool { return v.Held == want })
+			w.awaitVIP(j, s.vip, fmt.Sprint("held: ", want), func(v status.VIP) bool { return v.Held == want })
 		}
 	}
 	giveTo := func(j int) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // fault is something that happens to the gateways while traffic flows.
@@ -125,7 +125,7 @@ var faults = []fault{
 			w.must(w.Isolate())
 			w.await(func() error {
 				for _, j := range w.Options.GatewayNodes {
-					if s := w.status(lab.Gateway, j); len(s.VIPs) == 0 || slices.ContainsFunc(s.VIPs, func(v inspect.VIP) bool { return v.Held }) {
+					if s := w.status(lab.Gateway, j); len(s.VIPs) == 0 || slices.ContainsFunc(s.VIPs, func(v status.VIP) bool { return v.Held }) {
 						return errors.New("somebody holds without a quorum")
 					}
 				}
@@ -366,7 +366,7 @@ func TestAGatewayWithoutTranslationDoesNotHold(t *testing.T) {
 // Whichever wins the election, the one that can ends up with it, and packets pass.
 func TestAGatewayThatCannotClaimLetsAnother(t *testing.T) {
 	t.Parallel()
-	repeats(t, "TestAGatewayWithoutTranslationDoesNotHold", "./gateway/owner TestAKeeperThatCannotClaimSaysSo")
+	repeats(t, "TestAGatewayWithoutTranslationDoesNotHold", "./gateway/holder TestAKeeperThatCannotClaimSaysSo")
 	// A busy machine is to take no lease: who stands by would be right to claim then.
 	w := newWorld(t, fourNodes)
 	for _, j := range []int{1, 2} {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // A site with two machines: n1 and n2 carry the traffic, and n3 only votes.
@@ -26,7 +26,7 @@ func TestTwoGatewaysAndAVoterSurviveTheLossOfEither(t *testing.T) {
 			w.begin()
 			w.await(func() error {
 				s := w.status(lab.Gateway, voter)
-				if v := s.VIPs[0]; v.Barred != inspect.VoteOnly || len(v.Voters) != 3 || len(s.Problems) > 0 {
+				if v := s.VIPs[0]; v.Barred != status.VoteOnly || len(v.Voters) != 3 || len(s.Problems) > 0 {
 					return fmt.Errorf("the voter is barred by %q, hears %v, and has the problems %v", v.Barred, v.Voters, s.Problems)
 				}
 				return nil

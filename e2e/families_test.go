@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 var (

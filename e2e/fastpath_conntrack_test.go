@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 // bothEnds opens a connection from a pod to the partner, and returns its two ends.

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/audit"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/gateway/audit"
 )
 
 // lacks waits until a program says that it has no fast path, and why.

@@ -286,7 +286,7 @@ func (w *world) isForgotten(pod string) {
 // What the view ends, a gateway refuses at once, though its node goes on to send.
 func TestAGatewayEndsWhatGoesBesideNetfilter(t *testing.T) {
 	t.Parallel()
-	repeats(t, "TestADeletedRouteEndsWhatGoesBesideNetfilter", "./fastpath/tcx TestWhatAGatewayIsToEndIsGoneAtOnce")
+	repeats(t, "TestADeletedRouteEndsWhatGoesBesideNetfilter", "./host/fastpath/tcx TestWhatAGatewayIsToEndIsGoneAtOnce")
 	for _, c := range []struct {
 		what string
 		end  func(w *world) error

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/agent/leftovers"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/snat"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
 	"github.com/sallyport/sallyport/vip/relay"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/florianl/go-nfqueue/v2"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // resolves waits until a pod is told the address, and demands that the partner then sees the VIP there.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/names"
+	"github.com/sallyport/sallyport/host/dnscache"
 )
 
 // Each answer has another address, so a successor cannot find the pod's address by a lookup of its own.
@@ -35,7 +35,7 @@ func TestASuccessorHasTheAddressThatAPodWasJustGiven(t *testing.T) {
 	}
 	heirCatchesUp := func() {
 		await.True(t, "the heir has "+name, func() bool {
-			return slices.ContainsFunc(w.status(lab.Gateway, heir).Names, func(e names.Entry) bool { return e.Host == name })
+			return slices.ContainsFunc(w.status(lab.Gateway, heir).Names, func(e dnscache.Entry) bool { return e.Host == name })
 		})
 	}
 	resolveNewName()

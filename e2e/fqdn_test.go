@@ -20,8 +20,8 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // The cluster's DNS of these tests is on the last node, behind a Service as everywhere.

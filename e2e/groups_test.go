@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // group gives the nodes the label egress=NAME, or no label for "".
@@ -98,7 +98,7 @@ func TestAVIPFollowsItsLabel(t *testing.T) {
 	w.group("", 3)
 	w.says(lab.Gateway, 3, "no longer matches egress=pci")
 	w.must(w.gateway(3).Pause())
-	w.awaitVIP(1, theVIP, "without a holder", func(v inspect.VIP) bool { return v.Holder == "" })
+	w.awaitVIP(1, theVIP, "without a holder", func(v status.VIP) bool { return v.Holder == "" })
 	w.must(w.gateway(3).Continue())
 	for _, f := range sides {
 		w.sees(selected(1), f.partner, f.vip)
@@ -158,7 +158,7 @@ func TestATenantHasGatewaysOfItsOwn(t *testing.T) {
 	w.holderOf(own[1], 9-crashed)
 	w.survive(ofTenant)
 	w.must(w.gateway(9 - crashed).Kill())
-	w.awaitVIP(1, own[0], "without a holder", func(v inspect.VIP) bool { return v.Holder == "" })
+	w.awaitVIP(1, own[0], "without a holder", func(v status.VIP) bool { return v.Holder == "" })
 	w.prints("doctor --http "+lab.GatewayHTTP, "has no holder, and may be held only on egress=pci (n4, n5)")
 	w.prints("trace "+unselected(1)+" 203.0.113.5:8443", "it may be held only on egress=pci (n4, n5)")
 	w.survive(ofOthers)

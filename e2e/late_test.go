@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/freebind"
 	"github.com/sallyport/sallyport/vip"
 )
 
 // awaitVIP waits until a gateway's state of a VIP satisfies the condition.
-func (w *world) awaitVIP(j int, addr netip.Addr, what string, condition func(inspect.VIP) bool) {
+func (w *world) awaitVIP(j int, addr netip.Addr, what string, condition func(status.VIP) bool) {
 	w.t.Helper()
 	w.await(func() error {
 		s := w.status(lab.Gateway, j)
@@ -31,7 +31,7 @@ func (w *world) awaitVIP(j int, addr netip.Addr, what string, condition func(ins
 // Only n1 ever gets the VIPs' interface. One VIP names it, and the other finds it by its subnet.
 func TestAVIPFollowsAnInterfaceThatComesLateGoesAndReturns(t *testing.T) {
 	t.Parallel()
-	repeats(t, "TestEachNeedOfAGatewayMayComeLateGoAndReturn", "./gateway/owner TestAClaimIsTriedAgainUntilTheInterfaceIsThere")
+	repeats(t, "TestEachNeedOfAGatewayMayComeLateGoAndReturn", "./gateway/holder TestAClaimIsTriedAgainUntilTheInterfaceIsThere")
 	w := newWorld(t, lab.Options{})
 	named := netip.MustParseAddr("198.51.100.10")
 	bySubnet := netip.MustParseAddr("198.51.100.11")
@@ -47,7 +47,7 @@ func TestAVIPFollowsAnInterfaceThatComesLateGoesAndReturns(t *testing.T) {
 	held := func(iface string, addrs ...netip.Addr) {
 		t.Helper()
 		for _, addr := range addrs {
-			w.awaitVIP(1, addr, "held on "+iface, func(v inspect.VIP) bool { return v.Held && v.Interface == iface })
+			w.awaitVIP(1, addr, "held on "+iface, func(v status.VIP) bool { return v.Held && v.Interface == iface })
 			w.await(func() error {
 				_, err := w.Exec(lab.Router, "ping", "-c1", "-W1", "-I", iface, addr.String())
 				return err
@@ -58,14 +58,14 @@ func TestAVIPFollowsAnInterfaceThatComesLateGoesAndReturns(t *testing.T) {
 	held("out0", named, bySubnet)
 
 	w.sh("n1", "ip link del out0")
-	w.awaitVIP(1, named, "given up", func(v inspect.VIP) bool { return !v.Held })
+	w.awaitVIP(1, named, "given up", func(v status.VIP) bool { return !v.Held })
 	plug("out0")
 	held("out0", named, bySubnet)
 
 	// The listener for conflicts must be on the new interface. The probe after a claim hears only answers, not this request.
-	w.awaitVIP(1, named, "settled", func(v inspect.VIP) bool { return time.Since(v.Since) > 2*vip.Moving })
+	w.awaitVIP(1, named, "settled", func(v status.VIP) bool { return time.Since(v.Since) > 2*vip.Moving })
 	w.sh(lab.Router, "sysctl -w net.ipv4.conf.out0.arp_ignore=8; ip addr add %s/32 dev out0", named)
-	w.awaitVIP(1, named, "reported as a duplicate", func(v inspect.VIP) bool {
+	w.awaitVIP(1, named, "reported as a duplicate", func(v status.VIP) bool {
 		w.sh(lab.Router, "ip neigh flush dev out0; ping -c1 -W0.1 -I %s 198.51.100.99 || true", named)
 		return v.DuplicateOwners > 0
 	})
@@ -179,7 +179,7 @@ func (n need) comesLateGoesAndReturns(t *testing.T, role lab.Role, j int, lackin
 		lacking(w, addr)
 		run(n.give)
 		given := time.Now()
-		w.awaitVIP(1, addr, "held", func(v inspect.VIP) bool { return v.Held })
+		w.awaitVIP(1, addr, "held", func(v status.VIP) bool { return v.Held })
 		w.content(role, j)
 		w.seenEventually(selected(2), to, addr)
 		if took := time.Since(given); took > beforeResync {
@@ -198,7 +198,7 @@ func TestEachNeedOfAGatewayMayComeLateGoAndReturn(t *testing.T) {
 	for _, n := range variants(1, needsOfAGateway()) {
 		t.Run(n.name, func(t *testing.T) {
 			n.comesLateGoesAndReturns(t, lab.Gateway, 1, func(w *world, addr netip.Addr) {
-				w.awaitVIP(1, addr, "barred for "+n.says, func(v inspect.VIP) bool { return !v.Held && v.Barred != "" && strings.Contains(v.Barred, n.says) })
+				w.awaitVIP(1, addr, "barred for "+n.says, func(v status.VIP) bool { return !v.Held && v.Barred != "" && strings.Contains(v.Barred, n.says) })
 			})
 		})
 	}
@@ -236,7 +236,7 @@ func TestAHealthPortInUseBarsOnlyItsVIPUntilItIsFree(t *testing.T) {
 	w.must(w.StartAll())
 	w.says(lab.Gateway, 1, theVIP6.String(), "cannot listen for --health-port")
 	w.seenEventually(selected(2), partner, theVIP)
-	w.awaitVIP(1, theVIP6, "barred", func(v inspect.VIP) bool { return !v.Held && strings.Contains(v.Barred, "--health-port") })
+	w.awaitVIP(1, theVIP6, "barred", func(v status.VIP) bool { return !v.Held && strings.Contains(v.Barred, "--health-port") })
 	other.Close()
 	w.seenEventually(selected(2), partner6, theVIP6)
 	w.content(lab.Gateway, 1)

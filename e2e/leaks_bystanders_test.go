@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/snat"
-	"github.com/sallyport/sallyport/steer"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 // These tests put the rules that fail closed beside ordinary hosts, settings and edits.

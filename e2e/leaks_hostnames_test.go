@@ -11,7 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/names"
+	"github.com/sallyport/sallyport/host/dnscache"
 )
 
 // hostWorld gives a leakWorld's route the hostname theHost, and starts the agent. The partner has all of 198.18.0.0/16.
@@ -83,7 +83,7 @@ func TestLeaksToAHostnamesOldestAddressAreRejected(t *testing.T) {
 	oldest := netip.MustParseAddr("198.18.0.1")
 	answers(oldest.String())
 	next := oldest
-	for range names.MostAddresses/batch + 2 {
+	for range dnscache.MostAddresses/batch + 2 {
 		var addrs []string
 		for range batch {
 			next = next.Next()

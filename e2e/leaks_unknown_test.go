@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // writeNode replaces n2's Node by one that lists only its IPv4 address.
@@ -59,7 +59,7 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 	w := longLeakTest(t)
 	w.createRoute(noTimestamp)
 	w.runAgent()
-	link := gate.Link{Mark: w.restartWithCNIPlugin(2)}
+	link := cni.Link{Mark: w.restartWithCNIPlugin(2)}
 	pod, err := w.AddPod(lab.PodSpec{Name: "new", Node: 2, Unlisted: true})
 	w.must(err)
 	addrs := []netip.Addr{netip.MustParseAddr("10.99.0.5")}
@@ -68,7 +68,7 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 	w.seenEventually("new", lab.PublicAddr, w.NodeIP(2))
 
 	starts := func() error {
-		return link.CheckAddrs(gate.Newcomer{Namespace: "default", Name: "new", UID: pod.UID}, addrs)
+		return link.CheckAddrs(cni.Newcomer{Namespace: "default", Name: "new", UID: pod.UID}, addrs)
 	}
 	if starts() == nil {
 		t.Fatal("the plugin lets the pod start before the agent has heard of it")

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/allowlist"
+	"github.com/sallyport/sallyport/cluster/allowlist"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/released"
+	"github.com/sallyport/sallyport/e2e/released"
 )
 
 // The partner's two firewalls, both of which must admit who connects to PublicAddr.

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/audit"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/gateway/audit"
 )
 
 const audited = payments + "audit: true\n"

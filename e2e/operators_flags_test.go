@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 // cli runs the program on a host of its own, and gives its exit status and what it

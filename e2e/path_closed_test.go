@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 func (w *world) agent(j int) *lab.Program {

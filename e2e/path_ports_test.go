@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/snat"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 // innerMTU is what the tunnel leaves of the lab's 1500 bytes.

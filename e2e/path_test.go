@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 // Every way a CNI may masquerade that Sallyport can win against, before its rules or after them.

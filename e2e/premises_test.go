@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // startWithSpareVIPs returns a routed lab in which n1 holds the VIP of the pods' traffic. No route uses the spare VIPs,
@@ -55,7 +55,7 @@ func TestAHolderThatRestartsItselfLosesNoPacket(t *testing.T) {
 			w := startWithSpareVIPs(t, c.spare)
 			w.loads = append(w.loads, w.startLoadOn(families[0], 1, 4))
 			for _, j := range []int{2, 3} {
-				w.awaitVIP(j, theVIP, "replicated", func(v inspect.VIP) bool { return v.Replication.InStep })
+				w.awaitVIP(j, theVIP, "replicated", func(v status.VIP) bool { return v.Replication.InStep })
 			}
 			w.restarts(c.script)
 			w.logs(lab.Gateway, 1, c.logs)

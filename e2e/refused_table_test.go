@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // fillHook attaches chains to a hook of IPv6 until it has the 1,024 that the kernel allows. The kernel then refuses

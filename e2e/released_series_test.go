@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// The lists in released/ have the names of metrics and of JSON fields. Label values and the keys of maps appear only
+// The lists in e2e/released/ have the names of metrics and of JSON fields. Label values and the keys of maps appear only
 // in a running program, so this test asks the last release's own.
 func TestReleasedSeriesAndKeysAreThere(t *testing.T) {
 	t.Parallel()

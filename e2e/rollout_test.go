@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 func TestAGatewayWithATypoInOneVIPIsNotReady(t *testing.T) {
@@ -21,7 +21,7 @@ func TestAGatewayWithATypoInOneVIPIsNotReady(t *testing.T) {
 	w.must(w.Manifests.WriteRoute("other", fmt.Sprintf("\nvip: %s\nnamespaceSelector: {}\ndestinations: [{cidr: 198.51.100.9/32}]\n", otherVIP)))
 	start(1, "eth0")
 	start(2, "eth0")
-	w.awaitVIP(1, otherVIP, "held for longer than gateways that start together differ", func(v inspect.VIP) bool {
+	w.awaitVIP(1, otherVIP, "held for longer than gateways that start together differ", func(v status.VIP) bool {
 		return v.Holder != "" && time.Since(v.Since) > 3*time.Second
 	})
 	for iface, why := range map[string]string{"eth9": "differs from that of gateway", "storage0": "leaves through eth0"} {

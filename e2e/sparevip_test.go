@@ -12,7 +12,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -189,7 +189,7 @@ func TestAVIPInUseIsNoSpareVIP(t *testing.T) {
 	w.areAnnounced()
 
 	for _, spare := range w.spares { // the occupant's last answer must not be what makes the holder look again
-		w.awaitVIP(w.holderOf(spare), spare, "probed", func(v inspect.VIP) bool { return time.Since(v.Since) > 2*vip.ProbeAfter })
+		w.awaitVIP(w.holderOf(spare), spare, "probed", func(v status.VIP) bool { return time.Since(v.Since) > 2*vip.ProbeAfter })
 	}
 	for _, c := range conns {
 		w.must(errors.Join(c.SetLinger(0), c.Close()))

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // The area dist has the same with Docker.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 func TestARouteWithTooManyVIPsBlocksNoOther(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/names/lookup"
+	"github.com/sallyport/sallyport/host/dnscache/lookup"
 )
 
 var (

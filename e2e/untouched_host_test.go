@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 // containerHostFirewall is like Docker's. Sallyport adds its accept rules to it, which must admit no bystander.

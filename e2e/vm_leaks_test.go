@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 func TestVMNetworkIPVSLeaks(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // These tests follow docs/wireguard.md.
@@ -133,7 +133,7 @@ func (w *encryptedWorld) isBlockedAt(host, far string) {
 }
 
 func (w *encryptedWorld) failsOver() {
-	w.awaitVIP(2, encryptedVIP, "the holder's connections", func(v inspect.VIP) bool { return v.Replication != nil && v.Replication.InStep })
+	w.awaitVIP(2, encryptedVIP, "the holder's connections", func(v status.VIP) bool { return v.Replication != nil && v.Replication.InStep })
 	w.must(w.gateway(1).Kill())
 	w.holderOf(encryptedVIP, 2, 3)
 	w.talks()

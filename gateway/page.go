@@ -7,9 +7,9 @@ import (
 	"strconv"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host/priority"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/page"
+	"github.com/sallyport/sallyport/gateway/statuspage"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/priority"
 )
 
 // Page returns the handlers of the status page and of the event stream that keeps it current.
@@ -18,7 +18,7 @@ func (r *Replica) Page() (document, events http.HandlerFunc) {
 }
 
 // pageView returns what the page shows. It runs at ordinary priority, so that it delays no packet or heartbeat.
-func (r *Replica) pageView(ctx context.Context) (v page.View) {
+func (r *Replica) pageView(ctx context.Context) (v statuspage.View) {
 	priority.Ordinary(func() {
 		snap, _ := r.view.Snapshot()
 		nodes := make([]string, 0, len(snap.Nodes))
@@ -32,7 +32,7 @@ func (r *Replica) pageView(ctx context.Context) (v page.View) {
 			s.Problems = forHelm(s.Problems)
 			s.Notes = forHelm(s.Notes)
 		}
-		v = page.See(s, page.Site{Spells: r.owner.Spells, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(), Port: r.cfg.pagePort()})
+		v = statuspage.See(s, statuspage.Site{Spells: r.owner.Spells, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(), Port: r.cfg.pagePort()})
 	})
 	return v
 }
@@ -49,8 +49,8 @@ func (c Config) pagePort() uint16 {
 
 func forHelm(problems []cluster.Problem) (reworded []cluster.Problem) {
 	for _, p := range problems {
-		p.Field = inspect.ForHelm(p.Field)
-		p.Message = inspect.ForHelm(p.Message)
+		p.Field = status.ForHelm(p.Field)
+		p.Message = status.ForHelm(p.Message)
 		reworded = append(reworded, p)
 	}
 	return reworded

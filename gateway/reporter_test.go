@@ -7,23 +7,23 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/mirror"
 	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/gateway/replication"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/report"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/status/conditions"
 )
 
 func TestAnAuditWithoutALogIsRemarkedInTheConditions(t *testing.T) {
 	vips := []netip.Addr{netip.MustParseAddr("192.0.2.10")}
-	r := &Replica{wanted: &wanted{}, mirror: &mirror.Mirror{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: vips, Audit: true}}}}
+	r := &Replica{wanted: &wanted{}, mirror: &replication.Mirror{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: vips, Audit: true}}}}
 	r.parts = []part.Part{r.replicationPart()}
-	state := report.ReplicaState{Applied: true, Plan: r.plan, VIPs: []inspect.VIP{{Addr: vips[0], Holder: "a", Held: true}}, Problems: r.reportedProblems()}
-	changes := report.Changes(state, []report.Route{{Name: "payments", VIPs: vips}}, time.Unix(0, 0))
+	state := conditions.ReplicaState{Applied: true, Plan: r.plan, VIPs: []status.VIP{{Addr: vips[0], Holder: "a", Held: true}}, Problems: r.reportedProblems()}
+	changes := conditions.Changes(state, []conditions.Route{{Name: "payments", VIPs: vips}}, time.Unix(0, 0))
 	if len(changes) != 1 {
 		t.Fatalf("the changes are %+v", changes)
 	}
-	if s := changes[0].Status; !strings.Contains(s.Accepted.Message, "keeps no audit log") || s.Accepted.Status != report.True || s.Programmed.Status != report.True {
+	if s := changes[0].Status; !strings.Contains(s.Accepted.Message, "keeps no audit log") || s.Accepted.Status != conditions.True || s.Programmed.Status != conditions.True {
 		t.Errorf("the route's status is %+v", s)
 	}
 }
@@ -32,7 +32,7 @@ func TestAFaultDropsTrafficOnlyOnTheHolder(t *testing.T) {
 	held := netip.MustParseAddr("192.0.2.10")
 	other := held.Next()
 	s := host.Status{
-		VIPs:     []inspect.VIP{{Addr: held, Held: true}, {Addr: other}},
+		VIPs:     []status.VIP{{Addr: held, Held: true}, {Addr: other}},
 		Problems: []cluster.Problem{{Harm: cluster.Routing.Of(held)}, {Harm: cluster.Routing.Of(other)}, {Harm: cluster.Mover.Of(held)}, {Effect: cluster.Bypass}},
 		Notes:    []cluster.Problem{{Reason: cluster.Misconfigured}},
 	}

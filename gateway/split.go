@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/fastpath/split"
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/datapath/bpf/grosplit"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -17,7 +17,7 @@ const unsplit = "relayed uploads lose the packets that GRO has merged"
 
 // splitter keeps the tc filters that both relays need.
 type splitter struct {
-	split.Filters
+	grosplit.Filters
 	loop *reconcile.Loop
 }
 

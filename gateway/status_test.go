@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/e2e/netns"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
-	"github.com/sallyport/sallyport/flows/mirror"
-	"github.com/sallyport/sallyport/internal/netns"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/gateway/replication"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -32,7 +32,7 @@ func TestAStandbyIsReadyOnceItFollowed(t *testing.T) {
 		})
 	}
 	r := &Replica{cfg: Config{Gossip: gossip.Config{Name: "a"}}, started: time.Now()}
-	if r.mirror, err = mirror.New(mirror.Config{Name: "a", Keys: [][]byte{make([]byte, 32)}, Ways: []tunnel.Way{{Remote: tunnel.Remote{VIP: one.Addr}}}}, slog.New(slog.DiscardHandler)); err != nil {
+	if r.mirror, err = replication.New(replication.Config{Name: "a", Keys: [][]byte{make([]byte, 32)}, Ways: []tunnel.Way{{Remote: tunnel.Remote{VIP: one.Addr}}}}, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.followsHolders(machine.Status(), false); err == nil || !strings.Contains(err.Error(), "the connections of VIP "+name+" are still being replicated from gateway b") {

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/sysctl"
-	"github.com/sallyport/sallyport/netfilter/nft"
 )
 
 // CollectFacts collects the facts about this host for the doctor. It scans for clashes again, and probes the kernel again

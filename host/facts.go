@@ -1,6 +1,6 @@
 package host
 
-import "github.com/sallyport/sallyport/inspect/doctor"
+import "github.com/sallyport/sallyport/host/doctor"
 
 // FactsOfStatus returns the facts for the doctor that follow from a status alone, without examining the host.
 func FactsOfStatus(s Status) doctor.Host {

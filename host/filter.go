@@ -11,15 +11,15 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/inspect/doctor"
-	"github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/netfilter/hostfirewall"
-	"github.com/sallyport/sallyport/netfilter/nft"
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
-	"github.com/sallyport/sallyport/steer"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/tunnel/prohibit"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
+	"github.com/sallyport/sallyport/datapath/hostfirewall"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/prohibit"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
 // NFTables is the name of the packet filter in the status and the metrics.

@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/inspect/doctor"
-	"github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/netfilter/hostfirewall"
-	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/datapath/hostfirewall"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/snat"
 )
 

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/internal/netns"
-	"github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/netfilter/hostfirewall"
-	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/datapath/hostfirewall"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/snat"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 // What was dropped before the program came, or long ago, is nobody's concern.

@@ -3,7 +3,7 @@ package host
 import (
 	"net"
 
-	"github.com/sallyport/sallyport/internal/places"
+	"github.com/sallyport/sallyport/internal/semaphore"
 )
 
 const (
@@ -17,11 +17,11 @@ const (
 // because the kubelet's probes must always get through.
 type limitedListener struct {
 	net.Listener
-	places *places.Places
+	places *semaphore.Places
 }
 
 func limitConnections(l net.Listener) net.Listener {
-	return limitedListener{l, places.New(MostConnections, MostOfOneAddress)}
+	return limitedListener{l, semaphore.New(MostConnections, MostOfOneAddress)}
 }
 
 // Accept implements net.Listener.

@@ -7,20 +7,20 @@ import (
 	"reflect"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/roster"
+	"github.com/sallyport/sallyport/cluster/podstore"
 )
 
 // Narrow makes the View keep its pods in the roster, and ignore the changes of pods that do not concern a gateway.
 // Snapshot and the saved view then have the pods that Pods returned last. Call Narrow before Run.
-func (v *View) Narrow(pods *roster.Roster) {
+func (v *View) Narrow(pods *podstore.Roster) {
 	v.roster = pods
-	if s, can := v.source.(interface{ KeepPodsIn(*roster.Roster) }); can {
+	if s, can := v.source.(interface{ KeepPodsIn(*podstore.Roster) }); can {
 		s.KeepPodsIn(pods)
 		v.sourceFillsRoster = true
 	}
 }
 
-// Pods is roster.Roster.View for a narrowed View.
+// Pods is podstore.Roster.View for a narrowed View.
 func (v *View) Pods(s cluster.Snapshot, further []netip.Addr) []cluster.Pod {
 	pods := v.roster.View(s, further)
 	v.mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/roster"
+	"github.com/sallyport/sallyport/cluster/podstore"
 )
 
 // The saved view has all pods, and not only the selected ones. Its route is in a file that has broken since.
@@ -19,7 +19,7 @@ func TestANarrowViewAppliesAndSavesOnlySelectedPods(t *testing.T) {
 		applies := 0
 		var pods []cluster.Pod
 		v, source, _ := run(t, &older, func(v *View) {
-			v.Narrow(roster.New("n1"))
+			v.Narrow(podstore.New("n1"))
 			v.changed = func() {
 				s, _ := v.Snapshot()
 				pods = v.Pods(s, nil)

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/internal/cidrs"
 	"github.com/sallyport/sallyport/internal/netlink"
 )

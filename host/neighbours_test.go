@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 func TestNeighboursCountsTheNodesOnTheLink(t *testing.T) {

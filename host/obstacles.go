@@ -4,14 +4,14 @@ package host
 
 import (
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
 // Obstacles returns the settings and limits of this host's kernel that keep the VIPs' packets from arriving. It reads
 // only four short files, so status and trace call it every time.
-func Obstacles(program string, vips []inspect.VIP) []cluster.Problem {
+func Obstacles(program string, vips []status.VIP) []cluster.Problem {
 	h := doctor.Host{Program: program}
 	for _, v := range vips {
 		h.VIPs = append(h.VIPs, doctor.See(v))

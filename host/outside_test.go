@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/cluster/savedview"
 )
 
 func TestOutsideGatewaysComeFromTheFlagAlone(t *testing.T) {
@@ -21,7 +21,7 @@ func TestOutsideGatewaysComeFromTheFlagAlone(t *testing.T) {
 		check("restored")
 		f <- sound
 		check("live")
-		if s, err := lastview.Restore(file); err != nil || len(s.Routes) != 0 || len(s.Nodes) != 1 {
+		if s, err := savedview.Restore(file); err != nil || len(s.Routes) != 0 || len(s.Nodes) != 1 {
 			t.Errorf("a removed gateway would stay trusted: the file has %+v, %v", s, err)
 		}
 	})

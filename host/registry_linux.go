@@ -1,5 +1,5 @@
 package host
 
-import "github.com/sallyport/sallyport/host/priority"
+import "github.com/sallyport/sallyport/internal/priority"
 
 func notRealTime(do func()) { priority.NotRealTime(do) }

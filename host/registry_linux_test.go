@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/internal/priority"
 )
 
 // policyReader notes the scheduling policy of the thread that collects it.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/sallyport/sallyport/released"
+	"github.com/sallyport/sallyport/e2e/released"
 )
 
 // Dashboards and alerts ask for a metric by its name, and for its labels.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/names"
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/snat"
 )
 
@@ -36,7 +36,7 @@ type Status struct {
 	// ViewAgeSeconds is the time since the view was last known to be complete and current; nil if it never was.
 	ViewAgeSeconds *float64                    `json:"viewAgeSeconds,omitempty"`
 	Apply          Apply                       `json:"apply"`
-	VIPs           []inspect.VIP               `json:"vips"`
+	VIPs           []status.VIP                `json:"vips"`
 	Routes         []Route                     `json:"routes"`
 	Pods           []Pod                       `json:"pods"`
 	Dropped        map[string]netfilter.Counts `json:"dropped"` // by reason
@@ -45,7 +45,7 @@ type Status struct {
 	KeptOut  map[string]netfilter.Counts `json:"keptOut,omitempty"`
 	Problems []cluster.Problem           `json:"problems"`
 	// Names are the partners' host names that routes use, with their addresses.
-	Names []names.Entry `json:"names,omitempty"`
+	Names []dnscache.Entry `json:"names,omitempty"`
 	// Notes are like Problems, but may be intended.
 	Notes []cluster.Problem `json:"notes,omitempty"`
 	// WrongSources are an agent's pods with the problem WrongSource. WrongSourceConnections counts since its start.
@@ -84,8 +84,8 @@ type Route struct {
 	Sent      netfilter.Counts   `json:"traffic"` // both directions, on this replica
 	// Connections counts the route's connections in this kernel. Fullest is the one of their destinations that uses the
 	// most of the VIP's source ports, or nil. A gateway counts both every few seconds.
-	Connections int            `json:"connections"`
-	Fullest     *inspect.Ports `json:"fullest,omitempty"`
+	Connections int           `json:"connections"`
+	Fullest     *status.Ports `json:"fullest,omitempty"`
 	RouteHealth
 }
 
@@ -205,6 +205,6 @@ func (s *Status) DescribeUse(plan cluster.Plan) {
 }
 
 // VIP returns the entry of a VIP, which the status must list.
-func (s *Status) VIP(addr netip.Addr) *inspect.VIP {
-	return &s.VIPs[slices.IndexFunc(s.VIPs, func(v inspect.VIP) bool { return v.Addr == addr })]
+func (s *Status) VIP(addr netip.Addr) *status.VIP {
+	return &s.VIPs[slices.IndexFunc(s.VIPs, func(v status.VIP) bool { return v.Addr == addr })]
 }

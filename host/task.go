@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/internal/priority"
 )
 
 // Task is a part of a daemon that runs until its context ends. Its failure ends the daemon.

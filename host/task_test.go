@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/internal/priority"
 )
 
 func TestATaskHasNormalPriorityUnlessItStatesOne(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/inspect/trace"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/host/trace"
 )
 
 func TestConnectionsThatFareAsFewDoAreTold(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 
-	"github.com/sallyport/sallyport/inspect/trace"
+	"github.com/sallyport/sallyport/host/trace"
 )
 
 // TraceAnswer is the response to GET /trace. One of its two fields is set.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/cluster/savedview"
 )
 
 // feed is a source that gives what the test sends.
@@ -40,7 +40,7 @@ func run(t *testing.T, older *cluster.Snapshot, prepare ...func(*View)) (*View, 
 	dir := t.TempDir()
 	file := filepath.Join(dir, "agent-view.json")
 	if older != nil {
-		if err := lastview.Save(file, *older); err != nil {
+		if err := savedview.Save(file, *older); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -117,7 +117,7 @@ func TestWhatCannotBeReadTakesNothingAwayAfterARestart(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * saveAfter)
-		if s, err := lastview.Restore(file); err != nil || len(s.Routes) != 1 {
+		if s, err := savedview.Restore(file); err != nil || len(s.Routes) != 1 {
 			t.Errorf("saved meanwhile: %+v, %v", s, err)
 		}
 		f <- sound
@@ -178,7 +178,7 @@ func TestASoundViewIsSaved(t *testing.T) {
 			t.Fatal(n)
 		}
 		time.Sleep(2 * saveAfter)
-		if s, err := lastview.Restore(file); err != nil || len(s.Routes) != 1 {
+		if s, err := savedview.Restore(file); err != nil || len(s.Routes) != 1 {
 			t.Errorf("%+v, %v", s, err)
 		}
 	})
@@ -198,7 +198,7 @@ func TestAViewNotYetSavedIsSavedAtTheEnd(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if s, err := lastview.Restore(filepath.Join(dir, "agent-view.json")); err != nil || len(s.Routes) != 1 {
+		if s, err := savedview.Restore(filepath.Join(dir, "agent-view.json")); err != nil || len(s.Routes) != 1 {
 			t.Errorf("%+v, %v", s, err)
 		}
 	})

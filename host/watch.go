@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/netfilter/hostfirewall"
-	"github.com/sallyport/sallyport/netfilter/nft"
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/datapath/hostfirewall"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
 // Watch calls changed with the name of what was changed whenever another program changes our table. It also has Run

@@ -24,7 +24,7 @@ func read(t *testing.T, file string) []byte {
 func TestTheVersionComesFromTheTag(t *testing.T) {
 	dir := t.TempDir()
 	for _, step := range []struct{ script, want string }{
-		{`mkdir -p packaging released/0.2.0 released/0.10.0 released/build; printf %s "$0" > packaging/version.sh`, `devel`},
+		{`mkdir -p packaging e2e/released/0.2.0 e2e/released/0.10.0 e2e/released/build; printf %s "$0" > packaging/version.sh`, `devel`},
 		{`git init -q; git add .; git commit -qm one`, `0\.10\.1-dev\.1\.g[0-9a-f]{7}`},
 		{`git tag v0.11.0-rc.1; git tag vnext`, `0\.11\.0-rc\.1`},
 		{`git tag v0.11.0`, `0\.11\.0`},

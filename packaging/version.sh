@@ -12,6 +12,6 @@ dirty=$(git status --porcelain --untracked-files=no)
 tag=$(tags --points-at HEAD | newest)
 if [ -n "$tag" ] && [ -z "$dirty" ]; then echo "$tag"; exit; fi
 
-# A shallow clone has no tags, but it has the records in released/.
-last=$({ tags --merged HEAD; ls released; } | grep -E '^[0-9]+\.[0-9]+\.[0-9]+$' | newest)
+# A shallow clone has no tags, but it has the records in e2e/released/.
+last=$({ tags --merged HEAD; ls e2e/released; } | grep -E '^[0-9]+\.[0-9]+\.[0-9]+$' | newest)
 echo "${last%.*}.$((${last##*.} + 1))-dev.$(git rev-list --count HEAD).g$(git rev-parse --short=7 HEAD)${dirty:+.dirty}"

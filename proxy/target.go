@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/internal/escape"
 )
 
 // Target is what a client asks to be connected to: a name, or an address where Name is "".
@@ -33,7 +33,7 @@ const (
 // ParseTarget parses HOST:PORT. An IPv6 address must be in brackets.
 func ParseTarget(text string) (Target, error) {
 	wrong := func(why string) (Target, error) {
-		return Target{}, fmt.Errorf("%q %s: ask for HOST:PORT, such as api.partner.example:443", plain.Brief(text, longestPrinted), why)
+		return Target{}, fmt.Errorf("%q %s: ask for HOST:PORT, such as api.partner.example:443", escape.Brief(text, longestPrinted), why)
 	}
 	colon := strings.LastIndexByte(text, ':')
 	if colon < 0 {
@@ -57,17 +57,17 @@ func ParseTarget(text string) (Target, error) {
 // NewTarget validates a host, which is a name or an address, and a port.
 func NewTarget(host string, port uint16) (Target, error) {
 	if port == 0 {
-		return Target{}, fmt.Errorf("%s has port 0: give a port from 1 to 65535", plain.Brief(host, longestPrinted))
+		return Target{}, fmt.Errorf("%s has port 0: give a port from 1 to 65535", escape.Brief(host, longestPrinted))
 	}
 	if addr, err := netip.ParseAddr(host); err == nil {
 		if addr.Zone() != "" {
-			return Target{}, fmt.Errorf("%s has an IPv6 zone, which is only valid on the client's host: use an address without a zone", plain.Brief(host, longestPrinted))
+			return Target{}, fmt.Errorf("%s has an IPv6 zone, which is only valid on the client's host: use an address without a zone", escape.Brief(host, longestPrinted))
 		}
 		return Target{Addr: addr.Unmap(), Port: port}, nil
 	}
 	name := strings.ToLower(strings.TrimSuffix(host, "."))
 	if !isName(name) {
-		return Target{}, fmt.Errorf("%q is neither a hostname nor an IP address: correct it", plain.Brief(host, longestPrinted))
+		return Target{}, fmt.Errorf("%q is neither a hostname nor an IP address: correct it", escape.Brief(host, longestPrinted))
 	}
 	return Target{Name: name, Port: port}, nil
 }

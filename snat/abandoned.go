@@ -1,6 +1,6 @@
 package snat
 
-import nf "github.com/sallyport/sallyport/netfilter"
+import nf "github.com/sallyport/sallyport/internal/netfilter"
 
 // Abandoned counts the datagrams that a node sends to another VIP than that of their conntrack entry. The node has
 // forgotten the flow and has chosen again. Each dropped datagram refreshes the entry, so a sender with a fixed port would

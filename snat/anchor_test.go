@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"testing"
 
-	nf "github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 func TestAnAnchorStandsForItsVIPOnThePartnersSide(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // blockRules are the parts of a table that exist only if a VIP carries a block.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // RefusedCaller counts packets from unlisted callers to a VIP's port at which a Service answers.

@@ -2,8 +2,8 @@ package snat
 
 import (
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // unmatched is the chain for the packets to a VIP that belong to no pod's connection and to no callback.

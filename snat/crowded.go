@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // Crowded is a destination that uses many of a VIP's source ports. Linux gives pods source ports above the NodePorts,

@@ -1,6 +1,6 @@
 package snat
 
-import nf "github.com/sallyport/sallyport/netfilter"
+import nf "github.com/sallyport/sallyport/internal/netfilter"
 
 // healthRulesOf returns the rules that let a load balancer's health checks reach the holder. A partner's reply to the
 // same port number has been translated before the input hook.

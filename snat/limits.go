@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // Counters of the packets that exceed a route's limits.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
 // MaskProblems returns a Problem if the marks overlap RouteMask. A gateway still starts with such a mask, because a

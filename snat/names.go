@@ -2,7 +2,7 @@ package snat
 
 import (
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // nameRules let nodes ask a VIP for the addresses of partners' names, and report their new pods.

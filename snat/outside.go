@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // OutsideChains returns the chains that only an outside gateway needs, because it lacks two things that a node has:

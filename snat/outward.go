@@ -1,8 +1,8 @@
 package snat
 
 import (
-	nf "github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // outwardChains give a packet to a partner its VIP's fwmark, which selects the VIP's outward table. The packet has the

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // pools returns the ranges of source ports for translation, or nil to leave the choice to the kernel. A connection uses

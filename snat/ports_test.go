@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 var (

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // reservePorts returns the SNAT rules that keep a Service's port of a VIP for the Service's own endpoints, and the set

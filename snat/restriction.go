@@ -6,7 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/sallyport/sallyport/cluster"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // RefusedShare counts the new connections that are rejected to keep a namespace within its share.

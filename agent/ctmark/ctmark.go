@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/steer"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 // Reader returns the agent's bits of an entry's ct mark, or 0 if the agent cannot have marked the connection.

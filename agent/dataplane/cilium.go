@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/steer"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
 // ciliumLocalRule is the priority to which Cilium moves the ip rule for local addresses.

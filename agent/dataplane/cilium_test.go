@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/internal/netns"
-	"github.com/sallyport/sallyport/steer"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 func TestProgramsThatNoAgentUpdatesAreReported(t *testing.T) {

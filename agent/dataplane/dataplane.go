@@ -15,13 +15,13 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/bpf/cilium"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/prohibit"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/host"
-	nf "github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/steer"
-	"github.com/sallyport/sallyport/steer/catch"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/tunnel/prohibit"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -40,7 +40,7 @@ type Config struct {
 // Plane is the data plane of one node.
 type Plane struct {
 	cfg   Config
-	Catch *catch.Catch // nil without --bpf-dir
+	Catch *cilium.Catch // nil without --bpf-dir
 
 	// These belong to the apply that is running.
 	caught *steer.Caught
@@ -59,7 +59,7 @@ type Plane struct {
 func New(cfg Config, log *slog.Logger) *Plane {
 	d := &Plane{cfg: cfg}
 	if cfg.BPFDir != "" {
-		d.Catch = catch.New(cfg.BPFDir, cfg.Tunnel, cfg.SegmentPort, log)
+		d.Catch = cilium.New(cfg.BPFDir, cfg.Tunnel, cfg.SegmentPort, log)
 	}
 	return d
 }

@@ -6,14 +6,14 @@ import (
 	"io/fs"
 	"slices"
 
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/cluster/savedview"
 	"github.com/sallyport/sallyport/internal/atomicfile"
-	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/internal/safefile"
 )
 
 // restoreAliases reads the previous agent's aliases. Without them, the first apply would remove their rules.
 func (s *Service) restoreAliases() {
-	text, err := plainfile.Read(s.cfg.AliasFile, lastview.Most)
+	text, err := safefile.Read(s.cfg.AliasFile, savedview.Most)
 	if err == nil {
 		err = json.Unmarshal(text, &s.savedAliases)
 	}

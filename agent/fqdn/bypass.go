@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/agent/dataplane"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
 // The pause between two scans of conntrack doubles from the first to the last.

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/names/store"
+	"github.com/sallyport/sallyport/host/dnscache/store"
 )
 
 func TestOnlyAnUnsteeredConnectionHintsAtADNSBypass(t *testing.T) {

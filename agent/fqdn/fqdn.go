@@ -13,20 +13,20 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/agent/fqdn/inspector"
+	"github.com/sallyport/sallyport/agent/fqdn/nfqueue"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/internal/plain"
-	"github.com/sallyport/sallyport/names"
-	"github.com/sallyport/sallyport/names/answer"
-	"github.com/sallyport/sallyport/names/endpoint"
-	"github.com/sallyport/sallyport/names/lookup"
-	"github.com/sallyport/sallyport/names/queue"
-	"github.com/sallyport/sallyport/names/store"
-	"github.com/sallyport/sallyport/netfilter/nft"
-	"github.com/sallyport/sallyport/steer"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/dnscache/lookup"
+	"github.com/sallyport/sallyport/host/dnscache/store"
+	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/escape"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // Config of a Service.
@@ -41,7 +41,7 @@ type Config struct {
 	Tables    *nft.Keeper // of the queue
 	MarkOf    ctmark.Reader
 	// Client returns a new client for a VIP's holder.
-	Client func(vip netip.Addr) *endpoint.Client
+	Client func(vip netip.Addr) *holderapi.Client
 	// Unsteered returns the problems of the routes whose pods the node cannot steer at all.
 	Unsteered func() []cluster.Problem
 }
@@ -50,8 +50,8 @@ type Config struct {
 type Service struct {
 	*store.Store
 	cfg       Config
-	inspector *answer.Inspector
-	listener  *queue.Listener
+	inspector *inspector.Inspector
+	listener  *nfqueue.Listener
 	listening *reconcile.Loop
 	bypass    dnsBypass
 
@@ -61,19 +61,19 @@ type Service struct {
 
 	mu       sync.Mutex
 	routes   []cluster.PlannedRoute
-	clients  map[netip.Addr]*endpoint.Client
+	clients  map[netip.Addr]*holderapi.Client
 	queued   map[bool]bool // by family: whether table sally_dns is there; missing: not known
 	tableErr error
 }
 
 // New returns a Service with the names that an earlier agent has saved.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, Store: store.New(cfg.Store), needed: make(chan struct{}), clients: map[netip.Addr]*endpoint.Client{}, queued: map[bool]bool{}}
+	s := &Service{cfg: cfg, Store: store.New(cfg.Store), needed: make(chan struct{}), clients: map[netip.Addr]*holderapi.Client{}, queued: map[bool]bool{}}
 	s.bypass.markOf = cfg.MarkOf
 	s.bypass.firstPod = make(chan struct{}, 1)
-	s.inspector = answer.New(s, s.Changed)
+	s.inspector = inspector.New(s, s.Changed)
 	s.restoreAliases()
-	s.listener = &queue.Listener{Queue: steer.Responses{Tunnel: cfg.Tunnel}.Queue(cfg.Port), Inspect: s.inspector.Inspect}
+	s.listener = &nfqueue.Listener{Queue: steer.Responses{Tunnel: cfg.Tunnel}.Queue(cfg.Port), Inspect: s.inspector.Inspect}
 	s.listening = reconcile.New("DNS queue", s.Log, func(ctx context.Context) error { return s.listener.Run(ctx, s.listening.Recovered) })
 	s.listening.Settle = 0
 	s.listening.Retry = 50 * time.Millisecond
@@ -162,12 +162,12 @@ func (s *Service) follow(ctx context.Context, vip netip.Addr) {
 	delete(s.clients, vip)
 }
 
-func (s *Service) holderOf(vip netip.Addr) *endpoint.Client {
+func (s *Service) holderOf(vip netip.Addr) *holderapi.Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.clients[vip] == nil {
 		s.clients[vip] = s.cfg.Client(vip)
-		s.clients[vip].StandIns = func() (clients []*endpoint.Client) {
+		s.clients[vip].StandIns = func() (clients []*holderapi.Client) {
 			for _, other := range s.StandIns(vip) {
 				clients = append(clients, s.cfg.Client(other).For(vip))
 			}
@@ -178,8 +178,8 @@ func (s *Service) holderOf(vip netip.Addr) *endpoint.Client {
 	return s.clients[vip]
 }
 
-// Confirm implements answer.Names.
-func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim names.Claim) error {
+// Confirm implements inspector.Names.
+func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Claim) error {
 	return s.Store.Confirm(ctx, vip, claim, s.holderOf(vip))
 }
 
@@ -201,7 +201,7 @@ func (s *Service) OfRoutes(vip netip.Addr) []cluster.Problem {
 		case len(r.Hosts) == 0 || r.Pods == 0:
 		case broken != nil:
 			add(cluster.Drop, "pods on Node %s cannot resolve the route's hosts, because the agent cannot inspect DNS responses: %s; "+
-				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.Node, plain.Brief(broken.Error(), 300))
+				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.Node, escape.Brief(broken.Error(), 300))
 		case blind() != "":
 			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.Node, blind())
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/names/endpoint"
+	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // helloHeadStart is how long a hello may take before the next VIP is greeted too. Its answer may make that needless.
@@ -24,7 +24,7 @@ func (r *Reporter) Greet(ctx context.Context) {
 	var stopped map[netip.Addr]cluster.Faults
 	var greetings sync.WaitGroup
 	defer greetings.Wait()
-	reconcile.Every(ctx, endpoint.HelloEvery, func(ctx context.Context) {
+	reconcile.Every(ctx, holderapi.HelloEvery, func(ctx context.Context) {
 		plan := r.Plan()
 		now := time.Now()
 		hello := r.hello(plan)
@@ -56,7 +56,7 @@ func (r *Reporter) Greet(ctx context.Context) {
 				mu.Lock()
 				defer mu.Unlock()
 				for _, held := range welcome.Held {
-					due[held] = now.Add(welcome.Again() - endpoint.HelloEvery/2) // ticks are not exact
+					due[held] = now.Add(welcome.Again() - holderapi.HelloEvery/2) // ticks are not exact
 				}
 			})
 			<-headStart.Done()
@@ -64,17 +64,17 @@ func (r *Reporter) Greet(ctx context.Context) {
 	})
 }
 
-func (r *Reporter) greet(ctx context.Context, vip netip.Addr, hello endpoint.Hello) (endpoint.Welcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, endpoint.HelloEvery)
+func (r *Reporter) greet(ctx context.Context, vip netip.Addr, hello holderapi.Hello) (holderapi.Welcome, error) {
+	ctx, cancel := context.WithTimeout(ctx, holderapi.HelloEvery)
 	defer cancel()
 	holder := r.Client(vip)
 	defer holder.Close()
 	return holder.Greet(ctx, hello)
 }
 
-func (r *Reporter) hello(plan cluster.Plan) endpoint.Hello {
+func (r *Reporter) hello(plan cluster.Plan) holderapi.Hello {
 	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return r.Harm(vip.Is6()) != nil })
-	return endpoint.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan)}
+	return holderapi.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan)}
 }
 
 func (r *Reporter) stoppedVIPs(plan cluster.Plan) map[netip.Addr]cluster.Faults {

@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/names/endpoint"
+	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // Reporter sends the reports of one node.
 type Reporter struct {
 	// Client returns a new client for a VIP's holder.
-	Client func(vip netip.Addr) *endpoint.Client
+	Client func(vip netip.Addr) *holderapi.Client
 	// Plan returns the plan, or an empty one while the rules are not in the kernel.
 	Plan func() cluster.Plan
 	// Harm returns why an address family's rules do not work, or nil.
@@ -35,7 +35,7 @@ type Reporter struct {
 func (r *Reporter) Ticketed(vip netip.Addr, ticket []byte) { r.tickets.Store(vip, ticket) }
 
 // clientWithTicket returns a new client that may list and delete this node's connections, from its second try at the latest.
-func (r *Reporter) clientWithTicket(vip netip.Addr) *endpoint.Client {
+func (r *Reporter) clientWithTicket(vip netip.Addr) *holderapi.Client {
 	holder := r.Client(vip)
 	holder.Ticket = func() []byte {
 		stored, _ := r.tickets.Load(vip)
@@ -53,7 +53,7 @@ const reportEvery = time.Second
 func (r *Reporter) NewPod(ctx context.Context, pod cluster.Arrival, plan func() cluster.Plan, unconfirmed func(cluster.Arrival) bool, ready func()) {
 	for ctx.Err() == nil && unconfirmed(pod) {
 		round, cancel := context.WithTimeout(ctx, reportEvery)
-		r.each(vipsOf(plan(), pod), func(vip netip.Addr, holder *endpoint.Client) {
+		r.each(vipsOf(plan(), pod), func(vip netip.Addr, holder *holderapi.Client) {
 			if err := holder.Report(round, pod); err != nil {
 				r.Log.Debug("the holder has not confirmed a new pod", "vip", vip, "addresses", pod.Addrs, "error", err)
 			}
@@ -76,15 +76,15 @@ func vipsOf(plan cluster.Plan, pod cluster.Arrival) (vips []netip.Addr) {
 	return cluster.SortedAddrs(vips)
 }
 
-// tellEvery is how often the holders hear of the routes' problems, which they forget after endpoint.Silence.
-const tellEvery = endpoint.Silence / 10
+// tellEvery is how often the holders hear of the routes' problems, which they forget after holderapi.Silence.
+const tellEvery = holderapi.Silence / 10
 
 // TellProblems sends the problems of the troubled VIPs' routes, until the context ends.
 func (r *Reporter) TellProblems(ctx context.Context, troubled func() []netip.Addr, problems func(vip netip.Addr) []cluster.Problem) {
 	reconcile.Every(ctx, tellEvery, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, tellEvery)
 		defer cancel()
-		r.each(troubled(), func(vip netip.Addr, holder *endpoint.Client) {
+		r.each(troubled(), func(vip netip.Addr, holder *holderapi.Client) {
 			if err := holder.Tell(ctx, problems(vip)); err != nil {
 				r.Log.Debug("the holder has not taken the problems of its routes", "vip", vip, "error", err)
 			}
@@ -93,7 +93,7 @@ func (r *Reporter) TellProblems(ctx context.Context, troubled func() []netip.Add
 }
 
 // each calls all holders at once, so that a silent one delays no other. It returns when all calls have.
-func (r *Reporter) each(vips []netip.Addr, call func(vip netip.Addr, holder *endpoint.Client)) {
+func (r *Reporter) each(vips []netip.Addr, call func(vip netip.Addr, holder *holderapi.Client)) {
 	var calls sync.WaitGroup
 	for _, vip := range vips {
 		calls.Go(func() {

@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/names/endpoint"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // firstRetry is short, because connections hang meanwhile.
@@ -20,7 +20,7 @@ func (r *Reporter) Lacking(ctx context.Context, vip netip.Addr, open []conntrack
 	defer cancel()
 	holder := r.clientWithTicket(vip)
 	defer holder.Close()
-	asked := make([]endpoint.Connection, len(open))
+	asked := make([]holderapi.Connection, len(open))
 	for i := range open {
 		asked[i] = connectionOf(&open[i])
 	}

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/names/endpoint"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // A connection is lost if a holder has it as open, and this node's conntrack has it as closed or not at all. The gateways
@@ -35,7 +35,7 @@ const (
 // comparison is the state of the search for one VIP's lost connections.
 type comparison struct {
 	next, until time.Time
-	suspects    []endpoint.Connection // of the first round; nil before it
+	suspects    []holderapi.Connection // of the first round; nil before it
 }
 
 // FailedOver asks for a comparison with a VIP's new holder. It does not block.
@@ -100,7 +100,7 @@ func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, p
 	if err != nil {
 		return err
 	}
-	return c.round(theirs, func(lost []endpoint.Connection) error {
+	return c.round(theirs, func(lost []holderapi.Connection) error {
 		r.Log.Info("telling the holder of connections that this node has lost", "vip", vip, "connections", len(lost))
 		if err := holder.Forget(ctx, lost); err != nil {
 			return err
@@ -110,10 +110,10 @@ func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, p
 	})
 }
 
-func (c *comparison) round(theirs []endpoint.Connection, forget func([]endpoint.Connection) error) error {
+func (c *comparison) round(theirs []holderapi.Connection, forget func([]holderapi.Connection) error) error {
 	if c.suspects != nil {
 		listed := setOf(theirs)
-		theirs = slices.DeleteFunc(slices.Clone(c.suspects), func(s endpoint.Connection) bool { return !listed[s] })
+		theirs = slices.DeleteFunc(slices.Clone(c.suspects), func(s holderapi.Connection) bool { return !listed[s] })
 	}
 	lost, _, err := tracked(theirs)
 	switch {
@@ -132,7 +132,7 @@ func (c *comparison) round(theirs []endpoint.Connection, forget func([]endpoint.
 }
 
 // tracked returns those of the connections that are over or unknown on this node, and the promptable entries of the others.
-func tracked(connections []endpoint.Connection) (lost []endpoint.Connection, open []conntrack.Entry, err error) {
+func tracked(connections []holderapi.Connection) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
 	if len(connections) == 0 {
 		return nil, nil, nil
 	}
@@ -150,18 +150,18 @@ func tracked(connections []endpoint.Connection) (lost []endpoint.Connection, ope
 
 // connectionOf reads the reply tuple, which has the addresses after the node's NAT. In the entry of a gateway on this
 // node, it has the VIP.
-func connectionOf(e *conntrack.Entry) endpoint.Connection {
+func connectionOf(e *conntrack.Entry) holderapi.Connection {
 	t := e.Reply.Inverse()
 	src, dst := t.Ports()
-	c := endpoint.Connection{Pod: netip.AddrPortFrom(t.Src, src), Partner: netip.AddrPortFrom(t.Dst, dst)}
+	c := holderapi.Connection{Pod: netip.AddrPortFrom(t.Src, src), Partner: netip.AddrPortFrom(t.Dst, dst)}
 	if t.Protocol != unix.IPPROTO_TCP {
 		c.Protocol = t.Protocol
 	}
 	return c
 }
 
-func setOf(connections []endpoint.Connection) map[endpoint.Connection]bool {
-	set := make(map[endpoint.Connection]bool, len(connections))
+func setOf(connections []holderapi.Connection) map[holderapi.Connection]bool {
+	set := make(map[holderapi.Connection]bool, len(connections))
 	for _, c := range connections {
 		set[c] = true
 	}

@@ -22,11 +22,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport/sallyport/fastpath/split"
-	"github.com/sallyport/sallyport/netfilter/hostfirewall"
+	"github.com/sallyport/sallyport/datapath/bpf/grosplit"
+	"github.com/sallyport/sallyport/datapath/hostfirewall"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/snat"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
 	"github.com/sallyport/sallyport/vip/relay"
@@ -126,7 +126,7 @@ func (r *Remover) remove(ctx context.Context, now time.Time) error {
 		func() error { return r.Fence.RemoveAbandoned(relay.StandingName) },
 		func() error { return segment.Remove(segment.Gateway) },
 		r.removeHandoverRelay,
-		split.Remove,
+		grosplit.Remove,
 		func() error { return r.Fence.RemoveAbandoned(fence.TableName) }, // last, so that a failed step is retried
 	); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/agent/ctmark"
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
 // Watch finds the unanswered flows, and dumps only if there may be some. For each VIP it looks up some TCP

@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 const steeredMark = 0x100

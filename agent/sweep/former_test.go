@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 func TestAVIPOfThePreviousAgentKeepsItsWay(t *testing.T) {

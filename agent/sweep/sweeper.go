@@ -1,5 +1,5 @@
 // Package sweep makes a node's conntrack entries follow the plan. After each apply it reads the entries that the change
-// may concern, and does to each what package fate decides. It also keeps the ways to former VIPs while they have
+// may concern, and does to each what package verdict decides. It also keeps the ways to former VIPs while they have
 // connections.
 //
 // A connection is ended only on evidence, and each kind of evidence has another possible cause:
@@ -31,13 +31,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/agent/ctmark"
-	"github.com/sallyport/sallyport/agent/fate"
 	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/agent/sweep/verdict"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/flows/prompt"
-	"github.com/sallyport/sallyport/steer"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack/prompt"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
 // Scope says which entries a dump is to show to Stale, and deletes those for which Stale is true.
@@ -74,7 +74,7 @@ type View struct {
 // Sweeper remembers what has changed since the last sweep that succeeded. Only the apply may use it.
 type Sweeper struct {
 	cfg      Config
-	change   fate.Change
+	change   verdict.Change
 	pods     []cluster.Pod         // that change.Owners was built from
 	ways     map[uint32]tunnel.Way // of the last sweep
 	connects []batch               // unanswered TCP connections that are to be judged again, the oldest first
@@ -96,7 +96,7 @@ const answerWithin = 500 * time.Millisecond
 
 // New returns a Sweeper. saved is the plan of the previous agent, whose routes may have been deleted since.
 func New(cfg Config, saved cluster.Plan) *Sweeper {
-	s := &Sweeper{cfg: cfg, change: fate.Change{MarkOf: cfg.Marks.Intact, ResetMark: steer.Ended(cfg.Marks.Layout).Value, Routes: &fate.History{}}}
+	s := &Sweeper{cfg: cfg, change: verdict.Change{MarkOf: cfg.Marks.Intact, ResetMark: steer.Ended(cfg.Marks.Layout).Value, Routes: &verdict.History{}}}
 	s.change.Routes.Follow(saved, time.Now())
 	return s
 }
@@ -116,16 +116,16 @@ func (s *Sweeper) Sweep(v View) error {
 	var resets []conntrack.Entry
 	var waiting, adopted []conntrack.Tuple
 	scope.Stale = func(e *conntrack.Entry) bool {
-		if fate.Outlives(c, e) {
+		if verdict.Outlives(c, e) {
 			s.watched.add(e.Original)
 		}
-		switch f := fate.Of(c, e); {
-		case f == fate.Keep:
+		switch f := verdict.Of(c, e); {
+		case f == verdict.Keep:
 		case isConnect(e) && !c.PodGone(e):
 			waiting = append(waiting, e.Original)
-		case f == fate.Delete:
+		case f == verdict.Delete:
 			return true
-		case f == fate.Prompt, f == fate.Ask:
+		case f == verdict.Prompt, f == verdict.Ask:
 			adopted = append(adopted, e.Original)
 		default:
 			resets = append(resets, *e)
@@ -181,7 +181,7 @@ func (s *Sweeper) follow(v View) {
 		c.Ways[w.Mark] = w
 	}
 	if c.Routes.Follow(v.Plan, time.Now()) {
-		time.AfterFunc(fate.DeletionGrace, s.cfg.Reapply)
+		time.AfterFunc(verdict.DeletionGrace, s.cfg.Reapply)
 	}
 }
 
@@ -194,14 +194,14 @@ func (s *Sweeper) endConnects(v View) error {
 	c := s.change
 	c.Before = cluster.Plan{} // an earlier change has concerned them
 	for ; len(s.connects) > 0 && !time.Now().Before(s.connects[0].due); s.connects = s.connects[1:] {
-		judged := map[fate.Fate][]conntrack.Entry{}
+		judged := map[verdict.Fate][]conntrack.Entry{}
 		if err := conntrack.LookUp(s.connects[0].tuples, func(e *conntrack.Entry) {
-			f := fate.Of(&c, e)
+			f := verdict.Of(&c, e)
 			judged[f] = append(judged[f], *e)
 		}); err != nil {
 			return err
 		}
-		if err := errors.Join(End(s.cfg.Marks.Layout, judged[fate.Delete], never, s.cfg.Log), s.reset(judged[fate.Reset], v)); err != nil {
+		if err := errors.Join(End(s.cfg.Marks.Layout, judged[verdict.Delete], never, s.cfg.Log), s.reset(judged[verdict.Reset], v)); err != nil {
 			return err
 		}
 	}
@@ -239,9 +239,9 @@ func (s *Sweeper) restore() error {
 		var open []conntrack.Entry
 		doubted := map[netip.Addr][]conntrack.Entry{}
 		if err := conntrack.LookUp(s.adopted[0].tuples, func(e *conntrack.Entry) {
-			if f := fate.IfLost(c, e); f == fate.Prompt && e.Promptable() {
+			if f := verdict.IfLost(c, e); f == verdict.Prompt && e.Promptable() {
 				open = append(open, *e)
-			} else if f != fate.Keep {
+			} else if f != verdict.Keep {
 				vip := c.Ways[c.MarkOf(e)].VIP
 				doubted[vip] = append(doubted[vip], *e)
 			}
@@ -270,15 +270,15 @@ func (s *Sweeper) settleLost(v View) error {
 	if len(tuples) == 0 {
 		return nil
 	}
-	judged := map[fate.Fate][]conntrack.Entry{}
+	judged := map[verdict.Fate][]conntrack.Entry{}
 	err := conntrack.LookUp(tuples, func(e *conntrack.Entry) {
-		f := fate.IfLost(&s.change, e)
+		f := verdict.IfLost(&s.change, e)
 		judged[f] = append(judged[f], *e)
 	})
-	if err = errors.Join(err, s.reset(judged[fate.Reset], v), End(s.cfg.Marks.Layout, judged[fate.Delete], never, s.cfg.Log)); err != nil {
+	if err = errors.Join(err, s.reset(judged[verdict.Reset], v), End(s.cfg.Marks.Layout, judged[verdict.Delete], never, s.cfg.Log)); err != nil {
 		return err
 	}
-	s.prompt(judged[fate.Prompt])
+	s.prompt(judged[verdict.Prompt])
 	for _, tuple := range tuples {
 		s.lost.Delete(tuple)
 	}

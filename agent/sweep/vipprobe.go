@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/inspect/doctor/ping"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/host/doctor/pathmtu"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // VIPProbe finds the former VIPs that no gateway holds any more. Their connections would otherwise wait for ever. Such
@@ -43,7 +43,7 @@ func NewVIPProbe(changed func(), dial func(context.Context, netip.Addr) error) *
 // AnswersPings is false only if a ping was sent and got no reply.
 func AnswersPings(ctx context.Context, addr netip.Addr) bool {
 	const small = 84
-	size, err := ping.Largest(ctx, addr, small)
+	size, err := pathmtu.Largest(ctx, addr, small)
 	return err != nil || size > 0
 }
 

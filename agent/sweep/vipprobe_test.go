@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
 // TestVIPProbe asks a former VIP time after time: each letter is a look at which the former one (f)

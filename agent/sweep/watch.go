@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport/sallyport/agent/fate"
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/agent/sweep/verdict"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 	askAgainAfter = 3 * time.Second
 )
 
-// watched has the connections for which fate.Outlives was true. Nothing tells a node when a holder loses their entries,
+// watched has the connections for which verdict.Outlives was true. Nothing tells a node when a holder loses their entries,
 // and the pod's own packets keep the node's entries alive.
 type watched struct {
 	tuples map[conntrack.Tuple]bool
@@ -43,7 +43,7 @@ func (s *Sweeper) watch() error {
 		var left watched
 		byVIP := map[netip.Addr][]conntrack.Entry{}
 		if err := conntrack.LookUp(slices.Collect(maps.Keys(w.tuples)), func(e *conntrack.Entry) {
-			if fate.Outlives(c, e) {
+			if verdict.Outlives(c, e) {
 				left.add(e.Original)
 				vip := c.Ways[c.MarkOf(e)].VIP
 				byVIP[vip] = append(byVIP[vip], *e)

@@ -2,7 +2,7 @@
 // add them to their view before they apply it.
 //
 // A pod can send before the API server has its address, and those packets would be dropped. So the CNI plugin reports a
-// new pod's addresses to the agent, and the agent reports them to the holders (package names/endpoint). The agent
+// new pod's addresses to the agent, and the agent reports them to the holders (package host/holderapi). The agent
 // repeats its report every second, so that a new holder receives it too.
 //
 // Gateways could instead allow a node's whole pod CIDR while a selected pod there has no address. That needs no report,

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/internal/atomicfile"
-	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/internal/safefile"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -37,7 +37,7 @@ func idFile(cloud, server string, v vip.VIP) string {
 // lookUp runs the provider's lookups. With the IDs in the file it continues after a request has failed, and returns that
 // failure as unread: clouds throttle each action by itself, so the move may still be accepted.
 func lookUp(ctx context.Context, p provider, verb vip.Verb, file string) (unread, err error) {
-	saved, _ := plainfile.Read(file, mostIDs) // without it, all lookups must succeed
+	saved, _ := safefile.Read(file, mostIDs) // without it, all lookups must succeed
 	known := restore(saved, p.IDs())
 	if known && verb == vip.Move {
 		var cancel context.CancelFunc

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sallyport/sallyport/internal/credential"
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/internal/escape"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/aws"
 	"github.com/sallyport/sallyport/vip/hetzner"
@@ -66,7 +66,7 @@ func main() {
 	if err == nil {
 		return
 	}
-	fmt.Fprintln(os.Stderr, plain.Brief(err.Error(), 2000))
+	fmt.Fprintln(os.Stderr, escape.Brief(err.Error(), 2000))
 	if errors.Is(err, errElsewhere) {
 		os.Exit(vip.ExitElsewhere)
 	}
@@ -153,7 +153,7 @@ func printIfWarning(err error) error {
 	return nil
 }
 
-func warn(err error) { fmt.Fprintln(os.Stderr, vip.WarningPrefix+plain.Brief(err.Error(), 2000)) }
+func warn(err error) { fmt.Fprintln(os.Stderr, vip.WarningPrefix+escape.Brief(err.Error(), 2000)) }
 
 // cleanVariables cleans the SDKs' variables, any of which may come from a Secret.
 func cleanVariables() {

@@ -16,7 +16,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/sallyport/sallyport/e2e/cloudapi"
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 func TestMain(m *testing.M) {
@@ -119,7 +119,7 @@ func TestTheAPIIsFoundByTheNodesDNS(t *testing.T) {
 
 func TestSallyportLinksNoCloudSDK(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "../sallyport", "../sallyport-cni").Output()
-	if err != nil || !strings.Contains(string(out), "/vip/mover\n") {
+	if err != nil || !strings.Contains(string(out), "/gateway/cloud/mover\n") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for name := range strings.Lines(string(out)) {

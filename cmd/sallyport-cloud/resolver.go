@@ -12,13 +12,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/internal/safefile"
 )
 
 // useServersOf makes the process send its DNS queries to the servers in a resolv.conf. In a pod, that is the node's
 // file: the cluster's DNS may have run on the node whose failure calls for the move.
 func useServersOf(file string) error {
-	text, err := plainfile.Read(file, 64<<10)
+	text, err := safefile.Read(file, 64<<10)
 	if err != nil {
 		return fmt.Errorf("--resolv-conf: %w", err)
 	}

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/lastview"
+	"github.com/sallyport/sallyport/cluster/savedview"
 	"github.com/sallyport/sallyport/e2e/await"
 )
 
@@ -118,7 +118,7 @@ func TestAPodThatNothingSteersIsLetInLater(t *testing.T) {
 			Namespaces: []cluster.Namespace{{Name: "kube-system", Labels: map[string]string{"name": "kube-system"}}},
 		}
 		file := filepath.Join(t.TempDir(), "agent-view.json")
-		if err := lastview.Save(file, view); err != nil {
+		if err := savedview.Save(file, view); err != nil {
 			t.Fatal(err)
 		}
 		got, ok := ask(t, "ADD", conf("1.0.0", "/none/steering", "0s", fmt.Sprintf(`, "patience": "0s", "view": %q, "prevResult": %s`, file, made("1.0.0"))))
@@ -130,9 +130,9 @@ func TestAPodThatNothingSteersIsLetInLater(t *testing.T) {
 
 func TestAPodWithAnotherPodsAddressIsPutOff(t *testing.T) {
 	mark := marked(t)
-	g := gate.New(gate.Config{ConfDir: t.TempDir(), BinDir: t.TempDir(), RunDir: filepath.Dir(mark)}, slog.Default())
+	g := cni.New(cni.Config{ConfDir: t.TempDir(), BinDir: t.TempDir(), RunDir: filepath.Dir(mark)}, slog.Default())
 	for uid, want := range map[string]bool{"u1": true, "earlier": false} {
-		g.Publish(gate.Rules{IPv4: true, Pods: []gate.KnownPod{{UID: uid, Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.7")}}}})
+		g.Publish(cni.Rules{IPv4: true, Pods: []cni.KnownPod{{UID: uid, Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.7")}}}})
 		if got, ok := ask(t, "ADD", conf("1.0.0", mark, "0s", `, "prevResult": `+made("1.0.0"))); ok != want || !ok && got["code"] != 11.0 {
 			t.Errorf("the rules have the address of %s: let in is %t, %v", uid, ok, got)
 		}
@@ -174,7 +174,7 @@ func TestTheAgentIsToldThePodsAddresses(t *testing.T) {
 	for _, agent := range []string{"answers", "hangs"} {
 		mark, told := marked(t), make(chan cluster.Arrival, 1)
 		ctx, stop := context.WithCancel(t.Context())
-		g, ended := gate.New(gate.Config{ConfDir: t.TempDir(), BinDir: t.TempDir(), RunDir: filepath.Dir(mark), Node: "n1"}, slog.Default()), make(chan error)
+		g, ended := cni.New(cni.Config{ConfDir: t.TempDir(), BinDir: t.TempDir(), RunDir: filepath.Dir(mark), Node: "n1"}, slog.Default()), make(chan error)
 		go func() {
 			ended <- g.Listen(ctx, func(ctx context.Context, a cluster.Arrival, ready func()) {
 				if told <- a; agent == "answers" {

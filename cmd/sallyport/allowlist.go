@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport/sallyport/allowlist"
-	"github.com/sallyport/sallyport/allowlist/keep"
-	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/cluster/allowlist"
+	"github.com/sallyport/sallyport/cluster/allowlist/syncer"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // listFlags say where an allowlist comes from, and which part of it to take.
@@ -44,7 +44,7 @@ func (l *listFlags) register(f *pflag.FlagSet) {
 
 // A listSource can be followed for changes, or asked once.
 type listSource interface {
-	keep.Source
+	syncer.Source
 	Fetch(ctx context.Context) (allowlist.List, error)
 }
 
@@ -71,7 +71,7 @@ func (l *listFlags) resolve(f *pflag.FlagSet, program string, log *slog.Logger) 
 	within, err := parsePrefixes("--within", l.within)
 	errs = append(errs, err)
 	if !l.nodes {
-		gateways, err := keep.NewGateways(l.urls, l.caFile, log)
+		gateways, err := syncer.NewGateways(l.urls, l.caFile, log)
 		return gateways, within, errors.Join(append(errs, err)...)
 	}
 	client, err := kube.Outside(l.kubeconfig, l.context, "sallyport-"+program+"/"+version(), log)

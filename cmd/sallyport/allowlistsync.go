@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport/sallyport/allowlist"
-	"github.com/sallyport/sallyport/allowlist/keep"
+	"github.com/sallyport/sallyport/cluster/allowlist"
+	"github.com/sallyport/sallyport/cluster/allowlist/syncer"
 )
 
 func allowlistSyncCommand() *cobra.Command {
@@ -54,7 +54,7 @@ only with --adopt.`,
 			if err := errors.Join(append(errs, err)...); err != nil {
 				return err
 			}
-			local, err := keep.NewSets(sets, adopt)
+			local, err := syncer.NewSets(sets, adopt)
 			if err != nil {
 				return err
 			}
@@ -63,7 +63,7 @@ only with --adopt.`,
 				kind = allowlist.Nodes
 			}
 			file := "allowlist-" + strings.ReplaceAll(sets.String(), " ", "-")
-			return keep.New(keep.Config{
+			return syncer.New(syncer.Config{
 				Kind: kind, File: filepath.Join(stateDir, file), Names: l.routes, Within: within,
 			}, from, local, log).Run(cmd.Context())
 		},

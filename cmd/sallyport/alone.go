@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/survey"
 )
 
 // vouch is what no protocol can check.

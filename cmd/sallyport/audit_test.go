@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/audit"
-	"github.com/sallyport/sallyport/audit/journal"
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
+	"github.com/sallyport/sallyport/gateway/audit"
+	"github.com/sallyport/sallyport/gateway/audit/journal"
 )
 
 func auditHour(n int) time.Time { return time.Date(2025, 11, 21, n, 0, 0, 0, time.UTC) }

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/sallyport/sallyport/audit/journal"
-	"github.com/sallyport/sallyport/audit/recorder"
+	"github.com/sallyport/sallyport/gateway/audit/journal"
+	"github.com/sallyport/sallyport/gateway/audit/recorder"
 )
 
 // auditFlags are the gateway's flags for the audit log.

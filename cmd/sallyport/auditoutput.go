@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport/sallyport/audit"
+	"github.com/sallyport/sallyport/gateway/audit"
 )
 
 // sortedUpTo is the number of connections up to which an answer is sorted by time. A longer one is printed as it is read.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/audit"
-	"github.com/sallyport/sallyport/audit/journal"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/audit"
+	"github.com/sallyport/sallyport/gateway/audit/journal"
 )
 
 const auditPage = "../../docs/audit.md"

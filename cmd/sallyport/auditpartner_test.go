@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/audit"
-	"github.com/sallyport/sallyport/audit/journal"
+	"github.com/sallyport/sallyport/gateway/audit"
+	"github.com/sallyport/sallyport/gateway/audit/journal"
 )
 
 // Many call one port of a VIP: a partner's own call is found by its address, or by its port, too.

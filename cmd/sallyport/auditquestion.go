@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport/sallyport/audit"
+	"github.com/sallyport/sallyport/gateway/audit"
 )
 
 // auditQuestion holds the flags that say which connections to find.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport/sallyport/audit"
-	"github.com/sallyport/sallyport/audit/journal"
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/gateway/audit"
+	"github.com/sallyport/sallyport/gateway/audit/journal"
+	"github.com/sallyport/sallyport/internal/escape"
 )
 
 // auditColumns is the width of the text.
@@ -59,7 +59,7 @@ func appendPlain(b []byte, ours, theirs string) []byte {
 		n++
 	}
 	if n < len(theirs) || n > longestPrinted {
-		theirs = plain.Brief(theirs, longestPrinted)
+		theirs = escape.Brief(theirs, longestPrinted)
 	}
 	return append(append(b, ours...), theirs...)
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport/sallyport/internal/credential"
-	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/internal/safefile"
 )
 
 // longestBGPPassword is TCP_MD5SIG_MAXKEYLEN of include/uapi/linux/tcp.h.
@@ -99,7 +99,7 @@ func checkSessions(ctx context.Context, socket string) error {
 
 // birdConfig returns the shared configuration, preceded by the settings of this node.
 func birdConfig(config, nodeIP, passwordFile string, warnings io.Writer) (string, error) {
-	shared, err := plainfile.Read(config, 1<<20)
+	shared, err := safefile.Read(config, 1<<20)
 	if err != nil {
 		return "", fmt.Errorf("--config: %w", err)
 	}
@@ -128,7 +128,7 @@ func birdConfig(config, nodeIP, passwordFile string, warnings io.Writer) (string
 // readBGPPassword returns a password that can stand between quotes in BIRD's configuration, which has no escapes.
 // Its errors do not quote the password.
 func readBGPPassword(file string) (string, error) {
-	text, err := plainfile.Read(file, 4<<10)
+	text, err := safefile.Read(file, 4<<10)
 	if err != nil {
 		return "", err
 	}

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport/sallyport/cluster/manifest"
-	"github.com/sallyport/sallyport/names"
-	"github.com/sallyport/sallyport/names/lookup"
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/dnscache/lookup"
+	"github.com/sallyport/sallyport/host/source/manifest"
 )
 
 const defaultNamesPort = 7966
@@ -57,7 +57,7 @@ check uses the network only to resolve the routes' hostnames. --resolve=false tu
 				ctx, cancel := context.WithTimeout(cmd.Context(), resolveTimeout)
 				defer cancel()
 				ask = func(name string) ([]netip.Addr, error) {
-					answer, err := lookup.Resolver{}.Resolve(ctx, name, names.BothFamilies)
+					answer, err := lookup.Resolver{}.Resolve(ctx, name, dnscache.BothFamilies)
 					return answer.Addrs, err
 				}
 			}

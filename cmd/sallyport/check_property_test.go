@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/manifest"
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/host/source/manifest"
 )
 
 func TestCheckAndTheDaemonsGiveTheSameVerdict(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 // untidy has manifests whose first lines say what check prints for them: "# note: TEXT", "# problem: TEXT" or
 // "# accepted: TEXT".
-const untidy = "../../released/untidy"
+const untidy = "../../e2e/released/untidy"
 
 // checkInput is a file and the environment in which it is checked.
 type checkInput struct {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 func TestCleanupNamesFoldersThatItCannotSee(t *testing.T) {
@@ -78,7 +78,7 @@ func TestNodesAreCleanedFromKubeSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	seen := 0
-	for _, file := range append(pages, "cleanupfolders.go", "../../agent/gate/admit.go", "../../charts/sallyport/README.md", "../../charts/sallyport/templates/NOTES.txt") {
+	for _, file := range append(pages, "cleanupfolders.go", "../../agent/cni/admit.go", "../../charts/sallyport/README.md", "../../charts/sallyport/templates/NOTES.txt") {
 		for _, command := range regexp.MustCompile("kubectl [^`\n]*debug [^`\n]*").FindAllString(page(t, file), -1) {
 			seen++
 			if !strings.HasPrefix(command, "kubectl -n kube-system debug node/") {

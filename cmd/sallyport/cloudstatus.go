@@ -5,12 +5,12 @@ import (
 	"io"
 	"slices"
 
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // printCloud prints what this gateway's mover knows about each VIP.
-func printCloud(w io.Writer, vips []inspect.VIP) {
-	if !slices.ContainsFunc(vips, func(v inspect.VIP) bool { return v.Cloud != nil }) {
+func printCloud(w io.Writer, vips []status.VIP) {
+	if !slices.ContainsFunc(vips, func(v status.VIP) bool { return v.Cloud != nil }) {
 		return
 	}
 	fmt.Fprintln(w, "\nIN THE CLOUD\tANCHOR\tSTATE")

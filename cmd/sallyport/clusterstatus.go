@@ -17,10 +17,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/glance"
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/host/source/kube"
+	"github.com/sallyport/sallyport/host/status/summary"
 )
 
 // clusterAccess holds the flags for reaching a cluster's gateways and agents from outside.
@@ -92,10 +92,10 @@ func (c *clusterStatus) run(cmd *cobra.Command, output string) error {
 func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) error {
 	printReady(w, "gateways", o.Gateways, o.ExpectedGateways)
 	printReady(w, "agents", o.Agents, o.ExpectedAgents)
-	top := summary{faults: clusterProblems(o), notes: o.Notes, well: "No problems.", holders: map[netip.Addr]string{}, ofCluster: true}
+	top := headline{faults: clusterProblems(o), notes: o.Notes, well: "No problems.", holders: map[netip.Addr]string{}, ofCluster: true}
 	for _, v := range o.VIPs {
 		top.holders[v.VIP] = v.Holder
-		top.blocks = glance.AppendBlock(top.blocks, v.Block, v.VIP, v.Holder, v.BlockUsed)
+		top.blocks = summary.AppendBlock(top.blocks, v.Block, v.VIP, v.Holder, v.BlockUsed)
 	}
 	return top.printAbove(w, func(t io.Writer) { printClusterTables(t, o, pods, now) })
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 func TestAClustersStatusUsesTheClustersNames(t *testing.T) {
@@ -33,7 +33,7 @@ func TestAdviceNamesOnlyValuesThatThereAre(t *testing.T) {
 	if err := json.Unmarshal([]byte(page(t, "../../charts/sallyport/values.schema.json")), &root); err != nil {
 		t.Fatal(err)
 	}
-	for flag, value := range inspect.HelmValues {
+	for flag, value := range status.HelmValues {
 		if !root.has(root, strings.Split(value, ".")) {
 			t.Errorf("%s: the chart has no value %s", flag, value)
 		}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 )
 
 func dashboardCommand() *cobra.Command {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport/sallyport/inspect/doctor"
-	"github.com/sallyport/sallyport/inspect/glance"
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status/summary"
 )
 
 func doctorCommand() *cobra.Command {
@@ -129,8 +129,8 @@ func silentWithoutWorkers(r doctor.Report) []doctor.Silent {
 }
 
 func printDoctor(w io.Writer, r doctor.Report, preflight bool) {
-	for _, f := range glance.Diagnoses(r) {
-		say(w, "%-7s  %-11s  %-8s %s%s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), glance.Tag(string(f.Reason)), f.Object, f.Found)
+	for _, f := range summary.Diagnoses(r) {
+		say(w, "%-7s  %-11s  %-8s %s%s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), summary.Tag(string(f.Reason)), f.Object, f.Found)
 		if f.Also != "" {
 			say(w, "%32salso: %s\n", "", f.Also)
 		}

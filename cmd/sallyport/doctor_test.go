@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
 )
 
 func TestDoctorExpectsNoGatewayOnAWorker(t *testing.T) {

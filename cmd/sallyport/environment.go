@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
-	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/host/source/kube"
 	"github.com/sallyport/sallyport/internal/spelling"
 )
 

@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // printLastFailover prints the latest change of holder that the gateways among the programs have seen.
 func printLastFailover(w io.Writer, programs []host.Status, now time.Time) {
 	// The holder's record is best: a gateway that was cut off learns of a failover late.
-	records := map[netip.Addr]inspect.VIP{}
+	records := map[netip.Addr]status.VIP{}
 	var watching time.Duration
 	gateways := false
 	for _, s := range programs {
@@ -27,7 +27,7 @@ func printLastFailover(w io.Writer, programs []host.Status, now time.Time) {
 			}
 		}
 	}
-	var last inspect.VIP
+	var last status.VIP
 	for _, v := range records {
 		if last.Failover == nil || v.Failover.At.After(last.Failover.At) {
 			last = v

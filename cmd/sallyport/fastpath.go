@@ -5,7 +5,7 @@ package main
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport/sallyport/fastpath"
+	"github.com/sallyport/sallyport/host/fastpath"
 )
 
 // fastPathFlag registers --fast-path. As with a boolean flag, giving it without a value means true.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/internal/priority"
 )
 
 func TestFlagsFromTheEnvironment(t *testing.T) {

@@ -19,18 +19,18 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/sallyport/sallyport/allowlist"
-	"github.com/sallyport/sallyport/audit"
-	"github.com/sallyport/sallyport/audit/journal"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/allowlist"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/gateway/audit"
+	"github.com/sallyport/sallyport/gateway/audit/journal"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/doctor"
-	"github.com/sallyport/sallyport/inspect/report"
-	"github.com/sallyport/sallyport/inspect/survey"
-	"github.com/sallyport/sallyport/inspect/trace"
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/status/conditions"
+	"github.com/sallyport/sallyport/host/trace"
+	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 var hostile = map[string]string{
@@ -101,8 +101,8 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 	},
 	"conditions and events": func(t *testing.T, w *bytes.Buffer, s string) error {
 		vip := netip.MustParseAddr("192.0.2.10")
-		sight := report.ReplicaState{Name: "g", Node: "n", Applied: true, ApplyError: s, VIPs: []inspect.VIP{{Addr: vip, Holder: "g", Held: true}}}
-		for _, c := range report.Changes(sight, []report.Route{{Name: "r", VIPs: []netip.Addr{vip}}, {Name: "wrong", VIPs: []netip.Addr{vip}, Invalid: s}}, time.Now()) {
+		sight := conditions.ReplicaState{Name: "g", Node: "n", Applied: true, ApplyError: s, VIPs: []status.VIP{{Addr: vip, Holder: "g", Held: true}}}
+		for _, c := range conditions.Changes(sight, []conditions.Route{{Name: "r", VIPs: []netip.Addr{vip}}, {Name: "wrong", VIPs: []netip.Addr{vip}, Invalid: s}}, time.Now()) {
 			fmt.Fprintln(w, c.Status.Accepted.Message)
 			fmt.Fprintln(w, c.Status.Programmed.Message)
 			for _, e := range c.Events {
@@ -110,7 +110,7 @@ var outlets = map[string]func(t *testing.T, w *bytes.Buffer, s string) error{
 			}
 		}
 		problem := cluster.Problem{Object: cluster.ObjectOf("Pod b/a"), Reason: cluster.UnknownRoute, Field: s, Message: s}
-		for _, e := range report.Pods([]cluster.Pod{{Namespace: "b", Name: "a"}}, cluster.Plan{}, []cluster.Problem{problem}) {
+		for _, e := range conditions.Pods([]cluster.Pod{{Namespace: "b", Name: "a"}}, cluster.Plan{}, []cluster.Problem{problem}) {
 			fmt.Fprintln(w, e.Note)
 		}
 		return nil
@@ -166,7 +166,7 @@ func TestTextStaysText(t *testing.T) {
 
 // The page has its texts put in as texts only.
 func TestThePageMakesNoMarkupOfText(t *testing.T) {
-	page, err := os.ReadFile("../../inspect/page/index.html")
+	page, err := os.ReadFile("../../gateway/statuspage/index.html")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func statusOf(s string) host.Status {
 	age := 1.0
 	return host.Status{
 		Program: "gateway", Node: s, Version: s, Priority: s, NotLocked: s, ViewAgeSeconds: &age, Apply: host.Apply{Error: s},
-		VIPs:     []inspect.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: s, Voters: []string{s}, Barred: s, Replication: &inspect.Replication{Standbys: []inspect.Standby{{Name: s}}}}},
+		VIPs:     []status.VIP{{Addr: netip.MustParseAddr("192.0.2.10"), Holder: s, Voters: []string{s}, Barred: s, Replication: &status.Replication{Standbys: []status.Standby{{Name: s}}}}},
 		Routes:   []host.Route{{Name: s, VIP: netip.MustParseAddr("192.0.2.10")}},
 		Pods:     []host.Pod{{Namespace: s, Name: s, Node: s, Routes: []string{s}}},
 		Dropped:  map[string]netfilter.Counts{s: {}},

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/gateway"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // peers splits --join into plain addresses and, if it has a kube: entry, a lookup of the gateways in the cluster.

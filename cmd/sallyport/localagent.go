@@ -6,7 +6,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/glance"
+	"github.com/sallyport/sallyport/host/status/summary"
 )
 
 // withAgent adds to a gateway's status what is wrong with the agent of its host, which listens at addr. Only that agent
@@ -22,7 +22,7 @@ func withAgent(ctx context.Context, s host.Status, addr string) host.Status {
 		}
 		return s
 	}
-	for _, f := range glance.Findings(agent) {
+	for _, f := range summary.Findings(agent) {
 		report(cluster.Reason(f.Reason), f.Message)
 	}
 	s.Problems = appendNew(s.Problems, agent.Problems)

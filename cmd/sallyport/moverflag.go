@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport/sallyport/gateway/cloud/mover"
 	"github.com/sallyport/sallyport/vip"
-	"github.com/sallyport/sallyport/vip/mover"
 )
 
 // moverOf reads --mover. A gateway that only votes never runs the program, and need not have it.

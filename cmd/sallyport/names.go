@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport/sallyport/names"
+	"github.com/sallyport/sallyport/host/dnscache"
 )
 
 // printNames prints the addresses of partners' host names. It prints nothing if no route has a host name.
-func printNames(w io.Writer, all []names.Entry, now time.Time) {
+func printNames(w io.Writer, all []dnscache.Entry, now time.Time) {
 	if len(all) == 0 {
 		return
 	}

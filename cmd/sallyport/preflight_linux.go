@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/doctor"
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/vip"
 )
 

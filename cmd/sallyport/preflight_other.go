@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport/sallyport/inspect/doctor"
+	"github.com/sallyport/sallyport/host/doctor"
 )
 
 type preflightFlags struct{}

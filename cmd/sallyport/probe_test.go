@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/inspect/reflect"
+	"github.com/sallyport/sallyport/cmd/sallyport/reflector"
 )
 
 func TestProbeFailsUnlessItSeesAnExpectedAddress(t *testing.T) {
-	reflector, err := reflect.Listen("127.0.0.1:0", slog.New(slog.DiscardHandler))
+	reflector, err := reflector.Listen("127.0.0.1:0", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestProbeFailsUnlessItSeesAnExpectedAddress(t *testing.T) {
 }
 
 func TestProbeTakesAHostname(t *testing.T) {
-	reflector, err := reflect.Listen("127.0.0.1:0", slog.New(slog.DiscardHandler))
+	reflector, err := reflector.Listen("127.0.0.1:0", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,12 +18,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/inspect/watch"
+	"github.com/sallyport/sallyport/cmd/sallyport/probe/continuous"
 )
 
 // watchFlags are the flags of probe --for.
 type watchFlags struct {
-	watch.Config
+	continuous.Config
 	output string
 }
 
@@ -72,7 +72,7 @@ func (w *watchFlags) run(cmd *cobra.Command, host string, to cluster.Packet, exp
 	w.To = net.JoinHostPort(cmp.Or(host, to.Dst.String()), strconv.Itoa(int(to.Port)))
 	w.Expect = expected
 	w.Tell = func(at time.Duration, event string) { say(events, "%5.1f s  %s\n", at.Seconds(), event) }
-	r, err := watch.Run(cmd.Context(), w.Config)
+	r, err := continuous.Run(cmd.Context(), w.Config)
 	if err != nil {
 		return err
 	}
@@ -90,14 +90,14 @@ func (w *watchFlags) run(cmd *cobra.Command, host string, to cluster.Packet, exp
 			return fmt.Errorf("--report: %w", err)
 		}
 	}
-	if r.Verdict != watch.Pass {
+	if r.Verdict != continuous.Pass {
 		return errSilent
 	}
 	return nil
 }
 
 // printWatch ends with the verdict, which stands alone in one line.
-func printWatch(w io.Writer, r watch.Result) {
+func printWatch(w io.Writer, r continuous.Result) {
 	for _, source := range slices.SortedFunc(maps.Keys(r.Sources), netip.Addr.Compare) {
 		say(w, "Source %s: %d connections\n", source, r.Sources[source])
 	}

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/sallyport/sallyport/inspect/reflect"
+	"github.com/sallyport/sallyport/cmd/sallyport/reflector"
 )
 
 // probeFor returns the output and the error of a short watch. Its limits allow for a busy machine.
@@ -28,7 +28,7 @@ func probeFor(out io.Writer, to, flags string) string {
 
 func startReflect(ctx context.Context, t *testing.T) string {
 	t.Helper()
-	reflector, err := reflect.Listen("127.0.0.1:0", slog.New(slog.DiscardHandler))
+	reflector, err := reflector.Listen("127.0.0.1:0", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func TestProbeForSaysWhatItCouldNotCheck(t *testing.T) {
 		got := probeFor(io.Discard, server.Addr().String(), c.flags)
 		server.Close()
 		serving.Wait()
-		if n := connections.Load(); n != 1 && !reflect.Source(c.greeting).IsValid() {
+		if n := connections.Load(); n != 1 && !reflector.Source(c.greeting).IsValid() {
 			t.Errorf("a server that says %q got %d connections, want one", c.greeting, n)
 		}
 		if !strings.Contains(got, c.want) || received.Load() > 0 {

@@ -18,9 +18,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport/sallyport/cluster/kube"
-	"github.com/sallyport/sallyport/cluster/manifest"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/source/kube"
+	"github.com/sallyport/sallyport/host/source/manifest"
 	"github.com/sallyport/sallyport/proxy"
 	"github.com/sallyport/sallyport/proxy/secrets"
 	"github.com/sallyport/sallyport/proxy/server"

@@ -5,8 +5,8 @@ import (
 	"io"
 	"strings"
 
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/escape"
 )
 
 // longestPrinted limits how much of one argument is printed: nobody reads more.
@@ -26,7 +26,7 @@ type untrusted struct{ any }
 
 // Format implements fmt.Formatter.
 func (v untrusted) Format(f fmt.State, verb rune) {
-	_, _ = io.WriteString(f, plain.Brief(fmt.Sprintf(fmt.FormatString(f, verb), v.any), longestPrinted))
+	_, _ = io.WriteString(f, escape.Brief(fmt.Sprintf(fmt.FormatString(f, verb), v.any), longestPrinted))
 }
 
 // printError prints why a command failed. Joined errors get a line each, and only the first line begins with the
@@ -48,6 +48,6 @@ func advising(w io.Writer, ofCluster bool) io.Writer {
 type helmWriter struct{ io.Writer }
 
 func (w helmWriter) Write(lines []byte) (int, error) {
-	_, err := io.WriteString(w.Writer, inspect.ForHelm(string(lines)))
+	_, err := io.WriteString(w.Writer, status.ForHelm(string(lines)))
 	return len(lines), err
 }

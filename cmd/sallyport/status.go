@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/glance"
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/status/summary"
 )
 
 func statusCommand() *cobra.Command {
@@ -138,8 +138,8 @@ func printStatus(w io.Writer, s host.Status, now time.Time) error {
 		age := time.Duration(*s.ViewAgeSeconds * float64(time.Second)).Round(time.Second)
 		say(w, "--source is unavailable: using the saved cluster state, %v old.\n", age)
 	}
-	top := summary{
-		faults: glance.Faults(s), notes: s.Notes, holders: glance.Holders(s), blocks: glance.Blocks(s),
+	top := headline{
+		faults: summary.Faults(s), notes: s.Notes, holders: summary.Holders(s), blocks: summary.Blocks(s),
 		well: fmt.Sprintf("No problems of the %s on %s. Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST", s.Program, s.Node),
 	}
 	return top.printAbove(w, func(t io.Writer) { printTables(t, s, now) })
@@ -227,7 +227,7 @@ func votersNote(heard []string, replicas int) string {
 }
 
 // vipNote returns the VIP's nodes, and why the VIP is not held or does not work, as far as this replica can tell.
-func vipNote(v inspect.VIP) string {
+func vipNote(v status.VIP) string {
 	var why []string
 	if v.Nodes != nil {
 		why = append(why, v.Nodes.String())

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // What is printed in the first seconds tells what is awaited.
@@ -25,9 +25,9 @@ func TestStatusOfTheFirstSeconds(t *testing.T) {
 		{"saved view", host.Status{ViewAgeSeconds: &age}, "using the saved cluster state, 1m30s old", "No cluster state"},
 		{"first view", host.Status{Live: true}, "still being applied", "is unavailable"},
 		{"all well", host.Status{Live: true, Apply: host.Apply{Done: true}}, "No problems", "cluster state"},
-		{"alone", host.Status{Program: "gateway", Live: true, VIPs: []inspect.VIP{{Replicas: 3, Voters: []string{"n1"}, Barred: "eth0 is down"}}},
+		{"alone", host.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1"}, Barred: "eth0 is down"}}},
 			"eth0 is down; no quorum: 2 of the 3 gateways must reach each other", "is unavailable"},
-		{"electing", host.Status{Program: "gateway", Live: true, VIPs: []inspect.VIP{{Replicas: 3, Voters: []string{"n1", "n2"}}}}, "nobody", "must reach"},
+		{"electing", host.Status{Program: "gateway", Live: true, VIPs: []status.VIP{{Replicas: 3, Voters: []string{"n1", "n2"}}}}, "nobody", "must reach"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var out strings.Builder
@@ -45,9 +45,9 @@ func TestStatusOfTheFirstSeconds(t *testing.T) {
 func wellGateway() host.Status {
 	return host.Status{
 		Program: "gateway", Name: "gw-0", Node: "n1", Live: true, Apply: host.Apply{Done: true},
-		VIPs: []inspect.VIP{{
+		VIPs: []status.VIP{{
 			Addr: netip.MustParseAddr("192.0.2.10"), Holder: "gw-0", Held: true, Replicas: 2, Voters: []string{"gw-0", "gw-1"},
-			Replication: &inspect.Replication{Standbys: []inspect.Standby{{Name: "gw-1", InStep: true}}},
+			Replication: &status.Replication{Standbys: []status.Standby{{Name: "gw-1", InStep: true}}},
 		}},
 	}
 }
@@ -144,10 +144,10 @@ func TestStatusShowsTheFastPathAndTheLastFailover(t *testing.T) {
 	now := time.Now()
 	quiet, holder, late := wellGateway(), wellGateway(), wellGateway()
 	quiet.Started = now.Add(-time.Hour)
-	holder.VIPs[0].Failover = &inspect.Failover{At: now.Add(-time.Minute), From: "gw-1", To: "gw-0", Reason: "no heartbeat for a lease", Seconds: 0.104}
+	holder.VIPs[0].Failover = &status.Failover{At: now.Add(-time.Minute), From: "gw-1", To: "gw-0", Reason: "no heartbeat for a lease", Seconds: 0.104}
 	holder.FastPath = &host.FastPath{On: true, Share: 0.97, Aside: []host.Aside{{Where: "route audited", Why: "it is audited"}}}
 	late.VIPs[0].Held = false
-	late.VIPs[0].Failover = &inspect.Failover{At: now, From: "gw-1", To: "gw-0", Seconds: 60}
+	late.VIPs[0].Failover = &status.Failover{At: now, From: "gw-1", To: "gw-0", Seconds: 60}
 	const failover = "\nLast failover: VIP 192.0.2.10 from gw-1 to gw-0, 1m0s ago, in 104 ms (no heartbeat for a lease)\n"
 	var out strings.Builder
 	err := errors.Join(printStatus(&out, quiet, now), printStatus(&out, holder, now),

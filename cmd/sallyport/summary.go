@@ -13,10 +13,10 @@ import (
 	"golang.org/x/term"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/glance"
-	"github.com/sallyport/sallyport/inspect/survey"
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/host/status/summary"
+	"github.com/sallyport/sallyport/internal/escape"
 )
 
 // These limits keep a summary on one screen.
@@ -26,26 +26,26 @@ const (
 	fewVIPs    = 4 // their own table shows the holders at a glance
 )
 
-// summary begins every status. It says whether anything is wrong, and which gateway holds what.
-type summary struct {
-	faults    []glance.Fault
+// headline begins every status. It says whether anything is wrong, and which gateway holds what.
+type headline struct {
+	faults    []summary.Fault
 	well      string // the verdict if nothing is wrong
 	notes     []cluster.Problem
 	holders   map[netip.Addr]string
-	blocks    []glance.Block
+	blocks    []summary.Block
 	ofCluster bool
 }
 
 // printAbove prints the summary, the tables, and then the problems and notes in full if the summary has abridged them.
-func (s summary) printAbove(w io.Writer, tables func(io.Writer)) error {
+func (s headline) printAbove(w io.Writer, tables func(io.Writer)) error {
 	var top, rest strings.Builder
 	if len(s.faults) == 0 {
-		say(&top, "%s\n", cmp.Or(glance.Doubt(s.notes), s.well))
+		say(&top, "%s\n", cmp.Or(summary.Doubt(s.notes), s.well))
 	} else {
 		say(&top, "%s:\n", counted(len(s.faults), "problem"))
 	}
 	allFaults := printCauses(&top, "  ", s.faults, mostCauses)
-	allNotes := printCauses(&top, "note: ", glance.Notes(s.notes), mostNotes)
+	allNotes := printCauses(&top, "note: ", summary.Notes(s.notes), mostNotes)
 	aligned(&top, s.printHolders)
 	aligned(&top, s.printBlocks)
 	aligned(&rest, tables)
@@ -57,7 +57,7 @@ func (s summary) printAbove(w io.Writer, tables func(io.Writer)) error {
 	}
 	if !allNotes {
 		fmt.Fprintln(&rest, "\nAll notes:")
-		for _, n := range glance.Problems(s.notes) {
+		for _, n := range summary.Problems(s.notes) {
 			say(&rest, "note: %s\n", n)
 		}
 	}
@@ -70,8 +70,8 @@ func (s summary) printAbove(w io.Writer, tables func(io.Writer)) error {
 }
 
 // printCauses prints one fault of each of the first causes. It reports whether these were all faults.
-func printCauses(w io.Writer, prefix string, faults []glance.Fault, most int) (complete bool) {
-	causes := glance.Causes(faults)
+func printCauses(w io.Writer, prefix string, faults []summary.Fault, most int) (complete bool) {
+	causes := summary.Causes(faults)
 	shown := causes[:min(len(causes), most)]
 	for _, c := range shown {
 		say(w, "%s%s\n", prefix, c.Fault)
@@ -85,17 +85,17 @@ func printCauses(w io.Writer, prefix string, faults []glance.Fault, most int) (c
 	return len(shown) == len(faults)
 }
 
-func (s summary) printHolders(t io.Writer) {
+func (s headline) printHolders(t io.Writer) {
 	if len(s.holders) <= fewVIPs && (len(s.blocks) == 0 || len(s.blocks) == len(s.holders)) {
 		return
 	}
 	fmt.Fprintln(t, "\nGATEWAY\tHOLDS\tVIPS")
-	for _, h := range glance.Holdings(s.holders) {
+	for _, h := range summary.Holdings(s.holders) {
 		say(t, "%s\t%d\t%s\n", cmp.Or(h.Gateway, "nobody"), h.Count, h.VIPs)
 	}
 }
 
-func (s summary) printBlocks(t io.Writer) {
+func (s headline) printBlocks(t io.Writer) {
 	printHeader(t, "BLOCK\tVIP\tHOLDER\tIN USE", len(s.blocks))
 	for _, b := range s.blocks {
 		say(t, "%s\t%s\t%s\t%d of %d\n", b.CIDR, b.VIP, cmp.Or(b.Holder, "nobody"), b.Used, b.Size)
@@ -140,10 +140,10 @@ func printNotes(w io.Writer, notes []cluster.Problem) {
 }
 
 // clusterProblems returns everything that is wrong in a cluster's overview.
-func clusterProblems(o survey.Overview) (wrong []glance.Fault) {
+func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 	problems := o.Problems
 	for len(problems) > 0 && problems[0].Object == survey.WholeInstallation {
-		wrong = append(wrong, glance.Problems(problems[:1])...)
+		wrong = append(wrong, summary.Problems(problems[:1])...)
 		problems = problems[1:]
 	}
 	var answered []host.Status
@@ -153,7 +153,7 @@ func clusterProblems(o survey.Overview) (wrong []glance.Fault) {
 			if m.Outside {
 				subject = "outside gateway " + m.Node
 			}
-			wrong = append(wrong, glance.Fault{Subject: subject, Message: m.Problem, Reason: survey.InstallationCheck, Name: m.Pod})
+			wrong = append(wrong, summary.Fault{Subject: subject, Message: m.Problem, Reason: survey.InstallationCheck, Name: m.Pod})
 		}
 		if m.Status != nil {
 			s := *m.Status
@@ -161,11 +161,11 @@ func clusterProblems(o survey.Overview) (wrong []glance.Fault) {
 			answered = append(answered, s)
 		}
 	}
-	wrong = append(wrong, glance.Findings(answered...)...)
+	wrong = append(wrong, summary.Findings(answered...)...)
 	if names := unreadyRoutes(o.Routes); len(names) > 0 {
-		wrong = append(wrong, glance.Fault{Subject: "EgressRoutes that are not ready (see the NOTE column)", Message: abbreviate(names)})
+		wrong = append(wrong, summary.Fault{Subject: "EgressRoutes that are not ready (see the NOTE column)", Message: abbreviate(names)})
 	}
-	return append(wrong, glance.Problems(problems)...)
+	return append(wrong, summary.Problems(problems)...)
 }
 
 func unreadyRoutes(routes []survey.Route) (names []string) {
@@ -178,4 +178,4 @@ func unreadyRoutes(routes []survey.Route) (names []string) {
 }
 
 // abbreviate joins the first few names for one line, and counts the rest.
-func abbreviate(names []string) string { return plain.Few(names, ", ", 5) }
+func abbreviate(names []string) string { return escape.Few(names, ", ", 5) }

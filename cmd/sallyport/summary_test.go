@@ -15,10 +15,10 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/chromium"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/gateway/statuspage"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/doctor"
-	statuspage "github.com/sallyport/sallyport/inspect/page"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // troubledGateway has 1,000 routes with one problem each, and six more problems with other causes.
@@ -27,7 +27,7 @@ func troubledGateway(vips int) host.Status {
 	s.VIPs = nil
 	vip := netip.MustParseAddr("192.0.2.10")
 	for i := range vips {
-		s.VIPs = append(s.VIPs, inspect.VIP{Addr: vip, Holder: fmt.Sprint("gw-", 1+i%2), Replicas: 3, Voters: []string{"gw-0", "gw-1", "gw-2"}})
+		s.VIPs = append(s.VIPs, status.VIP{Addr: vip, Holder: fmt.Sprint("gw-", 1+i%2), Replicas: 3, Voters: []string{"gw-0", "gw-1", "gw-2"}})
 		vip = vip.Next()
 	}
 	for i := range 1000 {

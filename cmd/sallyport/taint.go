@@ -7,7 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/sallyport/sallyport/agent"
-	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // startupTaint returns nil if the agent is not to change its Node.

@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/survey"
 )
 
 // withToken gives a command that queries agents and gateways the flag for their token.

@@ -4,7 +4,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/snat"
 )
 

@@ -13,7 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/inspect/trace"
+	"github.com/sallyport/sallyport/host/trace"
 )
 
 func traceCommand() *cobra.Command {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/inspect/trace"
+	"github.com/sallyport/sallyport/host/trace"
 )
 
 func TestATraceEndsInItsNotes(t *testing.T) {

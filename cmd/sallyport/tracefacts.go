@@ -11,17 +11,17 @@ import (
 	"strconv"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/kube"
-	"github.com/sallyport/sallyport/inspect/survey"
-	"github.com/sallyport/sallyport/inspect/trace"
-	"github.com/sallyport/sallyport/inspect/trace/netns"
-	"github.com/sallyport/sallyport/names"
+	"github.com/sallyport/sallyport/cmd/sallyport/nsenter"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/source/kube"
+	"github.com/sallyport/sallyport/host/trace"
 )
 
 // traceSources are where a trace gets its facts, in a cluster or on hosts.
 type traceSources struct {
 	ask   func(trace.Question) (trace.Facts, error) // the agents and gateways
-	names func() ([]names.Entry, error)
+	names func() ([]dnscache.Entry, error)
 	probe func(args ...string) (trace.Probe, error) // runs "sallyport probe" in the pod
 }
 
@@ -52,7 +52,7 @@ func (s traceSources) collect(q trace.Question, probe bool, echoURL string) (tra
 
 // locate asks about the packet. If that has only a hostname, it prefers an address to which the pod has connections.
 func (s traceSources) locate(q trace.Question) (trace.Facts, error) {
-	var known []names.Entry
+	var known []dnscache.Entry
 	var err error
 	if !q.Packet.Dst.IsValid() {
 		if known, err = s.names(); err != nil {
@@ -96,7 +96,7 @@ func (t *traceFlags) onHosts(ctx context.Context) traceSources {
 	timeout := t.cluster.survey.Timeout
 	return traceSources{
 		ask:   func(q trace.Question) (trace.Facts, error) { return survey.TraceAt(ctx, t.http, timeout, q), nil },
-		names: func() ([]names.Entry, error) { return survey.NamesAt(ctx, t.http, timeout), nil },
+		names: func() ([]dnscache.Entry, error) { return survey.NamesAt(ctx, t.http, timeout), nil },
 		probe: func(args ...string) (trace.Probe, error) { return t.probeFromNetns(ctx, args) },
 	}
 }
@@ -107,7 +107,7 @@ func (t *traceFlags) inCluster(ctx context.Context, client *kube.Client, forward
 		ask: func(q trace.Question) (trace.Facts, error) {
 			return survey.Trace(ctx, t.cluster.survey, client, forwarder, q)
 		},
-		names: func() ([]names.Entry, error) {
+		names: func() ([]dnscache.Entry, error) {
 			o, err := survey.Take(ctx, t.cluster.survey, client, forwarder)
 			return o.Names, err
 		},
@@ -124,7 +124,7 @@ func (t *traceFlags) probeFromNetns(ctx context.Context, args []string) (p trace
 	defer cancel()
 	cmd := exec.CommandContext(ctx, self, append([]string{"probe"}, args...)...)
 	cmd.Env = append(os.Environ(), "NO_PROXY=*") // an echo service would see the proxy of the user's shell
-	said, err := netns.Output(cmd, t.netns)
+	said, err := nsenter.Output(cmd, t.netns)
 	if err != nil && len(said) == 0 {
 		return p, fmt.Errorf("--netns: %w", err)
 	}

@@ -7,17 +7,17 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/inspect/trace"
-	"github.com/sallyport/sallyport/names"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/trace"
 )
 
 func TestTheAddressThatIsTracedForAHostname(t *testing.T) {
 	addr := netip.MustParseAddr
 	const name = "api.bank.example"
-	known := []names.Entry{{Host: name, VIP: addr("192.0.2.10")}}
-	known[0].Addresses = []names.Address{{Addr: addr("198.18.0.1")}, {Addr: addr("198.18.0.2")}}
+	known := []dnscache.Entry{{Host: name, VIP: addr("192.0.2.10")}}
+	known[0].Addresses = []dnscache.Address{{Addr: addr("198.18.0.1")}, {Addr: addr("198.18.0.2")}}
 	for title, c := range map[string]struct {
-		known     []names.Entry
+		known     []dnscache.Entry
 		contacted []netip.Addr
 		probe     *trace.Probe
 		want      string // the address, or a part of the error
@@ -31,7 +31,7 @@ func TestTheAddressThatIsTracedForAHostname(t *testing.T) {
 		"no route, and no probe": {want: "add --probe"},
 	} {
 		sources := traceSources{
-			names: func() ([]names.Entry, error) { return c.known, nil },
+			names: func() ([]dnscache.Entry, error) { return c.known, nil },
 			ask: func(q trace.Question) (trace.Facts, error) {
 				return trace.Facts{Question: q, Agent: &trace.Agent{Common: trace.Common{Contacted: c.contacted}}}, nil
 			},

@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/sallyport/sallyport/cluster/kube/uninstall"
+	"github.com/sallyport/sallyport/cmd/sallyport/uninstall"
 )
 
 func uninstallCommand() *cobra.Command {

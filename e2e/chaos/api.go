@@ -21,7 +21,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 // crdFile is relative to the checkout, from which make runs chaos.

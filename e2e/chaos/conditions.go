@@ -17,8 +17,8 @@ import (
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/inspect/report"
+	"github.com/sallyport/sallyport/host/status/conditions"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 const (
@@ -31,8 +31,8 @@ const (
 	tryEvery      = 500 * time.Millisecond
 )
 
-// conditions is the third oracle: a route's condition Ready agrees with its traffic, at every moment of a run.
-type conditions struct {
+// conditionOracle is the third oracle: a route's condition Ready agrees with its traffic, at every moment of a run.
+type conditionOracle struct {
 	api     *api
 	out     io.Writer
 	stop    func()
@@ -57,16 +57,16 @@ type observed struct {
 }
 
 // watchConditions starts an API server for the gateways. Call it before they start.
-func watchConditions(ctx context.Context, l *lab.Lab, out io.Writer) (*conditions, error) {
+func watchConditions(ctx context.Context, l *lab.Lab, out io.Writer) (*conditionOracle, error) {
 	a, err := startAPI(ctx, l, out)
 	if err != nil {
 		return nil, err
 	}
-	return &conditions{api: a, out: out, stop: func() {}, routes: map[string]*observed{}}, nil
+	return &conditionOracle{api: a, out: out, stop: func() {}, routes: map[string]*observed{}}, nil
 }
 
 // begin starts the traffic and its judge. Call it once the pods are steered.
-func (c *conditions) begin(ctx context.Context, site Site) {
+func (c *conditionOracle) begin(ctx context.Context, site Site) {
 	ctx, c.stop = context.WithCancel(ctx)
 	repeat := func(do func(context.Context)) { c.running.Go(func() { reconcile.Every(ctx, tryEvery, do) }) }
 	for i := range site.vips() {
@@ -82,13 +82,13 @@ func (c *conditions) begin(ctx context.Context, site Site) {
 	})
 }
 
-func (c *conditions) close() error {
+func (c *conditionOracle) close() error {
 	c.stop()
 	c.running.Wait()
 	return c.api.close()
 }
 
-func (c *conditions) try(pod string, partner netip.Addr) {
+func (c *conditionOracle) try(pod string, partner netip.Addr) {
 	began := time.Now()
 	_, err := c.api.lab.SeenAs(pod, partner, tryEvery)
 	c.mu.Lock()
@@ -112,7 +112,7 @@ func (c *conditions) try(pod string, partner netip.Addr) {
 	}
 }
 
-func (c *conditions) judge(ctx context.Context) error {
+func (c *conditionOracle) judge(ctx context.Context) error {
 	asked := time.Now()
 	list, err := c.api.client.Resource(v1alpha1.GroupVersion.WithResource(v1alpha1.Plural)).List(ctx, metav1.ListOptions{})
 	var routes v1alpha1.EgressRouteList
@@ -135,7 +135,7 @@ func (c *conditions) judge(ctx context.Context) error {
 		if ready.Status == metav1.ConditionTrue && dropping > unreadyWithin {
 			o.doubted = cmp.Or(o.doubted, time.Now())
 		}
-		if ready.Reason == report.TrafficDropped && asked.Sub(o.lost) > readyWithin {
+		if ready.Reason == conditions.TrafficDropped && asked.Sub(o.lost) > readyWithin {
 			err = errors.Join(err, violated("EgressRoute %s has carried all traffic since %s, but says: %s", r.Name, clock(o.lost), ready.Message))
 		}
 	}
@@ -143,7 +143,7 @@ func (c *conditions) judge(ctx context.Context) error {
 }
 
 // err returns the first violation. A run without this oracle has none.
-func (c *conditions) err() error {
+func (c *conditionOracle) err() error {
 	if c == nil {
 		return nil
 	}
@@ -153,7 +153,7 @@ func (c *conditions) err() error {
 }
 
 // allReady returns an error for a route that is not Ready.
-func (c *conditions) allReady() error {
+func (c *conditionOracle) allReady() error {
 	if c == nil {
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 // With groups, a lab has five gateways. A label divides them into a trio and a pair, and node= gives each VIP to one of these.

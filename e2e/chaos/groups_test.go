@@ -9,7 +9,7 @@ import (
 func TestTheSeedsOfTheAreaHaveGroups(t *testing.T) {
 	for seed, prefers := range map[uint64]bool{25: false, 26: true} {
 		if day, err := DayOf(seed); err != nil || !day.Site.Groups || day.Site.Prefers != prefers {
-			t.Errorf("seed %d is %s (%v): choose another in checks/areas.yaml", seed, day, err)
+			t.Errorf("seed %d is %s (%v): choose another in e2e/checks/areas.yaml", seed, day, err)
 		}
 	}
 	drawn := map[*Trouble]bool{}

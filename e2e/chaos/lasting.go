@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport/sallyport/e2e/alerts"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 type lastingRun struct {
 	*siteRun
 
-	conditions *conditions // nil without Options.Conditions
+	conditions *conditionOracle // nil without Options.Conditions
 
 	present  troubles
 	mends    map[int]func() error
@@ -277,7 +277,7 @@ func (r *lastingRun) awaitConnections(ctx context.Context, j int) {
 		}
 		_ = w.await(ctx, unreadyFor, func() error {
 			holder, v, err := w.holder(ctx, vip)
-			if err == nil && holder != j && !slices.ContainsFunc(v.Replication.Standbys, func(s inspect.Standby) bool { return s.InStep && s.Name == lab.NodeName(j) }) {
+			if err == nil && holder != j && !slices.ContainsFunc(v.Replication.Standbys, func(s status.Standby) bool { return s.InStep && s.Name == lab.NodeName(j) }) {
 				err = errors.New("not in sync")
 			}
 			return err

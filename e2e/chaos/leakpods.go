@@ -18,8 +18,8 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host/reconcile"
-	"github.com/sallyport/sallyport/names/lookup"
+	"github.com/sallyport/sallyport/host/dnscache/lookup"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 const (

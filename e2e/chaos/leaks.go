@@ -14,7 +14,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/witness"
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // The routes of a run of leaks have the same destinations, and a VIP each.

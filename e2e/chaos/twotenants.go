@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // The two tenants of a contained run, and the life of B. Each has a route, a VIP, and a pod on every node.
@@ -186,7 +186,7 @@ func (r *containedRun) replicated(ctx context.Context) error {
 			return err
 		}
 		standbys := v.Replication.Standbys
-		if len(standbys) < len(gatewayNodes)-1 || slices.ContainsFunc(standbys, func(s inspect.Standby) bool { return !s.InStep }) {
+		if len(standbys) < len(gatewayNodes)-1 || slices.ContainsFunc(standbys, func(s status.Standby) bool { return !s.InStep }) {
 			return fmt.Errorf("the standbys of %s are %+v", vip, standbys)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // How long anything may take, on a machine with much else to do.
@@ -194,7 +194,7 @@ func (w *world) inStep(ctx context.Context) func() error {
 }
 
 // holder is the node whose gateway says that it holds the VIP, and what it says.
-func (w *world) holder(ctx context.Context, vip netip.Addr) (int, inspect.VIP, error) {
+func (w *world) holder(ctx context.Context, vip netip.Addr) (int, status.VIP, error) {
 	for _, j := range w.Options.GatewayNodes {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, body, err := w.Get(ctx, lab.Gateway, j, "/status")
@@ -209,7 +209,7 @@ func (w *world) holder(ctx context.Context, vip netip.Addr) (int, inspect.VIP, e
 			}
 		}
 	}
-	return 0, inspect.VIP{}, fmt.Errorf("nobody says that it holds %s", vip)
+	return 0, status.VIP{}, fmt.Errorf("nobody says that it holds %s", vip)
 }
 
 // places gives the node of each role. The second standby of a pair is a node of the trio.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 // Attached is a cluster that another process keeps up.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 const clients = `apiVersion: apps/v1

@@ -17,7 +17,7 @@ func packReleased(t *testing.T, dir, version string) {
 	t.Helper()
 	dir = filepath.Join(dir, version)
 	run(t, "bash", "-ec", `mkdir -p "$0"/dist/work/completions; touch "$0"/dist/work/completions/sallyport.{bash,fish,zsh}
-		cd ../..; git archive "$(cat "released/$1/commit")" packaging LICENSE | tar -xC "$0"`, dir, version)
+		cd ../..; git archive "$(cat "e2e/released/$1/commit")" packaging LICENSE | tar -xC "$0"`, dir, version)
 	var config map[string]any
 	must(t, yaml.Unmarshal(read(t, dir, "packaging/goreleaser.yaml"), &config))
 	config["builds"] = []any{map[string]any{"id": "sallyport", "goos": []string{"linux"}, "goarch": []string{runtime.GOARCH}}}

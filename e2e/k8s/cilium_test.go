@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/cmd/sallyport/reflector"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect/reflect"
 )
 
 // The chart's settings for Cilium work in containers, and so does the check of docs/cilium.md. The CNI is the bridge
@@ -29,9 +29,9 @@ func TestTheCheckForCilium(t *testing.T) {
 	}
 	outside, err := w.Lab.Namespace(lab.PartnerHost)
 	w.must(err)
-	var server *reflect.Server
+	var server *reflector.Server
 	w.must(outside.Do(func() (err error) {
-		server, err = reflect.Listen(netip.AddrPortFrom(public, 9873).String(), slog.New(slog.DiscardHandler))
+		server, err = reflector.Listen(netip.AddrPortFrom(public, 9873).String(), slog.New(slog.DiscardHandler))
 		return err
 	}))
 	go server.Run(t.Context())

@@ -12,12 +12,12 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/inspect/doctor"
-	"github.com/sallyport/sallyport/inspect/page"
-	"github.com/sallyport/sallyport/inspect/survey"
-	"github.com/sallyport/sallyport/inspect/trace"
+	"github.com/sallyport/sallyport/gateway/statuspage"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/trace"
 )
 
 // token of who is not on the host of a gateway or an agent.
@@ -153,7 +153,7 @@ func (w *world) paged(pods int) error {
 		if err != nil {
 			return err
 		}
-		var message struct{ View page.View }
+		var message struct{ View statuspage.View }
 		if err := json.Unmarshal([]byte(strings.TrimPrefix(line, "data: ")), &message); err != nil {
 			return fmt.Errorf("%q: %w", line, err)
 		}

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/e2e/cluster/traffic"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/steer"
 )
 
 // wavesEnv is for how long pods come and go at least, as "90s".

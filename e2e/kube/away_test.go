@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // hostView runs a host's view of the API server, with its saved copy in the folder.

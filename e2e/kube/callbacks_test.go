@@ -7,7 +7,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/inspect/report"
+	"github.com/sallyport/sallyport/host/status/conditions"
 )
 
 // consent lets a partner call at port 443 of the VIP.
@@ -124,8 +124,8 @@ func TestWhoMayNotReadServicesDoesWithout(t *testing.T) {
 }
 
 // answersAt makes the replica's plan have the Services answer at the VIP.
-func answersAt(names ...string) func(*report.ReplicaState) {
-	return func(s *report.ReplicaState) {
+func answersAt(names ...string) func(*conditions.ReplicaState) {
+	return func(s *conditions.ReplicaState) {
 		s.Plan.Callbacks, s.Problems = nil, nil
 		for _, name := range names {
 			s.Plan.Callbacks = append(s.Plan.Callbacks, cluster.PlannedCallback{VIP: vip, Protocol: cluster.TCP, Port: 443, Service: "default/" + name})
@@ -154,7 +154,7 @@ func TestTheHolderSaysAtWhichVIPAServiceAnswers(t *testing.T) {
 	second.see(standby("gw-0"))
 	for _, e := range []*eyes{first, second} {
 		e.see(answersAt("hooks"))
-		e.see(func(s *report.ReplicaState) {
+		e.see(func(s *conditions.ReplicaState) {
 			s.Problems = []cluster.Problem{{
 				Object: cluster.KindService.Named("default/refused"), Field: "spec.ports[port=8080]", Reason: cluster.NotAllowed, Message: "use port 443",
 			}}
@@ -181,7 +181,7 @@ func TestTheHolderSaysAtWhichVIPAServiceAnswers(t *testing.T) {
 
 	// Whoever holds takes it away: the consent is gone.
 	first.see(standby("gw-1"))
-	second.see(func(s *report.ReplicaState) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
+	second.see(func(s *conditions.ReplicaState) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
 	second.see(answersAt())
 	await.True(t, "no VIP", func() bool { at, _, _ := service(t, "hooks"); return at == "" })
 	second.see(answersAt("hooks"))

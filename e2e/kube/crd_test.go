@@ -9,8 +9,8 @@ import (
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/api/v1alpha1/routetest"
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // What Validate refuses the API server refuses by the CRD's rules, and nothing else.

@@ -7,7 +7,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // The API server's refusals of a port-forward are told from others, for their cures are others.

@@ -8,9 +8,9 @@ import (
 	"k8s.io/client-go/features"
 	featurestesting "k8s.io/client-go/features/testing"
 
-	"github.com/sallyport/sallyport/cluster/kube"
-	"github.com/sallyport/sallyport/cluster/roster"
+	"github.com/sallyport/sallyport/cluster/podstore"
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 func TestAnAgentWatchesFewNodesUnlessTheyAreTooFew(t *testing.T) {
@@ -49,7 +49,7 @@ func TestARosterIsFilledWithAndWithoutStreamingLists(t *testing.T) {
 			api := admin(t)
 			api.addNode(t, 1)
 			must(t, api.addPod(t.Context(), pod("a", "n1"), "10.244.1.2", "10.0.0.1"))
-			all := roster.New("n1")
+			all := podstore.New("n1")
 			v := watch(t, as(t, gatewayAccount), "", func(s *kube.Source) { s.KeepPodsIn(all) })
 			await.True(t, "the first view", func() bool { return v.delivered() > 0 })
 			a, found := all.Find("", "10.244.1.2")

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // Who may not read it is asked for --namespace.

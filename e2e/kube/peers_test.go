@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/kube"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // found is what the peers of a gateway were told to be, one after another.

@@ -11,9 +11,9 @@ import (
 
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/cluster"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 const startupTaint = "startup-taint.cluster-autoscaler.kubernetes.io/sallyport"

@@ -10,8 +10,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
-	"github.com/sallyport/sallyport/cluster/kube"
-	"github.com/sallyport/sallyport/released"
+	"github.com/sallyport/sallyport/e2e/released"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // Routes that a release took are in users' clusters and repositories.

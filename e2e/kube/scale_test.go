@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // fill gives the server pods as a cluster has them: of deployments, with what their

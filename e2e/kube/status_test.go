@@ -19,9 +19,9 @@ import (
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/kube"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/inspect/report"
+	"github.com/sallyport/sallyport/host/source/kube"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/status/conditions"
 )
 
 var vip = netip.MustParseAddr("192.0.2.10")
@@ -29,14 +29,14 @@ var vip = netip.MustParseAddr("192.0.2.10")
 // eyes are what a replica sees, as the test wishes.
 type eyes struct {
 	mu    sync.Mutex
-	sight report.ReplicaState
+	sight conditions.ReplicaState
 	looks int
 	// hangAt is the look that does not return before hang is closed.
 	hangAt int
 	hang   chan struct{}
 }
 
-func (e *eyes) look() report.ReplicaState {
+func (e *eyes) look() conditions.ReplicaState {
 	e.mu.Lock()
 	e.looks++
 	hangs := e.looks == e.hangAt
@@ -48,7 +48,7 @@ func (e *eyes) look() report.ReplicaState {
 	return s
 }
 
-func (e *eyes) see(edit func(*report.ReplicaState)) {
+func (e *eyes) see(edit func(*conditions.ReplicaState)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	edit(&e.sight)
@@ -68,9 +68,9 @@ func (e *eyes) looked(t *testing.T, more int) {
 
 // holder sees itself hold the VIP, and the routes in its kernel.
 func holder(name, node string, routes ...string) *eyes {
-	e := &eyes{sight: report.ReplicaState{
+	e := &eyes{sight: conditions.ReplicaState{
 		Name: name, Node: node, Applied: true,
-		VIPs: []inspect.VIP{{Addr: vip, Holder: name, Held: true, Since: time.Now(), Voters: []string{"gw-0", "gw-1"}, Replicas: 3}},
+		VIPs: []status.VIP{{Addr: vip, Holder: name, Held: true, Since: time.Now(), Voters: []string{"gw-0", "gw-1"}, Replicas: 3}},
 	}}
 	for _, r := range routes {
 		e.sight.Plan.Routes = append(e.sight.Plan.Routes, cluster.PlannedRoute{Name: r, Generation: 1, VIPs: []netip.Addr{vip}, Pods: 3})
@@ -79,8 +79,8 @@ func holder(name, node string, routes ...string) *eyes {
 }
 
 // standby makes it see another hold the VIP.
-func standby(of string) func(*report.ReplicaState) {
-	return func(s *report.ReplicaState) { s.VIPs = []inspect.VIP{{Addr: vip, Holder: of, Since: time.Now()}} }
+func standby(of string) func(*conditions.ReplicaState) {
+	return func(s *conditions.ReplicaState) { s.VIPs = []status.VIP{{Addr: vip, Holder: of, Since: time.Now()}} }
 }
 
 // write runs a replica's writer until the test ends.
@@ -172,12 +172,12 @@ func TestTheHolderWritesTheStatusAndNothingTwice(t *testing.T) {
 	}
 
 	// A count is no transition.
-	e.see(func(s *report.ReplicaState) {
+	e.see(func(s *conditions.ReplicaState) {
 		s.Plan.Routes = []cluster.PlannedRoute{{Name: "payments", Generation: 1, VIPs: []netip.Addr{vip}}}
 	})
 	await.True(t, "the count 0", func() bool { return getRoute(t, "payments").Status.Pods == 0 })
 	// Nor is a message; the status of a condition moves its time, and only that one's.
-	e.see(func(s *report.ReplicaState) { s.ApplyError = "nft: no space left" })
+	e.see(func(s *conditions.ReplicaState) { s.ApplyError = "nft: no space left" })
 	await.True(t, "the failure", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "False/ApplyFailed" })
 	await.True(t, "one more event", func() bool {
 		return told(t, string(r.UID)) == "map[Accepted by n1:1 ApplyFailed by n1:1 Programmed by n1:1]"
@@ -201,7 +201,7 @@ func TestTheNewHolderWritesAndTheOldDoesNotFightIt(t *testing.T) {
 	await.True(t, "a status", func() bool { return getRoute(t, "payments").Status.Holder == "n1" })
 
 	first.see(standby("gw-1"))
-	second.see(func(s *report.ReplicaState) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
+	second.see(func(s *conditions.ReplicaState) { s.VIPs = holder("gw-1", "n2").sight.VIPs })
 	await.True(t, "the new holder", func() bool { return getRoute(t, "payments").Status.Holder == "n2" })
 	r := getRoute(t, "payments")
 	first.looked(t, 3)
@@ -249,7 +249,7 @@ func TestStatusAndEventsCatchUpWithAServerThatWasAway(t *testing.T) {
 	uid := string(getRoute(t, "payments").UID)
 	await.True(t, "its events", func() bool { return told(t, uid) == "map[Accepted by n1:1 Programmed by n1:1]" })
 	up := down(t)
-	e.see(func(s *report.ReplicaState) { s.VIPs[0].Conflict = "the host with MAC 02:00:00:00:00:66 claims it" })
+	e.see(func(s *conditions.ReplicaState) { s.VIPs[0].Conflict = "the host with MAC 02:00:00:00:00:66 claims it" })
 	e.looked(t, 3) // tried and failed
 	up()
 	await.True(t, "the conflict", func() bool { return condition(getRoute(t, "payments"), "Programmed") == "False/VIPConflict" })
@@ -261,12 +261,12 @@ func TestStatusAndEventsCatchUpWithAServerThatWasAway(t *testing.T) {
 func TestAStateThatReturnsIsTheNewestEvent(t *testing.T) {
 	admin(t)
 	uid := "uid-" + strconv.FormatInt(time.Now().UnixNano(), 16)
-	event := report.Event{
-		Object: report.Object{Kind: "Pod", Namespace: "default", Name: "a", UID: uid}, Reason: report.Steered, Action: "Steer", Note: "by payments",
+	event := conditions.Event{
+		Object: conditions.Object{Kind: "Pod", Namespace: "default", Name: "a", UID: uid}, Reason: conditions.Steered, Action: "Steer", Note: "by payments",
 	}
 	other := event
 	other.Note = "by payments, kyc"
-	tell := func(events ...report.Event) { // an agent, started anew
+	tell := func(events ...conditions.Event) { // an agent, started anew
 		client, err := kube.Connect(as(t, agentAccount), "test", slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
@@ -359,7 +359,7 @@ func TestManyPodChangesAreFewWrites(t *testing.T) {
 		select {
 		case <-churn.C:
 			changes++
-			e.see(func(s *report.ReplicaState) { // as a new view: plans are not changed
+			e.see(func(s *conditions.ReplicaState) { // as a new view: plans are not changed
 				s.Plan.Routes = append([]cluster.PlannedRoute(nil), s.Plan.Routes...)
 				s.Plan.Routes[rand.IntN(busy)].Pods += 1 + rand.IntN(3)
 			})
@@ -406,6 +406,6 @@ func TestKubectlAndReadersLearnWhyARouteIsNotReady(t *testing.T) {
 		}
 	}
 	expect("False", "UnknownVIP", "[EgressRoute payments: correct Helm value gateway.vips]")
-	e.see(func(s *report.ReplicaState) { s.Problems = nil })
+	e.see(func(s *conditions.ReplicaState) { s.Problems = nil })
 	expect("True", "Programmed", "[]")
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // journal is a log kept in memory.

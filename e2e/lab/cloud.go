@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	nft "github.com/sallyport/sallyport/netfilter/nft/wire"
+	nft "github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
 // CloudOptions make the router of a routed lab behave like a cloud's network:

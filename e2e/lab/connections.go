@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport/sallyport/flows"
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
 )
 
 // Track puts connections into the kernel of this thread's namespace, and ends them, as

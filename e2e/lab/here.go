@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 // HerePod is the only pod of Here.

@@ -17,7 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/fastpath/bpf"
+	"github.com/sallyport/sallyport/datapath/bpf"
 )
 
 // HostState is what a host's kernel is configured to do, as the usual tools list

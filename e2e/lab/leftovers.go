@@ -12,7 +12,7 @@ import (
 	vishns "github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 // removeLeftovers removes every process, namespace and file of a lab of the prefix.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/cable"
+	"github.com/sallyport/sallyport/e2e/cable"
 )
 
 // Short names of the hosts that are neither node nor pod.

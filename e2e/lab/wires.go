@@ -7,7 +7,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/sallyport/sallyport/internal/cable"
+	"github.com/sallyport/sallyport/e2e/cable"
 )
 
 // wire is a cable, and the NIC at its far end from the switch.

@@ -12,13 +12,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/witness"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect/doctor"
-	"github.com/sallyport/sallyport/inspect/survey"
+	"github.com/sallyport/sallyport/host/doctor"
 )
 
 // healthy waits until all traffic flows, and status and doctor have nothing to report. It then checks the sources.
@@ -107,7 +107,7 @@ func (w *world) reboot(j int) {
 	w.must(w.Reboot(w.ctx, j))
 	booted := time.Now()
 	// The CNI plugin lets pods start once this file exists.
-	mark, err := w.Path(j, filepath.Join(gate.RunDir, "steering"))
+	mark, err := w.Path(j, filepath.Join(cni.RunDir, "steering"))
 	w.must(err)
 	w.must(w.AwaitKubeProxy(w.ctx, j))
 	rules := time.Now()

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 const notReady = "node.kubernetes.io/not-ready:NoSchedule"

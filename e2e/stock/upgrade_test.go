@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/sallyport/sallyport/cluster/kube"
 	"github.com/sallyport/sallyport/e2e/cluster"
-	"github.com/sallyport/sallyport/released"
+	"github.com/sallyport/sallyport/e2e/released"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // TestUpgradeAndRollback installs the last release by its own README, which sets strict.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The area kernels of checks/areas.yaml: each line below boots one virtual machine. docs/compatibility.md reports the results.
+# The area kernels of e2e/checks/areas.yaml: each line below boots one virtual machine. docs/compatibility.md reports the results.
 status=0
 vm() {
 	echo "== Linux $1${3:+ without $3}: $2"
@@ -7,7 +7,7 @@ vm() {
 }
 loads() {
 	echo "== Linux $1: the BPF programs load with the chart's capabilities"
-	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^TestTheProgramsLoad' ./steer/catch ${2:+"$2"} || status=1
+	CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^TestTheProgramsLoad' ./datapath/bpf/cilium ${2:+"$2"} || status=1
 }
 splits() {
 	echo "== Linux $1: the relay passes what GRO has merged"
@@ -15,13 +15,13 @@ splits() {
 }
 walks() {
 	echo "== Linux $1: conntrack dumps are split and filtered, also in a full table"
-	SALLYPORT_OWN_KERNEL=1 CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^Test(Walks|Openings)' ./flows/conntrack || status=1
+	SALLYPORT_OWN_KERNEL=1 CGO_ENABLED=0 go test -count=1 -exec "$PWD/bin/vm $1" -run '^Test(Walks|Openings)' ./datapath/conntrack || status=1
 }
 # TestVMBoot must be the first test of its machine, and tests run in the order of their file names.
 smoke='TestVMBoot|TestVMSmoke|TestAPartnerByItsName'
 retries=TestOnlySelectedPodsSYNsAreSentAgainSooner
 
-loads 6.12 ./fastpath/tcx
+loads 6.12 ./host/fastpath/tcx
 walks 6.12
 splits 6.12
 vm 6.12 "$smoke|TestVMNetwork"
@@ -35,7 +35,7 @@ unset NICS
 export LAB_CILIUM=netkit
 vm 6.12 TestBesideCilium
 unset LAB_CILIUM
-loads 6.1 ./fastpath/tcx # it has no tcx, but its verifier is older than that of any kernel that has
+loads 6.1 ./host/fastpath/tcx # it has no tcx, but its verifier is older than that of any kernel that has
 walks 6.1
 splits 6.1
 vm 6.1 "$smoke|TestBesideCilium"

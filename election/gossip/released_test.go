@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/sallyport/sallyport/released"
+	"github.com/sallyport/sallyport/e2e/released"
 )
 
 // Gateways of two versions hear each other only with the same keys, in the same order.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/names/endpoint"
+	"github.com/sallyport/sallyport/host/holderapi"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 
 // helloEvery returns the time between two hellos of an agent.
 func helloEvery(nodes int) time.Duration {
-	return endpoint.Welcome{AgainSeconds: nodes / hellosPerSecond}.Again().Truncate(endpoint.HelloEvery)
+	return holderapi.Welcome{AgainSeconds: nodes / hellosPerSecond}.Again().Truncate(holderapi.HelloEvery)
 }
 
 // hello is what an agent has last said about this gateway's VIPs.
@@ -35,12 +35,12 @@ type hello struct {
 	stoppedUntil time.Time
 }
 
-// Greeted implements endpoint.Nodes.
-func (p *Probe) Greeted(from netip.Addr, said endpoint.Hello) (endpoint.Welcome, error) {
+// Greeted implements holderapi.Nodes.
+func (p *Probe) Greeted(from netip.Addr, said holderapi.Hello) (holderapi.Welcome, error) {
 	_, snap := p.env.Planned()
 	node, err := nodeAt(snap, from)
 	if err != nil {
-		return endpoint.Welcome{}, err
+		return holderapi.Welcome{}, err
 	}
 	again := helloEvery(len(snap.Nodes))
 	h := hello{until: time.Now().Add(again + helloLasts), vips: map[netip.Addr]uint16{}}
@@ -55,7 +55,7 @@ func (p *Probe) Greeted(from netip.Addr, said endpoint.Hello) (endpoint.Welcome,
 		}
 	}
 	p.hellos.Store(node, h)
-	return endpoint.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(again.Seconds())}, nil
+	return holderapi.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(again.Seconds())}, nil
 }
 
 // confirmed reports whether the node's agent has said that it has what the question is about.

@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/host/priority"
-	"github.com/sallyport/sallyport/names/endpoint"
-	"github.com/sallyport/sallyport/steer/ask"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/steer/nodeprobe"
+	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/priority"
 )
 
 // A node that has booted asks for its pods' connections, and names those that it has lost.
@@ -27,8 +27,8 @@ const (
 
 var errBusy = errors.New("the holder is listing another node's connections: try again")
 
-// Connections implements endpoint.Nodes.
-func (p *Probe) Connections(from netip.Addr) (open []endpoint.Connection, err error) {
+// Connections implements holderapi.Nodes.
+func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err error) {
 	if !p.listing.TryLock() {
 		return nil, errBusy
 	}
@@ -43,7 +43,7 @@ func (p *Probe) Connections(from netip.Addr) (open []endpoint.Connection, err er
 	priority.Ordinary(func() {
 		_, err = conntrack.Filter{Zone: p.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
 			if o := e.Original; e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < mostListed {
-				open = append(open, endpoint.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
+				open = append(open, holderapi.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
 			}
 			return false
 		})
@@ -51,8 +51,8 @@ func (p *Probe) Connections(from netip.Addr) (open []endpoint.Connection, err er
 	return open, err
 }
 
-// Forget implements endpoint.Nodes. Replication deletes the connections on the standbys.
-func (p *Probe) Forget(from netip.Addr, lost []endpoint.Connection) error {
+// Forget implements holderapi.Nodes. Replication deletes the connections on the standbys.
+func (p *Probe) Forget(from netip.Addr, lost []holderapi.Connection) error {
 	pods, err := p.podsAt(from)
 	if err != nil {
 		return err
@@ -72,8 +72,8 @@ func (p *Probe) Forget(from netip.Addr, lost []endpoint.Connection) error {
 	return table.Delete(entries)
 }
 
-// Lacking implements endpoint.Nodes. It tells nothing about the pods of other nodes. A pod that the view lacks has no entry.
-func (p *Probe) Lacking(from netip.Addr, open []endpoint.Connection) (lacking []endpoint.Connection, err error) {
+// Lacking implements holderapi.Nodes. It tells nothing about the pods of other nodes. A pod that the view lacks has no entry.
+func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking []holderapi.Connection, err error) {
 	_, snap := p.env.Planned()
 	node, err := nodeAt(snap, from)
 	if err != nil {
@@ -109,18 +109,18 @@ func (p *Probe) Lacking(from netip.Addr, open []endpoint.Connection) (lacking []
 	return lacking, nil
 }
 
-func tupleOf(c endpoint.Connection) conntrack.Tuple {
+func tupleOf(c holderapi.Connection) conntrack.Tuple {
 	t := conntrack.Tuple{Protocol: cmp.Or(c.Protocol, unix.IPPROTO_TCP), Src: c.Pod.Addr(), Dst: c.Partner.Addr()}
 	return t.WithPorts(c.Pod.Port(), c.Partner.Port())
 }
 
-// SendTicket implements endpoint.Nodes.
+// SendTicket implements holderapi.Nodes.
 func (p *Probe) SendTicket(inside, node netip.Addr, ticket []byte) error {
 	_, snap := p.env.Planned()
 	if _, err := nodeAt(snap, node); err != nil {
 		return err
 	}
-	return ask.SendTicket(p.env.SNAT.Tunnel, inside, p.env.End(node.Is6()), node, ticket)
+	return nodeprobe.SendTicket(p.env.SNAT.Tunnel, inside, p.env.End(node.Is6()), node, ticket)
 }
 
 // podsAt returns the addresses of the selected pods on the node with the address.

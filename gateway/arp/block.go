@@ -5,8 +5,8 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/vip/announce"
 )
 

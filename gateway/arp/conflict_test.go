@@ -15,9 +15,9 @@ import (
 	"github.com/mdlayher/packet"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/internal/netns"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/announce"
 	"github.com/sallyport/sallyport/vip/fence"
@@ -150,10 +150,10 @@ func TestAForeignClaimIsDefendedOncePerInterval(t *testing.T) {
 }
 
 func TestConflictsAreHeardOnARecreatedInterface(t *testing.T) {
-	s := segment.New(t, "a", "b")
+	s := ethernet.New(t, "a", "b")
 	a := s["a"]
 	h, err := layer2.OpenAt(a.Handle)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer h.Close()
 	c := &conflicts{
 		host: h, vips: []vip.VIP{one}, now: boottime.Now, log: slog.New(slog.DiscardHandler), defend: func(vip.VIP) {},
@@ -168,7 +168,7 @@ func TestConflictsAreHeardOnARecreatedInterface(t *testing.T) {
 	heard := func(what string, mac byte) {
 		before := c.count(one.Addr)
 		await.True(t, what, func() bool {
-			s["b"].Says(t, segment.Announcement(one.Addr, []byte{2, 0, 0, 0, 0, mac}))
+			s["b"].Says(t, ethernet.Announcement(one.Addr, []byte{2, 0, 0, 0, 0, mac}))
 			return c.count(one.Addr) > before
 		})
 	}
@@ -180,9 +180,9 @@ func TestConflictsAreHeardOnARecreatedInterface(t *testing.T) {
 
 // A switch that suppresses ARP answers for the last holder until its cache has caught up.
 func TestAProbeWaitsForTheSegmentToLearnOfTheClaim(t *testing.T) {
-	s := segment.New(t, "a", "b")
+	s := ethernet.New(t, "a", "b")
 	h, err := layer2.OpenAt(s["a"].Handle)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer h.Close()
 	s["b"].Put(t, one.Addr)
 	claimed := time.Now()

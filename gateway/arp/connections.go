@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/vip"
 )
 

@@ -6,10 +6,10 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/gateway/holder"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/announce"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -17,7 +17,7 @@ import (
 
 // Station is this host on the segment of its VIPs. It claims, announces and defends them.
 type Station struct {
-	env       owner.Env
+	env       holder.Env
 	announcer *announce.Announcer
 	conflicts *conflicts
 	claimed   chan vip.VIP // wait for their probes
@@ -25,7 +25,7 @@ type Station struct {
 }
 
 // NewStation returns a Station. The relay takes over an address's packets just before the address is removed.
-func NewStation(env owner.Env, r announce.Relay) *Station {
+func NewStation(env holder.Env, r announce.Relay) *Station {
 	s := &Station{env: env, announcer: announce.New(env.Host, env.Fence, env.Log), claimed: make(chan vip.VIP, len(env.VIPs))}
 	s.announcer.SetRelay(r)
 	s.conflicts = &conflicts{
@@ -87,12 +87,12 @@ func (s *Station) Place(v vip.VIP) error {
 	return nil
 }
 
-// Release implements owner.Announcer.
+// Release implements holder.Announcer.
 func (s *Station) Release(v vip.VIP) error {
 	return errors.Join(s.env.Fence.AllowPass(v.Addrs(), false), s.announcer.Release(v))
 }
 
-// Describe implements owner.Announcer.
+// Describe implements holder.Announcer.
 func (s *Station) Describe(status *host.Status) {
 	conflicts := s.conflicts.problems()
 	for _, v := range s.env.VIPs {

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 

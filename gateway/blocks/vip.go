@@ -23,8 +23,8 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/host/reconcile"
-	nf "github.com/sallyport/sallyport/netfilter"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )

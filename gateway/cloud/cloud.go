@@ -11,18 +11,18 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
-	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/gateway/cloud/mover"
+	"github.com/sallyport/sallyport/gateway/holder"
 	"github.com/sallyport/sallyport/gateway/routed"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/priority"
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
-	"github.com/sallyport/sallyport/vip/mover"
 )
 
-// Announcer implements owner.Announcer.
+// Announcer implements holder.Announcer.
 type Announcer struct {
-	env    owner.Env
+	env    holder.Env
 	routed *routed.Announcer
 	movers mover.Set
 	loop   *reconcile.Loop
@@ -39,7 +39,7 @@ type state struct {
 }
 
 // New returns an Announcer for VIPs that the routed Announcer also has.
-func New(env owner.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
+func New(env holder.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 	a := &Announcer{env: env, routed: r, states: map[netip.Addr]*state{}}
 	a.loop = reconcile.New("delivery", env.Log, func(context.Context) error {
 		a.loop.Resync = time.Minute
@@ -69,10 +69,10 @@ func New(env owner.Env, r *routed.Announcer, cfg mover.Config) *Announcer {
 // Stuck returns an error while the loop that follows the movers is stuck.
 func (a *Announcer) Stuck() error { return a.loop.Stuck() }
 
-// Start implements owner.Announcer.
+// Start implements holder.Announcer.
 func (a *Announcer) Start(context.Context) error { return nil }
 
-// Run implements owner.Announcer.
+// Run implements holder.Announcer.
 func (a *Announcer) Run(ctx context.Context) error {
 	if len(a.movers) == 0 {
 		return nil
@@ -131,12 +131,12 @@ func (a *Announcer) settle(v vip.VIP, settled bool) error {
 	return err
 }
 
-// Unfit implements owner.Announcer. A fault of the host comes first, because it also fails the mover's check.
+// Unfit implements holder.Announcer. A fault of the host comes first, because it also fails the mover's check.
 func (a *Announcer) Unfit(v vip.VIP) string {
 	return cmp.Or(a.routed.Unfit(v), a.movers[v.Addr].Barred())
 }
 
-// Claim implements owner.Announcer. The VIP is unsettled at first.
+// Claim implements holder.Announcer. The VIP is unsettled at first.
 func (a *Announcer) Claim(v vip.VIP) error {
 	err := a.routed.Place(v)
 	a.mu.Lock()
@@ -146,7 +146,7 @@ func (a *Announcer) Claim(v vip.VIP) error {
 	return err
 }
 
-// Release implements owner.Announcer.
+// Release implements holder.Announcer.
 func (a *Announcer) Release(v vip.VIP) error {
 	err := a.routed.Release(v)
 	a.mu.Lock()
@@ -155,12 +155,12 @@ func (a *Announcer) Release(v vip.VIP) error {
 	return errors.Join(err, a.settle(v, false))
 }
 
-// Relay implements owner.Announcer.
+// Relay implements holder.Announcer.
 func (a *Announcer) Relay(ctx context.Context, v vip.VIP) (done func(), err error) {
 	return a.routed.Relay(ctx, v)
 }
 
-// Drain implements owner.Announcer. It keeps a drained node until the addresses have left it, unless no gateway is there
+// Drain implements holder.Announcer. It keeps a drained node until the addresses have left it, unless no gateway is there
 // to move them.
 func (a *Announcer) Drain(ctx context.Context) {
 	a.follow()
@@ -172,7 +172,7 @@ func (a *Announcer) Drain(ctx context.Context) {
 	}
 }
 
-// Describe implements owner.Announcer.
+// Describe implements holder.Announcer.
 func (a *Announcer) Describe(s *host.Status) { a.movers.Describe(s.VIPs) }
 
 // Problems returns the problems of the movers.

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/vip/wayout"
+	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
 func TestTheFastPathGetsAnFwmarkOnlyIfTheTablesDiffer(t *testing.T) {
@@ -18,7 +18,7 @@ func TestTheFastPathGetsAnFwmarkOnlyIfTheTablesDiffer(t *testing.T) {
 	way.VIP = vip
 	routes := New(part.Env{Ways: []tunnel.Way{way}}, "", nil)
 	for differ, want := range map[bool]uint32{false: 0, true: 0x100} {
-		routes.families[false] = family{own: map[netip.Addr]wayout.Own{vip: {}}, differ: differ}
+		routes.families[false] = family{own: map[netip.Addr]sourceroute.Own{vip: {}}, differ: differ}
 		if got := routes.FastMark(vip); got != want || routes.Mark(vip) != 0x100 {
 			t.Errorf("the tables differ: %t; the fast path's fwmark is %#x, want %#x", differ, got, want)
 		}
@@ -29,19 +29,19 @@ func TestOnlyAMissingRouteImpairs(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.10")
 	dst := netip.MustParsePrefix("203.0.113.0/24")
 	for name, c := range map[string]struct {
-		stray           wayout.Stray
+		stray           sourceroute.Stray
 		problems, notes int
 		impairs, astray bool
 	}{
-		"no route":          {stray: wayout.Stray{}, problems: 1, impairs: true},
-		"a route to a part": {stray: wayout.Stray{Partly: true}, notes: 1},
-		"another interface": {stray: wayout.Stray{Interface: "eth1", Leaves: "eth0"}, problems: 1, astray: true},
+		"no route":          {stray: sourceroute.Stray{}, problems: 1, impairs: true},
+		"a route to a part": {stray: sourceroute.Stray{Partly: true}, notes: 1},
+		"another interface": {stray: sourceroute.Stray{Interface: "eth1", Leaves: "eth0"}, problems: 1, astray: true},
 	} {
 		c.stray.VIP = vip
 		c.stray.Dst = dst
 		c.stray.Route = "payments"
 		routes := New(part.Env{}, "", nil)
-		routes.families[false] = family{strays: []wayout.Stray{c.stray}}
+		routes.families[false] = family{strays: []sourceroute.Stray{c.stray}}
 		var s host.Status
 		routes.Part().Describe(&s, cluster.Plan{})
 		s.Collect(routes.Part().Watched)

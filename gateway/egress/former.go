@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/lastview"
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/cluster/savedview"
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/internal/atomicfile"
-	"github.com/sallyport/sallyport/internal/plainfile"
-	"github.com/sallyport/sallyport/vip/wayout"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/internal/safefile"
+	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
 const (
@@ -52,13 +52,13 @@ type formerPartners struct {
 
 	kept   []former
 	pruned time.Time
-	ways   map[bool][]wayout.Way // by address family, the shared ways of the last plan
+	ways   map[bool][]sourceroute.Way // by address family, the shared ways of the last plan
 }
 
 // restore takes over from the previous gateway.
 func (p *formerPartners) restore() error {
-	p.pruned, p.ways = time.Now(), map[bool][]wayout.Way{}
-	text, err := plainfile.Read(p.file, lastview.Most)
+	p.pruned, p.ways = time.Now(), map[bool][]sourceroute.Way{}
+	text, err := safefile.Read(p.file, savedview.Most)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -69,13 +69,13 @@ func (p *formerPartners) restore() error {
 }
 
 // follow takes in the shared ways of an address family's next plan.
-func (p *formerPartners) follow(v6 bool, ways []wayout.Way, now time.Time) error {
-	lost := wayout.Lost(p.ways[v6], ways)
+func (p *formerPartners) follow(v6 bool, ways []sourceroute.Way, now time.Time) error {
+	lost := sourceroute.Lost(p.ways[v6], ways)
 	prune := len(p.kept) > 0 && now.Sub(p.pruned) >= pruneEvery
 	for f, iface := range p.inherited.Range {
 		if addr := f.(former).Partner; addr.Is6() == v6 {
 			p.inherited.Delete(f)
-			lost = append(lost, wayout.Way{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
+			lost = append(lost, sourceroute.Way{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
 		}
 	}
 	if len(lost) == 0 && !prune {
@@ -88,7 +88,7 @@ func (p *formerPartners) follow(v6 bool, ways []wayout.Way, now time.Time) error
 	}
 	kept := slices.DeleteFunc(slices.Clone(p.kept), func(f former) bool { return prune && !connected[f] })
 	for f := range connected {
-		if len(kept) < mostFormer && wayout.To(lost, f.Partner) != "" && !slices.Contains(kept, f) {
+		if len(kept) < mostFormer && sourceroute.To(lost, f.Partner) != "" && !slices.Contains(kept, f) {
 			kept = append(kept, f)
 		}
 	}

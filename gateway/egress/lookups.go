@@ -19,7 +19,7 @@ func newLookups(lookUpDevice func(netip.Addr) string) lookups {
 	return lookups{lookUpDevice: lookUpDevice, devices: map[netip.Addr]string{}, routers: map[netip.Addr][]netip.Addr{}}
 }
 
-// leaves is wayout.Host.Leaves.
+// leaves is sourceroute.Host.Leaves.
 func (l lookups) leaves(to netip.Addr) string {
 	if _, known := l.devices[to]; !known {
 		l.devices[to] = l.lookUpDevice(to)
@@ -27,7 +27,7 @@ func (l lookups) leaves(to netip.Addr) string {
 	return l.devices[to]
 }
 
-// nextHops is wayout.Host.NextHops.
+// nextHops is sourceroute.Host.NextHops.
 func (l lookups) nextHops(to netip.Addr) []netip.Addr {
 	if _, known := l.routers[to]; !known {
 		l.routers[to] = lookUpRouters(to)

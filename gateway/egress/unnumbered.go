@@ -7,13 +7,13 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
-	"github.com/sallyport/sallyport/vip/wayout"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
-// unnumbered returns the VIPs' interfaces that need wayout.ThroughUnnumbered. It returns none beside a strict reverse-path
+// unnumbered returns the VIPs' interfaces that need sourceroute.ThroughUnnumbered. It returns none beside a strict reverse-path
 // filter, which needs the usual shared table.
-func (o *Routes) unnumbered(h wayout.Host) (names []string) {
+func (o *Routes) unnumbered(h sourceroute.Host) (names []string) {
 	for _, name := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
 		switch o.env.Tunnel.StrictnessOf(cmp.Or(name, h.Default)) {
 		case vxlan.StrictBySysctl:

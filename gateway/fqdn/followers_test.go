@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/gateway/part"
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/names/endpoint"
+	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/boottime"
 )
 
 func TestAHolderReportsTheNodesThatDoNotFollowItsNames(t *testing.T) {
@@ -29,11 +29,11 @@ func TestAHolderReportsTheNodesThatDoNotFollowItsNames(t *testing.T) {
 	if found := s.followerProblems(plan); len(found) > 0 {
 		t.Errorf("a new holder reports %v", found)
 	}
-	state.Since -= endpoint.Silence
+	state.Since -= holderapi.Silence
 	if found := s.followerProblems(plan); len(found) != 1 || !strings.Contains(found[0].Message, "on Node n2") {
 		t.Errorf("after a silence, the holder reports %v", found)
 	}
-	s.followers.heard(vip, node, endpoint.Report{})
+	s.followers.heard(vip, node, holderapi.Report{})
 	if found := s.followerProblems(plan); len(found) > 0 {
 		t.Errorf("after the agent's request, the holder reports %v", found)
 	}

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/internal/uplink"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -132,7 +132,7 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 }
 
 // hopsOf asks the kernel how it forwards the flow, which takes ip rules and the VIP's table into account. The kernel
-// cannot tell without a pod, or if its reverse-path filter objects. The choice of package wayout then applies.
+// cannot tell without a pod, or if its reverse-path filter objects. The choice of package sourceroute then applies.
 func (f *finder) hopsOf(v vip.VIP, flow flow, index int) []uplink.Hop {
 	to := uplink.Anywhere(v.Addr.Is6())
 	if flow.to.CIDR.Bits() > 0 {

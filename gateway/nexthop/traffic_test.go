@@ -8,24 +8,24 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 )
 
 // connect returns both ends of a TCP connection from the gateway to an address of the router.
 func (b *bench) connect(from netip.Addr, to string) (client, server net.Conn) {
 	var listener net.Listener
-	segment.Must(b.t, b.router.NS.Do(func() (err error) {
+	ethernet.Must(b.t, b.router.NS.Do(func() (err error) {
 		listener, err = net.Listen("tcp", net.JoinHostPort(to, "0"))
 		return err
 	}))
 	defer listener.Close()
-	segment.Must(b.t, b.gateway.NS.Do(func() (err error) {
+	ethernet.Must(b.t, b.gateway.NS.Do(func() (err error) {
 		client, err = net.DialTCP("tcp", &net.TCPAddr{IP: from.AsSlice()}, listener.Addr().(*net.TCPAddr))
 		return err
 	}))
 	server, err := listener.Accept()
-	segment.Must(b.t, err)
+	ethernet.Must(b.t, err)
 	b.t.Cleanup(func() { _, _ = client.Close(), server.Close() })
 	return client, server
 }
@@ -35,9 +35,9 @@ func (b *bench) converse(client, server net.Conn) (problems int) {
 	for range 40 {
 		for _, ends := range [][2]net.Conn{{client, server}, {server, client}} {
 			_, err := ends[0].Write([]byte{0})
-			segment.Must(b.t, err)
+			ethernet.Must(b.t, err)
 			_, err = io.ReadFull(ends[1], []byte{0})
-			segment.Must(b.t, err)
+			ethernet.Must(b.t, err)
 		}
 		problems += len(b.tick(b.answers))
 	}
@@ -69,7 +69,7 @@ func TestRepliesOutrankUnansweredRequests(t *testing.T) {
 			b.gateway.Sh(t, fmt.Sprintf("ip addr add %s dev eth0 nodad", c.source))
 			if c.vip.Block == withBlock.Block {
 				b.cfg.Plan().Routes[0].Sources = cluster.Sources{c.vip.Addr: netip.MustParseAddr("192.0.2.95")}
-				segment.Must(t, b.search.Do(t.Context()))
+				ethernet.Must(t, b.search.Do(t.Context()))
 			}
 			b.Claim(c.vip)
 			client, server := b.connect(netip.MustParseAddr(c.source), c.partner)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -30,12 +30,12 @@ var (
 type bench struct {
 	*Watch
 	t               *testing.T
-	gateway, router *segment.Station
+	gateway, router *ethernet.Station
 	answers         *layer2.Answers
 }
 
 func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
-	s := segment.New(t, "gw", "router")
+	s := ethernet.New(t, "gw", "router")
 	b := &bench{t: t, gateway: s["gw"], router: s["router"]}
 	b.router.Sh(t, `set -e; for a in 192.0.2.3/24 172.31.1.1/32 10.0.0.2/24; do ip addr add $a dev eth0; done; ip addr add fe80::2/64 dev eth0 nodad
 		sysctl -qw net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.eth0.rp_filter=0 net.ipv4.conf.eth0.drop_gratuitous_arp=1`)
@@ -43,7 +43,7 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 		sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.tunnel.rp_filter=0
 		`+setUp)
 	h, err := layer2.OpenAt(b.gateway.Handle)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	t.Cleanup(func() { _ = h.Close() })
 	var destinations []cluster.Destination
 	for _, cidr := range strings.Fields(cidrs) {
@@ -60,7 +60,7 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 	})
 	b.search.Settle = 0
 	b.answers, err = h.ListenAnswers()
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	t.Cleanup(b.answers.Close)
 	t.Cleanup(b.closing.Wait)
 	t.Cleanup(func() { b.watchTraffic(nil) })
@@ -76,9 +76,9 @@ func newBench(t *testing.T, v vip.VIP, cidrs, setUp string) *bench {
 
 func (b *bench) claim(v vip.VIP) {
 	ends, err := b.cfg.Host.Ends(v)
-	segment.Must(b.t, err)
+	ethernet.Must(b.t, err)
 	for _, e := range ends {
-		segment.Must(b.t, b.cfg.Host.Add(e))
+		ethernet.Must(b.t, b.cfg.Host.Add(e))
 	}
 	b.Claim(v)
 }
@@ -168,7 +168,7 @@ func TestEveryKindOfNextHopIsAsked(t *testing.T) {
 }
 
 func TestANextHopInAVRFIsAsked(t *testing.T) {
-	if _, err := segment.Namespace(t, "vrf").Run("ip", "link", "add", "red", "type", "vrf", "table", "7"); err != nil {
+	if _, err := ethernet.Namespace(t, "vrf").Run("ip", "link", "add", "red", "type", "vrf", "table", "7"); err != nil {
 		t.Skip("the kernel has no VRF")
 	}
 	for hop, v := range map[string]vip.VIP{"192.0.2.2": vip4, "fe80::2": vip6} {

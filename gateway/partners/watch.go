@@ -11,15 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
-	"github.com/sallyport/sallyport/flows"
-	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/gateway/news"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/priority"
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/snat"
 )
 

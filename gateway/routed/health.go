@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/priority"
-	"github.com/sallyport/sallyport/host/reconcile"
 	"github.com/sallyport/sallyport/internal/freebind"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 )
 

@@ -14,17 +14,17 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/gateway/arp"
-	"github.com/sallyport/sallyport/gateway/owner"
+	"github.com/sallyport/sallyport/gateway/holder"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/host/priority"
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/internal/uplink"
-	"github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
 	"github.com/sallyport/sallyport/vip/segment"
@@ -45,11 +45,11 @@ type Config struct {
 	Members func() []gossip.Member
 }
 
-// Announcer implements owner.Announcer.
+// Announcer implements holder.Announcer.
 type Announcer struct {
 	*arp.Station
 	cfg     Config
-	env     owner.Env
+	env     holder.Env
 	relay   *relay.Standing
 	loop    *reconcile.Loop
 	health  map[netip.Addr]*reconcile.Loop // by VIP; empty without a health port
@@ -73,7 +73,7 @@ type Announcer struct {
 }
 
 // New returns an Announcer. It changes nothing in the kernel.
-func New(env owner.Env, cfg Config) (a *Announcer, err error) {
+func New(env holder.Env, cfg Config) (a *Announcer, err error) {
 	a = &Announcer{cfg: cfg, env: env, exits: map[netip.Addr]*relay.Exit{}, detours: map[netip.Addr]*detour{}}
 	a.loop = reconcile.New("segment", env.Log, func(context.Context) error {
 		defer time.Sleep(tendPause)
@@ -103,7 +103,7 @@ func New(env owner.Env, cfg Config) (a *Announcer, err error) {
 	return a, err
 }
 
-// Start implements owner.Announcer. A failure only keeps this gateway from holding routed VIPs.
+// Start implements holder.Announcer. A failure only keeps this gateway from holding routed VIPs.
 func (a *Announcer) Start(context.Context) error {
 	if a.segment == nil {
 		return errors.Join(a.relay.Remove(), segment.Remove(segment.Gateway))
@@ -113,7 +113,7 @@ func (a *Announcer) Start(context.Context) error {
 	return nil
 }
 
-// Run implements owner.Announcer.
+// Run implements holder.Announcer.
 func (a *Announcer) Run(ctx context.Context) error {
 	defer a.relay.Stop()
 	if a.segment == nil {
@@ -268,7 +268,7 @@ func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
 	return strings.Join(slices.Compact(faults), "; ")
 }
 
-// Unfit implements owner.Announcer. Once the relay is installed, a failure to update it is only a problem.
+// Unfit implements holder.Announcer. Once the relay is installed, a failure to update it is only a problem.
 func (a *Announcer) Unfit(v vip.VIP) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -278,10 +278,10 @@ func (a *Announcer) Unfit(v vip.VIP) string {
 	return cmp.Or(a.unfit[v.Addr], a.healthFault(v))
 }
 
-// Relay implements owner.Announcer. The relay is always up.
+// Relay implements holder.Announcer. The relay is always up.
 func (a *Announcer) Relay(context.Context, vip.VIP) (done func(), err error) { return func() {}, nil }
 
-// Drain implements owner.Announcer. The relay goes on without this process.
+// Drain implements holder.Announcer. The relay goes on without this process.
 func (a *Announcer) Drain(context.Context) {}
 
 // Settle ends or restarts the copies of a cloud VIP's packets. The fast path makes none, so it is open only without them.

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
 	"github.com/sallyport/sallyport/vip/segment"
@@ -57,7 +57,7 @@ func (a *Announcer) countDetours(now time.Time) error {
 	return err
 }
 
-// Describe implements owner.Announcer.
+// Describe implements holder.Announcer.
 func (a *Announcer) Describe(s *host.Status) {
 	if a.segment == nil {
 		return
@@ -89,7 +89,7 @@ func (a *Announcer) Describe(s *host.Status) {
 			continue
 		}
 		c := counts[v.Addr]
-		s.VIP(v.Addr).Relay = &inspect.Relay{Sent: c.Sent, Received: c.Received, Outbound: c.Outbound, Seconds: d.lasted().Seconds()}
+		s.VIP(v.Addr).Relay = &status.Relay{Sent: c.Sent, Received: c.Received, Outbound: c.Outbound, Seconds: d.lasted().Seconds()}
 		if d.lasted() >= relayedTooLong {
 			a.cfg.describeDetour(s, v)
 		}

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
 // In a rolling update, a new pod sends from a fixed UDP port while the old pod still has that port of the VIP. It gets another

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/flows/conntrack"
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 // site has one route for the namespaces with the label paying, and one pod in each namespace.

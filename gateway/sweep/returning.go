@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/lastview"
-	"github.com/sallyport/sallyport/flows/conntrack"
+	"github.com/sallyport/sallyport/cluster/savedview"
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/internal/atomicfile"
-	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/internal/safefile"
 	"github.com/sallyport/sallyport/snat"
 )
 
@@ -91,7 +91,7 @@ type goneRoute struct {
 
 // restoreGone takes over from the previous gateway.
 func (s *Sweeper) restoreGone() {
-	text, err := plainfile.Read(s.goneFile, lastview.Most)
+	text, err := safefile.Read(s.goneFile, savedview.Most)
 	if err == nil {
 		err = json.Unmarshal(text, &s.gone)
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/internal/netns"
+	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 func TestSettingsOfADeviceAreWrittenAndRead(t *testing.T) {
@@ -44,7 +44,7 @@ func TestSettingsOfADeviceAreWrittenAndRead(t *testing.T) {
 // The linter cannot see string literals, so this test keeps a second reader of sysctls out of the product.
 func TestOnlyThisPackageNamesProcSys(t *testing.T) {
 	const root = "../.."
-	exempt := []string{"internal/sysctl", "internal/netns", "e2e", "checks"} // all but the first serve tests
+	exempt := []string{"internal/sysctl", "e2e"}
 	literal := regexp.MustCompile("[\"`]/proc/sys\\b|\"/proc\", *\"sys\\b")
 	err := fs.WalkDir(os.DirFS(root), ".", func(path string, _ fs.DirEntry, err error) error {
 		switch {

@@ -8,8 +8,8 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/listed"
 	"github.com/sallyport/sallyport/internal/netlink"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
 // Route is a kernel route.
@@ -40,7 +40,7 @@ func routes(v6 bool, table, kind uint8, wanted func(bits int) bool) ([]Route, er
 	request.Begin(unix.RTM_GETROUTE, unix.NLM_F_DUMP, 0)
 	request.Append((&nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(v6), Table: table, Type: kind}}).Serialize()...)
 	request.End()
-	all, err := listed.Whole(func() (all []Route, err error) {
+	all, err := listwatch.Whole(func() (all []Route, err error) {
 		err = sock.Ask(&request, func(message []byte) error {
 			// A kernel without IPv6 answers with the routes of the other families.
 			if r := nl.DeserializeRtMsg(message); r.Family == familyOf(v6) && r.Table == table && wanted(int(r.Dst_len)) {

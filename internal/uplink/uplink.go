@@ -10,7 +10,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
 // Anywhere returns an address that only a default route leads to (RFC 7600, RFC 9637).
@@ -24,7 +24,7 @@ func Anywhere(v6 bool) netip.Addr {
 // WithDefault returns the indexes of all interfaces that have a default route of any metric, except those in a VRF. It
 // costs one lookup for each interface of the host.
 func WithDefault(links *netlink.Handle, v6 bool) (indexes []int, err error) {
-	all, err := listed.Whole(links.LinkList)
+	all, err := listwatch.Whole(links.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list interfaces: %w", err)
 	}

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/internal/credential"
-	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/internal/safefile"
 )
 
 // mostPassword is how long a password may be; SOCKS5 takes 255 characters.
@@ -113,7 +113,7 @@ func readFolder(folder string) (map[string]string, error) {
 		if strings.HasPrefix(e.Name(), "..") { // the kubelet's own entries
 			continue
 		}
-		text, err := plainfile.Read(filepath.Join(folder, e.Name()), mostPassword)
+		text, err := safefile.Read(filepath.Join(folder, e.Name()), mostPassword)
 		if err != nil {
 			errs, text = append(errs, err), nil
 		}

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/internal/escape"
 	"github.com/sallyport/sallyport/proxy"
 	"github.com/sallyport/sallyport/proxy/wire"
 )
@@ -63,7 +63,7 @@ func (s *Server) greet(c *pendingClient) error {
 		c.conn.secure, in = secure, secure
 	}
 	ask, err := wire.Read(in, func(user, password string) *proxy.Refusal {
-		c.User = plain.Brief(user, longestUser) // for the log, in case the client is refused
+		c.User = escape.Brief(user, longestUser) // for the log, in case the client is refused
 		return s.admit(c.from.Addr(), user, password)
 	})
 	if err == nil {

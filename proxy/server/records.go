@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // record is one JSON line about a tunnel. Its fields are named as in the gateways' audit log, so that the two can be

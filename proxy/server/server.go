@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sallyport/sallyport/internal/places"
+	"github.com/sallyport/sallyport/internal/semaphore"
 	"github.com/sallyport/sallyport/proxy"
 	"github.com/sallyport/sallyport/proxy/wire"
 )
@@ -70,8 +70,8 @@ type Server struct {
 	cfg      Config
 	records  records
 	metrics  *metrics
-	greeted  *places.Places
-	guesses  *places.Places
+	greeted  *semaphore.Places
+	guesses  *semaphore.Places
 	clients  sync.WaitGroup
 	forwards sync.Map // the open tunnels of forwards
 	excluded exclusions
@@ -89,7 +89,7 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, records: records{to: cfg.Records},
-		greeted: places.New(mostPending, mostPendingOfOne), guesses: places.New(mostPending, mostGuesses),
+		greeted: semaphore.New(mostPending, mostPendingOfOne), guesses: semaphore.New(mostPending, mostGuesses),
 	}
 	s.metrics = newMetrics(s)
 	s.ended, s.end = context.WithCancel(context.Background())

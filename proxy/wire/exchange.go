@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/internal/escape"
 	"github.com/sallyport/sallyport/proxy"
 )
 
@@ -50,7 +50,7 @@ func newExchange(r *request) (*Exchange, *proxy.Refusal) {
 		return nil, proxy.Refuse(proxy.Malformed, "the URL contains a user name: send credentials in the Authorization header")
 	}
 	if !httpguts.ValidHostHeader(authority) {
-		return nil, proxy.Refuse(proxy.Malformed, "the URL's host %q has invalid characters: write it in ASCII (Punycode)", plain.Brief(authority, longestPrinted))
+		return nil, proxy.Refuse(proxy.Malformed, "the URL's host %q has invalid characters: write it in ASCII (Punycode)", escape.Brief(authority, longestPrinted))
 	}
 	authority = strings.TrimSuffix(authority, ":")
 	hostPort := authority

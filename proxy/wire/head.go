@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/internal/escape"
 )
 
 // longestPrinted is how much of a peer's input a message quotes.
@@ -28,7 +28,7 @@ func (e syntaxError) Error() string { return string(e) }
 const errTooLong syntaxError = "the head is too long"
 
 func invalid(what, text string) error {
-	return syntaxError(fmt.Sprintf("invalid %s %q", what, plain.Brief(text, longestPrinted)))
+	return syntaxError(fmt.Sprintf("invalid %s %q", what, escape.Brief(text, longestPrinted)))
 }
 
 func isSyntax(err error) bool { return errors.As(err, new(syntaxError)) }

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/internal/escape"
 	"github.com/sallyport/sallyport/proxy"
 )
 
@@ -40,7 +40,7 @@ func (c client) http(admit Admit) (*Ask, error) {
 		if r.method != http.MethodConnect && !strings.HasPrefix(strings.ToLower(r.target), scheme) {
 			// The target is not quoted: a URL may contain a password or a token.
 			return nil, refuse(proxy.Refuse(proxy.Unsupported,
-				"%s: the request has no http:// URL: configure this address as the client's proxy, and use CONNECT or SOCKS5 for other schemes", plain.Brief(r.method, longestPrinted)))
+				"%s: the request has no http:// URL: configure this address as the client's proxy, and use CONNECT or SOCKS5 for other schemes", escape.Brief(r.method, longestPrinted)))
 		}
 		user, password, given := (&http.Request{Header: http.Header{"Authorization": r.fields.values("Proxy-Authorization")}}).BasicAuth()
 		if refusal := admit(user, password); refusal != nil {
@@ -134,7 +134,7 @@ func (r *request) writeRefusal(w io.Writer, status int, why *proxy.Refusal, agai
 	if !again {
 		header += "Connection: close\r\n"
 	}
-	text := plain.Text(why.Message)
+	text := escape.Text(why.Message)
 	body := text + "\n"
 	if r.method == http.MethodHead {
 		body = ""

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/sallyport/sallyport/internal/plain"
+	"github.com/sallyport/sallyport/internal/escape"
 	"github.com/sallyport/sallyport/proxy"
 )
 
@@ -66,7 +66,7 @@ func (x *Exchange) readResponse(s stream) (*response, error) {
 	version, rest, _ := strings.Cut(line, " ")
 	code, reason, _ := strings.Cut(rest, " ")
 	if !isVersion(version) || len(code) != 3 || !isDigits(code) || code[0] == '0' || !httpguts.ValidHeaderFieldValue(reason) {
-		return nil, syntaxError(fmt.Sprintf("it begins with %q", plain.Brief(line, longestPrinted)))
+		return nil, syntaxError(fmt.Sprintf("it begins with %q", escape.Brief(line, longestPrinted)))
 	}
 	r := &response{version: version, reason: reason, body: undeclared}
 	r.status, _ = strconv.Atoi(code)

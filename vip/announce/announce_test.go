@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/segment"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -34,7 +34,7 @@ func (s station) neighbour(t *testing.T) string {
 }
 
 func TestClaimMovesTheNeighboursEntry(t *testing.T) {
-	segment.Both(t, testClaimMovesTheNeighboursEntry)
+	ethernet.Both(t, testClaimMovesTheNeighboursEntry)
 }
 
 func testClaimMovesTheNeighboursEntry(t *testing.T, addr netip.Addr) {
@@ -43,24 +43,24 @@ func testClaimMovesTheNeighboursEntry(t *testing.T, addr netip.Addr) {
 	a, b, c := s["a"], s["b"], s["c"]
 	a.install(t)
 	c.install(t)
-	segment.Must(t, a.fence.Renew(only, 10*time.Second))
-	segment.Must(t, a.say.Claim(v))
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, a.say.Claim(v))
 	from := b.UDP(t, b.Self(addr), 9)
 	_, err := from.WriteToUDPAddrPort([]byte("who is it"), netip.AddrPortFrom(addr, 7))
-	segment.Must(t, err)
-	segment.Eventually(t, "b sends to a", func() bool { return b.neighbour(t) == a.MAC })
-	segment.Must(t, a.say.Release(v))
-	segment.Must(t, a.fence.Close(only))
+	ethernet.Must(t, err)
+	ethernet.Eventually(t, "b sends to a", func() bool { return b.neighbour(t) == a.MAC })
+	ethernet.Must(t, a.say.Release(v))
+	ethernet.Must(t, a.fence.Close(only))
 	if a.Has(t, addr) {
 		t.Error("released, but still on a")
 	}
-	segment.Must(t, c.fence.Renew(only, 10*time.Second))
-	segment.Must(t, c.say.Claim(v))
-	segment.Eventually(t, "b sends to c without having asked", func() bool { return b.neighbour(t) == c.MAC })
+	ethernet.Must(t, c.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, c.say.Claim(v))
+	ethernet.Eventually(t, "b sends to c without having asked", func() bool { return b.neighbour(t) == c.MAC })
 	at := c.UDP(t, addr, 7)
 	_, err = from.WriteToUDPAddrPort([]byte("hello"), netip.AddrPortFrom(addr, 7))
-	segment.Must(t, err)
-	if got := segment.Read(t, at); got != "hello" {
+	ethernet.Must(t, err)
+	if got := ethernet.Read(t, at); got != "hello" {
 		t.Errorf("c got %q", got)
 	}
 }
@@ -71,10 +71,10 @@ func TestOneFrameAnnouncesACloudVIP(t *testing.T) {
 	a, b := s["a"], s["b"]
 	b.Sh(t, "sysctl -qw net.ipv4.neigh.eth0.locktime=100000 && ip neigh add "+addr.String()+" dev eth0 lladdr 02:00:00:00:00:99 nud reachable")
 	ends, err := a.Ends(vip.VIP{Addr: addr, Interface: "eth0", Routed: true, Cloud: true})
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	frames := 0
-	segment.Must(t, a.Announce(ends[0], func() bool { frames++; return true }))
-	segment.Eventually(t, "b sends to a", func() bool { return b.neighbour(t) == a.MAC })
+	ethernet.Must(t, a.Announce(ends[0], func() bool { frames++; return true }))
+	ethernet.Eventually(t, "b sends to a", func() bool { return b.neighbour(t) == a.MAC })
 	if frames != 1 {
 		t.Errorf("the announcement has %d frames", frames)
 	}
@@ -84,13 +84,13 @@ func TestClaimAndReleaseCanBeRepeated(t *testing.T) {
 	a := stations(t, addr, "a")["a"]
 	a.Sh(t, "sysctl -qw net.ipv6.conf.all.disable_ipv6=1 && ip link add link eth0 name eth1 type macvlan && ip link set eth1 up && ip addr add 10.0.0.1/24 dev eth1")
 	two := vip.VIP{Addr: addr, Interface: "eth0", Via: netip.MustParseAddr("10.0.0.10"), ViaInterface: "eth1"}
-	segment.Must(t, a.fence.Install(t.Context(), two.Addrs(), time.Minute))
+	ethernet.Must(t, a.fence.Install(t.Context(), two.Addrs(), time.Minute))
 	const state = "ip -o addr 2>/dev/null; ip route show table all"
 	before := a.Sh(t, state)
-	segment.Must(t, a.say.Release(two))
+	ethernet.Must(t, a.say.Release(two))
 	for range 2 {
-		segment.Must(t, a.fence.Renew(two.Addrs(), time.Minute))
-		segment.Must(t, a.say.Claim(two))
+		ethernet.Must(t, a.fence.Renew(two.Addrs(), time.Minute))
+		ethernet.Must(t, a.say.Claim(two))
 		for _, want := range []string{"192.0.2.10/32", "10.0.0.10/32"} {
 			if out := a.Sh(t, "ip -d addr show dev "+layer2.HeldDevice); !strings.Contains(out, "inet "+want) || !strings.Contains(out, "noprefixroute") {
 				t.Errorf("want %s in %s", want, out)
@@ -99,20 +99,20 @@ func TestClaimAndReleaseCanBeRepeated(t *testing.T) {
 		a.Sh(t, "ip addr del 10.0.0.10/32 dev "+layer2.HeldDevice) // claiming again heals
 	}
 	for range 2 {
-		segment.Must(t, a.say.Release(two))
+		ethernet.Must(t, a.say.Release(two))
 	}
 	if after := a.Sh(t, state); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)
 	}
 	a.Sh(t, "ip link del eth1")
-	segment.Must(t, a.say.Release(two)) // with the interface gone
+	ethernet.Must(t, a.say.Release(two)) // with the interface gone
 	if err := a.say.Claim(two); err == nil || !strings.Contains(err.Error(), `"eth1"`) {
 		t.Errorf("claim on a missing interface: %v", err)
 	}
 }
 
 func TestClaimLeavesAnAddressOfOthersAlone(t *testing.T) {
-	segment.Both(t, testClaimLeavesAnAddressOfOthersAlone)
+	ethernet.Both(t, testClaimLeavesAnAddressOfOthersAlone)
 }
 
 func testClaimLeavesAnAddressOfOthersAlone(t *testing.T, addr netip.Addr) {
@@ -120,9 +120,9 @@ func testClaimLeavesAnAddressOfOthersAlone(t *testing.T, addr netip.Addr) {
 	a := stations(t, addr, "a")["a"]
 	a.install(t)
 	a.Put(t, addr)
-	segment.Must(t, a.fence.Renew(only, time.Minute))
-	segment.Must(t, a.say.Claim(v))
-	segment.Must(t, a.say.Release(v))
+	ethernet.Must(t, a.fence.Renew(only, time.Minute))
+	ethernet.Must(t, a.say.Claim(v))
+	ethernet.Must(t, a.say.Release(v))
 	if _, err := a.Reap(only); err != nil || !a.Has(t, addr) {
 		t.Errorf("the host's own address is gone (%v)", err)
 	}
@@ -131,7 +131,7 @@ func testClaimLeavesAnAddressOfOthersAlone(t *testing.T, addr netip.Addr) {
 // A process that was stopped for long resumes in the middle of its schedule, when
 // another may hold the VIP.
 func TestNothingIsAnnouncedOnceTheLeaseIsOver(t *testing.T) {
-	segment.Both(t, testNothingIsAnnouncedOnceTheLeaseIsOver)
+	ethernet.Both(t, testNothingIsAnnouncedOnceTheLeaseIsOver)
 }
 
 func testNothingIsAnnouncedOnceTheLeaseIsOver(t *testing.T, addr netip.Addr) {
@@ -141,11 +141,11 @@ func testNothingIsAnnouncedOnceTheLeaseIsOver(t *testing.T, addr netip.Addr) {
 	a.install(t)
 	heard := make(chan layer2.Conflict, 16)
 	ears, err := b.ListenConflicts(v)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- ears.Run(ctx, func(c layer2.Conflict) { heard <- c }) }()
-	segment.Must(t, a.say.Claim(v)) // with the fence closed: its first announcements come within 300 ms
+	ethernet.Must(t, a.say.Claim(v)) // with the fence closed: its first announcements come within 300 ms
 	if got := b.asks(t); got != "" {
 		t.Errorf("%s answers", got)
 	}
@@ -154,25 +154,25 @@ func testNothingIsAnnouncedOnceTheLeaseIsOver(t *testing.T, addr netip.Addr) {
 		t.Errorf("announced without a lease: %+v", c)
 	case <-time.After(400 * time.Millisecond): // the schedule's repeats at 100 and 300 ms
 	}
-	segment.Must(t, a.fence.Renew(only, time.Minute))
+	ethernet.Must(t, a.fence.Renew(only, time.Minute))
 	if c := await.From(t, heard); c.MAC.String() != a.MAC || c.Addr != addr || c.Interface != "eth0" { // the schedule goes on when the lease does
 		t.Errorf("heard %+v", c)
 	}
 	cancel()
-	segment.Must(t, await.From(t, done))
+	ethernet.Must(t, await.From(t, done))
 }
 
 // The host's own connections keep the host's own source, whatever it has besides.
 func TestTheHostNeverChoosesTheVIPAsSource(t *testing.T) {
-	segment.Both(t, testTheHostNeverChoosesTheVIPAsSource)
+	ethernet.Both(t, testTheHostNeverChoosesTheVIPAsSource)
 }
 
 func testTheHostNeverChoosesTheVIPAsSource(t *testing.T, addr netip.Addr) {
 	a := stations(t, addr, "a")["a"]
 	a.install(t)
-	segment.Must(t, a.fence.Renew([]netip.Addr{addr}, time.Minute))
+	ethernet.Must(t, a.fence.Renew([]netip.Addr{addr}, time.Minute))
 	a.Sh(t, "ip link add link eth0 name bare type macvlan && ip link set bare up")
-	segment.Must(t, a.say.Claim(vip.VIP{Addr: addr, Interface: "bare"}))
+	ethernet.Must(t, a.say.Claim(vip.VIP{Addr: addr, Interface: "bare"}))
 	partner := netip.MustParseAddr("203.0.113.5")
 	if addr.Is6() {
 		partner = netip.MustParseAddr("2001:db8:5::5")
@@ -193,17 +193,17 @@ func TestClaimAnnouncesBeforeItReturns(t *testing.T) {
 	a := s["a"]
 	a.install(t)
 	ears := s["b"].Hear(t, unix.ETH_P_ARP)
-	segment.Must(t, a.fence.Renew(only, time.Minute))
-	segment.Must(t, a.say.Claim(v))
-	segment.Must(t, a.say.Release(v))
+	ethernet.Must(t, a.fence.Renew(only, time.Minute))
+	ethernet.Must(t, a.say.Claim(v))
+	ethernet.Must(t, a.say.Release(v))
 	ends, err := a.Ends(v)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	const marker = 26
-	segment.Must(t, a.Send(ends[0].Index, layer2.ARP(marker, ends[0].MAC, addr, nil, addr)))
+	ethernet.Must(t, a.Send(ends[0].Index, layer2.ARP(marker, ends[0].MAC, addr, nil, addr)))
 	for _, want := range []byte{layer2.Request, layer2.Reply, marker} {
 		buf := make([]byte, 64)
 		_, _, err := ears.ReadFrom(buf)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		op, sender, target := buf[21], net.HardwareAddr(buf[22:28]).String(), net.HardwareAddr(buf[32:38]).String()
 		if op != want || netip.AddrFrom4([4]byte(buf[28:32])) != addr || sender != a.MAC {
 			t.Fatalf("heard operation %d of %s, want %d of %s", op, sender, want, a.MAC)
@@ -212,13 +212,13 @@ func TestClaimAnnouncesBeforeItReturns(t *testing.T) {
 			t.Errorf("the reply is for %s: Linux takes it for gratuitous when it is for its sender", target)
 		}
 	}
-	segment.Must(t, ears.SetReadDeadline(time.Now().Add(200*time.Millisecond))) // the schedule's next is at 100 ms
+	ethernet.Must(t, ears.SetReadDeadline(time.Now().Add(200*time.Millisecond))) // the schedule's next is at 100 ms
 	if _, _, err := ears.ReadFrom(make([]byte, 64)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("announced after Release (%v)", err)
 	}
 }
 
-func TestNothingIsLeftOnTheHost(t *testing.T) { segment.Both(t, testNothingIsLeftOnTheHost) }
+func TestNothingIsLeftOnTheHost(t *testing.T) { ethernet.Both(t, testNothingIsLeftOnTheHost) }
 
 func testNothingIsLeftOnTheHost(t *testing.T, addr netip.Addr) {
 	only, v := []netip.Addr{addr}, vip.VIP{Addr: addr, Interface: "eth0"}
@@ -229,20 +229,20 @@ func testNothingIsLeftOnTheHost(t *testing.T, addr netip.Addr) {
 	state := func() string {
 		return a.Sh(t, "{ nft list ruleset; ip addr; ip route show table all; ip link; } 2>/dev/null")
 	}
-	segment.Eventually(t, "the kernel has settled its IPv6 address", func() bool { return !strings.Contains(state(), "tentative") })
+	ethernet.Eventually(t, "the kernel has settled its IPv6 address", func() bool { return !strings.Contains(state(), "tentative") })
 	before := state()
 	a.install(t)
-	segment.Must(t, a.fence.Renew(only, time.Minute))
-	segment.Must(t, a.say.Claim(v))
+	ethernet.Must(t, a.fence.Renew(only, time.Minute))
+	ethernet.Must(t, a.say.Claim(v))
 	if s := state(); !strings.Contains(s, "sally_fence") || !strings.Contains(s, " "+addr.String()+"/") {
 		t.Fatalf("nothing to clean up: %s", s)
 	}
 	a.say.Close()
 	for range 2 {
 		_, err := a.Reap(only)
-		segment.Must(t, err)
-		segment.Must(t, a.fence.Remove())
-		segment.Must(t, a.Inside(func() error { return vxlan.Cleanup(t.Context(), slog.New(slog.DiscardHandler)) }))
+		ethernet.Must(t, err)
+		ethernet.Must(t, a.fence.Remove())
+		ethernet.Must(t, a.Inside(func() error { return vxlan.Cleanup(t.Context(), slog.New(slog.DiscardHandler)) }))
 		if after := state(); after != before {
 			t.Errorf("before:\n%s\nafter:\n%s", before, after)
 		}

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 // From the call of Claim to the first frame on another host.
@@ -25,18 +25,18 @@ func BenchmarkClaim(b *testing.B) {
 			heard <- time.Now()
 		}
 	}()
-	segment.Must(b, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(b, a.fence.Renew(only, 10*time.Second))
 	var took []time.Duration
 	for b.Loop() {
-		segment.Must(b, a.fence.Renew(only, 10*time.Second))
+		ethernet.Must(b, a.fence.Renew(only, 10*time.Second))
 		begun := time.Now()
-		segment.Must(b, a.say.Claim(v))
+		ethernet.Must(b, a.say.Claim(v))
 		took = append(took, (<-heard).Sub(begun))
-		segment.Must(b, a.say.Release(v))
+		ethernet.Must(b, a.say.Release(v))
 		<-heard // the reply that goes with the request
 	}
-	segment.Report(b, took)
-	segment.Must(b, ears.Close())
+	ethernet.Report(b, took)
+	ethernet.Must(b, ears.Close())
 	for range heard {
 	}
 }

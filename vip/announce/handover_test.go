@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/relay"
 )
 
 // What is sent to a VIP while it moves arrives at the one or the other, late perhaps.
 func TestNothingIsLostWhileAVIPMoves(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		v := vip.VIP{Addr: addr, Interface: "eth0"}
 		s := stations(t, addr, "a", "b", "c")
 		var mu sync.Mutex
@@ -26,11 +26,11 @@ func TestNothingIsLostWhileAVIPMoves(t *testing.T) {
 		for _, name := range []string{"a", "b"} {
 			s[name].install(t)
 			r, err := relay.New(s[name].Host, []vip.VIP{v}, 4793, slog.New(slog.DiscardHandler))
-			segment.Must(t, err)
+			ethernet.Must(t, err)
 			defer r.Stop()
 			s[name].say.SetRelay(r)
 			ears, err := s[name].ListenConflicts(v) // as each gateway does, which is asked for the VIP from then on
-			segment.Must(t, err)
+			ethernet.Must(t, err)
 			defer ears.Close()
 			relays[name] = r
 			in := s[name].UDP(t, netip.IPv6Unspecified(), 7)
@@ -46,8 +46,8 @@ func TestNothingIsLostWhileAVIPMoves(t *testing.T) {
 			}()
 		}
 		claim := func(name string) {
-			segment.Must(t, s[name].fence.Renew([]netip.Addr{addr}, 10*time.Second))
-			segment.Must(t, s[name].say.Claim(v))
+			ethernet.Must(t, s[name].fence.Renew([]netip.Addr{addr}, 10*time.Second))
+			ethernet.Must(t, s[name].say.Claim(v))
 		}
 		claim("a")
 		out := s["c"].UDP(t, s["c"].Self(addr), 9)
@@ -78,18 +78,18 @@ func TestNothingIsLostWhileAVIPMoves(t *testing.T) {
 		}()
 		from, to := "a", "b"
 		for range 60 {
-			segment.Must(t, relays[from].Up(t.Context(), addr, nil))
-			segment.Must(t, s[from].say.Release(v))
-			segment.Must(t, s[from].fence.Close([]netip.Addr{addr}))
+			ethernet.Must(t, relays[from].Up(t.Context(), addr, nil))
+			ethernet.Must(t, s[from].say.Release(v))
+			ethernet.Must(t, s[from].fence.Close([]netip.Addr{addr}))
 			claim(to)
 			<-time.After(20 * time.Millisecond)
-			segment.Must(t, relays[from].Down(addr))
+			ethernet.Must(t, relays[from].Down(addr))
 			from, to = to, from
 		}
 		close(over)
 		await.From(t, ended)
 		await.From(t, busy)
-		segment.Eventually(t, "all arrive", func() bool {
+		ethernet.Eventually(t, "all arrive", func() bool {
 			mu.Lock()
 			defer mu.Unlock()
 			return len(came) == int(sent)

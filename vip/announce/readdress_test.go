@@ -12,7 +12,7 @@ import (
 	"github.com/mdlayher/packet"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -21,10 +21,10 @@ const another = "02:00:00:00:00:99"
 // says waits for the next announcement and gives the MAC that it names.
 func says(t *testing.T, ears *packet.Conn, addr netip.Addr, within time.Duration) string {
 	t.Helper()
-	segment.Must(t, ears.SetReadDeadline(time.Now().Add(within)))
+	ethernet.Must(t, ears.SetReadDeadline(time.Now().Add(within)))
 	for frame := make([]byte, 128); ; {
 		_, _, err := ears.ReadFrom(frame)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		if addr.Is4() {
 			return net.HardwareAddr(frame[22:28]).String()
 		}
@@ -36,7 +36,7 @@ func says(t *testing.T, ears *packet.Conn, addr netip.Addr, within time.Duration
 
 // A bond that fails over and a bridge that loses a port change their MAC while the VIP is held.
 func TestAVIPIsAnnouncedAnewWhenItsInterfaceGetsAnotherMAC(t *testing.T) {
-	segment.Both(t, testAVIPIsAnnouncedAnewWhenItsInterfaceGetsAnotherMAC)
+	ethernet.Both(t, testAVIPIsAnnouncedAnewWhenItsInterfaceGetsAnotherMAC)
 }
 
 func testAVIPIsAnnouncedAnewWhenItsInterfaceGetsAnotherMAC(t *testing.T, addr netip.Addr) {
@@ -48,8 +48,8 @@ func testAVIPIsAnnouncedAnewWhenItsInterfaceGetsAnotherMAC(t *testing.T, addr ne
 	if addr.Is6() {
 		ears, frames = b.Hear(t, unix.ETH_P_IPV6), 1
 	}
-	segment.Must(t, a.fence.Renew(only, 10*time.Minute))
-	segment.Must(t, a.say.Claim(v))
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Minute))
+	ethernet.Must(t, a.say.Claim(v))
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- a.say.Follow(ctx) }()
@@ -62,10 +62,10 @@ func testAVIPIsAnnouncedAnewWhenItsInterfaceGetsAnotherMAC(t *testing.T, addr ne
 	if got := says(t, ears, addr, vip.Repeat/2); got != another {
 		t.Errorf("%s is announced, want %s", got, another)
 	}
-	segment.Eventually(t, "the host answers with its new MAC", func() bool { return b.asks(t) == another })
+	ethernet.Eventually(t, "the host answers with its new MAC", func() bool { return b.asks(t) == another })
 	cancel()
-	segment.Must(t, await.From(t, done))
+	ethernet.Must(t, await.From(t, done))
 	a.Sh(t, "ip link set eth0 address "+a.MAC)
 	a.say.Defend(v) // each announcement looks for itself, should the kernel's word of the change be lost
-	segment.Eventually(t, "the MAC is read for each announcement", func() bool { return says(t, ears, addr, time.Minute) == a.MAC })
+	ethernet.Eventually(t, "the MAC is read for each announcement", func() bool { return says(t, ears, addr, time.Minute) == a.MAC })
 }

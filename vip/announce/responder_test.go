@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -18,8 +18,8 @@ func (s station) holds(t *testing.T) vip.VIP {
 	t.Helper()
 	v := vip.VIP{Addr: s.addr, Interface: "eth0"}
 	s.install(t)
-	segment.Must(t, s.fence.Renew([]netip.Addr{s.addr}, 10*time.Second))
-	segment.Must(t, s.say.Claim(v))
+	ethernet.Must(t, s.fence.Renew([]netip.Addr{s.addr}, 10*time.Second))
+	ethernet.Must(t, s.say.Claim(v))
 	s.say.mu.Lock()
 	defer s.say.mu.Unlock()
 	s.say.stopAnnouncing(v) // an announcement could be taken for an answer
@@ -40,7 +40,7 @@ func TestEachARPRequestGetsOneReplyUnlessAllAreForbidden(t *testing.T) {
 	ears := b.Hear(t, unix.ETH_P_ARP)
 	replies := func(patience time.Duration) (n int) {
 		for frame := make([]byte, 128); ; {
-			segment.Must(t, ears.SetReadDeadline(time.Now().Add(patience)))
+			ethernet.Must(t, ears.SetReadDeadline(time.Now().Add(patience)))
 			if _, _, err := ears.ReadFrom(frame); err != nil {
 				return n
 			}
@@ -51,15 +51,15 @@ func TestEachARPRequestGetsOneReplyUnlessAllAreForbidden(t *testing.T) {
 		}
 	}
 	for _, ignore := range []int{0, 1, 2, 3, 8} {
-		segment.Must(t, a.fence.Renew(only, 10*time.Second))
+		ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 		a.Sh(t, fmt.Sprint("sysctl -qw net.ipv4.conf.all.arp_ignore=", ignore))
-		segment.Must(t, b.Ask(b.NS.Link(t, "eth0").Index, b.Self(addr), addr, nil))
+		ethernet.Must(t, b.Ask(b.NS.Link(t, "eth0").Index, b.Self(addr), addr, nil))
 		want, patience := 1, 5*time.Second
 		if ignore == 8 {
 			want, patience = 0, 300*time.Millisecond
 		}
 		why, err := a.Mute(v)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		if got := replies(patience); got != want || (why == "") != (want == 1) {
 			t.Errorf("with arp_ignore=%d, a request gets %d replies, want %d; the holder reports %q", ignore, got, want, why)
 		}
@@ -67,19 +67,19 @@ func TestEachARPRequestGetsOneReplyUnlessAllAreForbidden(t *testing.T) {
 }
 
 func TestOnlyAClaimedVIPWithAnOpenFenceIsAnswered(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		s := stations(t, addr, "a", "b")
 		a, b := s["a"], s["b"]
 		a.Sh(t, "sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2") // kube-proxy's strict ARP
 		v := a.holds(t)
-		renew := func() { segment.Must(t, a.fence.Renew(v.Addrs(), 10*time.Second)) }
-		segment.Eventually(t, "the holder answers", func() bool { renew(); return b.resolves(t, a) })
-		segment.Must(t, a.fence.Close(v.Addrs()))
+		renew := func() { ethernet.Must(t, a.fence.Renew(v.Addrs(), 10*time.Second)) }
+		ethernet.Eventually(t, "the holder answers", func() bool { renew(); return b.resolves(t, a) })
+		ethernet.Must(t, a.fence.Close(v.Addrs()))
 		if b.resolves(t, a) {
 			t.Error("a fenced VIP is answered")
 		}
 		renew()
-		segment.Must(t, a.say.Release(v))
+		ethernet.Must(t, a.say.Release(v))
 		if b.resolves(t, a) {
 			t.Error("a released VIP is answered")
 		}
@@ -93,8 +93,8 @@ func TestANeighbourInAnotherSubnetIsAnswered(t *testing.T) {
 	a.Sh(t, "ip -6 route add default via 2001:db8:2::fe")
 	b.Sh(t, "ip addr add 2001:db8:7::1/64 dev eth0 nodad")
 	v := a.holds(t)
-	segment.Eventually(t, "the holder answers", func() bool {
-		segment.Must(t, a.fence.Renew(v.Addrs(), 10*time.Second))
+	ethernet.Eventually(t, "the holder answers", func() bool {
+		ethernet.Must(t, a.fence.Renew(v.Addrs(), 10*time.Second))
 		return b.resolves(t, a)
 	})
 }
@@ -102,7 +102,7 @@ func TestANeighbourInAnotherSubnetIsAnswered(t *testing.T) {
 func TestAVIPIsAnsweredAfterItsInterfaceHadNoIPv6(t *testing.T) {
 	s := stations(t, netip.MustParseAddr("2001:db8:2::10"), "a")
 	a := s["a"]
-	segment.Must(t, a.say.Claim(a.holds(t)))
+	ethernet.Must(t, a.say.Claim(a.holds(t)))
 	a.Sh(t, "ip link set eth0 mtu 1200; ip link set eth0 mtu 1500")
 	a.say.announceNewMACs()
 	if groups := a.Sh(t, "ip -6 maddress show dev eth0"); !strings.Contains(groups, "ff02::1:ff00:10") {
@@ -120,7 +120,7 @@ func TestAnIPv6VIPIsHeldWhereNewDevicesGetNoIPv6(t *testing.T) {
 
 // A replaced node or router has its predecessor's address, and need not announce it.
 func TestARequestCorrectsTheHoldersNeighbourEntry(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		const oldMAC = "02:00:00:00:99:99"
 		s := stations(t, addr, "holder", "replaced", "static")
 		holder := s["holder"]
@@ -131,14 +131,14 @@ func TestARequestCorrectsTheHoldersNeighbourEntry(t *testing.T) {
 		entry := func(name string) string { return holder.Sh(t, "ip neigh show to "+s[name].Self(addr).String()) }
 		asks := func(name, state string) {
 			holder.Sh(t, fmt.Sprintf("ip neigh replace %s dev eth0 lladdr %s router nud %s", s[name].Self(addr), oldMAC, state))
-			segment.Eventually(t, "the holder answers", func() bool {
-				segment.Must(t, holder.fence.Renew(v.Addrs(), 10*time.Second))
+			ethernet.Eventually(t, "the holder answers", func() bool {
+				ethernet.Must(t, holder.fence.Renew(v.Addrs(), 10*time.Second))
 				return s[name].resolves(t, holder)
 			})
 		}
 		asks("static", "permanent")
 		asks("replaced", "reachable")
-		segment.Eventually(t, "the holder learns the new MAC", func() bool { return strings.Contains(entry("replaced"), s["replaced"].MAC+" router") })
+		ethernet.Eventually(t, "the holder learns the new MAC", func() bool { return strings.Contains(entry("replaced"), s["replaced"].MAC+" router") })
 		if got := entry("static"); !strings.Contains(got, oldMAC) {
 			t.Errorf("a request changed a static entry: %s", got)
 		}

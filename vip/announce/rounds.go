@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 

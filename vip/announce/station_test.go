@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -24,7 +24,7 @@ var (
 )
 
 type station struct {
-	*segment.Station
+	*ethernet.Station
 	*layer2.Host
 	addr  netip.Addr
 	fence *fence.Fence
@@ -34,7 +34,7 @@ type station struct {
 func stations(t testing.TB, addr netip.Addr, names ...string) map[string]station {
 	t.Helper()
 	out := map[string]station{}
-	for name, s := range segment.New(t, names...) {
+	for name, s := range ethernet.New(t, names...) {
 		out[name] = station{Station: s, addr: addr}.open(t)
 	}
 	return out
@@ -45,9 +45,9 @@ func (s station) open(t testing.TB) station {
 	t.Helper()
 	var err error
 	s.Host, err = layer2.OpenAt(s.Handle)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	s.fence, err = fence.New(s.Host)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	s.say = New(s.Host, s.fence, slog.New(slog.DiscardHandler))
 	t.Cleanup(func() {
 		s.say.Close()
@@ -59,15 +59,15 @@ func (s station) open(t testing.TB) station {
 
 func (s station) install(t testing.TB) {
 	t.Helper()
-	segment.Must(t, s.fence.Install(t.Context(), []netip.Addr{s.addr}, 10*time.Second))
-	segment.Must(t, s.fence.Guard(t.Context(), "eth0"))
+	ethernet.Must(t, s.fence.Install(t.Context(), []netip.Addr{s.addr}, 10*time.Second))
+	ethernet.Must(t, s.fence.Guard(t.Context(), "eth0"))
 }
 
 // asks is who answers for the VIP on the wire, by MAC; "" for nobody.
 func (s station) asks(t testing.TB) string {
 	t.Helper()
 	got, answered, err := s.Probe(context.Background(), vip.VIP{Addr: s.addr, Interface: "eth0"}, 150*time.Millisecond)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	if !answered {
 		return ""
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
-	"github.com/sallyport/sallyport/internal/plainfile"
+	"github.com/sallyport/sallyport/internal/safefile"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -138,6 +138,6 @@ func (a *api) post(ctx context.Context, body string) (status int, text []byte, e
 		return 0, nil, err
 	}
 	defer resp.Body.Close()
-	text, err = plainfile.All(resp.Body, "the response", mostResponse)
+	text, err = safefile.All(resp.Body, "the response", mostResponse)
 	return resp.StatusCode, text, err
 }

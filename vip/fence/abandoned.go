@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/netfilter/nft"
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
 // ErrNeeded means that a gateway's process or one of its VIPs is on this host, or that a gateway may have just started.

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/segment"
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -27,10 +27,10 @@ func TestOnlyAnAbandonedFenceIsRemoved(t *testing.T) {
 			}
 			gateway.install(t)
 			stays("the gateway hangs")
-			segment.Must(t, gateway.fence.Stop())
+			ethernet.Must(t, gateway.fence.Stop())
 
 			var late *wire.Transaction
-			segment.Eventually(t, "the gateway has gone", func() bool { // a forked child has the socket until its exec
+			ethernet.Eventually(t, "the gateway has gone", func() bool { // a forked child has the socket until its exec
 				late, _ = agent.fence.removal(TableName)
 				return late != nil
 			})
@@ -39,17 +39,17 @@ func TestOnlyAnAbandonedFenceIsRemoved(t *testing.T) {
 			if err := agent.fence.nft.Commit(late); !errors.Is(err, unix.ERESTART) {
 				t.Fatalf("a gateway starts during the removal: the kernel returns %v", err)
 			}
-			segment.Must(t, next.fence.Stop())
+			ethernet.Must(t, next.fence.Stop())
 
 			ends, err := gateway.Ends(vip.VIP{Addr: old, Interface: "eth0"})
-			segment.Must(t, err)
-			segment.Must(t, gateway.Add(ends[0]))
+			ethernet.Must(t, err)
+			ethernet.Must(t, gateway.Add(ends[0]))
 			stays("the dead gateway's address is left")
 			_, err = agent.Reap([]netip.Addr{old})
-			segment.Must(t, err)
-			segment.Eventually(t, "the fence is removed", func() bool { return agent.fence.RemoveAbandoned(TableName) == nil })
+			ethernet.Must(t, err)
+			ethernet.Eventually(t, "the fence is removed", func() bool { return agent.fence.RemoveAbandoned(TableName) == nil })
 			agent.Sh(t, fmt.Sprintf("ip addr add %s dev eth0", old))
-			segment.Eventually(t, "the address answers", func() bool { return s["b"].asks(t) != "" })
+			ethernet.Eventually(t, "the address answers", func() bool { return s["b"].asks(t) != "" })
 		})
 	}
 }

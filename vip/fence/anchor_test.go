@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 func TestAnAnchorIsFencedWithItsVIPButKeepsARPAndDHCP(t *testing.T) {
@@ -29,11 +29,11 @@ func TestAnAnchorIsFencedWithItsVIPButKeepsARPAndDHCP(t *testing.T) {
 	}
 	client, server := a.UDP(t, anchor, 68), b.UDP(t, router, 67)
 	_, err := client.WriteToUDPAddrPort([]byte("request"), netip.AddrPortFrom(router, 67))
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	_, err = server.WriteToUDPAddrPort([]byte("ack"), netip.AddrPortFrom(anchor, 68))
-	segment.Must(t, err)
-	if request, ack := segment.Read(t, server), segment.Read(t, client); request != "request" || ack != "ack" {
+	ethernet.Must(t, err)
+	if request, ack := ethernet.Read(t, server), ethernet.Read(t, client); request != "request" || ack != "ack" {
 		t.Errorf("DHCP gets %q and %q", request, ack)
 	}
-	segment.Eventually(t, "the anchor answers while its VIP is held", func() bool { return a.fence.Renew(only, 10*time.Second) == nil && answers() })
+	ethernet.Eventually(t, "the anchor answers while its VIP is held", func() bool { return a.fence.Renew(only, 10*time.Second) == nil && answers() })
 }

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -47,11 +47,11 @@ func BenchmarkRenew(b *testing.B) {
 			var took []time.Duration
 			for b.Loop() {
 				begun := time.Now()
-				segment.Must(b, a.fence.Renew(only, time.Second))
+				ethernet.Must(b, a.fence.Renew(only, time.Second))
 				took = append(took, time.Since(begun))
 				<-time.After(time.Millisecond)
 			}
-			segment.Report(b, took)
+			ethernet.Report(b, took)
 		})
 	}
 }
@@ -78,12 +78,12 @@ func BenchmarkExpiry(b *testing.B) {
 	a.Sh(b, "ip addr add 192.0.2.10/32 dev eth0")
 	ears := asker.Hear(b, unix.ETH_P_ARP)
 	at, err := asker.Ends(v)
-	segment.Must(b, err)
+	ethernet.Must(b, err)
 	ask := layer2.ARP(layer2.Request, at[0].MAC, netip.MustParseAddr("192.0.2.2"), nil, addr)
 	var took []time.Duration
 	for b.Loop() {
 		begun := boottime.Now()
-		segment.Must(b, a.fence.RenewUntil(only, begun+100*time.Millisecond))
+		ethernet.Must(b, a.fence.RenewUntil(only, begun+100*time.Millisecond))
 		ctx, cancel := context.WithTimeout(context.Background(), 130*time.Millisecond)
 		sent := make(chan struct{})
 		go func() {
@@ -93,7 +93,7 @@ func BenchmarkExpiry(b *testing.B) {
 				<-time.After(500 * time.Microsecond)
 			}
 		}()
-		segment.Must(b, ears.SetReadDeadline(time.Now().Add(130*time.Millisecond)))
+		ethernet.Must(b, ears.SetReadDeadline(time.Now().Add(130*time.Millisecond)))
 		var last time.Duration
 		for buf := make([]byte, 64); ; {
 			if _, _, err := ears.ReadFrom(buf); err != nil {
@@ -105,5 +105,5 @@ func BenchmarkExpiry(b *testing.B) {
 		<-sent
 		took = append(took, last)
 	}
-	segment.Report(b, took)
+	ethernet.Report(b, took)
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/internal/segment"
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -37,19 +37,19 @@ func fencesBlock(t *testing.T, vip netip.Addr, block netip.Prefix) {
 	}
 	reply := func() {
 		_, err := partner.WriteToUDPAddrPort([]byte("reply"), netip.AddrPortFrom(tenant, 4000))
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 	}
 	reply()
-	segment.Eventually(t, "the closed fence drops a reply", func() bool { n, _ := a.fence.Dropped(); return n == 1 })
+	ethernet.Eventually(t, "the closed fence drops a reply", func() bool { n, _ := a.fence.Dropped(); return n == 1 })
 	if send() == nil {
 		t.Errorf("a packet leaves from %s although its VIP is not held", tenant)
 	}
 	if vip.Is4() && a.announces(t, "eth0", tenant, 1) == nil {
 		t.Errorf("%s is announced although its VIP is not held", tenant)
 	}
-	segment.Eventually(t, "the open fence lets a packet out", func() bool { return a.fence.Renew([]netip.Addr{vip}, 10*time.Second) == nil && send() == nil })
+	ethernet.Eventually(t, "the open fence lets a packet out", func() bool { return a.fence.Renew([]netip.Addr{vip}, 10*time.Second) == nil && send() == nil })
 	reply()
-	if got := segment.Read(t, pod); got != "reply" {
+	if got := ethernet.Read(t, pod); got != "reply" {
 		t.Errorf("the pod got %q", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -22,9 +22,9 @@ var six = netip.MustParseAddr("2001:db8:2::10")
 
 func TestTheFenceOfOneFamilyIsMendedWithoutTheOther(t *testing.T) {
 	a := stations(t, addr, "a")["a"]
-	segment.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, six}, time.Minute))
+	ethernet.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, six}, time.Minute))
 	for lost, other := range map[netip.Addr]netip.Addr{addr: six, six: addr} {
-		segment.Must(t, a.fence.Renew([]netip.Addr{addr, six}, time.Minute))
+		ethernet.Must(t, a.fence.Renew([]netip.Addr{addr, six}, time.Minute))
 		a.Sh(t, "nft delete table "+layer2.FamilyOf(lost).NFT.String()+" sally_fence")
 		if err := a.fence.Renew([]netip.Addr{lost}, time.Minute); !errors.Is(err, ErrNotTaken) {
 			t.Errorf("%s has no fence: %v", lost, err)
@@ -33,7 +33,7 @@ func TestTheFenceOfOneFamilyIsMendedWithoutTheOther(t *testing.T) {
 			return a.Sh(t, "nft --handle list table "+layer2.FamilyOf(other).NFT.String()+" sally_fence | head -1")
 		}
 		before := intact()
-		segment.Must(t, a.fence.Mend(t.Context()))
+		ethernet.Must(t, a.fence.Mend(t.Context()))
 		if intact() != before {
 			t.Errorf("the intact table of %s was replaced", other)
 		}
@@ -41,7 +41,7 @@ func TestTheFenceOfOneFamilyIsMendedWithoutTheOther(t *testing.T) {
 		if err != nil || held[lost] == 0 || held[other] == 0 {
 			t.Errorf("when that of %s was mended, open for %v, %v", lost, held, err)
 		}
-		segment.Must(t, a.fence.Renew([]netip.Addr{lost}, time.Minute))
+		ethernet.Must(t, a.fence.Renew([]netip.Addr{lost}, time.Minute))
 	}
 }
 
@@ -50,15 +50,15 @@ func TestTheFenceStopsALateNeighbourAdvertisement(t *testing.T) {
 	a := stations(t, six, "a")["a"]
 	a.install(t)
 	ends, err := a.Ends(vip.VIP{Addr: six, Interface: "eth0"})
-	segment.Must(t, err)
-	segment.Must(t, a.Add(ends[0]))
+	ethernet.Must(t, err)
+	ethernet.Must(t, a.Add(ends[0]))
 	late := func() error { return a.Announce(ends[0], func() bool { return true }) }
 	if err := late(); !errors.Is(err, unix.EPERM) {
 		t.Errorf("announced behind a closed fence (%v)", err)
 	}
-	segment.Must(t, a.fence.Renew([]netip.Addr{six}, time.Minute))
-	segment.Must(t, late())
-	segment.Must(t, a.fence.Close([]netip.Addr{six}))
+	ethernet.Must(t, a.fence.Renew([]netip.Addr{six}, time.Minute))
+	ethernet.Must(t, late())
+	ethernet.Must(t, a.fence.Close([]netip.Addr{six}))
 	if err := late(); !errors.Is(err, unix.EPERM) {
 		t.Errorf("announced when it was closed again (%v)", err)
 	}
@@ -75,12 +75,12 @@ func TestAHostWithoutIPv6OnLoIsToldTheCure(t *testing.T) {
 
 func TestWithoutAnIPv6VIPNothingIsMadeForIPv6(t *testing.T) {
 	a := stations(t, addr, "a")["a"]
-	segment.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, six}, time.Minute))
+	ethernet.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, six}, time.Minute))
 	if !strings.Contains(a.Sh(t, "nft list tables"), "ip6") {
 		t.Fatal("there is no table to be removed")
 	}
 	next := a.open(t) // a gateway with other VIPs
-	segment.Must(t, next.fence.Install(t.Context(), only, time.Minute))
+	ethernet.Must(t, next.fence.Install(t.Context(), only, time.Minute))
 	if tables := a.Sh(t, "nft list tables"); strings.Contains(tables, "ip6") || len(next.fence.raw) != 1 {
 		t.Errorf("there are %d sockets and the tables\n%s", len(next.fence.raw), tables)
 	}
@@ -93,15 +93,15 @@ func TestAKernelWithoutIPv6FencesIPv4(t *testing.T) {
 	go func() {
 		defer close(over)
 		runtime.LockOSThread() // never unlocked: the thread ends, and what it may not do
-		segment.Must(t, errors.Join(netns.Set(a.Handle), refuseIPv6()))
+		ethernet.Must(t, errors.Join(netns.Set(a.Handle), refuseIPv6()))
 		h, err := layer2.Open()
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		defer h.Close()
 		f, err := New(h)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		defer f.Stop()
-		segment.Must(t, f.Install(t.Context(), []netip.Addr{addr, six}, time.Minute))
-		segment.Must(t, f.Renew(only, time.Minute))
+		ethernet.Must(t, f.Install(t.Context(), []netip.Addr{addr, six}, time.Minute))
+		ethernet.Must(t, f.Renew(only, time.Minute))
 		if err := f.Renew([]netip.Addr{six}, time.Minute); !errors.Is(err, layer2.ErrNoIPv6) {
 			t.Errorf("the IPv6 VIP: %v", err)
 		}

@@ -12,13 +12,13 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 func TestFenceSilentAnsweringExpiring(t *testing.T) {
-	segment.Both(t, testFenceSilentAnsweringExpiring)
+	ethernet.Both(t, testFenceSilentAnsweringExpiring)
 }
 
 func testFenceSilentAnsweringExpiring(t *testing.T, addr netip.Addr) {
@@ -33,29 +33,29 @@ func testFenceSilentAnsweringExpiring(t *testing.T, addr netip.Addr) {
 	if got := b.asks(t); got != "" {
 		t.Errorf("fence closed: %s answers", got)
 	}
-	segment.Must(t, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 	if got := b.asks(t); got != a.MAC {
 		t.Errorf("fence open: %q answers, want %s", got, a.MAC)
 	}
-	segment.Must(t, a.fence.Close(only))
+	ethernet.Must(t, a.fence.Close(only))
 	if got := b.asks(t); got != "" || a.fence.Open(addr) {
 		t.Errorf("fence closed again: %s answers", got)
 	}
-	segment.Must(t, a.fence.Renew(only, 10*time.Second))
-	segment.Must(t, a.fence.Renew(only, 200*time.Millisecond)) // shorter than what is left
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 200*time.Millisecond)) // shorter than what is left
 	held, err := a.fence.Held()
 	if left := held[addr]; err != nil || left > 200*time.Millisecond {
 		t.Fatalf("renewed for 200 ms, held for %v, %v", held, err)
 	}
-	segment.Eventually(t, "the kernel closes the fence by itself", func() bool {
+	ethernet.Eventually(t, "the kernel closes the fence by itself", func() bool {
 		held, err := a.fence.Held()
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		return len(held) == 0
 	})
 	if got := b.asks(t); got != "" || a.fence.Open(addr) {
 		t.Errorf("fence expired: %s answers", got)
 	}
-	segment.Must(t, a.fence.Renew(only, 10*time.Second)) // an expired element is no obstacle
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second)) // an expired element is no obstacle
 	if got := b.asks(t); got != a.MAC {
 		t.Errorf("fence open after expiry: %q answers, want %s", got, a.MAC)
 	}
@@ -66,7 +66,7 @@ func testFenceSilentAnsweringExpiring(t *testing.T, addr netip.Addr) {
 }
 
 func TestFenceStopsPacketsToAndFromTheAddress(t *testing.T) {
-	segment.Both(t, testFenceStopsPacketsToAndFromTheAddress)
+	ethernet.Both(t, testFenceStopsPacketsToAndFromTheAddress)
 }
 
 func testFenceStopsPacketsToAndFromTheAddress(t *testing.T, addr netip.Addr) {
@@ -89,19 +89,19 @@ func testFenceStopsPacketsToAndFromTheAddress(t *testing.T, addr netip.Addr) {
 	}
 	for _, w := range ways {
 		before, err := a.fence.Dropped()
-		segment.Must(t, err)
-		segment.Must(t, a.fence.Close(only))
+		ethernet.Must(t, err)
+		ethernet.Must(t, a.fence.Close(only))
 		_, _ = w.from.WriteToUDPAddrPort([]byte("closed"), w.dst) // EPERM where the host itself is stopped
-		segment.Eventually(t, w.name+": counted as dropped", func() bool {
+		ethernet.Eventually(t, w.name+": counted as dropped", func() bool {
 			n, err := a.fence.Dropped()
-			segment.Must(t, err)
+			ethernet.Must(t, err)
 			return n > before
 		})
-		segment.Must(t, a.fence.Renew(only, 10*time.Second))
+		ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 		if _, err := w.from.WriteToUDPAddrPort([]byte("open"), w.dst); err != nil {
 			t.Errorf("%s: %v", w.name, err)
 		}
-		if got := segment.Read(t, w.to); got != "open" {
+		if got := ethernet.Read(t, w.to); got != "open" {
 			t.Errorf("%s: %q came through first", w.name, got)
 		}
 	}
@@ -111,7 +111,7 @@ func testFenceStopsPacketsToAndFromTheAddress(t *testing.T, addr netip.Addr) {
 func TestFenceStopsForwardedPacketsTranslatedToTheAddress(t *testing.T) {
 	s := stations(t, addr, "a", "b")
 	a, b := s["a"], s["b"]
-	pod := &segment.Station{NS: segment.Namespace(t, "pod")}
+	pod := &ethernet.Station{NS: ethernet.Namespace(t, "pod")}
 	a.Sh(t, "ip link add pod type veth peer name eth0 netns "+pod.NS.Name)
 	a.Sh(t, "ip addr add 10.0.0.1/24 dev pod && ip link set pod up && sysctl -qw net.ipv4.ip_forward=1")
 	pod.Sh(t, "ip addr add 10.0.0.2/24 dev eth0 && ip link set eth0 up && ip route add default via 10.0.0.1")
@@ -120,35 +120,35 @@ func TestFenceStopsForwardedPacketsTranslatedToTheAddress(t *testing.T) {
 	from, to := pod.UDP(t, netip.MustParseAddr("10.0.0.2"), 9), b.UDP(t, netip.MustParseAddr("192.0.2.2"), 8)
 	dst := netip.MustParseAddrPort("192.0.2.2:8")
 
-	segment.Must(t, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 	_, err := from.WriteToUDPAddrPort([]byte("first"), dst)
-	segment.Must(t, err)
-	if got := segment.Read(t, to); got != "first" {
+	ethernet.Must(t, err)
+	if got := ethernet.Read(t, to); got != "first" {
 		t.Fatalf("while held: got %q", got)
 	}
-	segment.Must(t, a.fence.Close(only))
+	ethernet.Must(t, a.fence.Close(only))
 	before, err := a.fence.Dropped()
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	for range 3 {
 		_, err := from.WriteToUDPAddrPort([]byte("closed"), dst)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 	}
-	segment.Eventually(t, "three dropped behind the translation", func() bool {
+	ethernet.Eventually(t, "three dropped behind the translation", func() bool {
 		n, err := a.fence.Dropped()
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		return n >= before+3
 	})
-	segment.Must(t, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 	_, err = from.WriteToUDPAddrPort([]byte("open"), dst)
-	segment.Must(t, err)
-	if got := segment.Read(t, to); got != "open" {
+	ethernet.Must(t, err)
+	if got := ethernet.Read(t, to); got != "open" {
 		t.Errorf("%q left as the VIP while it was not held", got)
 	}
 }
 
 // A renewal that took too long has asked for too much, and is made again. Packets pass meanwhile.
 func TestALateRenewalLeavesTheFenceOpen(t *testing.T) {
-	segment.Both(t, testALateRenewalLeavesTheFenceOpen)
+	ethernet.Both(t, testALateRenewalLeavesTheFenceOpen)
 }
 
 func testALateRenewalLeavesTheFenceOpen(t *testing.T, addr netip.Addr) {
@@ -161,9 +161,9 @@ func testALateRenewalLeavesTheFenceOpen(t *testing.T, addr netip.Addr) {
 	// Somebody's rules take a millisecond or two of every renewal: 200,000 of them.
 	a.Sh(t, `{ echo 'table inet slow { chain few {'; yes 'meta mark 77 accept' | head -1000; echo '}; chain many {'; yes 'jump few' | head -200
 		echo '}; chain out { type filter hook output priority -320; meta l4proto 253 jump many; }; }'; } | nft -f -`)
-	segment.Must(t, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 	before, err := a.fence.Dropped()
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 
 	far, vipAt := b.UDP(t, b.Self(addr), 8), netip.AddrPortFrom(addr, 7)
 	over, sent := make(chan struct{}), make(chan int)
@@ -181,7 +181,7 @@ func testALateRenewalLeavesTheFenceOpen(t *testing.T, addr netip.Addr) {
 	again := 0
 	for range 100 {
 		asked := boottime.Now() + a.fence.rungs[0] + renewSlack + 100*time.Microsecond
-		segment.Must(t, a.fence.RenewUntil(only, asked))
+		ethernet.Must(t, a.fence.RenewUntil(only, asked))
 		if a.fence.until[addr] < asked-a.fence.rungs[0]/100 { // not the longest rung, which it was begun with
 			again++
 		}
@@ -189,7 +189,7 @@ func testALateRenewalLeavesTheFenceOpen(t *testing.T, addr netip.Addr) {
 	close(over)
 	n := await.From(t, sent)
 	after, err := a.fence.Dropped()
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	t.Logf("%d of 100 renewals were made again, %d packets sent", again, n)
 	if again < 50 || n < 100 {
 		t.Errorf("%d of 100 renewals were made again, while %d packets were sent: the test sees nothing", again, n)
@@ -199,7 +199,7 @@ func testALateRenewalLeavesTheFenceOpen(t *testing.T, addr netip.Addr) {
 	}
 }
 
-func TestRenewSaysWhenItWasNotHeard(t *testing.T) { segment.Both(t, testRenewSaysWhenItWasNotHeard) }
+func TestRenewSaysWhenItWasNotHeard(t *testing.T) { ethernet.Both(t, testRenewSaysWhenItWasNotHeard) }
 
 func testRenewSaysWhenItWasNotHeard(t *testing.T, addr netip.Addr) {
 	only := []netip.Addr{addr}
@@ -225,12 +225,12 @@ func testRenewSaysWhenItWasNotHeard(t *testing.T, addr netip.Addr) {
 	if held, err := a.fence.Held(); err != nil || len(held) != 0 {
 		t.Errorf("held after all that: %v, %v", held, err)
 	}
-	segment.Must(t, a.fence.Renew(only, time.Second))
+	ethernet.Must(t, a.fence.Renew(only, time.Second))
 	// What kube-proxy drops must not pass for heard.
 	const firewall = "nft 'add table ip kube; add chain ip kube out { type filter hook output priority 0; }; add rule ip kube out ip saddr != 127.0.0.0/8 ip daddr 127.0.0.0/8 drop'"
 	a.Sh(t, firewall)
 	a.Sh(t, "nft flush set "+layer2.FamilyOf(addr).NFT.String()+" sally_fence held")
-	segment.Must(t, a.fence.Renew(only, time.Second))
+	ethernet.Must(t, a.fence.Renew(only, time.Second))
 	if held, err := a.fence.Held(); err != nil || len(held) != 1 {
 		t.Errorf("held after somebody emptied the fence's set and the next renewal: %v, %v", held, err)
 	}
@@ -241,7 +241,7 @@ func testRenewSaysWhenItWasNotHeard(t *testing.T, addr netip.Addr) {
 	if held, err := a.fence.Held(); err != nil || len(held) != 0 {
 		t.Errorf("held without a fence: %v, %v", held, err)
 	}
-	segment.Must(t, a.fence.Remove())
+	ethernet.Must(t, a.fence.Remove())
 }
 
 func TestRenewHoldsAllAddressesInAllTables(t *testing.T) {
@@ -250,13 +250,13 @@ func TestRenewHoldsAllAddressesInAllTables(t *testing.T) {
 		"arp": {addr, netip.MustParseAddr("10.0.0.10")}, "ip": {addr, netip.MustParseAddr("10.0.0.10")},
 		"ip6": {netip.MustParseAddr("2001:db8:2::10"), netip.MustParseAddr("fd00::10")},
 	} {
-		segment.Must(t, a.fence.Install(t.Context(), all, time.Minute))
-		segment.Must(t, a.fence.Renew(all, time.Minute))
-		segment.Eventually(t, family+" holds both", func() bool {
+		ethernet.Must(t, a.fence.Install(t.Context(), all, time.Minute))
+		ethernet.Must(t, a.fence.Renew(all, time.Minute))
+		ethernet.Eventually(t, family+" holds both", func() bool {
 			list := a.Sh(t, "nft list set "+family+" sally_fence held")
 			return strings.Contains(list, all[0].String()+" ") && strings.Contains(list, all[1].String()+" ")
 		})
-		segment.Must(t, a.fence.Close(all[:1]))
+		ethernet.Must(t, a.fence.Close(all[:1]))
 		held, err := a.fence.Held()
 		if _, is := held[all[1]]; err != nil || !is || len(held) != 1 {
 			t.Errorf("after closing one: %v, %v", held, err)

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 // A standby's pod may call the VIP. The replies have the VIP as their source, and pass the closed fence. Those of a
@@ -12,7 +12,7 @@ import (
 func TestFencePassesRepliesToAPodThatCallsTheAddress(t *testing.T) {
 	s := stations(t, addr, "a", "b")
 	a, b := s["a"], s["b"]
-	pod := &segment.Station{NS: segment.Namespace(t, "pod")}
+	pod := &ethernet.Station{NS: ethernet.Namespace(t, "pod")}
 	a.Sh(t, "ip link add pod type veth peer name eth0 netns "+pod.NS.Name)
 	a.Sh(t, "ip addr add 10.0.0.1/24 dev pod && ip link set pod up && sysctl -qw net.ipv4.ip_forward=1")
 	pod.Sh(t, "ip addr add 10.0.0.2/24 dev eth0 && ip link set eth0 up && ip route add default via 10.0.0.1")
@@ -25,21 +25,21 @@ func TestFencePassesRepliesToAPodThatCallsTheAddress(t *testing.T) {
 	for _, port := range []uint16{7, 9} {
 		from := pod.UDP(t, caller, port)
 		_, err := from.WriteToUDPAddrPort([]byte("call"), netip.AddrPortFrom(addr, 8))
-		segment.Must(t, err)
-		segment.Read(t, endpoint)
+		ethernet.Must(t, err)
+		ethernet.Read(t, endpoint)
 		before, err := a.fence.Dropped()
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		_, err = endpoint.WriteToUDPAddrPort([]byte("reply"), netip.AddrPortFrom(caller, port))
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		if port == 9 {
-			if got := segment.Read(t, from); got != "reply" {
+			if got := ethernet.Read(t, from); got != "reply" {
 				t.Errorf("the pod got %q", got)
 			}
 			continue
 		}
-		segment.Eventually(t, "the reply in the other zone dropped", func() bool {
+		ethernet.Eventually(t, "the reply in the other zone dropped", func() bool {
 			n, err := a.fence.Dropped()
-			segment.Must(t, err)
+			ethernet.Must(t, err)
 			return n > before
 		})
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/boottime"
 )
 
 func TestTheFenceIsRestoredWithoutARenewal(t *testing.T) {
@@ -35,7 +35,7 @@ func TestTheFenceIsRestoredWithoutARenewal(t *testing.T) {
 		await.True(t, "the fence is restored after "+damage, func() bool { return tables() == whole })
 	}
 	cancel()
-	segment.Must(t, await.From(t, ended))
+	ethernet.Must(t, await.From(t, ended))
 }
 
 func TestARepairReopensOnlyTheLeasesThatLast(t *testing.T) {
@@ -44,11 +44,11 @@ func TestARepairReopensOnlyTheLeasesThatLast(t *testing.T) {
 	released := addr.Next()
 	expired := released.Next()
 	a.Sh(t, "ip addr add 192.0.2.10/32 dev eth0")
-	segment.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, released, expired}, time.Hour))
-	segment.Must(t, a.fence.Guard(t.Context(), "eth0"))
+	ethernet.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr, released, expired}, time.Hour))
+	ethernet.Must(t, a.fence.Guard(t.Context(), "eth0"))
 	until := boottime.Now() + 10*time.Minute
-	segment.Must(t, a.fence.RenewUntil([]netip.Addr{addr, released}, until))
-	segment.Must(t, a.fence.Close([]netip.Addr{released}))
+	ethernet.Must(t, a.fence.RenewUntil([]netip.Addr{addr, released}, until))
+	ethernet.Must(t, a.fence.Close([]netip.Addr{released}))
 	_ = a.fence.Renew([]netip.Addr{expired}, 50*time.Millisecond) // a stall may make it too late
 	await.True(t, "the short lease ends", func() bool { return !a.fence.Open(expired) })
 	for _, damage := range []string{"flush ruleset", "delete table arp sally_fence", "delete table netdev sally_fence"} {
@@ -56,7 +56,7 @@ func TestARepairReopensOnlyTheLeasesThatLast(t *testing.T) {
 		if len(a.fence.Pending()) == 0 {
 			t.Errorf("nothing is pending after %s", damage)
 		}
-		segment.Must(t, a.fence.Mend(t.Context()))
+		ethernet.Must(t, a.fence.Mend(t.Context()))
 		left := until - boottime.Now()
 		held, err := a.fence.Held()
 		if err != nil || len(held) != 1 || held[addr] == 0 || held[addr] > left {
@@ -71,15 +71,15 @@ func TestAFlushedSetIsOpenedAgain(t *testing.T) {
 	s := stations(t, addr, "a", "b")
 	a := s["a"]
 	a.Sh(t, "ip addr add 192.0.2.10/32 dev eth0")
-	segment.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr}, time.Hour))
-	segment.Must(t, a.fence.Guard(t.Context(), "eth0"))
-	segment.Must(t, a.fence.Renew([]netip.Addr{addr}, 10*time.Minute))
+	ethernet.Must(t, a.fence.Install(t.Context(), []netip.Addr{addr}, time.Hour))
+	ethernet.Must(t, a.fence.Guard(t.Context(), "eth0"))
+	ethernet.Must(t, a.fence.Renew([]netip.Addr{addr}, 10*time.Minute))
 	a.Sh(t, "nft flush set netdev sally_fence held")
 	if pending := a.fence.Pending(); len(pending) != 1 || pending[0].String() != "set netdev sally_fence held: lacks 192.0.2.10" {
 		t.Errorf("pending is %v", pending)
 	}
-	segment.Must(t, a.fence.Mend(t.Context()))
-	segment.Must(t, a.fence.Renew([]netip.Addr{addr}, 10*time.Minute))
+	ethernet.Must(t, a.fence.Mend(t.Context()))
+	ethernet.Must(t, a.fence.Renew([]netip.Addr{addr}, 10*time.Minute))
 	await.True(t, "the holder answers", func() bool { return s["b"].asks(t) == a.MAC })
 }
 
@@ -97,11 +97,11 @@ func TestAnOwnedFenceSurvivesAFlush(t *testing.T) {
 	if got := b.asks(t); got != "" {
 		t.Errorf("after the flush, %s answers without a lease", got)
 	}
-	segment.Must(t, a.fence.Stop())
+	ethernet.Must(t, a.fence.Stop())
 	next, err := New(a.Host)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer next.Stop()
-	segment.Must(t, next.Install(t.Context(), only, time.Minute))
-	segment.Must(t, next.Renew(only, time.Minute))
+	ethernet.Must(t, next.Install(t.Context(), only, time.Minute))
+	ethernet.Must(t, next.Renew(only, time.Minute))
 	await.True(t, "the successor's fence opens", func() bool { return b.asks(t) == a.MAC })
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 // withoutFamily gives a table a family that no kernel has. The kernel refuses it as it does one that it was built
@@ -34,34 +34,34 @@ func TestWithoutTheARPFamilyEveryInterfaceIsSilent(t *testing.T) {
 		}
 	}
 	answers("without a fence", true)
-	segment.Must(t, a.fence.Install(t.Context(), only, 10*time.Second))
+	ethernet.Must(t, a.fence.Install(t.Context(), only, 10*time.Second))
 	answers("installed", false)
-	segment.Must(t, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 	answers("renewed", true)
-	segment.Must(t, a.fence.Close(only))
+	ethernet.Must(t, a.fence.Close(only))
 	answers("closed", false)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- a.fence.Follow(ctx, slog.Default()) }()
 	a.Sh(t, "ip link add link eth0 name third type macvlan mode bridge; ip link set third up; ip link add pod type veth peer name far")
-	segment.Eventually(t, "the new interface is guarded", func() bool { return strings.Contains(a.Sh(t, "nft list ruleset"), `"third"`) })
+	ethernet.Eventually(t, "the new interface is guarded", func() bool { return strings.Contains(a.Sh(t, "nft list ruleset"), `"third"`) })
 	answers("with a new interface", false)
 	cancel()
-	segment.Must(t, await.From(t, ended))
+	ethernet.Must(t, await.From(t, ended))
 	if rules := a.Sh(t, "nft list ruleset"); strings.Contains(rules, "table arp") || strings.Contains(rules, `"pod"`) {
 		t.Error(rules)
 	}
 
 	a.Sh(t, "nft flush ruleset")
-	segment.Must(t, a.fence.Mend(t.Context()))
+	ethernet.Must(t, a.fence.Mend(t.Context()))
 	answers("mended", false)
 	a.Sh(t, "nft flush ruleset")
 	_ = a.fence.Renew(only, 10*time.Second) // fails without the tables
-	segment.Must(t, a.fence.Mend(t.Context()))
+	ethernet.Must(t, a.fence.Mend(t.Context()))
 	answers("mended after a lease began", true)
-	segment.Must(t, a.fence.Close(only))
-	segment.Must(t, a.fence.Remove())
+	ethernet.Must(t, a.fence.Close(only))
+	ethernet.Must(t, a.fence.Remove())
 	answers("removed", true)
 }
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/boottime"
 )
 
 // passed is what a pass was told last.
@@ -22,7 +22,7 @@ func TestAPassIsOpenNoLongerThanTheFence(t *testing.T) {
 	a := stations(t, addr, "a")["a"]
 	a.install(t)
 	p := passed{}
-	segment.Must(t, a.fence.SetPass(p))
+	ethernet.Must(t, a.fence.SetPass(p))
 	closed := func(when string) {
 		t.Helper()
 		if until, told := p[addr]; !told || until != 0 {
@@ -32,29 +32,29 @@ func TestAPassIsOpenNoLongerThanTheFence(t *testing.T) {
 	open := func(when string) {
 		t.Helper()
 		held, err := a.fence.Held()
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		if closes := boottime.Now() + held[addr]; p[addr] == 0 || p[addr] > closes {
 			t.Errorf("%s the pass is open until %v, the fence until %v", when, p[addr], closes)
 		}
 	}
 	closed("before anything")
-	segment.Must(t, a.fence.Renew(only, 5*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 5*time.Second))
 	closed("before the address is in place")
-	segment.Must(t, a.fence.AllowPass(only, true))
+	ethernet.Must(t, a.fence.AllowPass(only, true))
 	open("with the address")
-	segment.Must(t, a.fence.Renew(only, time.Second)) // less than is left
+	ethernet.Must(t, a.fence.Renew(only, time.Second)) // less than is left
 	open("renewed for less")
-	segment.Must(t, a.fence.AllowPass(only, false))
+	ethernet.Must(t, a.fence.AllowPass(only, false))
 	closed("without the address")
-	segment.Must(t, a.fence.Renew(only, 5*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 5*time.Second))
 	closed("renewed without the address")
-	segment.Must(t, a.fence.AllowPass(only, true))
-	segment.Must(t, a.fence.Close(only))
+	ethernet.Must(t, a.fence.AllowPass(only, true))
+	ethernet.Must(t, a.fence.Close(only))
 	closed("behind a fence that is closed")
-	segment.Must(t, a.fence.Renew(only, 5*time.Second))
+	ethernet.Must(t, a.fence.Renew(only, 5*time.Second))
 	open("opened again")
 	other := passed{}
-	segment.Must(t, a.fence.SetPass(other))
+	ethernet.Must(t, a.fence.SetPass(other))
 	if other[addr] != p[addr] {
 		t.Errorf("another pass is open until %v, want %v", other[addr], p[addr])
 	}

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/host/boottime"
-	"github.com/sallyport/sallyport/internal/segment"
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
 // steps calls pause at each point at which a renewal can be paused: around each packet, and around the Pass's deadline.
@@ -29,7 +29,7 @@ func (s station) openTables(t *testing.T) (open []string) {
 	for _, table := range []table{ipv4Table, guardTable} {
 		running := 0
 		for _, set := range timerSets {
-			segment.Must(t, s.fence.nft.Elements(table.Table, set, func(wire.Element) { running++ }))
+			ethernet.Must(t, s.fence.nft.Elements(table.Table, set, func(wire.Element) { running++ }))
 		}
 		if running == len(timerSets) {
 			open = append(open, fmt.Sprint(table.Table))
@@ -51,9 +51,9 @@ func TestNoPausesKeepTheFenceOpenAfterTheLease(t *testing.T) {
 		defer s.pause()
 		return send(addr, number)
 	}
-	segment.Must(t, a.fence.SetPass(s))
-	segment.Must(t, a.fence.AllowPass(only, true))
-	segment.Must(t, a.fence.Renew(only, 10*time.Second))
+	ethernet.Must(t, a.fence.SetPass(s))
+	ethernet.Must(t, a.fence.AllowPass(only, true))
+	ethernet.Must(t, a.fence.Renew(only, 10*time.Second))
 	if len(a.openTables(t)) != 2 || s.deadline == 0 {
 		t.Fatalf("a renewal opens %v, and the Pass until %v", a.openTables(t), s.deadline)
 	}
@@ -61,7 +61,7 @@ func TestNoPausesKeepTheFenceOpenAfterTheLease(t *testing.T) {
 		for first := range points {
 			for second := first; second < points; second++ {
 				s.pause = func() {}
-				segment.Must(t, a.fence.Close(only))
+				ethernet.Must(t, a.fence.Close(only))
 				until, point := boottime.Now()+lease, 0
 				if renews {
 					_ = a.fence.RenewUntil(only, until) // it fails if the machine stalls

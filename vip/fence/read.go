@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
 // Held returns the addresses for which the kernel's fence is open, each with its remaining time. Without a fence the

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 // What another host sends to pods of this one is forwarded here.
@@ -24,15 +24,15 @@ ip link add pod type veth peer name far && ip link set pod up && ip link set far
 	if arrives() {
 		t.Error("a VIP's packets leave, though it is not held here")
 	}
-	segment.Must(t, a.fence.Spare(addr, true))
+	ethernet.Must(t, a.fence.Spare(addr, true))
 	if !arrives() {
 		t.Error("another host's packets are dropped")
 	}
-	segment.Must(t, a.fence.Install(t.Context(), only, time.Second))
+	ethernet.Must(t, a.fence.Install(t.Context(), only, time.Second))
 	if !arrives() {
 		t.Error("another host's packets are dropped by a fence that was put up anew")
 	}
-	segment.Must(t, a.fence.Spare(addr, false))
+	ethernet.Must(t, a.fence.Spare(addr, false))
 	if arrives() {
 		t.Error("it is a VIP again, and not fenced")
 	}

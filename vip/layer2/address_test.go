@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/tunnel"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -34,7 +34,7 @@ func TestOnlyOurAddressesAreReapedWithoutAProtocol(t *testing.T) {
 	} {
 		a.Sh(t, "ip address add dev eth0 "+added)
 		gone, err := a.Reap(vips)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		if reaped := len(gone) > 0; reaped != ours {
 			t.Errorf("%s: reaped %v", added, gone)
 		}
@@ -45,11 +45,11 @@ func TestOnlyOurAddressesAreReapedWithoutAProtocol(t *testing.T) {
 }
 
 func TestAnAddedAddressIsRecognisedWithoutItsProtocol(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		a := stations(t, "a")["a"]
-		segment.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0"})))
+		ethernet.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0"})))
 		all, err := a.addresses()
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		ours := slices.DeleteFunc(all, func(have address) bool {
 			have.proto = 0
 			return !a.ours(have, []netip.Addr{addr})
@@ -75,15 +75,15 @@ func TestOurs(t *testing.T) {
 
 func TestAnAddressThatIsGoneIsRemovedWithoutError(t *testing.T) {
 	a := stations(t, "a")["a"]
-	segment.Must(t, a.deleteAddress(address{addr: addr, bits: 32, index: a.end(t, v).Index}))
-	segment.Must(t, a.deleteAddress(address{addr: addr, bits: 32, index: 4711}))
+	ethernet.Must(t, a.deleteAddress(address{addr: addr, bits: 32, index: a.end(t, v).Index}))
+	ethernet.Must(t, a.deleteAddress(address{addr: addr, bits: 32, index: 4711}))
 }
 
 func TestReapAtStart(t *testing.T) {
 	a := stations(t, "a")["a"]
-	segment.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.end(t, v)))
 	next, err := OpenAt(a.Handle) // the process after a kill -9
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer next.Close()
 	gone, err := next.Reap(only)
 	if err != nil || len(gone) != 1 || gone[0] != addr || a.Has(t, addr) {
@@ -102,12 +102,12 @@ func TestAnInterfaceWithoutIPv6IsNamedWithTheCure(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "net.ipv6.conf.eth0.disable_ipv6") {
 		t.Errorf("added: %v", err)
 	}
-	segment.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.end(t, v)))
 }
 
 // What a neighbour sends at the first announcement would be lost.
 func TestPacketsAreTakenOnceAnAddressIsAdded(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		a := stations(t, "a")["a"]
 		over, busy := make(chan struct{}), make(chan struct{})
 		go func() { // others change interfaces, which the kernel does one at a time
@@ -122,14 +122,14 @@ func TestPacketsAreTakenOnceAnAddressIsAdded(t *testing.T) {
 			}
 		}()
 		for range 50 {
-			segment.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0"})))
+			ethernet.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0"})))
 			routes, err := a.links.RouteGet(addr.AsSlice())
-			segment.Must(t, err)
+			ethernet.Must(t, err)
 			if routes[0].Type != unix.RTN_LOCAL {
 				t.Errorf("packets for %s go to %v", addr, routes[0])
 				break
 			}
-			segment.Must(t, a.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, nobody))
+			ethernet.Must(t, a.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, nobody))
 		}
 		close(over)
 		await.From(t, busy)
@@ -141,11 +141,11 @@ func TestARoutedIPv6VIPLeavesNoRouteBehind(t *testing.T) {
 	v := vip.VIP{Addr: netip.MustParseAddr("2001:db8:1::10"), Interface: "eth0", Routed: true}
 	routes := func() string { return strings.TrimSpace(a.Sh(t, "ip -6 route show "+v.Addr.String())) }
 	a.SetLease(time.Hour)
-	segment.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.end(t, v)))
 	if routes() == "" {
 		t.Fatal("the VIP has no prefix route")
 	}
-	segment.Must(t, a.TakeOff(v, func(netip.Addr) error { return nil }))
+	ethernet.Must(t, a.TakeOff(v, func(netip.Addr) error { return nil }))
 	if left := routes(); left != "" {
 		t.Errorf("the VIP has left the route %s", left)
 	}
@@ -155,7 +155,7 @@ func TestARoutedIPv6VIPLeavesNoRouteBehind(t *testing.T) {
 func TestARoutedVIPHasTheScopeNowhereBesideCilium(t *testing.T) {
 	a := stations(t, "a")["a"]
 	a.Sh(t, "ip link add cilium_host type bridge")
-	segment.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0", Routed: true})))
+	ethernet.Must(t, a.Add(a.end(t, vip.VIP{Addr: addr, Interface: "eth0", Routed: true})))
 	if got := a.Sh(t, "ip -o addr show dev eth0 to "+addr.String()); !strings.Contains(got, "scope nowhere") {
 		t.Errorf("the address is %q", got)
 	}

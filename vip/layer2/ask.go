@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
 // Ask sends an ordinary ARP request or neighbour solicitation for a neighbour. Its source is an address of this host,
@@ -45,7 +45,7 @@ func (h *Host) Resolves(index int) (name string, resolves bool) {
 
 // StaticNeighbours returns the addresses on an interface for which the kernel never asks, with their MACs.
 func (h *Host) StaticNeighbours(index int) (map[netip.Addr]net.HardwareAddr, error) {
-	all, err := listed.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(index, netlink.FAMILY_ALL) })
+	all, err := listwatch.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(index, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list neighbours: %w", err)
 	}

@@ -8,18 +8,18 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 )
 
-func TestProbeFindsAnotherHolder(t *testing.T) { segment.Both(t, testProbeFindsAnotherHolder) }
+func TestProbeFindsAnotherHolder(t *testing.T) { ethernet.Both(t, testProbeFindsAnotherHolder) }
 
 func testProbeFindsAnotherHolder(t *testing.T, addr netip.Addr) {
 	v := vip.VIP{Addr: addr, Interface: "eth0"}
 	s := stations(t, "a", "b")
 	a, b := s["a"], s["b"]
 	b.Put(t, addr)
-	segment.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.end(t, v)))
 	got, answered, err := a.Probe(t.Context(), v, 10*time.Second)
 	if err != nil || !answered || got.MAC.String() != b.MAC {
 		t.Errorf("probe: %+v, %v, %v; want %s", got, answered, err, b.MAC)
@@ -34,33 +34,33 @@ func testProbeFindsAnotherHolder(t *testing.T, addr netip.Addr) {
 }
 
 func TestAnAnnouncementHidesNoAnswer(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		v := vip.VIP{Addr: addr, Interface: "eth0"}
 		s := stations(t, "a", "b")
 		a, b := s["a"], s["b"]
 		b.Put(t, addr)
 		ears, err := a.ListenConflicts(v)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		heard, done := make(chan Conflict, 8), make(chan error)
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { done <- ears.Run(ctx, func(c Conflict) { heard <- c }) }()
-		b.Says(t, segment.Announcement(addr, b.end(t, v).MAC))
+		b.Says(t, ethernet.Announcement(addr, b.end(t, v).MAC))
 		if c := await.From(t, heard); c.Answered {
 			t.Errorf("an announcement is taken for an answer: %+v", c)
 		}
 		_, _, err = a.Probe(t.Context(), v, time.Hour) // returns with b's answer, which the ears hear, too
-		segment.Must(t, err)
-		b.Says(t, segment.Announcement(addr, []byte{2, 0, 0, 0, 0, 7}))
+		ethernet.Must(t, err)
+		b.Says(t, ethernet.Announcement(addr, []byte{2, 0, 0, 0, 0, 7}))
 		if c := await.From(t, heard); !c.Answered {
 			t.Errorf("after b's answer comes %+v", c)
 		}
 		cancel()
-		segment.Must(t, await.From(t, done))
+		ethernet.Must(t, await.From(t, done))
 	})
 }
 
 func TestConflictsAreReportedOncePerMAC(t *testing.T) {
-	segment.Both(t, testConflictsAreReportedOncePerMAC)
+	ethernet.Both(t, testConflictsAreReportedOncePerMAC)
 }
 
 func testConflictsAreReportedOncePerMAC(t *testing.T, addr netip.Addr) {
@@ -69,27 +69,27 @@ func testConflictsAreReportedOncePerMAC(t *testing.T, addr netip.Addr) {
 	a := s["a"]
 	heard := make(chan string, 64)
 	ears, err := a.ListenConflicts(v)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- ears.Run(ctx, func(c Conflict) { heard <- c.MAC.String() }) }()
-	echo := segment.Announcement(addr, a.end(t, v).MAC)
+	echo := ethernet.Announcement(addr, a.end(t, v).MAC)
 	copy(echo[6:], []byte{2, 0, 0, 0, 0, 9}) // a's own claim as a switch or a bond sends it back
 	s["b"].Says(t, echo)
 	for range 5 { // a fights: own frames and repeats are no news
 		for _, name := range []string{"a", "b", "c"} {
-			s[name].Says(t, segment.Announcement(addr, s[name].end(t, v).MAC))
+			s[name].Says(t, ethernet.Announcement(addr, s[name].end(t, v).MAC))
 		}
 	}
-	segment.Eventually(t, "both foreign MACs", func() bool { return len(heard) >= 2 })
+	ethernet.Eventually(t, "both foreign MACs", func() bool { return len(heard) >= 2 })
 	a.Sh(t, "ip link set eth0 down && ip link set eth0 up") // goes on listening
 	stranger := []byte{2, 0, 0, 0, 0, 7}
-	segment.Eventually(t, "a third MAC after the interface was down", func() bool {
-		s["b"].Says(t, segment.Announcement(addr, stranger))
+	ethernet.Eventually(t, "a third MAC after the interface was down", func() bool {
+		s["b"].Says(t, ethernet.Announcement(addr, stranger))
 		return len(heard) >= 3
 	})
 	cancel()
-	segment.Must(t, await.From(t, done))
+	ethernet.Must(t, await.From(t, done))
 	if len(heard) != 3 {
 		t.Errorf("%d reports, want 3", len(heard))
 	}
@@ -104,9 +104,9 @@ func TestTheHostsOwnSecondCardIsNoOtherOwner(t *testing.T) {
 	a, b := s["a"], s["b"]
 	a.Bridge.Sh(t, "ip link add ua2 type veth peer name eth1 netns "+a.NS.Name+" && ip link set ua2 master br0 up")
 	a.Sh(t, "ip link set eth1 up && ip addr add 192.0.2.101/24 dev eth1")
-	segment.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.end(t, v)))
 	ears, err := a.listen(a.end(t, v))
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer ears.Close()
 	if got, answered, err := a.Probe(t.Context(), v, time.Second); err != nil || answered {
 		t.Errorf("probe: %+v, %v, %v; only a itself has the VIP", got, answered, err)
@@ -130,13 +130,13 @@ func TestSwitchesKnowWhereTheVIPWillBeAskedFor(t *testing.T) {
 		t.Fatal("the switch knows already, so that this test shows nothing")
 	}
 	ears, err := a.ListenConflicts(six)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer ears.Close()
-	segment.Eventually(t, "the switch has the group at the standby's port", known)
+	ethernet.Eventually(t, "the switch has the group at the standby's port", known)
 }
 
 func TestAProbeIgnoresTheMACOfAnExceptedNeighbour(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		s := stations(t, "a", "b")
 		a := s["a"]
 		s["b"].Put(t, addr)

@@ -8,7 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 func TestProlongRemovesTheEarlyRouteThatASlowKernelLeaves(t *testing.T) {
@@ -17,12 +17,12 @@ func TestProlongRemovesTheEarlyRouteThatASlowKernelLeaves(t *testing.T) {
 	e := a.end(t, v)
 	e.Addr = netip.MustParseAddr("2001:db8:2::10")
 	e.Routed = true
-	segment.Must(t, a.Add(e))
+	ethernet.Must(t, a.Add(e))
 	await.True(t, "the kernel has its own route", func() bool { return a.retireEarlyRoute(e) })
 	left := earlyRoute(e.Addr, e.Index)
-	segment.Must(t, a.links.RouteAdd(left))
+	ethernet.Must(t, a.links.RouteAdd(left))
 
-	segment.Must(t, a.Prolong(e))
+	ethernet.Must(t, a.Prolong(e))
 	routes, err := a.links.RouteListFiltered(netlink.FAMILY_V6, left, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	if err != nil || len(routes) > 0 {
 		t.Errorf("routes that outlast the address: %v, %v", routes, err)

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 func TestAnAddressThatGoesIsToldOf(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		a := stations(t, "a")["a"]
 		a.Put(t, addr)
 		looks := make(chan int, 64)
@@ -27,6 +27,6 @@ func TestAnAddressThatGoesIsToldOf(t *testing.T) {
 		for await.From(t, looks) > 0 { // until it is told
 		}
 		cancel()
-		segment.Must(t, await.From(t, done))
+		ethernet.Must(t, await.From(t, done))
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/internal/sysctl"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 // HeldDevice has the addresses of the VIPs that this host holds, in place of the interfaces that carry their packets.

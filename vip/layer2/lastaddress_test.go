@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 // The kernel removes an interface's routes with its last address.
@@ -20,8 +20,8 @@ func TestRoutesOutliveTheLastAddress(t *testing.T) {
 	last := netip.MustParseAddr("192.0.2.10")
 	a.Sh(t, "ip addr add 192.0.2.10/32 dev eth0")
 	eth0, err := a.links.LinkByName("eth0")
-	segment.Must(t, err)
-	segment.Must(t, a.deleteAddress(address{addr: last, bits: 32, index: eth0.Attrs().Index}))
+	ethernet.Must(t, err)
+	ethernet.Must(t, a.deleteAddress(address{addr: last, bits: 32, index: eth0.Attrs().Index}))
 	if a.Has(t, last) {
 		t.Error("the address is still there")
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // ethernet is the frame that a message becomes, to all.
-func ethernet(m message, mac net.HardwareAddr) []byte {
+func inEthernetFrame(m message, mac net.HardwareAddr) []byte {
 	if f, is := m.(arpFrame); is {
 		return f
 	}
@@ -25,8 +25,8 @@ func FuzzWhatHostsSay(f *testing.F) {
 	mac := net.HardwareAddr{2, 0, 0, 0, 0, 1}
 	for _, a := range []netip.Addr{addr, netip.MustParseAddr("2001:db8:2::10")} {
 		for _, m := range neighbourProtocolOf(a).announcement(End{Addr: a, MAC: mac}) {
-			f.Add(ethernet(m, mac))
-			f.Add(ethernet(m, mac)[:41])
+			f.Add(inEthernetFrame(m, mac))
+			f.Add(inEthernetFrame(m, mac)[:41])
 		}
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -36,7 +36,7 @@ func FuzzWhatHostsSay(f *testing.F) {
 				continue
 			}
 			for _, m := range s.announcement(End{Addr: c.addr, MAC: c.mac}) {
-				if again, ok := s.parse(ethernet(m, c.mac)); !ok || again.addr != c.addr || !bytes.Equal(again.mac, c.mac) {
+				if again, ok := s.parse(inEthernetFrame(m, c.mac)); !ok || again.addr != c.addr || !bytes.Equal(again.mac, c.mac) {
 					t.Fatalf("%+v written and read again is %+v", c, again)
 				}
 			}

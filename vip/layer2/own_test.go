@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 func TestWhatTheHostHasOfTheVIPs(t *testing.T) {
@@ -17,7 +17,7 @@ ip addr add 192.0.2.20/32 dev eth0 && ip addr add 192.0.2.21/24 dev eth0 && ip a
 ip route add default via 192.0.2.254 && ip route add 203.0.113.0/24 via 192.0.2.23
 ip addr add 2001:db8:9::7/128 dev cloud && ip addr add 2001:db8:2::20/128 dev eth0 && ip addr add 2001:db8:2::50/128 dev eth0 valid_lft 9999 preferred_lft 9999
 ip route add default via 2001:db8:2::fe && ip route add 2001:db8:5::/64 via 2001:db8:2::23`)
-	segment.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.end(t, v)))
 	var all []netip.Addr
 	for _, s := range []string{"192.0.2.1", "192.0.2.10", "192.0.2.20", "192.0.2.21", "192.0.2.22", "192.0.2.23", "192.0.2.101", "192.0.2.254", "198.51.100.7",
 		"2001:db8:2::1", "2001:db8:2::20", "2001:db8:2::23", "2001:db8:2::50", "2001:db8:2::fe", "2001:db8:9::7"} {
@@ -40,7 +40,7 @@ ip route add default via 2001:db8:2::fe && ip route add 2001:db8:5::/64 via 2001
 		t.Errorf("routers: %s, %v; want %s", got, err, want)
 	}
 	left, err := a.LeftBehind(all[1:5])
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	want := []Left{{all[4], 32, "lo"}, {all[2], 32, "eth0"}, {all[3], 24, "eth0"}}
 	if !slices.Equal(left, want) {
 		t.Errorf("left behind: %v, want %v", left, want)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -17,7 +17,7 @@ func (s station) prepare(t *testing.T, vips ...vip.VIP) {
 	go func() { done <- s.Prepare(ctx, vips, slog.New(slog.DiscardHandler)) }()
 	t.Cleanup(func() {
 		cancel()
-		segment.Must(t, await.From(t, done))
+		ethernet.Must(t, await.From(t, done))
 	})
 }
 
@@ -28,8 +28,8 @@ func TestTheHeldDeviceStaysDownAndKeepsItsName(t *testing.T) {
 		return strings.Contains(a.Sh(t, "ip -o link"), HeldDevice+": <POINTOPOINT,MULTICAST,NOARP>")
 	}
 	for _, damage := range []string{"set %s up", "set %s name other", "del %s"} {
-		segment.Eventually(t, "the device is there, and down", isDown)
+		ethernet.Eventually(t, "the device is there, and down", isDown)
 		a.Sh(t, "ip link "+strings.Replace(damage, "%s", HeldDevice, 1))
 	}
-	segment.Eventually(t, "the device is there, and down", isDown)
+	ethernet.Eventually(t, "the device is there, and down", isDown)
 }

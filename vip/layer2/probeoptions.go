@@ -9,7 +9,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
 // ProbeOptions are the options of ProbeWith.
@@ -27,7 +27,7 @@ func (h *Host) isMACOf(mac net.HardwareAddr, neighbours []netip.Addr) bool {
 	if len(neighbours) == 0 {
 		return false
 	}
-	all, _ := listed.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(0, netlink.FAMILY_ALL) }) // then the answer counts
+	all, _ := listwatch.Whole(func() ([]netlink.Neigh, error) { return h.links.NeighList(0, netlink.FAMILY_ALL) }) // then the answer counts
 	return slices.ContainsFunc(all, func(n netlink.Neigh) bool {
 		addr, _ := netip.AddrFromSlice(n.IP)
 		return bytes.Equal(n.HardwareAddr, mac) && slices.Contains(neighbours, addr.Unmap())

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -29,27 +29,27 @@ func (f closing) Held() (map[netip.Addr]time.Duration, error) {
 // The node agent's view: the gateway's process is stopped or killed while its kernel
 // has the address.
 func TestReaperRemovesWhatNobodyHolds(t *testing.T) {
-	segment.Both(t, testReaperRemovesWhatNobodyHolds)
+	ethernet.Both(t, testReaperRemovesWhatNobodyHolds)
 }
 
 func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
-	a := segment.New(t, "a")["a"]
+	a := ethernet.New(t, "a")["a"]
 	only := []netip.Addr{addr}
 	h, err := layer2.OpenAt(a.Handle)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer h.Close()
 	holder, err := fence.New(h)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer holder.Stop()
 	agent, err := fence.New(h)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer agent.Stop()
 	claim := func() {
 		ends, err := h.Ends(vip.VIP{Addr: addr, Interface: "eth0"})
-		segment.Must(t, err)
-		segment.Must(t, h.Add(ends[0]))
+		ethernet.Must(t, err)
+		ethernet.Must(t, h.Add(ends[0]))
 	}
-	segment.Must(t, holder.Install(t.Context(), only, time.Minute))
+	ethernet.Must(t, holder.Install(t.Context(), only, time.Minute))
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() {
@@ -58,17 +58,17 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 
 	a.Put(t, addr.Next())
 	for range 2 { // the watch goes back to sleep and wakes again
-		segment.Must(t, holder.Renew(only, time.Minute))
+		ethernet.Must(t, holder.Renew(only, time.Minute))
 		claim()
 		for renewed := range 20 {
 			<-time.After(10 * time.Millisecond) // four looks in all
 			if !a.Has(t, addr) {
 				t.Fatalf("removed under a living holder, renewal %d", renewed)
 			}
-			segment.Must(t, holder.Renew(only, time.Minute))
+			ethernet.Must(t, holder.Renew(only, time.Minute))
 		}
-		segment.Must(t, holder.Renew(only, 100*time.Millisecond)) // the holder's last
-		segment.Eventually(t, "the address is removed", func() bool { return !a.Has(t, addr) })
+		ethernet.Must(t, holder.Renew(only, 100*time.Millisecond)) // the holder's last
+		ethernet.Eventually(t, "the address is removed", func() bool { return !a.Has(t, addr) })
 		if held, err := holder.Held(); err != nil || len(held) != 0 {
 			t.Errorf("removed while held: %v, %v", held, err)
 		}
@@ -77,12 +77,12 @@ func testReaperRemovesWhatNobodyHolds(t *testing.T, addr netip.Addr) {
 		t.Error("an address that is not ours was removed")
 	}
 	// Without a fence there is no holder either.
-	segment.Must(t, holder.Renew(only, 10*time.Second))
+	ethernet.Must(t, holder.Renew(only, 10*time.Second))
 	claim()
-	segment.Must(t, holder.Remove())
-	segment.Eventually(t, "the address is removed with the fence gone", func() bool { return !a.Has(t, addr) })
+	ethernet.Must(t, holder.Remove())
+	ethernet.Eventually(t, "the address is removed with the fence gone", func() bool { return !a.Has(t, addr) })
 	cancel()
-	segment.Must(t, await.From(t, done))
+	ethernet.Must(t, await.From(t, done))
 }
 
 // alwaysOpen is a fence that is always about to close. It counts how often it is read.
@@ -99,13 +99,13 @@ func (f *alwaysOpen) Held() (map[netip.Addr]time.Duration, error) {
 // With IPVS, a node has an address for each Service. The reaper asks for the VIPs whenever it has listed them all.
 func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
 	open := &alwaysOpen{addr: netip.MustParseAddr("192.0.2.10")}
-	h, err := layer2.OpenAt(segment.New(t, "a")["a"].Handle)
-	segment.Must(t, err)
+	h, err := layer2.OpenAt(ethernet.New(t, "a")["a"].Handle)
+	ethernet.Must(t, err)
 	defer h.Close()
 	ends, err := h.Ends(vip.VIP{Addr: open.addr, Interface: "eth0", Routed: true})
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	h.SetLease(time.Hour)
-	segment.Must(t, h.Add(ends[0]))
+	ethernet.Must(t, h.Add(ends[0]))
 	listings := 0
 	vips := func() []netip.Addr {
 		listings++
@@ -115,12 +115,12 @@ func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- layer2.NewReaper(h, open, vips, slog.New(slog.DiscardHandler)).Run(ctx) }()
 	for range 30 {
-		segment.Must(t, h.Prolong(ends[0]))
+		ethernet.Must(t, h.Prolong(ends[0]))
 		before := open.reads.Load()
-		segment.Eventually(t, "the fence is read again", func() bool { return open.reads.Load() > before })
+		ethernet.Eventually(t, "the fence is read again", func() bool { return open.reads.Load() > before })
 	}
 	cancel()
-	if segment.Must(t, <-done); listings > 10 { // the new interfaces' IPv6 addresses cause a few
+	if ethernet.Must(t, <-done); listings > 10 { // the new interfaces' IPv6 addresses cause a few
 		t.Errorf("the reaper has listed the addresses %d times", listings)
 	}
 }
@@ -128,16 +128,16 @@ func TestReaperListsNoAddressesWhileTheFenceIsOpen(t *testing.T) {
 // ip adds an address without a protocol, as kernels before Linux 5.18 list all. The agent has no route for the VIP yet.
 func TestReaperWatchesAHeldAddressThatItDoesNotKnowYet(t *testing.T) {
 	open := &alwaysOpen{addr: netip.MustParseAddr("192.0.2.10")}
-	a := segment.New(t, "a")["a"]
+	a := ethernet.New(t, "a")["a"]
 	h, err := layer2.OpenAt(a.Handle)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer h.Close()
 	a.Sh(t, "ip address add dev eth0 192.0.2.10/32 scope host noprefixroute preferred_lft 0")
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	none := func() []netip.Addr { return nil }
 	go func() { done <- layer2.NewReaper(h, open, none, slog.New(slog.DiscardHandler)).Run(ctx) }()
-	segment.Eventually(t, "the fence is read 20 times", func() bool { return open.reads.Load() >= 20 })
+	ethernet.Eventually(t, "the fence is read 20 times", func() bool { return open.reads.Load() >= 20 })
 	cancel()
-	segment.Must(t, await.From(t, done))
+	ethernet.Must(t, await.From(t, done))
 }

@@ -3,7 +3,7 @@ package layer2
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
 // besideCilium turns the scope host into the scope nowhere on a node of Cilium. Cilium masquerades all pods as a public

@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -19,16 +19,16 @@ var (
 )
 
 type station struct {
-	*segment.Station
+	*ethernet.Station
 	*Host
 }
 
 func stations(t *testing.T, names ...string) map[string]station {
 	t.Helper()
 	out := map[string]station{}
-	for name, s := range segment.New(t, names...) {
+	for name, s := range ethernet.New(t, names...) {
 		h, err := OpenAt(s.Handle)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		t.Cleanup(func() { _ = h.Close() })
 		out[name] = station{s, h}
 	}
@@ -38,7 +38,7 @@ func stations(t *testing.T, names ...string) map[string]station {
 func (s station) end(t *testing.T, v vip.VIP) End {
 	t.Helper()
 	ends, err := s.Ends(v)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	return ends[0]
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 func TestWatchTellsWhyAVIPCannotBeReached(t *testing.T) {
@@ -54,13 +54,13 @@ func TestWatchTellsWhyAVIPCannotBeReached(t *testing.T) {
 	a.Sh(t, "ip link del eth7")
 	next(state{"eth7", "is set down"}, state{"eth7", "has no carrier"}, state{"eth7", "does not exist"})
 	cancel()
-	segment.Must(t, await.From(t, done))
+	ethernet.Must(t, await.From(t, done))
 }
 
 func TestInterfacesAreWhatResolveWants(t *testing.T) {
 	a := stations(t, "a")["a"]
 	all, err := a.Interfaces()
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	for _, i := range all {
 		if i.Name == "eth0" {
 			if !slices.Contains(i.Prefixes, netip.MustParsePrefix("192.0.2.1/24")) {
@@ -77,7 +77,7 @@ func TestChangesOfNextHopsAreSignalled(t *testing.T) {
 	a.Sh(t, "sysctl -qw net.ipv4.nexthop_compat_mode=0 && ip nexthop add id 7 via 192.0.2.253 dev eth0 && ip route add default nhid 7")
 	claims := a.Changes(t.Context(), Claims)
 	await.From(t, claims)
-	segment.Must(t, a.Add(a.end(t, v)))
+	ethernet.Must(t, a.Add(a.end(t, v)))
 	await.From(t, claims) // the subscription has begun
 	for _, c := range []struct {
 		command string

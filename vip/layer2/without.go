@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sallyport/sallyport/host/reconcile"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // goneMinInterval is the shortest time between two reports. It slows a fight with a program that removes an address

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 func TestWithoutAnAddress(t *testing.T) {
@@ -29,7 +29,7 @@ func TestWithoutAnAddress(t *testing.T) {
 	case <-time.After(2 * time.Second):
 	}
 	cancel()
-	segment.Must(t, await.From(t, done))
+	ethernet.Must(t, await.From(t, done))
 	a.Sh(t, "ip addr add 192.0.2.1/24 dev eth0")
 	done = without(t.Context(), time.Millisecond)
 	a.Sh(t, "ip addr del 192.0.2.1/24 dev eth0; ip addr add 192.0.2.77/24 dev eth0")
@@ -42,7 +42,7 @@ func TestWithoutAnAddress(t *testing.T) {
 func TestAHeldVIPIsNotTheHostsAddress(t *testing.T) {
 	a := stations(t, "a")["a"]
 	held := netip.MustParseAddr("192.0.2.10")
-	segment.Must(t, a.Add(End{Addr: held, Interface: "eth0"}))
+	ethernet.Must(t, a.Add(End{Addr: held, Interface: "eth0"}))
 	done := make(chan error, 1)
 	go func() { done <- a.Without(t.Context(), held, time.Millisecond, slog.New(slog.DiscardHandler)) }()
 	if err := await.From(t, done); err == nil || !strings.Contains(err.Error(), "without 192.0.2.10") {

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 )
 

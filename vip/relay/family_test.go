@@ -10,23 +10,23 @@ import (
 	"github.com/florianl/go-nfqueue/v2"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
-	"github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/vip"
 )
 
 func TestABrokenInterfaceTakesTheRelayFromItsOwnVIPOnly(t *testing.T) {
-	s := segment.New(t, "a")["a"]
+	s := ethernet.New(t, "a")["a"]
 	s.Sh(t, "ip link add bare up type veth")
 	healthy := vip.VIP{Addr: netip.MustParseAddr("192.0.2.10"), Interface: "eth0"}
 	missing := vip.VIP{Addr: netip.MustParseAddr("198.51.100.10"), Interface: "out0"}
 	unnumbered := vip.VIP{Addr: netip.MustParseAddr("203.0.113.10"), Interface: "bare"}
 	_, h := open(t, s, healthy.Addr)
 	r, err := New(h, []vip.VIP{missing, healthy, unnumbered}, 4793, slog.New(slog.DiscardHandler))
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer r.Stop()
-	segment.Must(t, r.Up(t.Context(), healthy.Addr, nil))
+	ethernet.Must(t, r.Up(t.Context(), healthy.Addr, nil))
 	if rules := s.Sh(t, "nft list table netdev sally_relay"); !strings.Contains(rules, "ip daddr 192.0.2.10") {
 		t.Errorf("the relay is\n%s", rules)
 	}
@@ -38,16 +38,16 @@ func TestABrokenInterfaceTakesTheRelayFromItsOwnVIPOnly(t *testing.T) {
 }
 
 func TestTheRelaysRemovalSparesQueuedPackets(t *testing.T) {
-	segment.Both(t, testRemovalSparesQueuedPackets)
+	ethernet.Both(t, testRemovalSparesQueuedPackets)
 }
 
 func testRemovalSparesQueuedPackets(t *testing.T, addr netip.Addr) {
 	const number, dnsPort = 7, 53
-	s := segment.New(t, "a")["a"]
+	s := ethernet.New(t, "a")["a"]
 	s.Sh(t, "ip link set lo up")
 	r, h := open(t, s, addr)
 	var queue *nfqueue.Nfqueue
-	segment.Must(t, h.Inside(func() error {
+	ethernet.Must(t, h.Inside(func() error {
 		k, err := nft.NewKeeper()
 		if err != nil {
 			return err
@@ -62,20 +62,20 @@ func testRemovalSparesQueuedPackets(t *testing.T, addr netip.Addr) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	held := make(chan uint32, 1)
-	segment.Must(t, queue.RegisterWithErrorFunc(ctx, func(a nfqueue.Attribute) int { held <- *a.PacketID; return 0 }, func(error) int { return 1 }))
+	ethernet.Must(t, queue.RegisterWithErrorFunc(ctx, func(a nfqueue.Attribute) int { held <- *a.PacketID; return 0 }, func(error) int { return 1 }))
 	server, pod := s.UDP(t, s.Self(addr), dnsPort), s.UDP(t, s.Self(addr), 5353)
 
-	segment.Must(t, r.Up(t.Context(), addr, nil))
+	ethernet.Must(t, r.Up(t.Context(), addr, nil))
 	_, err := server.WriteToUDPAddrPort([]byte("response"), netip.AddrPortFrom(s.Self(addr), 5353))
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	id := await.From(t, held)
-	segment.Must(t, r.Down(addr))
+	ethernet.Must(t, r.Down(addr))
 	if !r.of(addr).packetsAreQueued() {
 		t.Fatal("the queued packet was dropped")
 	}
-	segment.Must(t, queue.SetVerdict(id, nfqueue.NfAccept))
-	if got := segment.Read(t, pod); got != "response" {
+	ethernet.Must(t, queue.SetVerdict(id, nfqueue.NfAccept))
+	if got := ethernet.Read(t, pod); got != "response" {
 		t.Errorf("got %q", got)
 	}
-	segment.Eventually(t, "the relay is removed", func() bool { return !strings.Contains(s.Sh(t, "nft list tables"), "sally_relay") })
+	ethernet.Eventually(t, "the relay is removed", func() bool { return !strings.Contains(s.Sh(t, "nft list tables"), "sally_relay") })
 }

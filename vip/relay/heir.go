@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 )
 

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 func TestAnHeirHasRoomForABurst(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
-		s := segment.New(t, "a")["a"]
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
+		s := ethernet.New(t, "a")["a"]
 		s.Sh(t, "ip ntable change name "+layer2.FamilyOf(addr).Neighbours+" dev eth0 queue 150")
 		was := room(t, s, addr)
 		for name, end := range map[string]func(*Relay) error{
@@ -21,8 +21,8 @@ func TestAnHeirHasRoomForABurst(t *testing.T) {
 			"a crash":  func(*Relay) error { next, _ := open(t, s, addr); return next.Remove() },
 		} {
 			r, _ := open(t, s, addr)
-			segment.Eventually(t, "the test holds the timer", func() bool {
-				segment.Must(t, r.Expect(vip.VIP{Addr: addr, Interface: "eth0"}))
+			ethernet.Eventually(t, "the test holds the timer", func() bool {
+				ethernet.Must(t, r.Expect(vip.VIP{Addr: addr, Interface: "eth0"}))
 				f := r.of(addr)
 				f.mu.Lock()
 				defer f.mu.Unlock()
@@ -30,14 +30,14 @@ func TestAnHeirHasRoomForABurst(t *testing.T) {
 			})
 			enlarged := room(t, s, addr)
 			if name == "a moment" { // the handover of another VIP ends meanwhile
-				segment.Must(t, r.Up(t.Context(), addr, nil))
-				segment.Must(t, r.Down(addr))
+				ethernet.Must(t, r.Up(t.Context(), addr, nil))
+				ethernet.Must(t, r.Down(addr))
 			}
 			if enlarged == was || room(t, s, addr) == was {
 				t.Fatalf("the heir has room for only %s bytes", was)
 			}
-			segment.Must(t, end(r))
-			segment.Eventually(t, "all is as before after "+name, func() bool {
+			ethernet.Must(t, end(r))
+			ethernet.Eventually(t, "all is as before after "+name, func() bool {
 				return room(t, s, addr) == was && !strings.Contains(s.Sh(t, "nft list tables"), "sally_relay")
 			})
 		}

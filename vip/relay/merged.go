@@ -5,23 +5,23 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/fastpath/split"
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/datapath/bpf/grosplit"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
-// The kernel cannot send a tunnel packet that GRO has merged, so both relays take tunnel packets through package split.
+// The kernel cannot send a tunnel packet that GRO has merged, so both relays take tunnel packets through package grosplit.
 // Unmerged ones go the same way, which keeps a connection's packets in order.
 
 const splitChain = "split"
 
 var (
-	splitHook = wire.Filter(unix.NF_NETDEV_INGRESS, -500).On(split.Device)
-	isSplit   = wire.Priority.Is(wire.Native(split.Priority))
+	splitHook = wire.Filter(unix.NF_NETDEV_INGRESS, -500).On(grosplit.Device)
+	isSplit   = wire.Priority.Is(wire.Native(grosplit.Priority))
 )
 
 // toSplit sends a tunnel packet for addr on the detour, which ends at splitHook.
 func toSplit(addr netip.Addr, port uint16) wire.Statement {
-	return wire.All(toPort(unix.IPPROTO_UDP, port), wire.Priority.SetTo(wire.Value(wire.Native(split.Priority))), wire.Forward(addr, split.DeviceIndex))
+	return wire.All(toPort(unix.IPPROTO_UDP, port), wire.Priority.SetTo(wire.Value(wire.Native(grosplit.Priority))), wire.Forward(addr, grosplit.DeviceIndex))
 }
 
 // addSplitChains adds the chain splitChain, which sees only the packets that return from the detour.

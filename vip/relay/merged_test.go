@@ -11,25 +11,25 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/datapath/bpf/grosplit"
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/fastpath/split"
-	"github.com/sallyport/sallyport/internal/cable"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/cable"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 )
 
 // detour is three hosts on cables. The node sends its tunnel packets for the holder's VIP to the host between.
 type detour struct {
-	node, between, holder *segment.Station
+	node, between, holder *ethernet.Station
 	server                netip.AddrPort // at the holder, inside the tunnel
 }
 
 func newDetour(t *testing.T, addr netip.Addr) detour {
-	s := segment.New(t, "a", "b", "c")
+	s := ethernet.New(t, "a", "b", "c")
 	for name, host := range s {
 		host.Sh(t, "ip link del eth0")
 		mac, _ := net.ParseMAC(host.MAC)
 		c, err := cable.Plug(cable.End{NS: host.NS, Name: "eth0", MAC: mac}, cable.End{NS: host.Bridge.NS, Name: "u" + name, MAC: net.HardwareAddr{2, 5: name[0]}})
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		t.Cleanup(c.Close)
 		host.Bridge.Sh(t, "ip link set u"+name+" master br0 up")
 		host.Sh(t, fmt.Sprintf("ip link set eth0 up && ip addr add %s/%d dev eth0 && ip link add gpe up mtu 1400 type vxlan gpe external dstport %d",
@@ -55,12 +55,12 @@ const uploadBytes = 1 << 20
 func (d detour) upload(t *testing.T) (loss error) {
 	var listener net.Listener
 	var client net.Conn
-	segment.Must(t, d.holder.NS.Do(func() (err error) { listener, err = net.Listen("tcp", d.server.String()); return err }))
+	ethernet.Must(t, d.holder.NS.Do(func() (err error) { listener, err = net.Listen("tcp", d.server.String()); return err }))
 	defer listener.Close()
-	segment.Must(t, d.node.NS.Do(func() (err error) { client, err = net.DialTimeout("tcp", d.server.String(), await.Limit); return err }))
+	ethernet.Must(t, d.node.NS.Do(func() (err error) { client, err = net.DialTimeout("tcp", d.server.String(), await.Limit); return err }))
 	defer client.Close()
 	server, err := listener.Accept()
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	defer server.Close()
 	sent, arrived := make([]byte, uploadBytes), make(chan []byte, 1)
 	_, _ = rand.Read(sent)
@@ -91,27 +91,27 @@ func (d detour) loss(t *testing.T) error {
 }
 
 func TestTheRelayPassesWhatGROHasMerged(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		d := newDetour(t, addr)
 		r, _ := open(t, d.between, addr)
-		segment.Must(t, d.between.NS.Do(func() error { return errors.Join(segment.ConfineThread(), new(split.Filters).Apply()) }))
-		segment.Must(t, r.Up(t.Context(), addr, nil))
-		segment.Must(t, r.Take(addr))
+		ethernet.Must(t, d.between.NS.Do(func() error { return errors.Join(ethernet.ConfineThread(), new(grosplit.Filters).Apply()) }))
+		ethernet.Must(t, r.Up(t.Context(), addr, nil))
+		ethernet.Must(t, r.Take(addr))
 		await.True(t, "GRO merges packets", func() bool {
-			segment.Must(t, d.upload(t))
+			ethernet.Must(t, d.upload(t))
 			relayed, err := r.Passed(addr)
-			segment.Must(t, err)
+			ethernet.Must(t, err)
 			return d.holder.NS.Link(t, "eth0").Statistics.RxPackets > relayed+500
 		})
 	})
 }
 
-// This is the kernel's fault that package split works around, with plain forwarding and nothing of Sallyport.
+// This is the kernel's fault that package grosplit works around, with plain forwarding and nothing of Sallyport.
 func TestLinuxCannotForwardMergedGPEPackets(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		d := newDetour(t, addr)
 		d.between.Sh(t, "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 && ethtool -K eth0 gro off")
-		segment.Must(t, d.upload(t))
+		ethernet.Must(t, d.upload(t))
 		d.between.Sh(t, "ethtool -K eth0 gro on")
 		loss := d.upload(t)
 		if loss == nil {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	ns "github.com/sallyport/sallyport/internal/netns"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	ns "github.com/sallyport/sallyport/e2e/netns"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
@@ -21,7 +21,7 @@ import (
 func tap(t *testing.T, n *ns.NS) *os.File {
 	t.Helper()
 	var fd int
-	segment.Must(t, n.Do(func() (err error) {
+	ethernet.Must(t, n.Do(func() (err error) {
 		if fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0); err != nil {
 			return err
 		}
@@ -34,39 +34,39 @@ func tap(t *testing.T, n *ns.NS) *os.File {
 	}))
 	f := os.NewFile(uintptr(fd), "tap")
 	t.Cleanup(func() { _ = f.Close() })
-	(&segment.Station{NS: n}).Sh(t, "ip link set lo up; ip link set eth0 txqueuelen 5000 up; ip addr add 192.0.2.1/24 dev eth0; ip addr add 2001:db8:2::1/64 dev eth0 nodad")
+	(&ethernet.Station{NS: n}).Sh(t, "ip link set lo up; ip link set eth0 txqueuelen 5000 up; ip addr add 192.0.2.1/24 dev eth0; ip addr add 2001:db8:2::1/64 dev eth0 nodad")
 	return f
 }
 
 // All that comes while nobody has the VIP waits and leaves for the one who has it then,
 // more than the kernel's own setting has room for; and that is as before afterwards.
-func TestManyPacketsWaitForTheHeir(t *testing.T) { segment.Both(t, testManyPacketsWaitForTheHeir) }
+func TestManyPacketsWaitForTheHeir(t *testing.T) { ethernet.Both(t, testManyPacketsWaitForTheHeir) }
 
 func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
 	const many = 2000
-	n := segment.Namespace(t, "queue")
+	n := ethernet.Namespace(t, "queue")
 	w := tap(t, n)
-	before := segment.Open(t, n)
+	before := ethernet.Open(t, n)
 	before.Sh(t, "ip ntable change name "+layer2.FamilyOf(addr).Neighbours+" dev eth0 queue 150")
 	was := room(t, before, addr)
 	r, _ := open(t, before, addr)
-	segment.Must(t, r.Up(t.Context(), addr, nil))
-	segment.Must(t, r.Up(t.Context(), addr, nil)) // of another VIP, meanwhile
-	segment.Must(t, r.Take(addr))
+	ethernet.Must(t, r.Up(t.Context(), addr, nil))
+	ethernet.Must(t, r.Up(t.Context(), addr, nil)) // of another VIP, meanwhile
+	ethernet.Must(t, r.Take(addr))
 	own, err := net.ParseMAC(before.MAC)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	partner, heir := net.HardwareAddr{2, 0, 0, 0, 0, 9}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
 	for i := range many {
 		_, err := w.Write(datagram(partner, own, addr, uint32(i)))
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 	}
-	segment.Eventually(t, "all wait", func() bool {
+	ethernet.Eventually(t, "all wait", func() bool {
 		n, err := r.Passed(addr)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		return n == many
 	})
-	_, err = w.Write(segment.Announcement(addr, heir))
-	segment.Must(t, err)
+	_, err = w.Write(ethernet.Announcement(addr, heir))
+	ethernet.Must(t, err)
 	came, buf := 0, make([]byte, 2048)
 	for came < many {
 		k, err := w.Read(buf)
@@ -84,11 +84,11 @@ func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
 		}
 		came++
 	}
-	segment.Must(t, r.Down(addr))
+	ethernet.Must(t, r.Down(addr))
 	if room(t, before, addr) == was {
 		t.Error("the room is gone while another VIP needs it")
 	}
-	segment.Must(t, r.Down(addr))
+	ethernet.Must(t, r.Down(addr))
 	if now := room(t, before, addr); now != was {
 		t.Errorf("room for %s bytes is left, it was %s", now, was)
 	}
@@ -97,27 +97,27 @@ func testManyPacketsWaitForTheHeir(t *testing.T, addr netip.Addr) {
 // A process that was killed amid a hand-over leaves the relay and the room; what comes
 // after it, the next start or a clean-up, has only the kernel to tell what was before.
 func TestRoomOfADeadProcessIsGivenBack(t *testing.T) {
-	segment.Both(t, testRoomOfADeadProcessIsGivenBack)
+	ethernet.Both(t, testRoomOfADeadProcessIsGivenBack)
 }
 
 func testRoomOfADeadProcessIsGivenBack(t *testing.T, addr netip.Addr) {
-	s := segment.New(t, "a")["a"]
+	s := ethernet.New(t, "a")["a"]
 	s.Sh(t, "ip ntable change name "+layer2.FamilyOf(addr).Neighbours+" dev eth0 queue 150")
 	was := room(t, s, addr)
 	dead, _ := open(t, s, addr)
-	segment.Must(t, dead.Up(t.Context(), addr, nil))
+	ethernet.Must(t, dead.Up(t.Context(), addr, nil))
 	if room(t, s, addr) == was {
 		t.Fatal("nothing was changed")
 	}
 	next, _ := open(t, s, addr)
-	segment.Must(t, next.Remove())
+	ethernet.Must(t, next.Remove())
 	if now := room(t, s, addr); now != was {
 		t.Errorf("room for %s bytes is left, it was %s", now, was)
 	}
 }
 
 // room is how much the kernel says there is.
-func room(t *testing.T, s *segment.Station, addr netip.Addr) string {
+func room(t *testing.T, s *ethernet.Station, addr netip.Addr) string {
 	t.Helper()
 	return strings.TrimSpace(s.Sh(t, "cat /proc/sys/net/"+settings(addr)+"unres_qlen_bytes"))
 }
@@ -127,7 +127,7 @@ func datagram(from, to net.HardwareAddr, addr netip.Addr, n uint32) []byte {
 	frame := append(bytes.Clone(to), from...)
 	udp := binary.BigEndian.AppendUint32([]byte{0, 7, 0x9c, 0x40, 0, 8 + 4, 0, 0}, n) // without a checksum, which IPv4 allows
 	if addr.Is6() {
-		return append(append(frame, 0x86, 0xdd), segment.IPv6(addr.Next(), addr, unix.IPPROTO_UDP, 6, udp)...)
+		return append(append(frame, 0x86, 0xdd), ethernet.IPv6(addr.Next(), addr, unix.IPPROTO_UDP, 6, udp)...)
 	}
 	ip := make([]byte, 20)
 	ip[0], ip[8], ip[9] = 0x45, 64, unix.IPPROTO_UDP

@@ -9,51 +9,51 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 
 // What hosts sent to the one before the heir waits for it: the heir's own, which no
 // kernel would take back as it is, and everybody else's, as it came.
-func TestRelayKeepsPacketsForTheHeir(t *testing.T) { segment.Both(t, testRelayKeepsPacketsForTheHeir) }
+func TestRelayKeepsPacketsForTheHeir(t *testing.T) { ethernet.Both(t, testRelayKeepsPacketsForTheHeir) }
 
 func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
-	s := segment.New(t, "a", "b", "c")
+	s := ethernet.New(t, "a", "b", "c")
 	before, heir, third := s["a"], s["b"], s["c"]
 	r, _ := open(t, before, addr)
 	before.Put(t, addr)
-	for _, n := range []*segment.Station{heir, third} {
+	for _, n := range []*ethernet.Station{heir, third} {
 		n.Sends(t, addr, before.MAC)
 	}
 	// What waits, waits for as many questions: a busy machine may need longer than three seconds.
 	before.Sh(t, "echo 60 >/proc/sys/net/"+settings(addr)+"mcast_solicit")
 	at, home := netip.AddrPortFrom(addr, tunnel), before.UDP(t, addr, tunnel)
 	fromHeir, fromThird := heir.UDP(t, heir.Self(addr), 0), third.UDP(t, third.Self(addr), 0)
-	segment.Must(t, r.Up(t.Context(), addr, []netip.Addr{heir.Self(addr)}))
-	segment.Must(t, r.Up(t.Context(), addr, []netip.Addr{addr.Next()})) // of another VIP, meanwhile
+	ethernet.Must(t, r.Up(t.Context(), addr, []netip.Addr{heir.Self(addr)}))
+	ethernet.Must(t, r.Up(t.Context(), addr, []netip.Addr{addr.Next()})) // of another VIP, meanwhile
 	_, err := fromHeir.WriteToUDPAddrPort([]byte("home"), at)
-	segment.Must(t, err)
-	if got := segment.Read(t, home); got != "home" {
+	ethernet.Must(t, err)
+	if got := ethernet.Read(t, home); got != "home" {
 		t.Errorf("a relay of an address that is here passed on: got %q", got)
 	}
-	segment.Must(t, r.Take(addr))
+	ethernet.Must(t, r.Take(addr))
 	before.Sh(t, "ip addr del "+addr.String()+" dev eth0")
 
 	// What is for another card is heard by all of the segment, and not passed on.
 	third.Sends(t, addr, "02:00:00:00:00:99")
 	_, err = fromThird.WriteToUDPAddrPort([]byte("overheard"), at)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	third.Sends(t, addr, before.MAC)
 	for _, text := range []string{"1", "2", "3"} {
 		_, err = fromHeir.WriteToUDPAddrPort([]byte(text), at)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		_, err = fromThird.WriteToUDPAddrPort([]byte(text), at)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 	}
-	segment.Eventually(t, "all six wait", func() bool {
+	ethernet.Eventually(t, "all six wait", func() bool {
 		n, err := r.Passed(addr)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		return n == 6
 	})
 	in := heir.UDP(t, netip.IPv6Unspecified(), tunnel)
@@ -62,7 +62,7 @@ func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
 	for range 6 {
 		buf := make([]byte, 64)
 		n, sender, err := in.ReadFromUDPAddrPort(buf)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		from[sender.Addr().Unmap()] += string(buf[:n])
 	}
 	own := heir.Self(addr)
@@ -72,21 +72,21 @@ func testRelayKeepsPacketsForTheHeir(t *testing.T, addr netip.Addr) {
 	if len(from) != 2 || from[own] != "123" || from[third.Self(addr)] != "123" {
 		t.Errorf("arrived: %v", from)
 	}
-	segment.Must(t, r.Down(addr))
+	ethernet.Must(t, r.Down(addr))
 	if _, err := r.Passed(addr); err != nil {
 		t.Errorf("one user has gone and the relay with it: %v", err)
 	}
-	segment.Must(t, r.Down(addr))
+	ethernet.Must(t, r.Down(addr))
 	if _, err := r.Passed(addr); err == nil {
 		t.Error("the relay stays without a user")
 	}
 }
 
 // What has passed the relay while the address was here, and is routed when it is not, is lost.
-func TestNothingSlipsPastTheRelay(t *testing.T) { segment.Both(t, testNothingSlipsPastTheRelay) }
+func TestNothingSlipsPastTheRelay(t *testing.T) { ethernet.Both(t, testNothingSlipsPastTheRelay) }
 
 func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
-	s := segment.New(t, "a", "b")
+	s := ethernet.New(t, "a", "b")
 	a, b := s["a"], s["b"]
 	r, h := open(t, a, addr)
 	// Somebody's rules stand between the relay and the routes.
@@ -94,8 +94,8 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 		{ echo 'table inet strays { chain few {'; yes 'meta mark 77 accept' | head -1000; echo '}; chain pre { type filter hook prerouting priority -320; jump few; }
 		chain forward { type filter hook forward priority 0; `+layer2.FamilyOf(addr).NFT.String()+` daddr `+addr.String()+` counter drop; }; }'; } | nft -f -`)
 	b.Sends(t, addr, a.MAC)
-	segment.Must(t, r.Up(t.Context(), addr, nil))
-	segment.Must(t, r.Take(addr))
+	ethernet.Must(t, r.Up(t.Context(), addr, nil))
+	ethernet.Must(t, r.Take(addr))
 	far, vipAt := b.UDP(t, b.Self(addr), 8), netip.AddrPortFrom(addr, 7)
 	over, ended := make(chan struct{}), make(chan struct{})
 	var sent atomic.Int64
@@ -121,13 +121,13 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 	}
 	for range 50 {
 		ends, err := h.Ends(vip.VIP{Addr: addr, Interface: "eth0"})
-		segment.Must(t, err)
-		segment.Must(t, h.Add(ends[0]))
-		segment.Must(t, r.Leave(addr))
-		segment.Must(t, h.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, take))
+		ethernet.Must(t, err)
+		ethernet.Must(t, h.Add(ends[0]))
+		ethernet.Must(t, r.Leave(addr))
+		ethernet.Must(t, h.TakeOff(vip.VIP{Addr: addr, Interface: "eth0"}, take))
 	}
 	passed, err := r.Passed(addr)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	close(over)
 	await.From(t, ended)
 	if passed < 50 {
@@ -136,7 +136,7 @@ func testNothingSlipsPastTheRelay(t *testing.T, addr netip.Addr) {
 	var strays int
 	_, counted, _ := strings.Cut(a.Sh(t, "nft list chain inet strays forward"), "packets ")
 	_, err = fmt.Sscan(counted, &strays)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	if strays > 0 {
 		t.Errorf("%d packets for the address were forwarded as any other", strays)
 	}

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/internal/sysctl"
-	"github.com/sallyport/sallyport/netfilter"
-	"github.com/sallyport/sallyport/netfilter/nft"
-	"github.com/sallyport/sallyport/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )

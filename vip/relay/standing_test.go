@@ -7,26 +7,26 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/internal/segment"
-	"github.com/sallyport/sallyport/netfilter/nft"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/vip"
 )
 
 func TestAStandingRelayRestoresLostRules(t *testing.T) {
-	s, addr := segment.New(t, "a")["a"], netip.MustParseAddr("198.51.100.10")
+	s, addr := ethernet.New(t, "a")["a"], netip.MustParseAddr("198.51.100.10")
 	s.Sh(t, "ip link add seg up type veth")
 	_, h := open(t, s, addr)
 	standing, err := NewStanding(h)
-	segment.Must(t, err)
-	segment.Must(t, standing.Stop())
+	ethernet.Must(t, err)
+	ethernet.Must(t, standing.Stop())
 	t.Cleanup(func() { _ = standing.Stop() })
-	segment.Must(t, h.Inside(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
+	ethernet.Must(t, h.Inside(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
 		standing.nft, err = nft.NewKeeper()
 		return err
 	}))
 	layout := Layout{VIPs: []Routed{{VIP: vip.VIP{Addr: addr, Routed: true}}}, Device: "seg", Segment: s.NS.Link(t, "seg").Index, Underlays: []string{"eth0"}}
 	apply := func() string {
-		segment.Must(t, standing.Apply(layout))
+		ethernet.Must(t, standing.Apply(layout))
 		return s.Sh(t, "nft --handle list table netdev sally_routed")
 	}
 	whole := apply()
@@ -43,8 +43,8 @@ func TestAStandingRelayRestoresLostRules(t *testing.T) {
 
 // The holder's route to the node leads into a VPN, which would refuse the VIP as a source. eth0 stands for the segment.
 func TestACloudVIPAnswersANodeBehindAVPN(t *testing.T) {
-	segment.Both(t, func(t *testing.T, addr netip.Addr) {
-		hosts := segment.New(t, "holder", "node")
+	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
+		hosts := ethernet.New(t, "holder", "node")
 		holder, node := hosts["holder"], hosts["node"]
 		to := node.Self(addr)
 		holder.Put(t, addr)
@@ -52,17 +52,17 @@ func TestACloudVIPAnswersANodeBehindAVPN(t *testing.T) {
 		node.Sh(t, "nft 'table inet unicast { chain in { type filter hook input priority 0; meta pkttype != host drop; }; }'")
 		_, h := open(t, holder, addr)
 		standing, err := NewStanding(h)
-		segment.Must(t, err)
+		ethernet.Must(t, err)
 		t.Cleanup(func() { _ = standing.Stop() })
 		link := holder.NS.Link(t, "eth0")
-		segment.Must(t, standing.Apply(Layout{
+		ethernet.Must(t, standing.Apply(Layout{
 			VIPs: []Routed{{VIP: vip.VIP{Addr: addr, Routed: true, Cloud: true}}}, Device: "eth0", Segment: link.Index, Underlays: []string{"vpn"}, Headerless: []string{"vpn"},
 			MAC: link.HardwareAddr, AllGateways: net.HardwareAddr{3, 5: 1}, Nodes: map[netip.Addr]net.HardwareAddr{to: node.NS.Link(t, "eth0").HardwareAddr},
 		}))
 		listener := node.UDP(t, to, 7966)
 		_, err = holder.UDP(t, addr, 0).WriteToUDPAddrPort([]byte("answer"), netip.AddrPortFrom(to, 7966))
-		segment.Must(t, err)
-		if got := segment.Read(t, listener); got != "answer" {
+		ethernet.Must(t, err)
+		if got := ethernet.Read(t, listener); got != "answer" {
 			t.Errorf("the node has received %q", got)
 		}
 	})

@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/sallyport/sallyport/internal/segment"
+	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -17,13 +17,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const tunnel = 4793
 
 // open gives a relay of the VIP on the station.
-func open(t *testing.T, s *segment.Station, addr netip.Addr) (*Relay, *layer2.Host) {
+func open(t *testing.T, s *ethernet.Station, addr netip.Addr) (*Relay, *layer2.Host) {
 	t.Helper()
 	h, err := layer2.OpenAt(s.Handle)
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	t.Cleanup(func() { _ = h.Close() })
 	r, err := New(h, []vip.VIP{{Addr: addr, Interface: "eth0"}}, tunnel, slog.New(slog.DiscardHandler))
-	segment.Must(t, err)
+	ethernet.Must(t, err)
 	t.Cleanup(func() { _ = r.Stop() })
 	return r, h
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/internal/uplink"
-	"github.com/sallyport/sallyport/tunnel"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -137,7 +137,7 @@ func (s *Segment) othersMTU(mtu int) bool {
 	if mtu == s.tolerated {
 		return true
 	}
-	links, _ := listed.Whole(s.links.LinkList)
+	links, _ := listwatch.Whole(s.links.LinkList)
 	if slices.ContainsFunc(links, func(l netlink.Link) bool {
 		return !uplink.IsOurs(l) && max(l.Attrs().MTU-s.cfg.overhead(), leastMTU) == mtu
 	}) {
@@ -158,7 +158,7 @@ func (s *Segment) missingAddresses(link netlink.Link) ([]netip.Prefix, error) {
 		copy(local[10:], MACOf(s.cfg.Local))
 		want = append(want, netip.PrefixFrom(netip.AddrFrom16(local), 64))
 	}
-	have, err := listed.Whole(func() ([]netlink.Addr, error) { return s.links.AddrList(link, netlink.FAMILY_ALL) })
+	have, err := listwatch.Whole(func() ([]netlink.Addr, error) { return s.links.AddrList(link, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list the addresses of %s: %w", s.name(), err)
 	}

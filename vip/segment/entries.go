@@ -10,7 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
 // MACOf returns the MAC of the host whose end is addr. Every host can thus address every other without asking.
@@ -92,7 +92,7 @@ func (e entry) on(index int) *netlink.Neigh {
 
 // entries returns the device's entries, without the learnt ones.
 func (s *Segment) entries(index int) (static []entry, err error) {
-	all, err := listed.Whole(func() ([]netlink.Neigh, error) { return s.links.NeighList(index, unix.AF_BRIDGE) })
+	all, err := listwatch.Whole(func() ([]netlink.Neigh, error) { return s.links.NeighList(index, unix.AF_BRIDGE) })
 	if err != nil {
 		return nil, fmt.Errorf("list the hosts of %s: %w", s.name(), err)
 	}

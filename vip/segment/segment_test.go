@@ -11,12 +11,12 @@ import (
 
 	vnetns "github.com/vishvananda/netns"
 
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/e2e/await"
-	"github.com/sallyport/sallyport/internal/netns"
-	stations "github.com/sallyport/sallyport/internal/segment"
-	"github.com/sallyport/sallyport/netfilter/nft"
-	"github.com/sallyport/sallyport/tunnel"
-	"github.com/sallyport/sallyport/tunnel/vxlan"
+	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -29,7 +29,7 @@ type gatewayHost struct {
 }
 
 func newGatewayHost(t *testing.T, setup string) *gatewayHost {
-	h := &gatewayHost{NS: stations.Namespace(t, "gateway"), t: t}
+	h := &gatewayHost{NS: ethernet.Namespace(t, "gateway"), t: t}
 	h.sh(`ip link set lo up; ip addr add 10.2.0.1/32 dev lo
 		for i in 0 1 2; do
 			ip link add eth$i up type veth peer name port$i; ip link set port$i up
@@ -39,7 +39,7 @@ func newGatewayHost(t *testing.T, setup string) *gatewayHost {
 		{Addr: netip.MustParseAddr("198.51.100.10"), Routed: true, Interface: vip.SegmentDevice},
 		{Addr: netip.MustParseAddr("2001:db8:100::10"), Routed: true, Interface: vip.SegmentDevice},
 	}
-	stations.Must(t, h.Do(func() (err error) {
+	ethernet.Must(t, h.Do(func() (err error) {
 		routes, err := vxlan.New(tunnel.DefaultConfig(), slog.New(slog.DiscardHandler))
 		if err != nil {
 			return err
@@ -55,13 +55,13 @@ func newGatewayHost(t *testing.T, setup string) *gatewayHost {
 func (h *gatewayHost) sh(script string) string {
 	h.t.Helper()
 	out, err := h.Run("sh", "-ec", script)
-	stations.Must(h.t, err)
+	ethernet.Must(h.t, err)
 	return out
 }
 
 func (h *gatewayHost) apply() (d Device) {
 	h.t.Helper()
-	stations.Must(h.t, h.Do(func() (err error) {
+	ethernet.Must(h.t, h.Do(func() (err error) {
 		d, err = h.segment.Apply(Members{Gateways: []netip.Addr{netip.MustParseAddr("10.2.0.2")}})
 		return err
 	}))
@@ -96,7 +96,7 @@ func TestTheLinksAreListedAgainOnlyAfterAChange(t *testing.T) {
 		t.Error("the links were listed without an event")
 	}
 	kernel, err := layer2.OpenAt(vnetns.NsHandle(h.FD()))
-	stations.Must(t, err)
+	ethernet.Must(t, err)
 	defer kernel.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
@@ -105,7 +105,7 @@ func TestTheLinksAreListedAgainOnlyAfterAChange(t *testing.T) {
 	h.sh("ip route add default via 10.2.1.1 metric 300")
 	await.True(t, "the watch finds a new backup route", func() bool { return slices.Contains(later(), "eth2") })
 	cancel()
-	stations.Must(t, await.From(t, ended))
+	ethernet.Must(t, await.From(t, ended))
 }
 
 func TestASmallUplinkLeavesIPv6OnTheSegment(t *testing.T) {
@@ -118,8 +118,8 @@ func TestASmallUplinkLeavesIPv6OnTheSegment(t *testing.T) {
 
 func TestAFlushedGuardComesBack(t *testing.T) {
 	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
-	stations.Must(t, h.segment.nft.Close())
-	stations.Must(t, h.Do(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
+	ethernet.Must(t, h.segment.nft.Close())
+	ethernet.Must(t, h.Do(func() (err error) { // a keeper that owns nothing, as before Linux 6.9
 		h.segment.nft, err = nft.NewKeeper()
 		return err
 	}))
@@ -157,7 +157,7 @@ func TestLostAddressesAndEntriesAreReportedAndRestoredOnAnEvent(t *testing.T) {
 	h := newGatewayHost(t, "ip route add default via 10.0.1.1")
 	h.apply()
 	kernel, err := layer2.OpenAt(vnetns.NsHandle(h.FD()))
-	stations.Must(t, err)
+	ethernet.Must(t, err)
 	defer kernel.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	changed := make(chan struct{}, 100)
@@ -184,7 +184,7 @@ func TestLostAddressesAndEntriesAreReportedAndRestoredOnAnEvent(t *testing.T) {
 		}
 	}
 	cancel()
-	stations.Must(t, await.From(t, ended))
+	ethernet.Must(t, await.From(t, ended))
 }
 
 func TestCloudRoutesReplaceThoseOfAnEarlierRunOnly(t *testing.T) {
@@ -195,7 +195,7 @@ func TestCloudRoutesReplaceThoseOfAnEarlierRunOnly(t *testing.T) {
 	h.segment.cfg.VIPs[0].Cloud = true
 	routed := func() []string {
 		h.segment.stale.Store(true)
-		stations.Must(t, h.Do(func() error {
+		ethernet.Must(t, h.Do(func() error {
 			_, err := h.segment.Apply(Members{Sources: []netip.Addr{h.segment.cfg.Local}})
 			return err
 		}))
@@ -217,7 +217,7 @@ func TestAnIdleSegmentDoesNotVisitItsNodes(t *testing.T) {
 		for i := range nodes {
 			m.Nodes = append(m.Nodes, netip.AddrFrom4([4]byte{172, 16, byte(i >> 8), byte(i)}))
 		}
-		stations.Must(t, h.Do(func() (err error) {
+		ethernet.Must(t, h.Do(func() (err error) {
 			n = testing.AllocsPerRun(1, func() { _, err = h.segment.Apply(m) }) // does not count the first call
 			return err
 		}))

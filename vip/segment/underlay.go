@@ -13,7 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
@@ -85,7 +85,7 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 }
 
 func (u *underlays) addInterfaceOf(local netip.Addr) error {
-	addrs, err := listed.Whole(func() ([]netlink.Addr, error) { return u.links.AddrList(nil, netlink.FAMILY_ALL) })
+	addrs, err := listwatch.Whole(func() ([]netlink.Addr, error) { return u.links.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return fmt.Errorf("list addresses: %w", err)
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/sallyport/sallyport/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/internal/listed"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
 //go:generate go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types standin standin.c -- -mcpu=v3 -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu
@@ -50,10 +50,10 @@ func (n Node) Start(public netip.Addr) error {
 		return err
 	}
 	defer objects.Close()
-	links, err := listed.Whole(netlink.LinkList)
+	links, err := listwatch.Whole(netlink.LinkList)
 	errs := []error{err}
 	for _, l := range links {
-		addrs, err := listed.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
+		addrs, err := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
 		errs = append(errs, err)
 		for _, a := range addrs {
 			if a.Scope <= unix.RT_SCOPE_HOST {
@@ -140,7 +140,7 @@ func isSelected(l netlink.Link) bool {
 		slices.ContainsFunc([]string{"cilium_", "lo", "lxc", "cni", "docker"}, func(p string) bool { return strings.HasPrefix(at.Name, p) }) {
 		return false
 	}
-	routes, _ := listed.Whole(func() ([]netlink.Route, error) { // a device that is gone has none
+	routes, _ := listwatch.Whole(func() ([]netlink.Route, error) { // a device that is gone has none
 		return netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{LinkIndex: at.Index}, netlink.RT_FILTER_OIF|netlink.RT_FILTER_TABLE)
 	})
 	global := slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Dst.IP.IsGlobalUnicast() })

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 func TestAGatewayThatDoesNotAnswerIsAResult(t *testing.T) {
@@ -16,7 +16,7 @@ func TestAGatewayThatDoesNotAnswerIsAResult(t *testing.T) {
 			if node == 2 {
 				return errors.New("no answer")
 			}
-			statuses[i].VIPs = []inspect.VIP{{Barred: "overloaded"}}
+			statuses[i].VIPs = []status.VIP{{Barred: "overloaded"}}
 			return nil
 		})
 		if got := waitText(took); got != "over 30 s" {

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 const (

@@ -13,11 +13,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows"
-	"github.com/sallyport/sallyport/flows/conntrack"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/tunnel"
 )
 
 const (

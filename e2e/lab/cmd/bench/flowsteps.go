@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 // stream makes new connections at a pace, ends each a while later, and hears in a

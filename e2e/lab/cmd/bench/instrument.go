@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host/priority"
+	"github.com/sallyport/sallyport/internal/priority"
 )
 
 // portsAbove is by how much the ports of the probe's partner are higher than those of the

@@ -13,7 +13,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/watch"
 
-	"github.com/sallyport/sallyport/agent/gate"
+	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/bigapi"
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -190,7 +190,7 @@ func (c *largeCluster) startPod(name string) error {
 	c.api.SendPod(watch.Added, object)
 	defer c.api.SendPod(watch.Deleted, object)
 	began := time.Now()
-	gate.Link{Mark: c.path("cni/steering")}.Announce(cluster.Arrival{UID: string(object.UID), Addrs: []netip.Addr{p.Addr}})
+	cni.Link{Mark: c.path("cni/steering")}.Announce(cluster.Arrival{UID: string(object.UID), Addrs: []netip.Addr{p.Addr}})
 	as, err := c.SeenAs(name, lab.PublicAddr, patience)
 	c.newPods.add(time.Since(began))
 	if err == nil && as != c.Options.VIPs[0] {

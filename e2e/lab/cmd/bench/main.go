@@ -110,7 +110,7 @@ func newCommand() *cobra.Command {
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
 	f.StringVar(&b.out, "out", "docs/benchmarks.md", "document to write to; - only prints")
 	f.StringVar(&b.binary, "binary", "bin/sallyport", "the sallyport program")
-	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of peers, throughput, path, idle, vips, cost and entries; go run ./released/build prints a release's")
+	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of peers, throughput, path, idle, vips, cost and entries; go run ./e2e/released/build prints a release's")
 	f.StringVar(&b.prefix, "prefix", "spb", "first part of the names of all namespaces")
 	c.AddCommand(spinCommand(), instrumentCommand())
 	return c

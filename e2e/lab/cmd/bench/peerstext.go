@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/flows/conntrack"
 )
 
 func peerNames() (names []string) {

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/snat"
-	"github.com/sallyport/sallyport/steer"
 )
 
 const (

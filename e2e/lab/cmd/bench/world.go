@@ -15,7 +15,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/host"
-	"github.com/sallyport/sallyport/inspect"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // patience is how long anything that is not measured may take.
@@ -154,7 +154,7 @@ func (w *world) holder() (holder int, err error) {
 	err = lab.Await(patience, func() error {
 		for _, j := range w.Options.GatewayNodes {
 			s, err := w.status(lab.Gateway, j)
-			if err == nil && slices.ContainsFunc(s.VIPs, func(v inspect.VIP) bool { return v.Addr == w.Options.VIPs[0] && v.Held }) {
+			if err == nil && slices.ContainsFunc(s.VIPs, func(v status.VIP) bool { return v.Addr == w.Options.VIPs[0] && v.Held }) {
 				holder = j
 				return nil
 			}

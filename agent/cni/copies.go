@@ -1,0 +1,71 @@
+package cni
+
+import (
+	"errors"
+	"iter"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+// Software that chains itself to the node's CNI, as Cilium and Istio can, copies the first configuration. That is ours.
+
+// listsIn yields the valid configuration lists of other software, also those that Cilium has renamed.
+func listsIn(dir string) iter.Seq2[string, chain] {
+	return func(yield func(string, chain) bool) {
+		entries, _ := os.ReadDir(dir) // firstList reports an unreadable directory
+		for _, e := range entries {
+			name, path := strings.TrimSuffix(e.Name(), renamedSuffix), filepath.Join(dir, e.Name())
+			if slices.Contains(ourFiles, name) || filepath.Ext(name) != ".conflist" {
+				continue
+			}
+			text, _ := safefile.Read(path, mostList)
+			if c, err := parse(text); err == nil && !yield(path, c) {
+				return
+			}
+		}
+	}
+}
+
+func (c chain) hasOurs() bool { return len(c.withoutOurs().plugins) != len(c.plugins) }
+
+func (c chain) name() string {
+	if i := slices.IndexFunc(c.fields, func(f field) bool { return f.key == "name" }); i >= 0 {
+		return string(c.fields[i].value)
+	}
+	return ""
+}
+
+// readSource returns the list that we copy. If Cilium has made that list from our copy, no change of the original would
+// ever reach either. So the result is then what Cilium would make of the original.
+func readSource(dir, source string) ([]byte, error) {
+	text, err := safefile.Read(filepath.Join(dir, source), mostList)
+	if list, is := listOfThickMultus(text); is {
+		return list, err
+	}
+	c, _ := parse(text) // appendLink reports a parse error
+	if at := slices.IndexFunc(c.plugins, isCilium); at >= 0 && c.hasOurs() {
+		for _, original := range listsIn(dir) {
+			if original.name() == c.name() && !slices.ContainsFunc(original.plugins, isCilium) {
+				original.plugins = append(original.plugins, c.plugins[at:]...)
+				return original.text(), nil
+			}
+		}
+	}
+	return text, err
+}
+
+// unchainCopies removes our plugin from the lists of other software, with which no pod would start once it is gone.
+func unchainCopies(dir string) error {
+	var errs []error
+	for path, c := range listsIn(dir) {
+		if c.hasOurs() {
+			errs = append(errs, atomicfile.Write(path, modeOf(path), c.withoutOurs().text()))
+		}
+	}
+	return errors.Join(errs...)
+}

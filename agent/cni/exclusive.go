@@ -1,0 +1,47 @@
+package cni
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// renamedSuffix is what Cilium appends to the name of our configuration, unless its cni.exclusive is false. That setting keeps
+// pods from starting without Cilium, which a copy of Cilium's own list cannot cause. So a directory takes the new name:
+// the rename then fails, and Cilium ignores the failure (daemon/cmd/cni/config.go).
+const renamedSuffix = ".cilium_bak"
+
+func isCilium(plugin json.RawMessage) bool { return typeOf(plugin) == "cilium-cni" }
+
+// keepFromRenaming creates that directory if the configuration list is Cilium's, and otherwise removes it.
+func keepFromRenaming(file string, list []byte) error {
+	path := file + renamedSuffix
+	if c, _ := parse(list); !slices.ContainsFunc(c.plugins, isCilium) {
+		return os.RemoveAll(path)
+	}
+	if there, err := os.Lstat(path); err == nil && there.IsDir() {
+		return nil
+	}
+	return errors.Join(remove(path), os.Mkdir(path, 0o755))
+}
+
+// removeOurFiles removes our configuration under all names but keep, also where Cilium has renamed it.
+func removeOurFiles(confDir, keep string) error {
+	var errs []error
+	for _, name := range ourFiles {
+		if file := filepath.Join(confDir, name); name != keep {
+			errs = append(errs, remove(file), os.RemoveAll(file+renamedSuffix))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// removeConfiguration removes our configuration, and our plugin from the copies that others have made.
+func removeConfiguration(confDir string) error {
+	if err := repairMultus(confDir); err != nil {
+		return err // Multus may still read our file
+	}
+	return errors.Join(removeOurFiles(confDir, ""), unchainCopies(confDir))
+}

@@ -1,0 +1,75 @@
+package cni
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/sysctl"
+)
+
+// Mark is the path of a file that says that the node's rules have been put into the kernel since this boot.
+type Mark string
+
+// RunDir is the folder of the mark. A boot usually empties it; in case it does not, the mark contains the boot ID.
+const RunDir = "/run/sallyport"
+
+func markIn(dir string) Mark { return Mark(filepath.Join(dir, "steering")) }
+
+const bootID = "kernel/random/boot_id"
+
+// Set writes the mark for this boot.
+func (m Mark) Set() error {
+	boot, err := sysctl.Read(bootID)
+	if err == nil {
+		err = os.MkdirAll(filepath.Dir(string(m)), 0o755)
+	}
+	if err == nil {
+		err = atomicfile.Write(string(m), 0o644, boot)
+	}
+	if err != nil {
+		return fmt.Errorf("tell the CNI plugin that the node's rules are in place: %w", err)
+	}
+	return nil
+}
+
+// Check returns nil if the mark is of this boot.
+func (m Mark) Check() error {
+	boot, err := sysctl.Read(bootID)
+	if err != nil {
+		return err
+	}
+	said, err := os.ReadFile(string(m))
+	if err == nil && !bytes.Equal(said, boot) {
+		err = fmt.Errorf("%s is from an earlier boot", m)
+	}
+	return err
+}
+
+// pollEvery is how often Await checks the mark.
+const pollEvery = 100 * time.Millisecond
+
+// Await waits for the mark. On a timeout it returns the error of the last check.
+func (m Mark) Await(wait time.Duration) error {
+	for end := time.Now().Add(wait); ; time.Sleep(pollEvery) {
+		if err := m.Check(); err == nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+func (m Mark) clear() error {
+	err := os.Remove(string(m))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	err = errors.Join(err, remove(m.rulesFile()))
+	_ = os.Remove(m.socket())              // a killed agent leaves it
+	_ = os.Remove(filepath.Dir(string(m))) // the folder stays if it is a mount point or not empty
+	return err
+}

@@ -1,0 +1,88 @@
+package inspector
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+const (
+	// mostAliases are remembered, each for aliasKeptFor after its last use.
+	mostAliases  = 256
+	aliasKeptFor = 24 * time.Hour
+	// aliasRest is how long an alias must be unused before another takes its place. Each new alias rewrites a chain.
+	aliasRest = time.Hour
+)
+
+// Aliases are the names outside the routes that pods have asked for, and that led to a route's host. The node's rules
+// hold their responses back while the agent is down.
+type Aliases struct {
+	grown func()
+
+	mu   sync.Mutex
+	used map[string]time.Time
+}
+
+// plainName matches the names whose text is the same as their bytes.
+var plainName = regexp.MustCompile(`^[a-z0-9_.-]+$`)
+
+func (a *Aliases) add(name string, hosts []host) {
+	// The rules for a host cover it with a search domain appended, as CoreDNS's autopath answers it.
+	if !plainName.MatchString(name) || slices.ContainsFunc(hosts, func(h host) bool { return beginsWith(name, h.Host) }) {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	_, known := a.used[name]
+	if !known && len(a.used) >= mostAliases {
+		a.forget(aliasRest)
+	}
+	if !known && len(a.used) >= mostAliases {
+		return
+	}
+	if a.used == nil {
+		a.used = map[string]time.Time{}
+	}
+	a.used[name] = time.Now()
+	if !known {
+		a.grown()
+	}
+}
+
+// beginsWith reports whether the host matches the name, or the name's first labels.
+func beginsWith(name, host string) bool {
+	for end := len(name); end > 0; end = strings.LastIndexByte(name[:end], '.') {
+		if cluster.HostTakes(host, name[:end]) {
+			return true
+		}
+	}
+	return false
+}
+
+// List returns the aliases, sorted.
+func (a *Aliases) List() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.forget(aliasKeptFor)
+	return slices.Sorted(maps.Keys(a.used))
+}
+
+// Restore takes in the aliases of an earlier agent, as if they had just been used.
+func (a *Aliases) Restore(names []string) {
+	for _, name := range names {
+		if _, is := dns.IsDomainName(name); is {
+			a.add(name, nil)
+		}
+	}
+}
+
+func (a *Aliases) forget(unusedFor time.Duration) {
+	maps.DeleteFunc(a.used, func(_ string, used time.Time) bool { return time.Since(used) > unusedFor })
+}

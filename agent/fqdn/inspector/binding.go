@@ -1,0 +1,80 @@
+package inspector
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/miekg/dns"
+
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/dnscache/lookup"
+)
+
+// bindingSets returns the address hints of a response's SVCB or HTTPS records, one set for each family. A record without
+// hints has an empty set.
+func (c *inspection) bindingSets(chain []string, kind uint16) (sets []*addressSet) {
+	var hints []netip.Addr
+	for _, rr := range c.Answer {
+		_, some := bindingOf(rr)
+		hints = append(hints, some...)
+	}
+	// A query for another port than the usual one has labels such as _8443._https before the host (RFC 9460, 2.3).
+	host := chain[0]
+	for strings.HasPrefix(host, "_") {
+		_, host, _ = strings.Cut(host, ".")
+	}
+	matches := c.match(chain)
+	if len(matches) == 0 && host != chain[0] {
+		matches = c.match([]string{host})
+	}
+	for _, family := range []dnscache.Family{dnscache.IPv4, dnscache.IPv6} {
+		addrs := slices.DeleteFunc(slices.Clone(hints), func(a netip.Addr) bool { return !family.Has(a) })
+		sets = append(sets, &addressSet{owner: chain[len(chain)-1], kind: kind, addrs: addrs, matches: matches})
+	}
+	return sets
+}
+
+// correctBindings removes the SVCB and HTTPS records that would lead a client elsewhere: to another name, or by a hint
+// to an address that is not steered. The client then uses the A and AAAA records (RFC 9460, 3).
+func (c *inspection) correctBindings(set *addressSet) {
+	steered, chain, signed := c.steered(set.matches), c.chainFromQuestion(), c.signed(set.owner, set.kind)
+	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
+		target, hints := bindingOf(rr)
+		elsewhere := target != "" && target != set.matches[0].name && !slices.Contains(chain, target)
+		if elsewhere || slices.ContainsFunc(hints, func(a netip.Addr) bool { return !steered(a) }) {
+			c.unsafe = true
+			return nil
+		}
+		if !signed && slices.ContainsFunc(hints, func(a netip.Addr) bool { return !c.usable(set.matches, a) }) {
+			return nil
+		}
+		return rr
+	})
+}
+
+// bindingOf returns the target of an SVCB or HTTPS record, "" for the record's own name, and its address hints.
+func bindingOf(rr dns.RR) (target string, hints []netip.Addr) {
+	binding, is := rr.(*dns.SVCB)
+	if https, isHTTPS := rr.(*dns.HTTPS); isHTTPS {
+		binding, is = &https.SVCB, true
+	}
+	if !is {
+		return "", nil
+	}
+	for _, value := range binding.Value {
+		var ips []net.IP
+		switch v := value.(type) {
+		case *dns.SVCBIPv4Hint:
+			ips = v.Hint
+		case *dns.SVCBIPv6Hint:
+			ips = v.Hint
+		}
+		for _, ip := range ips {
+			addr, _ := netip.AddrFromSlice(ip)
+			hints = append(hints, addr.Unmap())
+		}
+	}
+	return lookup.Canonical(binding.Target), hints
+}

@@ -1,0 +1,134 @@
+package inspector
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/dnscache/lookup"
+)
+
+// steered returns a test for the addresses that all the hosts steer, or block for want of a VIP of their family.
+func (c *inspection) steered(matches []match) func(netip.Addr) bool {
+	now := time.Now()
+	records := make([]*dnscache.Name, len(matches))
+	for i, m := range matches {
+		records[i] = c.names.Steered(m.route.VIP(), m.name)
+	}
+	return func(addr netip.Addr) bool {
+		// An address that one VIP's holder has found for a name is in all routes with that name.
+		var found []string
+		for i, m := range matches {
+			if records[i].Offers(addr, now) {
+				found = append(found, m.name)
+			}
+		}
+		return !slices.ContainsFunc(matches, func(m match) bool { return !slices.Contains(found, m.name) && !m.coveredByCIDR(addr) })
+	}
+}
+
+// usable reports whether a connection to the address has a VIP. A pod that is not known yet may have no route at all.
+func (c *inspection) usable(matches []match, addr netip.Addr) bool {
+	return !c.known || slices.ContainsFunc(matches, func(m match) bool { return m.hasVIPFor(addr) })
+}
+
+// correct replaces the set's addresses that are not steered by some that are, and removes those that have no VIP.
+func (c *inspection) correct(set *addressSet) {
+	steered, first := c.steered(set.matches), set.matches[0]
+	record := c.names.Steered(first.route.VIP(), first.name)
+	offered := slices.DeleteFunc(record.Current(dnscache.BothFamilies), func(a netip.Addr) bool { return !steered(a) || !c.usable(set.matches, a) })
+	spare := slices.DeleteFunc(slices.Clone(offered), func(a netip.Addr) bool {
+		return a.Is6() != (set.kind == dns.TypeAAAA) || slices.Contains(set.addrs, a)
+	})
+	if len(set.addrs) == 0 {
+		c.fill(set, spare)
+		return
+	}
+	var unconfirmed netip.Addr
+	var kept, wanted int
+	signed := c.signed(set.owner, set.kind)
+	c.edit(set.owner, set.kind, func(rr dns.RR) dns.RR {
+		addr, _ := lookup.AddressOf(rr)
+		c.unsafe = c.unsafe || !steered(addr)
+		// A validating resolver fails if records are missing. The node rejects connections to such an address instead.
+		if !c.usable(set.matches, addr) && !(signed && steered(addr)) {
+			return nil
+		}
+		wanted++
+		if longest := uint32(dnscache.LongestTTL / time.Second); rr.Header().Ttl > longest {
+			rr.Header().Ttl, c.changed = longest, true // a signature stays valid (RFC 4035, 5.3.3)
+		}
+		switch {
+		case steered(addr):
+			kept++
+			return rr
+		case len(spare) == 0:
+			unconfirmed = addr
+			return nil
+		default:
+			unconfirmed, addr, spare = addr, spare[0], spare[1:]
+		}
+		kept++
+		return addressRecord(*rr.Header(), addr)
+	})
+	if wanted == 0 {
+		return
+	}
+	// A name that has addresses of the other family is left with none of this one: musl fails a whole lookup if one
+	// family gets SERVFAIL.
+	if kept == 0 && len(offered) == 0 && slices.Contains(c.chainFromQuestion(), set.owner) {
+		c.fail()
+	}
+	if c.known {
+		c.Findings.record(first, c.from, outcome{unconfirmed: unconfirmed, withheld: kept == 0, record: record, err: c.failed})
+	}
+}
+
+// hideUnknownTargets cuts a CNAME chain after the route's name if the holder has not seen all of its targets. The pod
+// could ask for such a target by itself, and the response would belong to no route.
+func (c *inspection) hideUnknownTargets(set *addressSet) {
+	m := set.matches[0]
+	record := c.names.Steered(m.route.VIP(), m.name)
+	if record.HasTargets(m.chain[1:]) {
+		return
+	}
+	// The chain stays if the name has no address, like that of a DKIM key, or if the route's cidr covers the address.
+	unresolved := len(record.Current(dnscache.BothFamilies)) == 0
+	if unresolved && (!c.unanswered || slices.ContainsFunc(set.addrs, c.steered(set.matches))) {
+		return
+	}
+	c.unsafe = true
+	if kind := c.Question[0].Qtype; unresolved && !c.Truncated && (kind == dns.TypeCNAME || kind == dns.TypeA) {
+		c.fail() // an empty answer would keep the resolver from asking again
+		return
+	}
+	for _, name := range m.chain[:len(m.chain)-1] {
+		c.edit(name, dns.TypeCNAME, func(dns.RR) dns.RR { return nil })
+	}
+	last := m.chain[len(m.chain)-1]
+	for rr := range c.records() {
+		if ownedBy(last)(rr) {
+			rr.Header().Name = m.chain[0] + "."
+		}
+	}
+}
+
+// fill adds addresses to a truncated response that has none. It stays truncated, so a resolver that knows TCP ignores
+// them. musl before 1.2.4 does not, and would have no address at all.
+func (c *inspection) fill(set *addressSet, addrs []netip.Addr) {
+	const ttl = 5
+	for _, addr := range addrs {
+		c.Answer, c.changed = append(c.Answer, addressRecord(dns.RR_Header{Name: set.owner + ".", Rrtype: set.kind, Class: dns.ClassINET, Ttl: ttl}, addr)), true
+	}
+}
+
+func addressRecord(header dns.RR_Header, addr netip.Addr) dns.RR {
+	if header.Rrtype == dns.TypeA {
+		return &dns.A{Hdr: header, A: addr.AsSlice()}
+	}
+	return &dns.AAAA{Hdr: header, AAAA: net.IP(addr.AsSlice()).To16()}
+}

@@ -1,0 +1,132 @@
+package inspector
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/internal/escape"
+)
+
+const (
+	// reportedFor is how long a finding is reported after it was last seen.
+	reportedFor = 5 * time.Minute
+	// disagreeFor is how long a pod's DNS server and the holder's may disagree before that is reported. Caches do so
+	// for the length of a TTL.
+	disagreeFor = time.Minute
+)
+
+// Findings are what the responses have shown to be wrong. There is at most one of a kind for each host of a route.
+type Findings struct {
+	mu          sync.Mutex
+	unconfirmed map[hostKey]finding
+	tooDeep     map[hostKey]finding
+}
+
+type hostKey struct{ route, host string }
+
+type source struct{ pod, server netip.Addr }
+
+type finding struct {
+	name        string
+	from        source
+	first, last time.Time
+	outcome
+}
+
+// outcome is what became of the addresses of one response.
+type outcome struct {
+	unconfirmed netip.Addr // one that was replaced or removed; zero if all were steered
+	withheld    bool       // the pod got no address
+	record      *dnscache.Name
+	err         error
+}
+
+func (f *Findings) record(m match, from source, o outcome) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	key, now := hostKey{m.route.Name, m.Host}, time.Now()
+	before, found := f.unconfirmed[key]
+	same := found && before.name == m.name && before.from.server == from.server && now.Sub(before.last) < reportedFor
+	if !o.unconfirmed.IsValid() {
+		if same {
+			delete(f.unconfirmed, key)
+		}
+		return
+	}
+	next := finding{name: m.name, from: from, first: now, last: now, outcome: o}
+	// A name that keeps gaining addresses has other ones in each answer. Its servers do not disagree.
+	if same && (o.record == nil || !slices.ContainsFunc(o.record.Addresses, func(a dnscache.Address) bool { return a.Since.After(before.first) })) {
+		next.first = before.first
+	}
+	if f.unconfirmed == nil {
+		f.unconfirmed = map[hostKey]finding{}
+	}
+	f.unconfirmed[key] = next
+}
+
+// noteTooDeep records a name that a * wildcard would match if it were a ** wildcard.
+func (f *Findings) noteTooDeep(hosts []host, name string) {
+	i := slices.IndexFunc(hosts, func(h host) bool { return strings.HasPrefix(h.Host, "*.") && strings.HasSuffix(name, h.Host[1:]) })
+	if i < 0 {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.tooDeep == nil {
+		f.tooDeep = map[hostKey]finding{}
+	}
+	f.tooDeep[hostKey{hosts[i].route.Name, hosts[i].Host}] = finding{name: name, last: time.Now()}
+}
+
+// Problems report the names for which a pod's DNS server and the gateways' disagree.
+func (f *Findings) Problems(node string, routes []cluster.PlannedRoute) (problems []cluster.Problem) {
+	for key, found := range f.recent(&f.unconfirmed, routes) {
+		result := "so the pod got no address"
+		if !found.withheld {
+			if result = "so the pod got the gateways' addresses instead"; found.last.Sub(found.first) < disagreeFor {
+				continue
+			}
+		}
+		why := "the gateways' DNS server does not return it"
+		if found.err != nil {
+			why = escape.Brief(found.err.Error(), 300)
+		}
+		problems = append(problems, key.problem(fmt.Sprintf("DNS server %s gave pod %s on Node %s the address %s for %s, which the VIP's holder could not confirm (%s), %s: "+
+			"give the gateways a --names-server that agrees with the pod's, or add the partner's cidr to the route; if the pod is itself a DNS server, take it out of the route",
+			found.from.server, found.from.pod, node, found.unconfirmed, found.name, why, result)))
+	}
+	return cluster.SortProblems(problems)
+}
+
+// Notes report the names that pods resolve and that a wildcard misses by its depth.
+func (f *Findings) Notes(node string, routes []cluster.PlannedRoute) (notes []cluster.Problem) {
+	for key, found := range f.recent(&f.tooDeep, routes) {
+		note := key.problem(fmt.Sprintf("a pod on Node %s resolved %s, which is not steered, because * matches only one label: write *%s to match any number",
+			node, found.name, key.host))
+		note.Effect = cluster.Bypass
+		notes = append(notes, note)
+	}
+	return cluster.SortProblems(notes)
+}
+
+// recent drops the findings that are old or whose host is gone, and returns a copy of the others.
+func (f *Findings) recent(all *map[hostKey]finding, routes []cluster.PlannedRoute) map[hostKey]finding {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(*all, func(key hostKey, found finding) bool {
+		return time.Since(found.last) > reportedFor ||
+			!slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool { return r.Name == key.route && slices.Contains(r.Hosts, key.host) })
+	})
+	return maps.Clone(*all)
+}
+
+func (k hostKey) problem(message string) cluster.Problem {
+	return cluster.Problem{Object: cluster.KindRoute.Named(k.route), Field: "spec.destinations[host=" + k.host + "]", Reason: cluster.NotResolved, Message: message}
+}

@@ -1,0 +1,82 @@
+package inspector
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// host is an FQDN destination of a route.
+type host struct {
+	cluster.Destination
+	route *cluster.Route
+}
+
+// view has the hosts of each pod, in the order of their routes' precedence.
+type view struct {
+	all  []host
+	pods map[netip.Addr][]host // all known pods of the node
+}
+
+func newView(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) *view {
+	byName := make(map[string]*cluster.Route, len(routes))
+	for i := range routes {
+		byName[routes[i].Name] = &routes[i]
+	}
+	v := &view{pods: make(map[netip.Addr][]host, len(known))}
+	ofRoute := make([][]host, len(plan.Routes))
+	for i, planned := range plan.Routes {
+		for _, d := range byName[planned.Name].Destinations {
+			if d.Host != "" {
+				ofRoute[i] = append(ofRoute[i], host{d, byName[planned.Name]})
+			}
+		}
+		v.all = append(v.all, ofRoute[i]...)
+	}
+	if len(v.all) == 0 {
+		return v
+	}
+	for _, addr := range known {
+		v.pods[addr] = nil
+	}
+	for _, p := range plan.Pods {
+		v.pods[p.Addr] = slices.Clip(ofRoute[p.Routes[0]])
+		for _, r := range p.Routes[1:] {
+			v.pods[p.Addr] = append(v.pods[p.Addr], ofRoute[r]...)
+		}
+	}
+	return v
+}
+
+// hostsOf returns the hosts of a pod's routes. A pod that is not known yet may have any route.
+func (v *view) hostsOf(pod netip.Addr) (hosts []host, known bool) {
+	if hosts, known = v.pods[pod]; known {
+		return hosts, true
+	}
+	return v.all, false
+}
+
+// matchHosts returns each host that matches one of the names, with the first such name. Of hosts with the same ports it
+// returns only the first, whose route takes the connections.
+func matchHosts(hosts []host, candidates []string) (found []match) {
+	for _, h := range hosts {
+		i := slices.IndexFunc(candidates, func(name string) bool { return cluster.HostTakes(h.Host, name) })
+		if i >= 0 && !slices.ContainsFunc(found, func(m match) bool { return slices.Equal(m.Ports, h.Ports) }) {
+			found = append(found, match{host: h, name: candidates[i]})
+		}
+	}
+	return found
+}
+
+// coveredByCIDR reports whether a CIDR of the host's route has the address, for the host's ports.
+func (h host) coveredByCIDR(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.route.Destinations, func(d cluster.Destination) bool {
+		return d.CIDR.Contains(addr) && (len(d.Ports) == 0 || slices.Equal(d.Ports, h.Ports)) &&
+			!slices.ContainsFunc(d.Except, func(except netip.Prefix) bool { return except.Contains(addr) })
+	})
+}
+
+func (h host) hasVIPFor(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.route.VIPs, func(vip netip.Addr) bool { return vip.Is6() == addr.Is6() })
+}

@@ -1,0 +1,222 @@
+package inspector
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/dnscache/lookup"
+	"github.com/sallyport/sallyport/internal/semaphore"
+)
+
+const (
+	// holdTimeout is how long a response may wait for the holder. Resolvers give up after 5 s.
+	holdTimeout = 3 * time.Second
+	// MostHeld responses may wait at a time, and mostHeldForPod of them for any one pod.
+	MostHeld, mostHeldForPod = 2048, 256
+)
+
+// Names are the addresses that are steered.
+type Names interface {
+	// Steered returns a name's record with the addresses that are steered by the VIP, or nil.
+	Steered(vip netip.Addr, name string) *dnscache.Name
+	// LeadingTo returns the names whose CNAME chain has the target.
+	LeadingTo(target string) []string
+	// Confirm has the VIP's holder look a name up, and returns when the result is steered. Any error other than a
+	// dnscache.LookupError means that the result is unknown.
+	Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Claim) error
+}
+
+// Inspector judges DNS responses.
+type Inspector struct {
+	names    Names
+	view     atomic.Pointer[view]
+	held     *semaphore.Places
+	Aliases  *Aliases
+	Findings *Findings
+}
+
+// New returns an Inspector that passes all responses until Learn is called. It calls newAlias when Aliases has grown.
+func New(all Names, newAlias func()) *Inspector {
+	in := &Inspector{names: all, held: semaphore.New(MostHeld, mostHeldForPod), Aliases: &Aliases{grown: newAlias}, Findings: &Findings{}}
+	in.view.Store(&view{})
+	return in
+}
+
+// Learn sets the routes and pods. routes are those from which the plan was built, and known lists all pods of the node.
+func (in *Inspector) Learn(routes []cluster.Route, plan cluster.Plan, known []netip.Addr) {
+	in.view.Store(newView(routes, plan, known))
+}
+
+// Verdict is what becomes of a response. The zero value passes it unchanged.
+type Verdict struct {
+	// Replacement is the response to deliver instead, if there is one.
+	Replacement []byte
+	// Unsafe means that the response must not be delivered as it is. It has an address that is not steered, or a CNAME
+	// target that the holder has not found.
+	Unsafe bool
+	// Late means that the replacement is a SERVFAIL only because the holder did not answer in time. It is better to drop
+	// such a response if the resolver will ask again.
+	Late bool
+}
+
+// Inspect judges a response from a server to a pod. It may wait for holdTimeout.
+func (in *Inspector) Inspect(ctx context.Context, pod, server netip.Addr, message []byte) Verdict {
+	hosts, known := in.view.Load().hostsOf(pod)
+	r := parse(message)
+	if len(hosts) == 0 || r == nil {
+		return Verdict{}
+	}
+	c := inspection{Inspector: in, response: r, hosts: hosts, known: known, from: source{pod, server}}
+	sets := c.addressSets()
+	if claims := c.unconfirmed(sets); len(claims) > 0 {
+		leave := in.held.Take(pod)
+		if leave == nil {
+			return Verdict{Unsafe: true} // the pod will ask again
+		}
+		defer leave()
+		if c.confirm(ctx, claims); ctx.Err() != nil { // the agent stops, and the next one will know more
+			return Verdict{Unsafe: true}
+		}
+	}
+	for _, set := range sets {
+		switch set.kind {
+		case dns.TypeA, dns.TypeAAAA:
+			c.correct(set)
+		case dns.TypeHTTPS, dns.TypeSVCB:
+			c.correctBindings(set)
+		}
+	}
+	for _, set := range sets {
+		c.hideUnknownTargets(set)
+	}
+	if !r.changed {
+		return Verdict{}
+	}
+	return Verdict{Replacement: r.pack(), Unsafe: c.unsafe, Late: c.late && r.Rcode == dns.RcodeServerFailure}
+}
+
+// inspection is the work on one response.
+type inspection struct {
+	*Inspector
+	*response
+	hosts []host
+	known bool // the pod is in the view
+	from  source
+
+	failed     error // why the holder did not confirm a claim
+	late       bool  // the time for that was over
+	unanswered bool  // the result of a claim is unknown
+	unsafe     bool
+}
+
+// match is a route's host, and the name that it matches.
+type match struct {
+	host
+	name string
+	// chain is the response's CNAME chain from there on. It begins with the name, or with one of its targets.
+	chain []string
+}
+
+// addressSet is the address records of one name and type, with the hosts that they belong to.
+type addressSet struct {
+	owner   string
+	kind    uint16
+	addrs   []netip.Addr
+	matches []match
+}
+
+// addressSets returns the sets that belong to a route's host. A response with only CNAME records has one without
+// addresses, and so has a response that was truncated before its first address.
+func (c *inspection) addressSets() (sets []*addressSet) {
+	for rr := range c.records() {
+		addr, is := lookup.AddressOf(rr)
+		if !is {
+			continue
+		}
+		owner, kind := lookup.Canonical(rr.Header().Name), rr.Header().Rrtype
+		i := slices.IndexFunc(sets, func(s *addressSet) bool { return s.owner == owner && s.kind == kind })
+		if i < 0 {
+			i, sets = len(sets), append(sets, &addressSet{owner: owner, kind: kind, matches: c.match(c.chainTo(owner))})
+		}
+		sets[i].addrs = append(sets[i].addrs, addr)
+	}
+	switch chain, kind := c.chainFromQuestion(), c.Question[0].Qtype; {
+	case c.Rcode != dns.RcodeSuccess:
+	case kind == dns.TypeHTTPS || kind == dns.TypeSVCB:
+		sets = append(sets, c.bindingSets(chain, kind)...)
+	case len(sets) > 0:
+	case c.Truncated && (kind == dns.TypeA || kind == dns.TypeAAAA):
+		sets = append(sets, &addressSet{owner: chain[len(chain)-1], kind: kind, matches: c.match(chain)})
+	case len(chain) > 1:
+		sets = append(sets, &addressSet{owner: chain[len(chain)-1], kind: dns.TypeCNAME, matches: c.match(chain)})
+	}
+	return slices.DeleteFunc(sets, func(s *addressSet) bool { return len(s.matches) == 0 })
+}
+
+// match returns the hosts that a CNAME chain belongs to: by one of its names, or else because a host's own chain leads
+// to one of them.
+func (c *inspection) match(chain []string) []match {
+	found := matchHosts(c.hosts, chain)
+	for i := range found {
+		found[i].chain = chain[slices.Index(chain, found[i].name):]
+	}
+	for at := 0; len(found) == 0 && at < len(chain); at++ {
+		found = matchHosts(c.hosts, c.names.LeadingTo(chain[at]))
+		for i := range found {
+			found[i].chain = chain[at:]
+		}
+	}
+	switch {
+	case len(found) == 0 && c.known:
+		c.Findings.noteTooDeep(c.hosts, chain[0])
+	case len(found) > 0 && found[0].name != chain[0] && chain[0] == c.question():
+		c.Aliases.add(chain[0], c.hosts)
+	}
+	return found
+}
+
+type claimAt struct {
+	vip netip.Addr
+	dnscache.Claim
+}
+
+// unconfirmed returns the claims that need the holder: those with something new, and those that remind the holder that
+// a name under a wildcard is still in use.
+func (c *inspection) unconfirmed(sets []*addressSet) (claims []claimAt) {
+	now := time.Now()
+	for _, set := range sets {
+		for _, m := range set.matches {
+			if len(set.addrs) == 0 && len(m.chain) == 1 && set.kind != dns.TypeA && set.kind != dns.TypeAAAA {
+				continue // it says nothing about the name
+			}
+			n := c.names.Steered(m.route.VIP(), m.name)
+			claim := dnscache.Claim{Name: m.name, Targets: m.chain[1:], Addrs: slices.DeleteFunc(slices.Clone(set.addrs), func(a netip.Addr) bool { return n.Offers(a, now) })}
+			if m.chain[0] != m.name {
+				claim.Via = m.chain[0]
+			}
+			if !n.Confirms(claim, now) || n.Unasked(now) {
+				claims = append(claims, claimAt{m.route.VIP(), claim})
+			}
+		}
+	}
+	return claims
+}
+
+func (c *inspection) confirm(ctx context.Context, claims []claimAt) {
+	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
+	defer cancel()
+	for _, claim := range claims {
+		if err := c.names.Confirm(ctx, claim.vip, claim.Claim); err != nil {
+			c.failed, c.late = errors.Join(c.failed, err), ctx.Err() != nil
+			c.unanswered = c.unanswered || !errors.As(err, new(dnscache.LookupError))
+		}
+	}
+}

@@ -1,0 +1,210 @@
+package nfqueue
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/sallyport/sallyport/agent/fqdn/inspector"
+)
+
+const (
+	// mostStreamsOfPod are followed, each for streamIdle after its last segment. A stream buffers at most one message.
+	mostStreamsOfPod = 128
+	streamIdle       = 2 * time.Minute
+	// maxPatches replaced messages of a stream are kept for retransmissions.
+	maxPatches = 32
+	// farBehind is more than a server can retransmit: the largest TCP window (RFC 7323, 2.3).
+	farBehind  = 1 << 30
+	lengthSize = 2 // before each message (RFC 1035, 4.2.2)
+)
+
+// streams are the TCP connections from DNS servers to pods. Only the goroutine that receives packets uses it.
+type streams struct {
+	ofPod map[netip.Addr]map[streamKey]*stream
+	swept time.Time
+}
+
+type streamKey struct {
+	server  netip.AddrPort
+	podPort uint16
+}
+
+// stream is the server's direction of one connection.
+type stream struct {
+	// The goroutine that receives packets cuts the stream into messages.
+	used     time.Time
+	synSeq   uint32
+	synced   bool            // next is known, and partial begins at a message's length
+	next     uint32          // sequence number of the first byte that has not arrived
+	partial  []byte          // of an incomplete message
+	lastDone <-chan struct{} // closed when the last segment has its verdict
+
+	// The segments then get their verdicts one after the other.
+	first   uint32 // earlier bytes were not inspected, or their replacement is forgotten
+	patches []patch
+	broken  bool // an unsafe message could not be replaced
+}
+
+// message is a DNS message in a stream.
+type message struct {
+	seq   uint32
+	data  []byte
+	whole bool // no byte of it was in an earlier segment
+}
+
+// patch is a replaced message. A retransmission must have the same bytes.
+type patch = message
+
+// of returns the stream of a segment.
+func (all *streams) of(p packet) *stream {
+	now, pod, key := time.Now(), p.dst.Addr(), streamKey{p.src, p.dst.Port()}
+	all.sweep(now)
+	own := all.ofPod[pod]
+	if own == nil {
+		own = map[streamKey]*stream{}
+		all.ofPod[pod] = own
+	}
+	s := own[key]
+	if s == nil && len(own) >= mostStreamsOfPod {
+		delete(own, slices.MinFunc(slices.Collect(maps.Keys(own)), func(a, b streamKey) int { return own[a].used.Compare(own[b].used) }))
+	}
+	if s == nil || p.syn() && p.seq() != s.synSeq {
+		nothing := make(chan struct{})
+		close(nothing)
+		s = &stream{lastDone: nothing, synSeq: p.seq(), next: p.dataSeq(), first: p.dataSeq(), synced: p.syn()}
+		own[key] = s
+	}
+	s.used = now
+	return s
+}
+
+func (all *streams) sweep(now time.Time) {
+	if all.ofPod == nil {
+		all.ofPod = map[netip.Addr]map[streamKey]*stream{}
+	}
+	if now.Sub(all.swept) < streamIdle {
+		return
+	}
+	all.swept = now
+	maps.DeleteFunc(all.ofPod, func(_ netip.Addr, own map[streamKey]*stream) bool {
+		maps.DeleteFunc(own, func(_ streamKey, s *stream) bool { return now.Sub(s.used) > streamIdle })
+		return len(own) == 0
+	})
+}
+
+// receive takes a segment, and returns the work that inspects the messages that it completes. A resolver cannot use a
+// message before its last byte, so the earlier segments pass at once.
+func (s *stream) receive(p packet, inspect func(context.Context, []byte) inspector.Verdict) func(context.Context, deliver) {
+	// The connection may be older than this process, or may have been idle.
+	joins := !s.synced && beginsResponse(p.payload())
+	if joins {
+		s.next, s.synced = p.dataSeq(), true
+	}
+	synced, inOrder := s.synced, int32(s.next-p.dataSeq()) >= 0
+	var messages []message
+	if synced && inOrder {
+		messages = s.cut(p)
+	}
+	earlier, done := s.lastDone, make(chan struct{})
+	s.lastDone = done
+	return func(ctx context.Context, verdict deliver) {
+		defer close(done)
+		verdicts := make([]inspector.Verdict, len(messages))
+		var all sync.WaitGroup
+		for i, m := range messages {
+			all.Go(func() { verdicts[i] = inspect(ctx, m.data) })
+		}
+		all.Wait()
+		<-earlier
+		if joins {
+			s.first = p.dataSeq()
+		}
+		switch {
+		case len(p.payload()) == 0:
+			verdict(true, nil)
+		case !synced:
+			verdict(true, p.reset())
+		case !inOrder: // an earlier segment was lost: the server sends both again
+			verdict(false, nil)
+		default:
+			verdict(true, s.replace(p, messages, verdicts))
+		}
+	}
+}
+
+// cut returns the messages that a segment completes.
+func (s *stream) cut(p packet) (messages []message) {
+	fresh := p.payload()[min(int(s.next-p.dataSeq()), len(p.payload())):]
+	data, at := slices.Concat(s.partial, fresh), 0
+	for at+lengthSize <= len(data) && at+lengthSize+int(be.Uint16(data[at:])) <= len(data) {
+		begins := at + lengthSize
+		at = begins + int(be.Uint16(data[at:]))
+		messages = append(messages, message{s.next + uint32(begins-len(s.partial)), data[begins:at], begins >= len(s.partial)})
+	}
+	s.next, s.partial = s.next+uint32(len(fresh)), slices.Clone(data[at:])
+	return messages
+}
+
+// replace returns the segment with the replacements of its messages, or nil if there are none. A message can be replaced
+// only if it lies within one segment. If an unsafe message does not, the segment becomes a reset.
+func (s *stream) replace(p packet, messages []message, verdicts []inspector.Verdict) []byte {
+	for i, m := range messages {
+		if m.data = pad(verdicts[i].Replacement, len(m.data)); m.data != nil && m.whole {
+			s.patches = append(s.patches, m)
+		} else if verdicts[i].Unsafe {
+			s.broken = true
+		}
+	}
+	if s.broken || int32(p.dataSeq()-s.first) < 0 {
+		return p.reset()
+	}
+	var payload []byte
+	for _, patch := range s.patches {
+		if offset := int(int32(patch.seq - p.dataSeq())); offset < len(p.payload()) && -offset < len(patch.data) {
+			if payload == nil {
+				payload = slices.Clone(p.payload())
+			}
+			copy(payload[max(offset, 0):], patch.data[max(-offset, 0):])
+		}
+	}
+	for ; len(s.patches) > maxPatches; s.patches = s.patches[1:] {
+		s.first = s.patches[0].seq + uint32(len(s.patches[0].data))
+	}
+	if p.dataSeq()-s.first > farBehind { // keeps the comparison right after the sequence numbers wrap
+		s.first += farBehind / 2
+		s.patches = slices.DeleteFunc(s.patches, func(old patch) bool { return int32(old.seq-s.first) < 0 })
+	}
+	if payload == nil {
+		return nil
+	}
+	return p.with(payload)
+}
+
+// beginsResponse reports whether a segment can be the beginning of a DNS response: a length alone, or one before a
+// header with the QR bit and one question.
+func beginsResponse(payload []byte) bool {
+	return len(payload) == lengthSize || len(payload) >= lengthSize+6 && payload[lengthSize+2]&0xf8 == 0x80 && be.Uint16(payload[lengthSize+4:]) == 1
+}
+
+// pad returns the message in exactly size bytes, or nil if it has more. The sequence numbers of a stream must not shift.
+// The filling is a NULL record in the additional section (RFC 1035, 3.3.10), which resolvers skip, or else zeros.
+func pad(message []byte, size int) []byte {
+	const additionalCountAt, emptyRecord = 10, 11
+	if len(message) == 0 || len(message) > size {
+		return nil
+	}
+	padded := make([]byte, size)
+	if filling := padded[copy(padded, message):]; len(filling) >= emptyRecord {
+		be.PutUint16(padded[additionalCountAt:], be.Uint16(message[additionalCountAt:])+1)
+		be.PutUint16(filling[1:], dns.TypeNULL)
+		be.PutUint16(filling[3:], dns.ClassINET)
+		be.PutUint16(filling[9:], uint16(len(filling)-emptyRecord))
+	}
+	return padded
+}

@@ -1,0 +1,145 @@
+// Package keepalive keeps a node's idle TCP connections alive. After a failover it prompts them, so that the new holder learns
+// those that were not replicated. And it keeps conntrack from expiring them early.
+//
+// An agent sends up to 10,000 prompts a second, to the most recently active connections first. It stays below half of
+// the node's tcp_challenge_ack_limit, which is 1,000 by default before Linux 6.0. An agent that starts prompts only if
+// it has missed a failover, or was down for so long that it cannot tell. That takes about 30 seconds
+// (nf_conntrack_icmp_timeout).
+package keepalive
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/conntrack/prompt"
+	"github.com/sallyport/sallyport/datapath/steer/nodeprobe"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// promptPause is the least time between two rounds of prompts, however many notices arrive.
+const promptPause = 2 * time.Second
+
+// Prompter prompts the connections of one node.
+type Prompter struct {
+	// Wanted returns the plan and the ways of the last apply.
+	Wanted func() (cluster.Plan, []tunnel.Way)
+	// FailedOver is told of each VIP whose holder has failed. It must not block.
+	FailedOver func(vip netip.Addr)
+	// Ticketed gets the holders' tickets, which arrive on the socket of the notices. It must not block.
+	Ticketed func(vip netip.Addr, ticket []byte)
+	// Applied is closed after the first apply.
+	Applied  <-chan struct{}
+	Tender   *Tender
+	StateDir string
+	Log      *slog.Logger
+
+	stale sync.Map // see FoundStale
+}
+
+// Run prompts the pods' young connections whenever a holder reports a failover, until ctx ends.
+func (p *Prompter) Run(ctx context.Context) error {
+	var failedOver sync.Map // the marks of VIPs
+	rounds := reconcile.New("young connections", p.Log, func(ctx context.Context) error {
+		marks := map[uint32]bool{}
+		for mark := range failedOver.Range {
+			failedOver.Delete(mark)
+			marks[mark.(uint32)] = true
+		}
+		if len(marks) == 0 {
+			return nil
+		}
+		defer reconcile.Pause(ctx, promptPause)
+		return p.promptYoung(ctx, marks)
+	})
+	rounds.Failure = "cannot recover young connections after a failover"
+	heard := func(inside netip.Addr) { // the zero address stands for all VIPs
+		_, ways := p.Wanted()
+		for _, way := range ways {
+			if way.Inside == inside || !inside.IsValid() {
+				failedOver.Store(way.Mark, true)
+				rounds.Kick()
+				p.FailedOver(way.VIP)
+			}
+		}
+	}
+	ticketed := func(inside netip.Addr, ticket []byte) {
+		_, ways := p.Wanted()
+		if i := slices.IndexFunc(ways, func(way tunnel.Way) bool { return way.Inside == inside }); i >= 0 {
+			p.Ticketed(ways[i].VIP, ticket)
+		}
+	}
+	var listeners sync.WaitGroup
+	defer listeners.Wait()
+	for _, v6 := range []bool{false, true} {
+		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return nodeprobe.Notices(ctx, v6, heard, ticketed) })
+		listener.Failure = rounds.Failure
+		listeners.Go(func() { _ = listener.RunNow(ctx) })
+	}
+	listeners.Go(func() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.Applied:
+		}
+		missed, err := p.missedNotices()
+		if err != nil {
+			p.Log.Warn(rounds.Failure, "error", err)
+		}
+		if !reconcile.Pause(ctx, reapedWithin) {
+			return
+		}
+		for inside := range p.stale.Range {
+			missed = append(missed, inside.(netip.Addr))
+		}
+		for _, inside := range missed {
+			heard(inside)
+		}
+		reconcile.Every(ctx, aliveEvery, func(context.Context) { p.markAlive() })
+		p.markAlive()
+	})
+	return rounds.Run(ctx)
+}
+
+// promptYoung prompts the connections of the marks' VIPs that the new holder may lack.
+// The kernel does not record a connection's age, and an outage of any length may lie between a failure and the next
+// holder. So it skips only the connections that have been idle since the prompts of an earlier failover.
+func (p *Prompter) promptYoung(ctx context.Context, marks map[uint32]bool) error {
+	plan, _ := p.Wanted()
+	pods := leaks.Selected(plan)
+	if len(pods) == 0 {
+		return nil
+	}
+	young, err := conntrack.Filter{Sources: pods}.Dump(func(e *conntrack.Entry) bool {
+		return e.Promptable() && e.Zone == 0 && marks[e.Mark&p.Tender.mask]
+	})
+	if err != nil {
+		return err
+	}
+	return p.Prompt(ctx, young)
+}
+
+// Prompt prompts promptable connections, the most recently active first.
+func (p *Prompter) Prompt(ctx context.Context, young []conntrack.Entry) error {
+	if len(young) == 0 {
+		return nil
+	}
+	slices.SortFunc(young, func(x, y conntrack.Entry) int { return cmp.Compare(y.Timeout, x.Timeout) })
+	if err := conntrack.CountPrompts(young); err != nil {
+		return err
+	}
+	for i := range young {
+		p.Tender.Add(young[i].Original)
+	}
+	sent, err := prompt.Send(ctx, young)
+	p.Log.Debug("prompted young connections after a failover", "connections", len(young), "prompted", sent)
+	return err
+}

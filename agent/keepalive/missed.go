@@ -1,0 +1,66 @@
+package keepalive
+
+import (
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/steer/nodeprobe"
+	"github.com/sallyport/sallyport/internal/atomicfile"
+)
+
+// A failover's notice may come while no agent runs. It is a ping, so conntrack remembers it for 30 seconds by default.
+// The modification time of a file tells the next agent whether that covers the whole gap.
+
+// aliveEvery is how often an agent renews that time, for the case that it crashes.
+const aliveEvery = 10 * time.Second
+
+// reapedWithin is how long a new agent takes to remove a stale VIP. Until then that address swallows the pods' answers.
+const reapedWithin = 500 * time.Millisecond
+
+// FoundStale records that this host had a dead gateway's VIP. At the agent's start that counts as a missed notice, because
+// the kernel drops a packet whose source is one of its own addresses.
+func (p *Prompter) FoundStale(inside netip.Addr) { p.stale.Store(inside, true) }
+
+func (p *Prompter) aliveFile() string { return filepath.Join(p.StateDir, "agent-alive.json") }
+
+// markAlive records that an agent has handled all notices until now.
+func (p *Prompter) markAlive() {
+	err := os.Chtimes(p.aliveFile(), time.Time{}, time.Now())
+	if err != nil || atomicfile.Failed(p.aliveFile()) {
+		err = atomicfile.WriteUnsynced(p.aliveFile(), 0o600, []byte("{}\n"))
+	}
+	if err != nil { // the status reports it
+		p.Log.Debug("cannot record that the agent runs", "error", err)
+	}
+}
+
+// missedNotices returns the sources of the notices that may have come while no agent ran. The zero address stands for
+// all VIPs. A missing file counts as a short gap.
+func (p *Prompter) missedNotices() ([]netip.Addr, error) {
+	timeouts, err := conntrack.ReadTimeouts()
+	if err != nil {
+		return nil, err
+	}
+	remembered := timeouts.Normal(conntrack.Entry{Original: conntrack.Tuple{Protocol: unix.IPPROTO_ICMP}})
+	gap := remembered
+	if alive, err := os.Stat(p.aliveFile()); err == nil {
+		// The last agent may have stopped in the pause before a round, and the kernel rounds timeouts down.
+		gap = time.Since(alive.ModTime()).Abs() + promptPause + time.Second
+	}
+	if gap > remembered {
+		return []netip.Addr{{}}, nil
+	}
+	notices, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		return e.Original.ICMPID == nodeprobe.NoticeID && remembered-e.Timeout <= gap
+	})
+	sources := make([]netip.Addr, len(notices))
+	for i, e := range notices {
+		sources[i] = e.Original.Src
+	}
+	return sources, err
+}

@@ -1,0 +1,231 @@
+// Package search shows a node's connections to the leak detector of package leaks, and ends those that it names.
+package search
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/agent/sweep"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/bpf/cilium"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+const (
+	// searchEvery is below the 30 seconds for which conntrack keeps an unanswered UDP flow.
+	searchEvery = 20 * time.Second
+	// drainEvery lets the selected pods open about 50,000 connections a second before events are lost.
+	drainEvery = time.Second
+	// abandonedAfter is how long a TCP connection may be idle and still count as open. Conntrack keeps the entry of a
+	// connection whose ends have vanished for five days.
+	abandonedAfter = time.Hour
+	// unansweredFor is how long another flow than TCP counts as open after its last packet, until conntrack assures it.
+	unansweredFor = 5 * time.Second
+	// unacknowledgedTimeout is the default timeout of an established entry while data is in flight.
+	unacknowledgedTimeout = 5 * time.Minute
+)
+
+// Config of a Searcher.
+type Config struct {
+	leaks.Config
+	// UnsettledFile exists while leaks.Detector.Unsettled is true. It may be "".
+	UnsettledFile string
+	Marks         tunnel.Marks
+	MarkOf        ctmark.Reader
+	Hidden        func() bool // see host.Clashes.HidesLeaks
+	// Observers get each new entry of a selected pod, and each entry of zone 0 that a search dumps or samples.
+	Observers []func(*conntrack.Entry)
+	Catch     *cilium.Catch // may be nil
+	Log       *slog.Logger
+}
+
+// Searcher searches one node.
+type Searcher struct {
+	*leaks.Detector
+	marks tunnel.Marks
+	catch *cilium.Catch // may be nil
+	log   *slog.Logger
+
+	running   sync.Mutex
+	unsettled marker
+	suspects  *suspects
+	// Damaged means that the rules may have been missing, so that the next apply must search.
+	Damaged atomic.Bool
+}
+
+// New returns a Searcher without a view.
+func New(cfg Config) *Searcher {
+	unsettled := newMarker(cfg.UnsettledFile)
+	cfg.Interrupted = unsettled.exists
+	return &Searcher{
+		Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg.MarkOf, cfg.Hidden, cfg.Observers...), unsettled: unsettled,
+		marks: cfg.Marks, catch: cfg.Catch, log: cfg.Log,
+	}
+}
+
+// Expect announces a plan before the kernel gets it.
+func (l *Searcher) Expect(plan cluster.Plan) {
+	l.Detector.Expect(plan)
+	if err := l.suspects.listenTo(plan); err != nil {
+		l.log.Warn("leak detection dumps the conntrack table, because it gets no events", "error", err)
+	}
+}
+
+// Close ends the subscription to events.
+func (l *Searcher) Close() { _ = l.suspects.listenTo(cluster.Plan{}) }
+
+func (l *Searcher) drain() {
+	l.running.Lock()
+	defer l.running.Unlock()
+	l.suspects.drain(sync.OnceValue(l.Begin))
+}
+
+// Search searches once. The zero Scope deletes nothing.
+func (l *Searcher) Search(also sweep.Scope) error {
+	l.running.Lock()
+	defer l.running.Unlock()
+	defer func() {
+		if err := l.unsettled.set(l.Unsettled(time.Now())); err != nil {
+			l.log.Warn("a restart now would spare the connections that are older than a hostname", "error", err)
+		}
+	}()
+	search := l.Begin()
+	if also.Stale == nil && !search.Idle() { // new pods wait for a sweep
+		l.suspects.drain(func() *leaks.Search { return search })
+		l.suspects.checkMarks()
+	}
+	entries, gone, err := l.suspects.read(search, also)
+	if err != nil {
+		return err
+	}
+	bypassing, err := l.bypassing(search)
+	if err != nil {
+		return err
+	}
+	suspects := connectionsOf(entries)
+	for i := range gone {
+		suspects = append(suspects, connectionOf(&gone[i]))
+	}
+	for _, b := range bypassing {
+		suspects = append(suspects, connectionPastNetfilter(b))
+	}
+	var local map[netip.Addr]bool
+	if len(suspects) > 0 {
+		if local, err = host.LocalAddrs(); err != nil {
+			return err
+		}
+	}
+	end := search.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, time.Now())
+	for _, r := range l.News() {
+		l.suspects.incomplete = true // the cause may have taken the ct mark off older connections too
+		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
+	}
+	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !end[uint64(e.ID())] })
+	err = sweep.End(l.marks, entries, (*conntrack.Entry).Open, l.log)
+	for _, b := range bypassing {
+		if err == nil && end[b.Opened] {
+			err = l.catch.Divert(b)
+		}
+	}
+	return err
+}
+
+// bypassing returns the suspects that conntrack may lack beside Cilium.
+func (l *Searcher) bypassing(search *leaks.Search) ([]cilium.Bypassing, error) {
+	if l.catch == nil || search.Idle() {
+		return nil, nil
+	}
+	return l.catch.Bypassing(func(b cilium.Bypassing) bool {
+		c := connectionPastNetfilter(b)
+		search.Read(c)
+		return search.Suspects(c)
+	})
+}
+
+// connectionPastNetfilter takes the time as the ID. Five seconds after the boot, it is above all IDs of conntrack.
+func connectionPastNetfilter(b cilium.Bypassing) leaks.Connection {
+	return leaks.Connection{ID: b.Opened, Pod: b.Pod, Protocol: cluster.TCP, Dialled: b.To, To: b.To}
+}
+
+func connectionOf(e *conntrack.Entry) leaks.Connection {
+	return leaks.Connection{
+		ID: uint64(e.ID()), Pod: e.Original.Src, Protocol: cluster.Protocol(e.Original.Protocol), Source: e.Reply.Dst,
+		Dialled: netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort), To: netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort),
+		DNATed: e.Status&conntrack.DstNAT != 0, Answered: e.Status&conntrack.SeenReply != 0,
+	}
+}
+
+// connectionsOf also finds out which of the connections are open.
+func connectionsOf(entries []conntrack.Entry) (all []leaks.Connection) {
+	if len(entries) == 0 {
+		return nil
+	}
+	timeouts, err := conntrack.ReadTimeouts()
+	for _, e := range entries {
+		c := connectionOf(&e)
+		var idle time.Duration
+		if err == nil {
+			idle = timeouts.Normal(e) - e.Timeout
+		}
+		if e.Original.Protocol == unix.IPPROTO_TCP {
+			c.Open = e.TCPState == conntrack.TCPEstablished && (idle < abandonedAfter || e.Timeout <= unacknowledgedTimeout)
+		} else {
+			c.Open = e.Status&conntrack.Assured != 0 || idle < unansweredFor
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// Describe adds the leaks to a status.
+func (l *Searcher) Describe(s *host.Status, _ cluster.Plan) {
+	reports, total := l.Reports()
+	s.WrongSourceConnections = total
+	for _, r := range reports {
+		s.Problems = append(s.Problems, r.Problem())
+		s.WrongSources = append(s.WrongSources, host.WrongSource{Namespace: r.Namespace, Name: r.Name, Route: r.Route, Destination: r.Destination, Source: r.Source})
+	}
+}
+
+// ProblemsOf leaves out the reports about earlier pods with the same names.
+func (l *Searcher) ProblemsOf(pods []cluster.Pod) (problems []cluster.Problem) {
+	reports, _ := l.Reports()
+	for _, r := range reports {
+		if slices.ContainsFunc(pods, func(p cluster.Pod) bool { return p.UID == r.UID }) {
+			problems = append(problems, r.Problem())
+		}
+	}
+	return problems
+}
+
+// Run searches on a timer, because a leak may have a cause that the agent never hears of. It calls changed when the
+// reports have changed.
+func (l *Searcher) Run(ctx context.Context, changed func()) {
+	ticks := 0
+	reconcile.Every(ctx, drainEvery, func(context.Context) {
+		if ticks++; ticks%int(searchEvery/drainEvery) != 0 && !l.Due(time.Now()) {
+			l.drain()
+			return
+		}
+		before, _ := l.Reports()
+		if err := l.Search(sweep.Scope{}); err != nil {
+			l.log.Warn("cannot search for connections that bypass the VIP", "error", err)
+		}
+		after, _ := l.Reports()
+		if !slices.EqualFunc(before, after, func(a, b leaks.Report) bool { return a.Problem() == b.Problem() }) {
+			changed()
+		}
+	})
+}

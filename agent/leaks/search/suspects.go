@@ -1,0 +1,140 @@
+package search
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/agent/ctmark"
+	"github.com/sallyport/sallyport/agent/leaks"
+	"github.com/sallyport/sallyport/agent/sweep"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+)
+
+// A suspect is a conntrack entry without a ct mark that a route of its pod may claim. Each search needs all of them. The
+// agent learns of new ones from events, and looks up the known ones by their tuples. It dumps a pod's entries only when the
+// pod's destinations have changed, or when it may have missed a suspect.
+
+const (
+	// mostSuspects limits the memory and the look-ups. With more, each search dumps.
+	mostSuspects = 4096
+	// mostSampled limits the steered connections whose ct mark is checked. Events about changed marks would cost five times
+	// as much as those about new entries.
+	mostSampled = 1024
+)
+
+// suspects keeps the suspects between searches. Only listenTo may be called while another method runs.
+type suspects struct {
+	markOf    ctmark.Reader
+	hidden    func() bool // see host.Clashes.HidesLeaks
+	observers []func(*conntrack.Entry)
+
+	mu       sync.Mutex // guards openings
+	openings conntrack.Openings
+
+	known      map[uint32]conntrack.Entry // by ID, as the last search found them
+	opened     map[uint32]conntrack.Entry // by ID, since the last search
+	steered    map[conntrack.Tuple]bool   // a sample
+	incomplete bool                       // the next search must dump the entries of all selected pods
+}
+
+func newSuspects(markOf ctmark.Reader, hidden func() bool, observers ...func(*conntrack.Entry)) *suspects {
+	return &suspects{markOf: markOf, hidden: hidden, observers: observers, opened: map[uint32]conntrack.Entry{}, steered: map[conntrack.Tuple]bool{}}
+}
+
+// listenTo subscribes to the new entries of the plan's pods.
+func (s *suspects) listenTo(plan cluster.Plan) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.openings.Follow(leaks.Selected(plan))
+}
+
+// drain takes in the events. It asks for the search only if it needs one.
+func (s *suspects) drain(search func() *leaks.Search) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	complete := s.openings.Drain(func(e *conntrack.Entry) {
+		s.observe(e)
+		if s.markOf(e) == 0 && len(s.opened) < mostSuspects && search().MaySuspect(connectionOf(e)) {
+			s.opened[e.ID()] = *e
+		}
+	})
+	s.incomplete = s.incomplete || !complete || s.hidden() || len(s.opened) == mostSuspects
+}
+
+func (s *suspects) observe(e *conntrack.Entry) {
+	if s.markOf(e) != 0 && !e.Over() && len(s.steered) < mostSampled {
+		s.steered[e.Original] = true
+	}
+	for _, see := range s.observers {
+		see(e)
+	}
+}
+
+// checkMarks asks for a dump if other software has taken the ct mark off a steered connection.
+func (s *suspects) checkMarks() {
+	sample := slices.Collect(maps.Keys(s.steered))
+	clear(s.steered)
+	err := conntrack.LookUp(sample, func(e *conntrack.Entry) {
+		if s.markOf(e) == 0 {
+			s.incomplete = true
+		} else {
+			s.observe(e)
+		}
+	})
+	s.incomplete = s.incomplete || err != nil
+}
+
+// read returns the search's suspects: those in the table, and those that have come and gone since the last search.
+// It deletes the stale entries of a sweep after it has seen them.
+func (s *suspects) read(search *leaks.Search, also sweep.Scope) (present, gone []conntrack.Entry, err error) {
+	s.drain(func() *leaks.Search { return search })
+	found := map[uint32]conntrack.Entry{}
+	take := func(e *conntrack.Entry) {
+		if s.markOf(e) == 0 && search.MaySuspect(connectionOf(e)) {
+			found[e.ID()] = *e
+		} else {
+			delete(s.opened, e.ID())
+		}
+	}
+	var tuples []conntrack.Tuple
+	for _, e := range slices.AppendSeq(slices.Collect(maps.Values(s.known)), maps.Values(s.opened)) {
+		tuples = append(tuples, e.Original)
+	}
+	sources := search.Unread()
+	if s.incomplete || conntrack.LookUp(tuples, take) != nil {
+		sources = search.Selected()
+	}
+	var filter conntrack.Filter
+	if !also.Everything {
+		filter.Sources = slices.Concat(sources, also.Sources)
+	}
+	if also.Everything || len(filter.Sources) > 0 {
+		if _, err := filter.Forget(func(e *conntrack.Entry) bool {
+			if e.Zone != 0 {
+				return false
+			}
+			s.observe(e)
+			take(e)
+			if s.markOf(e) == 0 && !e.Over() {
+				search.Read(connectionOf(e))
+			}
+			return also.Stale != nil && also.Stale(e)
+		}); err != nil {
+			return nil, nil, err
+		}
+	}
+	for id, e := range s.opened {
+		if _, there := found[id]; !there {
+			gone = append(gone, e)
+		}
+	}
+	clear(s.opened)
+	s.known = found
+	if s.incomplete = len(found) > mostSuspects; s.incomplete {
+		s.known = nil
+	}
+	unclaimed := func(e conntrack.Entry) bool { return !search.Suspects(connectionOf(&e)) }
+	return slices.DeleteFunc(slices.Collect(maps.Values(found)), unclaimed), slices.DeleteFunc(gone, unclaimed), nil
+}

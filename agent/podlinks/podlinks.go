@@ -1,0 +1,216 @@
+// Package podlinks follows, over netlink, which interface of the node each pod's address is behind: the interface of its
+// host route (Calico, ptp), or the bridge port that its neighbour entry leads to (bridge, flannel). It reports at once
+// when that changes.
+package podlinks
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+)
+
+// Watch follows the network namespace it was made in.
+type Watch struct {
+	log     *slog.Logger
+	changed func()
+
+	mu     sync.Mutex
+	tables *tables                     // nil before the first complete reading
+	round  uint64                      // counts the calls of Follow, from 1
+	follow map[netip.Addr]uint64       // the last round that named the address
+	behind map[netip.Addr]cluster.Home // the home of each followed address that has one
+	gained map[netip.Addr]cluster.Home // the first home that an address has got since the last Follow
+	sparse []netip.Prefix              // see Follow
+}
+
+// New builds a watch and starts nothing. The watch calls changed, without delay, when something changes for a followed
+// address.
+func New(changed func(), log *slog.Logger) *Watch {
+	return &Watch{
+		log: log, changed: changed,
+		follow: map[netip.Addr]uint64{}, behind: map[netip.Addr]cluster.Home{}, gained: map[netip.Addr]cluster.Home{},
+	}
+}
+
+// Follow replaces the addresses of interest, and returns what the network says of them now. It has the kernel resolve a
+// new address that is in a bridge's range but unknown to the bridge. It does not in the sparse subnets, whose unused
+// addresses would fill the kernel's neighbour table.
+//
+// A home that came and went since the last call is reported this one time, and changed is called again. Otherwise the
+// caller could not tell a pod that is gone from one that the network has never shown.
+func (w *Watch) Follow(addrs []netip.Addr, sparse ...netip.Prefix) cluster.Network {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.round++
+	w.sparse = sparse
+	var silent []netip.Addr
+	now := 0
+	for _, a := range addrs {
+		before, followed := w.follow[a]
+		if before != w.round {
+			now++
+			w.follow[a] = w.round
+		}
+		if followed || w.tables == nil {
+			continue
+		}
+		if home, known := w.tables.home(a); known {
+			w.behind[a] = home
+		} else {
+			silent = append(silent, a)
+		}
+	}
+	if now < len(w.follow) {
+		maps.DeleteFunc(w.follow, func(a netip.Addr, round uint64) bool {
+			if round != w.round {
+				delete(w.behind, a)
+			}
+			return round != w.round
+		})
+	}
+	w.probe(silent)
+	if w.tables == nil {
+		return cluster.Network{}
+	}
+	behind := maps.Clone(w.behind)
+	for a, home := range w.gained {
+		if _, followed := w.follow[a]; followed && behind[a] != home {
+			behind[a] = home
+			w.changed()
+		}
+	}
+	clear(w.gained)
+	return cluster.Network{Behind: behind, Interfaces: maps.Clone(w.tables.live)}
+}
+
+// probe has the kernel resolve addresses.
+func (w *Watch) probe(silent []netip.Addr) {
+	for _, subnet := range w.sparse {
+		silent = slices.DeleteFunc(silent, subnet.Contains)
+	}
+	if len(silent) == 0 {
+		return
+	}
+	if err := resolve(silent); err != nil {
+		w.log.Warn("cannot probe pod addresses: relying on the API server to report deleted pods", "error", err)
+	}
+}
+
+// homeless returns the followed addresses that have no home.
+func (w *Watch) homeless() (addrs []netip.Addr) {
+	for a := range w.follow {
+		if _, known := w.behind[a]; !known {
+			addrs = append(addrs, a)
+		}
+	}
+	return addrs
+}
+
+// refresh brings behind up to date and reports whether it changed.
+func (w *Watch) refresh() bool {
+	now := make(map[netip.Addr]cluster.Home, len(w.follow))
+	if w.tables != nil {
+		for a := range w.follow {
+			if home, known := w.tables.home(a); known {
+				now[a] = home
+			}
+		}
+	}
+	if maps.Equal(now, w.behind) {
+		return false
+	}
+	for a, home := range now {
+		if w.behind[a] == (cluster.Home{}) && w.gained[a] == (cluster.Home{}) {
+			w.gained[a] = home
+		}
+	}
+	w.behind = now
+	return true
+}
+
+// Run serves until the context ends. After the kernel lost events everything is read again.
+func (w *Watch) Run(ctx context.Context) error {
+	var socket *nl.NetlinkSocket
+	failed := func(err error) {
+		w.log.Warn("cannot watch the node's interfaces and routes, listing them again", "error", err)
+	}
+	return listwatch.Follower{
+		Open: func() (_ *nl.NetlinkSocket, err error) {
+			socket, err = w.open()
+			return socket, err
+		},
+		Heard: func(m syscall.NetlinkMessage) { w.apply(func() bool { return w.heard(m) }) },
+		Lost: func() {
+			failed(unix.ENOBUFS)
+			socket.Close() // its remaining events are older than those that were lost
+		},
+		Failed: failed,
+	}.Run(ctx)
+}
+
+// open subscribes before it reads the tables, so that changes during the read are applied to its result.
+func (w *Watch) open() (*nl.NetlinkSocket, error) {
+	socket, err := subscribe()
+	if err != nil {
+		return nil, err
+	}
+	fresh, err := readTables()
+	if err != nil {
+		socket.Close()
+		return nil, err
+	}
+	w.apply(func() bool {
+		first := w.tables == nil
+		w.tables = fresh
+		if first { // Follow could not tell which addresses are unknown
+			w.refresh()
+			w.probe(w.homeless())
+		}
+		return true
+	})
+	return socket, nil
+}
+
+// heard applies an event to the tables, and reports whether an interface was deleted. The caller holds w.mu.
+func (w *Watch) heard(m syscall.NetlinkMessage) (deleted bool) {
+	switch kind := m.Header.Type; kind {
+	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
+		if u, err := decodeLink(m); err == nil {
+			deleted = w.tables.link(u)
+			if kind == unix.RTM_NEWLINK && w.tables.gainsCarrier(u.Attrs()) { // earlier probes could not reach the pods there
+				w.probe(w.homeless())
+			}
+		}
+	case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
+		if r, err := decodeRoute(m); err == nil {
+			w.tables.route(kind, r)
+		}
+	case unix.RTM_NEWNEIGH, unix.RTM_DELNEIGH:
+		if n, err := netlink.NeighDeserialize(m.Data); err == nil {
+			w.tables.neighbour(kind, *n)
+		}
+	}
+	return deleted
+}
+
+// apply runs change under the lock. It calls w.changed if a home has changed, or if change returns true.
+func (w *Watch) apply(change func() bool) {
+	w.mu.Lock()
+	matters := change()
+	matters = w.refresh() || matters
+	w.mu.Unlock()
+	if matters {
+		w.changed()
+	}
+}

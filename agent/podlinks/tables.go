@@ -1,0 +1,133 @@
+package podlinks
+
+import (
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// tables is a copy of the kernel's tables that lead from an address to an interface.
+type tables struct {
+	live       map[int]bool
+	bridges    map[int]bool
+	carrying   map[int]bool // bridges and bridge ports that have a carrier
+	routes     map[netip.Addr]int
+	neighbours map[neighbourKey]string // hardware addresses
+	ports      map[fdbKey]int          // a bridge's forwarding database
+}
+
+type neighbourKey struct {
+	addr netip.Addr
+	link int
+}
+
+type fdbKey struct {
+	bridge int
+	mac    string
+}
+
+func newTables() *tables {
+	return &tables{
+		live: map[int]bool{}, bridges: map[int]bool{}, carrying: map[int]bool{}, routes: map[netip.Addr]int{},
+		neighbours: map[neighbourKey]string{}, ports: map[fdbKey]int{},
+	}
+}
+
+// home returns the interface that an address is behind, or false if the tables show none.
+func (t *tables) home(a netip.Addr) (cluster.Home, bool) {
+	if link, routed := t.routes[a]; routed && t.live[link] {
+		return cluster.Home{Interface: link, Routed: true}, true
+	}
+	for bridge := range t.bridges {
+		mac, resolved := t.neighbours[neighbourKey{a, bridge}]
+		if !resolved {
+			continue
+		}
+		if port, known := t.ports[fdbKey{bridge, mac}]; known && t.live[port] {
+			return cluster.Home{Interface: port}, true
+		}
+	}
+	return cluster.Home{}, false
+}
+
+// link applies an interface event, and reports whether the interface was deleted.
+func (t *tables) link(u netlink.LinkUpdate) bool {
+	index := int(u.Index)
+	if u.Header.Type == unix.RTM_DELLINK {
+		if u.Family == unix.AF_BRIDGE {
+			return false // it only left its bridge; a deletion comes as a separate event
+		}
+		delete(t.live, index)
+		delete(t.bridges, index)
+		delete(t.carrying, index)
+		return true
+	}
+	t.add(index, u.Type())
+	return false
+}
+
+// gainsCarrier records an interface's carrier, and reports whether a bridge or a port of one has just got it.
+func (t *tables) gainsCarrier(l *netlink.LinkAttrs) bool {
+	before := t.carrying[l.Index]
+	if (t.bridges[l.Index] || t.bridges[l.MasterIndex]) && l.RawFlags&unix.IFF_RUNNING != 0 {
+		t.carrying[l.Index] = true
+	} else {
+		delete(t.carrying, l.Index)
+	}
+	return t.carrying[l.Index] && !before
+}
+
+func (t *tables) add(index int, kind string) {
+	t.live[index] = true
+	if kind == "bridge" {
+		t.bridges[index] = true
+	}
+}
+
+// route applies a route event. Only host routes without a gateway in the main table count.
+func (t *tables) route(change uint16, r netlink.Route) {
+	if r.Dst == nil || r.Table != unix.RT_TABLE_MAIN || r.Type != unix.RTN_UNICAST || r.LinkIndex == 0 || len(r.Gw) > 0 {
+		return
+	}
+	addr, ok := netip.AddrFromSlice(r.Dst.IP)
+	addr = addr.Unmap()
+	if ones, _ := r.Dst.Mask.Size(); !ok || ones != addr.BitLen() {
+		return
+	}
+	switch {
+	case change == unix.RTM_NEWROUTE:
+		t.routes[addr] = r.LinkIndex
+	case t.routes[addr] == r.LinkIndex:
+		delete(t.routes, addr)
+	}
+}
+
+// neighbour applies an event of the neighbour table, or of a bridge's forwarding database.
+func (t *tables) neighbour(change uint16, n netlink.Neigh) {
+	const unresolved = netlink.NUD_INCOMPLETE | netlink.NUD_FAILED
+	there := change == unix.RTM_NEWNEIGH && n.State&unresolved == 0 && len(n.HardwareAddr) == 6
+	if n.Family == unix.AF_BRIDGE {
+		at := fdbKey{n.MasterIndex, string(n.HardwareAddr)}
+		switch {
+		case n.MasterIndex == 0: // an entry of a device's own address filter, not of a bridge
+		case there:
+			t.ports[at] = n.LinkIndex
+		case t.ports[at] == n.LinkIndex:
+			delete(t.ports, at)
+		}
+		return
+	}
+	addr, ok := netip.AddrFromSlice(n.IP)
+	if !ok {
+		return
+	}
+	at := neighbourKey{addr.Unmap(), n.LinkIndex}
+	if there {
+		t.neighbours[at] = string(n.HardwareAddr)
+	} else {
+		delete(t.neighbours, at)
+	}
+}

@@ -1,0 +1,151 @@
+package verdict
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+)
+
+const (
+	// DeletionGrace spares the connections of a route that returns at once, as when an editor or Git replaces its file.
+	DeletionGrace = 5 * time.Second
+	// versionsKept limits the history of one route.
+	versionsKept = 16
+)
+
+// History finds the connections of routes that have left the view. The gateways drop their packets, but send no reset,
+// because a gateway whose view lags cannot tell a deleted route from a new one. The agent has seen the route go.
+type History struct {
+	routes map[string]*routeHistory // of the routes that this node's pods have had
+	// had are the routes that each pod address has had. A connection outlasts its pod's selection.
+	had map[netip.Addr][]string
+	now time.Time // of the last plan
+}
+
+// routeHistory has the latest versions of a route, because a connection outlasts an edit.
+type routeHistory struct {
+	versions []version
+	created  time.Time // another time means that this agent has missed a deletion
+	missing  bool
+	deleted  time.Time // when it last left the view, or returned; zero once that is swept
+}
+
+// admitted reports whether a version of the route has had the connection's VIP and destination.
+func (h *routeHistory) admitted(e *conntrack.Entry, vip netip.Addr) bool {
+	return slices.ContainsFunc(h.versions, func(v version) bool {
+		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
+	})
+}
+
+// Follow takes in the next plan, and reports whether the grace of a route has begun.
+func (d *History) Follow(plan cluster.Plan, now time.Time) (begun bool) {
+	if d.had == nil {
+		d.had = map[netip.Addr][]string{}
+		d.routes = map[string]*routeHistory{}
+	}
+	d.now = now
+	for _, pod := range plan.Pods {
+		for _, r := range pod.Routes {
+			if name := plan.Routes[r].Name; !slices.Contains(d.had[pod.Addr], name) {
+				d.had[pod.Addr] = append(d.had[pod.Addr], name)
+				d.routes[name] = cmp.Or(d.routes[name], &routeHistory{})
+			}
+		}
+	}
+	missing := maps.Clone(d.routes)
+	for _, r := range plan.Routes {
+		h := d.routes[r.Name]
+		if h == nil {
+			continue
+		}
+		delete(missing, r.Name)
+		replaced := len(h.versions) > 0 && !h.created.Equal(r.Created)
+		h.created = r.Created
+		if h.missing || replaced { // a holder that lags would refuse the answers to earlier prompts
+			h.missing = false
+			h.deleted = now
+			begun = true
+		}
+		current := versionOf(r)
+		h.versions = append(slices.DeleteFunc(h.versions, current.equal), current)
+		h.versions = slices.Delete(h.versions, 0, max(0, len(h.versions)-versionsKept))
+	}
+	for _, h := range missing {
+		if !h.missing {
+			h.missing = true
+			h.deleted = now
+			begun = true
+		}
+	}
+	return begun
+}
+
+// Due reports whether the connections of a pod of this node have to be judged.
+func (d *History) Due() bool {
+	for _, names := range d.had {
+		if slices.ContainsFunc(names, d.graceIsOver) {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *History) graceIsOver(name string) bool {
+	at := d.routes[name].deleted
+	return !at.IsZero() && d.now.Sub(at) >= DeletionGrace
+}
+
+func (d *History) isGone(name string) bool {
+	return d.routes[name].missing && d.graceIsOver(name)
+}
+
+// origin says which of a pod's routes can have admitted a steered connection. The history is bounded and begins with the
+// agent, so it may know of none.
+type origin struct {
+	deleted     bool // a route whose grace is over, also if it has returned
+	mayReturn   bool // a missing route whose grace is not over
+	living      bool // a route that was not deleted
+	podLostSome bool // the grace of any route of the pod is over
+}
+
+func (d *History) originOf(e *conntrack.Entry, vip netip.Addr) (o origin) {
+	names := d.had[e.Original.Src]
+	if !slices.ContainsFunc(names, func(name string) bool { return !d.routes[name].deleted.IsZero() }) {
+		return o
+	}
+	for _, name := range names {
+		o.podLostSome = o.podLostSome || d.graceIsOver(name)
+		switch h := d.routes[name]; {
+		case !h.admitted(e, vip):
+		case d.graceIsOver(name):
+			o.deleted = true
+		case h.missing:
+			o.mayReturn = true
+		default:
+			o.living = true
+		}
+	}
+	return o
+}
+
+// ForgetPod forgets the routes of an address whose pod is gone.
+func (d *History) ForgetPod(addr netip.Addr) { delete(d.had, addr) }
+
+// Swept forgets the deletions whose grace is over.
+func (d *History) Swept() {
+	for addr, names := range d.had {
+		d.had[addr] = slices.DeleteFunc(names, d.isGone)
+	}
+	for name, h := range d.routes {
+		if d.isGone(name) {
+			delete(d.routes, name)
+		} else if d.graceIsOver(name) {
+			h.deleted = time.Time{}
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package verdict
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+)
+
+// steering is what a plan does to a new connection.
+type steering struct {
+	matched bool         // by a route of the pod
+	chosen  netip.Addr   // the VIP that the node sends it to
+	pool    []netip.Addr // the VIPs at which a holder accepts it
+}
+
+// steeringOf treats the entry as a new connection.
+func steeringOf(plan cluster.Plan, e *conntrack.Entry) steering {
+	pod, route, matched := plan.RouteFrom(e.Original.Src, cluster.Packet{Dst: e.Reply.Src, Protocol: cluster.Protocol(e.Original.Protocol), Port: e.Reply.SrcPort})
+	return steering{matched: matched, chosen: route.VIPFor(pod), pool: route.VIPs}
+}
+
+// matches reads the reply tuple, which has the real destination behind a Service.
+func matches(d cluster.Destination, e *conntrack.Entry) bool {
+	return d.Matches(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort)
+}
+
+// version is the part of a route that decides about connections.
+type version struct {
+	vips         []netip.Addr
+	destinations []cluster.Destination
+}
+
+func versionOf(r cluster.PlannedRoute) version { return version{r.VIPs, r.Destinations} }
+
+func (v version) equal(other version) bool {
+	return slices.Equal(v.vips, other.vips) && slices.EqualFunc(v.destinations, other.destinations, func(a, b cluster.Destination) bool {
+		return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
+	})
+}

@@ -1,0 +1,183 @@
+// Package verdict decides what a change of the plan does to a connection on the pod's node. It uses no clock and no I/O.
+// The table "What an edit does to open connections" in docs/egressroute.md has the same rules for users.
+//
+// A connection's first packet chooses its VIP, and the ct mark pins that choice. The holder checks only the first packet
+// that it sees, so an answered connection outlasts most edits. Three kinds of connection would hang, because a holder
+// drops what it refuses and sends no reset:
+//
+//   - An unanswered connection may have reached the holder after the edit. Each retransmission has the same ct mark.
+//   - The gateways delete the entries of a deleted route, unless another route admits them at that moment. They create
+//     one again only if the current plan allows it.
+//   - The holder can lose the entry of a connection that has outlasted an edit, as by a reboot or a shorter timeout.
+//
+// A steered TCP connection is reset, and never deleted. Without its entry, its next packet would go to another VIP,
+// whose holder may still have an entry with the old VIP and would drop the packet.
+package verdict
+
+import (
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+)
+
+// Fate is what the agent does to a conntrack entry.
+type Fate string
+
+// The fates.
+const (
+	Keep   Fate = "keep"
+	Delete Fate = "delete" // the next packet is classified again
+	Reset  Fate = "reset"  // the pod gets a TCP reset
+	Prompt Fate = "prompt" // the pod is made to send an ACK, from which the holder creates its entry again
+	Ask    Fate = "ask"    // the holder is asked for its entry, and IfLost decides if it has none
+)
+
+// Change is the difference between the last sweep and now.
+type Change struct {
+	Before, After cluster.Plan
+	// Owners have the node's pod addresses now. Former are those that have lost an address, and nil in the first sweep.
+	Owners, Former cluster.Owners
+	// Ways are those of the current and the former VIPs, by their marks.
+	Ways map[uint32]tunnel.Way
+	// MarkOf returns the agent's ct mark of an entry, or 0. ResetMark is that of the connections that await their reset.
+	MarkOf    func(*conntrack.Entry) uint32
+	ResetMark uint32
+	Routes    *History
+	// Permissions are those of After.
+	Permissions cluster.Permissions
+}
+
+// Of returns the fate of an entry of zone 0.
+func Of(c *Change, e *conntrack.Entry) Fate {
+	mark := c.MarkOf(e)
+	if mark == 0 {
+		return ofUnsteered(c, e)
+	}
+	way, hasWay := c.Ways[mark]
+	_, outbound := c.Owners[e.Original.Src]
+	from := c.Routes.originOf(e, way.VIP)
+	switch {
+	case c.PodGone(e):
+		return Delete
+	case mark == c.ResetMark:
+		return Keep
+	case !hasWay && outbound:
+		return end(e)
+	case !hasWay, way.Gone && !isTCP(e): // the rules of a VIP that is gone reset TCP
+		return Delete
+	case outbound && c.revoked(e, way.VIP):
+		return end(e)
+	case !outbound, from.mayReturn:
+		return Keep
+	case !answered(e) && steeringOf(c.After, e).chosen != way.VIP:
+		return end(e)
+	case !from.deleted && (from.living || !from.podLostSome):
+		return Keep
+	}
+	certain := from.deleted && !from.living
+	switch admitted := slices.Contains(steeringOf(c.After, e).pool, way.VIP); {
+	case admitted && !e.Open():
+		return Keep
+	case admitted && e.Promptable():
+		return Prompt
+	case admitted, e.Open() && !certain:
+		return Ask
+	}
+	return end(e) // any other flow than TCP can start again
+}
+
+// Outlives reports whether an open TCP connection or another answered flow depends on the holder's entry, because the plan
+// would not admit it at its VIP again.
+func Outlives(c *Change, e *conntrack.Entry) bool {
+	way, hasWay := c.Ways[c.MarkOf(e)]
+	_, outbound := c.Owners[e.Original.Src]
+	return hasWay && !way.Gone && outbound && (e.Open() || !isTCP(e) && answered(e)) &&
+		!slices.Contains(steeringOf(c.After, e).pool, way.VIP)
+}
+
+func isTCP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_TCP }
+
+// IfLost returns the fate of a connection for which the holder has no entry. It may be Prompt although the
+// connection has had its prompts: one more can shorten a firewall's timeout, but without it the connection hangs.
+func IfLost(c *Change, e *conntrack.Entry) Fate {
+	way, hasWay := c.Ways[c.MarkOf(e)]
+	switch {
+	case !hasWay, c.Routes.originOf(e, way.VIP).mayReturn:
+		return Keep
+	case !isTCP(e) && Outlives(c, e):
+		return Delete
+	case !e.Open():
+		return Keep
+	case slices.Contains(steeringOf(c.After, e).pool, way.VIP):
+		return Prompt
+	}
+	return Reset
+}
+
+// revoked reports whether each route that can have admitted the connection now excludes its namespace.
+func (c *Change) revoked(e *conntrack.Entry, vip netip.Addr) (is bool) {
+	for _, name := range c.Routes.had[e.Original.Src] {
+		if c.Routes.routes[name].admitted(e, vip) {
+			if is = c.Permissions.Excludes(name, c.Owners[e.Original.Src]); !is {
+				return false
+			}
+		}
+	}
+	return is
+}
+
+func ofUnsteered(c *Change, e *conntrack.Entry) Fate {
+	switch {
+	case !answered(e) && steeringOf(c.After, e).matched && !steeringOf(c.Before, e).matched:
+		return Delete // it would keep the node's IP for as long as the pod keeps trying
+	case c.Former != nil && c.PodGone(e) && c.After.Takes(e.Reply.Src, cluster.Protocol(e.Original.Protocol), e.Reply.SrcPort):
+		// The entry would let the next pod out unsteered. In the first sweep, a source that is no pod may be the host.
+		return Delete
+	}
+	return Keep
+}
+
+// end resets a TCP connection, and lets any other flow start again.
+func end(e *conntrack.Entry) Fate {
+	if isTCP(e) && !e.Over() {
+		return Reset
+	}
+	return Delete
+}
+
+func answered(e *conntrack.Entry) bool { return e.Status&conntrack.SeenReply != 0 }
+
+// PodGone reports whether a connection's pod is gone. The pod is the source or, for a callback, the end that replies.
+// The other end is never a pod.
+func (c *Change) PodGone(e *conntrack.Entry) bool {
+	from := c.Owners.Ended(c.Former, e.Original.Src)
+	to := c.Owners.Ended(c.Former, e.Reply.Src)
+	if c.Former == nil { // neither end is a current pod
+		return from && to
+	}
+	return from || to
+}
+
+// Edited returns the addresses of the pods whose new connections the change may steer differently.
+func (c *Change) Edited() []netip.Addr {
+	before := make(map[string]version, len(c.Before.Routes))
+	for _, r := range c.Before.Routes {
+		before[r.Name] = versionOf(r)
+	}
+	edited := make([]bool, len(c.After.Routes))
+	for i, r := range c.After.Routes {
+		edited[i] = r.Pods > 0 && !versionOf(r).equal(before[r.Name])
+	}
+	pods := slices.Concat(c.After.Rerouted(c.Before), c.Before.Rerouted(c.After))
+	for i := range c.After.Pods {
+		if pod := &c.After.Pods[i]; slices.ContainsFunc(pod.Routes, func(r int) bool { return edited[r] }) {
+			pods = append(pods, pod.Addr)
+		}
+	}
+	return pods
+}

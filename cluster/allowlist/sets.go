@@ -1,0 +1,172 @@
+package allowlist
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"strings"
+
+	"github.com/sallyport/sallyport/internal/escape"
+)
+
+// Sets are a pair of a firewall's sets, one for each version of IP: NAME4 and NAME6.
+type Sets struct {
+	// Family and Table name the nftables table; both are "" for ipset.
+	Family, Table string
+	Name          string
+}
+
+// Mark identifies our sets. In nftables it is the set's comment; in ipset it begins every element's comment.
+const Mark = "sallyport"
+
+var (
+	// An ipset name has at most 31 characters (IPSET_MAXNAMELEN), and we append two: the IP version and "~".
+	setName   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,28}$`)
+	tableName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`)
+)
+
+// ParseNFT reads FAMILY/TABLE/NAME.
+func ParseNFT(text string) (Sets, error) {
+	p := strings.Split(text, "/")
+	if len(p) != 3 || (p[0] != "inet" && p[0] != "ip" && p[0] != "ip6") || !tableName.MatchString(p[1]) || !setName.MatchString(p[2]) {
+		return Sets{}, fmt.Errorf("%s: give FAMILY/TABLE/NAME, such as inet/filter/partners, with inet, ip or ip6 first and a NAME of at most 29 letters, digits, - and _", text)
+	}
+	return Sets{p[0], p[1], p[2]}, nil
+}
+
+// ParseIPSet reads NAME.
+func ParseIPSet(text string) (Sets, error) {
+	if !setName.MatchString(text) {
+		return Sets{}, fmt.Errorf("%s: give a name of at most 29 letters, digits, - and _ that begins with a letter", text)
+	}
+	return Sets{Name: text}, nil
+}
+
+func (s Sets) String() string {
+	if s.Table == "" {
+		return "ipset " + s.Name
+	}
+	return "nft " + s.Family + " " + s.Table + " " + s.Name
+}
+
+// Set is one of a pair.
+type Set struct {
+	Sets
+	Version int // of IP
+}
+
+// Pair returns the sets for IPv4 and IPv6, or only one of them for a table of family ip or ip6.
+func (s Sets) Pair() []Set {
+	switch s.Family {
+	case "ip":
+		return []Set{{s, 4}}
+	case "ip6":
+		return []Set{{s, 6}}
+	}
+	return []Set{{s, 4}, {s, 6}}
+}
+
+// Full returns the set's name in the kernel, which ends in the IP version.
+func (s Set) Full() string { return fmt.Sprintf("%s%d", s.Name, s.Version) }
+
+func (s Set) String() string { return strings.TrimSuffix(s.Sets.String(), s.Name) + s.Full() }
+
+// Of returns the addresses of the set's IP version.
+func (s Set) Of(all []Address) []Address {
+	var some []Address
+	for _, a := range all {
+		if a.Is4() == (s.Version == 4) {
+			some = append(some, a)
+		}
+	}
+	return some
+}
+
+// Found is a set as the kernel has it.
+type Found struct {
+	Exists bool
+	// Type is the type of the elements, as nft or ipset names it.
+	Type string
+	// Ours says that this program created or filled the set.
+	Ours bool
+	// Addresses maps each address to its comment. Odd has the elements that are not single addresses.
+	Addresses map[netip.Addr]string
+	Odd       []string
+}
+
+// Change of a set.
+type Change struct {
+	Needed         bool
+	Added, Removed []netip.Addr
+}
+
+// Compare returns the change after which the set has exactly the addresses in want. It refuses to change a set that is
+// not ours, unless adopt is true.
+func (s Set) Compare(f Found, want []Address, adopt bool) (Change, error) {
+	if f.Exists && f.Type != s.kernelType() {
+		return Change{}, fmt.Errorf("%s has type %s, but needs type %s: give another name, or delete the set", s, f.Type, s.kernelType())
+	}
+	c := Change{Needed: !f.Exists || len(f.Odd) > 0}
+	left := make(map[netip.Addr]string, len(f.Addresses))
+	for a, comment := range f.Addresses {
+		left[a] = comment
+	}
+	for _, a := range want {
+		comment, has := left[a.Addr]
+		if !has {
+			c.Added = append(c.Added, a.Addr)
+		}
+		c.Needed = c.Needed || !has || comment != s.Comment(a)
+		delete(left, a.Addr)
+	}
+	for a := range left {
+		c.Removed, c.Needed = append(c.Removed, a), true
+	}
+	sortAddrs(c.Removed)
+	if c.Needed && f.Exists && !f.Ours && !adopt {
+		return Change{}, fmt.Errorf("%s exists and was not created by Sallyport, so it is left alone: give another name, or --adopt to replace its contents", s)
+	}
+	return c, nil
+}
+
+// Restore returns the input for `nft -f` or `ipset restore` that replaces the set's elements atomically.
+func (s Set) Restore(exists bool, want []Address) string {
+	if s.Table == "" {
+		return s.ipset(exists, want)
+	}
+	return s.nft(exists, want)
+}
+
+// ParseIPSet parses the output of `ipset save`.
+func (s Set) ParseIPSet(text []byte) (Found, error) {
+	found, err := parseIPSet(s, text)
+	if err != nil {
+		return Found{}, fmt.Errorf("read %s: %w", s, err)
+	}
+	return found, nil
+}
+
+func (s Set) kernelType() string {
+	switch {
+	case s.Table == "" && s.Version == 4:
+		return "hash:ip family inet"
+	case s.Table == "":
+		return "hash:ip family inet6"
+	case s.Version == 4:
+		return "ipv4_addr"
+	}
+	return "ipv6_addr"
+}
+
+// Comment returns an element's comment, which names the entries that have the address.
+func (s Set) Comment(a Address) string {
+	text := strings.Join(a.Names, ",")
+	if s.Table == "" {
+		text = Mark + " " + text
+	}
+	// nftables takes 128 characters (NFTNL_UDATA_COMMENT_MAXLEN), ipset 255.
+	return strings.ReplaceAll(escape.Brief(text, 120), `"`, "'") // neither can escape a double quote
+}
+
+var errSetNotListed = errors.New("the listing does not contain the set")

@@ -1,0 +1,163 @@
+package podstore
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// Roster is safe for concurrent use. The methods that change it report whether View has to be called again.
+type Roster struct {
+	node string
+
+	mu     sync.Mutex
+	all    map[string]*Entry // by Key
+	owners owners
+
+	// shown has the pods of the view. A pod keeps its place if it can, so that two views are cheap to compare.
+	shown  []cluster.Pod
+	places map[string]int // in shown, by Key
+
+	concern   *cluster.Concern // nil: the next view judges all pods
+	judgedBy  cluster.Snapshot // what concern was made from
+	witnesses map[cluster.Fact]witness
+	asked     map[address]bool // the last view wanted the pods at these addresses
+
+	awaited []*awaitedPod
+
+	// These are sets of address for Keep, which must not wait for mu.
+	connected sync.Map // no pod at the address is known to be in the view
+	unchecked sync.Map // those of connected that no view has looked up yet
+}
+
+// New returns an empty Roster for the gateway on a node.
+func New(node string) *Roster {
+	return &Roster{node: node, all: map[string]*Entry{}, places: map[string]int{}, owners: owners{map[address]*Entry{}, map[address][]*Entry{}}}
+}
+
+// Put adds a pod, or replaces the pod with its name.
+func (r *Roster) Put(e *Entry) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.put(e)
+}
+
+// Delete removes the pod with the Key.
+func (r *Roster) Delete(key string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.remove(key)
+}
+
+// Replace removes the pods that are not among these, and puts the others. A nil Entry leaves its pod as it is.
+func (r *Roster) Replace(byKey map[string]*Entry) (changed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key := range r.all {
+		if _, stays := byKey[key]; !stays {
+			changed = r.remove(key) || changed
+		}
+	}
+	for _, e := range byKey {
+		if e != nil {
+			changed = r.put(e) || changed
+		}
+	}
+	return changed
+}
+
+// ReplacePods is Replace for pods that are not packed.
+func (r *Roster) ReplacePods(pods []cluster.Pod) bool {
+	byKey := make(map[string]*Entry, len(pods))
+	for i := range pods {
+		e := Pack(&pods[i])
+		byKey[e.Key()] = e
+	}
+	return r.Replace(byKey)
+}
+
+// Keep brings the pod at the address into the view, now or when it appears. It is for a pod that has connections,
+// although this process may never have seen it selected.
+func (r *Roster) Keep(addr netip.Addr) bool {
+	_, known := r.connected.LoadOrStore(addr.As16(), true)
+	if !known {
+		r.unchecked.Store(addr.As16(), true)
+	}
+	return !known
+}
+
+// Len returns the number of all pods.
+func (r *Roster) Len() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.all)
+}
+
+// Find returns a pod as cluster.Snapshot.FindPod does, whether or not it is in the view.
+func (r *Roster) Find(namespace, name string) (cluster.Pod, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e := r.all[Key(namespace, name)]; e != nil {
+		return e.unpack(nil), true
+	}
+	if addr, err := netip.ParseAddr(name); err == nil && namespace == "" {
+		for _, e := range r.all { // owners lacks the pods with hostNetwork
+			if p := e.unpack(nil); !p.Ended && slices.Contains(p.Addrs, addr) {
+				return p, true
+			}
+		}
+	}
+	return cluster.Pod{}, false
+}
+
+func (r *Roster) put(e *Entry) (changed bool) {
+	switch old := r.all[e.Key()]; {
+	case old == nil:
+	case old.equal(e):
+		return false
+	case old.identity() != e.identity():
+		changed = r.remove(e.Key())
+	default:
+		r.forget(old)
+	}
+	r.all[e.Key()] = e
+	r.notify(e)
+	r.owners.add(e)
+	if r.takeConnected(e) || r.isShown(e) || r.atWantedAddress(e) {
+		r.show(e)
+	}
+	if r.concern == nil {
+		return true
+	}
+	r.judge(e, nil)
+	r.showWitnesses()
+	return changed || r.isShown(e)
+}
+
+func (r *Roster) remove(key string) bool {
+	if e := r.all[key]; e != nil {
+		r.forget(e)
+	}
+	i, shown := r.places[key]
+	if shown { // the last pod takes its place
+		last := len(r.shown) - 1
+		r.shown[i] = r.shown[last]
+		r.places[Key(r.shown[i].Namespace, r.shown[i].Name)] = i
+		r.shown = slices.Delete(r.shown, last, last+1)
+		delete(r.places, key)
+	}
+	return shown
+}
+
+// forget removes a version of a pod from everything but the view.
+func (r *Roster) forget(e *Entry) {
+	delete(r.all, e.Key())
+	r.owners.remove(e)
+	for _, w := range r.witnesses {
+		if w.pod == e {
+			r.concern = nil
+		}
+	}
+}

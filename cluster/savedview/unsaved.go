@@ -1,0 +1,23 @@
+package savedview
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/atomicfile"
+)
+
+// Problems reports the unsaved files of a state directory.
+func Problems(dir string) (problems []cluster.Problem) {
+	for file, cause := range atomicfile.Failures {
+		if filepath.Dir(file) != filepath.Clean(dir) {
+			continue
+		}
+		problems = append(problems, cluster.Problem{
+			Object: cluster.Object{Name: file}, Field: "--state-dir", Reason: cluster.Misconfigured,
+			Message: fmt.Sprintf("cannot be saved (%v), so a restart may use outdated state: free some space, or make the directory writable", cause),
+		})
+	}
+	return cluster.SortProblems(problems)
+}

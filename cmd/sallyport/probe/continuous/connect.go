@@ -1,0 +1,99 @@
+package continuous
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/sallyport/sallyport/cmd/sallyport/reflector"
+)
+
+const (
+	// firstTimeout leaves TCP time to send each step of its handshake again, twice.
+	firstTimeout = 5 * time.Second
+	// stepTimeout ends an attempt before TCP repeats a step of its handshake, which it does after one second (RFC 6298).
+	stepTimeout = 950 * time.Millisecond
+	// keepTries allows for a request that was lost, and so came too late for the server.
+	keepTries = 3
+)
+
+// answer is what one connection has shown.
+type answer struct {
+	seen netip.Addr    // the zero Addr if the server has not said it
+	took time.Duration // for the handshake
+}
+
+// connect opens a connection and closes it again, without sending data. The handshake and the greeting each have the timeout.
+func connect(ctx context.Context, to string, timeout time.Duration) (answer, error) {
+	conn, took, err := dial(ctx, to, timeout)
+	if err != nil {
+		return answer{}, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	seen, err := reflector.Greeting(conn, timeout)
+	return answer{seen: seen, took: took}, cmp.Or(ctx.Err(), err)
+}
+
+func dial(ctx context.Context, to string, timeout time.Duration) (net.Conn, time.Duration, error) {
+	start := time.Now()
+	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", to)
+	return conn, time.Since(start), err
+}
+
+// keptConn is a connection that a reflect server keeps open.
+type keptConn struct {
+	answer
+	conn    net.Conn
+	replies *bufio.Reader
+}
+
+// openKept returns nil if the server closes its connections.
+func openKept(ctx context.Context, to string) (*keptConn, error) {
+	for range keepTries {
+		conn, took, err := dial(ctx, to, firstTimeout)
+		if err != nil {
+			return nil, err
+		}
+		k := &keptConn{answer: answer{took: took}, conn: conn, replies: bufio.NewReader(conn)}
+		_ = conn.SetDeadline(time.Now().Add(firstTimeout))
+		_, _ = io.WriteString(conn, reflector.Keep) // the read fails too
+		line, _ := k.replies.ReadSlice('\n')
+		k.seen = reflector.Source(string(line)).Addr()
+		if _, err = k.replies.ReadSlice('\n'); err == nil {
+			_ = conn.SetDeadline(time.Time{})
+			return k, nil
+		}
+		conn.Close()
+		if failure, is := errors.AsType[net.Error](err); is && failure.Timeout() {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+// run exchanges requests and replies until the connection breaks or the context ends.
+func (k *keptConn) run(ctx context.Context, replied func()) error {
+	defer k.conn.Close()
+	defer context.AfterFunc(ctx, func() { k.conn.Close() })()
+	for {
+		if _, err := io.WriteString(k.conn, reflector.Keep); err != nil {
+			return err
+		}
+		if _, err := k.replies.ReadSlice('\n'); errors.Is(err, io.EOF) {
+			return errors.New("the server closed it")
+		} else if err != nil {
+			return err
+		}
+		replied()
+		select {
+		case <-ctx.Done():
+		case <-time.After(interval):
+		}
+	}
+}

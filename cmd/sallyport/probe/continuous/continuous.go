@@ -1,0 +1,127 @@
+// Package continuous measures what a failover does to a pod's TCP connections, for "sallyport probe --for".
+//
+// It keeps one connection to a reflect server busy, and opens new connections beside it. It can also keep a UDP flow.
+// Any other server is a partner, and gets one connection without data: servers ban a source whose connections end
+// before a login.
+//
+// A gap is the time by which a reply is overdue. A new connection is lost if its handshake needs a retransmission,
+// which would otherwise hide the loss.
+package continuous
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+const (
+	interval = 100 * time.Millisecond
+	// shownGap is the shortest gap that is reported while it happens.
+	shownGap = 500 * time.Millisecond
+)
+
+// Config of a watch.
+type Config struct {
+	To      string        // HOST:PORT
+	For     time.Duration // a gap that is open by then is followed to its end, or to MaxGap
+	Expect  []netip.Addr  // the sources that the server may see; none: any
+	MaxGap  time.Duration
+	MaxLoss float64 // percent of the new connections, apart from the longest series of losses
+	UDP     bool    // also keep a UDP flow to the same port
+	// Tell receives each event as it happens, with the time since the start.
+	Tell func(at time.Duration, event string)
+}
+
+// Run watches until the time is over or the context ends. An error means that the server cannot show what Config asks.
+func Run(ctx context.Context, c Config) (Result, error) {
+	t := newTally(c, time.Now())
+	first, err := connect(ctx, c.To, firstTimeout)
+	if err != nil {
+		return Result{Verdict: Fail, Failures: []string{"cannot connect: " + err.Error()}}, nil
+	}
+	if c.UDP && !first.seen.IsValid() {
+		return Result{}, fmt.Errorf(`--udp: %s did not say which address it saw: run "sallyport reflect" there`, c.To)
+	}
+	if len(c.Expect) > 0 && !first.seen.IsValid() {
+		return Result{}, fmt.Errorf(`--expect: %s did not say which address it saw: run "sallyport reflect" there, or leave out --expect to check only that it accepts connections`, c.To)
+	}
+	if !first.seen.IsValid() {
+		t.tell(time.Now(), "connected to %s once, and sent no data", c.To)
+		return Result{Verdict: Pass, Unchecked: []string{`the source address, gaps, and whether established connections survive: the server does not run "sallyport reflect"`}}, nil
+	}
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	events := make(chan func())
+	report := func(event func()) {
+		select {
+		case events <- event:
+		case <-ctx.Done():
+		}
+	}
+
+	kept, err := t.begin(ctx, first)
+	if err != nil {
+		return Result{Verdict: Fail, Failures: []string{"cannot open the connection to keep: " + err.Error()}}, nil
+	}
+	if kept != nil {
+		clients.Go(func() {
+			err := kept.run(ctx, func() { report(func() { t.reply(t.kept, time.Now()) }) })
+			if ctx.Err() == nil {
+				report(func() { t.broke(t.kept, err, time.Now()) })
+			}
+		})
+	}
+	if c.UDP {
+		t.flow = &stream{name: "the UDP flow", interval: interval, last: time.Now()}
+		clients.Go(func() {
+			err := keepFlow(ctx, c.To, func(seen netip.Addr) { report(func() { t.flowed(seen, time.Now()) }) })
+			if ctx.Err() == nil {
+				report(func() { t.broke(t.flow, err, time.Now()) })
+			}
+		})
+	}
+	tick := time.NewTicker(t.fresh.interval)
+	defer tick.Stop()
+	for !t.over(time.Now()) {
+		select {
+		case <-ctx.Done():
+			return t.result(time.Now()), nil
+		case event := <-events:
+			event()
+		case <-tick.C:
+			t.showGaps(time.Now())
+			attempt := t.attempt()
+			clients.Go(func() { // a lost SYN must not delay the next attempt
+				a, err := connect(ctx, c.To, stepTimeout)
+				if ctx.Err() == nil {
+					report(func() { t.connected(attempt, a.seen, err == nil && a.seen.IsValid(), time.Now()) })
+				}
+			})
+		}
+	}
+	return t.result(time.Now()), nil
+}
+
+// begin decides from the first connection what can be checked, and opens the connection to keep if the server can.
+func (t *tally) begin(ctx context.Context, first answer) (kept *keptConn, err error) {
+	if kept, err = openKept(ctx, t.To); err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	t.fresh = &stream{name: "new connections", interval: interval, last: now, longest: first.took}
+	if kept != nil {
+		t.kept = &stream{name: "the kept connection", interval: interval, last: now, longest: kept.took}
+		t.tell(now, "connected to %s, keeping one connection and opening 10 a second", t.To)
+		t.saw(kept.seen, now)
+	} else {
+		t.unchecked = []string{`whether established connections survive: the server closes them, so upgrade its "sallyport reflect"`}
+		t.tell(now, "connected to %s, opening 10 connections a second", t.To)
+	}
+	t.saw(first.seen, now)
+	t.end = now.Add(t.For)
+	return kept, nil
+}

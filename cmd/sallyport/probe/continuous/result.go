@@ -1,0 +1,84 @@
+package continuous
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// The verdicts.
+const (
+	Pass = "PASS"
+	Fail = "FAIL"
+)
+
+// Result is the end of a watch.
+type Result struct {
+	Verdict   string             `json:"verdict"`
+	Failures  []string           `json:"failures,omitempty"`
+	Unchecked []string           `json:"unchecked,omitempty"`
+	Sources   map[netip.Addr]int `json:"sources,omitempty"` // connections, by the source that the server saw
+	New       *New               `json:"new,omitempty"`     // nil if the first connection failed
+	Kept      *Kept              `json:"kept,omitempty"`    // nil if no connection was kept
+	UDP       *Kept              `json:"udp,omitempty"`     // nil if no UDP flow was kept
+}
+
+// New describes the new connections.
+type New struct {
+	Attempts          int     `json:"attempts"`
+	Lost              int     `json:"lost"`
+	LongestGapSeconds float64 `json:"longestGapSeconds"`
+}
+
+// Kept describes the kept connection, or the UDP flow.
+type Kept struct {
+	Broken            bool    `json:"broken"`
+	LongestGapSeconds float64 `json:"longestGapSeconds"`
+}
+
+func (t *tally) result(now time.Time) Result {
+	r := Result{Verdict: Pass, Unchecked: t.unchecked, Sources: t.sources}
+	fail := func(format string, args ...any) {
+		r.Verdict = Fail
+		r.Failures = append(r.Failures, fmt.Sprintf(format, args...))
+	}
+	longestGap := func(s *stream) float64 {
+		var open time.Duration
+		if s.broken == nil {
+			open = s.gap(now)
+		}
+		switch {
+		case open > t.MaxGap || (open >= shownGap && !t.over(now)):
+			fail("%s got no reply in the last %.1f s", s.name, open.Seconds())
+		case s.longest > t.MaxGap:
+			fail("%s had a gap of %.1f s, above --max-gap %v", s.name, s.longest.Seconds(), t.MaxGap)
+		}
+		return max(open, s.longest).Round(time.Millisecond).Seconds()
+	}
+	for _, source := range slices.SortedFunc(maps.Keys(t.sources), netip.Addr.Compare) {
+		if len(t.Expect) > 0 && !slices.Contains(t.Expect, source) {
+			fail("the server saw the wrong source %s", source)
+		}
+	}
+	all, lost, series := t.losses()
+	r.New = &New{Attempts: all, Lost: lost, LongestGapSeconds: longestGap(t.fresh)}
+	if scattered := lost - series; 100*float64(scattered) > t.MaxLoss*float64(all-series) {
+		fail("%d of %d new connections were lost outside the longest gap, above --max-loss %v%%", scattered, all-series, t.MaxLoss)
+	}
+	kept := func(s *stream) *Kept {
+		if s == nil {
+			return nil
+		}
+		if s.broken != nil {
+			fail("%s ended: %v", s.name, s.broken)
+		}
+		return &Kept{Broken: s.broken != nil, LongestGapSeconds: longestGap(s)}
+	}
+	r.Kept, r.UDP = kept(t.kept), kept(t.flow)
+	if now.Before(t.end) {
+		fail("interrupted after %.1f s of %v", now.Sub(t.start).Seconds(), t.For)
+	}
+	return r
+}

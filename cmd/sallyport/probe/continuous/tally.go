@@ -1,0 +1,139 @@
+package continuous
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// stream is a series of replies that are due at an interval.
+type stream struct {
+	name     string
+	interval time.Duration
+	last     time.Time
+	longest  time.Duration // of the gaps that have ended
+	shown    bool          // the open gap has been reported
+	broken   error         // why it has ended
+}
+
+// gap returns how long the next reply is overdue.
+func (s *stream) gap(now time.Time) time.Duration {
+	return max(0, now.Sub(s.last)-s.interval)
+}
+
+type outcome uint8
+
+const (
+	pending outcome = iota
+	answered
+	lost
+)
+
+// tally collects the events of a watch. Only one goroutine uses it.
+type tally struct {
+	Config
+	start, end time.Time
+	fresh      *stream
+	kept       *stream // nil if the server keeps no connection
+	flow       *stream // nil without Config.UDP
+	flowSeen   bool
+	attempts   []outcome
+	sources    map[netip.Addr]int
+	unchecked  []string
+}
+
+func newTally(c Config, now time.Time) *tally {
+	return &tally{Config: c, start: now, sources: map[netip.Addr]int{}}
+}
+
+func (t *tally) tell(now time.Time, format string, args ...any) {
+	t.Tell(now.Sub(t.start), fmt.Sprintf(format, args...))
+}
+
+// streams returns the streams that can still get a reply.
+func (t *tally) streams() []*stream {
+	return slices.DeleteFunc([]*stream{t.fresh, t.kept, t.flow}, func(s *stream) bool { return s == nil || s.broken != nil })
+}
+
+// attempt returns the number of a new connection.
+func (t *tally) attempt() int {
+	t.attempts = append(t.attempts, pending)
+	return len(t.attempts) - 1
+}
+
+func (t *tally) connected(attempt int, seen netip.Addr, worked bool, now time.Time) {
+	t.attempts[attempt] = lost
+	if worked {
+		t.attempts[attempt] = answered
+		t.reply(t.fresh, now)
+		t.saw(seen, now)
+	}
+}
+
+func (t *tally) saw(source netip.Addr, now time.Time) {
+	if !source.IsValid() {
+		return
+	}
+	if t.sources[source]++; t.sources[source] == 1 {
+		t.tell(now, "the server sees %s", source)
+	}
+}
+
+func (t *tally) reply(s *stream, now time.Time) {
+	gap := s.gap(now)
+	if gap >= shownGap {
+		t.tell(now, "%s: replies again after a gap of %.1f s", s.name, gap.Seconds())
+	}
+	s.longest = max(s.longest, gap)
+	s.last = now
+	s.shown = false
+}
+
+// flowed counts the UDP flow as one connection.
+func (t *tally) flowed(seen netip.Addr, now time.Time) {
+	t.reply(t.flow, now)
+	if !t.flowSeen {
+		t.flowSeen = true
+		t.saw(seen, now)
+	}
+}
+
+func (t *tally) broke(s *stream, err error, now time.Time) {
+	s.broken = err
+	s.longest = max(s.longest, s.gap(now))
+	t.tell(now, "%s ended: %v", s.name, err)
+}
+
+func (t *tally) showGaps(now time.Time) {
+	for _, s := range t.streams() {
+		if !s.shown && s.gap(now) >= shownGap {
+			s.shown = true
+			t.tell(now, "%s: no reply", s.name)
+		}
+	}
+}
+
+// over reports whether the time has passed and each stream has a result. An outage that begins in the last seconds must
+// not pass for a short one.
+func (t *tally) over(now time.Time) bool {
+	return !now.Before(t.end) && !slices.ContainsFunc(t.streams(), func(s *stream) bool { return s.last.Before(t.end) && s.gap(now) <= t.MaxGap })
+}
+
+// losses counts the finished attempts, the lost ones, and the longest series of lost ones.
+func (t *tally) losses() (all, lostAll, series int) {
+	current := 0
+	for _, o := range t.attempts {
+		switch o {
+		case answered:
+			all++
+			current = 0
+		case lost:
+			all++
+			lostAll++
+			current++
+			series = max(series, current)
+		}
+	}
+	return all, lostAll, series
+}

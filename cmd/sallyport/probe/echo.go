@@ -1,0 +1,82 @@
+package probe
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/host/trace"
+)
+
+const (
+	mostPage = 1 << 20 // bytes
+	// mostListed keeps the result within the 4,096 bytes of a container's termination message.
+	mostListed = 64
+)
+
+// echo asks a service that answers with its client's address.
+func echo(ctx context.Context, url string, p *trace.Probe) error {
+	var own netip.Addr
+	// After a redirect, the last connection is the one whose source the answer has.
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		own, p.Address = addrPort(got.Conn.LocalAddr()).Addr(), addrPort(got.Conn.RemoteAddr())
+	}})
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return fmt.Errorf("--echo-url %s: %w", url, err)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	p.Connected = true
+	if resp.StatusCode/100 != 2 {
+		return fmt.Errorf("the server answered with HTTP status %d", resp.StatusCode)
+	}
+	body, err := io.ReadAll(io.LimitReader(resp.Body, mostPage))
+	if err != nil {
+		return err
+	}
+	// Pages also repeat the Host header, and list the server's own addresses.
+	sources := slices.DeleteFunc(addresses(string(body)), func(a netip.Addr) bool { return a != own && (a == p.Address.Addr() || !a.IsGlobalUnicast()) })
+	if len(sources) == 1 {
+		p.Seen = sources[0]
+	} else {
+		p.Listed = sources
+	}
+	return nil
+}
+
+var words = regexp.MustCompile(`[\w.:]+`)
+
+// addresses returns the distinct addresses that are whole words of a text. A word may have a label before the address,
+// and a port after it.
+func addresses(text string) (all []netip.Addr) {
+	for _, word := range words.FindAllString(text, -1) {
+		word = strings.TrimRight(word, ".")
+		_, unlabelled, _ := strings.Cut(word, ":")
+		addr := address(word)
+		if !addr.IsValid() {
+			addr = address(unlabelled)
+		}
+		if addr.IsValid() && !slices.Contains(all, addr) && len(all) < mostListed {
+			all = append(all, addr)
+		}
+	}
+	return all
+}
+
+func address(word string) netip.Addr {
+	if at, err := netip.ParseAddrPort(strings.TrimPrefix(word, "::ffff:")); err == nil {
+		return at.Addr()
+	}
+	addr, _ := netip.ParseAddr(word)
+	return addr.Unmap()
+}

@@ -1,0 +1,136 @@
+package survey
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/sallyport/sallyport/host/doctor"
+)
+
+// Helm refuses to upgrade a release whose last command has not finished. A rollback to that same revision is accepted. It
+// creates the objects that are missing, and restarts nothing.
+
+const (
+	instanceLabel = "app.kubernetes.io/instance"
+	uninstalling  = "uninstalling"
+)
+
+// revision is Helm's record of one command.
+type revision struct {
+	release string
+	number  int
+	status  string
+}
+
+// lastRevision returns the zero revision if Helm has no record, or if this account may not read it.
+func (r release) lastRevision() (last revision) {
+	name := "sallyport"
+	for _, role := range r.ClusterRoles { // an uninstall deletes the workloads first
+		if role.Annotations["meta.helm.sh/release-namespace"] == r.namespace {
+			name = role.Labels[instanceLabel]
+		}
+	}
+	if set, _ := r.workload("agent"); set != nil {
+		name = set.Labels[instanceLabel]
+	}
+	for _, secret := range r.Revisions {
+		if number, _ := strconv.Atoi(secret.Labels["version"]); secret.Labels["name"] == name && number > last.number {
+			last = revision{release: name, number: number, status: secret.Labels["status"]}
+		}
+	}
+	return last
+}
+
+// lastWorkingRevision returns the number of the newest successful revision before the last one, or 0.
+func (r release) lastWorkingRevision() (working int) {
+	last := r.lastRevision()
+	for _, secret := range r.Revisions {
+		number, _ := strconv.Atoi(secret.Labels["version"])
+		if secret.Labels["name"] == last.release && number < last.number && slices.Contains([]string{"deployed", "superseded"}, secret.Labels["status"]) {
+			working = max(working, number)
+		}
+	}
+	return working
+}
+
+func (r release) rollback() string {
+	last := r.lastRevision()
+	return fmt.Sprintf("helm -n %s rollback %s %d", r.namespace, last.release, last.number)
+}
+
+// unfinishedUpgrade gives only a note, because a running helm looks the same as one that was killed.
+func (r release) unfinishedUpgrade() []doctor.Finding {
+	status := r.lastRevision().status
+	if !strings.HasPrefix(status, "pending-") {
+		return nil
+	}
+	return finding(doctor.Info, "the Helm release is "+status, "if helm no longer runs, unlock the release with: "+r.rollback())
+}
+
+// cleanup returns the DaemonSet that only an uninstall creates, or nil.
+func (r release) cleanup() *metav1.ObjectMeta {
+	set, _ := r.workload("cleanup")
+	return set
+}
+
+// unfinishedUninstall also finds the cleanup pods that a failed uninstall has left. They occupy the ports of new agents.
+func (r release) unfinishedUninstall() []doctor.Finding {
+	removeHooks := fmt.Sprintf("kubectl -n %s delete job,ds,sa,role,rolebinding,clusterrole,clusterrolebinding -l '%s=%s,%s in (uninstall,cleanup)'",
+		r.namespace, instanceLabel, r.lastRevision().release, componentLabel)
+	switch _, cleaning := r.workload("cleanup"); {
+	case r.lastRevision().status == uninstalling:
+		return finding(doctor.Warning, "helm uninstall has not finished"+r.whyHooksWait(),
+			"if helm no longer runs, repeat it. To keep Sallyport, or to correct a value such as the image first, run: "+removeHooks+" && "+r.rollback())
+	case cleaning > 0:
+		return finding(doctor.Warning, "the cleanup pods of an uninstall keep agents and gateways from starting",
+			"if no uninstall is running, run: kubectl -n "+r.namespace+" delete daemonset "+r.cleanup().Name)
+	}
+	return nil
+}
+
+func (r release) whyHooksWait() string {
+	for i := range r.hooks {
+		if why := whyWaiting(&r.hooks[i]); why != "" && r.hooks[i].Status.Phase != corev1.PodSucceeded {
+			return " (pod " + r.hooks[i].Name + ": " + why + ")"
+		}
+	}
+	why, _ := r.rejection(func(o corev1.ObjectReference) bool {
+		return strings.HasSuffix(o.Name, "-uninstall") || strings.HasSuffix(o.Name, "-cleanup")
+	})
+	if why != "" {
+		return " (it has no pods, because " + why + ")"
+	}
+	return ""
+}
+
+// whyAbsent explains an installation without any pod. The user has asked for the namespace asked.
+func (r release) whyAbsent(asked string) string {
+	var causes []string
+	for _, f := range r.causes() {
+		causes = append(causes, f.Found+": "+f.Cure)
+	}
+	agents, _ := r.workload("agent")
+	gateways, _ := r.workload("gateway")
+	removed := r.Complete && agents == nil && gateways == nil && r.cleanup() == nil
+	orphaned := slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool { return role.Labels[componentLabel] == "agent" })
+	switch {
+	case asked != r.namespace && !removed:
+		return "according to the CRD, the Helm release is in namespace " + r.namespace + ": leave out --namespace"
+	case len(causes) > 0:
+		return strings.Join(causes, "\n")
+	case !removed:
+		return "if helm list -A has the release, kubectl -n " + r.namespace + " events shows what rejects its pods, such as Pod Security; or give --namespace and --selector"
+	case orphaned:
+		return "namespace " + r.namespace + " or its workloads were deleted without helm uninstall, so the nodes may still drop the routes' traffic, and block pods: " +
+			"install again in that namespace, with the same release name and values. After that, helm uninstall removes everything"
+	case asked == r.namespace:
+		asked = "NAMESPACE"
+	}
+	return "Sallyport is not installed, unless it has other labels (--selector). Its CRD remains from a release in namespace " + r.namespace +
+		". Before you install in another namespace, run: kubectl annotate --overwrite crd egressroutes.sallyport.dev meta.helm.sh/release-namespace=" + asked
+}

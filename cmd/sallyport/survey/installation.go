@@ -1,0 +1,85 @@
+package survey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/sallyport/sallyport/host/source/kube"
+)
+
+// Installation finds Sallyport's pods.
+type Installation interface {
+	Pods(ctx context.Context, namespace, labels string) ([]corev1.Pod, error)
+	// ReleaseNamespace returns the namespace that the chart was installed in, or "" if that is not known.
+	ReleaseNamespace(ctx context.Context) (string, error)
+	Release(ctx context.Context, namespace, labels string) kube.Release
+}
+
+// componentLabel says what a pod of an installation is: "gateway" or "agent".
+const componentLabel = "app.kubernetes.io/component"
+
+// pods returns the installation's pods, or an error if there is none. They must all be in one namespace: anyone who may
+// create pods in another can give them Sallyport's labels and an owner of the same name, and such a pod's answers must
+// not be trusted.
+func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, error) {
+	namespace := c.Namespace
+	if namespace == "" {
+		var err error
+		if namespace, err = cluster.ReleaseNamespace(ctx); err != nil {
+			return nil, err
+		}
+	}
+	where := "in any namespace"
+	if namespace != "" {
+		where = "in namespace " + namespace
+	}
+	pods, err := cluster.Pods(ctx, namespace, c.Selector+","+componentLabel+" in (gateway,agent)")
+	switch {
+	case apierrors.IsForbidden(err) && namespace == "":
+		return nil, fmt.Errorf("%w: give --namespace, or get RBAC permission to list pods in all namespaces", err)
+	case apierrors.IsForbidden(err):
+		return nil, fmt.Errorf("%w: you need RBAC permission to list pods %s", err, where)
+	case err != nil:
+		return nil, err
+	}
+	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !controlled(&p) })
+	if len(pods) == 0 {
+		return nil, fmt.Errorf("no gateway or agent runs %s (labels %s)\n%s", where, c.Selector, c.adviceWithoutPods(ctx, cluster, namespace))
+	}
+	var in []string
+	for _, p := range pods {
+		in = append(in, p.Namespace)
+	}
+	slices.Sort(in)
+	if in = slices.Compact(in); len(in) > 1 {
+		return nil, fmt.Errorf("the namespaces %s all have pods with Sallyport's labels, and the release's namespace cannot be read from the CRD: give --namespace", strings.Join(in, ", "))
+	}
+	return pods, nil
+}
+
+func (c Config) adviceWithoutPods(ctx context.Context, cluster Installation, namespace string) string {
+	home, _ := cluster.ReleaseNamespace(ctx) // the CRD outlives its release
+	if namespace != "" && namespace != home {
+		if r := c.release(ctx, cluster, namespace, nil); len(r.causes()) > 0 { // this release does not own the CRD
+			return r.withoutPods(namespace)
+		}
+	}
+	if home == "" {
+		return "is Sallyport installed there? Check with helm list -A, or give --namespace and --selector"
+	}
+	return c.release(ctx, cluster, home, nil).withoutPods(namespace)
+}
+
+// controlled reports whether the pod belongs to a StatefulSet or DaemonSet that is named as the chart names it.
+func controlled(p *corev1.Pod) bool {
+	component := p.Labels[componentLabel]
+	kind := map[string]string{"gateway": "StatefulSet", "agent": "DaemonSet"}[component]
+	owner := metav1.GetControllerOf(p)
+	return owner != nil && owner.Kind == kind && strings.HasPrefix(owner.APIVersion, "apps/") && strings.HasSuffix(owner.Name, "-"+component)
+}

@@ -1,0 +1,37 @@
+package survey
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/source/kube"
+)
+
+// waitingNodes reports each node that the chart's admission policy keeps tainted.
+func (r release) waitingNodes() (found []doctor.Finding) {
+	agents := map[string]Member{}
+	for _, m := range r.membersOf("agent") {
+		agents[m.Node] = m
+	}
+	for _, n := range r.Waiting {
+		why := "it has no agent pod"
+		if m, has := agents[n.Name]; has {
+			why = "pod " + m.Pod + ": " + cmp.Or(m.Problem, "the agent has not annotated the Node")
+		}
+		found = append(found, finding(doctor.Error,
+			fmt.Sprintf("node %s gets no new pods until its agent has rules (%s)", n.Name, why),
+			fmt.Sprintf("correct that, or let its pods use the node's IP with: kubectl annotate --overwrite node %s %s=%s", n.Name, kube.BootIDKey, n.Status.NodeInfo.BootID))...)
+	}
+	return found
+}
+
+// withoutPods explains an installation without any pod, and lists the nodes that wait for it.
+func (r release) withoutPods(asked string) string {
+	lines := []string{r.whyAbsent(asked)}
+	for _, f := range r.waitingNodes() {
+		lines = append(lines, f.Found+": "+f.Cure)
+	}
+	return strings.Join(lines, "\n")
+}

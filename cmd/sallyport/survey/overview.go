@@ -1,0 +1,244 @@
+package survey
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/status"
+)
+
+// Overview of a cluster.
+type Overview struct {
+	VIPs     []VIP             `json:"vips"`
+	Routes   []Route           `json:"routes"`
+	Pods     []host.Pod        `json:"pods"`    // as the agents steer them
+	Dropped  map[string]uint64 `json:"dropped"` // packets by reason, of all hosts
+	Gateways []Member          `json:"gateways"`
+	Agents   []Member          `json:"agents"`
+	Names    []dnscache.Entry  `json:"names,omitempty"` // the routes' host names, as their VIPs' holders know them
+	Problems []cluster.Problem `json:"problems"`        // each once
+	Notes    []cluster.Problem `json:"notes,omitempty"`
+
+	// These counts include the gateways and agents that have no pod.
+	ExpectedGateways int `json:"expectedGateways"`
+	ExpectedAgents   int `json:"expectedAgents"`
+}
+
+// VIP as the gateways see it together.
+type VIP struct {
+	VIP      netip.Addr `json:"vip"`
+	Holder   string     `json:"holder"` // gateway, "" for nobody
+	Node     string     `json:"node"`
+	Since    time.Time  `json:"since,omitzero"`
+	Term     uint64     `json:"term"`
+	Voters   []string   `json:"voters"`
+	Replicas int        `json:"replicas"`
+	Routes   []string   `json:"routes,omitempty"` // that use the VIP
+	Free     bool       `json:"free,omitempty"`
+	Note     string     `json:"note,omitempty"`
+
+	Nodes *status.Nodes `json:"nodes,omitempty"`
+
+	Block     netip.Prefix `json:"block,omitzero"`
+	BlockUsed int          `json:"blockUsed,omitempty"`
+}
+
+// Route as the API has it.
+type Route struct {
+	Name     string `json:"name"`
+	VIP      string `json:"vip"`
+	Holder   string `json:"holder"`
+	Pods     int32  `json:"pods"`
+	Accepted string `json:"accepted"`
+	Ready    string `json:"ready"`
+	Message  string `json:"message,omitempty"` // why it is not ready
+	Partner  string `json:"partner,omitempty"` // see host.RouteHealth
+}
+
+func overview(members []Member, routes []v1alpha1.EgressRoute, ofCluster ...cluster.Problem) Overview {
+	o := Overview{
+		Routes: []Route{}, Pods: []host.Pod{}, Dropped: map[string]uint64{},
+		Gateways: []Member{}, Agents: []Member{}, Problems: []cluster.Problem{},
+	}
+	anyReady := slices.ContainsFunc(members, func(m Member) bool { return m.Program == "gateway" && m.Ready })
+	for _, m := range members {
+		if m.Program == "gateway" {
+			o.Gateways = append(o.Gateways, m)
+		} else {
+			o.Agents = append(o.Agents, m)
+		}
+		if m.Status == nil {
+			continue
+		}
+		for reason, n := range m.Status.Dropped {
+			o.Dropped[reason] += n.Packets
+		}
+		for _, p := range m.Status.Problems {
+			if m.Ready || !anyReady || p.Reason != cluster.UnknownVIP { // the gateway that stops a rollout may lack a VIP that works
+				o.Problems = append(o.Problems, p)
+			}
+		}
+		o.Notes = append(o.Notes, m.Status.Notes...)
+		if m.Program != "gateway" {
+			o.Pods = append(o.Pods, m.Status.Pods...)
+		}
+	}
+	o.Problems = append(o.Problems, ofCluster...)
+	o.Problems, o.Notes = cluster.SortProblems(o.Problems), cluster.SortProblems(o.Notes)
+	slices.SortFunc(o.Pods, func(a, b host.Pod) int {
+		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr))
+	})
+	o.VIPs, o.Names = vips(o.Gateways), entries(o.Gateways)
+	current := slices.ContainsFunc(o.Gateways, func(m Member) bool { return m.Status != nil && m.Status.Live })
+	partners := partnersOf(o.Gateways)
+	for i := range routes {
+		r := route(&routes[i])
+		r.Partner = partners[r.Name]
+		if !current {
+			r = Route{Name: r.Name, VIP: r.VIP, Pods: r.Pods, Accepted: "Unknown", Ready: "Unknown", Message: "no gateway is known to update its status"}
+		}
+		o.Routes = append(o.Routes, r)
+	}
+	slices.SortFunc(o.Routes, func(a, b Route) int { return strings.Compare(a.Name, b.Name) })
+	return o
+}
+
+// partnersOf returns the worst that any gateway says of each route's partners.
+func partnersOf(gateways []Member) map[string]string {
+	worst := map[string]string{}
+	for _, m := range gateways {
+		if m.Status == nil {
+			continue
+		}
+		for _, r := range m.Status.Routes {
+			if r.Partner != "" && worst[r.Name] != host.PartnerFailing {
+				worst[r.Name] = r.Partner
+			}
+		}
+	}
+	return worst
+}
+
+// compareWith adds the counts and the findings of the release.
+func (o *Overview) compareWith(r release) {
+	o.ExpectedGateways = r.expected("gateway")
+	o.ExpectedAgents = r.expected("agent")
+	for _, f := range slices.Backward(r.findings()) {
+		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Message: f.Found + ": " + f.Cure}
+		if f.Severity == doctor.Info {
+			p.Effect = cluster.NoEffect
+			o.Notes = slices.Insert(o.Notes, 0, p)
+		} else {
+			o.Problems = slices.Insert(o.Problems, 0, p)
+		}
+	}
+}
+
+// vips merges the gateways' records. For each VIP it uses the holder's or, without one, that of the gateway that hears
+// the most voters.
+func vips(gateways []Member) []VIP {
+	best := map[netip.Addr]VIP{}
+	holders := map[netip.Addr][]string{}
+	for _, m := range gateways {
+		if m.Status == nil {
+			continue
+		}
+		for _, v := range m.Status.VIPs {
+			seen := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.Barred}
+			seen.Nodes = v.Nodes
+			seen.Block = v.Block
+			seen.BlockUsed = v.BlockUsed
+			if v.Excluded {
+				seen.Note = ""
+			}
+			if v.Held {
+				seen.Node, seen.Note = m.Node, ""
+				holders[v.Addr] = append(holders[v.Addr], v.Holder)
+			}
+			before, told := best[v.Addr]
+			if !told || before.Node == "" && (v.Held || len(seen.Voters) > len(before.Voters) || len(seen.Voters) == len(before.Voters) && before.Note == "" && v.Nodes != nil) {
+				best[v.Addr] = seen
+			}
+		}
+	}
+	all := slices.AppendSeq([]VIP{}, maps.Values(best))
+	slices.SortFunc(all, func(a, b VIP) int { return a.VIP.Compare(b.VIP) })
+	for i := range all {
+		v := &all[i]
+		switch held := holders[v.VIP]; {
+		case len(held) > 1:
+			v.Note = "held by " + strings.Join(held, " and ") + " at once: a handover is in progress; if this persists, report a bug"
+		case len(held) == 0 && v.Holder != "":
+			v.Note = "the holder does not answer"
+		case v.Holder == "" && len(v.Voters) <= v.Replicas/2:
+			v.Note = "no quorum: too few gateways reach each other to elect a holder"
+		}
+	}
+	return all
+}
+
+// entries returns the entries of all names. For each VIP it uses the holder's if it has any, and otherwise another
+// gateway's.
+func entries(gateways []Member) (all []dnscache.Entry) {
+	told := map[netip.Addr]bool{}
+	for _, held := range []bool{true, false} {
+		for _, m := range gateways {
+			if m.Status == nil {
+				continue
+			}
+			for _, v := range m.Status.VIPs {
+				if told[v.Addr] || v.Held != held {
+					continue
+				}
+				for _, e := range m.Status.Names {
+					if e.VIP == v.Addr {
+						all, told[v.Addr] = append(all, e), true
+					}
+				}
+			}
+		}
+	}
+	dnscache.Sort(all)
+	return all
+}
+
+// addresses formats the VIPs of a route's spec.
+func addresses(s v1alpha1.EgressRouteSpec) string {
+	var texts []string
+	for _, v := range s.VIPs {
+		texts = append(texts, string(v))
+	}
+	return cmp.Or(s.VIP, strings.Join(texts, ", "))
+}
+
+func route(r *v1alpha1.EgressRoute) Route {
+	out := Route{Name: r.Name, VIP: addresses(r.Spec), Holder: r.Status.Holder, Pods: r.Status.Pods, Accepted: "Unknown", Ready: "Unknown"}
+	for _, c := range r.Status.Conditions {
+		switch c.Type {
+		case v1alpha1.Accepted:
+			out.Accepted = string(c.Status)
+		case v1alpha1.Programmed:
+			out.Ready = string(c.Status)
+		default:
+			continue
+		}
+		if c.Status != metav1.ConditionTrue && out.Message == "" {
+			out.Message = c.Reason + ": " + c.Message
+		}
+	}
+	if r.Status.ObservedGeneration != r.Generation {
+		out.Message = cmp.Or(out.Message, "its current spec has not been processed yet")
+	}
+	return out
+}

@@ -1,0 +1,176 @@
+package survey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/host/source/kube"
+)
+
+// InstallationCheck is the check of the findings that no agent or gateway can report.
+const InstallationCheck = "installation"
+
+// WholeInstallation is the object of those findings. They come first, because they cause others.
+var WholeInstallation = cluster.Object{Name: "Sallyport"}
+
+// release compares an installation's pods with those that it should have.
+type release struct {
+	kube.Release
+	namespace string
+	members   []Member
+	hooks     []corev1.Pod // the pods of an uninstall
+}
+
+func (c Config) release(ctx context.Context, api Installation, namespace string, members []Member) release {
+	r := release{Release: api.Release(ctx, namespace, c.Selector), namespace: namespace, members: members}
+	if r.lastRevision().status == uninstalling {
+		r.hooks, _ = api.Pods(ctx, namespace, c.Selector+","+componentLabel+" in (uninstall,cleanup)") // they only add a reason
+	}
+	return r
+}
+
+func finding(severity doctor.Severity, found, cure string) []doctor.Finding {
+	return []doctor.Finding{{Check: InstallationCheck, Severity: severity, Object: WholeInstallation, Found: found, Cure: cure}}
+}
+
+// findings requires that the gateways have been asked for their status.
+func (r release) findings() []doctor.Finding {
+	return slices.Concat(r.noGateway(), r.causes(), r.failedMount(), r.noAgent(), r.waitingNodes())
+}
+
+func (r release) causes() []doctor.Finding {
+	return slices.Concat(r.unfinishedUninstall(), r.missingPods("gateway"), r.missingPods("agent"), r.unfinishedUpgrade(), r.stoppedRollout(time.Now()))
+}
+
+func (r release) membersOf(program string) []Member {
+	return slices.DeleteFunc(slices.Clone(r.members), func(m Member) bool { return m.Program != program })
+}
+
+// noGateway tells gateways that are known to be down from those that only this command cannot reach.
+func (r release) noGateway() []doctor.Finding {
+	gateways := r.membersOf("gateway")
+	switch {
+	case slices.ContainsFunc(gateways, func(m Member) bool { return m.Status != nil }):
+		return nil
+	case slices.ContainsFunc(gateways, func(m Member) bool { return m.err != nil }):
+		return finding(doctor.Warning, "no gateway answers, so the state of all routes is unknown", "see each gateway's error")
+	case r.expected("gateway") == 0:
+		return finding(doctor.Error, "no gateway runs, so no route works", "run helm upgrade --install to restore the gateways' StatefulSet, or correct --selector")
+	}
+	return finding(doctor.Error, "no gateway runs, so no route works", "correct what keeps the gateways from starting, and repeat the helm command")
+}
+
+func (r release) noAgent() []doctor.Finding {
+	if r.expected("agent") > 0 {
+		return nil
+	}
+	return finding(doctor.Error, "there is no agent, so selected pods may use their node's IP", "check the Helm value agent.nodeSelector, and repeat the helm command")
+}
+
+// unsteered leaves the verdict to the gateways' probes while agents' pods are missing. Such a node may still have its rules.
+func (r release) unsteered() []cluster.Problem {
+	if len(r.missingPods("agent")) > 0 {
+		return nil
+	}
+	return unsteered(r.membersOf("gateway"), r.membersOf("agent"))
+}
+
+// workload returns the StatefulSet or DaemonSet of a component, and the number of pods that it should have.
+func (r release) workload(component string) (_ *metav1.ObjectMeta, pods int) {
+	for i := range r.StatefulSets {
+		if set := &r.StatefulSets[i]; set.Labels[componentLabel] == component && set.Spec.Replicas != nil {
+			return &set.ObjectMeta, int(*set.Spec.Replicas)
+		}
+	}
+	for i := range r.DaemonSets {
+		if set := &r.DaemonSets[i]; set.Labels[componentLabel] == component {
+			return &set.ObjectMeta, int(set.Status.DesiredNumberScheduled)
+		}
+	}
+	return nil, 0
+}
+
+// expected returns how many gateways or agents there should be.
+func (r release) expected(program string) int {
+	members := r.membersOf(program)
+	_, wanted := r.workload(program)
+	voters := 0
+	for _, m := range members {
+		if m.Outside {
+			wanted++
+		}
+		if program == "gateway" && m.Status != nil && len(m.Status.VIPs) > 0 {
+			voters = max(voters, m.Status.VIPs[0].Replicas)
+		}
+	}
+	return max(len(members), wanted, voters)
+}
+
+func (r release) missingPods(program string) []doctor.Finding {
+	expected := r.expected(program)
+	missing := expected - len(r.membersOf(program))
+	if missing == 0 {
+		return nil
+	}
+	found := fmt.Sprintf("no pod exists for %d of %d %ss", missing, expected, program)
+	if scale := r.scaledDown(); program == "gateway" && scale != "" {
+		return finding(doctor.Error, found+", because their StatefulSet was scaled down", "run: "+scale)
+	}
+	if owner, _ := r.workload(program); owner != nil {
+		if why, cure := r.rejection(func(o corev1.ObjectReference) bool { return o.UID == owner.UID }); why != "" {
+			return finding(doctor.Error, found+", because "+why, cure+", and repeat the helm command")
+		}
+	}
+	return finding(doctor.Warning, found, "if that lasts, see kubectl -n "+r.namespace+" events, and repeat the helm command")
+}
+
+// warning returns the message of the object's last event with the reason, or "".
+func (r release) warning(reason string, isObject func(corev1.ObjectReference) bool) string {
+	var last corev1.Event
+	for _, e := range r.Warnings {
+		if e.Reason == reason && isObject(e.InvolvedObject) && !e.LastTimestamp.Before(&last.LastTimestamp) {
+			last = e
+		}
+	}
+	return last.Message
+}
+
+// failedMount reports the first pod that waits for a volume. Only an event has that cause.
+func (r release) failedMount() []doctor.Finding {
+	for _, m := range r.members {
+		if !m.unmounted {
+			continue
+		}
+		if why := r.warning("FailedMount", func(o corev1.ObjectReference) bool { return o.UID == m.uid }); why != "" {
+			return finding(doctor.Warning, "pod "+m.Pod+" waits for a volume ("+why+")", "create it, or correct the value that names it, and repeat the helm command")
+		}
+	}
+	return nil
+}
+
+// rejection returns why the API server last rejected a pod of the owner, or "".
+func (r release) rejection(isOwner func(corev1.ObjectReference) bool) (why, cure string) {
+	message := r.warning("FailedCreate", isOwner)
+	if _, reason, found := strings.Cut(message, "is forbidden: "); found {
+		message = reason
+	}
+	switch {
+	case message == "":
+		return "", ""
+	case strings.Contains(message, "violates PodSecurity"):
+		return "Pod Security rejects them", "run kubectl label --overwrite namespace " + r.namespace + " pod-security.kubernetes.io/enforce=privileged"
+	case strings.Contains(message, "quota: "):
+		return "a ResourceQuota rejects them (" + message + ")", "change the quota, or the Helm values gateway.resources and agent.resources"
+	case strings.Contains(message, "failed calling webhook"):
+		return "an admission webhook does not answer (" + message + ")", "exempt namespace " + r.namespace + " from the webhook, whose own pods may be waiting for an agent"
+	}
+	return "the API server rejects them (" + message + ")", "remove that cause"
+}

@@ -1,0 +1,76 @@
+package survey
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/sallyport/sallyport/host/doctor"
+)
+
+// rolloutPatience is how long a new gateway may be unready before its rollout counts as stopped. A healthy gateway waits
+// at most 30 seconds for the holders' connections.
+const rolloutPatience = 35 * time.Second
+
+// gateways returns the gateways' StatefulSet, or nil.
+func (r release) gateways() *appsv1.StatefulSet {
+	for i := range r.StatefulSets {
+		if r.StatefulSets[i].Labels[componentLabel] == "gateway" {
+			return &r.StatefulSets[i]
+		}
+	}
+	return nil
+}
+
+// stoppedRollout reports a rollout that waits for one of its gateways while others still have an older revision.
+func (r release) stoppedRollout(now time.Time) []doctor.Finding {
+	set := r.gateways()
+	if set == nil {
+		return nil
+	}
+	gateways := r.membersOf("gateway")
+	isOld := func(m Member) bool { return !m.Outside && m.revision != set.Status.UpdateRevision }
+	stopped := slices.IndexFunc(gateways, func(m Member) bool {
+		return !m.Outside && !isOld(m) && !m.Ready && now.Sub(m.created) > rolloutPatience
+	})
+	if stopped < 0 || !slices.ContainsFunc(gateways, isOld) {
+		return nil
+	}
+	cure := "correct the cause that this pod reports, and repeat the helm command"
+	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure+r.wayBack(set))
+}
+
+var changingVoters = regexp.MustCompile(`replicas=(\d+),.*previous=(\d+)`)
+
+// wayBack returns how to undo a stopped rollout. It never names a rollback across a change of the voters.
+func (r release) wayBack(set *appsv1.StatefulSet) string {
+	votersSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/voters-since"])
+	change := changingVoters.FindStringSubmatch(set.Annotations["sallyport.dev/electorate"])
+	switch working := r.lastWorkingRevision(); {
+	case change != nil && (votersSince == 0 || working < votersSince):
+		return fmt.Sprintf(", or reverse the change of the voters with the Helm values gateway.replicas=%s,gateway.previousReplicas=%s", change[2], change[1])
+	case working > 0 && working < votersSince:
+		return ". Do not roll back: earlier revisions have other voters, so a VIP could get two holders"
+	case working > 0:
+		return fmt.Sprintf(", or go back with: helm -n %s rollback %s %d", r.namespace, r.lastRevision().release, working)
+	}
+	return ""
+}
+
+// scaledDown returns the command that restores a StatefulSet with fewer replicas than its gateways have voters, or "".
+// Helm 4 refuses to take that field back from kubectl.
+func (r release) scaledDown() string {
+	set := r.gateways()
+	if set == nil || set.Spec.Replicas == nil {
+		return ""
+	}
+	outside := slices.DeleteFunc(r.membersOf("gateway"), func(m Member) bool { return !m.Outside })
+	if replicas := r.expected("gateway") - len(outside); replicas > int(*set.Spec.Replicas) {
+		return fmt.Sprintf("kubectl -n %s scale statefulset %s --replicas %d", r.namespace, set.Name, replicas)
+	}
+	return ""
+}

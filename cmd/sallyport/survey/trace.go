@@ -1,0 +1,237 @@
+package survey
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/trace"
+)
+
+// Workloads finds the pods of applications.
+type Workloads interface {
+	Installation
+	// Pod returns nil if there is no pod of that name.
+	Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error)
+}
+
+// Locate parses a pod's name, and decides whether c.Namespace is the pod's namespace, as for kubectl, or the release's, as
+// for the other commands. In the first case it clears c.Namespace. current is the namespace of the kubeconfig's context.
+func (c *Config) Locate(ctx context.Context, cluster Workloads, name, current string) (trace.Question, error) {
+	name = strings.TrimPrefix(name, "pod/") // as kubectl get -o name prints it
+	given := c.Namespace
+	if given == "" {
+		return trace.PodName(name, current)
+	}
+	if pod, _ := cluster.Pod(ctx, given, name); pod != nil { // the trace meets an error again
+		c.Namespace = ""
+		return trace.Question{Namespace: given, Pod: name}, nil
+	}
+	if _, err := c.pods(ctx, cluster); err == nil {
+		return trace.PodName(name, corev1.NamespaceDefault)
+	}
+	q, err := trace.PodName(name, given)
+	if q.Namespace == given {
+		c.Namespace = ""
+	}
+	return q, err
+}
+
+// target is a program to be asked for /trace. Whether it is an agent or a gateway may only show in its answer.
+type target struct {
+	program, where string
+	get            func(ctx context.Context, path string) ([]byte, error)
+
+	answer host.TraceAnswer
+	err    error
+}
+
+// Trace collects the facts for a question from outside the cluster. It asks all gateways and, if the question is about
+// a pod, the agent of that pod's node.
+func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder, q trace.Question) (trace.Facts, error) {
+	var api *trace.Pod
+	if !q.From.IsValid() {
+		pod, err := cluster.Pod(ctx, q.Namespace, q.Pod)
+		if err != nil {
+			return trace.Facts{}, err
+		}
+		if api = apiPod(pod); !api.Found || api.Node == "" {
+			return trace.Facts{Question: q, API: api}, nil
+		}
+	}
+	members, err := c.members(ctx, cluster)
+	if err != nil {
+		return trace.Facts{}, err
+	}
+	var targets []*target
+	agents := 0
+	for _, m := range members {
+		if m.Program == "agent" && (api == nil || m.Node != api.Node) {
+			continue
+		}
+		if m.Program == "agent" {
+			agents++
+		}
+		targets = append(targets, &target{program: m.Program, where: m.Node, get: func(ctx context.Context, path string) ([]byte, error) {
+			if m.Problem != "" {
+				return nil, errors.New(m.Problem)
+			}
+			return m.get(ctx, forwarder, path)
+		}})
+	}
+	facts := gather(ctx, q, c.Timeout, targets)
+	facts.API = api
+	if api != nil && agents == 0 {
+		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: api.Node, Why: "no agent pod is on the node: check the DaemonSet's tolerations and node selector"})
+	}
+	for _, t := range targets {
+		if apierrors.IsForbidden(t.err) {
+			return facts, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in the namespace of the Helm release", t.err)
+		}
+	}
+	return facts, nil
+}
+
+func apiPod(p *corev1.Pod) *trace.Pod {
+	if p == nil {
+		return &trace.Pod{}
+	}
+	out := &trace.Pod{Found: true, Node: p.Spec.NodeName, Phase: string(p.Status.Phase)}
+	for _, ip := range p.Status.PodIPs {
+		if a, err := netip.ParseAddr(ip.IP); err == nil {
+			out.Addrs = append(out.Addrs, a)
+		}
+	}
+	return out
+}
+
+// Image returns the image of the installation's containers.
+func Image(ctx context.Context, c Config, cluster Installation) (string, error) {
+	pods, err := c.pods(ctx, cluster)
+	if err != nil {
+		return "", fmt.Errorf("%w; give --probe-image IMAGE to skip this lookup", err)
+	}
+	return pods[0].Spec.Containers[0].Image, nil
+}
+
+// TraceAt is like Trace, for the programs at the addresses of --http.
+func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace.Question) trace.Facts {
+	var targets []*target
+	for _, e := range endpoints(addrs) {
+		targets = append(targets, &target{where: e.String(), get: e.get})
+	}
+	facts := gather(ctx, q, timeout, targets)
+	if q.From.IsValid() { // agents know nothing of calls from outside
+		return facts
+	}
+	if facts.Agent == nil {
+		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Why: "none of " + strings.Join(addrs, ", ") + " is an agent that answers"})
+	} else if on := facts.Agent.View.Node; facts.Agent.View.Found && on != facts.Agent.Node {
+		facts.Agent = nil
+		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: on, Why: "its address is not among " + strings.Join(addrs, ", ")})
+	}
+	return facts
+}
+
+type tokenKey struct{}
+
+// WithToken returns a context whose requests present the token.
+func WithToken(ctx context.Context, token string) context.Context {
+	return context.WithValue(ctx, tokenKey{}, token)
+}
+
+func get(ctx context.Context, client *http.Client, addr, path string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil)
+	if err != nil {
+		return nil, fmt.Errorf("--http %s: %w", addr, err)
+	}
+	if token, given := ctx.Value(tokenKey{}).(string); given {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, fmt.Errorf("ask %s: %w", addr, err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s answers %s: %.200s", addr, resp.Status, body)
+	}
+	return body, err
+}
+
+// gather asks all targets concurrently. The agent's answer decides which VIP is meant, and a gateway that answered for
+// another VIP is asked again.
+func gather(ctx context.Context, q trace.Question, timeout time.Duration, targets []*target) trace.Facts {
+	facts := trace.Facts{Question: q}
+	var vip netip.Addr
+	if q.From.IsValid() {
+		vip = q.Packet.Dst
+	}
+	ask(ctx, timeout, host.TracePath(q, vip), targets)
+	for _, t := range targets {
+		if a := t.answer.Agent; a != nil && a.View.Node == a.Node && a.Endpoint.IsValid() {
+			facts.Dialled, q.Packet.Dst, q.Packet.Port = q.Packet, a.Endpoint.Addr(), a.Endpoint.Port()
+			facts.Question = q
+			ask(ctx, timeout, host.TracePath(q, netip.Addr{}), targets)
+			break
+		}
+	}
+	for _, t := range targets {
+		a := t.answer.Agent
+		if a != nil && (facts.Agent == nil || a.View.Found && (!facts.Agent.View.Found || a.View.Node == a.Node)) {
+			facts.Agent = a
+		}
+	}
+	if facts.Agent != nil && len(facts.Agent.Callers) > 0 { // only gateways know all Services
+		gateways := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool { return t.answer.Gateway == nil })
+		ask(ctx, timeout, host.TracePath(trace.Question{From: facts.Agent.Callers[0], Packet: q.Packet}, q.Packet.Dst), gateways)
+	}
+	if facts.Agent != nil && facts.Agent.View.VIP.IsValid() {
+		vip := facts.Agent.View.VIP
+		other := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool {
+			return t.answer.Gateway == nil || t.answer.Gateway.View.VIP == vip
+		})
+		ask(ctx, timeout, host.TracePath(q, vip), other)
+	}
+	for _, t := range targets {
+		switch {
+		case t.err != nil:
+			facts.Silent = append(facts.Silent, trace.Silent{Program: t.program, Where: t.where, Why: t.err.Error()})
+		case t.answer.Gateway != nil:
+			facts.Gateways = append(facts.Gateways, *t.answer.Gateway)
+		}
+	}
+	return facts
+}
+
+func ask(ctx context.Context, timeout time.Duration, path string, targets []*target) {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
+	defer cancel()
+	var asked sync.WaitGroup
+	for _, t := range targets {
+		asked.Go(func() {
+			var body []byte
+			if body, t.err = t.get(ctx, path); t.err != nil {
+				return
+			}
+			t.answer = host.TraceAnswer{}
+			if t.err = json.Unmarshal(body, &t.answer); t.err == nil && t.answer.Agent == nil && t.answer.Gateway == nil {
+				t.err = errors.New("it did not return a Sallyport response")
+			}
+		})
+	}
+	asked.Wait()
+}

@@ -1,0 +1,109 @@
+package cilium
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/link"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/bpf"
+	"github.com/sallyport/sallyport/datapath/bpf/tc"
+)
+
+// filters serve before Linux 6.6. Cilium's filters have the best priority, 1, and the handle 1.
+var filters = tc.Filters{Prefix: "sally_", Priority: 1, Reserved: 1}
+
+// hooksOf returns tcx where the kernel has it. Cilium attaches there at the tail, and tcx runs before tc filters.
+func hooksOf(dir string, twin func(*ebpf.Program) (*ebpf.Program, error)) tc.Hooks {
+	const loopback = 1 // its index in every network namespace
+	tcx := links{filepath.Join(dir, "links"), twin}
+	if _, err := tcx.List(tc.Site{Index: loopback}); errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported) {
+		return filters
+	}
+	return tcx
+}
+
+// links attaches programs by tcx, and pins the links in dir.
+type links struct {
+	dir  string
+	twin func(*ebpf.Program) (*ebpf.Program, error)
+}
+
+func hookOf(s tc.Site) ebpf.AttachType {
+	if s.Egress {
+		return ebpf.AttachTCXEgress
+	}
+	return ebpf.AttachTCXIngress
+}
+
+func pinOf(s tc.Site, p tc.Program) string {
+	return fmt.Sprintf("%s-%d-%s", p.Name, s.Index, hookOf(s))
+}
+
+func (links) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
+	there, err := bpf.Attached(s.Index, hookOf(s))
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range there.Programs {
+		ids = append(ids, p.ID)
+	}
+	return ids, nil
+}
+
+func (h links) Put(s tc.Site, p tc.Program, isFirst func() bool) error {
+	pin, head := filepath.Join(h.dir, pinOf(s, p)), p.Program
+	earlier, err := link.LoadPinnedLink(pin, nil)
+	moves := err == nil
+	if moves {
+		defer earlier.Close()
+		if earlier.Update(p.Program) == nil && isFirst() {
+			return nil
+		}
+		// tcx cannot move a link, and takes a program only once at a site. The earlier link may still be catching
+		// packets, so a twin of the program takes the first place before that link goes.
+		if head, err = h.twin(p.Program); err != nil {
+			return err
+		}
+		defer head.Close()
+	}
+	if err := os.MkdirAll(h.dir, 0o700); err != nil {
+		return err
+	}
+	l, err := link.AttachTCX(link.TCXOptions{Interface: s.Index, Program: head, Attach: hookOf(s), Anchor: link.Head()})
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	next := pin + "-next"
+	_ = os.Remove(next) // only a killed agent leaves one
+	if err := l.Pin(next); err != nil {
+		return err
+	}
+	if err := os.Rename(next, pin); err != nil || !moves {
+		return err
+	}
+	_ = earlier.Detach() // fails if the link's device is gone
+	return l.Update(p.Program)
+}
+
+func (h links) Prune(want tc.Plan) error {
+	wanted := map[string]bool{}
+	for s, programs := range want {
+		for _, p := range programs {
+			wanted[pinOf(s, p)] = true
+		}
+	}
+	pins, err := os.ReadDir(h.dir)
+	errs := []error{err}
+	for _, pin := range pins {
+		if !wanted[pin.Name()] {
+			errs = append(errs, os.Remove(filepath.Join(h.dir, pin.Name())))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,57 @@
+package cilium
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/cilium/ebpf"
+
+	"github.com/sallyport/sallyport/datapath/bpf"
+)
+
+// byTunnel is BY_TUNNEL of maps.h.
+const byTunnel uint64 = 0
+
+// Bypassing is a TCP connection that a pod opened while no route matched it. It may have closed since.
+type Bypassing struct {
+	Pod    netip.Addr
+	To     netip.AddrPort
+	Opened uint64 // in nanoseconds since the boot
+
+	key flow
+}
+
+// Bypassing returns the connections that the programs keep from netfilter, and for which keep returns true.
+func (c *Catch) Bypassing(keep func(Bypassing) bool) (all []Bypassing, _ error) {
+	c.mu.Lock()
+	kernel := c.kernel
+	c.mu.Unlock()
+	if kernel == nil {
+		return nil, nil
+	}
+	if err := bpf.Each(kernel.SallyOlder, func(f flow, opened uint64) {
+		var port [2]byte
+		binary.NativeEndian.PutUint16(port[:], uint16(f.PortsAndProtocol>>32))
+		b := Bypassing{Pod: f.Pod.addr(), To: netip.AddrPortFrom(f.Peer.addr(), binary.BigEndian.Uint16(port[:])), Opened: opened, key: f}
+		if opened != 0 && keep(b) {
+			all = append(all, b)
+		}
+	}); err != nil {
+		return nil, fmt.Errorf("read the connections that bypass netfilter: %w", err)
+	}
+	return all, nil
+}
+
+// Divert hands the connection's further packets to netfilter.
+func (c *Catch) Divert(b Bypassing) error {
+	err := c.kernel.SallyPaths.Put(b.key, byTunnel)
+	if err == nil {
+		err = c.kernel.SallyOlder.Delete(b.key)
+	}
+	if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
+		return fmt.Errorf("hand the connection from %s to %s to netfilter: %w", b.Pod, b.To, err)
+	}
+	return nil
+}

@@ -1,0 +1,288 @@
+package cilium
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/bpf"
+	"github.com/sallyport/sallyport/datapath/bpf/tc"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// packet.h says why the programs use no 32-bit registers.
+//
+//go:generate -command bpf2go go run github.com/cilium/ebpf/cmd/bpf2go -cc clang-19 -target bpfel,bpfeb -no-global-types -cflags "-mcpu=v2 -mllvm -no-stack-slot-sharing -fno-strict-aliasing -Wall -Werror -idirafter /usr/include/x86_64-linux-gnu"
+//go:generate bpf2go catch catch.c
+
+// oldestKernel is the oldest Linux on which the programs are tested.
+const oldestKernel = "5.10"
+
+// checkEvery is how often the order of the programs is checked. The kernel sends no event when a tcx program is attached.
+const checkEvery = 2 * time.Second
+
+// Catch is the programs of one node.
+type Catch struct {
+	dir    string
+	tunnel tunnel.Config
+	other  uint16
+	log    *slog.Logger
+
+	mu      sync.Mutex
+	kernel  *catchObjects // nil before the first Apply
+	hooks   tc.Hooks
+	tables  *tables // nil: the maps must be read again
+	caught  *steer.Caught
+	owners  cluster.Owners
+	host    devices
+	settled bool // the last look at the devices has left nothing to do
+}
+
+// New starts nothing. bpfDir is a directory of a BPF file system. otherPort is a second UDP port that netfilter keeps
+// pods from, like the tunnel's.
+func New(bpfDir string, t tunnel.Config, otherPort uint16, log *slog.Logger) *Catch {
+	return &Catch{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, other: otherPort, log: log}
+}
+
+// Load loads the programs, unless it has done so before. It attaches nothing.
+func (c *Catch) Load() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.load()
+}
+
+// Apply makes the programs catch these packets. An address whose owner has changed loses its connections.
+func (c *Catch) Apply(caught *steer.Caught, owners cluster.Owners) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.load(); err != nil {
+		return err
+	}
+	look := !c.settled || hasNames(caught) != hasNames(c.caught) || !c.host.hasTunnel
+	c.caught, c.owners = caught, owners
+	if look {
+		return c.keep()
+	}
+	return c.write()
+}
+
+func hasNames(c *steer.Caught) bool {
+	for _, s := range c.Ranges {
+		if s.Named {
+			return true
+		}
+	}
+	for _, s := range c.Pods {
+		if s.Named {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *Catch) load() error {
+	if c.kernel != nil {
+		return nil
+	}
+	var fs unix.Statfs_t
+	if err := unix.Statfs(filepath.Dir(c.dir), &fs); err != nil || uint32(fs.Type) != unix.BPF_FS_MAGIC {
+		return fmt.Errorf("--bpf-dir %s: no BPF file system is mounted there: run mount -t bpf bpf /sys/fs/bpf on the node", filepath.Dir(c.dir))
+	}
+	spec, err := c.spec()
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return fmt.Errorf("--bpf-dir: %w", err)
+	}
+	// Another release may have pinned a map with another layout. Its programs keep that map until they are replaced.
+	for name, want := range spec.Maps {
+		if have, err := ebpf.LoadPinnedMap(filepath.Join(c.dir, name), nil); err == nil {
+			if want.Compatible(have) != nil {
+				_ = have.Unpin() // if it stays, the load reports it
+			}
+			_ = have.Close()
+		}
+	}
+	kernel, limited := &catchObjects{}, liftMemlock() != nil
+	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
+		err = bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), oldestKernel, "CONFIG_BPF_SYSCALL")
+		if limited && errors.Is(err, unix.EPERM) {
+			return fmt.Errorf("%w; on Linux 5.10 it also needs SYS_RESOURCE (Helm: agent.liftMemlock=true)", err)
+		}
+		return err
+	}
+	if c.kernel = kernel; c.hooks == nil {
+		c.hooks = hooksOf(c.dir, c.twin)
+	}
+	return nil
+}
+
+// liftMemlock removes the limit that BPF maps count against before Linux 5.11. That needs CAP_SYS_RESOURCE.
+func liftMemlock() error {
+	return unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
+}
+
+func (c *Catch) spec() (*ebpf.CollectionSpec, error) {
+	spec, err := loadCatch()
+	if err != nil {
+		return nil, err
+	}
+	return spec, spec.Variables["tunnel_ports"].Set([2]uint32{uint32(c.tunnel.Port), uint32(c.other)})
+}
+
+// twin loads a program a second time, with the same maps.
+func (c *Catch) twin(p *ebpf.Program) (*ebpf.Program, error) {
+	info, infoErr := p.Info()
+	spec, err := c.spec()
+	if err := errors.Join(infoErr, err); err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(spec.Programs, func(name string, _ *ebpf.ProgramSpec) bool { return name != info.Name })
+	loaded, err := ebpf.NewCollectionWithOptions(spec, ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}})
+	if err != nil {
+		return nil, err
+	}
+	defer loaded.Close()
+	return loaded.DetachProgram(info.Name), nil
+}
+
+// keep reads the devices, and brings the inlets, the maps and the attachments in line with them.
+func (c *Catch) keep() error { return c.keepAt(true) }
+
+// keepAt is keep, and uses the last list of the devices and their addresses unless relist is set.
+func (c *Catch) keepAt(relist bool) (err error) {
+	defer func() { c.settled = err == nil }()
+	in, err := keepInlets(c.dir)
+	if err != nil {
+		return err
+	}
+	if err := c.kernel.SallyInlets.Put(uint32(0), in); err != nil {
+		return fmt.Errorf("write the inlets to their BPF map: %w", err)
+	}
+	before := c.host.watched
+	if relist {
+		if c.host, err = readDevices(c.tunnel.Device, &c.kernel.catchPrograms, hasNames(c.caught)); err != nil {
+			return err
+		}
+	}
+	if err := c.write(); err != nil {
+		return err
+	}
+	if err := errors.Join(c.host.sites.Attach(c.hooks), c.hooks.Prune(c.host.sites)); err != nil {
+		return bpf.Explain(err, oldestKernel, tc.BuildOptions)
+	}
+	if !slices.Equal(before, c.host.watched) {
+		c.log.Info("BPF programs hand pods' packets to netfilter", "devices", c.host.watched)
+	}
+	return nil
+}
+
+func (c *Catch) write() (err error) {
+	if c.tables == nil {
+		c.tables, err = readTables(&c.kernel.catchMaps)
+	}
+	if err == nil {
+		err = c.tables.write(c.caught, c.owners, c.host.addrs)
+	}
+	if err != nil {
+		c.tables = nil
+	}
+	return err
+}
+
+// Run keeps the programs first at every device until the context ends, and leaves them attached. The channel changed
+// reports changes of the devices, and is closed when the context ends. Run calls failed when it cannot, and Apply then returns the error.
+func (c *Catch) Run(ctx context.Context, changed <-chan struct{}, failed func()) {
+	var stale atomic.Bool // the devices have changed since Run listed them
+	loop := reconcile.New("BPF programs", c.log, func(context.Context) error {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if was := c.settled; c.caught != nil && c.keepAt(stale.Swap(false) || !was) != nil && was {
+			failed()
+		}
+		return nil
+	})
+	loop.Settle = 0
+	loop.Resync = checkEvery
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() {
+		for range changed {
+			stale.Store(true)
+			loop.Kick()
+		}
+	})
+	_ = loop.Run(ctx) // it never fails
+}
+
+// Pending returns how the attached programs differ from those of the last Apply.
+func (c *Catch) Pending() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.host.sites.Pending(c.hooks)
+}
+
+// Devices returns the names of the devices at which pods' packets are caught.
+func (c *Catch) Devices() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.host.watched
+}
+
+// Homes returns the index of the interface from which each pod has sent. It is empty before the programs are loaded.
+func (c *Catch) Homes() map[netip.Addr]int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	homes := map[netip.Addr]int{}
+	if c.kernel != nil {
+		entries, _ := read[address, uint32](c.kernel.SallyHomes) // without a home, the API server decides
+		for pod, index := range entries {
+			homes[pod.addr()] = int(index)
+		}
+	}
+	return homes
+}
+
+// ForgetHome removes an address that Homes has returned.
+func (c *Catch) ForgetHome(pod netip.Addr) error {
+	return c.kernel.SallyHomes.Delete(address(pod.As16()))
+}
+
+// Remove takes the programs, their maps and the inlets out of the kernel. The inlet records where the programs are pinned.
+func Remove(bpfDir string) error {
+	dir, err := pinnedAt()
+	if err != nil {
+		return err
+	}
+	if bpfDir != "" {
+		dir = filepath.Join(bpfDir, "sallyport")
+	}
+	if dir == "" {
+		return nil
+	}
+	var fs unix.Statfs_t
+	if err := unix.Statfs(filepath.Dir(dir), &fs); err != nil || uint32(fs.Type) != unix.BPF_FS_MAGIC {
+		return fmt.Errorf("the programs are pinned in %s, where no BPF file system is mounted: give the mount point of the node's with --bpf-dir", dir)
+	}
+	// The inlets go last: without them, the programs drop the packets that they catch.
+	if err := errors.Join(os.RemoveAll(dir), filters.Prune(nil)); err != nil {
+		return err
+	}
+	return removeInlets()
+}

@@ -1,0 +1,99 @@
+package cilium
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/cilium/ebpf"
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/datapath/bpf/tc"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+)
+
+// ciliumPodPrefix begins the names of the devices that lead to Cilium's own pods.
+const ciliumPodPrefix = "lxc"
+
+// devices is what the node's devices need.
+type devices struct {
+	sites     tc.Plan
+	addrs     []netip.Addr // the node's own
+	watched   []string     // the devices by which pods' packets may leave the node, sorted
+	hasTunnel bool
+}
+
+// readDevices decides which programs belong where. Every device that is not known to lead to a pod counts as one that
+// leads out of the node. The programs for DNS are attached only while a route has names.
+func readDevices(tunnelDevice string, p *catchPrograms, names bool) (devices, error) {
+	links, err := listwatch.Whole(netlink.LinkList)
+	addrs, addrErr := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	if err := errors.Join(err, addrErr); err != nil {
+		return devices{}, fmt.Errorf("list the devices: %w", err)
+	}
+	d := devices{sites: tc.Plan{}}
+	addressed, kinds := map[int]bool{}, map[int]string{}
+	for _, a := range addrs {
+		if addr, _ := netip.AddrFromSlice(a.IP); addr.Unmap().IsGlobalUnicast() {
+			d.addrs, addressed[a.LinkIndex] = append(d.addrs, addr.Unmap()), true
+		} else if addr.Unmap().Is4() && addr.IsLinkLocalUnicast() { // such as that of a node-local DNS cache
+			d.addrs = append(d.addrs, addr.Unmap())
+		}
+	}
+	for _, l := range links {
+		kinds[l.Attrs().Index] = l.Type()
+	}
+	for _, l := range links {
+		attrs := l.Attrs()
+		in := tc.Site{Index: attrs.Index, Device: attrs.Name}
+		out := tc.Site{Index: attrs.Index, Device: attrs.Name, Egress: true}
+		put := func(s tc.Site, name string, p *ebpf.Program) {
+			d.sites[s] = append(d.sites[s], tc.Program{Name: name, Program: p})
+		}
+		dns := func(s tc.Site, p *ebpf.Program) {
+			if names {
+				put(s, "sally_dns", p)
+			}
+		}
+		hasAddr := addressed[attrs.Index]
+		switch name, kind := attrs.Name, l.Type(); {
+		case name == tunnelDevice:
+			d.hasTunnel = true
+			put(in, "sally_tunnelled", p.SallyTunnelled)
+			put(out, "sally_steered", p.SallySteered)
+		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
+		case strings.HasPrefix(name, tunnel.HeldPrefix): // it carries no packets
+		case name == tunnel.CiliumHost:
+			dns(out, p.SallyDnsBack)
+		case name == "cilium_vxlan", name == "cilium_geneve":
+			dns(in, p.SallyDnsTun)
+			dns(out, p.SallyDnsOut)
+		case kind == "netkit" && !hasAddr:
+			dns(out, p.SallyDnsNk)
+		case kind == "veth" && !hasAddr:
+			dns(in, p.SallyDnsPod)
+			dns(out, p.SallyDnsBack)
+			if attrs.MasterIndex == 0 && !strings.HasPrefix(name, ciliumPodPrefix) { // another CNI's pod, or an unnumbered uplink
+				put(out, "sally_catch", p.SallyCatch)
+				put(in, "sally_direct", p.SallyDirect)
+			}
+		case attrs.EncapType == "ether":
+			d.watched = append(d.watched, name)
+			put(out, "sally_catch", p.SallyCatch)
+			put(in, "sally_direct", p.SallyDirect)
+			dns(in, p.SallyDnsWire)
+		default:
+			d.watched = append(d.watched, name)
+			put(out, "sally_catch", p.SallyCatchL3)
+			put(in, "sally_direct", p.SallyDirectL3)
+			dns(in, p.SallyDnsL3)
+		}
+	}
+	slices.Sort(d.watched)
+	return d, nil
+}

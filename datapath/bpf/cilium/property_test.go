@@ -1,0 +1,245 @@
+package cilium
+
+import (
+	"encoding/binary"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
+	"pgregory.net/rapid"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/e2e/netns"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// loaded returns a Catch in a new network namespace, with a BPF file system of its own.
+func loaded(t *testing.T) *Catch {
+	t.Helper()
+	netns.Test(t)
+	dir := t.TempDir()
+	if err := unix.Mount("bpf", dir, "bpf", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	return loadedAt(t, dir)
+}
+
+func loadedAt(t *testing.T, dir string) *Catch {
+	t.Helper()
+	c := New(dir, tunnel.DefaultConfig(), 4794, slog.New(slog.DiscardHandler))
+	if err := c.Load(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.kernel.Close() })
+	return c
+}
+
+// The addresses of the test are few, so that routes overlap and packets hit their edges.
+func addrIn(v6 bool, network, last byte) netip.Addr {
+	if v6 {
+		return netip.AddrFrom16([16]byte{0: 0x20, 1: 0x01, 2: 0x0d, 3: 0xb8, 14: network, 15: last})
+	}
+	return netip.AddrFrom4([4]byte{198, 18, network, last})
+}
+
+const pods, partners = 1, 2
+
+func anyPrefix(t *rapid.T, v6 bool) netip.Prefix {
+	a := addrIn(v6, partners, rapid.ByteMax(15).Draw(t, "address"))
+	return netip.PrefixFrom(a, a.BitLen()-rapid.SampledFrom([]int{0, 1, 2, 3, 4, a.BitLen()}).Draw(t, "host bits")).Masked()
+}
+
+var (
+	anyPort      = rapid.SampledFrom([]uint16{1, 52, 79, 80, 81, 255, 256, 443, 65535})
+	portProtocol = rapid.SampledFrom([]cluster.Protocol{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP})
+)
+
+// anyPlan returns routes and pods. Pods 0 to 7 are in the node's range, and pod 8 is outside it.
+func anyPlan(t *rapid.T, v6 bool) (plan cluster.Plan, h cluster.Hold) {
+	for i := range rapid.IntRange(1, 3).Draw(t, "routes") {
+		r := cluster.PlannedRoute{Name: fmt.Sprint("r", i), VIPs: []netip.Addr{addrIn(v6, 0, 10)}, FailOpen: rapid.Bool().Draw(t, "open"), Exclusive: rapid.IntRange(0, 3).Draw(t, "exclusive") == 0}
+		for range rapid.IntRange(1, 3).Draw(t, "destinations") {
+			d := cluster.Destination{CIDR: anyPrefix(t, v6)}
+			if except := anyPrefix(t, v6); except.Bits() > d.CIDR.Bits() && d.CIDR.Contains(except.Addr()) {
+				d.Except = []netip.Prefix{except}
+			}
+			for range rapid.IntRange(0, 2).Draw(t, "ports") {
+				a, b := anyPort.Draw(t, "port"), anyPort.Draw(t, "port")
+				d.Ports = append(d.Ports, cluster.Port{Protocol: portProtocol.Draw(t, "protocol"), First: min(a, b), Last: max(a, b)})
+			}
+			r.Destinations = append(r.Destinations, d)
+		}
+		plan.Routes = append(plan.Routes, r)
+	}
+	if own := anyPrefix(t, v6); own.Bits() > 0 {
+		plan.Excluded = []netip.Prefix{own}
+		plan.VIPs = []netip.Addr{addrIn(v6, partners, 3)}
+	}
+	first := addrIn(v6, pods, 0)
+	h.Ranges = []netip.Prefix{netip.PrefixFrom(first, first.BitLen()-3)}
+	for _, last := range []byte{1, 2, 3, 8} {
+		pod := cluster.PlannedPod{Addr: addrIn(v6, pods, last)}
+		for i := range plan.Routes {
+			if rapid.Bool().Draw(t, "selected") {
+				pod.Routes = append(pod.Routes, i)
+			}
+		}
+		if len(pod.Routes) > 0 {
+			plan.Pods = append(plan.Pods, pod)
+		}
+		if len(pod.Routes) > 0 || rapid.Bool().Draw(t, "known") {
+			h.Known = append(h.Known, pod.Addr)
+		}
+	}
+	return plan, h
+}
+
+type packet struct {
+	src, dst     netip.Addr
+	protocol     uint8
+	sport, dport uint16
+	flags        byte // of TCP, or the type of ICMP
+}
+
+// actsOn follows the table's own rules from its first classifier on, and reports whether a classifier matches.
+func actsOn(table nf.Table, chain string, p packet) bool {
+	inSet := func(name string) bool {
+		return slices.ContainsFunc(table.Sets, func(s nf.Set) bool { return s.Name == name && slices.Contains(s.Addrs, p.src) })
+	}
+	matches := func(t nf.Target) bool {
+		return t.CIDR.Contains(p.dst) && !slices.ContainsFunc(t.Except, func(e netip.Prefix) bool { return e.Contains(p.dst) }) &&
+			(len(t.Ports) == 0 || slices.ContainsFunc(t.Ports, func(r nf.ProtocolPorts) bool {
+				return r.Protocol == p.protocol && r.Ports.First <= p.dport && p.dport <= r.Ports.Last
+			}))
+	}
+	rules := table.Chains[slices.IndexFunc(table.Chains, func(c nf.Chain) bool { return c.Name == chain })].Rules
+	for _, r := range rules[slices.IndexFunc(rules, func(r nf.Rule) bool { _, is := r.Action.(nf.Classify); return is }):] {
+		if m := r.Match; m.SrcNet.IsValid() && !m.SrcNet.Contains(p.src) || m.SrcSet != "" && !inSet(m.SrcSet) || m.NotSrcSet != "" && inSet(m.NotSrcSet) {
+			continue
+		}
+		by, classifies := r.Action.(nf.Classify)
+		if !classifies {
+			return actsOn(table, r.Action.(nf.Goto).Chain, p)
+		}
+		c := table.Classifiers[slices.IndexFunc(table.Classifiers, func(c nf.Classifier) bool { return c.Name == by.By })]
+		targets := c.Others
+		if i := slices.IndexFunc(c.Sources, func(s nf.Source) bool { return s.Addr == p.src }); i >= 0 {
+			targets = c.Classes[c.Sources[i].Class]
+		}
+		if slices.ContainsFunc(targets, matches) && !slices.ContainsFunc(c.Except, func(e netip.Prefix) bool { return e.Contains(p.dst) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// The forms that a packet can have.
+const (
+	plain       = "plain"
+	withOptions = "with IPv4 options or an IPv6 extension header"
+	first       = "first fragment"
+	later       = "later fragment"
+)
+
+// frame returns the packet in an Ethernet frame. A fragment's ID is the source port.
+func (p packet) frame(form string) []byte {
+	be := binary.BigEndian
+	transport := make([]byte, 24)
+	switch {
+	case form == later:
+	case p.protocol == unix.IPPROTO_ICMP, p.protocol == unix.IPPROTO_ICMPV6:
+		transport[0] = p.flags
+		be.PutUint16(transport[4:], p.sport)
+	default:
+		be.PutUint16(transport, p.sport)
+		be.PutUint16(transport[2:], p.dport)
+		transport[13] = p.flags
+	}
+	high, low := byte(p.sport>>8), byte(p.sport)
+	if p.src.Is4() {
+		ip := slices.Concat([]byte{0x45, 0, 0, 44, high, low, map[string]byte{first: 0x20}[form], map[string]byte{later: 3}[form], 64, p.protocol, 0, 0}, p.src.AsSlice(), p.dst.AsSlice())
+		if form == withOptions {
+			ip = append(ip, 1, 1, 1, 1)
+			ip[0] = 0x46
+		}
+		return slices.Concat(make([]byte, 12), []byte{8, 0}, ip, transport)
+	}
+	next := map[string]byte{plain: p.protocol, withOptions: unix.IPPROTO_DSTOPTS, first: unix.IPPROTO_FRAGMENT, later: unix.IPPROTO_FRAGMENT}[form]
+	extension := map[string][]byte{withOptions: {p.protocol, 0, 1, 4, 0, 0, 0, 0}, first: {p.protocol, 0, 0, 1, 0, 0, high, low}, later: {p.protocol, 0, 0, 24, 0, 0, high, low}}[form]
+	return slices.Concat(make([]byte, 12), []byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, 32, next, 64}, p.src.AsSlice(), p.dst.AsSlice(), extension, transport)
+}
+
+type failer interface{ Fatal(args ...any) }
+
+// run reports whether the program redirects the frame.
+func run(t failer, p *ebpf.Program, frame []byte) bool {
+	verdict, err := p.Run(&ebpf.RunOptions{Data: frame})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return verdict == redirect
+}
+
+func write(t failer, c *Catch, caught *steer.Caught, owners cluster.Owners) {
+	c.caught, c.owners = caught, owners
+	if err := c.kernel.SallyInlets.Put(uint32(0), inlets{100, 101}); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.write(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The maps walk from one random state to the next, sometimes by a new process. In each state the program catches every
+// packet of a new connection that the nftables classifiers match. It catches no other packet that shows its ports.
+func TestTheProgramCatchesWhatTheClassifiersMatch(t *testing.T) {
+	c := loaded(t)
+	var sport uint16
+	rapid.Check(t, func(t *rapid.T) {
+		caught, tables := steer.NewCaught(), map[bool]nf.Table{}
+		for _, v6 := range []bool{false, true} {
+			plan, hold := anyPlan(t, v6)
+			tables[v6] = steer.Table(tunnel.DefaultConfig(), v6, plan, hold, nil, steer.Marked{})
+			caught.Add(v6, plan, hold, cluster.Hairpin{}, steer.Responses{})
+		}
+		if rapid.IntRange(0, 9).Draw(t, "restart") == 0 {
+			c.tables = nil
+		}
+		write(t, c, caught, nil)
+		for _, m := range []*ebpf.Map{c.kernel.SallyPaths, c.kernel.SallyOlder} { // protocols without ports have one flow
+			flows, _ := read[flow, uint64](m)
+			for f := range flows {
+				_ = m.Delete(f)
+			}
+		}
+		for range 100 {
+			v6 := rapid.Bool().Draw(t, "IPv6")
+			icmp, ping, unreachable := uint8(unix.IPPROTO_ICMP), byte(8), byte(3)
+			if v6 {
+				icmp, ping, unreachable = unix.IPPROTO_ICMPV6, 128, 1
+			}
+			const syn, ack = 0x02, 0x10
+			p := rapid.SampledFrom([]packet{
+				{protocol: unix.IPPROTO_TCP, flags: syn}, {protocol: unix.IPPROTO_TCP, flags: ack}, {protocol: unix.IPPROTO_UDP}, {protocol: unix.IPPROTO_SCTP},
+				{protocol: icmp, flags: ping}, {protocol: icmp, flags: unreachable}, {protocol: unix.IPPROTO_GRE},
+			}).Draw(t, "kind")
+			sport++
+			p.src, p.dst = addrIn(v6, pods, rapid.ByteMax(9).Draw(t, "pod")), addrIn(v6, partners, rapid.ByteMax(16).Draw(t, "partner"))
+			p.sport, p.dport = sport, anyPort.Draw(t, "port")
+			want := actsOn(tables[v6], "steer", p)
+			for _, form := range rapid.SampledFrom([][]string{{plain}, {plain}, {withOptions}, {first, later}, {later}}).Draw(t, "forms") {
+				exact := form != later && (form != withOptions || !v6) && (p.protocol != icmp || p.flags == ping)
+				if got := run(t, c.kernel.SallyCatch, p.frame(form)); want && !got || exact && got != want {
+					t.Fatalf("%+v, %s: caught is %t, and matched by the classifiers is %t", p, form, got, want)
+				}
+			}
+		}
+	})
+}

@@ -1,0 +1,216 @@
+package cilium
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/cilium/ebpf"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/bpf"
+	"github.com/sallyport/sallyport/datapath/steer"
+)
+
+// mirror is a map that only the agent writes, with its entries. An update costs a system call for each changed entry.
+type mirror[K, V comparable] struct {
+	kernel *ebpf.Map
+	have   map[K]V
+}
+
+func read[K, V comparable](m *ebpf.Map) (map[K]V, error) {
+	have := map[K]V{}
+	var k K
+	var v V
+	entries := m.Iterate()
+	for entries.Next(&k, &v) {
+		have[k] = v
+	}
+	return have, entries.Err()
+}
+
+func (m *mirror[K, V]) open(kernel *ebpf.Map) (err error) {
+	m.kernel = kernel
+	m.have, err = read[K, V](kernel)
+	return err
+}
+
+func (m *mirror[K, V]) add(want map[K]V) error {
+	for k, v := range want {
+		if had, is := m.have[k]; is && had == v {
+			continue
+		}
+		if err := m.kernel.Put(k, v); err != nil {
+			return fmt.Errorf("put one of %d entries into the BPF map %s, which has room for %d: %w", len(want), m.kernel, m.kernel.MaxEntries(), err)
+		}
+		m.have[k] = v
+	}
+	return nil
+}
+
+func (m *mirror[K, V]) trim(want map[K]V) error {
+	for k := range m.have {
+		if _, is := want[k]; is {
+			continue
+		}
+		if err := m.kernel.Delete(k); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
+			return fmt.Errorf("delete from the BPF map %s: %w", m.kernel, err)
+		}
+		delete(m.have, k)
+	}
+	return nil
+}
+
+// tables keeps the maps equal to a steer.Caught.
+type tables struct {
+	kernel  *catchMaps
+	pods    mirror[address, source]
+	ranges  mirror[addrRange, source]
+	targets mirror[target, uint32]
+	ports   mirror[port, uint32]
+
+	classes map[string]class
+	except  []netip.Prefix
+	sets    map[string]uint32 // the number of each set of ports
+	// last is the highest number of a class or a set. No number gets a second meaning while an entry may still have it.
+	last uint32
+}
+
+func readTables(k *catchMaps) (*tables, error) {
+	t := &tables{kernel: k, sets: map[string]uint32{}}
+	if err := errors.Join(t.pods.open(k.SallyPods), t.ranges.open(k.SallyRanges), t.targets.open(k.SallyTargets), t.ports.open(k.SallyPorts)); err != nil {
+		return nil, fmt.Errorf("read the pinned BPF maps: %w", err)
+	}
+	for k := range t.targets.have {
+		t.last = max(t.last, k.Class)
+	}
+	for k := range t.ports.have {
+		t.last = max(t.last, k.Set)
+	}
+	return t, nil
+}
+
+// write adds entries before those that lead to them, and deletes them afterwards. Every packet is therefore judged by
+// the old or by the new state. own lists the node's addresses.
+func (t *tables) write(c *steer.Caught, owners cluster.Owners, own []netip.Addr) error {
+	classes, changed := t.compile(c)
+	targets, ports := t.targets.have, t.ports.have
+	if changed {
+		targets, ports = map[target]uint32{}, map[port]uint32{}
+		for _, p := range c.Except {
+			targets[target{Bits: 32 + bitsOf(p), At: p.Addr().As16()}] = 0
+		}
+		for _, class := range classes {
+			maps.Copy(targets, class.targets)
+			maps.Copy(ports, class.ports)
+		}
+		if err := errors.Join(t.ports.add(ports), t.targets.add(targets)); err != nil {
+			return err
+		}
+	}
+	pods, ranges := map[address]source{}, map[addrRange]source{}
+	for _, addrs := range [][]netip.Addr{own, c.NoPods} {
+		for _, a := range addrs {
+			pods[a.As16()] = source{NoPod: true}
+		}
+	}
+	for a, s := range c.Pods {
+		owner := fnv.New64a()
+		_, _ = fmt.Fprint(owner, owners[a]) // a hash has no errors
+		pods[a.As16()] = source{Owner: owner.Sum64() | 1, Class: classes[s.Class].number, Named: s.Named}
+	}
+	for p, s := range c.Ranges {
+		ranges[addrRange{bitsOf(p), p.Addr().As16()}] = source{Class: classes[s.Class].number, Named: s.Named}
+	}
+	if err := t.forget(pods); err != nil {
+		return err
+	}
+	if err := errors.Join(t.ranges.add(ranges), t.pods.add(pods)); err != nil {
+		return err
+	}
+	if err := errors.Join(t.pods.trim(pods), t.ranges.trim(ranges)); err != nil || !changed {
+		return err
+	}
+	t.classes = classes
+	t.except = c.Except
+	used := map[uint32]bool{}
+	for p := range ports {
+		used[p.Set] = true
+	}
+	maps.DeleteFunc(t.sets, func(_ string, number uint32) bool { return !used[number] })
+	return errors.Join(t.targets.trim(targets), t.ports.trim(ports))
+}
+
+// compile returns the entries of each class, and whether any differ from those of the last write.
+func (t *tables) compile(c *steer.Caught) (classes map[string]class, changed bool) {
+	classes, changed = map[string]class{}, t.classes == nil || len(c.Classes) != len(t.classes) || !slices.Equal(c.Except, t.except)
+	for name, targets := range c.Classes {
+		was, known := t.classes[name]
+		if known && reflect.DeepEqual(was.from, targets) {
+			classes[name] = was
+			continue
+		}
+		if !known {
+			t.last++
+			was.number = t.last
+		}
+		classes[name], changed = newClass(was.number, targets, t.numberOf), true
+	}
+	return classes, changed
+}
+
+func (t *tables) numberOf(ports string) uint32 {
+	if t.sets[ports] == 0 {
+		t.last++
+		t.sets[ports] = t.last
+	}
+	return t.sets[ports]
+}
+
+// forget deletes the connections of the pods that are not among the next ones, so that no pod inherits them.
+func (t *tables) forget(next map[address]source) error {
+	gone := map[address]bool{}
+	for a, s := range t.pods.have {
+		if s.Owner != 0 && s.Owner != next[a].Owner {
+			gone[a] = true
+		}
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	shared := map[uint32]bool{}
+	for a := range next {
+		shared[a.slot()] = shared[a.slot()] || !gone[a] && !next[a].NoPod
+	}
+	var errs []error
+	for a := range gone {
+		_ = t.kernel.SallyHomes.Delete(a) // a pod that has sent nothing has none
+		if !shared[a.slot()] {
+			errs = append(errs, t.kernel.SallyServed.Put(a.slot(), uint32(0)))
+		}
+	}
+	for _, m := range []*ebpf.Map{t.kernel.SallyPaths, t.kernel.SallyOlder, t.kernel.SallyCalled} {
+		errs = append(errs, deleteFlows(m, gone))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("delete the connections of former pods from the BPF maps: %w", err)
+	}
+	return nil
+}
+
+func deleteFlows(m *ebpf.Map, pods map[address]bool) error {
+	var failed error
+	err := bpf.Each(m, func(k flow, _ uint64) {
+		if !pods[k.Pod] || failed != nil {
+			return
+		}
+		if err := m.Delete(k); !errors.Is(err, ebpf.ErrKeyNotExist) {
+			failed = err
+		}
+	})
+	return errors.Join(err, failed)
+}

@@ -1,0 +1,161 @@
+package tc
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+)
+
+// Filters are Hooks that attach programs as tc filters. Among filters of one priority, the one that was added last runs
+// first, and a filter that is replaced keeps its place (net/sched/cls_bpf.c).
+type Filters struct {
+	Prefix   string // of the programs' names
+	Priority uint16 // filters with another priority are ignored
+	// Reserved is a handle whose filter other software replaces; 0: none. A placeholder with that handle keeps the order
+	// even if that software comes to a device while this process is down.
+	Reserved uint32
+}
+
+// BuildOptions are those that the kernel needs for Filters.
+const BuildOptions = "CONFIG_NET_CLS_BPF and CONFIG_NET_SCH_INGRESS"
+
+const firstHandle = 0x5300
+
+func (h Filters) placeholder() string { return h.Prefix + "place" }
+
+// Qdisc returns the qdisc that has the filters of the site's device.
+func (s Site) Qdisc() netlink.Qdisc {
+	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: s.Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}}
+}
+
+// addQdisc accepts a clsact that exists. The qdisc ingress has the same handle, and the kernel would put the filters of
+// both directions at its only hook (ingress_tcf_block, net/sched/sch_ingress.c).
+func (s Site) addQdisc() error {
+	if err := netlink.QdiscAdd(s.Qdisc()); !errors.Is(err, unix.EEXIST) {
+		return err
+	}
+	qdiscs, err := listwatch.Whole(func() ([]netlink.Qdisc, error) { return netlink.QdiscList(nil) })
+	if slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Attrs().LinkIndex == s.Index && q.Type() == "ingress" }) {
+		return errors.New("its qdisc ingress has no egress hook: replace that qdisc with clsact")
+	}
+	return err
+}
+
+func (s Site) parent() uint32 {
+	if s.Egress {
+		return netlink.HANDLE_MIN_EGRESS
+	}
+	return netlink.HANDLE_MIN_INGRESS
+}
+
+// Filters returns the site's filters, of any software.
+func (s Site) Filters() ([]netlink.Filter, error) {
+	return listwatch.Whole(func() ([]netlink.Filter, error) {
+		return netlink.FilterList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: s.Index}}, s.parent())
+	})
+}
+
+func (h Filters) at(s Site) (found []*netlink.BpfFilter, _ error) {
+	all, err := s.Filters()
+	for _, f := range all {
+		if f, is := f.(*netlink.BpfFilter); is && f.Priority == h.Priority {
+			found = append(found, f)
+		}
+	}
+	return found, err
+}
+
+// List implements Hooks.
+func (h Filters) List(s Site) (ids []ebpf.ProgramID, _ error) {
+	there, err := h.at(s)
+	for _, f := range there {
+		ids = append(ids, ebpf.ProgramID(f.Id))
+	}
+	return ids, err
+}
+
+// Put implements Hooks.
+func (h Filters) Put(s Site, p Program, _ func() bool) error {
+	if err := s.addQdisc(); err != nil {
+		return err
+	}
+	there, err := h.at(s)
+	if err != nil {
+		return err
+	}
+	taken := func(handle uint32) bool {
+		return slices.ContainsFunc(there, func(f *netlink.BpfFilter) bool { return f.Handle == handle })
+	}
+	if h.Reserved != 0 && !taken(h.Reserved) {
+		if err := h.addPlaceholder(s); err != nil && !errors.Is(err, unix.EEXIST) {
+			return err
+		}
+	}
+	handle := uint32(firstHandle)
+	for taken(handle) {
+		handle++
+	}
+	if err := h.add(s, handle, p); err != nil {
+		return err
+	}
+	for _, f := range there {
+		if f.Name == p.Name {
+			err = errors.Join(err, netlink.FilterDel(f))
+		}
+	}
+	return err
+}
+
+func (h Filters) add(s Site, handle uint32, p Program) error {
+	attrs := netlink.FilterAttrs{LinkIndex: s.Index, Parent: s.parent(), Handle: handle, Priority: h.Priority, Protocol: unix.ETH_P_ALL}
+	err := netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: p.FD(), Name: p.Name, DirectAction: true})
+	if !errors.Is(err, unix.EINVAL) {
+		return err
+	}
+	others, _ := s.Filters() // without the list, err stands
+	for _, f := range others {
+		if at := f.Attrs(); at.Priority == h.Priority && (f.Type() != "bpf" || at.Protocol != unix.ETH_P_ALL) {
+			return fmt.Errorf("a %s filter of other software has the tc priority %d: give that filter another priority", f.Type(), h.Priority)
+		}
+	}
+	return err
+}
+
+func (h Filters) addPlaceholder(s Site) error {
+	const next = -1 // TC_ACT_UNSPEC
+	nothing, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, next), asm.Return()}})
+	if err != nil {
+		return err
+	}
+	defer nothing.Close()
+	return h.add(s, h.Reserved, Program{h.placeholder(), nothing})
+}
+
+// Prune implements Hooks.
+func (h Filters) Prune(want Plan) error {
+	devices, err := listwatch.Whole(netlink.LinkList)
+	errs := []error{err}
+	for _, l := range devices {
+		for _, egress := range []bool{true, false} {
+			s := Site{l.Attrs().Index, l.Attrs().Name, egress}
+			there, _ := h.at(s) // a device that is gone has none
+			for _, f := range there {
+				if !strings.HasPrefix(f.Name, h.Prefix) || slices.ContainsFunc(want[s], func(p Program) bool { return p.Name == f.Name || f.Name == h.placeholder() }) {
+					continue
+				}
+				if err := netlink.FilterDel(f); err != nil && !errors.Is(err, unix.ENODEV) {
+					errs = append(errs, fmt.Errorf("delete the tc filter %s of %s: %w", f.Name, s.Device, err))
+				}
+			}
+		}
+	}
+	return errors.Join(errs...)
+}

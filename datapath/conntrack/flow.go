@@ -1,0 +1,244 @@
+package conntrack
+
+import (
+	"cmp"
+	"errors"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/flows"
+)
+
+// States of a TCP entry, beside TCPEstablished, that matter here
+// (include/uapi/linux/netfilter/nf_conntrack_tcp.h).
+const (
+	tcpFinWait  uint8 = 4
+	tcpLastAck  uint8 = 6
+	tcpTimeWait uint8 = 7
+	tcpClose    uint8 = 8
+)
+
+// Over reports whether a TCP connection has ended: both sides have closed it, or one has reset it.
+func (e *Entry) Over() bool { return e.TCPState == tcpTimeWait || e.TCPState == tcpClose }
+
+// Open reports whether a TCP connection is established or half closed.
+func (e *Entry) Open() bool { return e.TCPState >= TCPEstablished && !e.Over() }
+
+// PickedUp reports whether conntrack has learned an outgoing TCP connection from a packet in its middle, and has seen no
+// reply since.
+func (e *Entry) PickedUp() bool {
+	return e.TCPState == TCPEstablished && e.Status&SeenReply == 0 && !e.Callback()
+}
+
+// TimeWait reports whether both sides have closed a TCP connection, whose entry only waits for late packets.
+func (e *Entry) TimeWait() bool { return e.TCPState == tcpTimeWait }
+
+// Broken reports whether a reset ended a TCP connection.
+func (e *Entry) Broken() bool { return e.TCPState == tcpClose }
+
+// Probed reports whether a reset has just ended a TCP handshake after the SYN-ACK, as HAProxy's health checks do. A reset
+// that answers the SYN deletes the entry without an update.
+func (ev *Event) Probed() bool {
+	return ev.Kind == Updated && ev.Entry.Broken() && ev.Entry.Status&(SeenReply|Assured) == SeenReply
+}
+
+// Scope selects the entries of one VIP: those in Zone that match Mark, and that were translated to the VIP or came to
+// it. Its methods read and change no other entry.
+type Scope struct {
+	VIP  netip.Addr
+	Zone uint16
+	Mark Mark
+	// Anchor, if valid, stands for the VIP in this host's entries. Flows have the VIP, so that they suit every gateway.
+	Anchor netip.Addr
+	// Block has the further source addresses that the VIP carries.
+	Block netip.Prefix
+}
+
+func (s Scope) source() netip.Addr { return cmp.Or(s.Anchor, s.VIP) }
+
+// Filter selects at least the entries of the scope.
+func (s Scope) Filter() Filter { return Filter{Mark: s.Mark, Zone: s.Zone} }
+
+// Has reports whether the entry belongs to the scope.
+func (s Scope) Has(e *Entry) bool {
+	return e.Zone == s.Zone && (e.VIP() == s.source() || s.Block.Contains(e.VIP())) && e.Mark&s.Mark.Mask == s.Mark.Value
+}
+
+// Flow converts an entry to the flow that is replicated, and reports whether it needs replicating. Only TCP, UDP and
+// ICMP echo connections do, once both sides have sent and until they end. No other would suffer from being forgotten.
+func (s Scope) Flow(e *Entry) (flows.Flow, bool) {
+	f, ours := s.candidate(e)
+	ours = ours && e.Status&SeenReply != 0
+	if e.Original.Protocol == unix.IPPROTO_TCP {
+		return f, ours && e.TCPState >= TCPEstablished && e.TCPState <= tcpLastAck
+	}
+	return f, ours
+}
+
+// candidate converts an entry to a flow, and reports whether the entry is in the scope and could ever need replicating.
+func (s Scope) candidate(e *Entry) (flows.Flow, bool) {
+	t := e.Original
+	f := flows.Flow{
+		Key:    flows.Key{Src: t.Src, Dst: t.Dst, SrcPort: t.SrcPort, DstPort: t.DstPort, Protocol: t.Protocol},
+		Port:   e.Reply.DstPort,
+		Status: uint8(e.Status & (SeenReply | Assured)), State: e.TCPState, Mark: e.Mark,
+	}
+	callback := e.Callback()
+	switch {
+	case callback:
+		f.Dst, f.To = s.VIP, netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
+	case e.Reply.Src != t.Dst || e.Reply.SrcPort != t.DstPort:
+		return f, false // a Service on this host changed the destination: the entry is not ours
+	case s.Block.Contains(e.Reply.Dst):
+		f.As = e.Reply.Dst
+	}
+	if !s.Has(e) {
+		return f, false
+	}
+	switch t.Protocol {
+	case unix.IPPROTO_TCP, unix.IPPROTO_UDP:
+		return f, true
+	case unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6:
+		if callback {
+			return f, false
+		}
+		f.SrcPort, f.DstPort = t.Ports()
+		f.Port = e.Reply.ICMPID
+		_, echo := echoInverse[[2]uint8{t.Protocol, t.ICMPType}]
+		return f, echo
+	}
+	return f, false
+}
+
+// Change converts an event to the change that is replicated. It returns false if the standbys need none.
+//
+// For TCP, three events are replicated: the connection is established, the first FIN, and the close. A standby that
+// takes over learns the states between the last two from packets, and until then its timeout is just as short. A
+// Destroyed event is replicated only if the connection had not closed. Updates that this process requested, such as a
+// new timeout, stay local.
+//
+// Without the first FIN, a new holder would never see a half-closed connection end. A caller that then reconnects from
+// the same port would lose its first SYN.
+func (s Scope) Change(ev *Event) (flows.Change, bool) {
+	e := &ev.Entry
+	switch {
+	case ev.Kind == Updated && ev.Asked:
+		return flows.Change{}, false
+	case ev.Kind == Destroyed && !e.Over() || ev.Kind != Destroyed && e.Over():
+		f, ours := s.candidate(e)
+		return flows.Change{Op: flows.Delete, Flow: f}, ours && e.Status&SeenReply != 0 // unanswered ones were never replicated
+	case ev.Kind == Destroyed || e.TCPState > tcpFinWait:
+		return flows.Change{}, false
+	}
+	opened := e.TCPState == TCPEstablished
+	if ev.Kind == Updated && e.Original.Protocol == unix.IPPROTO_TCP && e.TCPState == 0 && e.Status&SeenReply != 0 {
+		// A reply without a change of state means that conntrack picked the connection up in the middle: the entry was
+		// established from its first packet on.
+		e.TCPState = TCPEstablished
+	}
+	f, there := s.Flow(e)
+	return flows.Change{Op: flows.Put, Flow: f, Opened: opened}, there
+}
+
+// Entry converts a flow to an entry for this host. The scope's bits of the mark get this host's value.
+func (s Scope) Entry(f flows.Flow) Entry {
+	e := Entry{
+		Original: Tuple{Src: f.Src, Dst: f.Dst, Protocol: f.Protocol}.WithPorts(f.SrcPort, f.DstPort),
+		Zone:     s.Zone, Mark: f.Mark&^s.Mark.Mask | s.Mark.Value, Status: uint32(f.Status), TCPState: f.State,
+	}
+	e.Reply = e.Original.Inverse()
+	if f.Callback() {
+		e.Original.Dst, e.Reply.Src, e.Reply.SrcPort = s.source(), f.To.Addr(), f.To.Port()
+	} else {
+		e.Reply.Dst = cmp.Or(f.As, s.source())
+	}
+	if e.Original.icmp() {
+		e.Reply.ICMPID = f.Port
+	} else {
+		e.Reply.DstPort = f.Port
+	}
+	return e
+}
+
+// carries is false for a flow from a gateway with another block, if this host lacks the flow's address.
+func (s Scope) carries(f flows.Flow) bool { return !f.As.IsValid() || s.Block.Contains(f.As) }
+
+// Flows returns the scope's flows in this host's kernel.
+func (s Scope) Flows() ([]flows.Flow, error) { return collect(s.Filter(), s.Flow) }
+
+// Table returns every entry of the scope that could ever be a Flow. A standby compares these with the holder's
+// snapshot, and deletes those that the holder does not have.
+func (s Scope) Table() ([]flows.Flow, error) { return collect(s.Filter(), s.candidate) }
+
+// Restore prepares the scope's entries for a host that forwards their packets from now on (see Timeouts.Restored), and
+// returns how many it had to change.
+func (s Scope) Restore(w *Writer, t Timeouts) (int, error) {
+	return s.revise(w, func(e *Entry) (Entry, bool) {
+		changed, must := t.Restored(*e)
+		return changed, must && s.Has(e)
+	})
+}
+
+// Keep gives the scope's flows a standby's timeouts, as Apply would, on a host that no longer forwards their packets.
+// It returns how many it had to change.
+func (s Scope) Keep(w *Writer, t Timeouts) (int, error) {
+	return s.revise(w, func(e *Entry) (Entry, bool) {
+		_, is := s.Flow(e)
+		changed, must := t.Kept(*e)
+		return changed, must && is
+	})
+}
+
+func (s Scope) revise(w *Writer, change func(*Entry) (Entry, bool)) (int, error) {
+	changed, err := collect(s.Filter(), change)
+	if err != nil {
+		return 0, err
+	}
+	return len(changed), w.Update(changed)
+}
+
+// Apply writes changes from another host to the kernel. last returns each entry's timeout, which no packet will refresh
+// here.
+func (s Scope) Apply(w *Writer, changes []flows.Change, last func(Entry) time.Duration) error {
+	put, ended := w.put[:0], w.ended[:0]
+	for _, c := range changes {
+		e := s.Entry(c.Flow)
+		if c.Op != flows.Put {
+			ended = append(ended, e)
+		}
+		if c.Op != flows.Delete && s.carries(c.Flow) {
+			e.Timeout = last(e)
+			put = append(put, e)
+		}
+	}
+	w.put, w.ended = put, ended
+	if err := w.Delete(ended); err != nil {
+		return err
+	}
+	if fit := w.roomFor(len(put)); fit < len(put) {
+		return errors.Join(errNoRoom, w.Put(put[:fit]), w.Update(put[fit:]))
+	}
+	return w.Put(put)
+}
+
+// Adopt writes changes for connections whose packets pass through this host from now on. Those connections may have
+// ended, so an entry that clashes with one of them stays.
+func (s Scope) Adopt(w *Writer, changes []flows.Change, t Timeouts) error {
+	var add, ended []Entry
+	for _, c := range changes {
+		e := s.Entry(c.Flow)
+		if c.Op != flows.Put {
+			ended = append(ended, e)
+		}
+		if c.Op != flows.Delete && s.carries(c.Flow) {
+			e.Timeout = t.Normal(e)
+			add = append(add, e)
+		}
+	}
+	if err := w.Delete(ended); err != nil {
+		return err
+	}
+	return w.Add(add)
+}

@@ -1,0 +1,134 @@
+package conntrack
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/sysctl"
+)
+
+// The kernel blocks a CPU until a walk has filled one buffer (ctnetlink_dump_table). Skipping 250,000 entries takes as long
+// as a lease. So a walk reads into a small buffer, and must return entries from all parts of the table.
+//
+// Usually the namespace's own entries do that, if the kernel filters none out. Where they are too few, or too many to read,
+// the walk gets milestones: temporary entries that match its filter, and that the table's hash spreads evenly.
+
+// smallBuffer is the least that the kernel fills (NLMSG_GOODSIZE). 4 KiB hold about 20 entries.
+var smallBuffer = min(os.Getpagesize(), 8<<10)
+
+const (
+	// manyEntries take the kernel 3 ms to skip, and 25 ms to return.
+	manyEntries = 10_000
+	// A walk is dense if it returns denseFactor times as many entries as it needs milestones. The first densitySample
+	// milestones show that. A large buffer then saves a third of the CPU time.
+	denseFactor   = 16
+	densitySample = 16
+	// spareFactor times the milestones must be free in the table. In a full table, a new entry evicts another.
+	spareFactor = 8
+)
+
+// crowding is how full the host's table is.
+type crowding struct {
+	own, free int // entries of this network namespace
+	all       int // entries of all namespaces
+	// realTime means that even the walk through an empty table, which takes up to 9 ms, must be split.
+	realTime bool
+}
+
+// readCrowding takes a number that it cannot read as zero, which leads to a plain walk.
+func readCrowding() crowding {
+	own, _ := sysctl.Int("net/netfilter/nf_conntrack_count")
+	most, _ := sysctl.Int("net/netfilter/nf_conntrack_max")
+	var allocated int // only the allocator counts across namespaces
+	if text, err := os.ReadFile("/sys/kernel/slab/nf_conntrack/objects"); err == nil {
+		_, _ = fmt.Sscan(string(text), &allocated)
+	}
+	return crowding{own: own, free: most - own, all: max(own, allocated), realTime: priority.InRealTime()}
+}
+
+// walks returns walks that together cover the filter, whose sources are sorted. No entry is in two of them.
+func (c crowding) walks(f Filter) []walk {
+	needed := min(128+c.all/512, 4096) // for about 3 ms between two buffers
+	plain := []walk{{dense: c.own >= denseFactor*needed}}
+	filtered := walk{mark: f.Mark, zone: f.Zone, milestones: needed}
+	switch {
+	case c.free < spareFactor*needed:
+		return plain
+	case c.own < 2*needed && (c.all >= manyEntries || c.realTime):
+		return []walk{filtered}
+	case c.own < manyEntries:
+		return plain
+	}
+	var bySource []walk
+	for _, source := range f.Sources {
+		w := filtered
+		if w.family = (Tuple{Src: source}).family(); source.Is4() {
+			w.source = source
+		}
+		bySource = append(bySource, w)
+	}
+	bySource = slices.Compact(bySource)
+	switch {
+	case len(bySource) > 0 && (len(bySource)-1)*c.all <= 4*c.own: // further walks must cost less than they save
+		return bySource
+	case f.Mark.Mask != 0 || f.Zone != 0:
+		return []walk{filtered}
+	}
+	return plain
+}
+
+// A milestone is an unanswered ping to the loopback address, with an ICMP code that no ping has. The sample configurations
+// of conntrackd replicate neither that protocol nor that address.
+const (
+	milestoneCode = 83
+	// milestoneLasts is when the kernel removes the milestones of a process that was killed.
+	milestoneLasts = 30 * time.Second
+	// Milestones come and go in bursts that fit into the socket buffer of other software that listens to events.
+	milestoneBurst = 64
+	burstPause     = time.Millisecond
+)
+
+func (e *Entry) isMilestone() bool {
+	return e.Original.ICMPCode == milestoneCode && e.Original.Dst.IsLoopback()
+}
+
+// placeMilestones ignores errors, because a walk without milestones has the same result.
+func (w walk) placeMilestones() (remove func()) {
+	table, err := NewWriter()
+	if err != nil {
+		return func() {}
+	}
+	t := Tuple{Dst: netip.AddrFrom4([4]byte{127, 0, 0, 1}), Protocol: unix.IPPROTO_ICMP, ICMPType: 8}
+	if w.family == unix.AF_INET6 {
+		t = Tuple{Dst: netip.IPv6Loopback(), Protocol: unix.IPPROTO_ICMPV6, ICMPType: 128}
+	}
+	t.Src = cmp.Or(w.source, t.Dst)
+	t.ICMPCode = milestoneCode
+	t.ICMPID = uint16(rand.Uint32()) // another process may have milestones too
+	all := make([]Entry, w.milestones)
+	for i := range all {
+		t.ICMPID++
+		all[i] = Entry{Original: t, Reply: t.Inverse(), Zone: w.zone, Mark: w.mark.Value, Timeout: milestoneLasts}
+	}
+	patience := listenerPatience
+	inBursts := func(write func([]Entry) error) {
+		for burst := range slices.Chunk(all, milestoneBurst) {
+			patience = awaitListeners(patience)
+			_ = write(burst)
+			time.Sleep(burstPause)
+		}
+	}
+	inBursts(table.Add)
+	return func() {
+		inBursts(table.Delete)
+		table.Close()
+	}
+}

@@ -1,0 +1,214 @@
+package hostfirewall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net/netip"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/coreos/go-iptables/iptables"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/subprocess"
+)
+
+// Accepts are the rules that one of our programs adds to the host's own chains where their policy is DROP, as Docker
+// and ufw set it. They accept the packets that the program's table has let through. They come after all rules of other
+// programs, so a packet that those refuse, for a NetworkPolicy say, stays refused.
+type Accepts struct {
+	Table  string // the owner of the rules: a host's agent and gateway each have their own
+	Tunnel tunnel.Config
+	Names  uint16   // the VIPs' port at which nodes ask for the list of names
+	Inlets []string // see netfilter.Table
+}
+
+// commentPrefix begins the comment that marks our rules. It has no character for which iptables would quote it.
+const commentPrefix = "--comment sally_"
+
+// rules returns the accept rules by hook. A pod cannot forge a packet that matches them. Only our tables write the
+// connection marks, and those do not cross a pod's network namespace. Packets to or from the tunnel's port and pings of
+// the VIP are untracked only if our tables have let them through.
+func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]string {
+	admitted := []string{"-m", "connmark", "!", "--mark", fmt.Sprintf("0/%#x", a.Tunnel.Marks.Mask)}
+	untracked := []string{"-m", "conntrack", "--ctstate", "UNTRACKED"}
+	ping := func(kind string) []string {
+		if ipv6 {
+			return []string{"-p", "icmpv6", "--icmpv6-type", kind}
+		}
+		return []string{"-p", "icmp", "--icmp-type", kind}
+	}
+	tunnelled := append([]string{"-p", "udp", "--dport", strconv.Itoa(int(a.Tunnel.Port))}, untracked...)
+	names := strconv.Itoa(int(a.Names))
+	rules := map[netfilter.Hook][][]string{
+		netfilter.ForwardFilter: {
+			append([]string{"-i", a.Tunnel.Device}, admitted...),
+			append([]string{"-o", a.Tunnel.Device}, admitted...),
+		},
+		netfilter.InputFilter: {
+			tunnelled,
+			append(ping("echo-request"), untracked...),
+			append([]string{"-p", "tcp", "--dport", names}, untracked...),
+		},
+		netfilter.OutputFilter: {
+			tunnelled,
+			append(ping("echo-reply"), untracked...),
+			append([]string{"-p", "tcp", "--sport", names}, untracked...),
+		},
+	}
+	for _, inlet := range a.Inlets {
+		rules[netfilter.ForwardFilter] = append(rules[netfilter.ForwardFilter], []string{"-i", inlet})
+	}
+	for _, vip := range vips { // the host's own queries and pings to a VIP are tracked
+		to := []string{"-d", netip.PrefixFrom(vip, vip.BitLen()).String()}
+		rules[netfilter.OutputFilter] = append(rules[netfilter.OutputFilter],
+			slices.Concat(to, []string{"-p", "tcp", "--dport", names}), slices.Concat(to, ping("echo-request")))
+	}
+	return rules
+}
+
+// Keep puts the rules at the end of each chain whose policy is DROP, in both variants of iptables. It removes them from
+// the other chains, and from all chains if wanted is false. The host itself may query and ping the given VIPs.
+func (a Accepts) Keep(ctx context.Context, ipv6, wanted bool, vips ...netip.Addr) error {
+	var rules map[netfilter.Hook][][]string
+	if wanted {
+		rules = a.rules(ipv6, vips)
+	}
+	return keepAll(ctx, ipv6, "--comment "+a.Table, rules)
+}
+
+// Pending returns the chains that lack some of the rules.
+func (a Accepts) Pending(ctx context.Context, ipv6 bool, vips ...netip.Addr) []netfilter.Pending {
+	return pending(ctx, ipv6, "--comment "+a.Table, a.rules(ipv6, vips))
+}
+
+// RemoveAccepts takes away the rules of all our programs.
+func RemoveAccepts() error {
+	ctx := context.Background()
+	return errors.Join(keepAll(ctx, false, commentPrefix, nil), keepAll(ctx, true, commentPrefix, nil))
+}
+
+// A change replaces our rules in one chain of one variant of iptables.
+type change struct {
+	program *iptables.IPTables
+	name    string // of the program
+	chain   string
+	add     [][]string
+	remove  []string // lines of the chain's listing
+}
+
+// keepAll replaces the rules that have the mark with the wanted ones, at the end of each chain.
+func keepAll(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) error {
+	return compare(ctx, ipv6, mark, want, func(c change) error { return c.apply(ctx, mark) })
+}
+
+func pending(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string) (found []netfilter.Pending) {
+	_ = compare(ctx, ipv6, mark, want, func(c change) error { // Keep reports a failure to list
+		if len(c.add) > len(c.remove) {
+			found = append(found, netfilter.Pending{Object: "chain " + c.chain + " of " + c.name, Text: "lacks some of Sallyport's accept rules"})
+		}
+		return nil
+	})
+	return found
+}
+
+// compare calls do for the chain of each hook, in each variant of iptables that is installed and may have rules.
+func compare(ctx context.Context, ipv6 bool, mark string, want map[netfilter.Hook][][]string, do func(change) error) error {
+	var errs []error
+	for _, v := range []variant{modern, legacy} {
+		if v == legacy && !hasLegacyFilter(ipv6) {
+			continue
+		}
+		open := sync.OnceValues(func() (*iptables.IPTables, error) { return v.open(ctx, ipv6) })
+		for _, at := range Hooks {
+			chain := places[at].chain
+			if v == modern && alreadyKept(ipv6, chain, mark, want[at]) {
+				continue
+			}
+			p, err := open()
+			if errors.Is(err, exec.ErrNotFound) {
+				break // doctor names the chains that drop
+			}
+			var lines []string
+			if err == nil {
+				err = subprocess.Limit(ctx, func() (err error) {
+					lines, err = p.List("filter", chain)
+					return err
+				})
+			}
+			if err == nil {
+				add, remove := changes(slices.Contains(lines, "-P "+chain+" DROP"), lines, mark, want[at])
+				err = do(change{p, v.program(ipv6), chain, add, remove})
+			}
+			if err != nil && want != nil && strings.Contains(err.Error(), "is incompatible") {
+				continue // nft made rules there, which may well accept our packets; the Counting table shows if they do not
+			}
+			if err != nil {
+				errs = append(errs, fmt.Errorf("accept rules of %s in %s: %w", v.program(ipv6), chain, err))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// alreadyKept asks the kernel whether keepAll would leave a chain of iptables-nft as it is.
+func alreadyKept(ipv6 bool, chain, mark string, want [][]string) bool {
+	drops, rules, err := nft.FilterChain(ipv6, chain)
+	for i, comment := range rules {
+		rules[i] = "--comment " + comment
+	}
+	add, remove := changes(drops, rules, mark, want)
+	return err == nil && len(add)+len(remove) == 0
+}
+
+// apply adds the new rules before it deletes the old ones.
+func (c change) apply(ctx context.Context, mark string) error {
+	for _, rule := range c.add {
+		rule = slices.Concat(rule, strings.Fields("-m comment "+comment(mark, rule)+" -j ACCEPT"))
+		if err := subprocess.Limit(ctx, func() error { return c.program.Append("filter", c.chain, rule...) }); err != nil {
+			return err
+		}
+	}
+	for _, line := range c.remove {
+		// Delete the rule as it was listed, without "-A CHAIN". iptables deletes the first match, the old rule.
+		if err := subprocess.Limit(ctx, func() error { return c.program.Delete("filter", c.chain, strings.Fields(line)[2:]...) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changes returns the rules to add to a chain and the lines of its listing to remove. Only a chain that drops needs any
+// rules.
+func changes(drops bool, lines []string, mark string, want [][]string) (add [][]string, remove []string) {
+	if !drops {
+		want = nil
+	}
+	var old []string
+	behind := false // another program's rule comes after one of ours
+	for _, line := range lines {
+		switch {
+		case strings.Contains(line, mark):
+			old = append(old, line)
+		case len(old) > 0 && !strings.Contains(line, commentPrefix):
+			behind = true
+		}
+	}
+	same := func(line string, rule []string) bool { return strings.Contains(line, comment(mark, rule)) }
+	if slices.EqualFunc(old, want, same) && !behind {
+		return nil, nil
+	}
+	return want, old
+}
+
+// comment has a checksum of our own wording of the rule, because iptables rewords the rules that it lists.
+func comment(mark string, rule []string) string {
+	return fmt.Sprintf("%s_%08x", mark, crc32.ChecksumIEEE([]byte(strings.Join(rule, " "))))
+}

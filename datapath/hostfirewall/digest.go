@@ -1,0 +1,32 @@
+package hostfirewall
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"strings"
+
+	"github.com/sallyport/sallyport/internal/subprocess"
+)
+
+// LegacyDigest returns a hash of the table filter of iptables-legacy, or 0 if there is none or it cannot be read.
+func LegacyDigest(ctx context.Context, ipv6 bool) uint64 {
+	if !hasLegacyFilter(ipv6) {
+		return 0
+	}
+	rules, err := subprocess.Run(ctx, "", legacy.program(ipv6)+"-save", "-t", "filter")
+	if err != nil {
+		return 0
+	}
+	sum := fnv.New64a()
+	for line := range strings.Lines(rules) {
+		switch line[0] {
+		case ':':
+			policy, _, _ := strings.Cut(line, "[") // its counters follow
+			fmt.Fprint(sum, policy)
+		case '-':
+			fmt.Fprint(sum, line)
+		}
+	}
+	return sum.Sum64()
+}

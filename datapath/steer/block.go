@@ -1,0 +1,28 @@
+package steer
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// BlockProbe returns the name of a chain that an agent has only if it knows the block with the ID.
+func BlockProbe(id uint16) string { return fmt.Sprintf("block-probe-%x", id) }
+
+// AddBlockProbes lets the node answer a gateway's tunnelled ping if its sequence number is the ID of one of the blocks.
+func AddBlockProbes(t *nf.Table, blocks cluster.Blocks) {
+	find := func(name string) int {
+		return slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == name })
+	}
+	for _, vip := range blocks.VIPs() {
+		id := blocks.ID(vip)
+		if vip.Is6() != t.IPv6 || find(BlockProbe(id)) >= 0 {
+			continue
+		}
+		pings := &t.Chains[find(PoolProbe)]
+		pings.Rules = slices.Insert(pings.Rules, 0, nf.Rule{Match: nf.Match{SrcSet: peers, Ping: nf.Original, PingSequence: id}, Action: nf.Goto{Chain: BlockProbe(id)}})
+		t.Chains = append(t.Chains, nf.Chain{Name: BlockProbe(id), Rules: []nf.Rule{{Action: nf.Return{}, Why: "this agent knows the block " + blocks[vip].String()}}})
+	}
+}

@@ -1,0 +1,134 @@
+package steer
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// The devices by which package cilium hands packets to netfilter. They are the two ends of a veth that carries nothing.
+const (
+	Inlet         = tunnel.HiddenPrefix + "in"
+	ResponseInlet = tunnel.HiddenPrefix + "dns"
+)
+
+// Proxied counts the packets that a route matched on their way to Cilium's L7 proxy, which would connect from the node's IP.
+const Proxied = "l7_proxied"
+
+// toProxy is the fwmark of packets that Cilium redirects to a proxy.
+var toProxy = nf.Masked{Value: 0x200, Mask: tunnel.CiliumMagic}
+
+// Caught lists the packets that the agent's rules act on, for a CNI that would take them past netfilter.
+type Caught struct {
+	Pods   map[netip.Addr]Sender
+	Ranges map[netip.Prefix]Sender // for the addresses that are not in Pods
+	// Classes has the destinations of each Sender.Class. A class keeps its name when its destinations change.
+	Classes map[string][]nf.Target
+	// Except has the destinations that no class has, whatever its targets.
+	Except []netip.Prefix
+	// NoPods may be in Ranges, but belong to no pod.
+	NoPods []netip.Addr
+}
+
+// Sender is a pod, or the pods of a range.
+type Sender struct {
+	Class string // "": netfilter needs to see no destination
+	Named bool   // its DNS responses are inspected
+}
+
+// NewCaught returns a Caught without any packet.
+func NewCaught() *Caught {
+	return &Caught{Pods: map[netip.Addr]Sender{}, Ranges: map[netip.Prefix]Sender{}, Classes: map[string][]nf.Target{}}
+}
+
+// Add adds one address family's packets: those that Table, AddHairpin and Responses.Into act on.
+func (c *Caught) Add(v6 bool, plan cluster.Plan, h cluster.Hold, hairpin cluster.Hairpin, r Responses) {
+	const found = 1
+	// Calls to VIPs and routeless pods' packets to VIPs must be caught, so only the routes' own targets exclude the VIPs.
+	var ofVIPs []netip.Prefix
+	for _, p := range plan.Excluded {
+		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {
+			ofVIPs = append(ofVIPs, p)
+		} else {
+			c.Except = append(c.Except, p)
+		}
+	}
+	everyPod := without(cluster.Exclusive(exclusive, plan, found).Others, ofVIPs)
+	for _, call := range hairpin.Callbacks {
+		port := nf.ProtocolPorts{Protocol: uint8(call.Protocol), Ports: nf.Ports{First: call.Port, Last: call.Port}}
+		everyPod = append(everyPod, nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: found})
+	}
+	class := func(name string, own []nf.Target) string {
+		if len(own)+len(everyPod) == 0 {
+			return ""
+		}
+		name = fmt.Sprint(name, " IPv6:", v6)
+		if c.Classes[name] == nil {
+			c.Classes[name] = slices.Concat(without(own, ofVIPs), everyPod)
+		}
+		return name
+	}
+	for _, pods := range h.Ranges {
+		c.Ranges[pods] = Sender{Class: class("unknown", cluster.Held(held, plan, found).Others), Named: len(plan.Hosts()) > 0}
+	}
+	unselected := class("unselected", nil)
+	for _, pod := range h.Known {
+		c.Pods[pod] = Sender{Class: unselected}
+	}
+	routes := cluster.Classifier(classifier, plan, func(cluster.PlannedRoute) uint32 { return found })
+	for i, pod := range plan.Pods {
+		var names strings.Builder
+		for _, route := range pod.Routes {
+			names.WriteString(plan.Routes[route].Name + ",")
+		}
+		c.Pods[pod.Addr] = Sender{Class: class(names.String(), routes.Classes[routes.Sources[i].Class]), Named: slices.Contains(r.Pods, pod.Addr)}
+	}
+	c.NoPods = append(c.NoPods, plan.VIPs...)
+}
+
+// without returns the targets with further exceptions.
+func without(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
+	targets = slices.Clone(targets)
+	for i := range targets {
+		for _, p := range ranges {
+			if t := &targets[i]; t.CIDR.Overlaps(p) {
+				t.Except = append(slices.Clip(t.Except), p)
+			}
+		}
+	}
+	return targets
+}
+
+// AddInlets adapts a complete table of the agent to packets that come in by the inlets, and to Cilium's own rules.
+func AddInlets(t *nf.Table, cfg tunnel.Config) {
+	for i := range t.Chains {
+		switch c := &t.Chains[i]; {
+		case strings.HasPrefix(c.Name, toVIP):
+			c.Rules = slices.Insert(c.Rules, 0, nf.Rule{Match: nf.Match{Mark: &toProxy}, Count: Proxied, Action: nf.Drop{}, Why: "Cilium's L7 proxy would connect from the node's IP"})
+		case c.Hook == nf.PreroutingTranslated:
+			c.Rules = slices.Insert(c.Rules, 1, nf.Rule{
+				Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: cfg.Device, SrcSet: known}, Action: nf.Return{},
+				Why: "the CNI has turned conntrack off: the packet comes again by the inlet, tracked",
+			})
+		case c.Name == hairpinSource:
+			rule := c.Rules[0]
+			rule.Match.DstSet, rule.Match.SrcSet, rule.Why = "", known, "the CNI would deliver any endpoint's reply past netfilter"
+			c.Rules = append(c.Rules, rule)
+		}
+	}
+	// A packet that has a zone is tracked in spite of a later NOTRACK rule. A gateway on this host gives its own zone to
+	// other packets than these, so the order of the two chains does not matter.
+	track := nf.Zone{}
+	t.Chains = append(t.Chains, nf.Chain{Name: "inlets", Hook: nf.PreroutingRaw, Early: true, Rules: []nf.Rule{
+		{Match: nf.Match{In: ResponseInlet}, Action: nf.NoTrack{}, Why: "a DNS response on a detour to the agent"},
+		{Match: nf.Match{In: Inlet}, Action: track},
+		{Match: nf.Match{In: cfg.Device, DstSet: known}, Action: track},
+	}})
+	t.Counters = append(t.Counters, Proxied)
+	t.Inlets = []string{Inlet, ResponseInlet}
+}

@@ -1,0 +1,41 @@
+package steer
+
+import (
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// ByClusterIP counts the packets to a route's destination that is a Service's address, which DNAT has sent to an address
+// outside the cluster and outside the pod's routes.
+const ByClusterIP = "held_cluster_ip"
+
+// RejectClusterIPs adds the rules that reject those packets. They follow the look-ups of Table and DropFromIPVS.
+func RejectClusterIPs(t *nf.Table, c cluster.ClusterIPs, s cluster.Routeless) {
+	if len(c.Listed.Sources) == 0 {
+		return
+	}
+	const listed, endpoints = "cluster-ips", "endpoints"
+	c.Listed.Name, c.Listed.BeforeDNAT = listed, true
+	find := nf.Classify{By: listed, To: map[uint32]string{1: listed}}
+	for i := range t.Chains {
+		switch chain := &t.Chains[i]; {
+		case chain.Hook == nf.PreroutingTranslated:
+			steering := slices.IndexFunc(chain.Rules, func(r nf.Rule) bool {
+				a, is := r.Action.(nf.Classify)
+				return is && a.By == classifier
+			})
+			chain.Rules = slices.Insert(chain.Rules, steering+1, nf.Rule{Match: nf.Match{DNATed: true}, Action: find})
+		case chain.Name == fromIPVS: // IPVS does not use netfilter's NAT
+			chain.Rules = append(chain.Rules, nf.Rule{Action: find})
+		}
+	}
+	t.Classifiers = append(t.Classifiers, c.Listed,
+		nf.Classifier{Name: endpoints, Others: []nf.Target{{CIDR: c.Outside.CIDR, Value: c.Outside.Value}}, Except: c.Outside.Except})
+	t.Counters = append(t.Counters, ByClusterIP)
+	t.Chains = append(t.Chains,
+		nf.Chain{Name: listed, Rules: append(exempt(s), nf.Rule{Action: nf.Classify{By: endpoints, To: map[uint32]string{c.Outside.Value: ByClusterIP}}})},
+		nf.Chain{Name: ByClusterIP, Rules: []nf.Rule{{Count: ByClusterIP, Action: nf.Reject{}, Why: "the route lists the Service, and not its endpoint"}}},
+	)
+}

@@ -1,0 +1,77 @@
+package steer
+
+import (
+	"net/netip"
+	"slices"
+
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// FallbackName is the name of the table that Fallback returns.
+const FallbackName = TableName + "_shut"
+
+// Fallback returns the table that fails closed while the kernel refuses t, which Table made. It only filters, so it
+// needs no NAT. It rejects the connections that t would steer, and drops those that t would hold back, unless an earlier
+// version of t still sends them into the tunnel device.
+func Fallback(t nf.Table, device string) nf.Table {
+	out := nf.Table{Name: FallbackName, IPv6: t.IPv6}
+	forward := nf.Chain{Name: "forward", Hook: nf.ForwardFilter, Rules: []nf.Rule{
+		{Match: nf.Match{Out: device}, Action: nf.Return{}},
+		{Match: nf.Match{In: device}, Action: nf.Return{}},
+		{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
+		{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
+	}}
+	for _, c := range t.Chains {
+		if slices.Contains([]string{"pods", Unknown, NotSelected, routeless, NoRoute}, c.Name) { // of holdBack and DropRouteless
+			out.Chains = append(out.Chains, withoutNotes(c))
+		}
+		for _, r := range c.Rules {
+			if sending, is := r.Action.(nf.Classify); is && c.Hook != "" && sending.By == classifier {
+				rejecting := nf.Classify{By: classifier, To: map[uint32]string{}}
+				for value := range sending.To {
+					rejecting.To[value] = Shut
+				}
+				forward.Rules = append(forward.Rules, nf.Rule{Action: rejecting})
+			} else if to, is := r.Action.(nf.Goto); is && c.Hook != "" && (to.Chain == "pods" || to.Chain == routeless) {
+				forward.Rules = append(forward.Rules, r)
+			}
+		}
+	}
+	out.Chains = append(out.Chains, forward, nf.Chain{Name: Shut, Rules: []nf.Rule{{Count: Shut, Action: nf.Reject{}, Why: "the steering rules were refused"}}})
+	out.Sets = t.Sets
+	out.Classifiers = slices.DeleteFunc(slices.Clone(t.Classifiers), func(c nf.Classifier) bool {
+		return c.Name != classifier && c.Name != held && c.Name != exclusive && c.Name != outside
+	})
+	return out
+}
+
+// Blocked returns what to block by routing while the kernel refuses Fallback too: the destinations of all routes, on
+// every port, for the selected pods of t and for the pods that it does not know yet.
+func Blocked(t nf.Table) (sources, destinations []netip.Prefix) {
+	single := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
+	var from, to []nf.Target
+	var excluded []netip.Prefix
+	for _, c := range t.Classifiers {
+		if c.Name == classifier || c.Name == held {
+			to = slices.Concat(to, slices.Concat(c.Classes...), c.Others)
+			excluded = c.Except
+		}
+		for _, s := range c.Sources {
+			if c.Name == classifier {
+				from = append(from, nf.Target{CIDR: single(s.Addr)})
+			}
+		}
+	}
+	var knownPods []netip.Prefix
+	for _, a := range t.Sets[slices.IndexFunc(t.Sets, func(s nf.Set) bool { return s.Name == known })].Addrs {
+		knownPods = append(knownPods, single(a))
+	}
+	for _, c := range t.Chains {
+		for _, r := range c.Rules {
+			if to, is := r.Action.(nf.Goto); is && to.Chain == "pods" && r.Match.SrcNet.IsValid() {
+				from = append(from, nf.Target{CIDR: r.Match.SrcNet, Except: knownPods})
+			}
+		}
+	}
+	return nf.Cover(from), nf.Cover(to, excluded...)
+}

@@ -1,0 +1,45 @@
+package steer
+
+import (
+	"net/netip"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+const hairpinSource = "hairpin-source"
+
+// AddHairpin adds the rules that DNAT the calls of this node's pods to a VIP to an endpoint of the port's Service. From
+// there on such a call is ordinary traffic between pods. The calls of pods that are not allowed go on to the holder,
+// which drops and counts them.
+func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
+	if len(h.Callbacks) == 0 {
+		return
+	}
+	const vips, callers, endpoints, allowed = "hairpin-vips", "hairpin-callers", "hairpin", "hairpin-allowed"
+	var addrs []netip.Addr
+	for _, c := range h.Callbacks {
+		addrs = append(addrs, c.VIP)
+	}
+	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(addrs)})
+	t.Classifiers = append(t.Classifiers, cluster.Callers(callers, h.Callbacks, func(cluster.PlannedCallback, netip.Prefix) uint32 { return 1 }))
+	t.Spreads = append(t.Spreads, cluster.Spread(endpoints, h.Callbacks))
+	t.Chains = append(t.Chains,
+		// A packet with a mark belongs to a gateway on this host.
+		nf.Chain{Name: "hairpin", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
+			{Match: nf.Match{Mark: &nf.Masked{Mask: cfg.Marks.Mask}, NotIn: cfg.Device, DstSet: vips}, Action: nf.Goto{Chain: "hairpin-call"}},
+		}},
+		nf.Chain{Name: "hairpin-call", Rules: []nf.Rule{{Action: nf.Classify{By: callers, To: map[uint32]string{1: allowed}}}}},
+		nf.Chain{Name: allowed, Rules: []nf.Rule{
+			{Action: nf.DNAT{By: endpoints}},
+			{Action: nf.Drop{}, Why: "no pod is ready: drop, so that the caller retries"},
+		}},
+		nf.Chain{Name: hairpinSource, Hook: nf.PostroutingNAT, Rules: []nf.Rule{
+			{
+				Match: nf.Match{HostZone: true, DstSet: known, OriginalDstSet: vips}, Action: nf.Masquerade{},
+				Why: "an endpoint on this node could reply to the caller directly, or be the caller",
+			},
+		}},
+	)
+}

@@ -1,0 +1,34 @@
+package steer
+
+import (
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// ByIPVS counts the packets to a route's destination that came through an IPVS Service, where they cannot be steered.
+const ByIPVS = "held_ipvs"
+
+const fromIPVS = "from-ipvs"
+
+// DropFromIPVS adds the rules that drop those packets. It uses the output hook, which a pod's packet passes after IPVS has
+// translated its destination (net/netfilter/ipvs/ip_vs_xmit.c, ip_vs_nat_send_or_cont). Every tunnel packet passes that
+// hook too, so only a node with IPVS gets these rules.
+func DropFromIPVS(t *nf.Table, cfg tunnel.Config, plan cluster.Plan, s cluster.Routeless, marked Marked) {
+	const found = 1
+	t.Classifiers = append(t.Classifiers, cluster.LayeredClassifier(fromIPVS, plan, func(cluster.PlannedRoute) uint32 { return found }))
+	t.Chains = append(t.Chains,
+		nf.Chain{Name: "ipvs-output", Hook: nf.OutputFilter, Rules: []nf.Rule{
+			{Match: nf.Match{SrcSet: known, NotOut: cfg.Device}, Action: nf.Goto{Chain: fromIPVS}},
+		}},
+		nf.Chain{Name: fromIPVS, Rules: slices.Concat(exempt(s), []nf.Rule{
+			{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
+			{Match: nf.Match{SrcSet: senders, ConnMarkIn: &nf.MaskedValues{Mask: cfg.Marks.Mask, Values: marked.Values}}, Action: nf.Return{}},
+			{Action: nf.Classify{By: fromIPVS, To: map[uint32]string{found: ByIPVS}}},
+			{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
+		})},
+		nf.Chain{Name: ByIPVS, Rules: []nf.Rule{{Count: ByIPVS, Action: nf.Drop{}}}},
+	)
+}

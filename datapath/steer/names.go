@@ -1,0 +1,19 @@
+package steer
+
+import (
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// CloseNamesPort keeps pods from the port at which a holder tells nodes the hostnames of all routes of its VIP.
+func CloseNamesPort(t *nf.Table, port uint16) {
+	const vips = "vips"
+	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(slices.Clone(t.VIPs))})
+	forward := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == "forward" })]
+	forward.Rules = slices.Insert(forward.Rules, 1, nf.Rule{
+		Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: port, DstSet: vips, NotSrcSet: peers}, Count: Stranger, Action: nf.Drop{},
+		Why: "a pod's query would look like the node's after masquerading",
+	})
+}

@@ -1,0 +1,156 @@
+// Package nodeprobe finds out, from another host, whether a node steers its selected pods into the tunnel. It needs no help
+// from the node's programs: it sends the node a ping inside a tunnel packet. The
+// agent's rules, which outlive the agent, drop that ping. A node with only a gateway answers it, and on a node with
+// neither the tunnel's port is closed.
+package nodeprobe
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/checksum"
+	"github.com/sallyport/sallyport/internal/echo"
+)
+
+const (
+	tries         = 3
+	answerTimeout = 500 * time.Millisecond // a node that answers does so at once
+)
+
+// Unsteered reports whether the node's answer shows that it steers nothing of the addresses' family. A silent node
+// counts as steering, although the host's firewall may be the cause of the silence. It needs CAP_NET_RAW.
+func Unsteered(ctx context.Context, cfg tunnel.Config, from, node netip.Addr) (bool, error) {
+	return probe(ctx, cfg, from, from, node)
+}
+
+// RefusesCallbacks reports whether the node cannot take callbacks: it answers ordinary pings but not a ping
+// through the tunnel with the VIP as the outer source. A partner's first packets arrive that way.
+func RefusesCallbacks(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
+	if heard, err := probe(ctx, cfg, vip, from, node); heard || err != nil {
+		return false, err
+	}
+	return probe(ctx, tunnel.Config{}, from, from, node)
+}
+
+// Blocked reports whether the node answers an ordinary ping from a VIP, but not that ping inside a tunnel packet.
+func Blocked(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
+	if heard, err := AnswersVIP(ctx, cfg, vip, from, node); heard || err != nil {
+		return false, err
+	}
+	return probe(ctx, tunnel.Config{}, from, vip, node)
+}
+
+// AnswersVIP reports whether the node answers a ping from the VIP inside a tunnel packet from this host's own address.
+func AnswersVIP(ctx context.Context, cfg tunnel.Config, vip, from, node netip.Addr) (bool, error) {
+	return probe(ctx, cfg, from, vip, node)
+}
+
+// LacksBlock reports whether the node's agent knows none of the blocks with the IDs: the node answers an ordinary ping, but
+// not a tunnelled one that has an ID as its sequence number.
+func LacksBlock(ctx context.Context, cfg tunnel.Config, ids []uint16, from, node netip.Addr) (bool, error) {
+	if heard, err := numberedProbe(ctx, cfg, from, from, node, ids...); heard || err != nil {
+		return false, err
+	}
+	return probe(ctx, tunnel.Config{}, from, from, node)
+}
+
+// probe pings the node through the tunnel, with outer as the outer source. It reports whether the node answered or its
+// tunnel port is closed. If cfg has no port, it sends an ordinary ping.
+func probe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr) (bool, error) {
+	return numberedProbe(ctx, cfg, outer, from, node, 0)
+}
+
+func numberedProbe(ctx context.Context, cfg tunnel.Config, outer, from, node netip.Addr, sequences ...uint16) (bool, error) {
+	icmp, udp := "ip4:icmp", "udp4"
+	if node.Is6() {
+		icmp, udp = "ip6:ipv6-icmp", "udp6"
+	}
+	var listen net.ListenConfig
+	pings, err := listen.ListenPacket(ctx, icmp, from.String())
+	if err != nil {
+		return false, fmt.Errorf("open a socket for pings: %w", err)
+	}
+	defer pings.Close()
+	port, err := net.DialUDP(udp, net.UDPAddrFromAddrPort(netip.AddrPortFrom(outer, 0)), net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
+	if err != nil {
+		return false, fmt.Errorf("open a socket to %s: %w", node, err)
+	}
+	defer port.Close()
+	id := uint16(rand.Uint32())
+	ask := func() error {
+		for _, sequence := range sequences {
+			if _, err := port.Write(packet(cfg.VNI, from, node, id, sequence)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if cfg.Port == 0 {
+		ask = func() error {
+			_, err := pings.WriteTo(echo.Request{From: from, To: node, ID: id}.Marshal(), &net.IPAddr{IP: node.AsSlice()})
+			return err
+		}
+	}
+	for range tries {
+		if err := ask(); errors.Is(err, unix.ECONNREFUSED) {
+			return true, nil
+		} else if err != nil {
+			return false, fmt.Errorf("ask %s: %w", node, err)
+		}
+		if err := pings.SetReadDeadline(time.Now().Add(answerTimeout)); err != nil {
+			return false, err
+		}
+		if answered(pings, node, id) {
+			return true, nil
+		}
+		if err := ctx.Err(); err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// answered reports whether the node's echo reply arrives before the read deadline. A closed port does not show here,
+// but as the error of the next write.
+func answered(pings net.PacketConn, node netip.Addr, id uint16) bool {
+	buf := make([]byte, 1500)
+	for {
+		n, from, err := pings.ReadFrom(buf)
+		if err != nil {
+			return false
+		}
+		if n >= 8 && (buf[0] == 0 || node.Is6() && buf[0] == echoReply) && binary.BigEndian.Uint16(buf[4:]) == id && from.String() == node.String() {
+			return true
+		}
+	}
+}
+
+// ICMPv6 message types (RFC 4443).
+const (
+	echoReply = 129
+)
+
+// packet returns an echo request (RFC 792, RFC 4443) in VXLAN-GPE (draft-ietf-nvo3-vxlan-gpe, section 3.1).
+func packet(vni uint32, from, to netip.Addr, id, sequence uint16, data ...byte) []byte {
+	text := echo.Request{From: from, To: to, ID: id, Sequence: sequence, Data: data}.Marshal()
+	gpe := []byte{0x0c, 0, 0, 1, byte(vni >> 16), byte(vni >> 8), byte(vni), 0}
+	if to.Is6() {
+		gpe[3] = 2
+		ip := []byte{0x60, 0, 0, 0, 0, byte(len(text)), unix.IPPROTO_ICMPV6, 64}
+		return slices.Concat(gpe, ip, from.AsSlice(), to.AsSlice(), text)
+	}
+	ip := []byte{0x45, 0, 0, byte(20 + len(text)), 0, 0, 0x40, 0, 64, unix.IPPROTO_ICMP, 0, 0}
+	ip = append(append(ip, from.AsSlice()...), to.AsSlice()...)
+	binary.BigEndian.PutUint16(ip[10:], checksum.Of(ip))
+	return slices.Concat(gpe, ip, text)
+}

@@ -1,0 +1,107 @@
+package nodeprobe
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/net/ipv4"
+	"golang.org/x/net/ipv6"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/echo"
+)
+
+// A notice tells a node's agent that a VIP has failed over. It is an empty ping from the VIP inside a tunnel packet, so
+// it needs no port of its own. A ticket of package endpoint travels in the same way,
+// as the data of a ping with another ID.
+const (
+	NoticeID   = 0x5a11
+	ticketID   = 0x5a12
+	noticeSize = 8
+)
+
+// Notify sends a notice, which may be lost. Inside is the VIP's tunnel end, and from is this host's.
+func Notify(cfg tunnel.Config, inside, from, node netip.Addr) error {
+	return send(cfg, inside, from, node, NoticeID, nil)
+}
+
+// SendTicket is like Notify, for a ticket of up to 64 bytes.
+func SendTicket(cfg tunnel.Config, inside, from, node netip.Addr, ticket []byte) error {
+	return send(cfg, inside, from, node, ticketID, ticket)
+}
+
+func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []byte) error {
+	var conn net.Conn
+	var err error
+	notice := packet(cfg.VNI, inside, node, id, 0, data...)
+	if from == node { // a host takes its own tunnel packet for a forged one
+		notice = echo.Request{From: inside, To: node, ID: id, Data: data}.Marshal()
+		conn, err = net.DialIP(icmpNetwork(node.Is6()), &net.IPAddr{IP: inside.AsSlice()}, &net.IPAddr{IP: node.AsSlice()})
+	} else {
+		conn, err = net.DialUDP("udp", &net.UDPAddr{IP: from.AsSlice()}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
+	}
+	if err != nil {
+		return fmt.Errorf("open a socket to %s: %w", node, err)
+	}
+	_, err = conn.Write(notice)
+	return errors.Join(err, conn.Close())
+}
+
+// Notices calls heard with the source of each notice of one address family, and ticketed with each ticket, until ctx ends.
+// Anybody who can ping the host can forge both.
+func Notices(ctx context.Context, v6 bool, heard func(inside netip.Addr), ticketed func(inside netip.Addr, ticket []byte)) error {
+	pings, err := net.ListenIP(icmpNetwork(v6), nil)
+	if errors.Is(err, unix.EAFNOSUPPORT) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("open a socket for pings: %w", err)
+	}
+	defer pings.Close()
+	defer context.AfterFunc(ctx, func() { pings.Close() })()
+	if err := onlyEchoRequests(pings, v6); err != nil {
+		return fmt.Errorf("filter the socket for pings: %w", err)
+	}
+	buf := make([]byte, 128)
+	for {
+		n, from, err := pings.ReadFromIP(buf)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil:
+			return fmt.Errorf("receive pings: %w", err)
+		case n == noticeSize && binary.BigEndian.Uint16(buf[4:]) == NoticeID:
+			source, _ := netip.AddrFromSlice(from.IP)
+			heard(source.Unmap())
+		case n > noticeSize && binary.BigEndian.Uint16(buf[4:]) == ticketID:
+			source, _ := netip.AddrFromSlice(from.IP)
+			ticketed(source.Unmap(), slices.Clone(buf[noticeSize:n]))
+		}
+	}
+}
+
+func icmpNetwork(v6 bool) string {
+	if v6 {
+		return "ip6:ipv6-icmp"
+	}
+	return "ip4:icmp"
+}
+
+func onlyEchoRequests(pings *net.IPConn, v6 bool) error {
+	if v6 {
+		var filter ipv6.ICMPFilter
+		filter.SetAll(true)
+		filter.Accept(ipv6.ICMPTypeEchoRequest)
+		return ipv6.NewPacketConn(pings).SetICMPFilter(&filter)
+	}
+	var filter ipv4.ICMPFilter
+	filter.SetAll(true)
+	filter.Accept(ipv4.ICMPTypeEcho)
+	return ipv4.NewPacketConn(pings).SetICMPFilter(&filter)
+}

@@ -1,0 +1,138 @@
+package steer
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// Uninspected counts the DNS responses that were dropped because no agent was there to inspect them.
+const Uninspected = "dns_uninspected"
+
+const (
+	dnsPort = 53
+	named   = "named" // set of the pods whose DNS responses are inspected
+
+	// questionAt is the offset of the question's name in a UDP datagram: after the UDP header and the DNS header.
+	questionAt = 8 + 12
+)
+
+// Responses hands the DNS responses for pods with FQDN destinations to the node's agent.
+//
+// One chain marks the responses. Table sally_dns then queues them for the agent, whose verdict clears the mark. A
+// response that reaches the second chain with the mark was not inspected: it is dropped if it is about a route's name,
+// and passes otherwise, so that pods can resolve other names while the agent is down.
+type Responses struct {
+	Tunnel tunnel.Config
+	// Pods are the known pods whose responses are inspected. So are those of pods that the agent does not know yet.
+	Pods []netip.Addr
+	// Aliases are names outside the routes that have led to a route's name.
+	Aliases []string
+}
+
+// Queue returns the packets to queue. Other packets with the same fwmark go into the tunnel. The mark leaves
+// tunnel.CiliumMagic alone, by which Cilium recognises the responses of its DNS proxy.
+func (r Responses) Queue(number uint16) nf.Queue {
+	marks := r.Tunnel.Marks
+	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.Down()), Mask: marks.Field()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
+}
+
+// Into adds the rules to the agent's table. It adds none unless a route has a host name.
+func (r Responses) Into(t *nf.Table, plan cluster.Plan, h cluster.Hold) {
+	hosts := plan.Hosts()
+	if len(hosts) == 0 {
+		return
+	}
+	tcp, udp := nf.Protocols{"tcp"}, nf.Protocols{"udp"}
+	mark := r.Queue(0).Mark
+	response := nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, SrcPorts: nf.Ports{First: dnsPort, Last: dnsPort}, NotOut: r.Tunnel.Device}
+	marked := response
+	marked.Mark = &mark
+
+	toPod := nf.Chain{Name: "dns-to-pod", Rules: []nf.Rule{
+		{Match: nf.Match{Protocol: udp, NoDNSAnswer: true}, Action: nf.Return{}},
+		{Match: nf.Match{DstSet: named}, Action: nf.SetMark(mark)},
+		{Match: nf.Match{DstSet: known}, Action: nf.Return{}},
+	}}
+	for _, pods := range h.Ranges {
+		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
+	}
+	pods := slices.DeleteFunc(slices.Clone(r.Pods), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })
+	wildcards := slices.DeleteFunc(slices.Clone(hosts), isExact)
+	t.Sets = append(t.Sets, nf.Set{Name: named, Addrs: pods})
+	t.Counters = append(t.Counters, Uninspected)
+	t.Chains = append(t.Chains,
+		nf.Chain{Name: "dns-before-queue", Hook: nf.BeforeQueue, Rules: []nf.Rule{{Match: response, Action: nf.Goto{Chain: toPod.Name}}}},
+		nf.Chain{Name: "dns-after-queue", Hook: nf.AfterQueue, Rules: []nf.Rule{{Match: marked, Action: nf.Goto{Chain: "dns-uninspected"}}}},
+		toPod,
+		nf.Chain{Name: "dns-uninspected", Rules: []nf.Rule{
+			{Action: nf.SetMark{Mask: mark.Mask}},
+			{Match: nf.Match{Protocol: tcp}, Count: Uninspected, Action: nf.Drop{}, Why: "a rule cannot match names in DNS over TCP"},
+			{Action: nf.Goto{Chain: "dns-aliases"}},
+		}},
+		// The aliases have their own chain, because they change more often than the hosts.
+		nf.Chain{Name: "dns-aliases", Rules: append(dropResponses(r.Aliases), nf.Rule{Action: nf.Goto{Chain: "dns-hosts"}})},
+		nf.Chain{Name: "dns-hosts", Rules: append(dropResponses(wildcards), nf.Rule{Action: nf.Goto{Chain: "dns-by-pod"}})},
+		nf.Chain{Name: "dns-exact", Rules: dropResponses(exactHosts(hosts))},
+	)
+	t.Chains = append(t.Chains, ownHosts(plan, pods)...)
+}
+
+// mostOwnRules limits the rules of ownHosts. The remaining pods lose the responses about all routes' hosts.
+const mostOwnRules = 4096
+
+// ownHosts returns the chains in which a pod loses only the responses about the exact hosts of its own routes. Another
+// team's editor can add such hosts, but no wildcards.
+func ownHosts(plan cluster.Plan, pods []netip.Addr) (chains []nf.Chain) {
+	byPod, made, rules := nf.GotoByDestination{}, map[string]bool{}, 0
+	for _, p := range plan.Pods {
+		if !slices.Contains(pods, p.Addr) {
+			continue
+		}
+		var own cluster.Plan
+		for _, r := range p.Routes {
+			own.Routes = append(own.Routes, plan.Routes[r])
+		}
+		hosts := exactHosts(own.Hosts())
+		name := fmt.Sprintf("dns-of-%.8x", sha256.Sum256([]byte(strings.Join(hosts, " "))))
+		if !made[name] && rules+len(hosts) <= mostOwnRules {
+			made[name], rules = true, rules+len(hosts)
+			chains = append(chains, nf.Chain{Name: name, Rules: dropResponses(hosts)})
+		}
+		if made[name] {
+			byPod[p.Addr] = name
+		}
+	}
+	dispatch := []nf.Rule{{Action: nf.Goto{Chain: "dns-exact"}}}
+	if len(byPod) > 0 {
+		dispatch = slices.Insert(dispatch, 0, nf.Rule{Action: byPod})
+	}
+	return append(chains, nf.Chain{Name: "dns-by-pod", Rules: dispatch})
+}
+
+func isExact(host string) bool { return !strings.HasPrefix(host, "*") }
+
+func exactHosts(hosts []string) []string {
+	return slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return !isExact(host) })
+}
+
+// dropResponses returns rules that drop the responses whose question has one of the hosts, with or without a search
+// domain after it. A wildcard takes one rule for each offset at which its domain can begin.
+func dropResponses(hosts []string) (rules []nf.Rule) {
+	if cluster.WildcardRules(hosts) > cluster.MostWildcardRules {
+		return []nf.Rule{{Count: Uninspected, Action: nf.Drop{}, Why: "too many wildcards to tell their names from others"}}
+	}
+	for _, host := range hosts {
+		domain, first, last := cluster.DomainOffsets(host)
+		for skip := first; skip <= last; skip++ {
+			rules = append(rules, nf.Rule{Match: nf.Match{Asks: &nf.Question{Name: domain, At: questionAt + skip}}, Count: Uninspected, Action: nf.Drop{}})
+		}
+	}
+	return rules
+}

@@ -1,0 +1,85 @@
+package steer
+
+import (
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	nf "github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// NoRoute counts the packets to addresses outside the cluster from a pod that names a route which it cannot use, and the
+// packets to the destinations of a route that only blocks.
+const NoRoute = "held_no_route"
+
+const (
+	routeless = "routeless" // the set of those pods, and the chain for their packets
+	outside   = "outside"
+	inPool    = "masqueraded"
+)
+
+// exempt returns the rules that keep DNS and the API server reachable.
+func exempt(s cluster.Routeless) []nf.Rule {
+	// The agent cannot know all resolvers: a pod may have its own, and the DNS pods may be outside the known pod CIDRs.
+	rules := []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dnsPort}, Action: nf.Return{}, Why: "DNS stays reachable"}}
+	for _, server := range s.APIServers {
+		to := nf.Match{Dst: server.Addr(), Protocol: nf.Protocols{"tcp"}, DstPort: server.Port()}
+		rules = append(rules, nf.Rule{Match: to, Action: nf.Return{}, Why: "the API server stays reachable"})
+	}
+	return rules
+}
+
+// DropRouteless adds the rules that block routeless pods. They come after those of Table and DropFromIPVS, so that a
+// pod's usable routes and the exclusive routes still apply.
+func DropRouteless(t *nf.Table, cfg tunnel.Config, s cluster.Routeless) {
+	if !s.Any() {
+		return
+	}
+	senders := []nf.Rule{{Match: nf.Match{SrcSet: routeless}, Action: nf.Goto{Chain: routeless}}}
+	for _, pods := range s.Ranges {
+		senders = append(senders, nf.Rule{
+			Match: nf.Match{SrcNet: pods, NotSrcSet: known}, Action: nf.Goto{Chain: routeless}, Why: "a new pod that may be the one without its route",
+		})
+	}
+	for i := range t.Chains {
+		if c := &t.Chains[i]; c.Hook == nf.PreroutingTranslated || c.Name == "pods" || c.Name == fromIPVS {
+			c.Rules = append(c.Rules, senders...)
+		}
+	}
+	t.Sets = append(t.Sets, nf.Set{Name: routeless, Addrs: s.Pods})
+	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: outside, Others: []nf.Target{{CIDR: s.Outside.CIDR, Value: s.Outside.Value}}, Except: s.Outside.Except})
+	drop := nf.Rule{Action: nf.Classify{By: outside, To: map[uint32]string{s.Outside.Value: NoRoute}}}
+	t.Chains = append(t.Chains,
+		nf.Chain{Name: routeless, Rules: append(exempt(s), drop)},
+		nf.Chain{Name: NoRoute, Rules: []nf.Rule{{Count: NoRoute, Action: nf.Drop{}}}},
+	)
+	if len(s.InPool) == 0 {
+		return
+	}
+	t.Classifiers = append(t.Classifiers, nf.Classifier{Name: inPool, Others: s.InPool})
+	t.Chains = append(t.Chains,
+		nf.Chain{Name: "routeless-out", Hook: nf.BeforeQueue, Rules: []nf.Rule{
+			{Match: nf.Match{State: nf.New, SNATed: true, NotOut: cfg.Device, OriginalSrcSet: routeless}, Action: nf.Goto{Chain: inPool}},
+		}},
+		nf.Chain{Name: inPool, Rules: slices.Concat(exempt(s), []nf.Rule{
+			{Match: nf.Match{DNATed: true}, Action: nf.Return{}, Why: "kube-proxy masquerades some connections to Services"},
+			{Action: nf.Classify{By: inPool, To: map[uint32]string{s.Outside.Value: NoRoute}}, Why: "a masqueraded connection into the pod pool goes to no pod"},
+		})},
+	)
+}
+
+// AddRouteless adds the packets that DropRouteless drops. Call it after Add.
+func (c *Caught) AddRouteless(s cluster.Routeless) {
+	widen := func(sender Sender) Sender {
+		name := sender.Class + " and " + s.Outside.CIDR.String()
+		c.Classes[name] = append(slices.Clone(c.Classes[sender.Class]), s.Outside)
+		sender.Class = name
+		return sender
+	}
+	for _, pod := range s.Pods {
+		c.Pods[pod] = widen(c.Pods[pod])
+	}
+	for _, pods := range s.Ranges {
+		c.Ranges[pods] = widen(c.Ranges[pods])
+	}
+}

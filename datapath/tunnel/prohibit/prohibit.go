@@ -1,0 +1,48 @@
+// Package prohibit plans how to block destinations by policy routing. It is the agent's last way to fail closed: on a
+// kernel that takes none of its nftables rules, and beside a CNI that takes packets past them.
+package prohibit
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+)
+
+// Plan makes the host reject the packets of one address family that go from one of the sources to one of the
+// destinations. Packets that an earlier table still steers are not affected. Without sources and destinations, the plan
+// removes the block.
+func Plan(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) tunnel.Plan {
+	p := tunnel.OneTable(v6, cfg.ProhibitTable())
+	addRoutes(&p, destinations, tunnel.Route{Type: tunnel.Prohibit})
+	for _, from := range sources {
+		addRule(&p, tunnel.Rule{Priority: cfg.Unmarked(), Src: from})
+	}
+	return p
+}
+
+// addRoutes adds routes like the given ones to each destination.
+func addRoutes(p *tunnel.Plan, destinations []netip.Prefix, routes ...tunnel.Route) {
+	for _, to := range slices.Compact(slices.SortedFunc(slices.Values(destinations), netip.Prefix.Compare)) {
+		for _, r := range routes {
+			r.Table = p.FirstTable
+			r.Dst = to
+			p.Routes = append(p.Routes, r)
+		}
+	}
+}
+
+func addRule(p *tunnel.Plan, r tunnel.Rule) {
+	r.IPv6 = p.IPv6
+	r.Table = p.FirstTable
+	if r.Src.Bits() == 0 {
+		// The kernel takes a rule without a source for a duplicate of any rule with one, so add two halves.
+		upper := r.Src.Addr().AsSlice()
+		upper[0] = 0x80
+		half, _ := netip.AddrFromSlice(upper)
+		r.Src = netip.PrefixFrom(r.Src.Addr(), 1)
+		p.Rules = append(p.Rules, r)
+		r.Src = netip.PrefixFrom(half, 1)
+	}
+	p.Rules = append(p.Rules, r)
+}

@@ -1,0 +1,134 @@
+package vxlan
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+)
+
+// From include/uapi/linux/netconf.h; x/sys/unix lacks them.
+const (
+	netconfaIfindex    = 1
+	netconfaForwarding = 2
+	netconfaRPFilter   = 3
+	netconfaAll        = -1
+)
+
+// minMTU is IPv6's minimum (RFC 8200, section 5). IPv6 needs it inside the tunnel. For IPv4 it is enough outside, as on a VPN.
+const minMTU = 1280
+
+// Check returns the settings of this host that keep the tunnel from working, each with its remedy. They belong to the
+// host, so Check does not change them. all.rp_filter=1 does not harm the device, whose own 2 overrides it; Refused
+// reports what a strict filter drops on other interfaces.
+//
+// Check finds the underlay through the device, so before the first Apply it checks only host-wide settings.
+func (a *Applier) Check() []cluster.Problem {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var problems []cluster.Problem
+	with := func(harm cluster.Harm) reporter {
+		return func(object cluster.Object, format string, args ...any) {
+			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(format, args...), Harm: harm})
+		}
+	}
+	found := with(cluster.Harm{})
+	stopped := with(cluster.Forwarding.OfFamily(false))
+	if a.localIPv6.IsValid() {
+		a.checkIPv6(found, with(cluster.Forwarding.OfFamily(true)))
+		if a.mirrors[unix.AF_INET].last == 0 { // no VIP is of IPv4
+			return problems
+		}
+	}
+	forwards, err := a.conn.forwarding(netconfaAll)
+	if err != nil {
+		found(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "%v", err)
+		return problems
+	}
+	dev, err := a.conn.link(a.cfg.Device, 0)
+	if !forwards && err == nil && dev.forwarding != 0 { // the kernel goes by the setting of the input interface
+		found(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so only interfaces with a setting of their own forward for this host's pods: set it to 1")
+		forwards = true
+	}
+	if !forwards {
+		stopped(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so this host forwards nothing for its pods: set it to 1")
+	}
+	if errors.Is(err, unix.ENODEV) {
+		return problems
+	}
+	if err != nil {
+		found(cluster.KindInterface.Named(a.cfg.Device), "cannot be read: %v", err)
+		return problems
+	}
+	if forwards && dev.forwarding == 0 {
+		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
+	}
+	local := recordedEnd(dev)
+	if !local.IsValid() {
+		return problems
+	}
+	underlay, err := a.recentUnderlay(local)
+	if err != nil {
+		found(cluster.KindInterface.Named(dev.name), "%v", err)
+		return problems
+	}
+	if forwards && underlay.forwarding == 0 {
+		stopped(cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"), "is 0, so packets that arrive on this interface are not forwarded: set it to 1")
+	}
+	if dev.mtu+tunnel.Overhead < minMTU {
+		found(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU)
+	}
+	return problems
+}
+
+// reporter adds a problem to the result of Check.
+type reporter func(object cluster.Object, format string, args ...any)
+
+// checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface.
+func (a *Applier) checkIPv6(found, stopped reporter) {
+	forwarding := cluster.KindSysctl.Named("net.ipv6.conf.all.forwarding")
+	switch forwards, err := a.conn.netconf(unix.AF_INET6, netconfaAll, netconfaForwarding); {
+	case err != nil:
+		found(forwarding, "%v", err)
+	case forwards == 0:
+		stopped(forwarding, "is 0, so this host forwards no IPv6 for its pods: set it to 1, and accept_ra to 2 on the interface where a router advertises the default route")
+	}
+	underlay, err := a.recentUnderlay(a.localIPv6)
+	outerMTU := underlay.familyMTU(true)
+	if underlay.loopback {
+		_, underlay, outerMTU, err = a.underlayOf(a.localIPv6)
+	}
+	switch left := outerMTU - tunnel.OverheadIPv6; {
+	case err != nil:
+		found(cluster.KindInterface.Named(a.cfg.Device), "%v", err)
+	case left < minMTU:
+		stopped(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", left, minMTU+tunnel.OverheadIPv6)
+	}
+}
+
+// forwarding reads net.ipv4.conf.*.forwarding of an interface or of "all", which
+// is ip_forward.
+func (c *conn) forwarding(index int) (bool, error) {
+	value, err := c.netconf(unix.AF_INET, index, netconfaForwarding)
+	return value != 0, err
+}
+
+// netconf reads one setting of an interface, or of "all".
+func (c *conn) netconf(family uint8, index int, setting uint16) (uint32, error) {
+	// A struct netconfmsg is the family alone, padded.
+	msg := append([]byte{family, 0, 0, 0}, attr(netconfaIfindex, nl.Uint32Attr(uint32(int32(index)))).Serialize()...)
+	answer, err := c.get(unix.RTM_GETNETCONF, msg)
+	if err != nil {
+		return 0, fmt.Errorf("cannot be read: %w", err)
+	}
+	for typ, data := range attributes(answer[min(4, len(answer)):]) {
+		if typ == setting {
+			return asU32(data), nil
+		}
+	}
+	return 0, errors.New("cannot be read: the kernel does not report it")
+}

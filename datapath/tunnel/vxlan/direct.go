@@ -1,0 +1,122 @@
+package vxlan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+)
+
+// directPlan is a plan that was passed to ApplyRoutes.
+type directPlan struct {
+	tunnel.Plan
+	damaged bool // the kernel may lack a part of it
+}
+
+// ApplyRoutes is Apply for a plan in which no route leads into the tunnel, so it needs neither the device nor a tunnel
+// end. Routes through an interface that is missing or down are left out. The plan stays in effect until the next one
+// for its tables: Watch, Mend and Pending cover it.
+func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.direct = slices.DeleteFunc(a.direct, func(p *directPlan) bool { return p.IPv6 == plan.IPv6 && p.FirstTable == plan.FirstTable })
+	plan, refused := usablePart(plan)
+	p := &directPlan{Plan: plan}
+	if len(plan.Routes)+len(plan.Rules) > 0 {
+		a.direct = append(a.direct, p)
+	}
+	return errors.Join(refused, a.applyDirect(ctx, p))
+}
+
+// Mend applies a family's plans of ApplyRoutes again of which Watch has reported a loss.
+func (a *Applier) Mend(ctx context.Context, v6 bool) (err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, p := range a.direct {
+		if p.damaged && p.IPv6 == v6 {
+			err = errors.Join(err, a.applyDirect(ctx, p))
+		}
+	}
+	return err
+}
+
+func (a *Applier) applyDirect(ctx context.Context, p *directPlan) error {
+	plan, at, err := a.resolve(p.Plan)
+	if err == nil {
+		err = a.applyTables(ctx, plan, at, a.lister(plan, at))
+	}
+	p.damaged = err != nil
+	return err
+}
+
+// resolve looks up the interfaces of a plan. It returns the plan without the routes that the kernel cannot have now.
+func (a *Applier) resolve(plan tunnel.Plan) (tunnel.Plan, end, error) {
+	at := end{devices: map[string]int{}}
+	names := []string{plan.Shares}
+	for _, r := range plan.Routes {
+		names = append(names, r.Device)
+	}
+	for _, name := range names {
+		if _, known := at.devices[name]; known || name == "" {
+			continue
+		}
+		l, err := a.conn.link(name, 0)
+		if err != nil && !errors.Is(err, unix.ENODEV) {
+			return plan, at, fmt.Errorf("read interface %s: %w", name, err)
+		}
+		if !l.up {
+			l.index = 0
+		}
+		at.devices[name] = l.index
+	}
+	plan.Routes = slices.DeleteFunc(slices.Clone(plan.Routes), func(r tunnel.Route) bool { return r.Device != "" && at.devices[r.Device] == 0 })
+	return plan, at, nil
+}
+
+// lister returns the function that asks the kernel for the routes that a plan is compared with.
+func (a *Applier) lister(plan tunnel.Plan, at end) routeLister {
+	protocol := uint8(0)
+	if plan.Shares != "" {
+		protocol = tunnel.Protocol
+	}
+	return func(first, last, sizeHint int) ([]*entry, error) {
+		all, err := a.conn.sortedRoutes(familyOf(plan.IPv6), first, last, protocol, sizeHint)
+		return slices.DeleteFunc(all, func(e *entry) bool { return plan.Shares != "" && e.oif != at.devices[plan.Shares] }), err
+	}
+}
+
+// lacks returns the requests that would add what the kernel lacks of a plan.
+func (a *Applier) lacks(plan tunnel.Plan, at end) (rules, routes []request, err error) {
+	plan.Shortcut = nil // packets arrive without it
+	rules, _, errRules := a.diffRules(plan)
+	routes, _, err = diffRoutes(plan, at, a.lister(plan, at))
+	return rules, routes, errors.Join(errRules, err)
+}
+
+// damage marks the plans for which hit returns true, and reports whether there are any. The caller holds mu.
+func (a *Applier) damage(hit func(tunnel.Plan) bool) (found bool) {
+	for _, p := range a.direct {
+		if hit(p.Plan) {
+			p.damaged = true
+			found = true
+		}
+	}
+	return found
+}
+
+// lostRoutesThrough reports whether routes through an interface are missing. The kernel removes them without an event
+// when the interface goes down or loses its last address. The caller holds mu.
+func (a *Applier) lostRoutesThrough(name string) bool {
+	return a.damage(func(plan tunnel.Plan) bool {
+		if !slices.ContainsFunc(plan.Routes, func(r tunnel.Route) bool { return r.Device == name }) {
+			return false
+		}
+		plan, at, err := a.resolve(plan)
+		routes, _, _ := diffRoutes(plan, at, a.lister(plan, at))
+		return err != nil || len(routes) > 0
+	})
+}

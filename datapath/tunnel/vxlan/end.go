@@ -1,0 +1,70 @@
+package vxlan
+
+import (
+	"fmt"
+	"net/netip"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+)
+
+// end is this host's end of the tunnel, which all routes into it name.
+type end struct {
+	vni uint32
+	oif int
+	// local is the outer source. Left to itself, the kernel would choose the VIP if that is the remote and this host
+	// holds it, and the VIP is no node's address.
+	local netip.Addr
+	mtu   int // the MTU of the routes; 0 means the device's
+	// devices has the indexes of the interfaces that routes name; 0 if one is missing or down.
+	devices map[string]int
+}
+
+// from returns the outer source of a route's packets.
+func (at end) from(r tunnel.Route) netip.Addr {
+	if r.Src.IsValid() {
+		return r.Src
+	}
+	return at.local
+}
+
+// end returns this host's tunnel end for the plan's routes into the device with the index oif.
+func (a *Applier) end(plan tunnel.Plan, oif int) (end, error) {
+	at := end{vni: a.cfg.VNI, oif: oif, local: plan.Local, mtu: plan.MTU}
+	if !plan.Local.Is6() {
+		return at, nil
+	}
+	_, _, outerMTU, err := a.underlayOf(plan.Local)
+	if err != nil {
+		return at, err
+	}
+	if outerMTU = max(outerMTU-tunnel.OverheadIPv6-plan.Headroom, minMTU); at.mtu == 0 || outerMTU < at.mtu {
+		at.mtu = outerMTU
+	}
+	dev, err := a.conn.link("", oif)
+	switch {
+	case err != nil:
+		err = fmt.Errorf("read device %s: %w", a.cfg.Device, err)
+	case dev.mtu < minMTU:
+		err = fmt.Errorf("device %s has an MTU of %d, and IPv6 needs %d: raise the MTU of the interface with %s to %d or more",
+			dev.name, dev.mtu, minMTU, a.mtuSource(plan.Local), minMTU+tunnel.OverheadIPv6)
+	case dev.mtuIPv6 == 0:
+		err = noIPv6("IPv6 is off on device %s: set net.ipv6.conf.%[1]s.disable_ipv6, and net.ipv6.conf.default.disable_ipv6, to 0", dev.name)
+	}
+	return at, err
+}
+
+// mtuSource returns the tunnel end whose interface decides the device's MTU. Both address families and both programs of
+// a host share the device, so they must agree: the IPv4 end wins if one was applied and this host still has it.
+func (a *Applier) mtuSource(local netip.Addr) netip.Addr {
+	if local.Is4() {
+		return local
+	}
+	if dev, err := a.conn.link(a.cfg.Device, 0); err == nil {
+		if four := recordedEnd(dev); four.IsValid() {
+			if _, _, _, err := a.underlayOf(four); err == nil {
+				return four
+			}
+		}
+	}
+	return local
+}

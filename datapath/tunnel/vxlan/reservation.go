@@ -1,0 +1,74 @@
+package vxlan
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+)
+
+// Reserve reserves the slots of the plan that planned returns, and returns the marks with all slots that are then in
+// force on this host. A host's agent and gateway must agree on the slots, and a connection keeps the mark of its slot
+// for life. The kernel's list of rules decides which reservation was first.
+//
+// Two VIPs of different address families that are reserved at the same moment may get the same slot. That is harmless,
+// because each family has its own rules and routes. If the VIPs do not fit, the plan covers those that have a slot.
+func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planned func(tunnel.Marks) (tunnel.Plan, error)) (tunnel.Marks, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var full error             // the previous round's error that the VIPs do not fit
+	for range 10 * maxRounds { // a round is lost only when the other program reserves a new VIP at that moment
+		list, err := a.conn.rules(unix.AF_UNSPEC)
+		if err != nil {
+			return marks, err
+		}
+		have := make([]tunnel.Rule, 0, len(list))
+		for _, r := range list {
+			have = append(have, r.Rule)
+		}
+		marks = marks.Reserved(have)
+		plan, err := planned(marks)
+		var reqs []request
+		for _, r := range list { // delete first: a new reservation may be for the same slot
+			if r.To.IsValid() && plan.FirstTable <= r.Table && r.Table <= plan.LastTable && !slices.Contains(plan.Rules, r.Rule) {
+				reqs = append(reqs, deleteRule(r))
+			}
+		}
+		for _, r := range plan.Rules {
+			if r.To.IsValid() && !slices.Contains(have, r) {
+				reqs = append(reqs, addRule(r))
+			}
+		}
+		if len(reqs) == 0 && (err == nil || full != nil) {
+			return marks, err
+		}
+		if full = err; full != nil {
+			marks.Given = nil // forget the slots that no rule reserves
+		}
+		if err := a.conn.change(ctx, reqs); err != nil {
+			return marks, err
+		}
+	}
+	return marks, errors.New("the slots of VIPs keep changing while they are claimed")
+}
+
+// Reserved returns the marks with the slots that are in force, and the VIPs that the program with the plan's tables has
+// reserved slots for.
+func (a *Applier) Reserved(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, []netip.Addr, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	list, err := a.conn.rules(unix.AF_UNSPEC)
+	var all []tunnel.Rule
+	var vips []netip.Addr
+	for _, r := range list {
+		all = append(all, r.Rule)
+		if r.To.IsValid() && r.Mask == marks.Mask && plan.FirstTable <= r.Table && r.Table <= plan.LastTable {
+			vips = append(vips, r.To)
+		}
+	}
+	return marks.Reserved(all), vips, err
+}

@@ -1,0 +1,191 @@
+package vxlan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"syscall"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+)
+
+// Watch follows the kernel's events until ctx is done.
+//
+// It calls moved when an interface's MTU has changed: our device follows the underlay only at the next Apply, and until
+// then large packets are lost. It also calls moved for a new ip rule that the shortcut must not skip, and when an
+// interface that has lost its routes can have them again.
+//
+// It calls mend with the name of an object of ours that another program has removed or changed. systemd-networkd removes
+// every ip rule when it restarts.
+func (a *Applier) Watch(ctx context.Context, moved func(), mend func(what string)) error {
+	w := &watch{applier: a, mtus: mtus{}, moved: moved, mend: mend} // outlives a subscription, so no change is missed between two
+	return w.follower().Run(ctx)
+}
+
+func (w *watch) follower() listwatch.Follower {
+	return listwatch.Follower{
+		Open: w.open, Heard: w.heard,
+		Lost: func() { // a lost event may have been about ours
+			w.applier.mu.Lock()
+			w.applier.damage(func(tunnel.Plan) bool { return true })
+			w.applier.mu.Unlock()
+			w.mend("possibly routes or ip rules (netlink events were lost)")
+		},
+		Failed: func(err error) {
+			w.applier.log.Warn("cannot watch interfaces, routes and ip rules for changes: they are checked at the next apply", "error", err)
+		},
+	}
+}
+
+// watch is the state of one call of Watch.
+type watch struct {
+	applier *Applier
+	mtus    mtus
+	device  link // ours, as of its last event
+	moved   func()
+	mend    func(what string)
+}
+
+// open subscribes, and then lists the interfaces to catch changes from before the subscription.
+func (w *watch) open() (*nl.NetlinkSocket, error) {
+	sock, err := listwatch.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV4_RULE,
+		unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV6_RULE, unix.RTNLGRP_IPV4_NETCONF)
+	if err != nil {
+		return nil, fmt.Errorf("subscribe to changes of interfaces, routes and ip rules: %w", err)
+	}
+	w.applier.mu.Lock()
+	links, err := w.applier.conn.links()
+	err = errors.Join(err, skipHarmlessRoutes(sock.GetFd(), w.applier.conn.Port()))
+	w.applier.mu.Unlock()
+	if err != nil {
+		sock.Close()
+		return nil, err
+	}
+	for _, l := range links {
+		w.link(l, false)
+	}
+	return sock, nil
+}
+
+func (w *watch) heard(m syscall.NetlinkMessage) {
+	switch m.Header.Type {
+	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
+		if len(m.Data) >= unix.SizeofIfInfomsg && m.Data[0] == unix.AF_UNSPEC { // skips the AF_BRIDGE events of a bridge's ports
+			w.link(decodeLink(m.Data), m.Header.Type == unix.RTM_DELLINK)
+		}
+	case unix.RTM_NEWNETCONF:
+		for typ, data := range attributes(m.Data[min(4, len(m.Data)):]) {
+			if typ == netconfaIfindex && w.device.up && int(asU32(data)) == w.device.index {
+				w.checkDevice()
+			}
+		}
+	case unix.RTM_NEWRULE:
+		if len(m.Data) >= unix.SizeofRtMsg && w.applier.barsShortcut(decodeRule(m.Data)) {
+			w.moved()
+		}
+	case unix.RTM_DELADDR, unix.RTM_DELRULE, unix.RTM_DELROUTE, unix.RTM_NEWROUTE:
+		if what := w.applier.lost(m); what != "" {
+			w.mend(what)
+		}
+	}
+}
+
+// link processes the new state of an interface. When our device goes down or away, its routes vanish without events.
+func (w *watch) link(l link, gone bool) {
+	name := w.applier.cfg.Device
+	if other := w.mtus.update(l, gone); other && l.name != name {
+		w.moved()
+	}
+	w.applier.mu.Lock()
+	returned := l.up && w.applier.lostRoutesThrough(l.name)
+	w.applier.mu.Unlock()
+	if returned {
+		w.moved()
+	}
+	if l.name != name && l.index != w.device.index {
+		return
+	}
+	wasUp := w.device.up
+	w.device = l
+	w.device.up = l.up && !gone && l.name == name
+	// An MTU that suits some interface may be the choice of the host's other program, with another tunnel end.
+	if wasUp && (!w.device.up || l.master != 0 || !w.mtus.has(l.mtu+tunnel.Overhead)) {
+		w.checkDevice()
+	}
+}
+
+// checkDevice asks the kernel about the device. An event may arrive late, and describe the state before our own Apply.
+func (w *watch) checkDevice() {
+	a := w.applier
+	a.mu.Lock()
+	var faults []string
+	if a.local.IsValid() {
+		_, faults = a.deviceFaults(a.local)
+	}
+	a.mu.Unlock()
+	if len(faults) > 0 {
+		w.mend("interface " + a.cfg.Device)
+	}
+}
+
+// lost names the object of ours that another program removed or replaced by this event, or returns "".
+func (a *Applier) lost(m syscall.NetlinkMessage) string {
+	if len(m.Data) < unix.SizeofIfAddrmsg {
+		return ""
+	}
+	a.mu.Lock() // waits for a running Apply or Remove, whose events arrive before it ends
+	defer a.mu.Unlock()
+	have := a.mirrors[m.Data[0]]
+	if m.Header.Pid == a.conn.Port() || have == nil {
+		return ""
+	}
+	hits := func(table int, ours bool) bool {
+		return (have.last != 0 && have.first <= table && table <= have.last) || a.damage(func(p tunnel.Plan) bool {
+			return familyOf(p.IPv6) == have.family && p.FirstTable <= table && table <= p.LastTable && (ours || p.Shares == "")
+		})
+	}
+	switch m.Header.Type {
+	case unix.RTM_DELADDR:
+		dev, err := a.conn.link("", int(asU32(m.Data[4:])))
+		switch {
+		case err != nil:
+		case a.lostRoutesThrough(dev.name):
+			return "the routes through interface " + dev.name
+		case dev.name == a.cfg.Device && have.last != 0:
+			return "the address of interface " + dev.name
+		}
+	case unix.RTM_DELRULE:
+		if r := decodeRule(m.Data); r.protocol == tunnel.Protocol && hits(r.Table, true) {
+			return ruleString(r.Rule)
+		}
+	default:
+		e := decodeRoute(m.Data)
+		ours := e.protocol == tunnel.Protocol
+		replaced := m.Header.Type == unix.RTM_NEWROUTE && m.Header.Flags&unix.NLM_F_REPLACE != 0
+		if (replaced || (m.Header.Type == unix.RTM_DELROUTE && ours)) && hits(e.table, ours) {
+			return e.String()
+		}
+	}
+	return ""
+}
+
+// mtus holds the MTU of each interface, by index.
+type mtus map[int]int
+
+func (m mtus) has(mtu int) bool { return slices.Contains(slices.Collect(maps.Values(m)), mtu) }
+
+// update records the link's MTU, and reports whether the link had another MTU before.
+func (m mtus) update(l link, gone bool) bool {
+	before, known := m[l.index]
+	m[l.index] = l.mtu
+	if gone {
+		delete(m, l.index)
+	}
+	return known && !gone && before != l.mtu
+}

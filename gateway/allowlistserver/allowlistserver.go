@@ -1,0 +1,115 @@
+package allowlistserver
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/allowlist"
+	"github.com/sallyport/sallyport/cluster/allowlist/endpoint"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/internal/priority"
+)
+
+// View says how far the cluster state can be trusted.
+type View interface {
+	Live() bool
+	Problems() []cluster.Problem
+}
+
+// Group knows the VIPs of all gateways.
+type Group interface {
+	CanBeHeld(vip netip.Addr) bool
+	HasQuorum() bool
+}
+
+// List is a gateway's allowlist.
+type List struct {
+	env      part.Env
+	view     View
+	group    Group
+	listen   string
+	endpoint *endpoint.Endpoint
+	last     atomic.Pointer[learnt] // nil before the first view
+}
+
+// learnt is the list of a plan, with the VIP that carries each of its addresses.
+type learnt struct {
+	list     allowlist.List
+	carriers map[netip.Addr]netip.Addr
+}
+
+// New returns a List that has no addresses yet. If listen is not empty, the list is also served alone at that address.
+func New(env part.Env, view View, group Group, listen string) *List {
+	l := &List{env: env, view: view, group: group, listen: listen}
+	l.endpoint = endpoint.New(l.current)
+	return l
+}
+
+// Part returns what the list adds to the gateway.
+func (l *List) Part() part.Part {
+	if l.listen == "" {
+		return part.Part{}
+	}
+	return part.Part{Tasks: []host.Task{{Name: "allowlist", Priority: priority.Urgent, Run: func(ctx context.Context) error {
+		return host.ServeOnly(ctx, "--allowlist-listen", l.listen, l.Handlers(), l.env.Log)
+	}}}}
+}
+
+// Handlers returns the list's HTTP handlers.
+func (l *List) Handlers() map[string]http.Handler {
+	return map[string]http.Handler{"GET " + endpoint.Path: l.endpoint}
+}
+
+// Learn takes in the next plan, and the view that it was built from.
+func (l *List) Learn(snap cluster.Snapshot, plan cluster.Plan) {
+	list := allowlist.List{Kind: allowlist.Routes, Empty: len(snap.Routes) == 0 && !snap.Doubtful()}
+	carriers := map[netip.Addr]netip.Addr{}
+	for _, route := range plan.Routes {
+		entry := allowlist.Entry{Name: route.Name, Addresses: route.EgressIPs()}
+		for i, addr := range entry.Addresses {
+			carriers[addr] = route.VIPs[i]
+		}
+		for name, addrs := range snap.Names[route.VIP()] {
+			if len(addrs) > 0 && slices.ContainsFunc(route.Hosts, func(h string) bool { return cluster.HostTakes(h, name) }) {
+				if entry.Hosts == nil {
+					entry.Hosts = map[string][]netip.Addr{}
+				}
+				entry.Hosts[name] = addrs
+			}
+		}
+		list.Entries = append(list.Entries, entry)
+	}
+	l.last.Store(&learnt{list, carriers})
+	l.endpoint.Changed()
+}
+
+// current returns the list, or false before the first view. It leaves out the addresses that no gateway can hold,
+// because a partner would admit the host that has them.
+func (l *List) current() (allowlist.List, bool) {
+	last := l.last.Load()
+	if last == nil {
+		return allowlist.List{}, false
+	}
+	list := last.list
+	list.Entries = slices.Clone(list.Entries)
+	unheld := func(addr netip.Addr) bool { return !l.group.CanBeHeld(last.carriers[addr]) }
+	for i, entry := range list.Entries {
+		if slices.ContainsFunc(entry.Addresses, unheld) {
+			list.Entries[i].Addresses = slices.DeleteFunc(slices.Clone(entry.Addresses), unheld)
+			if !l.group.HasQuorum() {
+				list.Doubt = "this gateway cannot hold a VIP of the route " + entry.Name + ", and has not heard from the other gateways"
+			}
+		}
+	}
+	if problems := l.view.Problems(); !l.view.Live() {
+		list.Doubt = "this gateway has only the cluster state that it saved in an earlier run"
+	} else if len(problems) > 0 {
+		list.Doubt = problems[0].String()
+	}
+	return list, true
+}

@@ -1,0 +1,85 @@
+package journal
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+// A checkpoint is a file of one line, which says up to when the journal was complete, and whether its writer has stopped.
+// It is overwritten in place, so it needs no room on a full disk. It tells the next run of a crash, and tells a search
+// that a log without new lines is still current.
+type checkpoint string
+
+const (
+	running = "running"
+	stopped = "stopped" // as long as running
+
+	checkpointLayout = "2006-01-02T15:04:05.000Z"
+)
+
+// checkpointOf returns the checkpoint of the journal at path. It is hidden, so that no pattern for the logs matches it.
+func checkpointOf(path string) checkpoint {
+	return checkpoint(filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".checkpoint"))
+}
+
+// read returns a zero time if the checkpoint is missing or damaged. A journal without a checkpoint has had no run.
+func (c checkpoint) read() (complete time.Time, cleanEnd bool) {
+	f, err := safefile.Open(string(c))
+	if err != nil {
+		return time.Time{}, errors.Is(err, fs.ErrNotExist)
+	}
+	defer f.Close()
+	text := make([]byte, len(checkpointLayout+" "+running))
+	n, _ := f.Read(text) // too short a text is damaged
+	at, state, _ := strings.Cut(string(text[:n]), " ")
+	complete, _ = time.Parse(checkpointLayout, at)
+	return complete, state == stopped
+}
+
+// write reports no error: an old checkpoint only makes a search more cautious. flags are further flags for open(2).
+func (c checkpoint) write(now time.Time, state string, flags int) {
+	_ = os.MkdirAll(filepath.Dir(string(c)), 0o700)
+	if f, err := os.OpenFile(string(c), os.O_CREATE|os.O_RDWR|flags, 0o600); err == nil {
+		_, _ = f.WriteAt([]byte(now.UTC().Format(checkpointLayout)+" "+state+"\n"), 0)
+		_ = f.Close()
+	}
+}
+
+// Begin starts a run. Unless the last run has ended with everything written, the next line reports a loss.
+func (j *Journal) Begin(now time.Time) {
+	j.setBusySince(now)
+	defer j.setBusySince(time.Time{})
+	j.prefaceDue = true
+	if _, cleanEnd := j.checkpoint.read(); !cleanEnd {
+		j.crashed = true
+		return
+	}
+	// If the write fails, the file is empty, which counts as a crash too.
+	j.checkpoint.write(now, running, os.O_TRUNC|os.O_SYNC)
+}
+
+// Vouch notes that the journal has all records up to now, unless a loss is not on record yet.
+func (j *Journal) Vouch(now time.Time) {
+	if j.complete() {
+		j.setBusySince(now)
+		defer j.setBusySince(time.Time{})
+		j.checkpoint.write(now, running, 0)
+	}
+}
+
+func (j *Journal) complete() bool { return len(j.buf) == 0 && j.unreported == 0 && !j.crashed }
+
+// End flushes the buffer, syncs the file and closes it.
+func (j *Journal) End(now time.Time) {
+	j.Flush(now)
+	if (j.file == nil || j.file.Sync() == nil) && j.complete() {
+		j.checkpoint.write(now, stopped, os.O_SYNC)
+	}
+	j.Close()
+}

@@ -1,0 +1,55 @@
+package journal
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"strings"
+
+	"github.com/sallyport/sallyport/gateway/audit"
+)
+
+// An excerpt takes one host's part of an answer to the host that asks. It has the lines of the connections, and then a
+// Reading as one line, which also proves that nothing was cut off.
+const readingPrefix = `{"history":`
+
+// WriteExcerpt searches the journals at the paths. A journal that does not exist is empty, as on most nodes.
+func WriteExcerpt(to io.Writer, q audit.Question, paths []string) error {
+	w := bufio.NewWriterSize(to, maxLineBytes)
+	search := audit.Search{Question: q, Partial: true, Found: func(_ *audit.Record, line string) {
+		_, _ = w.WriteString(line) // Flush reports the error
+	}}
+	var reading Reading
+	var errs []error
+	for _, path := range paths {
+		if err := reading.Look(path, search.Add); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	search.Finish()
+	return errors.Join(append(errs, json.NewEncoder(w).Encode(reading), w.Flush())...)
+}
+
+// ReadExcerpt passes the connections of an excerpt to each, and returns its Reading.
+func ReadExcerpt(from io.Reader, each func(*audit.Record, string)) (reading Reading, err error) {
+	lines := bufio.NewReaderSize(from, maxLineBytes)
+	var r audit.Record
+	for {
+		line, err := lines.ReadString('\n')
+		switch {
+		case err != nil:
+			return Reading{}, fmt.Errorf("the answer is cut off: %w", err)
+		case strings.HasPrefix(line, readingPrefix):
+			err = json.Unmarshal([]byte(line), &reading)
+			return reading, err
+		case strings.HasPrefix(line, "{"): // a login script may print other lines
+			if err := r.Parse(line); err != nil {
+				return Reading{}, err
+			}
+			each(&r, line)
+		}
+	}
+}

@@ -1,0 +1,151 @@
+package journal
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+	"unsafe"
+
+	"github.com/sallyport/sallyport/gateway/audit"
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+// Looked summarizes one file that was read.
+type Looked struct {
+	Host    string    `json:"host,omitempty"` // "": the host that asks
+	File    string    `json:"file"`
+	Gateway string    `json:"gateway"` // the writer, according to the first record
+	From    time.Time `json:"from,omitzero"`
+	To      time.Time `json:"to,omitzero"`
+	Lines   int       `json:"lines"`
+	// Damaged counts the lines that are not valid records.
+	Damaged int `json:"damaged"`
+}
+
+// Reading is what journals have besides their connections.
+type Reading struct {
+	History audit.History `json:"history"`
+	Looked  []Looked      `json:"looked"`
+}
+
+// Look reads a journal: the file at path, and the rotated files beside it. It passes each start and end record to each,
+// with its line. Their texts are valid only during that call. Look reads all that it can, and the error names the rest.
+func (g *Reading) Look(path string, each func(*audit.Record, string)) error {
+	complete, _ := checkpointOf(path).read() // first, because the files only grow
+	// Open the current file first: if it is rotated meanwhile, it is also listed among the others, and is not missed.
+	// It may be a pipe, such as a shell makes for <(COMMAND).
+	current, err := os.Open(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read the audit log: %w", err)
+	}
+	names, listErr := rotatedFiles(path)
+	if current == nil && len(names) == 0 {
+		return errors.Join(fmt.Errorf("read the audit log: %w", err), listErr)
+	}
+	s := scanner{history: &g.History, each: each}
+	errs := []error{listErr}
+	read := func(f *os.File, name string) {
+		defer f.Close()
+		looked, err := s.scan(f)
+		looked.File = name
+		if err != nil {
+			errs = append(errs, fmt.Errorf("read %s: %w", name, err))
+		}
+		g.Looked = append(g.Looked, looked)
+	}
+	for _, name := range names {
+		f, err := safefile.Open(name)
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // pruned meanwhile
+		case err != nil:
+			errs = append(errs, fmt.Errorf("read an audit log: %w", err))
+		case current != nil && sameFile(f, current):
+			_ = f.Close()
+		default:
+			read(f, name)
+		}
+	}
+	if current != nil {
+		read(current, path)
+	}
+	g.History.EndLog(s.gateway, complete)
+	return errors.Join(errs...)
+}
+
+func sameFile(a, b *os.File) bool {
+	x, err := a.Stat()
+	y, err2 := b.Stat()
+	return err == nil && err2 == nil && os.SameFile(x, y)
+}
+
+// maxLineBytes is the length above which a line counts as damaged.
+const maxLineBytes = 64 << 10
+
+// scanner reads the files of one journal, the oldest first.
+type scanner struct {
+	history *audit.History
+	each    func(*audit.Record, string)
+	gateway string // of the last record
+	damaged bool   // a record after the last one is damaged
+}
+
+func (s *scanner) scan(f io.Reader) (l Looked, _ error) {
+	lines := bufio.NewReaderSize(f, maxLineBytes)
+	var r audit.Record
+	for {
+		text, err := lines.ReadSlice('\n')
+		if err != nil && len(text) > 0 { // the line is too long, or is being written, or a crash has cut it short
+			l.Damaged++
+			s.damaged = s.damaged || wasRecord(text)
+		}
+		for errors.Is(err, bufio.ErrBufferFull) {
+			text = nil
+			_, err = lines.ReadSlice('\n')
+		}
+		switch {
+		case errors.Is(err, io.EOF):
+			return l, nil
+		case err != nil:
+			return l, err
+		case len(text) <= 1:
+			continue
+		}
+		l.Lines++
+		line := unsafe.String(&text[0], len(text)) // a copy of each line would cost a third of the CPU time
+		if r.Parse(line) != nil {
+			l.Damaged++
+			s.damaged = s.damaged || wasRecord(text)
+			continue
+		}
+		if l.To = r.Time; l.From.IsZero() {
+			l.From, l.Gateway = r.Time, strings.Clone(r.Gateway)
+		}
+		s.add(&r, line)
+	}
+}
+
+// wasRecord tells a damaged record from a line of the gateway's own log, which a collector may have mixed in.
+func wasRecord(text []byte) bool {
+	return bytes.Contains(text, []byte(`Z","event":`)) || bytes.IndexByte(text, 0) >= 0
+}
+
+func (s *scanner) add(r *audit.Record, line string) {
+	if s.gateway != r.Gateway {
+		s.gateway = strings.Clone(r.Gateway)
+	}
+	r.Gateway = s.gateway // the History keeps it
+	if s.damaged && r.Event != audit.LostEvent {
+		s.history.Add(&audit.Record{Time: r.Time, Event: audit.LostEvent, Gateway: r.Gateway, Cause: "a line of the log is damaged"})
+	}
+	s.damaged = false
+	s.history.Add(r)
+	if r.Event == audit.StartEvent || r.Event == audit.EndEvent {
+		s.each(r, line)
+	}
+}

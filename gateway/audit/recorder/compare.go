@@ -1,0 +1,69 @@
+package recorder
+
+import (
+	"context"
+	"time"
+
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/gateway/audit"
+	"github.com/sallyport/sallyport/snat"
+)
+
+// tooMany is the cause of a loss to a full queue.
+const tooMany = "more connections than were written down in time"
+
+// compare reconciles the book with a dump of the kernel's table. A connection that began and vanished while events were
+// dropped has no record; compare counts those in a LostEvent.
+func (a *Recorder) compare(ctx context.Context, out []audit.Record, spare *[]item) []audit.Record {
+	gap := a.queue.takeGaps()
+	d := a.directory.Load()
+	var present []audit.Sighting
+	_, err := conntrack.Filter{Zone: a.zone}.Dump(func(e *conntrack.Entry) bool {
+		if e.Zone == a.zone && d.Concerns(snat.RouteOf(e.Mark)) {
+			s, _ := a.sighting(&conntrack.Event{Entry: *e})
+			s.Kind = audit.Present
+			present = append(present, s)
+		}
+		return false
+	})
+	if err != nil {
+		a.log.Warn("cannot list conntrack entries, the audit log is incomplete for now", "error", err)
+		a.queue.addGaps(gap)
+		return out
+	}
+	out, missing := a.book.Compare(out, present, gap.newRoutes, time.Now(), d)
+	// Process the events so far first: they may explain the missing connections, and they change the count.
+	if listener := a.listener(); listener != nil && listener.Flush(ctx) == nil {
+		out = a.drain(out, spare)
+		out = a.book.Miss(out, missing, time.Now(), d)
+	}
+	found := a.book.Found() - a.found
+	if gap.overrun || gap.newRoutes { // the found connections may be old, and say nothing about the dropped events
+		a.found += found
+	}
+	if !gap.overrun && gap.began == 0 {
+		return out
+	}
+	r := audit.Record{Time: time.Now(), Event: audit.LostEvent, Gateway: a.cfg.Gateway, Cause: "the kernel told more than was read"}
+	switch {
+	case gap.overrun:
+	case gap.newRoutes:
+		r.Cause = tooMany
+	default:
+		// found may include connections that were dropped after this comparison began. They count the next time.
+		n := uint64(max(0, int64(gap.began)-found))
+		a.found += int64(gap.began - n)
+		r.Lost, r.Cause = &n, tooMany
+		if n == 0 {
+			return out
+		}
+		a.log.Warn("connections are missing from the audit log", "connections", n)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.overruns++
+	if r.Lost != nil {
+		a.lost += *r.Lost
+	}
+	return append(out, r)
+}

@@ -1,0 +1,119 @@
+package recorder
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/gateway/audit"
+	"github.com/sallyport/sallyport/snat"
+)
+
+// Hear queues the events of audited routes. It never waits for the disk.
+func (a *Recorder) Hear(batch []conntrack.Event) {
+	if a == nil {
+		return
+	}
+	d, t, some := a.directory.Load(), item{at: time.Now()}, false
+	a.queue.mu.Lock()
+	for i := range batch {
+		ev := &batch[i]
+		if ev.Kind == conntrack.Lost {
+			a.queue.gaps.dropped, a.queue.gaps.overrun, some = true, true, true
+			continue
+		}
+		if !d.Concerns(snat.RouteOf(ev.Entry.Mark)) {
+			continue
+		}
+		var ok bool
+		if t.seen, ok = a.sighting(ev); ok {
+			a.queue.put(&t)
+			some = true
+		}
+	}
+	a.queue.mu.Unlock()
+	if some {
+		a.wakeUp()
+	}
+}
+
+// sighting converts an event. It returns false if the event does not matter to the audit.
+func (a *Recorder) sighting(ev *conntrack.Event) (audit.Sighting, bool) {
+	e := &ev.Entry
+	pods, partners := &e.Original, &e.Reply // what each side sends
+	sent, received := e.Sent, e.Received
+	s := audit.Sighting{
+		ID: e.ID(), VIP: a.cfg.Anchors.VIP(e.VIP()), Route: snat.RouteOf(e.Mark), Replied: e.Status&conntrack.SeenReply != 0,
+		Over: e.Over(), Reset: e.Broken(), Callback: e.Callback(),
+	}
+	if s.Callback {
+		pods, partners = partners, pods
+		sent, received = received, sent
+		s.Caller = partners.SrcPort
+	}
+	switch pods.Protocol {
+	case unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6:
+		s.Key, s.Port = audit.KeyOf(pods.Src, pods.Dst, pods.ICMPID, uint16(pods.ICMPType)<<8|uint16(pods.ICMPCode), pods.Protocol), partners.ICMPID
+	default:
+		s.Key, s.Port = audit.KeyOf(pods.Src, pods.Dst, pods.SrcPort, pods.DstPort, pods.Protocol), partners.DstPort
+	}
+	switch {
+	case ev.Kind == conntrack.New:
+		s.Kind = audit.Began
+	case ev.Kind == conntrack.Destroyed:
+		s.Kind, s.Expired, s.Counted = audit.Gone, e.Timeout == 0, e.Counted
+		s.Sent, s.Received = audit.Traffic(sent), audit.Traffic(received)
+	case s.Over:
+		s.Kind = audit.Closed
+	default:
+		return s, false
+	}
+	return s, true
+}
+
+// Holds records who holds a VIP.
+func (a *Recorder) Holds(vip netip.Addr, holder string) {
+	if a != nil {
+		a.queue.add(item{at: time.Now(), kind: holding, vip: vip, holder: holder})
+		a.wakeUp()
+	}
+}
+
+// Inherited records that this gateway has taken a VIP from a holder that failed, whose last records may be lost.
+func (a *Recorder) Inherited() {
+	if a != nil {
+		a.queue.add(item{at: time.Now(), kind: inherited})
+		a.wakeUp()
+	}
+}
+
+// Adrift records that this gateway knows no holder of the VIP.
+func (a *Recorder) Adrift(vip netip.Addr) {
+	if a != nil {
+		a.queue.add(item{at: time.Now(), kind: drifting, vip: vip})
+	}
+}
+
+// Settled records that this kernel has all of the holder's connections. It returns at once, and takes effect after the
+// events of those connections have been queued.
+func (a *Recorder) Settled(ctx context.Context, vip netip.Addr) {
+	if a == nil {
+		return
+	}
+	settle := a.queue.settling(vip)
+	go func() {
+		if a.listener().Flush(ctx) == nil {
+			settle()
+		}
+	}()
+}
+
+// Unsettled records that this kernel may lack connections of the holder again.
+func (a *Recorder) Unsettled(vip netip.Addr) {
+	if a != nil {
+		a.queue.unsettle(vip)
+	}
+}

@@ -1,0 +1,124 @@
+package recorder
+
+import (
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/gateway/audit"
+)
+
+// item is one element of the queue: a sighting, or a change in the state of a VIP.
+type item struct {
+	at     time.Time
+	kind   itemKind
+	seen   audit.Sighting
+	vip    netip.Addr
+	holder string
+}
+
+// itemKind says what an item reports.
+type itemKind uint8
+
+const (
+	sighted   itemKind = iota
+	holding            // the VIP has a holder
+	inherited          // this gateway has taken a VIP from a holder that failed
+	drifting           // this gateway knows no holder
+	inStep             // this gateway knows all of the holder's connections
+	outOfStep          // it may lack some again
+)
+
+// queue buffers items for the goroutine that writes. Adding an item never waits for that goroutine.
+type queue struct {
+	limit int // the length at which sightings are dropped; other items are few, and never dropped
+
+	mu        sync.Mutex
+	waiting   []item
+	gaps      gaps
+	unsettled map[netip.Addr]int // how often each VIP was out of step
+}
+
+// gaps are the reasons to compare the book with the kernel's table.
+type gaps struct {
+	began     uint64 // Began sightings that were dropped since the last comparison
+	dropped   bool   // an event was dropped
+	overrun   bool   // the kernel dropped events
+	newRoutes bool   // a route has become audited, and its existing connections must be looked up
+}
+
+func (g gaps) merge(o gaps) gaps {
+	return gaps{g.began + o.began, g.dropped || o.dropped, g.overrun || o.overrun, g.newRoutes || o.newRoutes}
+}
+
+// put appends an item, or drops a sighting if the queue is full. The caller must have locked q.mu.
+func (q *queue) put(t *item) {
+	if len(q.waiting) < q.limit || t.kind != sighted {
+		q.waiting = append(q.waiting, *t)
+		return
+	}
+	q.gaps.dropped = true
+	if t.seen.Kind == audit.Began {
+		q.gaps.began++
+	}
+}
+
+// add is put for a caller that has not locked q.mu.
+func (q *queue) add(t item) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.put(&t)
+}
+
+// settling returns a function that adds an inStep item, unless the VIP has been out of step again by then.
+func (q *queue) settling(vip netip.Addr) (settle func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	before := q.unsettled[vip]
+	return func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.unsettled[vip] == before {
+			q.put(&item{at: time.Now(), kind: inStep, vip: vip})
+		}
+	}
+}
+
+// unsettle adds an outOfStep item.
+func (q *queue) unsettle(vip netip.Addr) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.unsettled[vip]++
+	q.put(&item{at: time.Now(), kind: outOfStep, vip: vip})
+}
+
+// addGaps records reasons for a comparison.
+func (q *queue) addGaps(g gaps) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.gaps = q.gaps.merge(g)
+}
+
+// takeGaps returns the recorded gaps, and clears them.
+func (q *queue) takeGaps() gaps {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	g := q.gaps
+	q.gaps = gaps{}
+	return g
+}
+
+func (q *queue) incomplete() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.gaps.newRoutes || q.gaps.dropped
+}
+
+// take returns the waiting items, and reuses empty as the queue's buffer.
+func (q *queue) take(empty []item) []item {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	all := q.waiting
+	q.waiting = empty[:0]
+	return all
+}

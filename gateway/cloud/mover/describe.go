@@ -1,0 +1,59 @@
+package mover
+
+import (
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/vip"
+)
+
+func (m *Mover) describe() *status.Cloud {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.delivery.Report(m.now())
+	c := &status.Cloud{State: r.State, Since: m.since, Anchor: m.vip.Anchor, Checked: m.checked, Calls: map[string]map[string]uint64{}}
+	for verb, byAnswer := range m.calls {
+		c.Calls[verb] = maps.Clone(byAnswer)
+	}
+	if r.Verb != "" {
+		c.Error = fmt.Sprintf("%s: %s", r.Verb, r.Error)
+	}
+	add := func(reason cluster.Reason, format string, args ...any) {
+		p := cluster.Problem{Object: cluster.KindVIP.Named(m.vip.Addr.String()), Reason: reason, Message: fmt.Sprintf(format, args...)}
+		if reason == cluster.MoverFails {
+			p.Harm = cluster.Mover.Of(m.vip.Addr)
+		}
+		if reason == cluster.NotDelivered {
+			p.Effect = cluster.Drop
+		}
+		c.Problems = append(c.Problems, p)
+	}
+	if r.Undelivered > 0 {
+		add(cluster.NotDelivered, "node %s holds it, and has waited %v for the cloud to deliver it there: %s", m.cfg.Node, r.Undelivered.Round(time.Second), whyUndelivered(r, c.Error))
+	}
+	switch {
+	case !r.Failing:
+	case !m.delivery.Eligible():
+		add(cluster.MoverFails, "node %s is not eligible to hold it until the mover's check passes: %s", m.cfg.Node, r.Error)
+	default:
+		add(cluster.MoverFails, "node %s cannot have the cloud move it: %s", m.cfg.Node, c.Error)
+	}
+	if r.Contested > 0 {
+		add(cluster.Contested, "node %s had to move it back %d times in %.0f minutes: stop the other program or Sallyport installation that assigns this address in the cloud",
+			m.cfg.Node, r.Contested, m.times.Memory.Minutes())
+	}
+	return c
+}
+
+func whyUndelivered(r vip.DeliveryReport, failure string) string {
+	switch {
+	case failure != "":
+		return failure
+	case r.Contradicted:
+		return "the cloud's API says that it does, but packets arrive at another gateway: run `sallyport handover` to force a move"
+	}
+	return "the cloud accepts the move, but delivers elsewhere: check the provider's status, and whether other software assigns the address"
+}

@@ -1,0 +1,51 @@
+package mover
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/safefile"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// memory is the file that says that a check has passed. It counts only for the same program, node and anchor.
+type memory struct {
+	file string // "": nothing is remembered
+	text []byte
+}
+
+func newMemory(cfg Config, v vip.VIP) memory {
+	if cfg.StateDir == "" {
+		return memory{}
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s %s", cfg.Command, cfg.Node, v.Source(), v.Outside()))
+	// savedview.Clear removes files of this name.
+	return memory{file: filepath.Join(cfg.StateDir, "gateway-mover-"+v.Addr.String()+".json"), text: fmt.Appendf(nil, `{"checked":"%x"}`, sum)}
+}
+
+func (m memory) passed() bool {
+	text, err := safefile.Read(m.file, int64(len(m.text)))
+	return err == nil && bytes.Equal(text, m.text)
+}
+
+func (m memory) set(passed bool) error {
+	if m.file == "" {
+		return nil
+	}
+	if !passed {
+		if err := os.Remove(m.file); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(m.file), 0o700); err != nil {
+		return err
+	}
+	return atomicfile.Write(m.file, 0o600, m.text)
+}

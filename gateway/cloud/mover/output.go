@@ -1,0 +1,86 @@
+package mover
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/internal/credential"
+	"github.com/sallyport/sallyport/internal/escape"
+	"github.com/sallyport/sallyport/vip"
+)
+
+const (
+	// mostOutput is how much of the program's output is read for credentials. The rest is discarded.
+	mostOutput = 64 << 10
+	// mostShown is how much of it goes into the log and the status.
+	mostShown = 600
+	// shortestSecret keeps values such as "true" from being replaced wherever they occur.
+	shortestSecret = 8
+)
+
+// output keeps the beginning of what is written to it.
+type output struct {
+	kept []byte
+	cut  bool
+}
+
+func (o *output) Write(p []byte) (int, error) {
+	n := min(len(p), mostOutput-len(o.kept))
+	o.kept, o.cut = append(o.kept, p[:n]...), o.cut || n < len(p)
+	return len(p), nil
+}
+
+// line returns the output as one short line. It redacts before it shortens, because half of a secret matches nothing.
+func (o *output) line(redact func(string) string) string {
+	words := strings.Fields(redact(string(o.kept)))
+	if o.cut && len(words) > 0 {
+		words[len(words)-1] = "..."
+	}
+	return escape.Brief(strings.Join(words, " "), mostShown)
+}
+
+// warnings is like line, but has only the lines that begin with vip.WarningPrefix.
+func (o *output) warnings(redact func(string) string) string {
+	only := output{cut: o.cut}
+	for line := range strings.Lines(redact(string(o.kept))) {
+		if text, is := strings.CutPrefix(line, vip.WarningPrefix); is {
+			only.kept = append(only.kept, text...)
+		}
+	}
+	return only.line(redact)
+}
+
+var (
+	// public matches the variables that hold no secret. A Secret's keys can have any name, so all others may hold one.
+	public = regexp.MustCompile(`^(PATH|HOME|PWD|HOSTNAME|LANG|USER|LOGNAME|SHELL|TERM|NODE_NAME|NODE_IP|KUBERNETES_\w+|AWS_ROLE_ARN|AWS_ENDPOINT_URL\w*|\w+_(REGION|ENDPOINT|FILE))$`)
+	// credentials matches the usual forms of those that come from files or from an exchange. Its groups are kept.
+	credentials = regexp.MustCompile(`(?i:(authorization: *|x-amz-security-token: *))[^\r\n'"]+|(?i:(bearer +))[^\s'"$]{8,}|(://)[^/\s@]+@` +
+		`|\beyJ[\w-]+\.[\w.-]+|\b(?:AKIA|ASIA)[A-Z0-9]{16}\b|[\w+/=]{100,}|[\w+=]{40,}`)
+)
+
+// redactor returns a function that removes credentials from a text. The value of a variable becomes its name.
+func redactor(environ []string) func(string) string {
+	var secrets [][2]string
+	for _, variable := range environ {
+		name, value, _ := strings.Cut(variable, "=")
+		if public.MatchString(name) {
+			continue
+		}
+		for line := range strings.Lines(value) {
+			if line = credential.Token(line); len(line) >= shortestSecret {
+				secrets = append(secrets, [2]string{line, "$" + name})
+			}
+		}
+	}
+	slices.SortStableFunc(secrets, func(a, b [2]string) int { return cmp.Compare(len(b[0]), len(a[0])) }) // one may begin with another
+	var pairs []string
+	for _, s := range secrets {
+		pairs = append(pairs, s[:]...)
+	}
+	names := strings.NewReplacer(pairs...)
+	return func(text string) string {
+		return credentials.ReplaceAllString(names.Replace(text), "${1}${2}${3}[redacted]")
+	}
+}

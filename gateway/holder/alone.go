@@ -1,0 +1,33 @@
+package holder
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host"
+)
+
+// RunAlone lets this gateway hold VIPs until a quorum is back. Unless the operator has confirmed, it only checks.
+func (o *Owner) RunAlone(confirmed bool) (host.Alone, error) {
+	answer := host.Alone{Gateway: o.cfg.Name, Replicas: o.cfg.Replicas}
+	machine := o.electorate.machine
+	err := errors.New("it is stopping")
+	o.electorate.ask(func(now time.Duration) election.Ready {
+		ready := machine.Tick(now)
+		if err = machine.MayRunAlone(); confirmed {
+			err = machine.RunAlone()
+		}
+		answer.Alone = machine.Alone()
+		answer.Voters = machine.Status()[0].Voters
+		return ready
+	})
+	if err != nil {
+		return answer, fmt.Errorf("gateway %s cannot run alone: %w", o.cfg.Name, err)
+	}
+	if confirmed {
+		o.log.Warn("running without a quorum, as the operator has asked", "voters", answer.Voters)
+	}
+	return answer, nil
+}

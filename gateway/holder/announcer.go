@@ -1,0 +1,121 @@
+package holder
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/fence"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Announcer is one way of making the network deliver a VIP's packets to its holder. The lease and the fence decide who
+// translates, so a late or failing Announcer can delay packets but cannot cause two holders.
+type Announcer interface {
+	// Start prepares the host. The fence is installed and closed, and the election has not begun.
+	Start(ctx context.Context) error
+	// Run serves until the context ends, which is after the last Release.
+	Run(ctx context.Context) error
+	// Unfit returns why this host cannot announce the VIP now, or "". Env.Changed reports a change.
+	Unfit(v vip.VIP) string
+	// Claim puts the VIP on this host. It must return within a second, and so leaves slow work to Run. See also ErrWithheld.
+	Claim(v vip.VIP) error
+	// Release undoes Claim, also a failed one.
+	Release(v vip.VIP) error
+	// Relay keeps the VIP's packets from being lost during a handover, whose end the caller reports by done.
+	Relay(ctx context.Context, v vip.VIP) (done func(), err error)
+	// Drain returns when the network no longer needs this host for VIPs that it has handed over.
+	Drain(ctx context.Context)
+	// Describe adds to a status that already lists the VIPs.
+	Describe(s *host.Status)
+}
+
+// ErrWithheld is the result of a Claim that has left the VIP off this host on purpose. It is no failure: the lease goes on.
+var ErrWithheld = errors.New("the VIP is withheld")
+
+// Election is what an Announcer may know of the election, and ask of it.
+type Election interface {
+	State(vip netip.Addr) election.Status
+	Changed() <-chan struct{}
+	// HeldSince reports whether this gateway has a valid lease on the address's VIP, and since when it holds it.
+	HeldSince(addr netip.Addr) (since time.Duration, held bool)
+	HandOver(ctx context.Context, vip netip.Addr, to string) (host.Handover, error)
+	// OtherGateways returns all addresses of the other gateways' nodes.
+	OtherGateways() []netip.Addr
+}
+
+// Env is what an Announcer works with.
+type Env struct {
+	// VIPs are those that it announces, as the flags give them. Current fills in the interfaces that a VIP has now.
+	VIPs     []vip.VIP
+	Current  func(vip.VIP) vip.VIP
+	OnMove   func(tell func()) // see Owner.OnMove
+	Host     *layer2.Host
+	Fence    *fence.Fence
+	Election Election
+	Lease    time.Duration
+	Changed  func()               // tells the election that the answer of Unfit has changed
+	Reclaim  func(vip netip.Addr) // has Claim called again if the VIP is held; it does not block
+	Log      *slog.Logger
+}
+
+// Announce makes an Announcer for the VIPs that takes selects. Call it before Run.
+func Announce[A Announcer](o *Owner, takes func(vip.VIP) bool, build func(Env) (A, error)) (A, error) {
+	vips := slices.DeleteFunc(slices.Clone(o.cfg.VIPs), func(v vip.VIP) bool { return o.cfg.VoteOnly || !takes(v) })
+	a, err := build(Env{
+		VIPs: vips, Current: o.watch.current, OnMove: o.OnMove,
+		Host: o.cfg.Host, Fence: o.cfg.Fence, Election: o, Lease: o.lease, Changed: o.watch.changed, Log: o.log,
+		Reclaim: func(vip netip.Addr) { o.keeper.announce(vip.String()) },
+	})
+	if err != nil {
+		return a, err
+	}
+	o.announcers.all = append(o.announcers.all, a)
+	for _, v := range vips {
+		o.announcers.byVIP[v.Addr] = a
+	}
+	return a, nil
+}
+
+// announcers passes each call on to the VIP's Announcer.
+type announcers struct {
+	all     []Announcer
+	byVIP   map[netip.Addr]Announcer
+	current func(vip.VIP) vip.VIP
+	// claimed is told whether a claim has announced the VIP.
+	claimed func(vip netip.Addr, announced bool)
+}
+
+var errUnannounced = errors.New("this gateway has no way to announce it")
+
+func (a *announcers) Claim(v vip.VIP) error {
+	by := a.byVIP[v.Addr]
+	if by == nil {
+		return errUnannounced
+	}
+	err := by.Claim(a.current(v))
+	if err == nil || errors.Is(err, ErrWithheld) {
+		a.claimed(v.Addr, err == nil)
+	}
+	return err
+}
+
+func (a *announcers) Release(v vip.VIP) error {
+	if by := a.byVIP[v.Addr]; by != nil {
+		return by.Release(v)
+	}
+	return nil
+}
+
+func (a *announcers) unfit(v vip.VIP) string {
+	if by := a.byVIP[v.Addr]; by != nil {
+		return by.Unfit(v)
+	}
+	return errUnannounced.Error()
+}

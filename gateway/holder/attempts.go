@@ -1,0 +1,63 @@
+package holder
+
+import "time"
+
+const (
+	claimRetryMin = 50 * time.Millisecond
+	claimRetryMax = time.Second
+	// claimPatience is how long a holder retries before it leaves the VIP to another gateway. The VIP is silent for all
+	// that time.
+	claimPatience = time.Second
+	// hangLeases is for how many leases a claim may go without an answer, if that is longer than claimPatience.
+	hangLeases = 3
+	barMin     = 2 * time.Second
+	barMax     = time.Minute
+)
+
+// attempts tracks the consecutive failed claims of one VIP, across leases. All times are of one monotonic clock.
+type attempts struct {
+	begun time.Duration // time of the first failure in this lease
+	next  time.Duration // earliest time of the next try
+	pause time.Duration // between the last try and the next; 0: none failed on this lease
+	bar   time.Duration // how long this replica was barred the last time
+}
+
+// due reports whether to try now.
+func (a *attempts) due(now time.Duration) bool { return a.pause == 0 || now >= a.next }
+
+// fail records a failed try. Once claimPatience has run out, it returns how long to bar this replica from the VIP,
+// longer each time. Before that it returns 0.
+func (a *attempts) fail(now time.Duration) (bar time.Duration) {
+	if a.pause == 0 {
+		a.begun, a.pause = now, claimRetryMin
+	} else {
+		a.pause = min(2*a.pause, claimRetryMax)
+	}
+	a.next = now + a.pause
+	return a.barIfOverdue(now)
+}
+
+// hang records that a try which began at since has not returned. Its result is like that of fail.
+func (a *attempts) hang(now, since time.Duration) (bar time.Duration) {
+	if a.pause == 0 {
+		a.begun, a.pause = since, claimRetryMin
+	}
+	return a.barIfOverdue(now)
+}
+
+func (a *attempts) barIfOverdue(now time.Duration) time.Duration {
+	if now-a.begun < claimPatience {
+		return 0
+	}
+	return a.giveUp(now)
+}
+
+// giveUp returns how long to bar this replica from the VIP.
+func (a *attempts) giveUp(now time.Duration) time.Duration {
+	a.begun = now // report only once, though the lease may take a moment to end
+	a.bar = min(max(barMin, 2*a.bar), barMax)
+	return a.bar
+}
+
+// endLease resets the retry pause, so that the next lease begins with an immediate try.
+func (a *attempts) endLease() { a.pause = 0 }

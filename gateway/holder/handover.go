@@ -1,0 +1,268 @@
+package holder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/vip"
+)
+
+const (
+	// offerEvery is how often the others are asked whether they would hold a VIP.
+	offerEvery = 20 * time.Millisecond
+	// prepareTimeout is how long an heir may take to catch up before packets wait.
+	prepareTimeout = 500 * time.Millisecond
+	// pauseTimeout is the longest that packets wait for the heir to catch up, before this gateway takes the VIP back.
+	// The waiting packets are then lost: they are queued for a neighbour, and a host is not its own neighbour. The
+	// timeout must leave room for an election within the 3 s after which the kernel drops the queue (three probes,
+	// retrans_time apart: neigh_timer_handler, net/core/neighbour.c).
+	pauseTimeout = 2 * time.Second
+)
+
+// errAlone means that no other gateway could hold the VIP.
+var errAlone = errors.New("no other gateway is reachable")
+
+// handovers tracks the VIPs that are being handed over.
+type handovers struct {
+	mu     sync.Mutex
+	active map[netip.Addr]bool
+	heirs  map[string]string // by VIP, for the active handovers that have one
+}
+
+func (h *handovers) begin(addr netip.Addr) (end func(), ok bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.active[addr] {
+		return nil, false
+	}
+	if h.active == nil {
+		h.active, h.heirs = map[netip.Addr]bool{}, map[string]string{}
+	}
+	h.active[addr] = true
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		delete(h.active, addr)
+		delete(h.heirs, addr.String())
+	}, true
+}
+
+func (h *handovers) isActive(addr netip.Addr) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.active[addr]
+}
+
+// HandOver gives a VIP that is held here to another gateway, and returns when that gateway holds it. The argument to is
+// the name of a gateway or of its node; "" means any gateway that is fit.
+//
+// Nothing changes until the heir has all connections but the latest. Then the address is removed and packets wait at
+// the relay; the heir gets the remaining connections; the fence closes; the heir is elected, announces itself, and
+// receives the waiting packets.
+func (o *Owner) HandOver(ctx context.Context, addr netip.Addr, to string) (host.Handover, error) {
+	return o.grant(ctx, addr, wish{to: to})
+}
+
+// wish says which heir a handover may choose.
+type wish struct {
+	to string // "": any
+	// leaving is true if this gateway stops, so that an impaired heir is better than none.
+	leaving bool
+}
+
+// grant checks a wish, and hands the VIP over.
+func (o *Owner) grant(ctx context.Context, addr netip.Addr, w wish) (done host.Handover, err error) {
+	done = host.Handover{VIP: addr, From: o.cfg.Name}
+	fail := func(err error) (host.Handover, error) { return done, fmt.Errorf("hand %s over: %w", addr, err) }
+	v, known := o.electorate.vips[addr.String()]
+	if !known {
+		return fail(fmt.Errorf("it is not one of this gateway's VIPs (%v)", vip.Addrs(o.cfg.VIPs)))
+	}
+	switch s := o.electorate.State(addr); {
+	case s.Holder == "":
+		return fail(errors.New("it has no holder now"))
+	case s.Holder != o.cfg.Name:
+		return fail(fmt.Errorf("%s holds it: run the command there", s.Holder))
+	case s.Alone:
+		return fail(errors.New("this gateway runs alone, and no other can be elected without a quorum: start the missing gateways first"))
+	}
+	if w.to, err = o.resolveGateway(w.to); err != nil {
+		return fail(err)
+	}
+	if gateways := o.roster(); w.to != "" && !o.selection(gateways).Admits(addr.String(), w.to) {
+		return fail(fmt.Errorf("%s may not hold it: it is held %s", w.to, gateways.describe(v)))
+	}
+	end, ok := o.handovers.begin(addr)
+	if !ok {
+		return fail(errors.New("it is being handed over already"))
+	}
+	defer end()
+	if done, err = o.handOver(ctx, v, w); err != nil {
+		return fail(err)
+	}
+	return done, nil
+}
+
+// handOver carries out a handover that handovers.begin has admitted.
+func (o *Owner) handOver(ctx context.Context, v vip.VIP, w wish) (host.Handover, error) {
+	addr := v.Addr
+	done := host.Handover{VIP: addr, From: o.cfg.Name}
+	ctx, cancel := context.WithTimeout(ctx, o.cfg.HandoverTimeout)
+	defer cancel()
+	if relayed, err := o.announcers.byVIP[addr].Relay(ctx, v); err != nil {
+		o.log.Warn("cannot install the handover relay: some packets will be lost while the VIP moves", "vip", addr, "error", err)
+	} else {
+		defer relayed()
+	}
+	for {
+		heir, err := o.awaitHeir(ctx, v, w)
+		if err != nil {
+			return done, err
+		}
+		began, err := o.transfer(ctx, v, heir)
+		if err == nil {
+			done.To, err = o.electorate.awaitHolder(ctx, addr)
+			done.Milliseconds = float64(time.Since(began).Microseconds()) / 1000
+			if err != nil {
+				return done, err
+			}
+			done.Uneven = o.wouldSpread(done.To, o.electorate.State(addr).Voters)
+			o.log.Info("VIP handed over", "vip", addr, "to", done.To, "took_ms", done.Milliseconds)
+			return done, nil
+		}
+		o.log.Warn("handover failed, will retry", "vip", addr, "to", heir, "error", err)
+		if ctx.Err() != nil {
+			return done, err
+		}
+	}
+}
+
+// resolveGateway returns the name of the gateway that has the given name or runs on the node of that name.
+func (o *Owner) resolveGateway(to string) (string, error) {
+	if to == "" {
+		return "", nil
+	}
+	var at []netip.Addr
+	_, snap := o.cfg.View()
+	for _, n := range snap.Nodes {
+		if n.Name == to {
+			at = n.Addrs
+		}
+	}
+	var names []string
+	for _, m := range o.cfg.Gossip.Members() {
+		switch {
+		case m.Name == to || slices.Contains(at, m.Addr.Addr()):
+			if m.Self {
+				return "", fmt.Errorf("%s holds it already", to)
+			}
+			return m.Name, nil
+		case m.Name != "" && !m.Self:
+			names = append(names, m.Name)
+		}
+	}
+	return "", fmt.Errorf("no gateway is called %s or runs on a node of that name: there are %s", to, strings.Join(names, ", "))
+}
+
+// OtherGateways implements Election.
+func (o *Owner) OtherGateways() []netip.Addr {
+	var addrs []netip.Addr
+	_, snap := o.cfg.View()
+	for _, m := range o.cfg.Gossip.Members() {
+		if m.Self {
+			continue
+		}
+		addrs = append(addrs, m.Addr.Addr())
+		for _, n := range snap.Nodes {
+			if slices.Contains(n.Addrs, m.Addr.Addr()) {
+				addrs = append(addrs, n.Addrs...)
+			}
+		}
+	}
+	return addrs
+}
+
+// awaitHeir waits for a gateway that is willing to take the VIP and has its connections.
+func (o *Owner) awaitHeir(ctx context.Context, v vip.VIP, w wish) (string, error) {
+	began, selection := o.electorate.now(), o.selection(o.roster())
+	for {
+		o.electorate.offer(v.Addr)
+		reconcile.Pause(ctx, offerEvery)
+		s := o.electorate.State(v.Addr)
+		if s.Role != election.Holder {
+			return "", errors.New("this gateway no longer holds it")
+		}
+		if !slices.ContainsFunc(o.cfg.Gossip.Members(), func(m gossip.Member) bool { return m.Alive && !m.Self }) {
+			return "", errAlone
+		}
+		var why, able []string
+		willing := o.electorate.accepted(v.Addr, began)
+		waited := o.electorate.now() - began
+		// While the voters change, a gateway may be willing that has no vote here.
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Voters, s.Willing)))) {
+			if name == o.cfg.Name || (w.to != "" && name != w.to) {
+				continue
+			}
+			_, accepts := willing[name]
+			impaired := w.tooImpaired(name, willing, o.watch.faultsOf(v.Addr), len(s.Voters), waited, o.cfg.HandoverTimeout)
+			switch lack := o.cfg.Mirror.WhyNotReady(v.Addr, name); {
+			case !accepts && !selection.Admits(v.Addr.String(), name):
+			case !accepts:
+				why = append(why, name+" is not eligible: it is starting or stopping, its link is down, or it only votes")
+			case impaired != "":
+				why = append(why, name+" "+impaired)
+			case lack != "":
+				why = append(why, name+" "+lack)
+			default:
+				able = append(able, name)
+			}
+		}
+		if len(able) > 0 {
+			return o.chooseHeir(v.Addr, able), nil
+		}
+		if why == nil && v.Nodes != nil {
+			why = []string{"no other gateway on a node that matches " + v.Nodes.String() + " is reachable"}
+		} else if why == nil {
+			why = []string{"no voting gateway is reachable"}
+		}
+		if ctx.Err() != nil {
+			return "", fmt.Errorf("no gateway was eligible within %v: %s", o.cfg.HandoverTimeout, strings.Join(why, "; "))
+		}
+	}
+}
+
+// transfer lets the heir catch up, withdraws the address, and gives up the lease. It returns the time at which packets
+// began to wait. After an error the VIP is held as before, unless it was lost in the meantime.
+func (o *Owner) transfer(ctx context.Context, v vip.VIP, heir string) (since time.Time, err error) {
+	// Let the heir work off its present backlog before packets have to wait.
+	before, cancel := context.WithTimeout(ctx, prepareTimeout)
+	defer cancel()
+	if err := o.cfg.Mirror.Finish(before, v.Addr, heir); err != nil {
+		return since, err
+	}
+	ctx, cancel = context.WithTimeout(ctx, pauseTimeout)
+	defer cancel()
+	o.electorate.offer(v.Addr) // the heir's earlier acceptance may be too old by the time it is needed
+	since = time.Now()
+	err = o.keeper.withdraw(v)
+	if err == nil {
+		err = o.cfg.Mirror.Finish(ctx, v.Addr, heir)
+	}
+	if err == nil {
+		err = o.electorate.handOver(ctx, v.Addr, heir)
+	}
+	if err != nil {
+		o.keeper.restore(v)
+	}
+	return since, err
+}

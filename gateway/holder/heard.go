@@ -1,0 +1,47 @@
+package holder
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/election/gossip"
+)
+
+// Heard returns an error unless this gateway can form a quorum with any of the live voters. They must count each other's
+// votes, and datagrams must pass both ways. Each voter has to answer only once, or a gateway that goes deaf later would
+// make all others unready.
+func (o *Owner) Heard() error {
+	e := o.electorate
+	e.mu.Lock()
+	theirs := e.machine.OthersVoters()
+	e.mu.Unlock()
+	var recent []string
+	if states := e.states(); len(states) > 0 {
+		recent = states[0].Recent
+	}
+	live := slices.DeleteFunc(o.cfg.Gossip.Members(), func(m gossip.Member) bool {
+		return m.Self || m.Name == "" || (!m.Alive && !slices.Contains(recent, m.Name))
+	})
+	err := e.electors.heardBy(o.cfg.Name, live, theirs, func(m gossip.Member) bool { return o.heard.Load() || m.RTT > 0 || o.cfg.Gossip.Answers(m) })
+	if err == nil && len(live) > 0 {
+		o.heard.Store(true)
+	}
+	return err
+}
+
+// heardBy is Heard for the gateway self. theirs are the voters that the others count, or nil if that is not known.
+func (e electors) heardBy(self string, live []gossip.Member, theirs []string, answers func(gossip.Member) bool) error {
+	if theirs != nil && !slices.Contains(theirs, self) {
+		return fmt.Errorf("the other gateways count the votes of %s, but not that of %s: correct --name or %s", strings.Join(theirs, ", "), self, e.flag())
+	}
+	for _, m := range live {
+		switch votes := e.has(gossip.Message{From: m.Name, Addr: m.Addr}); {
+		case !votes && slices.Contains(theirs, m.Name):
+			return fmt.Errorf("%s lacks gateway %s at %s, whose vote the other gateways count: correct %[1]s", e.flag(), m.Name, m.Addr.Addr())
+		case votes && !answers(m):
+			return fmt.Errorf("gateway %s at %s does not answer this gateway's datagrams: allow UDP %d between the gateways in both directions", m.Name, m.Addr.Addr(), m.Addr.Port())
+		}
+	}
+	return nil
+}

@@ -1,0 +1,308 @@
+package holder
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/fence"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// Mirror replicates the connections of the VIPs to the standbys.
+type Mirror interface {
+	// WhyNotReady returns why a standby cannot take over a VIP's connections, or "" if it can.
+	WhyNotReady(vip netip.Addr, standby string) string
+	// Finish waits until a standby has every connection of the VIP.
+	Finish(ctx context.Context, vip netip.Addr, standby string) error
+}
+
+// Config of an Owner. The fields that gateway.Config has too are explained there.
+type Config struct {
+	Name             string // in the election
+	NodeName         string
+	NodeIP           netip.Addr
+	VIPs             []vip.VIP
+	Replicas         int
+	Members, Join    []string
+	PreviousMembers  []string
+	VoteOnly         bool
+	VoteOnlyNodes    []string
+	Timing           election.Timing
+	Longest, Slowest time.Duration // see election.Config
+	HandoverTimeout  time.Duration
+	// Configured are the VIPs as the flags give them, without this host's anchors and uplinks.
+	Configured  []vip.VIP
+	SpreadDelay time.Duration
+	StateDir    string
+
+	Host       *layer2.Host
+	Fence      *fence.Fence
+	Gossip     *gossip.Gossip // the Owner runs it
+	GossipPort uint16
+	Mirror     Mirror
+	Metrics    *host.Metrics
+	// View returns the current plan and the view that it was made of.
+	View func() (cluster.Plan, cluster.Snapshot)
+	// Changed is called when the holder or the term of a VIP has changed.
+	Changed func()
+	// Examine is called when a holder has found a fault that this host may share. It must not block.
+	Examine func()
+	// Reassess asks for a call of Owner.SetFaults. It must not block.
+	Reassess func()
+	// Reapply is called when the result of Owner.Occupied has changed. It must not block.
+	Reapply func()
+}
+
+func (c Config) longestLease() time.Duration { return max(c.Timing.Lease, c.Longest) }
+
+// Owner owns a gateway's VIPs.
+type Owner struct {
+	cfg     Config
+	log     *slog.Logger
+	started time.Time
+	lease   time.Duration
+	// spreadTurn is the length of this replica's turn to spread the VIPs; 0: spreading is off.
+	spreadTurn time.Duration
+
+	announcers announcers
+	watch      *watch
+	electorate *electorate
+	keeper     *keeper
+	handovers  handovers
+	retreats   *reconcile.Loop
+	assessed   atomic.Bool // SetFaults was called since the last confirmedRetreats
+	listings   *nodeListings
+	heard      atomic.Bool // all live voters have answered once
+}
+
+// spellsKept is how many spells of each VIP the status page shows: some weeks of a healthy cluster, and enough of an
+// unhealthy one to see what is wrong.
+const spellsKept = 64
+
+// New returns an Owner without Announcers. It starts nothing.
+func New(cfg Config, log *slog.Logger) (*Owner, error) {
+	electors, err := cfg.electors()
+	if err != nil {
+		return nil, err
+	}
+	o := &Owner{cfg: cfg, log: log, started: time.Now(), lease: cfg.longestLease(), announcers: announcers{byVIP: map[netip.Addr]Announcer{}}}
+	o.retreats = reconcile.New("retreat", log, nil)
+	o.listings = &nodeListings{holds: o.holdsOn, held: map[listing]bool{}}
+	if o.watch, err = newWatch(cfg.Host, cfg.VIPs, cfg.NodeName, cfg.VoteOnly, o.guard, log); err != nil {
+		return nil, err
+	}
+	o.announcers.current, o.announcers.claimed = o.watch.current, o.setAnnounced
+	o.watch.unannounceable = o.announcers.unfit
+	o.watch.occupied = occupied{addrs: vip.Addrs(cfg.VIPs), why: o.occupant, spare: cfg.Fence.Spare, changed: cfg.Reapply, log: log, spared: map[netip.Addr]bool{}}
+	o.keeper = newKeeper(cfg.Fence, &o.announcers, boottime.Now, log)
+
+	names := make([]string, 0, len(cfg.VIPs))
+	for _, v := range cfg.VIPs {
+		names = append(names, v.Addr.String())
+	}
+	seed := rand.Uint64() | 1 // distinguishes this run of the process from others, and is never zero
+	rules := election.Config{
+		ID: cfg.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: cfg.Timing, VIPs: names,
+		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), Replicates: true, Earlier: cfg.recall(log), Slowest: cfg.Slowest,
+		Previous: electors.previous, Longest: cfg.Longest, Tick: boottime.Tick(),
+	}
+	o.spreadTurn = rules.SpreadTurn()
+	machine, err := election.New(rules, boottime.Now())
+	if err != nil {
+		return nil, err
+	}
+	o.electorate = &electorate{
+		messenger: cfg.Gossip, keeper: o.keeper, now: boottime.Now, log: log, vips: o.watch.vips(),
+		eligibility: o.watch.changes, turns: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
+		id: cfg.Name, electors: electors, examine: cfg.Examine, strangers: map[string]time.Time{},
+		chronicle: election.NewChronicle(names, spellsKept, o.started),
+		records:   map[string]*election.Record{}, metrics: cfg.Metrics,
+	}
+	o.keeper.unfit = o.electorate.yield(o.watch.bar)
+	for _, name := range names {
+		o.electorate.record(name)
+		cfg.Metrics.Holds(name)
+	}
+	return o, nil
+}
+
+// digests returns a hash of each VIP's flag. Gateways compare them, so the text of a flag must not change between releases.
+func digests(vips []vip.VIP) map[string]uint64 {
+	all := map[string]uint64{}
+	for _, v := range vips {
+		all[v.Addr.String()] = uint64(crc32.ChecksumIEEE([]byte(v.String())))
+	}
+	return all
+}
+
+// Start installs the fence, closed, and removes what an earlier run left.
+func (o *Owner) Start(ctx context.Context) (err error) {
+	all, anchors := o.watch.floating(), map[netip.Addr]netip.Addr{}
+	for _, v := range o.cfg.VIPs {
+		if v.Anchor.IsValid() {
+			anchors[v.Anchor] = v.Addr
+		}
+	}
+	o.cfg.Fence.SetAnchors(anchors)
+	o.updateOccupied()
+	// Install the fence at ordinary priority: no VIP is held yet, and other hosts' packets may be passing through.
+	priority.Ordinary(func() { err = o.cfg.Fence.Install(ctx, all, o.lease) })
+	if err != nil {
+		return err
+	}
+	stale, err := o.cfg.Host.Reap(all)
+	if err != nil {
+		return fmt.Errorf("remove VIPs that an earlier run left on this host: %w", err)
+	}
+	if len(stale) > 0 {
+		o.log.Warn("removed VIPs that an earlier run left on this host", "vips", stale)
+	}
+	for _, a := range o.announcers.all {
+		if err := a.Start(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Run takes part in the election. When stop ends, it hands the VIPs over and returns. When ctx ends, it releases them
+// at once and returns.
+func (o *Owner) Run(ctx, stop context.Context) error {
+	ctx, leave := context.WithCancel(ctx)
+	defer leave()
+	// Gossip and keeper outlive the election, which needs both to resign. The announcers outlive the keeper.
+	elected, endElection := context.WithCancel(context.WithoutCancel(ctx))
+	defer endElection()
+	kept, endKeeper := context.WithCancel(context.WithoutCancel(ctx))
+	defer endKeeper()
+	tasks := []host.Task{
+		{Name: "moves", Priority: priority.Urgent, Run: func(ctx context.Context) error {
+			defer leave()
+			stop, end := either(stop, ctx)
+			defer end()
+			var moving sync.WaitGroup
+			moving.Go(func() { o.retreat(ctx, stop) })
+			moving.Go(func() { o.spread(ctx, stop) })
+			moving.Go(func() { o.followSelection(ctx, stop) })
+			if moving.Wait(); ctx.Err() == nil {
+				o.leave(ctx)
+			}
+			return nil
+		}},
+		{Name: "gossip", Priority: priority.Urgent, Run: func(context.Context) error {
+			return host.PortTaken(host.PortTaken(o.cfg.Gossip.Run(elected), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
+		}},
+		{Name: "keeper", Priority: priority.Urgent, Run: func(context.Context) error {
+			defer endKeeper()
+			return o.keeper.run(elected)
+		}},
+		{Name: "fence", Priority: priority.Urgent, Run: func(context.Context) error { return o.cfg.Fence.Follow(elected, o.log) }},
+		{Name: "addresses", Priority: priority.Urgent, Run: func(context.Context) error {
+			return o.cfg.Host.WatchGone(elected, o.watch.floating(), o.log, o.keeper.reclaimMissing)
+		}},
+		{Name: "interfaces", Priority: priority.Ordinary, Run: func(ctx context.Context) error {
+			if o.cfg.VoteOnly {
+				return nil
+			}
+			return o.cfg.Host.Prepare(ctx, o.cfg.VIPs, o.log)
+		}},
+		{Name: "election", Priority: priority.Urgent, Run: func(ctx context.Context) error {
+			defer endElection()
+			return o.electorate.run(ctx)
+		}},
+		{Name: "election state", Priority: priority.Ordinary, Run: o.remember},
+		{Name: "eligibility", Priority: priority.Urgent, Run: func(ctx context.Context) error {
+			ctx, end := either(ctx, stop)
+			defer end()
+			return o.watch.run(ctx, o.updateOccupied)
+		}},
+		{Name: "holders", Priority: priority.Urgent, Run: host.Infallible(func(ctx context.Context) {
+			o.electorate.follow(ctx, func() {
+				o.watch.changed() // a new holder may reveal whether a VIP is a Node's own address
+				o.reselect(nil)
+				o.cfg.Changed()
+			})
+		})},
+	}
+	for _, a := range o.announcers.all {
+		tasks = append(tasks, host.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(kept) }})
+	}
+	err := host.RunTasks(ctx, tasks)
+	o.electorate.mu.Lock()
+	exitAt := o.electorate.machine.ExitAt()
+	o.electorate.mu.Unlock()
+	time.Sleep(exitAt - boottime.Now())
+	return err
+}
+
+// either returns a context that ends with a or with b.
+func either(a, b context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(a)
+	stop := context.AfterFunc(b, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// leave hands over all held VIPs, and waits until no more packets arrive for them. The caller releases the VIPs that no
+// gateway takes in time.
+func (o *Owner) leave(ctx context.Context) {
+	var all sync.WaitGroup
+	for _, s := range o.electorate.states() {
+		addr := o.electorate.vips[s.VIP].Addr
+		if s.Role != election.Holder {
+			o.electorate.bar(addr, "stopping")
+			continue
+		}
+		all.Go(func() {
+			if _, err := o.grant(ctx, addr, wish{leaving: true}); err != nil {
+				o.log.Warn("no successor, the VIP is released", "vip", addr, "error", err)
+			}
+			o.electorate.bar(addr, "stopping")
+		})
+	}
+	all.Wait()
+	for _, a := range o.announcers.all {
+		all.Go(func() { a.Drain(ctx) })
+	}
+	all.Wait()
+}
+
+// guard extends the fence to the announcements on an interface. It runs at ordinary priority, so that the
+// transaction does not take the CPU from packets.
+func (o *Owner) guard(ctx context.Context, iface string) (err error) {
+	priority.Ordinary(func() { err = o.cfg.Fence.Guard(ctx, iface) })
+	return err
+}
+
+// Learn takes note of this Node's labels, of the Nodes that list a VIP as their address, and of the VIPs that routes use.
+func (o *Owner) Learn(nodes []cluster.Node, used []netip.Addr) {
+	o.reselect(nodes)
+	for _, addr := range o.Occupied() {
+		if o.listings.isSpare(addr) { // a new route must not take it back
+			o.setAnnounced(addr, false)
+		}
+	}
+	o.listings.learn(nodes, vip.Addrs(o.cfg.VIPs), used)
+	o.watch.occupied.update()
+	o.watch.changed()
+}
+
+// OnMove has tell called when a VIP's interface has come, gone or changed. Tell must not block. Call OnMove before Run.
+func (o *Owner) OnMove(tell func()) { o.watch.moved = append(o.watch.moved, tell) }
+
+// Translated reports whether a VIP's SNAT rules are in the kernel. This gateway holds no VIP without them.
+func (o *Owner) Translated(addr netip.Addr, is bool) { o.watch.translated(addr, is) }

@@ -1,0 +1,169 @@
+package holder
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/vip"
+)
+
+const (
+	// retreatEvery is how often an impaired gateway looks for VIPs to hand over.
+	retreatEvery = 100 * time.Millisecond
+	// answersDue is how long a handover waits for the answers of all voters before it chooses an impaired heir.
+	answersDue = 500 * time.Millisecond
+)
+
+// SetFaults tells the election which faults harm each VIP's traffic on this host.
+func (o *Owner) SetFaults(faults map[netip.Addr]cluster.Faults) {
+	changed := o.watch.setFaults(faults)
+	o.assessed.Store(true)
+	if changed || o.watch.impaired() {
+		o.retreats.Kick()
+	}
+}
+
+// ImpairedHolders returns a note for each VIP whose holder has told this standby of faults.
+func (o *Owner) ImpairedHolders() (notes []cluster.Problem) {
+	e := o.electorate
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, v := range o.watch.configured {
+		if holder, faults := e.machine.HolderFaults(e.now(), v.Addr.String()); faults != 0 {
+			notes = append(notes, cluster.Problem{
+				Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.ImpairedHolder, Effect: cluster.Drop,
+				Message: fmt.Sprintf("its holder %s is impaired (%s): run `sallyport status` on that gateway's node", holder, faults),
+			})
+		}
+	}
+	return notes
+}
+
+// HolderFaults returns the faults of which other holders have told this standby, by VIP.
+func (o *Owner) HolderFaults() map[netip.Addr]cluster.Faults {
+	e := o.electorate
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	told := map[netip.Addr]cluster.Faults{}
+	for _, v := range o.watch.configured {
+		_, told[v.Addr] = e.machine.HolderFaults(e.now(), v.Addr.String())
+	}
+	return told
+}
+
+// Filled tells the election that this host has received the VIP's connections.
+func (o *Owner) Filled(addr netip.Addr) {
+	o.electorate.ask(func(now time.Duration) election.Ready { return o.electorate.machine.Filled(now, addr.String()) })
+}
+
+// retreat hands the VIPs that this gateway harms to healthier gateways. It returns when stop ends, but first finishes the
+// handovers that have begun.
+func (o *Owner) retreat(ctx, stop context.Context) {
+	var moving sync.WaitGroup
+	defer moving.Wait()
+	o.retreats.Do = func(context.Context) error {
+		o.retreats.Resync = time.Minute
+		if o.watch.impaired() {
+			o.retreats.Resync = retreatEvery
+		}
+		for name, heirs := range o.confirmedRetreats() {
+			addr := o.electorate.vips[name].Addr
+			end, ok := o.handovers.begin(addr)
+			if !ok {
+				continue
+			}
+			heir := o.chooseHeir(addr, heirs)
+			o.log.Warn("moving a VIP because this gateway is impaired", "vip", addr, "to", heir, "faults", o.watch.faultsOf(addr).String())
+			moving.Go(func() {
+				defer end()
+				if _, err := o.handOver(ctx, o.electorate.vips[name], wish{to: heir}); err != nil {
+					o.log.Warn("cannot move the VIP away from this impaired gateway, will retry", "vip", addr, "error", err)
+					reconcile.Pause(stop, time.Second)
+				}
+			})
+		}
+		return nil
+	}
+	_ = o.retreats.RunNow(stop) // it has no error
+}
+
+// confirmedRetreats returns the possible heirs of each VIP to hand over now. It returns them only if the faults were
+// assessed since its last call, and otherwise asks for that. Routine assessments are further apart than the election's
+// patience, so one of them would move a VIP for a fault that had lasted a millisecond.
+func (o *Owner) confirmedRetreats() map[string][]string {
+	assessed := o.assessed.Swap(false)
+	due := map[string][]string{}
+	for name, heirs := range o.electorate.retreats() {
+		addr := o.electorate.vips[name].Addr
+		heirs = slices.DeleteFunc(heirs, func(heir string) bool { return o.cfg.Mirror.WhyNotReady(addr, heir) != "" })
+		harmed := o.watch.faultsOf(addr).OfHolder() != 0 // the election learns of a fault's end a moment later
+		if harmed && len(heirs) > 0 && !o.handovers.isActive(addr) {
+			due[name] = heirs
+		}
+	}
+	if len(due) > 0 && !assessed {
+		o.cfg.Reassess()
+		return nil
+	}
+	return due
+}
+
+// tooImpaired returns why a gateway that has accepted an offer is not the heir yet, or "". The handover has waited for
+// the given time. own are the holder's faults, and voters counts the holder too.
+func (w wish) tooImpaired(name string, accepted map[string]election.Health, own cluster.Faults, voters int, waited, timeout time.Duration) string {
+	faults := accepted[name].Faults
+	switch {
+	case faults == 0, w.leaving && waited > timeout/2:
+		return ""
+	case !w.leaving && own.Compare(faults) < 0, !slices.Contains(election.Healthiest(accepted), name):
+		return fmt.Sprintf("is impaired (%s), and another gateway is healthier: see `sallyport status` on its node", faults)
+	case len(accepted) < voters-1 && waited < min(answersDue, timeout/2):
+		return fmt.Sprintf("is impaired (%s)", faults)
+	}
+	return ""
+}
+
+func (e *electorate) retreats() map[string][]string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.machine.Retreats(e.now())
+}
+
+// setFaults reports whether the faults have changed.
+func (w *watch) setFaults(faults map[netip.Addr]cluster.Faults) (changed bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, v := range w.configured {
+		switch now := faults[v.Addr]; now {
+		case w.faults[v.Addr]:
+			continue
+		case 0:
+			w.log.Info("this gateway is no longer impaired", "vip", v.Addr)
+		default:
+			w.log.Warn("this gateway is impaired, and is the last choice for the VIP: see `sallyport status`", "vip", v.Addr, "faults", now.String())
+		}
+		changed = true
+	}
+	if w.faults = faults; changed {
+		w.changed()
+	}
+	return changed
+}
+
+func (w *watch) faultsOf(addr netip.Addr) cluster.Faults {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.faults[addr]
+}
+
+// impaired reports whether this gateway would harm any VIP as its holder.
+func (w *watch) impaired() bool {
+	return slices.ContainsFunc(w.configured, func(v vip.VIP) bool { return w.faultsOf(v.Addr).OfHolder() != 0 })
+}

@@ -1,0 +1,138 @@
+package holder
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// nodeListings distinguishes a VIP that is a Node's own address from one that the Node lists only because a gateway on
+// it held the VIP: cloud providers list whatever they find on a host's interfaces. A kubelet can even list a VIP in
+// place of the node's address, as that of Talos does with a routed IPv6 VIP.
+type nodeListings struct {
+	// holds reports whether a gateway on the node holds the VIP now.
+	holds func(vip netip.Addr, n cluster.Node) bool
+
+	mu    sync.Mutex
+	nodes map[netip.Addr]cluster.Node // the Node that lists each VIP
+	all   []cluster.Node
+	used  []netip.Addr     // the VIPs of routes
+	held  map[listing]bool // a gateway on the node was seen to hold the VIP
+}
+
+type listing struct {
+	vip  netip.Addr
+	node string
+}
+
+// learn records which Nodes of a view list a VIP, and which VIPs its routes use.
+func (l *nodeListings) learn(nodes []cluster.Node, vips, used []netip.Addr) {
+	listed := map[netip.Addr]cluster.Node{}
+	for _, n := range nodes {
+		for _, a := range n.Addrs {
+			if slices.Contains(vips, a) {
+				listed[a] = n
+			}
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.nodes = listed
+	l.all = nodes
+	l.used = used
+}
+
+func (l *nodeListings) isUsed(vip netip.Addr) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Contains(l.used, vip)
+}
+
+// isSpare reports whether a view has shown that no route uses the VIP.
+func (l *nodeListings) isSpare(vip netip.Addr) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.nodes != nil && !slices.Contains(l.used, vip)
+}
+
+// owner returns the Node whose own address the VIP is, or "".
+func (l *nodeListings) owner(vip netip.Addr) string {
+	l.mu.Lock()
+	n, listed := l.nodes[vip]
+	l.mu.Unlock()
+	if !listed || l.wasHeldOn(vip, n.Name) {
+		return ""
+	}
+	return n.Name
+}
+
+// isNodeOf reports whether a Node that lists the VIP is the host with the address. A Node whose address the VIP has
+// replaced no longer says so, but then no Node lists that address.
+func (l *nodeListings) isNodeOf(n cluster.Node, vip, host netip.Addr) bool {
+	lists := func(n cluster.Node) bool { return slices.Contains(n.Addrs, host) }
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return lists(n) || (hasOnly(n, vip) && !slices.ContainsFunc(l.all, lists))
+}
+
+// hasOnly reports whether the Node has no other address of the VIP's family.
+func hasOnly(n cluster.Node, vip netip.Addr) bool {
+	return !slices.ContainsFunc(n.Addrs, func(a netip.Addr) bool { return a != vip && a.Is6() == vip.Is6() })
+}
+
+// wasHeldOn reports whether a gateway on the node was seen to hold the VIP.
+func (l *nodeListings) wasHeldOn(vip netip.Addr, node string) bool {
+	l.mu.Lock()
+	n, seen := l.nodes[vip], l.held[listing{vip, node}]
+	l.mu.Unlock()
+	if seen || n.Name != node || !l.holds(vip, n) {
+		return seen
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.held[listing{vip, node}] = true
+	return true
+}
+
+func (l *nodeListings) problems() (problems []cluster.Problem) {
+	l.mu.Lock()
+	listed := l.nodes
+	l.mu.Unlock()
+	for _, addr := range slices.SortedFunc(maps.Keys(listed), netip.Addr.Compare) {
+		if node := l.owner(addr); node != "" {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindVIP.Named(addr.String()), Field: "--vip", Reason: cluster.Misconfigured,
+				Message: fmt.Sprintf("%s is %s: choose an unused address on the gateways' layer 2 network", addr, ofNode(node)),
+			})
+		} else if n := listed[addr]; hasOnly(n, addr) {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindVIP.Named(addr.String()), Reason: cluster.Misconfigured, Effect: cluster.Drop,
+				Message: fmt.Sprintf("the kubelet of Node %s has taken the VIP for the node's address, so replies do not reach that node's pods: "+
+					"give that kubelet --node-ip, or on Talos set machine.kubelet.nodeIP.validSubnets", n.Name),
+			})
+		}
+	}
+	return problems
+}
+
+func ofNode(node string) string {
+	return "an address of Node " + node + ", so no gateway holds it (that would cut the node off)"
+}
+
+// holdsOn implements nodeListings.holds.
+func (o *Owner) holdsOn(vip netip.Addr, n cluster.Node) bool {
+	holder := o.electorate.State(vip).Holder
+	if holder == o.cfg.Name {
+		return n.Name == o.cfg.NodeName
+	}
+	for _, m := range o.cfg.Gossip.Members() {
+		if holder != "" && m.Name == holder {
+			return o.listings.isNodeOf(n, vip, m.Addr.Addr())
+		}
+	}
+	return false
+}

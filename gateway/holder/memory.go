@@ -1,0 +1,84 @@
+package holder
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"time"
+
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+const (
+	// rememberEvery is how often the election's memory is compared with its file.
+	rememberEvery = time.Second
+	mostMemory    = 64 << 10 // bytes
+)
+
+// memory is the election's memory, with the name of its gateway.
+type memory struct {
+	Name string `json:"name"`
+	election.Memory
+}
+
+func (c Config) memoryFile() string { return filepath.Join(c.StateDir, "gateway-election.json") }
+
+// recall returns what the previous run of this gateway has stored.
+func (c Config) recall(log *slog.Logger) election.Memory {
+	var stored memory
+	text, err := safefile.Read(c.memoryFile(), mostMemory)
+	if err == nil {
+		err = json.Unmarshal(text, &stored)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		log.Warn("cannot read the saved election state, starting without it", "file", c.memoryFile(), "error", err)
+	}
+	if err != nil || stored.Name != c.Name {
+		return election.Memory{}
+	}
+	if stored.Promise < c.longestLease() { // after a crash, the next run must not trust it
+		if err := os.Remove(c.memoryFile()); err != nil {
+			log.Warn("cannot remove the outdated election state: delete it before you shorten --timing", "error", err)
+		}
+	}
+	return stored.Memory
+}
+
+func (c Config) store(m election.Memory) error {
+	text, err := json.Marshal(memory{Name: c.Name, Memory: m})
+	if err = errors.Join(err, os.MkdirAll(c.StateDir, 0o700)); err != nil {
+		return err
+	}
+	return atomicfile.Write(c.memoryFile(), 0o600, text)
+}
+
+// remember keeps the election's memory in its file until ctx ends.
+func (o *Owner) remember(ctx context.Context) error {
+	var stored election.Memory
+	loop := reconcile.New("election state", o.log, func(context.Context) error {
+		o.electorate.mu.Lock()
+		current := o.electorate.machine.Memory()
+		o.electorate.mu.Unlock()
+		if reflect.DeepEqual(current, stored) {
+			return nil
+		}
+		if err := o.cfg.store(current); err != nil {
+			return err
+		}
+		stored = current
+		return nil
+	})
+	loop.Resync = rememberEvery
+	loop.MaxRetry = time.Minute
+	loop.Failure = "cannot save the election state, will retry"
+	loop.FailureLevel = slog.LevelWarn
+	return loop.RunNow(ctx)
+}

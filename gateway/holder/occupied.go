@@ -1,0 +1,219 @@
+package holder
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// A gateway drops the packets to a VIP that belong to no SNATed connection, and its fence silences a VIP that it does not
+// hold. Both would cut off a host that has that address. Such an address is *occupied*: no gateway holds it, the fence
+// leaves it alone, and the rules lack its VIP. There are two kinds:
+//
+//   - A host's *own* address is always occupied.
+//   - A *floating* address, which software such as keepalived has added beside the own one, is occupied unless a
+//     route uses it and the gateways have announced it. Then it must not stop the route's traffic.
+
+// occupied is the one list of those addresses.
+type occupied struct {
+	addrs []netip.Addr // of all VIPs
+	// why returns what occupies an address, or "".
+	why func(netip.Addr) string
+	// spare exempts an address from the fence, or ends the exemption.
+	spare   func(addr netip.Addr, spared bool) error
+	changed func() // must not block
+	log     *slog.Logger
+
+	updating sync.Mutex
+	spared   map[netip.Addr]bool
+
+	mu   sync.Mutex
+	list map[netip.Addr]string
+}
+
+// update brings the list and the fence up to date. An address leaves the list only when it is fenced again.
+func (o *occupied) update() {
+	o.updating.Lock()
+	defer o.updating.Unlock()
+	list := map[netip.Addr]string{}
+	for _, addr := range o.addrs {
+		why := o.why(addr)
+		if spared := why != ""; spared != o.spared[addr] {
+			if err := o.spare(addr, spared); err == nil {
+				o.spared[addr] = spared
+			} else if spared {
+				o.log.Error("cannot exempt another host's address from the fence: its packets may be dropped here", "address", addr, "error", err)
+			} else {
+				why = "not fenced: " + err.Error()
+			}
+		}
+		if why != "" {
+			list[addr] = why
+		}
+	}
+	o.mu.Lock()
+	same := maps.Equal(o.list, list)
+	o.list = list
+	o.mu.Unlock()
+	if !same {
+		o.changed()
+	}
+}
+
+// of returns why a VIP or its inside address is occupied, or "".
+func (o *occupied) of(v vip.VIP) string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, addr := range v.Addrs() {
+		if why := o.list[addr]; why != "" {
+			return addr.String() + " is " + why
+		}
+	}
+	return ""
+}
+
+// Occupied returns the VIPs that must have no rules, because a host has one of their addresses.
+func (o *Owner) Occupied() (vips []netip.Addr) {
+	for _, v := range o.cfg.VIPs {
+		if o.watch.occupied.of(v) != "" {
+			vips = append(vips, v.Addr)
+		}
+	}
+	return vips
+}
+
+// updateOccupied tells the other gateways which addresses this host has, and updates the list.
+func (o *Owner) updateOccupied() {
+	own, floating := o.hostAddresses()
+	texts := func(addrs []netip.Addr) (all []string) {
+		for _, addr := range addrs {
+			all = append(all, addr.String())
+		}
+		return all
+	}
+	o.electorate.mu.Lock()
+	o.electorate.machine.SetAddresses(texts(own), texts(floating))
+	o.electorate.mu.Unlock()
+	o.watch.occupied.update()
+}
+
+// hostAddresses returns the VIPs' addresses that this host has, apart from those that a gateway has added.
+func (o *Owner) hostAddresses() (own, floating []netip.Addr) {
+	own = slices.Clone(o.watch.own)
+	for _, added := range o.watch.addedByOthers() {
+		addr := added.Addr
+		i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr })
+		switch {
+		case slices.Contains(own, addr), slices.Contains(floating, addr):
+		case addr == o.cfg.NodeIP, i < 0: // no other system has left a via= address behind
+			own = append(own, addr)
+		case o.cfg.VIPs[i].Cloud: // a cloud's guest agent adds the addresses that the cloud routes to the host
+		case o.listings.owner(addr) == o.cfg.NodeName:
+			own = append(own, addr)
+		default:
+			floating = append(floating, addr)
+		}
+	}
+	return own, floating
+}
+
+// occupant implements occupied.why. Each gateway judges by its own view whether a route uses a floating address, so a
+// standby with an outdated view cannot stop the holder. Before the first view, no route does.
+func (o *Owner) occupant(addr netip.Addr) string {
+	own, floating := o.hostAddresses()
+	o.electorate.mu.Lock()
+	ownedBy, floatsOn := o.electorate.machine.Occupants(addr.String())
+	o.electorate.mu.Unlock()
+	switch node := o.listings.owner(addr); {
+	case slices.Contains(own, addr):
+		return "this host's own address"
+	case slices.Contains(o.watch.routers, addr):
+		return "this host's router"
+	case node != "" && node != o.cfg.NodeName:
+		return ofNode(node)
+	case ownedBy != "":
+		return "the host address of gateway " + ownedBy
+	case o.inService(addr):
+		return ""
+	case slices.Contains(floating, addr):
+		return "an address of other software on this host"
+	case floatsOn != "":
+		return "an address of other software on the host of gateway " + floatsOn
+	}
+	return ""
+}
+
+// inService reports whether a route uses the VIP, and the gateways have announced it.
+func (o *Owner) inService(addr netip.Addr) bool {
+	return o.listings.isUsed(addr) && o.electorate.State(addr).Reach != election.Withheld
+}
+
+func (o *Owner) setAnnounced(addr netip.Addr, announced bool) {
+	if !announced {
+		o.SetReach(addr, election.Withheld)
+	} else if o.State(addr).Reach == election.Withheld {
+		o.SetReach(addr, election.Announced)
+	}
+}
+
+// SetReach records what the holder has found out about a VIP's network.
+func (o *Owner) SetReach(addr netip.Addr, reach election.Reach) {
+	o.electorate.mu.Lock()
+	defer o.electorate.mu.Unlock()
+	o.electorate.machine.SetReach(addr.String(), reach)
+}
+
+// occupiedProblems names this host's occupied addresses. It also returns the VIPs' other addresses.
+func (o *Owner) occupiedProblems() (problems []cluster.Problem, others []netip.Addr) {
+	own, floating := o.hostAddresses()
+	others = o.watch.floating()
+	for _, added := range o.watch.addedByOthers() {
+		p := cluster.Problem{Object: cluster.KindVIP.Named(added.Addr.String()), Field: "--vip", Reason: cluster.Misconfigured}
+		switch {
+		case slices.Contains(own, added.Addr):
+			p.Message = fmt.Sprintf("%s is the address of %s on Node %s, so no gateway holds it: choose an unused address on the gateways' layer 2 network, "+
+				"or remove the address there if software such as keepalived has left it behind",
+				added.Addr, added.Interface, o.cfg.NodeName)
+		case slices.Contains(floating, added.Addr) && !o.inService(added.Addr):
+			p.Reason = cluster.Duplicate
+			p.Message = fmt.Sprintf("other software has %s on %s of Node %s, so no gateway holds it: "+
+				"remove it from the list of VIPs (gateway.vips or --vip), or remove the address there if that software has left it behind", added.Addr, added.Interface, o.cfg.NodeName)
+		default:
+			continue
+		}
+		if o.listings.owner(added.Addr) == "" { // otherwise every gateway names the Node
+			problems = append(problems, p)
+		}
+		others = slices.DeleteFunc(others, func(a netip.Addr) bool { return a == added.Addr })
+	}
+	return problems, others
+}
+
+// readAdded reads which of the VIPs' addresses other software has put on this host.
+func (w *watch) readAdded() error {
+	added, err := w.host.LeftBehind(vip.Addrs(w.configured))
+	if err != nil {
+		return err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !slices.Equal(w.added, added) {
+		w.added = added
+		w.changed()
+	}
+	return nil
+}
+
+func (w *watch) addedByOthers() []layer2.Left {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.added
+}

@@ -1,0 +1,79 @@
+package holder
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/priority"
+)
+
+// pauseLog logs each pause of the election that is nearly long enough for a failover, with its cause. The kernel's
+// counters only grow, so a cause needs a reading from shortly before the pause: the baseline. The election's turns start
+// the readings, and do not wait for them.
+type pauseLog struct {
+	log  *slog.Logger
+	read func() priority.Counters
+
+	lastTurn    time.Duration
+	tolerated   time.Duration // between that turn and the next
+	nextReading time.Duration
+	baseline    *priority.Counters // the latest reading at that turn; a later one may include the pause
+	latest      atomic.Pointer[priority.Counters]
+	readers     sync.WaitGroup
+}
+
+// noteTurn records a turn, and the lease that is in effect after it. Calls must not overlap.
+func (p *pauseLog) noteTurn(now, lease time.Duration) {
+	gap := now - p.lastTurn
+	before := p.baseline
+	p.baseline = p.latest.Load()
+	paused := before != nil && gap > p.tolerated
+	p.lastTurn = now
+	p.tolerated = lease * 2 / 3 // an idle election takes two turns in a lease
+	if !paused && now < p.nextReading {
+		return
+	}
+	p.nextReading = now + time.Second
+	p.readers.Go(func() {
+		counters := p.read()
+		p.latest.Store(&counters)
+		if paused {
+			d := counters.Since(*before)
+			p.log.Warn("the gateway was paused", "for", gap.Round(time.Millisecond).String(), "cause", d.Cause(gap),
+				"major_faults", d.MajorFaults, "cpu_wait", d.CPUWait.Round(time.Millisecond).String(), "throttled", d.Throttled.Round(time.Millisecond).String())
+		}
+	})
+}
+
+// mostPauses limits the pauses that a gateway remembers.
+const mostPauses = 64
+
+// notePause records the time since the last turn, if the VIPs may have moved unseen in it. The pause counts for one more
+// lease, in which the gateway catches up. The caller holds e.mu.
+func (e *electorate) notePause(now time.Duration) {
+	gap := now - e.lastTurn
+	if e.lastTurn == 0 || gap < time.Second {
+		return
+	}
+	lease := e.machine.Lease().Length
+	if gap < lease {
+		return
+	}
+	pause := status.Pause{From: time.Now().Add(-gap), To: time.Now().Add(lease)}
+	if last := len(e.paused) - 1; last >= 0 && !e.paused[last].To.Before(pause.From) {
+		e.paused[last].To = pause.To
+		return
+	}
+	e.paused = append(e.paused[max(0, len(e.paused)+1-mostPauses):], pause)
+}
+
+// Pauses returns the last periods for which this gateway cannot tell who held the VIPs.
+func (o *Owner) Pauses() []status.Pause {
+	o.electorate.mu.Lock()
+	defer o.electorate.mu.Unlock()
+	return slices.Clone(o.electorate.paused)
+}

@@ -1,0 +1,240 @@
+package holder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// followHost keeps the state of the VIPs' interfaces, and the choice of those interfaces, up to date until ctx is done.
+func (w *watch) followHost(ctx context.Context) {
+	links := w.host.Changes(ctx, layer2.Links)
+	addresses := w.host.Changes(ctx, layer2.Addresses)
+	var retry <-chan time.Time
+	for {
+		var linked bool
+		select {
+		case <-ctx.Done():
+			return
+		case <-retry:
+		case <-addresses:
+		case <-links:
+			if linked = w.readLinks(ctx); !linked {
+				continue // each pod that starts changes a link
+			}
+		}
+		moved, err := w.place()
+		if err = errors.Join(err, w.readAdded()); err != nil {
+			w.log.Warn("cannot read the host's interfaces", "error", err)
+			retry = time.After(time.Second)
+		}
+		if w.readLinks(ctx) || linked || moved {
+			w.changed()
+			for _, tell := range w.moved {
+				tell()
+			}
+		}
+	}
+}
+
+// readLinks reads the state of the VIPs' interfaces, and reports whether it has changed.
+func (w *watch) readLinks(ctx context.Context) (changed bool) {
+	var names []string
+	guarded := map[string]bool{}
+	for _, v := range w.vips() {
+		names = append(names, v.Interface, v.ViaInterface, v.Uplink)
+		guarded[v.Interface] = true
+		guarded[v.ViaInterface] = true
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if name == "" {
+			continue
+		}
+		now := w.host.Link(name)
+		w.mu.Lock()
+		same := w.links[name] == now
+		w.mu.Unlock()
+		if same {
+			continue
+		}
+		// Guard before the election can grant a VIP: the interface may have been recreated since it was last up.
+		if now.Fault == "" && guarded[name] {
+			w.guardOne(ctx, name)
+		}
+		w.mu.Lock()
+		w.links[name] = now
+		w.mu.Unlock()
+		w.changed()
+		changed = true
+	}
+	return changed
+}
+
+// place finds each VIP's interfaces, or the reason why this host cannot hold the VIP. It reports whether the result has
+// changed.
+func (w *watch) place() (changed bool, err error) {
+	if w.voteOnly {
+		return false, nil
+	}
+	seen, err := w.host.Interfaces()
+	if err != nil {
+		return false, err
+	}
+	w.mu.Lock()
+	w.seen = seen
+	w.mu.Unlock()
+	for _, configured := range w.configured {
+		name := configured.Addr.String()
+		before := w.current(configured)
+		now, err := w.resolve(configured, before, seen)
+		fault := ""
+		if err != nil {
+			fault = err.Error() + "; this gateway is not eligible to hold it"
+		}
+		moved := now.Interface != before.Interface || now.ViaInterface != before.ViaInterface
+		if moved && before.Placed() { // a holder must take its addresses off the former interface
+			w.bar(now, "its subnet has moved to another interface", barMin)
+		}
+		w.mu.Lock()
+		faulted := (w.misconfigured[name] == "") != (fault == "")
+		w.resolved[name] = now
+		w.misconfigured[name] = fault
+		w.absent[name] = !now.OnInterfaces(seen)
+		w.mu.Unlock()
+		switch {
+		case w.exclusions.of(configured):
+		case faulted && err != nil:
+			w.log.Error("VIP cannot be held here", "vip", configured.String(), "error", err)
+		case faulted:
+			w.log.Info("VIP can now be held here", "vip", now.String())
+		}
+		changed = changed || moved || faulted
+	}
+	return changed, nil
+}
+
+// resolve returns the VIP with its interfaces, or an error and the VIP as it was before. The VIP stays on its interface
+// while no interface has its subnet, because a network manager removes the addresses for a moment when it restarts.
+func (w *watch) resolve(configured, before vip.VIP, seen []vip.Interface) (vip.VIP, error) {
+	if err := w.host.Speaks(configured); err != nil {
+		return before, err
+	}
+	now, err := vip.Resolve(configured, seen)
+	if err != nil {
+		now, err = vip.Resolve(before, seen)
+	}
+	if err == nil {
+		err = checkUnused(configured, w.own, w.routers)
+	}
+	if err != nil {
+		return before, err
+	}
+	return now, nil
+}
+
+// checkUnused returns an error if an address of the VIP is this host's own or its router's.
+func checkUnused(v vip.VIP, own, routers []netip.Addr) error {
+	for _, a := range v.Addrs() {
+		switch {
+		case slices.Contains(own, a):
+			return fmt.Errorf("--vip %q: %s is this host's own address: choose an unused address on the gateways' layer 2 network", v, a)
+		case slices.Contains(routers, a):
+			return fmt.Errorf("--vip %q: %s is this host's router: choose an unused address on the gateways' layer 2 network", v, a)
+		}
+	}
+	return nil
+}
+
+// current returns the VIP with the interfaces that it has now.
+func (w *watch) current(v vip.VIP) vip.VIP {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.resolved[v.Addr.String()]
+}
+
+func (w *watch) vips() map[string]vip.VIP {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return maps.Clone(w.resolved)
+}
+
+func (w *watch) interfaces() []vip.Interface {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.seen
+}
+
+// holdable returns the VIPs whose interfaces exist here, and that node= does not keep from this gateway.
+func (w *watch) holdable() (vips []vip.VIP) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(w.resolved)) {
+		if v := w.resolved[name]; v.Placed() && !w.absent[name] && !w.exclusions.of(v) {
+			vips = append(vips, v)
+		}
+	}
+	return vips
+}
+
+func (w *watch) problems() (problems []cluster.Problem) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, v := range w.configured {
+		name := v.Addr.String()
+		if fault := w.misconfigured[name]; fault != "" && !w.exclusions.of(v) {
+			problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(name), Field: "--vip", Reason: cluster.Misconfigured, Message: fault})
+		}
+	}
+	return problems
+}
+
+// Outdated says how the host differs from what the gateway was set up with. The zero value means that it does not.
+type Outdated struct {
+	Why string
+	// MayReturn is true if something has gone or was replaced, which a network manager's restart does for a moment.
+	MayReturn bool
+}
+
+// OwnOutdated returns how the VIP addresses that are this host's own have changed since the start. The fence and the
+// election were set up without those addresses.
+func (o *Owner) OwnOutdated(h *layer2.Host) (Outdated, error) {
+	own, err := h.Own(vip.Addrs(o.cfg.VIPs))
+	if err != nil {
+		return Outdated{}, err
+	}
+	return difference(vip.Addrs(o.cfg.VIPs), o.watch.own, own, "this host's own address"), nil
+}
+
+// RoutersOutdated is OwnOutdated for the host's routers. It lists all routes, which may take long.
+func (o *Owner) RoutersOutdated(h *layer2.Host) (Outdated, error) {
+	routers, err := h.Routers()
+	if err != nil {
+		return Outdated{}, err
+	}
+	// A default route that is missing for the moment does not free the router's address.
+	addrs := slices.DeleteFunc(vip.Addrs(o.cfg.VIPs), func(a netip.Addr) bool { return len(layer2.FamilyOf(a).Of(routers)) == 0 })
+	return difference(addrs, o.watch.routers, routers, "this host's router"), nil
+}
+
+// difference describes one of addrs that has gained a role, or else one that has lost it.
+func difference(addrs, before, now []netip.Addr, role string) (lost Outdated) {
+	for _, a := range addrs {
+		switch is := slices.Contains(now, a); {
+		case is == slices.Contains(before, a):
+		case is:
+			return Outdated{Why: fmt.Sprintf("%s has become %s", a, role)}
+		default:
+			lost = Outdated{Why: fmt.Sprintf("%s is no longer %s", a, role), MayReturn: true}
+		}
+	}
+	return lost
+}

@@ -1,0 +1,41 @@
+package holder
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// placementNotes reports a prefer= without effect, a VIP that avoids this gateway, and one that may lack node=.
+func (o *Owner) placementNotes() (notes []cluster.Problem) {
+	note := func(v vip.VIP, format string, args ...any) {
+		notes = append(notes, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: cluster.Placement, Message: fmt.Sprintf(format, args...)})
+	}
+	var gateways []netip.Addr
+	for _, m := range o.cfg.Gossip.Members() {
+		gateways = append(gateways, m.Addr.Addr())
+	}
+	all, seen := o.roster(), o.watch.interfaces()
+	for _, v := range o.cfg.VIPs {
+		switch {
+		case v.Prefer == nil || o.State(v.Addr).Role != election.Holder:
+		case len(all.preferred(v)) == 0:
+			note(v, "prefer= has no effect, because none of the VIP's gateways runs on a node that matches %s: correct prefer=, or label a gateway's node", v.Prefer)
+		case o.spreadTurn == 0 && !slices.Contains(all.preferred(v).names(), o.cfg.Name):
+			note(v, "it does not return to a node that matches %s, because spreading is off: run `sallyport handover`, or turn --spread on", v.Prefer)
+		}
+		if state := o.State(v.Addr); state.Distrusted && state.Role != election.Holder && o.watch.faultsOf(v.Addr) == 0 {
+			note(v, "it does not return to gateway %s by itself, because that host's firewall or switch port has dropped its traffic: after the repair, run `sallyport handover --vip %s --to %[1]s`",
+				o.cfg.Name, v.Addr)
+		}
+		if v.MayBeElsewhere(seen, gateways) {
+			note(v, "it is in no subnet of %s on Node %s, and the gateways are in several subnets: if only some of them are on the VIP's network, name their nodes with node=",
+				v.Interface, o.cfg.NodeName)
+		}
+	}
+	return notes
+}

@@ -1,0 +1,35 @@
+package holder
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// reclaimMissing is given the VIP addresses that the host has, and puts back those missing from a held VIP. A network
+// manager or an "ip addr flush" may have removed them, or the agent while the fence was closed.
+func (k *keeper) reclaimMissing(addrs []netip.Addr) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, p := range k.states {
+		missing := slices.DeleteFunc(p.vip.Addrs(), func(a netip.Addr) bool { return slices.Contains(addrs, a) })
+		if len(missing) == 0 || !p.claimed || p.withdrawn || (p.withheld && !p.busy) || p.until <= k.now() {
+			continue
+		}
+		p.reclaim = true
+		k.kick()
+		if p.busy || !p.shouldWarn(k.now()) { // while busy, the address may be just being added
+			continue
+		}
+		k.log.Warn("other software removed a held VIP from its interface, restoring it", "vip", p.vip.Addr, "addresses", missing)
+	}
+}
+
+// announce claims a held VIP again, which repeats its announcements.
+func (k *keeper) announce(name string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if p := k.states[name]; p != nil && p.claimed && !p.withdrawn {
+		p.reclaim = true
+		k.kick()
+	}
+}

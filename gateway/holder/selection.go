@@ -1,0 +1,202 @@
+package holder
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// A VIP's node= *excludes* the gateways of all other nodes. They vote, but neither stand for the VIP nor receive its
+// connections. Each gateway excludes only itself, so views that differ cannot cause two holders.
+//
+// A lost label must stop no traffic. The gateway that last held a VIP is therefore not excluded until another one holds
+// it, even if its lease lapses meanwhile.
+
+// exclusions are the VIPs that node= keeps from this gateway.
+type exclusions struct {
+	restricted []vip.VIP // those with node=
+	updating   sync.Mutex
+
+	mu       sync.Mutex
+	node     cluster.Node // this gateway's, as last seen; before that, it has only its name
+	seen     bool
+	heldLast map[netip.Addr]bool
+}
+
+func newExclusions(vips []vip.VIP, node string) *exclusions {
+	restricted := slices.DeleteFunc(slices.Clone(vips), func(v vip.VIP) bool { return v.Nodes == nil })
+	return &exclusions{restricted: restricted, node: cluster.Node{Name: node}}
+}
+
+// of reports whether the VIP is excluded.
+func (x *exclusions) of(v vip.VIP) bool {
+	if v.Nodes == nil {
+		return false
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return !v.Nodes.Match(x.node) && !x.heldLast[v.Addr]
+}
+
+// ownNode returns this gateway's node, and whether a view has had it.
+func (x *exclusions) ownNode() (node cluster.Node, seen bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.node, x.seen
+}
+
+// update returns the VIPs whose exclusion has changed. If nodes lacks this gateway's Node, its last labels count.
+func (x *exclusions) update(nodes []cluster.Node, self string, holder func(netip.Addr) string) (changed []vip.VIP) {
+	x.updating.Lock()
+	defer x.updating.Unlock()
+	before, heldLast := map[netip.Addr]bool{}, map[netip.Addr]bool{}
+	for _, v := range x.restricted {
+		name := holder(v.Addr)
+		before[v.Addr], heldLast[v.Addr] = x.of(v), name == self || name == "" && x.heldLast[v.Addr]
+	}
+	x.mu.Lock()
+	x.heldLast = heldLast
+	if i := slices.IndexFunc(nodes, func(n cluster.Node) bool { return n.Name == x.node.Name }); i >= 0 {
+		x.node, x.seen = nodes[i], true
+	}
+	x.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(x.restricted), func(v vip.VIP) bool { return x.of(v) == before[v.Addr] })
+}
+
+// Excluded reports whether node= keeps this gateway from the VIP.
+func (o *Owner) Excluded(addr netip.Addr) bool {
+	return o.watch.exclusions.of(o.electorate.vips[addr.String()])
+}
+
+// KnowsLabels reports whether a view has had this gateway's Node. Until then, only its name can match a node=.
+func (o *Owner) KnowsLabels() bool {
+	_, seen := o.watch.exclusions.ownNode()
+	return seen
+}
+
+// reselect updates the exclusions, and tells all that depend on them.
+func (o *Owner) reselect(nodes []cluster.Node) {
+	changed := o.watch.exclusions.update(nodes, o.cfg.Name, func(addr netip.Addr) string { return o.State(addr).Holder })
+	for _, v := range changed {
+		o.log.Info("node= has changed whether this gateway may hold the VIP", "vip", v.Addr, "excluded", o.watch.exclusions.of(v))
+	}
+	if len(changed) > 0 {
+		o.watch.changed()
+		o.electorate.notifyChanged() // for replication
+		for _, tell := range o.watch.moved {
+			tell()
+		}
+	}
+}
+
+// followSelection tells the election which gateways may hold each VIP, and hands over the VIPs whose node= no longer
+// matches this node. It returns when stop ends, but first finishes the handovers that have begun.
+func (o *Owner) followSelection(ctx, stop context.Context) {
+	if len(o.watch.exclusions.restricted) == 0 {
+		return
+	}
+	var moving sync.WaitGroup
+	defer moving.Wait()
+	reconcile.Every(stop, time.Second, func(context.Context) {
+		o.reselect(nil)
+		selection := o.selection(o.roster())
+		o.electorate.mu.Lock()
+		o.electorate.machine.Select(selection)
+		o.electorate.mu.Unlock()
+		for _, v := range o.watch.exclusions.restricted {
+			if heirs := selection[v.Addr.String()]; len(heirs) > 1 && o.misplaced(v) {
+				moving.Go(func() { o.moveToItsNodes(ctx, v, heirs) })
+			}
+		}
+	})
+}
+
+// misplaced reports whether this gateway holds the VIP although its node does not match.
+func (o *Owner) misplaced(v vip.VIP) bool {
+	node, _ := o.watch.exclusions.ownNode()
+	return !v.Nodes.Match(node) && o.State(v.Addr).Role == election.Holder
+}
+
+// moveToItsNodes hands the VIP to one of the heirs, if one has its connections and is as healthy as this gateway.
+func (o *Owner) moveToItsNodes(ctx context.Context, v vip.VIP, heirs []string) {
+	began := o.electorate.now()
+	o.electorate.offer(v.Addr)
+	reconcile.Pause(ctx, max(offerEvery, o.cfg.Timing.Spread))
+	accepted := o.electorate.accepted(v.Addr, began)
+	maps.DeleteFunc(accepted, func(name string, h election.Health) bool {
+		return !slices.Contains(heirs, name) || h.Faults.Compare(o.watch.faultsOf(v.Addr)) > 0 || o.cfg.Mirror.WhyNotReady(v.Addr, name) != ""
+	})
+	if len(accepted) == 0 {
+		return
+	}
+	end, ok := o.handovers.begin(v.Addr)
+	if !ok {
+		return
+	}
+	defer end()
+	heir := o.chooseHeir(v.Addr, election.Healthiest(accepted))
+	o.log.Info("moving a VIP because this node no longer matches its node=", "vip", v.Addr, "to", heir)
+	if _, err := o.handOver(ctx, v, wish{to: heir}); err != nil {
+		o.log.Warn("cannot move the VIP to a node that matches its node=, will retry", "vip", v.Addr, "error", err)
+	}
+}
+
+// selection returns the gateways that may hold each VIP with node=.
+func (o *Owner) selection(all roster) election.Selection {
+	selection := election.Selection{}
+	for _, v := range o.cfg.VIPs {
+		if v.Nodes == nil {
+			continue
+		}
+		names := all.matching(v.Nodes).names()
+		if !o.watch.exclusions.of(v) && !slices.Contains(names, o.cfg.Name) && !o.cfg.VoteOnly {
+			names = append(names, o.cfg.Name)
+		}
+		selection[v.Addr.String()] = names
+	}
+	return selection
+}
+
+// Mistyped returns an error if the VIP's node= matches fewer than two gateways, unless it is the name of one gateway's node.
+func (o *Owner) Mistyped(addr netip.Addr) error {
+	terms := o.electorate.vips[addr.String()].Nodes
+	if terms == nil {
+		return nil
+	}
+	return o.roster().mistyped(terms)
+}
+
+// selectionProblems reports the VIPs that have too few gateways. A gateway that is down is not missing here.
+func (o *Owner) selectionProblems() (problems []cluster.Problem) {
+	if !o.KnowsLabels() || len(o.watch.exclusions.restricted) == 0 {
+		return nil
+	}
+	all := o.roster()
+	for _, v := range o.watch.exclusions.restricted {
+		p := cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: cluster.Misconfigured}
+		switch matching, holder := all.matching(v.Nodes), o.State(v.Addr).Holder; {
+		case o.misplaced(v):
+			p.Message = fmt.Sprintf("Node %s no longer matches %s, and keeps the VIP until a healthy gateway that matches has its connections: "+
+				"restore the node's label, or run a gateway on a node that matches", o.cfg.NodeName, v.Nodes)
+		case len(matching) == 0:
+			p.Message = all.mistyped(v.Nodes).Error()
+		case slices.Contains(all.names(), holder) && holder != "" && !slices.Contains(matching.names(), holder):
+			p.Message = fmt.Sprintf("its holder %s runs on a node that does not match %s: give all gateways the same node=, or restore that node's label", holder, v.Nodes)
+		case len(matching) == 1 && o.cfg.Replicas > 1 && holder == o.cfg.Name:
+			p.Message = fmt.Sprintf("only the gateway on %s matches %s, so the VIP cannot fail over: run a second gateway on a node that matches", o.cfg.NodeName, v.Nodes)
+		default:
+			continue
+		}
+		problems = append(problems, p)
+	}
+	return problems
+}

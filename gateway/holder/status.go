@@ -1,0 +1,159 @@
+package holder
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// VIPs returns all VIPs by their names in the election, with their interfaces filled in.
+func (o *Owner) VIPs() map[string]vip.VIP { return o.watch.vips() }
+
+// Holdable returns the VIPs whose interfaces exist here now, and that are not Excluded.
+func (o *Owner) Holdable() []vip.VIP { return o.watch.holdable() }
+
+// Interfaces returns the host's interfaces as of the last change of an address, without listing them again. A gateway
+// that only votes has none.
+func (o *Owner) Interfaces() []vip.Interface { return o.watch.interfaces() }
+
+// State returns the election's state of one VIP.
+func (o *Owner) State(addr netip.Addr) election.Status { return o.electorate.State(addr) }
+
+// States returns the election's state of every VIP.
+func (o *Owner) States() []election.Status { return o.electorate.states() }
+
+// Compare returns how this gateway's VIPs differ from those of the holders that started before it.
+func (o *Owner) Compare() election.Comparison {
+	o.electorate.mu.Lock()
+	defer o.electorate.mu.Unlock()
+	return o.electorate.machine.Compare()
+}
+
+// CanBeHeld reports whether this gateway or another live one is configured with the VIP, and no host has its address.
+func (o *Owner) CanBeHeld(addr netip.Addr) bool {
+	if i := slices.IndexFunc(o.cfg.VIPs, func(v vip.VIP) bool { return v.Addr == addr }); i >= 0 {
+		state := o.State(addr)
+		return o.watch.occupied.of(o.cfg.VIPs[i]) == "" && (state.Reach != election.Withheld || state.Holder == "")
+	}
+	o.electorate.mu.Lock()
+	defer o.electorate.mu.Unlock()
+	return o.electorate.machine.OthersHave(addr.String())
+}
+
+// HasQuorum reports whether a quorum has elected a holder for any VIP, as far as this gateway knows.
+func (o *Owner) HasQuorum() bool {
+	return slices.ContainsFunc(o.States(), func(s election.Status) bool { return s.Holder != "" })
+}
+
+// Changed returns a channel that is closed when the holder or term of any VIP next changes.
+func (o *Owner) Changed() <-chan struct{} { return o.electorate.Changed() }
+
+// HeldSince implements Election.
+func (o *Owner) HeldSince(addr netip.Addr) (since time.Duration, held bool) {
+	return o.electorate.heldSince(addr)
+}
+
+// TakenOver returns the held VIPs that this gateway took from a holder that had failed, and when it did.
+func (o *Owner) TakenOver() map[string]time.Duration {
+	o.electorate.mu.Lock()
+	defer o.electorate.mu.Unlock()
+	taken := map[string]time.Duration{}
+	for name, record := range o.electorate.records {
+		if at, is := record.TakenBy(o.cfg.Name); is {
+			taken[name] = at
+		}
+	}
+	return taken
+}
+
+// Spells returns the history of a VIP's holders as this gateway saw it.
+func (o *Owner) Spells(addr netip.Addr) []election.Spell { return o.electorate.spells(addr) }
+
+// WasHeldOn reports whether a gateway on the node was seen to hold the VIP.
+func (o *Owner) WasHeldOn(addr netip.Addr, node string) bool { return o.listings.wasHeldOn(addr, node) }
+
+// stuckAfter is how long the election loop may go without a turn before the gateway is unhealthy.
+const stuckAfter = 10 * time.Second
+
+// Healthy returns an error if the election or the loop of an announcer hangs.
+func (o *Owner) Healthy() error {
+	if _, _, turned := o.electorate.status(); turned != 0 && boottime.Now()-turned > stuckAfter {
+		return fmt.Errorf("the election has been stalled for %v", boottime.Now()-turned)
+	}
+	for _, a := range o.announcers.all {
+		if loop, has := a.(interface{ Stuck() error }); has && loop.Stuck() != nil {
+			return loop.Stuck()
+		}
+	}
+	return nil
+}
+
+// Describe adds the state of each VIP to a status, and what the announcers have to say.
+func (o *Owner) Describe(s *host.Status) {
+	o.electorate.mu.Lock()
+	lease := o.electorate.machine.Lease()
+	o.electorate.mu.Unlock()
+	s.Lease = host.Lease{Seconds: lease.Length.Seconds(), Reason: lease.Reason, PauseSeconds: lease.Pause.Seconds()}
+	unclaimed := o.keeper.failures()
+	now, boot := time.Now(), boottime.Now()
+	states, transitions, _ := o.electorate.status()
+	gateways := o.roster()
+	for _, state := range states {
+		v := o.watch.current(o.electorate.vips[state.VIP])
+		out := status.VIP{
+			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
+			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: o.cfg.Replicas,
+			LeaseSeconds: max(0, state.Until-boot).Seconds(), HeartbeatSeconds: state.RTT.Seconds(), Transitions: transitions[state.VIP],
+			Block: v.Block, Barred: state.Why, Unclaimed: unclaimed[state.VIP], Nodes: gateways.describe(v), Excluded: o.watch.exclusions.of(v),
+		}
+		if out.Since.Before(o.started) { // nothing was known before
+			out.Since = o.started
+		}
+		o.electorate.describe(state.VIP, &out)
+		s.VIPs = append(s.VIPs, out)
+	}
+	for _, a := range o.announcers.all {
+		a.Describe(s)
+	}
+}
+
+// Problems returns what keeps this gateway from holding VIPs or from voting.
+func (o *Owner) Problems() []cluster.Problem {
+	occupied, others := o.occupiedProblems()
+	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, host.LeftBehind(o.cfg.Host, others))
+	for _, p := range o.cfg.Gossip.Problems() {
+		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: p.Object}, Reason: cluster.Reason(p.Reason), Message: p.Message})
+	}
+	for _, text := range o.electorate.problems() {
+		problems = append(problems, cluster.Problem{Object: cluster.KindGateway.Named(o.cfg.NodeName), Reason: cluster.Misconfigured, Message: text})
+	}
+	return problems
+}
+
+// Voters is the reason of a note about who votes.
+const Voters cluster.Reason = "Voters"
+
+// Notes returns the settings of the election that may be intended, but have a price.
+func (o *Owner) Notes() []cluster.Problem {
+	notes := o.placementNotes()
+	note := func(flag, message string) {
+		notes = append(notes, cluster.Problem{Object: cluster.KindGateway.Named(o.cfg.NodeName), Field: flag, Reason: Voters, Message: message})
+	}
+	o.electorate.mu.Lock()
+	defer o.electorate.mu.Unlock()
+	if unchanged := o.electorate.machine.Unchanged(); len(unchanged) > 0 {
+		note("--previous-members", "the voters are changing: restart "+strings.Join(unchanged, ", ")+" with the same --members and --previous-members, one at a time")
+	} else if len(o.cfg.PreviousMembers) > 0 {
+		note("--previous-members", "the voters have changed: stop the gateways that are not in --members, and remove the flag from the others, one at a time")
+	}
+	return notes
+}

@@ -1,0 +1,143 @@
+package holder
+
+import (
+	"errors"
+	"time"
+
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/fence"
+)
+
+// vipState is the keeper's state of one VIP. All times are of CLOCK_BOOTTIME.
+type vipState struct {
+	vip       vip.VIP
+	until     time.Duration // end of the lease; 0: no lease
+	span      time.Duration // length of the last lease
+	openUntil time.Duration // when the fence closes
+
+	renewErr      error // why renewing the fence fails; nil while it works
+	yieldAt       time.Duration
+	renewFailures attempts
+
+	claimed bool // the address is in place, perhaps partly, and must be removed after the lease
+	reclaim bool // the address must be put back
+	// withdrawn is true while the address is off on purpose although the VIP is held.
+	withdrawn bool
+	withheld  bool          // the last claim returned ErrWithheld
+	warnAfter time.Duration // no further warning about a removed address before this time
+	// busy is true while the address is being added or removed.
+	busy      bool
+	busySince time.Duration // when the change began, or the last change of another VIP that it may have waited for ended
+	failed    string        // why the last claim failed
+	tries     *attempts     // nil unless the last claim failed or hangs
+}
+
+// noteRenewal records the result of a fence renewal, and reports whether it is the first failure in a row.
+func (p *vipState) noteRenewal(now, until time.Duration, err error) (fresh bool) {
+	switch {
+	case err == nil:
+		// While the fence was closed, the agent may have removed the address, and another gateway may have announced it.
+		wasClosed := p.renewErr != nil || p.openUntil <= now
+		p.reclaim = p.reclaim || (p.claimed && wasClosed)
+		p.openUntil, p.renewErr, p.renewFailures = until, nil, attempts{}
+	case errors.Is(err, fence.ErrTooLate): // the lease is as good as over
+	case p.renewErr == nil:
+		// From the end of this lease on, another gateway could hold the VIP.
+		p.renewErr, p.yieldAt = err, until
+		return true
+	default:
+		p.renewErr = err
+	}
+	return false
+}
+
+// mustYield returns why and for how long to leave the VIP to another replica, if the lease goes on but the kernel does
+// not follow it. Otherwise pause is 0.
+func (p *vipState) mustYield(now time.Duration) (why string, pause time.Duration) {
+	if p.until <= now {
+		p.renewErr = nil
+		if p.tries != nil {
+			p.tries.endLease()
+		}
+		return "", 0
+	}
+	if p.renewErr != nil && now >= p.yieldAt {
+		p.yieldAt = now + claimPatience // report only once, though the lease may take a moment to end
+		return p.renewErr.Error(), p.renewFailures.giveUp(now)
+	}
+	if p.hangs(now) {
+		if p.tries == nil {
+			p.tries = &attempts{}
+		}
+		return hangReason, p.tries.hang(now, p.busySince)
+	}
+	return "", 0
+}
+
+// hangs reports whether a change of the address is overdue. An operator who chose a long lease expects long stalls.
+func (p *vipState) hangs(now time.Duration) bool {
+	return p.busy && now-p.busySince >= max(claimPatience, hangLeases*p.span)
+}
+
+const hangReason = "the kernel has not answered a request to add or remove the VIP for a second or more (rtnetlink): check this host's kernel log"
+
+// wantsClaim reports whether the address should be put in place now. That needs an open fence, which would otherwise
+// drop the announcement.
+func (p *vipState) wantsClaim(now time.Duration) bool {
+	if p.until <= now || p.openUntil <= now {
+		return false
+	}
+	return !p.claimed || p.reclaim || p.tries != nil && p.tries.due(now)
+}
+
+// settled reports whether the VIP is leased and in place, and nothing is failing or in progress.
+func (p *vipState) settled(now time.Duration) bool {
+	return p.until > now && p.claimed && !p.reclaim && !p.busy && p.renewErr == nil && p.tries == nil
+}
+
+// shouldWarn reports whether to log now that another program removed the address. It returns true at most once per
+// vip.DefendInterval.
+func (p *vipState) shouldWarn(now time.Duration) bool {
+	if now < p.warnAfter {
+		return false
+	}
+	p.warnAfter = now + vip.DefendInterval
+	return true
+}
+
+// begin marks the start of a change to the address. The VIP counts as claimed even if the change fails half way, so
+// that the part that succeeded is undone later.
+func (p *vipState) begin(now time.Duration) {
+	p.busy, p.busySince, p.claimed, p.reclaim, p.withdrawn = true, now, true, false, false
+}
+
+// noteClaim records the result of a claim. It returns whether the error is a new one, whether the claim succeeded after
+// failures, and how long to leave the VIP to other replicas.
+func (p *vipState) noteClaim(now time.Duration, err error) (fresh, recovered bool, pause time.Duration) {
+	p.busy = false
+	p.withheld = errors.Is(err, ErrWithheld)
+	if err == nil || p.withheld {
+		recovered = p.tries != nil
+		p.tries, p.failed = nil, ""
+		return false, recovered, 0
+	}
+	fresh = p.failed != err.Error()
+	p.failed = err.Error()
+	if p.tries == nil {
+		p.tries = &attempts{}
+	}
+	return fresh, false, p.tries.fail(now)
+}
+
+// trouble returns why the VIP is leased but not in place, or "".
+func (p *vipState) trouble(now time.Duration) string {
+	switch {
+	case p.renewErr != nil:
+		return p.renewErr.Error()
+	case p.failed != "":
+		return p.failed
+	case p.until > now && p.hangs(now):
+		return hangReason
+	}
+	return ""
+}

@@ -1,0 +1,194 @@
+package holder
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/vip"
+	"github.com/sallyport/sallyport/vip/layer2"
+)
+
+// watch follows whether this host can hold each VIP. That takes an interface that has a link and whose subnet contains
+// the address, and the translation rules in the kernel. Without the rules, packets from the tunnel would leave with the
+// host's address, like those of its own pods.
+type watch struct {
+	host    *layer2.Host
+	changes chan eligibility
+	log     *slog.Logger
+	// guard extends the fence to the announcements on an interface.
+	guard         func(ctx context.Context, iface string) error
+	warnUnguarded sync.Once // logs a failure of guard only once
+
+	voteOnly   bool      // no VIP may be held here
+	configured []vip.VIP // as the flags give them
+	// own are the VIP addresses that are this host's own, and routers are the host's routers. See Owner.OwnOutdated.
+	own, routers []netip.Addr
+	// moved are called when a VIP's interface has come, gone or changed. They must not block.
+	moved      []func()
+	occupied   occupied
+	exclusions *exclusions
+	// unannounceable returns why a VIP cannot be announced here now, or "". It may be nil.
+	unannounceable func(v vip.VIP) string
+
+	kick          chan struct{} // signals a change of the fields below
+	mu            sync.Mutex
+	resolved      map[string]vip.VIP     // with their interfaces, as far as these are known
+	misconfigured map[string]string      // why each VIP cannot be held here, or ""
+	absent        map[string]bool        // whether an interface of each VIP is missing
+	links         map[string]layer2.Link // by name
+	seen          []vip.Interface        // as of the last call of place
+	// unfit has the reason for each VIP that could not be claimed here and is left to other gateways for a while.
+	unfit map[string]string
+	// rulesApplied has the VIPs whose SNAT rules are in the kernel.
+	rulesApplied map[netip.Addr]bool
+	added        []layer2.Left                 // see readAdded
+	faults       map[netip.Addr]cluster.Faults // by VIP
+}
+
+func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, guard func(context.Context, string) error, log *slog.Logger) (w *watch, err error) {
+	w = &watch{
+		host: h, configured: vips, voteOnly: voteOnly, guard: guard, changes: make(chan eligibility), log: log, kick: make(chan struct{}, 1),
+		resolved: map[string]vip.VIP{}, misconfigured: map[string]string{}, absent: map[string]bool{}, links: map[string]layer2.Link{},
+		unfit: map[string]string{}, rulesApplied: map[netip.Addr]bool{}, exclusions: newExclusions(vips, node),
+	}
+	for _, v := range vips {
+		if voteOnly {
+			v.Interface, v.ViaInterface = "", "" // they are those of the other gateways' hosts
+		}
+		w.resolved[v.Addr.String()] = v
+	}
+	if w.own, err = h.Own(vip.Addrs(vips)); err != nil {
+		return nil, err
+	}
+	if w.routers, err = h.Routers(); err != nil {
+		return nil, err
+	}
+	_, err = w.place()
+	return w, errors.Join(err, w.readAdded())
+}
+
+// floating returns the VIP addresses that are neither this host's own nor its router's. Only these are fenced, and
+// removed when an earlier run left them behind.
+func (w *watch) floating() []netip.Addr {
+	all := slices.Collect(maps.Values(w.vips()))
+	return slices.DeleteFunc(vip.Addrs(all), func(a netip.Addr) bool { return slices.Contains(w.own, a) || slices.Contains(w.routers, a) })
+}
+
+// run sends every change of eligibility to the election until the context ends. A replica is not eligible before the
+// state of its links is known.
+func (w *watch) run(ctx context.Context, updateOccupied func()) error {
+	var following sync.WaitGroup
+	defer following.Wait()
+	following.Go(func() { w.followHost(ctx) })
+	last := map[string]eligibility{}
+	vips := w.vips()
+	names := slices.Sorted(maps.Keys(vips))
+	for {
+		updateOccupied()
+		for _, name := range names {
+			now := w.judge(name)
+			now.faults = w.faultsOf(vips[name].Addr)
+			if before, told := last[name]; told && before == now {
+				continue
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case w.changes <- now:
+				last[name] = now
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-w.kick:
+		case <-time.After(time.Minute):
+		}
+	}
+}
+
+func (w *watch) guardOne(ctx context.Context, iface string) {
+	if err := w.guard(ctx, iface); err != nil && ctx.Err() == nil {
+		w.warnUnguarded.Do(func() {
+			w.log.Warn("cannot fence outgoing ARP: a paused gateway may send one stale announcement", "error", err)
+		})
+	}
+}
+
+func (w *watch) changed() {
+	select {
+	case w.kick <- struct{}{}:
+	default:
+	}
+}
+
+// bar makes this replica ineligible for the VIP for the length of the pause.
+func (w *watch) bar(v vip.VIP, why string, pause time.Duration) {
+	name := v.Addr.String()
+	w.setUnfit(name, why)
+	w.log.Warn("giving up the VIP so that another gateway can claim it", "vip", name, "for", pause.String(), "because", why)
+	time.AfterFunc(pause, func() { w.setUnfit(name, "") })
+}
+
+// translated records whether a VIP's rules are in the kernel.
+func (w *watch) translated(addr netip.Addr, is bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.rulesApplied[addr] != is {
+		w.rulesApplied[addr] = is
+		w.changed()
+	}
+}
+
+func (w *watch) setUnfit(name, why string) {
+	w.mu.Lock()
+	w.unfit[name] = why
+	w.mu.Unlock()
+	w.changed()
+}
+
+func (w *watch) judge(name string) eligibility {
+	w.mu.Lock()
+	v := w.resolved[name]
+	barred := w.misconfigured[name]
+	w.mu.Unlock()
+	if w.exclusions.of(v) {
+		barred = "only gateways on nodes that match " + v.Nodes.String() + " may hold it"
+	} else if w.voteOnly {
+		barred = status.VoteOnly
+	}
+	if barred != "" {
+		return eligibility{vip: name, reason: barred}
+	}
+	if why := w.occupied.of(v); why != "" {
+		return eligibility{vip: name, reason: why}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.rulesApplied[v.Addr] {
+		return eligibility{vip: name, reason: "the SNAT rules are not in the kernel yet: the cluster state has not been loaded, or could not be applied"}
+	}
+	for _, iface := range []string{v.Interface, v.ViaInterface} {
+		switch link, known := w.links[iface]; {
+		case iface == "":
+		case !known:
+			return eligibility{vip: name, reason: iface + ": its state is not known yet"}
+		case link.Fault != "":
+			return eligibility{vip: name, reason: iface + ": " + link.Fault}
+		}
+	}
+	if w.unannounceable != nil {
+		if why := w.unannounceable(v); why != "" {
+			return eligibility{vip: name, reason: why}
+		}
+	}
+	return eligibility{vip: name, ok: w.unfit[name] == "", reason: w.unfit[name]}
+}

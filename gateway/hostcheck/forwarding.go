@@ -1,0 +1,34 @@
+package hostcheck
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/sysctl"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// forwardingProblems reports the VIPs whose interface does not forward the partners' replies. The tunnel's check covers
+// ip_forward and the interface of the node's address. IPv6 has no such setting for an interface.
+func forwardingProblems(vips []vip.VIP, nodeIP netip.Addr, seen []vip.Interface) (problems []cluster.Problem) {
+	isOff := func(iface string) bool {
+		value, err := sysctl.OfDevice(iface, "forwarding")
+		return err == nil && value == 0
+	}
+	for _, v := range vips {
+		if !v.Addr.Is4() || !isOff(v.Outside()) || isOff("all") {
+			continue
+		}
+		if slices.ContainsFunc(seen, func(i vip.Interface) bool {
+			return i.Name == v.Outside() && slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Addr() == nodeIP })
+		}) {
+			continue
+		}
+		problems = append(problems, cluster.Problem{
+			Object: cluster.KindSysctl.Named("net.ipv4.conf." + v.Outside() + ".forwarding"), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Forwarding.Of(v.Addr),
+			Message: "is 0, so the partners' replies to VIP " + v.Addr.String() + " are not forwarded: set it to 1",
+		})
+	}
+	return problems
+}

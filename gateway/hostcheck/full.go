@@ -1,0 +1,31 @@
+package hostcheck
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// fullTable lets a nearly full conntrack table impair the gateway only after it has dropped a packet.
+type fullTable struct {
+	drops func() (uint32, error)
+
+	mu sync.Mutex
+	// withRoom is the count of drops when the table last had room, or at the first reading.
+	withRoom *uint32
+}
+
+func (f *fullTable) judge(problems []cluster.Problem) []cluster.Problem {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	full := slices.IndexFunc(problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Conntrack })
+	drops, err := f.drops()
+	if err == nil && (full < 0 || f.withRoom == nil) {
+		f.withRoom = &drops
+	}
+	if full >= 0 && (err != nil || drops == *f.withRoom) {
+		problems[full].Harm = cluster.Harm{}
+	}
+	return problems
+}

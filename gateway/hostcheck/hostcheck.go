@@ -1,0 +1,45 @@
+// Package hostcheck reports the settings of a gateway's host that drop a VIP's packets. They belong to the host, so the
+// gateway does not change them.
+package hostcheck
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/trace"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// New returns the gateway's part. outward returns the fwmark with which a VIP's packets to partners are routed.
+func New(env part.Env, outward func(vip netip.Addr) uint32) part.Part {
+	rpFilter := func() []cluster.Problem {
+		plan, vips := env.Plan(), env.Owner.VIPs()
+		maps.DeleteFunc(vips, func(_ string, v vip.VIP) bool { return env.Owner.Excluded(v.Addr) })
+		return append(rpFilterProblems(env, vips, plan), podRouteProblems(env, env.Owner.Holdable(), plan, outward)...)
+	}
+	table := &fullTable{drops: conntrack.Drops}
+	obstacles := func() []cluster.Problem { return table.judge(host.Obstacles("gateway", nil)) }
+	mute := func() []cluster.Problem { return muteProblems(env) }
+	forwarding := func() []cluster.Problem {
+		return forwardingProblems(env.Owner.Holdable(), env.NodeIP, env.Owner.Interfaces())
+	}
+	return part.Part{
+		Watched: []host.ProblemSource{rpFilter, obstacles, mute, forwarding},
+		Outages: func(watched []cluster.Problem) []cluster.Outage {
+			return rpFilterOutages(env, env.Owner.Holdable(), env.Plan(), watched)
+		},
+		Trace: func(out *trace.Gateway, _ cluster.Packet, _ netip.Addr) {
+			if !out.View.Addr.IsValid() {
+				return
+			}
+			for _, p := range slices.Concat(rpFilter(), mute(), forwarding(), obstacles()) {
+				out.Settings = append(out.Settings, p.Object.String()+" "+p.Message)
+			}
+		},
+	}
+}

@@ -1,0 +1,68 @@
+package hostcheck
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/snat"
+)
+
+const (
+	countUnmarkedEvery = 5 * time.Second
+	// unmarkedLasts keeps the VIP from returning at once, because only a holder can see the fault.
+	unmarkedLasts = 5 * time.Minute
+)
+
+// lastingDrops tells a rule, which drops every retransmission too, from a packet that was on its way during an edit.
+type lastingDrops struct {
+	read    bool // the first reading may have the drops of an earlier process
+	packets uint64
+	grew    bool
+}
+
+// last takes in a reading, and reports whether the count has grown twice in a row.
+func (d *lastingDrops) last(packets uint64) bool {
+	before := *d
+	*d = lastingDrops{read: true, packets: packets, grew: before.read && packets > before.packets}
+	return before.grew && d.grew
+}
+
+// LostMarks returns the part that reports the connections that were dropped because the host had overwritten their ct mark.
+func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilter.Counts, error)) part.Part {
+	var lastDrop atomic.Pointer[time.Time]
+	var drops lastingDrops
+	count := func(ctx context.Context) {
+		if drops.read && len(env.Held()) == 0 {
+			return
+		}
+		counts, err := counters(ctx)
+		if err != nil {
+			return // the status reports it
+		}
+		if now := time.Now(); drops.last(counts[snat.RefusedUnmarked].Packets) {
+			lastDrop.Store(&now)
+			env.Reassess()
+		}
+	}
+	problems := func() []cluster.Problem {
+		if at := lastDrop.Load(); at == nil || time.Since(*at) > unmarkedLasts {
+			return nil
+		}
+		return []cluster.Problem{{
+			Object: doctor.HostFirewall, Field: "CONNMARK", Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Firewall.OfAll(),
+			Message: fmt.Sprintf("a rule has overwritten the ct mark or the fwmark of pods' connections, so the gateway has dropped them (%s): "+
+				"give each MARK and CONNMARK rule a mask without the bits %#x", snat.RefusedUnmarked, snat.RouteMask|env.SNAT.Tunnel.Marks.Mask),
+		}}
+	}
+	watch := func(ctx context.Context) { reconcile.Every(ctx, countUnmarkedEvery, count) }
+	return part.Part{Tasks: []host.Task{{Name: "lost marks", Priority: priority.Ordinary, Run: host.Infallible(watch)}}, Watched: []host.ProblemSource{problems}}
+}

@@ -1,0 +1,26 @@
+package hostcheck
+
+import (
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host/doctor"
+)
+
+// muteProblems reports the sysctls that would keep this host from answering ARP for a VIP.
+func muteProblems(env part.Env) (problems []cluster.Problem) {
+	for _, v := range env.Owner.Holdable() {
+		setting, err := env.Host.Mute(v)
+		name, value, _ := strings.Cut(setting, " ")
+		switch {
+		case err != nil:
+			problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Unreadable, Message: err.Error()})
+		case setting != "":
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.Mute(value, v.Addr), Harm: cluster.ARP.Of(v.Addr).Totally(),
+			})
+		}
+	}
+	return problems
+}

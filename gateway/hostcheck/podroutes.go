@@ -1,0 +1,58 @@
+package hostcheck
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// podRouteProblems reports selected pods to which this host has no route. No reply uses that route, but even the tunnel
+// device's loose reverse-path filter drops a packet without it. IPv6 has no such filter.
+//
+// It asks about one pod of each other node. A pod of this node loses its route before it leaves the view, and then falls
+// under Calico's blackhole route for the node's block. A dead node's pods can lose their route too, so the gateway is
+// impaired only if no pod has one.
+func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, outward func(vip netip.Addr) uint32) []cluster.Problem {
+	holdable := func(a netip.Addr) bool {
+		return a.Is4() && slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Addr == a })
+	}
+	asked := map[string]bool{}
+	var unrouted []cluster.PlannedPod
+	for _, pod := range plan.Pods {
+		if pod.Addr.Is6() || len(asked) == rpFilterSamples {
+			break // the pods are sorted by address
+		}
+		if asked[pod.Node] || pod.Node == env.Node {
+			continue
+		}
+		for _, i := range pod.Routes {
+			r := &plan.Routes[i]
+			v := slices.IndexFunc(r.VIPs, holdable)
+			d := slices.IndexFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Addr().Is4() })
+			if v < 0 || d < 0 {
+				continue
+			}
+			asked[pod.Node] = true
+			if env.Tunnel.LacksRouteBack(pod.Addr, cluster.SampleAddr(r.Destinations[d].CIDR), outward(r.VIPs[v])) {
+				unrouted = append(unrouted, pod)
+			}
+			break
+		}
+	}
+	if len(unrouted) == 0 {
+		return nil
+	}
+	p := cluster.Problem{
+		Object: cluster.KindGateway.Named(env.Node), Reason: cluster.Misconfigured,
+		Message: fmt.Sprintf("its host has no route to selected pods, such as those of Node %s, so rp_filter on %s drops their packets: "+
+			"give the host a route to the pod CIDR through any router, which need not forward it", unrouted[0].Node, env.SNAT.Tunnel.Device),
+	}
+	if len(unrouted) == len(asked) {
+		p.Harm = cluster.ReversePath.About("pods").OfFamily(false).Totally()
+	}
+	return []cluster.Problem{p}
+}

@@ -1,0 +1,128 @@
+package replication
+
+import (
+	"context"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/flows"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// The holder does not send an entry twice, so a standby needs a snapshot after another program has deleted one. A snapshot
+// costs the holder a dump, so each kind of deletion has its own answer:
+//
+//   - This gateway's own sweeps, and entries that expire, cause none.
+//   - A CNI deletes the entries of its node's pods when they end, and kube-proxy those of UDP Services. That is routine,
+//     and the connections are usually over. The stream goes on, and restarts at most once in routineEvery.
+//   - Any other deletion, such as a flush, is damage. The stream ends at once, so the holder knows that this standby is
+//     not in sync. The next stream waits until the last repair is repairEvery old, or ten times as old as it took.
+const (
+	routineEvery = 30 * time.Second
+	repairEvery  = 4 * time.Second
+	flushTakes   = 200 * time.Millisecond
+)
+
+// deletions is what other programs have done to a standby's entries.
+type deletions struct {
+	damaged     bool // no snapshot has arrived since the last damage
+	damagedAt   time.Time
+	repeatedAt  time.Time // when damage last followed soon after other damage
+	repairBegan time.Time
+	nextRepair  time.Time
+	nextRoutine time.Time // of the restart that is planned, or else of the last one
+}
+
+// noteDeletion is called for each entry that another program deletes while this gateway is a standby.
+func (p *replicator) noteDeletion(f flows.Flow) {
+	p.mu.Lock()
+	known := p.deletions.damaged && p.interrupt == nil
+	p.mu.Unlock()
+	if known {
+		return
+	}
+	t := &p.mirror.tombstones
+	t.mu.RLock()
+	gone := t.has(f)
+	node, _ := t.current.NodeOf(f.Pod())
+	t.mu.RUnlock()
+	switch {
+	case gone:
+	case node == p.mirror.OwnEnd(f.Pod().Is6()), f.Callback() && cluster.Protocol(f.Protocol) == cluster.UDP:
+		p.planRoutineResync()
+	default:
+		p.noteDamage()
+	}
+}
+
+func (p *replicator) planRoutineResync() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if d := &p.deletions; time.Now().After(d.nextRoutine) {
+		wait := max(flushTakes, time.Until(d.nextRoutine.Add(routineEvery)))
+		d.nextRoutine = time.Now().Add(wait)
+		time.AfterFunc(wait, func() {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			if !d.damaged { // the repair covers it
+				p.endStream()
+			}
+		})
+	}
+}
+
+func (p *replicator) noteDamage() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.whole = false
+	p.endStream()
+	d := &p.deletions
+	switch {
+	case d.damaged:
+		return
+	case time.Since(d.damagedAt) < problemWindow:
+		d.repeatedAt = time.Now()
+	default:
+		p.log.Warn("another program has deleted replicated conntrack entries, fetching them again")
+	}
+	d.damaged = true
+	d.damagedAt = time.Now()
+}
+
+// endStream needs p.mu.
+func (p *replicator) endStream() {
+	if p.interrupt != nil {
+		p.interrupt()
+		p.interrupt = nil
+	}
+}
+
+// awaitRepair returns when the next stream may begin, and reports whether that stream has damage to repair.
+func (p *replicator) awaitRepair(ctx context.Context) bool {
+	p.mu.Lock()
+	d := p.deletions
+	p.mu.Unlock()
+	if d.damaged {
+		reconcile.Pause(ctx, max(flushTakes, time.Until(d.nextRepair)))
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.deletions.repairBegan = time.Now()
+	if d.damaged {
+		p.deletions.nextRepair = time.Now().Add(repairEvery)
+	}
+	return d.damaged
+}
+
+// repaired is called when a stream has caught up, and reports whether the table is free of damage. It needs p.mu.
+func (p *replicator) repaired(snapshot bool) bool {
+	switch d := &p.deletions; {
+	case !d.damaged:
+	case snapshot && p.interrupt != nil: // damage during the snapshot would have ended the stream
+		d.damaged = false
+		d.nextRepair = d.repairBegan.Add(min(max(repairEvery, 10*time.Since(d.repairBegan)), routineEvery))
+	default:
+		p.endStream()
+	}
+	return !p.deletions.damaged
+}

@@ -1,0 +1,66 @@
+package replication
+
+import (
+	"context"
+	"time"
+
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
+)
+
+// A new holder picks up a TCP connection that it never got from the pod's next packet, such as the answer to a prompt.
+// Until the partner sends, that entry is unreplied: it lasts only minutes, and is not replicated. So the holder confirms
+// the entries that it has picked up soon after a VIP's arrival. Later ones are more likely stray packets.
+
+// confirmPauses are the waits before each search for picked-up connections. The first search comes between the agents'
+// two rounds of prompts, so that the second round reaches a successor that got the VIP before the search.
+var confirmPauses = []time.Duration{3 * time.Second, 7 * time.Second}
+
+// confirmPickups confirms the picked-up connections after each arrival of a VIP, until ctx ends.
+func (m *Mirror) confirmPickups(ctx context.Context) {
+	var next <-chan time.Time
+	var pauses []time.Duration
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.arrived:
+			pauses = confirmPauses
+		case <-next:
+			if err := m.confirm(); err != nil {
+				m.log.Warn("idle connections that were recovered after a failover may expire early", "error", err)
+			}
+			pauses = pauses[1:]
+		}
+		if len(pauses) > 0 {
+			next = time.After(pauses[0])
+		}
+	}
+}
+
+// confirm makes the picked-up connections of the VIPs that are held here ordinary ones, and publishes them.
+func (m *Mirror) confirm() error {
+	pickups, err := conntrack.Filter{Zone: m.Zone}.Dump((*conntrack.Entry).PickedUp)
+	if err != nil {
+		return err
+	}
+	for _, p := range m.replicators {
+		if p.publisher.feed.Load() == nil {
+			continue
+		}
+		var updates []conntrack.Entry
+		var changes []flows.Change
+		for _, e := range pickups {
+			e.Status |= conntrack.SeenReply | conntrack.Assured
+			if f, ours := p.scope.Flow(&e); ours {
+				updates = append(updates, conntrack.Entry{Original: e.Original, Zone: e.Zone, Status: e.Status, Timeout: m.timeouts.Load().Normal(e)})
+				changes = append(changes, flows.Change{Op: flows.Put, Flow: f})
+			}
+		}
+		if err := conntrack.UpdateAll(updates); err != nil {
+			return err
+		}
+		p.publisher.inject(changes)
+	}
+	return nil
+}

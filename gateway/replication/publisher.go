@@ -1,0 +1,129 @@
+package replication
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sallyport/sallyport/datapath/flows"
+	"github.com/sallyport/sallyport/gateway/replication/stream"
+)
+
+// publisher forwards the kernel's connection events of one VIP to the standbys while this gateway holds it.
+//
+// On a standby, the kernel should report only the changes that this process requested. Any other event means one of two
+// things. Either the VIP has just arrived and the feed has not begun, and the event is published once it does. Or this
+// kernel's table has diverged from the last holder's.
+type publisher struct {
+	feed atomic.Pointer[stream.Feed] // nil unless this gateway holds the VIP
+
+	// The current batch of events. Only the goroutine that reads the events uses these fields.
+	changes []flows.Change
+	asked   []bool // for each change, whether this process requested it
+
+	mu       sync.Mutex // locked while the feed is replaced or added to
+	early    []earlyBatch
+	diverged bool // the table had a change that was never published
+}
+
+type earlyBatch struct {
+	at      time.Duration
+	changes []flows.Change
+}
+
+// add appends a change to the current batch.
+func (p *publisher) add(c flows.Change, asked bool) {
+	p.changes, p.asked = append(p.changes, c), append(p.asked, asked)
+}
+
+// publish passes the current batch to the feed, or saves it as early if there is no feed. It never waits for a standby.
+func (p *publisher) publish(now time.Duration) {
+	if len(p.changes) == 0 {
+		return
+	}
+	defer func() { p.changes, p.asked = p.changes[:0], p.asked[:0] }()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if f := p.feed.Load(); f != nil {
+		f.Add(p.changes...)
+		return
+	}
+	var changes []flows.Change
+	for i, c := range p.changes {
+		if !p.asked[i] {
+			changes = append(changes, c)
+		}
+	}
+	if len(changes) > 0 {
+		p.forget(now - time.Second) // no gateway takes that long to begin its feed
+		p.early = append(p.early, earlyBatch{now, changes})
+	}
+}
+
+// inject publishes changes for which the kernel sends no event.
+func (p *publisher) inject(changes []flows.Change) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if f := p.feed.Load(); f != nil && len(changes) > 0 {
+		f.Add(changes...)
+	}
+}
+
+// forget drops the early batches from before a time. If there were any, the table has diverged.
+func (p *publisher) forget(before time.Duration) {
+	n := 0
+	for n < len(p.early) && p.early[n].at < before {
+		n++
+	}
+	p.diverged = p.diverged || n > 0
+	p.early = slices.Delete(p.early, 0, n)
+}
+
+// markLost records that events were lost.
+func (p *publisher) markLost() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if f := p.feed.Load(); f != nil {
+		f.Reset()
+		return
+	}
+	p.diverged = true
+}
+
+// begin starts publishing, with the early events since came, the time at which the VIP arrived. It calls lead to create
+// the feed, passing whether the table had diverged before that time.
+func (p *publisher) begin(came time.Duration, lead func(diverged bool) *stream.Feed) *stream.Feed {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.forget(came)
+	f := lead(p.diverged)
+	for _, e := range p.early {
+		f.Add(e.changes...)
+	}
+	p.early, p.diverged = nil, false
+	p.feed.Store(f)
+	return f
+}
+
+// end stops publishing.
+func (p *publisher) end() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.feed.Store(nil)
+	p.early, p.diverged = nil, false
+}
+
+// hasDiverged reports whether this kernel's table had a change that came from no holder.
+func (p *publisher) hasDiverged() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.diverged || len(p.early) > 0
+}
+
+// markInStep records that the table equals the holder's again.
+func (p *publisher) markInStep() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.early, p.diverged = nil, false
+}

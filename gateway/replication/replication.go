@@ -1,0 +1,318 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/election/gossip"
+	"github.com/sallyport/sallyport/gateway/audit/recorder"
+	"github.com/sallyport/sallyport/gateway/replication/stream"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// Holds says who holds the VIPs.
+type Holds interface {
+	State(vip netip.Addr) election.Status
+	// Changed returns a channel that is closed when the holder or term of any VIP changes.
+	Changed() <-chan struct{}
+	// Filled is called whenever this standby has caught up with the VIP's holder.
+	Filled(vip netip.Addr)
+	// TookOver reports whether this gateway holds the VIP because its last holder has failed.
+	TookOver(vip netip.Addr) bool
+	// Excluded reports whether this gateway may not hold the VIP, and so needs none of its connections.
+	Excluded(vip netip.Addr) (excluded, sure bool)
+}
+
+// Config of a Mirror.
+type Config struct {
+	Name   string         // this gateway's
+	At     netip.AddrPort // where it listens for standbys; all gateways use the same port
+	Keys   [][]byte       // the gossip keys
+	Zone   uint16         // the conntrack zone of the connections
+	Ways   []tunnel.Way   // one for each VIP
+	Blocks cluster.Blocks
+	Mask   uint32 // the mask of the ways' marks
+
+	// OwnEnd returns this node's tunnel end in an address family.
+	OwnEnd func(v6 bool) netip.Addr
+
+	Holds   Holds
+	Members func() []gossip.Member
+	// Lag is called with the time that each batch of changes took to reach a standby's kernel.
+	Lag func(time.Duration)
+	// Unplanned is called with the pod of a replicated connection if the plan has no route to that pod. It must not block.
+	Unplanned func(pod netip.Addr)
+	// Answered is called with each connection that is accepted through this gateway, and Replicated with each that a
+	// holder sends. They must not block.
+	Answered, Replicated func(vip netip.Addr, f flows.Flow)
+	// Recorder configures the audit log of connections and holders; nil: nothing is recorded.
+	Recorder *recorder.Config
+}
+
+// Mirror replicates the connections of all VIPs on one gateway.
+type Mirror struct {
+	Config
+	log *slog.Logger
+
+	ring       *stream.Ring
+	server     *stream.Server
+	timeouts   atomic.Pointer[conntrack.Timeouts]
+	tombstones tombstones
+	audit      *recorder.Recorder // nil: nothing is recorded
+
+	replicators []*replicator
+	byVIP       map[netip.Addr]*replicator
+	anchors     conntrack.Anchors
+	overruns    atomic.Uint64
+	arrived     chan struct{} // signals that this gateway has become the holder of a VIP
+
+	listener atomic.Pointer[conntrack.Listener]
+}
+
+// New starts nothing.
+func New(cfg Config, log *slog.Logger) (*Mirror, error) {
+	ring, err := stream.NewRing(cfg.Keys)
+	if err != nil {
+		return nil, err
+	}
+	timeouts, err := conntrack.ReadTimeouts()
+	if err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	m := &Mirror{
+		Config: cfg, log: log, ring: ring,
+		server: stream.NewServer(ring, func() time.Duration { return time.Since(began) }, log),
+		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.Ways), arrived: make(chan struct{}, 1),
+	}
+	m.timeouts.Store(&timeouts)
+	m.server.Lag = cfg.Lag
+	m.server.Blocks = map[string]uint16{}
+	for vip := range cfg.Blocks {
+		m.server.Blocks[vip.String()] = cfg.Blocks.ID(vip)
+	}
+	if cfg.Recorder != nil {
+		recorded := *cfg.Recorder
+		recorded.Anchors = m.anchors
+		recorded.Blocks = cfg.Blocks
+		m.audit = recorder.New(recorded, m.Zone, m.listener.Load, log)
+	}
+	for _, w := range cfg.Ways {
+		p := &replicator{
+			mirror: m, reelected: make(chan struct{}, 1), log: log.With("vip", w.VIP.String()),
+			scope: conntrack.Scope{VIP: w.VIP, Anchor: w.Anchor, Block: cfg.Blocks[w.VIP], Zone: m.Zone, Mark: conntrack.Mark{Value: w.Mark, Mask: cfg.Mask}},
+		}
+		m.replicators, m.byVIP[w.VIP] = append(m.replicators, p), p
+	}
+	return m, nil
+}
+
+// readTimeoutsEvery is how often the sysctls of the timeouts are read. kube-proxy sets them when it starts, and the kernel
+// sends no event for that.
+const readTimeoutsEvery = 5 * time.Second
+
+// readTimeouts keeps the former timeouts if it fails.
+func (m *Mirror) readTimeouts(context.Context) {
+	if timeouts, err := conntrack.ReadTimeouts(); err == nil {
+		m.timeouts.Store(&timeouts)
+	}
+}
+
+// Run serves until the context ends.
+func (m *Mirror) Run(ctx context.Context) error {
+	// Listen before any entry is written: the kernel reports the end of an entry only if a listener existed when the
+	// entry was created.
+	listener, err := conntrack.Listen(m.Zone, conntrack.Changes)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	m.listener.Store(listener)
+	m.audit.Subscribe()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() (err error) {
+		priority.Ordinary(func() { err = listener.Run(ctx, m.dispatch) })
+		return err
+	})
+	if m.audit != nil {
+		g.Go(func() error {
+			m.audit.Run(ctx)
+			return nil
+		})
+	}
+	g.Go(func() error {
+		reconcile.Every(ctx, readTimeoutsEvery, m.readTimeouts)
+		return nil
+	})
+	g.Go(func() error {
+		priority.Ordinary(func() { m.confirmPickups(ctx) })
+		return nil
+	})
+	g.Go(func() error { return m.server.Run(ctx, m.At) })
+	for _, p := range m.replicators {
+		g.Go(func() error { return p.run(ctx) })
+	}
+	return g.Wait()
+}
+
+// dispatch passes a batch of kernel events to the audit and to the publishers. It never waits for a standby.
+func (m *Mirror) dispatch(batch []conntrack.Event) {
+	m.audit.Hear(batch)
+	for i := range batch {
+		ev := &batch[i]
+		if ev.Kind == conntrack.New {
+			continue // only the audit needs these, and only it subscribes to them
+		}
+		if ev.Kind == conntrack.Lost {
+			m.overruns.Add(1)
+			for _, p := range m.replicators {
+				p.publisher.markLost()
+			}
+			continue
+		}
+		if p := m.byVIP[m.Blocks.VIP(m.anchors.VIP(ev.Entry.VIP()))]; p != nil {
+			if c, ok := p.scope.Change(ev); ok {
+				p.publisher.add(c, ev.Asked)
+				if (c.Opened || ev.Probed()) && !ev.Foreign {
+					m.Answered(p.scope.VIP, c.Flow)
+				}
+				if ev.Kind == conntrack.Destroyed && ev.Foreign && p.publisher.feed.Load() == nil {
+					p.noteDeletion(c.Flow)
+				}
+			}
+		}
+	}
+	now := boottime.Now()
+	for _, p := range m.replicators {
+		p.publisher.publish(now)
+	}
+}
+
+// address returns the address of a member's stream server.
+func (m *Mirror) address(name string) (netip.AddrPort, error) {
+	for _, member := range m.Members() {
+		if member.Name == name && !member.Self {
+			return netip.AddrPortFrom(member.Addr.Addr(), m.At.Port()), nil
+		}
+	}
+	return netip.AddrPort{}, fmt.Errorf("the address of gateway %s is not known yet", name)
+}
+
+// maxHandOverLag is how far a standby may lag when a hand-over begins to queue packets for it.
+const maxHandOverLag = 100 * time.Millisecond
+
+// WhyNotReady returns why a standby cannot take over a VIP's connections, or "" if it can.
+func (m *Mirror) WhyNotReady(addr netip.Addr, standby string) string {
+	if f := m.byVIP[addr].publisher.feed.Load(); f != nil {
+		for _, s := range f.Feedback().Standbys {
+			switch {
+			case s.Name != standby:
+			case !s.Complete:
+				return "is catching up with the connections"
+			case s.Lag > maxHandOverLag:
+				return fmt.Sprintf("lags by %v", s.Lag.Round(time.Millisecond))
+			default:
+				return ""
+			}
+		}
+	}
+	return "is not connected for conntrack replication"
+}
+
+// Finish waits until a standby has every connection of the VIP. Call it after packets have stopped creating any.
+func (m *Mirror) Finish(ctx context.Context, addr netip.Addr, standby string) error {
+	feed := m.byVIP[addr].publisher.feed.Load()
+	if feed == nil {
+		return fmt.Errorf("the connections of %s are not replicated to %s", addr, standby)
+	}
+	if err := m.flush(ctx); err != nil {
+		return err
+	}
+	return feed.Await(ctx, standby)
+}
+
+// flush returns once every event that the kernel has sent so far is dispatched.
+func (m *Mirror) flush(ctx context.Context) (err error) {
+	listener := m.listener.Load()
+	if listener == nil {
+		return errors.New("not subscribed to conntrack events yet")
+	}
+	priority.NotRealTime(func() { err = listener.Flush(ctx) })
+	return err
+}
+
+// Describe adds the state of replication to the VIPs of a status.
+func (m *Mirror) Describe(vips []status.VIP) {
+	for i := range vips {
+		if p := m.byVIP[vips[i].Addr]; p != nil {
+			r := p.replication()
+			r.Overruns = m.overruns.Load()
+			vips[i].Replication = &r
+		}
+	}
+}
+
+// Problems returns a problem for each VIP whose connections do not reach this gateway's kernel.
+func (m *Mirror) Problems() []cluster.Problem {
+	var problems []cluster.Problem
+	for _, p := range m.replicators {
+		if text := p.problem(); text != "" {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindVIP.Named(p.scope.VIP.String()), Reason: cluster.Unreadable,
+				Message: text + "; if this gateway takes over the VIP, connections on which the partner sends first will be lost",
+			})
+		}
+	}
+	return problems
+}
+
+// Unfit returns a Harm for each VIP whose copies this standby's kernel rejects, so that no handover chooses it. Problems
+// reports them.
+func (m *Mirror) Unfit() (problems []cluster.Problem) {
+	for _, p := range m.replicators {
+		p.mu.Lock()
+		refuses := !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow
+		p.mu.Unlock()
+		if refuses && p.publisher.feed.Load() == nil {
+			problems = append(problems, cluster.Problem{Repeat: true, Harm: cluster.Conntrack.Of(p.scope.VIP)})
+		}
+	}
+	return problems
+}
+
+// SetKeys replaces the gossip keys.
+func (m *Mirror) SetKeys(keys [][]byte) error { return m.ring.Set(keys) }
+
+// Recorder returns the audit recorder, or nil if nothing is recorded.
+func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
+
+// End records what has gone since the previous view: the addresses of deleted pods, routes and callbacks. When it
+// returns, no write of their connections to the kernel is in progress, and none will follow.
+func (m *Mirror) End(over []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
+	if m.tombstones.update(over, now, before, plan) {
+		m.Compare()
+	}
+}
+
+// Compare resynchronizes the connections of every VIP by a snapshot. Call it after deleting entries that a holder may
+// still have, because the holder would not send them again.
+func (m *Mirror) Compare() {
+	for _, p := range m.replicators {
+		p.resync()
+	}
+}

@@ -1,0 +1,419 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/gateway/replication/stream"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// replicator replicates one VIP's connections on this gateway: it publishes them as the holder, or follows the holder
+// as a standby.
+type replicator struct {
+	mirror *Mirror
+	scope  conntrack.Scope
+	log    *slog.Logger
+
+	publisher publisher
+	reelected chan struct{} // signals that this gateway was elected again, in a newer term
+
+	mu           sync.Mutex
+	following    *stream.Following // the current stream, while another gateway holds the VIP
+	interrupt    func()            // ends that stream
+	bytes        uint64            // of earlier streams
+	snapshots    uint64
+	streamError  string         // why the last stream ended; "" while in step
+	failingSince time.Time      // since when streamError has been set
+	have         flows.Position // this kernel's position in the holders' streams
+	exact        bool           // this kernel has nothing beyond that position
+	whole        bool           // this kernel had all flows of the last holder
+	lacking      bool           // this kernel refused some flows
+	keptAt       time.Time      // when all entries last got a standby's timeouts; zero: they are a holder's
+	refused      uint64         // entries that this kernel did not take
+	refusal      string         // the last reason
+	refusedAt    time.Time
+	deletions    deletions
+}
+
+// role names the holder of a VIP, which decides whether this gateway publishes or follows.
+type role struct {
+	holder   string
+	term     uint64
+	since    time.Duration // CLOCK_BOOTTIME
+	excluded bool          // this gateway is no standby of the VIP
+}
+
+// run follows the election until the context ends.
+func (p *replicator) run(ctx context.Context) error {
+	var now role
+	adrift := false // this gateway knew a holder, and knows none now
+	end := func() {}
+	defer func() { end() }()
+	// The election signals its changes, but not the expiry of a lease, which needs polling.
+	for {
+		changed := p.mirror.Holds.Changed()
+		s := p.mirror.Holds.State(p.scope.VIP)
+		excluded, sure := p.mirror.Holds.Excluded(p.scope.VIP)
+		elected := role{s.Holder, s.Term, s.Since, excluded && s.Holder != p.mirror.Name}
+		switch feed := p.publisher.feed.Load(); {
+		case !sure: // a gateway that restarts keeps its entries
+		case elected.holder == "" || elected.holder == p.mirror.Name && s.Role != election.Holder:
+			// This gateway knows no holder now.
+			if now.holder != "" && !adrift {
+				adrift = true
+				p.mirror.audit.Adrift(p.scope.VIP)
+			}
+		case elected.holder != now.holder || elected.excluded != now.excluded:
+			end()
+			failed := now.holder != "" && elected.holder == p.mirror.Name && p.mirror.Holds.TookOver(p.scope.VIP)
+			end, now, adrift = p.begin(ctx, elected), elected, false
+			if failed {
+				p.mirror.audit.Inherited()
+			}
+		case elected.term > now.term && feed != nil:
+			feed.Raise(elected.term)
+			now = elected
+			select {
+			case p.reelected <- struct{}{}:
+			default:
+			}
+		}
+		if adrift && elected.holder == now.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
+			adrift = false
+			p.mirror.audit.Holds(p.scope.VIP, elected.holder)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-time.After(reconcile.UntilNext(time.Second)):
+		}
+	}
+}
+
+// begin starts the goroutines of a role. end stops them, and returns when they are gone.
+func (p *replicator) begin(ctx context.Context, r role) (end func()) {
+	p.mirror.audit.Holds(p.scope.VIP, r.holder)
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	if r.holder == p.mirror.Name {
+		wait := time.Duration(0)
+		if p.clearKept() { // no hurry: a standby's entries are liberal already, only their timeouts are too long
+			wait = restoreDelay
+		}
+		// Events are published from here on; snapshots cover the earlier ones.
+		have, exact := p.position()
+		feed := p.publisher.begin(r.since, func(diverged bool) *stream.Feed {
+			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, have, exact && !diverged, holderTable{p})
+		})
+		select {
+		case p.mirror.arrived <- struct{}{}:
+		default:
+		}
+		running.Go(func() {
+			for reconcile.Pause(ctx, wait) {
+				next := time.Now().Add(restoreDelay)
+				priority.Ordinary(func() { p.takeOver(ctx) })
+				select {
+				case <-ctx.Done():
+					return
+				case <-p.reelected: // another gateway may have held the VIP meanwhile, unnoticed here
+					wait = time.Until(next)
+				}
+			}
+		})
+		return func() {
+			// The position must include all events so far. A busy machine gets a second to read them.
+			flushCtx, cancelFlush := context.WithTimeout(ctx, time.Second)
+			err := holderTable{p}.Flush(flushCtx)
+			cancelFlush()
+			p.publisher.end()
+			p.mirror.server.Retire(p.scope.VIP.String())
+			cancel()
+			running.Wait()
+			b, have := feed.Feedback(), feed.Position()
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.have, p.exact = have, err == nil
+			p.deletions.damaged = false
+			p.bytes, p.snapshots = p.bytes+b.Bytes, p.snapshots+b.Snapshots
+		}
+	}
+	work := p.follow
+	if r.excluded {
+		work = p.forget
+	}
+	running.Go(func() { priority.Ordinary(func() { work(ctx, r) }) })
+	return func() {
+		p.mu.Lock()
+		p.whole = p.whole && (p.streamError == "" || time.Since(p.failingSince) < problemWindow)
+		p.mu.Unlock()
+		cancel()
+		running.Wait()
+	}
+}
+
+// forget deletes the entries of a former standby, which would otherwise stay for a day.
+func (p *replicator) forget(ctx context.Context, _ role) {
+	p.mu.Lock()
+	p.have, p.exact, p.whole, p.keptAt = flows.Position{}, false, false, time.Time{}
+	p.mu.Unlock()
+	p.mirror.audit.Unsettled(p.scope.VIP)
+	if !reconcile.Pause(ctx, restoreDelay) {
+		return
+	}
+	if _, err := p.scope.Filter().Forget(p.scope.Has); err != nil {
+		p.log.Error("cannot update the conntrack entries of a VIP that moved", "error", err)
+	}
+}
+
+// position returns this kernel's position in the holders' streams, and whether it has nothing beyond that.
+func (p *replicator) position() (have flows.Position, exact bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.deletions.damaged { // if this gateway is elected now, it adopts another standby's table
+		return flows.Position{}, false
+	}
+	return p.have, p.exact && !p.lacking
+}
+
+// clearKept marks the entries as a holder's, and reports whether they were a standby's until now.
+func (p *replicator) clearKept() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	keptAt := p.keptAt
+	p.keptAt = time.Time{}
+	return !keptAt.IsZero()
+}
+
+// takeOver gives the VIP's entries the timeouts of a holder, and makes them liberal.
+func (p *replicator) takeOver(ctx context.Context) {
+	began := time.Now()
+	switch n, err := restore(ctx, p.scope, *p.mirror.timeouts.Load()); {
+	case err == nil:
+		p.log.Info("connections taken over", "changed", n, "took_ms", time.Since(began).Milliseconds())
+	case ctx.Err() == nil:
+		p.log.Error("cannot restore the normal timeouts of all conntrack entries after a takeover", "error", err)
+	}
+}
+
+// keep gives the VIP's entries the long timeouts of a standby. A stream that resumes needs it, because no snapshot does
+// that.
+func (p *replicator) keep(ctx context.Context) {
+	w, err := conntrack.NewWriter()
+	n := 0
+	if err == nil {
+		defer w.Close()
+		defer context.AfterFunc(ctx, w.Close)()
+		n, err = p.scope.Keep(w, *p.mirror.timeouts.Load())
+	}
+	switch {
+	case err == nil:
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.keptAt = time.Now()
+		p.log.Debug("connections kept for another holder", "changed", n)
+	case ctx.Err() == nil:
+		p.log.Error("cannot extend the timeouts of all conntrack entries for the new holder", "error", err)
+	}
+}
+
+// followDelay and restoreDelay keep two things out of the moment in which the packets queued for a VIP are released:
+// the TLS handshake with a new holder, and the dump of the kernel's table, which holds up packets for milliseconds on
+// any gateway. restoreDelay also spaces the dumps when elections follow each other.
+const (
+	followDelay  = 50 * time.Millisecond
+	restoreDelay = time.Second
+	// keepAgainAfter is the age at which a resumed stream renews the entries' timeouts. It is less than they last.
+	keepAgainAfter = 6 * time.Hour
+)
+
+const (
+	minRetryDelay = 50 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
+)
+
+// follow runs one stream from the holder after another, with backoff, until the role ends.
+func (p *replicator) follow(ctx context.Context, r role) {
+	p.mu.Lock()
+	whole := p.whole && !p.lacking
+	p.exact, p.lacking = p.exact && !p.lacking, false
+	p.streamError, p.failingSince, p.whole = "the first snapshot has not arrived", time.Now(), false
+	p.mu.Unlock()
+	reconcile.Pause(ctx, followDelay)
+	var keeping sync.WaitGroup
+	defer keeping.Wait()
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.streamError = ""
+	}()
+	w, err := conntrack.NewWriter()
+	if err != nil {
+		p.log.Error("connections are not replicated to this gateway", "error", err)
+	}
+	for ; err != nil; w, err = conntrack.NewWriter() {
+		if p.failed(r.holder, err); !reconcile.Pause(ctx, maxRetryDelay) {
+			return
+		}
+	}
+	defer w.Close()
+	loop := reconcile.New("replication", p.log, nil)
+	loop.Settle = 0
+	loop.Retry = minRetryDelay
+	loop.MaxRetry = maxRetryDelay
+	loop.Failure = ""
+	loop.Do = func(context.Context) error {
+		if p.awaitRepair(ctx) {
+			whole = false
+		}
+		at, err := p.mirror.address(r.holder)
+		if err == nil {
+			have, exact := p.position()
+			s := &stream.Following{
+				Ring: p.mirror.ring, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, At: at, Block: p.mirror.Blocks.ID(p.scope.VIP),
+				Table: &standbyTable{replicator: p, writer: w}, Have: have, Exact: exact && !p.publisher.hasDiverged(), Whole: whole, InStep: func(snapshot bool) {
+					loop.Recovered()
+					p.mirror.Holds.Filled(p.scope.VIP)
+					if p.inStep(r.holder, snapshot) {
+						keeping.Go(func() {
+							if reconcile.Pause(ctx, restoreDelay) {
+								priority.Ordinary(func() { p.keep(ctx) })
+							}
+						})
+					}
+					p.mirror.audit.Settled(ctx, p.scope.VIP)
+				},
+			}
+			streamCtx, interrupt := context.WithCancel(ctx)
+			p.setStream(s, interrupt)
+			err = cmp.Or(s.Run(streamCtx), stream.ErrRenew)
+			p.setStream(nil, nil)
+			interrupt()
+			p.mu.Lock()
+			p.bytes += s.Bytes()
+			p.have, p.exact = s.Position()
+			p.mu.Unlock()
+		}
+		if ctx.Err() == nil {
+			p.failed(r.holder, err)
+			p.mirror.audit.Unsettled(p.scope.VIP)
+		}
+		return err
+	}
+	_ = loop.RunNow(ctx) // it only ends with the context
+}
+
+func (p *replicator) setStream(s *stream.Following, interrupt func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.following, p.interrupt = s, interrupt
+}
+
+// resync forces a snapshot: a holder sends one to each standby, and a standby restarts its stream.
+func (p *replicator) resync() {
+	p.publisher.markLost()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.endStream()
+}
+
+// inStep records that this kernel has the holder's connections, and reports whether the entries still need a standby's
+// timeouts.
+func (p *replicator) inStep(holder string, snapshot bool) (keep bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.repaired(snapshot) {
+		return false
+	}
+	p.log.Info("in sync with the holder's connections", "holder", holder, "snapshot", snapshot, "took_ms", time.Since(p.failingSince).Milliseconds())
+	p.streamError, p.whole = "", true
+	if snapshot {
+		p.keptAt = time.Now()
+		p.publisher.markInStep()
+	}
+	return time.Since(p.keptAt) > keepAgainAfter
+}
+
+func (p *replicator) failed(holder string, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.streamError == "" {
+		p.failingSince = time.Now()
+	}
+	p.streamError = err.Error()
+	p.log.Debug("restarting the replication stream", "holder", holder, "error", err)
+}
+
+// problemWindow is how long a stream may be down before that is a problem, and how long a refusal by the kernel remains
+// one.
+const problemWindow = 10 * time.Second
+
+func (p *replicator) problem() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case time.Since(p.deletions.repeatedAt) < problemWindow && p.publisher.feed.Load() == nil:
+		return "another program keeps deleting its replicated conntrack entries on this host: find and stop what runs conntrack -F or -D"
+	case p.streamError != "" && time.Since(p.failingSince) > problemWindow:
+		return "its connections are not replicated to this gateway: " + p.streamError
+	case !p.refusedAt.IsZero() && time.Since(p.refusedAt) < problemWindow:
+		return fmt.Sprintf("this kernel rejected %d replicated conntrack entries, most recently: %s", p.refused, p.refusal)
+	}
+	return ""
+}
+
+func (p *replicator) refuse(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.refused += uint64(strings.Count(err.Error(), "\n") + 1) // the error has a line for each refused entry
+	p.lacking = true
+	p.refusal, _, _ = strings.Cut(err.Error(), "\n")
+	if time.Since(p.refusedAt) > problemWindow {
+		p.log.Warn("the kernel rejects replicated conntrack entries", "error", p.refusal)
+	}
+	p.refusedAt = time.Now()
+}
+
+func (p *replicator) replication() status.Replication {
+	p.mu.Lock()
+	r := status.Replication{Bytes: p.bytes, Snapshots: p.snapshots, Refused: p.refused}
+	if p.following != nil {
+		r.InStep = p.following.Synced()
+		r.Bytes += p.following.Bytes()
+	}
+	p.mu.Unlock()
+	if f := p.publisher.feed.Load(); f != nil {
+		b := f.Feedback()
+		r.Bytes, r.Snapshots = r.Bytes+b.Bytes, r.Snapshots+b.Snapshots
+		for _, s := range b.Standbys {
+			r.Standbys = append(r.Standbys, status.Standby{Name: s.Name, InStep: s.Complete, LagSeconds: s.Lag.Seconds(), Callbacks: true})
+		}
+		slices.SortFunc(r.Standbys, func(a, b status.Standby) int { return strings.Compare(a.Name, b.Name) })
+	}
+	return r
+}
+
+// restore gives a standby's entries the timeouts of a holder and makes them liberal. It returns how many it had to
+// change, and stops early if the context ends.
+func restore(ctx context.Context, s conntrack.Scope, t conntrack.Timeouts) (int, error) {
+	w, err := conntrack.NewWriter()
+	if err != nil {
+		return 0, err
+	}
+	defer w.Close()
+	defer context.AfterFunc(ctx, w.Close)()
+	return s.Restore(w, t)
+}

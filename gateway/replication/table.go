@@ -1,0 +1,83 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
+)
+
+// standbyTable is this kernel's conntrack table as a stream.Table.
+type standbyTable struct {
+	replicator *replicator
+	writer     *conntrack.Writer
+}
+
+func (t *standbyTable) Flows() ([]flows.Flow, error) { return t.replicator.scope.Table() }
+
+func (t *standbyTable) Live() ([]flows.Flow, error) { return t.replicator.scope.Flows() }
+
+// Apply writes the changes to the kernel, but deletes the flows that this gateway's view knows to be gone. If the
+// kernel refuses entries, as when its table is full, Apply records that and lets the stream go on.
+func (t *standbyTable) Apply(changes []flows.Change) error {
+	m := t.replicator.mirror
+	m.tombstones.mu.RLock()
+	defer m.tombstones.mu.RUnlock()
+	m.tombstones.renumber(t.replicator.scope.VIP, changes)
+	for i := range changes {
+		if changes[i].Op != flows.Delete && m.tombstones.has(changes[i].Flow) {
+			changes[i].Op = flows.Delete
+		}
+		if changes[i].Op != flows.Delete {
+			m.Replicated(t.replicator.scope.VIP, changes[i].Flow)
+		}
+	}
+	m.reportUnplanned(changes)
+	err := t.replicator.scope.Apply(t.writer, changes, m.timeouts.Load().Standby)
+	if errors.Is(err, conntrack.ErrClosed) {
+		return err
+	}
+	if err != nil {
+		t.replicator.refuse(err)
+	}
+	return nil
+}
+
+// holderTable is this kernel's conntrack table as a stream.Kernel.
+type holderTable struct{ replicator *replicator }
+
+func (h holderTable) Flows() ([]flows.Flow, error) { return h.replicator.scope.Flows() }
+
+func (h holderTable) Flush(ctx context.Context) error { return h.replicator.mirror.flush(ctx) }
+
+// Adopt is like standbyTable.Apply, for connections whose packets pass through this gateway.
+func (h holderTable) Adopt(changes []flows.Change) error {
+	m := h.replicator.mirror
+	m.tombstones.mu.RLock()
+	defer m.tombstones.mu.RUnlock()
+	m.tombstones.renumber(h.replicator.scope.VIP, changes)
+	changes = slices.DeleteFunc(changes, func(c flows.Change) bool { return c.Op != flows.Delete && m.tombstones.has(c.Flow) })
+	m.reportUnplanned(changes)
+	w, err := conntrack.NewWriter()
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	if err := h.replicator.scope.Adopt(w, changes, *m.timeouts.Load()); err != nil {
+		h.replicator.refuse(err)
+	}
+	return nil
+}
+
+// reportUnplanned calls Config.Unplanned. The caller holds the lock of the tombstones.
+func (m *Mirror) reportUnplanned(changes []flows.Change) {
+	for i := range changes {
+		if c := &changes[i]; c.Op != flows.Delete {
+			if _, planned := m.tombstones.current.NodeOf(c.Flow.Pod()); !planned {
+				m.Unplanned(c.Flow.Pod())
+			}
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package statuspage
+
+import (
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host/status"
+)
+
+// Spell is a period of a VIP's history.
+type Spell struct {
+	election.Spell
+
+	Unknown bool `json:"unknown,omitempty"` // this gateway did not run
+}
+
+// history cuts the pauses out of the spells. A gateway dates a change when it notices it, which is too late after a pause.
+// The pauses are in order, and do not overlap.
+func history(spells []election.Spell, pauses []status.Pause) []Spell {
+	all := make([]Spell, 0, len(spells))
+	for _, s := range spells {
+		endsBy := func(p status.Pause) bool { return !s.To.IsZero() && !s.To.After(p.To) }
+		hidden := false
+		for _, p := range pauses {
+			if !p.To.After(s.From) || !s.To.IsZero() && !s.To.After(p.From) {
+				continue
+			}
+			if s.From.Before(p.From) {
+				before := s
+				before.To = p.From
+				all = append(all, Spell{Spell: before})
+				s.Reason = "this gateway continued"
+			}
+			if len(all) == 0 || !all[len(all)-1].Unknown || !all[len(all)-1].From.Equal(p.From) {
+				all = append(all, Spell{Spell: election.Spell{Reason: "this gateway was paused", From: p.From, To: p.To}, Unknown: true})
+			}
+			if hidden = endsBy(p); hidden {
+				break
+			}
+			s.From = p.To
+		}
+		if !hidden {
+			all = append(all, Spell{Spell: s})
+		}
+	}
+	return all
+}

@@ -1,0 +1,108 @@
+package statuspage
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+)
+
+// Route is a route that is in effect, or that has a problem.
+type Route struct {
+	Name    string   `json:"name"`
+	VIP     string   `json:"vip"`     // all of the route's VIPs
+	Holders []string `json:"holders"` // of those VIPs
+	// Faults has the reasons of the problems of the route and of its VIPs. Only a holder sees all of them.
+	Faults  []string `json:"faults"`
+	Pods    int      `json:"pods"`
+	Packets uint64   `json:"packets"`
+	Bytes   uint64   `json:"bytes"`
+
+	Connections int           `json:"connections"`
+	Fullest     *status.Ports `json:"fullest,omitempty"`
+}
+
+// noHolder is the fault of a route with a VIP that has no holder.
+const noHolder = "NoHolder"
+
+// routes returns the routes by name. If there are too many, it leaves out those without a fault first.
+func routes(s host.Status) List[Route] {
+	byName := map[string]*Route{}
+	route := func(name string) *Route {
+		if byName[name] == nil {
+			byName[name] = &Route{Name: name, Holders: []string{}, Faults: []string{}}
+		}
+		return byName[name]
+	}
+	for _, r := range s.Routes {
+		out := route(r.Name)
+		out.VIP, out.Pods, out.Packets, out.Bytes = r.Addresses(), r.Pods, r.Sent.Packets, r.Sent.Bytes
+		out.Connections, out.Fullest = r.Connections, r.Fullest
+	}
+	users := map[cluster.Object][]string{}
+	for _, v := range s.VIPs {
+		users[cluster.KindVIP.Named(v.Addr.String())] = v.Routes
+		for _, name := range v.Routes {
+			if v.Holder == "" {
+				include(&route(name).Faults, noHolder)
+			} else {
+				include(&route(name).Holders, v.Holder)
+			}
+		}
+	}
+	for _, p := range s.Problems {
+		if p.Object.Kind == cluster.KindRoute {
+			include(&route(p.Object.Name).Faults, string(p.Reason))
+		} else if p.Effect == cluster.Drop {
+			for _, name := range users[p.Object] {
+				include(&route(name).Faults, string(p.Reason))
+			}
+		}
+	}
+	all := make([]Route, 0, len(byName))
+	for _, r := range byName {
+		all = append(all, *r)
+	}
+	alphabet := func(a, b Route) int { return strings.Compare(a.Name, b.Name) }
+	slices.SortFunc(all, func(a, b Route) int { return cmp.Or(min(len(b.Faults), 1)-min(len(a.Faults), 1), alphabet(a, b)) })
+	list := first(all, mostRoutes)
+	slices.SortFunc(list.First, alphabet)
+	return list
+}
+
+func include(list *[]string, item string) {
+	if !slices.Contains(*list, item) {
+		*list = append(*list, item)
+	}
+}
+
+// Outage describes the VIPs in use that have no holder.
+type Outage struct {
+	Routes  List[string] `json:"routes"`  // that use them
+	Missing []string     `json:"missing"` // the gateways that this one does not reach
+}
+
+// outage returns nil if each VIP in use has a holder.
+func outage(vips []status.VIP, gateways []status.Gateway) *Outage {
+	var routes []string
+	missing := []string{}
+	for _, v := range vips {
+		if v.Holder != "" || len(v.Routes) == 0 {
+			continue
+		}
+		routes = append(routes, v.Routes...)
+		for _, g := range gateways {
+			if !slices.Contains(v.Voters, g.Name) {
+				include(&missing, g.Name)
+			}
+		}
+	}
+	if len(routes) == 0 {
+		return nil
+	}
+	slices.Sort(routes)
+	return &Outage{Routes: first(slices.Compact(routes), mostOfOutage), Missing: missing}
+}

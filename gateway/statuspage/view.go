@@ -1,0 +1,205 @@
+package statuspage
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/status/summary"
+)
+
+// View is all that the page shows, as one gateway knows it. It stays small: pods are counted, not named, and lists that
+// could have thousands of items are truncated.
+type View struct {
+	Gateway  string                `json:"gateway"`
+	Node     string                `json:"node"`
+	Version  string                `json:"version"`
+	Timing   string                `json:"timing"`
+	Started  time.Time             `json:"started"`
+	Live     bool                  `json:"live"`            // false: the view is an earlier run's
+	Error    string                `json:"error,omitempty"` // why the view is not in the kernel
+	Gateways []Gateway             `json:"gateways"`
+	Outage   *Outage               `json:"outage,omitempty"`
+	VIPs     []VIP                 `json:"vips"`
+	Routes   List[Route]           `json:"routes"`
+	Hosts    List[Host]            `json:"hosts"`
+	Nodes    List[Node]            `json:"nodes"`
+	Dropped  []Dropped             `json:"dropped"`
+	Problems List[cluster.Problem] `json:"problems"`
+
+	// The first screen has the same summary as `sallyport status`.
+	Faults   int                 `json:"faults"`
+	Causes   List[summary.Cause] `json:"causes"`
+	Doubt    string              `json:"doubt,omitempty"`
+	Notes    List[summary.Cause] `json:"notes"`
+	Holdings []summary.Holding   `json:"holdings"`
+	Blocks   []summary.Block     `json:"blocks,omitempty"`
+	Free     string              `json:"free"` // the VIPs that no route uses
+}
+
+// List is the start of a list, and the number of items that were left out.
+type List[T any] struct {
+	First []T `json:"first"`
+	More  int `json:"more"` // left out
+}
+
+// VIP is a VIP and what this gateway knows of its holders.
+type VIP struct {
+	VIP      netip.Addr   `json:"vip"`
+	Holder   string       `json:"holder"` // "" for nobody
+	Held     bool         `json:"held"`   // by this gateway
+	Term     uint64       `json:"term"`
+	Voters   []string     `json:"voters"`
+	Replicas int          `json:"replicas"`
+	Barred   string       `json:"barred,omitempty"`
+	Nodes    string       `json:"nodes,omitempty"`
+	Excluded bool         `json:"excluded,omitempty"`
+	Routes   List[string] `json:"routes"` // that use the VIP
+	Free     bool         `json:"free"`
+	// Replicated is false if connections are not replicated at all. Only the holder knows a VIP's Standbys. InStep says
+	// whether this gateway, as a standby, has caught up.
+	Replicated  bool          `json:"replicated"`
+	InStep      bool          `json:"inStep"`
+	Standbys    []Standby     `json:"standbys"`
+	Connections int           `json:"connections"`
+	Worst       *status.Ports `json:"worst,omitempty"` // nil: none is in use
+	Spells      []Spell       `json:"spells"`
+}
+
+// Standby is a standby that follows this gateway.
+type Standby struct {
+	Name            string  `json:"name"`
+	InStep          bool    `json:"inStep"`
+	LagMilliseconds float64 `json:"lagMilliseconds"` // rounded, so that an idle gateway's view does not change
+}
+
+// Gateway is a voting gateway.
+type Gateway struct {
+	status.Gateway
+
+	Page string `json:"page,omitempty"` // its URL; "": other hosts cannot open it
+}
+
+// Host is a partner's host name that a route uses.
+type Host struct {
+	Name      string       `json:"name"`
+	VIP       netip.Addr   `json:"vip"`
+	Addresses []netip.Addr `json:"addresses"` // the first few of those that DNS has now
+	More      int          `json:"more"`
+	Before    int          `json:"before"` // how many earlier addresses are still known
+	Trouble   string       `json:"trouble,omitempty"`
+}
+
+// Node is a node of the cluster.
+type Node struct {
+	Name string `json:"name"`
+	Pods int    `json:"pods"` // steered
+}
+
+// Dropped counts the packets dropped on this host for one reason.
+type Dropped struct {
+	Reason  string `json:"reason"`
+	Packets uint64 `json:"packets"`
+}
+
+// The most items of each kind that the page shows.
+const (
+	mostRoutes    = 500
+	mostNodes     = 200
+	mostHosts     = 500
+	mostAddresses = 8  // addresses of a host
+	mostOfVIP     = 5  // routes of a VIP
+	mostOfOutage  = 10 // routes
+	mostProblems  = 50
+)
+
+// Site is what a gateway knows beyond its status.
+type Site struct {
+	Spells   func(vip netip.Addr) []election.Spell
+	Pauses   []status.Pause
+	Nodes    []string // all of the cluster
+	Gateways []status.Gateway
+	Port     uint16 // at which gateways serve their pages to other hosts; 0: they do not
+}
+
+// See builds the view.
+func See(s host.Status, site Site) View {
+	faults := summary.Faults(s)
+	v := View{
+		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
+		VIPs: []VIP{}, Dropped: []Dropped{}, Problems: first(s.Problems, mostProblems),
+		Faults: len(faults), Causes: first(summary.Causes(faults), mostProblems), Holdings: summary.Holdings(summary.Holders(s)),
+		Blocks: summary.Blocks(s), Doubt: summary.Doubt(s.Notes), Notes: first(summary.Causes(summary.Notes(s.Notes)), mostProblems),
+	}
+	var free []netip.Addr
+	for _, x := range s.VIPs {
+		if x.Free {
+			free = append(free, x.Addr)
+		}
+		out := VIP{
+			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, Barred: x.Barred, Nodes: x.Nodes.String(), Excluded: x.Excluded,
+			Routes: first(x.Routes, mostOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Spells: history(site.Spells(x.Addr), site.Pauses),
+		}
+		if len(x.Ports) > 0 {
+			out.Worst = &x.Ports[0].Ports
+		}
+		if r := x.Replication; r != nil {
+			out.Replicated, out.InStep = true, r.InStep
+			for _, b := range r.Standbys {
+				out.Standbys = append(out.Standbys, Standby{Name: b.Name, InStep: b.InStep, LagMilliseconds: math.Round(b.LagSeconds * 1000)})
+			}
+		}
+		v.VIPs = append(v.VIPs, out)
+	}
+	v.Free = summary.Ranges(free)
+	v.Routes, v.Nodes = routes(s), first(steered(host.Distinct(s.Pods), site.Nodes), mostNodes)
+	v.Outage, v.Gateways = outage(s.VIPs, site.Gateways), []Gateway{}
+	for _, g := range site.Gateways {
+		out := Gateway{Gateway: g}
+		if site.Port != 0 && g.Addr.IsValid() {
+			out.Page = "http://" + netip.AddrPortFrom(g.Addr, site.Port).String() + "/"
+		}
+		v.Gateways = append(v.Gateways, out)
+	}
+	hosts := make([]Host, 0, len(s.Names))
+	for _, e := range s.Names {
+		now, before := e.Split()
+		some := first(now, mostAddresses)
+		hosts = append(hosts, Host{Name: e.Host, VIP: e.VIP, Addresses: some.First, More: some.More, Before: len(before), Trouble: e.Trouble})
+	}
+	v.Hosts = first(hosts, mostHosts)
+	for _, reason := range slices.Sorted(maps.Keys(s.Dropped)) {
+		v.Dropped = append(v.Dropped, Dropped{Reason: reason, Packets: s.Dropped[reason].Packets})
+	}
+	return v
+}
+
+// steered counts the pods of each node, and sorts the nodes with the most pods first.
+func steered(pods []host.Pod, names []string) []Node {
+	counts := make(map[string]int, len(names))
+	for _, name := range names {
+		counts[name] = 0
+	}
+	for _, p := range pods {
+		counts[p.Node]++
+	}
+	nodes := make([]Node, 0, len(counts))
+	for name, n := range counts {
+		nodes = append(nodes, Node{Name: name, Pods: n})
+	}
+	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Or(b.Pods-a.Pods, strings.Compare(a.Name, b.Name)) })
+	return nodes
+}
+
+func first[T any](all []T, most int) List[T] {
+	n := min(len(all), most)
+	return List[T]{First: append([]T{}, all[:n]...), More: len(all) - n}
+}

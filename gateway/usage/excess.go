@@ -1,0 +1,72 @@
+package usage
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/snat"
+)
+
+// excessOver is the least time over which drops are averaged.
+const excessOver = 4 * time.Second
+
+// excess finds the routes that drop packets above their bandwidth. TCP needs some drops to find the rate, so those are
+// a note. A route that drops more than its bandwidth is a problem.
+type excess struct {
+	mu              sync.Mutex
+	at              time.Duration
+	counts          map[string]netfilter.Counts
+	problems, notes []cluster.Problem
+}
+
+// review reads the counters if that is due, and returns the latest findings.
+func (e *excess) review(now time.Duration, routes []cluster.PlannedRoute, read func() map[string]netfilter.Counts) (problems, notes []cluster.Problem) {
+	if !slices.ContainsFunc(routes, cluster.PlannedRoute.HasBandwidth) {
+		return nil, nil
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if now-e.at < excessOver {
+		return e.problems, e.notes
+	}
+	counts := read()
+	for _, route := range routes {
+		name := snat.ExcessCounter(route.ID)
+		before, known := e.counts[name]
+		if !known || !route.HasBandwidth() || counts[name].Bytes <= before.Bytes {
+			continue
+		}
+		megabits := float64(counts[name].Bytes-before.Bytes) * 8 / 1e6 / (now - e.at).Seconds()
+		p := cluster.Problem{Object: cluster.KindRoute.Named(route.Name), Field: "spec.limits.bandwidth", Reason: cluster.OverLimit, Message: fmt.Sprintf(
+			"%.2f Mbit/s above the limit of %d Mbit/s are dropped, which affects all of the route's pods: give the busiest pod its own route, or raise the limit",
+			megabits, route.Limits.Megabits)}
+		if megabits > float64(route.Limits.Megabits) {
+			p.Effect = cluster.Drop
+			problems = append(problems, p)
+		} else {
+			notes = append(notes, p)
+		}
+	}
+	e.at, e.counts = now, counts
+	e.problems, e.notes = problems, notes
+	return problems, notes
+}
+
+func (c *Census) reviewExcess() (problems, notes []cluster.Problem) {
+	return c.excess.review(boottime.Now(), c.env.Plan().Routes, func() map[string]netfilter.Counts {
+		counts, _ := c.cfg.Counters(context.Background()) // Status reports the error
+		return counts
+	})
+}
+
+// excessProblems must be a watched source, which keeps the readings recent.
+func (c *Census) excessProblems() []cluster.Problem {
+	problems, _ := c.reviewExcess()
+	return problems
+}

@@ -1,0 +1,109 @@
+package usage
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status/conditions"
+	"github.com/sallyport/sallyport/host/trace"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/snat"
+)
+
+// retellAfter is the least time between two Events about one restriction, which may come and go every second.
+const retellAfter = 10 * time.Minute
+
+// restrictions returns the restrictions that affect a VIP which this replica holds: those that reject all new
+// connections, and those that only pace them.
+func (c *Census) restrictions() (rejecting, pacing []snat.Restriction) {
+	all := c.tenants.verdict().restrictions
+	if len(all) == 0 {
+		return nil, nil
+	}
+	held := c.env.Held()
+	served := map[string]bool{"": len(held) > 0} // by route
+	for _, route := range c.env.Plan().Routes {
+		served[route.Name] = slices.ContainsFunc(route.VIPs, func(vip netip.Addr) bool { return held[vip] })
+	}
+	for _, one := range all {
+		switch vip := c.env.Blocks.VIP(one.Resource.VIP); {
+		case !served[one.Route] || (vip.IsValid() && !held[vip]):
+		case one.PerSecond == 0:
+			rejecting = append(rejecting, one)
+		case !nft.LacksRates():
+			pacing = append(pacing, one)
+		}
+	}
+	return rejecting, pacing
+}
+
+// tellRestrictions logs the new restrictions, and records an Event on their pods. The census calls it after each count.
+func (c *Census) tellRestrictions() {
+	maps.DeleteFunc(c.told, func(_ snat.Restriction, at time.Time) bool { return time.Since(at) > retellAfter })
+	rejecting, _ := c.restrictions()
+	for _, one := range rejecting {
+		if _, told := c.told[one.Scope()]; told {
+			continue
+		}
+		c.told[one.Scope()] = time.Now()
+		p := one.Problem()
+		c.env.Log.Warn("rejecting new connections", "object", p.Object, "reason", p.Reason, "message", p.Message)
+		if c.cfg.Tell != nil {
+			pod := conditions.Object{Kind: "Pod", Namespace: one.Pod.Namespace, Name: one.Pod.Name, UID: one.Pod.UID}
+			c.cfg.Tell([]conditions.Event{{Object: pod, Warning: true, Reason: string(p.Reason), Action: "Reject", Note: p.String()}})
+		}
+	}
+}
+
+// restrictionProblems reports whose connections are rejected, and the limits that this kernel cannot enforce.
+func (c *Census) restrictionProblems() (problems []cluster.Problem) {
+	rejecting, _ := c.restrictions()
+	for _, one := range rejecting {
+		problems = append(problems, one.Problem())
+	}
+	for _, route := range c.env.Plan().Routes {
+		if route.HasBandwidth() && nft.LacksRates() {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindRoute.Named(route.Name), Field: "spec.limits.bandwidth", Reason: cluster.Misconfigured,
+				Message: fmt.Sprintf("the gateway on %s does not enforce the limit: use a kernel with CONFIG_NFT_LIMIT", c.env.Node),
+			})
+		}
+	}
+	return problems
+}
+
+// describeUsage adds to a status who uses the VIPs.
+func (c *Census) describeUsage(s *host.Status, plan cluster.Plan) {
+	c.describe(s.VIPs, s.Routes, plan.Routes)
+	s.Notes = append(s.Notes, c.notes(plan.Routes)...)
+	last := c.tenants.verdict()
+	s.Namespaces = last.namespaces
+	s.TopPods = last.pods
+	_, dropping := c.reviewExcess()
+	s.Notes = append(s.Notes, dropping...)
+	_, pacing := c.restrictions()
+	for _, one := range pacing {
+		s.Notes = append(s.Notes, one.Problem())
+	}
+}
+
+// traceLimits adds the restrictions and the limits that the packet meets.
+func (c *Census) traceLimits(out *trace.Gateway, packet cluster.Packet, vip netip.Addr) {
+	plan := c.env.Plan()
+	ports := snat.Resource{VIP: cmp.Or(out.View.Source, vip), To: snat.Destination{Addr: packet.Dst, Port: packet.Port, Protocol: uint8(packet.Protocol)}}
+	rejecting, _ := c.restrictions()
+	for _, one := range rejecting {
+		if one.Covers(out.View.Namespace, out.View.Name, out.View.Route, ports) {
+			out.Rejections = append(out.Rejections, one.Problem().String())
+		}
+	}
+	if i := slices.IndexFunc(plan.Routes, func(route cluster.PlannedRoute) bool { return route.Name == out.View.Route }); i >= 0 {
+		out.Limits = plan.Routes[i].Limits
+	}
+}

@@ -1,0 +1,140 @@
+package usage
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/internal/sysctl"
+	"github.com/sallyport/sallyport/snat"
+)
+
+const (
+	// glanceEvery is how often the size of a growing conntrack table is read while a share or a limit could be reached.
+	glanceEvery = 100 * time.Millisecond
+	// reviewEvery is how often connections are counted while some are rejected, and how often a calm table's size is read.
+	reviewEvery = time.Second
+	// After a count, the census rests for restFactor times the CPU time of that count, unless a share is at stake.
+	restFactor = 20
+)
+
+// tenants turns each count of the census into usage and restrictions, and says when it needs an early count. Standbys do
+// the same with their copies of the connections, so their rules are ready for a failover.
+type tenants struct {
+	fair bool          // see Config.FairShares
+	wake chan struct{} // tells a resting census that the tenants have changed
+
+	mu      sync.Mutex
+	plan    cluster.Plan
+	known   snat.Tenants
+	watched bool // a share or a limit could be reached
+	stale   bool // known has changed since the last count
+	last    verdict
+}
+
+// verdict is the result of one count.
+type verdict struct {
+	namespaces, pods     []snat.User
+	restrictions         []snat.Restriction
+	restricts            bool // see snat.Config.Restricts
+	hidesGrowth          bool // see snat.Usage.HidesGrowth
+	shareRoom, limitRoom int
+}
+
+// learn takes in the next plan.
+func (t *tenants) learn(plan cluster.Plan) {
+	known := snat.TenantsOf(plan)
+	limited := slices.ContainsFunc(plan.Routes, func(r cluster.PlannedRoute) bool { return r.Limits.ConnectionsPerPod > 0 })
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.watched = limited || (t.fair && len(known) > 0)
+	t.stale = t.stale || !maps.Equal(known, t.known)
+	t.plan = plan
+	t.known = known
+	if t.watched && t.stale {
+		select {
+		case t.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// judge takes in a count, and reports whether the rules must change.
+func (t *tenants) judge(cfg snat.Config, usage snat.Usage, table snat.Conntrack) (changed bool) {
+	t.mu.Lock()
+	plan := t.plan
+	t.stale = false
+	t.mu.Unlock()
+	v := verdict{shareRoom: math.MaxInt}
+	v.namespaces, v.pods = usage.Users(plan)
+	if t.fair {
+		v.restrictions, v.shareRoom = usage.Shares(cfg, plan, table)
+		v.hidesGrowth = table.ReusesPorts && usage.HidesGrowth(cfg, plan)
+	}
+	limits, room := usage.Limits(plan)
+	v.restrictions = append(v.restrictions, limits...)
+	v.limitRoom = room
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	v.restricts = t.last.restricts || len(v.restrictions) > 0
+	changed = !slices.EqualFunc(v.restrictions, t.last.restrictions, func(a, b snat.Restriction) bool { return a.Scope() == b.Scope() })
+	t.last = v
+	return changed
+}
+
+func (t *tenants) verdict() verdict {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.last
+}
+
+// glance returns how long to wait before asking due. growing says whether the conntrack table has just grown.
+func (t *tenants) glance(growing bool) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case len(t.last.restrictions) > 0 || t.last.hidesGrowth || (t.watched && growing):
+		return glanceEvery
+	case t.watched:
+		return reviewEvery
+	}
+	return countEvery
+}
+
+// due reports whether to count early. The last count took cost of CPU time. Since then the census has rested, and the
+// conntrack table has grown.
+func (t *tenants) due(cost, rested time.Duration, grown int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if grown >= t.last.shareRoom {
+		return rested >= cost
+	}
+	rejects := slices.ContainsFunc(t.last.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
+	review := rejects || (t.stale && t.watched)
+	return rested >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && rested >= reviewEvery))
+}
+
+func conntrackCount() (int, error) { return sysctl.Int("net/netfilter/nf_conntrack_count") }
+
+func readConntrack() (snat.Conntrack, error) {
+	count, most, sizeErr := conntrack.Size()
+	var name unix.Utsname
+	nameErr := unix.Uname(&name)
+	return snat.Conntrack{Count: count, Max: most, ReusesPorts: reusesPorts(unix.ByteSliceToString(name.Release[:]))}, errors.Join(sizeErr, nameErr)
+}
+
+// reusesPorts reports whether a kernel release has nf_nat_used_tuple_harder (net/netfilter/nf_nat_core.c). Only a full
+// range of ports could test that. With a backport, a namespace reaches its share sooner than it has to.
+func reusesPorts(release string) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
+	return err == nil && (major > 6 || (major == 6 && minor >= 5))
+}

@@ -1,0 +1,329 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/host/status/conditions"
+	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
+	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
+	"github.com/sallyport/sallyport/snat"
+)
+
+const (
+	// countEvery is how often connections are counted, unless the census is calm.
+	countEvery = 15 * time.Second
+	// holderChangeTakes is how long a change of holder lasts, including the takeover of connections.
+	holderChangeTakes = time.Second
+	// worstDestinations is how many destinations are reported per VIP.
+	worstDestinations = 10
+)
+
+// Config of a Census.
+type Config struct {
+	FairShares bool
+	Counters   func(context.Context) (map[string]netfilter.Counts, error)
+	// Used is called with the outside addresses that have connections, and Connected with the sources, if there are blocks.
+	Used      func(map[netip.Addr]bool)
+	Connected func([]netip.Addr)
+	Tell      func([]conditions.Event) // may be nil
+}
+
+// Census counts the connections and the source ports of the VIPs, whether this
+// replica holds them or only keeps a copy: a forecast outlives a failover.
+type Census struct {
+	env     part.Env
+	cfg     Config
+	anchors conntrack.Anchors
+
+	excess excess
+	// told has the time of the last Event about each scope of a restriction. Only counts use it.
+	told    map[snat.Restriction]time.Time
+	tenants tenants
+	// nextRegular is when the next count is due that feeds the forecasts and finds silent partners. Both need even intervals.
+	nextRegular time.Duration
+	// tended is when the entries were last tended. nextTending is zero until then.
+	tended, nextTending time.Duration
+
+	mu          sync.Mutex
+	trend       snat.Trend
+	connections map[netip.Addr]int
+	ports       map[netip.Addr][]snat.Forecast
+	routes      map[uint16]routeUse // by the route's number
+	silent      map[partner]silence
+	crowded     []snat.Crowded
+}
+
+// partner is a destination that a route's pods connect to through a VIP.
+type partner struct {
+	route uint16
+	vip   netip.Addr
+	to    snat.Destination
+}
+
+// silence describes a partner that does not answer.
+type silence struct {
+	tried   int        // TCP connections, none of which was answered
+	lasted  bool       // also silent at the previous count; a single count may catch a handshake in progress
+	dialled netip.Addr // its address before any DNAT of this host
+}
+
+// routeUse is what the connections of one route use.
+type routeUse struct {
+	connections int
+	fullest     *snat.PortUse // port use towards the route's fullest destination; nil if no port is in use
+}
+
+// New returns a Census that has not counted yet.
+func New(env part.Env, cfg Config) *Census {
+	return &Census{
+		env: env, cfg: cfg, anchors: conntrack.AnchorsOf(env.Ways), told: map[snat.Restriction]time.Time{},
+		tenants: tenants{fair: cfg.FairShares, wake: make(chan struct{}, 1)},
+	}
+}
+
+// Part returns what the census adds to the gateway.
+func (c *Census) Part() part.Part {
+	return part.Part{
+		Tasks:    []host.Task{{Name: "census", Priority: priority.Ordinary, Run: host.Infallible(c.run)}},
+		Problems: []host.ProblemSource{c.restrictionProblems},
+		Watched:  []host.ProblemSource{c.excessProblems},
+		Describe: c.describeUsage,
+		Trace:    c.traceLimits,
+	}
+}
+
+// Learn takes in the next plan.
+func (c *Census) Learn(plan cluster.Plan) { c.tenants.learn(plan) }
+
+// Restrict adds the result of the last count to the configuration of the plan's rules.
+func (c *Census) Restrict(cfg *snat.Config, plan cluster.Plan) {
+	last := c.tenants.verdict()
+	cfg.Crowded = c.crowds()
+	cfg.Restrictions = last.restrictions
+	cfg.Restricts = last.restricts
+	cfg.WithoutRates = (last.restricts || slices.ContainsFunc(plan.Routes, cluster.PlannedRoute.HasBandwidth)) && nft.LacksRates()
+}
+
+// run counts until the context ends.
+func (c *Census) run(ctx context.Context) {
+	runtime.LockOSThread() // for priority.ThreadTime
+	defer runtime.UnlockOSThread()
+	defer c.tendAtExit()
+	for ctx.Err() == nil && reconcile.Pause(ctx, c.delay(boottime.Now())) {
+		entries, _ := conntrackCount() // count reports the error
+		before := priority.ThreadTime()
+		if err := c.count(boottime.Now()); err != nil {
+			c.env.Log.Warn("cannot count conntrack entries", "error", err)
+			reconcile.Pause(ctx, countEvery)
+			continue
+		}
+		c.rest(ctx, priority.ThreadTime()-before, entries)
+	}
+}
+
+// rest waits until the next count is due. The last one took cost, and began with that many entries in the table.
+func (c *Census) rest(ctx context.Context, cost time.Duration, entries int) {
+	began := boottime.Now()
+	grown := 0
+	packets := func() int { return fewConnections }
+	if calmFactor*cost > countEvery {
+		packets = c.watchPackets(ctx)
+	}
+	review := c.nextRegular // when to decide whether the regular count can wait
+	for growing := true; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.tenants.wake:
+		case <-time.After(min(c.tenants.glance(growing), min(review, c.nextTending)-boottime.Now())):
+		}
+		if now, err := conntrackCount(); err == nil {
+			grown += max(0, now-entries) // the entries that ended may be another namespace's
+			growing = now > entries
+			entries = now
+		}
+		now := boottime.Now()
+		if now >= review {
+			review = min(now+countEvery, began+c.tenants.verdict().calmFor(cost, max(grown, packets())))
+		}
+		// A standby sees no packets, so it may have been calm beside a busy holder.
+		if now >= min(review, c.nextTending) || (now >= c.nextRegular && c.gotVIPSince(began)) || c.tenants.due(cost, now-began, grown) {
+			return
+		}
+	}
+}
+
+// delay returns how long to wait until no change of holder is in progress. Reading the table holds up packets.
+func (c *Census) delay(now time.Duration) (wait time.Duration) {
+	for _, s := range c.env.States() {
+		wait = max(wait, s.Since+holderChangeTakes-now)
+	}
+	return wait
+}
+
+func (c *Census) count(now time.Duration) error {
+	connections, ports := map[netip.Addr]int{}, snat.NewPortCount(c.env.SNAT)
+	flows, unanswered := map[partner]int{}, map[partner]int{}
+	usage := snat.Usage{}
+	dialled := map[snat.Destination]netip.Addr{} // for the destinations of this host's DNAT
+	lower := c.env.SNAT.LowerRange()
+	inLower := func(port uint16) bool { return port != 0 && lower.First <= port && port <= lower.Last }
+	err := c.walk(now, false, func(e *conntrack.Entry) {
+		vip := c.anchors.VIP(e.VIP())
+		if e.Callback() { // it has no destination, and takes no source port of the VIP
+			flows[partner{route: snat.RouteOf(e.Mark), vip: vip}]++
+			return
+		}
+		to := snat.Destination{Addr: e.Reply.Src, Port: e.Reply.SrcPort, Protocol: e.Reply.Protocol}
+		if e.Original.Dst != to.Addr {
+			dialled[to] = e.Original.Dst
+		}
+		ports.Add(vip, to, snat.Port{Number: e.Reply.DstPort, TimeWait: e.TimeWait(), Expiring: e.Timeout < countEvery})
+		usage[snat.Connection{
+			Pod: e.Pod(), VIP: vip, To: to, Route: snat.RouteOf(e.Mark), Closed: e.Over(),
+			Connecting: to.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0,
+			Brief:      to.Protocol == unix.IPPROTO_UDP && e.Status&conntrack.Assured == 0,
+			InLower:    inLower(e.Reply.DstPort), NeedsLower: inLower(e.Original.SrcPort),
+		}]++
+	})
+	if err != nil {
+		return err
+	}
+	table, err := readConntrack()
+	if err != nil {
+		c.env.Log.Warn("cannot read the size of the conntrack table: it has no fair shares", "error", err)
+		table.Max = 0
+	}
+	// Restrictions come first: a namespace must be paced before its crowded destination gets more ports.
+	restricted := c.tenants.judge(c.env.SNAT, usage, table)
+	if crowded := c.setCrowds(ports.Crowded()); crowded || restricted {
+		c.env.Reapply()
+	}
+	c.tellRestrictions()
+	if now < c.nextRegular {
+		return nil
+	}
+	c.nextRegular = now + countEvery
+	for alike, n := range usage {
+		f := partner{alike.Route, alike.VIP, alike.To}
+		flows[f] += n
+		if alike.Connecting {
+			unanswered[f] += n
+		}
+	}
+	for f, n := range flows {
+		connections[c.env.Blocks.VIP(f.vip)] += n
+	}
+	uses := map[netip.Addr][]snat.PortUse{}
+	for vip := range connections {
+		uses[vip] = ports.WorstIn(vip, c.env.Blocks[vip], worstDestinations)
+	}
+	routes, used := map[uint16]routeUse{}, map[netip.Addr]bool{}
+	for f, n := range flows {
+		used[f.to.Addr] = true
+		r := routes[f.route]
+		r.connections += n
+		if use, some := ports.Towards(f.vip, f.to); some && (r.fullest == nil || use.Compare(*r.fullest) < 0) {
+			r.fullest = &use
+		}
+		routes[f.route] = r
+	}
+	c.cfg.Used(used)
+	if len(c.env.Blocks) > 0 {
+		c.cfg.Connected(usage.Sources())
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	silent := map[partner]silence{}
+	for f, n := range flows {
+		if unanswered[f] == n { // only TCP, because datagrams may want no answer
+			_, before := c.silent[f]
+			silent[f] = silence{tried: n, lasted: before, dialled: cmp.Or(dialled[f.to], f.to.Addr)}
+		}
+	}
+	c.connections, c.routes, c.ports, c.silent = connections, routes, c.trend.Note(now, uses), silent
+	return nil
+}
+
+func (c *Census) setCrowds(crowded []snat.Crowded) (changed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	changed = !slices.Equal(c.crowded, crowded)
+	c.crowded = crowded
+	return changed
+}
+
+// crowds returns the destinations that were crowded at the last count.
+func (c *Census) crowds() []snat.Crowded {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.crowded
+}
+
+// notes reports, for each route, the partner with the most connections that it does not answer.
+func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem) {
+	subnets := sync.OnceValue(c.hostSubnets)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	silent := map[uint16][]partner{}
+	for f, s := range c.silent {
+		if s.lasted {
+			silent[f.route] = append(silent[f.route], f)
+		}
+	}
+	for _, r := range planned {
+		all := silent[r.ID]
+		if len(all) == 0 {
+			continue
+		}
+		worst := slices.MaxFunc(all, func(a, b partner) int {
+			return cmp.Or(cmp.Compare(c.silent[a].tried, c.silent[b].tried), b.to.Addr.Compare(a.to.Addr), cmp.Compare(b.to.Port, a.to.Port), b.vip.Compare(a.vip))
+		})
+		s, others := c.silent[worst], ""
+		if len(all) > 1 {
+			others = fmt.Sprintf(", nor from %d other addresses or ports", len(all)-1)
+		}
+		notes = append(notes, cluster.Problem{
+			Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Unanswered, Effect: cluster.Drop,
+			Message: fmt.Sprintf("no reply from %s on any of %d connections%s: the partner is down, or its firewall does not allow %s%s",
+				worst.to, s.tried, others, worst.vip, adviceForNodes(s.dialled, subnets())),
+		})
+	}
+	return cluster.SortProblems(notes)
+}
+
+// describe adds the last count to the VIPs and routes of a status. Routes must be in the same order as planned.
+func (c *Census) describe(vips []status.VIP, routes []host.Route, planned []cluster.PlannedRoute) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, r := range planned {
+		use := c.routes[r.ID]
+		routes[i].Connections = use.connections
+		if use.fullest != nil {
+			routes[i].Fullest = status.NewPorts(*use.fullest)
+		}
+	}
+	for i := range vips {
+		vips[i].Connections = c.connections[vips[i].Addr]
+		for _, f := range c.ports[vips[i].Addr] {
+			vips[i].Ports = append(vips[i].Ports, status.NewPortUse(f))
+		}
+	}
+}

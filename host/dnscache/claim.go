@@ -1,0 +1,144 @@
+package dnscache
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+)
+
+// LongestTTL is the longest that a pod may cache an address. An address is given to a pod only while it will stay
+// steered for that long.
+const LongestTTL = keptFor / 2
+
+// Family is a choice of address families.
+type Family int
+
+// The choices.
+const (
+	BothFamilies Family = iota
+	IPv4
+	IPv6
+)
+
+// FamilyOf returns the family of an address.
+func FamilyOf(a netip.Addr) Family {
+	if a.Is6() {
+		return IPv6
+	}
+	return IPv4
+}
+
+// Has reports whether the address is of the family.
+func (f Family) Has(a netip.Addr) bool { return f == BothFamilies || f == FamilyOf(a) }
+
+// Answer is the result of a lookup by the VIP's holder.
+type Answer struct {
+	Family  Family       // that was looked up
+	Addrs   []netip.Addr // sorted
+	Targets []string     // of the CNAME records, sorted
+	TTL     uint32       // in seconds
+}
+
+// LookupError says that the holder's DNS server has reported no address for a name.
+type LookupError string
+
+func (e LookupError) Error() string { return string(e) }
+
+// hasNoAddress marks a LookupError in a record's Trouble. Stored lists of names have these words.
+const hasNoAddress = " has no address for "
+
+// NoAddress returns the error for a server's NXDOMAIN or empty answer.
+func NoAddress(server netip.Addr, name string) error {
+	return LookupError(server.String() + hasNoAddress + name)
+}
+
+// Err returns the record's Trouble as an error, or nil. A server that failed or stayed silent gives no LookupError,
+// because the name may have addresses. n may be nil.
+func (n *Name) Err() error {
+	switch {
+	case n == nil || n.Trouble == "":
+		return nil
+	case strings.Contains(n.Trouble, hasNoAddress):
+		return LookupError(n.Trouble)
+	}
+	return errors.New(n.Trouble)
+}
+
+// Claim is what a DNS response for a pod says about a name. A pod can choose its DNS server, so a claim adds nothing to
+// a book. It only makes the holder look the name up.
+type Claim struct {
+	Name    string
+	Addrs   []netip.Addr // of one family
+	Targets []string     // of the CNAME records that follow the name
+	// Via is the target of Name that the response is about, if it does not have Name itself.
+	Via string
+}
+
+// Family returns the family that a lookup needs to confirm the claim.
+func (c Claim) Family() Family {
+	if len(c.Addrs) == 0 {
+		return BothFamilies
+	}
+	return FamilyOf(c.Addrs[0])
+}
+
+// Confirms reports whether the name's record has all that is claimed. n may be nil.
+func (n *Name) Confirms(c Claim, now time.Time) bool {
+	return n != nil && len(n.Addresses) > 0 && n.HasTargets(c.Targets) &&
+		!slices.ContainsFunc(c.Addrs, func(a netip.Addr) bool { return !n.Offers(a, now) })
+}
+
+// HasTargets reports whether the name leads, or has led, to all the targets. n may be nil.
+func (n *Name) HasTargets(targets []string) bool {
+	return !slices.ContainsFunc(targets, func(name string) bool {
+		_, known := n.Target(name)
+		return !known
+	})
+}
+
+// Offers reports whether a pod may be given the address. n may be nil.
+func (n *Name) Offers(addr netip.Addr, now time.Time) bool {
+	a, found := n.Find(addr)
+	return found && (a.Current() || now.Sub(a.Last) < keptFor-LongestTTL)
+}
+
+// Find returns the record of one of the name's addresses. n may be nil.
+func (n *Name) Find(addr netip.Addr) (Address, bool) {
+	if n == nil {
+		return Address{}, false
+	}
+	i, found := slices.BinarySearchFunc(n.Addresses, addr, func(a Address, addr netip.Addr) int { return a.Addr.Compare(addr) })
+	if !found {
+		return Address{}, false
+	}
+	return n.Addresses[i], true
+}
+
+// Current returns the addresses of a family that the last answer had. n may be nil.
+func (n *Name) Current(f Family) []netip.Addr {
+	if n == nil {
+		return nil
+	}
+	current, _ := n.Split()
+	return slices.DeleteFunc(current, func(a netip.Addr) bool { return !f.Has(a) })
+}
+
+// NeedsLookup reports whether the holder should look a name up for a claim. It should not while the name rests, if it
+// has other addresses to offer.
+func (b *Book) NeedsLookup(c Claim, now time.Time) bool {
+	n, f := b.Names[c.Name], c.Family()
+	return !n.Confirms(c, now) && (len(n.Current(f)) == 0 || !now.Before(n.restsUntil[f]))
+}
+
+// LookedUp records that the lookup for a claim is over. If it has not confirmed the claim, the name rests. It rests
+// longer if DNS answered: the name then probably has other addresses in every answer, and each lookup would make a pod
+// wait for a change on every node.
+func (b *Book) LookedUp(c Claim, answered bool, now time.Time) {
+	if n := b.Names[c.Name]; n != nil && !n.Confirms(c, now) {
+		if n.restsUntil[c.Family()] = now.Add(shortestRefresh); answered {
+			n.restsUntil[c.Family()] = now.Add(longestRefresh)
+		}
+	}
+}

@@ -1,0 +1,91 @@
+package dnscache
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// Entry is a name with its host and VIP, as the status shows it.
+type Entry struct {
+	Host string     `json:"host"`
+	VIP  netip.Addr `json:"vip"` // of the routes that have it
+	Name
+}
+
+// Entries returns the entries of a VIP's book, sorted by name.
+func (b Book) Entries(vip netip.Addr) []Entry {
+	all := make([]Entry, 0, len(b.Names))
+	for host, n := range b.Names {
+		all = append(all, Entry{Host: host, VIP: vip, Name: *n})
+	}
+	Sort(all)
+	return all
+}
+
+// Sort sorts entries by name, then by VIP.
+func Sort(all []Entry) {
+	slices.SortFunc(all, func(a, b Entry) int { return cmp.Or(strings.Compare(a.Host, b.Host), a.VIP.Compare(b.VIP)) })
+}
+
+// Split returns the addresses that DNS has now, and those that it had before.
+func (n Name) Split() (current, before []netip.Addr) {
+	for _, a := range n.Addresses {
+		if a.Current() {
+			current = append(current, a.Addr)
+		} else {
+			before = append(before, a.Addr)
+		}
+	}
+	return current, before
+}
+
+// Problems returns a problem for each host of a route that does not resolve or has too many addresses or names. Names
+// that only a wildcard matches are left out: they may come and go.
+func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.Problem) {
+	for _, r := range routes {
+		for _, host := range r.Hosts {
+			if host[0] == '*' && len(entries) >= MostOfWildcard && countUnder(host, r.VIP(), entries) >= MostOfWildcard {
+				found = append(found, cluster.Problem{
+					Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + host + "]", Reason: cluster.NotResolved, Effect: cluster.Bypass,
+					Message: fmt.Sprintf("%s has reached the limit of %d names, so the least recently used are dropped; a pod that has cached such a name's address "+
+						"cannot connect until it resolves the name again: use narrower wildcards, or write the partner's cidr", host, MostOfWildcard),
+				})
+			}
+		}
+	}
+	for _, e := range entries {
+		var says string
+		switch {
+		case e.Trouble != "" && len(e.Addresses) > 0:
+			says = fmt.Sprintf("%s, since %s; the last addresses stay in effect", e.Trouble, e.Since.UTC().Format(time.RFC3339))
+		case e.Trouble != "":
+			says = fmt.Sprintf("%s, since %s; the route's pods get no address for it: correct the name, give the gateways a --names-server that knows it, or write the partner's cidr",
+				e.Trouble, e.Since.UTC().Format(time.RFC3339))
+		case len(e.Addresses) >= MostAddresses:
+			says = fmt.Sprintf("%s had %d or more addresses within a day, and only that many are kept, so a pod that has cached an older one cannot connect: write the partner's cidr", e.Host, MostAddresses)
+		default:
+			continue
+		}
+		for _, r := range routes {
+			if r.VIP() == e.VIP && slices.Contains(r.Hosts, e.Host) {
+				found = append(found, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + e.Host + "]", Reason: cluster.NotResolved, Message: says})
+			}
+		}
+	}
+	return found
+}
+
+func countUnder(wildcard string, vip netip.Addr, entries []Entry) (n int) {
+	for _, e := range entries {
+		if e.VIP == vip && !e.Wanted.IsZero() && cluster.HostTakes(wildcard, e.Host) {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,63 @@
+package dnscache
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// MostEvicted limits a node's evicted addresses. Beyond it those that would expire first are dropped.
+const MostEvicted = 10_000
+
+// Evicted has the addresses that left a node's books early, to keep them within MostAddresses and MostOfWildcard. Pods may
+// have cached them, and no gateway admits them. The node therefore rejects connections to them, so that the client resolves
+// the name again. An Evicted is never changed.
+type Evicted []Eviction
+
+// Eviction is one address of a name, with the time until which it would have been steered.
+type Eviction struct {
+	Name  string     `json:"name"`
+	Addr  netip.Addr `json:"address"`
+	Until time.Time  `json:"until"`
+}
+
+// Next returns the evicted addresses after the books have changed from before to after. hosts are those of all routes.
+func (e Evicted) Next(before, after map[netip.Addr]Book, hosts []string, now time.Time) Evicted {
+	var fresh Evicted
+	for vip, book := range before {
+		for name, n := range book.Names {
+			routed := func(host string) bool { return cluster.HostTakes(host, name) }
+			for _, a := range n.Addresses {
+				if _, stays := after[vip].Names[name].Find(a.Addr); !stays && slices.ContainsFunc(hosts, routed) {
+					last := slices.MinFunc([]time.Time{cmp.Or(a.Last, now), cmp.Or(n.Wanted, now)}, time.Time.Compare)
+					fresh = append(fresh, Eviction{name, a.Addr, last.Add(keptFor)})
+				}
+			}
+		}
+	}
+	next := slices.DeleteFunc(append(fresh, e...), func(old Eviction) bool {
+		for _, book := range after {
+			if _, isBack := book.Names[old.Name].Find(old.Addr); isBack {
+				return true
+			}
+		}
+		return !old.Addr.IsValid() || !now.Before(old.Until)
+	})
+	if len(next) > MostEvicted {
+		slices.SortStableFunc(next, func(a, b Eviction) int { return b.Until.Compare(a.Until) })
+		next = next[:MostEvicted]
+	}
+	return next
+}
+
+// Addresses returns the addresses of each name.
+func (e Evicted) Addresses() map[string][]netip.Addr {
+	all := map[string][]netip.Addr{}
+	for _, one := range e {
+		all[one.Name] = append(all[one.Name], one.Addr)
+	}
+	return all
+}

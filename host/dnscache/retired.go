@@ -1,0 +1,83 @@
+package dnscache
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+const (
+	// retiredFor is how long a node remembers a name after its last route has gone.
+	retiredFor = time.Hour
+	// mostRetired limits the addresses of all retired names. Beyond it the oldest names are dropped.
+	mostRetired = 10_000
+)
+
+// Retired has the names that no route has any more. Their addresses are not steered. If a route returns, as after
+// kubectl replace --force, its pods still use addresses that no lookup of the holder would find again: those under a
+// wildcard, and those that a CDN gave out earlier. A Retired is never changed.
+type Retired map[string]RetiredName
+
+// RetiredName is a name's record from when its last route went.
+type RetiredName struct {
+	Name Name      `json:"name"`
+	At   time.Time `json:"at"`
+}
+
+// Next returns the retired names after the books have changed from before to after. A gateway sets admits, and keeps
+// the names longer than the nodes do.
+func (r Retired) Next(before, after map[netip.Addr]*Book, now time.Time, admits bool) Retired {
+	next := Retired{}
+	for name, old := range r {
+		if !old.expired(now, admits) {
+			next[name] = old
+		}
+	}
+	var left Book // the holders of two VIPs may have found different addresses
+	for _, book := range before {
+		left.Follow(*book, now)
+	}
+	for name, n := range left.Names {
+		if len(n.Addresses) > 0 {
+			next[name] = RetiredName{Name: Name{Addresses: n.Addresses, TTL: n.TTL, Wanted: n.Wanted, Targets: n.Targets}, At: now}
+		}
+	}
+	for _, book := range after {
+		for name := range book.Names {
+			delete(next, name)
+		}
+	}
+	newestFirst := func(a, b string) int { return cmp.Or(next[b].At.Compare(next[a].At), cmp.Compare(a, b)) }
+	addresses := 0
+	for _, name := range slices.SortedFunc(maps.Keys(next), newestFirst) {
+		if addresses += len(next[name].Name.Addresses); addresses > mostRetired {
+			delete(next, name)
+		}
+	}
+	return next
+}
+
+func (n RetiredName) expired(now time.Time, admits bool) bool {
+	kept := retiredFor
+	if admits {
+		kept += gatewayGrace
+	}
+	return now.Sub(n.At) > kept
+}
+
+// Recall adds the retired names to the book. Want then removes those that match no host.
+func (b *Book) Recall(r Retired, now time.Time, admits bool) {
+	recalled := Book{Names: map[string]*Name{}}
+	for name, old := range r {
+		if b.Names[name] == nil && !old.expired(now, admits) {
+			old.Name.Wanted = cmp.Or(old.Name.Wanted, old.At) // it must expire if only a wildcard matches it now
+			recalled.Names[name] = &old.Name
+		}
+	}
+	recalled = recalled.Clone()
+	recalled.Sanitize() // it may come from a file
+	maps.Copy(recalled.Names, b.Names)
+	b.Names = recalled.Names
+}

@@ -1,0 +1,143 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/host/dnscache/lookup"
+	"github.com/sallyport/sallyport/host/holderapi"
+)
+
+const (
+	// mostLookups is how many names of one VIP are resolved at a time.
+	mostLookups = 32
+	// retryAfter is the wait after a failed request to the holder.
+	retryAfter = 500 * time.Millisecond
+	// silenceGrace is how long a holder may fail to answer before that is a problem: a VIP is silent while it moves.
+	silenceGrace = 15 * time.Second
+)
+
+// silence records since when and why a holder has not answered.
+type silence struct {
+	since time.Time
+	why   string
+}
+
+// Ask resolves each name of a VIP whenever it is due, until the context ends.
+func (s *Store) Ask(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
+	s.noteAnswer(vip, nil)
+	answered, room := make(chan struct{}, 1), make(chan struct{}, mostLookups)
+	var all sync.WaitGroup
+	defer all.Wait()
+	for {
+		s.mu.Lock()
+		hostsChanged := s.hostsChanged
+		var due []string
+		next := time.Now().Add(forgetEvery)
+		if book := s.books[vip]; book != nil {
+			due, next = book.Due(time.Now())
+		}
+		s.mu.Unlock()
+		for _, name := range due {
+			all.Go(func() {
+				room <- struct{}{}
+				defer func() { <-room }()
+				answer, err := resolver.Resolve(ctx, name, dnscache.BothFamilies)
+				if ctx.Err() != nil {
+					return
+				}
+				s.Change(vip, func(b *dnscache.Book) bool {
+					if err != nil {
+						changed := b.LeadsTo(name, answer.Targets, time.Now())
+						return b.Failed(name, err.Error(), time.Now()) || changed
+					}
+					return b.Found(name, answer, time.Now())
+				})
+				select {
+				case answered <- struct{}{}:
+				default:
+				}
+			})
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-hostsChanged:
+		case <-answered:
+		case <-time.After(time.Until(next)):
+		}
+	}
+}
+
+// Follow merges each new book of the VIP's holder into the store, until the context ends.
+func (s *Store) Follow(ctx context.Context, vip netip.Addr, holder *holderapi.Client) {
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.holderBooks, vip)
+	}()
+	for pause := time.Duration(0); ctx.Err() == nil; {
+		told, err := holder.Next(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		s.noteAnswer(vip, err)
+		if err != nil { // the first failure is usually the reset by a new holder
+			select {
+			case <-ctx.Done():
+			case <-time.After(pause):
+			}
+			pause = retryAfter
+			continue
+		}
+		if pause = 0; told != nil {
+			s.Change(vip, func(b *dnscache.Book) bool {
+				s.holderBooks[vip] = *told
+				s.announce() // the holder may have confirmed an address that is already in effect
+				changed := b.Follow(*told, time.Now())
+				changed = s.endWaits(vip, *told) || changed
+				return b.Want(s.hosts[vip]) || changed
+			})
+		}
+	}
+}
+
+// noteAnswer records whether the VIP's holder answered; a nil err means that it did.
+func (s *Store) noteAnswer(vip netip.Addr, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		delete(s.silent, vip)
+		return
+	}
+	d, was := s.silent[vip]
+	if !was {
+		d.since = time.Now()
+	}
+	d.why = err.Error()
+	s.silent[vip] = d
+}
+
+// Problems returns a problem for each VIP whose holder has not answered for silenceGrace.
+func (s *Store) Problems() (problems []cluster.Problem) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, vip := range slices.SortedFunc(maps.Keys(s.silent), netip.Addr.Compare) {
+		if d := s.silent[vip]; s.hosts[vip] != nil && time.Since(d.since) > silenceGrace {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.KindVIP.Named(vip.String()), Field: "--names-port", Reason: cluster.Unreadable,
+				Message: fmt.Sprintf("its holder has not sent this node the addresses of FQDN destinations since %s, so the last addresses stay in effect: %s; "+
+					"allow TCP to that port of the VIP",
+					d.since.Format(time.TimeOnly), d.why),
+			})
+		}
+	}
+	return problems
+}

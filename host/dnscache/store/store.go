@@ -1,0 +1,381 @@
+// Package store keeps the names of all VIPs on one host: what is known of them, and what of that is in force. An
+// address is published only once it is in the kernel, and in a file so that a restart does not forget it.
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/savedview"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+// forgetEvery is how often expired addresses and names are dropped.
+const forgetEvery = time.Minute
+
+// format is the version of the file's format. Raise it when the meaning of a field changes.
+const format = 1
+
+type stored struct {
+	Format      int                           `json:"format"`
+	VIPs        map[netip.Addr]*dnscache.Book `json:"vips"`
+	Transitions dnscache.Transitions          `json:"transitions,omitempty"`
+	Retired     dnscache.Retired              `json:"retired,omitempty"`
+	Evicted     dnscache.Evicted              `json:"evicted,omitempty"`
+	Awaited     []string                      `json:"awaited,omitempty"`
+}
+
+// Config of a Store.
+type Config struct {
+	File string // where the names are kept over a restart
+	// Admits is set on a gateway, which keeps addresses longer than the nodes that steer to them.
+	Admits bool
+	// Changed is called when the names need to be applied to the kernel.
+	Changed func()
+	// Routes are those of the saved view: an edit may have happened while the program was down.
+	Routes []cluster.Route
+	Log    *slog.Logger
+}
+
+// Store keeps a book of names for each VIP.
+type Store struct {
+	Config
+
+	mu             sync.Mutex
+	books          map[netip.Addr]*dnscache.Book
+	hosts          map[netip.Addr][]string
+	standIns       map[netip.Addr][]netip.Addr
+	retired        dnscache.Retired
+	holderBooks    map[netip.Addr]dnscache.Book // the holder's last book, with names that no route here has yet
+	taken          map[netip.Addr]dnscache.Book // what Take returned last
+	inForce        map[netip.Addr]dnscache.Book
+	version        uint64        // of what is in force
+	inForceChanged chan struct{} // closed when inForce changes
+	hostsChanged   chan struct{} // closed when hosts changes
+	silent         map[netip.Addr]silence
+	targets        map[string][]string // the names in effect by their CNAME targets
+
+	// Only an agent has these.
+	evicted                    dnscache.Evicted
+	awaited                    map[string]bool // see Await
+	takenAwaited, savedAwaited []string
+
+	transitions, savedTransitions dnscache.Transitions
+	transitionEnds                *time.Timer
+	lookups                       singleflight.Group
+}
+
+// New returns a Store with the names that an earlier run saved.
+func New(cfg Config) *Store {
+	s := &Store{
+		Config: cfg, books: map[netip.Addr]*dnscache.Book{}, hosts: map[netip.Addr][]string{},
+		holderBooks: map[netip.Addr]dnscache.Book{}, inForce: map[netip.Addr]dnscache.Book{},
+		version: uint64(time.Now().UnixNano()), inForceChanged: make(chan struct{}), hostsChanged: make(chan struct{}), silent: map[netip.Addr]silence{},
+	}
+	before, err := restore(cfg.File)
+	if err != nil {
+		cfg.Log.Error("the saved addresses of FQDN destinations cannot be used, resolving them again", "error", err)
+	}
+	s.transitions, s.savedTransitions = before.Transitions, before.Transitions
+	s.retired, s.evicted = before.Retired, before.Evicted
+	s.awaited, s.savedAwaited = map[string]bool{}, before.Awaited
+	for _, host := range before.Awaited {
+		s.awaited[host] = true
+	}
+	for vip, book := range before.VIPs {
+		if book != nil {
+			book.Sanitize()
+			s.books[vip] = book
+		}
+	}
+	return s
+}
+
+func restore(file string) (s stored, err error) {
+	text, err := safefile.Read(file, savedview.Most)
+	if errors.Is(err, fs.ErrNotExist) {
+		return s, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &s)
+	}
+	if err == nil && s.Format != format {
+		err = fmt.Errorf("written in format %d, and this version reads format %d", s.Format, format)
+	}
+	if err != nil {
+		return stored{}, fmt.Errorf("read %s: %w", file, err)
+	}
+	return s, nil
+}
+
+// Want sets the host names to track to those of the routes. It groups them by VIP, whose holder resolves them. It
+// returns the routes to apply, which still have the destinations that new hosts are about to replace.
+func (s *Store) Want(routes []cluster.Route) []cluster.Route {
+	s.track(s.transit(routes))
+	return s.transit(routes) // track may have recalled a new host's addresses, and no lookup would then cause an apply
+}
+
+// transit advances the transitions, and has the names applied again when the next one ends.
+func (s *Store) transit(routes []cluster.Route) []cluster.Route {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	resolved := func(r cluster.Route, host string) bool {
+		book := s.books[r.VIP()]
+		return book != nil && len(book.Names[host].Current(dnscache.BothFamilies)) > 0
+	}
+	s.transitions, s.Routes = s.transitions.Next(s.Routes, routes, resolved, time.Now()), routes
+	if s.transitionEnds != nil {
+		s.transitionEnds.Stop()
+	}
+	var first time.Time
+	for _, t := range s.transitions {
+		if !t.Until.IsZero() && (first.IsZero() || t.Until.Before(first)) {
+			first = t.Until
+		}
+	}
+	if !first.IsZero() {
+		s.transitionEnds = time.AfterFunc(time.Until(first), s.Changed)
+	}
+	return s.transitions.Into(routes)
+}
+
+// Notes tell which removed destinations are still in effect.
+func (s *Store) Notes() []cluster.Problem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.transitions.Notes()
+}
+
+func (s *Store) track(routes []cluster.Route) {
+	hosts := map[netip.Addr][]string{}
+	standIns := map[netip.Addr][]netip.Addr{}
+	for _, r := range routes {
+		if len(r.VIPs) > 1 {
+			standIns[r.VIP()] = append(standIns[r.VIP()], r.VIPs[1:]...)
+		}
+		for _, d := range r.Destinations {
+			if d.Host != "" {
+				hosts[r.VIP()] = append(hosts[r.VIP()], d.Host)
+			}
+		}
+	}
+	for vip := range hosts {
+		slices.Sort(hosts[vip])
+		hosts[vip] = slices.Compact(hosts[vip])
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.standIns = standIns
+	maps.DeleteFunc(s.awaited, func(host string, _ bool) bool {
+		return !slices.ContainsFunc(slices.Collect(maps.Values(hosts)), func(ofVIP []string) bool { return slices.Contains(ofVIP, host) })
+	})
+	if maps.EqualFunc(hosts, s.hosts, slices.Equal) {
+		return
+	}
+	before, books := s.hosts, make(map[netip.Addr]*dnscache.Book, len(hosts))
+	for vip, all := range hosts {
+		book := &dnscache.Book{}
+		if s.books[vip] != nil {
+			*book = s.books[vip].Clone()
+		}
+		book.Recall(s.retired, time.Now(), s.Admits)
+		for other, theirs := range s.books {
+			// A route that moves to another VIP keeps the addresses that its pods were given.
+			if other != vip && slices.ContainsFunc(all, func(h string) bool { return !slices.Contains(before[vip], h) }) {
+				book.Follow(theirs.Clone(), time.Now())
+			}
+		}
+		book.Follow(s.holderBooks[vip], time.Now())
+		book.Want(all)
+		books[vip] = book
+	}
+	s.retired = s.retired.Next(s.books, books, time.Now(), s.Admits)
+	s.hosts, s.books = hosts, books
+	for vip, told := range s.holderBooks {
+		s.endWaits(vip, told)
+	}
+	close(s.hostsChanged)
+	s.hostsChanged = make(chan struct{})
+}
+
+// Take returns the addresses to apply to the kernel. Call Applied once they are there.
+func (s *Store) Take() cluster.Names {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := s.taken
+	s.taken = make(map[netip.Addr]dnscache.Book, len(s.books))
+	all := make(cluster.Names, len(s.books))
+	for vip, book := range s.books {
+		s.taken[vip], all[vip] = book.Clone(), book.Addresses()
+	}
+	if !s.Admits {
+		hosts := slices.Concat(slices.Collect(maps.Values(s.hosts))...)
+		s.evicted = s.evicted.Next(before, s.taken, hosts, time.Now())
+		s.takenAwaited = slices.Sorted(maps.Keys(s.awaited))
+	}
+	return all
+}
+
+// Applied records that the result of the last Take is in the kernel. It saves those books, and then publishes them.
+func (s *Store) Applied() {
+	s.mu.Lock()
+	taken, transitions := s.taken, s.transitions
+	rest := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.takenAwaited}
+	same := maps.EqualFunc(taken, s.inForce, func(a, b dnscache.Book) bool { return a.Equal(b) }) && slices.Equal(rest.Awaited, s.savedAwaited) &&
+		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
+	s.mu.Unlock()
+	if same {
+		if atomicfile.Failed(s.File) {
+			_ = save(s.File, taken, rest) // the status reports a failure
+		}
+		return
+	}
+	if err := save(s.File, taken, rest); err != nil {
+		s.Log.Error("cannot save the addresses of FQDN destinations: a restart would use older ones", "error", err)
+	}
+	targets := map[string][]string{}
+	for _, book := range taken {
+		for name, n := range book.Names {
+			for _, target := range n.Targets {
+				targets[target.Name] = append(targets[target.Name], name)
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inForce, s.targets, s.savedTransitions = taken, targets, transitions
+	s.savedAwaited = rest.Awaited
+	s.version++
+	s.announce()
+}
+
+// announce wakes those who wait for news of what is in effect. The caller holds s.mu.
+func (s *Store) announce() {
+	close(s.inForceChanged)
+	s.inForceChanged = make(chan struct{})
+}
+
+// save writes the books with the other fields of s.
+func save(file string, books map[netip.Addr]dnscache.Book, s stored) error {
+	s.VIPs = make(map[netip.Addr]*dnscache.Book, len(books))
+	for vip, book := range books {
+		s.VIPs[vip] = &book
+	}
+	text, err := json.Marshal(s)
+	if err != nil {
+		return fmt.Errorf("save %s: %w", file, err)
+	}
+	// Pods' DNS responses wait for this. After a power cut no pod is left that knows an address.
+	return atomicfile.WriteUnsynced(file, 0o600, text)
+}
+
+// InForce returns the VIP's book as the kernel has it, its version, and a channel that is closed when the version
+// changes.
+func (s *Store) InForce(vip netip.Addr) (book dnscache.Book, version uint64, news <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.inForce[vip], s.version, s.inForceChanged
+}
+
+// Hosts returns the host names of the routes with this VIP.
+func (s *Store) Hosts(vip netip.Addr) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hosts[vip]
+}
+
+// StandIns returns the other VIPs of the routes that begin with this VIP, sorted.
+func (s *Store) StandIns(vip netip.Addr) []netip.Addr {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cluster.SortedAddrs(slices.Clone(s.standIns[vip]))
+}
+
+// Change calls change on the VIP's book with the lock held, and then Changed if change returned true.
+func (s *Store) Change(vip netip.Addr, change func(*dnscache.Book) bool) {
+	s.mu.Lock()
+	book := s.books[vip]
+	changed := book != nil && change(book)
+	s.mu.Unlock()
+	if changed {
+		s.Changed()
+	}
+}
+
+// Run runs tend in a goroutine for each VIP that has names, and drops expired addresses, until the context ends.
+func (s *Store) Run(ctx context.Context, tend func(ctx context.Context, vip netip.Addr)) error {
+	tended := map[netip.Addr]context.CancelFunc{}
+	var all sync.WaitGroup
+	defer all.Wait()
+	ticker := time.NewTicker(forgetEvery)
+	defer ticker.Stop()
+	for {
+		s.mu.Lock()
+		hostsChanged, vips := s.hostsChanged, slices.Collect(maps.Keys(s.hosts))
+		s.mu.Unlock()
+		for vip, end := range tended {
+			if !slices.Contains(vips, vip) {
+				end()
+				delete(tended, vip)
+			}
+		}
+		for _, vip := range vips {
+			if tended[vip] == nil {
+				one, end := context.WithCancel(ctx)
+				defer end()
+				tended[vip] = end
+				all.Go(func() { tend(one, vip) })
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-hostsChanged:
+		case now := <-ticker.C:
+			s.mu.Lock()
+			s.retired = s.retired.Next(nil, nil, now, s.Admits)
+			expired := slices.ContainsFunc(s.evicted, func(e dnscache.Eviction) bool { return !now.Before(e.Until) })
+			s.mu.Unlock()
+			for _, vip := range vips {
+				s.Change(vip, func(b *dnscache.Book) bool { return b.Forget(now, s.Admits) || expired })
+			}
+		}
+	}
+}
+
+// Entries returns all known names, in force or not.
+func (s *Store) Entries() []dnscache.Entry {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var all []dnscache.Entry
+	for vip, book := range s.books {
+		all = append(all, book.Clone().Entries(vip)...)
+	}
+	dnscache.Sort(all)
+	return all
+}
+
+// Used records which addresses have connections now.
+func (s *Store) Used(used map[netip.Addr]bool) {
+	s.mu.Lock()
+	vips := slices.Collect(maps.Keys(s.books))
+	s.mu.Unlock()
+	for _, vip := range vips {
+		s.Change(vip, func(b *dnscache.Book) bool { return b.Used(func(a netip.Addr) bool { return used[a] }, time.Now()) })
+	}
+}

@@ -1,0 +1,83 @@
+package dnscache
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// mostTargets limits the CNAME targets of one name. Beyond it the oldest are dropped.
+const mostTargets = 64
+
+// Target is a name that a host's CNAME chain has, or had within the last day. A caching resolver in a pod asks for the
+// target alone, for as long as it caches the CNAME record.
+type Target struct {
+	Name string `json:"name"`
+	// Last is when DNS last returned the target. It is zero while DNS returns it.
+	Last time.Time `json:"last,omitzero"`
+}
+
+// Current reports whether the last DNS answer had the target.
+func (t Target) Current() bool { return t.Last.IsZero() }
+
+// Target returns the record of one of the name's targets. n may be nil.
+func (n *Name) Target(name string) (Target, bool) {
+	if n != nil {
+		if i := slices.IndexFunc(n.Targets, func(t Target) bool { return t.Name == name }); i >= 0 {
+			return n.Targets[i], true
+		}
+	}
+	return Target{}, false
+}
+
+// setTargets records the targets of a DNS answer.
+func (n *Name) setTargets(current []string, now time.Time) (changed bool) {
+	var all []Target
+	for _, t := range n.Targets {
+		if t.Current() {
+			t.Last = now
+		}
+		if !slices.Contains(current, t.Name) {
+			all = append(all, t)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Target) int { return b.Last.Compare(a.Last) })
+	all = all[:min(len(all), max(0, mostTargets-len(current)))]
+	for _, name := range current {
+		all = append(all, Target{Name: name})
+	}
+	slices.SortFunc(all, func(a, b Target) int { return strings.Compare(a.Name, b.Name) })
+	changed, n.Targets = !sameTargets(all, n.Targets), all
+	return changed
+}
+
+// LeadsTo records the CNAME targets of a lookup that gave no address. A pod's own DNS server may have an address for such a
+// target, and its response must then fail like one for the name.
+func (b *Book) LeadsTo(name string, targets []string, now time.Time) (changed bool) {
+	n := b.Names[name]
+	return n != nil && !n.HasTargets(targets) && n.setTargets(targets, now)
+}
+
+func sameTargets(a, b []Target) bool {
+	return slices.EqualFunc(a, b, func(a, b Target) bool { return a.Name == b.Name && a.Current() == b.Current() })
+}
+
+// FoundAtFormerTarget records the addresses of a target that the name no longer leads to. They stay as long as an
+// address that has just left DNS.
+func (b *Book) FoundAtFormerTarget(name string, answer Answer, now time.Time) (changed bool) {
+	n := b.Names[name]
+	if n == nil {
+		return false
+	}
+	for _, addr := range answer.Addrs {
+		if a, known := n.Find(addr); !n.Offers(addr, now) {
+			if !known {
+				a = Address{Addr: addr, Since: now}
+			}
+			a.Last, changed = now, true
+			n.Addresses = append(slices.DeleteFunc(n.Addresses, func(other Address) bool { return other.Addr == addr }), a)
+			n.sortAndTrim()
+		}
+	}
+	return changed
+}

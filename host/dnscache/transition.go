@@ -1,0 +1,112 @@
+package dnscache
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// cachedFor is how long pods usually use an address without asking again: the longest TTL that CoreDNS gives by
+// default, and the time for which a JVM caches.
+const cachedFor = 30 * time.Second
+
+// Transitions keep the destinations that an edit of a route has replaced by hosts. Pods still connect to addresses
+// that they resolved before the edit, and those would leave with the node's IP until the hosts are known to have them.
+// The key is the route's name.
+type Transitions map[string]Transition
+
+// Transition is one route's change to new hosts.
+type Transition struct {
+	Replaced []cluster.Destination `json:"replaced"`
+	Hosts    []string              `json:"hosts"`
+	// Until is when the replaced destinations go. It is zero until all hosts have been resolved.
+	Until time.Time `json:"until,omitzero"`
+}
+
+// Next returns the transitions after the routes have changed from before to now. A transition begins with an edit that
+// removes a destination and adds a host, and ends cachedFor after its last host was resolved.
+func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r cluster.Route, host string) bool, now time.Time) Transitions {
+	earlier := make(map[string][]cluster.Destination, len(before))
+	for _, r := range before {
+		earlier[r.Name] = r.Destinations
+	}
+	next := Transitions{}
+	for _, r := range routes {
+		t := ts[r.Name]
+		if added := missing(hostsOf(r.Destinations), hostsOf(earlier[r.Name])); len(added) > 0 {
+			t = Transition{Replaced: slices.Concat(t.Replaced, removed(earlier[r.Name], t.Replaced)), Hosts: slices.Concat(t.Hosts, added)}
+		}
+		if t.Replaced = removed(t.Replaced, r.Destinations); len(t.Replaced) == 0 {
+			continue
+		}
+		t.Hosts = missing(t.Hosts, missing(t.Hosts, hostsOf(r.Destinations)))
+		waits := func(host string) bool { return host[0] != '*' && !resolved(r, host) }
+		if t.Until.IsZero() && !slices.ContainsFunc(t.Hosts, waits) {
+			t.Until = now.Add(cachedFor)
+		}
+		if len(t.Hosts) > 0 && (t.Until.IsZero() || now.Before(t.Until)) {
+			t.Replaced = t.Replaced[max(0, len(t.Replaced)-maxReplaced):]
+			next[r.Name] = t
+		}
+	}
+	return next
+}
+
+// maxReplaced limits the replaced destinations of a route that is edited again and again. It is the most that a route
+// can have.
+const maxReplaced = 128
+
+// Into returns the routes with the replaced destinations added.
+func (ts Transitions) Into(routes []cluster.Route) []cluster.Route {
+	if len(ts) == 0 {
+		return routes
+	}
+	routes = slices.Clone(routes)
+	for i := range routes {
+		if t, is := ts[routes[i].Name]; is {
+			routes[i].Destinations = slices.Concat(routes[i].Destinations, t.Replaced)
+		}
+	}
+	return routes
+}
+
+// Notes tell which removed destinations are still in effect.
+func (ts Transitions) Notes() (notes []cluster.Problem) {
+	for route, t := range ts {
+		var replaced []string
+		for _, d := range t.Replaced {
+			replaced = append(replaced, cmp.Or(d.Host, d.CIDR.String()))
+		}
+		notes = append(notes, cluster.Problem{
+			Object: cluster.KindRoute.Named(route), Field: "spec.destinations", Reason: cluster.NotResolved,
+			Message: fmt.Sprintf("the removed destinations %s stay in effect until %v after the new hosts %s have been resolved",
+				strings.Join(replaced, ", "), cachedFor, strings.Join(t.Hosts, ", ")),
+		})
+	}
+	return cluster.SortProblems(notes)
+}
+
+func hostsOf(all []cluster.Destination) (hosts []string) {
+	for _, d := range all {
+		if d.Host != "" {
+			hosts = append(hosts, d.Host)
+		}
+	}
+	return hosts
+}
+
+// missing returns the elements of all that from lacks.
+func missing(all, from []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(from, s) })
+}
+
+// removed returns the destinations whose CIDR or host is not among those of now.
+func removed(before, now []cluster.Destination) []cluster.Destination {
+	return slices.DeleteFunc(slices.Clone(before), func(d cluster.Destination) bool {
+		return slices.ContainsFunc(now, func(e cluster.Destination) bool { return e.CIDR == d.CIDR && e.Host == d.Host })
+	})
+}

@@ -1,0 +1,49 @@
+package doctor
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/status"
+)
+
+// These checks find the conditions under which the kernel loses packets. The host cannot see the losses themselves.
+
+func mergedUDP(h Host) (out []Finding) {
+	for name, features := range h.Kernel.MergesUDP {
+		out = append(out, finding(Warning, cluster.KindInterface.Named(name),
+			"has "+strings.Join(features, " and ")+" on, so this gateway can lose pods' packets while it relays them",
+			"run ethtool -K "+name+" "+strings.Join(features, " off ")+" off, if tunnel packets arrive by this interface")...)
+	}
+	return out
+}
+
+func podTunnels(hosts []Host) (out []Finding) {
+	mayHold := map[string]bool{}
+	for _, h := range hosts {
+		if h.Program == "gateway" && slices.ContainsFunc(h.VIPs, func(v VIP) bool { return v.Barred != status.VoteOnly && !v.Excluded }) {
+			mayHold[h.Node] = true
+		}
+	}
+	for _, h := range hosts {
+		if !mayHold[h.Node] {
+			continue
+		}
+		for _, pod := range h.Kernel.Tunnelling {
+			out = append(out, finding(Info, cluster.KindPod.Named("address "+pod.String()),
+				"sends VXLAN or Geneve through a VIP, and its UDP checksums can be wrong while its node "+h.Node+" holds that VIP",
+				"run ethtool -K eth0 tx off in the pod, or move the pod to a node without a gateway")...)
+		}
+	}
+	return out
+}
+
+func fragments(h Host) []Finding {
+	if !h.Kernel.Refragments {
+		return nil
+	}
+	return finding(Info, cluster.KindSysctl.Named("net.bridge.bridge-nf-call-ip6tables"),
+		"is 1, and this node has fragmented IPv6 datagrams for the tunnel: those of pods behind a bridge are lost on a path with a smaller MTU",
+		"keep the pods' datagrams within the path MTU, or set it to 0 if neither kube-proxy nor the CNI needs it")
+}

@@ -1,0 +1,30 @@
+package fastpath
+
+import (
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/host/fastpath/tcx"
+)
+
+// Admit turns off the window checks of a TCP connection's conntrack entry, and then calls let, which moves the connection
+// to the fast path. If the pod reconnects from the same port in between, let moves the new connection, whose FIN
+// conntrack would drop. So Admit turns the checks off once more afterwards.
+func Admit(table *conntrack.Writer, original conntrack.Tuple, zone uint16, let func() error) error {
+	if err := table.Loosen(original, zone); err != nil {
+		return err
+	}
+	if err := let(); err != nil {
+		return err
+	}
+	return table.Loosen(original, zone)
+}
+
+// Correct applies a report of the BPF programs to the connection's conntrack entry.
+func Correct(s tcx.Stale, zone uint16) error {
+	tuple := conntrack.Tuple{Src: s.Src.Addr(), SrcPort: s.Src.Port(), Dst: s.Dst.Addr(), DstPort: s.Dst.Port(), Protocol: unix.IPPROTO_TCP}
+	if s.Reset {
+		return conntrack.LetExpire(tuple, zone)
+	}
+	return conntrack.Unpin(tuple, zone)
+}

@@ -1,0 +1,133 @@
+package tcx
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+	"github.com/sallyport/sallyport/internal/uplink"
+)
+
+// Interfaces are the indexes of up to MOST_UNDERLAYS (tunnel.h) interfaces, followed by zeros. Packets on further ones
+// pass netfilter.
+type Interfaces [4]uint32
+
+// All returns the indexes.
+func (is Interfaces) All() (indexes []int) {
+	for _, index := range is {
+		if index != 0 {
+			indexes = append(indexes, int(index))
+		}
+	}
+	return indexes
+}
+
+// findUnderlays returns the interface that has the node's address. If that is lo or a dummy, as on a host with two
+// uplinks, it returns the interfaces of the default route.
+func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, err error) {
+	owners, err := listwatch.Whole(func() ([]int, error) { return interfacesWith(local) })
+	if err != nil {
+		return found, "", fmt.Errorf("list addresses: %w", err)
+	}
+	var indexes []int
+	for _, index := range owners {
+		if index == tunnel {
+			continue
+		}
+		l, err := netlink.LinkByIndex(index)
+		switch {
+		case err != nil:
+			return found, "", fmt.Errorf("read interface %d: %w", index, err)
+		case l.Attrs().Flags&net.FlagLoopback != 0 || l.Type() == "dummy":
+			indexes = append(indexes, defaultInterfaces(local.Is6())...)
+		default:
+			indexes = append(indexes, index)
+		}
+	}
+	aside := map[string]string{}
+	if found, err = usableOf(indexes, aside); err != nil || found[0] != 0 {
+		return found, "", err
+	}
+	for name, why := range aside {
+		if why == whyFiltered {
+			return found, name + ": " + why, nil
+		}
+	}
+	return found, fmt.Sprintf("%s is on no Ethernet interface", local), nil
+}
+
+// interfacesWith returns the interfaces that have the address. It parses no other address, because it runs at each apply,
+// and kube-proxy may have added thousands.
+func interfacesWith(addr netip.Addr) (indexes []int, _ error) {
+	wanted := addr.AsSlice()
+	request := nl.NewNetlinkRequest(unix.RTM_GETADDR, unix.NLM_F_DUMP)
+	request.AddData(nl.NewIfAddrmsg(nl.GetIPFamily(wanted)))
+	err := request.ExecuteIter(unix.NETLINK_ROUTE, unix.RTM_NEWADDR, func(message []byte) bool {
+		if !bytes.Contains(message, wanted) {
+			return true
+		}
+		header := nl.DeserializeIfAddrmsg(message)
+		attributes, _ := nl.ParseRouteAttrAsMap(message[header.Len():])
+		own, has := attributes[unix.IFA_LOCAL]
+		if !has { // with IFA_LOCAL, IFA_ADDRESS may be a peer's
+			own = attributes[unix.IFA_ADDRESS]
+		}
+		if bytes.Equal(own.Value, wanted) {
+			indexes = append(indexes, int(header.Index))
+		}
+		return true
+	})
+	return indexes, err
+}
+
+func defaultInterfaces(v6 bool) (indexes []int) {
+	for _, hop := range uplink.Hops(uplink.Anywhere(v6), 0) {
+		indexes = append(indexes, hop.Index)
+	}
+	return indexes
+}
+
+// usable is usableOf for a named interface, or for those of a family's default route if the name is "".
+func usable(name string, v6 bool, aside map[string]string) (Interfaces, error) {
+	if name == "" {
+		return usableOf(defaultInterfaces(v6), aside)
+	}
+	l, err := netlink.LinkByName(name)
+	if err != nil {
+		return Interfaces{}, fmt.Errorf("find %s: %w", name, err)
+	}
+	return usableOf([]int{l.Attrs().Index}, aside)
+}
+
+// usableOf returns those of the interfaces that can have the programs. It adds the others to aside, with the reason.
+func usableOf(indexes []int, aside map[string]string) (found Interfaces, err error) {
+	n := 0
+	for _, index := range slices.Compact(slices.Sorted(slices.Values(indexes))) {
+		l, err := netlink.LinkByIndex(index)
+		if err != nil {
+			return found, fmt.Errorf("read interface %d: %w", index, err)
+		}
+		if !isEthernet(l.Attrs()) {
+			aside[l.Attrs().Name] = whyNoEthernet
+			continue
+		}
+		others, err := hasForeignFilters(index)
+		switch {
+		case err != nil:
+			return found, err
+		case others:
+			aside[l.Attrs().Name] = whyFiltered
+		case n < len(found):
+			found[n] = uint32(index)
+			n++
+		}
+	}
+	return found, nil
+}

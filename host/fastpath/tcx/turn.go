@@ -1,0 +1,96 @@
+package tcx
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/cilium/ebpf"
+	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/datapath/bpf"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+)
+
+// Turn redirects the tunnel's packets from this host to itself, between a gateway and the pods of its node, straight to
+// the tunnel device's ingress. Through lo the kernel would cut GSO packets into segments. All rules see the packets as
+// if they had come through the tunnel.
+type Turn struct {
+	device int
+	kernel turnObjects
+	link   *attachment
+	pass   *Pass
+	vips   map[netip.Addr]End
+}
+
+// End is the address at which nodes reach a VIP, and the mark of the VIP's packets within the mask.
+type End struct {
+	Inside netip.Addr
+	Mark   uint32
+}
+
+// end is struct end of turn.c.
+type end struct {
+	VIP, Mark uint32
+}
+
+// mostHostAddrs is how many addresses a host may have besides the VIPs.
+const mostHostAddrs = 1 << 14
+
+// OpenTurn loads the program and attaches it to the tunnel device.
+func OpenTurn(device int, mask uint32, vips map[netip.Addr]End, pass *Pass) (_ *Turn, err error) {
+	t := &Turn{device: device, pass: pass, vips: vips}
+	defer func() {
+		if err != nil {
+			err = explain(errors.Join(err, t.Close()))
+		}
+	}()
+	spec, err := loadTurn()
+	if err != nil {
+		return nil, err
+	}
+	spec.Maps["sally_ends"].MaxEntries = uint32(len(vips) + mostHostAddrs)
+	err = errors.Join(spec.Variables["device"].Set(uint32(device)), spec.Variables["marks"].Set(mask), spec.Variables["preemptible"].Set(preemptible))
+	if err == nil {
+		err = spec.LoadAndAssign(&t.kernel, pass.loadOptions(spec))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("load BPF programs: %w", err)
+	}
+	if t.link, err = attach(t.kernel.SallyTurn, ebpf.AttachTCXEgress, device, nil); err != nil {
+		return nil, err
+	}
+	return t, t.Apply()
+}
+
+// Apply gives the program the tunnel ends on this host: those of the VIPs, and the host's own addresses. It also
+// restores a detached program.
+func (t *Turn) Apply() error {
+	addrs, err := listwatch.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	if err != nil {
+		return fmt.Errorf("list addresses: %w", err)
+	}
+	ends := map[[16]byte]end{}
+	for _, a := range addrs {
+		if own, is := netip.AddrFromSlice(a.IP); is && own.Unmap().IsGlobalUnicast() {
+			ends[own.As16()] = end{VIP: alwaysOpen}
+		}
+	}
+	for vip, v := range t.vips {
+		ends[v.Inside.As16()] = end{VIP: t.pass.numbers[vip], Mark: v.Mark}
+	}
+	_, err = bpf.Equal(t.kernel.SallyEnds, ends, "tunnel ends")
+	return errors.Join(err, restoreAll(t.link))
+}
+
+// Device returns the index of the tunnel device that the program is attached to.
+func (t *Turn) Device() int { return t.device }
+
+// Close detaches the program; packets take the tunnel.
+func (t *Turn) Close() error {
+	errs := []error{t.kernel.Close()}
+	if t.link != nil {
+		errs = append(errs, t.link.Close())
+	}
+	return errors.Join(errs...)
+}

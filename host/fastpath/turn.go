@@ -1,0 +1,78 @@
+package fastpath
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/sallyport/sallyport/host/fastpath/tcx"
+)
+
+// Turn keeps the traffic between a gateway and the pods of its own node off lo, if the kernel supports that. A failure
+// is only logged: the packets still arrive, more slowly.
+type Turn struct {
+	device string
+	mask   uint32
+	vips   map[netip.Addr]tcx.End
+	log    *slog.Logger
+
+	turn     *tcx.Turn // nil: not possible here
+	index    int       // of the tunnel device, at listedAt
+	listedAt time.Time
+	lastErr  string // the error that was logged last
+}
+
+// NewTurn returns a Turn, and starts nothing. mask selects our bits of the packet mark.
+func NewTurn(device string, mask uint32, vips map[netip.Addr]tcx.End, log *slog.Logger) *Turn {
+	return &Turn{device: device, mask: mask, vips: vips, log: log}
+}
+
+// listAddrsEvery is how often the host's addresses are listed while the tunnel device stays the same.
+const listAddrsEvery = 10 * time.Second
+
+// Apply brings the program up to date with the tunnel device and the host's addresses.
+func (t *Turn) Apply(pass *tcx.Pass, now time.Time) {
+	device, err := net.InterfaceByName(t.device)
+	if err == nil {
+		if device.Index == t.index && now.Sub(t.listedAt) < listAddrsEvery {
+			return
+		}
+		t.index, t.listedAt = device.Index, now
+		err = t.attachOrUpdate(pass)
+	}
+	t.Lack(err)
+}
+
+func (t *Turn) attachOrUpdate(pass *tcx.Pass) error {
+	if t.turn != nil && t.turn.Device() == t.index {
+		return t.turn.Apply()
+	}
+	t.Close()
+	turn, err := tcx.OpenTurn(t.index, t.mask, t.vips, pass)
+	if err == nil {
+		t.turn = turn
+	}
+	return err
+}
+
+// Lack logs the error that keeps the program from working, unless it is the same as last time. nil clears it.
+func (t *Turn) Lack(err error) {
+	text := ""
+	if err != nil {
+		text = fmt.Sprint(err)
+	}
+	if text != t.lastErr && text != "" {
+		t.log.Info("GSO packets from pods on the holder's own node go through lo, which is slower", "reason", text)
+	}
+	t.lastErr = text
+}
+
+// Close detaches the programs.
+func (t *Turn) Close() {
+	if t.turn != nil {
+		_ = t.turn.Close() // the kernel detaches it anyway when the process ends
+		t.turn = nil
+	}
+}

@@ -1,0 +1,76 @@
+package holderapi
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"slices"
+)
+
+const (
+	connectionsPath = "/agent/connections"
+	lackingPath     = connectionsPath + "/lacking"
+	// atOnce IPv6 connections fit into maxBodyBytes.
+	atOnce = 200
+)
+
+// Connection is a connection or a flow that a pod has opened, with the addresses that it has inside the tunnel.
+type Connection struct {
+	Pod     netip.AddrPort `json:"pod"`
+	Partner netip.AddrPort `json:"partner"`
+	// Protocol is zero for TCP. For ICMP, the pod's port is the identifier, and the partner's has the type and the code.
+	Protocol uint8 `json:"protocol,omitempty"`
+}
+
+type connectionList struct {
+	Connections []Connection `json:"connections"`
+}
+
+// Connections returns the open TCP connections that the holder has for this node's pods.
+func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
+	var list connectionList
+	err := c.call(ctx, http.MethodGet, connectionsPath, nil, &list)
+	return list.Connections, err
+}
+
+// Forget makes the holder delete connections that this node has lost.
+func (c *Client) Forget(ctx context.Context, lost []Connection) error {
+	for some := range slices.Chunk(lost, atOnce) {
+		if err := c.call(ctx, http.MethodDelete, connectionsPath, connectionList{some}, &struct{}{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Lacking returns those of the connections for which the holder has no entry.
+func (c *Client) Lacking(ctx context.Context, open []Connection) (lacking []Connection, err error) {
+	for some := range slices.Chunk(open, atOnce) {
+		var list connectionList
+		if err := c.call(ctx, http.MethodPost, lackingPath, connectionList{some}, &list); err != nil {
+			return nil, err
+		}
+		lacking = append(lacking, list.Connections...)
+	}
+	return lacking, nil
+}
+
+func (s *Server) findLacking(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+	var open connectionList
+	if readBody(w, r, &open) {
+		lacking, err := s.Nodes.Lacking(from, open.Connections)
+		answer(w, connectionList{lacking}, err)
+	}
+}
+
+func (s *Server) listConnections(w http.ResponseWriter, _ *http.Request, from netip.Addr) {
+	open, err := s.Nodes.Connections(from)
+	answer(w, connectionList{open}, err)
+}
+
+func (s *Server) forgetConnections(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+	var lost connectionList
+	if readBody(w, r, &lost) {
+		answer(w, struct{}{}, s.Nodes.Forget(from, lost.Connections))
+	}
+}

@@ -1,0 +1,207 @@
+// Package holderapi serves a VIP's names to standby gateways and agents, takes the agents' hellos and reports, and has
+// the client for both. It listens at the VIP itself: a host that cannot reach the VIP has no use for either.
+package holderapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/internal/freebind"
+	"github.com/sallyport/sallyport/internal/semaphore"
+)
+
+const (
+	path = "/names"
+	// pollTimeout is how long a request waits for a change.
+	pollTimeout = 10 * time.Second
+	// Silence is the longest gap between two requests of an agent that still follows the names.
+	Silence = 3 * pollTimeout
+	// mostWaiting requests may wait at a time, and mostOfOneHost from any one host: its agent, its gateway, and
+	// the agent's claims.
+	mostWaiting, mostOfOneHost = 8192, 512
+	// readTimeout is how long a client may take to read an answer.
+	readTimeout = 30 * time.Second
+	// mostBytes limits an answer. It has room for a thousand names with a thousand addresses each.
+	mostBytes = 128 << 20
+	// maxHeaderBytes limits a request, which has a claim or a report.
+	maxHeaderBytes = 32 << 10
+)
+
+// list is the body of an answer.
+type list struct {
+	Now time.Time `json:"now"` // by the holder's clock, like the book's times
+	// Partial means that the book has only the names that changed. A removed name is null.
+	Partial bool `json:"partial"`
+	dnscache.Book
+}
+
+// Server serves the names whose addresses are in the kernel.
+type Server struct {
+	// InForce returns the VIP's book, its version, and a channel that is closed when the version changes.
+	InForce func(vip netip.Addr) (dnscache.Book, uint64, <-chan struct{})
+	// Confirm looks a name up for a claim, and returns the name's record once that is in effect. It returns an error if
+	// no route of the VIP has the name.
+	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
+	// Heard is called each time an agent asks for the book. It may be nil.
+	Heard func(vip, agent netip.Addr, report Report)
+	// HasNames reports whether this endpoint serves a VIP's book now. It may be nil, which means always.
+	HasNames func(vip netip.Addr) bool
+	// Relay returns a new client for the holder that has a VIP's book, if the node cannot reach that holder itself.
+	// Otherwise it returns nil. It may be nil.
+	Relay func(vip, node netip.Addr) *Client
+	// Unreached reports whether a node lacks this endpoint's address family. It may be nil.
+	Unreached func(node netip.Addr) bool
+	// Standbys returns the names of the gateways that may succeed this one. It may be nil.
+	Standbys func() []string
+	// Arrived returns once the traffic of a new pod is admitted. from is the address of the node that reports it.
+	Arrived func(ctx context.Context, from netip.Addr, pod cluster.Arrival) error
+	Nodes   Nodes
+	Log     *slog.Logger
+
+	waiting  *semaphore.Places
+	editions editions
+	copies   sync.Map // by VIP
+}
+
+// Run serves the VIP's names at the address that moves with it, until the context ends. It can listen before the host
+// has that address.
+func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) error {
+	listener, err := freebind.Listen(ctx, at)
+	if err != nil {
+		return fmt.Errorf("listen for --names-port: %w", err)
+	}
+	defer listener.Close()
+	if err := saveSYNs(listener); err != nil {
+		return fmt.Errorf("listen for --names-port: %w", err)
+	}
+	s.waiting = semaphore.New(mostWaiting, mostOfOneHost)
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
+	mux.HandleFunc("GET "+path+"/{vip}", s.relayed(s.limited(s.serveOrRelay)))
+	mux.HandleFunc("PUT "+helloPath, s.limited(s.takeHello))
+	mux.HandleFunc("GET "+connectionsPath, s.onlyNodes(at.Addr(), s.listConnections))
+	mux.HandleFunc("POST "+lackingPath, s.onlyNodes(at.Addr(), s.findLacking))
+	mux.HandleFunc("DELETE "+connectionsPath, s.onlyNodes(at.Addr(), s.forgetConnections))
+	mux.HandleFunc("PUT "+podsPath, s.limited(s.takeReport))
+	mux.HandleFunc("PUT "+problemsPath, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+		if s.Heard != nil {
+			s.Heard(vip, from, reportOf(r))
+		}
+		w.WriteHeader(http.StatusNoContent)
+	}))
+	server := &http.Server{
+		Handler: mux, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: readTimeout, IdleTimeout: 2 * pollTimeout,
+		ConnContext: withTTL, ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
+	}
+	defer context.AfterFunc(ctx, func() { server.Close() })()
+	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve the names of %s: %w", vip, err)
+	}
+	return nil
+}
+
+// limited bounds the requests that wait at a time.
+func (s *Server) limited(serve func(w http.ResponseWriter, r *http.Request, from netip.Addr)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		from, _ := netip.ParseAddrPort(r.RemoteAddr)
+		leave := s.waiting.Take(from.Addr())
+		if leave == nil {
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "too many requests are waiting", http.StatusServiceUnavailable)
+			return
+		}
+		defer leave()
+		serve(w, r, from.Addr().Unmap())
+	}
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.Addr) {
+	if s.refuses(w, vip) {
+		return
+	}
+	if r.URL.Query().Get("name") != "" {
+		s.confirm(w, r, vip)
+		return
+	}
+	if s.Heard != nil && r.UserAgent() == Agent {
+		s.Heard(vip, from, reportOf(r))
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
+	defer cancel()
+	tag := r.Header.Get("If-None-Match")
+	known, _ := strconv.ParseUint(strings.Trim(tag, `"`), 16, 64) // any other tag gets the whole book
+	standby, _ := url.QueryUnescape(r.Header.Get(standbyHeader))
+	for {
+		book, version, news := s.InForce(vip)
+		if standby != "" && s.Standbys != nil && known <= version { // a later version is another holder's
+			s.copiesOf(vip).acknowledge(standby, known)
+		}
+		if tag != tagOf(version) {
+			var since uint64
+			if r.Header.Get(changesHeader) != "" {
+				since = known
+			}
+			parts, version := s.editions.encode(vip, book, version, since)
+			if r.UserAgent() == Agent && s.Standbys != nil {
+				s.copiesOf(vip).await(version)
+			}
+			w.Header().Set("Content-Type", "application/json")
+			w.Header().Set("ETag", tagOf(version))
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(readTimeout))
+			for _, part := range parts {
+				_, _ = w.Write(part) // fails only if the client went away
+			}
+			return
+		}
+		select {
+		case <-news:
+		case <-ctx.Done():
+			w.WriteHeader(http.StatusNotModified)
+			return
+		}
+		if s.refuses(w, vip) { // a stand-in has stepped down
+			return
+		}
+	}
+}
+
+func tagOf(version uint64) string { return strconv.Quote(strconv.FormatUint(version, 16)) }
+
+// refuses answers with an error if this endpoint does not serve the VIP's book.
+func (s *Server) refuses(w http.ResponseWriter, vip netip.Addr) bool {
+	if s.HasNames == nil || s.HasNames(vip) {
+		return false
+	}
+	http.Error(w, "the holder has no route with an FQDN destination for this VIP", http.StatusServiceUnavailable)
+	return true
+}
+
+// confirm answers a claim with the name's record.
+func (s *Server) confirm(w http.ResponseWriter, r *http.Request, vip netip.Addr) {
+	query := r.URL.Query()
+	claim := dnscache.Claim{Name: query.Get("name"), Targets: query["target"], Via: query.Get("via")}
+	for _, text := range query["address"] {
+		if addr, err := netip.ParseAddr(text); err == nil && claim.Family().Has(addr) {
+			claim.Addrs = append(claim.Addrs, addr)
+		}
+	}
+	record, err := s.Confirm(r.Context(), vip, claim)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusNotFound)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(record) // fails only if the client went away
+}

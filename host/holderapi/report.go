@@ -1,0 +1,50 @@
+package holderapi
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"net/http"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+const (
+	problemsPath = "/problems"
+	reportHeader = "Sallyport-Problems"
+	// maxReported limits the problems that one agent reports to a holder.
+	maxReported = 4
+)
+
+// Report is what an agent tells the holder each time it asks for the names.
+type Report struct {
+	Problems []cluster.Problem
+}
+
+func encodeReport(problems []cluster.Problem) string {
+	text, _ := json.Marshal(problems[:min(len(problems), maxReported)]) // a Problem has only strings and numbers
+	return base64.StdEncoding.EncodeToString(text)
+}
+
+// reportOf reads a request's report. One that cannot be read has no problems.
+func reportOf(r *http.Request) Report {
+	header := r.Header.Get(reportHeader)
+	var problems []cluster.Problem
+	if text, err := base64.StdEncoding.DecodeString(header); err != nil || json.Unmarshal(text, &problems) != nil {
+		problems = nil
+	}
+	return Report{Problems: problems[:min(len(problems), maxReported)]}
+}
+
+// Tell reports an agent's problems with the VIP's routes, whether or not those have names.
+func (c *Client) Tell(ctx context.Context, problems []cluster.Problem) error {
+	response, err := c.do(ctx, http.MethodPut, c.base+problemsPath, http.Header{reportHeader: {encodeReport(problems)}})
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusNoContent {
+		return refusal(response)
+	}
+	return nil
+}

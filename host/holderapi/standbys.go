@@ -1,0 +1,85 @@
+package holderapi
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Agents get a version of a book only after the standbys have it. Otherwise a pod could be given an address that the next
+// holder refuses. A standby acknowledges a version by asking for the next one.
+
+const (
+	// standbyHeader has a standby's name in the election.
+	standbyHeader = "Sallyport-Standby"
+	// standbyTimeout limits the agents' wait. It is well below the time for which an agent holds a DNS response.
+	standbyTimeout = time.Second
+	// standbyRecheck is how soon a wait ends after the standby has left the election.
+	standbyRecheck = 50 * time.Millisecond
+)
+
+// copies tracks which version of one VIP's book each standby has.
+type copies struct {
+	standbys func() []string
+	news     chan struct{}
+
+	turn     sync.Mutex // one agent's request waits for all
+	released uint64
+
+	mu     sync.Mutex
+	has    map[string]uint64
+	missed map[string]uint64 // nobody waits for a standby until it has this version
+}
+
+func (s *Server) copiesOf(vip netip.Addr) *copies {
+	c, known := s.copies.Load(vip)
+	if !known {
+		c, _ = s.copies.LoadOrStore(vip, &copies{standbys: s.Standbys, news: make(chan struct{}, 1), has: map[string]uint64{}, missed: map[string]uint64{}})
+	}
+	return c.(*copies)
+}
+
+func (c *copies) acknowledge(standby string, version uint64) {
+	present := slices.Contains(c.standbys(), standby)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, known := c.has[standby]; !known && !present { // a client can send any name
+		return
+	}
+	c.has[standby] = version
+	select {
+	case c.news <- struct{}{}:
+	default:
+	}
+}
+
+// await returns when the standbys have the version, or after standbyTimeout.
+func (c *copies) await(version uint64) {
+	deadline := time.Now().Add(standbyTimeout)
+	c.turn.Lock()
+	defer c.turn.Unlock()
+	for version > c.released && c.awaited(version, deadline) {
+		select {
+		case <-c.news:
+		case <-time.After(standbyRecheck):
+		}
+	}
+	c.released = max(c.released, version)
+}
+
+// awaited reports whether a standby is still expected to acknowledge the version. It gives up on all at the deadline.
+func (c *copies) awaited(version uint64, deadline time.Time) bool {
+	standbys := c.standbys()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, name := range standbys {
+		if has := c.has[name]; has < version && has >= c.missed[name] {
+			if time.Now().Before(deadline) {
+				return true
+			}
+			c.missed[name] = version
+		}
+	}
+	return false
+}

@@ -1,0 +1,74 @@
+package holderapi
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/sallyport/sallyport/host/dnscache"
+)
+
+// The holder of a route's first VIP resolves the names for the whole pool. While that VIP has no holder, the holder of
+// another VIP of the pool stands in. The gateways decide which one, and only that one answers for the first VIP.
+
+const (
+	// failuresOfAMove is how many requests may fail because the VIP is moving.
+	failuresOfAMove = 2
+	// standInTimeout limits the search for a stand-in, during which the VIP's own holder is not asked.
+	standInTimeout = 2 * time.Second
+)
+
+// For makes the client ask for the names of another VIP than the one that it connects to.
+func (c *Client) For(vip netip.Addr) *Client {
+	c.path = path + "/" + vip.String()
+	return c
+}
+
+// Next waits for a book that differs from the last one. It returns nil if none came within the server's poll timeout.
+func (c *Client) Next(ctx context.Context) (*dnscache.Book, error) {
+	if other := c.standIn.Load(); other != nil {
+		if book, err := other.poll(ctx); err == nil {
+			return book, nil
+		}
+		c.dismissStandIn()
+		c.tag = "" // the caller has the stand-in's book
+	}
+	book, err := c.poll(ctx)
+	if err == nil {
+		c.failures = 0
+		return book, nil
+	}
+	if c.failures++; c.failures > failuresOfAMove && c.StandIns != nil {
+		if book := c.findStandIn(ctx); book != nil {
+			return book, nil
+		}
+	}
+	return nil, err
+}
+
+// findStandIn asks all candidates at once, and returns the book of the one that answers, or nil.
+func (c *Client) findStandIn(ctx context.Context) (found *dnscache.Book) {
+	ctx, cancel := context.WithTimeout(ctx, standInTimeout)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, other := range c.StandIns() {
+		other.Problems = c.Problems
+		all.Go(func() {
+			if book, _ := other.poll(ctx); book != nil && c.standIn.CompareAndSwap(nil, other) {
+				found = book
+				cancel()
+				return
+			}
+			other.Close()
+		})
+	}
+	all.Wait()
+	return found
+}
+
+func (c *Client) dismissStandIn() {
+	if other := c.standIn.Swap(nil); other != nil {
+		other.Close()
+	}
+}

@@ -1,0 +1,141 @@
+package kube
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/podstore"
+	"github.com/sallyport/sallyport/host/source/objects"
+)
+
+// podStore is where a Source keeps pods: a table, or allPods.
+type podStore interface {
+	cache.ReflectorStore
+	values() ([]cluster.Pod, []cluster.Problem, bool)
+}
+
+// KeepPodsIn makes the source write pods to the roster, and leave them out of its views. A pod's event then causes a
+// view only if the roster asks for one. Call it before Run.
+func (s *Source) KeepPodsIn(pods *podstore.Roster) {
+	s.pods = &allPods{roster: pods, changed: s.changed, shared: objects.NewIntern(), problems: map[string][]cluster.Problem{}}
+}
+
+// allPods lets a reflector write to a roster. As in a table, an invalid version of a pod leaves the last valid one.
+type allPods struct {
+	roster  *podstore.Roster
+	changed func()
+
+	mu       sync.Mutex
+	shared   objects.Intern
+	problems map[string][]cluster.Problem // of the invalid pods, by podstore.Key
+	read     bool
+}
+
+// packedPod is a converted pod, which has either an entry or problems.
+type packedPod struct {
+	key      string
+	entry    *podstore.Entry
+	problems []cluster.Problem
+}
+
+// pack converts a pod, unless the Transformer has done so.
+func (a *allPods) pack(obj any) packedPod {
+	switch obj := unwrap(obj).(type) {
+	case packedPod:
+		return obj
+	case *podstore.Entry:
+		return packedPod{key: obj.Key(), entry: obj}
+	}
+	pod, errs := objects.Pod(obj.(*corev1.Pod))
+	if len(errs) > 0 {
+		p := packedPod{key: podstore.Key(pod.Namespace, pod.Name)}
+		for _, err := range errs {
+			p.problems = append(p.problems, cluster.Problem{Object: cluster.KindPod.Named(p.key), Field: err.Field, Reason: cluster.Invalid, Message: objects.Detail(err)})
+		}
+		return p
+	}
+	a.mu.Lock()
+	a.shared.Pod(&pod)
+	a.mu.Unlock()
+	return a.pack(podstore.Pack(&pod))
+}
+
+// Transformer is as table.Transformer.
+func (a *allPods) Transformer() cache.TransformFunc {
+	return func(obj any) (any, error) {
+		p := a.pack(obj)
+		if p.entry != nil {
+			return p.entry, nil // needs no further memory
+		}
+		return p, nil
+	}
+}
+
+// Replace implements cache.ReflectorStore.
+func (a *allPods) Replace(all []any, _ string) error {
+	entries := make(map[string]*podstore.Entry, len(all))
+	problems := map[string][]cluster.Problem{}
+	for _, obj := range all {
+		p := a.pack(obj)
+		if entries[p.key] = p.entry; p.entry == nil {
+			problems[p.key] = p.problems
+		}
+	}
+	changed := a.roster.Replace(entries)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if changed || !a.read || !maps.EqualFunc(problems, a.problems, slices.Equal) {
+		a.changed()
+	}
+	a.problems = problems
+	a.read = true
+	return nil
+}
+
+// Add implements cache.ReflectorStore.
+func (a *allPods) Add(obj any) error { return a.Update(obj) }
+
+// Update implements cache.ReflectorStore.
+func (a *allPods) Update(obj any) error {
+	p := a.pack(obj)
+	a.note(p.key, p.problems, p.entry != nil && a.roster.Put(p.entry))
+	return nil
+}
+
+// Delete implements cache.ReflectorStore.
+func (a *allPods) Delete(obj any) error {
+	name, err := cache.ObjectToName(obj)
+	if err != nil {
+		return fmt.Errorf("read which Pod is deleted: %w", err)
+	}
+	key := podstore.Key(name.Namespace, name.Name)
+	a.note(key, nil, a.roster.Delete(key))
+	return nil
+}
+
+// Resync implements cache.ReflectorStore.
+func (a *allPods) Resync() error { return nil }
+
+// note records a pod's problems, and asks for a view if they or the roster's view have changed.
+func (a *allPods) note(key string, problems []cluster.Problem, changed bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if changed || !slices.Equal(problems, a.problems[key]) {
+		a.changed()
+	}
+	if a.problems[key] = problems; len(problems) == 0 {
+		delete(a.problems, key)
+	}
+}
+
+func (a *allPods) values() ([]cluster.Pod, []cluster.Problem, bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return nil, slices.Concat(slices.Collect(maps.Values(a.problems))...), a.read
+}

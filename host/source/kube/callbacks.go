@@ -1,0 +1,135 @@
+package kube
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/source/objects"
+)
+
+// callbackServices follows the Services that answer at VIPs, and their ready pods. It begins to follow the pods only
+// when the first route with callbacks appears. An agent follows nothing until its node's pods may call a VIP.
+type callbackServices struct {
+	client        *Client
+	forAgent      bool
+	needCallbacks func() // closes needed, which starts the watch of EndpointSlices
+	needed        chan struct{}
+
+	services *table[*objects.Called] // a Service of another class is nil
+	slices   *table[objects.Endpoints]
+}
+
+func newCallbackServices(client *Client, forAgent bool, changed func()) *callbackServices {
+	c := &callbackServices{client: client, forAgent: forAgent, needed: make(chan struct{})}
+	c.needCallbacks = sync.OnceFunc(func() { close(c.needed) })
+	c.services = newTable(string(cluster.KindService), changed, func(obj any) (*objects.Called, field.ErrorList) {
+		s, ours := objects.Service(obj.(*corev1.Service))
+		if !ours {
+			return nil, nil
+		}
+		return &s, nil
+	})
+	c.slices = newTable("EndpointSlice", changed, func(obj any) (objects.Endpoints, field.ErrorList) {
+		return objects.EndpointSlice(obj.(*discoveryv1.EndpointSlice)), nil
+	})
+	c.slices.relevant = func(e objects.Endpoints) bool {
+		return c.services.value(cache.NewObjectName(e.Namespace, e.Service)) != nil
+	}
+	return c
+}
+
+// run follows Services and EndpointSlices until the context ends.
+func (c *callbackServices) run(ctx context.Context) {
+	if c.forAgent {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.needed:
+		}
+	}
+	var pods sync.WaitGroup
+	defer pods.Wait()
+	pods.Go(func() {
+		select {
+		case <-ctx.Done():
+		case <-c.needed:
+			follow(ctx, resource{
+				client: c.client.slices, plural: "endpointslices", example: &discoveryv1.EndpointSlice{}, onForbidden: c.slices.markRead,
+			}, c.slices, c.client.troubles)
+		}
+	})
+	followLoadBalancers(ctx, c.client, c.services, c.needed)
+}
+
+// followLoadBalancers follows the Services of type LoadBalancer until the context ends. An account that may not read
+// them does without. Failures are reported only once needed is closed, that is, once a route has callbacks.
+func followLoadBalancers[T any](ctx context.Context, client *Client, services *table[T], needed <-chan struct{}) {
+	r := resource{
+		client: client.core, plural: "services", example: &corev1.Service{},
+		fields: fields.OneTermEqualSelector("spec.type", string(corev1.ServiceTypeLoadBalancer)).String(),
+	}
+	quiet, stop := context.WithCancel(ctx)
+	r.onForbidden = stop
+	go func() {
+		defer stop()
+		select {
+		case <-quiet.Done():
+		case <-needed:
+		}
+	}()
+	follow(quiet, r, services, newTroubles(client.troubles.server, slog.New(slog.DiscardHandler)))
+	select {
+	case <-ctx.Done():
+	case <-needed:
+		r.onForbidden = services.markRead
+		follow(ctx, r, services, client.troubles)
+	}
+}
+
+// values returns the Services with their ready pods, or none until need has been true once. From then on, the bool is
+// false until all Services and EndpointSlices have been read.
+func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Problem, bool) {
+	if c == nil {
+		return nil, nil, true
+	}
+	if need {
+		c.needCallbacks()
+	}
+	services, _, read := c.services.values()
+	var ours []objects.Called
+	for _, s := range services {
+		if s != nil {
+			ours = append(ours, *s)
+		}
+	}
+	select {
+	case <-c.needed:
+	default:
+		return nil, unanswered(ours), true
+	}
+	endpoints, _, readSlices := c.slices.values()
+	all, problems := objects.Services(ours, endpoints)
+	if c.forAgent { // the gateways report them
+		problems = nil
+	}
+	return all, problems, read && readSlices
+}
+
+// unanswered returns a Problem for each Service of our class, for the case that no route has callbacks.
+func unanswered(services []objects.Called) (problems []cluster.Problem) {
+	for _, s := range services {
+		problems = append(problems, cluster.Problem{
+			Object: cluster.KindService.Named(s.Namespace + "/" + s.Name), Field: "spec.loadBalancerClass", Reason: cluster.NotAllowed,
+			Message: "no EgressRoute has callbacks: add spec.callbacks to the route whose VIP the Service should use",
+		})
+	}
+	return problems
+}

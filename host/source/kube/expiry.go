@@ -1,0 +1,51 @@
+package kube
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+// mostToken is the size limit of a token file, in bytes.
+const mostToken = 64 << 10
+
+// TokenProblems reports a kubeconfig's token that has expired, or is in the last tenth of its life. The API server would
+// tell only minutes after the expiry, because it lets open watches continue.
+func (c *Client) TokenProblems(gateway string) []cluster.Problem {
+	token := c.config.BearerToken
+	fix := "put a new token into the kubeconfig, and restart"
+	if file := c.config.BearerTokenFile; file != "" {
+		text, _ := safefile.Read(file, mostToken) // client-go keeps the last token, and the watches report when that fails
+		token = string(text)
+		fix = "write a new token to " + file
+	}
+	issued, expires := lifeOf(token)
+	if expires.IsZero() || time.Until(expires) > expires.Sub(issued)/10 {
+		return nil
+	}
+	p := cluster.Problem{Object: cluster.KindGateway.Named(gateway), Field: "--kubeconfig", Reason: cluster.Misconfigured}
+	at := expires.UTC().Format(time.RFC3339)
+	p.Message = "the token expires at " + at + ": " + fix
+	if time.Now().After(expires) {
+		p.Reason = cluster.Unreadable
+		p.Harm = cluster.Credentials.OfAll()
+		p.Message = "the token expired at " + at + ": " + fix + "; known pods keep their routes, but the gateway learns of no new pod or route"
+	}
+	return []cluster.Problem{p}
+}
+
+// lifeOf reads the claims of a JSON Web Token (RFC 7519). It returns zero times for a token without them.
+func lifeOf(token string) (issued, expires time.Time) {
+	_, rest, _ := strings.Cut(token, ".")
+	payload, _, _ := strings.Cut(rest, ".")
+	text, err := base64.RawURLEncoding.DecodeString(payload)
+	var claims struct{ Iat, Exp int64 }
+	if err != nil || json.Unmarshal(text, &claims) != nil || claims.Iat == 0 || claims.Exp == 0 {
+		return issued, expires
+	}
+	return time.Unix(claims.Iat, 0), time.Unix(claims.Exp, 0)
+}

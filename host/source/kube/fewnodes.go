@@ -1,0 +1,126 @@
+package kube
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// fewNodes follows only an agent's own Node and those of the gateways, which are the only senders of tunnel packets to it.
+// At any sign that these are too few, the source follows all Nodes for the rest of its life.
+type fewNodes struct {
+	selector      string
+	mayMatchNone  bool
+	internal      []netip.Prefix
+	own, gateways *table[cluster.Node]
+
+	tooFew chan struct{}
+	fault  atomic.Pointer[string] // set before tooFew is closed; "": nothing is wrong
+}
+
+// WatchFewNodes makes an agent's source follow only its own Node and those with the labels. The internal CIDRs stand in
+// for the addresses and pod CIDRs of the others. Call it before Run.
+func (s *Source) WatchFewNodes(selector string, internal []netip.Prefix) error {
+	if _, err := labels.Parse(selector); err != nil {
+		return fmt.Errorf("%w: give a label selector such as role=egress", err)
+	}
+	s.few = &fewNodes{
+		selector: selector, mayMatchNone: s.WithOutsideGateways, internal: internal, tooFew: make(chan struct{}),
+		own: newTable(s.nodes.kind, s.changed, s.nodes.convert), gateways: newTable(s.nodes.kind, s.changed, s.nodes.convert),
+	}
+	return nil
+}
+
+// AlwaysWatchesAllNodes is false after WatchFewNodes.
+func (s *Source) AlwaysWatchesAllNodes() bool { return s.few == nil }
+
+// HeardStranger tells the source that its node has dropped tunnel packets from an unknown sender, which may be a gateway.
+func (s *Source) HeardStranger() {
+	if s.few != nil {
+		s.few.giveUp("tunnel packets came from an unknown address: check that the selector matches every gateway's Node")
+	}
+}
+
+func (f *fewNodes) giveUp(fault string) {
+	if f.fault.CompareAndSwap(nil, &fault) {
+		close(f.tooFew)
+	}
+}
+
+// followNodes returns when the context ends.
+func (s *Source) followNodes(ctx context.Context, all resource) {
+	if f := s.few; f != nil {
+		own, gateways := all, all
+		own.fields = fields.OneTermEqualSelector("metadata.name", s.node).String()
+		gateways.labels = f.selector
+		var reflectors sync.WaitGroup
+		defer reflectors.Wait()
+		reflectors.Go(func() { follow(ctx, own, f.own, s.client.troubles) })
+		reflectors.Go(func() { follow(ctx, gateways, f.gateways, s.client.troubles) })
+		select {
+		case <-ctx.Done():
+			return
+		case <-f.tooFew:
+		}
+	}
+	follow(ctx, all, s.nodes, s.client.troubles)
+}
+
+// nodeValues is table.values for the Nodes that the source follows.
+func (s *Source) nodeValues() ([]cluster.Node, []cluster.Problem, bool) {
+	nodes, problems, read := s.nodes.values()
+	switch {
+	case s.few == nil:
+	case !read:
+		return s.few.values()
+	case *s.few.fault.Load() != "":
+		problems = append(slices.Clip(problems), cluster.Problem{
+			Object: cluster.KindNode.Named(s.node), Field: "--gateway-nodes", Reason: cluster.Misconfigured,
+			Message: "the agent watches all Nodes, because " + *s.few.fault.Load() + ", and restart the agent",
+		})
+	}
+	return nodes, problems, read
+}
+
+func (f *fewNodes) values() ([]cluster.Node, []cluster.Problem, bool) {
+	own, ownProblems, ownRead := f.own.values()
+	gateways, problems, gatewaysRead := f.gateways.values()
+	nodes := slices.Concat(own, gateways)
+	switch outside := f.uncovered(nodes); {
+	case !ownRead || !gatewaysRead:
+	case len(own) == 0 && len(ownProblems) == 0:
+		f.giveUp("") // the view has a Problem about that
+	case len(own) > 0 && slices.ContainsFunc(gateways, func(n cluster.Node) bool { return n.Name == own[0].Name }):
+		f.giveUp("") // a gateway's node exchanges packets with all nodes
+	case len(gateways) == 0 && !f.mayMatchNone:
+		f.giveUp("no Node matched " + f.selector + ": label the gateways' Nodes")
+	case len(outside) > 0:
+		f.giveUp(fmt.Sprintf("--internal-cidr lacks %s: add the CIDRs of all nodes and pods", outside[0]))
+	default:
+		return nodes, slices.Concat(ownProblems, problems), true
+	}
+	return nil, nil, false
+}
+
+// uncovered returns the nodes' addresses and pod CIDRs that are not in the internal CIDRs.
+func (f *fewNodes) uncovered(nodes []cluster.Node) []netip.Prefix {
+	var all []netfilter.Target
+	for _, n := range nodes {
+		for _, a := range n.Addrs {
+			all = append(all, netfilter.Target{CIDR: netip.PrefixFrom(a, a.BitLen())})
+		}
+		for _, p := range n.PodCIDRs {
+			all = append(all, netfilter.Target{CIDR: p})
+		}
+	}
+	return netfilter.Cover(all, f.internal...)
+}

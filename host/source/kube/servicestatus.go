@@ -1,0 +1,132 @@
+package kube
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/source/objects"
+	"github.com/sallyport/sallyport/host/status/conditions"
+)
+
+// repeatEventsEvery is how often the events of a Service's lasting problems are posted again: the API server keeps
+// events for an hour.
+const repeatEventsEvery = 50 * time.Minute
+
+// serviceStatus writes into each Service's status the VIPs that it answers at, and posts its problems as events. It
+// works as Status does for EgressRoutes.
+type serviceStatus struct {
+	client        *Client
+	events        *Events
+	log           *slog.Logger
+	needCallbacks func() // closes needed; called when a route has callbacks
+	needed        chan struct{}
+
+	services   *table[*service] // a Service of another class is nil
+	lastEvents []conditions.Event
+	occasion   string // the period of repeatEventsEvery that lastEvents were posted in; the same on all gateways
+}
+
+// service is the part of a Service that its status is computed from.
+type service struct {
+	conditions.Service
+	resourceVersion string
+}
+
+func newServiceStatus(client *Client, events *Events, log *slog.Logger) *serviceStatus {
+	a := &serviceStatus{client: client, events: events, log: log, needed: make(chan struct{})}
+	a.needCallbacks = sync.OnceFunc(func() { close(a.needed) })
+	a.services = newTable(string(cluster.KindService), func() {}, func(obj any) (*service, field.ErrorList) {
+		s := obj.(*corev1.Service)
+		if _, ours := objects.Service(s); !ours {
+			return nil, nil
+		}
+		out := &service{Service: conditions.Service{Namespace: s.Namespace, Name: s.Name, UID: string(s.UID)}, resourceVersion: s.ResourceVersion}
+		for _, in := range s.Status.LoadBalancer.Ingress {
+			addr, err := netip.ParseAddr(in.IP)
+			if err != nil || in.IPMode == nil || *in.IPMode != corev1.LoadBalancerIPModeProxy {
+				addr = netip.Addr{} // not in the form that we write
+			}
+			out.VIPs = append(out.VIPs, addr)
+		}
+		return out, nil
+	})
+	return a
+}
+
+// run follows the Services until the context ends, even while no route has callbacks. The last such route may have been
+// deleted while no gateway ran, and the Services' status would then list the VIPs for ever.
+func (a *serviceStatus) run(ctx context.Context) {
+	followLoadBalancers(ctx, a.client, a.services, a.needed)
+}
+
+// round writes the statuses that differ. It returns only an error that would hit every Service.
+func (a *serviceStatus) round(ctx context.Context, observe func() conditions.ReplicaState) error {
+	all, _, read := a.services.values()
+	if !read {
+		return nil
+	}
+	var services []conditions.Service
+	versions := map[string]string{}
+	for _, s := range all {
+		if s != nil {
+			services = append(services, s.Service)
+			versions[s.UID] = s.resourceVersion
+		}
+	}
+	if len(services) == 0 {
+		return nil
+	}
+	changes, events := conditions.Services(observe(), services)
+	if now := time.Now().UTC().Truncate(repeatEventsEvery).String(); now != a.occasion {
+		a.lastEvents, a.occasion = nil, now
+	}
+	a.events.enqueue(conditions.Fresh(a.lastEvents, events), a.occasion)
+	a.lastEvents = events
+	for _, change := range changes {
+		if err := a.write(ctx, change, versions[change.Service.UID]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *serviceStatus) write(ctx context.Context, change conditions.Answers, version string) error {
+	s := change.Service
+	// With ipMode VIP, the default, kube-proxy would treat the address as local on every node.
+	proxy := corev1.LoadBalancerIPModeProxy
+	ingress := []corev1.LoadBalancerIngress{}
+	for _, vip := range change.VIPs {
+		ingress = append(ingress, corev1.LoadBalancerIngress{IP: vip.String(), IPMode: &proxy})
+	}
+	body, err := json.Marshal(map[string]any{
+		"metadata": map[string]any{"uid": s.UID, "resourceVersion": version},
+		"status":   map[string]any{"loadBalancer": map[string]any{"ingress": ingress}},
+	})
+	if err != nil {
+		return fmt.Errorf("encode the status of Service %s/%s: %w", s.Namespace, s.Name, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	err = a.client.core.Patch(types.MergePatchType).Namespace(s.Namespace).Resource("services").Name(s.Name).SubResource("status").
+		Body(body).MaxRetries(0).Do(ctx).Error()
+	switch {
+	case apierrors.IsConflict(err) || apierrors.IsNotFound(err): // the watch delivers the current version
+		a.log.Debug("the Service has changed, recomputing its status", "service", s.Namespace+"/"+s.Name, "error", err)
+	case apierrors.IsForbidden(err):
+		return fmt.Errorf("write the status of Service %s/%s: %w: allow this service account to patch services/status", s.Namespace, s.Name, err)
+	case err != nil:
+		return fmt.Errorf("write the status of Service %s/%s: %w", s.Namespace, s.Name, err)
+	}
+	return nil
+}

@@ -1,0 +1,230 @@
+package kube
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/source/objects"
+)
+
+const (
+	// gatherFor is how long the source waits for events that belong to one change, such as a pod and its namespace.
+	gatherFor = 2 * time.Millisecond
+	// minViewInterval is the least time between two views: many pods come and go at once, and
+	// a view of thousands of pods takes milliseconds to make and to carry out.
+	minViewInterval = 50 * time.Millisecond
+	// viewIntervalPerNode lengthens that time in a large cluster, up to maxViewInterval, so that a gateway rests between two
+	// applies. A pod that the CNI plugin announces does not wait for it: the apply takes its pods straight from the roster.
+	viewIntervalPerNode = 200 * time.Microsecond
+	maxViewInterval     = time.Second
+)
+
+// Source follows the API server's objects.
+type Source struct {
+	// WithOutsideGateways means that the selector of WatchFewNodes need not match any Node. Set it before that call.
+	WithOutsideGateways bool
+	// NodeTerms name the labels of Nodes that the view keeps.
+	NodeTerms cluster.NodeTerms
+
+	client *Client
+	node   string
+	// onlyNamespace, if set, is the only namespace that is read, and no pods are read.
+	onlyNamespace *string
+	ofClients     bool // a proxy reads the pods of all nodes
+	kick          chan struct{}
+
+	routes           *table[cluster.Route]
+	pods             podStore
+	namespaces       *table[cluster.Namespace]
+	nodes            *table[cluster.Node]
+	few              *fewNodes                      // nil: all Nodes are followed from the start
+	serviceRanges    atomic.Pointer[[]netip.Prefix] // nil: not known
+	apiServers       *table[objects.Endpoints]
+	callbackServices *callbackServices // nil for a proxy
+}
+
+// NewSource returns a source of the named node's pods, or of all pods if node is "".
+func NewSource(client *Client, node string) *Source {
+	s := &Source{client: client, node: node, kick: make(chan struct{}, 1)}
+	shared := objects.NewIntern()
+	s.routes = newTable(v1alpha1.Kind, s.changed, func(obj any) (cluster.Route, field.ErrorList) {
+		r := obj.(*v1alpha1.EgressRoute)
+		route, errs := objects.Route(r)
+		if node != "" {
+			route.Reported = objects.Reported(r)
+		}
+		return route, errs
+	})
+	s.pods = newTable("Pod", s.changed, func(obj any) (cluster.Pod, field.ErrorList) {
+		p, errs := objects.Pod(obj.(*corev1.Pod))
+		shared.Pod(&p)
+		return p, errs
+	})
+	s.namespaces = newTable("Namespace", s.changed, func(obj any) (cluster.Namespace, field.ErrorList) {
+		return objects.Namespace(obj.(*corev1.Namespace))
+	})
+	s.nodes = newTable("Node", s.changed, func(obj any) (cluster.Node, field.ErrorList) {
+		n, errs := objects.Node(obj.(*corev1.Node))
+		n.Labels = s.NodeTerms.Relevant(obj.(*corev1.Node).Labels)
+		return n, errs
+	})
+	s.apiServers = newTable("EndpointSlice", s.changed, func(obj any) (objects.Endpoints, field.ErrorList) {
+		return objects.EndpointSlice(obj.(*discoveryv1.EndpointSlice)), nil
+	})
+	s.callbackServices = newCallbackServices(client, node != "", s.changed)
+	return s
+}
+
+// NewProxySource returns a source for a proxy in the namespace. It reads only what the proxy's account may read: that
+// namespace, routes and nodes. With clients, it reads all namespaces and pods.
+func NewProxySource(client *Client, namespace string, clients bool) *Source {
+	s := NewSource(client, "none")
+	s.callbackServices, s.ofClients = nil, clients
+	if !clients {
+		s.onlyNamespace = &namespace
+	}
+	return s
+}
+
+// Problems returns why resources cannot be followed at present. They are kept apart from the view's Problems, so that
+// an unreachable API server does not change the view.
+func (s *Source) Problems() []cluster.Problem { return s.client.troubles.problems() }
+
+// Run delivers the whole view, first when all kinds have been read and then soon
+// after each change, until the context ends.
+func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error {
+	var reflectors sync.WaitGroup
+	defer reflectors.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	core := func(plural string) resource { return resource{client: s.client.core, plural: plural} }
+	pods, namespaces, nodes := core("pods"), core("namespaces"), core("nodes")
+	routes := resource{client: s.client.routes, plural: v1alpha1.Plural, example: &v1alpha1.EgressRoute{}}
+	pods.example, namespaces.example, nodes.example = &corev1.Pod{}, &corev1.Namespace{}, &corev1.Node{}
+	switch {
+	case s.onlyNamespace != nil:
+		namespaces.fields = fields.OneTermEqualSelector("metadata.name", *s.onlyNamespace).String()
+		namespaces.onForbidden = s.namespaces.markRead
+		_ = s.pods.Replace(nil, "") // an empty list has no errors
+	case s.ofClients:
+	case s.node != "":
+		pods.fields = fields.OneTermEqualSelector("spec.nodeName", s.node).String()
+	default:
+		reflectors.Go(func() { s.followServices(ctx) })
+	}
+	reflectors.Go(func() { s.followAPIServers(ctx) })
+	if s.onlyNamespace == nil {
+		reflectors.Go(func() { follow(ctx, pods, s.pods, s.client.troubles) })
+	}
+	reflectors.Go(func() { follow(ctx, namespaces, s.namespaces, s.client.troubles) })
+	reflectors.Go(func() { s.followNodes(ctx, nodes) })
+	reflectors.Go(func() { follow(ctx, routes, s.routes, s.client.troubles) })
+	if s.callbackServices != nil {
+		reflectors.Go(func() { s.callbackServices.run(ctx) })
+	}
+
+	pause := time.NewTimer(0)
+	defer pause.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-pause.C: // the interval has passed since the last view
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-s.kick:
+		}
+		pause.Reset(gatherFor)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-pause.C:
+		}
+		select { // this view includes the changes that came meanwhile
+		case <-s.kick:
+		default:
+		}
+		view, ok := s.view()
+		if ok {
+			deliver(view)
+		}
+		pause.Reset(s.intervalAfter(view))
+	}
+}
+
+func (s *Source) intervalAfter(view cluster.Snapshot) time.Duration {
+	if s.node != "" {
+		return minViewInterval
+	}
+	return min(minViewInterval+time.Duration(len(view.Nodes))*viewIntervalPerNode, maxViewInterval)
+}
+
+func (s *Source) changed() {
+	select {
+	case s.kick <- struct{}{}:
+	default:
+	}
+}
+
+// Keys in troubles for a list that is empty but cannot be.
+const (
+	noNodes = "no nodes"
+	noPeers = "no peers"
+)
+
+// needsServices reports whether the view must have the Services that answer at VIPs.
+func (s *Source) needsServices(routes []cluster.Route, nodes []cluster.Node, pods []cluster.Pod) bool {
+	if s.node == "" {
+		return slices.ContainsFunc(routes, func(r cluster.Route) bool { return len(r.Callbacks) > 0 })
+	}
+	own := slices.IndexFunc(nodes, func(n cluster.Node) bool { return n.Name == s.node })
+	return own >= 0 && cluster.MayHairpin(routes, nodes[own], pods)
+}
+
+// view combines all tables into a Snapshot. It returns false while they are incomplete or implausible.
+func (s *Source) view() (cluster.Snapshot, bool) {
+	routes, problems, routesRead := s.routes.values()
+	pods, podProblems, podsRead := s.pods.values()
+	namespaces, namespaceProblems, namespacesRead := s.namespaces.values()
+	nodes, nodeProblems, nodesRead := s.nodeValues()
+	if !routesRead || !podsRead || !namespacesRead || !nodesRead {
+		return cluster.Snapshot{}, false
+	}
+	if len(nodes) == 0 && len(nodeProblems) == 0 {
+		// This program runs on a node, so there must be one. The API server's store was emptied, or it is another
+		// cluster's; trusting it would let every pod out unsteered.
+		s.client.troubles.add(noNodes, cluster.Problem{
+			Object: cluster.Object{Name: "API server " + s.client.troubles.server}, Reason: cluster.Unreadable,
+			Message: "it lists no nodes, so its data is ignored: check that this is the right cluster, and whether etcd is being restored; the last good state stays in effect",
+		})
+		return cluster.Snapshot{}, false
+	}
+	s.client.troubles.clear(noNodes)
+	services, serviceProblems, servicesRead := s.callbackServices.values(s.needsServices(routes, nodes, pods))
+	if !servicesRead {
+		return cluster.Snapshot{}, false
+	}
+	problems = slices.Concat(problems, podProblems, namespaceProblems, nodeProblems, serviceProblems)
+	view := cluster.Snapshot{
+		Routes: routes, Pods: pods, Namespaces: namespaces, Nodes: nodes, Services: services, Problems: cluster.SortProblems(problems),
+	}
+	if ranges := s.serviceRanges.Load(); ranges != nil {
+		view.ServiceRanges = *ranges
+	}
+	servers, _, _ := s.apiServers.values()
+	view.APIServers = objects.APIServers(servers)
+	return view, true
+}

@@ -1,0 +1,124 @@
+package kube
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+const nodePatchTimeout = 10 * time.Second
+
+// StartupTaint frees one node of the taints that wait for its agent. It removes the taint of a node template, and sets
+// BootIDKey. It follows the Node, because an autoscaler may add the taint after the agent has started, a kubelet may
+// report its boot late, and a Node may be registered again.
+type StartupTaint struct {
+	client  *Client
+	node    string
+	key     string
+	release bool
+	log     *slog.Logger
+	own     *table[startupState]
+	loop    *reconcile.Loop
+	lifted  atomic.Bool
+}
+
+type startupState struct {
+	taints                 []corev1.Taint
+	bootID, releasedBootID string
+}
+
+// NewStartupTaint starts nothing. The key is that of the taint to remove, or "". With release, it sets BootIDKey.
+func NewStartupTaint(client *Client, node, key string, release bool, log *slog.Logger) (*StartupTaint, error) {
+	if key != "" && len(validation.IsQualifiedName(key)) > 0 {
+		return nil, fmt.Errorf("--startup-taint %q: give a taint's key, without a value or an effect", key)
+	}
+	t := &StartupTaint{client: client, node: node, key: key, release: release, log: log}
+	t.loop = reconcile.New("startup taint", log, t.remove)
+	t.loop.Failure = "cannot release the node for pods, will retry"
+	t.loop.FailureLevel = slog.LevelWarn
+	t.own = newTable("Node", t.loop.Kick, func(obj any) (startupState, field.ErrorList) {
+		n := obj.(*corev1.Node)
+		return startupState{n.Spec.Taints, n.Status.NodeInfo.BootID, n.Annotations[BootIDKey]}, nil
+	})
+	return t, nil
+}
+
+// Lift allows the removal from now on. It does not block.
+func (t *StartupTaint) Lift() {
+	if !t.lifted.Swap(true) {
+		t.loop.Kick()
+	}
+}
+
+// Run follows the node until the context ends.
+func (t *StartupTaint) Run(ctx context.Context) error {
+	own := resource{client: t.client.core, plural: "nodes", fields: fields.OneTermEqualSelector("metadata.name", t.node).String(), example: &corev1.Node{}}
+	var reflector sync.WaitGroup
+	defer reflector.Wait()
+	// The Source reports it if nodes cannot be read.
+	reflector.Go(func() {
+		follow(ctx, own, t.own, newTroubles(t.client.troubles.server, slog.New(slog.DiscardHandler)))
+	})
+	return t.loop.Run(ctx)
+}
+
+// Problems reports a taint that cannot be removed.
+func (t *StartupTaint) Problems() []cluster.Problem {
+	err := t.loop.Err()
+	if err == nil {
+		return nil
+	}
+	return []cluster.Problem{{
+		Object: cluster.KindNode.Named(t.node), Field: "spec.taints", Reason: cluster.Misconfigured,
+		Message: fmt.Sprintf("%v: a new or rebooted node gets no pods until its agent can patch the Node", err),
+	}}
+}
+
+func (t *StartupTaint) remove(ctx context.Context) error {
+	if !t.lifted.Load() {
+		return nil
+	}
+	now := t.own.value(cache.ObjectName{Name: t.node})
+	err := Untaint(ctx, t.client.core, t.node, now.taints, t.key, t.log)
+	if t.release && now.bootID != now.releasedBootID {
+		err = errors.Join(err, AnnotateBootID(ctx, t.client.core, t.node, &now.bootID))
+	}
+	return err
+}
+
+// Untaint removes the taints with the key from a node that was last seen with the given taints. It fails if they have
+// moved in the list since, and so never removes another taint.
+func Untaint(ctx context.Context, core rest.Interface, node string, taints []corev1.Taint, key string, log *slog.Logger) error {
+	var steps []string
+	for i, taint := range slices.Backward(taints) {
+		if taint.Key == key {
+			steps = append(steps, fmt.Sprintf(`{"op":"test","path":"/spec/taints/%[1]d/key","value":%[2]q},{"op":"remove","path":"/spec/taints/%[1]d"}`, i, key))
+		}
+	}
+	if len(steps) == 0 {
+		return nil
+	}
+	patch := []byte("[" + strings.Join(steps, ",") + "]")
+	if err := core.Patch(types.JSONPatchType).Resource("nodes").Name(node).Body(patch).Timeout(nodePatchTimeout).Do(ctx).Error(); err != nil {
+		return fmt.Errorf("remove the taint %s from node %s: %w", key, node, err)
+	}
+	log.Info("removed the startup taint", "node", node, "taint", key)
+	return nil
+}

@@ -1,0 +1,119 @@
+package manifest
+
+import (
+	"errors"
+	"hash/maphash"
+	"io/fs"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+// stamp shows whether a file has changed, without reading it.
+type stamp struct {
+	size     int64
+	inode    uint64
+	modified int64
+	changed  int64 // ctime: it cannot be set back
+	unknown  bool  // stat failed
+}
+
+func stampOf(info fs.FileInfo, err error) stamp {
+	if err != nil {
+		return stamp{unknown: true}
+	}
+	st := stamp{size: info.Size(), modified: info.ModTime().UnixNano()}
+	st.inode, st.changed = inodeOf(info)
+	return st
+}
+
+// fileState is what the polls remember of one file.
+type fileState struct {
+	last      stamp // at the last poll
+	since     time.Time
+	polls     int    // how many polls found it waiting to be read
+	read      stamp  // when it was read
+	hash      uint64 // of what was read
+	readError string // why it could not be read
+}
+
+var seed = maphash.MakeSeed()
+
+// examine reads a file if it has changed and its writer seems to be done.
+func (s *Source) examine(path string, now time.Time) {
+	at := stampOf(os.Stat(path))
+	if at.unknown {
+		if _, err := os.Lstat(path); os.IsNotExist(err) { // it was deleted after the folder was listed
+			return
+		}
+	}
+	delete(s.missing.paths, path)
+	f := s.states[path]
+	if f == nil {
+		f = &fileState{}
+		s.states[path] = f
+	}
+	if at == f.read && f.readError == "" {
+		delete(s.waiting, path)
+		return
+	}
+	same := at == f.last
+	if !same {
+		f.last, f.since = at, now
+	}
+	if !s.waiting[path] {
+		f.polls = 0
+	}
+	s.waiting[path] = true
+	// A file that has just changed waits for the next poll, with two exceptions. A file that changes all the time is
+	// read after fullScanEvery polls, between two writers. A file whose last change is older than pollEvery is read at
+	// once, so that a starting gateway gets its view as soon as possible.
+	if f.polls++; !same && f.polls < fullScanEvery && now.UnixNano()-max(at.modified, at.changed) < int64(s.pollEvery) {
+		return
+	}
+	text, err := readWhole(path, same, now.Sub(f.since) >= s.writerTimeout)
+	if errors.Is(err, errWriting) || same && stampOf(os.Stat(path)) != at {
+		return
+	}
+	delete(s.waiting, path)
+	f.read = at
+	s.update(path, f, text, err)
+}
+
+// update stores the text or the read error of a file, if it differs from the last one.
+func (s *Source) update(path string, f *fileState, text []byte, err error) {
+	if err != nil {
+		if f.readError != err.Error() {
+			f.readError, s.changed = err.Error(), true
+			s.unreadable(path, err)
+		}
+		return
+	}
+	hash := maphash.Bytes(seed, text)
+	if _, known := s.files[path]; known && f.readError == "" && f.hash == hash {
+		return
+	}
+	f.hash, f.readError, s.changed = hash, "", true
+	s.put(path, parse(path, text, s.intern))
+}
+
+var errWriting = errors.New("another process is writing the file")
+
+// readWhole reads a file, or returns errWriting if it may be half written. The kernel grants a read lease (fcntl(2))
+// only while nobody has the file open for writing, and a writer that opens it then waits until we have read. On a file
+// system without leases, a file counts as complete if it is the same as at the last poll. An idle file is always read,
+// even if it is open for writing.
+func readWhole(path string, same, idle bool) ([]byte, error) {
+	f, err := safefile.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	err = readLease(f)
+	if err != nil && !idle && (!same || errors.Is(err, syscall.EAGAIN)) {
+		return nil, errWriting
+	}
+	return safefile.All(f, path, MostFile)
+}

@@ -1,0 +1,29 @@
+package manifest
+
+import (
+	"encoding/json"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	kjson "sigs.k8s.io/json"
+
+	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/source/objects"
+)
+
+// readableRoute returns what can be read of an invalid route. Its selectors must have no mistake, because a selector
+// without its misspelt field matches every pod.
+func readableRoute(name string, raw []byte) (cluster.InvalidRoute, bool) {
+	var route v1alpha1.EgressRoute
+	var written struct {
+		Spec map[string]json.RawMessage `json:"spec"`
+	}
+	_ = kjson.UnmarshalCaseSensitivePreserveInts(raw, &route) // it skips the values of a wrong type
+	_ = kjson.UnmarshalCaseSensitivePreserveInts(raw, &written)
+	for _, field := range []string{"namespaceSelector", "podSelector"} {
+		if unknown, err := kjson.UnmarshalStrict(written.Spec[field], new(metav1.LabelSelector)); err != nil || len(unknown) > 0 {
+			return cluster.InvalidRoute{}, false
+		}
+	}
+	return objects.Readable(name, route.Spec)
+}

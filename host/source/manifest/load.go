@@ -1,0 +1,138 @@
+package manifest
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/source/objects"
+	"github.com/sallyport/sallyport/internal/safefile"
+)
+
+// Load reads files and folders once. What is wrong with single files and objects
+// is among the Snapshot's Problems; the error is for paths that cannot be read at all.
+func Load(paths ...string) (cluster.Snapshot, error) {
+	r, err := load(paths, nil)
+	if err != nil {
+		return cluster.Snapshot{}, err
+	}
+	return r.snapshot(), nil
+}
+
+// loaded is the result of reading files once. It keeps their texts to find the lines of problems.
+type loaded struct {
+	*store
+	intern  objects.Intern
+	texts   map[string][]byte
+	sources map[string]string // the source folder of each file that is in one
+}
+
+func load(paths []string, stdin io.Reader) (loaded, error) {
+	r := loaded{store: newStore(), intern: objects.NewIntern(), texts: map[string][]byte{}, sources: map[string]string{}}
+	var errs []error
+	named := func(name string, text []byte, err error) {
+		if errs = append(errs, err); err == nil {
+			r.add(namedFile, name, text)
+		}
+	}
+	for _, path := range paths {
+		if path == Stdin && stdin != nil {
+			text, err := safefile.All(stdin, "standard input", MostFile)
+			named("standard input", text, err)
+			continue
+		}
+		path = filepath.Clean(path)
+		info, err := os.Stat(path)
+		switch {
+		case err != nil:
+			errs = append(errs, err)
+		case info.IsDir():
+			errs = append(errs, r.readFolder(path))
+		default:
+			text, err := safefile.Named(path, MostFile)
+			named(path, text, err)
+		}
+	}
+	return r, errors.Join(errs...)
+}
+
+// readFolder reads a folder as the daemons do if one of its own files has a Node, and otherwise as a repository.
+// Nobody applies Nodes to Kubernetes, and no source folder works without them.
+func (r loaded) readFolder(dir string) error {
+	files, dead, err := list(dir)
+	if err == nil && len(files) == 0 {
+		return fmt.Errorf("%s: no .yaml, .yml or .json file in it", dir)
+	}
+	isSource := false
+	for _, file := range files {
+		if filepath.Dir(file) == dir {
+			r.read(sourceFolder, file)
+			isSource = isSource || slices.ContainsFunc(r.files[file].objects, func(o object) bool { return o.kind == "Node" })
+		}
+	}
+	if isSource {
+		for _, p := range dead {
+			r.put(p.File, contents{problems: []cluster.Problem{p}})
+		}
+	}
+	isPatch := patches(files)
+	for _, file := range files {
+		switch {
+		case isSource:
+			r.sources[file] = dir
+			if filepath.Dir(file) != dir {
+				r.read(sourceFolder, file)
+			}
+		case isPatch[file]:
+			r.remove(file)
+		default:
+			r.read(checkedFolder, file)
+		}
+	}
+	return err
+}
+
+func (r loaded) read(m origin, file string) {
+	if text, err := safefile.Read(file, MostFile); err != nil {
+		r.unreadable(file, err)
+	} else {
+		r.add(m, file, text)
+	}
+}
+
+func (r loaded) add(m origin, file string, text []byte) {
+	r.remove(file) // or the store would keep the objects of an earlier reading
+	r.texts[file] = text
+	r.put(file, parseAs(m, file, text, r.intern))
+}
+
+// locate fills in the file and line of the problems that have none.
+func (r loaded) locate(found []cluster.Problem) {
+	locations := map[cluster.Object]location{}
+	for k, o := range r.locations() {
+		locations[k.clusterObject()] = o
+	}
+	parsed := map[string][]*document{}
+	for i := range found {
+		p := &found[i]
+		o, ok := locations[p.Object]
+		if p.File != "" || !ok {
+			continue
+		}
+		p.File, p.Line = o.file, o.line
+		if o.line == 0 {
+			continue
+		}
+		if _, ok := parsed[o.file]; !ok {
+			parsed[o.file] = documents(decode(r.texts[o.file]))
+		}
+		all := parsed[o.file]
+		if n, there := slices.BinarySearchFunc(all, o.line, func(d *document, line int) int { return d.line - line }); there {
+			p.Line = all[n].lineOf(o.path + p.Field)
+		}
+	}
+}

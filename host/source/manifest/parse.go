@@ -1,0 +1,130 @@
+package manifest
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"sigs.k8s.io/yaml"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/source/objects"
+)
+
+// contents are the result of parsing one file.
+type contents struct {
+	objects  []object
+	problems []cluster.Problem
+	// refused are the objects that are in the file but cannot be used. A key without a name could be any object.
+	refused []key
+	invalid []cluster.InvalidRoute // what can be read of the refused routes
+	blank   bool                   // nothing but white space
+}
+
+// parser reads one file's text.
+type parser struct {
+	path string
+	objects.Intern
+	origin       origin
+	problemCount map[string]int // by kind of object
+	template     bool           // noteTemplate has been called
+	contents
+}
+
+// parse reads a file of a source folder, which has only our manifests: it refuses whatever it does not understand.
+func parse(path string, text []byte, in objects.Intern) contents {
+	return parseAs(sourceFolder, path, text, in)
+}
+
+func parseAs(m origin, path string, text []byte, in objects.Intern) contents {
+	p := parser{path: path, Intern: in, origin: m, problemCount: map[string]int{}}
+	p.read(text)
+	p.reportOmitted()
+	return p.contents
+}
+
+func (p *parser) read(text []byte) {
+	text = decode(text)
+	p.blank = len(bytes.TrimSpace(text)) == 0
+	if bytes.IndexByte(text, 0) >= 0 {
+		if !p.skip(&document{text: bytes.ReplaceAll(text, []byte{0}, nil), line: 1}) {
+			p.refuse(&document{line: 1}, "", key{}, "", cluster.Unreadable, "the text has NUL bytes, as in UTF-16 without a byte order mark: save it as UTF-8")
+		}
+		return
+	}
+	if strings.EqualFold(filepath.Ext(p.path), ".json") {
+		p.json(text)
+		return
+	}
+	for _, d := range split(text) {
+		p.document(d)
+	}
+}
+
+// toJSON converts a document, or refuses it and returns false.
+func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
+	var invalid string
+	switch {
+	case d.tooLarge():
+		invalid = fmt.Sprintf("the document has more than %d MiB, which is the limit of one object: move it out of this directory, or write its objects as a List, as kubectl get -o yaml does",
+			MostDocument>>20)
+	case d.isJSON:
+		return d.text, true
+	case d.aliasBytes() > MostRepeated:
+		invalid = fmt.Sprintf("its YAML aliases (*NAME) expand to more than %d bytes: use fewer of them", MostRepeated)
+	default:
+		raw, err := yaml.YAMLToJSONStrict(d.text)
+		if err != nil && !p.skip(d) {
+			p.unreadable(d, err)
+		}
+		if err != nil || !d.hidesAnother() {
+			return raw, err == nil
+		}
+		invalid = "more text follows this object: put a line with --- between two objects"
+	}
+	if !p.skip(d) {
+		p.refuse(d, "", key{}, "", cluster.Invalid, invalid)
+	}
+	return nil, false
+}
+
+func (p *parser) json(text []byte) {
+	whole := &document{text: text, line: 1}
+	if line := notUTF8(text); line > 0 { // the decoder would silently substitute U+FFFD
+		if !p.skip(whole) {
+			p.refuse(&document{line: line}, "", key{}, "", cluster.Unreadable, "this line has a character that is not UTF-8, so gateways and agents ignore the file: save it as UTF-8")
+		}
+		return
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	line, counted := 1, 0
+	for {
+		start := decoder.InputOffset()
+		err := decoder.Decode(new(skipped))
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		start += int64(len(text[start:]) - len(bytes.TrimLeft(text[start:], " \t\r\n")))
+		line, counted = line+bytes.Count(text[counted:start], []byte("\n")), int(start)
+		if err != nil && p.skip(whole) {
+			return
+		}
+		if err != nil {
+			var syntax *json.SyntaxError
+			if errors.As(err, &syntax) {
+				line = 1 + bytes.Count(text[:min(int(syntax.Offset), len(text))], []byte("\n"))
+			}
+			p.refused = append(p.refused, key{})
+			p.problems = append(p.problems, cluster.Problem{
+				Object: cluster.Object{Name: p.path}, File: p.path, Line: line, Reason: cluster.Unreadable,
+				Message: fmt.Sprintf("not JSON (%v): correct it; its last valid content stays in effect", err),
+			})
+			return
+		}
+		p.document(&document{text: text[start:decoder.InputOffset()], line: line, isJSON: true})
+	}
+}

@@ -1,0 +1,248 @@
+package manifest
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/source/objects"
+)
+
+// store holds the objects of every file. For a broken file it keeps the last valid ones.
+type store struct {
+	files      map[string]*file
+	sorted     []*file     // by path
+	copies     map[key]int // how many objects have the key
+	duplicates int         // how many keys have more than one object
+	// clusterOf tells apart the files that may be for different clusters. If it is nil, all are for one.
+	clusterOf func(path string) string
+}
+
+// file is the contents of the file at path.
+type file struct {
+	path string
+	contents
+}
+
+// location is where an object was read.
+type location struct {
+	file string
+	line int
+	path string // as in object
+}
+
+func newStore() *store {
+	return &store{files: map[string]*file{}, copies: map[key]int{}}
+}
+
+// put replaces a file's contents. An object that the new contents refuse keeps its earlier version.
+func (s *store) put(path string, c contents) {
+	f, existed := s.files[path]
+	if !existed {
+		f = &file{path: path}
+		s.files[path] = f
+		at, _ := s.find(path)
+		s.sorted = slices.Insert(s.sorted, at, f)
+	}
+	before := f.contents
+	if c.blank && len(before.objects) > 0 {
+		c.refused = []key{{}}
+		c.problems = append(c.problems, cluster.Problem{
+			Object: cluster.Object{Name: path}, File: path, Reason: cluster.Unreadable,
+			Message: "the file is empty, and may be in the middle of a write: its last valid content stays in effect; delete the file to remove its objects",
+		})
+	}
+	if len(c.refused) > 0 {
+		earlier := kept(before.objects, c)
+		c.objects, c.problems = append(c.objects, earlier...), warnOfCallers(c.problems, earlier)
+	}
+	if c.invalid == nil && slices.Contains(c.refused, key{}) {
+		c.invalid = before.invalid
+	}
+	s.count(before.objects, -1)
+	s.count(c.objects, 1)
+	f.contents = c
+}
+
+func (s *store) find(path string) (at int, found bool) {
+	return slices.BinarySearchFunc(s.sorted, path, func(f *file, path string) int { return strings.Compare(f.path, path) })
+}
+
+// count adds by, 1 or -1, to the number of copies of each object.
+func (s *store) count(objects []object, by int) {
+	for _, o := range objects {
+		before := s.copies[o.key]
+		now := before + by
+		if s.copies[o.key] = now; now == 0 {
+			delete(s.copies, o.key)
+		}
+		switch {
+		case before == 1 && now == 2:
+			s.duplicates++
+		case before == 2 && now == 1:
+			s.duplicates--
+		}
+	}
+}
+
+// unreadable records that a file cannot be read, and keeps its objects.
+func (s *store) unreadable(path string, err error) {
+	message := fmt.Sprintf("%v: correct that, or delete it", err)
+	if f := s.files[path]; f != nil && len(f.objects) > 0 {
+		message += fmt.Sprintf("; its last valid content (%d objects) stays in effect", len(f.objects))
+	}
+	s.put(path, contents{refused: []key{{}}, objects: nil, problems: []cluster.Problem{{
+		Object: cluster.Object{Name: path}, File: path, Reason: cluster.Unreadable, Message: message,
+	}}})
+}
+
+// kept returns the earlier objects that stay in force: those that c lacks but may have among its refused objects.
+func kept(before []object, c contents) []object {
+	now := make(map[key]bool, len(c.objects))
+	for _, o := range c.objects {
+		now[o.key] = true
+	}
+	unsure := refusedOf(c.refused)
+	var out []object
+	for _, o := range before {
+		if !now[o.key] && unsure.mayBe(o.key) {
+			o.line = 0
+			out = append(out, o)
+		}
+	}
+	return out
+}
+
+// warnOfCallers returns the problems, with a warning added to those of objects whose kept version allows callers.
+func warnOfCallers(problems []cluster.Problem, kept []object) []cluster.Problem {
+	warnings := map[cluster.Object]string{}
+	for _, o := range kept {
+		warnings[o.clusterObject()] = objects.StillAllowed(o.value)
+	}
+	problems = slices.Clone(problems)
+	for i := range problems {
+		problems[i].Message += warnings[problems[i].Object]
+	}
+	return problems
+}
+
+// refusedKeys is a set of keys of refused objects, which may be incomplete. A misspelt kind is stored as "", and an
+// object without a name as the zero key. The namespace may be missing from the refused key or from the one compared
+// with it.
+type refusedKeys map[key]bool
+
+const anyNamespace = "*"
+
+func refusedOf(keys []key) refusedKeys {
+	r := make(refusedKeys, 2*len(keys))
+	for _, k := range keys {
+		if _, known := versions[k.kind]; !known {
+			k.kind = ""
+		}
+		if k.name == "" {
+			k = key{}
+		}
+		r[k], r[key{k.kind, anyNamespace, k.name}] = true, true
+	}
+	return r
+}
+
+// mayBe reports whether one of the refused objects could be the known object.
+func (r refusedKeys) mayBe(known key) bool {
+	namespace := cmp.Or(known.namespace, anyNamespace)
+	for _, kind := range []string{known.kind, ""} {
+		if r[key{kind, namespace, known.name}] || r[key{kind, "", known.name}] {
+			return true
+		}
+	}
+	return r[key{}]
+}
+
+func (s *store) remove(path string) {
+	f, existed := s.files[path]
+	if !existed {
+		return
+	}
+	s.count(f.objects, -1)
+	delete(s.files, path)
+	at, _ := s.find(path)
+	s.sorted = slices.Delete(s.sorted, at, at+1)
+}
+
+// snapshot combines the objects of all files. If two files have the same object, the first path wins.
+func (s *store) snapshot() cluster.Snapshot {
+	var snap cluster.Snapshot
+	pods := 0
+	for _, f := range s.sorted {
+		pods += len(f.objects)
+	}
+	snap.Pods = make([]cluster.Pod, 0, pods)
+	locations := map[key]location{} // only of duplicates
+	var services []objects.Called
+	var endpoints []objects.Endpoints
+	for _, f := range s.sorted {
+		snap.Problems = append(snap.Problems, f.problems...)
+		snap.Invalid = append(snap.Invalid, f.invalid...)
+		for _, o := range f.objects {
+			if s.duplicates > 0 && s.copies[o.key] > 1 {
+				first, taken := locations[o.key]
+				elsewhere := taken && s.clusterOf != nil && s.clusterOf(first.file) != s.clusterOf(f.path)
+				if !taken || elsewhere {
+					locations[o.key] = location{f.path, o.line, o.path}
+				}
+				if taken {
+					snap.Problems = append(snap.Problems, cluster.Problem{
+						Object: o.clusterObject(), File: f.path, Line: o.line, Reason: cluster.Duplicate,
+						Message: fmt.Sprintf("is also in %s, which is used: remove one of the two, or give it a name of its own", describeLocation(first)),
+						Note:    elsewhere,
+					})
+					continue
+				}
+			}
+			switch v := o.value.(type) {
+			case *cluster.Route:
+				snap.Routes = append(snap.Routes, *v)
+			case *cluster.Pod:
+				snap.Pods = append(snap.Pods, *v)
+			case *cluster.Namespace:
+				snap.Namespaces = append(snap.Namespaces, *v)
+			case *cluster.Node:
+				snap.Nodes = append(snap.Nodes, *v)
+			case *objects.Called:
+				services = append(services, *v)
+			case *objects.Endpoints:
+				endpoints = append(endpoints, *v)
+			}
+		}
+	}
+	var ignored []cluster.Problem
+	snap.Services, ignored = objects.Services(services, endpoints)
+	snap.Problems = slices.Concat(snap.Problems, ignored, objects.SliceProblems(services, endpoints))
+	if len(snap.Nodes) > 0 { // without Nodes it is not known whether the API servers are on Nodes
+		snap.APIServers = objects.APIServers(endpoints)
+	}
+	snap.Problems = cluster.SortProblems(snap.Problems)
+	return snap
+}
+
+// locations returns where each object in use was read.
+func (s *store) locations() map[key]location {
+	locations := make(map[key]location, len(s.copies))
+	for _, f := range s.sorted {
+		for _, o := range f.objects {
+			if _, taken := locations[o.key]; !taken {
+				locations[o.key] = location{f.path, o.line, o.path}
+			}
+		}
+	}
+	return locations
+}
+
+func describeLocation(o location) string {
+	if o.line > 0 {
+		return fmt.Sprintf("%s:%d", o.file, o.line)
+	}
+	return o.file
+}

@@ -1,0 +1,90 @@
+package conditions
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/status"
+)
+
+// ReplicaState is what one gateway replica knows and does at one moment.
+type ReplicaState struct {
+	// Nodes is the size of the cluster.
+	Nodes int
+
+	Name string // the replica's, as in status.VIP.Holder
+	Node string
+	VIPs []status.VIP // all that the replica is configured with
+	// Foreign are the VIPs that other gateways hold and this one lacks, with their blocks. Uneven are those of VIPs that
+	// another gateway lacks.
+	Foreign []netip.Prefix
+	Uneven  []string
+	// Abandoned are the VIPs that this gateway leaves without a holder, because it has stopped.
+	Abandoned []netip.Addr
+	// Applied is false until the first attempt to apply a view has finished, successfully or not.
+	Applied bool
+	// Plan and Problems belong to the view of the last attempt. ApplyError is set if that attempt failed.
+	Plan       cluster.Plan
+	Problems   []cluster.Problem
+	ApplyError string
+	Unharmed   []netip.Addr // the VIPs that ApplyError does not concern
+	// Outages is the result of Outages.Observe.
+	Outages map[netip.Addr][]cluster.Outage
+}
+
+// Route is an EgressRoute as it is in the API.
+type Route struct {
+	Name       string
+	UID        string
+	Generation int64
+	VIPs       []netip.Addr // sorted; none when the spec has no address
+	Invalid    string       // why validation refuses it, "" when it is valid
+	Status     Status
+}
+
+// Status of a route.
+type Status struct {
+	Accepted, Programmed Condition
+	Ready                Condition
+	Dropping             Condition // zero unless traffic is dropped
+	Holder               string    // node that holds the first VIP
+	Pods                 int
+	ObservedGeneration   int64
+}
+
+// Condition of a route; the zero value is one that was never written.
+type Condition struct {
+	Status             Verdict
+	Reason             string
+	Message            string
+	Since              time.Time // when Status last changed
+	ObservedGeneration int64
+}
+
+// Verdict is a condition's status as the API spells it.
+type Verdict string
+
+// Verdicts.
+const (
+	True    Verdict = "True"
+	False   Verdict = "False"
+	Unknown Verdict = "Unknown"
+)
+
+// Reasons of conditions and events. A condition that reports problems takes the first problem's reason instead.
+const (
+	Accepted    = "Accepted"
+	Invalid     = "Invalid"
+	NotAccepted = "NotAccepted" // Programmed is False because Accepted is
+	Programmed  = "Programmed"
+	NoHolder    = "NoHolder"    // no gateway holds the VIP
+	ApplyFailed = "ApplyFailed" // the holder's kernel refuses the rules
+	ClaimFailed = "ClaimFailed" // the holder's interface does not get the VIP
+	VIPConflict = "VIPConflict" // another host claims the VIP as well
+	HolderMoved = "HolderMoved"
+	Steered     = "Steered"
+	NotSteered  = "NotSteered"
+
+	TrafficDropped = "TrafficDropped" // the VIP has a holder, but there is a cluster.Outage
+)

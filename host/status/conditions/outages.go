@@ -1,0 +1,117 @@
+package conditions
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/status"
+)
+
+const (
+	// outagePatience gives an impaired holder the time to hand its VIP to a healthy gateway, without a change of Ready.
+	outagePatience = 4 * time.Second
+	// freshFor is how long a new holder may still report what it has concluded as a standby.
+	freshFor = 2 * time.Second
+	// probation is how long a new holder may need to find an outage that it shares with the last one.
+	probation = 12 * time.Second
+)
+
+// Outages follows the outages of the VIPs from holder to holder. The zero value is ready for use.
+type Outages struct {
+	episodes map[vipFault]episode
+}
+
+type vipFault struct {
+	vip  netip.Addr
+	kind cluster.Faults // one bit
+}
+
+// episode is a time in which one holder after the other had a fault.
+type episode struct{ first, last time.Time }
+
+// Observe returns the outages that apply to each VIP at its present holder, and sets Lasting in those that have lasted.
+// own are the outages that this gateway has or would have as a holder. told has the faults that other holders report.
+//
+// Another holder tells only the kinds of its faults. But it keeps its VIP only while no gateway is healthier, so this
+// gateway's own outages of those kinds say which routes it stops.
+func (t *Outages) Observe(s ReplicaState, own []cluster.Outage, told map[netip.Addr]cluster.Faults, now time.Time) map[netip.Addr][]cluster.Outage {
+	found := map[netip.Addr][]cluster.Outage{}
+	for _, v := range s.VIPs {
+		theirs := told[v.Addr]
+		t.extend(v.Addr, theirs, now)
+		add := func(o cluster.Outage) {
+			lasted := t.extend(v.Addr, o.Fault, now)
+			o.Lasting = (o.Lasting || lasted >= outagePatience) && now.Sub(v.Since) >= freshFor
+			found[v.Addr] = append(found[v.Addr], o)
+		}
+		ofHolder := func(f cluster.Faults) string {
+			return fmt.Sprintf("gateway %s holds %s, but cannot carry the traffic (%s): run kubectl sallyport status", v.Holder, v.Addr, f)
+		}
+		for _, o := range own {
+			switch {
+			case !o.Hits(v.Addr), o.Stale && v.Held:
+				continue
+			case o.Fault == 0:
+			case v.Held:
+				o.Cause = fmt.Sprintf("node %s holds %s, but cannot carry the traffic: %s", s.Node, v.Addr, o.Cause)
+			case o.Fault&^theirs == 0:
+				o.Cause = ofHolder(o.Fault)
+			default:
+				continue
+			}
+			add(o)
+		}
+		if f := theirs & cluster.Stopping; f != 0 {
+			add(cluster.Outage{Harm: f.Of(v.Addr), Cause: ofHolder(f)})
+		}
+	}
+	return found
+}
+
+// extend records that the VIP's holder has the faults, and returns for how long its holders have had one of them.
+func (t *Outages) extend(vip netip.Addr, faults cluster.Faults, now time.Time) (longest time.Duration) {
+	if t.episodes == nil {
+		t.episodes = map[vipFault]episode{}
+	}
+	for rest := faults; rest != 0; rest &= rest - 1 {
+		key := vipFault{vip, rest & -rest}
+		e := t.episodes[key]
+		if now.Sub(e.last) > probation {
+			e.first = now
+		}
+		e.last = now
+		t.episodes[key] = e
+		longest = max(longest, now.Sub(e.first))
+	}
+	return longest
+}
+
+// outage returns why the route's traffic through one of its VIPs cannot pass, or "". The verdict is that of Dropping.
+// It is Unknown while a new holder is on probation. That condition's age ends the probation even if the VIP moves again.
+func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause string, _ Verdict) {
+	before := r.Status.Programmed
+	for _, v := range vips {
+		for _, o := range s.Outages[v.Addr] {
+			if (o.Route == "" || o.Route == r.Name) && (o.Lasting || before.Status == False) {
+				return o.Cause, True
+			}
+		}
+	}
+	onProbation := func(v status.VIP) bool {
+		age := now.Sub(v.Since)
+		if d := r.Status.Dropping; d.Status == Unknown {
+			age = max(age, now.Sub(d.Since))
+		}
+		if v.Held {
+			return age < probation
+		}
+		return age < probation*3/2 // a holder tells of a firewall later than it knows of the outage
+	}
+	if before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation && slices.ContainsFunc(vips, onProbation) {
+		return before.Message, Unknown
+	}
+	return "", False
+}

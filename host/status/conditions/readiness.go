@@ -1,0 +1,32 @@
+package conditions
+
+import (
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// Readiness returns the condition Ready of each route of the plan, as it is now and without patience. A route's condition
+// is zero if another gateway holds its first VIP, because that gateway knows more.
+func (s ReplicaState) Readiness(now time.Time) map[string]Condition {
+	problems := s.routeProblems()
+	all := make(map[string]Condition, len(s.Plan.Routes))
+	for i := range s.Plan.Routes {
+		planned := &s.Plan.Routes[i]
+		r := Route{Name: planned.Name, VIPs: planned.EgressIPs(), Status: Status{Programmed: Condition{Status: False}}}
+		if vips := s.vipsOf(r); !s.isForeign(r) && (len(vips) == 0 || vips[0].Held || vips[0].Holder == "") {
+			all[r.Name] = ready(s.status(r, planned.Pods, problems[r.Name], now))
+		}
+	}
+	return all
+}
+
+func (s ReplicaState) routeProblems() map[string][]cluster.Problem {
+	problems := map[string][]cluster.Problem{}
+	for _, p := range s.Problems {
+		if p.Object.Kind == cluster.KindRoute {
+			problems[p.Object.Name] = append(problems[p.Object.Name], p)
+		}
+	}
+	return problems
+}

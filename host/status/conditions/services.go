@@ -1,0 +1,76 @@
+package conditions
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/status"
+)
+
+// Service is a Service of our load balancer class, as it is in the API.
+type Service struct {
+	Namespace, Name, UID string
+	VIPs                 []netip.Addr // those in its status, in that order
+}
+
+// Answers are a Service's VIPs that are to be written into its status.
+type Answers struct {
+	Service Service
+	VIPs    []netip.Addr
+}
+
+// Services returns the Service statuses that this replica has to write, and the events that currently apply to those
+// Services it writes for: what is wrong, and the cure. Each event is to be recorded once; see Fresh.
+func Services(s ReplicaState, services []Service) (changes []Answers, events []Event) {
+	if !s.Applied {
+		return nil, nil
+	}
+	answered := map[string][]netip.Addr{}
+	for _, c := range s.Plan.Callbacks {
+		answered[c.Service] = append(answered[c.Service], c.VIP)
+	}
+	problems := map[cluster.Object][]cluster.Problem{}
+	for _, p := range s.Problems {
+		if p.Object.Kind == cluster.KindService {
+			problems[p.Object] = append(problems[p.Object], p)
+		}
+	}
+	for _, service := range services {
+		name := service.Namespace + "/" + service.Name
+		vips := cluster.SortedAddrs(answered[name])
+		if !s.writesFor(slices.Concat(vips, service.VIPs)) {
+			continue
+		}
+		if !slices.Equal(vips, service.VIPs) {
+			changes = append(changes, Answers{Service: service, VIPs: vips})
+		}
+		for _, p := range problems[cluster.KindService.Named(name)] {
+			events = append(events, Event{
+				Object:  Object{Kind: "Service", Namespace: service.Namespace, Name: service.Name, UID: service.UID},
+				Warning: true, Reason: string(p.Reason), Action: "Answer", Note: brief(p.Field + ": " + p.Message),
+			})
+		}
+	}
+	slices.SortFunc(events, compareEvents)
+	return changes, slices.Compact(events)
+}
+
+// writesFor reports whether this replica writes the status of an object with these VIPs. The writer is the holder of
+// the lowest of them that has a holder or, if none has, the holder of the lowest of all held VIPs.
+func (s ReplicaState) writesFor(vips []netip.Addr) bool {
+	for _, addr := range slices.Concat(cluster.SortedAddrs(vips), s.sortedVIPs()) {
+		if i := slices.IndexFunc(s.VIPs, func(v status.VIP) bool { return v.Addr == addr && v.Holder != "" }); i >= 0 {
+			return s.VIPs[i].Held
+		}
+	}
+	return false
+}
+
+func (s ReplicaState) sortedVIPs() []netip.Addr {
+	addrs := make([]netip.Addr, 0, len(s.VIPs))
+	for _, v := range s.VIPs {
+		addrs = append(addrs, v.Addr)
+	}
+	return cluster.SortedAddrs(addrs)
+}

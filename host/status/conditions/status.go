@@ -1,0 +1,307 @@
+package conditions
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/cidrs"
+	"github.com/sallyport/sallyport/internal/escape"
+)
+
+// Patience is how long a VIP must be without a holder before a route's status says so. A failover takes far less, and
+// so causes one event instead of three.
+const Patience = 5 * time.Second
+
+// Change is a status to be written.
+type Change struct {
+	Route  Route
+	Status Status
+	Events []Event // to be recorded after the status is written
+	// Count is true when only the number of pods differs: that can wait. A route's first pod cannot, because the chart's
+	// admission policy protects only routes with pods from deletion.
+	Count bool
+}
+
+// Changes returns the statuses that this replica has to write, sorted by name. now must be in whole seconds, as the API
+// stores times.
+func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
+	if !s.Applied {
+		return nil
+	}
+	planned := make(map[string]cluster.PlannedRoute, len(s.Plan.Routes))
+	for _, r := range s.Plan.Routes {
+		planned[r.Name] = r
+	}
+	problems := s.routeProblems()
+	var changes []Change
+	for _, r := range routes {
+		plan, ok := planned[r.Name]
+		if r.Invalid == "" && (!ok || plan.Generation != r.Generation) {
+			continue // the applied view has an older or a newer generation of the route
+		}
+		if !s.Writes(r, now) {
+			continue
+		}
+		status := s.status(r, plan.Pods, problems[r.Name], now)
+		keepSince(&status.Accepted, r.Status.Accepted, now)
+		keepSince(&status.Programmed, r.Status.Programmed, now)
+		status.Ready = ready(status)
+		if status.Dropping.Status != "" {
+			keepSince(&status.Dropping, r.Status.Dropping, now)
+		}
+		if status == r.Status {
+			continue
+		}
+		counted := r.Status
+		counted.Pods = status.Pods
+		changes = append(changes, Change{Route: r, Status: status, Events: transitions(r, status), Count: counted == status && r.Status.Pods > 0})
+	}
+	slices.SortFunc(changes, func(a, b Change) int { return strings.Compare(a.Route.Name, b.Route.Name) })
+	return changes
+}
+
+func keepSince(c *Condition, before Condition, now time.Time) {
+	c.Since = now
+	if before.Status == c.Status {
+		c.Since = before.Since
+	}
+}
+
+// Writes reports whether this replica writes the route's status. The writer is the holder of the route's first VIP, so
+// one holder means one writer. If that VIP has no holder, the holder of the lowest held VIP that all gateways have writes. If no VIP has a
+// holder, the first of the voters heard does. Nobody writes while another VIP of the route may just be moving to another
+// gateway.
+//
+// That first voter may be cut off from a live holder, or from another replica that sees no holder either. So it never
+// overwrites a Programmed condition that became true after it lost the holder, and does not write again once the status
+// says NoHolder. Otherwise the replicas would correct each other for as long as the partition lasts.
+func (s ReplicaState) Writes(r Route, now time.Time) bool {
+	vips := s.vipsOf(r)
+	if len(s.Abandoned) > 0 {
+		return slices.ContainsFunc(vips, func(v status.VIP) bool { return slices.Contains(s.Abandoned, v.Addr) })
+	}
+	if s.isForeign(r) {
+		return false
+	}
+	if len(vips) > 1 && slices.ContainsFunc(vips[1:], func(v status.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < Patience }) {
+		return false
+	}
+	known := len(vips) > 0
+	var vip status.VIP
+	if known {
+		vip = vips[0]
+	}
+	if vip.Holder != "" {
+		return vip.Held
+	}
+	if known {
+		if now.Sub(vip.Since) < Patience {
+			return false
+		}
+		if p := r.Status.Programmed; p.Status == True && p.Since.After(vip.Since) {
+			return false
+		}
+	}
+	all := slices.SortedFunc(slices.Values(s.VIPs), func(a, b status.VIP) int { return a.Addr.Compare(b.Addr) })
+	for _, v := range all {
+		if v.Holder != "" && !slices.Contains(s.Uneven, v.Addr.String()) {
+			return v.Held
+		}
+	}
+	p := r.Status.Programmed
+	if len(all) == 0 || now.Sub(all[0].Since) < Patience || p.Reason == NoHolder && p.ObservedGeneration == r.Generation {
+		return false
+	}
+	return len(all[0].Voters) > 0 && all[0].Voters[0] == s.Name
+}
+
+// isForeign reports whether the route has a VIP that only other gateways know, as during a rollout.
+func (s ReplicaState) isForeign(r Route) bool {
+	return slices.ContainsFunc(r.VIPs, func(addr netip.Addr) bool { return cidrs.Contain(s.Foreign, addr) })
+}
+
+// vipsOf returns those of the route's VIPs that the gateways are configured with, in the route's order.
+func (s ReplicaState) vipsOf(r Route) (vips []status.VIP) {
+	for _, addr := range r.VIPs {
+		if i := slices.IndexFunc(s.VIPs, func(v status.VIP) bool { return v.Carries(addr) }); i >= 0 {
+			vips = append(vips, s.VIPs[i])
+		}
+	}
+	return vips
+}
+
+func (s ReplicaState) status(r Route, pods int, problems []cluster.Problem, now time.Time) Status {
+	status := Status{Accepted: accepted(r, problems), ObservedGeneration: r.Generation}
+	if r.Invalid == "" {
+		status.Pods = pods
+	}
+	vips := s.vipsOf(r)
+	if len(vips) > 0 && vips[0].Held {
+		status.Holder = s.Node
+	}
+	status.Programmed = s.programmed(vips, status.Accepted, problems)
+	reason, message := s.dropCause(vips, problems)
+	dropping := True
+	if cause, verdict := s.outage(r, vips, now); cause != "" && status.Programmed.Status == True {
+		reason = TrafficDropped
+		message = cause
+		dropping = verdict
+		status.Programmed = Condition{Status: False, Reason: reason, Message: message}
+	}
+	status.Accepted.Message, status.Programmed.Message = brief(status.Accepted.Message), brief(status.Programmed.Message)
+	status.Accepted.ObservedGeneration, status.Programmed.ObservedGeneration = r.Generation, r.Generation
+	if reason != "" {
+		status.Dropping = Condition{Status: dropping, Reason: reason, Message: brief(message), ObservedGeneration: r.Generation}
+	}
+	return status
+}
+
+func ready(s Status) Condition {
+	c := s.Programmed
+	if s.Accepted.Status != True {
+		c.Reason = s.Accepted.Reason
+		c.Message = s.Accepted.Message
+	}
+	return c
+}
+
+// dropCause returns why a route drops traffic of its pods, or no reason. Agents cannot know that by themselves.
+func (s ReplicaState) dropCause(vips []status.VIP, problems []cluster.Problem) (reason, message string) {
+	if i := slices.IndexFunc(problems, dropsEgress); i >= 0 {
+		return string(problems[i].Reason), problems[i].Message
+	}
+	if i := slices.IndexFunc(vips, func(v status.VIP) bool { return v.Holder == "" }); i >= 0 {
+		c := s.vipCondition(vips[i], "the traffic for that VIP is dropped")
+		return c.Reason, c.Message
+	}
+	return "", ""
+}
+
+// dropsEgress reports whether a problem drops connections that pods open. Callbacks have their Services' events.
+func dropsEgress(p cluster.Problem) bool {
+	return p.Effect == cluster.Drop && p.Field != "spec.callbacks"
+}
+
+func accepted(r Route, problems []cluster.Problem) Condition {
+	if r.Invalid != "" {
+		return Condition{Status: False, Reason: Invalid, Message: r.Invalid}
+	}
+	c := Condition{Status: True, Reason: Accepted, Message: fmt.Sprintf("the spec is valid, and gateways are configured to hold %s", addresses(r.VIPs))}
+	var messages []string
+	for _, p := range problems {
+		if p.Reason == cluster.UnknownVIP {
+			return Condition{Status: False, Reason: string(p.Reason), Message: p.Field + ": " + p.Message}
+		}
+		if len(messages) == 0 {
+			c.Reason = string(p.Reason)
+		}
+		message := p.Message
+		if p.Field != "" {
+			message = p.Field + ": " + message
+		}
+		messages = append(messages, message)
+	}
+	if len(messages) > 0 {
+		c.Message = "in effect, but " + strings.Join(messages, "; ")
+	}
+	return c
+}
+
+// programmed returns the Programmed condition. It is true if every VIP of the route is held and translated, and
+// otherwise says which is not.
+func (s ReplicaState) programmed(vips []status.VIP, accepted Condition, problems []cluster.Problem) Condition {
+	if accepted.Status != True {
+		return Condition{Status: False, Reason: NotAccepted, Message: "the route is not accepted: see the condition Accepted"}
+	}
+	if len(vips) == 0 {
+		return Condition{Status: False, Reason: NoHolder, Message: "no gateway is configured to hold the route's address"}
+	}
+	if i := slices.IndexFunc(problems, func(p cluster.Problem) bool { return p.Reason == cluster.Outdated }); i >= 0 {
+		return Condition{Status: False, Reason: string(cluster.Outdated), Message: problems[i].Message}
+	}
+	lost := "this route's traffic is dropped"
+	if len(vips) > 1 {
+		lost = "the traffic for that VIP is dropped"
+	}
+	all := Condition{Status: True, Reason: Programmed}
+	var messages []string
+	faults := 0
+	for _, v := range vips {
+		c := s.vipCondition(v, lost)
+		if c.Status != True && all.Status == True {
+			all.Status, all.Reason = c.Status, c.Reason
+		}
+		if c.Status != True && len(vips) > 2 { // first, because a long message is cut short
+			messages = slices.Insert(messages, faults, c.Message)
+			faults++
+			continue
+		}
+		messages = append(messages, c.Message)
+	}
+	all.Message = strings.Join(messages, "; ")
+	return all
+}
+
+// vipCondition returns the Programmed condition for one VIP. lost describes the consequence if it has no holder.
+func (s ReplicaState) vipCondition(v status.VIP, lost string) Condition {
+	not := func(reason, format string, args ...any) Condition {
+		return Condition{Status: False, Reason: reason, Message: fmt.Sprintf(format, args...)}
+	}
+	switch {
+	case slices.Contains(s.Abandoned, v.Addr):
+		return not(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor", v.Addr, lost, s.Name)
+	case !v.Held && v.Holder != "": // a further VIP of the route: only its holder knows more
+		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
+	case v.Excluded && len(v.Voters) >= v.Quorum():
+		return not(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes", v.Addr, lost, v.Nodes)
+	case !v.Held && v.Barred != "" && !v.Excluded:
+		return not(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, lost, s.Name, v.Barred)
+	case !v.Held && len(v.Voters) < v.Quorum():
+		return not(NoHolder, "no gateway holds %s, so %s: gateway %s reaches %d of the %d gateways needed for a quorum; check the other gateways and the network between them",
+			v.Addr, lost, s.Name, len(v.Voters), v.Quorum())
+	case !v.Held:
+		return not(NoHolder, "no gateway holds %s, so %s: check the gateways' interfaces and logs, or run kubectl sallyport status", v.Addr, lost)
+	case s.ApplyError != "" && !slices.Contains(s.Unharmed, v.Addr):
+		return not(ApplyFailed, "node %s: %s; will retry", s.Node, s.ApplyError)
+	case v.Unclaimed != "":
+		return not(ClaimFailed, "node %s: %s", s.Node, v.Unclaimed)
+	case v.Conflict != "":
+		return not(VIPConflict, "%s: %s", v.Addr, v.Conflict)
+	case v.Cloud != nil && len(v.Cloud.Problems) > 0:
+		return cloudCondition(v)
+	}
+	return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("node %s holds %s and has applied the SNAT rules", s.Node, v.Addr)}
+}
+
+// cloudCondition reports the first problem of a VIP's mover. A mover that fails does no harm while the cloud delivers.
+func cloudCondition(v status.VIP) Condition {
+	p := v.Cloud.Problems[0]
+	c := Condition{Status: False, Reason: string(p.Reason), Message: fmt.Sprintf("%s: %s", v.Addr, p.Message)}
+	if p.Reason == cluster.MoverFails && len(v.Cloud.Problems) == 1 {
+		c.Status, c.Reason = True, Programmed
+	}
+	return c
+}
+
+// addresses formats a route's VIPs for display.
+func addresses(vips []netip.Addr) string {
+	texts := make([]string, 0, len(vips))
+	for _, v := range vips {
+		texts = append(texts, v.String())
+	}
+	if last := len(texts) - 1; last > 1 {
+		return strings.Join(texts[:last], ", ") + " and " + texts[last]
+	}
+	return strings.Join(texts, " and ")
+}
+
+// longestMessage is in bytes. The API allows 32768 for a condition's message, and 1024 for an event's note.
+const longestMessage = 900
+
+// brief prepares a message for the API.
+func brief(s string) string { return escape.Brief(status.ForHelm(s), longestMessage) }

@@ -1,0 +1,32 @@
+package summary
+
+import (
+	"net/netip"
+
+	"github.com/sallyport/sallyport/host"
+)
+
+// Block says where a block of egress IPs is, and how many of its addresses routes name.
+type Block struct {
+	CIDR   netip.Prefix `json:"cidr"`
+	VIP    netip.Addr   `json:"vip"`
+	Holder string       `json:"holder"`
+	Used   int          `json:"used"`
+	Size   int          `json:"size"`
+}
+
+// AppendBlock appends the block of a VIP, if it has one.
+func AppendBlock(all []Block, cidr netip.Prefix, vip netip.Addr, holder string, used int) []Block {
+	if !cidr.IsValid() {
+		return all
+	}
+	return append(all, Block{CIDR: cidr, VIP: vip, Holder: holder, Used: used, Size: 1 << (cidr.Addr().BitLen() - cidr.Bits())})
+}
+
+// Blocks returns the blocks of a gateway's VIPs.
+func Blocks(s host.Status) (all []Block) {
+	for _, v := range s.VIPs {
+		all = AppendBlock(all, v.Block, v.Addr, v.Holder, v.BlockUsed)
+	}
+	return all
+}

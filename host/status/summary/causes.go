@@ -1,0 +1,138 @@
+// Package summary condenses a status to what fits on one screen: what is wrong, grouped by cause, and which gateway holds
+// what. The commands and the status page share it, so that they give the same verdict.
+package summary
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/host"
+	"github.com/sallyport/sallyport/host/doctor"
+)
+
+// Fault is a problem or a finding, ready for display.
+type Fault struct {
+	Subject string `json:"subject"` // the object, with its file, field or node
+	Message string `json:"message"`
+	Reason  string `json:"reason"` // a problem's reason, or a finding's check
+	Name    string `json:"-"`      // stands for the fault in a list
+}
+
+func (f Fault) String() string { return Tag(f.Reason) + f.Subject + ": " + f.Message }
+
+// Tag formats a reason for the start of a line, because the manual is indexed by reasons. The end of the line is often
+// a command to copy.
+func Tag(reason string) string {
+	if reason == "" {
+		return ""
+	}
+	return "[" + reason + "] "
+}
+
+// Faults returns everything that is wrong according to one program's status.
+func Faults(s host.Status) []Fault { return append(Findings(s), Problems(s.Problems)...) }
+
+// Problems converts problems.
+func Problems(problems []cluster.Problem) (faults []Fault) {
+	for _, p := range problems {
+		faults = append(faults, Fault{Subject: strings.TrimSuffix(p.String(), ": "+p.Message), Message: p.Message, Reason: string(p.Reason), Name: p.Object.Name})
+	}
+	return faults
+}
+
+// Findings runs the doctor's checks on the programs' statuses, and returns the errors and warnings. It leaves out the
+// programs' own Problems, and the checks that need to examine a host.
+func Findings(programs ...host.Status) (faults []Fault) {
+	var hosts []doctor.Host
+	for _, s := range programs {
+		hosts = append(hosts, host.FactsOfStatus(s))
+	}
+	for _, f := range doctor.Examine(hosts, nil).Findings {
+		if f.Severity == doctor.Info {
+			continue
+		}
+		where := ""
+		if f.Where != "" && len(programs) > 1 {
+			where = " on " + f.Where
+		}
+		faults = append(faults, Fault{Subject: f.Object.String() + where, Message: f.Found + ": " + f.Cure, Reason: f.Check, Name: f.Object.Name + where})
+	}
+	return faults
+}
+
+// Doubt returns the verdict on a status without faults whose notes forbid a plain "No problems", and otherwise "".
+func Doubt(notes []cluster.Problem) string {
+	if len(notes) == 0 {
+		return ""
+	}
+	switch worst := slices.MinFunc(notes, compareNotes); {
+	case worst.Reason == cluster.ImpairedHolder:
+		return "Another gateway has a problem that harms traffic:"
+	case worst.Effect == cluster.Drop:
+		return "No problems here, but some traffic gets no reply:"
+	case worst.Effect == cluster.Bypass:
+		return "No problems here, but some pods may use the node's IP:"
+	}
+	return ""
+}
+
+// Notes converts notes. Those that Doubt announces come first, so that a summary has them.
+func Notes(notes []cluster.Problem) []Fault {
+	return Problems(slices.SortedStableFunc(slices.Values(notes), compareNotes))
+}
+
+// compareNotes orders notes by their effect. An impaired holder comes first, because it may be the cause of the others.
+func compareNotes(a, b cluster.Problem) int {
+	weight := func(n cluster.Problem) int {
+		if n.Reason == cluster.ImpairedHolder {
+			return cluster.Drop.Weight() + 1
+		}
+		return n.Effect.Weight()
+	}
+	return weight(b) - weight(a)
+}
+
+// Cause is the first of the faults whose messages differ only in the object's name, in addresses and in numbers.
+type Cause struct {
+	Fault
+	Likewise string `json:"likewise,omitempty"` // counts the others, and names some
+}
+
+// Causes groups the faults, and keeps their order.
+func Causes(faults []Fault) (causes []Cause) {
+	for _, alike := range group(faults, Fault.pattern) {
+		c := Cause{Fault: alike[0]}
+		var names []string
+		for _, f := range alike[1:] {
+			names = append(names, f.Name)
+		}
+		if len(names) > 0 {
+			c.Likewise = fmt.Sprintf("and %d like it: %s", len(names), elide(condense(names), 3))
+		}
+		causes = append(causes, c)
+	}
+	return causes
+}
+
+func (f Fault) pattern() string {
+	words := slices.DeleteFunc(strings.Fields(f.Message), func(word string) bool {
+		return strings.ContainsAny(word, "0123456789") || strings.Trim(word, `,:;()"`) == f.Name
+	})
+	return f.Reason + " " + strings.Join(words, " ")
+}
+
+// group returns the items that share a key, in the order of each key's first item.
+func group[T any, K comparable](items []T, key func(T) K) (groups [][]T) {
+	index := map[K]int{}
+	for _, item := range items {
+		k := key(item)
+		if _, known := index[k]; !known {
+			index[k] = len(groups)
+			groups = append(groups, nil)
+		}
+		groups[index[k]] = append(groups[index[k]], item)
+	}
+	return groups
+}

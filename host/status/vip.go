@@ -1,0 +1,109 @@
+// Package status defines the record of what a gateway knows about a VIP. Status, page, metrics, doctor, trace and the
+// status in the API are all derived from this one record.
+package status
+
+import (
+	"net/netip"
+	"time"
+)
+
+// VIP is a VIP as one gateway replica sees it. An agent knows only the address.
+type VIP struct {
+	Addr      netip.Addr `json:"vip"`
+	Inside    netip.Addr `json:"inside,omitzero"`
+	Interface string     `json:"interface,omitempty"`
+	Holder    string     `json:"holder"` // "" when none is known
+	Held      bool       `json:"held"`   // by this replica
+	// Since is when it became known that Holder holds the VIP, or that nobody does.
+	Since    time.Time `json:"since,omitzero"`
+	Term     uint64    `json:"term"`
+	Voters   []string  `json:"voters"` // heard within the last lease, this replica included
+	Replicas int       `json:"replicas"`
+	// LeaseSeconds is what is left of this replica's own lease.
+	LeaseSeconds float64 `json:"leaseSeconds"`
+	// HeartbeatSeconds is the last round trip to a quorum.
+	HeartbeatSeconds float64           `json:"heartbeatSeconds"`
+	Transitions      map[string]uint64 `json:"transitions"` // changes of holder seen, by reason
+	// WithoutHolderSeconds is the total time since this replica's start in which it knew of no holder.
+	WithoutHolderSeconds float64 `json:"withoutHolderSeconds"`
+	// Failover is the last failover that this replica saw; nil: none.
+	Failover *Failover `json:"failover,omitempty"`
+	// DuplicateOwners is how often another host was seen to claim the VIP.
+	DuplicateOwners uint64 `json:"duplicateOwners"`
+	// Barred says why this replica does not stand for the VIP, "" when it does.
+	Barred string `json:"barred,omitempty"`
+	// Nodes is nil unless the VIP has node= or prefer=. Excluded is true if node= bars this replica, which is no fault.
+	Nodes    *Nodes `json:"nodes,omitempty"`
+	Excluded bool   `json:"excluded,omitempty"`
+	// Impaired names the kinds of this replica's problems that harm the VIP's traffic here. They make it the last choice.
+	Impaired []string `json:"impaired,omitempty"`
+	// Connections counts the VIP's connections in this kernel. Ports lists the destinations that are closest to running
+	// out of source ports, the worst first. Both are counted every 15 to 60 seconds.
+	Connections int       `json:"connections"`
+	Ports       []PortUse `json:"ports,omitempty"`
+	// Replication of the VIP's connections; nil: there is none.
+	Replication *Replication `json:"replication,omitempty"`
+	// Cloud is nil unless the VIP has a mover.
+	Cloud *Cloud `json:"cloud,omitempty"`
+	// Relay counts the detours of a routed VIP's packets; nil: it is not routed.
+	Relay *Relay `json:"relay,omitempty"`
+
+	// Routes are the names of the routes that use the VIP. Free is true if the gateway knows that there are none.
+	Routes []string `json:"routes,omitempty"`
+	Free   bool     `json:"free,omitempty"`
+	// Block has the further egress IPs that the VIP carries. Routes name BlockUsed of them.
+	Block     netip.Prefix `json:"block,omitzero"`
+	BlockUsed int          `json:"blockUsed,omitempty"`
+
+	// Unclaimed says why the address is not on the interface although this replica holds the VIP. Conflict says that
+	// another host claims it as well. A status lists both among its problems.
+	Unclaimed string `json:"-"`
+	Conflict  string `json:"-"`
+}
+
+// VoteOnly is the value of VIP.Barred on a replica that is configured never to hold a VIP. It is no fault.
+const VoteOnly = "this gateway only votes (--vote-only)"
+
+// Carries reports whether the address is the VIP or in its block.
+func (v VIP) Carries(addr netip.Addr) bool { return v.Addr == addr || v.Block.Contains(addr) }
+
+// Quorum returns how many replicas must hear each other for one of them to hold the VIP.
+func (v VIP) Quorum() int { return v.Replicas/2 + 1 }
+
+// Failover is a change from one holder to the next.
+type Failover struct {
+	At     time.Time `json:"at"`
+	From   string    `json:"from"`
+	To     string    `json:"to"`
+	Reason string    `json:"reason"` // why From stopped holding the VIP
+	// Seconds is the time from the old holder's last sign of life to the new holder's first.
+	Seconds float64 `json:"seconds"`
+}
+
+// Replication is the state of replicating one VIP's connections, as one gateway sees it.
+type Replication struct {
+	InStep    bool      `json:"inStep"` // on a standby: it has caught up with the holder
+	Standbys  []Standby `json:"standbys,omitempty"`
+	Bytes     uint64    `json:"bytes"`     // sent and received
+	Snapshots uint64    `json:"snapshots"` // sent
+	Refused   uint64    `json:"refused"`   // entries that this kernel refused because its table was full
+	Overruns  uint64    `json:"overruns"`  // times that this kernel's events came faster than they were read
+}
+
+// Standby is a standby as the holder sees it.
+type Standby struct {
+	Name       string  `json:"name"`
+	InStep     bool    `json:"inStep"` // it has caught up, apart from its lag
+	LagSeconds float64 `json:"lagSeconds"`
+	// Callbacks is always true: every standby gets the connections of callbacks.
+	Callbacks bool `json:"callbacks"`
+}
+
+// Relay counts the packets of a routed VIP that the network delivered to a gateway other than the holder.
+type Relay struct {
+	Sent     uint64 `json:"sent"`     // relayed by this gateway to the holder
+	Received uint64 `json:"received"` // relayed to this gateway as the holder
+	Outbound uint64 `json:"outbound"` // copies of the holder's packets that this gateway sent to partners, in a cloud
+	// Seconds is for how long packets have kept being relayed to this holder; 0 while the network delivers here.
+	Seconds float64 `json:"seconds"`
+}

@@ -1,0 +1,173 @@
+package trace
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// Facts are the answers that a trace has collected.
+type Facts struct {
+	Question Question
+	// Dialled is the Service address that the pod's node translates to the Question's packet; zero: none.
+	Dialled cluster.Packet
+	// API is the pod as the API server has it; nil where there is none.
+	API *Pod
+	// Agent of the pod's node; nil: it did not answer, for the reason in Silent.
+	Agent    *Agent
+	Gateways []Gateway
+	// Silent lists the programs that were asked and did not answer.
+	Silent []Silent
+	// Probe called the destination, and Echo the service at --echo-url. Each is nil unless the user asked for it.
+	Probe *Probe
+	Echo  *Echo
+}
+
+// Pod as the API server has it.
+type Pod struct {
+	Found bool
+	Node  string
+	Phase string
+	Addrs []netip.Addr
+	Annotation
+}
+
+// Annotation of the pod as the API server has it.
+type Annotation struct {
+	Value string
+	Given bool
+}
+
+// Silent is a program that did not answer.
+type Silent struct{ Program, Where, Why string }
+
+// Common is the part of the answer that agents and gateways share.
+type Common struct {
+	Node  string `json:"node"`
+	Live  bool   `json:"live"`  // its view is the source's own
+	Apply string `json:"apply"` // why the last view is not in the kernel, "" when it is
+	// View is what should happen to the packet according to the program's view.
+	View cluster.Explanation `json:"view"`
+	// Filter and Tunnel are the wanted state that the kernel lacks.
+	Filter   []netfilter.Pending `json:"filter,omitempty"`
+	Tunnel   tunnel.Pending      `json:"tunnel"`
+	Settings []string            `json:"settings,omitempty"` // the host's settings that keep the tunnel from working
+	Device   string              `json:"device"`             // of the tunnel
+	// Way is the kernel's route: on an agent for the marked packet to the destination, on a gateway for the reply to
+	// the pod.
+	Way   tunnel.Lookup `json:"way"`
+	NoWay string        `json:"noWay,omitempty"` // why there is none
+	// Refused says why other hosts refuse what this program sends through the tunnel.
+	Refused []string `json:"refused,omitempty"`
+	// Errors are what could not be read.
+	Errors []string `json:"errors,omitempty"`
+	// Connections is a sample of the pod's connections to the destination in this host's conntrack table.
+	Connections []Connection `json:"connections,omitempty"`
+	// Contacted lists the addresses to which the pod has connections on the packet's port, first those that have answered
+	// none.
+	Contacted []netip.Addr `json:"contacted,omitempty"`
+}
+
+// Refuse adds to Refused the program's problems with its own Node, such as a Node that lacks the address that the
+// program sends from.
+func (c *Common) Refuse(own []cluster.Problem) {
+	for _, p := range own {
+		if p.Reason == cluster.UnknownNode {
+			c.Refused = append(c.Refused, p.String())
+		}
+	}
+}
+
+// Connection as connection tracking has it.
+type Connection struct {
+	From     netip.AddrPort `json:"from"`
+	As       netip.AddrPort `json:"as"` // after translation
+	Answered bool           `json:"answered"`
+	Mark     uint32         `json:"mark"`
+}
+
+// Agent is the answer of the agent on the pod's node.
+type Agent struct {
+	Common
+	// Mark is the mark that the node's kernel should give packets for the VIP.
+	Mark   uint32     `json:"mark"`
+	Remote netip.Addr `json:"remote,omitzero"` // where packets for the VIP are tunnelled to
+	Left   bool       `json:"left,omitempty"`  // the pod's interface is gone
+	// Caught lists the devices at which BPF programs hand pods' packets to netfilter.
+	Caught []string `json:"caught,omitempty"`
+	// Endpoint is the address to which a Service translates the packet on this node; zero: none is known.
+	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
+	// Callers is set if the packet's destination is a VIP. It has the pod's address and its node's: a route may allow either.
+	Callers []netip.Addr `json:"callers,omitempty"`
+	// IPVS is true if kube-proxy runs in mode ipvs, which translates Services after our rules.
+	IPVS bool `json:"ipvs,omitempty"`
+	// Path says how large packets to the VIP can be; nil: there is no tunnel to send them through.
+	Path *doctor.Path `json:"path,omitempty"`
+}
+
+// Gateway is the answer of one gateway replica.
+type Gateway struct {
+	Common
+	Name  string `json:"name"`
+	Known bool   `json:"known"` // it is configured to hold the VIP
+	// VIPs are all that it is configured to hold.
+	VIPs   []netip.Addr   `json:"vips,omitempty"`
+	Blocks cluster.Blocks `json:"blocks,omitempty"`
+	// Call is what should happen to a call from outside according to the gateway's view; nil: the question was not
+	// about a call, or the gateway has no view.
+	Call   *cluster.Call `json:"call,omitempty"`
+	Held   bool          `json:"held"`
+	Holder string        `json:"holder"`
+	Voters []string      `json:"voters"`
+	Quorum int           `json:"quorum"`
+	Barred string        `json:"barred,omitempty"`
+	Inside netip.Addr    `json:"inside,omitzero"`
+	// Nodes describes the VIP's node= and prefer=. Excluded is true if node= bars this gateway.
+	Nodes    string `json:"nodes,omitempty"`
+	Excluded bool   `json:"excluded,omitempty"`
+	// Has lists those of the VIP's addresses that the kernel has. Open is how much longer the fence lets each through.
+	Has  []netip.Addr                 `json:"has,omitempty"`
+	Open map[netip.Addr]time.Duration `json:"open,omitempty"`
+	// Outward is the kernel's route to the partner.
+	Outward   tunnel.Lookup `json:"outward"`
+	Interface string        `json:"interface,omitempty"` // of the VIP
+	NoOutward string        `json:"noOutward,omitempty"`
+	Conflict  string        `json:"conflict,omitempty"` // another host that claims the VIP
+	Back      netip.Addr    `json:"back,omitzero"`      // the tunnel end that replies to the pod should go to
+	// Impairments are the gateway's problems that harm the VIP's traffic.
+	Impairments []string `json:"impairments,omitempty"`
+	// RouteProblems are the holder's problems with the packet's route.
+	RouteProblems []string `json:"routeProblems,omitempty"`
+	// Rejections say why the gateway rejects such a new connection of the pod. Limits are those of its route.
+	Rejections []string       `json:"rejections,omitempty"`
+	Limits     cluster.Limits `json:"limits,omitzero"`
+}
+
+// Probe is the result of a real connection from the pod.
+type Probe struct {
+	Connected bool       `json:"connected"`
+	Seen      netip.Addr `json:"seen,omitzero"` // the source address that the outside saw
+	// Listed has the addresses of an echo page that has several. Seen is then zero, because any of them may be the source.
+	Listed []netip.Addr `json:"listed,omitempty"`
+	// Error says why there was no connection, or how the server refused to serve it.
+	Error string `json:"error,omitempty"`
+	// Address is where a hostname or a URL led.
+	Address netip.AddrPort `json:"address,omitzero"`
+}
+
+// Shows reports whether the server has named the address as the source, or as one of several addresses.
+func (p Probe) Shows(addr netip.Addr) bool {
+	return addr.IsValid() && (p.Seen == addr || slices.Contains(p.Listed, addr))
+}
+
+// Echo is the result of a request to a service that answers with its client's address.
+type Echo struct {
+	Probe
+	// EgressIP is the source that the pod's routes give to connections to the service; zero: none is known.
+	EgressIP netip.Addr
+}

@@ -1,2 +1,0 @@
-// Package netns runs a program in another network namespace of this host.
-package netns

@@ -1,0 +1,197 @@
+package nft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// Applier applies tables in the network namespace of the calling thread.
+type Applier struct {
+	log *slog.Logger
+	mu  sync.Mutex // one transaction at a time: two would undo each other
+
+	mirrors map[wire.Table]*mirror
+	cache   *flattenCache
+	owning  bool   // tables get this process as their owner
+	flags   uint32 // of new tables, unless owning
+	commit  func(*wire.Conn, *wire.Transaction) error
+}
+
+// New checks that this process may use nftables. A kernel without nftables is no error yet: Apply fails on it.
+func New(log *slog.Logger) (*Applier, error) {
+	if _, err := Generation(); errors.Is(err, unix.EPERM) {
+		return nil, fmt.Errorf("use nftables: %w: run as root, or with the capability NET_ADMIN", unix.EPERM)
+	}
+	return &Applier{log: log, mirrors: map[wire.Table]*mirror{}, cache: newFlattenCache(), commit: (*wire.Conn).Commit}, nil
+}
+
+// Apply makes the kernel's table equal to t. Counters go on counting.
+func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var want *wanted
+	var invalid error
+	compiled := make(chan struct{})
+	go func() { // compiles while the table is read, which has to happen on the caller's thread
+		a.cache.next()
+		want, invalid = compileWith(t, a.cache)
+		close(compiled)
+	}()
+	m := a.mirror(wire.Table{Family: wire.IP(t.IPv6), Name: t.Name})
+	have, err := m.current()
+	if <-compiled; invalid != nil {
+		return invalid
+	}
+	// Another program may change the table between our read and our write. The kernel then refuses the whole
+	// transaction, and a fresh read shows what is left to do.
+	for attempt := 1; err == nil; attempt++ {
+		if err = a.write(m, want, have); err == nil || attempt == 3 {
+			break
+		}
+		have, err = m.read()
+	}
+	if err == nil {
+		a.own(m)
+		err = m.removeStandIn()
+	}
+	m.refused = err != nil
+	if err != nil {
+		return fmt.Errorf("apply table %s: %w", m.table, withOwnerHint(err))
+	}
+	return nil
+}
+
+// write brings the table from have to want.
+func (a *Applier) write(m *mirror, want *wanted, have *kernelTable) (err error) {
+	want.number(have)
+	flags, fits := have.flags, want.fits(have)
+	if have.flags&a.flags != a.flags { // as in a rule set that other software has saved and restored
+		fits = false
+	}
+	if !have.exists || !fits || a.owning && flags&wire.Persist == 0 {
+		flags = a.flagsOfNewTables(m.conn)
+	}
+	var d *change
+	replace := have.exists && (!fits || flags&^have.flags&wire.Persist != 0)
+	switch {
+	case replace:
+		d, err = a.replace(m, want, flags)
+	default:
+		if d = difference(m.table, want, have, flags); d.tx.Empty() {
+			m.checkedUpTo = m.generation
+			return nil
+		}
+		err = a.commit(m.conn, d.tx)
+	}
+	if err != nil {
+		return err
+	}
+	if replace || !have.exists {
+		m.owned = flags&wire.Owner != 0
+	}
+	m.checkedUpTo = m.generation
+	a.log.Info("rules changed", "table", m.table.Name, "family", m.table.Family.String(), "rebuilt", replace,
+		"chains", d.chains, "elements_added", d.added, "elements_removed", d.removed)
+	return nil
+}
+
+func (a *Applier) mirror(t wire.Table) *mirror {
+	if a.mirrors[t] == nil {
+		a.mirrors[t] = &mirror{table: t, bufferSize: eventBufferSize}
+	}
+	return a.mirrors[t]
+}
+
+// Counters reads the counters of a table, of both families together. A table that
+// is not there has none.
+func (a *Applier) Counters(_ context.Context, table string) (map[string]netfilter.Counts, error) {
+	return sumCounters(wire.Table{Family: ipv4, Name: table}, wire.Table{Family: ipv6, Name: table})
+}
+
+// CountersOf is Counters for one address family.
+func (a *Applier) CountersOf(_ context.Context, table string, v6 bool) (map[string]netfilter.Counts, error) {
+	return sumCounters(wire.Table{Family: wire.IP(v6), Name: table})
+}
+
+func sumCounters(tables ...wire.Table) (map[string]netfilter.Counts, error) {
+	return connected(func(c *wire.Conn) (map[string]netfilter.Counts, error) {
+		sum := map[string]netfilter.Counts{}
+		for _, t := range tables {
+			counters, err := c.Counters(t)
+			if err != nil {
+				return nil, fmt.Errorf("read the counters of table %s: %w", t, err)
+			}
+			for name, n := range counters {
+				name = modelName(name)
+				sum[name] = netfilter.Counts{Packets: sum[name].Packets + n.Packets, Bytes: sum[name].Bytes + n.Bytes}
+			}
+		}
+		return sum, nil
+	})
+}
+
+// Remove takes a table of ours out of the kernel, in one address family.
+func (a *Applier) Remove(_ context.Context, table string, v6 bool) error {
+	if !strings.HasPrefix(table, "sally") {
+		return fmt.Errorf("remove table %s: not a Sallyport table", table)
+	}
+	return a.remove(func(name string) bool { return name == table || name == table+standInSuffix }, wire.IP(v6))
+}
+
+// Cleanup takes every table of ours out of the kernel, whatever version made it, except those that are named.
+func (a *Applier) Cleanup(_ context.Context, except ...string) error {
+	return a.remove(func(name string) bool { return strings.HasPrefix(name, "sally_") && !slices.Contains(except, name) }, ipv4, ipv6, wire.ARP, wire.Netdev)
+}
+
+func (a *Applier) remove(which func(string) bool, families ...family) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	_, err := connected(func(c *wire.Conn) (none struct{}, err error) {
+		var errs []error
+		for _, f := range families {
+			tables, err := c.Tables(f)
+			if err != nil {
+				errs = append(errs, fmt.Errorf("list the tables of family %s: %w", f, err))
+			}
+			for _, name := range slices.Sorted(maps.Keys(tables)) {
+				if which(name) {
+					errs = append(errs, a.removeTable(c, wire.Table{Family: f, Name: name}))
+				}
+			}
+		}
+		return none, errors.Join(errs...)
+	})
+	if errors.Is(err, wire.ErrNoNFTables) {
+		return nil
+	}
+	return err
+}
+
+func (a *Applier) removeTable(c *wire.Conn, t wire.Table) error {
+	m := a.mirrors[t]
+	if m != nil {
+		if err := m.connect(); err != nil {
+			return err
+		}
+		c = m.conn // it may own the table
+	}
+	if err := c.DeleteTable(t); err != nil {
+		return withOwnerHint(err)
+	}
+	if m != nil {
+		m.owned = false
+	}
+	a.log.Info("rules removed", "table", t.Name, "family", t.Family.String())
+	return nil
+}

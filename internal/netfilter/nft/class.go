@@ -1,0 +1,281 @@
+package nft
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// entry is an element of a classifier's maps, without the class number that begins its key.
+type entry struct {
+	first, last string
+	data        string
+}
+
+// class holds the map entries that the sources of one class share. Classes with equal entries are merged.
+type class struct {
+	entries [targetMaps][]entry // sorted, for each map
+	size    int                 // how many sources it has
+}
+
+// A classifier has a map of targets for each protocol with ports, and a last one for the targets without ports. The
+// protocol is no part of a key, because nft 1.0.6 to 1.0.9 cannot load the listing of such a look-up.
+const targetMaps, byHost = len(withPorts) + 1, len(withPorts)
+
+var withPorts = [...]string{"tcp", "udp", "sctp"}
+
+func targetMap(classifier string, i int) string {
+	if i == byHost {
+		return hostsMap(classifier)
+	}
+	return classifier + "-" + withPorts[i]
+}
+
+// source is a raw address and the index of its class.
+type source struct {
+	raw   string
+	class int
+}
+
+// compiledClassifier is a flattened classifier whose classes have no numbers yet.
+type compiledClassifier struct {
+	name                     string
+	bySource, byPort, byHost kind
+	classes                  []class
+	sources                  []source // sorted
+	seconds                  []source // sorted: the sources that have a second class, with that class
+	others                   class    // for addresses that are not in sources
+}
+
+// othersClass is the class number of sources that have no class of their own. It is not the highest number, because nft
+// calls that one "root".
+const othersClass = 0xfffffffe
+
+// classifier flattens a classifier's targets and groups its sources.
+func (w *wanted) classifier(c netfilter.Classifier, use netfilter.Classify) (compiledClassifier, error) {
+	out := compiledClassifier{name: c.Name, bySource: sourceClass, byPort: portVerdict, byHost: hostVerdict}
+	if c.Inbound {
+		out.bySource = socketClass
+	}
+	if use.To == nil {
+		out.byPort, out.byHost = portMark, hostMark
+	}
+	data := func(value uint32) (string, error) {
+		if use.To == nil {
+			return wire.Native(value), nil
+		}
+		if to, known := use.To[value]; known {
+			return objectName(to), nil
+		}
+		return "", fmt.Errorf("classifier %s: there is no chain for value %#x", c.Name, value)
+	}
+	classes, at, err := w.classesOf(c, data)
+	if err != nil {
+		return out, err
+	}
+	others, _, err := w.classesOf(netfilter.Classifier{Name: c.Name, Classes: [][]netfilter.Target{c.Others}}, data)
+	if err != nil {
+		return out, err
+	}
+	out.others = others[0]
+	out.classes, out.sources = classes, make([]source, 0, len(c.Sources))
+	for i, a := range w.keys(len(c.Sources), func(i int) netip.Addr { return c.Sources[i].Addr }) {
+		s := c.Sources[i]
+		if c.Inbound {
+			a = rawPorts(s.Addr, s.Protocol, s.Port)
+		}
+		out.sources = append(out.sources, source{a, at[s.Class]})
+		classes[at[s.Class]].size++
+		if s.Then > 0 {
+			out.seconds = append(out.seconds, source{a, at[s.Then-1]})
+			classes[at[s.Then-1]].size++
+		}
+	}
+	return out, nil
+}
+
+// number builds the maps of each classifier. A class keeps the number that it has in the kernel, if it has one.
+func (w *wanted) number(have *kernelTable) {
+	for _, c := range w.classifiers {
+		var before, targets [targetMaps]elements
+		for i := range targets {
+			before[i], targets[i] = have.elements[targetMap(c.name, i)], w.cache.buffers[targetMap(c.name, i)][:0]
+		}
+		ids := numbers(c, have.elements[sourcesMap(c.name)], have.elements[secondsMap(c.name)], before)
+		data, inOrder := make([]string, len(ids)), make([]int, 0, len(ids))
+		for i, id := range ids {
+			if data[i] = wire.Native(id); id != 0 {
+				inOrder = append(inOrder, i)
+			}
+		}
+		slices.SortFunc(inOrder, func(a, b int) int { return cmp.Compare(ids[a], ids[b]) })
+		add := func(c class, id uint32) {
+			prefix := rawClass(id)
+			for i, entries := range c.entries {
+				for _, e := range entries {
+					targets[i] = append(targets[i], element{key{prefix + e.first, prefix + e.last}, e.data})
+				}
+			}
+		}
+		for _, i := range inOrder {
+			add(c.classes[i], ids[i])
+		}
+		add(c.others, othersClass) // last, because its number is the highest
+		keep := func(name string, k kind, list elements) {
+			w.sets[name], w.cache.buffers[name] = wantedSet{k, list}, list
+		}
+		keepSources := func(name string, sources []source) {
+			list := w.cache.buffers[name][:0]
+			for _, s := range sources {
+				list = append(list, element{key{s.raw, s.raw}, data[s.class]})
+			}
+			keep(name, c.bySource, list)
+		}
+		keepSources(sourcesMap(c.name), c.sources)
+		if len(c.seconds) > 0 {
+			keepSources(secondsMap(c.name), c.seconds)
+		}
+		keep(hostsMap(c.name), c.byHost, targets[byHost])
+		for i := range withPorts {
+			keep(targetMap(c.name, i), c.byPort, targets[i])
+		}
+	}
+}
+
+// classesOf flattens the targets of each class and merges equal classes. at maps an index of c.Classes to
+// an index of classes.
+func (w *wanted) classesOf(c netfilter.Classifier, data func(uint32) (string, error)) (classes []class, at []int, err error) {
+	known := map[string]int{}
+	for _, targets := range c.Classes {
+		var out class
+		for _, b := range w.cache.of(targets) {
+			if !w.ours(b.First) {
+				continue
+			}
+			d, err := data(b.Value)
+			if err != nil {
+				return nil, nil, err
+			}
+			// A box with several protocols has the value of the box with protocol 255, which IANA reserves.
+			i := slices.IndexFunc(withPorts[:], func(p string) bool { return netfilter.ProtocolNumbers[p] == b.FirstProtocol })
+			if b.LastProtocol == 255 {
+				out.entries[byHost] = append(out.entries[byHost], entry{wire.Addr(b.First), wire.Addr(b.Last), d})
+			} else if i >= 0 && b.LastProtocol == b.FirstProtocol && !c.Inbound && !c.BeforeDNAT {
+				out.entries[i] = append(out.entries[i], entry{rawPort(b.First, b.Ports.First), rawPort(b.Last, b.Ports.Last), d})
+			}
+		}
+		fp := fingerprint(out)
+		i, same := known[fp]
+		if !same {
+			i = len(classes)
+			known[fp] = i
+			classes = append(classes, out)
+		}
+		at = append(at, i)
+	}
+	return classes, at, nil
+}
+
+// fingerprint returns a string that is equal for classes with equal entries. It sorts the entries in place.
+func fingerprint(c class) string {
+	compare := func(a, b entry) int {
+		return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last), cmp.Compare(a.data, b.data))
+	}
+	var out []byte
+	for _, list := range c.entries {
+		slices.SortFunc(list, compare)
+		for _, e := range list {
+			out = append(out, e.first...)
+			out = append(out, e.last...)
+			out = append(append(out, e.data...), 0)
+		}
+		out = append(out, 1)
+	}
+	return string(out)
+}
+
+// numbers returns a number for each class, so that a change of one source or target does not renumber the rest. A class
+// gets the number that most of its sources have in the kernel, else the number of a class in the kernel with equal
+// entries, else a free one. A class without sources gets 0.
+func numbers(c compiledClassifier, sources, seconds elements, targets [targetMaps]elements) []uint32 {
+	ids, taken, open := make([]uint32, len(c.classes)), map[uint32]bool{0: true, othersClass: true, exceptedClass: true}, 0
+	for _, class := range c.classes {
+		open += min(1, class.size)
+	}
+	settle := func(i int, id uint32) {
+		if c.classes[i].size > 0 && ids[i] == 0 && !taken[id] {
+			ids[i], taken[id] = id, true
+			open--
+		}
+	}
+	for i, id := range commonestNumbers(len(c.classes), c.sources, sources) {
+		settle(i, id)
+	}
+	for i, id := range commonestNumbers(len(c.classes), c.seconds, seconds) {
+		settle(i, id)
+	}
+	if open == 0 {
+		return ids
+	}
+	same := numbersByFingerprint(targets)
+	for i, class := range c.classes {
+		settle(i, same[fingerprint(class)])
+	}
+	next := uint32(1)
+	for i := range c.classes {
+		for taken[next] {
+			next++
+		}
+		settle(i, next)
+	}
+	return ids
+}
+
+// numbersByFingerprint returns the numbers of the classes that the kernel has, by their fingerprints.
+func numbersByFingerprint(targets [targetMaps]elements) map[string]uint32 {
+	there := map[uint32]*class{}
+	for i, have := range targets {
+		for _, e := range have {
+			id := wire.Uint32(e.first[:4])
+			if there[id] == nil {
+				there[id] = &class{}
+			}
+			there[id].entries[i] = append(there[id].entries[i], entry{e.first[4:], e.last[4:], e.data})
+		}
+	}
+	same := map[string]uint32{}
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(there))) {
+		same[fingerprint(*there[id])] = id
+	}
+	return same
+}
+
+// commonestNumbers returns, for each class, the number that most of its sources have in the kernel, or 0 if the kernel
+// has none of them.
+func commonestNumbers(classes int, sources []source, have elements) []uint32 {
+	type vote struct {
+		class int
+		id    uint32
+	}
+	votes := map[vote]int{}
+	for _, s := range sources {
+		for len(have) > 0 && have[0].first < s.raw {
+			have = have[1:]
+		}
+		if len(have) > 0 && have[0].first == s.raw {
+			votes[vote{s.class, nativeValue(have[0].data)}]++
+		}
+	}
+	best, most := make([]uint32, classes), make([]int, classes)
+	for v, n := range votes {
+		if v.id != 0 && (n > most[v.class] || n == most[v.class] && v.id < best[v.class]) {
+			best[v.class], most[v.class] = v.id, n
+		}
+	}
+	return best
+}

@@ -1,0 +1,145 @@
+package nft
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// change is a transaction for one table, and a summary of its contents.
+type change struct {
+	tx             *wire.Transaction
+	table          wire.Table
+	chains         int
+	added, removed int
+}
+
+// difference returns the change that turns have into w. If the table has to be created, it gets the flags.
+func difference(t wire.Table, w *wanted, have *kernelTable, flags uint32) *change {
+	d := &change{tx: &wire.Transaction{}, table: t}
+	d.fill(w, have, flags)
+	return d
+}
+
+// fill adds the operations that turn have into w. If have does not exist, its counters are the values to start from.
+func (d *change) fill(w *wanted, have *kernelTable, flags uint32) {
+	tx, counters := d.tx, have.counters
+	if !have.exists {
+		tx.AddTable(d.table, flags)
+		counters = nil
+	}
+	kept := map[string]bool{}
+	for _, name := range w.counters {
+		kept[name] = true
+		if _, there := counters[name]; !there {
+			tx.AddCounter(d.table, name, have.counters[name])
+		}
+	}
+	chains := map[string]bool{}
+	for _, c := range w.chains {
+		chains[c.name] = true
+		if _, there := have.chains[c.name]; !there {
+			tx.AddChain(d.table, c.name, c.shape.onWire())
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(w.sets)) {
+		set := w.set(name, w.sets[name].kind)
+		if _, there := have.sets[name]; !there {
+			tx.AddSet(d.table, set)
+		}
+		d.elements(set, w.sets[name].elements, have.elements[name])
+	}
+	for _, c := range w.chains {
+		d.rules(c, have)
+	}
+	// Now delete what is no longer referenced: first the rules of stale chains, which refer to maps, then the maps,
+	// which refer to chains and counters.
+	var stale []string
+	for _, name := range slices.Sorted(maps.Keys(have.chains)) {
+		if !chains[name] {
+			stale = append(stale, name)
+			tx.FlushChain(d.table, name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(have.sets)) {
+		if _, wanted := w.sets[name]; !wanted {
+			tx.DeleteSet(d.table, name)
+		}
+	}
+	for _, name := range stale {
+		tx.DeleteChain(d.table, name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(counters)) {
+		if !kept[name] {
+			tx.DeleteCounter(d.table, name)
+		}
+	}
+}
+
+// fits reports whether the kernel's table can be changed into the wanted one. It cannot if an object has another shape,
+// such as a chain at another hook, which only another program or another release can have caused.
+func (w *wanted) fits(have *kernelTable) bool {
+	if have.flags&^(wire.Owner|wire.Persist) != 0 {
+		return false // dormant
+	}
+	for _, c := range w.chains {
+		if shape, there := have.chains[c.name]; there && shape != c.shape {
+			return false
+		}
+	}
+	for name, set := range w.sets {
+		if declared, there := have.sets[name]; there && !declared.Fits(w.set(name, set.kind)) {
+			return false
+		}
+	}
+	return true
+}
+
+// manyRanges is the number of ranges from which it may be faster to flush a map than to delete them.
+const manyRanges = 512
+
+// elements brings one set up to date. Removals come first: an interval that is to
+// be replaced overlaps the one replacing it, and a map's datum cannot be changed.
+func (d *change) elements(set wire.Set, want, have elements) {
+	if set.Dynamic {
+		return
+	}
+	gone, added := want.diff(have)
+	// Deleting thousands of ranges one by one takes seconds. A flush costs about a quarter as much for each element.
+	if set.Interval && len(gone) > max(manyRanges, len(have)/4) {
+		d.tx.FlushSet(d.table, set.Name)
+		d.removed += len(have)
+		gone, added = nil, want
+	}
+	d.tx.DeleteElements(d.table, set, gone.onWire()...)
+	d.tx.AddElements(d.table, set, added.onWire()...)
+	d.removed += len(gone)
+	d.added += len(added)
+}
+
+func (e elements) onWire() []wire.Element {
+	list := make([]wire.Element, len(e))
+	for i, el := range e {
+		list[i] = wire.Element{Key: el.first, KeyEnd: el.last, Data: el.data}
+	}
+	return list
+}
+
+// isIn reports whether the kernel's chain has exactly these rules.
+func (c wantedChain) isIn(have *kernelTable) bool {
+	return slices.EqualFunc(c.lines, have.rules[c.name], func(want line, comment string) bool { return want.comment == comment })
+}
+
+// rules rewrites a chain unless it has exactly the wanted rules, in the wanted order.
+func (d *change) rules(c wantedChain, have *kernelTable) {
+	if c.isIn(have) {
+		return
+	}
+	d.chains++
+	// Also a chain that was empty: the host's other program may be filling the same table.
+	d.tx.FlushChain(d.table, c.name)
+	for _, l := range c.lines {
+		d.tx.AddRule(d.table, c.name, l.comment, l.statement)
+	}
+}

@@ -1,0 +1,45 @@
+package nft
+
+import (
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// Droppers names other programs' chains at the given hook that may drop packets: those with a drop policy, and those
+// whose table has a rule that drops or rejects.
+func Droppers(at netfilter.Hook) ([]string, error) {
+	table := func(p place) place { return place{p.family, p.table, ""} }
+	return chainsOfOthers(table, drops, func(c chainShape, has bool) string {
+		switch {
+		case c.kind == "" || c.hook != hooks[at].hook:
+		case c.policy != policyAccept:
+			return "policy drop"
+		case has:
+			return "policy accept"
+		}
+		return ""
+	})
+}
+
+// drops reports whether the rule drops or rejects: by a verdict, by nft's reject, or by iptables' REJECT target.
+func drops(expressions string) bool {
+	for name, attrs := range expressionsOf(expressions) {
+		switch {
+		case name == "reject",
+			name == "target" && wire.Text(attrs[unix.NFTA_TARGET_NAME]) == "REJECT",
+			name == "immediate" && verdictOf(attrs) == verdictDrop:
+			return true
+		}
+	}
+	return false
+}
+
+const verdictDrop = "\x00\x00\x00\x00" // NF_DROP
+
+// verdictOf returns the code of the verdict that an immediate expression loads, or "" if it loads something else.
+func verdictOf(immediate attributes) string {
+	verdict := attributesOf(immediate[unix.NFTA_IMMEDIATE_DATA])[unix.NFTA_DATA_VERDICT]
+	return attributesOf(verdict)[unix.NFTA_VERDICT_CODE]
+}

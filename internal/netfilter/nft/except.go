@@ -1,0 +1,51 @@
+package nft
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// exceptedClass is the class number of packets to a classifier's exceptions. No map has an entry for it.
+const exceptedClass = othersClass - 1
+
+// except adds the sets of a classifier's exceptions, and returns the statements that look a packet up in them.
+// Classifiers with the same exceptions share the sets.
+//
+// Each prefix length has a hash set. A cluster has thousands of ranges but few lengths, and a new node then adds its
+// own elements only, whereas a set of intervals would have to merge and split its neighbours.
+func (w *wanted) except(c netfilter.Classifier, all []netfilter.Classifier) (lookups []wire.Statement) {
+	first := all[slices.IndexFunc(all, func(other netfilter.Classifier) bool { return slices.Equal(other.Except, c.Except) })]
+	if shared, made := w.exceptions[first.Name]; made {
+		return shared
+	}
+	var sizes [129]int
+	for _, p := range c.Except {
+		sizes[p.Bits()]++
+	}
+	byLength := map[int][]element{}
+	nameOf := func(bits int) string { return fmt.Sprintf("%s-except-%d", first.Name, bits) }
+	for i, raw := range w.keys(len(c.Except), func(i int) netip.Addr { return c.Except[i].Addr() }) {
+		bits := c.Except[i].Bits()
+		list := byLength[bits]
+		if list == nil {
+			list = w.cache.buffer(nameOf(bits), sizes[bits])
+		}
+		byLength[bits] = append(list, element{key: key{raw, raw}})
+	}
+	for _, bits := range slices.Sorted(maps.Keys(byLength)) {
+		name := nameOf(bits)
+		w.sets[name] = wantedSet{kind: networks, elements: sortElements(byLength[bits])}
+		dst := w.family.Dst()
+		if size := 8 * len(byLength[bits][0].first); bits < size {
+			dst = dst.Masked(string(net.CIDRMask(bits, size)))
+		}
+		lookups = append(lookups, w.set(name, networks).Has(dst))
+	}
+	return lookups
+}

@@ -1,0 +1,76 @@
+package nft
+
+import (
+	"hash/maphash"
+	"slices"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// flattenCache keeps the boxes of each list of targets from one Apply to the next. A change of one route leaves the
+// other lists as they were, and flattening a list takes far longer than comparing it.
+type flattenCache struct {
+	seed        maphash.Seed
+	before, now map[uint64]flatTargets
+	// buffers holds the elements of the classifiers' maps and of large sets, by name. Each Apply reuses their memory.
+	buffers map[string]elements
+}
+
+type flatTargets struct {
+	targets []netfilter.Target
+	boxes   []netfilter.Box
+}
+
+func newFlattenCache() *flattenCache {
+	return &flattenCache{seed: maphash.MakeSeed(), now: map[uint64]flatTargets{}, buffers: map[string]elements{}}
+}
+
+// largeSet is the size from which a set's memory is kept. Smaller sets come and go with routes.
+const largeSet = 1000
+
+// buffer returns an empty list with room for the n elements of a set. The list is valid until the next Apply.
+func (f *flattenCache) buffer(set string, n int) elements {
+	if n < largeSet {
+		return make(elements, 0, n)
+	}
+	f.buffers[set] = slices.Grow(f.buffers[set][:0], n)
+	return f.buffers[set]
+}
+
+// next starts a new table. An entry that this table does not use is dropped at the following call.
+func (f *flattenCache) next() { f.before, f.now = f.now, make(map[uint64]flatTargets, len(f.now)) }
+
+// of returns netfilter.Flatten(targets), from the cache if possible. The caller must not change the boxes.
+func (f *flattenCache) of(targets []netfilter.Target) []netfilter.Box {
+	at := f.hash(targets)
+	known, is := f.now[at]
+	if !is {
+		known, is = f.before[at]
+	}
+	if !is || !slices.EqualFunc(known.targets, targets, sameTarget) {
+		known = flatTargets{boxes: netfilter.Flatten(targets)}
+		for _, t := range targets { // the caller may change them
+			t.Except, t.Ports = slices.Clone(t.Except), slices.Clone(t.Ports)
+			known.targets = append(known.targets, t)
+		}
+	}
+	f.now[at] = known
+	return known.boxes
+}
+
+func (f *flattenCache) hash(targets []netfilter.Target) uint64 {
+	var h maphash.Hash
+	h.SetSeed(f.seed)
+	for _, t := range targets {
+		maphash.WriteComparable(&h, t.CIDR)
+		maphash.WriteComparable(&h, t.Value)
+		for _, p := range t.Ports {
+			maphash.WriteComparable(&h, p)
+		}
+	}
+	return h.Sum64()
+}
+
+func sameTarget(a, b netfilter.Target) bool {
+	return a.CIDR == b.CIDR && a.Value == b.Value && a.Tier == b.Tier && slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
+}

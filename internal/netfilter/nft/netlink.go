@@ -1,0 +1,30 @@
+package nft
+
+import (
+	"errors"
+
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+type family = wire.Family
+
+const ipv4, ipv6 = wire.IPv4, wire.IPv6
+
+// connected calls use with a new connection in the network namespace of the calling thread.
+func connected[T any](use func(*wire.Conn) (T, error)) (result T, err error) {
+	c, err := wire.Open()
+	if err != nil {
+		return result, err
+	}
+	defer c.Close()
+	return use(c)
+}
+
+// ask is Conn.Ask on a connection of its own. A kernel without nftables has no objects.
+func ask(q wire.Query, visit func(kind uint16, value string) error, end func()) error {
+	_, err := connected(func(c *wire.Conn) (none struct{}, err error) { return none, c.Ask(q, visit, end) })
+	if errors.Is(err, wire.ErrNoNFTables) {
+		return nil
+	}
+	return err
+}

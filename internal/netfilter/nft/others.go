@@ -1,0 +1,284 @@
+package nft
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+)
+
+// families are the table families whose rules a pod's packet can meet.
+var families = []family{ipv4, ipv6, wire.Inet, wire.Bridge, wire.Netdev}
+
+// Others returns the mark bits and conntrack zones that other programs' rules write, chain by chain, including the
+// rules of iptables-nft. It decodes the kernel's expressions, because nft's listing of them changes with its version.
+func Others() ([]netfilter.Writes, error) {
+	var list []netfilter.Writes
+	for _, f := range families {
+		found := map[place]*netfilter.Writes{}
+		err := retryInterrupted(func() error {
+			clear(found)
+			return everyRule(f, func(at place, expressions string) error {
+				rule := writes(expressions)
+				if rule.mark != rule.markSet && isPreroutingNAT(at) {
+					rule.mark = rule.markSet
+				}
+				if rule.mark|rule.connMark == 0 && len(rule.zones) == 0 && !rule.mutesNew {
+					return nil
+				}
+				w := found[at]
+				if w == nil {
+					w = &netfilter.Writes{Where: fmt.Sprintf("nftables table %s %s, chain %s", f, at.table, at.chain)}
+					found[at] = w
+				}
+				w.Mark |= rule.mark
+				w.ConnMark |= rule.connMark
+				w.MutesNew = w.MutesNew || rule.mutesNew
+				w.Zones = append(w.Zones, rule.zones...)
+				return nil
+			})
+		})
+		if err != nil {
+			return nil, err
+		}
+		for at, w := range found {
+			if !ours(at.table) {
+				list = append(list, *w)
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b netfilter.Writes) int { return cmp.Compare(a.Where, b.Where) })
+	return list, nil
+}
+
+// isPreroutingNAT reports whether the chain is such a base chain. It may clear Sallyport's bits, because a packet that has
+// them at that point has ended its NAT in one of Sallyport's chains.
+func isPreroutingNAT(at place) bool {
+	chains, _ := connected(func(c *wire.Conn) (map[string]chainShape, error) { // without them, the chain counts
+		return readChains(c, wire.Table{Family: at.family, Name: at.table}, at.chain)
+	})
+	shape, ours := chains[at.chain], hooks[netfilter.PreroutingNAT]
+	return shape.kind == ours.kind && shape.hook == ours.hook && shape.priority > ours.priority
+}
+
+// place identifies a chain.
+type place struct {
+	family       family
+	table, chain string
+}
+
+// retryInterrupted calls read, and calls it again if a change of the rules interrupted the dump.
+func retryInterrupted(read func() error) error {
+	_, err := listwatch.Whole(func() (struct{}, error) { return struct{}{}, read() })
+	return err
+}
+
+// everyRule calls visit with the raw expressions of every rule of a family, whichever program made it.
+func everyRule(f family, visit func(at place, expressions string) error) error {
+	return everyRuleIn(f, nil, visit)
+}
+
+// everyRuleIn is everyRule for the rules whose attributes have the names.
+func everyRuleIn(f family, names map[uint16]string, visit func(at place, expressions string) error) error {
+	at, expressions := place{family: f}, ""
+	var bad error
+	err := ask(wire.Query{Message: unix.NFT_MSG_GETRULE, Family: f, Names: names}, func(kind uint16, value string) error {
+		switch kind {
+		case unix.NFTA_RULE_TABLE:
+			at.table = wire.Text(value)
+		case unix.NFTA_RULE_CHAIN:
+			at.chain = wire.Text(value)
+		case unix.NFTA_RULE_EXPRESSIONS:
+			expressions = value
+		}
+		return bad
+	}, func() {
+		if bad == nil {
+			bad = visit(at, expressions)
+		}
+		at, expressions = place{family: f}, ""
+	})
+	if err := cmp.Or(err, bad); err != nil {
+		return fmt.Errorf("read the rules of family %s: %w", f, err)
+	}
+	return nil
+}
+
+// ours reports whether the table is one of Sallyport's.
+func ours(table string) bool { return strings.HasPrefix(table, "sally") }
+
+// effect is what a rule writes.
+type effect struct {
+	mark     uint32
+	markSet  uint32 // those bits of mark that may become 1
+	connMark uint32
+	zones    []uint16
+	mutesNew bool
+}
+
+// eventNew is the bit of IPCT_NEW in a mask of conntrack events.
+const eventNew = 1
+
+// register models an nftables register while a rule is analysed: which mark it was loaded from, and which bits may have
+// changed since.
+type register struct {
+	of      string // "meta" or "ct": the mark that was loaded; "" for anything else
+	changed uint32
+	zero    uint32 // the bits that are certainly 0
+	value   string // of an immediate
+}
+
+// into returns the bits of a mark that writing the register to it can change.
+func (r register) into(of string) uint32 {
+	if r.of != of {
+		return allBits
+	}
+	return r.changed
+}
+
+const allBits = ^uint32(0)
+
+// writes finds what one rule writes, by tracking the changed bits of each register through its expressions. An unknown
+// expression counts as changing all bits: better to name a chain in vain than to miss one.
+func writes(expressions string) (e effect) {
+	regs := map[uint32]register{}
+	for name, attrs := range expressionsOf(expressions) {
+		e.expression(name, attrs, regs)
+	}
+	return e
+}
+
+func (e *effect) expression(name string, attrs attributes, regs map[uint32]register) {
+	num := func(kind uint16) uint32 { return wire.Uint32(attrs[kind]) }
+	mark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK ||
+		name == "ct" && num(unix.NFTA_CT_KEY) == unix.NFT_CT_MARK
+	load := func(dreg uint16) {
+		regs[num(dreg)] = register{}
+		if mark {
+			regs[num(dreg)] = register{of: name}
+		}
+	}
+	switch name {
+	case "cmp", "counter", "match", "limit", "log", "range":
+	case "meta":
+		switch _, set := attrs[unix.NFTA_META_SREG]; {
+		case !set:
+			load(unix.NFTA_META_DREG)
+		case mark:
+			r := regs[num(unix.NFTA_META_SREG)]
+			e.mark, e.markSet = e.mark|r.into(name), e.markSet|r.into(name)&^r.zero
+		}
+	case "ct":
+		switch _, set := attrs[unix.NFTA_CT_SREG]; {
+		case !set:
+			load(unix.NFTA_CT_DREG)
+		case mark:
+			e.connMark |= regs[num(unix.NFTA_CT_SREG)].into(name)
+		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_EVENTMASK:
+			v := regs[num(unix.NFTA_CT_SREG)].value
+			e.mutesNew = len(v) != 4 || native32(v)&eventNew == 0
+		case num(unix.NFTA_CT_KEY) == unix.NFT_CT_ZONE:
+			if v := regs[num(unix.NFTA_CT_SREG)].value; len(v) >= 2 {
+				e.zones = append(e.zones, binary.NativeEndian.Uint16([]byte(v)))
+			}
+		}
+	case "immediate":
+		regs[num(unix.NFTA_IMMEDIATE_DREG)] = register{value: dataValue(attrs[unix.NFTA_IMMEDIATE_DATA])}
+	case "bitwise":
+		r := regs[num(unix.NFTA_BITWISE_SREG)]
+		mask, xor := dataValue(attrs[unix.NFTA_BITWISE_MASK]), dataValue(attrs[unix.NFTA_BITWISE_XOR])
+		if len(mask) == 4 && len(xor) == 4 {
+			r.changed = r.changed&native32(mask) | ^native32(mask) | native32(xor)
+			r.zero = (r.zero | ^native32(mask)) &^ native32(xor)
+		} else { // a shift, or two registers
+			r = register{}
+		}
+		regs[num(unix.NFTA_BITWISE_DREG)] = r
+	case "target":
+		e.target(wire.Text(attrs[unix.NFTA_TARGET_NAME]), num(unix.NFTA_TARGET_REV), attrs[unix.NFTA_TARGET_INFO])
+		e.markSet = e.mark
+	default:
+		clear(regs)
+	}
+}
+
+// target records what an iptables target writes. info is its struct from include/uapi/linux/netfilter/xt_*.h.
+func (e *effect) target(name string, revision uint32, info string) {
+	word := func(i int) uint32 {
+		if len(info) < 4*i+4 {
+			return 0
+		}
+		return native32(info[4*i : 4*i+4])
+	}
+	const set = 0 // XT_CONNMARK_SET
+	mode := 12
+	if revision > 1 {
+		mode = 14 // behind the shift
+	}
+	switch {
+	case name == "MARK":
+		e.mark |= word(0) | word(1)
+	case name == "TPROXY": // the packet goes to a local socket, so the bits that the mask clears do not matter
+		e.mark |= word(1)
+	case name == "CONNMARK" && len(info) > mode && info[mode] == set:
+		e.connMark |= word(0) | word(1)
+	case name == "CONNMARK": // one mark copied to the other
+		e.mark |= word(1) | word(2)
+	case name == "CT" && len(info) >= 4:
+		e.mutesNew = word(1) != 0 && word(1)&eventNew == 0
+		if zone := binary.NativeEndian.Uint16([]byte(info[2:4])); zone != 0 {
+			e.zones = append(e.zones, zone)
+		}
+	}
+}
+
+func dataValue(data string) string { return attributesOf(data)[unix.NFTA_DATA_VALUE] }
+
+func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
+
+// chainsOfOthers names other programs' chains for which describe returns a text, with that text. describe is told
+// whether the chain's scope has a rule that matches. scope maps a chain to itself or to its whole table.
+func chainsOfOthers(scope func(place) place, matches func(expressions string) bool, describe func(c chainShape, has bool) string) ([]string, error) {
+	var found []string
+	for _, f := range []family{ipv4, ipv6, wire.Inet} {
+		has := map[place]bool{}
+		err := retryInterrupted(func() error {
+			clear(has)
+			return everyRule(f, func(at place, expressions string) error {
+				if at = scope(at); !has[at] && matches(expressions) {
+					has[at] = true
+				}
+				return nil
+			})
+		})
+		if err != nil {
+			return nil, err
+		}
+		tables, err := connected(func(c *wire.Conn) (map[string]uint32, error) { return c.Tables(f) })
+		if err != nil {
+			return nil, fmt.Errorf("list the tables of family %s: %w", f, err)
+		}
+		for table := range tables {
+			chains, err := connected(func(c *wire.Conn) (map[string]chainShape, error) {
+				return readChains(c, wire.Table{Family: f, Name: table})
+			})
+			if err != nil {
+				return nil, fmt.Errorf("list the chains of table %s %s: %w", f, table, err)
+			}
+			for chain, c := range chains {
+				if word := describe(c, has[scope(place{f, table, chain})]); word != "" && !ours(table) {
+					found = append(found, fmt.Sprintf("nftables table %s %s, chain %s, %s", f, table, chain, word))
+				}
+			}
+		}
+	}
+	slices.Sort(found)
+	return found, nil
+}

@@ -1,0 +1,74 @@
+package nft
+
+import (
+	"errors"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// Own makes this process the owner of every table that it applies from now on, if the kernel supports that. Other
+// programs can then neither change nor flush the table.
+func (a *Applier) Own() { a.owning = true }
+
+// Transient returns an Applier whose tables no other program can remove, and which end with this process. It returns nil
+// if the kernel has no use for one: Own does more since Linux 6.9, and tables have no owner before Linux 5.12.
+func (a *Applier) Transient() *Applier {
+	useful, _ := connected(func(c *wire.Conn) (bool, error) { return !accepts(c, wire.Persist) && accepts(c, wire.Owner), nil })
+	if !useful {
+		return nil
+	}
+	return a.transient()
+}
+
+func (a *Applier) transient() *Applier {
+	return &Applier{log: a.log, mirrors: map[wire.Table]*mirror{}, cache: newFlattenCache(), commit: a.commit, flags: wire.Owner}
+}
+
+// flagsOfNewTables returns the flags to create a table with.
+func (a *Applier) flagsOfNewTables(c *wire.Conn) uint32 {
+	if !a.owning {
+		return a.flags
+	}
+	if !accepts(c, wire.Persist) {
+		a.log.Info("before Linux 6.9, other software can remove Sallyport's nftables tables: Sallyport then restores them")
+		a.owning = false
+		return 0
+	}
+	return wire.Owner | wire.Persist
+}
+
+// accepts reports whether the kernel knows a flag of tables.
+func accepts(c *wire.Conn, flag uint32) bool {
+	var probe wire.Transaction
+	probe.AddTable(trialTable(ipv4), flag)
+	err := c.Check(&probe)
+	return !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EINVAL)
+}
+
+// own takes ownership of a table that an earlier process left. If that fails, other programs can change the table, as
+// they can every table before Linux 6.9.
+func (a *Applier) own(m *mirror) {
+	if !a.owning || m.owned {
+		return
+	}
+	var tx wire.Transaction
+	tx.AddTable(m.table, wire.Owner|wire.Persist)
+	err := m.conn.Commit(&tx)
+	if m.owned = err == nil; err != nil && !errors.Is(err, unix.EPERM) { // EPERM: the host's other program keeps the same table
+		a.log.Warn("cannot take ownership of the nftables table: other software can remove it, and Sallyport then restores it", "table", m.table.String(), "error", err)
+	}
+}
+
+// ErrNotPermitted matches the errors of a process that may not change a table.
+var ErrNotPermitted = errors.New("another sallyport process on this host owns the table, or this one lacks CAP_NET_ADMIN: stop the other one first")
+
+// withOwnerHint adds advice to an error that may mean that another process owns the table.
+func withOwnerHint(err error) error {
+	if errors.Is(err, unix.EPERM) {
+		return fmt.Errorf("%w: %w", err, ErrNotPermitted)
+	}
+	return err
+}

@@ -1,0 +1,118 @@
+package nft
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// Pending returns what the kernel's table lacks of t now. Of the set elements it reports only those that concern the
+// given addresses, because other sources come and go all the time.
+func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
+	f := wire.IP(t.IPv6)
+	want, err := compile(t)
+	if err != nil {
+		return nil, err
+	}
+	have, err := connected(func(c *wire.Conn) (*kernelTable, error) {
+		have, _, err := read(c, wire.Table{Family: f, Name: t.Name})
+		return have, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !have.exists {
+		return []netfilter.Pending{{Object: fmt.Sprintf("table %s %s", f, t.Name), Text: "is missing"}}, nil
+	}
+	want.number(have)
+	var out []netfilter.Pending
+	add := func(set bool, kind, name, format string, args ...any) {
+		out = append(out, netfilter.Pending{Set: set, Object: fmt.Sprintf("%s %s %s %s", kind, f, t.Name, name), Text: fmt.Sprintf(format, args...)})
+	}
+	if have.flags&^(wire.Owner|wire.Persist) != 0 {
+		add(false, "table", "", "is dormant")
+	}
+	for _, c := range want.chains {
+		shape, there := have.chains[c.name]
+		switch {
+		case !there:
+			add(false, "chain", c.name, "is missing")
+			continue
+		case shape != c.shape:
+			add(false, "chain", c.name, "is at another hook or priority")
+		}
+		for _, l := range c.lines {
+			if !slices.Contains(have.rules[c.name], l.comment) {
+				add(false, "chain", c.name, "rule %q is missing", l.about)
+			}
+		}
+		if len(have.rules[c.name]) > len(c.lines) {
+			add(false, "chain", c.name, "has %d rules that are not Sallyport's", len(have.rules[c.name])-len(c.lines))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(want.sets)) {
+		declared, there := have.sets[name]
+		set := want.sets[name]
+		switch {
+		case !there:
+			add(true, "set", name, "is missing")
+			continue
+		case !declared.Fits(want.set(name, set.kind)):
+			add(true, "set", name, "is of another type")
+		}
+		concerns := want.concerns(about, have.elements)
+		_, missing := set.elements.diff(have.elements[name])
+		for _, e := range missing {
+			if concerns(set.kind, e.key) {
+				add(true, "set", name, "element %s is missing", set.kind.text(f, e.key))
+			}
+		}
+	}
+	slices.SortFunc(out, func(a, b netfilter.Pending) int { return strings.Compare(a.String(), b.String()) })
+	return slices.Compact(out), nil // a rule of the model may be several in the kernel
+}
+
+// concerns returns a function that reports whether an element belongs to one of the addresses, or to one
+// of their classes, or to the class of all other sources.
+func (w *wanted) concerns(about []netip.Addr, have map[string]elements) func(kind, key) bool {
+	addrs, classes := map[string]bool{}, map[uint32]bool{othersClass: true}
+	for _, a := range about {
+		addrs[string(a.AsSlice())] = true
+	}
+	for _, c := range w.classifiers {
+		for _, sources := range []elements{w.sets[sourcesMap(c.name)].elements, have[sourcesMap(c.name)], w.sets[secondsMap(c.name)].elements, have[secondsMap(c.name)]} {
+			for _, e := range sources {
+				if addrs[c.bySource.addressOf(e.key)] {
+					classes[nativeValue(e.data)] = true
+				}
+			}
+		}
+	}
+	return func(kind kind, k key) bool {
+		switch {
+		case kind == counterOfMark || kind == networks:
+			return true
+		case kind == portAnswer:
+			return addrs[k.first[4:len(k.first)-8]]
+		case kind == addressOfMark:
+			return true
+		case kind.isInterval():
+			return classes[wire.Uint32(k.first[:4])]
+		}
+		return addrs[kind.addressOf(k)]
+	}
+}
+
+// addressOf returns the raw address of a key that is an address or a socket.
+func (k kind) addressOf(e key) string {
+	if (k == sockets || k == socketClass) && len(e.first) > 8 {
+		return e.first[:len(e.first)-8]
+	}
+	return e.first
+}

@@ -1,0 +1,28 @@
+package nft
+
+import (
+	"slices"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+)
+
+// maxCompareBytes is the most bytes that the kernel compares in one expression.
+const maxCompareBytes = 16
+
+// question returns the matches for a name, in any letter case.
+func question(q netfilter.Question) (matches wire.Statement) {
+	at := q.At
+	for part := range slices.Chunk(q.Wire(), maxCompareBytes) {
+		mask := make([]byte, len(part))
+		for i, b := range part {
+			if mask[i] = 0xff; 'a' <= b && b <= 'z' { // never a length byte, which is 63 at most
+				mask[i] = 0xdf
+			}
+			part[i] &= mask[i]
+		}
+		matches = append(matches, wire.Transport(at, len(part)).Masked(string(mask)).Is(string(part))...)
+		at += len(part)
+	}
+	return matches
+}

@@ -1,0 +1,101 @@
+package nft
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"syscall"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/netlink"
+	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+)
+
+// Watch calls changed when another program has changed a table with one of the names, which is possible only while this
+// process does not own it. For IPTablesFilter, it does so when any program has deleted a rule of ours there. It returns
+// when ctx is done.
+func (a *Applier) Watch(ctx context.Context, changed func(wire.Table), names ...string) error {
+	return a.follower(changed, names...).Run(ctx)
+}
+
+func (a *Applier) follower(changed func(wire.Table), names ...string) listwatch.Follower {
+	var tables []wire.Table
+	for _, name := range names {
+		tables = append(tables, wire.Table{Family: ipv4, Name: name}, wire.Table{Family: ipv6, Name: name})
+	}
+	return followTables(a.log, func() []wire.Table { return tables }, func(t wire.Table, generation, port uint32) {
+		if t.Name == IPTablesFilter || !a.accountedFor(t, generation, port) {
+			changed(t)
+		}
+	})
+}
+
+// followTables calls touch after each transaction that may have changed one of the tables. It passes the generation of
+// the ruleset that the transaction made, and the port of the socket that sent it.
+func followTables(log *slog.Logger, tables func() []wire.Table, touch func(t wire.Table, generation, port uint32)) listwatch.Follower {
+	touched := map[wire.Table]bool{} // by the transaction whose events are being received
+	lost := false                    // a lost event may have been about any table
+	return listwatch.Follower{
+		Open: func() (*nl.NetlinkSocket, error) {
+			clear(touched)
+			return listwatch.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
+		},
+		Heard: func(m syscall.NetlinkMessage) {
+			f, name, made := decodeEvent(m)
+			if made == 0 {
+				if name != IPTablesFilter || deletesOurRule(m) { // a service proxy changes that table all the time
+					touched[wire.Table{Family: f, Name: name}] = true
+				}
+				return
+			}
+			for _, t := range tables() {
+				if lost || touched[t] {
+					touch(t, made, m.Header.Pid)
+				}
+			}
+			lost = false
+			clear(touched)
+		},
+		Lost: func() { lost = true },
+		Failed: func(err error) {
+			log.Warn("cannot watch nftables for changes: the rules are checked at the next apply", "error", err)
+		},
+	}
+}
+
+// deletesOurRule reports whether the event is the deletion of a rule that has one of our comments.
+func deletesOurRule(m syscall.NetlinkMessage) bool {
+	return m.Header.Type&0xff == unix.NFT_MSG_DELRULE && bytes.Contains(m.Data, []byte("sally_"))
+}
+
+// decodeEvent returns the table that an event is about or, for the last event of a transaction, the generation of the
+// ruleset that the transaction made.
+func decodeEvent(m syscall.NetlinkMessage) (f family, table string, made uint32) {
+	if m.Header.Type>>8 != unix.NFNL_SUBSYS_NFTABLES || len(m.Data) < nl.SizeofNfgenmsg {
+		return 0, "", 0
+	}
+	const tableName = 1 // the attribute's type in every message but NEWGEN
+	generation := m.Header.Type&0xff == unix.NFT_MSG_NEWGEN
+	_ = netlink.Attributes(string(m.Data[nl.SizeofNfgenmsg:]), func(kind uint16, value string) error {
+		switch {
+		case generation && kind == unix.NFTA_GEN_ID:
+			made = wire.Uint32(value)
+		case !generation && kind == tableName:
+			table = wire.Text(value)
+		}
+		return nil
+	})
+	return family(m.Data[0]), table, made
+}
+
+// accountedFor reports whether a generation of the ruleset, which the socket with the given port made, needs no repair:
+// this applier does not keep the table, owns it, made that generation itself, or has checked the table since.
+func (a *Applier) accountedFor(t wire.Table, generation, port uint32) bool {
+	a.mu.Lock() // waits for an Apply that is about to check this generation
+	defer a.mu.Unlock()
+	m := a.mirrors[t]
+	return m == nil || m.conn == nil || m.owned || m.conn.Port() == port || int32(m.checkedUpTo-generation) >= 0
+}

@@ -1,0 +1,116 @@
+package wire
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/escape"
+	"github.com/sallyport/sallyport/internal/netlink"
+)
+
+// Statement is a part of a rule: a match, or an action. A rule ends at the first match that fails. The nil Statement
+// does nothing.
+type Statement []step
+
+// step is one of the kernel's expressions. Exactly one field is set.
+type step struct {
+	library expr.Any
+	own     *ownExpression
+	literal *literal
+	either  *either
+}
+
+// ownExpression is an expression that google/nftables does not have.
+type ownExpression struct {
+	name       string
+	attributes func(*netlink.Request)
+}
+
+// literal is a lookup in a set that belongs to its rule.
+type literal struct {
+	set      Set
+	elements []Element
+	lookup   expr.Lookup
+}
+
+// either is a statement that needs a kernel option, and its substitute for kernels without that option.
+type either struct {
+	option                string
+	preferred, substitute Statement
+}
+
+// All joins statements.
+func All(statements ...Statement) Statement { return slices.Concat(statements...) }
+
+func of(expressions ...expr.Any) Statement {
+	s := make(Statement, len(expressions))
+	for i, x := range expressions {
+		s[i].library = x
+	}
+	return s
+}
+
+func own(name string, attributes func(*netlink.Request)) Statement {
+	return Statement{{own: &ownExpression{name, attributes}}}
+}
+
+func (s Statement) options() (names []string) {
+	for _, step := range s {
+		if step.either != nil {
+			names = append(names, step.either.option)
+		}
+	}
+	return names
+}
+
+// Comment returns a comment that identifies the rule on every kernel: a hash of its encoding, then why.
+func (s Statement) Comment(f Family, why string) string {
+	e := &encoder{table: Table{Family: f}}
+	e.Append(e.expressions(s)...)
+	sum := sha256.Sum256(e.Bytes())
+	comment := hex.EncodeToString(sum[:6])
+	if why != "" {
+		comment += " " + strings.ReplaceAll(why, `"`, "'")
+	}
+	return escape.Brief(comment, 120)
+}
+
+// expressions returns the encoded expressions of a rule. It adds the messages of the rule's own sets to the batch.
+func (e *encoder) expressions(s Statement) []byte {
+	var list netlink.Request
+	for _, step := range s {
+		switch {
+		case step.either != nil && e.lacks[step.either.option]:
+			list.Append(e.expressions(step.either.substitute)...)
+		case step.either != nil:
+			list.Append(e.expressions(step.either.preferred)...)
+		case step.literal != nil:
+			set, lookup := step.literal.set, step.literal.lookup
+			set.Name, set.anonymous, set.Size = "__set%d", true, len(step.literal.elements) // the kernel fills in a number
+			if set.Chains {
+				set.Name = "__map%d"
+			}
+			set.id = e.set(set)
+			e.elements(unix.NFT_MSG_NEWSETELEM, set, step.literal.elements)
+			lookup.SetName, lookup.SetID = set.Name, set.id
+			list.Append(e.expressions(of(&lookup))...)
+		case step.own != nil:
+			element := list.Nest(unix.NFTA_LIST_ELEM)
+			list.PutText(unix.NFTA_EXPR_NAME, step.own.name)
+			data := list.Nest(unix.NFTA_EXPR_DATA)
+			step.own.attributes(&list)
+			list.Close(data)
+			list.Close(element)
+		default:
+			encoded, err := expr.Marshal(byte(e.table.Family), step.library)
+			e.fail(err)
+			list.Put(unix.NFTA_LIST_ELEM|unix.NLA_F_NESTED, encoded...)
+		}
+	}
+	return list.Bytes()
+}

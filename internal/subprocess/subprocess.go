@@ -1,0 +1,109 @@
+//go:build linux
+
+// Package subprocess runs other programs, such as iptables and ipset, under a timeout.
+package subprocess
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/reconcile"
+)
+
+// Timeout is how long one program may run. A loop that waits for it must not count as stuck.
+const Timeout = reconcile.StuckAfter / 2
+
+// Run runs a program and returns its output. It starts the program on the caller's thread, which decides the network
+// namespace.
+func Run(ctx context.Context, input, name string, args ...string) (string, error) {
+	ctx, end := begin(ctx)
+	defer end()
+	cmd := exec.CommandContext(ctx, name, args...)
+	var stdout, stderr bytes.Buffer
+	cmd.Env = append(os.Environ(), "LC_ALL=C")
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
+	cmd.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) } // a wrapper script has children
+	cmd.WaitDelay = 10 * time.Second                                               // a process that has left the group may keep the pipes open
+	if err := cmd.Run(); err != nil {
+		err = fmt.Errorf("%s: %w", strings.Join(cmd.Args, " "), cmp.Or(context.Cause(ctx), err))
+		if said := strings.TrimSpace(stderr.String()); said != "" {
+			err = fmt.Errorf("%w: %s", err, said)
+		}
+		return "", err
+	}
+	return stdout.String(), nil
+}
+
+// Limit gives the timeout of Run to a library that runs a program and takes no context. It finds that program among
+// the children of the calling thread, which needs a kernel with CONFIG_PROC_CHILDREN.
+func Limit(ctx context.Context, call func() error) error {
+	ctx, end := begin(ctx)
+	defer end()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	thread := fmt.Sprintf("/proc/self/task/%d", unix.Gettid())
+	others := childrenOf(thread) // other goroutines have used this thread before
+	running, returned := context.WithCancel(context.Background())
+	var killer sync.WaitGroup
+	killer.Go(func() {
+		reconcile.Every(running, 100*time.Millisecond, func(context.Context) {
+			if ctx.Err() != nil {
+				kill(slices.DeleteFunc(childrenOf(thread), func(pid int) bool { return slices.Contains(others, pid) }))
+			}
+		})
+	})
+	err := call()
+	returned()
+	killer.Wait() // before another goroutine gets the thread
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+// begin starts the timeout of one program. Its end counts as progress of the loop that waits for it.
+func begin(ctx context.Context) (_ context.Context, end func()) {
+	reconcile.Progress(ctx)
+	ctx, cancel := context.WithTimeoutCause(ctx, Timeout, fmt.Errorf("killed after %v", Timeout))
+	return ctx, func() {
+		cancel()
+		reconcile.Progress(ctx)
+	}
+}
+
+// kill kills the processes and their descendants.
+func kill(pids []int) {
+	for _, pid := range pids {
+		children := childrenOf(fmt.Sprintf("/proc/%d/task/%[1]d", pid))
+		_ = unix.Kill(pid, unix.SIGKILL) // it may have ended
+		kill(children)
+	}
+}
+
+func childrenOf(thread string) (pids []int) {
+	list, _ := os.ReadFile(thread + "/children")
+	for field := range strings.FieldsSeq(string(list)) {
+		if pid, err := strconv.Atoi(field); err == nil {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}

@@ -1,0 +1,180 @@
+package sourceroute
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// exit is the interface and the router of a VIP.
+type exit struct {
+	iface  string
+	router netip.Addr
+}
+
+func (h Host) exit(vip netip.Addr) exit {
+	iface := cmp.Or(h.Interfaces[vip], h.Awaited[vip])
+	if router, given := h.Given[vip]; given {
+		return exit{iface, router}
+	}
+	return exit{iface, h.Routers[iface]}
+}
+
+// onlyGiven returns the gateway= of an interface's VIPs, or the zero Addr if they have none or several.
+func (h Host) onlyGiven(iface string) (only netip.Addr) {
+	for vip, router := range h.Given {
+		if iface == "" || h.Interfaces[vip] != iface {
+			continue
+		}
+		if only.IsValid() && only != router {
+			return netip.Addr{}
+		}
+		only = router
+	}
+	return only
+}
+
+// NeedOwn reports whether the shared ways, which Plan has returned, cannot serve all VIPs. For VIPs on several networks
+// the answer does not depend on the routes, so that no tenant's edit changes how another tenant's packets are routed.
+func NeedOwn(plan cluster.Plan, h Host, shared []Way) bool {
+	exits := map[exit]bool{}
+	for vip, iface := range h.Awaited {
+		// Only its own table drops a VIP's packets between the claim and the apply that adds the new interface's routes.
+		if iface != h.Default && len(h.Segments[iface]) == 0 {
+			return true
+		}
+		exits[h.exit(vip)] = true
+	}
+	for vip := range h.Interfaces {
+		if e := h.exit(vip); e.iface != "" || len(shared) > 0 {
+			exits[e] = true
+		}
+	}
+	if len(exits) > 1 {
+		return true
+	}
+	for e := range exits {
+		if e.router.IsValid() && e != (exit{h.Default, h.Routers[h.Default]}) && (e.iface == h.Default || leavesOutPartners(plan)) {
+			return true
+		}
+	}
+	for partner, e := range h.givenExits(plan) {
+		otherRouter := func(router netip.Addr) bool { return router != e.router }
+		if h.Leaves(partner) == e.iface && !h.onSegment(e.iface, netip.PrefixFrom(partner, partner.BitLen())) && slices.ContainsFunc(h.NextHops(partner), otherRouter) {
+			return true
+		}
+	}
+	return false
+}
+
+// MayStray reports whether a VIP's packets could leave by another interface when the shared table has no route for them.
+// That happens when a connection outlives its destination, and when the VIP's interface goes down. Own tables cost each
+// packet of the host some ip rules, so a host with one way out does without them.
+func MayStray(shared []Way, h Host) bool {
+	for vip, iface := range h.Interfaces {
+		if iface != "" && (h.Given[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
+			return true
+		}
+	}
+	return len(shared) > 0
+}
+
+// givenExits yields sample addresses of the destinations whose VIP has gateway=, each with that VIP's exit.
+func (h Host) givenExits(plan cluster.Plan) iter.Seq2[netip.Addr, exit] {
+	return func(yield func(netip.Addr, exit) bool) {
+		for _, r := range plan.RoutesByVIP() {
+			if !h.Given[r.VIP()].IsValid() || h.Interfaces[r.VIP()] == "" {
+				continue
+			}
+			for _, d := range r.Destinations {
+				for _, sample := range d.Samples() {
+					if !yield(sample, h.exit(r.VIP())) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// leavesOutPartners reports whether the shared ways leave a partner to the host's routes, to spare the cluster's addresses.
+func leavesOutPartners(plan cluster.Plan) bool {
+	lists, _ := cluster.CallerLists(plan.Callbacks)
+	for _, c := range lists {
+		if slices.ContainsFunc(c.From, func(from netip.Prefix) bool { return containsClusterAddr(plan, from) }) {
+			return true
+		}
+	}
+	var wide []cluster.Destination
+	except := map[netip.Prefix]bool{}
+	for _, r := range plan.Routes {
+		for _, d := range r.Destinations {
+			if !d.CIDR.IsSingleIP() {
+				wide = append(wide, d)
+			}
+			for _, e := range d.Except {
+				except[e] = true
+			}
+		}
+	}
+	for e := range except {
+		if slices.ContainsFunc(wide, func(d cluster.Destination) bool { return d.CIDR.Bits() < e.Bits() && d.Contains(e.Addr()) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// PlanOwn returns the ways of one VIP, as if no other VIP had a route. Only admitted packets use them, so they need no
+// exceptions. They also cover all other addresses, because a connection can outlive its destination.
+func PlanOwn(vip netip.Addr, plan cluster.Plan, h Host) ([]Way, []Stray) {
+	if e := h.exit(vip); (!e.router.IsValid() || e.router.IsUnspecified()) && e.iface != h.Default {
+		h.Routers = map[string]netip.Addr{e.iface: cmp.Or(h.onlyGiven(e.iface), e.router)}
+	}
+	alone := h
+	alone.Interfaces = map[netip.Addr]string{vip: h.Interfaces[vip]}
+	t, strays := planDestinations(plan, alone)
+	e := h.exit(vip)
+	if !e.router.IsValid() {
+		return nil, strays
+	}
+	for _, s := range strays {
+		t.lead(Way{Dst: s.Dst}, s.Leaves)
+	}
+	_, given := h.Given[vip]
+	if given || e.iface != h.Default {
+		t.lead(Way{Dst: everywhere(vip), Interface: e.iface, Via: e.router}, e.iface)
+		for _, p := range h.Segments[e.iface] {
+			t.lead(Way{Dst: p.Masked(), Interface: e.iface}, e.iface)
+		}
+	}
+	if !given { // the host's own routes would lead straight into the other VIPs' networks
+		for _, other := range slices.Compact(slices.Sorted(maps.Values(h.Interfaces))) {
+			for _, p := range h.Segments[other] {
+				if !slices.ContainsFunc(h.Segments[e.iface], p.Overlaps) {
+					t.lead(Way{Dst: p.Masked(), Interface: e.iface, Via: e.router}, e.iface)
+				}
+			}
+		}
+	}
+	// With src_valid_mark, the reverse-path filter looks a steered pod up in this table: see tunnel.Config.reversePathRule.
+	for _, pod := range h.Pods {
+		t.lead(Way{Dst: netip.PrefixFrom(pod, pod.BitLen())}, "")
+	}
+	return withoutIdleThrows(t.ways), strays
+}
+
+// withoutIdleThrows removes the ways without an interface that are no exception from a wider way. In IPv6, the fast path's lookup
+// ends at a throw route (net/ipv6/fib6_rules.c, fib6_rule_action_alt).
+func withoutIdleThrows(ways []Way) []Way {
+	wide := slices.DeleteFunc(slices.Clone(ways), func(w Way) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
+	return slices.DeleteFunc(ways, func(w Way) bool {
+		return w.Interface == "" && !slices.ContainsFunc(wide, func(led Way) bool { return led.Dst.Bits() < w.Dst.Bits() && led.Dst.Overlaps(w.Dst) })
+	})
+}
+
+func everywhere(family netip.Addr) netip.Prefix { return netip.PrefixFrom(family, 0).Masked() }

@@ -1,0 +1,186 @@
+package sourceroute
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// Host is what is known of the gateway's host in one address family.
+type Host struct {
+	// Interfaces are the interfaces of the VIPs that the host may hold. A routed VIP that may use any has "".
+	Interfaces map[netip.Addr]string
+	// Awaited are the named interfaces of the other VIPs. When one appears, its VIP can be claimed before the next apply.
+	Awaited map[netip.Addr]string
+	// Given are the next hops configured for VIPs. They take precedence over the host's own routes.
+	Given map[netip.Addr]netip.Addr
+	// Routers by interface: the next hop of the interface's own default route, or the unspecified address if it has none.
+	Routers map[string]netip.Addr
+	// Segments by interface: the subnets that need no next hop.
+	Segments map[string][]netip.Prefix
+	// Default is the interface of the host's default route, or "".
+	Default string
+	// Pods are the addresses of the host's own pods.
+	Pods []netip.Addr
+	// Leaves returns the interface by which the host itself sends to an address, or "" if it has no route.
+	Leaves func(netip.Addr) string
+	// NextHops returns the routers by which the host itself sends to an address. The zero Addr means on the link.
+	NextHops func(netip.Addr) []netip.Addr
+	// RoutesPart reports whether the host has a route to a part of a CIDR.
+	RoutesPart func(netip.Prefix) bool
+}
+
+// onSegment reports whether one of the interface's subnets contains the whole range.
+func (h Host) onSegment(iface string, dst netip.Prefix) bool {
+	return slices.ContainsFunc(h.Segments[iface], func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) })
+}
+
+// Stray is a destination whose packets leave by another interface than the VIP's, because there is no way by that
+// interface. If Leaves is "", the host has no route to it.
+type Stray struct {
+	Route     string
+	VIP       netip.Addr
+	Interface string // of the VIP
+	Dst       netip.Prefix
+	Leaves    string
+	Partly    bool // the host has routes to a part of Dst and to other destinations of the EgressRoute, so this may be meant
+	Total     bool // the host has no route to any part of any destination of the EgressRoute
+}
+
+// Plan returns the shared ways to the routes' destinations in one address family, in the routes' precedence: if two routes
+// have the same destination, the first decides. The ways to the callers of callbacks follow. Plan returns no ways if
+// the host's own routes already use the right interfaces.
+func Plan(plan cluster.Plan, h Host) ([]Way, []Stray) {
+	t, strays := planDestinations(plan, h)
+	if !slices.ContainsFunc(t.ways, func(w Way) bool { return w.Interface != "" }) {
+		return nil, strays
+	}
+	for _, e := range slices.Concat(t.except, plan.Excluded) {
+		t.lead(Way{Dst: e.Masked()}, "")
+	}
+	return t.ways, strays
+}
+
+// table collects the first way to each destination.
+type table struct {
+	ways   []Way
+	by     map[netip.Prefix]string // the interface that each destination leaves by
+	except []netip.Prefix          // of the destinations
+}
+
+func (t *table) lead(w Way, leaves string) {
+	if _, taken := t.by[w.Dst]; !taken {
+		t.by[w.Dst] = leaves
+		t.ways = append(t.ways, w)
+	}
+}
+
+// planDestinations leads the destinations and the callers of the VIPs in h.Interfaces.
+func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
+	t = &table{by: map[netip.Prefix]string{}}
+	routes := plan.RoutesByVIP()
+	for i, r := range slices.Concat(routes, callerRoutes(plan, routes)) {
+		iface, holdable := h.Interfaces[r.VIP()]
+		if !holdable {
+			continue
+		}
+		router, given := h.Given[r.VIP()]
+		if !given {
+			router = h.Routers[iface]
+		}
+		var nowhere []netip.Prefix
+		for _, d := range r.Destinations {
+			dst := d.CIDR.Masked()
+			if iface != "" {
+				t.except = append(t.except, d.Except...)
+			}
+			leaves, taken := t.by[dst]
+			for _, sample := range d.Samples() {
+				if !taken && leaves == "" {
+					leaves = h.Leaves(sample)
+				}
+			}
+			switch {
+			case leaves == "" && !given:
+				nowhere = append(nowhere, dst)
+			case iface == "": // the host's own routes decide
+			case leaves == iface && (taken || !given):
+				t.lead(Way{Dst: dst}, leaves) // a wider range may lead elsewhere
+			case taken || !router.IsValid():
+				strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Leaves: leaves})
+				t.lead(Way{Dst: dst}, leaves)
+			case h.onSegment(iface, dst): // a stateful router would see only one direction
+				t.lead(Way{Dst: dst, Interface: iface}, iface)
+			default:
+				t.lead(Way{Dst: dst, Interface: iface, Via: router}, iface)
+				for _, p := range h.Segments[iface] {
+					if dst.Bits() <= p.Bits() && dst.Contains(p.Addr()) {
+						t.lead(Way{Dst: p.Masked(), Interface: iface}, iface)
+					}
+				}
+			}
+		}
+		total := i < len(routes) && len(nowhere) == len(r.Destinations) &&
+			!slices.ContainsFunc(nowhere, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.RoutesPart(dst) })
+		for _, dst := range nowhere {
+			partly := len(nowhere) < len(r.Destinations) && dst.Bits() > 0 && !dst.IsSingleIP() && h.RoutesPart(dst)
+			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, Partly: partly, Total: total})
+		}
+	}
+	return t, strays
+}
+
+// callerRoutes returns pseudo routes for the pods' answers to callers that are not destinations of their route. Ranges
+// with addresses of the cluster are left to the host's routes, because packets for this host's own pods come out of the
+// tunnel too.
+func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (answers []cluster.PlannedRoute) {
+	lists, _ := cluster.CallerLists(plan.Callbacks)
+	for _, r := range routes {
+		led := map[netip.Prefix]bool{}
+		for _, d := range r.Destinations {
+			led[d.CIDR.Masked()] = true
+		}
+		answer := cluster.PlannedRoute{Name: r.Name, VIPs: r.VIPs}
+		for _, c := range lists {
+			if c.VIP != r.VIP() {
+				continue
+			}
+			for _, from := range c.From {
+				if c.By(from) == r.ID && !led[from.Masked()] && !containsClusterAddr(plan, from) {
+					led[from.Masked()] = true
+					answer.Destinations = append(answer.Destinations, cluster.Destination{CIDR: from})
+				}
+			}
+		}
+		if len(answer.Destinations) > 0 {
+			answers = append(answers, answer)
+		}
+	}
+	return answers
+}
+
+func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {
+	i, _ := slices.BinarySearchFunc(plan.Members, from.Masked().Addr(), func(m cluster.Member, a netip.Addr) int { return m.Addr.Compare(a) })
+	return i < len(plan.Members) && from.Contains(plan.Members[i].Addr) || slices.ContainsFunc(plan.Peers, from.Contains)
+}
+
+// To returns the interface by which the ways send to an address, or "" if the host's own routes decide.
+func To(ways []Way, dst netip.Addr) string {
+	longest, iface := -1, ""
+	for _, w := range ways {
+		if w.Dst.Contains(dst) && w.Dst.Bits() > longest {
+			longest, iface = w.Dst.Bits(), w.Interface
+		}
+	}
+	return iface
+}
+
+// Lost returns the earlier ways with an interface whose destination has no way now.
+func Lost(earlier, now []Way) []Way {
+	has := make(map[netip.Prefix]bool, len(now))
+	for _, w := range now {
+		has[w.Dst] = true
+	}
+	return slices.DeleteFunc(slices.Clone(earlier), func(w Way) bool { return w.Interface == "" || has[w.Dst] })
+}

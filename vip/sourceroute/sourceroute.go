@@ -1,0 +1,104 @@
+package sourceroute
+
+import (
+	"cmp"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/uplink"
+)
+
+// Way is the route to one destination.
+type Way struct {
+	Dst netip.Prefix
+	// Interface is the outgoing interface; "" leaves the choice to the host's own routes.
+	Interface string
+	// Via is the next hop; the zero Addr and the unspecified address mean that the destination is on the segment.
+	Via netip.Addr
+}
+
+// Routes returns the routes and the ip rule for the shared ways of an address family. They use the first of our routing tables,
+// to which no mark leads. No two ways may have the same destination. The packets from the sources use that table too, and so
+// does the reverse-path filter for packets to them.
+func Routes(cfg tunnel.Config, v6 bool, ways []Way, sources ...netip.Addr) tunnel.Plan {
+	p := tunnel.OneTable(v6, cfg.TableBase)
+	p.Routes = routesOf(cfg.TableBase, ways)
+	if len(ways) > 0 {
+		p.Rules = []tunnel.Rule{{IPv6: v6, From: cfg.Device, Table: cfg.TableBase, Priority: cfg.Unmarked()}}
+	}
+	for _, source := range sources {
+		p.Rules = append(p.Rules, tunnel.Rule{IPv6: v6, Src: netip.PrefixFrom(source, source.BitLen()), Table: cfg.TableBase, Priority: cfg.Unmarked()})
+	}
+	return p
+}
+
+// Own is the table of one VIP.
+type Own struct {
+	Ways []Way
+	// Only is the interface of all the VIP's packets, or "" if the host's own routes have a say.
+	Only string
+	// Closed rejects the VIP's packets.
+	Closed bool
+}
+
+// OwnRoutes is like Routes, for the VIPs' own tables. If there are none, the plan removes them.
+func OwnRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.Way, own map[netip.Addr]Own) tunnel.Plan {
+	if len(own) == 0 {
+		return cfg.Outward(v6, nil)
+	}
+	p := cfg.Outward(v6, vips)
+	for _, v := range vips {
+		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), own[v.VIP].Ways)...)
+		if own[v.VIP].Closed {
+			p.Routes = append(p.Routes, tunnel.Route{Table: cfg.OutwardTable(v), Dst: everywhere(v.VIP), Type: tunnel.Prohibit})
+		}
+	}
+	return p
+}
+
+func routesOf(table int, ways []Way) (routes []tunnel.Route) {
+	for _, w := range ways {
+		r := tunnel.Route{Table: table, Dst: w.Dst.Masked(), Device: w.Interface}
+		if !w.Via.IsUnspecified() {
+			r.Via = w.Via
+		}
+		if w.Interface != "" {
+			r.Type = tunnel.Unicast
+		}
+		routes = append(routes, r)
+	}
+	return routes
+}
+
+// Routers returns the next hops of the host's own default routes of an address family, by interface. A route
+// without a router, as through a VPN device, counts only if the interface has no other.
+func Routers(v6 bool) (map[string]netip.Addr, error) {
+	hops, err := uplink.DefaultHops(v6)
+	if err != nil {
+		return nil, err
+	}
+	routers := map[string]netip.Addr{}
+	for _, hop := range hops {
+		link, err := netlink.LinkByIndex(hop.Index)
+		router := cmp.Or(hop.Router, everywhere(uplink.Anywhere(v6)).Addr())
+		if err != nil || router.Is6() != v6 {
+			continue // the interface has gone, or a Way cannot have this next hop
+		}
+		if name := link.Attrs().Name; !routers[name].IsValid() || routers[name].IsUnspecified() {
+			routers[name] = router
+		}
+	}
+	return routers, nil
+}
+
+// Routed returns the first address of each unicast route in the main table.
+func Routed() (firsts []netip.Addr, err error) {
+	routes, err := uplink.Routes(unix.RT_TABLE_MAIN, unix.RTN_UNICAST)
+	for _, r := range routes {
+		firsts = append(firsts, r.Dst.Addr())
+	}
+	return firsts, err
+}

@@ -1,0 +1,44 @@
+package sourceroute
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/sallyport/sallyport/cluster"
+)
+
+// An unnumbered interface has no IPv4 address. Even a loose reverse-path filter accepts a packet there only if the route back
+// to its source uses that interface. On all other interfaces, any route will do. So the shared table leads everything but the
+// pods through the unnumbered interface. If there are several, each gets its own destinations.
+
+// ThroughUnnumbered returns such shared ways. It also returns the VIPs on the interface of their default route, whose own
+// packets must use them too: see Routes. If the host has VIPs on other networks, they need their own tables.
+func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges []netip.Prefix) (ways []Way, vips []netip.Addr) {
+	var order []netip.Addr // the first VIP gets the default route
+	for _, r := range plan.Routes {
+		if slices.ContainsFunc(r.Destinations, func(d cluster.Destination) bool { return d.CIDR.Bits() == 0 }) {
+			order = append(order, r.VIPs...)
+		}
+	}
+	t := &table{by: map[netip.Prefix]string{}}
+	for _, vip := range slices.Concat(order, plan.VIPs, slices.SortedFunc(maps.Keys(h.Interfaces), netip.Addr.Compare)) {
+		if !slices.Contains(unnumbered, h.Interfaces[vip]) || slices.Contains(vips, vip) {
+			continue
+		}
+		vips = append(vips, vip)
+		own, _ := PlanOwn(vip, plan, h)
+		for _, w := range own {
+			t.lead(w, w.Interface)
+		}
+	}
+	if len(t.ways) == 0 {
+		return nil, nil
+	}
+	for _, pods := range podRanges {
+		if pods.Addr().Is4() && !slices.ContainsFunc(plan.Peers, pods.Contains) {
+			t.lead(Way{Dst: pods.Masked()}, "")
+		}
+	}
+	return t.ways, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.by[everywhere(vip)] })
+}
