@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"flag"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,17 +15,24 @@ var update = flag.Bool("update", false, "write the sums of the sources and of wh
 
 // The compiled programs are committed, so that nobody needs a compiler.
 func TestProgramsAreThoseOfTheirSources(t *testing.T) {
-	files, err := filepath.Glob("*/*.[cho]")
+	// The whole checkout is searched, so that a program cannot drop out of this test by moving.
+	const root = "../.."
+	var files []string
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && name != "." && (strings.ContainsAny(entry.Name()[:1], "._") || name == "bin" || name == "dist") {
+			return fs.SkipDir
+		}
+		if ext := filepath.Ext(name); ext == ".c" || ext == ".h" || ext == ".o" {
+			files = append(files, name)
+		}
+		return err
+	})
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no program is here: %v", err)
 	}
-	for _, dir := range []string{"datapath/bpf", "host/fastpath/tcx", "e2e/lab/cilium"} {
-		others, _ := filepath.Glob("../../" + dir + "/*.[cho]") // the pattern is valid
-		files = append(files, others...)
-	}
 	var sums strings.Builder
 	for _, name := range files {
-		text, err := os.ReadFile(name)
+		text, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {
 			t.Fatal(err)
 		}
